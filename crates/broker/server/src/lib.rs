@@ -1,8 +1,8 @@
 //! The broker: network, API handlers, metadata publisher, coordinators, metrics, startup and shutdown.
 //!
 //! The folders are layers. A numbered folder uses only lower numbers, and never `Broker`: its functions receive the
-//! `Node` and the parts that they need. The other folders use `Broker`, which has a field for each folder with state.
-//! The coordinators use only the numbered folders. `tests/all/layers.rs` checks these rules.
+//! `Node` and the parts that they need. The last three folders use `Broker`, which has a field for each folder with
+//! state. They too use only the rows before their own. `tests/all/layers.rs` checks these rules.
 //!
 //! | layer | folder | contents |
 //! |---|---|---|
@@ -13,10 +13,10 @@
 //! | 5 | `log_dirs` | log directories, acknowledgements, retention, and the producers in the logs |
 //! | 6 | `membership` | registration, heartbeats, fencing and controlled shutdown |
 //! | 7 | `partitions` | leaders and followers, moves between directories, and fetch sessions |
-//! | | [`coordinators`] | groups, transactions and share groups |
-//! | | `schemas` | the schema registry: follows and writes the topic `_schemas` |
-//! | | `lookups` | the current value of a key: the indexes of the replicas, and the rounds that ask the leaders |
-//! | | `points` | the rounds that describe the cluster at one moment, for a restore |
+//! | 8 | [`coordinators`] | groups, transactions and share groups |
+//! | 9 | `schemas` | the schema registry: follows and writes the topic `_schemas` |
+//! | 10 | `lookups` | the current value of a key: the indexes of the replicas, and the rounds that ask the leaders |
+//! | 11 | `points` | the rounds that describe the cluster at one moment, for a restore |
 //! | | [`monitoring`] | metrics, the HTTP endpoints, and the console's access to the broker |
 //! | | `api` | the table of supported APIs, and their handlers by area |
 //! | | `lifecycle` | startup and shutdown ([`Server`]), and the publisher that applies committed metadata |

@@ -21,8 +21,9 @@ use protocol::{ApiKey, Message, Reader, Request, Uuid};
 use quorum::CommittedImage;
 
 pub(super) use self::noting::Noting;
-use super::{Call, call_registry, envelope};
+use super::{Call, call_registry};
 use crate::Broker;
+use crate::network::envelope::decode_response;
 use crate::network::{Done, Peer, Started};
 use crate::node::long_work;
 use crate::security::audit::{AuditTrail, Entries, Forwarder, Origin, Resource, time_text};
@@ -84,7 +85,7 @@ const fn row<R: Audited>() -> (ApiKey, Describe) {
 fn describe<R: Audited>(mut exchange: Exchange, entries: &mut Entries<'_>) {
     // The handler could not decode such a request either.
     let Ok(request) = R::decode(&mut exchange.request, exchange.version) else { return };
-    let response = exchange.response.and_then(|bytes| envelope::decode_response::<R>(bytes, exchange.version).ok());
+    let response = exchange.response.and_then(|bytes| decode_response::<R>(bytes, exchange.version).ok());
     entries.is_answered = response.is_some();
     if !request.is_dry_run() {
         request.describe(&response.unwrap_or_default(), &exchange.before, entries);

@@ -31,7 +31,12 @@ impl Handle for CallRegistryRequest {
                 _ if body.len() > BODY_BYTES_MAX => Response::error(413, "The body of the request exceeds 4 MiB"),
                 _ if path.len() + query.len() > TARGET_BYTES_MAX => Response::error(414, "The URL exceeds 4 KiB"),
                 Ok(body) => {
-                    schemas::answer(broker, client, Request { method, path, query, body: body.to_owned() }).await
+                    schemas::answer(
+                        Arc::clone(&broker.schemas),
+                        client,
+                        Request { method, path, query, body: body.to_owned() },
+                    )
+                    .await
                 }
                 Err(_) => Response::error(400, "The body of the request is not UTF-8"),
             };

@@ -1,24 +1,20 @@
 //! Envelope (KIP-590): a client's request with its principal and address, which a broker forwards to the active
 //! controller.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use futures::FutureExt;
-use protocol::messages::{DefaultPrincipalData, EnvelopeRequest, EnvelopeResponse, RequestHeader};
+use protocol::messages::{EnvelopeRequest, EnvelopeResponse, RequestHeader};
 use protocol::{
-    ApiKey, DecodeError, EncodeError, ErrorCode, Listener, Message, Principal, Reader, Request, Writer,
-    decode_request_header, decode_response_header, encode_request_header,
+    ApiKey, EncodeError, ErrorCode, Listener, Reader, Request, Writer, decode_request_header, encode_request_header,
 };
 
 use super::{Call, Handle, rows_on};
 use crate::Broker;
-use crate::network::{Done, Identity, Peer, Started};
+use crate::network::envelope::{around, decode_address, decode_principal, decode_response};
+use crate::network::{Done, Peer, Started};
 use crate::node::ChangeError;
-
-/// The version of the principal's encoding.
-const PRINCIPAL_VERSION: i16 = 0;
 
 impl Handle for EnvelopeRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
@@ -53,17 +49,6 @@ fn open(envelope: EnvelopeRequest, broker: &Arc<Broker>, outer: &Call) -> Result
     }
     let row = rows_on(call.listener).find(|row| row.key == call.key && row.versions(broker).contains(call.version));
     Ok((call.key, row.ok_or(ErrorCode::UnsupportedVersion)?.run(broker, call, reader, Some(&outer.peer))))
-}
-
-pub(super) fn decode_principal(bytes: Bytes) -> Option<Identity> {
-    let mut reader = Reader::new(bytes);
-    let version = reader.i16().ok()?;
-    let data = DefaultPrincipalData::decode(&mut reader, version).ok()?;
-    Some(Identity { principal: Principal::new(&data.r#type, &data.name), is_from_token: data.token_authenticated })
-}
-
-pub(super) fn decode_address(bytes: &[u8]) -> Option<IpAddr> {
-    <[u8; 4]>::try_from(bytes).map(IpAddr::from).or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from)).ok()
 }
 
 /// Puts a response into an envelope. NOT_CONTROLLER goes on the outside, where it makes the broker try the next
@@ -104,57 +89,4 @@ fn seal<R: Request>(request: &R, call: &Call) -> Result<EnvelopeRequest, EncodeE
     encode_request_header(&header, &mut writer)?;
     request.encode(&mut writer, call.version)?;
     around(writer.into_bytes(), &call.peer)
-}
-
-/// Returns the envelope for a client's frame without its length.
-pub(super) fn around(request_data: Bytes, client: &Peer) -> Result<EnvelopeRequest, EncodeError> {
-    let client_host_address = encode_address(client.address.ip());
-    Ok(EnvelopeRequest {
-        request_data,
-        request_principal: Some(encode_principal(&client.identity)?),
-        client_host_address,
-    })
-}
-
-fn encode_principal(identity: &Identity) -> Result<Bytes, EncodeError> {
-    let principal = DefaultPrincipalData {
-        r#type: identity.principal.kind().to_owned(),
-        name: identity.principal.name().to_owned(),
-        token_authenticated: identity.is_from_token,
-    };
-    let mut writer = Writer::new();
-    writer.i16(PRINCIPAL_VERSION);
-    principal.encode(&mut writer, PRINCIPAL_VERSION)?;
-    Ok(writer.into_bytes())
-}
-
-fn encode_address(address: IpAddr) -> Bytes {
-    match address.to_canonical() {
-        IpAddr::V4(address) => Bytes::copy_from_slice(&address.octets()),
-        IpAddr::V6(address) => Bytes::copy_from_slice(&address.octets()),
-    }
-}
-
-pub(crate) fn decode_response<R: Request>(bytes: Bytes, version: i16) -> Result<R::Response, DecodeError> {
-    let mut reader = Reader::new(bytes);
-    decode_response_header(&mut reader, R::API_KEY, version)?;
-    R::Response::decode(&mut reader, version)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_principal_starts_with_its_version() {
-        assert_eq!(&encode_principal(&Identity::anonymous()).unwrap()[..], b"\0\0\x05User\x0aANONYMOUS\0\0");
-    }
-
-    #[test]
-    fn an_address_has_4_or_16_bytes() {
-        for (sent, received) in [("10.1.2.3", "10.1.2.3"), ("::1", "::1"), ("::ffff:10.1.2.3", "10.1.2.3")] {
-            assert_eq!(decode_address(&encode_address(sent.parse().unwrap())), received.parse().ok());
-        }
-        assert_eq!(decode_address(&[1; 5]), None);
-    }
 }

@@ -13,18 +13,18 @@ use std::time::Duration;
 
 use authorizer::checks;
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use protocol::messages::api_versions_response::ApiVersion;
-use protocol::messages::{EnvelopeRequest, RequestHeader};
-use protocol::{
-    EncodeError, ErrorCode, Listener, Message, Reader, Request, Secret, Writer, decode_request_header,
-    encode_request_header,
-};
+use protocol::messages::{EnvelopeRequest, GetValueRequest, GetValueResponse};
+use protocol::{ErrorCode, Listener, Message, Reader, Secret, decode_request_header};
 use tokio::time::{Instant, sleep_until};
 
-pub(crate) use super::envelope::decode_response as decode;
-use super::{Call, Throttle, envelope, rows_on};
+use super::records::get_value;
+use super::{Call, Throttle, rows_on};
 use crate::membership::{pings, quorum_read};
+use crate::monitoring::inspection::Handlers;
 use crate::monitoring::{changes, sampling};
+use crate::network::envelope::{decode_address, decode_principal};
 use crate::network::{CloseReason, Done, Peer, Started};
 use crate::node::inspect::{BROKER_CLIENT_ID, INSPECT, InspectRequest, InspectResponse, Kind};
 use crate::partitions::scrub::peer_reads;
@@ -32,6 +32,29 @@ use crate::{Broker, lookups, points, schemas};
 
 /// The longest delay of a response because of a quota. A longer one would turn a completed change into a timeout.
 pub(super) const THROTTLE_MAX: Duration = Duration::from_secs(5);
+
+/// The handlers, as the viewers of this broker reach them.
+pub(crate) struct ViewerRequests;
+
+impl Handlers for ViewerRequests {
+    fn run<'a>(
+        &self,
+        broker: &'a Arc<Broker>,
+        viewer: Arc<Peer>,
+        frame: Bytes,
+    ) -> BoxFuture<'a, Result<Bytes, CloseReason>> {
+        Box::pin(run(broker, viewer, frame, None))
+    }
+
+    fn get_value<'a>(
+        &self,
+        broker: &'a Arc<Broker>,
+        viewer: Arc<Peer>,
+        request: &'a GetValueRequest,
+    ) -> BoxFuture<'a, GetValueResponse> {
+        Box::pin(get_value::of_viewer(broker, viewer, request))
+    }
+}
 
 /// Whether a call comes from a connection that another broker has opened for Inspect, as far as its header shows.
 pub(super) fn is_offered(broker: &Broker, call: &Call) -> bool {
@@ -86,47 +109,29 @@ async fn answer(broker: &Arc<Broker>, sender: &Peer, request: InspectRequest) ->
         kind @ (Kind::Lookups | Kind::HotKeys) => sampling::answer_positions(broker, kind, &request.payload),
         Kind::Repair => peer_reads::answer(&broker.node, &broker.partitions.served, request.payload).await,
         Kind::BaseSnapshot => peer_reads::answer_base_snapshot(&broker.partitions.served, request.payload),
-        Kind::SchemaFeed => schemas::feed::answer(broker, request.payload).await,
+        Kind::SchemaFeed => schemas::feed::answer(&broker.schemas, request.payload).await,
         Kind::SchemaWrite => {
             let (client, request) = open(request.payload, sender).ok_or(ErrorCode::InvalidRequest)?;
-            schemas::answer_forwarded(broker, client, &request).await.ok_or(ErrorCode::InvalidRequest)
+            schemas::answer_forwarded(&broker.schemas, client, &request).await.ok_or(ErrorCode::InvalidRequest)
         }
-        Kind::Values => lookups::answer(broker, request.payload).await,
-        Kind::Point => points::answer(broker, request.broker_id, request.payload).await,
+        Kind::Values => lookups::answer(&broker.lookups, request.payload).await,
+        Kind::Point => points::answer(&broker.points, request.broker_id, request.payload).await,
         Kind::MetadataEnd => quorum_read::answer_metadata_end(&broker.node, &request.payload),
         Kind::Ping => pings::answer(&broker.node, &broker.membership, &request),
         Kind::Changes => changes::notes_after(broker, &request.payload),
     }
 }
 
-/// Encodes a request of the console as a frame without its length.
-pub(crate) fn encode<R: Request>(request: &R, version: i16, client_id: &str) -> Result<Bytes, EncodeError> {
-    let client_id = Some(client_id.to_owned());
-    let header =
-        RequestHeader { request_api_key: R::API_KEY.0, request_api_version: version, correlation_id: 0, client_id };
-    let mut writer = Writer::new();
-    encode_request_header(&header, &mut writer)?;
-    request.encode(&mut writer, version)?;
-    Ok(writer.into_bytes())
-}
-
-/// Adds the principal and the address of a viewer to a frame.
-pub(crate) fn seal(frame: Bytes, viewer: &Peer) -> Result<Bytes, EncodeError> {
-    let mut writer = Writer::new();
-    envelope::around(frame, viewer)?.encode(&mut writer, 0)?;
-    Ok(writer.into_bytes())
-}
-
 fn open(payload: Bytes, sender: &Peer) -> Option<(Arc<Peer>, Bytes)> {
     let sealed = EnvelopeRequest::decode(&mut Reader::new(payload), 0).ok()?;
-    let identity = envelope::decode_principal(sealed.request_principal?)?;
-    let address = SocketAddr::new(envelope::decode_address(&sealed.client_host_address)?, 0);
+    let identity = decode_principal(sealed.request_principal?)?;
+    let address = SocketAddr::new(decode_address(&sealed.client_host_address)?, 0);
     Some((Arc::new(Peer::without_connection(address, sender.listener, identity)), sealed.request_data))
 }
 
 /// Runs the request of a viewer, and returns the frame of its response without the length.
 /// `forwarder` is the broker of the console.
-pub(crate) async fn run(
+async fn run(
     broker: &Arc<Broker>,
     viewer: Arc<Peer>,
     frame: Bytes,

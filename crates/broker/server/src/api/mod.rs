@@ -94,7 +94,6 @@ use cluster_view::ClusterView;
 use finished::{RequestInfo, Ticket};
 use guards::Guard;
 use lists::{Estimator, Listing, OFFSET_WEIGHTS, SETTINGS_BYTES, WEIGHTS};
-pub(crate) use records::get_value;
 use records::produce;
 use security::sasl;
 use telemetry::client_metrics::{Client, ClientMetrics};
@@ -102,7 +101,6 @@ use throttling::Throttle;
 use topics::automatic_topics::CreationFailures;
 
 use crate::Broker;
-use crate::coordinators::share::deliveries::Deliveries;
 use crate::membership::active_controller;
 use crate::network::{
     CloseReason, Done, FileSlice, Finish, Held, Notes, Peer, Pending, Refusal, Response, Role, Service, Shortage,
@@ -698,7 +696,7 @@ impl Service for Requests {
         self.broker.meters.connections_changed(peer.listener, -1);
         self.broker.api.client_metrics.forget_connection(peer.connection_id);
         self.broker.partitions.fetch_sessions.disconnect(peer.connection_id);
-        Deliveries::with_sessions(&self.broker, |sessions| sessions.disconnect(peer.connection_id));
+        self.broker.coordinators.deliveries.with_sessions(|sessions| sessions.disconnect(peer.connection_id));
         if self.broker.node.listener_kind(peer.listener) == Listener::Controller {
             active_controller::connection_closed(&self.broker.node, &self.broker.membership, peer.connection_id);
         }

@@ -107,7 +107,7 @@ async fn scrub(broker: &Broker, call: &Call, query: &[u8]) -> Result<Bytes, Erro
     let selects = |topic: &str, partition| {
         query.selects(topic, partition) && access.allows_operation(Operation::Describe, ResourceType::Topic, topic)
     };
-    let Partitions { scrub, served, .. } = &broker.partitions;
+    let Partitions { scrub, served, .. } = &*broker.partitions;
     let report = run_blocking(|| scrub.answer(&broker.node, served, &query, selects));
     serde_json::to_vec(&report).map(Bytes::from).map_err(|_| ErrorCode::UnknownServerError)
 }

@@ -1,4 +1,4 @@
-//! The coordinators of groups, transactions and share groups. They store their state in internal topics.
+//! Layer 8: the coordinators of groups, transactions and share groups. They store their state in internal topics.
 //!
 //! The handlers in `api` call the coordinators, never the reverse.
 //!
@@ -21,15 +21,15 @@ use std::sync::Arc;
 use coordinator::share_state::ShareCoordinatorState;
 
 use groups::{Groups, RegexResolver};
-use share::StateChannel;
 use share::coordinators::ShareStates;
-use share::dead_letters::DeadLetters;
 use share::deliveries::Deliveries;
+use share::persister::Persister;
 use topic_creation::TopicCreations;
 use transactions::producer_ids::ProducerIds;
 use transactions::{HangingTransactions, Transactions};
 
 use crate::node::Node;
+use crate::partitions::Partitions;
 use crate::security::client_state::ClientState;
 
 /// All coordinators of a broker, and the state of the tasks that work for them.
@@ -43,43 +43,51 @@ pub(crate) struct Coordinators {
     /// Lists of transactions with a regular expression take turns, so that they use at most one core.
     pattern_turn: tokio::sync::Mutex<()>,
     pub(crate) share_states: Arc<ShareStates>,
-    share_state_channel: StateChannel,
-    pub(crate) deliveries: Deliveries,
-    pub(crate) dead_letters: DeadLetters,
-    pub(crate) topic_creations: TopicCreations,
+    persister: Arc<Persister>,
+    pub(crate) deliveries: Arc<Deliveries>,
+    pub(crate) topic_creations: Arc<TopicCreations>,
 }
 
 impl Coordinators {
     /// Creates the coordinators without a partition. The publisher assigns the partitions.
-    pub(crate) fn new(node: &Node, client_state: &ClientState) -> Coordinators {
+    pub(crate) fn new(node: &Arc<Node>, partitions: &Arc<Partitions>, client_state: &ClientState) -> Coordinators {
         let config = node.config();
         let host = &node.host;
+
+        let groups = Arc::new(Groups::limited(
+            host.clone(),
+            groups::empty_state(&config),
+            config.offsets_topic.partitions,
+            Some(Arc::clone(&client_state.groups)),
+        ));
+        let transactions = Arc::new(Transactions::limited(
+            host.clone(),
+            transactions::empty_state(),
+            config.transaction_topic.partitions,
+            Some(Arc::clone(&client_state.transactional_ids)),
+        ));
+        let share_states = Arc::new(ShareStates::new(
+            host.clone(),
+            ShareCoordinatorState::new(config.share_topic.clone()),
+            config.share_topic.partitions,
+        ));
+
+        let topic_creations = Arc::new(TopicCreations::default());
+        let persister = Arc::new(Persister::new(node, &share_states, &topic_creations));
+        let deliveries =
+            Deliveries::new(node, partitions, &groups, &persister, &topic_creations, &client_state.share_sessions);
+
         Coordinators {
-            groups: Arc::new(Groups::limited(
-                host.clone(),
-                groups::empty_state(&config),
-                config.offsets_topic.partitions,
-                Some(Arc::clone(&client_state.groups)),
-            )),
+            groups,
             regex_resolver: Default::default(),
-            transactions: Arc::new(Transactions::limited(
-                host.clone(),
-                transactions::empty_state(),
-                config.transaction_topic.partitions,
-                Some(Arc::clone(&client_state.transactional_ids)),
-            )),
+            transactions,
             producer_ids: Default::default(),
             hanging_transactions: Default::default(),
             pattern_turn: Default::default(),
-            share_states: Arc::new(ShareStates::new(
-                host.clone(),
-                ShareCoordinatorState::new(config.share_topic.clone()),
-                config.share_topic.partitions,
-            )),
-            share_state_channel: Default::default(),
-            deliveries: Default::default(),
-            dead_letters: Default::default(),
-            topic_creations: Default::default(),
+            share_states,
+            persister,
+            deliveries: Arc::new(deliveries),
+            topic_creations,
         }
     }
 

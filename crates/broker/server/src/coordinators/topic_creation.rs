@@ -9,7 +9,7 @@ use protocol::messages::create_topics_request::CreatableTopic;
 use protocol::messages::create_topics_response::CreatableTopicResult;
 use protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
 
-use crate::Broker;
+use crate::meters::LogLimiter;
 use crate::node::{ChangeError, Node, internal_topics};
 
 /// The limit for topics that wait for a controller on another node. Clients request further topics again.
@@ -17,9 +17,16 @@ const FORWARDED_MAX: usize = 1_000;
 pub(crate) const TIMEOUT_MS: i32 = 30_000;
 
 /// The topics whose creation this broker has forwarded, until the response arrives.
-#[derive(Default)]
 pub(crate) struct TopicCreations {
     forwarded: Mutex<BTreeSet<String>>,
+    /// Limits how often the broker logs that it cannot create a topic automatically.
+    warnings: LogLimiter,
+}
+
+impl Default for TopicCreations {
+    fn default() -> TopicCreations {
+        TopicCreations { forwarded: Mutex::default(), warnings: LogLimiter::each_minute() }
+    }
 }
 
 impl TopicCreations {
@@ -37,18 +44,18 @@ impl TopicCreations {
 
 /// Starts to create a topic that this broker needs, unless that is in progress.
 /// The caller waits for the metadata, and calls again.
-pub(crate) fn request_topic(broker: &Arc<Broker>, topic: CreatableTopic) {
-    let Some(name) = broker.coordinators.topic_creations.claim(vec![topic.name.clone()]).pop() else { return };
+pub(crate) fn request_topic(node: &Arc<Node>, creations: &Arc<TopicCreations>, topic: CreatableTopic) {
+    let Some(name) = creations.claim(vec![topic.name.clone()]).pop() else { return };
     let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: TIMEOUT_MS, validate_only: false };
-    let broker = Arc::clone(broker);
+    let node = Arc::clone(node);
+    let creations = Arc::clone(creations);
     tokio::spawn(async move {
-        if !broker.node.is_active_controller() {
-            log_failures(&broker, &send(&broker.node, &request).await);
-        } else if let Ok(response) = broker.node.change(|context, _| controller::create_topics(context, &request)).await
-        {
-            log_failures(&broker, &response);
+        if !node.is_active_controller() {
+            log_failures(&node, &creations, &send(&node, &request).await);
+        } else if let Ok(response) = node.change(|context, _| controller::create_topics(context, &request)).await {
+            log_failures(&node, &creations, &response);
         }
-        broker.coordinators.topic_creations.release(&name);
+        creations.release(&name);
     });
 }
 
@@ -74,9 +81,9 @@ pub(crate) fn refused(
     CreateTopicsResponse { topics: request.topics.iter().map(refused).collect(), ..Default::default() }
 }
 
-pub(crate) fn log_failures(broker: &Broker, response: &CreateTopicsResponse) {
+pub(crate) fn log_failures(node: &Node, creations: &TopicCreations, response: &CreateTopicsResponse) {
     for topic in response.topics.iter().filter(|topic| has_failed(topic)) {
-        log_uncreated(broker, topic);
+        log_uncreated(node, creations, topic);
     }
 }
 
@@ -85,8 +92,8 @@ pub(crate) fn has_failed(topic: &CreatableTopicResult) -> bool {
 }
 
 /// Clients request a missing topic again and again, and may wait for it without an error.
-fn log_uncreated(broker: &Broker, topic: &CreatableTopicResult) {
-    if broker.meters.uncreated_topics.admit(broker.node.host.clock.monotonic()).is_none() {
+fn log_uncreated(node: &Node, creations: &TopicCreations, topic: &CreatableTopicResult) {
+    if creations.warnings.admit(node.host.clock.monotonic()).is_none() {
         return;
     }
     let needs_brokers = topic.error_code == ErrorCode::InvalidReplicationFactor.code();

@@ -168,18 +168,28 @@ impl Assembly<'_> {
             stopping: scheduler.canceled(Phase::Broker),
             scheduler,
         });
+
         let security = Security::new(&node, certificates, logins, audit);
         let producers = ProducerMemory::new(Arc::clone(&security.client_state.producer_ids));
+        let membership = Arc::new(Membership::new(incarnation));
+        let partitions = Arc::new(Partitions::new(&node, &directories, &security.client_state));
+        let coordinators = Arc::new(Coordinators::new(&node, &partitions, &security.client_state));
+        let authorizer = security.authorizer.clone();
+        let parser = options.schema_parser.clone();
+        let schemas = Arc::new(Schemas::new(&node, &membership, &partitions, &coordinators.groups, authorizer, parser));
+        let lookups = Arc::new(Lookups::new(&node, &membership, &partitions, &schemas, options.key_decoder.clone()));
+        let points = Arc::new(Points::new(&node, &membership, &partitions, &coordinators));
+
         Broker {
             log_dirs: Arc::new(LogDirs { directories, producers }),
-            membership: Arc::new(Membership::new(incarnation)),
-            partitions: Partitions::new(&node, &security.client_state),
-            coordinators: Coordinators::new(&node, &security.client_state),
-            schemas: Schemas::new(options.schema_parser.clone()),
-            lookups: Lookups::new(options.key_decoder.clone()),
-            points: Points::default(),
-            monitoring: Monitoring::new(&node.host, options.console.is_some()),
-            meters: Meters::new(node.listeners.len(), Tracer::start(&node)),
+            membership,
+            partitions,
+            coordinators,
+            schemas,
+            lookups,
+            points,
+            monitoring: Monitoring::new(&node.host, options.console.is_some(), &api::inspect::ViewerRequests),
+            meters: Arc::new(Meters::new(node.listeners.len(), Tracer::start(&node))),
             api: ApiState::default(),
             security,
             node,

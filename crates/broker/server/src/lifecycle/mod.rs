@@ -30,6 +30,8 @@ use storage::{Cleaner, Log, LogDirOptions};
 use tokio::sync::Notify;
 
 use crate::lifecycle::publisher::Queue;
+use crate::lifecycle::replacement::Replacement;
+use crate::lookups::KeyDecoder;
 use crate::membership::assignments;
 use crate::membership::heartbeats::Heartbeats;
 use crate::monitoring::http::{self, Console, HttpListener};
@@ -38,7 +40,7 @@ use crate::monitoring::status::BrokerStatus;
 use crate::network::Network;
 use crate::node::Shutdown;
 use crate::node::loggers::Loggers;
-use crate::{Broker, Replacement, api};
+use crate::{Broker, api};
 
 /// Options of a broker that are not part of its configuration.
 #[derive(Clone, Debug, Default)]
@@ -67,7 +69,7 @@ pub struct ServerOptions {
     /// Parses the schemas of the registry, outside of this process. Without it, the registry accepts no schema.
     pub schema_parser: Option<Arc<dyn registry::Parser>>,
     /// Decodes the keys of topics with `yeoul.get.enable`. Without it, a key with a schema id counts as bytes.
-    pub key_decoder: Option<Arc<dyn crate::KeyDecoder>>,
+    pub key_decoder: Option<Arc<dyn KeyDecoder>>,
 }
 
 /// A running node.

@@ -265,7 +265,7 @@ impl Server {
         access::warn_at_start(&broker.node, broker.security.authorizer.as_deref());
         // The other brokers of a cluster may register later.
         if broker.node.quorum.is_only_voter() {
-            group_replicas::warn_at_start(&broker);
+            group_replicas::warn_at_start(&broker.node);
         }
         self.movers = Mover::start(&broker.node, &broker.log_dirs.directories, &broker.partitions.moves)?;
         retention::start(&broker.node, self.log_dirs());
@@ -282,18 +282,22 @@ impl Server {
         if !broker.node.is_witness() {
             self.queue.watch_tier(&broker.node, &broker.partitions);
             crate::partitions::tier::leader::start(&broker.node, &broker.partitions);
-            crate::coordinators::groups::backup::start(&broker);
-            crate::points::start(&broker);
-            crate::lookups::start(&broker);
-            jobs.spawn("schema-backup", Phase::Broker, crate::schemas::backup::run(Arc::clone(&broker)));
+            crate::coordinators::groups::backup::start(&broker.node, &broker.partitions, &broker.coordinators.groups);
+            crate::points::start(&broker.points);
+            crate::lookups::start(&broker.lookups);
+            jobs.spawn("schema-backup", Phase::Broker, crate::schemas::backup::run(Arc::clone(&broker.schemas)));
             if broker.node.config().monitoring.registry_listener.is_some() {
-                crate::schemas::follower::start(&broker);
+                crate::schemas::follower::start(&broker.schemas);
             }
         }
-        crate::coordinators::groups::start(&broker);
-        crate::coordinators::groups::growth::start(&broker);
-        transactions::start(&broker);
-        crate::coordinators::share::coordinators::start(&broker);
+        crate::coordinators::groups::start(&broker.node, &broker.meters, &broker.coordinators);
+        crate::coordinators::groups::growth::start(&broker.node, &broker.partitions);
+        transactions::start(&broker.node, &broker.meters, &broker.partitions, &broker.coordinators);
+        crate::coordinators::share::coordinators::start(
+            &broker.node,
+            &broker.partitions,
+            &broker.coordinators.share_states,
+        );
         if self.console_url().is_some() {
             sampling::start(&broker);
         }

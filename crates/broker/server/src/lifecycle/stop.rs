@@ -54,7 +54,8 @@ impl Server {
     async fn stop_broker(&mut self) {
         let broker = Arc::clone(&self.broker);
         let Some(heartbeats) = self.heartbeats.take() else { return self.stop_serving().await };
-        last_upload::run(&broker.node, &broker.partitions.tier, Box::pin(crate::points::take_last(&broker))).await;
+        last_upload::run(&broker.node, &broker.partitions.tier, Box::pin(crate::points::take_last(&broker.points)))
+            .await;
         if single_node::is_single(&broker.node) {
             self.shutdown.stop(Phase::Heartbeats).await;
             self.stop_serving().await;

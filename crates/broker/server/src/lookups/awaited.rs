@@ -9,10 +9,11 @@ use config::keys::broker::YEOUL_CONSOLE_REGISTRY_URL;
 use registry::subject::Relation;
 use registry::wire::SchemaId;
 
+use super::Lookups;
 use super::keys::OwnRegistry;
 use crate::membership::quorum_read::confirm_metadata;
+use crate::schemas;
 use crate::schemas::feed::Bookmark;
-use crate::{Broker, schemas};
 
 /// The nodes of a tree can be half empty.
 const ENTRY_BYTES: usize = 2 * size_of::<AwaitedSchema>();
@@ -67,16 +68,16 @@ impl Awaited {
 
 /// Returns awaited schemas that the registry has. The list is empty only if none has arrived before this call.
 pub(super) async fn arrivals(
-    broker: &Arc<Broker>,
+    lookups: &Arc<Lookups>,
     topic: &str,
     mut all: Vec<&mut Awaited>,
 ) -> Result<Vec<AwaitedSchema>, String> {
-    let Some(decoder) = &broker.lookups.decoder else { return Ok(Vec::new()) };
-    let registry = OwnRegistry::of(broker);
+    let Some(decoder) = &lookups.decoder else { return Ok(Vec::new()) };
+    let registry = OwnRegistry::of(lookups);
     let config = registry.config();
     let position = match config.get(YEOUL_CONSOLE_REGISTRY_URL).as_deref() {
         Some("none") => return Ok(Vec::new()),
-        Some("") | None => match own_position(broker, &registry).await? {
+        Some("") | None => match own_position(lookups, &registry).await? {
             None => return Ok(Vec::new()),
             position => position,
         },
@@ -99,13 +100,13 @@ pub(super) async fn arrivals(
 }
 
 /// Returns the end of the topic `_schemas`, if it exists.
-async fn own_position(broker: &Arc<Broker>, registry: &OwnRegistry) -> Result<Option<Bookmark>, String> {
+async fn own_position(lookups: &Arc<Lookups>, registry: &OwnRegistry) -> Result<Option<Bookmark>, String> {
     if !registry.exists() {
         // Another broker can have created the topic a moment ago.
-        confirm_metadata(&broker.node, &broker.membership).await.map_err(|obstacle| obstacle.reason)?;
+        confirm_metadata(&lookups.node, &lookups.membership).await.map_err(|obstacle| obstacle.reason)?;
     }
     if !registry.exists() {
         return Ok(None);
     }
-    Ok(schemas::catch_up(broker).await.map_err(|error| error.to_string())?.position)
+    Ok(schemas::catch_up(&lookups.schemas).await.map_err(|error| error.to_string())?.position)
 }

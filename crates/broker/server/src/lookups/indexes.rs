@@ -14,8 +14,7 @@ use protocol::messages::{RoundFinding, RoundKey};
 use super::keys::Keys;
 use super::pools::owner;
 use super::replica_index::{Outcome, ReplicaIndex, Source};
-use super::{IndexedTopic, is_enabled, needs_index, newest_metadata, note_progress};
-use crate::Broker;
+use super::{IndexedTopic, Lookups, is_enabled, needs_index, newest_metadata, note_progress};
 use crate::node::Retry;
 use crate::partitions::Partition;
 use crate::security::Turn;
@@ -50,30 +49,30 @@ pub(super) struct Indexes {
 }
 
 /// Keeps the indexes near the ends of their logs, until the topic or its setting is gone.
-pub(super) async fn follow(broker: &Arc<Broker>, topic: &IndexedTopic) {
+pub(super) async fn follow(lookups: &Arc<Lookups>, topic: &IndexedTopic) {
     let mut pause = PAUSE;
     let mut warnings = PAUSE;
     loop {
-        let newest = newest_metadata(&broker.node);
+        let newest = newest_metadata(&lookups.node);
         let known = newest.image.topics.by_id(topic.id).filter(|it| is_enabled(&newest.image, &it.name));
         let Some(known) = known else { return };
-        let due = topic.indexes.lock().await.due_partitions(broker, known);
+        let due = topic.indexes.lock().await.due_partitions(lookups, known);
         let mut is_loading = false;
         let mut failure = None;
         let mut failing_since_ms = BTreeMap::new();
         for partition in due {
             let number = partition.log.id().partition;
-            match step(broker, topic, partition).await {
+            match step(lookups, topic, partition).await {
                 Ok(is_done) => {
                     is_loading |= !is_done;
                     if topic.is_loading.load(Ordering::Relaxed) {
-                        note_progress(broker);
+                        note_progress(lookups);
                     }
                 }
                 Err(error) => {
                     failure = Some(format!("partition {number}: {error}"));
                     let since_ms = topic.failing_since_ms.lock().get(&number).copied();
-                    failing_since_ms.insert(number, since_ms.unwrap_or_else(|| broker.node.host.clock.uptime_ms()));
+                    failing_since_ms.insert(number, since_ms.unwrap_or_else(|| lookups.node.host.clock.uptime_ms()));
                 }
             }
         }
@@ -92,13 +91,13 @@ pub(super) async fn follow(broker: &Arc<Broker>, topic: &IndexedTopic) {
     }
 }
 
-async fn step(broker: &Arc<Broker>, topic: &IndexedTopic, partition: Arc<Partition>) -> Outcome<bool> {
-    let _thread = broker.lookups.pools.steps.take(&owner(&broker.node, &topic.name)).await;
-    let turn = broker.lookups.turns.acquire().await?;
+async fn step(lookups: &Arc<Lookups>, topic: &IndexedTopic, partition: Arc<Partition>) -> Outcome<bool> {
+    let _thread = lookups.pools.steps.take(&owner(&lookups.node, &topic.name)).await;
+    let turn = lookups.turns.acquire().await?;
     let mut work = pin!(async {
         let mut indexes = Arc::clone(&topic.indexes).lock_owned().await;
-        let broker = Arc::clone(broker);
-        tasks::spawn_blocking(move || indexes.advance(&broker, &partition)).await
+        let lookups = Arc::clone(lookups);
+        tasks::spawn_blocking(move || indexes.advance(&lookups, &partition)).await
     });
     if let Ok(outcome) = tokio::time::timeout(TURN_DURATION_MAX, &mut work).await {
         return outcome?;
@@ -108,8 +107,8 @@ async fn step(broker: &Arc<Broker>, topic: &IndexedTopic, partition: Arc<Partiti
 }
 
 impl Indexes {
-    pub(super) fn new(broker: &Broker, topic: &Topic) -> Indexes {
-        let keys = Keys::new(&topic.name, &*broker.node.host.random);
+    pub(super) fn new(lookups: &Lookups, topic: &Topic) -> Indexes {
+        let keys = Keys::new(&topic.name, &*lookups.node.host.random);
         Indexes {
             topic_id: topic.id,
             keys,
@@ -122,10 +121,10 @@ impl Indexes {
     }
 
     /// Discards the indexes if a missing key schema has arrived, because they have hashed its keys as bytes.
-    fn check_missing_schemas(&mut self, broker: &Arc<Broker>) -> Result<(), Obstacle> {
+    fn check_missing_schemas(&mut self, lookups: &Arc<Lookups>) -> Result<(), Obstacle> {
         let awaited = self.replicas.values_mut().map(|replica| &mut replica.awaited);
         let awaited: Vec<_> = awaited.filter(|it| !it.is_empty()).collect();
-        if !awaited.is_empty() && self.keys.note_arrivals(broker, awaited)? {
+        if !awaited.is_empty() && self.keys.note_arrivals(lookups, awaited)? {
             self.clear();
             return Err("a key schema has arrived, so the index loads again".into());
         }
@@ -139,16 +138,16 @@ impl Indexes {
     }
 
     /// Returns the partitions with work, and starts a rebuild that is due. Never waits for the disk.
-    fn due_partitions(&mut self, broker: &Broker, known: &Topic) -> Vec<Arc<Partition>> {
+    fn due_partitions(&mut self, lookups: &Lookups, known: &Topic) -> Vec<Arc<Partition>> {
         if self.keys.has_lost_schema {
             self.clear();
         }
-        let served = &broker.partitions.served;
-        let is_assigned = |number| known.partition(number).is_some_and(|it| it.replicas.contains(&broker.node.id));
+        let served = &lookups.partitions.served;
+        let is_assigned = |number| known.partition(number).is_some_and(|it| it.replicas.contains(&lookups.node.id));
         self.replicas.retain(|number, _| is_assigned(*number));
         self.rebuild.take_if(|(number, _)| !is_assigned(*number) || served.in_any_role(known.id, *number).is_none());
-        self.obey_budget(broker);
-        let uptime_ms = broker.node.host.clock.uptime_ms();
+        self.obey_budget(lookups);
+        let uptime_ms = lookups.node.host.clock.uptime_ms();
         let mut due = served.of_topic(known.id);
         due.retain(|it| self.eviction.is_none() && is_assigned(it.log.id().partition) && self.plan(it, uptime_ms));
         due
@@ -173,10 +172,10 @@ impl Indexes {
     }
 
     /// Does a limited part of a partition's work. Returns whether none is left.
-    fn advance(&mut self, broker: &Arc<Broker>, partition: &Partition) -> Outcome<bool> {
+    fn advance(&mut self, lookups: &Arc<Lookups>, partition: &Partition) -> Outcome<bool> {
         let number = partition.log.id().partition;
         let Some(replica) = self.replicas.get_mut(&number) else { return Ok(true) };
-        let mut source = Source { broker, partition, keys: &mut self.keys, large_turn: &mut self.large_turn };
+        let mut source = Source { lookups, partition, keys: &mut self.keys, large_turn: &mut self.large_turn };
         let mut is_done = replica.catch_up(&mut source)?;
         if let Some((_, next)) = self.rebuild.as_mut().filter(|(rebuilt, _)| *rebuilt == number) {
             if next.catch_up(&mut source)? {
@@ -186,22 +185,22 @@ impl Indexes {
             // Another partition can wait for its rebuild.
             is_done = false;
         }
-        self.obey_budget(broker);
+        self.obey_budget(lookups);
         Ok(is_done)
     }
 
-    fn obey_budget(&mut self, broker: &Broker) {
-        let bytes_max = broker.lookups.bytes_max(&broker.node);
+    fn obey_budget(&mut self, lookups: &Lookups) {
+        let bytes_max = lookups.bytes_max(&lookups.node);
         let mut bytes = self.keys.bytes() + self.replicas.values().map(ReplicaIndex::bytes).sum::<usize>();
-        let room = broker.lookups.budget.lock().room(self.topic_id, bytes_max);
+        let room = lookups.budget.lock().room(self.topic_id, bytes_max);
         self.spare_bytes = room.saturating_sub(bytes);
         self.rebuild.take_if(|(_, next)| next.bytes() > self.spare_bytes);
         bytes += self.rebuild.as_ref().map_or(0, |(_, next)| next.bytes());
-        let uptime_ms = broker.node.host.clock.uptime_ms();
-        let owner = owner(&broker.node, &self.keys.topic);
-        let mut budget = broker.lookups.budget.lock();
+        let uptime_ms = lookups.node.host.clock.uptime_ms();
+        let owner = owner(&lookups.node, &self.keys.topic);
+        let mut budget = lookups.budget.lock();
         // A round can outlast the job, which has then removed the topic from the budget.
-        if !needs_index(&broker.node, self.topic_id) {
+        if !needs_index(&lookups.node, self.topic_id) {
             return;
         }
         if budget.admit(self.topic_id, owner, bytes, bytes_max, uptime_ms) {
@@ -226,15 +225,15 @@ impl Indexes {
     /// Returns what the partitions have of the first keys. Blocks on the disk.
     pub(super) fn find(
         &mut self,
-        broker: &Arc<Broker>,
+        lookups: &Arc<Lookups>,
         led: &[Arc<Partition>],
         keys: &[RoundKey],
     ) -> Result<Vec<RoundFinding>, Obstacle> {
         // Rounds also add keys, and the job can be waiting for a thread.
-        self.obey_budget(broker);
+        self.obey_budget(lookups);
         self.eviction.clone().map_or(Ok(()), Err)?;
 
-        let findings = self.find_keys(broker, led, keys);
+        let findings = self.find_keys(lookups, led, keys);
         // Until now, the turn has also covered the copies of large records.
         self.large_turn = None;
         findings
@@ -242,17 +241,17 @@ impl Indexes {
 
     fn find_keys(
         &mut self,
-        broker: &Arc<Broker>,
+        lookups: &Arc<Lookups>,
         led: &[Arc<Partition>],
         keys: &[RoundKey],
     ) -> Result<Vec<RoundFinding>, Obstacle> {
-        self.with_each(broker, led, ReplicaIndex::make_current)?;
-        self.check_missing_schemas(broker)?;
+        self.with_each(lookups, led, ReplicaIndex::make_current)?;
+        self.check_missing_schemas(lookups)?;
         let mut findings = Vec::new();
         let mut read_bytes = 0;
         for key in keys {
             let mut found = RoundFinding::default();
-            found.obstacle = self.find_key(broker, led, key, &mut found).err().unwrap_or_default();
+            found.obstacle = self.find_key(lookups, led, key, &mut found).err().unwrap_or_default();
             read_bytes += found.read_bytes;
             // A catch-up that has failed halfway can have passed a gap, so the other keys need a new round.
             let is_last = read_bytes >= ROUND_BYTES || !found.obstacle.is_empty();
@@ -262,7 +261,7 @@ impl Indexes {
             }
         }
         // The next leader's truncation can overtake the reads.
-        self.with_each(broker, led, |replica, source| {
+        self.with_each(lookups, led, |replica, source| {
             let is_intact = source.partition.check_still_leads().is_ok() && replica.describes(&source.partition.log);
             if is_intact { Ok(()) } else { Err("its leader is changing".into()) }
         })?;
@@ -271,7 +270,7 @@ impl Indexes {
 
     fn find_key(
         &mut self,
-        broker: &Arc<Broker>,
+        lookups: &Arc<Lookups>,
         led: &[Arc<Partition>],
         key: &RoundKey,
         found: &mut RoundFinding,
@@ -279,19 +278,19 @@ impl Indexes {
         if self.keys.has_header_ids && key.forms.iter().any(|form| form.is_exact) {
             return Err(NEEDS_TEXT.to_owned());
         }
-        let mut forms = self.keys.hash_forms(broker, key)?;
-        let (likely, doubtful) = self.keys.hash_readings(broker, key)?;
+        let mut forms = self.keys.hash_forms(lookups, key)?;
+        let (likely, doubtful) = self.keys.hash_readings(lookups, key)?;
         let mut indexes = self.replicas.values().map(|replica| &replica.index);
         if indexes.any(|index| index.newest(&doubtful, &[]).or(index.undecided(&doubtful)).is_some()) {
             return Err(NEEDS_BYTES.to_owned());
         }
         forms.extend(likely);
-        self.with_each(broker, led, |replica, source| replica.find(&forms, source, found))
+        self.with_each(lookups, led, |replica, source| replica.find(&forms, source, found))
     }
 
     fn with_each(
         &mut self,
-        broker: &Arc<Broker>,
+        lookups: &Arc<Lookups>,
         partitions: &[Arc<Partition>],
         mut work: impl FnMut(&mut ReplicaIndex, &mut Source<'_>) -> Outcome<()>,
     ) -> Result<(), String> {
@@ -299,7 +298,7 @@ impl Indexes {
             let number = partition.log.id().partition;
             work(
                 self.replicas.entry(number).or_default(),
-                &mut Source { broker, partition, keys: &mut self.keys, large_turn: &mut self.large_turn },
+                &mut Source { lookups, partition, keys: &mut self.keys, large_turn: &mut self.large_turn },
             )
             .map_err(|error| format!("partition {number} is unavailable: {error}"))?;
         }

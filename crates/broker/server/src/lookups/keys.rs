@@ -14,8 +14,9 @@ use protocol::records::RecordRef;
 use registry::subject::Relation;
 use registry::wire::{KEY_HEADER, SchemaId};
 
+use super::Lookups;
 use super::awaited::{Awaited, AwaitedSchema, arrivals};
-use crate::{Broker, schemas};
+use crate::schemas;
 
 /// A longer key counts as bytes. Its text can be 512 times as long, and would end the decoder at each attempt.
 const DECODED_BYTES_MAX: usize = 16 << 10;
@@ -79,13 +80,13 @@ pub enum KeyText {
 /// The cluster's schema registry, without a check of permissions.
 #[derive(Clone)]
 pub struct OwnRegistry {
-    broker: Weak<Broker>,
+    lookups: Weak<Lookups>,
     config: Arc<BrokerConfig>,
 }
 
 impl OwnRegistry {
-    pub(super) fn of(broker: &Arc<Broker>) -> OwnRegistry {
-        OwnRegistry { broker: Arc::downgrade(broker), config: broker.node.config() }
+    pub(super) fn of(lookups: &Arc<Lookups>) -> OwnRegistry {
+        OwnRegistry { lookups: Arc::downgrade(lookups), config: lookups.node.config() }
     }
 
     /// Returns the broker's settings, which can name another registry.
@@ -95,19 +96,19 @@ impl OwnRegistry {
 
     /// Whether this broker has `yeoul.registry.listener`, or the cluster has the topic `_schemas`.
     pub fn exists(&self) -> bool {
-        let has_topic = |it: Arc<Broker>| it.node.quorum.image().image.topics.by_name(registry::TOPIC).is_some();
-        self.config.monitoring.registry_listener.is_some() || self.broker.upgrade().is_some_and(has_topic)
+        let has_topic = |it: Arc<Lookups>| it.node.quorum.image().image.topics.by_name(registry::TOPIC).is_some();
+        self.config.monitoring.registry_listener.is_some() || self.lookups.upgrade().is_some_and(has_topic)
     }
 
     /// Returns the name of the share in which the decoding of a topic's keys counts.
     pub fn owner_of(&self, topic: &str) -> String {
-        self.broker.upgrade().map(|broker| super::pools::owner(&broker.node, topic)).unwrap_or_default()
+        self.lookups.upgrade().map(|lookups| super::pools::owner(&lookups.node, topic)).unwrap_or_default()
     }
 
     /// Answers a request that changes nothing. A status from 500 on means that the state is unknown.
     pub async fn read(&self, request: registry::Request) -> registry::Response {
-        match self.broker.upgrade() {
-            Some(broker) => schemas::read_as_broker(&broker, &request).await,
+        match self.lookups.upgrade() {
+            Some(lookups) => schemas::read_as_broker(&lookups.schemas, &request).await,
             None => registry::Response::error(503, "The broker has stopped"),
         }
     }
@@ -165,15 +166,15 @@ impl Keys {
     }
 
     /// Returns whether an awaited schema has arrived before this call. Blocks.
-    pub(super) fn note_arrivals(&mut self, broker: &Arc<Broker>, awaited: Vec<&mut Awaited>) -> Result<bool, String> {
-        let arrived = tasks::block_on(unless_stopping(broker, arrivals(broker, &self.topic, awaited)))?;
+    pub(super) fn note_arrivals(&mut self, lookups: &Arc<Lookups>, awaited: Vec<&mut Awaited>) -> Result<bool, String> {
+        let arrived = tasks::block_on(unless_stopping(lookups, arrivals(lookups, &self.topic, awaited)))?;
         let arrived = arrived.map_err(|why| format!("a key may need its schema: {why}"))?;
         self.arrived.extend(&arrived);
         Ok(!arrived.is_empty())
     }
 
     /// Fails if the hashes would miss the key's records. Can block on the decoder.
-    pub(super) fn hash_forms(&mut self, broker: &Arc<Broker>, key: &RoundKey) -> Result<Vec<KeyHash>, String> {
+    pub(super) fn hash_forms(&mut self, lookups: &Arc<Lookups>, key: &RoundKey) -> Result<Vec<KeyHash>, String> {
         if self.counts.needs_missing_schemas(key) {
             return Err(NEEDS_SCHEMAS.to_owned());
         }
@@ -181,7 +182,7 @@ impl Keys {
         if let [form] = &key.forms[..]
             && self.used_schemas.contains_key(&schema_id(&form.text, None))
         {
-            return self.hash_encoded(broker, EncodedKey::of(&form.text, None).as_slice(), &mut Awaited::default());
+            return self.hash_encoded(lookups, EncodedKey::of(&form.text, None).as_slice(), &mut Awaited::default());
         }
         Ok(key.forms.iter().map(|form| KeyHash::new(&self.secret, &form.text)).collect())
     }
@@ -194,13 +195,13 @@ impl Keys {
     /// Returns the hashes of the likely and of the doubtful [`Spellings::readings`]. Can block on the decoder.
     pub(super) fn hash_readings(
         &mut self,
-        broker: &Arc<Broker>,
+        lookups: &Arc<Lookups>,
         key: &RoundKey,
     ) -> Result<(Vec<KeyHash>, Vec<KeyHash>), String> {
         let mut likely = Vec::new();
         let mut doubtful = Vec::new();
         for form in &key.forms {
-            self.update_versions(broker, &form.text)?;
+            self.update_versions(lookups, &form.text)?;
             let readings = match form.is_exact {
                 // The bytes are the user's answer to a doubt.
                 true => Readings {
@@ -219,18 +220,18 @@ impl Keys {
     }
 
     /// The records alone do not suffice, because the request can have a version that only other leaders have seen.
-    fn update_versions(&mut self, broker: &Arc<Broker>, normal: &[u8]) -> Result<(), String> {
-        let Some(decoder) = &broker.lookups.decoder else { return Ok(()) };
+    fn update_versions(&mut self, lookups: &Arc<Lookups>, normal: &[u8]) -> Result<(), String> {
+        let Some(decoder) = &lookups.decoder else { return Ok(()) };
         let versions = &mut self.spellings.versions;
         let is_current = self.described_schemas == self.used_schemas.len() && !versions.is_surprised_by(normal);
         if is_current || !normal.starts_with(b"{") {
             return Ok(());
         }
 
-        let registry = OwnRegistry::of(broker);
+        let registry = OwnRegistry::of(lookups);
         let used = self.used_schemas.keys().flatten().copied().collect();
         let added =
-            tasks::block_on(unless_stopping(broker, decoder.add_versions(&registry, &self.topic, used, versions)))?;
+            tasks::block_on(unless_stopping(lookups, decoder.add_versions(&registry, &self.topic, used, versions)))?;
         added.map_err(|why| format!("a key needs the versions of its schema: {why}"))?;
         self.described_schemas = self.used_schemas.len();
         Ok(())
@@ -245,11 +246,11 @@ impl Keys {
     /// Returns the hashes of the first keys, at least one. Blocks until the decoder has answered.
     pub(super) fn hash_encoded(
         &mut self,
-        broker: &Arc<Broker>,
+        lookups: &Arc<Lookups>,
         keys: &[EncodedKey],
         awaited: &mut Awaited,
     ) -> Result<Vec<KeyHash>, String> {
-        let texts = tasks::block_on(decode(broker, &self.topic, keys, self.arrived.clone()))?;
+        let texts = tasks::block_on(decode(lookups, &self.topic, keys, self.arrived.clone()))?;
         let hashes = keys.iter().zip(texts).map(|(key, text)| self.hash_text(key, text, awaited)).collect();
         if self.has_lost_schema { Err("a key schema was deleted, so the index loads again".into()) } else { Ok(hashes) }
     }
@@ -311,22 +312,22 @@ impl KeyCounts {
 }
 
 async fn decode(
-    broker: &Arc<Broker>,
+    lookups: &Arc<Lookups>,
     topic: &str,
     keys: &[EncodedKey],
     arrived: BTreeSet<AwaitedSchema>,
 ) -> Result<Vec<KeyText>, String> {
-    let (Some(decoder), [_, ..]) = (&broker.lookups.decoder, keys) else { return Ok(vec![KeyText::Plain; keys.len()]) };
-    let registry = OwnRegistry::of(broker);
-    match unless_stopping(broker, decoder.decode(&registry, topic, keys, arrived)).await? {
+    let (Some(decoder), [_, ..]) = (&lookups.decoder, keys) else { return Ok(vec![KeyText::Plain; keys.len()]) };
+    let registry = OwnRegistry::of(lookups);
+    match unless_stopping(lookups, decoder.decode(&registry, topic, keys, arrived)).await? {
         Ok(texts) if (1..=keys.len()).contains(&texts.len()) => Ok(texts),
         Ok(_) => Err("the decoder has skipped a key".to_owned()),
         Err(why) => Err(format!("a key needs its schema from the registry: {why}")),
     }
 }
 
-async fn unless_stopping<T>(broker: &Broker, work: impl Future<Output = T>) -> Result<T, String> {
-    let mut stopping = broker.node.stopping.clone();
+async fn unless_stopping<T>(lookups: &Lookups, work: impl Future<Output = T>) -> Result<T, String> {
+    let mut stopping = lookups.node.stopping.clone();
     tokio::select! {
         biased;
         _ = stopping.wait_for(|stopping| *stopping) => Err("the broker is stopping".to_owned()),
@@ -335,7 +336,7 @@ async fn unless_stopping<T>(broker: &Broker, work: impl Future<Output = T>) -> R
 }
 
 /// Returns the normal forms that the key of a request selects.
-pub(super) async fn forms(broker: &Arc<Broker>, request: &GetValueRequest) -> Result<RoundKey, String> {
+pub(super) async fn forms(lookups: &Arc<Lookups>, request: &GetValueRequest) -> Result<RoundKey, String> {
     let text = if request.is_text { str::from_utf8(&request.key).ok() } else { None };
     let mut spellings = text.map_or_else(|| BTreeSet::from([request.key.to_vec()]), |it| Selector::new(it).literals);
     // The bytes of a large number can also be a schema id and another number.
@@ -343,7 +344,7 @@ pub(super) async fn forms(broker: &Arc<Broker>, request: &GetValueRequest) -> Re
         let encoded = Vec::from_iter(spellings.iter().filter_map(|bytes| EncodedKey::of(bytes, None)));
         for key in encoded.chunks(1) {
             if let Some(KeyText::Decoded(decoded, _)) =
-                decode(broker, &request.topic, key, BTreeSet::new()).await?.pop()
+                decode(lookups, &request.topic, key, BTreeSet::new()).await?.pop()
             {
                 spellings.insert(decoded.into_bytes());
             }

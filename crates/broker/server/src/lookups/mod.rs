@@ -1,4 +1,4 @@
-//! The current value of a key, for topics with `yeoul.get.enable`. The crate `lookup` has the rules.
+//! Layer 10: the current value of a key, for topics with `yeoul.get.enable`. The crate `lookup` has the rules.
 //!
 //! 1. Each such topic has its own job. It keeps an index for each local replica (`indexes`, `replica_index`).
 //! 2. A request turns its key into normal forms (`keys`), and waits for the topic's next round (`rounds`).
@@ -37,9 +37,11 @@ pub use request::is_large_record;
 pub(crate) use request::{get, refusal};
 pub(crate) use rounds::answer;
 
-use crate::Broker;
+use crate::membership::Membership;
 use crate::node::{Node, Phase};
+use crate::partitions::Partitions;
 use crate::partitions::replication::faults::of_log;
+use crate::schemas::Schemas;
 
 /// The shortest time between two searches for enabled topics. A lookup does not wait for them.
 const DISCOVERY_PAUSE: Duration = Duration::from_secs(1);
@@ -49,6 +51,10 @@ const STUCK_MS: i64 = 5000;
 
 /// The lookups of a broker.
 pub(crate) struct Lookups {
+    node: Arc<Node>,
+    membership: Arc<Membership>,
+    partitions: Arc<Partitions>,
+    schemas: Arc<Schemas>,
     topics: Mutex<BTreeMap<Uuid, Arc<IndexedTopic>>>,
     pools: pools::Pools,
     budget: Mutex<Budget>,
@@ -79,8 +85,18 @@ struct IndexedTopic {
 }
 
 impl Lookups {
-    pub(crate) fn new(decoder: Option<Arc<dyn KeyDecoder>>) -> Lookups {
+    pub(crate) fn new(
+        node: &Arc<Node>,
+        membership: &Arc<Membership>,
+        partitions: &Arc<Partitions>,
+        schemas: &Arc<Schemas>,
+        decoder: Option<Arc<dyn KeyDecoder>>,
+    ) -> Lookups {
         Lookups {
+            node: Arc::clone(node),
+            membership: Arc::clone(membership),
+            partitions: Arc::clone(partitions),
+            schemas: Arc::clone(schemas),
             topics: Mutex::default(),
             pools: pools::Pools::default(),
             budget: Mutex::default(),
@@ -106,10 +122,10 @@ impl Lookups {
 }
 
 /// Starts the job that finds the enabled topics.
-pub(crate) fn start(broker: &Arc<Broker>) {
-    broker.lookups.loads_began_ms.store(broker.node.host.clock.uptime_ms(), Ordering::Relaxed);
-    let owned = Arc::clone(broker);
-    broker.node.scheduler.spawn("lookup-discovery", Phase::Broker, async move {
+pub(crate) fn start(lookups: &Arc<Lookups>) {
+    lookups.loads_began_ms.store(lookups.node.host.clock.uptime_ms(), Ordering::Relaxed);
+    let owned = Arc::clone(lookups);
+    lookups.node.scheduler.spawn("lookup-discovery", Phase::Broker, async move {
         let served = &owned.partitions.served;
         let mut published = owned.node.published.clone();
         loop {
@@ -125,31 +141,31 @@ pub(crate) fn start(broker: &Arc<Broker>) {
 }
 
 /// Returns the number of topics for whose indexes a start still waits. A load that fails does not count.
-pub(crate) fn loading_count(broker: &Arc<Broker>) -> usize {
-    discover(broker);
-    let began_ms = broker.lookups.loads_began_ms.load(Ordering::Relaxed);
-    let advanced_ms = broker.lookups.loads_advanced_ms.load(Ordering::Relaxed);
-    if !lookup::start_awaits_loads(began_ms, advanced_ms, broker.node.host.clock.uptime_ms()) {
+pub(crate) fn loading_count(lookups: &Arc<Lookups>) -> usize {
+    discover(lookups);
+    let began_ms = lookups.loads_began_ms.load(Ordering::Relaxed);
+    let advanced_ms = lookups.loads_advanced_ms.load(Ordering::Relaxed);
+    if !lookup::start_awaits_loads(began_ms, advanced_ms, lookups.node.host.clock.uptime_ms()) {
         return 0;
     }
 
-    broker.lookups.topics.lock().values().filter(|topic| topic.is_loading.load(Ordering::Relaxed)).count()
+    lookups.topics.lock().values().filter(|topic| topic.is_loading.load(Ordering::Relaxed)).count()
 }
 
 /// Returns a fault for each replica whose topic has lost its index, and for each leader whose index is stuck.
-pub(crate) fn faults(broker: &Broker) -> Vec<ReplicaFault> {
-    let evicted = broker.lookups.budget.lock().evicted();
-    let replicas = evicted.into_iter().flat_map(|id| broker.partitions.served.of_topic(id));
-    let lost = replicas.map(|replica| of_log(&replica.log, Fault::LostIndex, broker.node.id));
+pub(crate) fn faults(lookups: &Lookups) -> Vec<ReplicaFault> {
+    let evicted = lookups.budget.lock().evicted();
+    let replicas = evicted.into_iter().flat_map(|id| lookups.partitions.served.of_topic(id));
+    let lost = replicas.map(|replica| of_log(&replica.log, Fault::LostIndex, lookups.node.id));
     let leaders =
-        stuck_partitions(broker).into_iter().filter_map(|(id, number)| broker.partitions.served.get(id, number));
-    lost.chain(leaders.map(|leader| of_log(&leader.log, Fault::StuckIndex, broker.node.id))).collect()
+        stuck_partitions(lookups).into_iter().filter_map(|(id, number)| lookups.partitions.served.get(id, number));
+    lost.chain(leaders.map(|leader| of_log(&leader.log, Fault::StuckIndex, lookups.node.id))).collect()
 }
 
-fn stuck_partitions(broker: &Broker) -> Vec<(Uuid, i32)> {
-    let uptime_ms = broker.node.host.clock.uptime_ms();
+fn stuck_partitions(lookups: &Lookups) -> Vec<(Uuid, i32)> {
+    let uptime_ms = lookups.node.host.clock.uptime_ms();
     let mut stuck = Vec::new();
-    for topic in broker.lookups.topics.lock().values() {
+    for topic in lookups.topics.lock().values() {
         let failing = topic.failing_since_ms.lock();
         let lasting = failing.iter().filter(|(_, since_ms)| uptime_ms - **since_ms >= STUCK_MS);
         stuck.extend(lasting.map(|(number, _)| (topic.id, *number)));
@@ -157,23 +173,23 @@ fn stuck_partitions(broker: &Broker) -> Vec<(Uuid, i32)> {
     stuck
 }
 
-fn discover(broker: &Arc<Broker>) {
-    let newest = newest_metadata(&broker.node);
+fn discover(lookups: &Arc<Lookups>) {
+    let newest = newest_metadata(&lookups.node);
     let image = &newest.image;
     let enabled = image.configs.of_type(ResourceType::TOPIC).filter(|it| is_enabled(image, &it.name));
     for topic in enabled.filter_map(|it| image.topics.by_name(&it.name)) {
-        indexed(broker, topic);
+        indexed(lookups, topic);
     }
 }
 
 /// Starts the job of a topic unless it runs. The job ends with the topic or its setting.
-fn indexed(broker: &Arc<Broker>, known: &Topic) -> Arc<IndexedTopic> {
-    let mut topics = broker.lookups.topics.lock();
+fn indexed(lookups: &Arc<Lookups>, known: &Topic) -> Arc<IndexedTopic> {
+    let mut topics = lookups.topics.lock();
     if let Some(topic) = topics.get(&known.id) {
         return Arc::clone(topic);
     }
     let (waiting, waiters) = mpsc::unbounded_channel();
-    let indexes = Arc::new(tokio::sync::Mutex::new(indexes::Indexes::new(broker, known)));
+    let indexes = Arc::new(tokio::sync::Mutex::new(indexes::Indexes::new(lookups, known)));
     let name = Arc::clone(&known.name);
     let topic = Arc::new(IndexedTopic {
         id: known.id,
@@ -183,24 +199,24 @@ fn indexed(broker: &Arc<Broker>, known: &Topic) -> Arc<IndexedTopic> {
         is_loading: true.into(),
         failing_since_ms: Mutex::default(),
     });
-    note_progress(broker);
+    note_progress(lookups);
     topics.insert(known.id, Arc::clone(&topic));
-    broker.node.scheduler.spawn("lookups", Phase::Broker, run(Arc::clone(broker), Arc::clone(&topic), waiters));
+    lookups.node.scheduler.spawn("lookups", Phase::Broker, run(Arc::clone(lookups), Arc::clone(&topic), waiters));
     topic
 }
 
-async fn run(broker: Arc<Broker>, topic: Arc<IndexedTopic>, waiters: mpsc::UnboundedReceiver<rounds::Waiter>) {
+async fn run(lookups: Arc<Lookups>, topic: Arc<IndexedTopic>, waiters: mpsc::UnboundedReceiver<rounds::Waiter>) {
     tokio::select! {
         biased;
-        () = indexes::follow(&broker, &topic) => {}
-        () = rounds::run(&broker, topic.id, waiters) => {}
+        () = indexes::follow(&lookups, &topic) => {}
+        () = rounds::run(&lookups, topic.id, waiters) => {}
     }
-    broker.lookups.budget.lock().remove(topic.id);
-    broker.lookups.topics.lock().remove(&topic.id);
+    lookups.budget.lock().remove(topic.id);
+    lookups.topics.lock().remove(&topic.id);
 }
 
-fn note_progress(broker: &Broker) {
-    broker.lookups.loads_advanced_ms.store(broker.node.host.clock.uptime_ms(), Ordering::Relaxed);
+fn note_progress(lookups: &Lookups) {
+    lookups.loads_advanced_ms.store(lookups.node.host.clock.uptime_ms(), Ordering::Relaxed);
 }
 
 /// Whether a topic still exists, and still has lookups.

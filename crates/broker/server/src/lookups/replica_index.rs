@@ -11,9 +11,8 @@ use storage::{DECOMPRESSED_BYTES_MAX, ErasedTopic, Log, ReadError, ReadLimit, Re
 
 use super::awaited::Awaited;
 use super::keys::{EncodedKey, Keys};
-use super::needs_index;
 use super::pools::{SMALL_BATCH_BYTES, owner};
-use crate::Broker;
+use super::{Lookups, needs_index};
 use crate::partitions::Partition;
 use crate::security::Turn;
 
@@ -33,7 +32,7 @@ pub(super) type Outcome<T> = Result<T, Box<dyn Error + Send + Sync>>;
 
 /// What an index reads from.
 pub(super) struct Source<'a> {
-    pub(super) broker: &'a Arc<Broker>,
+    pub(super) lookups: &'a Arc<Lookups>,
     pub(super) partition: &'a Partition,
     pub(super) keys: &'a mut Keys,
     pub(super) large_turn: &'a mut Option<Turn>,
@@ -58,14 +57,14 @@ impl Source<'_> {
 
     fn take_large_turn(&mut self) {
         if self.large_turn.is_none() {
-            let owner = owner(&self.broker.node, &self.keys.topic);
-            *self.large_turn = Some(tasks::block_on(self.broker.lookups.pools.large_batches.take(&owner)));
+            let owner = owner(&self.lookups.node, &self.keys.topic);
+            *self.large_turn = Some(tasks::block_on(self.lookups.pools.large_batches.take(&owner)));
         }
     }
 
     fn has_lost_index(&self) -> bool {
         let topic_id = self.partition.log.id().topic_id;
-        !needs_index(&self.broker.node, topic_id) || self.broker.lookups.budget.lock().is_evicted(topic_id)
+        !needs_index(&self.lookups.node, topic_id) || self.lookups.budget.lock().is_evicted(topic_id)
     }
 }
 
@@ -102,7 +101,7 @@ impl Writes {
             }
 
             let keys = &self.encoded_keys[done..self.encoded_keys.len().min(done + count_max)];
-            match source.keys.hash_encoded(source.broker, keys, awaited) {
+            match source.keys.hash_encoded(source.lookups, keys, awaited) {
                 Ok(hashes) => {
                     let writes = self.encoded_writes[done..].iter().copied();
                     done += hashes.len();
@@ -165,7 +164,7 @@ impl ReplicaIndex {
 
     /// Reads a limited part of the log. Returns whether the index has all records that were committed before the call.
     pub(super) fn catch_up(&mut self, source: &mut Source<'_>) -> Outcome<bool> {
-        let uptime_ms = source.broker.node.host.clock.uptime_ms();
+        let uptime_ms = source.lookups.node.host.clock.uptime_ms();
         let mut next = self.observe(&source.partition.log, uptime_ms);
         for _ in 0..READS_MAX {
             let Some(span) = &next else { break };

@@ -17,12 +17,11 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
 use super::indexes::LASTING;
-use super::keys;
 use super::pools::COUNTED_BYTES_MIN;
 use super::replica_index::HEADER_BYTES;
 use super::rounds::{CHANGING, Waiter};
+use super::{Lookups, keys};
 use super::{indexed, is_enabled, newest_metadata};
-use crate::Broker;
 use crate::membership::quorum_read::confirm_metadata;
 use crate::node::internal_topics::is_internal;
 use crate::node::{Node, Retry, topic_settings};
@@ -40,14 +39,18 @@ pub(crate) fn refusal(error: ErrorCode, message: String) -> GetValueResponse {
 }
 
 /// Answers a request whose sender may read the topic. Also returns the bytes of the batches that it has read.
-pub(crate) async fn get(broker: &Arc<Broker>, holder: Holder, request: &GetValueRequest) -> (GetValueResponse, usize) {
-    let mut lookup = Lookup { broker, holder, request, read_bytes: 0 };
+pub(crate) async fn get(
+    lookups: &Arc<Lookups>,
+    holder: Holder,
+    request: &GetValueRequest,
+) -> (GetValueResponse, usize) {
+    let mut lookup = Lookup { lookups, holder, request, read_bytes: 0 };
     let response = lookup.run().await.unwrap_or_else(|error| refusal(error.code, error.into_message()));
     (response, lookup.read_bytes)
 }
 
 struct Lookup<'a> {
-    broker: &'a Arc<Broker>,
+    lookups: &'a Arc<Lookups>,
     holder: Holder,
     request: &'a GetValueRequest,
     read_bytes: usize,
@@ -60,7 +63,7 @@ impl Lookup<'_> {
         let awaited = finding.undecided.clone();
         let deadline = Instant::now() + Duration::from_millis(self.request.wait_ms.unsigned_abs().into());
         let mut retry = RETRY;
-        while lookup::is_pending(&awaited, &finding) && Instant::now() < deadline && !self.broker.node.stopping.get() {
+        while lookup::is_pending(&awaited, &finding) && Instant::now() < deadline && !self.lookups.node.stopping.get() {
             let _ = timeout_at(deadline, retry.wait()).await;
             retry.back_off();
             if let Ok(Ok(later)) = timeout_at(deadline, self.round(&topic)).await {
@@ -69,7 +72,7 @@ impl Lookup<'_> {
         }
         let pending = lookup::is_pending(&awaited, &finding);
 
-        let node = &self.broker.node;
+        let node = &self.lookups.node;
         let settings = topic_settings(&newest_metadata(node), &node.config(), &topic.name);
         if let Some(retention_ms) = settings.retention_ms {
             let expired_below_ms = node.host.clock.now_ms().saturating_sub(retention_ms);
@@ -78,7 +81,7 @@ impl Lookup<'_> {
         }
         lookup::check_former_retention(&finding, settings.expired_ms).map_err(|obstacle| self.give_up(&obstacle))?;
 
-        self.broker.lookups.answered.fetch_add(1, Ordering::Relaxed);
+        self.lookups.answered.fetch_add(1, Ordering::Relaxed);
         Ok(lookup::response(finding, pending))
     }
 
@@ -91,7 +94,7 @@ impl Lookup<'_> {
                 Ok(outcome) => return outcome,
                 Err(newer) => obstacle = newer,
             }
-            if self.broker.node.stopping.get() {
+            if self.lookups.node.stopping.get() {
                 obstacle = Obstacle { reason: "this broker is stopping. Ask another one".to_owned(), is_lasting: true };
             }
             if obstacle.is_lasting || Instant::now() + retry.pause() >= deadline {
@@ -105,10 +108,10 @@ impl Lookup<'_> {
 
     /// Counts a lookup without a proven answer, and returns its error.
     fn give_up(&self, obstacle: &Obstacle) -> ApiError {
-        self.broker.lookups.unavailable.fetch_add(1, Ordering::Relaxed);
+        self.lookups.unavailable.fetch_add(1, Ordering::Relaxed);
         let advice = if obstacle.is_lasting { "" } else { ". Try again, or run `yeoul status`" };
         let message = format!("The value in the topic {} is unknown: {}{advice}", self.request.topic, obstacle.reason);
-        let is_stopping = self.broker.node.stopping.get();
+        let is_stopping = self.lookups.node.stopping.get();
         let code = if is_stopping { ErrorCode::BrokerNotAvailable } else { ErrorCode::LeaderNotAvailable };
         ApiError::new(code, message)
     }
@@ -117,8 +120,8 @@ impl Lookup<'_> {
         let mut topic = self.topic();
         // Another broker can have created or changed the topic a moment ago.
         if topic.is_err() {
-            let _turn = self.broker.lookups.pools.refusals.take(&self.holder).await;
-            confirm_metadata(&self.broker.node, &self.broker.membership).await?;
+            let _turn = self.lookups.pools.refusals.take(&self.holder).await;
+            confirm_metadata(&self.lookups.node, &self.lookups.membership).await?;
             topic = self.topic();
         }
         match topic {
@@ -128,13 +131,13 @@ impl Lookup<'_> {
     }
 
     async fn round(&mut self, topic: &Topic) -> Result<RoundFinding, Obstacle> {
-        let key = keys::forms(self.broker, self.request).await?;
+        let key = keys::forms(self.lookups, self.request).await?;
         let (result, received) = oneshot::channel();
-        indexed(self.broker, topic).waiting.send(Waiter { key, result }).or(Err(CHANGING))?;
+        indexed(self.lookups, topic).waiting.send(Waiter { key, result }).or(Err(CHANGING))?;
         let mut finding = received.await.or(Err(CHANGING))??;
         self.read_bytes = self.read_bytes.saturating_add(usize::try_from(finding.read_bytes).unwrap_or(0));
         if let Some(record) = finding.records.first_mut() {
-            reserve(&self.broker.lookups.pools.answers, &self.holder, record)?;
+            reserve(&self.lookups.pools.answers, &self.holder, record)?;
         }
         let is_lasting = LASTING.contains(&finding.obstacle.as_str());
         if finding.obstacle.is_empty() { Ok(finding) } else { Err(Obstacle { reason: finding.obstacle, is_lasting }) }
@@ -142,7 +145,7 @@ impl Lookup<'_> {
 
     fn topic(&self) -> Result<Arc<Topic>, ApiError> {
         let name = &self.request.topic;
-        let newest = newest_metadata(&self.broker.node);
+        let newest = newest_metadata(&self.lookups.node);
         let Some(topic) = newest.image.topics.by_name(name) else {
             let message = format!("The topic {name:.249} does not exist. `yeoul topics --list` shows the topics");
             return Err(ApiError::new(ErrorCode::UnknownTopicOrPartition, message));
@@ -154,7 +157,7 @@ impl Lookup<'_> {
             }
             false => format!(
                 "The topic {name} lacks yeoul.get.enable=true. {}",
-                how_to_enable(&self.broker.node, &newest, topic)
+                how_to_enable(&self.lookups.node, &newest, topic)
             ),
         };
         Err(ApiError::new(ErrorCode::InvalidConfig, message))

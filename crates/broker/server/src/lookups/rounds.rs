@@ -15,8 +15,7 @@ use tokio::time::timeout;
 
 use super::pools::owner;
 use super::request::reserve;
-use super::{indexed, is_enabled, newest_metadata};
-use crate::Broker;
+use super::{Lookups, indexed, is_enabled, newest_metadata};
 use crate::membership::quorum_read::confirm_metadata;
 use crate::node::inspect::Kind;
 use crate::partitions::Partition;
@@ -35,7 +34,7 @@ pub(super) struct Waiter {
 }
 
 /// Runs one round at a time. So each round starts after its requests have arrived.
-pub(super) async fn run(broker: &Arc<Broker>, topic_id: Uuid, mut arrivals: mpsc::UnboundedReceiver<Waiter>) {
+pub(super) async fn run(lookups: &Arc<Lookups>, topic_id: Uuid, mut arrivals: mpsc::UnboundedReceiver<Waiter>) {
     let mut waiters: Vec<Waiter> = Vec::new();
     while !waiters.is_empty() || arrivals.recv_many(&mut waiters, KEYS_MAX).await > 0 {
         waiters.retain(|waiter| !waiter.result.is_closed());
@@ -43,7 +42,7 @@ pub(super) async fn run(broker: &Arc<Broker>, topic_id: Uuid, mut arrivals: mpsc
             continue;
         }
         let keys = waiters.iter().map(|waiter| waiter.key.clone()).collect();
-        let results: Vec<_> = match round(broker, Arc::new(RoundQuestion { topic_id, keys })).await {
+        let results: Vec<_> = match round(lookups, Arc::new(RoundQuestion { topic_id, keys })).await {
             Ok(findings) => findings.into_iter().take(waiters.len()).map(Ok).collect(),
             Err(obstacle) => vec![Err(obstacle); waiters.len()],
         };
@@ -53,29 +52,29 @@ pub(super) async fn run(broker: &Arc<Broker>, topic_id: Uuid, mut arrivals: mpsc
     }
 }
 
-async fn round(broker: &Arc<Broker>, question: Arc<RoundQuestion>) -> Result<Vec<RoundFinding>, Obstacle> {
-    confirm_metadata(&broker.node, &broker.membership).await?;
-    let newest = newest_metadata(&broker.node);
+async fn round(lookups: &Arc<Lookups>, question: Arc<RoundQuestion>) -> Result<Vec<RoundFinding>, Obstacle> {
+    confirm_metadata(&lookups.node, &lookups.membership).await?;
+    let newest = newest_metadata(&lookups.node);
     let topic = newest.image.topics.by_id(question.topic_id).ok_or(CHANGING)?;
-    let view = view_of(broker, &newest.image.cluster, topic)?;
-    let owner = Holder::from(owner(&broker.node, &topic.name));
-    let asks = Vec::from_iter(view.nodes.iter().map(|node_id| ask(broker, *node_id, &owner, Arc::clone(&question))));
+    let view = view_of(lookups, &newest.image.cluster, topic)?;
+    let owner = Holder::from(owner(&lookups.node, &topic.name));
+    let asks = Vec::from_iter(view.nodes.iter().map(|node_id| ask(lookups, *node_id, &owner, Arc::clone(&question))));
     view.verdict(join_all(asks).await)
 }
 
-fn view_of(broker: &Broker, cluster: &metadata::Cluster, topic: &metadata::Topic) -> Result<View, Obstacle> {
-    Ok(View::of(cluster, topic)?.with_erasures(broker.partitions.erasures.digest(topic.id)))
+fn view_of(lookups: &Lookups, cluster: &metadata::Cluster, topic: &metadata::Topic) -> Result<View, Obstacle> {
+    Ok(View::of(cluster, topic)?.with_erasures(lookups.partitions.erasures.digest(topic.id)))
 }
 
-async fn ask(broker: &Arc<Broker>, node_id: i32, owner: &Holder, question: Arc<RoundQuestion>) -> Option<RoundReply> {
-    let replies = &broker.lookups.pools.replies;
-    if node_id == broker.node.id {
-        return Some(counted(replies, owner, reply(broker, question).await));
+async fn ask(lookups: &Arc<Lookups>, node_id: i32, owner: &Holder, question: Arc<RoundQuestion>) -> Option<RoundReply> {
+    let replies = &lookups.pools.replies;
+    if node_id == lookups.node.id {
+        return Some(counted(replies, owner, reply(lookups, question).await));
     }
     let holder = format!("{owner} at broker {node_id}");
-    let _turn = timeout(REPLY_TIMEOUT, broker.lookups.pools.questions.take(&holder)).await.ok()?;
+    let _turn = timeout(REPLY_TIMEOUT, lookups.pools.questions.take(&holder)).await.ok()?;
     let payload = encode(&*question)?;
-    let response = Box::pin(broker.node.inspect(node_id, Kind::Values, payload, REPLY_TIMEOUT)).await.ok()?;
+    let response = Box::pin(lookups.node.inspect(node_id, Kind::Values, payload, REPLY_TIMEOUT)).await.ok()?;
     Some(counted(replies, owner, RoundReply::decode(&mut Reader::new(response), 0).ok()?))
 }
 
@@ -90,10 +89,10 @@ fn counted(replies: &Shares, owner: &Holder, mut reply: RoundReply) -> RoundRepl
 }
 
 /// Answers the question of another broker.
-pub(crate) async fn answer(broker: &Arc<Broker>, payload: Bytes) -> Result<Bytes, ErrorCode> {
+pub(crate) async fn answer(lookups: &Arc<Lookups>, payload: Bytes) -> Result<Bytes, ErrorCode> {
     let question = RoundQuestion::decode(&mut Reader::new(payload), 0).ok().filter(|it| it.keys.len() <= KEYS_MAX);
     let question = Arc::new(question.ok_or(ErrorCode::InvalidRequest)?);
-    encode(&reply(broker, question).await).ok_or(ErrorCode::InvalidRequest)
+    encode(&reply(lookups, question).await).ok_or(ErrorCode::InvalidRequest)
 }
 
 fn encode(message: &impl Message) -> Option<Bytes> {
@@ -102,38 +101,38 @@ fn encode(message: &impl Message) -> Option<Bytes> {
     Some(writer.into_bytes())
 }
 
-async fn reply(broker: &Arc<Broker>, question: Arc<RoundQuestion>) -> RoundReply {
-    let outcome = timeout(WORK_TIMEOUT, look_up(broker, question)).await;
+async fn reply(lookups: &Arc<Lookups>, question: Arc<RoundQuestion>) -> RoundReply {
+    let outcome = timeout(WORK_TIMEOUT, look_up(lookups, question)).await;
     match outcome.unwrap_or_else(|_| Err("the disk or the schema registry does not answer in time".into())) {
         Ok(reply) => reply,
         Err(Obstacle { reason, is_lasting }) => RoundReply { obstacle: reason, is_lasting, ..RoundReply::default() },
     }
 }
 
-async fn look_up(broker: &Arc<Broker>, question: Arc<RoundQuestion>) -> Result<RoundReply, Obstacle> {
-    let newest = newest_metadata(&broker.node);
+async fn look_up(lookups: &Arc<Lookups>, question: Arc<RoundQuestion>) -> Result<RoundReply, Obstacle> {
+    let newest = newest_metadata(&lookups.node);
     let image = &newest.image;
     // A new process can have older metadata than the previous one, which may have led.
-    broker.membership.incarnation.registration(image).ok_or("the metadata is still loading")?;
+    lookups.membership.incarnation.registration(image).ok_or("the metadata is still loading")?;
     let known = image.topics.by_id(question.topic_id).filter(|it| is_enabled(image, &it.name)).ok_or(CHANGING)?;
-    let view = Bytes::copy_from_slice(&view_of(broker, &image.cluster, known)?.digest);
-    let led = led_partitions(broker, known)?;
-    let mut indexes = Arc::clone(&indexed(broker, known).indexes).lock_owned().await;
-    let thread = broker.lookups.pools.reads.take(&owner(&broker.node, &known.name)).await;
-    let broker = Arc::clone(broker);
+    let view = Bytes::copy_from_slice(&view_of(lookups, &image.cluster, known)?.digest);
+    let led = led_partitions(lookups, known)?;
+    let mut indexes = Arc::clone(&indexed(lookups, known).indexes).lock_owned().await;
+    let thread = lookups.pools.reads.take(&owner(&lookups.node, &known.name)).await;
+    let lookups = Arc::clone(lookups);
     let found = tasks::spawn_blocking(move || {
         // The work continues after a timeout.
         let _thread = thread;
-        indexes.find(&broker, &led, &question.keys)
+        indexes.find(&lookups, &led, &question.keys)
     });
     let findings = found.await.map_err(|error| error.to_string())??;
     Ok(RoundReply { view, findings, ..RoundReply::default() })
 }
 
-fn led_partitions(broker: &Broker, topic: &metadata::Topic) -> Result<Vec<Arc<Partition>>, String> {
-    let own = topic.partitions().filter(|(_, known)| known.leading_broker() == Some(broker.node.id));
+fn led_partitions(lookups: &Lookups, topic: &metadata::Topic) -> Result<Vec<Arc<Partition>>, String> {
+    let own = topic.partitions().filter(|(_, known)| known.leading_broker() == Some(lookups.node.id));
     own.map(|(number, known)| {
-        let served = broker.partitions.served.get(topic.id, number).filter(|it| it.leader_epoch == known.leader_epoch);
+        let served = lookups.partitions.served.get(topic.id, number).filter(|it| it.leader_epoch == known.leader_epoch);
         let served = served.ok_or("has no open log yet, or still loads its backup");
         served.and_then(checked).map_err(|why| format!("partition {number} {why}"))
     })

@@ -57,8 +57,6 @@ pub(crate) struct Meters {
     pub(crate) rejected_protocols: LogLimiter,
     /// Limits how often the broker logs that consumer groups wait.
     pub(crate) waiting_groups: LogLimiter,
-    /// Limits how often the broker logs that it cannot create a topic automatically.
-    pub(crate) uncreated_topics: LogLimiter,
     /// Limits how often the broker logs that a producer has stopped repeating a batch.
     pub(crate) abandoned_batches: LogLimiter,
     /// The rebalances of groups by their causes.
@@ -87,7 +85,6 @@ impl Meters {
             rejected_markers: LogLimiter::each_minute(),
             rejected_protocols: LogLimiter::each_minute(),
             waiting_groups: LogLimiter::each_minute(),
-            uncreated_topics: LogLimiter::each_minute(),
             abandoned_batches: LogLimiter::each_minute(),
             rebalances: RebalanceCounts::default(),
             setbacks: Mutex::default(),

@@ -22,6 +22,7 @@ use std::sync::Arc;
 
 use changes::ChangeLog;
 use host::Host;
+use inspection::Handlers;
 use sampling::{Sampler, Start};
 
 /// The history that a broker keeps for the consoles.
@@ -31,15 +32,17 @@ pub(crate) struct Monitoring {
     cache_scan: Arc<tokio::sync::Mutex<()>>,
     sampler: Arc<Sampler>,
     start: Start,
+    handlers: &'static dyn Handlers,
 }
 
 impl Monitoring {
-    pub(crate) fn new(host: &Host, has_console: bool) -> Monitoring {
+    pub(crate) fn new(host: &Host, has_console: bool, handlers: &'static dyn Handlers) -> Monitoring {
         Monitoring {
             changes: has_console.then(|| ChangeLog::new(host)),
             cache_scan: Arc::default(),
             sampler: Arc::default(),
             start: Start::now(&*host.clock),
+            handlers,
         }
     }
 }

@@ -121,7 +121,7 @@ impl Serving {
     }
 
     fn loading_indexes(&self) -> Option<String> {
-        let count = crate::lookups::loading_count(&self.broker);
+        let count = crate::lookups::loading_count(&self.broker.lookups);
         (count > 0).then(|| format!("topics whose indexes for lookups are loading: {count}"))
     }
 

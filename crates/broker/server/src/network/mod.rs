@@ -4,6 +4,7 @@
 //! and [`Stream`](net::Stream).
 
 pub(crate) mod connection_limits;
+pub(crate) mod envelope;
 
 mod admission;
 mod connection;

@@ -3,6 +3,7 @@
 //! | module | task |
 //! |---|---|
 //! | `served` | the table in which requests find a partition and its log |
+//! | `requested` | finds the partition of a request in that table, or the error for the client |
 //! | `replication` | leaders and followers of partitions with several replicas |
 //! | `scrub` | finds damaged records, and repairs them from other replicas |
 //! | `erasures` | hides erased records, removes their bytes, and confirms that |
@@ -19,6 +20,7 @@ pub(crate) mod scrub;
 pub(crate) mod small_parts;
 pub(crate) mod tier;
 
+mod requested;
 mod served;
 
 use std::sync::Arc;
@@ -30,11 +32,14 @@ use replication::Replicas;
 use scrub::Scrub;
 pub(crate) use served::{IsrChanges, Partition, PartitionRead, ServedPartitions, Tiered, in_sync_min};
 
+use crate::log_dirs::directories::Directories;
 use crate::node::Node;
 use crate::security::client_state::ClientState;
 
 /// The state of the partitions on a broker.
 pub(crate) struct Partitions {
+    node: Arc<Node>,
+    directories: Arc<Directories>,
     pub(crate) served: Arc<ServedPartitions>,
     pub(crate) replicas: Arc<Replicas>,
     pub(crate) scrub: Arc<Scrub>,
@@ -50,9 +55,11 @@ impl Partitions {
         [self.replicas.faults.all(), self.scrub.faults(), self.tier.faults()].concat()
     }
 
-    pub(crate) fn new(node: &Node, client_state: &ClientState) -> Partitions {
+    pub(crate) fn new(node: &Arc<Node>, directories: &Arc<Directories>, client_state: &ClientState) -> Partitions {
         let sessions_max = node.config().limits.fetch_sessions_max;
         Partitions {
+            node: Arc::clone(node),
+            directories: Arc::clone(directories),
             served: Arc::default(),
             replicas: Replicas::new(node),
             scrub: Arc::default(),

@@ -15,8 +15,7 @@ use protocol::{ErrorCode, Message, PartitionId, Reader};
 use tier::point::{self, CutState};
 use tokio::time::{Instant, sleep};
 
-use super::{HOLD_MAX, Step, encode};
-use crate::Broker;
+use super::{HOLD_MAX, Points, Step, encode};
 use crate::coordinators::groups::{backup, lost_offsets};
 use crate::coordinators::shell::{CoordinatorState, TopicCoordinators};
 use crate::node::internal_topics::{CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE};
@@ -69,8 +68,8 @@ impl Member {
     }
 
     /// Ends the hold. Returns whether it has lasted until now.
-    fn resume(&mut self, broker: &Broker) -> bool {
-        let has_lasted = broker.partitions.tier.rounds.hold.open();
+    fn resume(&mut self, points: &Points) -> bool {
+        let has_lasted = points.partitions.tier.rounds.hold.open();
         if let Some(since) = self.round.as_mut().and_then(|round| round.held_since.take()) {
             let hold = since.elapsed().min(HOLD_MAX);
             self.last_hold = Some(hold);
@@ -79,46 +78,46 @@ impl Member {
         has_lasted
     }
 
-    fn leave(&mut self, broker: &Broker) -> Option<JoinedRound> {
-        self.resume(broker);
-        broker.partitions.tier.rounds.deletions.open();
+    fn leave(&mut self, points: &Points) -> Option<JoinedRound> {
+        self.resume(points);
+        points.partitions.tier.rounds.deletions.open();
         self.round.take()
     }
 }
 
 /// Answers the question of another broker.
-pub(crate) async fn answer(broker: &Arc<Broker>, caretaker: i32, payload: Bytes) -> Result<Bytes, ErrorCode> {
+pub(crate) async fn answer(points: &Arc<Points>, caretaker: i32, payload: Bytes) -> Result<Bytes, ErrorCode> {
     let question = TierRoundQuestion::decode(&mut Reader::new(payload), 0).or(Err(ErrorCode::InvalidRequest))?;
     let step = Step::from_code(question.step).ok_or(ErrorCode::UnsupportedVersion)?;
-    encode(&reply(broker, caretaker, question.number, step).await).ok_or(ErrorCode::InvalidRequest)
+    encode(&reply(points, caretaker, question.number, step).await).ok_or(ErrorCode::InvalidRequest)
 }
 
-pub(super) async fn reply(broker: &Arc<Broker>, caretaker: i32, number: i64, step: Step) -> TierRoundReply {
+pub(super) async fn reply(points: &Arc<Points>, caretaker: i32, number: i64, step: Step) -> TierRoundReply {
     let mut reply = TierRoundReply::default();
     let executed = match step {
-        Step::Prepare => prepare(broker, caretaker, number),
-        Step::Hold => hold(broker, number),
-        Step::Read => read(broker, number).await,
-        Step::Release => release(broker, number),
-        Step::Collect => collect(broker, number, &mut reply).await,
-        Step::Finish | Step::Abort => finish(broker, number, step),
+        Step::Prepare => prepare(points, caretaker, number),
+        Step::Hold => hold(points, number),
+        Step::Read => read(points, number).await,
+        Step::Release => release(points, number),
+        Step::Collect => collect(points, number, &mut reply).await,
+        Step::Finish | Step::Abort => finish(points, number, step),
     };
-    let highest_number = broker.points.member.lock().highest_number;
+    let highest_number = points.member.lock().highest_number;
     TierRoundReply { obstacle: executed.err().unwrap_or_default().to_owned(), highest_number, ..reply }
 }
 
-fn prepare(broker: &Broker, caretaker: i32, number: i64) -> Result<(), &'static str> {
-    let leaders = point::leaders(&broker.node.published().image);
-    let unread = leaders.into_iter().filter(|(_, it)| it.broker == Some(broker.node.id)).map(|(id, _)| id).collect();
+fn prepare(points: &Points, caretaker: i32, number: i64) -> Result<(), &'static str> {
+    let leaders = point::leaders(&points.node.published().image);
+    let unread = leaders.into_iter().filter(|(_, it)| it.broker == Some(points.node.id)).map(|(id, _)| id).collect();
 
     // Brokers that stop together would otherwise keep replacing each other's rounds.
     let is_running = |it: &JoinedRound| it.caretaker != caretaker && it.last_step.elapsed() < SILENCE_MAX;
-    let mut member = broker.points.member.lock();
+    let mut member = points.member.lock();
     if number <= member.highest_number || member.round.as_ref().is_some_and(is_running) {
         return Err(BUSY);
     }
 
-    member.leave(broker);
+    member.leave(points);
     member.highest_number = number;
     member.round = Some(JoinedRound {
         caretaker,
@@ -132,47 +131,47 @@ fn prepare(broker: &Broker, caretaker: i32, number: i64) -> Result<(), &'static 
     Ok(())
 }
 
-fn hold(broker: &Broker, number: i64) -> Result<(), &'static str> {
-    let mut member = broker.points.member.lock();
+fn hold(points: &Points, number: i64) -> Result<(), &'static str> {
+    let mut member = points.member.lock();
     member.round(number)?.held_since = Some(Instant::now());
-    broker.partitions.tier.rounds.hold.close_for(HOLD_MAX);
+    points.partitions.tier.rounds.hold.close_for(HOLD_MAX);
     Ok(())
 }
 
-async fn read(broker: &Arc<Broker>, number: i64) -> Result<(), &'static str> {
-    let unread = std::mem::take(&mut broker.points.member.lock().round(number)?.unread);
-    let shared = Arc::clone(broker);
+async fn read(points: &Arc<Points>, number: i64) -> Result<(), &'static str> {
+    let unread = std::mem::take(&mut points.member.lock().round(number)?.unread);
+    let shared = Arc::clone(points);
     let cuts = tasks::spawn_blocking(move || {
         let committed = shared.node.quorum.image();
         Vec::from_iter(unread.into_iter().filter_map(|id| read_partition(&shared, &committed.image, id)))
     });
     let cuts = cuts.await.unwrap_or_default();
 
-    broker.points.member.lock().round(number)?.waiting = cuts;
+    points.member.lock().round(number)?.waiting = cuts;
     Ok(())
 }
 
 /// All brokers have read by now. After an earlier release, this broker's answer to a running request could have an
 /// effect on a broker that has not read yet.
-fn release(broker: &Broker, number: i64) -> Result<(), &'static str> {
-    let mut member = broker.points.member.lock();
+fn release(points: &Points, number: i64) -> Result<(), &'static str> {
+    let mut member = points.member.lock();
     member.round(number)?;
 
     // This must precede the end of the hold, in which a deletion can wait.
-    broker.partitions.tier.rounds.deletions.close_for(DELETION_WAIT_MAX);
-    if member.resume(broker) { Ok(()) } else { Err(EXPIRED) }
+    points.partitions.tier.rounds.deletions.close_for(DELETION_WAIT_MAX);
+    if member.resume(points) { Ok(()) } else { Err(EXPIRED) }
 }
 
 /// Returns `None` while the log or its coordinator is not ready.
 fn read_partition(
-    broker: &Broker,
+    points: &Points,
     image: &Image,
     PartitionId { topic_id, partition: number }: PartitionId,
 ) -> Option<(LedCut, TierPointPart)> {
-    let led = broker.partitions.served.get(topic_id, number)?;
-    let coordinators = &broker.coordinators;
+    let led = points.partitions.served.get(topic_id, number)?;
+    let coordinators = &points.coordinators;
     let part = match &*led.log.id().topic {
-        CONSUMER_OFFSETS if lost_offsets::may_be_missing(&broker.partitions.tier, &led) => return None,
+        CONSUMER_OFFSETS if lost_offsets::may_be_missing(&points.partitions.tier, &led) => return None,
         CONSUMER_OFFSETS => peek(&coordinators.groups, number, offsets)?,
         TRANSACTION_STATE => peek(&coordinators.transactions, number, commits)?,
         SHARE_GROUP_STATE => peek(&coordinators.share_states, number, start_offsets)?,
@@ -227,11 +226,11 @@ fn start_offsets(state: &ShareCoordinatorState) -> TierPointPart {
 }
 
 /// Adds each part to one reply only. A cut that is lost appears in none.
-async fn collect(broker: &Broker, number: i64, reply: &mut TierRoundReply) -> Result<(), &'static str> {
-    broker.partitions.tier.rounds.offsets_due.send_replace(number);
+async fn collect(points: &Points, number: i64, reply: &mut TierRoundReply) -> Result<(), &'static str> {
+    points.partitions.tier.rounds.offsets_due.send_replace(number);
     let begun = Instant::now();
     loop {
-        check_cuts(broker, number, reply)?;
+        check_cuts(points, number, reply)?;
         if reply.waiting.is_empty() || begun.elapsed() >= COLLECT_WAIT_MAX {
             return Ok(());
         }
@@ -239,14 +238,14 @@ async fn collect(broker: &Broker, number: i64, reply: &mut TierRoundReply) -> Re
     }
 }
 
-fn check_cuts(broker: &Broker, number: i64, reply: &mut TierRoundReply) -> Result<(), &'static str> {
-    let tier = &broker.partitions.tier;
-    let committed = broker.node.quorum.image();
-    let mut member = broker.points.member.lock();
+fn check_cuts(points: &Points, number: i64, reply: &mut TierRoundReply) -> Result<(), &'static str> {
+    let tier = &points.partitions.tier;
+    let committed = points.node.quorum.image();
+    let mut member = points.member.lock();
     let round = member.round(number)?;
     for (mut led, part) in std::mem::take(&mut round.waiting) {
         let leader_epoch = led.leader_epoch;
-        match led.check(&committed.image, &broker.partitions.served, tier) {
+        match led.check(&committed.image, &points.partitions.served, tier) {
             CutState::Waiting => round.waiting.push((led, part)),
             CutState::Lost => {}
             CutState::Skipped => {
@@ -267,15 +266,15 @@ fn check_cuts(broker: &Broker, number: i64, reply: &mut TierRoundReply) -> Resul
     Ok(())
 }
 
-fn finish(broker: &Broker, number: i64, step: Step) -> Result<(), &'static str> {
-    let tier = &broker.partitions.tier;
+fn finish(points: &Points, number: i64, step: Step) -> Result<(), &'static str> {
+    let tier = &points.partitions.tier;
     tier.rounds.offsets_due.send_replace(number);
 
-    let mut member = broker.points.member.lock();
+    let mut member = points.member.lock();
     member.round(number)?;
-    let Some(round) = member.leave(broker).filter(|_| step == Step::Finish) else { return Ok(()) };
+    let Some(round) = member.leave(points).filter(|_| step == Step::Finish) else { return Ok(()) };
     member.moment = Some(round.begun);
-    let uptime_ms = broker.node.host.clock.uptime_ms();
+    let uptime_ms = points.node.host.clock.uptime_ms();
     for led in &round.collected {
         led.note_stored(tier, uptime_ms);
     }

@@ -1,4 +1,4 @@
-//! Restore [points](tier::point): the state of the whole cluster at one moment.
+//! Layer 11: restore [points](tier::point): the state of the whole cluster at one moment.
 //!
 //! # A round
 //!
@@ -31,15 +31,20 @@ use tokio::time::Instant;
 pub(crate) use answers::answer;
 pub(crate) use rounds::take_last;
 
-use crate::Broker;
-use crate::node::Phase;
+use crate::coordinators::Coordinators;
+use crate::membership::Membership;
+use crate::node::{Node, Phase};
+use crate::partitions::Partitions;
 
 /// A broker resumes by itself after this time. The round then fails.
 const HOLD_MAX: Duration = Duration::from_millis(100);
 
 /// The state of the rounds on a broker.
-#[derive(Default)]
 pub(crate) struct Points {
+    node: Arc<Node>,
+    membership: Arc<Membership>,
+    partitions: Arc<Partitions>,
+    coordinators: Arc<Coordinators>,
     member: Mutex<answers::Member>,
     /// What the rounds of this broker have found.
     findings: Mutex<Findings>,
@@ -77,6 +82,22 @@ impl Step {
 }
 
 impl Points {
+    pub(crate) fn new(
+        node: &Arc<Node>,
+        membership: &Arc<Membership>,
+        partitions: &Arc<Partitions>,
+        coordinators: &Arc<Coordinators>,
+    ) -> Points {
+        Points {
+            node: Arc::clone(node),
+            membership: Arc::clone(membership),
+            partitions: Arc::clone(partitions),
+            coordinators: Arc::clone(coordinators),
+            member: Mutex::default(),
+            findings: Mutex::default(),
+        }
+    }
+
     /// Returns how long the last hold has delayed this broker's requests.
     pub(crate) fn last_hold(&self) -> Option<Duration> {
         self.member.lock().last_hold
@@ -89,9 +110,9 @@ impl Points {
 }
 
 /// Starts the job, which ends with the last upload of a shutdown.
-pub(crate) fn start(broker: &Arc<Broker>) {
-    let shared = Arc::clone(broker);
-    broker.node.scheduler.periodic("restore-points", Phase::Broker, |success| async move {
+pub(crate) fn start(points: &Arc<Points>) {
+    let shared = Arc::clone(points);
+    points.node.scheduler.periodic("restore-points", Phase::Broker, |success| async move {
         tokio::select! {
             biased;
             () = shared.partitions.tier.last_upload.begun() => {}
@@ -101,18 +122,18 @@ pub(crate) fn start(broker: &Arc<Broker>) {
 }
 
 /// Returns `None` unless this broker runs the rounds.
-pub(crate) fn status(broker: &Broker) -> Option<PointStatus> {
-    let published = broker.node.published();
+pub(crate) fn status(points: &Points) -> Option<PointStatus> {
+    let published = points.node.published();
     let image = &published.image;
-    if !runs_rounds(image, broker.node.id) {
+    if !runs_rounds(image, points.node.id) {
         return None;
     }
 
-    let Findings { omitted, delaying, stored_ms } = *broker.points.findings.lock();
+    let Findings { omitted, delaying, stored_ms } = *points.findings.lock();
     let name = |id: PartitionId| Some((image.topics.by_id(id.topic_id)?.name.to_string(), id.partition));
-    let measured_ms = broker.points.moment().map(|moment| moment.elapsed().as_millis() as i64);
-    let estimated_ms = stored_ms.map(|ms| broker.node.host.clock.now_ms().saturating_sub(ms)).filter(|ms| *ms >= 0);
-    let interval_ms = broker.node.config().tier.backup_interval_ms.cast_signed();
+    let measured_ms = points.moment().map(|moment| moment.elapsed().as_millis() as i64);
+    let estimated_ms = stored_ms.map(|ms| points.node.host.clock.now_ms().saturating_sub(ms)).filter(|ms| *ms >= 0);
+    let interval_ms = points.node.config().tier.backup_interval_ms.cast_signed();
     Some(PointStatus {
         age_ms: measured_ms.or(estimated_ms),
         is_late: measured_ms.map(|age_ms| point::is_late(age_ms, interval_ms)),

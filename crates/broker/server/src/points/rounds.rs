@@ -14,8 +14,7 @@ use tier::point::{self, Leadership, PATIENCE_MS};
 use tier::{Folder, seal};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::{Findings, HOLD_MAX, Step, answers, encode, runs_rounds};
-use crate::Broker;
+use super::{Findings, HOLD_MAX, Points, Step, answers, encode, runs_rounds};
 use crate::membership::quorum_read::confirm_metadata;
 use crate::node::inspect::Kind;
 use crate::node::{LastSuccess, long_work};
@@ -66,33 +65,33 @@ impl From<StoreError> for Obstacle {
 }
 
 /// Runs until the node stops. Without tiered topics, it has no timer.
-pub(super) async fn run(broker: &Arc<Broker>, success: LastSuccess) {
-    let node = &broker.node;
+pub(super) async fn run(points: &Arc<Points>, success: LastSuccess) {
+    let node = &points.node;
     let interval = Duration::from_millis(node.config().tier.backup_interval_ms);
     let mut published = node.published.clone();
     while published.wait_for(|it| runs_rounds(&it.image, node.id)).await.is_ok() {
-        Caretaker::new(broker, interval).run(interval, &success).await;
+        Caretaker::new(points, interval).run(interval, &success).await;
     }
 }
 
 /// Stores a point for a shutdown. Returns why it has failed.
-pub(crate) async fn take_last(broker: &Arc<Broker>) -> Result<(), String> {
-    if !point::are_taken(&broker.node.published().image) {
+pub(crate) async fn take_last(points: &Arc<Points>) -> Result<(), String> {
+    if !point::are_taken(&points.node.published().image) {
         return Ok(());
     }
 
     let begun = Instant::now();
     let attempts = async {
-        let mut caretaker = Caretaker::new(broker, Duration::ZERO);
+        let mut caretaker = Caretaker::new(points, Duration::ZERO);
         // The point of another broker is as good.
-        while broker.points.moment().is_none_or(|moment| moment < begun) {
+        while points.moment().is_none_or(|moment| moment < begun) {
             match caretaker.take_point().await {
                 Ok(()) => break,
-                Err(obstacle) if !obstacle.is_brief => return Err(obstacle.describe(&broker.node.published().image)),
+                Err(obstacle) if !obstacle.is_brief => return Err(obstacle.describe(&points.node.published().image)),
                 Err(_) => {}
             }
             // Brokers that stop together must not collide again.
-            let jitter_ms = broker.node.host.random.next_u64() % LAST_PAUSE_MS;
+            let jitter_ms = points.node.host.random.next_u64() % LAST_PAUSE_MS;
             sleep(Duration::from_millis(LAST_PAUSE_MS + jitter_ms)).await;
         }
         Ok(())
@@ -102,7 +101,7 @@ pub(crate) async fn take_last(broker: &Arc<Broker>) -> Result<(), String> {
 
 /// A broker while it runs rounds.
 struct Caretaker<'a> {
-    broker: &'a Arc<Broker>,
+    points: &'a Arc<Points>,
     /// How long a round waits for a partition that it may omit.
     grace: Duration,
     /// The newest point in the store, and its key.
@@ -114,14 +113,14 @@ struct Caretaker<'a> {
 }
 
 impl<'a> Caretaker<'a> {
-    fn new(broker: &'a Arc<Broker>, grace: Duration) -> Caretaker<'a> {
-        Caretaker { broker, grace, newest: Default::default(), highest_number: 0, trying_since: None }
+    fn new(points: &'a Arc<Points>, grace: Duration) -> Caretaker<'a> {
+        Caretaker { points, grace, newest: Default::default(), highest_number: 0, trying_since: None }
     }
 
     /// Returns when this broker is no longer the caretaker.
     async fn run(mut self, interval: Duration, success: &LastSuccess) {
-        let broker = self.broker;
-        let node = &broker.node;
+        let points = self.points;
+        let node = &points.node;
         let partitions = || Vec::from_iter(point::leaders(&node.published().image).into_keys());
         let mut has_warned = false;
         while runs_rounds(&node.published().image, node.id) {
@@ -150,31 +149,31 @@ impl<'a> Caretaker<'a> {
 
     fn note_failure(&self, obstacle: &Obstacle) {
         let (key, newest) = &self.newest;
-        let mut findings = self.broker.points.findings.lock();
+        let mut findings = self.points.findings.lock();
         findings.delaying = obstacle.partition;
         findings.stored_ms = (!key.is_empty()).then_some(newest.time_ms);
     }
 
     async fn take_point(&mut self) -> Result<(), Obstacle> {
-        let broker = self.broker;
-        let node = &broker.node;
+        let points = self.points;
+        let node = &points.node;
         let trying_since = *self.trying_since.get_or_insert_with(Instant::now);
 
         // No client waits for a round while the store fails.
-        let folder = backup::checked_folder(node, &broker.partitions.tier).await?;
+        let folder = backup::checked_folder(node, &points.partitions.tier).await?;
         let folder = folder.ok_or_else(|| Obstacle::lasting("the backup has ended"))?;
         let stored_number = self.load_newest(&folder).await?;
 
         // The clock keeps the numbers rising if all brokers restart while a point is on its way to the store.
-        let own_number = broker.points.member.lock().highest_number;
+        let own_number = points.member.lock().highest_number;
         let highest_number = stored_number.max(own_number).max(self.highest_number);
         let number = highest_number.saturating_add(1).max(node.host.clock.now_ms());
 
-        let mut round = Round::new(broker, number, &self.newest.1, trying_since + PATIENCE);
+        let mut round = Round::new(points, number, &self.newest.1, trying_since + PATIENCE);
         let invited = round.members.clone();
         let taken = self.complete(&mut round, &folder).await;
         let last_step = if taken.is_ok() { Step::Finish } else { Step::Abort };
-        let asks = Vec::from_iter(invited.into_iter().map(|id| ask(broker, id, number, last_step)));
+        let asks = Vec::from_iter(invited.into_iter().map(|id| ask(points, id, number, last_step)));
         let replies = join_all(asks).await;
 
         self.highest_number = replies.iter().flatten().map(|it| it.highest_number).fold(number, i64::max);
@@ -186,15 +185,15 @@ impl<'a> Caretaker<'a> {
 
     /// Returns the highest number in the store. A stopping broker can have stored a point too.
     async fn load_newest(&mut self, folder: &Folder) -> Result<i64, StoreError> {
-        let broker = self.broker;
-        let node = &broker.node;
+        let points = self.points;
+        let node = &points.node;
         let name = backup::newest_first(node, folder, Subject::Point).await?.first().copied();
         if name.is_none_or(|name| folder.key(name) != self.newest.0) {
             let newest = backup::newest::<TierPoint>(node, folder, Subject::Point).await?;
             self.newest = newest.map(|(name, point)| (folder.key(name), point)).unwrap_or_default();
             // A new caretaker can know the age of this point already, and must not report it as complete.
             let omitted = point::first_omitted(&node.published().image, &self.newest.1);
-            broker.points.findings.lock().omitted = omitted;
+            points.findings.lock().omitted = omitted;
 
             // The next point must replace a damaged one, also if it equals the one before that.
             if name.is_some_and(|name| folder.key(name) != self.newest.0) {
@@ -205,8 +204,8 @@ impl<'a> Caretaker<'a> {
     }
 
     async fn complete(&mut self, round: &mut Round<'_>, folder: &Folder) -> Result<(), Obstacle> {
-        let broker = self.broker;
-        let node = &broker.node;
+        let points = self.points;
+        let node = &points.node;
         round.require(|_, it| it.broker.is_none(), Obstacle::lasting("the partition has no leader"))?;
         round.send(Step::Prepare).await?;
         let time_ms = node.host.clock.now_ms();
@@ -232,14 +231,14 @@ impl<'a> Caretaker<'a> {
             node.await_published(confirmed.offset).await.map_err(|_| Obstacle::lasting("the broker is stopping"))?;
             self.store(folder, round.number, TierPoint { time_ms, ..point }).await?;
         }
-        *broker.points.findings.lock() = Findings { omitted, ..Default::default() };
+        *points.findings.lock() = Findings { omitted, ..Default::default() };
         Ok(())
     }
 
     async fn store(&mut self, folder: &Folder, number: i64, point: TierPoint) -> Result<(), StoreError> {
-        let broker = self.broker;
-        let node = &broker.node;
-        let tier = &broker.partitions.tier;
+        let points = self.points;
+        let node = &points.node;
+        let tier = &points.partitions.tier;
         // The metadata comes first, because a restore takes the topics from there.
         backup::store_metadata(node, tier).await?;
 
@@ -255,7 +254,7 @@ impl<'a> Caretaker<'a> {
 
 /// A round at its caretaker.
 struct Round<'a> {
-    broker: &'a Arc<Broker>,
+    points: &'a Arc<Points>,
     number: i64,
     leaders: BTreeMap<PartitionId, Leadership>,
     /// The partitions that the point may omit.
@@ -268,14 +267,14 @@ struct Round<'a> {
 }
 
 impl<'a> Round<'a> {
-    fn new(broker: &'a Arc<Broker>, number: i64, newest: &TierPoint, overdue_at: Instant) -> Round<'a> {
-        let leaders = point::leaders(&broker.node.quorum.image().image);
+    fn new(points: &'a Arc<Points>, number: i64, newest: &TierPoint, overdue_at: Instant) -> Round<'a> {
+        let leaders = point::leaders(&points.node.quorum.image().image);
         let optional = match Instant::now() >= overdue_at {
             true => leaders.keys().copied().collect(),
             false => newest.stuck.iter().map(|it| PartitionId::new(it.topic_id, it.partition)).collect(),
         };
-        let members = leaders.values().filter_map(|it| it.broker).chain([broker.node.id]).collect();
-        Round { broker, number, leaders, optional, overdue_at, members, parts: BTreeMap::new() }
+        let members = leaders.values().filter_map(|it| it.broker).chain([points.node.id]).collect();
+        Round { points, number, leaders, optional, overdue_at, members, parts: BTreeMap::new() }
     }
 
     /// Fails if a partition is affected that has no answer yet, and that the point may not omit.
@@ -294,7 +293,7 @@ impl<'a> Round<'a> {
     /// Sends a step to all members. A broker that fails it leaves the round.
     async fn send(&mut self, step: Step) -> Result<Vec<TierRoundReply>, Obstacle> {
         let asked = Vec::from_iter(self.members.iter().copied());
-        let asks = Vec::from_iter(asked.iter().map(|id| ask(self.broker, *id, self.number, step)));
+        let asks = Vec::from_iter(asked.iter().map(|id| ask(self.points, *id, self.number, step)));
         let answers = join_all(asks).await;
 
         let mut replies = Vec::new();
@@ -320,7 +319,7 @@ impl<'a> Round<'a> {
 
     /// Returns when this broker's metadata has each change that was committed before the call.
     async fn confirm(&self) -> Result<(), Obstacle> {
-        confirm_metadata(&self.broker.node, &self.broker.membership).await.map_err(|it| Obstacle::lasting(it.reason))
+        confirm_metadata(&self.points.node, &self.points.membership).await.map_err(|it| Obstacle::lasting(it.reason))
     }
 
     /// Waits until the store has the records of all cuts. Waits only for `grace` if the point may omit the rest.
@@ -344,14 +343,14 @@ impl<'a> Round<'a> {
             match self.require(|_, _| true, Obstacle::lasting("its records are not committed, or not in the store")) {
                 Ok(()) if is_late || waiting.is_empty() => return Ok(()),
                 Err(obstacle) if Instant::now() >= self.overdue_at => return Err(obstacle),
-                Err(obstacle) if is_late => self.broker.points.findings.lock().delaying = obstacle.partition,
+                Err(obstacle) if is_late => self.points.findings.lock().delaying = obstacle.partition,
                 _ => {}
             }
 
             // A former leader that has not heard of its successor would wait for ever, and so would all later rounds.
             if begun.elapsed() >= TRUST_MAX {
                 self.confirm().await?;
-                let current = point::leaders(&self.broker.node.quorum.image().image);
+                let current = point::leaders(&self.points.node.quorum.image().image);
                 self.require(|id, it| current.get(id) != Some(it), Obstacle::brief("its leader has changed"))?;
             }
         }
@@ -359,18 +358,18 @@ impl<'a> Round<'a> {
 }
 
 /// Returns `None` without an answer.
-async fn ask(broker: &Arc<Broker>, node_id: i32, number: i64, step: Step) -> Option<TierRoundReply> {
+async fn ask(points: &Arc<Points>, node_id: i32, number: i64, step: Step) -> Option<TierRoundReply> {
     let time_limit = match step {
         Step::Hold => HOLD_MAX,
         Step::Collect => COLLECT_TIMEOUT,
         _ => STEP_TIMEOUT,
     };
-    if node_id == broker.node.id {
+    if node_id == points.node.id {
         // The read needs a thread, and a hanging disk can occupy all of them.
-        return timeout(time_limit, answers::reply(broker, node_id, number, step)).await.ok();
+        return timeout(time_limit, answers::reply(points, node_id, number, step)).await.ok();
     }
 
     let payload = encode(&TierRoundQuestion { number, step: step as i8 })?;
-    let response = Box::pin(broker.node.inspect(node_id, Kind::Point, payload, time_limit)).await.ok()?;
+    let response = Box::pin(points.node.inspect(node_id, Kind::Point, payload, time_limit)).await.ok()?;
     TierRoundReply::decode(&mut Reader::new(response), 0).ok()
 }

@@ -23,8 +23,7 @@ use tokio::time::{Instant, sleep};
 
 use super::feed::{self, Bookmark};
 use super::follower::DECOMPRESSED_BYTES_MAX;
-use super::{PATIENCE, RETRY, Unavailable, catch_up, writer};
-use crate::Broker;
+use super::{PATIENCE, RETRY, Schemas, Unavailable, catch_up, writer};
 use crate::node::{Node, Phase, Retry, long_work};
 use crate::partitions::tier::backup::{checked_folder, delete_old, folder, newest, newest_first};
 
@@ -42,10 +41,10 @@ enum Obstacle {
 
 /// Fails while a leader that has lost all schemas has not read their backup. A new schema could take a lost version,
 /// and that conflict would keep all schemas from returning.
-pub(super) fn check_recovered(broker: &Broker, end: Bookmark) -> Result<(), Unavailable> {
-    let node = &broker.node;
+pub(super) fn check_recovered(schemas: &Schemas, end: Bookmark) -> Result<(), Unavailable> {
+    let node = &schemas.node;
     let has_lost_all = end.offset == 0 && end.leader_epoch > 0 && writer::saved_id(node) > 0;
-    let is_compared = broker.schemas.compared_epoch.load(Ordering::Acquire) == end.leader_epoch;
+    let is_compared = schemas.compared_epoch.load(Ordering::Acquire) == end.leader_epoch;
     if has_lost_all && !is_compared && folder(node, &node.published().image).is_some() {
         return Err(Unavailable::now("the topic _schemas is empty, and waits for its backup. Check `yeoul status`"));
     }
@@ -53,36 +52,36 @@ pub(super) fn check_recovered(broker: &Broker, end: Bookmark) -> Result<(), Unav
 }
 
 /// Runs until the node stops. It has a timer only on the leader of `_schemas`, and only with tiered topics.
-pub(crate) async fn run(broker: Arc<Broker>) {
-    let node = &broker.node;
-    let mut published = broker.node.published.clone();
-    node.scheduler.spawn("schema-backup-barrier", Phase::Broker, release_records(Arc::clone(&broker)));
-    while let Err(obstacle) = recover(&broker).await {
-        pause_after(&broker, obstacle).await;
+pub(crate) async fn run(schemas: Arc<Schemas>) {
+    let node = &schemas.node;
+    let mut published = schemas.node.published.clone();
+    node.scheduler.spawn("schema-backup-barrier", Phase::Broker, release_records(Arc::clone(&schemas)));
+    while let Err(obstacle) = recover(&schemas).await {
+        pause_after(&schemas, obstacle).await;
     }
     while let Ok(seen) = published.wait_for(|it| duty(node, &it.image).is_some()).await {
         let Some(current) = duty(node, &seen.image) else { continue };
         tokio::select! {
             biased;
             _ = published.wait_for(|it| duty(node, &it.image).as_ref() != Some(&current)) => {}
-            Err(obstacle) = follow(&broker, current.1) => pause_after(&broker, obstacle).await,
+            Err(obstacle) = follow(&schemas, current.1) => pause_after(&schemas, obstacle).await,
         }
     }
 }
 
-async fn release_records(broker: Arc<Broker>) {
+async fn release_records(schemas: Arc<Schemas>) {
     let mut confirmed = None;
     loop {
-        broker.partitions.tier.schema_barrier.release_after(await_backup(&broker, &mut confirmed)).await;
+        schemas.partitions.tier.schema_barrier.release_after(await_backup(&schemas, &mut confirmed)).await;
     }
 }
 
 /// Waits until the store has all acknowledged schemas.
 /// It gives up if only the registry fails, because that must not stop the tier.
-async fn await_backup(broker: &Broker, confirmed: &mut Option<(Folder, Bookmark)>) -> Result<(), StoreError> {
-    let node = &broker.node;
+async fn await_backup(schemas: &Schemas, confirmed: &mut Option<(Folder, Bookmark)>) -> Result<(), StoreError> {
+    let node = &schemas.node;
     let Some((folder, start)) = locate(node, &node.quorum.image().image) else { return Ok(()) };
-    let Ok(portion) = feed::read(broker, Bookmark { offset: i64::MAX, ..start }, false).await else { return Ok(()) };
+    let Ok(portion) = feed::read(schemas, Bookmark { offset: i64::MAX, ..start }, false).await else { return Ok(()) };
     // A new leader's high watermark can be too low, but each backup of its epoch has all earlier records.
     let end = Bookmark { offset: portion.high_watermark, ..start };
     let wanted = Some((folder.clone(), end));
@@ -105,12 +104,12 @@ fn name_at(end: Bookmark) -> BackupName {
     BackupName { subject: Subject::Schemas, epoch: end.leader_epoch, offset: end.offset }
 }
 
-async fn pause_after(broker: &Broker, obstacle: Obstacle) {
-    let (Obstacle::Store(error), Some(folder)) = (obstacle, folder(&broker.node, &broker.node.published().image))
+async fn pause_after(schemas: &Schemas, obstacle: Obstacle) {
+    let (Obstacle::Store(error), Some(folder)) = (obstacle, folder(&schemas.node, &schemas.node.published().image))
     else {
         return RETRY.wait().await;
     };
-    broker.partitions.tier.report(&broker.node, &folder, &error.into());
+    schemas.partitions.tier.report(&schemas.node, &folder, &error.into());
     sleep(PAUSE_MAX).await;
 }
 
@@ -125,11 +124,11 @@ fn locate(node: &Node, image: &Image) -> Option<(Folder, Bookmark)> {
     folder(node, image).zip(Bookmark::start_of(image, topic))
 }
 
-async fn follow(broker: &Broker, start: Bookmark) -> Result<(), Obstacle> {
-    let node = &broker.node;
-    let tier = &broker.partitions.tier;
+async fn follow(schemas: &Schemas, start: Bookmark) -> Result<(), Obstacle> {
+    let node = &schemas.node;
+    let tier = &schemas.partitions.tier;
     let Some(folder) = checked_folder(node, tier).await? else { return Ok(()) };
-    let log = || start.partition(broker).map(|it| Arc::clone(&it.log)).map_err(Unavailable::from);
+    let log = || start.partition(&schemas.partitions).map(|it| Arc::clone(&it.log)).map_err(Unavailable::from);
     if let Some((name, backup)) = newest::<TierSchemas>(node, &folder, Subject::Schemas).await? {
         if backup.topic_id != start.topic_id {
             // An operator has deleted the former topic while it was unprotected. Its backups can have higher positions.
@@ -141,32 +140,32 @@ async fn follow(broker: &Broker, start: Bookmark) -> Result<(), Obstacle> {
         {
             // Clients can change schemas meanwhile. They must get no lost id, and their deletions must last.
             writer::save_id(node, highest_lost_id(backup.highest_id)).await?;
-            let own = read(broker, start).await?;
+            let own = read(schemas, start).await?;
             let mut lost = schemas_of(backup.records.clone());
-            replay(broker, Bookmark { offset, ..start }, &mut lost, |it| it.as_ref().is_none_or(Bytes::is_empty))
+            replay(schemas, Bookmark { offset, ..start }, &mut lost, |it| it.as_ref().is_none_or(Bytes::is_empty))
                 .await?;
-            if !add_lost(broker, own, &lost, backup.highest_id).await? {
+            if !add_lost(schemas, own, &lost, backup.highest_id).await? {
                 set_aside(node, &folder, name, &backup).await?;
             }
         }
     }
-    broker.schemas.compared_epoch.store(start.leader_epoch, Ordering::Release);
+    schemas.compared_epoch.store(start.leader_epoch, Ordering::Release);
     loop {
         let begun = Instant::now();
-        let (schemas, end) = read(broker, start).await?;
+        let (compacted, end) = read(schemas, start).await?;
         let backup = TierSchemas {
             time_ms: node.host.clock.now_ms(),
             topic_id: start.topic_id,
-            highest_id: schemas.highest_id.max(writer::saved_id(node)),
+            highest_id: compacted.highest_id.max(writer::saved_id(node)),
             last_epoch: log()?.listed_epoch(end.offset - 1).unwrap_or(-1),
-            records: schemas.records().map(|(key, value)| TierSchemaRecord { key, value }).collect(),
+            records: compacted.records().map(|(key, value)| TierSchemaRecord { key, value }).collect(),
         };
         node.tier_store()?.put(&folder.key(name_at(end)), long_work::run_blocking(|| seal(&backup))).await?;
-        drop((schemas, backup));
+        drop((compacted, backup));
         delete_old(node, tier, &folder).await;
         // Many changes in a row share a backup.
         sleep(PAUSE_MAX.min(begun.elapsed() * 4)).await;
-        while feed::read(broker, end, true).await.map_err(Unavailable::from)?.high_watermark == end.offset {}
+        while feed::read(schemas, end, true).await.map_err(Unavailable::from)?.high_watermark == end.offset {}
     }
 }
 
@@ -190,21 +189,21 @@ fn schemas_of(records: Vec<TierSchemaRecord>) -> Compacted {
 }
 
 /// Returns the committed records of the topic, and their end.
-async fn read(broker: &Broker, topic: Bookmark) -> Result<(Compacted, Bookmark), Unavailable> {
-    let mut schemas = Compacted::default();
-    let end = replay(broker, Bookmark { offset: 0, ..topic }, &mut schemas, |_| true).await?;
-    Ok((schemas, end))
+async fn read(schemas: &Schemas, topic: Bookmark) -> Result<(Compacted, Bookmark), Unavailable> {
+    let mut compacted = Compacted::default();
+    let end = replay(schemas, Bookmark { offset: 0, ..topic }, &mut compacted, |_| true).await?;
+    Ok((compacted, end))
 }
 
 /// Applies the committed records with a wanted value from `at` on, and returns the end of the topic.
 async fn replay(
-    broker: &Broker,
+    schemas: &Schemas,
     mut at: Bookmark,
-    schemas: &mut Compacted,
+    compacted: &mut Compacted,
     is_wanted: fn(&Option<Bytes>) -> bool,
 ) -> Result<Bookmark, Unavailable> {
     loop {
-        let portion = Some(feed::read(broker, at, false).await?)
+        let portion = Some(feed::read(schemas, at, false).await?)
             .filter(|it| it.is_latest)
             .ok_or(ErrorCode::OffsetNotAvailable)?;
         let add = || {
@@ -213,7 +212,7 @@ async fn replay(
                 for record in records(&portion.batches.slice_ref(batch), DECOMPRESSED_BYTES_MAX)? {
                     let record = record?;
                     if is_wanted(&record.value) {
-                        schemas.apply(record.offset, record.key.unwrap_or_default(), record.value);
+                        compacted.apply(record.offset, record.key.unwrap_or_default(), record.value);
                     }
                 }
                 Ok::<_, BatchError>(header.next_offset())
@@ -228,32 +227,32 @@ async fn replay(
 
 /// Succeeds when the registry knows every id of the backups.
 /// Only the leader can change that, so the other brokers wait for it.
-async fn recover(broker: &Arc<Broker>) -> Result<(), Obstacle> {
-    let Some(backup) = highest_backup(broker).await? else { return Ok(()) };
+async fn recover(schemas: &Arc<Schemas>) -> Result<(), Obstacle> {
+    let Some(backup) = highest_backup(schemas).await? else { return Ok(()) };
     let lost = schemas_of(backup.records);
-    while let Err(error) = take_over(broker, &lost, backup.highest_id).await {
+    while let Err(error) = take_over(schemas, &lost, backup.highest_id).await {
         sleep(if error.is_lasting { PAUSE_MAX } else { RETRY.pause() }).await;
     }
     Ok(())
 }
 
-async fn take_over(broker: &Arc<Broker>, lost: &Compacted, highest_id: i32) -> Result<(), Unavailable> {
-    let topic = match &*catch_up(broker).await? {
+async fn take_over(schemas: &Arc<Schemas>, lost: &Compacted, highest_id: i32) -> Result<(), Unavailable> {
+    let topic = match &*catch_up(schemas).await? {
         known if known.logged_id >= lost.highest_id && known.state.highest_id() >= highest_id => return Ok(()),
         // An earlier attempt has met a conflict, and has skipped the ids.
         known if known.state.highest_id() >= highest_lost_id(highest_id) => return Ok(()),
         known if let Some(position) = known.position => position,
-        _ => writer::create_topic(broker).await?,
+        _ => writer::create_topic(schemas).await?,
     };
-    topic.partition(broker)?;
-    add_lost(broker, read(broker, topic).await?, lost, highest_id).await?;
+    topic.partition(&schemas.partitions)?;
+    add_lost(schemas, read(schemas, topic).await?, lost, highest_id).await?;
     Ok(())
 }
 
 /// Appends the records that the topic lacks, and skips the ids that the lost log can have used after its backup.
 /// Returns `false` if a conflict has kept the records out.
 async fn add_lost(
-    broker: &Broker,
+    schemas: &Schemas,
     (own, end): (Compacted, Bookmark),
     lost: &Compacted,
     highest_id: i32,
@@ -264,7 +263,7 @@ async fn add_lost(
     match missing {
         Ok(mut records) => {
             records.extend(lost.reservations(skipped).into_iter().filter(|_| own.highest_id < lost.highest_id));
-            append_lost(broker, end, records).await?;
+            append_lost(schemas, end, records).await?;
         }
         Err(reason) => tracing::warn!(
             reason,
@@ -272,17 +271,17 @@ async fn add_lost(
              See \"Restore the schemas\" in docs/how-to/develop/schemas.md"
         ),
     }
-    writer::save_id(&broker.node, skipped).await?;
+    writer::save_id(&schemas.node, skipped).await?;
     Ok(fits)
 }
 
 /// A rejection is an error, because the next backup would replace the only copy of the records.
-async fn append_lost(broker: &Broker, end: Bookmark, records: Vec<Record>) -> Result<(), Unavailable> {
+async fn append_lost(schemas: &Schemas, end: Bookmark, records: Vec<Record>) -> Result<(), Unavailable> {
     if records.is_empty() {
         return Ok(());
     }
     let outcome = Outcome { highest_id: None, records, response: Response { status: 200, body: String::new() } };
-    let response = writer::execute(broker, end, &outcome).await?.filter(|it| it.status < 500);
+    let response = writer::execute(schemas, end, &outcome).await?.filter(|it| it.status < 500);
     let Response { status, body: reason } = response.ok_or(ErrorCode::RequestTimedOut)?;
     if status != 200 {
         tracing::warn!(
@@ -297,8 +296,8 @@ async fn append_lost(broker: &Broker, end: Bookmark, records: Vec<Record>) -> Re
 }
 
 /// Returns the backup with the highest id, among those whose records this cluster can have in its tier.
-async fn highest_backup(broker: &Broker) -> Result<Option<TierSchemas>, StoreError> {
-    let node = &broker.node;
+async fn highest_backup(schemas: &Schemas) -> Result<Option<TierSchemas>, StoreError> {
+    let node = &schemas.node;
     let mut found = Vec::new();
     if folder(node, &node.published().image).is_none() {
         return Ok(None);
@@ -312,7 +311,7 @@ async fn highest_backup(broker: &Broker) -> Result<Option<TierSchemas>, StoreErr
     {
         let folder = Folder::of_backups(&node.cluster_id, id);
         let Some((_, backup)) = newest::<TierSchemas>(node, &folder, Subject::Schemas).await? else { continue };
-        let is_current = checked_folder(node, &broker.partitions.tier).await?.as_ref() == Some(&folder);
+        let is_current = checked_folder(node, &schemas.partitions.tier).await?.as_ref() == Some(&folder);
         let own = &node.published().image;
         let is_related = if is_current {
             // Otherwise an operator has deleted the topic.

@@ -13,9 +13,10 @@ use storage::{ReadLimit, ReadRequest};
 use tokio::sync::Notify;
 use tokio::time::timeout;
 
-use crate::Broker;
+use super::Schemas;
+use crate::node::Node;
 use crate::node::inspect::Kind;
-use crate::partitions::Partition;
+use crate::partitions::{Partition, Partitions};
 
 /// A larger batch is read as a whole.
 const READ_BYTES: usize = 1 << 20;
@@ -51,8 +52,8 @@ impl Bookmark {
     }
 
     /// Fails unless this broker leads in the bookmark's epoch.
-    pub(super) fn partition(&self, broker: &Broker) -> Result<Arc<Partition>, ErrorCode> {
-        let partition = broker.partition_by_id(self.topic_id, 0)?;
+    pub(super) fn partition(&self, partitions: &Partitions) -> Result<Arc<Partition>, ErrorCode> {
+        let partition = partitions.by_id(self.topic_id, 0)?;
         partition.check_leader_epoch(self.leader_epoch).map(|()| partition)
     }
 }
@@ -67,9 +68,9 @@ pub(super) struct Portion {
 }
 
 /// Reads from a bookmark on. With `waits`, the leader first waits up to 10 s for a change.
-pub(super) async fn read(broker: &Broker, from: Bookmark, waits: bool) -> Result<Portion, ErrorCode> {
-    if from.leader == broker.node.id {
-        return read_here(broker, from, waits).await;
+pub(super) async fn read(schemas: &Schemas, from: Bookmark, waits: bool) -> Result<Portion, ErrorCode> {
+    if from.leader == schemas.node.id {
+        return read_here(schemas, from, waits).await;
     }
     let mut request = Writer::new();
     request.uuid(from.topic_id);
@@ -77,7 +78,7 @@ pub(super) async fn read(broker: &Broker, from: Bookmark, waits: bool) -> Result
     request.i64(from.offset);
     request.i8(waits.into());
     let time_limit = if waits { WAIT_MAX + TIMEOUT } else { TIMEOUT };
-    let response = broker.node.inspect(from.leader, Kind::SchemaFeed, request.into_bytes(), time_limit).await?;
+    let response = schemas.node.inspect(from.leader, Kind::SchemaFeed, request.into_bytes(), time_limit).await?;
     decode(response).ok_or(ErrorCode::CorruptMessage)
 }
 
@@ -88,19 +89,19 @@ fn decode(mut bytes: Bytes) -> Option<Portion> {
 }
 
 /// Answers the request of another broker.
-pub(crate) async fn answer(broker: &Broker, request: Bytes) -> Result<Bytes, ErrorCode> {
+pub(crate) async fn answer(schemas: &Schemas, request: Bytes) -> Result<Bytes, ErrorCode> {
     let fields = |mut it: Reader| Ok::<_, DecodeError>((it.uuid()?, it.i32()?, it.i64()?, it.i8()? != 0));
     let (topic_id, leader_epoch, offset, waits) = fields(Reader::new(request)).or(Err(ErrorCode::InvalidRequest))?;
-    let from = Bookmark { topic_id, leader: broker.node.id, leader_epoch, offset, ..Bookmark::default() };
-    let Portion { log_start, high_watermark, is_latest, batches } = read_here(broker, from, waits).await?;
+    let from = Bookmark { topic_id, leader: schemas.node.id, leader_epoch, offset, ..Bookmark::default() };
+    let Portion { log_start, high_watermark, is_latest, batches } = read_here(schemas, from, waits).await?;
     Ok([&log_start.to_be_bytes()[..], &high_watermark.to_be_bytes(), &[is_latest.into()], &batches].concat().into())
 }
 
-async fn read_here(broker: &Broker, from: Bookmark, waits: bool) -> Result<Portion, ErrorCode> {
+async fn read_here(schemas: &Schemas, from: Bookmark, waits: bool) -> Result<Portion, ErrorCode> {
     if waits {
-        await_change(broker, &*from.partition(broker)?, from.offset).await;
+        await_change(&schemas.node, &*from.partition(&schemas.partitions)?, from.offset).await;
     }
-    let partition = from.partition(broker)?;
+    let partition = from.partition(&schemas.partitions)?;
     // The high watermark only rises, so the check must precede it.
     let is_latest = partition.check(Replica::check_latest_offset).is_ok();
     let log = Arc::clone(&partition.log);
@@ -120,9 +121,9 @@ async fn read_here(broker: &Broker, from: Bookmark, waits: bool) -> Result<Porti
     Ok(Portion { log_start, high_watermark, is_latest, batches })
 }
 
-async fn await_change(broker: &Broker, partition: &Partition, offset: i64) {
+async fn await_change(node: &Node, partition: &Partition, offset: i64) {
     let changed = Arc::new(Notify::new());
-    let mut stopping = broker.node.stopping.clone();
+    let mut stopping = node.stopping.clone();
     let notice = Arc::clone(&changed);
     let _watch = partition.log.watch(Arc::new(move || notice.notify_one()));
     if partition.log.high_watermark() == offset {

@@ -14,8 +14,7 @@ use tokio::sync::Notify;
 use tokio::time::timeout;
 
 use super::feed::{self, Bookmark, Portion};
-use super::{CATCH_UP_TIMEOUT, Snapshot, Unavailable, writer};
-use crate::Broker;
+use super::{CATCH_UP_TIMEOUT, Schemas, Snapshot, Unavailable, writer};
 use crate::membership::health;
 use crate::membership::quorum_read::confirm_published;
 use crate::node::{Node, Phase, Retry, long_work, topic_settings};
@@ -45,8 +44,8 @@ impl Default for Rounds {
 
 impl Rounds {
     /// Returns the result of a round that begins after this call.
-    pub(super) async fn next(&self, broker: &Arc<Broker>) -> Result<(), Unavailable> {
-        start(broker);
+    pub(super) async fn next(&self, schemas: &Arc<Schemas>) -> Result<(), Unavailable> {
+        start(schemas);
         let begun = self.begun.load(Ordering::SeqCst);
         self.wanted.notify_one();
         self.ended.subscribe().wait_for(|(round, _)| *round > begun).await.or(Err(ErrorCode::BrokerNotAvailable))?.1
@@ -54,23 +53,23 @@ impl Rounds {
 }
 
 /// Starts to follow the topic, unless the broker does so already. Without the topic, the tasks only wait.
-pub(crate) fn start(broker: &Arc<Broker>) {
-    if !broker.schemas.rounds.is_running.swap(true, Ordering::SeqCst) {
-        broker.node.scheduler.spawn("schema-reader", Phase::Broker, run_rounds(Arc::clone(broker)));
-        broker.node.scheduler.spawn("schema-watch", Phase::Broker, watch_leader(Arc::clone(broker)));
+pub(crate) fn start(schemas: &Arc<Schemas>) {
+    if !schemas.rounds.is_running.swap(true, Ordering::SeqCst) {
+        schemas.node.scheduler.spawn("schema-reader", Phase::Broker, run_rounds(Arc::clone(schemas)));
+        schemas.node.scheduler.spawn("schema-watch", Phase::Broker, watch_leader(Arc::clone(schemas)));
     }
 }
 
-async fn run_rounds(broker: Arc<Broker>) {
-    let rounds = &broker.schemas.rounds;
+async fn run_rounds(schemas: Arc<Schemas>) {
+    let rounds = &schemas.rounds;
     let mut replay = Replay::default();
     loop {
         rounds.wanted.notified().await;
         let round = rounds.begun.fetch_add(1, Ordering::SeqCst) + 1;
         // Old metadata could name a deposed leader, or lack the topic.
         // Without the controller, the read still adds known ids.
-        let confirmed = update_metadata(&broker).await;
-        let result = update(&broker, &mut replay).await.and(confirmed);
+        let confirmed = update_metadata(&schemas).await;
+        let result = update(&schemas, &mut replay).await.and(confirmed);
         let lasting = |result: Result<(), Unavailable>| result.err().filter(|error| error.is_lasting);
         if let (None, Some(error)) = (lasting(rounds.ended.send_replace((round, result.clone())).1), lasting(result)) {
             tracing::warn!("{error}");
@@ -80,11 +79,11 @@ async fn run_rounds(broker: Arc<Broker>) {
 
 /// Asks the active controller, and then a majority of the voters. The controller may have a successor. The majority
 /// proves nothing if it includes Apache Kafka or an older build, which cannot tell the end of their logs.
-async fn update_metadata(broker: &Broker) -> Result<(), Unavailable> {
-    if !broker.node.catches_up(CATCH_UP_TIMEOUT).await || health::refuses_reads(&broker.node) {
+async fn update_metadata(schemas: &Schemas) -> Result<(), Unavailable> {
+    if !schemas.node.catches_up(CATCH_UP_TIMEOUT).await || health::refuses_reads(&schemas.node) {
         return Err(Unavailable::now("no controller answers"));
     }
-    confirm_published(&broker.node, &broker.membership).await.map_err(|obstacle| {
+    confirm_published(&schemas.node, &schemas.membership).await.map_err(|obstacle| {
         if obstacle.is_lasting {
             Unavailable::lasting(format!("The schema registry is unavailable: {}", obstacle.reason))
         } else {
@@ -94,19 +93,19 @@ async fn update_metadata(broker: &Broker) -> Result<(), Unavailable> {
 }
 
 /// Requests a round after each write, so that this broker knows the ids before an outage begins.
-async fn watch_leader(broker: Arc<Broker>) {
-    let mut published = broker.node.published.clone();
+async fn watch_leader(schemas: Arc<Schemas>) {
+    let mut published = schemas.node.published.clone();
     loop {
-        if let Some(from) = broker.schemas.snapshot().position {
-            match feed::read(&broker, from, true).await {
-                Ok(portion) if portion.high_watermark == from.offset && is_current(&broker.node, from) => continue,
+        if let Some(from) = schemas.snapshot().position {
+            match feed::read(&schemas, from, true).await {
+                Ok(portion) if portion.high_watermark == from.offset && is_current(&schemas.node, from) => continue,
                 Ok(_) => {}
                 Err(_) => RETRY.wait().await,
             }
-        } else if published.wait_for(|it| matches!(locate(&broker.node, it), Ok(Some(_)))).await.is_err() {
+        } else if published.wait_for(|it| matches!(locate(&schemas.node, it), Ok(Some(_)))).await.is_err() {
             return;
         }
-        if broker.schemas.rounds.next(&broker).await.is_err() {
+        if schemas.rounds.next(&schemas).await.is_err() {
             RETRY.wait().await;
         }
     }
@@ -116,29 +115,29 @@ fn is_current(node: &Node, position: Bookmark) -> bool {
     locate(node, &node.published()).ok().flatten() == Some(Bookmark { offset: 0, ..position })
 }
 
-async fn update(broker: &Arc<Broker>, replay: &mut Replay) -> Result<(), Unavailable> {
-    let start = locate(&broker.node, &broker.node.published())?;
+async fn update(schemas: &Arc<Schemas>, replay: &mut Replay) -> Result<(), Unavailable> {
+    let start = locate(&schemas.node, &schemas.node.published())?;
     let is_latest;
     // An interrupted load must start again, because compaction can remove the tombstones of the records that it has
     // read.
     (*replay, is_latest) = match start {
-        Some(start) => read_to_end(broker, replay.continued_at(start)).await?,
+        Some(start) => read_to_end(schemas, replay.continued_at(start)).await?,
         None => (Replay::default(), true),
     };
-    let known = broker.schemas.snapshot();
+    let known = schemas.snapshot();
     let mut state = replay.state.clone();
     if !is_latest && known.position.is_some_and(|known| known.offset > replay.position.offset) {
         return Err(ErrorCode::OffsetNotAvailable.into());
     }
-    state.reserve_ids(writer::saved_id(&broker.node));
+    state.reserve_ids(writer::saved_id(&schemas.node));
     let highest_id = known.state.highest_id();
     if highest_id > state.highest_id() && start.is_some() {
         // The topic has lost records, whose ids are still in use. After a failure, the next round tries again.
-        let _ = timeout(CATCH_UP_TIMEOUT, writer::save_id(&broker.node, highest_id)).await;
+        let _ = timeout(CATCH_UP_TIMEOUT, writer::save_id(&schemas.node, highest_id)).await;
     }
     state.reserve_ids(highest_id);
-    state.memory_bytes_max = Some(broker.node.memory.registry_bytes);
-    broker.schemas.snapshot.store(Arc::new(Snapshot {
+    state.memory_bytes_max = Some(schemas.node.memory.registry_bytes);
+    schemas.snapshot.store(Arc::new(Snapshot {
         state,
         logged_id: replay.state.highest_id(),
         position: start.map(|_| replay.position),
@@ -147,9 +146,9 @@ async fn update(broker: &Arc<Broker>, replay: &mut Replay) -> Result<(), Unavail
 }
 
 /// Also returns [`Portion::is_latest`].
-async fn read_to_end(broker: &Broker, mut replay: Replay) -> Result<(Replay, bool), Unavailable> {
+async fn read_to_end(schemas: &Schemas, mut replay: Replay) -> Result<(Replay, bool), Unavailable> {
     loop {
-        let portion = feed::read(broker, replay.position, false).await?;
+        let portion = feed::read(schemas, replay.position, false).await?;
         let mut add = || replay.add(&portion);
         let added = if portion.batches.is_empty() { add() } else { long_work::run_blocking(add) };
         added.map_err(|error| {

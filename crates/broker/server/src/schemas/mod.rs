@@ -1,4 +1,5 @@
-//! The schema registry. The crate `registry` has the rules, and this folder connects them with the topic `_schemas`.
+//! Layer 9: the schema registry. The crate `registry` has the rules, and this folder connects them with the topic
+//! `_schemas`.
 //!
 //! 1. A request arrives as CallRegistry: from a Kafka client, from the console, or from `monitoring::http::registry`.
 //! 2. `follower` updates the metadata, and reads the topic from its leader up to the high watermark (`feed`).
@@ -30,13 +31,15 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
-use crate::Broker;
-use crate::api::inspect;
+use crate::coordinators::groups::Groups;
+use crate::membership::Membership;
 use crate::network::Peer;
-use crate::node::Retry;
+use crate::network::envelope::seal;
 use crate::node::inspect::Kind;
 use crate::node::long_work;
-use crate::security::access::Access;
+use crate::node::{Node, Retry};
+use crate::partitions::Partitions;
+use crate::security::access::{Access, Authorizer};
 
 /// The time for a request. Clients wait 30 seconds by default, and must receive an error before that.
 const TIMEOUT: Duration = Duration::from_secs(25);
@@ -54,6 +57,13 @@ const TIMED_OUT: u32 = 50002;
 
 /// The registry of a broker.
 pub(crate) struct Schemas {
+    node: Arc<Node>,
+    membership: Arc<Membership>,
+    partitions: Arc<Partitions>,
+    /// They show whether another registry runs.
+    groups: Arc<Groups>,
+    /// None if every client has all permissions.
+    authorizer: Option<Arc<Authorizer>>,
     snapshot: ArcSwap<Snapshot>,
     rounds: follower::Rounds,
     parsers: parsing::Parsers,
@@ -101,8 +111,20 @@ impl From<ErrorCode> for Unavailable {
 }
 
 impl Schemas {
-    pub(crate) fn new(parser: Option<Arc<dyn Parser>>) -> Schemas {
+    pub(crate) fn new(
+        node: &Arc<Node>,
+        membership: &Arc<Membership>,
+        partitions: &Arc<Partitions>,
+        groups: &Arc<Groups>,
+        authorizer: Option<Arc<Authorizer>>,
+        parser: Option<Arc<dyn Parser>>,
+    ) -> Schemas {
         Schemas {
+            node: Arc::clone(node),
+            membership: Arc::clone(membership),
+            partitions: Arc::clone(partitions),
+            groups: Arc::clone(groups),
+            authorizer,
             snapshot: ArcSwap::default(),
             rounds: follower::Rounds::default(),
             parsers: parsing::Parsers::new(parser),
@@ -120,53 +142,53 @@ impl Schemas {
 
 /// Returns a state with all writes that were acknowledged before this call. Waits at most 2 s.
 /// The broker then keeps following the topic.
-pub(crate) async fn catch_up(broker: &Arc<Broker>) -> Result<Arc<Snapshot>, Unavailable> {
+pub(crate) async fn catch_up(schemas: &Arc<Schemas>) -> Result<Arc<Snapshot>, Unavailable> {
     let late = |_| Unavailable::now("the controller or the leader of the topic _schemas does not answer in time");
-    timeout(CATCH_UP_TIMEOUT, broker.schemas.rounds.next(broker)).await.map_err(late)??;
-    Ok(broker.schemas.snapshot())
+    timeout(CATCH_UP_TIMEOUT, schemas.rounds.next(schemas)).await.map_err(late)??;
+    Ok(schemas.snapshot())
 }
 
 /// Answers a request with the permissions of `client`.
 /// Dropping the future cancels the request, which may still take effect.
-pub(crate) async fn answer(broker: Arc<Broker>, client: Arc<Peer>, request: Request) -> Response {
-    Job::new(broker, client, request, false).run().await
+pub(crate) async fn answer(schemas: Arc<Schemas>, client: Arc<Peer>, request: Request) -> Response {
+    Job::new(schemas, client, request, false).run().await
 }
 
 /// Answers a read for the broker itself, which needs no permission.
-pub(crate) async fn read_as_broker(broker: &Arc<Broker>, request: &Request) -> Response {
-    let snapshot = match catch_up(broker).await {
+pub(crate) async fn read_as_broker(schemas: &Arc<Schemas>, request: &Request) -> Response {
+    let snapshot = match catch_up(schemas).await {
         Ok(snapshot) => snapshot,
         Err(error) => return Response::error(STORE_ERROR, error),
     };
     let is_read = |permission: Permission<'_>| matches!(permission, Permission::Describe(_));
     let caller = Caller { allowed: &is_read, has_authorizer: false, owner: None, room_bytes: 0 };
-    let outcome = registry::answer(&snapshot.state, request, caller, &*broker.schemas.parsers.parser);
-    long_work::in_turns(outcome, &broker.schemas.turns).await.response
+    let outcome = registry::answer(&snapshot.state, request, caller, &*schemas.parsers.parser);
+    long_work::in_turns(outcome, &schemas.turns).await.response
 }
 
 /// Answers a write that another broker has forwarded. The request and the response are JSON.
-pub(crate) async fn answer_forwarded(broker: &Arc<Broker>, client: Arc<Peer>, request: &[u8]) -> Option<Bytes> {
-    let response = Job::new(Arc::clone(broker), client, serde_json::from_slice(request).ok()?, true).run().await;
+pub(crate) async fn answer_forwarded(schemas: &Arc<Schemas>, client: Arc<Peer>, request: &[u8]) -> Option<Bytes> {
+    let response = Job::new(Arc::clone(schemas), client, serde_json::from_slice(request).ok()?, true).run().await;
     serde_json::to_vec(&response).ok().map(Bytes::from)
 }
 
 /// A request in progress.
 struct Job {
-    broker: Arc<Broker>,
+    schemas: Arc<Schemas>,
     client: Arc<Peer>,
     request: Request,
     is_forwarded: bool,
 }
 
 impl Job {
-    fn new(broker: Arc<Broker>, client: Arc<Peer>, request: Request, is_forwarded: bool) -> Job {
-        Job { broker, client, request, is_forwarded }
+    fn new(schemas: Arc<Schemas>, client: Arc<Peer>, request: Request, is_forwarded: bool) -> Job {
+        Job { schemas, client, request, is_forwarded }
     }
 
     /// The job has its own task, because the connection of a slow client could stop polling it while it holds a turn.
     async fn run(self) -> Response {
         let mut task = JoinSet::new();
-        let mut stopping = self.broker.node.stopping.clone();
+        let mut stopping = self.schemas.node.stopping.clone();
         task.spawn(async move { timeout(TIMEOUT, self.repeat()).await.ok() });
         tokio::select! {
             biased;
@@ -193,12 +215,12 @@ impl Job {
     /// An error means that no record was appended.
     /// Any other attempt is the last: a second deletion of `latest` would hit another version.
     async fn attempt(&self) -> Result<Response, Unavailable> {
-        let snapshot = match catch_up(&self.broker).await {
+        let snapshot = match catch_up(&self.schemas).await {
             Ok(snapshot) => snapshot,
             Err(error) => return self.known_schema().await.ok_or(error),
         };
         let outcome = self.decide(&snapshot).await;
-        let node = &self.broker.node;
+        let node = &self.schemas.node;
         if outcome.records.is_empty() {
             return Ok(outcome.response);
         }
@@ -209,7 +231,7 @@ impl Job {
         }
         let position = match snapshot.position {
             Some(position) => position,
-            None => writer::create_topic(&self.broker).await?,
+            None => writer::create_topic(&self.schemas).await?,
         };
         match position.leader {
             leader if leader == node.id => writer::write(self, snapshot, outcome).await,
@@ -224,14 +246,14 @@ impl Job {
     async fn known_schema(&self) -> Option<Response> {
         let path = self.request.path.strip_prefix("/schemas/").filter(|_| !self.request.is_write())?;
         path.strip_prefix("ids/").or_else(|| path.strip_prefix("guids/"))?;
-        Some(self.decide(&self.broker.schemas.snapshot()).await.response).filter(|response| response.status == 200)
+        Some(self.decide(&self.schemas.snapshot()).await.response).filter(|response| response.status == 200)
     }
 
     /// A request that needs the parser starts again in its turn.
     /// Otherwise it would wait with up to 16 MiB of references.
     async fn decide(&self, snapshot: &Snapshot) -> Outcome {
         let outcome = self.decide_with(snapshot, &parsing::NoParser).await;
-        let parsers = &self.broker.schemas.parsers;
+        let parsers = &self.schemas.parsers;
         if outcome.response.status < 500 {
             return outcome;
         }
@@ -240,21 +262,22 @@ impl Job {
     }
 
     async fn decide_with(&self, snapshot: &Snapshot, parser: &dyn Parser) -> Outcome {
-        let access = self.broker.access(&self.client, ApiKey::CALL_REGISTRY);
+        let access =
+            Access::of(&self.schemas.node, self.schemas.authorizer.as_ref(), &self.client, ApiKey::CALL_REGISTRY);
         let is_allowed = |permission: Permission<'_>| allows(&access, permission);
         let principal = self.client.identity.principal.as_str();
         let caller = Caller {
             allowed: &is_allowed,
-            has_authorizer: self.broker.security.authorizer.is_some(),
+            has_authorizer: self.schemas.authorizer.is_some(),
             owner: access.is_restricted().then_some(principal),
             room_bytes: self.room_bytes(&snapshot.state, principal),
         };
         let outcome = registry::answer(&snapshot.state, &self.request, caller, parser);
-        long_work::in_turns(outcome, &self.broker.schemas.turns).await
+        long_work::in_turns(outcome, &self.schemas.turns).await
     }
 
     fn room_bytes(&self, state: &State, principal: &str) -> usize {
-        let node = &self.broker.node;
+        let node = &self.schemas.node;
         let holder_percent = node.config().values().size(YEOUL_STATE_PRINCIPAL_PERCENT);
         let limit = StateLimit { bytes_max: node.memory.registry_bytes, holder_percent };
         let own_bytes = state.memory_bytes_of(principal);
@@ -262,8 +285,9 @@ impl Job {
     }
 
     async fn forward(&self, leader: i32) -> Option<Response> {
-        let envelope = inspect::seal(serde_json::to_vec(&self.request).ok()?.into(), &self.client).ok()?;
-        serde_json::from_slice(&self.broker.node.inspect(leader, Kind::SchemaWrite, envelope, TIMEOUT).await.ok()?).ok()
+        let envelope = seal(serde_json::to_vec(&self.request).ok()?.into(), &self.client).ok()?;
+        serde_json::from_slice(&self.schemas.node.inspect(leader, Kind::SchemaWrite, envelope, TIMEOUT).await.ok()?)
+            .ok()
     }
 }
 

@@ -23,8 +23,7 @@ use storage::{AppendError, AppendInfo, Appended, Origin};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::feed::Bookmark;
-use super::{Job, NOT_PERMITTED, PATIENCE, Snapshot, TIMEOUT, Unavailable, catch_up, unknown_outcome};
-use crate::Broker;
+use super::{Job, NOT_PERMITTED, PATIENCE, Schemas, Snapshot, TIMEOUT, Unavailable, catch_up, unknown_outcome};
 use crate::coordinators::shell::{error_code_of, partition_in};
 use crate::coordinators::topic_creation;
 use crate::node::Node;
@@ -46,11 +45,10 @@ pub(super) async fn write(
     mut snapshot: Arc<Snapshot>,
     mut outcome: Outcome,
 ) -> Result<Response, Unavailable> {
-    let broker = &job.broker;
-    let schemas = &job.broker.schemas;
+    let schemas = &job.schemas;
     loop {
         let turn = schemas.writing.lock().await;
-        let earlier = std::mem::replace(&mut snapshot, catch_up(broker).await?);
+        let earlier = std::mem::replace(&mut snapshot, catch_up(schemas).await?);
         if (earlier.position, earlier.state.highest_id()) != (snapshot.position, snapshot.state.highest_id()) {
             // All writes wait for this one, so it skips the queue of its client.
             let Ok(decided) = timeout(DECISION_TIME_MAX, job.decide_with(&snapshot, &*schemas.parsers.parser)).await
@@ -62,8 +60,8 @@ pub(super) async fn write(
             outcome = decided;
         }
         let end = snapshot.position.ok_or(ErrorCode::UnknownTopicOrPartition)?;
-        super::backup::check_recovered(broker, end)?;
-        if let Some(response) = execute(broker, end, &outcome).await? {
+        super::backup::check_recovered(schemas, end)?;
+        if let Some(response) = execute(schemas, end, &outcome).await? {
             return Ok(response);
         }
     }
@@ -71,33 +69,33 @@ pub(super) async fn write(
 
 /// Returns `None` if the log has further records. The rules must then decide again.
 pub(super) async fn execute(
-    broker: &Broker,
+    schemas: &Schemas,
     end: Bookmark,
     outcome: &Outcome,
 ) -> Result<Option<Response>, Unavailable> {
     if outcome.records.is_empty() {
         return Ok(Some(outcome.response.clone()));
     }
-    if has_other_registry(broker).await? {
+    if has_other_registry(schemas).await? {
         let reason = "Another schema registry writes the topic _schemas, so Yeoul only reads it. Send changes to that registry, or \
                       stop it. `yeoul groups --list` shows its group schema-registry";
         return Ok(Some(Response::error(NOT_PERMITTED, reason)));
     }
-    let partition = end.partition(broker)?;
-    let now_ms = broker.node.host.clock.now_ms();
+    let partition = end.partition(&schemas.partitions)?;
+    let now_ms = schemas.node.host.clock.now_ms();
     partition.check(Replica::check_produce)?;
     // With another end, the append fails, and the next attempt would skip the saved id.
     if partition.log.log_end_offset() == end.offset {
-        save_id(&broker.node, outcome.highest_id.unwrap_or_default()).await?;
+        save_id(&schemas.node, outcome.highest_id.unwrap_or_default()).await?;
     }
     let info = AppendInfo { leader_epoch: end.leader_epoch, now_ms, origin: Origin::Coordinator };
     match partition.log.append_at(end.offset, batches(&outcome.records, now_ms), info) {
-        Ok(appended) => Ok(Some(match commit(broker, &partition, appended).await {
+        Ok(appended) => Ok(Some(match commit(schemas, &partition, appended).await {
             Ok(()) => outcome.response.clone(),
             Err(error) => unknown_outcome(format_args!("The write to the topic _schemas ended with {}", error.name())),
         })),
         Err(AppendError::OtherEnd) => {
-            broker
+            schemas
                 .partitions
                 .served
                 .committed(&partition, partition.log.log_end_offset(), Instant::now() + PATIENCE)
@@ -114,12 +112,12 @@ pub(super) async fn execute(
 }
 
 /// Waits as a producer with acks=all does.
-async fn commit(broker: &Broker, partition: &Partition, appended: Appended) -> Result<(), ErrorCode> {
+async fn commit(schemas: &Schemas, partition: &Partition, appended: Appended) -> Result<(), ErrorCode> {
     partition.meter.produced();
     if partition.acknowledgements.wait(vec![appended.pending]).await != Ok(true) {
         return Err(ErrorCode::KafkaStorageError);
     }
-    broker.partitions.served.committed(partition, appended.last_offset + 1, Instant::now() + TIMEOUT).await
+    schemas.partitions.served.committed(partition, appended.last_offset + 1, Instant::now() + TIMEOUT).await
 }
 
 fn batches(records: &[Record], now_ms: i64) -> BytesMut {
@@ -137,12 +135,12 @@ fn batches(records: &[Record], now_ms: i64) -> BytesMut {
     bytes
 }
 
-async fn has_other_registry(broker: &Broker) -> Result<bool, Unavailable> {
-    let published = broker.node.published();
+async fn has_other_registry(schemas: &Schemas) -> Result<bool, Unavailable> {
+    let published = schemas.node.published();
     let Some(partition) = partition_in(&published.image, CONSUMER_OFFSETS, GROUP) else { return Ok(false) };
-    let described = timeout(PATIENCE, describe_group(broker, partition.leading_broker())).await.ok().flatten();
+    let described = timeout(PATIENCE, describe_group(schemas, partition.leading_broker())).await.ok().flatten();
     // With an authorizer, only a principal that may write the topic can join with this protocol type.
-    let counts = |group: &DescribedGroup| group.protocol_type == PROTOCOL_TYPE || broker.security.authorizer.is_none();
+    let counts = |group: &DescribedGroup| group.protocol_type == PROTOCOL_TYPE || schemas.authorizer.is_none();
     match described.as_ref().map_or(ErrorCode::CoordinatorNotAvailable, |group| group.error_code.into()) {
         ErrorCode::None | ErrorCode::GroupIdNotFound => {
             Ok(described.filter(counts).is_some_and(|group| !group.members.is_empty()))
@@ -154,17 +152,12 @@ async fn has_other_registry(broker: &Broker) -> Result<bool, Unavailable> {
     }
 }
 
-async fn describe_group(broker: &Broker, coordinator: Option<i32>) -> Option<DescribedGroup> {
-    if coordinator? != broker.node.id {
+async fn describe_group(schemas: &Schemas, coordinator: Option<i32>) -> Option<DescribedGroup> {
+    if coordinator? != schemas.node.id {
         let request = DescribeGroupsRequest { groups: vec![GROUP.to_owned()], ..Default::default() };
-        return broker.node.ask_broker(coordinator?, &request).await.ok()?.groups.pop();
+        return schemas.node.ask_broker(coordinator?, &request).await.ok()?.groups.pop();
     }
-    match broker
-        .coordinators
-        .groups
-        .request(coordinator::Request::DescribeGroup { version: 0, group_id: GROUP.to_owned() })
-        .await
-    {
+    match schemas.groups.request(coordinator::Request::DescribeGroup { version: 0, group_id: GROUP.to_owned() }).await {
         Ok(Reply::DescribeGroup(group)) => Some(group),
         other => Some(DescribedGroup { error_code: error_code_of(&other), ..Default::default() }),
     }
@@ -204,8 +197,8 @@ pub(super) async fn save_id(node: &Node, id: i32) -> Result<(), Unavailable> {
 }
 
 /// Creates the topic with the permissions of this broker, and returns its end.
-pub(super) async fn create_topic(broker: &Arc<Broker>) -> Result<Bookmark, Unavailable> {
-    let node = &broker.node;
+pub(super) async fn create_topic(schemas: &Arc<Schemas>) -> Result<Bookmark, Unavailable> {
+    let node = &schemas.node;
     let topic = internal_topics::creatable(&node.config(), &node.published().image.cluster, TOPIC.to_owned());
     let request =
         CreateTopicsRequest { topics: vec![topic], timeout_ms: topic_creation::TIMEOUT_MS, validate_only: false };
@@ -216,5 +209,5 @@ pub(super) async fn create_topic(broker: &Arc<Broker>) -> Result<Bookmark, Unava
             "The broker cannot create the topic _schemas with offsets.topic.replication.factor replicas: {reason}"
         )));
     }
-    Ok(catch_up(broker).await?.position.ok_or(ErrorCode::UnknownTopicOrPartition)?)
+    Ok(catch_up(schemas).await?.position.ok_or(ErrorCode::UnknownTopicOrPartition)?)
 }

@@ -5,21 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-const SERVER: Crate = Crate {
-    name: "server",
-    upper_entries: &[
-        "coordinators",
-        "schemas",
-        "lookups",
-        "points",
-        "monitoring",
-        "api",
-        "lifecycle",
-        "broker.rs",
-        "lib.rs",
-    ],
-};
+const SERVER: Crate =
+    Crate { name: "server", upper_entries: &["monitoring", "api", "lifecycle", "broker.rs", "lib.rs"] };
 const STORAGE: Crate = Crate { name: "storage", upper_entries: &["lib.rs"] };
+/// The folders of `server` that use `Broker`, from the lowest on.
+const BROKER_FOLDERS: [&str; 3] = ["monitoring", "api", "lifecycle"];
 /// The limit for the files of one folder, without its `mod.rs` and its subfolders.
 const FILES_MAX: usize = 20;
 
@@ -284,16 +274,29 @@ fn a_layer_uses_only_lower_layers() {
 }
 
 #[test]
-fn coordinators_do_not_use_the_apis() {
-    // `monitoring` and `lifecycle` use `api`, and could pass it on.
+fn a_folder_with_the_broker_uses_only_lower_folders() {
     let mut allowed = SERVER.layers();
-    allowed.extend(["coordinators", "Broker"].map(str::to_owned));
-    assert_none(&SERVER.forbidden_uses("coordinators", &allowed));
-    for source in SERVER.sources_in("coordinators") {
-        let uses: [&[&str]; 3] = [&["broker", ".", "api"], &[".", "monitoring"], &["let", "Broker"]];
+    allowed.push("Broker".to_owned());
+
+    let mut violations = Vec::new();
+    for folder in BROKER_FOLDERS {
+        allowed.push(folder.to_owned());
+        violations.extend(SERVER.forbidden_uses(folder, &allowed));
+    }
+    assert_none(&violations);
+}
+
+/// A field or a method of `Broker` leads there without any path.
+#[test]
+fn monitoring_does_not_reach_the_apis_through_the_broker() {
+    for source in SERVER.sources_in("monitoring") {
+        let uses: [&[&str]; 2] = [&["broker", ".", "api"], &["let", "Broker"]];
         assert_eq!(uses.iter().find(|tokens| source.contains(tokens)), None, "{}", source.path.display());
     }
-    assert!(!SERVER.sources_in("api").iter().any(|source| source.extended_types().any(|name| name == "Broker")));
+
+    for source in ["api", "lifecycle"].iter().flat_map(|folder| SERVER.sources_in(folder)) {
+        assert!(!source.extended_types().any(|name| name == "Broker"), "{}", source.path.display());
+    }
 }
 
 /// A layer could call such a method without any path to the folder that contains it.
@@ -326,6 +329,15 @@ fn architecture_md_draws_each_layer_of_storage() {
     let page = read(&STORAGE.path("../../../ARCHITECTURE.md"));
     for (number, layer) in (1..).zip(STORAGE.layers()) {
         assert!(page.contains(&format!(" {number}  {layer} ")), "the drawing lacks `{layer}` as layer {number}");
+    }
+}
+
+#[test]
+fn the_picture_draws_each_layer_of_server() {
+    let picture = read(&SERVER.path("../../../docs/images/architecture.svg"));
+    for (number, layer) in (1..).zip(SERVER.layers()) {
+        let is_its_row = |row: &str| row.contains(&format!(">{number}<")) && row.contains(&format!(">{layer}<"));
+        assert!(picture.lines().any(is_its_row), "the picture lacks `{layer}` as layer {number}");
     }
 }
 

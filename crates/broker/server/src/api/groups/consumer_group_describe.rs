@@ -38,7 +38,7 @@ fn describe(
     request: &ConsumerGroupDescribeRequest,
     group_id: String,
 ) -> impl Future<Output = DescribedGroup> + use<> {
-    let checked = groups::check_consumer_protocol(broker).map_err(|_| ErrorCode::UnsupportedVersion);
+    let checked = groups::check_consumer_protocol(&broker.node).map_err(|_| ErrorCode::UnsupportedVersion);
     let checked = checked.and_then(|()| access.check(checks::consumer_group_describe::GROUP, &group_id));
     let reply = checked
         .map(|()| broker.coordinators.groups.request(Request::DescribeConsumerGroup { group_id: group_id.clone() }));

@@ -52,7 +52,15 @@ impl Handle for ConsumerGroupHeartbeatRequest {
                         changes::note_join(&broker, &group_id, &client_id);
                     }
                     if let Some(regex) = regex {
-                        groups::resolve(broker, peer, holder, group_id, regex);
+                        groups::resolve(
+                            Arc::clone(&broker.node),
+                            broker.security.authorizer.clone(),
+                            Arc::clone(&broker.coordinators),
+                            peer,
+                            holder,
+                            group_id,
+                            regex,
+                        );
                     }
                     response
                 }
@@ -63,7 +71,7 @@ impl Handle for ConsumerGroupHeartbeatRequest {
 }
 
 fn check(request: &ConsumerGroupHeartbeatRequest, broker: &Broker, call: &Call) -> Result<(), ApiError> {
-    if let Err(remedy) = groups::check_consumer_protocol(broker) {
+    if let Err(remedy) = groups::check_consumer_protocol(&broker.node) {
         let problem = "the consumer group protocol is disabled";
         let hint = format!("set group.protocol=classic on the consumer, or {remedy}");
         if broker.meters.rejected_protocols.admit(broker.node.host.clock.monotonic()).is_some() {

@@ -66,6 +66,7 @@ async fn delete_share_group(broker: &Arc<Broker>, change: StateChange) -> Result
 }
 
 async fn delete_share_state(broker: &Arc<Broker>, change: StateChange) -> Result<(), ErrorCode> {
-    let failures = share_state::start(broker, change).await.map_err(|rejection| rejection.code)?;
+    let failures =
+        share_state::start(&broker.node, &broker.coordinators, change).await.map_err(|rejection| rejection.code)?;
     failures.values().next().map_or(Ok(()), |error| Err(error.code))
 }

@@ -82,7 +82,7 @@ fn allows_any_key(broker: &Broker, call: &Call, request: &FindCoordinatorRequest
 
 fn should_create(broker: &Broker, topic: &str) -> bool {
     let is_missing = broker.node.published().image.topics.by_name(topic).is_none();
-    is_missing && !(topic == CONSUMER_OFFSETS && groups_wait(broker))
+    is_missing && !(topic == CONSUMER_OFFSETS && groups_wait(&broker.node, &broker.meters))
 }
 
 fn respond(broker: &Broker, call: &Call, request: FindCoordinatorRequest) -> FindCoordinatorResponse {

@@ -36,7 +36,7 @@ impl Handle for OffsetFetchRequest {
             Ok(()) if may_have_moved(broker, &group.group_id) => {
                 ready(refused_group(group, ErrorCode::NotCoordinator)).right_future()
             }
-            Ok(()) if lost_offsets::are_awaited(broker, &group.group_id) => {
+            Ok(()) if lost_offsets::are_awaited(&broker.partitions, &broker.coordinators.groups, &group.group_id) => {
                 ready(refused_group(group, ErrorCode::CoordinatorLoadInProgress)).right_future()
             }
             Ok(()) => fetch(broker, &access, version, group, require_stable).left_future(),
@@ -54,7 +54,7 @@ impl Handle for OffsetFetchRequest {
 /// Whether another broker can have newer offsets of a group that this broker coordinates.
 fn may_have_moved(broker: &Broker, group_id: &str) -> bool {
     let Some(number) = broker.coordinators.groups.partition_of(group_id) else { return false };
-    broker.partition_by_name(CONSUMER_OFFSETS, number).is_ok_and(|led| broker.check_current(&led).is_err())
+    broker.partitions.by_name(CONSUMER_OFFSETS, number).is_ok_and(|led| broker.partitions.check_current(&led).is_err())
 }
 
 /// Sends the request now. The future returns the response.

@@ -39,7 +39,7 @@ fn describe(
     request: &StreamsGroupDescribeRequest,
     group_id: String,
 ) -> impl Future<Output = DescribedGroup> + use<> {
-    let checked = groups::check_streams_protocol(broker).map_err(|_| ErrorCode::UnsupportedVersion);
+    let checked = groups::check_streams_protocol(&broker.node).map_err(|_| ErrorCode::UnsupportedVersion);
     let checked = checked.and_then(|()| access.check(checks::streams_group_describe::GROUP, &group_id));
     let reply = checked
         .map(|()| broker.coordinators.groups.request(Request::DescribeStreamsGroup { group_id: group_id.clone() }));

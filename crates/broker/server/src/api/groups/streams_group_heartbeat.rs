@@ -62,7 +62,7 @@ impl Handle for StreamsGroupHeartbeatRequest {
 }
 
 fn check(request: &StreamsGroupHeartbeatRequest, broker: &Broker, call: &Call) -> Result<(), ApiError> {
-    if let Err(remedy) = groups::check_streams_protocol(broker) {
+    if let Err(remedy) = groups::check_streams_protocol(&broker.node) {
         let problem = "the streams group protocol is disabled";
         let hint = format!("set group.protocol=classic in the application, or {remedy}");
         if broker.meters.rejected_protocols.admit(broker.node.host.clock.monotonic()).is_some() {

@@ -17,7 +17,7 @@ impl Handle for StreamsGroupTopologyDescriptionUpdateRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
         call.done(&StreamsGroupTopologyDescriptionUpdateResponse {
             error_code: ErrorCode::UnsupportedVersion.code(),
-            error_message: groups::check_streams_protocol(broker).is_ok().then(|| NO_PLUGIN.to_owned()),
+            error_message: groups::check_streams_protocol(&broker.node).is_ok().then(|| NO_PLUGIN.to_owned()),
             ..Default::default()
         })
     }

@@ -89,7 +89,7 @@ fn requested_offsets(topics: Vec<DeleteRecordsTopic>) -> RequestedOffsets {
 }
 
 fn submit(broker: &Broker, topic: &str, number: i32, offset: i64) -> Result<Submitted, ErrorCode> {
-    let partition = broker.partition_by_name(topic, number);
+    let partition = broker.partitions.by_name(topic, number);
     if is_internal(topic) && !matches!(partition, Err(ErrorCode::UnknownTopicOrPartition)) {
         return Err(ErrorCode::InvalidTopicException);
     }

@@ -59,7 +59,7 @@ fn describe_partition(broker: &Broker, topic: &str, partition_index: i32) -> Par
     // As in Kafka, followers also answer.
     let topic_id = broker.node.published().image.topics.by_name(topic).map(|known| known.id);
     let replica = topic_id.and_then(|id| broker.partitions.served.in_any_role(id, partition_index));
-    match replica.map_or_else(|| broker.partition_by_name(topic, partition_index), Ok) {
+    match replica.map_or_else(|| broker.partitions.by_name(topic, partition_index), Ok) {
         Ok(partition) => PartitionResponse {
             partition_index,
             active_producers: partition.log.producers().into_iter().map(state).collect(),

@@ -80,8 +80,9 @@ impl Handle for FetchRequest {
             fetch.plan.session = None;
             fetch.plan.session_id = 0;
         }
-        let read = (!is_cold(&fetch.targets)).then(|| read_all(broker.reader(), &fetch.targets, fetch.bounds));
-        let read = read.map(|reading| reading.with_downloads(broker.reader(), &fetch.targets));
+        let read =
+            (!is_cold(&fetch.targets)).then(|| read_all(broker.partitions.reader(), &fetch.targets, fetch.bounds));
+        let read = read.map(|reading| reading.with_downloads(broker.partitions.reader(), &fetch.targets));
         match read {
             Some(reading) if fetch.is_complete_with(&reading) => Started::Done(fetch.respond(reading)),
             read => Started::LongPoll(Box::pin(fetch.run(read))),
@@ -429,7 +430,7 @@ impl Fetch {
             let is_ahead = matches!(read, Err(ErrorCode::OffsetOutOfRange))
                 && target.requested.fetch_offset > partition.log.high_watermark();
             let may_exist = is_ahead && partition.replica.is_some() && health::may_be_outdated(&self.broker.node);
-            if may_exist || (refuses_reads && self.broker.check_current(partition).is_err()) {
+            if may_exist || (refuses_reads && self.broker.partitions.check_current(partition).is_err()) {
                 reading.bytes -=
                     std::mem::replace(read, Err(ErrorCode::NotLeaderOrFollower)).map_or(0, |read| read.bytes);
             }
@@ -624,15 +625,15 @@ fn find(
     requested: &RequestedPartition,
 ) -> Result<Arc<Partition>, ErrorCode> {
     let led = match topic {
-        TopicKey::Name(name) => broker.partition_by_name(name, *number),
-        TopicKey::Id(id) => broker.partition_by_id(*id, *number),
+        TopicKey::Name(name) => broker.partitions.by_name(name, *number),
+        TopicKey::Id(id) => broker.partitions.by_id(*id, *number),
     };
     let partition = match led {
         Err(error @ ErrorCode::NotLeaderOrFollower) if broker.node.is_witness() => {
-            follower_id(request).ok_or(error).and_then(|_| broker.partition_in_any_role(key))
+            follower_id(request).ok_or(error).and_then(|_| broker.partitions.in_any_role(key))
         }
         Err(ErrorCode::NotLeaderOrFollower) if nearest::is_allowed(call, request) => {
-            broker.partition_in_any_role(key).inspect(|partition| partition.log.note_consumer())
+            broker.partitions.in_any_role(key).inspect(|partition| partition.log.note_consumer())
         }
         led => led,
     }?;
@@ -641,7 +642,7 @@ fn find(
         if requested.last_fetched_epoch > partition.leader_epoch {
             return Err(ErrorCode::UnknownLeaderEpoch);
         }
-        broker.check_current(&partition)?;
+        broker.partitions.check_current(&partition)?;
     }
     Ok(partition)
 }
@@ -660,7 +661,8 @@ fn is_cold(targets: &[Target]) -> bool {
 /// Reads all partitions, on blocking threads if the disk may be needed.
 async fn read_anywhere(broker: &Arc<Broker>, targets: &Arc<Vec<Target>>, bounds: Bounds) -> Reading {
     if !is_cold(targets) {
-        return read_all(broker.reader(), targets, bounds).with_downloads(broker.reader(), targets);
+        return read_all(broker.partitions.reader(), targets, bounds)
+            .with_downloads(broker.partitions.reader(), targets);
     }
     let requested: usize = logs(targets).map(|(_, requested)| requested.bytes_max).sum();
     // If all requested bytes fit into the response, the partitions can be read in parallel.
@@ -670,7 +672,7 @@ async fn read_anywhere(broker: &Arc<Broker>, targets: &Arc<Vec<Target>>, bounds:
         let broker = Arc::clone(broker);
         let targets = Arc::clone(targets);
         let to = targets.len().min(from + share);
-        tasks::spawn_blocking(move || read_all(broker.reader(), &targets[from..to], bounds))
+        tasks::spawn_blocking(move || read_all(broker.partitions.reader(), &targets[from..to], bounds))
     });
     let mut all = Reading { partitions: Vec::with_capacity(targets.len()), bytes: 0 };
     for read in futures::future::join_all(shares).await {
@@ -679,7 +681,7 @@ async fn read_anywhere(broker: &Arc<Broker>, targets: &Arc<Vec<Target>>, bounds:
         all.partitions.extend(read.partitions);
     }
     all.partitions.resize_with(targets.len(), || Err(ErrorCode::UnknownServerError));
-    all.with_downloads(broker.reader(), targets)
+    all.with_downloads(broker.partitions.reader(), targets)
 }
 
 /// Reads the partitions in order until the response is full.

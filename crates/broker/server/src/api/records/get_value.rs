@@ -47,11 +47,13 @@ pub(crate) async fn of_viewer(broker: &Arc<Broker>, viewer: Arc<Peer>, request: 
         return denial;
     }
     let holder = call.holder();
-    let Some(throttle) = Throttle::of(broker, &call) else { return lookups::get(broker, holder, request).await.0 };
+    let Some(throttle) = Throttle::of(broker, &call) else {
+        return lookups::get(&broker.lookups, holder, request).await.0;
+    };
     if let Some(refusal) = quota_refusal(&throttle) {
         return refusal;
     }
-    let (response, read_bytes) = lookups::get(broker, holder, request).await;
+    let (response, read_bytes) = lookups::get(&broker.lookups, holder, request).await;
     // Parallel lookups have all passed the first check.
     let response = quota_refusal(&throttle).unwrap_or(response);
     throttle.charge_bytes(read_bytes);
@@ -73,7 +75,7 @@ async fn charged(
     request: &GetValueRequest,
     throttle: Option<&Throttle>,
 ) -> GetValueResponse {
-    let (response, read_bytes) = lookups::get(broker, holder, request).await;
+    let (response, read_bytes) = lookups::get(&broker.lookups, holder, request).await;
     if let Some(throttle) = throttle {
         throttle.charge_bytes(read_bytes);
     }

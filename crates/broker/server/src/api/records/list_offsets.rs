@@ -128,7 +128,7 @@ async fn complete_all(
 
 async fn search_tier(broker: &Broker, lookup: &mut Result<Lookup, ErrorCode>, deadline: Instant) {
     let Ok(Lookup { partition, spec, found, .. }) = lookup else { return };
-    let searched = timeout_at(deadline, broker.reader().search(partition, *spec, *found)).await;
+    let searched = timeout_at(deadline, broker.partitions.reader().search(partition, *spec, *found)).await;
     match searched.unwrap_or(Err(ErrorCode::RequestTimedOut)) {
         Ok(better) => *found = better,
         Err(error) => *lookup = Err(error),
@@ -181,12 +181,12 @@ fn look_up(
     };
     let asks_any_replica = request.replica_id == DEBUGGING_REPLICA && spec == OffsetSpec::EarliestLocal;
     let partition = match asks_any_replica || (is_follower && broker.node.is_witness()) {
-        true => broker.partition_in_any_role(&(TopicKey::Name(topic.into()), requested.partition_index)),
-        false => broker.partition_by_name(topic, requested.partition_index),
+        true => broker.partitions.in_any_role(&(TopicKey::Name(topic.into()), requested.partition_index)),
+        false => broker.partitions.by_name(topic, requested.partition_index),
     }?;
     partition.check_claimed_epoch(requested.current_leader_epoch)?;
     if !is_follower {
-        broker.check_current(&partition)?;
+        broker.partitions.check_current(&partition)?;
     }
     let known_end = if is_follower { Ok(()) } else { partition.check(replica::Replica::check_latest_offset) };
     let end = partition.log.readable_end(up_to);

@@ -57,9 +57,9 @@ async fn end_of(
     requested: &OffsetForLeaderPartition,
     deadline: Instant,
 ) -> Result<Option<(i32, i64)>, ErrorCode> {
-    let partition = broker.partition_by_name(permitted_topic?, requested.partition)?;
+    let partition = broker.partitions.by_name(permitted_topic?, requested.partition)?;
     partition.check_claimed_epoch(requested.current_leader_epoch)?;
-    broker.check_current(&partition)?;
+    broker.partitions.check_current(&partition)?;
     if requested.leader_epoch > partition.leader_epoch {
         // A consumer brings such an epoch from a successor, or from a deleted topic of this name.
         // Only the latter must reset its position.
@@ -70,6 +70,6 @@ async fn end_of(
         partition.check_still_leads()?;
     }
     // The download of the manifest continues, and clients try again after this error.
-    let end = timeout_at(deadline, broker.reader().end_of_epoch(&partition, requested.leader_epoch)).await;
+    let end = timeout_at(deadline, broker.partitions.reader().end_of_epoch(&partition, requested.leader_epoch)).await;
     end.unwrap_or(Err(ErrorCode::KafkaStorageError))
 }

@@ -45,7 +45,7 @@ async fn alter(
     holder: &Holder,
     mut request: AlterShareGroupOffsetsRequest,
 ) -> Result<Vec<TopicResult>, ApiError> {
-    groups::check_share_groups(broker)?;
+    groups::check_share_groups(&broker.node)?;
     let published = broker.node.published();
     let mut results = Vec::new();
     let mut accepted = Vec::new();
@@ -57,7 +57,9 @@ async fn alter(
         }
     }
     request.topics = accepted.iter().map(|(_, topic)| topic.clone()).collect();
-    let (change, failures) = share_state::change(broker, Some(holder), ShareRequest::AlterOffsets(request)).await?;
+    let (change, failures) =
+        share_state::change(&broker.node, &broker.coordinators, Some(holder), ShareRequest::AlterOffsets(request))
+            .await?;
     for (topic_id, topic) in accepted {
         results.push(topic_result(topic_id, topic, |number| error_of(&change, &failures, topic_id, number)));
     }

@@ -38,10 +38,12 @@ async fn delete(
     access: &Access,
     mut request: DeleteShareGroupOffsetsRequest,
 ) -> Result<Vec<TopicResult>, ApiError> {
-    groups::check_share_groups(broker)?;
+    groups::check_share_groups(&broker.node)?;
     let denied = request.topics.extract_if(.., |topic| access.check(TOPIC, &topic.topic_name).is_err());
     let mut results: Vec<_> = denied.map(|topic| failed(topic.topic_name, Uuid::ZERO, TOPIC.error.into())).collect();
-    let (change, failures) = share_state::change(broker, None, ShareRequest::DeleteOffsets(request.clone())).await?;
+    let (change, failures) =
+        share_state::change(&broker.node, &broker.coordinators, None, ShareRequest::DeleteOffsets(request.clone()))
+            .await?;
     for (topic_id, topic) in &change.topics {
         results.push(match failures.range((*topic_id, 0)..=(*topic_id, i32::MAX)).next() {
             Some((_, error)) => failed(topic.name.clone(), *topic_id, error.code.into()),

@@ -30,18 +30,21 @@ impl Handle for DescribeShareGroupOffsetsRequest {
 }
 
 async fn describe(broker: &Arc<Broker>, access: &Access, group: RequestedGroup) -> DescribedGroup {
-    let checked = groups::check_share_groups(broker).map_err(|rejection| rejection.code);
+    let checked = groups::check_share_groups(&broker.node).map_err(|rejection| rejection.code);
     if let Err(error) = checked.and_then(|()| access.check(GROUP, &group.group_id)) {
         return share_offsets::failed_group(&group.group_id, error);
     }
     let Some(topics) = group.topics else {
-        let mut described = share_offsets::describe_all(broker, &group.group_id).await;
+        let mut described =
+            share_offsets::describe_all(&broker.node, &broker.partitions, &broker.coordinators, &group.group_id).await;
         described.topics.retain(|topic| access.allows(TOPIC, &topic.topic_name));
         return described;
     };
     let (permitted, denied): (Vec<_>, Vec<_>) =
         topics.into_iter().partition(|topic| access.check(TOPIC, &topic.topic_name).is_ok());
-    let mut described = share_offsets::describe(broker, &group.group_id, &permitted).await;
+    let mut described =
+        share_offsets::describe(&broker.node, &broker.partitions, &broker.coordinators, &group.group_id, &permitted)
+            .await;
     described.topics.extend(denied.into_iter().map(denied_topic));
     described
 }

@@ -15,7 +15,7 @@ use crate::Broker;
 use crate::api::guards::Guard;
 use crate::api::{Call, Handle, new_leaders};
 use crate::coordinators::groups::check_share_groups;
-use crate::coordinators::share::deliveries::{self, Deliveries};
+use crate::coordinators::share::deliveries;
 use crate::coordinators::share::delivery::Stored;
 use crate::network::Started;
 use crate::partitions::Partition;
@@ -35,13 +35,14 @@ impl Guard for ShareAcknowledgeRequest {
 impl Handle for ShareAcknowledgeRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
         let epoch = self.share_session_epoch;
-        let advance =
-            |member| Deliveries::with_sessions(broker, |sessions| sessions.advance(&member, epoch)).map(|()| member);
+        let advance = |member| {
+            broker.coordinators.deliveries.with_sessions(|sessions| sessions.advance(&member, epoch)).map(|()| member)
+        };
         let member = match member(broker, self.group_id.as_deref(), self.member_id.as_deref()).and_then(advance) {
             Ok(member) => member,
             Err(error) => return call.done(&refused(error)),
         };
-        let settings = deliveries::settings(broker, &member.group_id);
+        let settings = deliveries::settings(&broker.node, &member.group_id);
         let access = call.access(broker);
         let check = checks::share_acknowledge::TOPIC;
         let acknowledger = Acknowledger {
@@ -54,7 +55,7 @@ impl Handle for ShareAcknowledgeRequest {
         };
         let applied = acknowledger.apply(requested(self));
         if epoch == FINAL_EPOCH {
-            Deliveries::with_sessions(broker, |sessions| sessions.close(&member));
+            broker.coordinators.deliveries.with_sessions(|sessions| sessions.close(&member));
         }
         let broker = Arc::clone(broker);
         Started::LongPoll(Box::pin(async move {
@@ -108,7 +109,7 @@ pub(super) fn by_topic<T>(partitions: impl IntoIterator<Item = (PartitionId, T)>
 
 /// Checks that share groups are enabled, and that the ids of a request are valid.
 pub(super) fn member(broker: &Broker, group_id: Option<&str>, member_id: Option<&str>) -> Result<Member, ErrorCode> {
-    check_share_groups(broker).map_err(|_| ErrorCode::UnsupportedVersion)?;
+    check_share_groups(&broker.node).map_err(|_| ErrorCode::UnsupportedVersion)?;
     let member_id = member_id.filter(|id| (1..=MEMBER_ID_CHARS_MAX).contains(&id.encode_utf16().count()));
     let (group_id, member_id) = group_id.zip(member_id).ok_or(ErrorCode::InvalidRequest)?;
     Ok(Member { group_id: group_id.into(), member_id: member_id.into() })
@@ -121,7 +122,7 @@ pub(super) fn find(
     check: Check,
     id: PartitionId,
 ) -> Result<Arc<Partition>, ErrorCode> {
-    access.check_topic_id(check, id.topic_id).and_then(|()| broker.partition_by_id(id.topic_id, id.partition))
+    access.check_topic_id(check, id.topic_id).and_then(|()| broker.partitions.by_id(id.topic_id, id.partition))
 }
 
 /// The acknowledgements of a request. If it repeats a partition, the last entry counts, as in Kafka.

@@ -21,7 +21,7 @@ use super::share_acknowledge::{Acknowledger, Applied, Requested, by_topic, code_
 use crate::Broker;
 use crate::api::guards::Guard;
 use crate::api::{Call, Handle, STORAGE_ERROR_WAIT, new_leaders};
-use crate::coordinators::share::deliveries::{self, Deliveries};
+use crate::coordinators::share::deliveries;
 use crate::coordinators::share::delivery::{Delivered, Delivery, Portion};
 use crate::meters::Counted;
 use crate::network::{Done, Started};
@@ -114,7 +114,10 @@ fn join_session(
     let forgotten: Vec<_> = topics
         .flat_map(|topic| topic.partitions.iter().map(|number| PartitionId::new(topic.topic_id, *number)))
         .collect();
-    Deliveries::join(broker, member, epoch, call.slot(), |sessions| sessions.update(member, added, &forgotten))
+    broker
+        .coordinators
+        .deliveries
+        .join(member, epoch, call.slot(), |sessions| sessions.update(member, added, &forgotten))
 }
 
 /// A partition of the session, and its part of the response.
@@ -133,7 +136,7 @@ struct Target {
 impl Target {
     fn new(broker: &Arc<Broker>, access: &Access, member: &Member, (id, is_new): (PartitionId, bool)) -> Target {
         let found = find(broker, access, checks::share_fetch::TOPIC, id).map_err(ApiError::from);
-        let delivery = found.map(|partition| Deliveries::get_or_start(broker, &member.group_id, &partition));
+        let delivery = found.map(|partition| broker.coordinators.deliveries.get_or_start(&member.group_id, &partition));
         if is_new && let Ok(delivery) = &delivery {
             delivery.verify();
         }
@@ -156,7 +159,7 @@ impl Target {
     /// Skips aborted records only until `deadline`.
     async fn fill(&mut self, broker: &Broker, room: &mut Room, settings: &Settings, deadline: Instant) {
         let Ok(delivery) = self.delivery.clone() else { return };
-        if let Err(error) = broker.check_current(&delivery.partition())
+        if let Err(error) = broker.partitions.check_current(&delivery.partition())
             && self.ranges.is_empty()
         {
             self.delivery = Err(error.into());
@@ -169,7 +172,7 @@ impl Target {
             let bytes_max = room.bytes_max - room.bytes;
             let portion =
                 Portion { demand, holder: &room.holder, floor: self.floor, bytes_max, min_one_batch: room.bytes == 0 };
-            match delivery.deliver(broker, portion, settings).await {
+            match delivery.deliver(&broker.coordinators.deliveries, portion, settings).await {
                 Ok(delivered) => {
                     has_more =
                         delivered.has_progressed && (delivered.acquisition.count > 0 || Instant::now() < deadline);
@@ -272,7 +275,7 @@ impl ShareFetch {
         let demand = demand(&request, &member, has_acknowledgements)?;
         let partitions = join_session(broker, call, &member, &request, &requested.keys().copied().collect::<Vec<_>>())?;
         let access = call.access(broker);
-        let settings = deliveries::settings(broker, &member.group_id);
+        let settings = deliveries::settings(&broker.node, &member.group_id);
         let check = checks::share_fetch::TOPIC;
         let is_renewal = request.is_renew_ack;
         let acknowledger =
@@ -284,9 +287,9 @@ impl ShareFetch {
         let useless: Vec<_> = useless.map(|target| target.id).collect();
         let epoch = request.share_session_epoch;
         if epoch == FINAL_EPOCH {
-            Deliveries::with_sessions(broker, |sessions| sessions.close(&member));
+            broker.coordinators.deliveries.with_sessions(|sessions| sessions.close(&member));
         } else if !useless.is_empty() {
-            Deliveries::with_sessions(broker, |sessions| sessions.update(&member, &[], &useless));
+            broker.coordinators.deliveries.with_sessions(|sessions| sessions.update(&member, &[], &useless));
         }
         targets.retain(|_| !is_renewal);
         let size = |bytes: i32| usize::try_from(bytes).unwrap_or(0);
@@ -389,14 +392,18 @@ impl ShareFetch {
             if is_hurried {
                 return;
             }
-            self.settings = deliveries::settings(&self.broker, &self.member.group_id);
+            self.settings = deliveries::settings(&self.broker.node, &self.member.group_id);
         }
     }
 
     /// Whether the session still exists, and the ACLs are unchanged. Otherwise the next request repeats all checks.
     fn may_acquire(&self) -> bool {
         self.call.access(&self.broker).fingerprint() == self.acl_fingerprint
-            && Deliveries::with_sessions(&self.broker, |sessions| sessions.is_current(&self.member, self.epoch))
+            && self
+                .broker
+                .coordinators
+                .deliveries
+                .with_sessions(|sessions| sessions.is_current(&self.member, self.epoch))
     }
 
     fn has_min_bytes(&self) -> bool {
@@ -440,7 +447,7 @@ impl ShareFetch {
     fn reported(&mut self) -> BTreeMap<PartitionId, PartitionData> {
         let targets = std::mem::take(&mut self.targets).into_iter();
         let results: Vec<_> = targets.filter_map(|target| Some((target.id, target.into_data()?))).collect();
-        Deliveries::with_sessions(&self.broker, |sessions| {
+        self.broker.coordinators.deliveries.with_sessions(|sessions| {
             let mut report = sessions.reporter(&self.member);
             let reported = results.into_iter().filter(|(id, (outcome, _))| report(*id, *outcome));
             reported.map(|(id, (_, data))| (id, data)).collect()

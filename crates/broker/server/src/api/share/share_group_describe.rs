@@ -35,9 +35,10 @@ fn describe(
     group_id: String,
     with_operations: bool,
 ) -> impl Future<Output = DescribedGroup> + use<> {
-    let checked = groups::check_share_groups(broker)
+    let checked = groups::check_share_groups(&broker.node)
         .and_then(|()| Ok(access.check(checks::share_group_describe::GROUP, &group_id)?));
-    let reply = checked.map(|()| share_state::request(broker, ShareRequest::Describe(group_id.clone())));
+    let reply =
+        checked.map(|()| share_state::request(&broker.coordinators.groups, ShareRequest::Describe(group_id.clone())));
     let access = access.clone();
     async move {
         match async { reply?.await }.await.and_then(|reply| permitted(&access, reply)) {

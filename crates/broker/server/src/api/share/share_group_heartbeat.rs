@@ -31,8 +31,11 @@ impl Handle for ShareGroupHeartbeatRequest {
         }
         let newcomer =
             (self.member_epoch == 0).then(|| (Arc::clone(broker), self.group_id.clone(), Arc::clone(&call.client_id)));
-        let reply =
-            share_state::request_for(broker, Some(&call.holder()), ShareRequest::Heartbeat(call.caller(broker), self));
+        let reply = share_state::request_for(
+            &broker.coordinators.groups,
+            Some(&call.holder()),
+            ShareRequest::Heartbeat(call.caller(broker), self),
+        );
         call.pipelined(async move {
             match reply.await {
                 Ok(ShareReply::Heartbeat(response)) => {
@@ -50,7 +53,7 @@ impl Handle for ShareGroupHeartbeatRequest {
 
 fn check(request: &ShareGroupHeartbeatRequest, broker: &Broker, call: &Call) -> Result<(), ApiError> {
     // Clients replace the message of this error with their own text, so only the log can name the remedy.
-    groups::check_share_groups(broker).inspect_err(|rejection| {
+    groups::check_share_groups(&broker.node).inspect_err(|rejection| {
         if broker.meters.rejected_protocols.admit(broker.node.host.clock.monotonic()).is_some() {
             let client = call.peer.address;
             let group = &request.group_id;

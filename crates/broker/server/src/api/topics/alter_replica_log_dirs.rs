@@ -68,7 +68,7 @@ fn begin(broker: &Broker, path: &str, topic: &str, partition: i32) -> Result<(),
     let name = TopicPartition { topic: topic.into(), partition };
     match ReplicaLog::find(&broker.node, &broker.log_dirs.directories, &name) {
         Some(original) => moves::begin(&broker.partitions.moves, &broker.log_dirs.directories, &original, to),
-        None => Err(match broker.partition_by_name(topic, partition) {
+        None => Err(match broker.partitions.by_name(topic, partition) {
             Ok(_) | Err(ErrorCode::NotLeaderOrFollower) => {
                 directories.prefer(name, to.id);
                 ErrorCode::ReplicaNotAvailable

@@ -155,5 +155,5 @@ fn report(
     start_offset: i64,
 ) {
     record_automatic_topics(broker, call, request, response, start_offset);
-    log_failures(broker, response);
+    log_failures(&broker.node, &broker.coordinators.topic_creations, response);
 }

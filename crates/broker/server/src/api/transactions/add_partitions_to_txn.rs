@@ -6,13 +6,19 @@ use protocol::messages::AddPartitionsToTxnRequest;
 
 use crate::Broker;
 use crate::api::{Call, Handle};
-use crate::coordinators::transactions::add_partitions::{TRANSACTIONS_SINCE, add_partitions_to_txn};
+use crate::coordinators::transactions::add_partitions::{Client, TRANSACTIONS_SINCE, add_partitions_to_txn};
 use crate::network::Started;
 
 impl Handle for AddPartitionsToTxnRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
-        let client = (call.version < TRANSACTIONS_SINCE).then(|| call.holder());
-        let response = add_partitions_to_txn(broker, client.as_ref(), call.version, self);
+        let holder = (call.version < TRANSACTIONS_SINCE).then(|| call.holder());
+        let client = holder.as_ref().map(|holder| Client {
+            holder,
+            partitions: &broker.partitions,
+            producers: &broker.log_dirs.producers,
+        });
+
+        let response = add_partitions_to_txn(&broker.node, &broker.coordinators, client.as_ref(), call.version, self);
         call.pipelined(response)
     }
 }

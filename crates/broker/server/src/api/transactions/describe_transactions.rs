@@ -11,7 +11,7 @@ use crate::network::Started;
 
 impl Handle for DescribeTransactionsRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
-        let response = describe_transactions(broker, &call.access(broker), &self);
+        let response = describe_transactions(&broker.coordinators, &call.access(broker), &self);
         call.awaiting_broker(response)
     }
 }

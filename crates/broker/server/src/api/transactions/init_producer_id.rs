@@ -25,7 +25,7 @@ impl Handle for InitProducerIdRequest {
 
 fn init_idempotent(broker: &Arc<Broker>, call: Call) -> Started {
     call.needing_controller(broker, |broker, call| async move {
-        let producer = broker.coordinators.producer_ids.next(&broker).await.map(|id| Producer::new(id, 0));
+        let producer = broker.coordinators.producer_ids.next(&broker.node).await.map(|id| Producer::new(id, 0));
         call.respond(&producer.map_or_else(refused, assigned))
     })
 }

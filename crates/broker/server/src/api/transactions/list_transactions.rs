@@ -13,6 +13,8 @@ impl Handle for ListTransactionsRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
         let access = call.access(broker);
         let broker = Arc::clone(broker);
-        Started::AwaitingBroker(Box::pin(async move { call.respond(&list_transactions(&broker, &access, self).await) }))
+        Started::AwaitingBroker(Box::pin(async move {
+            call.respond(&list_transactions(&broker.node, &broker.coordinators, &access, self).await)
+        }))
     }
 }

@@ -65,7 +65,7 @@ async fn commit(
 ) -> Result<Reply, ErrorCode> {
     let group_id = request.group_id().filter(|id| !id.is_empty()).ok_or(ErrorCode::InvalidGroupId)?;
     let number = broker.coordinators.groups.partition_of(group_id).ok_or(ErrorCode::NotCoordinator)?;
-    let verified = broker.partition_by_name(CONSUMER_OFFSETS, number).map_err(|_| ErrorCode::NotCoordinator)?;
+    let verified = broker.partitions.by_name(CONSUMER_OFFSETS, number).map_err(|_| ErrorCode::NotCoordinator)?;
     broker.log_dirs.producers.admit(&broker.node, &verified.log, verification.producer.id, &holder)?;
     let mut guard = verify(&broker, &verification, &verified.log).await?;
     while verification.must_repeat(&verified.log, guard) {
@@ -96,9 +96,11 @@ async fn verify(
         is_v2: api.is_v2(),
     };
     let guard = log.begin_verification(write, broker.node.host.clock.uptime_ms()).map_err(ProducerError::code)?;
-    if guard.is_some() && verification.is_required(broker) {
+    if guard.is_some() && verification.is_required(&broker.node) {
         let partition = (Arc::clone(&log.id().topic), log.id().partition);
-        let verdict = verification.run(broker, &[partition.clone()].into()).await;
+        let verdict = verification
+            .run(&broker.node, &broker.partitions.tier, &broker.coordinators, &[partition.clone()].into())
+            .await;
         verdict.check(&partition).map_err(|error| api.client_error(error))?;
     }
     Ok(guard)

@@ -48,7 +48,14 @@ async fn write_all(broker: &Arc<Broker>, markers: &[WritableTxnMarker]) -> Vec<E
                     errors.extend(in_flight.next().await);
                     tokio::task::coop::consume_budget().await;
                 }
-                in_flight.push_back(write_marker(broker, &topic.name, *number, marker));
+                in_flight.push_back(write_marker(
+                    &broker.node,
+                    &broker.partitions,
+                    &broker.coordinators.groups,
+                    &topic.name,
+                    *number,
+                    marker,
+                ));
             }
         }
     }

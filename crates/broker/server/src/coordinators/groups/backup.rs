@@ -18,25 +18,22 @@ use tier::{Folder, point, seal};
 use tokio::time::Instant;
 
 use super::{Groups, kept_offsets, lost_offsets};
-use crate::Broker;
 use crate::node::internal_topics::CONSUMER_OFFSETS;
 use crate::node::{LastSuccess, Node, Phase, long_work};
 use crate::partitions::tier::last_upload::Pass;
 use crate::partitions::tier::{Tier, backup};
-use crate::partitions::{Partition, ServedPartitions};
+use crate::partitions::{Partition, Partitions, ServedPartitions};
 
 /// A new coordinator must not wait for the next round, and neither must a failed write.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The groups that one turn of the coordinator's lock copies.
 const SLICE_GROUPS: usize = 100;
 
-pub(crate) fn start(broker: &Broker) {
-    let node = Arc::clone(&broker.node);
-    let groups = Arc::clone(&broker.coordinators.groups);
-    let served = Arc::clone(&broker.partitions.served);
-    let writer = OffsetWriter { node, groups, served, stored: BTreeMap::new() };
-    let tier = Arc::clone(&broker.partitions.tier);
-    broker.node.scheduler.periodic("offset-backup", Phase::Broker, |success| writer.run(tier, success));
+pub(crate) fn start(node: &Arc<Node>, partitions: &Partitions, groups: &Arc<Groups>) {
+    let served = Arc::clone(&partitions.served);
+    let writer = OffsetWriter { node: Arc::clone(node), groups: Arc::clone(groups), served, stored: BTreeMap::new() };
+    let tier = Arc::clone(&partitions.tier);
+    node.scheduler.periodic("offset-backup", Phase::Broker, |success| writer.run(tier, success));
 }
 
 struct OffsetWriter {

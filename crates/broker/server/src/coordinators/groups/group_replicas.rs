@@ -2,21 +2,22 @@
 
 use metadata::Image;
 
-use crate::Broker;
+use crate::meters::Meters;
+use crate::node::Node;
 use crate::node::internal_topics::{CONSUMER_OFFSETS, creatable};
 
 /// Whether all groups have to wait, because the topic does not exist and cannot be created. Logs it once a minute.
-pub(crate) fn groups_wait(broker: &Broker) -> bool {
-    let Some(reason) = missing_replicas(broker) else { return false };
-    if broker.meters.waiting_groups.admit(broker.node.host.clock.monotonic()).is_some() {
+pub(crate) fn groups_wait(node: &Node, meters: &Meters) -> bool {
+    let Some(reason) = missing_replicas(node) else { return false };
+    if meters.waiting_groups.admit(node.host.clock.monotonic()).is_some() {
         log("a consumer group waits", &reason);
     }
     true
 }
 
 /// Logs at the start that all groups will have to wait.
-pub(crate) fn warn_at_start(broker: &Broker) {
-    if let Some(reason) = missing_replicas(broker) {
+pub(crate) fn warn_at_start(node: &Node) {
+    if let Some(reason) = missing_replicas(node) {
         log("consumer groups will wait", &reason);
     }
 }
@@ -28,9 +29,9 @@ fn log(effect: &str, reason: &str) {
     );
 }
 
-fn missing_replicas(broker: &Broker) -> Option<String> {
-    let image = &broker.node.published().image;
-    reason(image, creatable(&broker.node.config(), &image.cluster, CONSUMER_OFFSETS.to_owned()).replication_factor)
+fn missing_replicas(node: &Node) -> Option<String> {
+    let image = &node.published().image;
+    reason(image, creatable(&node.config(), &image.cluster, CONSUMER_OFFSETS.to_owned()).replication_factor)
 }
 
 fn reason(image: &Image, factor: i16) -> Option<String> {

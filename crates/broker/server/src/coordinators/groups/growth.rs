@@ -15,10 +15,9 @@ use protocol::messages::incremental_alter_configs_request::{AlterConfigsResource
 use protocol::{ErrorCode, Listener, Uuid};
 use storage::ReadLimit;
 
-use crate::Broker;
 use crate::coordinators::share::window::Window;
-use crate::node::{Phase, Retry};
-use crate::partitions::Partition;
+use crate::node::{Node, Phase, Retry};
+use crate::partitions::{Partition, Partitions};
 
 const PAUSE: Duration = Duration::from_millis(500);
 const RETRY: Retry = Retry::after(Duration::from_secs(5));
@@ -32,25 +31,25 @@ type Grown = (Arc<Topic>, Vec<Parent>);
 type LogEnds = BTreeMap<(Uuid, i32, i32), i64>;
 
 /// Starts the task, which runs until the broker stops.
-pub(crate) fn start(broker: &Arc<Broker>) {
-    let shared = Arc::clone(broker);
-    broker.node.scheduler.spawn("partition-growth", Phase::Broker, async move { run(&shared).await });
+pub(crate) fn start(node: &Arc<Node>, partitions: &Arc<Partitions>) {
+    let work = run(Arc::clone(node), Arc::clone(partitions));
+    node.scheduler.spawn("partition-growth", Phase::Broker, work);
 }
 
-async fn run(broker: &Broker) {
-    let mut published = broker.node.published.clone();
+async fn run(node: Arc<Node>, partitions: Arc<Partitions>) {
+    let mut published = node.published.clone();
     let mut log_ends = LogEnds::new();
     let mut retry = RETRY;
     loop {
-        let current = broker.node.published();
-        let grown = grown_topics(&current.image, broker.node.id);
+        let current = node.published();
+        let grown = grown_topics(&current.image, node.id);
         if grown.is_empty() && published.wait_for(|newer| newer.offset != current.offset).await.is_err() {
             return;
         }
         drop(current);
         let earlier = std::mem::take(&mut log_ends);
         for (topic, parents) in grown {
-            if let Err(reason) = update(broker, &topic, parents, &earlier, &mut log_ends).await {
+            if let Err(reason) = update(&node, &partitions, &topic, parents, &earlier, &mut log_ends).await {
                 if retry.should_warn() {
                     let hint = "the brokers need a controller, and the permission AlterConfigs on the topic";
                     tracing::warn!(
@@ -80,7 +79,8 @@ fn grown_topics(image: &Image, node_id: i32) -> Vec<Grown> {
 
 /// Stores the ends that have become known, or that are no longer in the log.
 async fn update(
-    broker: &Broker,
+    node: &Node,
+    partitions: &Partitions,
     topic: &Topic,
     parents: Vec<Parent>,
     earlier: &LogEnds,
@@ -88,7 +88,7 @@ async fn update(
 ) -> Result<(), String> {
     let mut found = Vec::new();
     for parent in parents {
-        let Some(led) = broker.partition_by_name(&topic.name, parent.partition).ok() else { continue };
+        let Some(led) = partitions.by_name(&topic.name, parent.partition).ok() else { continue };
         let log = &led.log;
         let key = (topic.id, parent.partition, led.leader_epoch);
         match parent.end {
@@ -96,10 +96,10 @@ async fn update(
             Some(end) if end <= led.log_start_offset() => found.push((parent, led, 0)),
             // Only an unclean election shortens a log that far.
             Some(end) if end <= log.log_end_offset() => {}
-            None if broker.node.host.clock.now_ms() < parent.step.due_ms() => {}
+            None if node.host.clock.now_ms() < parent.step.due_ms() => {}
             _ => {
                 let log_end = *waiting.entry(key).or_insert(earlier.get(&key).copied().unwrap_or(log.log_end_offset()));
-                found.extend(last_record_end(broker, &led, log_end).await.map(|end| (parent, led, end)));
+                found.extend(last_record_end(partitions, &led, log_end).await.map(|end| (parent, led, end)));
             }
         }
     }
@@ -107,17 +107,17 @@ async fn update(
         return Ok(());
     }
     // A former leader lacks the records of its successor.
-    broker.node.catch_up().await.map_err(|error| error.to_string())?;
+    node.catch_up().await.map_err(|error| error.to_string())?;
     let is_current =
-        |led: &Partition| broker.partitions.served.current(led).is_some_and(|now| now.leader_epoch == led.leader_epoch);
+        |led: &Partition| partitions.served.current(led).is_some_and(|now| now.leader_epoch == led.leader_epoch);
     let ends: Vec<_> =
         found.iter().filter(|(_, led, _)| is_current(led)).map(|(parent, _, end)| parent.end_text(*end)).collect();
-    if ends.is_empty() { Ok(()) } else { store(broker, topic, ends.join(",")).await }
+    if ends.is_empty() { Ok(()) } else { store(node, topic, ends.join(",")).await }
 }
 
 /// Returns the offset after the last committed record below `log_end`, or 0. Groups need not commit markers and aborted
 /// records. `None` while a transaction below `log_end` is open, or if a read fails.
-async fn last_record_end(broker: &Broker, led: &Arc<Partition>, log_end: i64) -> Option<i64> {
+async fn last_record_end(partitions: &Partitions, led: &Arc<Partition>, log_end: i64) -> Option<i64> {
     if led.log.last_stable_offset() < log_end {
         return None;
     }
@@ -128,7 +128,7 @@ async fn last_record_end(broker: &Broker, led: &Arc<Partition>, log_end: i64) ->
         let mut offset = start;
         let mut found = None;
         while offset < end {
-            let window = Window::read(broker, led, offset, ReadLimit::LastStable, false).await.ok()?;
+            let window = Window::read(partitions.reader(), led, offset, ReadLimit::LastStable, false).await.ok()?;
             found = window.record_ends().take_while(|record_end| *record_end <= log_end).last().or(found);
             offset = Some(window.end_offset()).filter(|next| *next > offset)?;
         }
@@ -141,7 +141,7 @@ async fn last_record_end(broker: &Broker, led: &Arc<Partition>, log_end: i64) ->
     Some(0)
 }
 
-async fn store(broker: &Broker, topic: &Topic, ends: String) -> Result<(), String> {
+async fn store(node: &Node, topic: &Topic, ends: String) -> Result<(), String> {
     let config = AlterableConfig {
         name: YEOUL_GROWTH_ENDS.name.to_owned(),
         config_operation: APPEND,
@@ -153,10 +153,10 @@ async fn store(broker: &Broker, topic: &Topic, ends: String) -> Result<(), Strin
         configs: vec![config],
     };
     let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
-    let sent = broker.node.change_or_ask(&request, |context| {
-        controller::incremental_alter_configs(context, &request, Listener::Controller, broker.node.host.clock.now_ms())
+    let sent = node.change_or_ask(&request, |context| {
+        controller::incremental_alter_configs(context, &request, Listener::Controller, node.host.clock.now_ms())
     });
-    let response = broker.node.applied(sent.await.map_err(|error| error.to_string())?).await;
+    let response = node.applied(sent.await.map_err(|error| error.to_string())?).await;
     if let Some(failed) = response.responses.into_iter().find(|result| result.error_code != 0) {
         return Err(failed.error_message.unwrap_or_else(|| ErrorCode::from(failed.error_code).message().to_owned()));
     }

@@ -10,24 +10,22 @@ use tier::Folder;
 use tier::backup::Subject;
 
 use super::Groups;
-use crate::Broker;
 use crate::coordinators::shell::error_code_of;
 use crate::node::Node;
 use crate::node::internal_topics::CONSUMER_OFFSETS;
-use crate::partitions::Partition;
 use crate::partitions::tier::{Tier, backup, salvage};
+use crate::partitions::{Partition, Partitions};
 
 /// The offsets of one commit, which must fit a batch also with their metadata.
 const COMMIT_OFFSETS: usize = 50;
 
 /// Whether the store can have offsets of a group that its coordinator has lost, and has not yet committed again.
-pub(crate) fn are_awaited(broker: &Broker, group_id: &str) -> bool {
-    let groups = &broker.coordinators.groups;
+pub(crate) fn are_awaited(partitions: &Partitions, groups: &Groups, group_id: &str) -> bool {
     let Some(number) = groups.partition_of(group_id) else { return false };
-    if !broker.partitions.tier.unclean_elections.contains(number) || !groups.partitions_led().contains(&number) {
+    if !partitions.tier.unclean_elections.contains(number) || !groups.partitions_led().contains(&number) {
         return false;
     }
-    broker.partition_by_name(CONSUMER_OFFSETS, number).ok().is_none_or(|led| begins_after(&led, 0))
+    partitions.by_name(CONSUMER_OFFSETS, number).ok().is_none_or(|led| begins_after(&led, 0))
 }
 
 /// Whether a coordinator has not yet looked for lost offsets. A point without them would displace their last copy.

@@ -42,8 +42,8 @@ use protocol::{ApiError, EncodeError, ErrorCode};
 pub(crate) use notices::start;
 pub(crate) use resolver::{RegexResolver, resolve};
 
-use crate::Broker;
 use crate::coordinators::shell::{CoordinatorState, PartitionLog, TopicCoordinators, error_code_of};
+use crate::node::Node;
 use crate::node::internal_topics::CONSUMER_OFFSETS;
 
 /// The coordinators of all partitions of `__consumer_offsets` that this broker leads.
@@ -171,10 +171,10 @@ impl CoordinatorState for GroupCoordinatorState {
 }
 
 /// Checks that consumers may use the protocol of KIP-848. The error says how to enable it.
-pub(crate) fn check_consumer_protocol(broker: &Broker) -> Result<(), &'static str> {
-    if !broker.node.config().consumer_groups.accepts_consumer_protocol {
+pub(crate) fn check_consumer_protocol(node: &Node) -> Result<(), &'static str> {
+    if !node.config().consumer_groups.accepts_consumer_protocol {
         Err("add consumer to group.coordinator.rebalance.protocols of the brokers")
-    } else if broker.node.published().image.features.level("group.version") < 1 {
+    } else if node.published().image.features.level("group.version") < 1 {
         Err("run `yeoul features --bootstrap-server BROKER upgrade --feature group.version=1`")
     } else {
         Ok(())
@@ -182,8 +182,8 @@ pub(crate) fn check_consumer_protocol(broker: &Broker) -> Result<(), &'static st
 }
 
 /// Checks that the cluster has share groups (KIP-932).
-pub(crate) fn check_share_groups(broker: &Broker) -> Result<(), ApiError> {
-    if broker.node.published().image.features.level("share.version") >= 1 {
+pub(crate) fn check_share_groups(node: &Node) -> Result<(), ApiError> {
+    if node.published().image.features.level("share.version") >= 1 {
         return Ok(());
     }
     let message =
@@ -192,10 +192,10 @@ pub(crate) fn check_share_groups(broker: &Broker) -> Result<(), ApiError> {
 }
 
 /// Checks that Kafka Streams may use the protocol of KIP-1071. The error says how to enable it.
-pub(crate) fn check_streams_protocol(broker: &Broker) -> Result<(), &'static str> {
-    if !broker.node.config().streams_groups.accepts_streams_protocol {
+pub(crate) fn check_streams_protocol(node: &Node) -> Result<(), &'static str> {
+    if !node.config().streams_groups.accepts_streams_protocol {
         Err("add streams to group.coordinator.rebalance.protocols of the brokers")
-    } else if broker.node.published().image.features.level("streams.version") < 1 {
+    } else if node.published().image.features.level("streams.version") < 1 {
         Err("run `yeoul features --bootstrap-server BROKER upgrade --feature streams.version=1`")
     } else {
         Ok(())

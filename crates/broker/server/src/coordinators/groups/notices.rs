@@ -6,29 +6,34 @@ use config::shell_word;
 use coordinator::Notice;
 use diagnostics::GroupIdCollision;
 
-use crate::Broker;
-use crate::node::Phase;
+use crate::coordinators::Coordinators;
+use crate::meters::Meters;
+use crate::node::{Node, Phase};
 
 /// Starts the task that receives the notices.
-pub(crate) fn start(broker: &Arc<Broker>) {
-    let shared = Arc::clone(broker);
-    broker.node.scheduler.spawn("group-notices", Phase::Broker, async move {
-        loop {
-            shared.coordinators.groups.messages().await.into_iter().for_each(|(_, notice)| report(&shared, notice));
-        }
-    });
+pub(crate) fn start(node: &Arc<Node>, meters: &Arc<Meters>, coordinators: &Arc<Coordinators>) {
+    let work = run(Arc::clone(node), Arc::clone(meters), Arc::clone(coordinators));
+    node.scheduler.spawn("group-notices", Phase::Broker, work);
 }
 
-fn report(broker: &Arc<Broker>, notice: Notice) {
+async fn run(node: Arc<Node>, meters: Arc<Meters>, coordinators: Arc<Coordinators>) {
+    loop {
+        for (_, notice) in coordinators.groups.messages().await {
+            report(&node, &meters, &coordinators, notice);
+        }
+    }
+}
+
+fn report(node: &Arc<Node>, meters: &Meters, coordinators: &Coordinators, notice: Notice) {
     match notice {
         Notice::Rebalance(group, group_type, rebalance) => {
-            broker.meters.rebalances.note(group_type, rebalance.cause);
+            meters.rebalances.note(group_type, rebalance.cause);
             let protocol = group_type.name();
             let cause = rebalance.cause.name();
             tracing::info!(group = &*group, protocol, cause, "a group rebalances, because {rebalance}");
         }
-        Notice::DroppedOut(group, dropout) => broker.meters.setbacks.lock().note_dropout(group, *dropout),
-        Notice::Rewound(group, rewind) => broker.meters.setbacks.lock().note_rewind(group, *rewind),
+        Notice::DroppedOut(group, dropout) => meters.setbacks.lock().note_dropout(group, *dropout),
+        Notice::Rewound(group, rewind) => meters.setbacks.lock().note_rewind(group, *rewind),
         Notice::Withheld(group, 0) => tracing::info!(group = &*group, "a group gets its withheld partitions"),
         Notice::Withheld(group, partitions) => {
             tracing::info!(
@@ -46,7 +51,7 @@ fn report(broker: &Arc<Broker>, notice: Notice) {
             hint = "raise yeoul.state.groups.bytes.max",
             "a group applies auto.offset.reset to new partitions, because the memory for groups is full"
         ),
-        Notice::ShareState(change) => drop(super::share_state::start(broker, change)),
+        Notice::ShareState(change) => drop(super::share_state::start(node, coordinators, change)),
         Notice::Collision(group, collision) => report_collision(&group, &collision),
         Notice::Separated(group) => tracing::info!(group = &*group, "a group no longer shows a second application"),
         Notice::Denied(group, client, denial) => tracing::warn!(

@@ -12,8 +12,11 @@ use protocol::ApiKey;
 use quota::Holder;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use crate::Broker;
+use super::Groups;
+use crate::coordinators::Coordinators;
 use crate::network::Peer;
+use crate::node::Node;
+use crate::security::access::{Access, Authorizer};
 
 /// The limit for the waiting expressions of a connection. The coordinator requests a dropped expression again.
 const WAITING_MAX: usize = 32;
@@ -76,34 +79,47 @@ impl RegexResolver {
 
 /// Finds the matching topics that the peer may describe, and passes them to the group's coordinator.
 /// Does not wait for it.
-pub(crate) fn resolve(broker: Arc<Broker>, peer: Arc<Peer>, holder: Holder, group_id: String, regex: Arc<str>) {
+pub(crate) fn resolve(
+    node: Arc<Node>,
+    authorizer: Option<Arc<Authorizer>>,
+    coordinators: Arc<Coordinators>,
+    peer: Arc<Peer>,
+    holder: Holder,
+    group_id: String,
+    regex: Arc<str>,
+) {
     tokio::spawn(async move {
-        let worker = Arc::clone(&broker);
+        let groups = Arc::clone(&coordinators.groups);
         let connection_id = peer.connection_id;
         // The work fails only if the runtime stops.
         let work = async {
-            tasks::spawn_blocking(move || resolve_now(&worker, &peer, &holder, group_id, regex))
-                .await
-                .unwrap_or_default()
+            tasks::spawn_blocking(move || {
+                resolve_now(&node, authorizer.as_ref(), &groups, &peer, &holder, group_id, regex)
+            })
+            .await
+            .unwrap_or_default()
         };
-        broker.coordinators.regex_resolver.in_turn(connection_id, work).await;
+        coordinators.regex_resolver.in_turn(connection_id, work).await;
     });
 }
 
-fn resolve_now(broker: &Broker, peer: &Arc<Peer>, holder: &Holder, group_id: String, regex: Arc<str>) {
+fn resolve_now(
+    node: &Node,
+    authorizer: Option<&Arc<Authorizer>>,
+    groups: &Groups,
+    peer: &Arc<Peer>,
+    holder: &Holder,
+    group_id: String,
+    regex: Arc<str>,
+) {
     // This image is at least as new as the image of the coordinator.
-    let committed = broker.node.quorum.image();
-    let access = broker.access(peer, ApiKey::CONSUMER_GROUP_HEARTBEAT);
-    match matching_topics(broker, &committed.image, &regex) {
+    let committed = node.quorum.image();
+    let access = Access::of(node, authorizer, peer, ApiKey::CONSUMER_GROUP_HEARTBEAT);
+    match matching_topics(node, &committed.image, &regex) {
         Ok(mut topics) => {
             topics.retain(|topic| access.allows(checks::consumer_group_heartbeat::TOPIC, topic));
             let metadata_offset = committed.offset - 1;
-            drop(
-                broker
-                    .coordinators
-                    .groups
-                    .request_for(Some(holder), Request::RegexResolved { group_id, regex, topics, metadata_offset }),
-            );
+            drop(groups.request_for(Some(holder), Request::RegexResolved { group_id, regex, topics, metadata_offset }));
         }
         Err(problem) => tracing::warn!(
             group = group_id,
@@ -114,12 +130,12 @@ fn resolve_now(broker: &Broker, peer: &Arc<Peer>, holder: &Holder, group_id: Str
     }
 }
 
-fn matching_topics(broker: &Broker, image: &Image, regex: &str) -> Result<Vec<String>, &'static str> {
+fn matching_topics(node: &Node, image: &Image, regex: &str) -> Result<Vec<String>, &'static str> {
     let regex = TopicRegex::new(regex)?;
-    let started = broker.node.host.clock.monotonic();
+    let started = node.host.clock.monotonic();
     let mut topics = Vec::new();
     for topic in image.topics.iter() {
-        if broker.node.host.clock.monotonic() - started > DURATION_MAX {
+        if node.host.clock.monotonic() - started > DURATION_MAX {
             return Err("matching takes too long");
         }
         if regex.is_match(&topic.name) {

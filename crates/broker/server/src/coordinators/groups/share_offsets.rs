@@ -18,9 +18,11 @@ use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsets
 use protocol::{ErrorCode, Uuid};
 
 use super::share_state;
-use crate::Broker;
-use crate::coordinators::share::persister;
+use crate::coordinators::Coordinators;
+use crate::coordinators::share::persister::Persister;
+use crate::node::Node;
 use crate::node::long_work::join_many;
+use crate::partitions::Partitions;
 
 /// The timestamp that selects the high watermark.
 const LATEST: i64 = -1;
@@ -33,28 +35,40 @@ type Summaries<'a> = BTreeMap<Key<'a>, Result<StateSummary, ErrorCode>>;
 type EndOffsets<'a> = BTreeMap<Key<'a>, Result<i64, ErrorCode>>;
 
 /// Describes all initialized partitions of a group. This broker must coordinate the group.
-pub(crate) async fn describe_all(broker: &Arc<Broker>, group_id: &str) -> DescribedGroup {
-    let partitions = match share_state::request(broker, ShareRequest::ListPartitions(group_id.to_owned())).await {
-        Ok(ShareReply::Partitions(partitions)) => Vec::from_iter(partitions),
-        Ok(_) => return failed_group(group_id, ErrorCode::UnknownServerError),
-        Err(rejection) => return failed_group(group_id, rejection.code),
-    };
-    let published = broker.node.published();
+pub(crate) async fn describe_all(
+    node: &Node,
+    local: &Partitions,
+    coordinators: &Coordinators,
+    group_id: &str,
+) -> DescribedGroup {
+    let partitions =
+        match share_state::request(&coordinators.groups, ShareRequest::ListPartitions(group_id.to_owned())).await {
+            Ok(ShareReply::Partitions(partitions)) => Vec::from_iter(partitions),
+            Ok(_) => return failed_group(group_id, ErrorCode::UnknownServerError),
+            Err(rejection) => return failed_group(group_id, rejection.code),
+        };
+    let published = node.published();
     let topics = partitions.chunk_by(|first, second| first.0 == second.0).filter_map(|chunk| {
         let topic_name = published.image.topics.by_id(chunk[0].0)?.name.to_string();
         Some(RequestedTopic { topic_name, partitions: chunk.iter().map(|(_, number)| *number).collect() })
     });
     let topics: Vec<_> = topics.collect();
-    describe(broker, group_id, &topics).await
+    describe(node, local, coordinators, group_id, &topics).await
 }
 
 /// Describes these partitions. A partition that has no state, or does not exist, has the start offset -1.
-pub(crate) async fn describe(broker: &Arc<Broker>, group_id: &str, topics: &[RequestedTopic]) -> DescribedGroup {
-    let published = broker.node.published();
-    let summaries = summarize(broker, &published.image, group_id.into(), topics).await;
+pub(crate) async fn describe(
+    node: &Node,
+    local: &Partitions,
+    coordinators: &Coordinators,
+    group_id: &str,
+    topics: &[RequestedTopic],
+) -> DescribedGroup {
+    let published = node.published();
+    let summaries = summarize(&coordinators.persister, &published.image, group_id.into(), topics).await;
     let started = summaries.iter().filter(|(_, summary)| summary.as_ref().is_ok_and(has_lag));
     let started: Vec<Key> = started.map(|(key, _)| *key).collect();
-    let ends = end_offsets(broker, &published.image, started).await;
+    let ends = end_offsets(node, local, &published.image, started).await;
     let topics = topics.iter().map(|topic| {
         let partitions = topic.partitions.iter().map(|number| {
             let key = (topic.topic_name.as_str(), *number);
@@ -106,7 +120,7 @@ fn describe_partition(
 
 /// Omits partitions that do not exist.
 async fn summarize<'a>(
-    broker: &Arc<Broker>,
+    persister: &Persister,
     image: &'a Image,
     group_id: Arc<str>,
     topics: &[RequestedTopic],
@@ -115,39 +129,44 @@ async fn summarize<'a>(
     for requested in topics {
         let Some(topic) = image.topics.by_name(&requested.topic_name) else { continue };
         let existing = requested.partitions.iter().filter(|number| topic.partition(**number).is_some());
-        operations.extend(existing.map(|number| summarize_partition(broker, Arc::clone(&group_id), topic, *number)));
+        operations.extend(existing.map(|number| summarize_partition(persister, Arc::clone(&group_id), topic, *number)));
     }
     join_many(operations).await.into_iter().collect()
 }
 
 async fn summarize_partition<'a>(
-    broker: &Arc<Broker>,
+    persister: &Persister,
     group_id: Arc<str>,
     topic: &'a Topic,
     partition: i32,
 ) -> (Key<'a>, Result<StateSummary, ErrorCode>) {
-    let summary = persister::summarize(broker, &SharePartitionKey { group_id, topic_id: topic.id, partition }).await;
+    let summary = persister.summarize(&SharePartitionKey { group_id, topic_id: topic.id, partition }).await;
     ((&*topic.name, partition), summary.map_err(|error| error.code))
 }
 
-async fn end_offsets<'a>(broker: &Broker, image: &Image, partitions: Vec<Key<'a>>) -> EndOffsets<'a> {
+async fn end_offsets<'a>(node: &Node, local: &Partitions, image: &Image, partitions: Vec<Key<'a>>) -> EndOffsets<'a> {
     let mut by_leader = BTreeMap::<_, BTreeSet<Key>>::new();
     for (topic, number) in partitions {
         let partition = image.topics.by_name(topic).and_then(|topic| topic.partition(number));
         let leader = partition.map(|partition| partition.leader).filter(|leader| *leader >= 0);
         by_leader.entry(leader).or_default().insert((topic, number));
     }
-    let answers: Vec<_> = by_leader.into_iter().map(|(leader, keys)| ask_leader(broker, leader, keys)).collect();
+    let answers: Vec<_> = by_leader.into_iter().map(|(leader, keys)| ask_leader(node, local, leader, keys)).collect();
     join_many(answers).await.into_iter().flatten().collect()
 }
 
-async fn ask_leader<'a>(broker: &Broker, leader: Option<i32>, keys: BTreeSet<Key<'a>>) -> EndOffsets<'a> {
-    if leader == Some(broker.node.id) {
-        let own_end = |(topic, number)| broker.partition_by_name(topic, number).map(|led| led.log.high_watermark());
+async fn ask_leader<'a>(
+    node: &Node,
+    local: &Partitions,
+    leader: Option<i32>,
+    keys: BTreeSet<Key<'a>>,
+) -> EndOffsets<'a> {
+    if leader == Some(node.id) {
+        let own_end = |(topic, number)| local.by_name(topic, number).map(|led| led.log.high_watermark());
         return keys.into_iter().map(|key| (key, own_end(key))).collect();
     }
     let response = match leader {
-        Some(leader) => broker.node.ask_broker(leader, &list_offsets(&keys)).await,
+        Some(leader) => node.ask_broker(leader, &list_offsets(&keys)).await,
         None => Err(ErrorCode::LeaderNotAvailable),
     };
     let mut found = EndOffsets::new();

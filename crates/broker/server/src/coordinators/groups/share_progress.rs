@@ -10,8 +10,9 @@ use diagnostics::ShareOffset;
 use tokio::time::{Instant, timeout_at};
 
 use super::share_state;
-use crate::Broker;
-use crate::coordinators::share::persister;
+use crate::coordinators::Coordinators;
+use crate::coordinators::share::persister::Persister;
+use crate::node::Node;
 use crate::node::long_work::join_many;
 
 /// Half of the time that a sample waits for another broker's reading.
@@ -22,20 +23,20 @@ type Progress = Vec<(String, Vec<ShareOffset>)>;
 
 /// Returns the progress of share groups that this broker coordinates, in the order of `ids`.
 /// Omits the partitions without a start offset.
-pub(crate) async fn read(broker: &Arc<Broker>, ids: Vec<Arc<str>>) -> Vec<Progress> {
+pub(crate) async fn read(node: &Node, coordinators: &Coordinators, ids: Vec<Arc<str>>) -> Vec<Progress> {
     let deadline = Instant::now() + WAIT_MAX;
-    let groups: Vec<_> = ids.into_iter().map(|id| of_group(broker, id, deadline)).collect();
+    let groups: Vec<_> = ids.into_iter().map(|id| of_group(node, coordinators, id, deadline)).collect();
     join_many(groups).await
 }
 
-async fn of_group(broker: &Arc<Broker>, group_id: Arc<str>, deadline: Instant) -> Progress {
-    let listed = share_state::request(broker, ShareRequest::ListPartitions(group_id.to_string()));
+async fn of_group(node: &Node, coordinators: &Coordinators, group_id: Arc<str>, deadline: Instant) -> Progress {
+    let listed = share_state::request(&coordinators.groups, ShareRequest::ListPartitions(group_id.to_string()));
     let Ok(Ok(ShareReply::Partitions(partitions))) = timeout_at(deadline, listed).await else { return Vec::new() };
     let key = |(topic_id, partition)| SharePartitionKey { group_id: Arc::clone(&group_id), topic_id, partition };
     let keys: Vec<SharePartitionKey> = partitions.into_iter().map(key).collect();
-    let offsets: Vec<_> = keys.iter().map(|key| of_partition(broker, key, deadline)).collect();
+    let offsets: Vec<_> = keys.iter().map(|key| of_partition(&coordinators.persister, key, deadline)).collect();
     let mut offsets = join_many(offsets).await.into_iter();
-    let published = broker.node.published();
+    let published = node.published();
     let of_topic = |keys: &[SharePartitionKey]| {
         let offsets = offsets.by_ref().take(keys.len()).flatten().collect();
         Some((published.image.topics.by_id(keys[0].topic_id)?.name.to_string(), offsets))
@@ -43,9 +44,9 @@ async fn of_group(broker: &Arc<Broker>, group_id: Arc<str>, deadline: Instant) -
     keys.chunk_by(|first, second| first.topic_id == second.topic_id).filter_map(of_topic).collect()
 }
 
-async fn of_partition(broker: &Arc<Broker>, key: &SharePartitionKey, deadline: Instant) -> Option<ShareOffset> {
+async fn of_partition(persister: &Persister, key: &SharePartitionKey, deadline: Instant) -> Option<ShareOffset> {
     let unanswered = ShareOffset { partition: key.partition, start_offset: None, complete_count: 0 };
-    let Ok(Ok(summary)) = timeout_at(deadline, persister::summarize(broker, key)).await else {
+    let Ok(Ok(summary)) = timeout_at(deadline, persister.summarize(key)).await else {
         return Some(unanswered);
     };
     let start_offset = summary.start_offset;

@@ -8,9 +8,11 @@ use coordinator::{Reply, Request, ShareReply, ShareRequest, StateAction, StateCh
 use protocol::{ApiError, ErrorCode, Uuid};
 use quota::Holder;
 
-use crate::Broker;
-use crate::coordinators::share::persister;
+use super::Groups;
+use crate::coordinators::Coordinators;
+use crate::coordinators::share::persister::Persister;
 use crate::coordinators::shell::error_code_of;
+use crate::node::Node;
 use crate::node::long_work::join_many;
 
 /// The errors of a change, by topic id and partition number.
@@ -18,19 +20,19 @@ pub(crate) type Failures = BTreeMap<(Uuid, i32), ApiError>;
 
 /// Sends a request to the coordinator of a share group now. The future returns the reply.
 pub(crate) fn request(
-    broker: &Broker,
+    groups: &Groups,
     request: ShareRequest,
 ) -> impl Future<Output = Result<ShareReply, ApiError>> + Send + use<> {
-    request_for(broker, None, request)
+    request_for(groups, None, request)
 }
 
 /// Like [`request`], for a request that can enlarge the group. The growth counts for `sender`.
 pub(crate) fn request_for(
-    broker: &Broker,
+    groups: &Groups,
     sender: Option<&Holder>,
     request: ShareRequest,
 ) -> impl Future<Output = Result<ShareReply, ApiError>> + Send + use<> {
-    let reply = broker.coordinators.groups.request_for(sender, Request::Share(request));
+    let reply = groups.request_for(sender, Request::Share(request));
     async move {
         match reply.await {
             Ok(Reply::Share(reply)) => reply,
@@ -41,59 +43,68 @@ pub(crate) fn request_for(
 
 /// Sends a request that changes offsets, and executes its change.
 pub(crate) async fn change(
-    broker: &Arc<Broker>,
+    node: &Arc<Node>,
+    coordinators: &Coordinators,
     sender: Option<&Holder>,
     change_request: ShareRequest,
 ) -> Result<(StateChange, Failures), ApiError> {
-    let ShareReply::Change(change) = request_for(broker, sender, change_request).await? else {
+    let ShareReply::Change(change) = request_for(&coordinators.groups, sender, change_request).await? else {
         return Err(ErrorCode::UnknownServerError.into());
     };
-    let failures = if change.topics.is_empty() { Failures::new() } else { start(broker, change.clone()).await? };
+    let failures =
+        if change.topics.is_empty() { Failures::new() } else { start(node, coordinators, change.clone()).await? };
     Ok((change, failures))
 }
 
 /// Executes a change in the background, so that a closed connection cannot interrupt it. The future waits until the
 /// group has stored the outcome.
 pub(crate) fn start(
-    broker: &Arc<Broker>,
+    node: &Arc<Node>,
+    coordinators: &Coordinators,
     change: StateChange,
 ) -> impl Future<Output = Result<Failures, ApiError>> + Send + use<> {
-    let task = tokio::spawn(execute(Arc::clone(broker), change));
+    let task = tokio::spawn(execute(
+        Arc::clone(node),
+        Arc::clone(&coordinators.groups),
+        Arc::clone(&coordinators.persister),
+        change,
+    ));
     // The task fails only if the runtime stops.
     async { task.await.unwrap_or_else(|_| Err(ErrorCode::CoordinatorNotAvailable.into())) }
 }
 
-async fn execute(broker: Arc<Broker>, change: StateChange) -> Result<Failures, ApiError> {
+async fn execute(
+    node: Arc<Node>,
+    groups: Arc<Groups>,
+    persister: Arc<Persister>,
+    change: StateChange,
+) -> Result<Failures, ApiError> {
     // The group coordinator learns of new partitions before the rest of the broker.
-    broker
-        .node
-        .await_published(broker.node.quorum.image().offset)
-        .await
-        .map_err(|_| ErrorCode::CoordinatorNotAvailable)?;
+    node.await_published(node.quorum.image().offset).await.map_err(|_| ErrorCode::CoordinatorNotAvailable)?;
     let operations = change.topics.iter().flat_map(|(topic_id, topic)| {
         let offsets = topic.start_offsets.iter();
-        offsets.map(|(number, start_offset)| change_partition(&broker, &change, (*topic_id, *number), *start_offset))
+        offsets.map(|(number, start_offset)| change_partition(&persister, &change, (*topic_id, *number), *start_offset))
     });
     let operations: Vec<_> = operations.collect();
     let failures: Failures = join_many(operations).await.into_iter().flatten().collect();
-    if let Some(error) = failures.values().next().filter(|_| !broker.node.stopping.get()) {
+    if let Some(error) = failures.values().next().filter(|_| !node.stopping.get()) {
         warn(&change, error);
     }
-    request(&broker, ShareRequest::StateChanged(change, failures.keys().copied().collect())).await?;
+    request(&groups, ShareRequest::StateChanged(change, failures.keys().copied().collect())).await?;
     Ok(failures)
 }
 
 /// Returns the partition with its error if the change fails.
 async fn change_partition(
-    broker: &Arc<Broker>,
+    persister: &Persister,
     change: &StateChange,
     (topic_id, partition): (Uuid, i32),
     start_offset: i64,
 ) -> Option<((Uuid, i32), ApiError)> {
     let key = SharePartitionKey { group_id: Arc::clone(&change.group_id), topic_id, partition };
     let result = match change.action {
-        StateAction::Initialize(state_epoch) => persister::initialize(broker, &key, state_epoch, start_offset).await,
-        StateAction::Delete => persister::delete(broker, &key).await,
+        StateAction::Initialize(state_epoch) => persister.initialize(&key, state_epoch, start_offset).await,
+        StateAction::Delete => persister.delete(&key).await,
     };
     result.err().map(|error| ((topic_id, partition), error))
 }

@@ -10,10 +10,10 @@ use futures::FutureExt;
 use metadata::Image;
 use protocol::{ApiError, EncodeError, ErrorCode, Uuid};
 
-use crate::Broker;
 use crate::coordinators::shell::{CoordinatorState, TopicCoordinators};
-use crate::node::Phase;
 use crate::node::internal_topics::SHARE_GROUP_STATE;
+use crate::node::{Node, Phase};
+use crate::partitions::Partitions;
 
 /// The coordinators of all partitions of `__share_group_state` that this broker leads.
 pub(crate) type ShareStates = TopicCoordinators<ShareCoordinatorState>;
@@ -91,20 +91,22 @@ impl CoordinatorState for ShareCoordinatorState {
 }
 
 /// Starts the task that deletes the records which the coordinators no longer need.
-pub(crate) fn start(broker: &Arc<Broker>) {
-    let shared = Arc::clone(broker);
-    broker.node.scheduler.spawn("share-state-pruning", Phase::Broker, async move {
+pub(crate) fn start(node: &Node, partitions: &Arc<Partitions>, share_states: &Arc<ShareStates>) {
+    let partitions = Arc::clone(partitions);
+    let share_states = Arc::clone(share_states);
+
+    node.scheduler.spawn("share-state-pruning", Phase::Broker, async move {
         loop {
-            for (sender, message) in shared.coordinators.share_states.messages().await {
-                prune(&shared, sender.partition, message);
+            for (sender, message) in share_states.messages().await {
+                prune(&partitions, sender.partition, message);
             }
         }
     });
 }
 
 /// The coordinator repeats its message at each interval, so a failure needs no retry.
-fn prune(broker: &Broker, number: i32, Prune { log_start_offset }: Prune) {
-    let Ok(partition) = broker.partition_by_name(SHARE_GROUP_STATE, number) else { return };
+fn prune(partitions: &Partitions, number: i32, Prune { log_start_offset }: Prune) {
+    let Ok(partition) = partitions.by_name(SHARE_GROUP_STATE, number) else { return };
     if let Err(error) = partition.log.delete_records(log_start_offset) {
         tracing::warn!(partition = %partition.log.id(), %error, "cannot delete outdated share state");
     }

@@ -15,12 +15,16 @@ use quota::{Slot, slot_to_free};
 use share_partition::{Departure, FINAL_EPOCH, INITIAL_EPOCH, Member, OffsetReset, Sessions, Settings};
 use tokio::sync::Semaphore;
 
+use super::dead_letters::DeadLetters;
 use super::delivery::Delivery;
+use super::persister::Persister;
 use super::{dead_letters, driver};
-use crate::Broker;
-use crate::partitions::Partition;
+use crate::coordinators::groups::Groups;
+use crate::coordinators::topic_creation::TopicCreations;
+use crate::node::Node;
 use crate::partitions::replication::faults;
-use crate::security::client_state::Lease;
+use crate::partitions::{Partition, Partitions};
+use crate::security::client_state::{Lease, Table};
 
 /// The number of partitions that can keep a [`Window`](super::window::Window) between two fetches.
 const WINDOWS_MAX: usize = 32;
@@ -33,6 +37,14 @@ const PARTITION_BYTES: usize = 64;
 
 /// The state of share delivery on this broker.
 pub(crate) struct Deliveries {
+    pub(super) node: Arc<Node>,
+    pub(super) partitions: Arc<Partitions>,
+    pub(super) groups: Arc<Groups>,
+    pub(super) persister: Arc<Persister>,
+    pub(super) topic_creations: Arc<TopicCreations>,
+    /// Counts the sessions and the keys for their clients.
+    pub(super) session_memory: Arc<Table>,
+    pub(crate) dead_letters: DeadLetters,
     /// Lock it before the state of a [`Delivery`].
     registry: Mutex<Registry>,
     pub(super) window_permits: Arc<Semaphore>,
@@ -57,41 +69,54 @@ pub(crate) struct DeliveryMeters {
     pub(crate) load_time: Histogram,
 }
 
-impl Default for Deliveries {
-    fn default() -> Deliveries {
+impl Deliveries {
+    pub(crate) fn new(
+        node: &Arc<Node>,
+        partitions: &Arc<Partitions>,
+        groups: &Arc<Groups>,
+        persister: &Arc<Persister>,
+        topic_creations: &Arc<TopicCreations>,
+        session_memory: &Arc<Table>,
+    ) -> Deliveries {
         let meters = DeliveryMeters {
             acknowledged: Default::default(),
             failed_acknowledgements: AtomicU64::new(0),
             load_time: Histogram::new(Scale::DURATION),
         };
+
         Deliveries {
+            node: Arc::clone(node),
+            partitions: Arc::clone(partitions),
+            groups: Arc::clone(groups),
+            persister: Arc::clone(persister),
+            topic_creations: Arc::clone(topic_creations),
+            session_memory: Arc::clone(session_memory),
+            dead_letters: DeadLetters::default(),
             registry: Mutex::new(Registry::default()),
             window_permits: Arc::new(Semaphore::new(WINDOWS_MAX)),
             decompression_permits: Arc::new(Semaphore::new(DECOMPRESSIONS_MAX)),
             meters,
         }
     }
-}
 
-impl Deliveries {
     /// Reads or changes the sessions. Releases the locks of the sessions that have ended.
-    pub(crate) fn with_sessions<R>(broker: &Broker, change: impl FnOnce(&mut Sessions) -> R) -> R {
-        Deliveries::with_registry(broker, |registry| change(&mut registry.sessions))
+    pub(crate) fn with_sessions<R>(&self, change: impl FnOnce(&mut Sessions) -> R) -> R {
+        self.with_registry(|registry| change(&mut registry.sessions))
     }
 
     /// Opens or continues a session, and changes its partitions with `update`. Returns the result of `update`.
     ///
     /// Fails with SHARE_SESSION_LIMIT_REACHED and ends the session if the client has no room for it.
     pub(crate) fn join<T>(
-        broker: &Broker,
+        &self,
         member: &Member,
         epoch: i32,
         slot: Slot,
         update: impl FnOnce(&mut Sessions) -> Vec<T>,
     ) -> Result<Vec<T>, ErrorCode> {
-        Deliveries::with_registry(broker, |registry| {
+        self.with_registry(|registry| {
             match epoch {
-                INITIAL_EPOCH => registry.open(broker, member, &slot)?,
+                INITIAL_EPOCH => registry.open(&self.node, &self.session_memory, member, &slot)?,
                 _ => registry.sessions.advance(member, epoch)?,
             }
             if epoch == FINAL_EPOCH {
@@ -107,15 +132,15 @@ impl Deliveries {
         })
     }
 
-    fn with_registry<R>(broker: &Broker, change: impl FnOnce(&mut Registry) -> R) -> R {
-        let mut registry = broker.coordinators.deliveries.registry.lock();
+    fn with_registry<R>(&self, change: impl FnOnce(&mut Registry) -> R) -> R {
+        let mut registry = self.registry.lock();
         let result = change(&mut registry);
         for Departure { group_id, member_id } in registry.sessions.take_departures() {
             if let Some(member_id) = member_id.clone() {
                 registry.leases.remove(&Member { group_id: Arc::clone(&group_id), member_id });
             }
             let Some(group) = registry.groups.get(&group_id) else { continue };
-            let settings = settings(broker, &group_id);
+            let settings = settings(&self.node, &group_id);
             for delivery in group.values() {
                 delivery.note_departure(member_id.as_deref(), &settings);
             }
@@ -130,16 +155,16 @@ impl Deliveries {
 
     /// Like [`get`](Deliveries::get), but starts to load the state if there is no delivery.
     /// The group must have a session.
-    pub(crate) fn get_or_start(broker: &Arc<Broker>, group_id: &Arc<str>, partition: &Arc<Partition>) -> Arc<Delivery> {
-        let mut registry = broker.coordinators.deliveries.registry.lock();
+    pub(crate) fn get_or_start(self: &Arc<Self>, group_id: &Arc<str>, partition: &Arc<Partition>) -> Arc<Delivery> {
+        let mut registry = self.registry.lock();
         registry.get(group_id, partition).unwrap_or_else(|| {
             let id = id_of(partition);
             let key =
                 SharePartitionKey { group_id: Arc::clone(group_id), topic_id: id.topic_id, partition: id.partition };
-            let keys_lease = broker.security.client_state.share_sessions.lease();
+            let keys_lease = self.session_memory.lease();
             let delivery = Arc::new(Delivery::new(key, Arc::clone(partition), keys_lease));
             registry.groups.entry(Arc::clone(group_id)).or_default().insert(id, Arc::clone(&delivery));
-            tokio::spawn(driver::run(Arc::clone(broker), Arc::clone(&delivery)));
+            tokio::spawn(driver::run(Arc::clone(self), Arc::clone(&delivery)));
             delivery
         })
     }
@@ -173,14 +198,14 @@ impl Deliveries {
 
 impl Registry {
     /// If the broker has its maximum number of sessions, a client with more than its share loses a session.
-    fn open(&mut self, broker: &Broker, member: &Member, slot: &Slot) -> Result<(), ErrorCode> {
-        let sessions_max = broker.node.config().share_groups.sessions_max;
+    fn open(&mut self, node: &Node, memory: &Arc<Table>, member: &Member, slot: &Slot) -> Result<(), ErrorCode> {
+        let sessions_max = node.config().share_groups.sessions_max;
         if self.sessions.count() >= sessions_max && !self.leases.contains_key(member) {
             let slots: Vec<_> = self.leases.iter().map(|(member, (slot, _))| (member, slot.clone())).collect();
             self.sessions.close(slot_to_free(&slots, slot).ok_or(ErrorCode::ShareSessionLimitReached)?);
         }
         self.sessions.open(member, slot.connection_id, sessions_max)?;
-        self.leases.insert(member.clone(), (slot.clone(), broker.security.client_state.share_sessions.lease()));
+        self.leases.insert(member.clone(), (slot.clone(), memory.lease()));
         Ok(())
     }
 
@@ -216,9 +241,9 @@ fn parse_offset_reset(text: &str) -> OffsetReset {
 }
 
 /// Returns the current settings of a group: its own, or else the broker's defaults.
-pub(crate) fn settings(broker: &Broker, group_id: &str) -> Settings {
-    let defaults = &broker.node.config().share_groups;
-    let published = broker.node.published();
+pub(crate) fn settings(node: &Node, group_id: &str) -> Settings {
+    let defaults = &node.config().share_groups;
+    let published = node.published();
     let own = published.image.configs.of_group(group_id);
     let Settings { allows_renewal, reads_committed, offset_reset, .. } = Settings::default();
     let deliveries_max = own.get(SHARE_DELIVERY_COUNT_LIMIT).and_then(|limit| i16::try_from(limit).ok());
@@ -230,7 +255,7 @@ pub(crate) fn settings(broker: &Broker, group_id: &str) -> Settings {
         allows_renewal: own.get(SHARE_RENEW_ACKNOWLEDGE_ENABLE).unwrap_or(allows_renewal),
         reads_committed: own.text(SHARE_ISOLATION_LEVEL).map_or(reads_committed, is_committed),
         offset_reset: own.text(SHARE_AUTO_OFFSET_RESET).map_or(offset_reset, parse_offset_reset),
-        has_dead_letters: dead_letters::is_enabled(broker, group_id),
+        has_dead_letters: dead_letters::is_enabled(node, group_id),
         orders_keys: own.text(YEOUL_SHARE_ORDER) == Some("key"),
     }
 }

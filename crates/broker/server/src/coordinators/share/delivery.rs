@@ -17,7 +17,6 @@ use super::dead_letters::WriteError;
 use super::deliveries::Deliveries;
 use super::keys;
 use super::window::{DOWNLOADING, KeptWindow, Window};
-use crate::Broker;
 use crate::partitions::Partition;
 use crate::security::client_state::Lease;
 
@@ -237,15 +236,15 @@ impl Delivery {
     /// Reads the log once, and locks records for a member.
     pub(crate) async fn deliver(
         &self,
-        broker: &Broker,
+        deliveries: &Deliveries,
         portion: Portion<'_>,
         settings: &Settings,
     ) -> Result<Delivered, ErrorCode> {
         let _turn = self.turn.lock().await;
         let Some(offset) = self.readable_offset(portion.floor, settings) else { return Ok(Delivered::default()) };
         let result = match settings.orders_keys {
-            true => self.acquire_in_order(broker, &portion, settings).await,
-            false => self.acquire(broker, offset, &portion, settings).await,
+            true => self.acquire_in_order(deliveries, &portion, settings).await,
+            false => self.acquire(deliveries, offset, &portion, settings).await,
         };
         let mut delivered = match result {
             // Retention has overtaken the read, or the members must wait for the store.
@@ -259,38 +258,38 @@ impl Delivery {
     /// Reads further keys, and locks the member's share of the records that no key blocks.
     async fn acquire_in_order(
         &self,
-        broker: &Broker,
+        deliveries: &Deliveries,
         portion: &Portion<'_>,
         settings: &Settings,
     ) -> Result<Delivered, ErrorCode> {
-        match self.read_keys(broker, portion.holder, settings).await {
+        match self.read_keys(deliveries, portion.holder, settings).await {
             Ok(()) | Err(DOWNLOADING) => {}
             Err(error) => return Err(error),
         }
         let id = PartitionId::new(self.key.topic_id, self.key.partition);
-        let members = Deliveries::with_sessions(broker, |sessions| sessions.readers(&self.key.group_id, id));
+        let members = deliveries.with_sessions(|sessions| sessions.readers(&self.key.group_id, id));
         let demand = self.inspect(|records| records.fair_share(portion.demand, members, settings));
         let next = demand.filter(|demand| demand.records_max > 0).zip(self.readable_offset(portion.floor, settings));
         let Some((demand, offset)) = next else { return Ok(Delivered::default()) };
-        let delivered = self.acquire(broker, offset, &Portion { demand: &demand, ..*portion }, settings).await?;
+        let delivered = self.acquire(deliveries, offset, &Portion { demand: &demand, ..*portion }, settings).await?;
         let batches = delivered.batches.clone();
         let ranges = delivered.acquisition.ranges.clone();
         let is_compressed = batches.iter().any(keys::is_compressed);
-        let trimmed = keys::with_opened(broker, is_compressed, move || keys::trim(batches, &ranges)).await;
+        let trimmed = keys::with_opened(deliveries, is_compressed, move || keys::trim(batches, &ranges)).await;
         Ok(Delivered { batches: trimmed.unwrap_or(delivered.batches), ..delivered })
     }
 
     /// Reads the log once for missing keys. The kept window stays, because the members need earlier batches.
-    async fn read_keys(&self, broker: &Broker, holder: &Holder, settings: &Settings) -> Result<(), ErrorCode> {
+    async fn read_keys(&self, deliveries: &Deliveries, holder: &Holder, settings: &Settings) -> Result<(), ErrorCode> {
         let partition = self.partition();
         let up_to = read_limit(settings);
         let missing = self.inspect(|records| records.missing_keys(settings)).flatten();
         let Some(mut wanted) = missing.filter(|it| it.start < partition.log.readable_end(up_to)) else { return Ok(()) };
-        wanted.end = wanted.end.min(wanted.start.saturating_add(self.room_for_keys(broker, holder)));
+        wanted.end = wanted.end.min(wanted.start.saturating_add(self.room_for_keys(deliveries, holder)));
         if wanted.is_empty() {
             return Ok(());
         }
-        let uptime_ms = broker.node.host.clock.uptime_ms();
+        let uptime_ms = deliveries.node.host.clock.uptime_ms();
         let kept = self
             .state
             .lock()
@@ -299,9 +298,11 @@ impl Delivery {
             .and_then(|kept| kept.reuse(&partition.log, wanted.start, up_to, uptime_ms));
         let window = match kept {
             Some(window) => window,
-            None => Arc::new(Window::read(broker, &partition, wanted.start, up_to, false).await?),
+            None => {
+                Arc::new(Window::read(deliveries.partitions.reader(), &partition, wanted.start, up_to, false).await?)
+            }
         };
-        let read = window.keys(broker, wanted).await?;
+        let read = window.keys(deliveries, wanted).await?;
         let mut state = self.state.lock();
         for records in state.records.iter_mut() {
             records.add_keys(&read);
@@ -312,15 +313,20 @@ impl Delivery {
     }
 
     /// Returns the number of further keys that fit into the memory. A quarter of the table remains for sessions.
-    fn room_for_keys(&self, broker: &Broker, holder: &Holder) -> i64 {
-        let table = &broker.security.client_state.share_sessions;
+    fn room_for_keys(&self, deliveries: &Deliveries, holder: &Holder) -> i64 {
+        let table = &deliveries.session_memory;
         let room = table.room(holder).saturating_sub(table.limit().bytes_max / 4) / SharePartition::KEY_BYTES;
         let held = self.inspect(SharePartition::keys_bytes).unwrap_or(0) / SharePartition::KEY_BYTES;
         i64::try_from(room.max(KEYS_MIN.saturating_sub(held))).unwrap_or(i64::MAX)
     }
 
-    async fn window_at(&self, broker: &Broker, offset: i64, up_to: ReadLimit) -> Result<Arc<Window>, ErrorCode> {
-        let uptime_ms = broker.node.host.clock.uptime_ms();
+    async fn window_at(
+        &self,
+        deliveries: &Deliveries,
+        offset: i64,
+        up_to: ReadLimit,
+    ) -> Result<Arc<Window>, ErrorCode> {
+        let uptime_ms = deliveries.node.host.clock.uptime_ms();
         let partition = self.partition();
         let permit = {
             let mut state = self.state.lock();
@@ -330,23 +336,24 @@ impl Delivery {
                 return Ok(window);
             }
             state.window = None;
-            Arc::clone(&broker.coordinators.deliveries.window_permits).try_acquire_owned().ok()
+            Arc::clone(&deliveries.window_permits).try_acquire_owned().ok()
         };
-        let window = Arc::new(Window::read(broker, &partition, offset, up_to, permit.is_some()).await?);
+        let window =
+            Arc::new(Window::read(deliveries.partitions.reader(), &partition, offset, up_to, permit.is_some()).await?);
         self.state.lock().window = permit.and_then(|permit| KeptWindow::new(&window, permit, uptime_ms));
         Ok(window)
     }
 
     async fn acquire(
         &self,
-        broker: &Broker,
+        deliveries: &Deliveries,
         offset: i64,
         portion: &Portion<'_>,
         settings: &Settings,
     ) -> Result<Delivered, ErrorCode> {
-        let window = self.window_at(broker, offset, read_limit(settings)).await?;
+        let window = self.window_at(deliveries, offset, read_limit(settings)).await?;
         let batches = window.batches_from(offset, portion.bytes_max, portion.min_one_batch);
-        let uptime_ms = broker.node.host.clock.uptime_ms();
+        let uptime_ms = deliveries.node.host.clock.uptime_ms();
         let acquire =
             |records: &mut SharePartition| records.acquire(portion.demand, offset, batches, settings, uptime_ms);
         let acquisition = self.state.lock().records.as_mut().map(acquire).unwrap_or_default();

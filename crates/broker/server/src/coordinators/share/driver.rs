@@ -18,8 +18,7 @@ use tokio::time::{Instant, sleep};
 use super::dead_letters::{Writer, note_drops};
 use super::deliveries::{Deliveries, settings};
 use super::delivery::{Delivery, Waiter};
-use super::{persister, recovery};
-use crate::Broker;
+use super::recovery;
 use crate::coordinators::groups::check_share_groups;
 use crate::node::Retry;
 
@@ -38,9 +37,9 @@ const NO_STATE: ErrorCode = ErrorCode::InvalidRequest;
 type Initialization = (i32, Option<i64>);
 
 /// Runs until the group stops using the partition, the leadership ends, or the share coordinator fences this broker.
-pub(super) async fn run(broker: Arc<Broker>, delivery: Arc<Delivery>) {
-    let mut stopping = broker.node.stopping.clone();
-    let driver = Driver { broker, delivery, has_dead_records: Notify::new(), has_loaded: Notify::new() };
+pub(super) async fn run(deliveries: Arc<Deliveries>, delivery: Arc<Delivery>) {
+    let mut stopping = deliveries.node.stopping.clone();
+    let driver = Driver { deliveries, delivery, has_dead_records: Notify::new(), has_loaded: Notify::new() };
     let failure = tokio::select! {
         biased;
         _ = stopping.wait_for(|stopping| *stopping) => ErrorCode::NotLeaderOrFollower.into(),
@@ -49,12 +48,12 @@ pub(super) async fn run(broker: Arc<Broker>, delivery: Arc<Delivery>) {
         never = driver.archive() => match never {},
         never = driver.withhold() => match never {},
     };
-    driver.broker.coordinators.deliveries.remove(&driver.delivery);
+    driver.deliveries.remove(&driver.delivery);
     driver.delivery.end(failure);
 }
 
 struct Driver {
-    broker: Arc<Broker>,
+    deliveries: Arc<Deliveries>,
     delivery: Arc<Delivery>,
     has_dead_records: Notify,
     has_loaded: Notify,
@@ -62,12 +61,12 @@ struct Driver {
 
 impl Driver {
     async fn leadership_ended(&self) -> ErrorCode {
-        let mut published = self.broker.node.published.clone();
+        let mut published = self.deliveries.node.published.clone();
         let key = &self.delivery.key;
         loop {
             let offset = published.get().offset;
-            let continues = match self.broker.partition_by_id(key.topic_id, key.partition) {
-                Ok(current) => self.delivery.follow(&current) && check_share_groups(&self.broker).is_ok(),
+            let continues = match self.deliveries.partitions.by_id(key.topic_id, key.partition) {
+                Ok(current) => self.delivery.follow(&current) && check_share_groups(&self.deliveries.node).is_ok(),
                 Err(error) => return error,
             };
             if !continues || published.wait_for(|image| image.offset != offset).await.is_err() {
@@ -89,7 +88,7 @@ impl Driver {
             }
             if let Some((write, waiters)) = self.begin_write() {
                 self.write(initialization, write, waiters).await?;
-            } else if self.broker.coordinators.deliveries.retire(&self.delivery) {
+            } else if self.deliveries.retire(&self.delivery) {
                 return Ok(());
             } else if !self.delivery.is_loading() {
                 self.await_work().await;
@@ -100,7 +99,7 @@ impl Driver {
     /// Completes when no session uses the partition.
     /// Loads must end then, or short sessions of many groups could accumulate them.
     async fn retired(&self) {
-        while !self.broker.coordinators.deliveries.retire(&self.delivery) {
+        while !self.deliveries.retire(&self.delivery) {
             self.delivery.work.notified().await;
         }
     }
@@ -111,7 +110,8 @@ impl Driver {
             let lock_expiry_ms = state.records.as_ref().and_then(SharePartition::next_expiry_ms);
             lock_expiry_ms.into_iter().chain(state.window.as_ref().map(|kept| kept.expires_ms)).min()
         };
-        let delay = |due_ms: i64| due_ms.saturating_sub(self.broker.node.host.clock.uptime_ms()).max(0).unsigned_abs();
+        let delay =
+            |due_ms: i64| due_ms.saturating_sub(self.deliveries.node.host.clock.uptime_ms()).max(0).unsigned_abs();
         tokio::select! {
             biased;
             () = self.delivery.work.notified() => {}
@@ -120,7 +120,7 @@ impl Driver {
     }
 
     fn settings(&self) -> Settings {
-        settings(&self.broker, &self.delivery.key.group_id)
+        settings(&self.deliveries.node, &self.delivery.key.group_id)
     }
 
     /// Reads the stored state. It replaces the state in memory if there is none, or if somebody has reset or deleted
@@ -135,7 +135,7 @@ impl Driver {
                 if (stored.state_epoch, stored.initialized_ms) != *initialization || continues != Some(true) {
                     self.replace(self.restore(stored.start_offset, &stored.batches).await?);
                     *initialization = (stored.state_epoch, stored.initialized_ms);
-                    self.broker.coordinators.deliveries.meters.load_time.note_duration(begun.elapsed());
+                    self.deliveries.meters.load_time.note_duration(begun.elapsed());
                 }
             }
             Err(failure) if failure.code != ErrorCode::CoordinatorNotAvailable => return Err(failure),
@@ -154,12 +154,14 @@ impl Driver {
 
     /// Returns the stored state. Initializes it again if it is lost, or if the log has lost some of its records.
     async fn read_and_recover(&self) -> Result<StoredState, ApiError> {
-        let broker = &self.broker;
+        let deliveries = &self.deliveries;
         let delivery = &*self.delivery;
-        let read = || persister::read(broker, &delivery.key, delivery.partition().leader_epoch);
+        let read = || deliveries.persister.read(&delivery.key, delivery.partition().leader_epoch);
         let recovered = match read().await {
             Ok(stored) => {
-                let Some(lost) = recovery::first_lost_offset(broker, &delivery.partition(), &stored).await else {
+                let Some(lost) =
+                    recovery::first_lost_offset(deliveries.partitions.reader(), &delivery.partition(), &stored).await
+                else {
                     return Ok(stored);
                 };
                 // Below the minimum, an eligible replica can still return with the records.
@@ -168,13 +170,16 @@ impl Driver {
                     ApiError::new(ErrorCode::CoordinatorNotAvailable, message)
                 })?;
                 let unfinished = self.restore(stored.start_offset, &stored.batches).await?.start_offset();
-                recovery::move_back(broker, delivery, stored.state_epoch, unfinished.min(lost)).await
+                recovery::move_back(&deliveries.persister, delivery, stored.state_epoch, unfinished.min(lost)).await
             }
-            Err(error) if error.code == NO_STATE && recovery::is_assigned(broker, &delivery.key).await => {
+            Err(error)
+                if error.code == NO_STATE
+                    && recovery::is_assigned(&deliveries.node, &deliveries.groups, &delivery.key).await =>
+            {
                 // `latest` must not skip records that this leader knows to be unfinished.
                 let unfinished = delivery.inspect(SharePartition::start_offset).unwrap_or(i64::MAX);
                 let reset = self.reset_offset(self.settings().offset_reset).await?;
-                recovery::start_again(broker, delivery, unfinished.min(reset)).await
+                recovery::start_again(&deliveries.persister, delivery, unfinished.min(reset)).await
             }
             Err(error) => Err(error),
         };
@@ -207,12 +212,13 @@ impl Driver {
         partition.check(replica::Replica::check_latest_offset)?;
         let end = partition.log.high_watermark();
         let OffsetReset::ByDuration(age_ms) = reset else { return Ok(end) };
-        let spec = OffsetSpec::Timestamp(self.broker.node.host.clock.now_ms().saturating_sub(age_ms).max(0));
+        let spec = OffsetSpec::Timestamp(self.deliveries.node.host.clock.now_ms().saturating_sub(age_ms).max(0));
         loop {
             let shared = Arc::clone(&partition);
             let local = tasks::spawn_blocking(move || shared.offset_without_store(spec)).await;
             match self
-                .broker
+                .deliveries
+                .partitions
                 .reader()
                 .search(&partition, spec, local.map_err(|_| ErrorCode::UnknownServerError)??)
                 .await
@@ -225,7 +231,7 @@ impl Driver {
 
     /// Expires locks and the kept window, and returns all changes since the last write.
     fn begin_write(&self) -> Option<(StateWrite, Vec<Waiter>)> {
-        let uptime_ms = self.broker.node.host.clock.uptime_ms();
+        let uptime_ms = self.deliveries.node.host.clock.uptime_ms();
         let state = &mut *self.delivery.state.lock();
         state.window.take_if(|kept| kept.expires_ms <= uptime_ms);
         let records = state.records.as_mut()?;
@@ -243,7 +249,7 @@ impl Driver {
         waiters: Vec<Waiter>,
     ) -> Result<(), ApiError> {
         let update = update(&write, initialization, self.delivery.partition().leader_epoch);
-        let result = persister::write(&self.broker, &self.delivery.key, update).await;
+        let result = self.deliveries.persister.write(&self.delivery.key, update).await;
         if result.as_ref().is_err_and(|error| error.code == NO_STATE) {
             self.delivery.verify();
         }
@@ -277,7 +283,13 @@ impl Driver {
         drop(state);
 
         if dropped > 0 {
-            note_drops(&self.broker, &self.delivery.key.group_id, &self.delivery.partition(), dropped);
+            note_drops(
+                &self.deliveries.node,
+                &self.deliveries.dead_letters,
+                &self.delivery.key.group_id,
+                &self.delivery.partition(),
+                dropped,
+            );
         }
     }
 
@@ -301,14 +313,14 @@ impl Driver {
             self.has_loaded.notified().await;
             self.delivery.state.lock().is_withheld = true;
             loop {
-                let published = self.broker.node.published();
+                let published = self.deliveries.node.published();
                 let offset = published.offset;
                 let parents = self.parents(&published.image);
                 drop(published);
                 if parents.is_empty() {
                     break;
                 } else if !self.settings().orders_keys || parents.iter().any(|parent| parent.end.is_none()) {
-                    if self.broker.node.await_published(offset + 1).await.is_err() {
+                    if self.deliveries.node.await_published(offset + 1).await.is_err() {
                         return std::future::pending().await;
                     }
                 } else if stream::iter(parents).all(|parent| self.has_completed(parent)).await {
@@ -330,7 +342,7 @@ impl Driver {
 
     async fn has_completed(&self, parent: Parent) -> bool {
         let key = SharePartitionKey { partition: parent.partition, ..self.delivery.key.clone() };
-        let summary = persister::summarize(&self.broker, &key).await;
+        let summary = self.deliveries.persister.summarize(&key).await;
         summary.ok().zip(parent.end).is_some_and(|(summary, end)| summary.start_offset >= end)
     }
 
@@ -340,7 +352,7 @@ impl Driver {
             while !self.write_dead_letters().await {
                 // The waiting records keep this delivery in memory, so it must notice a reset or a deletion of the
                 // group.
-                if !Deliveries::with_sessions(&self.broker, |sessions| sessions.is_used(&self.delivery.key.group_id)) {
+                if !self.deliveries.with_sessions(|sessions| sessions.is_used(&self.delivery.key.group_id)) {
                     self.delivery.verify();
                 }
                 LETTER_RETRY.wait().await;
@@ -353,7 +365,7 @@ impl Driver {
         let dead = self.delivery.inspect(SharePartition::dead_records).unwrap_or_default();
         let mut remaining = dead.clone();
         let previous = self.delivery.state.lock().letter_error.clone();
-        let writer = Writer { broker: &self.broker, key: &self.delivery.key };
+        let writer = Writer { deliveries: &self.deliveries, key: &self.delivery.key };
         let result = if dead.is_empty() { Ok(()) } else { Box::pin(writer.write(&mut remaining, previous)).await };
         let unwritten_from = remaining.first().map_or(i64::MAX, |records| records.first_offset);
         let mut state = self.delivery.state.lock();

@@ -10,7 +10,7 @@ use protocol::compression::Compression;
 use protocol::records::{BatchHeader, KeptRecords, RecordRefs, open_batch, records_with_ranges, verify};
 use share_partition::{Acquired, Key, LogBatch, LogKeys};
 
-use crate::Broker;
+use super::deliveries::Deliveries;
 
 /// The limit for a decompressed batch. A task opens no further batch after it has decompressed this many bytes.
 const DECOMPRESSED_BYTES_MAX: usize = 32 << 20;
@@ -18,14 +18,14 @@ const DECOMPRESSED_BYTES_MAX: usize = 32 << 20;
 /// Runs work that opens batches. If it must decompress them, it waits for a permit and uses a thread that serves no
 /// connections.
 pub(super) async fn with_opened<T: Send + 'static>(
-    broker: &Broker,
+    deliveries: &Deliveries,
     is_compressed: bool,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, ErrorCode> {
     if !is_compressed {
         return Ok(work());
     }
-    let permit = broker.coordinators.deliveries.decompression_permits.clone().acquire_owned().await;
+    let permit = deliveries.decompression_permits.clone().acquire_owned().await;
     let done = tasks::spawn_blocking(move || (work(), permit).0).await;
     done.map_err(|_| ErrorCode::UnknownServerError)
 }

@@ -26,5 +26,3 @@ mod lanes;
 mod recovery;
 mod state_channel;
 pub(super) mod window;
-
-pub(crate) use state_channel::StateChannel;

@@ -9,7 +9,7 @@ use tokio::sync::oneshot;
 
 use super::lanes::Lanes;
 use super::state_messages::{ByTopic, StateRequest, StateResult};
-use crate::Broker;
+use crate::node::Node;
 
 /// The limit for the requests of a lane that are in flight.
 const REQUESTS_MAX: usize = 4;
@@ -48,7 +48,8 @@ fn next_batch(waiting: &mut VecDeque<Waiting>) -> BTreeMap<PartitionId, Waiting>
 
 /// Sends an operation once, in a request of type `R`. Fails with `NETWORK_EXCEPTION` if there is no result.
 pub(super) async fn send<R: StateRequest>(
-    broker: &Arc<Broker>,
+    node: &Arc<Node>,
+    channel: &Arc<StateChannel>,
     node_id: i32,
     key: &SharePartitionKey,
     operation: Operation,
@@ -56,14 +57,14 @@ pub(super) async fn send<R: StateRequest>(
     let id = LaneId { node_id, api: R::API_KEY, group_id: Arc::clone(&key.group_id) };
     let (reply, result) = oneshot::channel();
     let waiting = Waiting { partition: PartitionId::new(key.topic_id, key.partition), operation, reply };
-    if broker.coordinators.share_state_channel.0.push(id.clone(), waiting) {
-        tokio::spawn(run_sender::<R>(Arc::clone(broker), id));
+    if channel.0.push(id.clone(), waiting) {
+        tokio::spawn(run_sender::<R>(Arc::clone(node), Arc::clone(channel), id));
     }
     result.await.unwrap_or_else(|_| Err(ErrorCode::NetworkException.into()))
 }
 
-async fn run_sender<R: StateRequest>(broker: Arc<Broker>, id: LaneId) {
-    while let Some(batch) = broker.coordinators.share_state_channel.0.take(&id, next_batch) {
+async fn run_sender<R: StateRequest>(node: Arc<Node>, channel: Arc<StateChannel>, id: LaneId) {
+    while let Some(batch) = channel.0.take(&id, next_batch) {
         let mut operations = ByTopic::new();
         let mut replies = BTreeMap::new();
         for Waiting { partition: PartitionId { topic_id, partition: index }, operation, reply } in batch.into_values() {
@@ -74,7 +75,7 @@ async fn run_sender<R: StateRequest>(broker: Arc<Broker>, id: LaneId) {
             replies.insert(PartitionId::new(topic_id, index), reply);
         }
         let request = R::new(id.group_id.to_string(), operations);
-        let response = broker.node.ask_broker(id.node_id, &request).await;
+        let response = node.ask_broker(id.node_id, &request).await;
         for (topic_id, results) in response.map(R::results).unwrap_or_default() {
             for (index, result) in results {
                 // The caller may have given up.

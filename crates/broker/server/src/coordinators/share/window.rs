@@ -13,8 +13,8 @@ use share_partition::{Acquired, LogBatch, LogKeys};
 use storage::{AbortedTransaction, ErasedTopic, Log, ReadLimit, ReadRequest, SliceData};
 use tokio::sync::OwnedSemaphorePermit;
 
+use super::deliveries::Deliveries;
 use super::keys;
-use crate::Broker;
 use crate::partitions::tier::TierReader;
 use crate::partitions::{Partition, PartitionRead};
 
@@ -51,7 +51,7 @@ pub(crate) struct Window {
 impl Window {
     /// Reads from the batch that contains `offset`. Batches in the tail are not copied.
     pub(crate) async fn read(
-        broker: &Broker,
+        reader: TierReader<'_>,
         partition: &Arc<Partition>,
         offset: i64,
         up_to: ReadLimit,
@@ -60,8 +60,8 @@ impl Window {
         let max_bytes = if can_keep { KEPT_BYTES } else { SINGLE_USE_BYTES };
         let erased = partition.log.erased();
         let PartitionRead { slice, aborted, tiered } =
-            locate(broker, partition, ReadRequest { offset, max_bytes, min_one_batch: true, up_to }).await?;
-        if broker.reader().follow_up(partition, tiered).is_some() {
+            locate(reader, partition, ReadRequest { offset, max_bytes, min_one_batch: true, up_to }).await?;
+        if reader.follow_up(partition, tiered).is_some() {
             return Err(DOWNLOADING);
         }
         let is_newest = matches!(slice.data, SliceData::Memory(_)) && slice.end_offset() >= Some(slice.readable_end);
@@ -135,11 +135,15 @@ impl Window {
     }
 
     /// Reads the keys from `wanted.start` on. The result can end before `wanted.end`.
-    pub(super) async fn keys(self: Arc<Self>, broker: &Broker, wanted: Range<i64>) -> Result<LogKeys, ErrorCode> {
+    pub(super) async fn keys(
+        self: Arc<Self>,
+        deliveries: &Deliveries,
+        wanted: Range<i64>,
+    ) -> Result<LogKeys, ErrorCode> {
         let first = self.index_of(wanted.start);
         let is_compressed = self.contents[first..].iter().any(keys::is_compressed);
         let read = move || keys::read(self.batches[first..].iter().zip(&self.contents[first..]), &wanted);
-        keys::with_opened(broker, is_compressed, read).await
+        keys::with_opened(deliveries, is_compressed, read).await
     }
 
     /// Returns each batch that contains some of these records, and the offset after the last of them.
@@ -187,12 +191,16 @@ impl KeptWindow {
 }
 
 /// Finds the batches, on a blocking thread if the disk may be needed.
-async fn locate(broker: &Broker, partition: &Arc<Partition>, request: ReadRequest) -> Result<PartitionRead, ErrorCode> {
+async fn locate(
+    reader: TierReader<'_>,
+    partition: &Arc<Partition>,
+    request: ReadRequest,
+) -> Result<PartitionRead, ErrorCode> {
     if !partition.log.is_cold(request.offset) {
-        return broker.reader().read(partition, request);
+        return reader.read(partition, request);
     }
-    let node = Arc::clone(&broker.node);
-    let tier = Arc::clone(&broker.partitions.tier);
+    let node = Arc::clone(reader.node);
+    let tier = Arc::clone(reader.tier);
     let partition = Arc::clone(partition);
     let read = move || TierReader { node: &node, tier: &tier }.read(&partition, request);
     tasks::spawn_blocking(read).await.map_err(|_| ErrorCode::UnknownServerError)?

@@ -15,25 +15,36 @@ use protocol::messages::add_partitions_to_txn_response::{
 use protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
 use quota::Holder;
 
-use crate::Broker;
+use crate::coordinators::Coordinators;
+use crate::log_dirs::producer_memory::ProducerMemory;
+use crate::node::Node;
 use crate::node::long_work::join_many;
 
 /// The first version with several transactions. Only brokers send it.
 pub(crate) const TRANSACTIONS_SINCE: i16 = 4;
 
+/// A producer that sends the request itself. The memory of its markers counts for it.
+pub(crate) struct Client<'a> {
+    pub(crate) holder: &'a Holder,
+    pub(crate) partitions: &'a crate::partitions::Partitions,
+    pub(crate) producers: &'a ProducerMemory,
+}
+
 /// Passes each transaction to its coordinator on this broker now. The future returns the response. `client` is `None`
 /// if a broker sends the request.
 pub(crate) fn add_partitions_to_txn(
-    broker: &Broker,
-    client: Option<&Holder>,
+    node: &Node,
+    coordinators: &Coordinators,
+    client: Option<&Client<'_>>,
     version: i16,
     request: AddPartitionsToTxnRequest,
 ) -> impl Future<Output = AddPartitionsToTxnResponse> + use<> {
     let transactions =
         if version >= TRANSACTIONS_SINCE { request.transactions } else { vec![only_transaction(request)] };
     let may_wait = transactions.len() == 1;
-    let results =
-        join_many(transactions.into_iter().map(|transaction| add(broker, client, version, transaction, may_wait)));
+    let results = join_many(
+        transactions.into_iter().map(|transaction| add(node, coordinators, client, version, transaction, may_wait)),
+    );
     results.map(move |results| response(version, results))
 }
 
@@ -69,17 +80,18 @@ fn response(version: i16, results: Vec<AddPartitionsToTxnResult>) -> AddPartitio
 
 /// Sends the request now, unless a partition is unknown. The future returns the result.
 fn add(
-    broker: &Broker,
-    client: Option<&Holder>,
+    node: &Node,
+    coordinators: &Coordinators,
+    client: Option<&Client<'_>>,
     version: i16,
     transaction: AddPartitionsToTxnTransaction,
     may_wait: bool,
 ) -> impl Future<Output = AddPartitionsToTxnResult> + use<> {
-    let published = broker.node.published();
+    let published = node.published();
     let Some(partitions) = known_partitions(&published.image, &transaction.topics) else {
         return ready(unattempted(&published.image, transaction)).left_future();
     };
-    if let Some(Err(error)) = client.map(|client| admit_markers(broker, &partitions, transaction.producer_id, client)) {
+    if let Some(Err(error)) = client.map(|client| admit_markers(node, client, &partitions, transaction.producer_id)) {
         return ready(result(transaction, |_, _| error)).left_future();
     }
     let action = match transaction.verify_only {
@@ -87,16 +99,15 @@ fn add(
         false => Action::AddPartitions { partitions, may_wait },
     };
     let producer = Producer::new(transaction.producer_id, transaction.producer_epoch);
-    let reply = broker.coordinators.transactions.act(client, &transaction.transactional_id, producer, version, action);
+    let holder = client.map(|client| client.holder);
+    let reply = coordinators.transactions.act(holder, &transaction.transactional_id, producer, version, action);
     reply.map(|reply| result(transaction, |topic, index| error_of(&reply, topic, index))).right_future()
 }
 
 /// Reserves the producer's memory in those partitions of a transaction that this broker leads.
-fn admit_markers(broker: &Broker, partitions: &Partitions, producer_id: i64, holder: &Holder) -> Result<(), ErrorCode> {
-    let mut led = partitions.iter().filter_map(|(topic, number)| broker.partition_by_name(topic, *number).ok());
-    led.try_for_each(|partition| {
-        broker.log_dirs.producers.admit_marker(&broker.node, &partition.log, producer_id, holder)
-    })
+fn admit_markers(node: &Node, client: &Client<'_>, partitions: &Partitions, producer_id: i64) -> Result<(), ErrorCode> {
+    let mut led = partitions.iter().filter_map(|(topic, number)| client.partitions.by_name(topic, *number).ok());
+    led.try_for_each(|partition| client.producers.admit_marker(node, &partition.log, producer_id, client.holder))
 }
 
 fn find(image: &Image, topic: &str, index: i32) -> Option<Partition> {

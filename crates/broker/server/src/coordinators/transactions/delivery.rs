@@ -17,19 +17,37 @@ use protocol::ErrorCode;
 use super::incidents;
 use super::marker_queue::{Attempt, MarkerBatch, MarkerQueue};
 use super::markers::write_marker;
-use crate::Broker;
+use crate::coordinators::Coordinators;
 use crate::coordinators::shell::Sender;
-use crate::node::Phase;
+use crate::meters::Meters;
+use crate::node::{Node, Phase};
 
 /// Starts the task, which ends when the broker stops.
-pub(crate) fn start(broker: &Arc<Broker>) {
-    let shared = Arc::clone(broker);
-    let work = async move { Delivery::new(&shared).run().await };
-    broker.node.scheduler.spawn("transaction-markers", Phase::Broker, work);
+pub(super) fn start(
+    node: &Arc<Node>,
+    meters: &Arc<Meters>,
+    partitions: &Arc<crate::partitions::Partitions>,
+    coordinators: &Arc<Coordinators>,
+) {
+    let writer = MarkerWriter {
+        node: Arc::clone(node),
+        meters: Arc::clone(meters),
+        partitions: Arc::clone(partitions),
+        coordinators: Arc::clone(coordinators),
+    };
+    node.scheduler.spawn("transaction-markers", Phase::Broker, async move { Delivery::new(&writer).run().await });
+}
+
+/// The parts with which the task writes markers, and reports their outcomes.
+struct MarkerWriter {
+    node: Arc<Node>,
+    meters: Arc<Meters>,
+    partitions: Arc<crate::partitions::Partitions>,
+    coordinators: Arc<Coordinators>,
 }
 
 struct Delivery<'a> {
-    broker: &'a Arc<Broker>,
+    writer: &'a MarkerWriter,
     /// The markers for other brokers, by node id.
     queues: BTreeMap<i32, MarkerQueue>,
     /// The requests to other brokers. Each returns its node id and its markers.
@@ -38,9 +56,9 @@ struct Delivery<'a> {
 }
 
 impl<'a> Delivery<'a> {
-    fn new(broker: &'a Arc<Broker>) -> Self {
+    fn new(writer: &'a MarkerWriter) -> Self {
         Delivery {
-            broker,
+            writer,
             queues: BTreeMap::new(),
             requests: FuturesUnordered::new(),
             local_work: FuturesUnordered::new(),
@@ -53,8 +71,8 @@ impl<'a> Delivery<'a> {
                 biased;
                 Some(()) = self.local_work.next() => continue,
                 Some((leader, batch)) = self.requests.next() => self.queue(leader).finish(&batch),
-                messages = self.broker.coordinators.transactions.messages() => {
-                    self.broker.partitions.tier.rounds.hold.pass().await;
+                messages = self.writer.coordinators.transactions.messages() => {
+                    self.writer.partitions.tier.rounds.hold.pass().await;
                     messages.into_iter().for_each(|(sender, message)| self.accept(sender, message));
                 }
             }
@@ -65,22 +83,22 @@ impl<'a> Delivery<'a> {
     fn accept(&mut self, sender: Sender, message: Message) {
         match message {
             Message::AllocateProducerId(id) => {
-                self.local_work.push(allocate_producer_id(self.broker, sender, id).boxed())
+                self.local_work.push(allocate_producer_id(self.writer, sender, id).boxed())
             }
             Message::WriteMarker(marker, partitions) => self.route(sender, &marker, partitions),
-            Message::Log(id, incident) => incidents::log(self.broker, &id, incident),
+            Message::Log(id, incident) => incidents::log(&self.writer.node, &self.writer.meters, &id, incident),
         }
     }
 
     fn route(&mut self, sender: Sender, marker: &Arc<Marker>, partitions: Partitions) {
-        let broker = self.broker;
-        for (leader, partitions) in by_leader(&broker.node.published().image, partitions) {
+        let writer = self.writer;
+        for (leader, partitions) in by_leader(&writer.node.published().image, partitions) {
             let attempt = Attempt { sender, marker: Arc::clone(marker), partitions };
             match leader {
-                None => self.local_work.push(skip_deleted(broker, attempt).boxed()),
-                Some(..0) => report(broker, &attempt, attempt.outcomes(|_| ErrorCode::LeaderNotAvailable)),
-                Some(leader) if leader == broker.node.id => {
-                    self.local_work.push(write_locally(broker, attempt).boxed())
+                None => self.local_work.push(skip_deleted(writer, attempt).boxed()),
+                Some(..0) => report(writer, &attempt, attempt.outcomes(|_| ErrorCode::LeaderNotAvailable)),
+                Some(leader) if leader == writer.node.id => {
+                    self.local_work.push(write_locally(writer, attempt).boxed())
                 }
                 Some(leader) => self.queue(leader).push(attempt),
             }
@@ -94,15 +112,15 @@ impl<'a> Delivery<'a> {
     fn send_batches(&mut self) {
         for (&leader, queue) in &mut self.queues {
             while let Some(batch) = queue.next_batch() {
-                self.requests.push(write_remotely(self.broker, leader, batch).boxed());
+                self.requests.push(write_remotely(self.writer, leader, batch).boxed());
             }
         }
     }
 }
 
-async fn allocate_producer_id(broker: &Broker, sender: Sender, transactional_id: Arc<str>) {
-    if let Ok(producer_id) = broker.coordinators.producer_ids.next(broker).await {
-        broker.coordinators.transactions.report(sender, Request::ProducerIdAllocated(transactional_id, producer_id));
+async fn allocate_producer_id(writer: &MarkerWriter, sender: Sender, transactional_id: Arc<str>) {
+    if let Ok(producer_id) = writer.coordinators.producer_ids.next(&writer.node).await {
+        writer.coordinators.transactions.report(sender, Request::ProducerIdAllocated(transactional_id, producer_id));
     }
 }
 
@@ -120,45 +138,47 @@ fn by_leader(image: &Image, partitions: Partitions) -> BTreeMap<Option<i32>, Par
 }
 
 /// A deleted topic needs no marker. Only current metadata can distinguish it from a new topic.
-async fn skip_deleted(broker: &Broker, attempt: Attempt) {
-    let is_current = broker.node.is_active_controller() || broker.node.catch_up().await.is_ok();
-    let committed = broker.node.quorum.image();
+async fn skip_deleted(writer: &MarkerWriter, attempt: Attempt) {
+    let is_current = writer.node.is_active_controller() || writer.node.catch_up().await.is_ok();
+    let committed = writer.node.quorum.image();
     let outcomes = attempt.outcomes(|partition| match leader_of(&committed.image, partition) {
         None if is_current => ErrorCode::None,
         _ => ErrorCode::UnknownTopicOrPartition,
     });
-    report(broker, &attempt, outcomes);
+    report(writer, &attempt, outcomes);
 }
 
-async fn write_locally(broker: &Arc<Broker>, attempt: Attempt) {
+async fn write_locally(writer: &MarkerWriter, attempt: Attempt) {
     let marker = attempt.to_request();
-    let writes = attempt.partitions.iter().map(|(topic, index)| write_marker(broker, topic, *index, &marker));
+    let writes = attempt.partitions.iter().map(|(topic, index)| {
+        write_marker(&writer.node, &writer.partitions, &writer.coordinators.groups, topic, *index, &marker)
+    });
     let errors = join_all(writes).await;
-    broker.partitions.tier.rounds.hold.pass().await;
-    report(broker, &attempt, attempt.partitions.iter().cloned().zip(errors).collect());
+    writer.partitions.tier.rounds.hold.pass().await;
+    report(writer, &attempt, attempt.partitions.iter().cloned().zip(errors).collect());
 }
 
-async fn write_remotely(broker: &Broker, leader: i32, batch: MarkerBatch) -> (i32, MarkerBatch) {
-    let response = broker.node.ask_broker(leader, &batch.to_request()).await;
-    broker.partitions.tier.rounds.hold.pass().await;
+async fn write_remotely(writer: &MarkerWriter, leader: i32, batch: MarkerBatch) -> (i32, MarkerBatch) {
+    let response = writer.node.ask_broker(leader, &batch.to_request()).await;
+    writer.partitions.tier.rounds.hold.pass().await;
     for (attempt, outcomes) in batch.outcomes(&response.unwrap_or_default()) {
-        report(broker, attempt, outcomes);
+        report(writer, attempt, outcomes);
     }
     (leader, batch)
 }
 
-fn report(broker: &Broker, attempt: &Attempt, outcomes: Vec<(Partition, ErrorCode)>) {
+fn report(writer: &MarkerWriter, attempt: &Attempt, outcomes: Vec<(Partition, ErrorCode)>) {
     if let Some((partition, error)) = outcomes.iter().find(|(_, error)| error.is_error() && !error.is_retriable()) {
-        log_rejection(broker, &attempt.marker, partition, *error);
+        log_rejection(writer, &attempt.marker, partition, *error);
     }
-    broker
+    writer
         .coordinators
         .transactions
         .report(attempt.sender, Request::MarkerOutcome(Arc::clone(&attempt.marker), outcomes));
 }
 
-fn log_rejection(broker: &Broker, marker: &Marker, (topic, partition): &Partition, error: ErrorCode) {
-    if broker.meters.rejected_markers.admit(broker.node.host.clock.monotonic()).is_some() {
+fn log_rejection(writer: &MarkerWriter, marker: &Marker, (topic, partition): &Partition, error: ErrorCode) {
+    if writer.meters.rejected_markers.admit(writer.node.host.clock.monotonic()).is_some() {
         tracing::warn!(
             transactional_id = &*marker.transactional_id,
             %topic,

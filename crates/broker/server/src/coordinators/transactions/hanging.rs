@@ -15,10 +15,10 @@ use protocol::messages::{DescribeTransactionsRequest, ListTransactionsRequest};
 
 use super::describe::describe_transactions;
 use super::list::list_transactions;
-use crate::Broker;
-use crate::node::Phase;
+use crate::coordinators::Coordinators;
 use crate::node::internal_topics::TRANSACTION_STATE;
-use crate::partitions::Partition;
+use crate::node::{Node, Phase};
+use crate::partitions::{Partition, ServedPartitions};
 use crate::security::access::Access;
 
 /// Each check visits all partitions, so the setting cannot make checks more frequent than this.
@@ -91,69 +91,83 @@ impl HangingTransactions {
 }
 
 /// Checks periodically until the broker stops.
-pub(super) fn start(broker: &Arc<Broker>) {
-    let interval = Duration::from_millis(broker.node.config().transactions.timeout_check_interval_ms.unsigned_abs());
-    let shared = Arc::clone(broker);
-    let round = move || check(Arc::clone(&shared));
-    broker.node.scheduler.every("hanging-transaction-check", Phase::Broker, interval.max(INTERVAL_MIN), round);
+pub(super) fn start(node: &Arc<Node>, served: &Arc<ServedPartitions>, coordinators: &Arc<Coordinators>) {
+    let interval = Duration::from_millis(node.config().transactions.timeout_check_interval_ms.unsigned_abs());
+    let round = {
+        let node = Arc::clone(node);
+        let served = Arc::clone(served);
+        let coordinators = Arc::clone(coordinators);
+        move || check(Arc::clone(&node), Arc::clone(&served), Arc::clone(&coordinators))
+    };
+
+    node.scheduler.every("hanging-transaction-check", Phase::Broker, interval.max(INTERVAL_MIN), round);
 }
 
 /// Returns whether the coordinators have answered all questions.
-async fn check(broker: Arc<Broker>) -> bool {
-    let mut open = open_transactions(&broker);
-    let suspects = broker.coordinators.hanging_transactions.suspects(&open);
+async fn check(node: Arc<Node>, served: Arc<ServedPartitions>, coordinators: Arc<Coordinators>) -> bool {
+    let mut open = open_transactions(&node, &served);
+    let suspects = coordinators.hanging_transactions.suspects(&open);
     let mut coordinated = None;
     if !suspects.is_empty() {
-        coordinated = ask_coordinators(&broker, &suspects).await;
+        coordinated = ask_coordinators(&node, &coordinators, &suspects).await;
         // The coordinators do not know a transaction that has ended in the meantime.
-        open = open_transactions(&broker);
+        open = open_transactions(&node, &served);
     }
-    for hanging in broker.coordinators.hanging_transactions.note(open, coordinated.as_ref()) {
-        warn(&broker, &hanging);
+    for hanging in coordinators.hanging_transactions.note(open, coordinated.as_ref()) {
+        warn(&node, &hanging);
     }
     suspects.is_empty() || coordinated.is_some()
 }
 
-fn open_transactions(broker: &Broker) -> Vec<OpenTransaction> {
+fn open_transactions(node: &Node, served: &ServedPartitions) -> Vec<OpenTransaction> {
     // A broker with a hanging disk cannot apply the metadata, so another leader may have the marker.
-    let is_current = !broker.node.health.has_hanging_disk.get();
-    let led = broker.partitions.served.all().into_iter().filter(|partition| partition.leads && is_current);
+    let is_current = !node.health.has_hanging_disk.get();
+    let led = served.all().into_iter().filter(|partition| partition.leads && is_current);
     led.filter_map(|partition| OpenTransaction::of(&partition)).collect()
 }
 
 /// Returns `None` unless each partition of `__transaction_state` has a leader that responds.
-pub(crate) async fn ask_coordinators(broker: &Broker, producer_ids: &BTreeSet<i64>) -> Option<Coordinated> {
-    let answers = join_all(coordinators(broker).into_iter().map(|node_id| ask(broker, node_id, producer_ids))).await;
+pub(crate) async fn ask_coordinators(
+    node: &Node,
+    coordinators: &Coordinators,
+    producer_ids: &BTreeSet<i64>,
+) -> Option<Coordinated> {
+    let answers =
+        join_all(coordinator_ids(node).into_iter().map(|node_id| ask(node, coordinators, node_id, producer_ids))).await;
     let states = answers.into_iter().collect::<Option<Vec<_>>>()?.into_iter().flatten();
     states.map(|state| (state.error_code == 0).then_some((state.producer_id, state))).collect()
 }
 
 /// Returns the leaders of `__transaction_state`, with -1 for a partition without a leader.
-fn coordinators(broker: &Broker) -> BTreeSet<i32> {
-    let published = broker.node.published();
+fn coordinator_ids(node: &Node) -> BTreeSet<i32> {
+    let published = node.published();
     let topic = published.image.topics.by_name(TRANSACTION_STATE);
     topic.iter().flat_map(|topic| topic.partitions()).map(|(_, partition)| partition.leader).collect()
 }
 
-async fn ask(broker: &Broker, node_id: i32, producer_ids: &BTreeSet<i64>) -> Option<Vec<TransactionState>> {
+async fn ask(
+    node: &Node,
+    coordinators: &Coordinators,
+    node_id: i32,
+    producer_ids: &BTreeSet<i64>,
+) -> Option<Vec<TransactionState>> {
     let list =
         ListTransactionsRequest { producer_id_filters: producer_ids.iter().copied().collect(), ..Default::default() };
-    let listed = broker
-        .node
-        .ask_broker_or_self(node_id, list, |list| list_transactions(broker, &Access::UNRESTRICTED, list))
+    let listed = node
+        .ask_broker_or_self(node_id, list, |list| list_transactions(node, coordinators, &Access::UNRESTRICTED, list))
         .await;
     let listed = listed.ok().filter(|listed| listed.error_code == 0)?.transaction_states;
     let describe = DescribeTransactionsRequest {
         transactional_ids: listed.into_iter().map(|state| state.transactional_id).collect(),
     };
-    let described = broker.node.ask_broker_or_self(node_id, describe, |describe| {
-        describe_transactions(broker, &Access::UNRESTRICTED, &describe)
+    let described = node.ask_broker_or_self(node_id, describe, |describe| {
+        describe_transactions(coordinators, &Access::UNRESTRICTED, &describe)
     });
     Some(described.await.ok()?.transaction_states)
 }
 
-fn warn(broker: &Broker, OpenTransaction { topic, partition, producer_id, start_offset }: &OpenTransaction) {
-    let address = broker.node.inter_broker_address(&broker.node.published(), broker.node.id);
+fn warn(node: &Node, OpenTransaction { topic, partition, producer_id, start_offset }: &OpenTransaction) {
+    let address = node.inter_broker_address(&node.published(), node.id);
     let address = address.map_or("HOST:PORT".to_owned(), |address| address.to_string());
     tracing::warn!(
         partition = %format_args!("{topic}-{partition}"), producer_id, start_offset,

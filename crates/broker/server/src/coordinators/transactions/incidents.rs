@@ -2,10 +2,11 @@
 
 use coordinator::transactions::Incident;
 
-use crate::Broker;
+use crate::meters::Meters;
+use crate::node::Node;
 
-pub(super) fn log(broker: &Broker, transactional_id: &str, incident: Incident) {
-    let Some(suppressed) = broker.meters.transaction_incidents.admit(broker.node.host.clock.monotonic()) else {
+pub(super) fn log(node: &Node, meters: &Meters, transactional_id: &str, incident: Incident) {
+    let Some(suppressed) = meters.transaction_incidents.admit(node.host.clock.monotonic()) else {
         return;
     };
     match incident {
@@ -19,7 +20,7 @@ pub(super) fn log(broker: &Broker, transactional_id: &str, incident: Incident) {
         Incident::InvalidTimeout(timeout_ms) => tracing::info!(
             transactional_id,
             timeout_ms,
-            timeout_max_ms = broker.node.config().transactions.timeout_max_ms,
+            timeout_max_ms = node.config().transactions.timeout_max_ms,
             suppressed,
             hint = "change the producer's transaction.timeout.ms, or raise the broker's transaction.max.timeout.ms",
             "the coordinator rejected a producer, because its timeout is out of range"

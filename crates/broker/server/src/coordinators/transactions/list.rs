@@ -9,7 +9,8 @@ use protocol::ErrorCode;
 use protocol::messages::list_transactions_response::TransactionState;
 use protocol::messages::{ListTransactionsRequest, ListTransactionsResponse};
 
-use crate::Broker;
+use crate::coordinators::Coordinators;
+use crate::node::Node;
 use crate::node::long_work::run_blocking;
 use crate::security::access::Access;
 
@@ -17,27 +18,29 @@ use crate::security::access::Access;
 const MATCH_TIME_MAX: Duration = Duration::from_secs(5);
 
 pub(crate) async fn list_transactions(
-    broker: &Broker,
+    node: &Node,
+    coordinators: &Coordinators,
     access: &Access,
     request: ListTransactionsRequest,
 ) -> ListTransactionsResponse {
     let has_pattern = request.transactional_id_pattern.as_ref().is_some_and(|pattern| !pattern.is_empty());
-    let _turn = if has_pattern { Some(broker.coordinators.pattern_turn.lock().await) } else { None };
-    list(broker, access, request).await.unwrap_or_else(refused)
+    let _turn = if has_pattern { Some(coordinators.pattern_turn.lock().await) } else { None };
+    list(node, coordinators, access, request).await.unwrap_or_else(refused)
 }
 
 async fn list(
-    broker: &Broker,
+    node: &Node,
+    coordinators: &Coordinators,
     access: &Access,
     request: ListTransactionsRequest,
 ) -> Result<ListTransactionsResponse, ErrorCode> {
     let (filter, replies) = run_blocking(|| {
-        let filter = Arc::new(ListFilter::new(request, broker.node.host.clock.now_ms())?);
-        let replies = broker.coordinators.transactions.request_in_all(&Request::List(Arc::clone(&filter)));
+        let filter = Arc::new(ListFilter::new(request, node.host.clock.now_ms())?);
+        let replies = coordinators.transactions.request_in_all(&Request::List(Arc::clone(&filter)));
         Ok::<_, ErrorCode>((filter, replies))
     })?;
     let replies = replies.await;
-    let transaction_states = run_blocking(|| matching(broker, access, &filter, merged(replies)?))?;
+    let transaction_states = run_blocking(|| matching(node, access, &filter, merged(replies)?))?;
     Ok(ListTransactionsResponse {
         transaction_states,
         unknown_state_filters: filter.unknown_states(),
@@ -46,13 +49,13 @@ async fn list(
 }
 
 fn matching(
-    broker: &Broker,
+    node: &Node,
     access: &Access,
     filter: &ListFilter,
     mut states: Vec<TransactionState>,
 ) -> Result<Vec<TransactionState>, ErrorCode> {
-    let deadline = broker.node.host.clock.monotonic() + MATCH_TIME_MAX;
-    let has_time = || broker.node.host.clock.monotonic() < deadline;
+    let deadline = node.host.clock.monotonic() + MATCH_TIME_MAX;
+    let has_time = || node.host.clock.monotonic() < deadline;
     states.retain(|state| access.allows(checks::list_transactions::TRANSACTION, &state.transactional_id));
     states.retain(|state| has_time() && filter.matches(&state.transactional_id));
     if has_time() { Ok(states) } else { Err(ErrorCode::RequestTimedOut) }

@@ -10,27 +10,30 @@ use protocol::records::end_txn_marker;
 use storage::{AppendError, AppendInfo, Appended, Origin};
 use tokio::time::Instant;
 
-use crate::Broker;
+use crate::coordinators::groups::Groups;
+use crate::node::Node;
 use crate::node::internal_topics::CONSUMER_OFFSETS;
-use crate::partitions::Partition;
+use crate::partitions::{Partition, Partitions, ServedPartitions};
 
 /// The time that a marker waits for the followers. The request contains no timeout.
 const REPLICATION_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Appends a marker during the call. The future completes when all in-sync replicas have the marker.
 pub(crate) fn write_marker(
-    broker: &Arc<Broker>,
+    node: &Node,
+    partitions: &Partitions,
+    groups: &Groups,
     topic: &str,
     number: i32,
     marker: &WritableTxnMarker,
 ) -> impl Future<Output = ErrorCode> + use<> {
-    let partition = broker.partition_by_name(topic, number).and_then(|found| check_producer(marker).map(|()| found));
+    let partition = partitions.by_name(topic, number).and_then(|found| check_producer(marker).map(|()| found));
     if partition.is_ok() && topic == CONSUMER_OFFSETS {
-        return broker.coordinators.groups.write_marker(number, marker).left_future();
+        return groups.write_marker(number, marker).left_future();
     }
-    let appended = partition.and_then(|partition| append(broker, partition, marker));
-    let broker = Arc::clone(broker);
-    let outcome = async move { committed(&broker, appended?).await };
+    let appended = partition.and_then(|partition| append(node, partition, marker));
+    let served = Arc::clone(&partitions.served);
+    let outcome = async move { committed(&served, appended?).await };
     outcome.map(|outcome| outcome.err().unwrap_or(ErrorCode::None)).right_future()
 }
 
@@ -40,13 +43,13 @@ fn check_producer(marker: &WritableTxnMarker) -> Result<(), ErrorCode> {
 }
 
 fn append(
-    broker: &Broker,
+    node: &Node,
     partition: Arc<Partition>,
     marker: &WritableTxnMarker,
 ) -> Result<(Arc<Partition>, Appended), ErrorCode> {
     partition.check(replica::Replica::check_produce)?;
     let WritableTxnMarker { producer_id, producer_epoch, transaction_result, coordinator_epoch, .. } = *marker;
-    let now_ms = broker.node.host.clock.now_ms();
+    let now_ms = node.host.clock.now_ms();
     let batch = end_txn_marker(now_ms, producer_id, producer_epoch, transaction_result, coordinator_epoch);
     let origin = Origin::Marker { is_v2: marker.transaction_version >= 2 };
     match partition.log.append(batch, AppendInfo { leader_epoch: partition.leader_epoch, now_ms, origin }) {
@@ -57,16 +60,15 @@ fn append(
     }
 }
 
-async fn committed(broker: &Broker, (partition, appended): (Arc<Partition>, Appended)) -> Result<(), ErrorCode> {
+async fn committed(
+    served: &ServedPartitions,
+    (partition, appended): (Arc<Partition>, Appended),
+) -> Result<(), ErrorCode> {
     if partition.acknowledgements.wait(vec![appended.pending]).await != Ok(true) {
         return Err(ErrorCode::KafkaStorageError);
     }
-    broker
-        .partitions
-        .served
-        .committed(&partition, appended.last_offset + 1, Instant::now() + REPLICATION_TIMEOUT)
-        .await?;
+    served.committed(&partition, appended.last_offset + 1, Instant::now() + REPLICATION_TIMEOUT).await?;
     // The log may have moved to another log directory in the meantime.
-    broker.partitions.served.current(&partition).unwrap_or(partition).log.refresh_last_stable_offset();
+    served.current(&partition).unwrap_or(partition).log.refresh_last_stable_offset();
     Ok(())
 }

@@ -36,9 +36,12 @@ use quota::Holder;
 
 pub(crate) use hanging::HangingTransactions;
 
-use crate::Broker;
+use super::Coordinators;
 use crate::coordinators::shell::{CoordinatorState, TopicCoordinators};
+use crate::meters::Meters;
+use crate::node::Node;
 use crate::node::internal_topics::TRANSACTION_STATE;
+use crate::partitions::Partitions;
 
 /// A producer looks for its coordinator again if the followers take longer than this.
 const COMMIT_TIMEOUT_MS: i64 = 5_000;
@@ -134,9 +137,14 @@ impl CoordinatorState for TransactionCoordinatorState {
 }
 
 /// Starts the tasks that deliver the coordinators' messages and find hanging transactions.
-pub(crate) fn start(broker: &Arc<Broker>) {
-    delivery::start(broker);
-    hanging::start(broker);
+pub(crate) fn start(
+    node: &Arc<Node>,
+    meters: &Arc<Meters>,
+    partitions: &Arc<Partitions>,
+    coordinators: &Arc<Coordinators>,
+) {
+    delivery::start(node, meters, partitions, coordinators);
+    hanging::start(node, &partitions.served, coordinators);
 }
 
 /// Returns the state of an empty partition. The publisher applies the settings before the first leadership.

@@ -14,9 +14,11 @@ use storage::Log;
 use storage::producers::{ProducerError, VerificationGuard};
 
 use super::add_partitions::add_partitions_to_txn;
-use crate::Broker;
+use crate::coordinators::Coordinators;
 use crate::coordinators::shell::partition_in;
+use crate::node::Node;
 use crate::node::internal_topics::TRANSACTION_STATE;
+use crate::partitions::tier::Tier;
 
 /// A producer's request that writes in a transaction.
 #[derive(Clone)]
@@ -28,8 +30,8 @@ pub(crate) struct Verification {
 
 impl Verification {
     /// Whether the write needs the coordinator. `transaction.partition.verification.enable` applies only to version 1.
-    pub(crate) fn is_required(&self, broker: &Broker) -> bool {
-        self.api.is_v2() || broker.node.config().transactions.verifies_partitions
+    pub(crate) fn is_required(&self, node: &Node) -> bool {
+        self.api.is_v2() || node.config().transactions.verifies_partitions
     }
 
     /// Whether a marker has invalidated the guard of a version 2 write.
@@ -49,27 +51,35 @@ impl Verification {
     }
 
     /// Asks the coordinator about all partitions with one request.
-    pub(crate) async fn run(&self, broker: &Arc<Broker>, partitions: &Partitions) -> Verdict {
-        let response = self.ask(broker, self.request(partitions)).await;
+    pub(crate) async fn run(
+        &self,
+        node: &Node,
+        tier: &Tier,
+        coordinators: &Coordinators,
+        partitions: &Partitions,
+    ) -> Verdict {
+        let response = self.ask(node, coordinators, self.request(partitions)).await;
 
         // A restore point can have read the coordinator before it has admitted this transaction.
         // A restore would then commit the write with the producer's previous transaction.
-        broker.partitions.tier.rounds.hold.pass().await;
+        tier.rounds.hold.pass().await;
         Verdict(response.and_then(errors_by_partition))
     }
 
     async fn ask(
         &self,
-        broker: &Arc<Broker>,
+        node: &Node,
+        coordinators: &Coordinators,
         request: AddPartitionsToTxnRequest,
     ) -> Result<AddPartitionsToTxnResponse, ErrorCode> {
-        let coordinator = self.coordinator(broker).ok_or(ErrorCode::CoordinatorNotAvailable)?;
-        let handle = |request| add_partitions_to_txn(broker, None, AddPartitionsToTxnRequest::MAX_VERSION, request);
-        broker.node.ask_broker_or_self(coordinator, request, handle).await
+        let coordinator = self.coordinator(node).ok_or(ErrorCode::CoordinatorNotAvailable)?;
+        let handle =
+            |request| add_partitions_to_txn(node, coordinators, None, AddPartitionsToTxnRequest::MAX_VERSION, request);
+        node.ask_broker_or_self(coordinator, request, handle).await
     }
 
-    fn coordinator(&self, broker: &Broker) -> Option<i32> {
-        let published = broker.node.published();
+    fn coordinator(&self, node: &Node) -> Option<i32> {
+        let published = node.published();
         let partition = partition_in(&published.image, TRANSACTION_STATE, &self.transactional_id)?;
         Some(partition.leader).filter(|leader| *leader >= 0)
     }

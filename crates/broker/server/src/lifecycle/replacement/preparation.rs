@@ -23,7 +23,7 @@ use tokio::time::Instant;
 
 use super::rules::{self, Obstacle};
 use super::{REQUEST_TIMEOUT, RETRY, Replacement, survey};
-use crate::ServerOptions;
+use crate::lifecycle::ServerOptions;
 use crate::log_dirs::log_settings;
 use crate::membership::voters::{cluster_at, cluster_id_at};
 use crate::node::StartError;

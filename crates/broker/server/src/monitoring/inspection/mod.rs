@@ -31,6 +31,7 @@ pub use login::{AcceptedLogin, BASIC_CHALLENGE, Credential, LoginError};
 pub use login_mode::{LoginMode, NoLogin, is_secured, scram_mechanisms};
 pub(crate) use login_mode::{authenticates, has_tls};
 pub use sasl::http::basic_login;
+pub(crate) use send::Handlers;
 pub use send::{CLIENT_ID, SendError};
 
 use crate::Broker;

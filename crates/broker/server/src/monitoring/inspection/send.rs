@@ -14,9 +14,9 @@ use tokio::time::sleep;
 
 use super::{Inspector, Viewer};
 use crate::Broker;
-use crate::api::{get_value, inspect};
 use crate::coordinators::shell::partition_in;
-use crate::network::CloseReason;
+use crate::network::envelope::{decode_response, encode_request, seal};
+use crate::network::{CloseReason, Peer};
 use crate::node::controller_channel::has_error;
 use crate::node::inspect::Kind;
 use crate::node::internal_topics::CONSUMER_OFFSETS;
@@ -29,6 +29,25 @@ const TIMEOUT: Duration = Duration::from_secs(15);
 const RETRY_PAUSES_MS: [u64; 6] = [10, 40, 150, 300, 500, 1000];
 const COORDINATOR_ERRORS: [ErrorCode; 3] =
     [ErrorCode::NotCoordinator, ErrorCode::CoordinatorLoadInProgress, ErrorCode::CoordinatorNotAvailable];
+
+/// Answers the requests of viewers on this broker, with their permissions and quotas. `api` implements it.
+pub(crate) trait Handlers: Sync {
+    /// Runs the frame of a request, and returns the frame of its response. Both are without their length.
+    fn run<'a>(
+        &self,
+        broker: &'a Arc<Broker>,
+        viewer: Arc<Peer>,
+        frame: Bytes,
+    ) -> BoxFuture<'a, Result<Bytes, CloseReason>>;
+
+    /// Answers a lookup that has arrived over HTTP.
+    fn get_value<'a>(
+        &self,
+        broker: &'a Arc<Broker>,
+        viewer: Arc<Peer>,
+        request: &'a GetValueRequest,
+    ) -> BoxFuture<'a, GetValueResponse>;
+}
 
 /// The reason why a request has no response. Kafka's error codes are in the response instead.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -85,11 +104,11 @@ impl Inspector {
     ) -> Result<R::Response, SendError> {
         let broker = self.broker().ok_or(SendError::NotServing)?;
         let version = version_of::<R>();
-        let frame = inspect::encode(request, version, CLIENT_ID)
+        let frame = encode_request(request, version, CLIENT_ID)
             .map_err(|error| SendError::Rejected { node_id, reason: error.to_string() })?;
         let response = exchange(&broker, viewer, node_id, frame, time_limit).await;
         broker.monitoring.sampler.note_request(R::API_KEY);
-        inspect::decode::<R>(response?, version).map_err(|_| SendError::Unanswered { node_id })
+        decode_response::<R>(response?, version).map_err(|_| SendError::Unanswered { node_id })
     }
 
     /// Sends a request for one partition to its leader.
@@ -149,7 +168,7 @@ impl Inspector {
     pub fn get_value<'a>(&'a self, viewer: &'a Viewer, request: GetValueRequest) -> BoxFuture<'a, GetValueResponse> {
         Box::pin(async move {
             match self.broker() {
-                Some(broker) => get_value::of_viewer(&broker, viewer.peer(&broker), &request).await,
+                Some(broker) => broker.monitoring.handlers.get_value(&broker, viewer.peer(&broker), &request).await,
                 None => crate::lookups::refusal(ErrorCode::LeaderNotAvailable, SendError::NotServing.to_string()),
             }
         })
@@ -175,9 +194,9 @@ impl Inspector {
     ) -> registry::Response {
         let Some(broker) = self.broker() else { return registry::Response::error(503, SendError::NotServing) };
         let exchange = async {
-            let frame = inspect::encode(&request, 0, client_id)?;
-            let response = inspect::run(&broker, viewer.peer(&broker), frame, None).await?;
-            Ok(inspect::decode::<CallRegistryRequest>(response, 0)?)
+            let frame = encode_request(&request, 0, client_id)?;
+            let response = broker.monitoring.handlers.run(&broker, viewer.peer(&broker), frame).await?;
+            Ok(decode_response::<CallRegistryRequest>(response, 0)?)
         };
         match exchange.await {
             Ok(response) => registry::Response {
@@ -237,10 +256,10 @@ fn exchange<'a>(
     let rejected = move |reason| SendError::Rejected { node_id, reason };
     Box::pin(async move {
         if node_id != broker.node.id {
-            let envelope = inspect::seal(frame, &peer).map_err(|error| rejected(error.to_string()))?;
+            let envelope = seal(frame, &peer).map_err(|error| rejected(error.to_string()))?;
             return broker.inspect(node_id, Kind::Request, envelope, time_limit).await;
         }
-        let response = tokio::time::timeout(time_limit, inspect::run(broker, peer, frame, None)).await;
+        let response = tokio::time::timeout(time_limit, broker.monitoring.handlers.run(broker, peer, frame)).await;
         response.map_err(|_| SendError::Unanswered { node_id })?.map_err(|reason| rejected(reason.0))
     })
 }

@@ -6,7 +6,7 @@ use crate::Broker;
 use crate::coordinators::share::dead_letters::LetterCounts;
 
 pub(super) fn of_groups(broker: &Broker) -> [Family; 5] {
-    let groups = broker.coordinators.dead_letters.counts();
+    let groups = broker.coordinators.deliveries.dead_letters.counts();
     let counter = |name, help, count: fn(&LetterCounts) -> u64| {
         let mut family = Family::counter(name, help);
         for (group, counts) in groups.iter().take(SERIES_MAX) {
@@ -38,7 +38,7 @@ pub(super) fn of_groups(broker: &Broker) -> [Family; 5] {
 fn recent_drops(broker: &Broker) -> Family {
     let mut family = Family::gauge("yeoul_share_dropped_records", "Records recently given up without dead letters");
     let published = broker.node.published();
-    let recent = broker.coordinators.dead_letters.drops.lock().recent(broker.node.host.clock.now_ms());
+    let recent = broker.coordinators.deliveries.dead_letters.drops.lock().recent(broker.node.host.clock.now_ms());
     for drops in recent.iter().filter(|drops| drops.group.len() <= GROUP_ID_BYTES_MAX) {
         let Some(topic) = published.image.topics.by_id(drops.topic_id) else { continue };
         let labels = vec![("group", drops.group.to_string()), ("topic", topic.name.to_string())];

@@ -43,7 +43,7 @@ const MOVE_REASONS: [(&str, MoveReason); 3] = [
 pub(super) fn of_node(broker: &Broker) -> Vec<Family> {
     let health = &broker.node.health;
     let faults = &broker.partitions.replicas.faults;
-    let found = [broker.partitions.faults(), crate::lookups::faults(broker)].concat();
+    let found = [broker.partitions.faults(), crate::lookups::faults(&broker.lookups)].concat();
     let published = broker.node.published();
     let leaderless = published.image.topics.indexed(Index::Leaderless);
     let lost = leaderless.filter(|(_, _, partition)| controller::empty_leader(&published.image, partition).is_some());

@@ -69,7 +69,12 @@ pub(crate) async fn groups_of(broker: &Broker) -> Vec<GroupOffsets> {
 pub(super) async fn with_share_positions(broker: &Arc<Broker>) -> Vec<GroupOffsets> {
     let mut groups = groups_of(broker).await;
     let mut shares: Vec<_> = groups.iter_mut().filter(|group| group.group_type == GroupType::Share.name()).collect();
-    let progress = share_progress::read(broker, shares.iter().map(|group| group.id.as_str().into()).collect()).await;
+    let progress = share_progress::read(
+        &broker.node,
+        &broker.coordinators,
+        shares.iter().map(|group| group.id.as_str().into()).collect(),
+    )
+    .await;
     for (group, topics) in shares.iter_mut().zip(progress) {
         for (topic, offsets) in topics {
             group.committed.extend(offsets.iter().filter_map(|it| Some((topic.clone(), it.partition, it.position()?))));
@@ -125,7 +130,7 @@ impl NextRecords {
             None => {
                 self.lookups += 1;
                 let next = match broker.partitions.served.in_any_role(log.id().topic_id, log.id().partition) {
-                    Some(served) => broker.reader().next_message(&served, offset, &mut self.downloads_left),
+                    Some(served) => broker.partitions.reader().next_message(&served, offset, &mut self.downloads_left),
                     None => log.next_message(offset),
                 };
                 match next? {
@@ -258,7 +263,7 @@ fn lags(
             vec![("consumergroup", group.clone()), ("topic", topic), ("partition", partition)]
         };
         offsets.add(labels(), Value::whole(*offset));
-        let own_end = broker.partition_by_name(topic, *number).ok().map(|led| led.log.high_watermark());
+        let own_end = broker.partitions.by_name(topic, *number).ok().map(|led| led.log.high_watermark());
         let Some(end) = own_end.or_else(|| ends.of(topic, *number)) else { continue };
         let Some(lag) = lag(*offset, end) else { continue };
         records.add(labels(), Value::whole(lag));

@@ -8,7 +8,6 @@ use super::family::{Family, Value};
 use super::partitions::labels;
 use super::{GROUP_ID_BYTES_MAX, SERIES_MAX};
 use crate::Broker;
-use crate::coordinators::share::deliveries::Deliveries;
 
 pub(super) fn of_deliveries(broker: &Broker) -> Vec<Family> {
     let meters = &broker.coordinators.deliveries.meters;
@@ -33,9 +32,10 @@ pub(super) fn of_deliveries(broker: &Broker) -> Vec<Family> {
 }
 
 fn of_sessions(broker: &Broker) -> [Family; 3] {
-    let (sessions, partitions, evictions) = Deliveries::with_sessions(broker, |sessions| {
-        (sessions.count(), sessions.partition_count(), sessions.evictions())
-    });
+    let (sessions, partitions, evictions) = broker
+        .coordinators
+        .deliveries
+        .with_sessions(|sessions| (sessions.count(), sessions.partition_count(), sessions.evictions()));
     [
         Family::gauge("kafka_server_sharesessioncache_sharesessionscount", "Share sessions")
             .with(Vec::new(), Value::whole(sessions)),

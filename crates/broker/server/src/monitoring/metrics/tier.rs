@@ -59,7 +59,7 @@ fn of_points(broker: &Broker) -> Vec<Family> {
         families.push(gauge("yeoul_backup_hold_seconds", help, Value::Gauge(hold.as_secs_f64())));
     }
 
-    let Some(status) = crate::points::status(broker) else { return families };
+    let Some(status) = crate::points::status(&broker.points) else { return families };
     if let Some(age_ms) = status.age_ms {
         let age = Value::Gauge(age_ms as f64 / 1e3);
         families.push(gauge("yeoul_backup_point_age_seconds", "Age of the newest restore point", age));

@@ -57,7 +57,8 @@ fn of_last_stable_offsets(partitions: &[Arc<Partition>]) -> Family {
 pub(super) async fn of_coordinators(broker: &Broker) -> Option<Family> {
     let state_filters = UNFINISHED.map(|phase| phase.name().to_owned()).into();
     let listed = list_transactions(
-        broker,
+        &broker.node,
+        &broker.coordinators,
         &Access::UNRESTRICTED,
         ListTransactionsRequest { state_filters, ..Default::default() },
     )

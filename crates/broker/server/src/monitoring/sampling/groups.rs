@@ -32,10 +32,12 @@ pub(super) async fn read(broker: &Arc<Broker>) -> (Vec<GroupReading>, bool) {
         }
     }
     let mut shares: Vec<_> = groups.iter_mut().filter(|group| group.group_type == GroupType::Share).collect();
-    let progress = share_progress::read(broker, shares.iter().map(|group| group.id.clone()).collect()).await;
+    let progress =
+        share_progress::read(&broker.node, &broker.coordinators, shares.iter().map(|group| group.id.clone()).collect())
+            .await;
     let published = broker.node.published();
     for (group, offsets) in shares.iter_mut().zip(progress) {
-        let settings = deliveries::settings(broker, &group.id);
+        let settings = deliveries::settings(&broker.node, &group.id);
         if settings.has_dead_letters {
             group.obstacles.get_or_insert_default().has_dead_letters = true;
         }

@@ -38,7 +38,7 @@ pub(super) fn at(broker: &Broker, positions: &[Position]) -> Vec<Lookup> {
         let mut downloads = LAG_DOWNLOADS_MAX;
         run_blocking(|| {
             for (led, offset, lookup) in in_time {
-                *lookup = lookup_of(broker.reader().next_message(&led, offset, &mut downloads))
+                *lookup = lookup_of(broker.partitions.reader().next_message(&led, offset, &mut downloads))
             }
         });
     }

@@ -38,7 +38,7 @@ pub(super) async fn take(broker: &Arc<Broker>) -> Reading {
     let uptime = broker.node.host.clock.monotonic().saturating_sub(broker.monitoring.start.monotonic);
     let logs = broker.log_dirs.directories.online().map(|opened| opened.dir.log_count()).sum();
     let (topics, disks) = by_size(logs, || read_logs(broker));
-    let drops = broker.coordinators.dead_letters.drops.lock().recent(broker.node.host.clock.now_ms());
+    let drops = broker.coordinators.deliveries.dead_letters.drops.lock().recent(broker.node.host.clock.now_ms());
     Reading {
         process: Process {
             started_ms: broker.monitoring.start.wall_ms,
@@ -66,11 +66,11 @@ pub(super) async fn take(broker: &Arc<Broker>) -> Reading {
             faults: [
                 broker.partitions.faults(),
                 broker.coordinators.deliveries.faults(broker.node.id),
-                crate::lookups::faults(broker),
+                crate::lookups::faults(&broker.lookups),
             ]
             .concat(),
             tier_error: tier_error(broker),
-            point: crate::points::status(broker),
+            point: crate::points::status(&broker.points),
         },
     }
 }

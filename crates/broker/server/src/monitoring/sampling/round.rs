@@ -96,7 +96,11 @@ async fn add_clues(broker: &Arc<Broker>, draft: &mut Draft, entries: usize, wait
         return;
     }
     let started = Instant::now();
-    let states = timeout(WAIT_MAX, ask_coordinators(broker, &producers)).await.ok().flatten().unwrap_or_default();
+    let states = timeout(WAIT_MAX, ask_coordinators(&broker.node, &broker.coordinators, &producers))
+        .await
+        .ok()
+        .flatten()
+        .unwrap_or_default();
     *waited += started.elapsed();
     let open = states.into_iter().filter(|(_, state)| !state.topics.is_empty()).map(|(producer_id, state)| {
         let since_ms = state.transaction_start_time_ms;

@@ -60,8 +60,8 @@ async fn compare(broker: &Broker, request: &EraseRecordsRequest) -> Result<(), A
 async fn high_watermarks(broker: &Broker, leader: i32, topic: ListOffsetsTopic) -> Vec<(i32, i64)> {
     if leader == broker.node.id {
         let own = |wanted: &ListOffsetsPartition| {
-            let led = broker.partition_by_name(&topic.name, wanted.partition_index).ok()?;
-            broker.check_current(&led).and(led.check(replica::Replica::check_latest_offset)).ok()?;
+            let led = broker.partitions.by_name(&topic.name, wanted.partition_index).ok()?;
+            broker.partitions.check_current(&led).and(led.check(replica::Replica::check_latest_offset)).ok()?;
             Some((wanted.partition_index, led.log.high_watermark()))
         };
         return topic.partitions.iter().filter_map(own).collect();

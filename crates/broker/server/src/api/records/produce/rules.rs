@@ -82,10 +82,10 @@ impl Rules {
     ) -> Result<Arc<Partition>, ErrorCode> {
         let partition = if self.version >= TOPIC_IDS_SINCE {
             self.access.check_topic_id(checks::produce::TOPIC, topic.topic_id)?;
-            broker.partition_by_id(topic.topic_id, index)?
+            broker.partitions.by_id(topic.topic_id, index)?
         } else {
             self.access.check(checks::produce::TOPIC, &topic.name)?;
-            broker.partition_by_name(&topic.name, index)?
+            broker.partitions.by_name(&topic.name, index)?
         };
         check_shape(records, self.version)?;
         if !(-1..=1).contains(&self.acks) {

@@ -35,7 +35,7 @@ pub(super) fn verification(
         return Err(ErrorCode::InvalidProducerIdMapping);
     }
     let verification = Verification { api: TransactionalApi::Produce(version), transactional_id: id.into(), producer };
-    Ok(verification.is_required(broker).then_some(verification))
+    Ok(verification.is_required(&broker.node).then_some(verification))
 }
 
 fn transactional_header(records: &[u8]) -> Option<BatchHeader> {
@@ -73,7 +73,9 @@ impl Work {
     pub(super) async fn verify(&mut self) {
         let Some(verification) = &self.verification else { return };
         let partitions: Partitions = self.batches.iter().filter_map(PartitionBatch::unverified).collect();
-        let verdict = verification.run(&self.broker, &partitions).await;
+        let verdict = verification
+            .run(&self.broker.node, &self.broker.partitions.tier, &self.broker.coordinators, &partitions)
+            .await;
         for batch in self.batches.iter_mut() {
             batch.end_verification(verification.api, &verdict);
         }

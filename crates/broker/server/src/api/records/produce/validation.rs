@@ -35,7 +35,7 @@ impl CatchUp {
     }
 
     pub(super) async fn run(broker: &Arc<Broker>) -> CatchUp {
-        CatchUp::Done(schemas::catch_up(broker).await.map(drop))
+        CatchUp::Done(schemas::catch_up(&broker.schemas).await.map(drop))
     }
 
     /// Returns the next state of a batch with faults.

@@ -12,9 +12,9 @@ use tokio::time::Instant;
 
 use super::letters::LetterBatch;
 use super::topic::LetterPartition;
-use crate::Broker;
-use crate::partitions::Partition;
+use crate::node::Node;
 use crate::partitions::tier::{TierReader, TierUse};
+use crate::partitions::{Partition, Partitions};
 
 /// The records of a batch that is larger after decompression get letters without a copy.
 const DECOMPRESSED_BYTES_MAX: usize = 64 << 20;
@@ -54,26 +54,36 @@ fn copy_batch(header: &BatchHeader, batch: &[u8], letters: &mut LetterBatch) {
 }
 
 /// Writes a batch once, as a producer with acks=all does.
-pub(super) async fn produce(broker: &Broker, partition: LetterPartition, batch: Bytes) -> Result<(), ErrorCode> {
+pub(super) async fn produce(
+    node: &Node,
+    partitions: &Partitions,
+    partition: LetterPartition,
+    batch: Bytes,
+) -> Result<(), ErrorCode> {
     let written = match partition.leader {
         ..0 => Err(ErrorCode::LeaderNotAvailable),
-        leader if leader == broker.node.id => append(broker, partition, batch).await,
-        _ => send(broker, partition, batch).await,
+        leader if leader == node.id => append(node, partitions, partition, batch).await,
+        _ => send(node, partition, batch).await,
     };
 
     // A restore point that lacks the letter must not have the start offset after its record.
-    broker.partitions.tier.rounds.hold.pass().await;
+    partitions.tier.rounds.hold.pass().await;
     written
 }
 
-async fn append(broker: &Broker, destination: LetterPartition, batch: Bytes) -> Result<(), ErrorCode> {
-    let partition = broker.partition_by_id(destination.topic_id, destination.index)?;
+async fn append(
+    node: &Node,
+    partitions: &Partitions,
+    destination: LetterPartition,
+    batch: Bytes,
+) -> Result<(), ErrorCode> {
+    let partition = partitions.by_id(destination.topic_id, destination.index)?;
     // Only the handler of Produce validates schemas.
     if partition.key_validation.or(partition.value_validation).is_some() {
-        return send(broker, destination, batch).await;
+        return send(node, destination, batch).await;
     }
     partition.check(replica::Replica::check_produce)?;
-    let now_ms = broker.node.host.clock.now_ms();
+    let now_ms = node.host.clock.now_ms();
     let info = AppendInfo { leader_epoch: partition.leader_epoch, now_ms, origin: Origin::Client };
     let appended = partition.log.append(batch, info).map_err(|error| match error {
         // A frozen log is moving to another log directory.
@@ -85,10 +95,10 @@ async fn append(broker: &Broker, destination: LetterPartition, batch: Bytes) -> 
         return Err(ErrorCode::KafkaStorageError);
     }
     let deadline = Instant::now() + Duration::from_millis(REPLICATION_TIMEOUT_MS.into());
-    broker.partitions.served.committed(&partition, appended.last_offset + 1, deadline).await
+    partitions.served.committed(&partition, appended.last_offset + 1, deadline).await
 }
 
-async fn send(broker: &Broker, destination: LetterPartition, batch: Bytes) -> Result<(), ErrorCode> {
+async fn send(node: &Node, destination: LetterPartition, batch: Bytes) -> Result<(), ErrorCode> {
     let LetterPartition { topic_id, index, leader, .. } = destination;
     let partition_data = vec![PartitionProduceData { index, records: Records::from(batch) }];
     let request = ProduceRequest {
@@ -97,7 +107,7 @@ async fn send(broker: &Broker, destination: LetterPartition, batch: Bytes) -> Re
         topic_data: vec![TopicProduceData { topic_id, partition_data, ..Default::default() }],
         ..Default::default()
     };
-    let response = broker.node.ask_broker(leader, &request).await?;
+    let response = node.ask_broker(leader, &request).await?;
     let result = response.responses.first().and_then(|topic| topic.partition_responses.first());
     match result.ok_or(ErrorCode::UnknownServerError)?.error_code {
         0 => Ok(()),

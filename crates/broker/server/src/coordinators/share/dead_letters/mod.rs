@@ -24,10 +24,11 @@ use tokio::time::timeout;
 use letters::{LetterBatch, Letters};
 use topic::{Destination, LetterPartition, TopicError};
 
+use super::deliveries::Deliveries;
 use super::keys::with_opened;
-use crate::Broker;
 use crate::coordinators::topic_creation::request_topic;
 use crate::meters::LogLimiter;
+use crate::node::Node;
 use crate::partitions::Partition;
 
 /// The first level of `share.version` with dead letters.
@@ -76,15 +77,14 @@ impl DeadLetters {
 }
 
 /// Whether a group's records need a letter before they are archived.
-pub(crate) fn is_enabled(broker: &Broker, group_id: &str) -> bool {
-    let image = &broker.node.published().image;
+pub(crate) fn is_enabled(node: &Node, group_id: &str) -> bool {
+    let image = &node.published().image;
     image.features.level("share.version") >= SHARE_VERSION_MIN && topic::name(image, group_id).is_some()
 }
 
 /// Reports records that have reached the delivery limit in a group without dead letters.
-pub(super) fn note_drops(broker: &Broker, group: &Arc<str>, source: &Partition, records: u64) {
-    let clock = &broker.node.host.clock;
-    let letters = &broker.coordinators.dead_letters;
+pub(super) fn note_drops(node: &Node, letters: &DeadLetters, group: &Arc<str>, source: &Partition, records: u64) {
+    let clock = &node.host.clock;
     let drops =
         Drops { group: Arc::clone(group), topic_id: source.topic_id, messages: records, last_ms: clock.now_ms() };
     letters.drops.lock().note(drops);
@@ -101,7 +101,7 @@ pub(super) fn note_drops(broker: &Broker, group: &Arc<str>, source: &Partition, 
 
 /// Writes the letters of a share partition.
 pub(super) struct Writer<'a> {
-    pub(super) broker: &'a Arc<Broker>,
+    pub(super) deliveries: &'a Deliveries,
     pub(super) key: &'a SharePartitionKey,
 }
 
@@ -151,15 +151,15 @@ impl Writer<'_> {
     async fn write_batch(&self, records: &[DeadRecords]) -> Result<Vec<DeadRecords>, WriteError> {
         let mut pauses = PAUSES_SECONDS.into_iter().map(Duration::from_secs);
         loop {
-            let destination = self.destination(&self.broker.node.published())?;
+            let destination = self.destination(&self.deliveries.node.published())?;
             let error = match self.attempt(&destination, records).await {
                 Err(WriteError::Produce(error)) => error,
                 result => return result,
             };
             self.source()?;
             let pause = pauses.next().filter(|_| error.is_retriable()).ok_or(WriteError::Produce(error))?;
-            let mut published = self.broker.node.published.clone();
-            let mut stopping = self.broker.node.stopping.clone();
+            let mut published = self.deliveries.node.published.clone();
+            let mut stopping = self.deliveries.node.stopping.clone();
             let has_changed = |image: &Arc<CommittedImage>| self.destination(image).as_ref() != Ok(&destination);
             tokio::select! {
                 biased;
@@ -177,33 +177,35 @@ impl Writer<'_> {
         let partition = match destination {
             Destination::Partition(partition) => *partition,
             Destination::Missing(name) => {
-                request_topic(self.broker, topic::creatable(name.clone()));
+                request_topic(&self.deliveries.node, &self.deliveries.topic_creations, topic::creatable(name.clone()));
                 return Err(WriteError::Produce(ErrorCode::UnknownTopicOrPartition));
             }
         };
         let Letters { batch, count, remaining } = self.build(partition, records).await?;
         self.count(|counts| counts.attempts += 1);
-        logs::produce(self.broker, partition, batch).await.map_err(WriteError::Produce)?;
+        logs::produce(&self.deliveries.node, &self.deliveries.partitions, partition, batch)
+            .await
+            .map_err(WriteError::Produce)?;
         self.count(|counts| counts.written += count);
         Ok(remaining)
     }
 
     async fn build(&self, partition: LetterPartition, records: &[DeadRecords]) -> Result<Letters, WriteError> {
         let source = self.source()?;
-        let now_ms = self.broker.node.host.clock.now_ms();
+        let now_ms = self.deliveries.node.host.clock.now_ms();
         let topic = source.log.id().topic.to_string();
         let mut batch = LetterBatch::new(self.key.clone(), topic, records, partition.batch_bytes_max, now_ms);
-        if !topic::copies_records(&self.broker.node.published().image, &self.key.group_id) {
+        if !topic::copies_records(&self.deliveries.node.published().image, &self.key.group_id) {
             return Ok(batch.finish());
         }
         self.register(&source, partition).await.map_err(WriteError::Unregistered)?;
         loop {
-            let broker = Arc::clone(self.broker);
+            let partitions = Arc::clone(&self.deliveries.partitions);
             let source = self.source()?;
-            let copy = move || (logs::copy_records(broker.reader(), &source, &mut batch), batch);
+            let copy = move || (logs::copy_records(partitions.reader(), &source, &mut batch), batch);
             let missing;
-            (missing, batch) = with_opened(self.broker, true, copy).await.map_err(|_| WriteError::SourceLost)?;
-            match self.broker.reader().follow_up(&self.source()?, missing) {
+            (missing, batch) = with_opened(self.deliveries, true, copy).await.map_err(|_| WriteError::SourceLost)?;
+            match self.deliveries.partitions.reader().follow_up(&self.source()?, missing) {
                 Some(loading) => loading.changed().await,
                 None => return Ok(batch.finish()),
             }
@@ -212,7 +214,7 @@ impl Writer<'_> {
 
     /// Makes later receipts of erasures name the dead letter topic, also when the group or its setting is gone.
     async fn register(&self, source: &Partition, partition: LetterPartition) -> Result<(), ErrorCode> {
-        let node = &self.broker.node;
+        let node = &self.deliveries.node;
         let published = node.published();
         let target = published.image.topics.by_id(partition.topic_id).ok_or(ErrorCode::UnknownTopicId)?;
         let request = ConfirmErasureRequest::of_copy(node.id, &source.log.id().topic, &target.name);
@@ -227,17 +229,17 @@ impl Writer<'_> {
     }
 
     fn destination(&self, published: &CommittedImage) -> Result<Destination, TopicError> {
-        topic::destination(&published.image, &self.broker.node.config(), &self.key.group_id, self.key.partition)
+        topic::destination(&published.image, &self.deliveries.node.config(), &self.key.group_id, self.key.partition)
     }
 
     fn source(&self) -> Result<Arc<Partition>, WriteError> {
-        let partition = self.broker.partitions.served.get(self.key.topic_id, self.key.partition);
-        partition.filter(|_| !self.broker.node.stopping.get()).ok_or(WriteError::SourceLost)
+        let partition = self.deliveries.partitions.served.get(self.key.topic_id, self.key.partition);
+        partition.filter(|_| !self.deliveries.node.stopping.get()).ok_or(WriteError::SourceLost)
     }
 
     fn log(&self, error: &WriteError, remaining: &[DeadRecords], outcome: &str) {
         if let Some(suppressed) =
-            self.broker.coordinators.dead_letters.failures.admit(self.broker.node.host.clock.monotonic())
+            self.deliveries.dead_letters.failures.admit(self.deliveries.node.host.clock.monotonic())
         {
             let partition = self.source().ok().map(|led| led.log.id().to_string());
             let group = &*self.key.group_id;
@@ -247,7 +249,7 @@ impl Writer<'_> {
     }
 
     fn count(&self, change: impl FnOnce(&mut LetterCounts)) {
-        change(self.broker.coordinators.dead_letters.counts.lock().entry(Arc::clone(&self.key.group_id)).or_default());
+        change(self.deliveries.dead_letters.counts.lock().entry(Arc::clone(&self.key.group_id)).or_default());
     }
 }
 

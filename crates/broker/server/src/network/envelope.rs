@@ -1,0 +1,98 @@
+//! Envelope (KIP-590): the form in which a client's request reaches another node, with its principal and address.
+
+use std::net::IpAddr;
+
+use bytes::Bytes;
+use protocol::messages::{DefaultPrincipalData, EnvelopeRequest, RequestHeader};
+use protocol::{
+    DecodeError, EncodeError, Message, Principal, Reader, Request, Writer, decode_response_header,
+    encode_request_header,
+};
+
+use super::{Identity, Peer};
+
+/// The version of the principal's encoding.
+const PRINCIPAL_VERSION: i16 = 0;
+
+/// Encodes a request of the console as a frame without its length.
+pub(crate) fn encode_request<R: Request>(request: &R, version: i16, client_id: &str) -> Result<Bytes, EncodeError> {
+    let client_id = Some(client_id.to_owned());
+    let header =
+        RequestHeader { request_api_key: R::API_KEY.0, request_api_version: version, correlation_id: 0, client_id };
+    let mut writer = Writer::new();
+    encode_request_header(&header, &mut writer)?;
+    request.encode(&mut writer, version)?;
+    Ok(writer.into_bytes())
+}
+
+/// Decodes the frame of a response without its length.
+pub(crate) fn decode_response<R: Request>(bytes: Bytes, version: i16) -> Result<R::Response, DecodeError> {
+    let mut reader = Reader::new(bytes);
+    decode_response_header(&mut reader, R::API_KEY, version)?;
+    R::Response::decode(&mut reader, version)
+}
+
+/// Adds the principal and the address of a viewer to a frame.
+pub(crate) fn seal(frame: Bytes, viewer: &Peer) -> Result<Bytes, EncodeError> {
+    let mut writer = Writer::new();
+    around(frame, viewer)?.encode(&mut writer, 0)?;
+    Ok(writer.into_bytes())
+}
+
+/// Returns the envelope for a client's frame without its length.
+pub(crate) fn around(request_data: Bytes, client: &Peer) -> Result<EnvelopeRequest, EncodeError> {
+    let client_host_address = encode_address(client.address.ip());
+    Ok(EnvelopeRequest {
+        request_data,
+        request_principal: Some(encode_principal(&client.identity)?),
+        client_host_address,
+    })
+}
+
+fn encode_principal(identity: &Identity) -> Result<Bytes, EncodeError> {
+    let principal = DefaultPrincipalData {
+        r#type: identity.principal.kind().to_owned(),
+        name: identity.principal.name().to_owned(),
+        token_authenticated: identity.is_from_token,
+    };
+    let mut writer = Writer::new();
+    writer.i16(PRINCIPAL_VERSION);
+    principal.encode(&mut writer, PRINCIPAL_VERSION)?;
+    Ok(writer.into_bytes())
+}
+
+pub(crate) fn decode_principal(bytes: Bytes) -> Option<Identity> {
+    let mut reader = Reader::new(bytes);
+    let version = reader.i16().ok()?;
+    let data = DefaultPrincipalData::decode(&mut reader, version).ok()?;
+    Some(Identity { principal: Principal::new(&data.r#type, &data.name), is_from_token: data.token_authenticated })
+}
+
+fn encode_address(address: IpAddr) -> Bytes {
+    match address.to_canonical() {
+        IpAddr::V4(address) => Bytes::copy_from_slice(&address.octets()),
+        IpAddr::V6(address) => Bytes::copy_from_slice(&address.octets()),
+    }
+}
+
+pub(crate) fn decode_address(bytes: &[u8]) -> Option<IpAddr> {
+    <[u8; 4]>::try_from(bytes).map(IpAddr::from).or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from)).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_principal_starts_with_its_version() {
+        assert_eq!(&encode_principal(&Identity::anonymous()).unwrap()[..], b"\0\0\x05User\x0aANONYMOUS\0\0");
+    }
+
+    #[test]
+    fn an_address_has_4_or_16_bytes() {
+        for (sent, received) in [("10.1.2.3", "10.1.2.3"), ("::1", "::1"), ("::ffff:10.1.2.3", "10.1.2.3")] {
+            assert_eq!(decode_address(&encode_address(sent.parse().unwrap())), received.parse().ok());
+        }
+        assert_eq!(decode_address(&[1; 5]), None);
+    }
+}
