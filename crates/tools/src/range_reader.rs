@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
-use client::{Cluster, Consumer, ConsumerOptions, ConsumerRecord, Start, TopicPartition};
+use client::{Cluster, Consumer, ConsumerOptions, ConsumerRecord, Start};
+use protocol::TopicPartition;
 use tokio::time::Instant;
 
 use crate::terminal::failure::Failure;
@@ -60,7 +61,7 @@ impl RangeReader {
             let mut records = polled.map_err(|error| Failure::Failed(format!("Cannot read the records: {error}")))?;
             if self.consumer.offsets() != before {
                 records.retain(|record| {
-                    let range = self.ranges.get(&(record.topic.to_string(), record.partition));
+                    let range = self.ranges.get(&TopicPartition::new(record.topic.clone(), record.partition));
                     range.is_some_and(|range| record.offset < range.end)
                 });
                 return Ok(Some(records));
@@ -72,5 +73,5 @@ impl RangeReader {
 
 /// Returns the starts of the ranges for [`Consumer::assign`].
 pub(crate) fn starts(ranges: &Ranges) -> Vec<(String, i32, Start)> {
-    ranges.iter().map(|((topic, partition), range)| (topic.clone(), *partition, Start::At(range.start))).collect()
+    ranges.iter().map(|(tp, range)| (tp.topic.to_string(), tp.partition, Start::At(range.start))).collect()
 }

@@ -10,8 +10,9 @@ use std::time::Duration;
 
 use client::{
     ClientOptions, Cluster, Consumer, ConsumerOptions, ConsumerRecord, GroupMember, OffsetSpec, ProducerOptions,
-    ProducerRecord, Start, TopicPartition, TransactionOptions, TransactionalProducer,
+    ProducerRecord, Start, TransactionOptions, TransactionalProducer,
 };
+use protocol::TopicPartition;
 
 type Failure = Box<dyn Error>;
 
@@ -33,12 +34,12 @@ async fn main() -> Result<(), Failure> {
     let transactions = TransactionOptions { transactional_id: name.clone(), timeout: Duration::from_secs(60) };
     let producer =
         TransactionalProducer::start(cluster.duplicate().await?, ProducerOptions::default(), transactions).await?;
-    let tp = (from, PARTITION);
+    let tp = TopicPartition::new(from, PARTITION);
     let group = GroupMember { group_id: name, member_id: String::new(), generation: -1, instance_id: None };
     let mut next = cluster.group_offsets(&group.group_id).await?.get(&tp).map_or(0, |it| it.offset);
     let end = end_of(&mut cluster, &tp).await?;
     let options = ConsumerOptions { read_committed: true, ..ConsumerOptions::default() };
-    let start = vec![(tp.0.clone(), tp.1, Start::At(next))];
+    let start = vec![(tp.topic.to_string(), tp.partition, Start::At(next))];
     let mut consumer = Consumer::assign(cluster, options, start);
     let mut copier = Copier { producer, group, partition: tp, to };
     while next < end {

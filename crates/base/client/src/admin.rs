@@ -34,10 +34,9 @@ use protocol::messages::{
     CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest, DescribeConfigsRequest,
     DescribeTopicPartitionsRequest,
 };
-use protocol::{ErrorCode, Uuid};
+use protocol::{ErrorCode, TopicPartition, Uuid};
 
 use crate::cluster::{Cluster, millis};
-use crate::consumer::TopicPartition;
 use crate::error::{ClientError, check};
 pub use groups::{DescribedGroup, DescribedMember, LastRebalance};
 pub(crate) use offsets::list_offsets;
@@ -373,8 +372,8 @@ fn creatable(topic: &NewTopic) -> CreatableTopic {
 /// Groups partition numbers by topic.
 fn by_topic(partitions: &[TopicPartition]) -> BTreeMap<String, Vec<i32>> {
     let mut topics: BTreeMap<String, Vec<i32>> = BTreeMap::new();
-    for (topic, partition) in partitions {
-        topics.entry(topic.clone()).or_default().push(*partition);
+    for TopicPartition { topic, partition } in partitions {
+        topics.entry(topic.to_string()).or_default().push(*partition);
     }
     topics
 }

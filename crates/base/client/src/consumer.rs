@@ -16,8 +16,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use protocol::Uuid;
 use protocol::records::{Header, TimestampType};
+use protocol::{TopicPartition, Uuid};
 use tokio::time::Instant;
 
 use crate::cluster::Cluster;
@@ -32,9 +32,6 @@ use group::{Change, Membership, PollGuard};
 pub use share::{AcknowledgeOutcome, AcknowledgeType, AcknowledgedRange, AcquireMode, ShareConsumer, ShareOptions};
 pub use subscription::Topics;
 use subscription::{Counts, Subscription};
-
-/// A topic name and a partition number.
-pub type TopicPartition = (String, i32);
 
 /// The start position in a partition without a known position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -209,7 +206,7 @@ impl Consumer {
     pub fn assign(cluster: Cluster, options: ConsumerOptions, partitions: Vec<(String, i32, Start)>) -> Consumer {
         let positions = partitions
             .into_iter()
-            .map(|(topic, partition, start)| ((topic, partition), Position::Unresolved(start)))
+            .map(|(topic, partition, start)| (TopicPartition::new(topic, partition), Position::Unresolved(start)))
             .collect();
         Consumer { positions, ..Consumer::reading(cluster, options, Source::Caller) }
     }
@@ -260,8 +257,8 @@ impl Consumer {
         match self.read().await {
             Err(error) if error.is_retriable() => {
                 self.cluster.warn(&error);
-                for (topic, _) in self.positions.keys() {
-                    self.cluster.forget(topic);
+                for tp in self.positions.keys() {
+                    self.cluster.forget(&tp.topic);
                 }
                 self.cluster.pause(Instant::now() + self.options.wait_max).await;
                 Ok(Vec::new())
@@ -345,7 +342,7 @@ impl Consumer {
 
     /// Sets the position of a partition. The next call of [`poll`](Consumer::poll) starts there.
     pub fn seek(&mut self, topic: &str, partition: i32, offset: i64) {
-        if let Some(position) = self.positions.get_mut(&(topic.to_owned(), partition)) {
+        if let Some(position) = self.positions.get_mut(&TopicPartition::new(topic, partition)) {
             *position = Position::At(offset);
         }
     }
@@ -438,10 +435,10 @@ fn add_partitions(
 
 /// Adds new partitions and removes those that no longer exist.
 fn retain_partitions(positions: &mut BTreeMap<TopicPartition, Position>, counts: &Counts, reset: Start) {
-    positions.retain(|(topic, partition), _| counts.get(topic).is_some_and(|count| partition < count));
+    positions.retain(|tp, _| counts.get(&*tp.topic).is_some_and(|count| tp.partition < *count));
     for (topic, count) in counts {
         for partition in 0..*count {
-            positions.entry((topic.clone(), partition)).or_insert(Position::Unresolved(reset));
+            positions.entry(TopicPartition::new(topic.as_str(), partition)).or_insert(Position::Unresolved(reset));
         }
     }
 }
@@ -452,7 +449,7 @@ mod tests {
 
     #[test]
     fn partitions_that_are_already_read_keep_their_position() {
-        let tp = |topic: &str, partition| (topic.to_owned(), partition);
+        let tp = |topic: &str, partition| TopicPartition::new(topic, partition);
         let mut positions = BTreeMap::from([(tp("t", 0), Position::At(7)), (tp("gone", 0), Position::At(1))]);
         retain_partitions(&mut positions, &Counts::from([("t".to_owned(), 2)]), Start::Earliest);
         let kept: Vec<_> = positions.into_iter().collect();

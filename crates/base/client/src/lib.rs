@@ -37,7 +37,7 @@ pub use connection::{Connection, api_versions_request};
 pub use consumer::{
     Aborted, AcknowledgeOutcome, AcknowledgeType, AcknowledgedRange, AcquireMode, AssignmentChange, Assignor,
     CommittedOffset, Consumer, ConsumerOptions, ConsumerRecord, GroupOptions, GroupProtocol, PreviousAssignment,
-    ShareConsumer, ShareOptions, Start, TopicPartition, Topics,
+    ShareConsumer, ShareOptions, Start, Topics,
 };
 pub use error::ClientError;
 pub use partitioner::{Partitioner, Sticky, murmur2, partition_for_key};

@@ -14,7 +14,7 @@ use client::{ClientError, Cluster, Connection, OffsetSpec, Partition};
 use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use protocol::messages::fetch_response::PartitionData;
 use protocol::messages::{FetchRequest, MetadataResponse};
-use protocol::{ApiError, ErrorCode, Records, Uuid};
+use protocol::{ApiError, ErrorCode, Records, TopicPartition, Uuid};
 
 use crate::error::{LakeError, Result};
 pub use cursor::{Cursor, Offsets};
@@ -93,9 +93,10 @@ impl Reader {
     }
 
     async fn list_offsets(&mut self, partitions: Vec<i32>, spec: OffsetSpec) -> Result<Offsets> {
-        let wanted = partitions.into_iter().map(|partition| ((self.topic.name.clone(), partition), spec));
+        let wanted =
+            partitions.into_iter().map(|partition| (TopicPartition::new(self.topic.name.as_str(), partition), spec));
         let found = self.cluster.list_offsets(wanted.collect(), true).await?;
-        found.into_iter().map(|((_, partition), found)| Ok((partition, found?.offset))).collect()
+        found.into_iter().map(|(tp, found)| Ok((tp.partition, found?.offset))).collect()
     }
 
     /// Fetches once from each leader, without waiting for new records. A failed partition does not stop the others.

@@ -6,14 +6,14 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use client::http::Endpoint;
-use client::{ClientError, Cluster, ConfigResourceType, OffsetSpec, TopicPartition};
+use client::{ClientError, Cluster, ConfigResourceType, OffsetSpec};
 use columns::property::{CLUSTER_ID, DECLARATIONS, WIDENING};
 use config::{Origin, Pattern};
 use parking_lot::Mutex;
-use protocol::ErrorCode;
 use protocol::messages::DescribeConfigsRequest;
 use protocol::messages::describe_configs_request::DescribeConfigsResource;
 use protocol::messages::describe_configs_response::DescribeConfigsResult;
+use protocol::{ErrorCode, TopicPartition};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{sleep, timeout};
 use tracing::{debug, warn};
@@ -484,7 +484,7 @@ async fn update_group(cluster: &mut Cluster, group: &str, workers: &Workers) -> 
 
     let known = cluster.group_offsets(group).await?;
     offsets.retain(|(partition, offset)| known.get(partition).is_none_or(|it| it.offset != *offset));
-    failed.retain(|handle| known.keys().all(|(name, _)| *name != handle.topic.name));
+    failed.retain(|handle| known.keys().all(|it| *it.topic != handle.topic.name));
     let altered = cluster.alter_group_offsets(group, &offsets).await;
     let reported = report_failed_starts(cluster, group, failed).await;
     altered.and(reported)
@@ -494,7 +494,10 @@ async fn update_group(cluster: &mut Cluster, group: &str, workers: &Workers) -> 
 async fn report_failed_starts(cluster: &mut Cluster, group: &str, failed: Vec<Handle>) -> Result<(), ClientError> {
     for Handle { topic, .. } in failed {
         let partitions = cluster.partitions(&topic.name, false).await?;
-        let wanted = partitions.iter().map(|it| ((topic.name.clone(), it.partition), OffsetSpec::Earliest)).collect();
+        let wanted = partitions
+            .iter()
+            .map(|it| (TopicPartition::new(topic.name.as_str(), it.partition), OffsetSpec::Earliest))
+            .collect();
         let found = cluster.list_offsets(wanted, false).await?.into_iter();
         let starts = Vec::from_iter(found.filter_map(|(partition, start)| Some((partition, start.ok()?.offset))));
         cluster.alter_group_offsets(group, &starts).await?;
@@ -514,5 +517,7 @@ fn committed_offsets(handle: &Handle) -> Vec<(TopicPartition, i64)> {
     }
 
     let positions = progress.partitions.iter();
-    positions.map(|(partition, position)| ((handle.topic.name.clone(), *partition), position.offset)).collect()
+    positions
+        .map(|(partition, position)| (TopicPartition::new(handle.topic.name.as_str(), *partition), position.offset))
+        .collect()
 }

@@ -21,8 +21,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
 use std::time::Duration;
 
-use client::{ClientError, Cluster, Consumer, ConsumerOptions, DescribedGroup, OffsetSpec, Start, TopicPartition};
-use protocol::ErrorCode;
+use client::{ClientError, Cluster, Consumer, ConsumerOptions, DescribedGroup, OffsetSpec, Start};
+use protocol::{ErrorCode, TopicPartition};
 use tokio::time::Instant;
 
 pub use arguments::ConsumerGroupsArgs;
@@ -318,7 +318,7 @@ async fn rows(cluster: &mut Cluster, group: &DescribedGroup, view: View) -> Resu
 /// record or timestamp are omitted.
 async fn times(cluster: &Cluster, next: Vec<(TopicPartition, i64)>) -> Result<BTreeMap<TopicPartition, i64>, Failure> {
     let count = next.len();
-    let starts = next.into_iter().map(|((topic, partition), offset)| (topic, partition, Start::At(offset)));
+    let starts = next.into_iter().map(|(tp, offset)| (tp.topic.to_string(), tp.partition, Start::At(offset)));
     let mut consumer = Consumer::assign(cluster.duplicate().await?, ConsumerOptions::default(), starts.collect());
 
     let mut times = BTreeMap::new();
@@ -330,7 +330,7 @@ async fn times(cluster: &Cluster, next: Vec<(TopicPartition, i64)>) -> Result<BT
             break;
         }
         for record in records {
-            times.entry((record.topic.to_string(), record.partition)).or_insert(record.timestamp);
+            times.entry(TopicPartition::new(record.topic.clone(), record.partition)).or_insert(record.timestamp);
         }
     }
 
@@ -462,7 +462,11 @@ pub async fn delete_offsets(
             Err(error) => Some(error),
             Ok(results) => results.get(&partition).and_then(|result| result.as_ref().err()),
         };
-        results.push((partition.0, Some(partition.1), error.map(|error| reason(error, output))));
+        results.push((
+            partition.topic.to_string(),
+            Some(partition.partition),
+            error.map(|error| reason(error, output)),
+        ));
     }
     results.sort_unstable();
     results.dedup();

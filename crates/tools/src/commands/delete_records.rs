@@ -6,8 +6,8 @@ use std::io::{self, Write};
 use std::path::PathBuf;
 
 use clap::Args;
-use client::{ByPartition, TopicPartition};
-use protocol::ErrorCode;
+use client::ByPartition;
+use protocol::{ErrorCode, TopicPartition};
 use serde_json::{Value, json};
 
 use super::HELP;
@@ -58,7 +58,7 @@ impl DeleteRecordsArgs {
     /// Returns the first offset to keep in each partition.
     fn offsets(&self) -> Result<Vec<(TopicPartition, i64)>, Failure> {
         if let (Some(topic), Some(partition), Some(offset)) = (&self.topic, self.partition, self.before_offset) {
-            return Ok(vec![((topic.clone(), partition), offset)]);
+            return Ok(vec![(TopicPartition::new(topic.as_str(), partition), offset)]);
         }
 
         let Some(file) = &self.offset_json_file else {
@@ -104,19 +104,19 @@ async fn delete(args: &DeleteRecordsArgs, before: Vec<(TopicPartition, i64)>) ->
 }
 
 fn lines(outcome: &ByPartition<i64>) -> Vec<String> {
-    let line = |((topic, partition), left): (&TopicPartition, &Result<i64, client::ClientError>)| match left {
-        Ok(oldest) => format!("partition: {topic}-{partition}\tlow_watermark: {oldest}"),
+    let line = |(partition, left): (&TopicPartition, &Result<i64, client::ClientError>)| match left {
+        Ok(oldest) => format!("partition: {partition}\tlow_watermark: {oldest}"),
         Err(error) => {
-            format!("partition: {topic}-{partition}\terror: {}", exceptions::exception(error))
+            format!("partition: {partition}\terror: {}", exceptions::exception(error))
         }
     };
     outcome.iter().map(line).collect()
 }
 
 fn json(outcome: &ByPartition<i64>) -> Value {
-    let row = |((topic, partition), left): (&TopicPartition, &Result<i64, client::ClientError>)| {
+    let row = |(tp, left): (&TopicPartition, &Result<i64, client::ClientError>)| {
         json!({
-            "topic": topic, "partition": partition, "lowWatermark": left.as_ref().ok(),
+            "topic": tp.topic, "partition": tp.partition, "lowWatermark": left.as_ref().ok(),
             "error": left.as_ref().err().map(exceptions::sentence),
         })
     };
@@ -134,7 +134,8 @@ mod tests {
         let refused = ClientError::refused(ErrorCode::OffsetOutOfRange);
         let reason = exceptions::sentence(&refused);
         let exception = exceptions::exception(&refused);
-        let outcome = ByPartition::from([(("t".to_owned(), 0), Ok(3)), (("t".to_owned(), 1), Err(refused))]);
+        let outcome =
+            ByPartition::from([(TopicPartition::new("t", 0), Ok(3)), (TopicPartition::new("t", 1), Err(refused))]);
         assert_eq!(
             lines(&outcome),
             ["partition: t-0\tlow_watermark: 3".to_owned(), format!("partition: t-1\terror: {exception}")]
@@ -151,7 +152,7 @@ mod tests {
             before_offset: Some(7),
             ..DeleteRecordsArgs::default()
         };
-        assert_eq!(args.offsets(), Ok(vec![(("t".to_owned(), 2), 7)]));
+        assert_eq!(args.offsets(), Ok(vec![(TopicPartition::new("t", 2), 7)]));
         let nothing = DeleteRecordsArgs::default().offsets();
         let words = "Missing required argument \"[offset-json-file]\"".to_owned();
         assert_eq!(nothing, Err(Failure::Usage(words)));

@@ -5,7 +5,8 @@ mod partition_filter;
 use std::io::{self, Write};
 
 use clap::Args;
-use client::{ClientError, Cluster, FoundOffset, OffsetSpec, TopicPartition};
+use client::{ClientError, Cluster, FoundOffset, OffsetSpec};
+use protocol::TopicPartition;
 use serde_json::{Value, json};
 
 use partition_filter::PartitionFilter;
@@ -110,9 +111,9 @@ async fn partitions(cluster: &mut Cluster, filter: &PartitionFilter) -> Result<V
     let topics = cluster.topics().await?.into_iter();
     let all = topics.flat_map(|topic| {
         let name = topic.name.unwrap_or_default();
-        topic.partitions.into_iter().map(move |partition| (name.clone(), partition.partition_index))
+        topic.partitions.into_iter().map(move |partition| TopicPartition::new(name.as_str(), partition.partition_index))
     });
-    Ok(all.filter(|(topic, partition)| filter.includes(topic, *partition)).collect())
+    Ok(all.filter(|it| filter.includes(&it.topic, it.partition)).collect())
 }
 
 /// Prints the found offsets. Partitions are sorted as text, like in Kafka's tool: partition 10 before partition 2.
@@ -123,9 +124,9 @@ fn print_offsets(
 ) -> io::Result<()> {
     let mut rows: Vec<Value> = Vec::new();
     let mut found: Vec<_> = found.collect();
-    found.sort_by_cached_key(|((topic, partition), _)| format!("{topic}-{partition}"));
+    found.sort_by_cached_key(|(partition, _)| partition.to_string());
 
-    for ((topic, partition), found) in found {
+    for (TopicPartition { topic, partition }, found) in found {
         match found {
             Err(error) => {
                 say(format_args!("Skip getting offsets for topic-partition {topic}-{partition} due to error: {error}"))
@@ -176,16 +177,16 @@ mod tests {
     #[test]
     fn partitions_without_a_matching_record_are_omitted() {
         let found = |offset| Ok(FoundOffset { offset, timestamp: -1 });
-        let all = [(("t".to_owned(), 0), found(7)), (("t".to_owned(), 1), found(-1))];
+        let all = [(TopicPartition::new("t", 0), found(7)), (TopicPartition::new("t", 1), found(-1))];
         let mut out = Vec::new();
         print_offsets(all.into_iter(), Output::Text, &mut out).unwrap();
         assert_eq!(out, b"t:0:7\n");
         let mut out = Vec::new();
-        let all = [2, 10, 1].map(|partition| (("t".to_owned(), partition), found(7)));
+        let all = [2, 10, 1].map(|partition| (TopicPartition::new("t", partition), found(7)));
         print_offsets(all.into_iter(), Output::Text, &mut out).unwrap();
         assert_eq!(out, b"t:1:7\nt:10:7\nt:2:7\n");
         let mut out = Vec::new();
-        print_offsets([(("t".to_owned(), 0), found(7))].into_iter(), Output::Json, &mut out).unwrap();
+        print_offsets([(TopicPartition::new("t", 0), found(7))].into_iter(), Output::Json, &mut out).unwrap();
         assert_eq!(out, b"[{\"offset\":7,\"partition\":0,\"timestamp\":null,\"topic\":\"t\"}]\n");
     }
 }

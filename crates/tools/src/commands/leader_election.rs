@@ -4,8 +4,8 @@ use std::io::{self, Write};
 use std::path::PathBuf;
 
 use clap::Args;
-use client::{ByPartition, ClientError, ElectionType, TopicPartition};
-use protocol::ErrorCode;
+use client::{ByPartition, ClientError, ElectionType};
+use protocol::{ErrorCode, TopicPartition};
 use serde::Deserialize;
 use serde_json::json;
 
@@ -123,14 +123,14 @@ impl LeaderElectionArgs {
     /// Returns the selected partitions. `None` means all partitions.
     fn partitions(&self) -> Result<Option<Vec<TopicPartition>>, Failure> {
         if let (Some(topic), Some(partition)) = (&self.topic, self.partition) {
-            return Ok(Some(vec![(topic.clone(), partition)]));
+            return Ok(Some(vec![TopicPartition::new(topic.as_str(), partition)]));
         }
         let Some(file) = &self.path_to_json_file else { return Ok(None) };
         let text = std::fs::read(file)
             .and_then(config::file_text)
             .map_err(|error| Failure::Failed(format!("Unable to read file {}: {error}", file.display())))?;
         let file: File = serde_json::from_str(&text).map_err(Failure::failed)?;
-        Ok(Some(file.partitions.into_iter().map(|entry| (entry.topic, entry.partition)).collect()))
+        Ok(Some(file.partitions.into_iter().map(|entry| TopicPartition::new(entry.topic, entry.partition)).collect()))
     }
 }
 
@@ -142,7 +142,7 @@ fn failed(result: &Result<(), ClientError>) -> Option<&ClientError> {
 /// Returns a table with a row for each partition.
 fn table(outcome: &ByPartition<()>) -> Table {
     let mut table = Table::new(&["Topic", "Partition", "Outcome", "Error"]);
-    for ((topic, partition), result) in outcome {
+    for (TopicPartition { topic, partition }, result) in outcome {
         let error = failed(result);
         let outcome = match (result, error) {
             (Ok(()), _) => "elected",
@@ -158,7 +158,7 @@ fn table(outcome: &ByPartition<()>) -> Table {
 fn lines(kind: &str, outcome: &ByPartition<()>) -> Vec<String> {
     let names = |is_selected: fn(&Result<(), ClientError>) -> bool| {
         let selected = outcome.iter().filter(|(_, result)| is_selected(result));
-        selected.map(|((topic, partition), _)| format!("{topic}-{partition}")).collect::<Vec<_>>().join(", ")
+        selected.map(|(partition, _)| partition.to_string()).collect::<Vec<_>>().join(", ")
     };
     let elected = names(Result::is_ok);
     let not_needed = names(|result| result.is_err() && failed(result).is_none());
@@ -170,12 +170,12 @@ fn lines(kind: &str, outcome: &ByPartition<()>) -> Vec<String> {
     if !not_needed.is_empty() {
         lines.push(format!("Valid replica already elected for partitions {not_needed}"));
     }
-    for ((topic, partition), result) in outcome {
+    for (partition, result) in outcome {
         if let Some(error) = failed(result) {
             let intro = format!("Error completing leader election ({kind})");
             let class = class(error.code());
             let class = class.trim_start_matches("class ");
-            lines.push(format!("{intro} for partition: {topic}-{partition}: {class}: {error}"));
+            lines.push(format!("{intro} for partition: {partition}: {class}: {error}"));
         }
     }
     lines
@@ -188,7 +188,7 @@ mod tests {
     #[test]
     fn each_partition_has_a_result_with_kafkas_message() {
         let refused = |code| Err(ClientError::refused(code));
-        let topic_partition = |partition| ("t".to_owned(), partition);
+        let topic_partition = |partition| TopicPartition::new("t", partition);
         let outcome = ByPartition::from([
             (topic_partition(0), Ok(())),
             (topic_partition(1), refused(ErrorCode::ElectionNotNeeded)),

@@ -14,6 +14,7 @@ use std::path::Path;
 
 use client::{ClientError, Cluster};
 use host::Host;
+use protocol::TopicPartition;
 
 use crate::connection::block_on;
 use crate::java::exceptions::class;
@@ -108,15 +109,16 @@ fn propose(
     candidates: &[Candidate],
     mut random: impl FnMut(usize) -> usize,
 ) -> Result<Replicas, String> {
-    let mut sizes: BTreeMap<&String, (usize, usize)> = BTreeMap::new();
-    for ((topic, _), replicas) in current {
-        sizes.entry(topic).or_insert((0, replicas.len())).0 += 1;
+    let mut sizes: BTreeMap<&str, (usize, usize)> = BTreeMap::new();
+    for (partition, replicas) in current {
+        sizes.entry(&partition.topic).or_insert((0, replicas.len())).0 += 1;
     }
 
     let mut proposed = Replicas::new();
     for (topic, (partitions, replicas)) in sizes {
         let assigned = placement::place(candidates, partitions, replicas, &mut random)?;
-        proposed.extend((0..).zip(assigned).map(|(partition, brokers)| ((topic.clone(), partition), brokers)));
+        proposed
+            .extend((0..).zip(assigned).map(|(partition, brokers)| (TopicPartition::new(topic, partition), brokers)));
     }
     Ok(proposed)
 }

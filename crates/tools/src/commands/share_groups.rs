@@ -6,8 +6,8 @@ mod tables;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
 
-use client::{ClientError, Cluster, DescribedGroup, SharePartitionOffset, TopicPartition};
-use protocol::ErrorCode;
+use client::{ClientError, Cluster, DescribedGroup, SharePartitionOffset};
+use protocol::{ErrorCode, TopicPartition};
 use serde_json::{Value, json};
 
 pub use arguments::ShareGroupsArgs;
@@ -119,10 +119,9 @@ async fn json(cluster: &mut Cluster, mut group: DescribedGroup, view: View) -> R
 /// warning.
 async fn offsets(cluster: &mut Cluster, id: &str) -> Result<BTreeMap<TopicPartition, SharePartitionOffset>, Failure> {
     let found = cluster.share_group_offsets(id).await.map_err(|error| Failure::Failed(sentence(&error)))?;
-    let known = |((topic, partition), offset): (TopicPartition, Result<_, ClientError>)| {
-        let offset =
-            offset.inspect_err(|error| tracing::warn!("cannot read the offset of {topic}-{partition}: {error}"));
-        Some(((topic, partition), offset.ok()?))
+    let known = |(partition, offset): (TopicPartition, Result<_, ClientError>)| {
+        let offset = offset.inspect_err(|error| tracing::warn!("cannot read the offset of {partition}: {error}"));
+        Some((partition, offset.ok()?))
     };
     Ok(found.into_iter().filter_map(known).collect())
 }
@@ -178,7 +177,7 @@ async fn alter(cluster: &mut Cluster, id: &str, offsets: &[(TopicPartition, i64)
     let Some(error) = error else { return Ok(()) };
 
     reset::sort_by_partition(&mut failed, |partition| partition);
-    let names: Vec<String> = failed.iter().map(|(topic, partition)| format!("{topic}-{partition}")).collect();
+    let names: Vec<String> = failed.iter().map(ToString::to_string).collect();
     let reason = sentence(&error);
     let names = names.join(", ");
     Err(Failure::Failed(format!("{reason} Failed altering group offsets for the following partitions: [{names}]")))

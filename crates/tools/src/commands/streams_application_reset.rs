@@ -6,9 +6,9 @@ mod positions;
 use std::path::PathBuf;
 
 use clap::Args;
-use client::{ClientError, Cluster, DescribedMember, OffsetSpec, TopicPartition};
+use client::{ClientError, Cluster, DescribedMember, OffsetSpec};
 use config::keys::client::{AUTO_OFFSET_RESET, DEFAULT_API_TIMEOUT_MS, ISOLATION_LEVEL};
-use protocol::{ApiError, ErrorCode};
+use protocol::{ApiError, ErrorCode, TopicPartition};
 
 use super::HELP;
 use super::consumer_groups::flags::{self, Distances, Positions, Scenarios};
@@ -178,7 +178,7 @@ impl<'a> Application<'a> {
                 "Following intermediate topics offsets will be reset to end (for consumer group {})",
                 self.id
             )])?;
-            print(intermediates.iter().map(|(topic, _)| format!("Topic: {topic}")))?;
+            print(intermediates.iter().map(|it| format!("Topic: {}", it.topic)))?;
             let read_committed = self.is_read_committed()?;
             let ends = new_offsets::all_offsets(&mut self.cluster, &intermediates, OffsetSpec::Latest, read_committed);
             offsets.extend(ends.await?);
@@ -225,7 +225,7 @@ impl<'a> Application<'a> {
         print(
             offsets
                 .iter()
-                .map(|((topic, partition), offset)| format!("Topic: {topic} Partition: {partition} Offset: {offset}")),
+                .map(|(tp, offset)| format!("Topic: {} Partition: {} Offset: {offset}", tp.topic, tp.partition)),
         )?;
         Ok(offsets)
     }

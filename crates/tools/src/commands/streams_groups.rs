@@ -9,9 +9,9 @@ pub mod topology;
 use std::collections::BTreeSet;
 use std::io::{self, Write};
 
-use client::{ClientError, Cluster, OffsetSpec, TopicPartition};
-use protocol::ErrorCode;
+use client::{ClientError, Cluster, OffsetSpec};
 use protocol::messages::streams_group_describe_response::DescribedGroup;
+use protocol::{ErrorCode, TopicPartition};
 use serde_json::Value;
 
 pub use arguments::StreamsGroupsArgs;
@@ -65,8 +65,8 @@ async fn act(args: &StreamsGroupsArgs, action: Action) -> Result<(), Failure> {
     report.finish()
 }
 
-fn single_partition((topic, partition): TopicPartition) -> TopicChoice {
-    TopicChoice { topic, partitions: Some(vec![partition]) }
+fn single_partition(tp: TopicPartition) -> TopicChoice {
+    TopicChoice { topic: tp.topic.to_string(), partitions: Some(vec![tp.partition]) }
 }
 
 async fn describe(
@@ -155,7 +155,7 @@ async fn input_partitions(cluster: &mut Cluster, id: &str) -> Result<Vec<TopicPa
     let (_, group) = cluster.describe_streams_group(id, false).await.map_err(wrapped)?;
     let inputs = topology::input_topics(&group);
     let committed = cluster.group_offsets(id).await.map_err(wrapped)?;
-    Ok(committed.into_keys().filter(|(topic, _)| inputs.contains(topic.as_str())).collect())
+    Ok(committed.into_keys().filter(|it| inputs.contains(&*it.topic)).collect())
 }
 
 async fn reset(

@@ -188,8 +188,8 @@ async fn configs(
 async fn reassignments(cluster: &mut Cluster) -> BTreeMap<String, BTreeMap<i32, PartitionReassignment>> {
     let mut topics: BTreeMap<_, BTreeMap<_, _>> = BTreeMap::new();
     if let Ok(Ok(ongoing)) = tokio::time::timeout(CONTROLLER_TIMEOUT, cluster.partition_reassignments(None)).await {
-        for ((topic, number), reassignment) in ongoing {
-            topics.entry(topic).or_default().insert(number, reassignment);
+        for (tp, reassignment) in ongoing {
+            topics.entry(tp.topic.to_string()).or_default().insert(tp.partition, reassignment);
         }
     }
     topics

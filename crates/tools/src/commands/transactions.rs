@@ -7,6 +7,7 @@ use std::io::{self, Write};
 
 use clap::{Args, Subcommand};
 use client::{AbortSpec, ClientError, Cluster, DescribedProducer, DescribedTransaction, TransactionFilter};
+use protocol::TopicPartition;
 use serde_json::{Value, json};
 
 use super::HELP;
@@ -195,9 +196,9 @@ fn described_table(id: &str, mut described: DescribedTransaction, now_ms: i64) -
         "TopicPartitions",
     ]);
 
-    let hash = |(topic, partition): &(String, i32)| partition_hash(topic, *partition);
+    let hash = |it: &TopicPartition| partition_hash(&it.topic, it.partition);
     sort_as_java_map(&mut described.partitions, DEFAULT_CAPACITY, hash);
-    let partitions = described.partitions.iter().map(|(topic, partition)| json!(format!("{topic}-{partition}")));
+    let partitions = described.partitions.iter().map(|it| json!(it.to_string()));
     table.add([
         json!(described.coordinator.node_id),
         json!(id),
@@ -213,11 +214,11 @@ fn described_table(id: &str, mut described: DescribedTransaction, now_ms: i64) -
 }
 
 async fn describe_producers(cluster: &mut Cluster, args: &ProducersArgs) -> Result<String, Failure> {
-    let partition = (args.topic.clone(), args.partition);
+    let partition = TopicPartition::new(args.topic.as_str(), args.partition);
     let found = cluster.describe_producers(std::slice::from_ref(&partition), args.broker_id).await;
     let found = found.map_err(|error| {
         let node = args.broker_id.map_or("leader".to_owned(), |broker| format!("broker {broker}"));
-        let operation = format!("describe producers for partition {}-{} on {node}", partition.0, partition.1);
+        let operation = format!("describe producers for partition {partition} on {node}");
         failed(&operation, &messages::of_producers(&partition, args.broker_id, &error))
     })?;
     let producers = found.get(&partition).map(Vec::as_slice).unwrap_or_default();
@@ -265,8 +266,8 @@ async fn abort(cluster: &mut Cluster, args: &AbortArgs) -> Result<String, Failur
 
 /// Returns the transaction that starts at this offset.
 async fn find(cluster: &mut Cluster, args: &AbortArgs, offset: i64) -> Result<AbortSpec, Failure> {
-    let partition = (args.topic.clone(), args.partition);
-    let name = format!("{}-{}", partition.0, partition.1);
+    let partition = TopicPartition::new(args.topic.as_str(), args.partition);
+    let name = partition.to_string();
     let found = cluster.describe_producers(std::slice::from_ref(&partition), None).await.map_err(|error| {
         let operation = format!("validate producer state for partition {name}");
         failed(&operation, &messages::of_producers(&partition, None, &error))
@@ -299,7 +300,7 @@ impl AbortArgs {
         let producer_epoch = self.producer_epoch.ok_or_else(|| missing("producer-epoch"))?;
         let coordinator_epoch = self.coordinator_epoch.ok_or_else(|| missing("coordinator-epoch"))?;
         Ok(AbortSpec {
-            partition: (self.topic.clone(), self.partition),
+            partition: TopicPartition::new(self.topic.as_str(), self.partition),
             producer_id,
             producer_epoch,
             coordinator_epoch: coordinator_epoch.max(0),

@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 
-use client::{Replica, TopicPartition};
+use client::Replica;
+use protocol::TopicPartition;
 use serde::Serialize;
 use serde_json::Value;
 
@@ -41,7 +42,7 @@ impl Plan {
     }
 
     fn add(&mut self, entry: &Value) -> Result<(), String> {
-        let partition = (string(field(entry, "topic")?)?, integer(field(entry, "partition")?)?);
+        let partition = TopicPartition::new(string(field(entry, "topic")?)?, integer(field(entry, "partition")?)?);
         let replicas: Vec<i32> = list(field(entry, "replicas")?, integer)?;
         let log_dirs: Vec<String> = match entry.get("log_dirs") {
             Some(log_dirs) => list(log_dirs, string)?,
@@ -52,7 +53,7 @@ impl Plan {
                 "Size of replicas list {} is different from size of log dirs list {} for partition {}",
                 list_text(&replicas),
                 list_text(&log_dirs),
-                named(&partition)
+                partition
             ));
         }
 
@@ -74,7 +75,7 @@ impl Plan {
 
         let duplicate = duplicates(self.partitions.iter().map(|(partition, _)| partition));
         if !duplicate.is_empty() {
-            let duplicate = joined(duplicate.into_iter().map(named), ",");
+            let duplicate = joined(duplicate, ",");
             return Err(format!("Partition reassignment contains duplicate topic partitions: {duplicate}"));
         }
 
@@ -82,7 +83,7 @@ impl Plan {
         for (partition, replicas) in &self.partitions {
             let duplicate = duplicates(replicas);
             if !duplicate.is_empty() {
-                invalid.push(format!("{} contains multiple entries for {}", named(partition), joined(&duplicate, ",")));
+                invalid.push(format!("{partition} contains multiple entries for {}", joined(&duplicate, ",")));
             }
         }
         if !invalid.is_empty() {
@@ -144,11 +145,6 @@ fn list<T>(value: &Value, element: fn(&Value) -> Result<T, String>) -> Result<Ve
     array(value)?.iter().map(element).collect()
 }
 
-/// Formats a partition as `topic-partition`.
-pub fn named((topic, partition): &TopicPartition) -> String {
-    format!("{topic}-{partition}")
-}
-
 /// Joins values with a separator.
 pub fn joined<T: ToString>(values: impl IntoIterator<Item = T>, separator: &str) -> String {
     values.into_iter().map(|value| value.to_string()).collect::<Vec<_>>().join(separator)
@@ -185,7 +181,12 @@ fn entry<'a>(partition: &'a TopicPartition, replicas: &'a [i32], log_dirs: &'a B
         let replica = Replica { broker: *broker, partition: partition.clone() };
         log_dirs.get(&replica).map_or(ANY, String::as_str)
     };
-    Entry { topic: &partition.0, partition: partition.1, replicas, log_dirs: replicas.iter().map(log_dir).collect() }
+    Entry {
+        topic: &partition.topic,
+        partition: partition.partition,
+        replicas,
+        log_dirs: replicas.iter().map(log_dir).collect(),
+    }
 }
 
 #[cfg(test)]
@@ -193,7 +194,7 @@ mod tests {
     use super::*;
 
     fn topic_partition(partition: i32) -> TopicPartition {
-        ("t".to_owned(), partition)
+        TopicPartition::new("t", partition)
     }
 
     #[test]

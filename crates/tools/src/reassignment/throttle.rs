@@ -2,14 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use client::{PartitionReassignment, TopicPartition};
+use client::PartitionReassignment;
 use config::keys::broker::{
     FOLLOWER_REPLICATION_THROTTLED_RATE, LEADER_REPLICATION_THROTTLED_RATE,
     REPLICA_ALTER_LOG_DIRS_IO_MAX_BYTES_PER_SECOND,
 };
 use config::keys::topic::{FOLLOWER_REPLICATION_THROTTLED_REPLICAS, LEADER_REPLICATION_THROTTLED_REPLICAS};
+use protocol::TopicPartition;
 
-use super::plan::{Replicas, named};
+use super::plan::Replicas;
 
 /// The broker configs that limit the replication rate.
 pub(crate) const BROKER_CONFIGS: [&str; 3] = [LEADER_RATE, FOLLOWER_RATE, LOG_DIRS_RATE];
@@ -49,7 +50,7 @@ pub(crate) fn moves(
             (Some(known), _) => known.sources.clone(),
             (None, Some(replicas)) => replicas.iter().copied().collect(),
             (None, None) => {
-                return Err(format!("Trying to reassign a topic partition {} with 0 replicas", named(partition)));
+                return Err(format!("Trying to reassign a topic partition {partition} with 0 replicas"));
             }
         };
         let destinations = target.iter().copied().filter(|broker| !sources.contains(broker)).collect();
@@ -71,8 +72,8 @@ pub fn brokers(moves: &BTreeMap<TopicPartition, Move>) -> BTreeSet<i32> {
 
 /// Returns the configs of each topic that list its throttled replicas, as `partition:broker,partition:broker`.
 pub fn topic_configs(moves: &BTreeMap<TopicPartition, Move>) -> BTreeMap<String, [(&'static str, String); 2]> {
-    let mut topics: BTreeMap<&String, [BTreeSet<String>; 2]> = BTreeMap::new();
-    for ((topic, partition), known) in moves {
+    let mut topics: BTreeMap<&str, [BTreeSet<String>; 2]> = BTreeMap::new();
+    for (TopicPartition { topic, partition }, known) in moves {
         let [leaders, followers] = topics.entry(topic).or_default();
         leaders.extend(known.sources.iter().map(|broker| format!("{partition}:{broker}")));
         followers.extend(known.destinations.iter().map(|broker| format!("{partition}:{broker}")));
@@ -82,7 +83,7 @@ pub fn topic_configs(moves: &BTreeMap<TopicPartition, Move>) -> BTreeMap<String,
     let settings = |[leaders, followers]: [BTreeSet<String>; 2]| {
         [(LEADER_REPLICAS, list(leaders)), (FOLLOWER_REPLICAS, list(followers))]
     };
-    topics.into_iter().map(|(topic, replicas)| (topic.clone(), settings(replicas))).collect()
+    topics.into_iter().map(|(topic, replicas)| (topic.to_owned(), settings(replicas))).collect()
 }
 
 #[cfg(test)]
@@ -90,7 +91,7 @@ mod tests {
     use super::*;
 
     fn topic_partition(partition: i32) -> TopicPartition {
-        ("t".to_owned(), partition)
+        TopicPartition::new("t", partition)
     }
 
     #[test]

@@ -228,8 +228,8 @@ async fn cancel(cluster: &mut Cluster, args: &RebalanceArgs, file: &mut StateFil
     let mut outcome = retry(async || cluster.alter_partition_reassignments(&own, true).await).await?;
     outcome.retain(|_, it| it.as_ref().err().and_then(ClientError::code) != Some(ErrorCode::NoReassignmentInProgress));
     let cancelled = counted(outcome.len(), "move");
-    for ((topic, index), result) in outcome {
-        result.map_err(|error| Failure::failed(format_args!("cannot cancel the move of {topic}-{index}: {error}")))?;
+    for (partition, result) in outcome {
+        result.map_err(|error| Failure::failed(format_args!("cannot cancel the move of {partition}: {error}")))?;
     }
 
     Throttles::new(file).remove(cluster).await?;

@@ -1,11 +1,11 @@
 //! Leader elections (KIP-183, KIP-460).
 
+use protocol::TopicPartition;
 use protocol::messages::ElectLeadersRequest;
 use protocol::messages::elect_leaders_request::TopicPartitions;
 
 use super::{ByPartition, by_topic};
 use crate::cluster::{Cluster, millis};
-use crate::consumer::TopicPartition;
 use crate::error::{ClientError, check};
 
 /// Which replicas may become leader.
@@ -42,7 +42,7 @@ impl Cluster {
         for topic in response.replica_election_results {
             for partition in topic.partition_result {
                 let result = check(partition.error_code, partition.error_message.as_deref());
-                outcome.insert((topic.topic.clone(), partition.partition_id), result);
+                outcome.insert(TopicPartition::new(topic.topic.as_str(), partition.partition_id), result);
             }
         }
         Ok(outcome)

@@ -11,13 +11,11 @@ use protocol::messages::{
     ConsumerGroupDescribeRequest, DeleteGroupsRequest, DescribeGroupsRequest, LeaveGroupRequest, ListGroupsRequest,
     OffsetCommitRequest, OffsetCommitResponse, OffsetDeleteRequest,
 };
-use protocol::{ErrorCode, Request};
+use protocol::{ErrorCode, Request, TopicPartition};
 use tokio::time::Instant;
 
 use crate::cluster::{Cluster, Coordinator, CoordinatorType};
-use crate::consumer::{
-    COMMIT_BY_NAME_MAX, CommittedOffset, TopicPartition, assigned_partitions, commit_topics, committed,
-};
+use crate::consumer::{COMMIT_BY_NAME_MAX, CommittedOffset, assigned_partitions, commit_topics, committed};
 use crate::error::{ClientError, check, no_response};
 
 /// The description of a classic group, a consumer group or a share group.
@@ -278,7 +276,7 @@ impl Cluster {
 
         let waiting = response.topics.iter().flat_map(|topic| {
             let partitions = topic.partitions.iter().filter(|it| it.error_code == waits);
-            partitions.map(|it| (topic.name.clone(), it.partition_index))
+            partitions.map(|it| TopicPartition::new(topic.name.as_str(), it.partition_index))
         });
         Ok(waiting.collect())
     }
@@ -305,7 +303,7 @@ impl Cluster {
         partitions: &[TopicPartition],
     ) -> Result<BTreeMap<TopicPartition, Result<(), ClientError>>, ClientError> {
         let mut topics: BTreeMap<&str, Vec<OffsetDeleteRequestPartition>> = BTreeMap::new();
-        for (topic, partition_index) in partitions {
+        for TopicPartition { topic, partition: partition_index } in partitions {
             let partition = OffsetDeleteRequestPartition { partition_index: *partition_index };
             topics.entry(topic).or_default().push(partition);
         }
@@ -319,7 +317,10 @@ impl Cluster {
         let mut results = BTreeMap::new();
         for topic in response.topics {
             for partition in topic.partitions {
-                results.insert((topic.name.clone(), partition.partition_index), check(partition.error_code, None));
+                results.insert(
+                    TopicPartition::new(topic.name.as_str(), partition.partition_index),
+                    check(partition.error_code, None),
+                );
             }
         }
         Ok(results)
@@ -386,7 +387,7 @@ fn topic_partitions(assignment: consumer::Assignment) -> Vec<TopicPartition> {
     let mut partitions = Vec::new();
     for topic in assignment.topic_partitions {
         for partition in topic.partitions {
-            partitions.push((topic.topic_name.clone(), partition));
+            partitions.push(TopicPartition::new(topic.topic_name.as_str(), partition));
         }
     }
     partitions

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Display, Formatter};
 
+use protocol::TopicPartition;
 use protocol::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
 use protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
 use protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
@@ -10,7 +11,6 @@ use protocol::messages::{AlterReplicaLogDirsRequest, DescribeLogDirsRequest};
 
 use super::by_topic;
 use crate::cluster::Cluster;
-use crate::consumer::TopicPartition;
 use crate::error::{ClientError, check};
 
 /// A replica of a partition. Replicas are ordered by broker, then by partition.
@@ -25,8 +25,7 @@ pub struct Replica {
 impl Display for Replica {
     /// Writes `topic-partition-broker`.
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let Replica { broker, partition: (topic, partition) } = self;
-        write!(f, "{topic}-{partition}-{broker}")
+        write!(f, "{}-{}", self.partition, self.broker)
     }
 }
 
@@ -97,7 +96,7 @@ impl Cluster {
             let response = self.node(broker).await?.call(&request).await?;
             for topic in response.results {
                 for partition in topic.partitions {
-                    let tp = (topic.topic_name.clone(), partition.partition_index);
+                    let tp = TopicPartition::new(topic.topic_name.as_str(), partition.partition_index);
                     outcome.insert(Replica { broker, partition: tp }, check(partition.error_code, None));
                 }
             }
@@ -133,7 +132,8 @@ fn by_path(wanted: &BTreeMap<Replica, String>, broker: i32) -> Vec<AlterReplicaL
 fn record_replicas(found: &mut BTreeMap<Replica, ReplicaLogDirs>, broker: i32, directory: DescribeLogDirsResult) {
     for topic in directory.topics {
         for partition in topic.partitions {
-            let replica = Replica { broker, partition: (topic.name.clone(), partition.partition_index) };
+            let replica =
+                Replica { broker, partition: TopicPartition::new(topic.name.as_str(), partition.partition_index) };
             let Some(known) = found.get_mut(&replica) else { continue };
             let path = if partition.is_future_key { &mut known.future } else { &mut known.current };
             *path = Some(directory.log_dir.clone());

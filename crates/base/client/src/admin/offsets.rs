@@ -5,12 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use protocol::messages::{DeleteRecordsRequest, ListOffsetsRequest};
-use protocol::{ErrorCode, Request};
+use protocol::{ErrorCode, Request, TopicPartition};
 use tokio::time::Instant;
 
 use crate::cluster::{Cluster, millis};
 use crate::connection::Connection;
-use crate::consumer::TopicPartition;
 use crate::error::{ClientError, check, unsupported};
 
 /// Which offset of a partition to look up.
@@ -161,7 +160,7 @@ impl Cluster {
         &mut self,
         partitions: impl Iterator<Item = &TopicPartition>,
     ) -> Result<BTreeMap<TopicPartition, i32>, ClientError> {
-        let topics: BTreeSet<String> = partitions.map(|(topic, _)| topic.clone()).collect();
+        let topics: BTreeSet<String> = partitions.map(|tp| tp.topic.to_string()).collect();
         if topics.is_empty() {
             return Ok(BTreeMap::new());
         }
@@ -173,7 +172,7 @@ impl Cluster {
         for topic in metadata.topics {
             let name = topic.name.unwrap_or_default();
             for partition in topic.partitions {
-                leaders.insert((name.clone(), partition.partition_index), partition.leader_id);
+                leaders.insert(TopicPartition::new(name.as_str(), partition.partition_index), partition.leader_id);
             }
         }
         Ok(leaders)
@@ -215,7 +214,7 @@ pub(crate) async fn list_offsets(
         for partition in topic.partitions {
             let found = FoundOffset { offset: partition.offset, timestamp: partition.timestamp };
             let answer = check(partition.error_code, None).map(|()| found);
-            answers.push(((topic.name.clone(), partition.partition_index), answer));
+            answers.push((TopicPartition::new(topic.name.as_str(), partition.partition_index), answer));
         }
     }
     Ok(answers)
@@ -234,7 +233,7 @@ async fn delete_records(
     for topic in response.topics {
         for partition in topic.partitions {
             let log_start = check(partition.error_code, None).map(|()| partition.low_watermark);
-            answers.push(((topic.name.clone(), partition.partition_index), log_start));
+            answers.push((TopicPartition::new(topic.name.as_str(), partition.partition_index), log_start));
         }
     }
     Ok(answers)
@@ -246,8 +245,8 @@ fn by_topic<T: Copy, P>(
     partition: impl Fn(i32, T) -> P,
 ) -> impl Iterator<Item = (String, Vec<P>)> {
     let mut topics: BTreeMap<String, Vec<P>> = BTreeMap::new();
-    for ((topic, index), what) in partitions {
-        topics.entry(topic.clone()).or_default().push(partition(*index, *what));
+    for (TopicPartition { topic, partition: index }, what) in partitions {
+        topics.entry(topic.to_string()).or_default().push(partition(*index, *what));
     }
     topics.into_iter()
 }

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use protocol::TopicPartition;
 use protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
 use protocol::messages::list_partition_reassignments_request::ListPartitionReassignmentsTopics;
 use protocol::messages::{AlterPartitionReassignmentsRequest, ListPartitionReassignmentsRequest};
 
 use super::{ByPartition, by_topic};
 use crate::cluster::{Cluster, millis};
-use crate::consumer::TopicPartition;
 use crate::error::{ClientError, check};
 
 /// The replicas of a partition during a reassignment, by node id.
@@ -47,7 +47,7 @@ impl Cluster {
                     adding_replicas: partition.adding_replicas,
                     removing_replicas: partition.removing_replicas,
                 };
-                ongoing.insert((topic.name.clone(), partition.partition_index), reassignment);
+                ongoing.insert(TopicPartition::new(topic.name.as_str(), partition.partition_index), reassignment);
             }
         }
         Ok(ongoing)
@@ -76,7 +76,7 @@ impl Cluster {
         for topic in response.responses {
             for partition in topic.partitions {
                 let result = check(partition.error_code, partition.error_message.as_deref());
-                outcome.insert((topic.name.clone(), partition.partition_index), result);
+                outcome.insert(TopicPartition::new(topic.name.as_str(), partition.partition_index), result);
             }
         }
         Ok(outcome)
@@ -84,10 +84,10 @@ impl Cluster {
 }
 
 fn reassignable(targets: &BTreeMap<TopicPartition, Option<Vec<i32>>>) -> Vec<ReassignableTopic> {
-    let mut topics: BTreeMap<&String, Vec<ReassignablePartition>> = BTreeMap::new();
-    for ((topic, partition), replicas) in targets {
+    let mut topics: BTreeMap<&str, Vec<ReassignablePartition>> = BTreeMap::new();
+    for (TopicPartition { topic, partition }, replicas) in targets {
         let partition = ReassignablePartition { partition_index: *partition, replicas: replicas.clone() };
         topics.entry(topic).or_default().push(partition);
     }
-    topics.into_iter().map(|(name, partitions)| ReassignableTopic { name: name.clone(), partitions }).collect()
+    topics.into_iter().map(|(name, partitions)| ReassignableTopic { name: name.to_owned(), partitions }).collect()
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use protocol::TopicPartition;
 use protocol::messages::alter_share_group_offsets_request::{
     AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
 };
@@ -16,7 +17,6 @@ use protocol::messages::{
 
 use super::{ByPartition, DescribedGroup, DescribedMember};
 use crate::cluster::Cluster;
-use crate::consumer::TopicPartition;
 use crate::error::{ClientError, check};
 
 /// The progress of a share group in a partition.
@@ -70,7 +70,10 @@ impl Cluster {
         let mut offsets = ByPartition::new();
         for topic in &group.topics {
             for partition in &topic.partitions {
-                offsets.insert((topic.topic_name.clone(), partition.partition_index), partition_offset(partition));
+                offsets.insert(
+                    TopicPartition::new(topic.topic_name.as_str(), partition.partition_index),
+                    partition_offset(partition),
+                );
             }
         }
         Ok(offsets)
@@ -87,9 +90,9 @@ impl Cluster {
         offsets: &[(TopicPartition, i64)],
     ) -> Result<ByPartition<()>, ClientError> {
         let mut topics: BTreeMap<String, Vec<_>> = BTreeMap::new();
-        for ((topic, index), offset) in offsets {
+        for (TopicPartition { topic, partition: index }, offset) in offsets {
             let partition = AlterShareGroupOffsetsRequestPartition { partition_index: *index, start_offset: *offset };
-            topics.entry(topic.clone()).or_default().push(partition);
+            topics.entry(topic.to_string()).or_default().push(partition);
         }
         let topics = topics
             .into_iter()
@@ -103,7 +106,7 @@ impl Cluster {
         for topic in &response.responses {
             for partition in &topic.partitions {
                 let result = check(partition.error_code, partition.error_message.as_deref());
-                results.insert((topic.topic_name.clone(), partition.partition_index), result);
+                results.insert(TopicPartition::new(topic.topic_name.as_str(), partition.partition_index), result);
             }
         }
         Ok(results)
@@ -132,7 +135,7 @@ impl Cluster {
 
 fn described_member(member: Member) -> DescribedMember {
     let partitions = |topic: TopicPartitions| {
-        topic.partitions.into_iter().map(move |partition| (topic.topic_name.clone(), partition))
+        topic.partitions.into_iter().map(move |partition| TopicPartition::new(topic.topic_name.as_str(), partition))
     };
     DescribedMember {
         member_id: member.member_id,

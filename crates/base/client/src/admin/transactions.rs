@@ -11,12 +11,11 @@ use protocol::messages::{
     DescribeProducersRequest, DescribeTransactionsRequest, InitProducerIdRequest, ListTransactionsRequest,
     WriteTxnMarkersRequest,
 };
-use protocol::{ErrorCode, Request};
+use protocol::{ErrorCode, Request, TopicPartition};
 
 use super::{ByPartition, by_topic};
 use crate::cluster::{Cluster, Coordinator, CoordinatorType, leader_of, millis};
 use crate::connection::Connection;
-use crate::consumer::TopicPartition;
 use crate::error::{ClientError, check, no_response};
 
 /// A transaction in the list of its coordinator: transactional id, producer id and state.
@@ -152,7 +151,7 @@ impl Cluster {
                     }
                     // With a given broker there is no retry: that it is not the leader will not change soon.
                     Err(error) if error.is_retriable() && broker.is_none() => {
-                        self.forget(&tp.0);
+                        self.forget(&tp.topic);
                         open.push(tp);
                         last_error = Some(error);
                     }
@@ -205,11 +204,11 @@ impl Cluster {
     }
 
     /// Returns the leader of a partition.
-    async fn leader(&mut self, (topic, partition): &TopicPartition) -> Result<i32, ClientError> {
+    async fn leader(&mut self, tp: &TopicPartition) -> Result<i32, ClientError> {
         let deadline = self.retry_deadline();
         loop {
-            let partitions = self.partitions_until(topic, false, deadline).await?;
-            match leader_of(&partitions, *partition) {
+            let partitions = self.partitions_until(&tp.topic, false, deadline).await?;
+            match leader_of(&partitions, tp.partition) {
                 Err(error) if error.code() == Some(ErrorCode::LeaderNotAvailable) && self.pause(deadline).await => {}
                 leader => return leader,
             }
@@ -222,8 +221,8 @@ impl Cluster {
     /// INVALID_PRODUCER_EPOCH or TRANSACTION_COORDINATOR_FENCED if the partition has seen a newer epoch than `spec`
     /// has. No marker is written then.
     pub async fn abort_transaction(&mut self, spec: &AbortSpec) -> Result<(), ClientError> {
-        let (topic, partition) = &spec.partition;
-        let topics = vec![WritableTxnMarkerTopic { name: topic.clone(), partition_indexes: vec![*partition] }];
+        let TopicPartition { topic, partition } = &spec.partition;
+        let topics = vec![WritableTxnMarkerTopic { name: topic.to_string(), partition_indexes: vec![*partition] }];
         let marker = WritableTxnMarker {
             producer_id: spec.producer_id,
             producer_epoch: spec.producer_epoch,
@@ -298,7 +297,7 @@ fn check_listing(broker: i32, code: i16) -> Result<(), ClientError> {
 fn described(state: DescribedState, coordinator: Coordinator) -> DescribedTransaction {
     let partitions = |topic: TopicData| {
         let name = topic.topic;
-        topic.partitions.into_iter().map(move |partition| (name.clone(), partition))
+        topic.partitions.into_iter().map(move |partition| TopicPartition::new(name.as_str(), partition))
     };
     DescribedTransaction {
         coordinator,
@@ -317,7 +316,7 @@ fn producers(response: DescribeProducersResponse) -> ByPartition<Vec<DescribedPr
         for partition in topic.partitions {
             let answer =
                 check(partition.error_code, partition.error_message.as_deref()).map(|()| partition.active_producers);
-            answers.insert((topic.name.clone(), partition.partition_index), answer);
+            answers.insert(TopicPartition::new(topic.name.as_str(), partition.partition_index), answer);
         }
     }
     answers

@@ -5,7 +5,8 @@ mod sticky;
 
 use std::collections::BTreeMap;
 
-use super::TopicPartition;
+use protocol::TopicPartition;
+
 use super::subscription::Counts;
 pub use sticky::{PreviousAssignment, assign_sticky};
 
@@ -82,8 +83,8 @@ impl Assignor {
 /// Groups partitions by topic.
 fn by_topic(partitions: Vec<TopicPartition>) -> Vec<(String, Vec<i32>)> {
     let mut topics: BTreeMap<String, Vec<i32>> = BTreeMap::new();
-    for (topic, partition) in partitions {
-        topics.entry(topic).or_default().push(partition);
+    for tp in partitions {
+        topics.entry(tp.topic.to_string()).or_default().push(tp.partition);
     }
     topics.into_iter().collect()
 }
@@ -101,7 +102,7 @@ fn assign_in_turn(topics: &Counts, members: &Members) -> Assignments {
         for partition in 0..*count {
             let next = turn.find(|(_, wants)| wants.contains(topic));
             if let Some(assignment) = next.and_then(|(member, _)| partitions.get_mut(member.as_str())) {
-                assignment.push((topic.clone(), partition));
+                assignment.push(TopicPartition::new(topic.as_str(), partition));
             }
         }
     }

@@ -3,15 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::time::Duration;
 
-use protocol::ErrorCode;
 use protocol::messages::{FetchRequest, FetchResponse};
+use protocol::{ErrorCode, TopicPartition};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::fetch_session::{FetchSession, Wanted};
 use super::fetched::Fetched;
 use super::read_replicas::ReadReplicas;
-use super::{ConsumerOptions, ConsumerRecord, Position, Start, TopicPartition};
+use super::{ConsumerOptions, ConsumerRecord, Position, Start};
 use crate::cluster::{Cluster, Partition, millis};
 use crate::connection::Connection;
 use crate::error::{ClientError, check};
@@ -105,8 +105,8 @@ impl Fetcher {
             let connection = match self.connection(cluster, broker, options.wait_max).await {
                 Ok(connection) => connection,
                 Err(error) if error.is_retriable() => {
-                    for (topic, _) in wanted.keys() {
-                        cluster.forget(topic);
+                    for tp in wanted.keys() {
+                        cluster.forget(&tp.topic);
                     }
                     self.read_replicas.remove_broker(broker);
                     cluster.warn(unreachable.insert(error));
@@ -153,10 +153,10 @@ impl Fetcher {
         let mut known: (&str, Vec<Partition>) = ("", Vec::new());
         for (tp, position) in positions {
             let Position::At(position) = *position else { continue };
-            if known.0 != tp.0 {
-                known = (&tp.0, cluster.partitions(&tp.0, options.creates_topics).await?);
+            if known.0 != &*tp.topic {
+                known = (&*tp.topic, cluster.partitions(&tp.topic, options.creates_topics).await?);
             }
-            let partition = known.1.iter().find(|known| known.partition == tp.1);
+            let partition = known.1.iter().find(|known| known.partition == tp.partition);
             let partition = partition.ok_or_else(|| ClientError::refused(ErrorCode::UnknownTopicOrPartition))?;
 
             let broker = self.read_replicas.get(tp).unwrap_or(partition.leader);
@@ -228,8 +228,8 @@ impl Fetcher {
         let taken = response.and_then(|response| self.on_response(options, positions, &requested, response));
         if taken.is_err() && !self.fetched.is_empty() {
             // Return the records first. The next fetch reports the error.
-            for (topic, _) in positions.keys() {
-                cluster.forget(topic);
+            for tp in positions.keys() {
+                cluster.forget(&tp.topic);
             }
             return Ok(());
         }
@@ -249,7 +249,7 @@ impl Fetcher {
         let mut result = Ok(());
         for topic in response.responses {
             for data in topic.partitions {
-                let tp = (topic.topic.clone(), data.partition_index);
+                let tp = TopicPartition::new(topic.topic.as_str(), data.partition_index);
                 let Some(from) = requested.get(&tp).copied() else { continue };
                 let outcome = match ErrorCode::from(data.error_code) {
                     ErrorCode::None if data.preferred_read_replica >= 0 => {
@@ -270,7 +270,7 @@ impl Fetcher {
                         // The error is about an offset that is not the position.
                         _ => Ok(()),
                     },
-                    code => Err(ClientError::refused_for(&tp.0, code)),
+                    code => Err(ClientError::refused_for(&tp.topic, code)),
                 };
                 // Keep the first error, and still handle the other partitions.
                 result = result.and(outcome);
@@ -369,8 +369,8 @@ fn request(options: &ConsumerOptions, partitions: FetchRequest) -> FetchRequest 
 fn reset(options: &ConsumerOptions, tp: &TopicPartition, position: &mut Position) -> Result<(), ClientError> {
     let start = match (options.reset, *position) {
         (Start::Fail, Position::At(offset)) => {
-            let (topic, partition) = tp.clone();
-            return Err(ClientError::OffsetOutOfRange { topic, partition, offset });
+            let topic = tp.topic.to_string();
+            return Err(ClientError::OffsetOutOfRange { topic, partition: tp.partition, offset });
         }
         (Start::At(_), _) => Start::Latest,
         (start, _) => start,
@@ -390,7 +390,7 @@ mod tests {
     use super::*;
 
     fn tp(partition: i32) -> TopicPartition {
-        ("t".to_owned(), partition)
+        TopicPartition::new("t", partition)
     }
 
     fn data(partition: i32, code: ErrorCode, records: Bytes) -> PartitionData {

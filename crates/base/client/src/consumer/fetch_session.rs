@@ -4,11 +4,10 @@
 
 use std::collections::BTreeMap;
 
-use protocol::ErrorCode;
 use protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
 use protocol::messages::{FetchRequest, FetchResponse};
+use protocol::{ErrorCode, TopicPartition};
 
-use super::TopicPartition;
 use crate::error::ClientError;
 
 /// The epoch of a request that starts a new session and closes the session with its id.
@@ -103,28 +102,28 @@ fn is_forgotten(response: &FetchResponse) -> bool {
     matches!(code, ErrorCode::FetchSessionIdNotFound | ErrorCode::InvalidFetchSessionEpoch)
 }
 
-fn add(topics: &mut Vec<FetchTopic>, (topic, partition): &TopicPartition, wanted: Wanted, partition_bytes_max: i32) {
+fn add(topics: &mut Vec<FetchTopic>, tp: &TopicPartition, wanted: Wanted, partition_bytes_max: i32) {
     let data = FetchPartition {
-        partition: *partition,
+        partition: tp.partition,
         current_leader_epoch: wanted.leader_epoch,
         fetch_offset: wanted.from,
         partition_max_bytes: partition_bytes_max,
         ..FetchPartition::default()
     };
-    match topics.last_mut().filter(|last| last.topic == *topic) {
+    match topics.last_mut().filter(|last| last.topic == *tp.topic) {
         Some(last) => last.partitions.push(data),
         None => {
-            topics.push(FetchTopic { topic: topic.clone(), partitions: vec![data], ..FetchTopic::default() });
+            topics.push(FetchTopic { topic: tp.topic.to_string(), partitions: vec![data], ..FetchTopic::default() });
         }
     }
 }
 
-fn forget(topics: &mut Vec<ForgottenTopic>, (topic, partition): &TopicPartition) {
-    match topics.last_mut().filter(|last| last.topic == *topic) {
-        Some(last) => last.partitions.push(*partition),
+fn forget(topics: &mut Vec<ForgottenTopic>, tp: &TopicPartition) {
+    match topics.last_mut().filter(|last| last.topic == *tp.topic) {
+        Some(last) => last.partitions.push(tp.partition),
         None => topics.push(ForgottenTopic {
-            topic: topic.clone(),
-            partitions: vec![*partition],
+            topic: tp.topic.to_string(),
+            partitions: vec![tp.partition],
             ..ForgottenTopic::default()
         }),
     }
@@ -135,8 +134,9 @@ mod tests {
     use super::*;
 
     fn wanted(partitions: &[(i32, i64)]) -> BTreeMap<TopicPartition, Wanted> {
-        let wanted =
-            |(partition, from): &(i32, i64)| (("t".to_owned(), *partition), Wanted { from: *from, leader_epoch: 3 });
+        let wanted = |(partition, from): &(i32, i64)| {
+            (TopicPartition::new("t", *partition), Wanted { from: *from, leader_epoch: 3 })
+        };
         partitions.iter().map(wanted).collect()
     }
 
@@ -172,7 +172,7 @@ mod tests {
         let mut session = FetchSession::default();
         session.next(wanted(&[(0, 5)]), 1);
         session.advance(7);
-        let newer = BTreeMap::from([(("t".to_owned(), 0), Wanted { from: 5, leader_epoch: 4 })]);
+        let newer = BTreeMap::from([(TopicPartition::new("t", 0), Wanted { from: 5, leader_epoch: 4 })]);
         let request = session.next(newer, 1);
         assert_eq!(request.topics[0].partitions[0].current_leader_epoch, 4);
     }

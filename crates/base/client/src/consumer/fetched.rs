@@ -1,14 +1,13 @@
 //! Fetched records that the caller has not read (pure). Batches stay as received and are decoded record by record.
 
 use std::collections::HashSet;
-use std::sync::Arc;
 
 use bytes::Bytes;
-use protocol::Records;
 use protocol::messages::fetch_response::{AbortedTransaction, PartitionData};
 use protocol::records::{BatchError, BatchHeader, Batches, Record, RecordIter, read_end_txn, records, verify};
+use protocol::{Records, TopicPartition};
 
-use super::{ConsumerRecord, TopicPartition};
+use super::ConsumerRecord;
 use crate::error::ClientError;
 
 /// Maximum size of a decompressed batch.
@@ -18,7 +17,6 @@ pub(crate) const DECOMPRESSED_BYTES_MAX: usize = 256 << 20;
 #[derive(Debug)]
 pub(super) struct Fetched {
     pub(super) partition: TopicPartition,
-    topic: Arc<str>,
     /// The offset of the next record to return.
     next: i64,
     /// The offset after the last complete batch.
@@ -37,11 +35,10 @@ impl Fetched {
             Records::Bytes(bytes) => bytes,
             _ => Bytes::new(),
         };
-        let topic = tp.0.as_str().into();
         let aborted = Aborted::new(read_committed, data.aborted_transactions);
         let whole = Batches::new(&rest).map_while(Result::ok);
         let end = whole.last().map_or(from, |(header, _)| header.next_offset());
-        Fetched { partition: tp, topic, next: from, end, rest, open: None, aborted }
+        Fetched { partition: tp, next: from, end, rest, open: None, aborted }
     }
 
     /// Returns the offset of the next record to return.
@@ -86,7 +83,7 @@ impl Fetched {
 
     fn corrupt(&self, error: &BatchError) -> ClientError {
         let why = format!("at offset {}, {error}", self.next);
-        ClientError::Corrupt { topic: self.partition.0.clone(), partition: self.partition.1, why }
+        ClientError::Corrupt { topic: self.partition.topic.to_string(), partition: self.partition.partition, why }
     }
 
     fn read(&mut self, found: &mut Vec<ConsumerRecord>, count_max: usize) -> Result<bool, BatchError> {
@@ -117,8 +114,8 @@ impl Fetched {
 
     fn owned(&self, record: Record) -> ConsumerRecord {
         ConsumerRecord {
-            topic: self.topic.clone(),
-            partition: self.partition.1,
+            topic: self.partition.topic.clone(),
+            partition: self.partition.partition,
             offset: record.offset,
             timestamp: record.timestamp,
             timestamp_type: self.open.as_ref().map(|open| open.header().timestamp_type()).unwrap_or_default(),
@@ -225,7 +222,7 @@ mod tests {
             aborted_transactions: Some(aborted),
             ..PartitionData::default()
         };
-        let mut fetched = Fetched::new(("t".to_owned(), 0), from, read_committed, data);
+        let mut fetched = Fetched::new(TopicPartition::new("t", 0), from, read_committed, data);
         let mut found = Vec::new();
         let result = fetched.take_records(&mut found, usize::MAX);
         let text = |record: ConsumerRecord| String::from_utf8_lossy(&record.value.unwrap()).into_owned();
@@ -282,7 +279,7 @@ mod tests {
     fn a_call_returns_at_most_the_requested_number_of_records() {
         let bytes = [batch(0, &["a", "b", "c"], None), batch(3, &["d"], None)].concat();
         let data = PartitionData { records: Records::Bytes(bytes.into()), ..PartitionData::default() };
-        let mut fetched = Fetched::new(("t".to_owned(), 0), 0, false, data);
+        let mut fetched = Fetched::new(TopicPartition::new("t", 0), 0, false, data);
         let mut offsets = Vec::new();
         let mut steps = Vec::new();
         for _ in 0..3 {

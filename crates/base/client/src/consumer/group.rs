@@ -15,12 +15,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use protocol::ErrorCode;
 use protocol::messages::ConsumerGroupHeartbeatRequest;
+use protocol::{ErrorCode, TopicPartition};
 use tokio::time::{Instant, timeout};
 
 use super::subscription::{Subscription, Topics};
-use super::{GroupOptions, GroupProtocol, TopicPartition};
+use super::{GroupOptions, GroupProtocol};
 use crate::backoff::dice;
 use crate::cluster::Cluster;
 use crate::connection::Connection;

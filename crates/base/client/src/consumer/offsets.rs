@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use protocol::ErrorCode;
+use protocol::{ErrorCode, TopicPartition};
 
-use super::{ConsumerOptions, Position, Start, TopicPartition};
+use super::{ConsumerOptions, Position, Start};
 use crate::admin::{OffsetSpec, list_offsets};
 use crate::cluster::{Cluster, leader_of};
 use crate::error::ClientError;
@@ -31,7 +31,7 @@ pub(super) async fn resolve(
 /// Returns an error for partitions that have neither an offset nor a reset policy.
 fn check_reset_policy(positions: &BTreeMap<TopicPartition, Position>) -> Result<(), ClientError> {
     let without_offset = positions.iter().filter(|(_, position)| **position == Position::Unresolved(Start::Fail));
-    let names: Vec<String> = without_offset.map(|((topic, partition), _)| format!("{topic}-{partition}")).collect();
+    let names: Vec<String> = without_offset.map(|(tp, _)| tp.to_string()).collect();
     if names.is_empty() { Ok(()) } else { Err(ClientError::NoOffset(names)) }
 }
 
@@ -52,7 +52,7 @@ async fn offset(
         Start::Latest => OffsetSpec::Latest,
         Start::Earliest => OffsetSpec::Earliest,
         Start::Since(duration) => OffsetSpec::Timestamp(ago(duration)),
-        Start::Fail => return Err(ClientError::NoOffset(vec![format!("{}-{}", tp.0, tp.1)])),
+        Start::Fail => return Err(ClientError::NoOffset(vec![tp.to_string()])),
     };
 
     match look_up(cluster, options, tp, spec).await? {
@@ -68,7 +68,7 @@ async fn look_up(
     tp: &TopicPartition,
     spec: OffsetSpec,
 ) -> Result<i64, ClientError> {
-    let (topic, partition) = tp;
+    let TopicPartition { topic, partition } = tp;
     let partitions = cluster.partitions(topic, options.creates_topics).await?;
     let leader = leader_of(&partitions, *partition)?;
     let connection = cluster.node(leader).await?;

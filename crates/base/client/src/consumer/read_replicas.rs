@@ -3,9 +3,8 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
+use protocol::TopicPartition;
 use tokio::time::Instant;
-
-use super::TopicPartition;
 
 /// The preferred read replica of each partition, and the time of the redirection.
 #[derive(Debug, Default)]

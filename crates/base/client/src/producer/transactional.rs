@@ -13,7 +13,6 @@ use super::batch::Identity;
 use super::transaction::{Outcome, Severity, Transaction, TransactionError, of_response, to_api_error};
 use super::{Producer, ProducerOptions, ProducerRecord, Receipt};
 use crate::cluster::Cluster;
-use crate::consumer;
 use crate::error::ClientError;
 pub use requests::GroupMember;
 use requests::TRANSACTION_VERSION;
@@ -103,7 +102,7 @@ impl TransactionalProducer {
     /// [`TransactionError::Fatal`] if the producer is fenced.
     pub async fn send_offsets(
         &mut self,
-        offsets: &[(consumer::TopicPartition, i64)],
+        offsets: &[(TopicPartition, i64)],
         member: &GroupMember,
     ) -> Result<(), TransactionError> {
         self.transaction.locked().check_open()?;

@@ -76,7 +76,7 @@ async fn effects(cx: &Context) -> Result<GroupDeletion> {
         members,
         partitions: committed.len(),
         offsets_digest: digest(&committed),
-        topics: committed.into_keys().map(|(topic, _)| topic).collect(),
+        topics: committed.into_keys().map(|it| it.topic.to_string()).collect(),
         messages_behind: group.and_then(|group| group.progress.messages_behind),
         committed_ms: group.and_then(|group| group.committed_ms()),
         command: Command::new(cx, group_type.tool()).flag("--delete").option("--group", cx.name()).to_string(),
@@ -105,7 +105,7 @@ pub(super) async fn confirm(cx: Context, form: Confirmation) -> Result<Response>
 }
 
 fn digest(committed: &Offsets) -> String {
-    let lines = committed.iter().map(|((topic, partition), offset)| format!("{topic} {partition} {offset}\n"));
+    let lines = committed.iter().map(|(it, offset)| format!("{} {} {offset}\n", it.topic, it.partition));
     HEXLOWER.encode(&lines.fold(Sha256::new(), |digest, line| digest.chain_update(line)).finalize())
 }
 
@@ -193,12 +193,19 @@ fn confirmation(cx: &Context, view: &GroupDeletion) -> Markup {
 
 #[cfg(test)]
 mod tests {
+    use protocol::TopicPartition;
+
     use super::*;
 
     #[test]
     fn each_change_of_the_offsets_changes_the_digest() {
         let of = |offsets: &[(&str, i32, i64)]| {
-            digest(&offsets.iter().map(|&(topic, partition, offset)| ((topic.to_owned(), partition), offset)).collect())
+            digest(
+                &offsets
+                    .iter()
+                    .map(|&(topic, partition, offset)| (TopicPartition::new(topic, partition), offset))
+                    .collect(),
+            )
         };
         let previewed = of(&[("a", 1, 11)]);
         assert_eq!(previewed, of(&[("a", 1, 11)]));

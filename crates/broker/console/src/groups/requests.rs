@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use client::TopicPartition;
 use diagnostics::GroupType;
 use futures::future::try_join_all;
 use protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
@@ -14,7 +13,7 @@ use protocol::messages::{
     ListOffsetsRequest, OffsetCommitRequest, OffsetFetchRequest, ShareGroupDescribeRequest,
     StreamsGroupDescribeRequest,
 };
-use protocol::{ErrorCode, Request};
+use protocol::{ErrorCode, Request, TopicPartition};
 use server::monitoring::inspection::SendError;
 
 use super::plan::OffsetChange;
@@ -132,7 +131,8 @@ pub(super) async fn start_offsets(cx: &Context) -> Result<Offsets> {
                 return Err(unknown_offset(cx, &topic.topic_name, found.partition_index, code));
             }
             if found.start_offset >= 0 {
-                offsets.insert((topic.topic_name.clone(), found.partition_index), found.start_offset);
+                offsets
+                    .insert(TopicPartition::new(topic.topic_name.as_str(), found.partition_index), found.start_offset);
             }
         }
     }
@@ -162,7 +162,10 @@ async fn commits(cx: &Context) -> Result<BTreeMap<TopicPartition, (i64, bool)>> 
         for partition in topic.partitions.iter().filter(|partition| partition.committed_offset >= 0) {
             // confluent-kafka ends even an empty text with NUL.
             let has_metadata = partition.metadata.as_ref().is_some_and(|text| !text.trim_end_matches('\0').is_empty());
-            offsets.insert((topic.name.clone(), partition.partition_index), (partition.committed_offset, has_metadata));
+            offsets.insert(
+                TopicPartition::new(topic.name.as_str(), partition.partition_index),
+                (partition.committed_offset, has_metadata),
+            );
         }
     }
     Ok(offsets)
@@ -195,7 +198,7 @@ pub(super) async fn commit(cx: &Context, changes: &[OffsetChange]) -> Result<()>
 
 /// Moves a running group forward. Returns false if the coordinator still waits for a member, and moves it afterwards.
 pub(super) async fn skip(cx: &Context, offsets: &Offsets) -> Result<bool> {
-    let offsets: Vec<_> = offsets.iter().map(|((topic, number), offset)| (topic.as_str(), *number, *offset)).collect();
+    let offsets: Vec<_> = offsets.iter().map(|(tp, offset)| (&*tp.topic, tp.partition, *offset)).collect();
     let request = OffsetCommitRequest {
         member_id: coordinator::SKIP_MEMBER_ID.to_owned(),
         // With a negative generation, Apache Kafka would treat the request as a reset.
@@ -223,7 +226,7 @@ pub(super) async fn delete(cx: &Context) -> Result<()> {
 pub(super) async fn offsets_at(cx: &Context, partitions: &[TopicPartition], timestamp: i64) -> Result<Offsets> {
     let image = cx.inspector().image();
     let mut by_leader = BTreeMap::<i32, BTreeMap<&str, Vec<ListOffsetsPartition>>>::new();
-    for (topic, number) in partitions {
+    for TopicPartition { topic, partition: number } in partitions {
         let leader = image.topics.by_name(topic).and_then(|topic| topic.partition(*number)?.leading_broker());
         let leader = leader.ok_or_else(|| unknown_offset(cx, topic, *number, ErrorCode::LeaderNotAvailable))?;
         let partition = ListOffsetsPartition { partition_index: *number, timestamp, ..Default::default() };
@@ -248,7 +251,7 @@ pub(super) async fn offsets_at(cx: &Context, partitions: &[TopicPartition], time
                 return Err(unknown_offset(cx, &topic.name, found.partition_index, code));
             }
             if found.offset >= 0 {
-                offsets.insert((topic.name.clone(), found.partition_index), found.offset);
+                offsets.insert(TopicPartition::new(topic.name.as_str(), found.partition_index), found.offset);
             }
         }
     }

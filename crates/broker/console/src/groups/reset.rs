@@ -2,10 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use client::TopicPartition;
 use client::reset::{PartitionOffsets, Scenario};
 use diagnostics::GroupType;
-use protocol::ErrorCode;
+use protocol::{ErrorCode, TopicPartition};
 
 use super::plan::{self, OffsetChange, OffsetEffect};
 use super::requests::{self, EARLIEST, LATEST, Offsets};
@@ -127,7 +126,13 @@ pub(super) async fn preview(cx: Context, query: ResetQuery) -> Result<ResetPrevi
         Err(error) if !cx.is_api() => (None, Some(error)),
         plan => (plan?, None),
     };
-    Ok(ResetPreview { members, topics: committed.into_keys().map(|(topic, _)| topic).collect(), plan, query, error })
+    Ok(ResetPreview {
+        members,
+        topics: committed.into_keys().map(|it| it.topic.to_string()).collect(),
+        plan,
+        query,
+        error,
+    })
 }
 
 pub(super) async fn confirm(cx: Context, form: Confirmation) -> Result<Response> {
@@ -199,7 +204,9 @@ fn check_changes(cx: &Context, members: usize, committed: &Offsets, changes: &mu
         return Err(requests::has_members(cx));
     }
 
-    let is_current = |it: &OffsetChange| committed.get(&(it.topic.clone(), it.partition)) == it.current_offset.as_ref();
+    let is_current = |it: &OffsetChange| {
+        committed.get(&TopicPartition::new(it.topic.as_str(), it.partition)) == it.current_offset.as_ref()
+    };
     if !changes.iter().all(is_current) {
         let url = urls::group(cx.name()).join("reset");
         let message = t!(
@@ -224,14 +231,14 @@ async fn make_plan(cx: &Context, to: To, query: &ResetQuery, committed: &Offsets
 
     let effect = |key: &TopicPartition| {
         let [first, next, committed, at_time] = [&first, &next, committed, &at_time].map(|all| all.get(key).copied());
-        let missing = || requests::unknown_offset(cx, &key.0, key.1, ErrorCode::OffsetNotAvailable);
+        let missing = || requests::unknown_offset(cx, &key.topic, key.partition, ErrorCode::OffsetNotAvailable);
         let (earliest, latest) = first.zip(next).ok_or_else(missing)?;
         let known = PartitionOffsets { earliest, latest, committed, at_time };
-        plan::effect(key.0.clone(), key.1, known, target).ok_or_else(|| {
+        plan::effect(key.topic.to_string(), key.partition, known, target).ok_or_else(|| {
             let message = t!(
                 cx,
                 "Partition {partition} has no committed offset to move from. Select other partitions.",
-                partition = key.1
+                partition = key.partition
             );
             Error::invalid(message).field("partitions")
         })
@@ -312,7 +319,7 @@ fn partitions_of(cx: &Context, topic: &str, numbers: Option<Vec<i32>>) -> Result
         return Err(Error::invalid(message).field("partitions"));
     }
 
-    Ok(numbers.into_iter().map(|number| (topic.to_owned(), number)).collect())
+    Ok(numbers.into_iter().map(|number| TopicPartition::new(topic, number)).collect())
 }
 
 fn joined(numbers: &[i32]) -> String {
@@ -325,7 +332,7 @@ fn command(cx: &Context, query: &ResetQuery, selected: &[TopicPartition], target
         (None, _) => command.flag("--all-topics"),
         (Some(topic), None) => command.option("--topic", topic),
         (Some(topic), Some(_)) => {
-            let numbers: Vec<i32> = selected.iter().map(|(_, number)| *number).collect();
+            let numbers: Vec<i32> = selected.iter().map(|it| it.partition).collect();
             command.option("--topic", format!("{topic}:{}", joined(&numbers)))
         }
     };

@@ -2,7 +2,7 @@
 //!
 //! Unlike `yeoul consumer-groups --skip`, this saves no copy: see `docs/internals/decisions/console.md`.
 
-use client::TopicPartition;
+use protocol::TopicPartition;
 
 use super::group::find;
 use super::requests::{self, EARLIEST, LATEST, Offsets};
@@ -30,7 +30,7 @@ impl Message {
 async fn plan(cx: &Context, message: &Message) -> Result<Offsets> {
     let (_, group) = find(cx).await?;
     let committed = requests::committed(cx).await?;
-    let skipped = (message.topic.clone(), message.partition);
+    let skipped = TopicPartition::new(message.topic.as_str(), message.partition);
     let url = urls::group(cx.name());
     let outdated = || {
         Error::conflict(t!(
@@ -44,7 +44,7 @@ async fn plan(cx: &Context, message: &Message) -> Result<Offsets> {
     }
 
     let assigned = group.partitions().filter(|(_, read)| read.member.is_some());
-    let read = assigned.map(|(topic, read)| (topic.topic.to_string(), read.partition));
+    let read = assigned.map(|(topic, read)| TopicPartition::new(&*topic.topic, read.partition));
     let uncommitted: Vec<TopicPartition> = read.filter(|partition| !committed.contains_key(partition)).collect();
     let asked: Vec<TopicPartition> = uncommitted.iter().chain([&skipped]).cloned().collect();
 
@@ -55,7 +55,7 @@ async fn plan(cx: &Context, message: &Message) -> Result<Offsets> {
         return Err(outdated());
     }
 
-    if let Some((topic, partition)) = uncommitted.iter().find(|it| starts.get(*it) != ends.get(*it)) {
+    if let Some(TopicPartition { topic, partition }) = uncommitted.iter().find(|it| starts.get(*it) != ends.get(*it)) {
         return Err(Error::conflict(t!(
             cx,
             "Nothing was skipped. The group has no offset in partition {partition} of {topic}, and could miss its messages after the rebalance. Wait for a commit, or use the command on [the group's page](url).",
@@ -70,7 +70,8 @@ async fn plan(cx: &Context, message: &Message) -> Result<Offsets> {
 
 pub(super) async fn preview(cx: Context, message: Message) -> Result<Response> {
     plan(&cx, &message).await?;
-    let has_metadata = requests::has_metadata(&cx, &[(message.topic.clone(), message.partition)]).await?;
+    let has_metadata =
+        requests::has_metadata(&cx, &[TopicPartition::new(message.topic.as_str(), message.partition)]).await?;
 
     let url = urls::group(cx.name());
     let needed =
@@ -111,8 +112,8 @@ pub(super) async fn preview(cx: Context, message: Message) -> Result<Response> {
 pub(super) async fn confirm(cx: Context, message: Message) -> Result<Response> {
     cx.require(Operation::Read, ResourceType::Group, cx.name())?;
     let offsets = plan(&cx, &message).await?;
-    for (topic, _) in offsets.keys() {
-        cx.require(Operation::Read, ResourceType::Topic, topic)?;
+    for partition in offsets.keys() {
+        cx.require(Operation::Read, ResourceType::Topic, &partition.topic)?;
     }
 
     let text = if requests::skip(&cx, &offsets).await? {

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use client::{Assignor, PreviousAssignment};
+use protocol::TopicPartition;
 use protocol::scram::ScramMechanism;
 use serde::{Deserialize, Serialize};
 
@@ -55,7 +56,7 @@ pub fn divide(members: &BTreeMap<String, Candidate>) -> Vec<Share> {
         // A table has one writer, so the assignor sees one partition.
         counts.extend(member.offer.fills.iter().map(|topic| (topic.clone(), 1)));
         offers.insert(id.clone(), Vec::from_iter(member.offer.fills.iter().cloned()));
-        let partitions = member.filling.iter().map(|topic| (topic.clone(), 0)).collect();
+        let partitions = member.filling.iter().map(|topic| TopicPartition::new(topic.as_str(), 0)).collect();
         previous.insert(id.clone(), PreviousAssignment { partitions, generation: member.generation });
     }
     let mut assigned = Assignor::Sticky.assign(&counts, &offers, &previous);

@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeMap, BinaryHeap, VecDeque};
 
-use client::{Cluster, ConsumerOptions, OffsetSpec, TopicPartition};
+use client::{Cluster, ConsumerOptions, OffsetSpec};
+use protocol::TopicPartition;
 
 use crate::range_reader::{RangeReader, Ranges};
 use crate::terminal::failure::Failure;
@@ -57,7 +58,7 @@ impl Window {
     async fn logs(&self, cluster: &mut Cluster, read_committed: bool) -> Result<Ranges, Failure> {
         let all = cluster.partitions(&self.topic, false).await?;
         let numbers = all.iter().map(|it| it.partition).filter(|it| self.partition.is_none_or(|only| only == *it));
-        let mut logs: Ranges = numbers.map(|number| ((self.topic.clone(), number), 0..0)).collect();
+        let mut logs: Ranges = numbers.map(|number| (TopicPartition::new(self.topic.as_str(), number), 0..0)).collect();
         if logs.is_empty() {
             return Err(Failure::Failed(format!("--partition must be from 0 to {}.", all.len().saturating_sub(1))));
         }
@@ -66,7 +67,8 @@ impl Window {
             let wanted = logs.keys().map(|partition| (partition.clone(), spec)).collect();
             let mut found = cluster.list_offsets(wanted, read_committed).await?;
             for (partition, log) in &mut logs {
-                let failed = |why: String| Failure::Failed(format!("Cannot read partition {}: {why}", partition.1));
+                let failed =
+                    |why: String| Failure::Failed(format!("Cannot read partition {}: {why}", partition.partition));
                 let answer = found.remove(partition).ok_or_else(|| failed("its leader omits it".to_owned()))?;
                 let limit = if spec == OffsetSpec::Earliest { &mut log.start } else { &mut log.end };
                 *limit = answer.map_err(|error| failed(error.to_string()))?.offset;
@@ -96,7 +98,7 @@ async fn tails(
         let mut reader = RangeReader::of_all(cluster.duplicate().await?, options.clone(), ranges);
         while let Some(records) = reader.next().await? {
             for record in records {
-                let tail = tails.entry((record.topic.to_string(), record.partition)).or_default();
+                let tail = tails.entry(TopicPartition::new(record.topic.clone(), record.partition)).or_default();
                 let index = tail.partition_point(|(_, offset)| *offset < record.offset);
                 tail.insert(index, (record.timestamp, record.offset));
                 if tail.len() > count {
@@ -133,8 +135,8 @@ mod tests {
     #[test]
     fn the_last_records_of_a_topic_are_the_newest_ends_of_its_partitions() {
         let tails = Tails::from([
-            (("t".to_owned(), 0), VecDeque::from([(10, 0), (40, 7)])),
-            (("t".to_owned(), 1), VecDeque::from([(99, 3), (30, 4)])),
+            (TopicPartition::new("t", 0), VecDeque::from([(10, 0), (40, 7)])),
+            (TopicPartition::new("t", 1), VecDeque::from([(99, 3), (30, 4)])),
         ]);
         let starts = |count| Vec::from_iter(newest(tails.clone(), count).into_values());
         assert_eq!(starts(1), [7]);

@@ -14,6 +14,7 @@ use config::keys::topic::YEOUL_GROWTH_STEPS;
 use formats::decoder::{Decoded, Decoder, Part};
 use formats::remote::Client;
 use formats::topic::{add_key_versions, outline};
+use protocol::TopicPartition;
 use protocol::messages::{GetValueRequest, GetValueResponse};
 use protocol::records::Header;
 use tokio::time::timeout;
@@ -291,7 +292,8 @@ async fn newest_ranges(
     share: fn(i64) -> i64,
 ) -> Result<(Ranges, Ranges, bool), ClientError> {
     let partitions = cluster.partitions(topic, false).await?;
-    let all = |spec: OffsetSpec| Vec::from_iter(partitions.iter().map(|it| ((topic.to_owned(), it.partition), spec)));
+    let all =
+        |spec: OffsetSpec| Vec::from_iter(partitions.iter().map(|it| (TopicPartition::new(topic, it.partition), spec)));
     let starts = cluster.list_offsets(all(OffsetSpec::Earliest), false).await?;
     let stable_ends = cluster.list_offsets(all(OffsetSpec::Latest), true).await?;
     let ends = cluster.list_offsets(all(OffsetSpec::Latest), false).await?;

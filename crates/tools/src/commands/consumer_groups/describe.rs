@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use client::{CommittedOffset, DescribedGroup, DescribedMember, LastRebalance, TopicPartition};
+use client::{CommittedOffset, DescribedGroup, DescribedMember, LastRebalance};
+use protocol::TopicPartition;
 use serde_json::{Value, json};
 
 use crate::terminal::columns::{DEFAULT_WIDTH, MISSING, line, or_missing, width};
@@ -84,7 +85,7 @@ pub fn state_message(group: &DescribedGroup) -> Option<StateMessage> {
 pub fn offsets_table(group: &str, rows: &[Progress], verbose: bool, with_ages: bool) -> Vec<String> {
     let readers = || rows.iter().filter_map(|row| row.reader.as_ref());
     let group_width = width([group].into_iter(), DEFAULT_WIDTH);
-    let topic_width = width(rows.iter().map(|row| row.partition.0.as_str()), DEFAULT_WIDTH);
+    let topic_width = width(rows.iter().map(|row| &*row.partition.topic), DEFAULT_WIDTH);
     let member_width = width(readers().map(|reader| reader.0.as_str()), DEFAULT_WIDTH);
     let host_width = width(readers().map(|reader| reader.1.as_str()), DEFAULT_WIDTH);
 
@@ -122,8 +123,8 @@ pub fn offsets_table(group: &str, rows: &[Progress], verbose: bool, with_ages: b
         };
         row([
             group,
-            &progress.partition.0,
-            &progress.partition.1.to_string(),
+            &progress.partition.topic,
+            &progress.partition.partition.to_string(),
             &or_missing(progress.committed.and_then(|committed| committed.leader_epoch)),
             &or_missing(progress.committed.map(|committed| committed.offset)),
             &or_missing(progress.end),
@@ -142,8 +143,8 @@ pub fn offsets_json(group: &str, row: &Progress) -> Value {
     let reader = row.reader.as_ref();
     json!({
         "group": group,
-        "topic": row.partition.0,
-        "partition": row.partition.1,
+        "topic": row.partition.topic,
+        "partition": row.partition.partition,
         "leaderEpoch": row.committed.and_then(|committed| committed.leader_epoch),
         "currentOffset": row.committed.map(|committed| committed.offset),
         "logEndOffset": row.end,
@@ -230,7 +231,7 @@ pub fn members_table(group: &DescribedGroup, verbose: bool) -> Vec<String> {
 /// Formats partitions as `topic:0,1;other:2`.
 pub fn assignment(partitions: &[TopicPartition]) -> String {
     let mut topics: BTreeMap<&str, BTreeSet<i32>> = BTreeMap::new();
-    for (topic, partition) in partitions {
+    for TopicPartition { topic, partition } in partitions {
         topics.entry(topic).or_default().insert(*partition);
     }
     let topic = |(name, partitions): (&str, BTreeSet<i32>)| {
@@ -244,7 +245,7 @@ pub fn assignment(partitions: &[TopicPartition]) -> String {
 
 /// Returns partitions as JSON.
 pub fn partitions_json(partitions: &[TopicPartition]) -> Value {
-    partitions.iter().map(|(topic, partition)| json!({"topic": topic, "partition": partition})).collect()
+    partitions.iter().map(|it| json!({"topic": it.topic, "partition": it.partition})).collect()
 }
 
 /// Returns the members as JSON.
@@ -336,7 +337,7 @@ mod tests {
     use super::*;
 
     fn topic_partition(topic: &str, partition: i32) -> TopicPartition {
-        (topic.to_owned(), partition)
+        TopicPartition::new(topic, partition)
     }
 
     fn member(id: &str, assigned: &[TopicPartition]) -> DescribedMember {

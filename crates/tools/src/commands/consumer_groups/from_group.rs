@@ -47,7 +47,7 @@ impl FromGroup {
         let name = shell_word(source);
 
         let mut topics: Vec<_> =
-            committed.keys().map(|(topic, _)| TopicChoice { topic: topic.clone(), partitions: None }).collect();
+            committed.keys().map(|it| TopicChoice { topic: it.topic.to_string(), partitions: None }).collect();
         topics.dedup();
         if topics.is_empty() {
             return Err(Failure::Failed(format!(

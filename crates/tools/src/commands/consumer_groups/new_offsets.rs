@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use client::{ClientError, Cluster, OffsetSpec, TopicPartition};
-use protocol::ErrorCode;
+use client::{ClientError, Cluster, OffsetSpec};
+use protocol::{ErrorCode, TopicPartition};
 
 use super::reset::{self, Goal, PartitionOffsets, Scenario, Target, TopicChoice};
 use crate::java::order::{name_hash, sort_as_java_map};
@@ -29,7 +29,7 @@ pub async fn warn_of_metadata(
 ) -> Result<(), ClientError> {
     let committed = cluster.group_offsets(group).await?;
     let found = partitions.into_iter().find(|it| committed.get(*it).is_some_and(|commit| commit.has_metadata));
-    if let Some((topic, partition)) = found {
+    if let Some(TopicPartition { topic, partition }) = found {
         say(format_args!(
             "Warning: the commit of {topic}:{partition} has metadata, and the new commit has none. A consumer that lists its finished records there processes them again."
         ));
@@ -122,7 +122,8 @@ fn print_moves(targets: &[(TopicPartition, Target)], committed: &Offsets) {
 }
 
 /// Prints a warning if the new offset differs from the requested one.
-fn warn_of_adjustment((topic, partition): &TopicPartition, target: &Target, report: &Report) -> Result<(), Failure> {
+fn warn_of_adjustment(tp: &TopicPartition, target: &Target, report: &Report) -> Result<(), Failure> {
+    let TopicPartition { topic, partition } = tp;
     match target {
         Target::At(_) => {}
         Target::NoRecordSince(_) => report.remark(format_args!(
@@ -188,7 +189,7 @@ pub async fn all_offsets(
                 offsets.insert(partition, found.offset);
             }
             Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {
-                missing.push(format!("{}-{}", partition.0, partition.1));
+                missing.push(partition.to_string());
             }
             Err(error) => return Err(error.into()),
         }
@@ -216,7 +217,7 @@ pub async fn partitions(cluster: &mut Cluster, topics: &[TopicChoice]) -> Result
             Some(numbers) => numbers.clone(),
             None => all_partitions(cluster, topic).await?,
         };
-        selected.extend(numbers.into_iter().map(|number| (topic.clone(), number)));
+        selected.extend(numbers.into_iter().map(|number| TopicPartition::new(topic.as_str(), number)));
     }
     Ok(selected)
 }

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use client::TopicPartition;
 pub use client::reset::{PartitionOffsets, Scenario, Target};
+use protocol::TopicPartition;
 use serde_json::{Value, json};
 
 use crate::java::order::{DEFAULT_CAPACITY, name_hash, partition_hash, sort_as_java_map};
@@ -27,9 +27,8 @@ pub enum Goal {
 /// Kafka's message if a group without a committed offset is shifted.
 pub fn target(scenario: Scenario, partition: &TopicPartition, known: PartitionOffsets) -> Result<Target, Failure> {
     known.target(scenario).ok_or_else(|| {
-        let (topic, partition) = partition;
         Failure::Usage(format!(
-            "Cannot shift offset for partition {topic}-{partition} since there is no current committed offset"
+            "Cannot shift offset for partition {partition} since there is no current committed offset"
         ))
     })
 }
@@ -93,7 +92,7 @@ impl FilePlan {
                 _ => return Err(invalid()),
             };
 
-            let partition = (topic.clone(), partition.trim().parse().map_err(|_| invalid())?);
+            let partition = TopicPartition::new(topic.as_str(), partition.trim().parse().map_err(|_| invalid())?);
             let offset: i64 = offset.trim().parse().map_err(|_| invalid())?;
             if offset < 0 {
                 return Err("Invalid negative offset".to_owned());
@@ -150,7 +149,7 @@ impl Plan {
     /// Formats the plan as a table.
     pub fn lines(&self) -> Vec<String> {
         let group_width = width(self.groups.iter().map(|(group, _)| group.as_str()), DEFAULT_WIDTH);
-        let topic_width = width(self.rows().map(|(_, partition, _)| partition.0.as_str()), DEFAULT_WIDTH);
+        let topic_width = width(self.rows().map(|(_, partition, _)| &*partition.topic), DEFAULT_WIDTH);
         self.lines_with_widths([group_width, topic_width, 0])
     }
 
@@ -162,22 +161,26 @@ impl Plan {
         let title = (!self.groups.is_empty()).then(|| row("GROUP", "TOPIC", "PARTITION", "NEW-OFFSET"));
         let rows = self
             .rows()
-            .map(|(group, (topic, partition), offset)| row(group, topic, &partition.to_string(), &offset.to_string()));
+            .map(|(group, tp, offset)| row(group, &tp.topic, &tp.partition.to_string(), &offset.to_string()));
         title.into_iter().chain(rows).collect()
     }
 
     /// Formats the plan as lines for [`FilePlan::parse`].
     pub fn csv(&self, with_groups: bool) -> String {
-        let row = |(group, (topic, partition), offset): (&str, &TopicPartition, i64)| {
+        let row = |(group, tp, offset): (&str, &TopicPartition, i64)| {
             let group = if with_groups { format!("{},", cell(group)) } else { String::new() };
-            format!("{group}{},{partition},{offset}\n", cell(topic))
+            format!("{group}{},{},{offset}\n", cell(&tp.topic), tp.partition)
         };
         self.rows().map(row).collect()
     }
 
     /// Returns the plan as JSON.
     pub fn json(&self) -> Value {
-        let row = |(group, (topic, partition), offset): (&str, &TopicPartition, i64)| json!({"group": group, "topic": topic, "partition": partition, "newOffset": offset});
+        let row = |(group, tp, offset): (&str, &TopicPartition, i64)| {
+            json!({
+                "group": group, "topic": tp.topic, "partition": tp.partition, "newOffset": offset,
+            })
+        };
         self.rows().map(row).collect()
     }
 }
@@ -200,7 +203,7 @@ fn cell(text: &str) -> String {
 /// Sorts entries by partition in the order of Kafka's tool.
 pub fn sort_by_partition<T>(entries: &mut [T], partition_of: impl Fn(&T) -> &TopicPartition) {
     sort_as_java_map(entries, DEFAULT_CAPACITY, |entry| {
-        let (topic, partition) = partition_of(entry);
+        let TopicPartition { topic, partition } = partition_of(entry);
         partition_hash(topic, *partition)
     });
 }
@@ -210,7 +213,7 @@ mod tests {
     use super::*;
 
     fn topic_partition(topic: &str, partition: i32) -> TopicPartition {
-        (topic.to_owned(), partition)
+        TopicPartition::new(topic, partition)
     }
 
     #[test]

@@ -12,10 +12,10 @@ use std::io::Write;
 use std::time::Duration;
 
 use clap::Args;
-use client::{ClientError, Cluster, DescribedGroup, OffsetSpec, TopicPartition};
+use client::{ClientError, Cluster, DescribedGroup, OffsetSpec};
 use config::shell_word;
 use coordinator::SKIP_MEMBER_ID;
-use protocol::ErrorCode;
+use protocol::{ErrorCode, TopicPartition};
 use tokio::time::{Instant, sleep};
 
 use self::copy::SaveTopic;
@@ -210,9 +210,9 @@ pub async fn run(skip: &Skip, general: &General, out: &mut impl Write) -> Result
 
 fn table(skip: &Skip, ranges: &[Range]) -> Table {
     let mut table = Table::new(&["GROUP", "TOPIC", "PARTITION", "CURRENT-OFFSET", "NEW-OFFSET", "RECORDS"]);
-    for Range { partition: (topic, number), committed, end, records, .. } in ranges {
+    for Range { partition: TopicPartition { topic, partition: number }, committed, end, records, .. } in ranges {
         let group = skip.group.as_str();
-        let topic = topic.as_str();
+        let topic = &**topic;
         table.add([
             group.into(),
             topic.into(),

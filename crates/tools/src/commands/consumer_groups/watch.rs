@@ -50,7 +50,7 @@ pub struct Row<'a> {
 /// Formats the table with its title.
 pub fn table(rows: &[Row<'_>]) -> Vec<String> {
     let group_width = width(rows.iter().map(|row| row.group), DEFAULT_WIDTH);
-    let topic_width = width(rows.iter().map(|row| row.now.partition.0.as_str()), DEFAULT_WIDTH);
+    let topic_width = width(rows.iter().map(|row| &*row.now.partition.topic), DEFAULT_WIDTH);
     let of = |cells: [&str; 7]| {
         let [group, topic, partition, lag, arriving, consumed, caught_up] = cells;
         line(&[
@@ -69,8 +69,8 @@ pub fn table(rows: &[Row<'_>]) -> Vec<String> {
         let rate = |rate: f64| format!("{rate:.1}");
         of([
             row.group,
-            &row.now.partition.0,
-            &row.now.partition.1.to_string(),
+            &row.now.partition.topic,
+            &row.now.partition.partition.to_string(),
             &or_missing(row.now.lag()),
             &or_missing(row.rates.map(|rates| rate(rates.arriving))),
             &or_missing(row.rates.map(|rates| rate(rates.consumed))),
@@ -85,8 +85,8 @@ pub fn json(rows: &[Row<'_>]) -> Value {
     let row = |row: &Row<'_>| {
         json!({
             "group": row.group,
-            "topic": row.now.partition.0,
-            "partition": row.now.partition.1,
+            "topic": row.now.partition.topic,
+            "partition": row.now.partition.partition,
             "lag": row.now.lag(),
             "arrivingPerSecond": row.rates.map(|rates| rates.arriving),
             "consumedPerSecond": row.rates.map(|rates| rates.consumed),
@@ -99,12 +99,13 @@ pub fn json(rows: &[Row<'_>]) -> Value {
 #[cfg(test)]
 mod tests {
     use client::CommittedOffset;
+    use protocol::TopicPartition;
 
     use super::*;
 
     fn progress(committed: i64, end: i64) -> Progress {
         Progress {
-            partition: ("t".to_owned(), 0),
+            partition: TopicPartition::new("t", 0),
             committed: Some(CommittedOffset { offset: committed, leader_epoch: None, has_metadata: false }),
             end: Some(end),
             ..Progress::default()

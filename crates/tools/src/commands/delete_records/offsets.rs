@@ -1,6 +1,6 @@
 //! Parses the JSON file of `--offset-json-file`.
 
-use client::TopicPartition;
+use protocol::TopicPartition;
 use serde_json::Value;
 
 use crate::json_fields::{array, duplicates, field, integer, long, string, versioned};
@@ -14,18 +14,18 @@ pub fn parse(text: &str) -> Result<Vec<(TopicPartition, i64)>, String> {
     let partitions = array(file.get("partitions").ok_or("Missing partitions field")?)?;
     let offsets = partitions.iter().map(offset).collect::<Result<Vec<_>, _>>()?;
 
-    let duplicate = duplicates(offsets.iter().map(|((topic, partition), _)| (topic, *partition)));
+    let duplicate = duplicates(offsets.iter().map(|(partition, _)| partition));
     if duplicate.is_empty() {
         return Ok(offsets);
     }
-    let duplicate: Vec<String> = duplicate.iter().map(|(topic, partition)| format!("{topic}-{partition}")).collect();
+    let duplicate: Vec<String> = duplicate.iter().map(ToString::to_string).collect();
     Err(format!("Offset json file contains duplicate topic partitions: {}", duplicate.join(",")))
 }
 
 fn offset(entry: &Value) -> Result<(TopicPartition, i64), String> {
     let topic = string(field(entry, "topic")?)?;
     let partition = integer(field(entry, "partition")?)?;
-    Ok(((topic, partition), long(field(entry, "offset")?)?))
+    Ok((TopicPartition::new(topic, partition), long(field(entry, "offset")?)?))
 }
 
 #[cfg(test)]
@@ -35,7 +35,7 @@ mod tests {
     #[test]
     fn a_file_names_partitions_and_offsets() {
         let text = r#"{"partitions": [{"topic": "t", "partition": 1, "offset": -1}], "version": 1}"#;
-        assert_eq!(parse(text), Ok(vec![(("t".to_owned(), 1), -1)]));
+        assert_eq!(parse(text), Ok(vec![(TopicPartition::new("t", 1), -1)]));
         assert_eq!(parse(r#"{"partitions": []}"#), Ok(Vec::new()));
     }
 

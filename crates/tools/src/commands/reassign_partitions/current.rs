@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use client::{ClientError, Cluster, Replica, TopicPartition};
-use protocol::{ApiError, ErrorCode};
+use client::{ClientError, Cluster, Replica};
+use protocol::{ApiError, ErrorCode, TopicPartition};
 
 use super::exception;
-use crate::reassignment::plan::{Replicas, joined, named};
+use crate::reassignment::plan::{Replicas, joined};
 use crate::terminal::failure::Failure;
 
 /// The partitions of some topics.
@@ -40,7 +40,7 @@ impl Current {
             }
 
             let replicas = topic.partitions.into_iter();
-            let placed = replicas.map(|it| ((name.clone(), it.partition_index), it.replica_nodes));
+            let placed = replicas.map(|it| (TopicPartition::new(name.as_str(), it.partition_index), it.replica_nodes));
             current.replicas.extend(placed);
         }
         Ok(current)
@@ -51,7 +51,7 @@ impl Current {
         cluster: &mut Cluster,
         partitions: &BTreeSet<TopicPartition>,
     ) -> Result<Current, Failure> {
-        let topics = partitions.iter().map(|(topic, _)| topic.clone()).collect();
+        let topics = partitions.iter().map(|it| it.topic.to_string()).collect();
         let mut current = Current::of_topics(cluster, topics).await?;
         current.replicas.retain(|partition, _| partitions.contains(partition));
         Ok(current)
@@ -69,7 +69,7 @@ impl Current {
     pub fn with_all_of(self, partitions: &BTreeSet<TopicPartition>) -> Result<Current, Failure> {
         let current = self.with_all_topics()?;
         let missing = partitions.iter().filter(|partition| !current.replicas.contains_key(*partition));
-        let missing = joined(missing.map(named), ", ");
+        let missing = joined(missing, ", ");
         if !missing.is_empty() {
             return Err(not_found(format!("Unable to find partition: {missing}")));
         }

@@ -5,13 +5,13 @@ use std::io::Write;
 use std::time::Duration;
 
 use client::{ByPartition, Cluster, ConfigResource, ConfigResourceType, Replica};
-use protocol::ErrorCode;
+use protocol::{ErrorCode, TopicPartition};
 use tokio::time::{Instant, sleep};
 
 use super::arguments::ReassignPartitionsArgs;
 use super::current::Current;
 use super::{exception, fail, live, plural};
-use crate::reassignment::plan::{self, Plan, Replicas, joined, named};
+use crate::reassignment::plan::{self, Plan, Replicas, joined};
 use crate::reassignment::throttle::{self, Move};
 use crate::terminal::failure::Failure;
 
@@ -85,20 +85,20 @@ fn print_result(outcome: &ByPartition<()>, out: &mut impl Write) -> Result<(), F
     }
 
     let count = outcome.len();
-    let names = joined(outcome.keys().map(named), ",");
+    let names = joined(outcome.keys(), ",");
     Ok(writeln!(out, "Successfully started partition reassignment{} for {names}", plural(count))?)
 }
 
 /// Returns a line for each partition with an error.
 pub fn failures(outcome: &ByPartition<()>) -> Vec<String> {
     let failures = outcome.iter().filter_map(|(partition, result)| Some((partition, result.as_ref().err()?)));
-    failures.map(|(partition, error)| format!("{}: {error}", named(partition))).collect()
+    failures.map(|(partition, error)| format!("{partition}: {error}")).collect()
 }
 
 /// Sets the configs that throttle the replication.
 async fn throttle_partitions(
     cluster: &mut Cluster,
-    moves: &BTreeMap<client::TopicPartition, Move>,
+    moves: &BTreeMap<TopicPartition, Move>,
     bytes: i64,
     out: &mut impl Write,
 ) -> Result<(), Failure> {
@@ -146,10 +146,10 @@ pub async fn move_replicas(
             match result {
                 Ok(()) => {
                     let Some(path) = pending.remove(&replica) else { continue };
-                    let Replica { broker, partition: (topic, partition) } = replica;
+                    let Replica { broker, partition } = replica;
                     writeln!(
                         out,
-                        "Successfully started moving log directory to {path} for replica {topic}-{partition} with broker {broker} "
+                        "Successfully started moving log directory to {path} for replica {partition} with broker {broker} "
                     )?;
                 }
                 Err(error) if error.code() == Some(ErrorCode::ReplicaNotAvailable) => {}

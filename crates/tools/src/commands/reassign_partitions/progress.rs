@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use client::{PartitionReassignment, Replica, ReplicaLogDirs, TopicPartition};
+use client::{PartitionReassignment, Replica, ReplicaLogDirs};
+use protocol::TopicPartition;
 
-use crate::reassignment::plan::{Replicas, joined, named};
+use crate::reassignment::plan::{Replicas, joined};
 
 /// Lists the active reassignments.
 pub fn ongoing(reassignments: &BTreeMap<TopicPartition, PartitionReassignment>) -> Vec<String> {
@@ -17,7 +18,6 @@ pub fn ongoing(reassignments: &BTreeMap<TopicPartition, PartitionReassignment>) 
         _ => format!(" {label}: {}.", joined(brokers, ",")),
     };
     let line = |(partition, known): (&TopicPartition, &PartitionReassignment)| {
-        let partition = named(partition);
         let replicas = joined(&known.replicas, ",");
         let adding = some("adding", &known.adding_replicas);
         format!("{partition}: replicas: {replicas}.{adding}{}", some("removing", &known.removing_replicas))
@@ -33,14 +33,13 @@ pub fn of_partitions(
     current: &Replicas,
 ) -> Vec<String> {
     let line = |(partition, target): (&TopicPartition, &Vec<i32>)| {
-        let name = named(partition);
         if ongoing.contains_key(partition) {
-            return format!("Reassignment of partition {name} is still in progress.");
+            return format!("Reassignment of partition {partition} is still in progress.");
         }
         match current.get(partition).map_or(&[][..], Vec::as_slice) {
-            current if current == target => format!("Reassignment of partition {name} is completed."),
+            current if current == target => format!("Reassignment of partition {partition} is completed."),
             current => format!(
-                "There is no active reassignment of partition {name}, but replica set is {} rather than {}.",
+                "There is no active reassignment of partition {partition}, but replica set is {} rather than {}.",
                 joined(current, ","),
                 joined(target, ",")
             ),
@@ -63,7 +62,7 @@ pub fn of_replicas(requested: &BTreeMap<Replica, String>, found: &BTreeMap<Repli
 }
 
 fn of_replica(replica: &Replica, target: &str, found: &ReplicaLogDirs) -> String {
-    let partition = named(&replica.partition);
+    let partition = &replica.partition;
     let broker = replica.broker;
     match (found.current.as_deref(), found.future.as_deref()) {
         (None, _) => format!(
@@ -90,7 +89,7 @@ mod tests {
     use super::*;
 
     fn topic_partition(partition: i32) -> TopicPartition {
-        ("t".to_owned(), partition)
+        TopicPartition::new("t", partition)
     }
 
     fn reassignment(replicas: &[i32], adding: &[i32], removing: &[i32]) -> PartitionReassignment {

@@ -3,14 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 
-use client::{Cluster, ConfigResource, ConfigResourceType, Replica, TopicPartition};
+use client::{Cluster, ConfigResource, ConfigResourceType, Replica};
+use protocol::TopicPartition;
 
 use super::arguments::ReassignPartitionsArgs;
 use super::current::Current;
 use super::execute::{failures, move_replicas};
 use super::{exception, fail, live, plural, progress, write_lines};
 use crate::java::order::{DEFAULT_CAPACITY, name_hash, sort_as_java_map};
-use crate::reassignment::plan::{Plan, joined, named};
+use crate::reassignment::plan::{Plan, joined};
 use crate::reassignment::throttle;
 use crate::terminal::failure::Failure;
 
@@ -74,7 +75,7 @@ async fn cancel_reassignments(
     }
 
     let s = plural(partitions.len());
-    let names = joined(partitions.iter().map(named), ",");
+    let names = joined(&partitions, ",");
     Ok(writeln!(out, "Successfully cancelled partition reassignment{s} for: {names}")?)
 }
 
@@ -101,7 +102,7 @@ async fn clear_throttles(cluster: &mut Cluster, plan: &Plan, out: &mut impl Writ
         delete(cluster, ConfigResourceType::Broker, id.to_string(), &throttle::BROKER_CONFIGS).await?;
     }
 
-    let topics: BTreeSet<String> = plan.topic_partitions().into_iter().map(|(topic, _)| topic).collect();
+    let topics: BTreeSet<String> = plan.topic_partitions().into_iter().map(|it| it.topic.to_string()).collect();
     let mut topics: Vec<String> = topics.into_iter().collect();
     sort_as_java_map(&mut topics, DEFAULT_CAPACITY, |topic| name_hash(topic));
     writeln!(out, "Clearing topic-level throttles on topic{} {}", plural(topics.len()), topics.join(","))?;

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use client::{DescribedGroup, DescribedMember, SharePartitionOffset, TopicPartition};
+use client::{DescribedGroup, DescribedMember, SharePartitionOffset};
+use protocol::TopicPartition;
 use serde_json::{Value, json};
 
 use crate::commands::consumer_groups::describe::{assignment, partitions_json};
@@ -24,19 +25,19 @@ pub fn offsets(group: &str, offsets: &Offsets, verbose: bool) -> Vec<String> {
         Column::fixed("START-OFFSET", 13),
         Column::fixed("LAG", 0),
     ];
-    let rows = offsets.iter().map(|((topic, partition), it)| {
+    let rows = offsets.iter().map(|(tp, it)| {
         let epoch = or_missing(it.leader_epoch);
         let start = or_missing(it.start_offset);
-        [group.to_owned(), topic.clone(), partition.to_string(), epoch, start, or_missing(it.lag)]
+        [group.to_owned(), tp.topic.to_string(), tp.partition.to_string(), epoch, start, or_missing(it.lag)]
     });
     table(columns, rows)
 }
 
 /// Returns a row for each partition.
 pub fn offsets_json(group: &str, offsets: &Offsets) -> Vec<Value> {
-    let row = |((topic, partition), it): (&TopicPartition, &SharePartitionOffset)| {
+    let row = |(tp, it): (&TopicPartition, &SharePartitionOffset)| {
         json!({
-            "group": group, "topic": topic, "partition": partition,
+            "group": group, "topic": tp.topic, "partition": tp.partition,
             "leaderEpoch": it.leader_epoch, "startOffset": it.start_offset, "lag": it.lag,
         })
     };
@@ -119,8 +120,10 @@ mod tests {
     #[test]
     fn the_table_of_offsets_equals_that_of_apache_kafka() {
         let started = SharePartitionOffset { start_offset: Some(3), leader_epoch: Some(0), lag: Some(7) };
-        let all =
-            Offsets::from([(("t".to_owned(), 0), started), (("t".to_owned(), 1), SharePartitionOffset::default())]);
+        let all = Offsets::from([
+            (TopicPartition::new("t", 0), started),
+            (TopicPartition::new("t", 1), SharePartitionOffset::default()),
+        ]);
         assert_eq!(
             offsets("g", &all, false),
             [

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use client::TopicPartition;
+use protocol::TopicPartition;
 
 use crate::commands::consumer_groups::reset::{Goal, PartitionOffsets, Scenario, Target};
 use crate::java::order::{DEFAULT_CAPACITY, partition_hash, sort_as_java_map};
@@ -48,16 +48,12 @@ pub fn wanted(
 
     let from_file = |partition: TopicPartition| match lines.remove(&partition) {
         Some(offset) => Ok((partition, Scenario::ToOffset(offset))),
-        None => {
-            Err(format!("The file of --from-file has no offset for the partition {}-{}.", partition.0, partition.1))
-        }
+        None => Err(format!("The file of --from-file has no offset for the partition {partition}.")),
     };
     let wanted = partitions.into_iter().map(from_file).collect::<Result<_, _>>()?;
 
     match lines.into_keys().next() {
-        Some((topic, partition)) => {
-            Err(format!("The partition {topic}-{partition} of --from-file is not in --input-topics."))
-        }
+        Some(partition) => Err(format!("The partition {partition} of --from-file is not in --input-topics.")),
         None => Ok(wanted),
     }
 }
@@ -75,7 +71,7 @@ pub fn determine(
     for (partition, scenario) in wanted {
         let (offset, warning) =
             position(&partition, scenario, known.get(&partition).copied().unwrap_or_default(), starts_early);
-        warnings.push((partition_hash(&partition.0, partition.1), warning));
+        warnings.push((partition_hash(&partition.topic, partition.partition), warning));
         offsets.push((partition, offset));
     }
 
@@ -86,7 +82,7 @@ pub fn determine(
 }
 
 fn position(
-    (topic, partition): &TopicPartition,
+    TopicPartition { topic, partition }: &TopicPartition,
     scenario: Scenario,
     known: PartitionOffsets,
     starts_early: bool,
@@ -123,7 +119,7 @@ mod tests {
     use crate::commands::consumer_groups::reset::FilePlan;
 
     fn partition(number: i32) -> TopicPartition {
-        ("t".to_owned(), number)
+        TopicPartition::new("t", number)
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! Formats the offsets, the members and the state of a streams group, as Kafka's tables or as JSON. Pure.
 
-use client::{CommittedOffset, Coordinator, LastRebalance, TopicPartition};
+use client::{CommittedOffset, Coordinator, LastRebalance};
+use protocol::TopicPartition;
 use protocol::messages::streams_group_describe_response::{Assignment, DescribedGroup, Member, TaskIds};
 use serde_json::{Value, json};
 
@@ -39,8 +40,8 @@ pub fn offsets(group: &str, rows: &[Progress], verbose: bool) -> Vec<String> {
     let row = |it: &Progress| {
         [
             group.to_owned(),
-            it.partition.0.clone(),
-            it.partition.1.to_string(),
+            it.partition.topic.to_string(),
+            it.partition.partition.to_string(),
             or_missing(it.committed.map(|committed| committed.offset)),
             or_missing(it.committed.and_then(|committed| committed.leader_epoch)),
             it.end.to_string(),
@@ -54,7 +55,7 @@ pub fn offsets(group: &str, rows: &[Progress], verbose: bool) -> Vec<String> {
 pub fn offsets_json(group: &str, rows: &[Progress]) -> Vec<Value> {
     let row = |it: &Progress| {
         json!({
-            "group": group, "topic": it.partition.0, "partition": it.partition.1,
+            "group": group, "topic": it.partition.topic, "partition": it.partition.partition,
             "currentOffset": it.committed.map(|committed| committed.offset),
             "leaderEpoch": it.committed.and_then(|committed| committed.leader_epoch),
             "logEndOffset": it.end, "lag": it.lag(),

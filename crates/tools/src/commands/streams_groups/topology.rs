@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use client::TopicPartition;
+use protocol::TopicPartition;
 use protocol::messages::streams_group_describe_response::{DescribedGroup, Subtopology};
 
 /// The ends of the names that Kafka Streams gives to its internal topics.
@@ -39,7 +39,7 @@ pub fn active_partitions(group: &DescribedGroup) -> Vec<TopicPartition> {
         };
         let repartitioned = subtopology.repartition_source_topics.iter().map(|topic| &topic.name);
         for topic in subtopology.source_topics.iter().chain(repartitioned) {
-            partitions.extend(tasks.partitions.iter().map(|partition| (topic.clone(), *partition)));
+            partitions.extend(tasks.partitions.iter().map(|partition| TopicPartition::new(topic.as_str(), *partition)));
         }
     }
     partitions

@@ -133,11 +133,11 @@ async fn streams_inputs(
             if !is_streams_application(id, &described.assignor, topics.iter().map(String::as_str)) {
                 return Ok(Vec::new());
             }
-            described.members.into_iter().flat_map(|member| member.assigned).map(|(topic, _)| topic).collect()
+            described.members.into_iter().flat_map(|member| member.assigned).map(|it| it.topic.to_string()).collect()
         }
         _ => return Ok(Vec::new()),
     };
 
-    inputs.extend(cluster.group_offsets(id).await?.into_keys().map(|(topic, _)| topic));
+    inputs.extend(cluster.group_offsets(id).await?.into_keys().map(|it| it.topic.to_string()));
     Ok(inputs)
 }

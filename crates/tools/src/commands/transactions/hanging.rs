@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Args;
-use client::{Cluster, DescribedProducer, TopicPartition, TransactionFilter};
-use protocol::ErrorCode;
+use client::{Cluster, DescribedProducer, TransactionFilter};
+use protocol::{ErrorCode, TopicPartition};
 use serde_json::json;
 
 use super::messages::{failed, of_producers};
@@ -88,7 +88,7 @@ pub async fn find(cluster: &mut Cluster, args: &HangingArgs) -> Result<String, F
 /// Returns the partitions to search.
 async fn partitions(cluster: &mut Cluster, args: &HangingArgs) -> Result<Vec<TopicPartition>, Failure> {
     if let (Some(topic), Some(partition)) = (&args.topic, args.partition) {
-        return Ok(vec![(topic.clone(), partition)]);
+        return Ok(vec![TopicPartition::new(topic.as_str(), partition)]);
     }
 
     let topics = match &args.topic {
@@ -104,7 +104,7 @@ async fn partitions(cluster: &mut Cluster, args: &HangingArgs) -> Result<Vec<Top
         for topic in described {
             let is_selected = |replicas: &[i32]| args.broker_id.is_none_or(|broker| replicas.contains(&broker));
             let selected = topic.partitions.iter().filter(|it| is_selected(&it.replicas));
-            partitions.extend(selected.map(|it| (topic.name.clone(), it.partition)));
+            partitions.extend(selected.map(|it| TopicPartition::new(topic.name.as_str(), it.partition)));
         }
     }
     Ok(partitions)
@@ -124,7 +124,7 @@ fn overdue(
 ) -> Vec<OpenTransaction> {
     let mut found: Vec<(TopicPartition, Vec<DescribedProducer>)> = found.into_iter().collect();
     let count = found.len();
-    sort_as_java_map(&mut found, count, |((topic, partition), _)| partition_hash(topic, *partition));
+    sort_as_java_map(&mut found, count, |(tp, _)| partition_hash(&tp.topic, tp.partition));
 
     let is_overdue = |producer: &DescribedProducer| {
         transaction_start(producer).is_some() && now_ms.saturating_sub(producer.last_timestamp) > timeout_ms
@@ -188,7 +188,7 @@ fn table(hanging: &[OpenTransaction], now_ms: i64) -> Table {
         "LastTimestamp",
         "Duration(min)",
     ]);
-    for OpenTransaction { partition: (topic, partition), producer } in hanging {
+    for OpenTransaction { partition: TopicPartition { topic, partition }, producer } in hanging {
         table.add([
             json!(topic),
             json!(partition),
@@ -208,7 +208,7 @@ mod tests {
     use super::*;
 
     fn topic_partition(partition: i32) -> TopicPartition {
-        ("orders".to_owned(), partition)
+        TopicPartition::new("orders", partition)
     }
 
     fn producer(producer_id: i64, current_txn_start_offset: i64, last_timestamp: i64) -> DescribedProducer {

@@ -1,7 +1,7 @@
 //! The error messages of Kafka's tool. Pure.
 
-use client::{AbortSpec, ClientError, TopicPartition};
-use protocol::ErrorCode;
+use client::{AbortSpec, ClientError};
+use protocol::{ErrorCode, TopicPartition};
 
 use crate::terminal::failure::Failure;
 
@@ -42,12 +42,12 @@ pub fn of_describe(id: &str, error: &ClientError) -> String {
 }
 
 /// Returns why the producers of a partition could not be described.
-pub fn of_producers((topic, partition): &TopicPartition, broker: Option<i32>, error: &ClientError) -> String {
-    let failure = format!("Failed to describe active producers for partition {topic}-{partition}");
+pub fn of_producers(partition: &TopicPartition, broker: Option<i32>, error: &ClientError) -> String {
+    let failure = format!("Failed to describe active producers for partition {partition}");
     match (error.code(), broker) {
         (Some(ErrorCode::NotLeaderOrFollower), Some(broker)) => format!("{failure} on brokerId {broker}"),
         (Some(ErrorCode::TopicAuthorizationFailed), _) => {
-            format!("{failure} due to authorization failure on topic `{topic}`")
+            format!("{failure} due to authorization failure on topic `{}`", partition.topic)
         }
         // The message about a missing broker or partition is more helpful than "unexpected error".
         (Some(ErrorCode::BrokerNotAvailable | ErrorCode::UnknownTopicOrPartition), _) => error.to_string(),
@@ -58,7 +58,7 @@ pub fn of_producers((topic, partition): &TopicPartition, broker: Option<i32>, er
 
 /// Formats the specification of an abort like Kafka's tool.
 pub fn format_spec(spec: &AbortSpec) -> String {
-    let (topic, partition) = &spec.partition;
+    let TopicPartition { topic, partition } = &spec.partition;
     format!(
         "AbortTransactionSpec(topicPartition={topic}-{partition}, producerId={}, producerEpoch={}, coordinatorEpoch={})",
         spec.producer_id, spec.producer_epoch, spec.coordinator_epoch
@@ -98,7 +98,7 @@ mod tests {
     use super::*;
 
     fn spec() -> AbortSpec {
-        AbortSpec { partition: ("t".to_owned(), 1), producer_id: 5, producer_epoch: 3, coordinator_epoch: 2 }
+        AbortSpec { partition: TopicPartition::new("t", 1), producer_id: 5, producer_epoch: 3, coordinator_epoch: 2 }
     }
 
     #[test]

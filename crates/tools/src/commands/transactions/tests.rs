@@ -1,5 +1,6 @@
 use clap::Parser;
 use client::Coordinator;
+use protocol::TopicPartition;
 
 use super::*;
 
@@ -25,7 +26,7 @@ fn spec(line: &str) -> Result<AbortSpec, Failure> {
 fn abort_needs_a_producer_id_and_both_epochs() {
     assert_eq!(
         spec("--producer-id 5 --producer-epoch 3 --coordinator-epoch -1").unwrap(),
-        AbortSpec { partition: ("t".to_owned(), 1), producer_id: 5, producer_epoch: 3, coordinator_epoch: 0 }
+        AbortSpec { partition: TopicPartition::new("t", 1), producer_id: 5, producer_epoch: 3, coordinator_epoch: 0 }
     );
     let missing = |name: &str| Err(Failure::Failed(format!("Missing required argument --{name}")));
     assert_eq!(spec("--producer-id 5 --coordinator-epoch 1"), missing("producer-epoch"));
@@ -60,7 +61,7 @@ fn an_empty_transaction_has_no_start_and_no_duration() {
     assert!(table.text().contains("\tNone                         \tNone                 \t               \t"));
     let json = table.json();
     assert_eq!((&json[0]["transactionDurationMs"], &json[0]["topicPartitions"]), (&Value::Null, &json!([])));
-    let topic_partition = |partition| ("tx-b".to_owned(), partition);
+    let topic_partition = |partition| TopicPartition::new("tx-b", partition);
     let partitions = vec![topic_partition(0), topic_partition(1), topic_partition(2)];
     let begun = DescribedTransaction { start_ms: Some(2), partitions, ..described };
     // The output of `kafka-transactions` in Kafka 4.3.1.

@@ -3,7 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use client::{AssignmentChange, Consumer, ConsumerRecord, TopicPartition, Topics};
+use client::{AssignmentChange, Consumer, ConsumerRecord, Topics};
+use protocol::TopicPartition;
 use serde::Serialize;
 use tokio::time::timeout;
 
@@ -202,7 +203,7 @@ pub(super) fn print_record(record: &ConsumerRecord) -> std::io::Result<()> {
 }
 
 fn names(places: &[TopicPartition]) -> Partitions<'_> {
-    let names = places.iter().map(|(topic, partition)| PartitionName { topic, partition: *partition });
+    let names = places.iter().map(|it| PartitionName { topic: &it.topic, partition: it.partition });
     Partitions { partitions: names.collect() }
 }
 

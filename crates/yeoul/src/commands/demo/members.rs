@@ -4,6 +4,7 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use client::{ClientError, Consumer, ConsumerOptions, GroupOptions, Start, Topics};
+use protocol::TopicPartition;
 use tokio::sync::watch;
 use tokio::task::spawn_local;
 use tokio::time::sleep;
@@ -101,7 +102,7 @@ impl Member {
                     consumer.seek(&record.topic, record.partition, record.offset);
                     consumer.commit().await?;
                     // This pauses the partition until the next rebalance.
-                    consumer.unassign(&(record.topic.to_string(), record.partition));
+                    consumer.unassign(&TopicPartition::new(record.topic.clone(), record.partition));
                 }
             }
         }

@@ -12,7 +12,7 @@ use client::erasure::{Kind, RECORDS_MAX, Receipt, Refusal, Scan, Selection, Want
 use client::{ClientError, Cluster, OffsetSpec};
 use host::Host;
 use protocol::messages::{EraseRecordsRequest, FetchRequest, FetchResponse, RestoreTierRequest};
-use protocol::{ErrorCode, Uuid};
+use protocol::{ErrorCode, TopicPartition, Uuid};
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 use yeoul_tools::java::uuid::random_uuid;
@@ -341,7 +341,8 @@ async fn scan(
 }
 
 async fn offset(cluster: &mut Cluster, topic: &str, partition: i32, spec: OffsetSpec) -> Result<i64, ClientError> {
-    let found = cluster.list_offsets(vec![((topic.to_owned(), partition), spec)], false).await?.into_values().next();
+    let found =
+        cluster.list_offsets(vec![(TopicPartition::new(topic, partition), spec)], false).await?.into_values().next();
     Ok(found.ok_or(ClientError::refused(ErrorCode::OffsetNotAvailable))??.offset)
 }
 

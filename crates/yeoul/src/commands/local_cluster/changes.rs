@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use client::TopicPartition;
+use protocol::TopicPartition;
 
 use super::node::{NodeStatus, State, has_majority};
 use super::view::{ClusterView, PartitionView};
@@ -100,9 +100,8 @@ fn of_partitions<'a>(old: &'a ClusterView, new: &'a ClusterView) -> BTreeMap<Par
 
 /// Lists partitions, with the user's topics before internal topics.
 fn names(mut partitions: Vec<&TopicPartition>) -> String {
-    partitions.sort_by_key(|(topic, _)| topic.starts_with("__"));
-    let names: Vec<String> =
-        partitions.iter().take(NAMES_MAX).map(|(topic, index)| format!("{topic}-{index}")).collect();
+    partitions.sort_by_key(|it| it.topic.starts_with("__"));
+    let names: Vec<String> = partitions.iter().take(NAMES_MAX).map(ToString::to_string).collect();
     match partitions.len() - names.len() {
         0 => names.join(", "),
         others => format!("{} and {others} more", names.join(", ")),
@@ -116,8 +115,9 @@ mod tests {
     /// Returns a view of the topic `t`, in which all brokers are in sync and the first broker is the active controller.
     fn view(brokers: &[i32], leaders: &[Option<i32>]) -> ClusterView {
         let ids = || brokers.iter().copied().collect();
-        let partition =
-            |(index, &leader)| (("t".to_owned(), index), PartitionView { leader, replicas: vec![1, 2, 3], isr: ids() });
+        let partition = |(index, &leader)| {
+            (TopicPartition::new("t", index), PartitionView { leader, replicas: vec![1, 2, 3], isr: ids() })
+        };
         let partitions = (0..).zip(leaders).map(partition).collect();
         ClusterView { active_controller: brokers.first().copied(), brokers: ids(), partitions, ..Default::default() }
     }

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
 
-use client::{ClientOptions, Connection, TopicPartition, describe_quorum_request};
-use protocol::Request;
+use client::{ClientOptions, Connection, describe_quorum_request};
 use protocol::messages::{DescribeLogDirsRequest, MetadataRequest, MetadataResponse};
+use protocol::{Request, TopicPartition};
 use tokio::time::timeout;
 
 use super::node::{NodeStatus, State, brokers, has_majority};
@@ -48,7 +48,10 @@ impl ClusterView {
                 let leader = Some(partition.leader_id).filter(|id| *id >= 0);
                 let isr = partition.isr_nodes.into_iter().collect();
                 let view = PartitionView { leader, replicas: partition.replica_nodes, isr };
-                partitions.insert((topic.name.clone().unwrap_or_default(), partition.partition_index), view);
+                partitions.insert(
+                    TopicPartition::new(topic.name.as_deref().unwrap_or_default(), partition.partition_index),
+                    view,
+                );
             }
         }
 

@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use client::{ClientError, Cluster, TopicPartition};
+use client::{ClientError, Cluster};
 use config::keys::topic::{CLEANUP_POLICY, RETENTION_BYTES, RETENTION_MS};
 use plan::{MIB, Workload};
+use protocol::TopicPartition;
 use protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use tokio::time::sleep;
 use yeoul_tools::terminal::failure::Failure;
@@ -41,7 +42,7 @@ pub async fn workload(args: &PlanArgs) -> Result<Workload, Failure> {
     let sampled = waiting("measuring the traffic", sample(cluster, args.sample_seconds)).await;
     let (mut survey, mut rates) =
         sampled.map_err(|error| failed("the size of the logs", &error, "--write instead of --bootstrap-server"))?;
-    survey.partitions.retain(|(topic, _), _| topics.contains(topic));
+    survey.partitions.retain(|partition, _| topics.contains(&*partition.topic));
     rates.retain(|partition, rate| *rate > 0.0 && survey.partitions.contains_key(partition));
 
     let mut workload = layout(&survey, &rates, cluster.options().security.tls().is_some());
@@ -148,17 +149,17 @@ fn read_rate(earlier: &BTreeMap<String, Group>, now: &BTreeMap<String, Group>, r
 
 /// Returns the size that the growing partitions will reach, without replicas.
 async fn kept_bytes(cluster: &mut Cluster, survey: &Survey, rates: &Rates) -> Result<f64, Failure> {
-    let mut topics: Vec<String> = rates.keys().map(|(topic, _)| topic.clone()).collect();
+    let mut topics: Vec<String> = rates.keys().map(|it| it.topic.to_string()).collect();
     topics.dedup();
     let mut settings = BTreeMap::new();
     for names in topics.chunks(TOPICS_PER_REQUEST) {
         let configs = cluster.topic_configs(names).await;
         let configs = configs.map_err(|error| failed("the settings of the topics", &error, "--retention"))?;
-        settings.extend(names.iter().zip(configs));
+        settings.extend(names.iter().map(String::as_str).zip(configs));
     }
 
     let kept = |(partition, rate): (&TopicPartition, &f64)| {
-        let topic = &partition.0;
+        let topic = &*partition.topic;
         let bytes = final_bytes(settings.get(topic).map_or(&[][..], Vec::as_slice), *rate, survey.bytes(partition));
         let advice = "Give a time to plan for, such as --retention 365d";
         bytes.ok_or_else(|| Failure::failed(format_args!("The topic {topic} keeps its records forever. {advice}.")))
@@ -186,7 +187,7 @@ mod tests {
 
     #[test]
     fn only_groups_with_members_or_new_commits_read() {
-        let partition = ("orders".to_owned(), 0);
+        let partition = TopicPartition::new("orders", 0);
         let group = |id: &str, has_members, offset| {
             (id.to_owned(), Group { has_members, offsets: [(partition.clone(), offset)].into() })
         };

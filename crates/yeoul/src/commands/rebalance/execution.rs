@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use client::{ClientError, Cluster, ElectionType, TopicPartition};
-use protocol::ErrorCode;
+use client::{ClientError, Cluster, ElectionType};
+use protocol::{ErrorCode, TopicPartition};
 use tokio::time::sleep;
 use yeoul_tools::terminal::failure::{Failure, say};
 use yeoul_tools::terminal::units::{counted, span};
@@ -90,7 +90,8 @@ impl<'a> Execution<'a> {
         let live = retry(async || live_brokers(self.cluster).await).await?;
         self.schedule.admit(&live);
 
-        let topics = Vec::from_iter(self.schedule.active().map(|it| it.partition.0.clone()).collect::<BTreeSet<_>>());
+        let topics =
+            Vec::from_iter(self.schedule.active().map(|it| it.partition.topic.to_string()).collect::<BTreeSet<_>>());
         let partitions = retry(async || assignments(self.cluster, Some(&topics)).await).await?;
         let mut observation = Observation { live, partitions, ..Observation::default() };
         if is_report_due {

@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use client::TopicPartition;
+use protocol::TopicPartition;
 use rebalancer::{Broker, Partition, Role};
 use serde::Serialize;
-use yeoul_tools::reassignment::plan::{Replicas, named};
+use yeoul_tools::reassignment::plan::Replicas;
 use yeoul_tools::terminal::failure::Failure;
 use yeoul_tools::terminal::units::counted;
 
@@ -174,7 +174,7 @@ impl Plan {
     fn planner_partitions(&self, survey: &Survey) -> Vec<Partition> {
         let mut topics = BTreeMap::new();
         let partitions = survey.partitions.iter().enumerate().map(|(index, (partition, assignment))| Partition {
-            topic: *topics.entry(&partition.0).or_insert(index),
+            topic: *topics.entry(&partition.topic).or_insert(index),
             replicas: assignment.replicas.clone(),
             bytes: survey.bytes(partition),
             traffic: survey.traffic.get(partition).copied().unwrap_or(0),
@@ -262,7 +262,7 @@ impl Plan {
 pub fn some_of(partitions: &[TopicPartition]) -> String {
     match partitions {
         [] => "no partition".to_owned(),
-        [only] => named(only),
-        [first, others @ ..] => format!("{} and {}", named(first), counted(others.len(), "other partition")),
+        [only] => only.to_string(),
+        [first, others @ ..] => format!("{first} and {}", counted(others.len(), "other partition")),
     }
 }

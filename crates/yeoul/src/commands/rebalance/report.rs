@@ -93,7 +93,7 @@ pub fn json(plan: &Plan, rates: &Rates) -> Value {
     });
     let moves = plan.moves.iter().map(|it| {
         json!({
-            "topic": it.partition.0, "partition": it.partition.1, "from": Value::from_iter(it.before.original_replicas()),
+            "topic": it.partition.topic, "partition": it.partition.partition, "from": Value::from_iter(it.before.original_replicas()),
             "to": it.replicas, "bytes": it.remaining_bytes(), "inProgress": it.before.reassignment.is_some(),
         })
     });

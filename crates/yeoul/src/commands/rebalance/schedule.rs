@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use client::TopicPartition;
+use protocol::TopicPartition;
 use yeoul_tools::terminal::units::size;
 
 use super::plan::Move;

@@ -5,7 +5,7 @@ use std::fs::{self, File, TryLockError};
 use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
-use client::TopicPartition;
+use protocol::TopicPartition;
 use serde::{Deserialize, Serialize};
 use yeoul_tools::terminal::failure::Failure;
 
@@ -26,7 +26,8 @@ pub struct State {
 /// The JSON of a [`State`], in which keys must be strings.
 #[derive(Default, Deserialize, Serialize)]
 struct Stored {
-    moves: BTreeSet<TopicPartition>,
+    /// Each entry is a topic's name and a partition number.
+    moves: Vec<(String, i32)>,
     originals: Vec<(Resource, Values)>,
 }
 
@@ -75,6 +76,7 @@ impl StateFile {
     }
 
     fn write(&self, State { moves, originals }: State) -> io::Result<()> {
+        let moves = moves.iter().map(|it| (it.topic.to_string(), it.partition)).collect();
         let temporary = self.path.with_extension("tmp");
         let mut file = File::create(&temporary)?;
         file.write_all(&serde_json::to_vec(&Stored { moves, originals: originals.into_iter().collect() })?)?;
@@ -89,6 +91,7 @@ fn read(path: &Path) -> io::Result<State> {
         Err(error) if error.kind() == ErrorKind::NotFound => Stored::default(),
         bytes => serde_json::from_slice(&bytes?)?,
     };
+    let moves = moves.into_iter().map(|(topic, partition)| TopicPartition::new(topic, partition)).collect();
     Ok(State { moves, originals: originals.into_iter().collect() })
 }
 

@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
-use client::{ClientError, Cluster, PartitionReassignment, TopicPartition};
+use client::{ClientError, Cluster, PartitionReassignment};
+use protocol::TopicPartition;
 use protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
 use yeoul_tools::reassignment::plan::joined;
 use yeoul_tools::terminal::failure::Failure;
@@ -105,7 +106,7 @@ impl Disks {
             for topic in log_dir.topics {
                 for replica in topic.partitions.iter().filter(|replica| !replica.is_future_key) {
                     let bytes = replica.partition_size.try_into().unwrap_or(0);
-                    disks.sizes.insert((topic.name.clone(), replica.partition_index), bytes);
+                    disks.sizes.insert(TopicPartition::new(topic.name.as_str(), replica.partition_index), bytes);
                 }
             }
         }
@@ -166,7 +167,7 @@ pub async fn assignments(
     let mut assignments = BTreeMap::new();
     for topic in metadata.topics {
         for it in topic.partitions {
-            let partition = (topic.name.clone().unwrap_or_default(), it.partition_index);
+            let partition = TopicPartition::new(topic.name.as_deref().unwrap_or_default(), it.partition_index);
             let reassignment = ongoing.remove(&partition);
             let replicas = reassignment.as_ref().map_or(it.replica_nodes, target);
             let leader = Some(it.leader_id).filter(|id| *id >= 0);

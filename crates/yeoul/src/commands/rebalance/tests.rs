@@ -2,7 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use client::{PartitionReassignment, TopicPartition};
+use client::PartitionReassignment;
+use protocol::TopicPartition;
 
 use super::plan::{Move, Plan};
 use super::report::{Effort, progress};
@@ -13,7 +14,7 @@ use super::throttles::{Rates, merged};
 const START: Duration = Duration::ZERO;
 
 fn partition(index: i32) -> TopicPartition {
-    ("t".to_owned(), index)
+    TopicPartition::new("t", index)
 }
 
 fn in_sync(replicas: &[i32]) -> Assignment {
@@ -43,7 +44,7 @@ fn started(moves: Vec<Move>) -> Schedule {
 #[test]
 fn leader_changes_and_moves_to_fenced_brokers_use_no_capacity() {
     let moves = vec![moved(0, &[1], &[9]), moved(1, &[1], &[2]), moved(2, &[1], &[3]), moved(3, &[1, 2], &[2, 1])];
-    assert_eq!(Vec::from_iter(started(moves).active().map(|it| it.partition.1)), [1, 3]);
+    assert_eq!(Vec::from_iter(started(moves).active().map(|it| it.partition.partition)), [1, 3]);
 }
 
 #[test]

@@ -9,12 +9,12 @@ use std::time::Duration;
 
 use client::{
     ByPartition, ClientError, Cluster, ConfigResource, ConfigResourceType, Consumer, ConsumerOptions, ConsumerRecord,
-    FoundOffset, OUTDATED_BROKER, OffsetSpec, Start, TopicPartition,
+    FoundOffset, OUTDATED_BROKER, OffsetSpec, Start,
 };
 use config::keys::client::DEFAULT_API_TIMEOUT_MS;
 use formats::remote::Client;
-use protocol::ErrorCode;
 use protocol::messages::metadata_response::MetadataResponseTopic;
+use protocol::{ErrorCode, TopicPartition};
 use sql::catalog::Catalog;
 use sql::rows::Rows;
 use sql::scratch::{self, Scratch, ScratchFile};
@@ -193,7 +193,7 @@ impl<'a> Reader<'a> {
 
     fn partitions(&self, topic: &str) -> Vec<TopicPartition> {
         let partitions = self.topics.get(topic).into_iter().flat_map(|topic| &topic.partitions);
-        partitions.map(|partition| (topic.to_owned(), partition.partition_index)).collect()
+        partitions.map(|partition| TopicPartition::new(topic, partition.partition_index)).collect()
     }
 
     /// Reads the newest records up to `bytes_max`, or all records.
@@ -280,7 +280,7 @@ impl<'a> Reader<'a> {
         bytes_max: u64,
         report: impl Fn(u64),
     ) -> Result<(), Failure> {
-        let starts = step.open.iter().map(|((topic, index), part)| (topic.clone(), *index, Start::At(part.start)));
+        let starts = step.open.iter().map(|(tp, part)| (tp.topic.to_string(), tp.partition, Start::At(part.start)));
         let mut consumer = Consumer::assign(self.cluster.share_connections(), self.options.clone(), starts.collect());
         // The consumer would retry for ever.
         let patience = self.cluster.options().retry_for;
@@ -319,7 +319,10 @@ fn offset(found: &ByPartition<FoundOffset>, partition: &TopicPartition) -> Resul
         Some(Err(error)) => error.to_string(),
         _ => "the broker returned no offset".to_owned(),
     };
-    Err(ReadError { topic: partition.0.clone(), reason: format!("partition {}: {reason}", partition.1) })
+    Err(ReadError {
+        topic: partition.topic.to_string(),
+        reason: format!("partition {}: {reason}", partition.partition),
+    })
 }
 
 fn explain(error: ClientError) -> Failure {
@@ -351,7 +354,10 @@ impl Step {
         let mut file = BufWriter::with_capacity(WRITE_BYTES, &self.file.file);
         let mut line = Vec::new();
         for records in records.chunk_by(|first, second| first.partition == second.partition) {
-            let Some(unread) = self.open.get(&(records[0].topic.to_string(), records[0].partition)) else { continue };
+            let Some(unread) = self.open.get(&TopicPartition::new(records[0].topic.clone(), records[0].partition))
+            else {
+                continue;
+            };
             for record in records.iter().filter(|record| record.offset < unread.end) {
                 line.clear();
                 decoders.write(record, &mut self.rows, &mut line).await?;

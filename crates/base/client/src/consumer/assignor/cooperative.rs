@@ -2,8 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use protocol::TopicPartition;
+
 use super::sticky::Claims;
-use super::{Assignments, PreviousAssignment, TopicPartition};
+use super::{Assignments, PreviousAssignment};
 
 /// Removes partitions that another member may still read. This assignment makes the owner revoke them and rejoin; the
 /// next one gives them to the new owner.
@@ -12,7 +14,7 @@ pub(super) fn withhold(mut assignments: Assignments, previous: &BTreeMap<String,
     let is_free = |member: &str, tp: &TopicPartition| claims.others(tp, member) == 0 || claims.is_last(tp, member);
     for (member, topics) in &mut assignments {
         for (topic, partitions) in topics.iter_mut() {
-            partitions.retain(|partition| is_free(member, &(topic.clone(), *partition)));
+            partitions.retain(|partition| is_free(member, &TopicPartition::new(topic.as_str(), *partition)));
         }
         topics.retain(|(_, partitions)| !partitions.is_empty());
     }
@@ -25,7 +27,7 @@ mod tests {
     use crate::consumer::assignor::{Assignor, Members};
 
     fn previous(all: &[(&str, i32, &[i32])]) -> BTreeMap<String, PreviousAssignment> {
-        let partitions_of_t = |partitions: &[i32]| partitions.iter().map(|it| ("t".to_owned(), *it)).collect();
+        let partitions_of_t = |partitions: &[i32]| partitions.iter().map(|it| TopicPartition::new("t", *it)).collect();
         let one = |(member, generation, partitions): &(&str, i32, &[i32])| {
             (
                 (*member).to_owned(),

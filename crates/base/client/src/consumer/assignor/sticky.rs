@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use protocol::{DecodeError, EncodeError, Reader, Writer};
+use protocol::{DecodeError, EncodeError, Reader, TopicPartition, Writer};
 
-use super::{Assignments, Counts, Members, TopicPartition, by_topic};
+use super::{Assignments, Counts, Members, by_topic};
 
 /// The partitions that a member had, and the group generation in which it got them. The member reports this in the
 /// `user_data` of its subscription.
@@ -21,7 +21,7 @@ impl PreviousAssignment {
     /// Encodes it as Kafka's client does: topics with their partitions, then the generation.
     pub(crate) fn encode(&self) -> Result<Bytes, EncodeError> {
         let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
-        for (topic, partition) in &self.partitions {
+        for TopicPartition { topic, partition } in &self.partitions {
             topics.entry(topic).or_default().push(*partition);
         }
 
@@ -42,7 +42,7 @@ impl PreviousAssignment {
         for _ in 0..reader.i32()? {
             let topic = reader.string(false)?;
             let numbers: Vec<i32> = reader.array(false)?;
-            partitions.extend(numbers.into_iter().map(|partition| (topic.clone(), partition)));
+            partitions.extend(numbers.into_iter().map(|partition| TopicPartition::new(topic.as_str(), partition)));
         }
 
         // Members that use the first version do not send a generation.
@@ -60,7 +60,7 @@ pub fn assign_sticky(
     let mut table = Table::new(members, kept(topics, members, previous));
     for (topic, count) in topics {
         for partition in 0..*count {
-            table.assign((topic.clone(), partition));
+            table.assign(TopicPartition::new(topic.as_str(), partition));
         }
     }
     table.level();
@@ -74,13 +74,13 @@ fn kept(
     members: &Members,
     previous: &BTreeMap<String, PreviousAssignment>,
 ) -> BTreeMap<TopicPartition, String> {
-    let is_there = |(topic, partition): &TopicPartition| topics.get(topic).is_some_and(|n| (0..*n).contains(partition));
+    let is_there = |tp: &TopicPartition| topics.get(&*tp.topic).is_some_and(|n| (0..*n).contains(&tp.partition));
     let claims = Claims::of(previous);
     let mut owners = BTreeMap::new();
     for (member, assignment) in previous {
         let Some(subscribed) = members.get(member) else { continue };
         for tp in &assignment.partitions {
-            if is_there(tp) && subscribed.contains(&tp.0) && claims.is_last(tp, member) {
+            if is_there(tp) && subscribed.iter().any(|topic| *topic == *tp.topic) && claims.is_last(tp, member) {
                 owners.insert(tp.clone(), member.clone());
             }
         }
@@ -154,7 +154,7 @@ impl<'a> Table<'a> {
         if self.owners.contains_key(&tp) {
             return;
         }
-        if let Some(member) = self.smallest_member(&tp.0) {
+        if let Some(member) = self.smallest_member(&tp.topic) {
             self.own(tp, member);
         }
     }
@@ -177,7 +177,7 @@ impl<'a> Table<'a> {
             has_moved = false;
             for tp in &partitions {
                 let owned = self.owners.get(tp).map_or(0, |owner| self.count(owner));
-                if let Some(smallest_member) = self.smallest_member(&tp.0)
+                if let Some(smallest_member) = self.smallest_member(&tp.topic)
                     && self.count(smallest_member) + 2 <= owned
                 {
                     self.own(tp.clone(), smallest_member);
@@ -202,7 +202,7 @@ mod tests {
     use super::*;
 
     fn tp(topic: &str, partition: i32) -> TopicPartition {
-        (topic.to_owned(), partition)
+        TopicPartition::new(topic, partition)
     }
 
     fn members(wants: &[(&str, &[&str])]) -> Members {

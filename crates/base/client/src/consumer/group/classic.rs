@@ -10,16 +10,16 @@ use protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 use protocol::messages::{
     HeartbeatRequest, HeartbeatResponse, JoinGroupRequest, JoinGroupResponse, SyncGroupRequest, SyncGroupResponse,
 };
-use protocol::{ApiError, EncodeError, ErrorCode};
+use protocol::{ApiError, EncodeError, ErrorCode, TopicPartition};
 use tokio::time::Instant;
 
 use super::embedded::{MemberSubscription, assigned_partitions, assignment, decode_subscription};
 use super::exchange::{MemberRequest, MemberResponse};
 use super::member::{BackgroundStep, Identity, Member, PollStep, TopicNames, View};
 use crate::cluster::millis;
+use crate::consumer::GroupOptions;
 use crate::consumer::assignor::{Assignor, PreviousAssignment};
 use crate::consumer::subscription::Counts;
-use crate::consumer::{GroupOptions, TopicPartition};
 use crate::error::{ClientError, check};
 
 /// The protocol type of consumer groups.
@@ -84,7 +84,7 @@ impl ClassicMember {
     /// Revokes partitions if necessary, then joins.
     fn join(&mut self, view: &View<'_>) -> Result<PollStep, ClientError> {
         let is_cooperative = Assignor::are_cooperative(&view.options.assignors);
-        let stays = |tp: &&TopicPartition| is_cooperative && view.topics.contains(&tp.0);
+        let stays = |tp: &&TopicPartition| is_cooperative && view.topics.iter().any(|topic| *topic == *tp.topic);
         let leaving: Vec<TopicPartition> = self.owned.iter().filter(|tp| !stays(tp)).cloned().collect();
         let is_eager_in_group = !is_cooperative && self.generation >= 0;
         if !self.may_join && (is_eager_in_group || !leaving.is_empty()) {

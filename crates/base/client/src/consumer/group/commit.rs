@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use protocol::Uuid;
 use protocol::messages::OffsetCommitRequest;
 use protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
+use protocol::{TopicPartition, Uuid};
 
 use super::member::Identity;
 use crate::connection::Connection;
-use crate::consumer::{GroupOptions, TopicPartition};
+use crate::consumer::GroupOptions;
 use crate::error::{ClientError, check};
 
 /// The last version of OffsetCommit that uses topic names; later ones use topic ids.
@@ -25,7 +25,7 @@ pub(super) async fn commit(
     offsets: &[(TopicPartition, i64)],
     ids: &TopicIds<'_>,
 ) -> Result<(), ClientError> {
-    let has_all_ids = offsets.iter().all(|((topic, _), _)| ids.contains_key(topic.as_str()));
+    let has_all_ids = offsets.iter().all(|(tp, _)| ids.contains_key(&*tp.topic));
     let mut topics = commit_topics(offsets);
     for topic in &mut topics {
         topic.topic_id = ids.get(topic.name.as_str()).copied().unwrap_or_default();
@@ -50,7 +50,7 @@ pub(super) async fn commit(
 /// Groups offsets by topic for a request.
 pub(crate) fn commit_topics(offsets: &[(TopicPartition, i64)]) -> Vec<OffsetCommitRequestTopic> {
     let mut topics: BTreeMap<&str, Vec<OffsetCommitRequestPartition>> = BTreeMap::new();
-    for ((topic, partition), offset) in offsets {
+    for (TopicPartition { topic, partition }, offset) in offsets {
         topics.entry(topic).or_default().push(OffsetCommitRequestPartition {
             partition_index: *partition,
             committed_offset: *offset,

@@ -2,13 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use protocol::Uuid;
 use protocol::messages::offset_fetch_request::{
     OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics,
 };
 use protocol::messages::{OffsetFetchRequest, OffsetFetchResponse};
+use protocol::{TopicPartition, Uuid};
 
-use super::TopicPartition;
 use super::member::{Identity, TopicNames};
 use crate::connection::Connection;
 use crate::error::{ClientError, check};
@@ -81,8 +80,8 @@ fn add_member(request: &mut OffsetFetchRequest, identity: &Identity, names: &Top
 fn request(group_id: &str, partitions: Option<&[TopicPartition]>, version: i16) -> OffsetFetchRequest {
     let topics = partitions.map(|partitions| {
         let mut topics: BTreeMap<String, Vec<i32>> = BTreeMap::new();
-        for (topic, partition) in partitions {
-            topics.entry(topic.clone()).or_default().push(*partition);
+        for TopicPartition { topic, partition } in partitions {
+            topics.entry(topic.to_string()).or_default().push(*partition);
         }
         topics
     });
@@ -122,7 +121,7 @@ fn read(
             check(partition.error_code, None)?;
             let metadata = partition.metadata.as_deref();
             if let Some(offset) = known(partition.committed_offset, partition.committed_leader_epoch, metadata) {
-                offsets.insert((topic.name.clone(), partition.partition_index), offset);
+                offsets.insert(TopicPartition::new(topic.name.as_str(), partition.partition_index), offset);
             }
         }
     }
@@ -135,7 +134,7 @@ fn read(
                 check(partition.error_code, None)?;
                 let metadata = partition.metadata.as_deref();
                 if let Some(offset) = known(partition.committed_offset, partition.committed_leader_epoch, metadata) {
-                    offsets.insert((name.clone(), partition.partition_index), offset);
+                    offsets.insert(TopicPartition::new(name.as_str(), partition.partition_index), offset);
                 }
             }
         }

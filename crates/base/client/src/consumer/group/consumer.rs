@@ -11,13 +11,13 @@ use std::time::Duration;
 use protocol::messages::consumer_group_heartbeat_request::TopicPartitions as OwnedPartitions;
 use protocol::messages::consumer_group_heartbeat_response::TopicPartitions;
 use protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
-use protocol::{ErrorCode, Uuid};
+use protocol::{ErrorCode, TopicPartition, Uuid};
 use tokio::time::Instant;
 
 use super::exchange::{MemberRequest, MemberResponse};
 use super::member::{BackgroundStep, Identity, Member, PollStep, TopicNames, View};
 use crate::cluster::millis;
-use crate::consumer::{GroupOptions, TopicPartition};
+use crate::consumer::GroupOptions;
 use crate::error::{ClientError, check};
 
 /// The member epoch to join.
@@ -201,7 +201,10 @@ fn id_partitions(topic: &TopicPartitions) -> impl Iterator<Item = IdPartition> {
 
 /// Converts topic ids to names. Skips topics with unknown names.
 fn named(partitions: &BTreeSet<IdPartition>, names: &TopicNames) -> Vec<TopicPartition> {
-    partitions.iter().filter_map(|(id, partition)| Some((names.get(id)?.clone(), *partition))).collect()
+    partitions
+        .iter()
+        .filter_map(|(id, partition)| Some(TopicPartition::new(names.get(id)?.as_str(), *partition)))
+        .collect()
 }
 
 fn owned_partitions(owned: &BTreeSet<IdPartition>) -> Vec<OwnedPartitions> {

@@ -9,9 +9,8 @@ use protocol::messages::consumer_protocol_subscription::TopicPartition as OwnedP
 use protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 use protocol::messages::{ConsumerProtocolAssignment, ConsumerProtocolSubscription};
-use protocol::{DecodeError, EncodeError, Message, Reader, Writer};
+use protocol::{DecodeError, EncodeError, Message, Reader, TopicPartition, Writer};
 
-use crate::consumer::TopicPartition;
 use crate::consumer::assignor::{Assignor, PreviousAssignment};
 
 /// Version 3 includes the owned partitions and their generation.
@@ -102,13 +101,13 @@ pub(crate) fn assigned_partitions(assignment: &Bytes) -> Result<Vec<TopicPartiti
 }
 
 fn topic_partitions(topic: String, partitions: Vec<i32>) -> impl Iterator<Item = TopicPartition> {
-    partitions.into_iter().map(move |partition| (topic.clone(), partition))
+    partitions.into_iter().map(move |partition| TopicPartition::new(topic.as_str(), partition))
 }
 
 fn by_topic(partitions: &[TopicPartition]) -> BTreeMap<String, Vec<i32>> {
     let mut topics: BTreeMap<String, Vec<i32>> = BTreeMap::new();
-    for (topic, partition) in partitions {
-        topics.entry(topic.clone()).or_default().push(*partition);
+    for TopicPartition { topic, partition } in partitions {
+        topics.entry(topic.to_string()).or_default().push(*partition);
     }
     topics
 }
@@ -133,7 +132,7 @@ mod tests {
     use super::*;
 
     fn encoded_for(assignor: Assignor) -> Bytes {
-        let previous = PreviousAssignment { partitions: vec![("t".to_owned(), 1)], generation: 7 };
+        let previous = PreviousAssignment { partitions: vec![TopicPartition::new("t", 1)], generation: 7 };
         let subscription =
             MemberSubscription { topics: &["t".to_owned()], owned: &previous.partitions, previous: &previous };
         subscription.encode_for(assignor).unwrap().metadata
@@ -155,10 +154,9 @@ mod tests {
             let (topics, previous) = decode_subscription(assignor, &encoded_for(assignor)).unwrap();
             let is_sticky = matches!(assignor, Assignor::Sticky | Assignor::CooperativeSticky);
             assert_eq!((topics, previous.is_some()), (vec!["t".to_owned()], is_sticky));
-            assert!(
-                previous
-                    .is_none_or(|previous| previous.generation == 7 && previous.partitions == [("t".to_owned(), 1)])
-            );
+            assert!(previous.is_none_or(
+                |previous| previous.generation == 7 && previous.partitions == [TopicPartition::new("t", 1)]
+            ));
         }
     }
 
@@ -181,7 +179,10 @@ mod tests {
     fn an_assignment_survives_encoding_and_no_bytes_mean_no_partitions() {
         let topics = vec![("t".to_owned(), vec![0, 2])];
         let subscription = assignment("m".to_owned(), topics).unwrap();
-        assert_eq!(assigned_partitions(&subscription.assignment).unwrap(), [("t".to_owned(), 0), ("t".to_owned(), 2)]);
+        assert_eq!(
+            assigned_partitions(&subscription.assignment).unwrap(),
+            [TopicPartition::new("t", 0), TopicPartition::new("t", 2)]
+        );
         assert_eq!(assigned_partitions(&Bytes::new()).unwrap(), []);
         assert!(assigned_partitions(&Bytes::from_static(b"\0")).is_err());
     }

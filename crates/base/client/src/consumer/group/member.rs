@@ -7,12 +7,12 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use protocol::Uuid;
+use protocol::{TopicPartition, Uuid};
 use tokio::time::Instant;
 
 use super::exchange::{MemberRequest, MemberResponse};
+use crate::consumer::GroupOptions;
 use crate::consumer::subscription::Counts;
-use crate::consumer::{GroupOptions, TopicPartition};
 use crate::error::ClientError;
 
 /// Topic names by id.

@@ -4,12 +4,12 @@
 use std::collections::VecDeque;
 use std::ops::RangeInclusive;
 
-use protocol::Records;
 use protocol::messages::fetch_response::PartitionData;
 use protocol::messages::share_fetch_response::AcquiredRecords;
+use protocol::{Records, TopicPartition};
 
+use crate::consumer::ConsumerRecord;
 use crate::consumer::fetched::Fetched;
-use crate::consumer::{ConsumerRecord, TopicPartition};
 use crate::error::ClientError;
 
 /// The acquired records of one partition that the caller has not read.

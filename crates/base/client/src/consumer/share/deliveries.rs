@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
 
 use protocol::messages::share_fetch_response::PartitionData;
-use protocol::{ErrorCode, Uuid};
+use protocol::{ErrorCode, TopicPartition, Uuid};
 
 use super::acknowledgements::AcknowledgeType;
 use super::acquired::Acquired;
@@ -30,7 +30,7 @@ pub(super) struct Deliveries {
     acquired: VecDeque<(Origin, Acquired)>,
     renewed: Vec<ConsumerRecord>,
     /// The origin of the last returned records of each partition. Only that leader can accept their acknowledgements.
-    origins: HashMap<(Arc<str>, i32), Origin>,
+    origins: HashMap<TopicPartition, Origin>,
     outcomes: Vec<AcknowledgeOutcome>,
 }
 
@@ -80,7 +80,7 @@ impl Deliveries {
             return Err(ClientError::refused_for(topic, data.error_code.into()));
         }
 
-        let tp = (topic.to_string(), origin.partition.1);
+        let tp = TopicPartition::new(topic.clone(), origin.partition.1);
         if let Some(acquired) = Acquired::new(tp, data.records, data.acquired_records) {
             // Unread records of the partition are from a former leader, and their locks are gone.
             self.acquired.retain(|(other, _)| other.partition != origin.partition);
@@ -121,7 +121,7 @@ impl Deliveries {
             for gap in gaps {
                 session.unsent(origin.partition).add_gap(gap);
             }
-            self.origins.insert((self.name(origin.partition), origin.partition.1), origin);
+            self.origins.insert(TopicPartition::new(self.name(origin.partition), origin.partition.1), origin);
             if !acquired.is_empty() {
                 self.acquired.push_front((origin, acquired));
             }
@@ -131,7 +131,7 @@ impl Deliveries {
 
     /// Queues the acknowledgement of a returned record.
     pub(super) fn acknowledge(&mut self, record: &ConsumerRecord, kind: AcknowledgeType) {
-        if let Some(origin) = self.origins.get(&(record.topic.clone(), record.partition)) {
+        if let Some(origin) = self.origins.get(&TopicPartition::new(record.topic.clone(), record.partition)) {
             self.sessions.entry(origin.leader).or_default().unsent(origin.partition).add(record, kind);
         }
     }

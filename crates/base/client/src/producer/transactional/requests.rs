@@ -13,7 +13,6 @@ use tokio::time::Instant;
 
 use super::{Identity, Member, TransactionOptions};
 use crate::cluster::{Cluster, CoordinatorType, millis};
-use crate::consumer;
 use crate::error::{ClientError, check};
 use crate::producer::transaction::{FENCED, Outcome};
 
@@ -125,7 +124,7 @@ pub(super) async fn add_group(cluster: &mut Cluster, producer: &Member, group_id
 pub(super) async fn commit_offsets(
     cluster: &mut Cluster,
     producer: &Member,
-    offsets: &[(consumer::TopicPartition, i64)],
+    offsets: &[(TopicPartition, i64)],
     member: &GroupMember,
 ) -> Result<(), ClientError> {
     let request = TxnOffsetCommitRequest {
@@ -150,7 +149,7 @@ pub(super) async fn commit_offsets(
     check_fenced(code(&response))
 }
 
-fn commit_topics(offsets: &[(consumer::TopicPartition, i64)]) -> Vec<TxnOffsetCommitRequestTopic> {
+fn commit_topics(offsets: &[(TopicPartition, i64)]) -> Vec<TxnOffsetCommitRequestTopic> {
     let partition = |partition_index, committed_offset| TxnOffsetCommitRequestPartition {
         partition_index,
         committed_offset,
@@ -162,7 +161,7 @@ fn commit_topics(offsets: &[(consumer::TopicPartition, i64)]) -> Vec<TxnOffsetCo
         partitions,
         ..TxnOffsetCommitRequestTopic::default()
     };
-    let partitions = offsets.iter().map(|((topic, number), offset)| (topic.as_str(), partition(*number, *offset)));
+    let partitions = offsets.iter().map(|(tp, offset)| (&*tp.topic, partition(tp.partition, *offset)));
     by_topic(partitions).into_iter().map(topic).collect()
 }
 
@@ -220,7 +219,7 @@ mod tests {
 
     #[test]
     fn offsets_are_grouped_by_topic() {
-        let tp = |topic: &str, partition| ((topic.to_owned(), partition), 3);
+        let tp = |topic: &str, partition| (TopicPartition::new(topic, partition), 3);
         let topics = commit_topics(&[tp("a", 0), tp("b", 0), tp("a", 1)]);
         let grouped: Vec<(&str, usize)> =
             topics.iter().map(|topic| (topic.name.as_str(), topic.partitions.len())).collect();

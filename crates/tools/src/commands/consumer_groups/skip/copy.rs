@@ -51,9 +51,9 @@ impl SaveTopic {
     ) -> Result<SaveTopic, Failure> {
         let name = skip.save_to.as_str();
         let unfit = |reason: &str| Failure::Failed(format!("Cannot save the records in {name}: {reason}"));
-        let sources: BTreeSet<&str> = ranges.iter().map(|range| range.partition.0.as_str()).collect();
+        let sources: BTreeSet<&str> = ranges.iter().map(|range| &*range.partition.topic).collect();
         let committed = new_offsets::committed(cluster, &skip.group).await?;
-        if sources.contains(name) || reads(group, name) || committed.keys().any(|(topic, _)| topic == name) {
+        if sources.contains(name) || reads(group, name) || committed.keys().any(|it| *it.topic == *name) {
             return Err(unfit(
                 "the group reads this topic, so it would get the records again. Choose another --save-to.",
             ));
@@ -99,7 +99,7 @@ impl SaveTopic {
         if let Some(topic) = &self.missing {
             cluster.create_topic(topic).await?;
         }
-        for source in BTreeSet::from_iter(ranges.iter().map(|range| &range.partition.0)) {
+        for source in BTreeSet::from_iter(ranges.iter().map(|range| &range.partition.topic)) {
             let registered = cluster.register_copy(source, &self.name).await;
             registered
                 .map_err(|error| Failure::Failed(format!("Cannot save the records in {}: {error}", self.name)))?;
@@ -177,7 +177,7 @@ impl SaveTopic {
 fn reads(group: &DescribedGroup, topic: &str) -> bool {
     group.members.iter().any(|member| {
         let regex = member.regex.as_deref().and_then(|regex| TopicRegex::new(regex).ok());
-        member.assigned.iter().any(|(name, _)| name == topic) || regex.is_some_and(|regex| regex.is_match(topic))
+        member.assigned.iter().any(|it| *it.topic == *topic) || regex.is_some_and(|regex| regex.is_match(topic))
     })
 }
 

@@ -2,8 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use client::{DescribedGroup, TopicPartition};
+use client::DescribedGroup;
 use diagnostics::Skip;
+use protocol::TopicPartition;
 
 use crate::terminal::failure::Failure;
 
@@ -82,7 +83,7 @@ impl Range {
 
     /// Returns the coordinator's skip of the same partition.
     pub fn skip_among<'a>(&self, skips: &'a [Skip]) -> Option<&'a Skip> {
-        skips.iter().find(|skip| (&skip.topic, skip.partition) == (&self.partition.0, self.partition.1))
+        skips.iter().find(|skip| *skip.topic == *self.partition.topic && skip.partition == self.partition.partition)
     }
 
     /// Says which saved records the members have processed too. `committed` is the offset after the copy, and `skips`
@@ -117,8 +118,8 @@ pub fn select(
     chosen: Vec<TopicPartition>,
     extent: Extent,
 ) -> Result<BTreeSet<TopicPartition>, Failure> {
-    let topics: BTreeSet<&String> = read.iter().map(|(topic, _)| topic).collect();
-    if let Some((topic, _)) = chosen.iter().find(|(topic, _)| !topics.contains(topic)) {
+    let topics: BTreeSet<&str> = read.iter().map(|it| &*it.topic).collect();
+    if let Some(TopicPartition { topic, .. }) = chosen.iter().find(|it| !topics.contains(&*it.topic)) {
         return Err(Failure::Failed(format!("The group has neither offsets nor members for the topic {topic}.")));
     }
 
@@ -192,8 +193,8 @@ pub fn obstacle(group: &DescribedGroup, waiting: &BTreeSet<TopicPartition>) -> S
 }
 
 /// Formats a partition as `--topic` takes it.
-pub fn name((topic, partition): &TopicPartition) -> String {
-    format!("{topic}:{partition}")
+pub fn name(tp: &TopicPartition) -> String {
+    format!("{}:{}", tp.topic, tp.partition)
 }
 
 #[cfg(test)]
@@ -201,7 +202,7 @@ mod tests {
     use super::*;
 
     fn of(topic: &str, partition: i32) -> TopicPartition {
-        (topic.to_owned(), partition)
+        TopicPartition::new(topic, partition)
     }
 
     /// The offsets of a skip in a log from 10 to 100.

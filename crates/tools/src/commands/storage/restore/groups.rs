@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use client::ClientError;
-use protocol::ErrorCode;
 use protocol::messages::{TierGroup, TierGroupOffset};
+use protocol::{ErrorCode, TopicPartition};
 
 use super::Restore;
 use super::target::{Target, retry};
@@ -121,7 +121,7 @@ async fn restore(
     let mut commits = Vec::new();
     let mut conflicts = Vec::new();
     for wanted in group.offsets {
-        let found = known.get(&(wanted.topic.clone(), wanted.partition)).map(|it| it.offset);
+        let found = known.get(&TopicPartition::new(wanted.topic.as_str(), wanted.partition)).map(|it| it.offset);
         match judge(&wanted, found, restored) {
             Verdict::Commit => commits.push(wanted),
             Verdict::Conflict => conflicts.push(wanted),
@@ -137,7 +137,7 @@ async fn restore(
 /// Replaces the start offset of an early consumer too, because that can be beyond the restored records.
 async fn restore_share_group(target: &Target, group: TierGroup, restored: &mut Restored) -> Result<(), ClientError> {
     let wanted = group.offsets.iter().filter(|it| !restored.contains(&entry(it)));
-    let wanted = Vec::from_iter(wanted.map(|it| ((it.topic.clone(), it.partition), it.offset)));
+    let wanted = Vec::from_iter(wanted.map(|it| (TopicPartition::new(it.topic.as_str(), it.partition), it.offset)));
     if wanted.is_empty() {
         return Ok(());
     }

@@ -2,8 +2,8 @@
 
 use client::{Cluster, ConfigResource, ConfigResourceType, OffsetSpec, Producer, ProducerOptions, ProducerRecord};
 use config::keys::topic::{CLEANUP_POLICY, MAX_MESSAGE_BYTES, YEOUL_REGISTRY_HIGHEST_ID};
-use protocol::ErrorCode;
 use protocol::messages::{RestoreTierRequest, RestoredSetting, TierSchemas};
+use protocol::{ErrorCode, TopicPartition};
 use registry::backup::{Compacted, highest_lost_id};
 use registry::{BODY_BYTES_MAX, Record, TOPIC};
 
@@ -114,7 +114,7 @@ async fn reserve_ids(cluster: &mut Cluster, highest_id: i32) -> Result<(), Failu
 }
 
 async fn read(cluster: &Cluster) -> Result<Compacted, Failure> {
-    let partition = (TOPIC.to_owned(), 0);
+    let partition = TopicPartition::new(TOPIC, 0);
     let offset = async |spec| {
         let list = async |cluster: &mut Cluster| {
             let found = cluster.list_offsets([(partition.clone(), spec)].into(), false).await?;

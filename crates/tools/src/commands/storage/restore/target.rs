@@ -11,7 +11,7 @@ use protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, Of
 use protocol::messages::{
     OffsetCommitRequest, OffsetCommitResponse, RestoreTierRequest, RestoreTierResponse, TierGroupOffset,
 };
-use protocol::{ApiError, ErrorCode, Uuid};
+use protocol::{ApiError, ErrorCode, TopicPartition, Uuid};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use store::{Store, StoreError};
@@ -201,15 +201,17 @@ impl Target {
         topic: &Topic,
         ends: &[PartitionEnd],
     ) -> Result<(), Failure> {
-        let wanted = || topic.partitions().map(|(number, _)| ((topic.name.to_string(), number), OffsetSpec::Latest));
+        let wanted = || {
+            topic.partitions().map(|(number, _)| (TopicPartition::new(topic.name.clone(), number), OffsetSpec::Latest))
+        };
         loop {
             let before = self.log_bytes.get();
             let readable = retry(&self.cluster, async |cluster| {
                 for it in cluster.metadata(Some(&[topic.name.to_string()]), false).await?.topics.iter() {
                     check(it.error_code, None)?;
                 }
-                for ((_, number), found) in cluster.list_offsets(wanted().collect(), true).await? {
-                    if found?.offset < ends.get(number as usize).map_or(0, |it| it.end_offset) {
+                for (tp, found) in cluster.list_offsets(wanted().collect(), true).await? {
+                    if found?.offset < ends.get(tp.partition as usize).map_or(0, |it| it.end_offset) {
                         return check(ErrorCode::OffsetNotAvailable.code(), None);
                     }
                 }

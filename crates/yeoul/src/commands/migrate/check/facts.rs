@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::fmt::{self, Display};
 
-use client::{ClientError, TopicPartition};
+use client::ClientError;
 use config::keys::broker::{BROKER_ID, NODE_ID};
 use config::{Layers, Overrides, Properties, Scope};
+use protocol::TopicPartition;
 use protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
 use protocol::messages::describe_quorum_response::PartitionData;
 use protocol::messages::metadata_response::MetadataResponseTopic;

@@ -109,7 +109,7 @@ fn judge_quorum(quorum: &PartitionData, findings: &mut Findings) {
 fn judge_topics(facts: &Facts, findings: &mut Findings) {
     let topics = facts.resources.iter().filter(|resource| resource.scope == Scope::Topic);
     let min_isr: BTreeMap<_, _> = topics.filter_map(|topic| Some((&*topic.name, topic.min_insync_replicas?))).collect();
-    let moving: BTreeSet<(&str, i32)> = facts.reassignments.iter().map(|(topic, index)| (&**topic, *index)).collect();
+    let moving: BTreeSet<(&str, i32)> = facts.reassignments.iter().map(|it| (&*it.topic, it.partition)).collect();
 
     for topic in &facts.topics {
         let name = topic.name.as_deref().unwrap_or_default();

@@ -8,8 +8,8 @@ use super::facts::{Facts, Node, Program, Sample};
 use super::findings::{Area, Findings};
 
 pub fn judge(facts: &Facts, findings: &mut Findings) {
-    for ((topic, index), sample) in &facts.samples {
-        judge_sample(&format!("{topic}-{index}"), sample, findings);
+    for (partition, sample) in &facts.samples {
+        judge_sample(&partition.to_string(), sample, findings);
     }
     if facts.unsampled > 0 {
         let problem = format!("the sample of the oldest records leaves out {}", counted(facts.unsampled, "partition"));

@@ -4,11 +4,11 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use client::{ClientError, Cluster, OffsetSpec, TopicPartition};
-use protocol::Records;
+use client::{ClientError, Cluster, OffsetSpec};
 use protocol::messages::FetchRequest;
 use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use protocol::records::{BatchError, Batches, verify};
+use protocol::{Records, TopicPartition};
 
 use super::facts::{Facts, Gap, Part, Sample};
 use super::survey::succeeded;
@@ -32,7 +32,7 @@ pub async fn sample(cluster: &mut Cluster, facts: &mut Facts) {
 
     let mut by_leader: BTreeMap<i32, Vec<TopicPartition>> = BTreeMap::new();
     for (index, topic, leader) in candidates.iter().take(PARTITIONS_MAX) {
-        by_leader.entry(*leader).or_default().push(((*topic).clone().unwrap_or_default(), *index));
+        by_leader.entry(*leader).or_default().push(TopicPartition::new(topic.as_deref().unwrap_or_default(), *index));
     }
     facts.unsampled = candidates.len().saturating_sub(PARTITIONS_MAX);
 
@@ -69,7 +69,7 @@ async fn sample_leader(
 
         for (topic, data) in response.responses.iter().flat_map(|it| it.partitions.iter().map(|data| (&it.topic, data)))
         {
-            let partition = (topic.clone(), data.partition_index);
+            let partition = TopicPartition::new(topic.as_str(), data.partition_index);
             let Some(offset) = pending.get(&partition) else { continue };
             let sample = if let Records::Bytes(bytes) = &data.records { judge_batch(bytes) } else { None };
             match (succeeded(data.error_code), sample) {
@@ -86,13 +86,13 @@ async fn sample_leader(
     Ok(())
 }
 
-fn gap((topic, index): &TopicPartition, error: ClientError) -> Gap {
-    Gap { part: Part::Batches, subject: format!("{topic}-{index}"), error }
+fn gap(partition: &TopicPartition, error: ClientError) -> Gap {
+    Gap { part: Part::Batches, subject: partition.to_string(), error }
 }
 
 fn request(offsets: &BTreeMap<TopicPartition, i64>) -> FetchRequest {
-    let mut topics: BTreeMap<&String, Vec<FetchPartition>> = BTreeMap::new();
-    for ((topic, index), offset) in offsets.iter().take(PARTITIONS_PER_REQUEST) {
+    let mut topics: BTreeMap<&str, Vec<FetchPartition>> = BTreeMap::new();
+    for (TopicPartition { topic, partition: index }, offset) in offsets.iter().take(PARTITIONS_PER_REQUEST) {
         let partition = FetchPartition {
             partition: *index,
             fetch_offset: *offset,
@@ -103,7 +103,7 @@ fn request(offsets: &BTreeMap<TopicPartition, i64>) -> FetchRequest {
     }
 
     let topic =
-        |(topic, partitions): (&String, _)| FetchTopic { topic: topic.clone(), partitions, ..Default::default() };
+        |(topic, partitions): (&str, _)| FetchTopic { topic: topic.to_owned(), partitions, ..Default::default() };
     FetchRequest { topics: topics.into_iter().map(topic).collect(), ..Default::default() }
 }
 

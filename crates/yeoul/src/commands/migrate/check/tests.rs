@@ -5,13 +5,13 @@ use std::path::Path;
 
 use client::ClientError;
 use config::{BrokerConfig, Overrides, Properties, Scope, Source};
-use protocol::ErrorCode;
 use protocol::compression::Compression;
 use protocol::messages::describe_configs_response::{DescribeConfigsResourceResult, DescribeConfigsSynonym};
 use protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
 use protocol::messages::describe_quorum_response::{PartitionData, ReplicaState};
 use protocol::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
 use protocol::records::BatchBuilder;
+use protocol::{ErrorCode, TopicPartition};
 
 use super::described::NodeSettings;
 use super::facts::{Gap, Node, Part, Resource, Sample};
@@ -236,7 +236,7 @@ fn unhealthy_partitions_block_and_missing_redundancy_warns() {
     assert_blocks(&with(topic(-1, &[1, 2], &[1])), &["no leader"]);
     assert_blocks(&with(topic(1, &[1, 2], &[1])), &["under-replicated"]);
     assert_blocks(
-        &Facts { reassignments: vec![("a".to_owned(), 0)], ..with(topic(1, &[1, 2], &[1])) },
+        &Facts { reassignments: vec![TopicPartition::new("a", 0)], ..with(topic(1, &[1, 2], &[1])) },
         &["in progress"],
     );
     for (replicas, expected) in

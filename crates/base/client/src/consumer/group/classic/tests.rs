@@ -1,5 +1,6 @@
 use std::time::Duration;
 
+use protocol::TopicPartition;
 use protocol::messages::join_group_response::JoinGroupResponseMember;
 
 use super::*;
@@ -98,7 +99,7 @@ impl TestMember {
 }
 
 fn topic_partitions(partitions: &[i32]) -> Vec<TopicPartition> {
-    partitions.iter().map(|partition| ("t".to_owned(), *partition)).collect()
+    partitions.iter().map(|partition| TopicPartition::new("t", *partition)).collect()
 }
 
 #[test]

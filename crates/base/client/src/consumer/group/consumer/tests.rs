@@ -1,3 +1,4 @@
+use protocol::TopicPartition;
 use protocol::messages::consumer_group_heartbeat_response::Assignment;
 
 use super::*;
@@ -76,7 +77,7 @@ impl TestMember {
 }
 
 fn topic_partitions(partitions: &[i32]) -> Vec<TopicPartition> {
-    partitions.iter().map(|partition| ("t".to_owned(), *partition)).collect()
+    partitions.iter().map(|partition| TopicPartition::new("t", *partition)).collect()
 }
 
 /// Returns the owned partitions in a heartbeat.

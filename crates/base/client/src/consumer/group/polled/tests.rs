@@ -1,7 +1,7 @@
 use std::time::Duration;
 
 use protocol::messages::{ConsumerGroupHeartbeatResponse, HeartbeatResponse, JoinGroupResponse, SyncGroupResponse};
-use protocol::{ErrorCode, Uuid};
+use protocol::{ErrorCode, TopicPartition, Uuid};
 
 use super::super::classic::ClassicMember;
 use super::super::consumer::ConsumerMember;
@@ -128,7 +128,7 @@ fn a_poll_after_the_interval_loses_the_partitions_and_rejoins() {
     test.exceed_interval();
     test.polled.poll_started();
     assert_eq!((test.polled.member.identity(), test.polled.member.is_stable()), (None, false));
-    assert_eq!(test.next(), PollStep::DropLost(vec![("t".to_owned(), 0)]));
+    assert_eq!(test.next(), PollStep::DropLost(vec![TopicPartition::new("t", 0)]));
     test.polled.member.on_revoked();
     test.join_with();
 }
@@ -194,7 +194,7 @@ fn a_member_removed_while_the_caller_is_busy_loses_its_partitions_at_the_next_po
         assert_eq!(test.background_step(), BackgroundStep::Wait(None));
         test.polled.poll_started();
         assert!(test.polled.take_error().is_none());
-        assert_eq!(test.next(), PollStep::DropLost(vec![("t".to_owned(), 0)]));
+        assert_eq!(test.next(), PollStep::DropLost(vec![TopicPartition::new("t", 0)]));
     }
     let mut test = TestMember::consumer();
     test.now += HEARTBEAT;
