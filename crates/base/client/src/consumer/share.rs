@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use protocol::messages::ShareFetchRequest;
-use protocol::{ErrorCode, Uuid};
+use protocol::{ErrorCode, PartitionId, Uuid};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
@@ -32,10 +32,8 @@ use session::{Session, SessionRequest, SessionResponse};
 /// How much longer than `wait_max` to wait for a response in one poll.
 const EXTRA_WAIT: Duration = Duration::from_millis(100);
 
-/// A partition by topic id.
-type IdPartition = (Uuid, i32);
 /// The partitions to fetch, by the node id of their leader.
-type Wanted = BTreeMap<i32, BTreeSet<IdPartition>>;
+type Wanted = BTreeMap<i32, BTreeSet<PartitionId>>;
 /// The node id of a leader, and the result of a request to it.
 type Exchange = (i32, Result<SessionResponse, ClientError>);
 
@@ -172,10 +170,10 @@ impl ShareConsumer {
     /// Returns the partitions to fetch now, and connects to their leaders. A missing leader does not block the others.
     async fn wanted(&mut self) -> Result<Wanted, ClientError> {
         self.subscription.refresh(&mut self.cluster).await?;
-        let assignment: Vec<IdPartition> = self.heartbeats.assignment()?.into_iter().collect();
+        let assignment: Vec<PartitionId> = self.heartbeats.assignment()?.into_iter().collect();
 
         let mut wanted = Wanted::new();
-        for partitions in assignment.chunk_by(|one, other| one.0 == other.0) {
+        for partitions in assignment.chunk_by(|one, other| one.topic_id == other.topic_id) {
             if let Err(error) = self.add_by_leader(partitions, &mut wanted).await {
                 self.note_error(error);
             }
@@ -195,14 +193,14 @@ impl ShareConsumer {
     }
 
     /// Adds the partitions of one topic to their leaders.
-    async fn add_by_leader(&mut self, partitions: &[IdPartition], wanted: &mut Wanted) -> Result<(), ClientError> {
-        let Some((topic_id, _)) = partitions.first() else { return Ok(()) };
-        let topic = self.topic_name(*topic_id).await?;
+    async fn add_by_leader(&mut self, partitions: &[PartitionId], wanted: &mut Wanted) -> Result<(), ClientError> {
+        let Some(first) = partitions.first() else { return Ok(()) };
+        let topic = self.topic_name(first.topic_id).await?;
         let known = self.cluster.partitions_until(&topic, false, Instant::now()).await?;
 
         let mut result = Ok(());
         for partition in partitions {
-            match leader_of(&known, partition.1) {
+            match leader_of(&known, partition.partition) {
                 Ok(leader) => {
                     wanted.entry(leader).or_default().insert(*partition);
                 }
@@ -221,7 +219,7 @@ impl ShareConsumer {
     }
 
     /// Selects the leaders in turn, while no other fetch is outstanding.
-    fn next_leader_of(&mut self, mut wanted: Wanted) -> Option<(i32, BTreeSet<IdPartition>)> {
+    fn next_leader_of(&mut self, mut wanted: Wanted) -> Option<(i32, BTreeSet<PartitionId>)> {
         if self.deliveries.sessions.values().any(Session::is_fetching) {
             return None;
         }

@@ -11,7 +11,7 @@ use std::time::Duration;
 use protocol::messages::consumer_group_heartbeat_request::TopicPartitions as OwnedPartitions;
 use protocol::messages::consumer_group_heartbeat_response::TopicPartitions;
 use protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
-use protocol::{ErrorCode, TopicPartition, Uuid};
+use protocol::{ErrorCode, PartitionId, TopicPartition, Uuid};
 use tokio::time::Instant;
 
 use super::exchange::{MemberRequest, MemberResponse};
@@ -29,25 +29,22 @@ const LEAVES_FOR_NOW: i32 = -2;
 /// How often to request the name of an unknown topic id again.
 const NAME_LOOKUP_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A partition by topic id.
-type IdPartition = (Uuid, i32);
-
 /// A group member that uses the consumer protocol.
 #[derive(Debug)]
 pub(super) struct ConsumerMember {
     member_id: String,
     remote_assignor: Option<String>,
     epoch: i32,
-    owned: BTreeSet<IdPartition>,
+    owned: BTreeSet<PartitionId>,
     /// The target assignment, until the member has reached it.
     target: Option<Vec<TopicPartitions>>,
     /// Whether it has applied an assignment since it joined, even an empty one.
     has_assignment: bool,
     /// Whether it has revoked partitions and must now apply the rest of the assignment.
     has_revoked: bool,
-    revoking: BTreeSet<IdPartition>,
+    revoking: BTreeSet<PartitionId>,
     /// The partitions being assigned. `None` if the member lost them in the meantime.
-    assigning: Option<BTreeSet<IdPartition>>,
+    assigning: Option<BTreeSet<PartitionId>>,
     is_lost: bool,
     has_outstanding: bool,
     /// Whether the coordinator may know this member, so that it must leave the group.
@@ -110,8 +107,8 @@ impl ConsumerMember {
             return Some(PollStep::LookUpNames(unknown));
         }
 
-        let known: BTreeSet<IdPartition> = target.iter().filter(is_known).flat_map(id_partitions).collect();
-        let gone: BTreeSet<IdPartition> = self.owned.difference(&known).copied().collect();
+        let known: BTreeSet<PartitionId> = target.iter().filter(is_known).flat_map(id_partitions).collect();
+        let gone: BTreeSet<PartitionId> = self.owned.difference(&known).copied().collect();
         if !gone.is_empty() {
             let partitions = named(&gone, names);
             self.revoking = gone;
@@ -195,21 +192,21 @@ impl ConsumerMember {
     }
 }
 
-fn id_partitions(topic: &TopicPartitions) -> impl Iterator<Item = IdPartition> {
-    topic.partitions.iter().map(|partition| (topic.topic_id, *partition))
+fn id_partitions(topic: &TopicPartitions) -> impl Iterator<Item = PartitionId> {
+    topic.partitions.iter().map(|partition| PartitionId::new(topic.topic_id, *partition))
 }
 
 /// Converts topic ids to names. Skips topics with unknown names.
-fn named(partitions: &BTreeSet<IdPartition>, names: &TopicNames) -> Vec<TopicPartition> {
+fn named(partitions: &BTreeSet<PartitionId>, names: &TopicNames) -> Vec<TopicPartition> {
     partitions
         .iter()
-        .filter_map(|(id, partition)| Some(TopicPartition::new(names.get(id)?.as_str(), *partition)))
+        .filter_map(|id| Some(TopicPartition::new(names.get(&id.topic_id)?.as_str(), id.partition)))
         .collect()
 }
 
-fn owned_partitions(owned: &BTreeSet<IdPartition>) -> Vec<OwnedPartitions> {
+fn owned_partitions(owned: &BTreeSet<PartitionId>) -> Vec<OwnedPartitions> {
     let mut topics: Vec<OwnedPartitions> = Vec::new();
-    for (topic_id, partition) in owned {
+    for PartitionId { topic_id, partition } in owned {
         match topics.last_mut().filter(|last| last.topic_id == *topic_id) {
             Some(topic) => topic.partitions.push(*partition),
             None => topics.push(OwnedPartitions { topic_id: *topic_id, partitions: vec![*partition] }),

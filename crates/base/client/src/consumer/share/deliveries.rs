@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
 
 use protocol::messages::share_fetch_response::PartitionData;
-use protocol::{ErrorCode, TopicPartition, Uuid};
+use protocol::{ErrorCode, PartitionId, TopicPartition, Uuid};
 
+use super::AcknowledgeOutcome;
 use super::acknowledgements::AcknowledgeType;
 use super::acquired::Acquired;
 use super::session::{Completion, Session, SessionResponse};
-use super::{AcknowledgeOutcome, IdPartition};
 use crate::consumer::ConsumerRecord;
 use crate::error::ClientError;
 
@@ -17,7 +17,7 @@ use crate::error::ClientError;
 #[derive(Clone, Copy, Debug)]
 struct Origin {
     leader: i32,
-    partition: IdPartition,
+    partition: PartitionId,
 }
 
 /// The sessions with all leaders, and the records that the caller has not read.
@@ -75,12 +75,12 @@ impl Deliveries {
     }
 
     fn on_partition(&mut self, origin: Origin, data: PartitionData) -> Result<(), ClientError> {
-        let Some(topic) = self.names.get(&origin.partition.0) else { return Ok(()) };
+        let Some(topic) = self.names.get(&origin.partition.topic_id) else { return Ok(()) };
         if data.error_code != 0 {
             return Err(ClientError::refused_for(topic, data.error_code.into()));
         }
 
-        let tp = TopicPartition::new(topic.clone(), origin.partition.1);
+        let tp = TopicPartition::new(topic.clone(), origin.partition.partition);
         if let Some(acquired) = Acquired::new(tp, data.records, data.acquired_records) {
             // Unread records of the partition are from a former leader, and their locks are gone.
             self.acquired.retain(|(other, _)| other.partition != origin.partition);
@@ -121,7 +121,7 @@ impl Deliveries {
             for gap in gaps {
                 session.unsent(origin.partition).add_gap(gap);
             }
-            self.origins.insert(TopicPartition::new(self.name(origin.partition), origin.partition.1), origin);
+            self.origins.insert(TopicPartition::new(self.name(origin.partition), origin.partition.partition), origin);
             if !acquired.is_empty() {
                 self.acquired.push_front((origin, acquired));
             }
@@ -151,15 +151,15 @@ impl Deliveries {
             }
             self.outcomes.push(AcknowledgeOutcome {
                 topic: self.name(partition),
-                partition: partition.1,
+                partition: partition.partition,
                 ranges,
                 result,
             });
         }
     }
 
-    fn name(&self, (topic_id, _): IdPartition) -> Arc<str> {
-        self.names.get(&topic_id).cloned().unwrap_or_default()
+    fn name(&self, partition: PartitionId) -> Arc<str> {
+        self.names.get(&partition.topic_id).cloned().unwrap_or_default()
     }
 }
 

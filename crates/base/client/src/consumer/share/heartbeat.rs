@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use protocol::PartitionId;
 use protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-use super::IdPartition;
 use super::member::ShareMember;
 use crate::backoff::dice;
 use crate::cluster::Cluster;
@@ -22,7 +22,7 @@ pub(super) struct HeartbeatTask {
     task: JoinSet<Result<(), ClientError>>,
     stop: oneshot::Sender<()>,
     polled: watch::Sender<Instant>,
-    assignment: watch::Receiver<BTreeSet<IdPartition>>,
+    assignment: watch::Receiver<BTreeSet<PartitionId>>,
     errors: mpsc::Receiver<ClientError>,
 }
 
@@ -56,7 +56,7 @@ impl HeartbeatTask {
     ///
     /// # Errors
     /// The coordinator has rejected a heartbeat with an error that is not retriable.
-    pub(super) fn assignment(&mut self) -> Result<BTreeSet<IdPartition>, ClientError> {
+    pub(super) fn assignment(&mut self) -> Result<BTreeSet<PartitionId>, ClientError> {
         if let Ok(error) = self.errors.try_recv() {
             return Err(error);
         }
@@ -84,7 +84,7 @@ struct HeartbeatLoop {
     coordinator: Option<Connection>,
     poll_interval_max: Duration,
     last_poll: watch::Receiver<Instant>,
-    assigned: watch::Sender<BTreeSet<IdPartition>>,
+    assigned: watch::Sender<BTreeSet<PartitionId>>,
     failed: mpsc::Sender<ClientError>,
 }
 

@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use protocol::ErrorCode;
 use protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
+use protocol::{ErrorCode, PartitionId};
 
-use super::{IdPartition, ShareOptions};
+use super::ShareOptions;
 use crate::error::{ClientError, check};
 
 /// The member epoch to join.
@@ -34,7 +34,7 @@ pub(super) struct ShareMember {
     unassigned_pause: Duration,
     /// The sum of the pauses since the member last had partitions. `None` after the warning.
     unassigned_for: Option<Duration>,
-    pub(super) assignment: BTreeSet<IdPartition>,
+    pub(super) assignment: BTreeSet<PartitionId>,
 }
 
 impl ShareMember {
@@ -102,7 +102,8 @@ impl ShareMember {
         self.epoch = response.member_epoch;
         if let Some(assignment) = response.assignment {
             let topics = assignment.topic_partitions.iter();
-            self.assignment = topics.flat_map(|it| it.partitions.iter().map(|index| (it.topic_id, *index))).collect();
+            self.assignment =
+                topics.flat_map(|it| it.partitions.iter().map(|index| PartitionId::new(it.topic_id, *index))).collect();
         }
 
         let interval = Duration::from_millis(u64::try_from(response.heartbeat_interval_ms).unwrap_or(0)).max(PAUSE_MIN);

@@ -7,9 +7,8 @@ use protocol::messages::share_acknowledge_request::{self, AcknowledgePartition, 
 use protocol::messages::share_fetch_request::{self, FetchPartition, FetchTopic, ForgottenTopic};
 use protocol::messages::share_fetch_response::PartitionData;
 use protocol::messages::{ShareAcknowledgeRequest, ShareAcknowledgeResponse, ShareFetchRequest, ShareFetchResponse};
-use protocol::{ApiError, ErrorCode, Uuid};
+use protocol::{ApiError, ErrorCode, PartitionId, Uuid};
 
-use super::IdPartition;
 use super::acknowledgements::{AcknowledgedRange, Acknowledgements};
 use crate::error::{ClientError, check};
 
@@ -33,7 +32,7 @@ pub(super) enum SessionResponse {
 }
 
 /// The results by partition.
-pub(super) type Partitions = BTreeMap<IdPartition, PartitionData>;
+pub(super) type Partitions = BTreeMap<PartitionId, PartitionData>;
 
 impl SessionResponse {
     /// Returns the results of both APIs in the form of ShareFetch.
@@ -44,7 +43,7 @@ impl SessionResponse {
                 check(response.error_code, response.error_message.as_deref())?;
                 for topic in response.responses {
                     for data in topic.partitions {
-                        partitions.insert((topic.topic_id, data.partition_index), data);
+                        partitions.insert(PartitionId::new(topic.topic_id, data.partition_index), data);
                     }
                 }
             }
@@ -52,7 +51,8 @@ impl SessionResponse {
                 check(response.error_code, response.error_message.as_deref())?;
                 for topic in response.responses {
                     for partition in topic.partitions {
-                        let data = partitions.entry((topic.topic_id, partition.partition_index)).or_default();
+                        let data =
+                            partitions.entry(PartitionId::new(topic.topic_id, partition.partition_index)).or_default();
                         data.acknowledge_error_code = partition.error_code;
                         data.acknowledge_error_message = partition.error_message;
                     }
@@ -66,7 +66,7 @@ impl SessionResponse {
 /// Acknowledgements with their result.
 #[derive(Debug)]
 pub(super) struct Completion {
-    pub(super) partition: IdPartition,
+    pub(super) partition: PartitionId,
     pub(super) acknowledgements: Acknowledgements,
     pub(super) result: Result<(), ClientError>,
 }
@@ -77,10 +77,10 @@ pub(super) struct Session {
     /// The epoch of the next request.
     epoch: i32,
     /// The partitions that the leader has in the session.
-    partitions: BTreeSet<IdPartition>,
-    unsent: BTreeMap<IdPartition, Acknowledgements>,
+    partitions: BTreeSet<PartitionId>,
+    unsent: BTreeMap<PartitionId, Acknowledgements>,
     /// The acknowledgements in the outstanding request.
-    sent: BTreeMap<IdPartition, Acknowledgements>,
+    sent: BTreeMap<PartitionId, Acknowledgements>,
     outstanding: Option<Outstanding>,
     completions: Vec<Completion>,
 }
@@ -94,7 +94,7 @@ enum Outstanding {
 
 impl Session {
     /// Returns the acknowledgements of a partition for the next request.
-    pub(super) fn unsent(&mut self, partition: IdPartition) -> &mut Acknowledgements {
+    pub(super) fn unsent(&mut self, partition: PartitionId) -> &mut Acknowledgements {
         self.unsent.entry(partition).or_default()
     }
 
@@ -125,7 +125,7 @@ impl Session {
     /// records, and a fetch would add an unwanted partition to the session.
     pub(super) fn next(
         &mut self,
-        wanted: &BTreeSet<IdPartition>,
+        wanted: &BTreeSet<PartitionId>,
         template: &ShareFetchRequest,
     ) -> Option<SessionRequest> {
         if !self.prepare() {
@@ -162,16 +162,16 @@ impl Session {
         true
     }
 
-    fn fetch(&mut self, wanted: &BTreeSet<IdPartition>, template: &ShareFetchRequest) -> SessionRequest {
+    fn fetch(&mut self, wanted: &BTreeSet<PartitionId>, template: &ShareFetchRequest) -> SessionRequest {
         self.sent = std::mem::take(&mut self.unsent);
         self.outstanding = Some(Outstanding::Fetch);
 
         // The request lists only the partitions that are new to the session, or have acknowledgements.
         let listed = wanted.iter().filter(|it| !self.partitions.contains(it) || self.sent.contains_key(it));
-        let listed = listed.map(|partition| (partition.0, fetch_partition(partition.1, self.sent.get(partition))));
+        let listed = listed.map(|id| (id.topic_id, fetch_partition(id.partition, self.sent.get(id))));
         let topics = by_topic(listed).map(|(topic_id, partitions)| FetchTopic { topic_id, partitions }).collect();
 
-        let forgotten = by_topic(self.partitions.difference(wanted).copied());
+        let forgotten = by_topic(self.partitions.difference(wanted).map(|id| (id.topic_id, id.partition)));
         let forgotten_topics_data =
             forgotten.map(|(topic_id, partitions)| ForgottenTopic { topic_id, partitions }).collect();
 
@@ -189,7 +189,7 @@ impl Session {
         self.sent = std::mem::take(&mut self.unsent);
         self.outstanding = Some(kind);
 
-        let listed = self.sent.iter().map(|((topic_id, index), sent)| (*topic_id, acknowledge_partition(*index, sent)));
+        let listed = self.sent.iter().map(|(id, sent)| (id.topic_id, acknowledge_partition(id.partition, sent)));
         SessionRequest::Acknowledge(ShareAcknowledgeRequest {
             group_id: template.group_id.clone(),
             member_id: template.member_id.clone(),
@@ -228,8 +228,8 @@ impl Session {
 
     fn complete(
         &mut self,
-        all: BTreeMap<IdPartition, Acknowledgements>,
-        result: impl Fn(&IdPartition) -> Result<(), ClientError>,
+        all: BTreeMap<PartitionId, Acknowledgements>,
+        result: impl Fn(&PartitionId) -> Result<(), ClientError>,
     ) {
         for (partition, acknowledgements) in all {
             self.completions.push(Completion { partition, acknowledgements, result: result(&partition) });
@@ -244,7 +244,7 @@ impl Session {
 
 fn acknowledge_result(
     partitions: &Result<Partitions, ClientError>,
-    partition: &IdPartition,
+    partition: &PartitionId,
 ) -> Result<(), ClientError> {
     let failed = |code, message| Err(ClientError::Refused(ApiError::new(code, message)));
     match partitions.as_ref().map(|partitions| partitions.get(partition)) {
@@ -254,7 +254,7 @@ fn acknowledge_result(
     }
 }
 
-fn has_renewals(all: &BTreeMap<IdPartition, Acknowledgements>) -> bool {
+fn has_renewals(all: &BTreeMap<PartitionId, Acknowledgements>) -> bool {
     all.values().any(|acknowledgements| !acknowledgements.renewing.is_empty())
 }
 

@@ -3,13 +3,13 @@
 use std::ops::RangeInclusive;
 
 use bytes::Bytes;
-use protocol::Records;
 use protocol::compression::Compression;
 use protocol::messages::share_acknowledge_response::{self, ShareAcknowledgeTopicResponse};
 use protocol::messages::share_fetch_response::{AcquiredRecords, PartitionData, ShareFetchableTopicResponse};
 use protocol::messages::share_group_heartbeat_response::{Assignment, TopicPartitions};
 use protocol::messages::{ShareAcknowledgeResponse, ShareFetchResponse, ShareGroupHeartbeatResponse};
 use protocol::records::BatchBuilder;
+use protocol::{PartitionId, Records};
 
 use super::AcknowledgeType::{Accept, Reject, Renew};
 use super::*;
@@ -48,7 +48,7 @@ fn acknowledged(code: ErrorCode) -> Result<SessionResponse, ClientError> {
 }
 
 fn next(deliveries: &mut Deliveries, leader: i32, wanted: &[i32]) -> Option<SessionRequest> {
-    let wanted = wanted.iter().map(|partition| (topic_id(), *partition)).collect();
+    let wanted = wanted.iter().map(|partition| PartitionId::new(topic_id(), *partition)).collect();
     deliveries.sessions.entry(leader).or_default().next(&wanted, &ShareFetchRequest::default())
 }
 
