@@ -1,10 +1,8 @@
-"""Observability: metrics, health checks, caches, slow requests, traces, and limits of connections.
+"""Observability: metrics, health checks, caches, slow requests, and limits of connections.
 
 The suite tests Yeoul only. Apache Kafka has none of these interfaces, only the same metric names.
 """
 
-import base64
-import http.server
 import json
 import os
 import re
@@ -13,7 +11,6 @@ import struct
 import subprocess
 import sys
 import tempfile
-import threading
 import time
 import urllib.error
 import urllib.request
@@ -22,8 +19,6 @@ from pathlib import Path
 
 from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
-from google.protobuf import json_format
-from opentelemetry.proto.collector.trace.v1.trace_service_pb2 import ExportTraceServiceRequest
 from prometheus_client.openmetrics.parser import text_string_to_metric_families
 
 from tests.harness.bad_disks import evict_segments
@@ -257,50 +252,6 @@ def waiting_metadata_fetch(broker):
     check(not re.search("slow request.*Fetch", broker.log.read_text()), "the broker logs the fetch as slow")
 
 
-class Collector(http.server.ThreadingHTTPServer):
-    """A collector that receives spans over HTTP, and parses them with OpenTelemetry's own messages."""
-
-    def __init__(self):
-        super().__init__(("127.0.0.1", 0), Taker)
-        self.spans = []
-        threading.Thread(target=self.serve_forever, daemon=True).start()
-
-
-class Taker(http.server.BaseHTTPRequestHandler):
-    def do_POST(self):
-        told = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
-        for span in told["resourceSpans"][0]["scopeSpans"][0]["spans"]:
-            # Ids are hexadecimal in OTLP's JSON, but base64 in protobuf's JSON.
-            for name in ("traceId", "spanId", "parentSpanId"):
-                if name in span:
-                    span[name] = base64.b64encode(bytes.fromhex(span[name])).decode()
-        request = json_format.ParseDict(told, ExportTraceServiceRequest())
-        self.server.spans.extend(request.resource_spans[0].scope_spans[0].spans)
-        self.send_response(200)
-        self.send_header("Content-Length", "2")
-        self.end_headers()
-        self.wfile.write(b"{}")
-
-    def log_message(self, *_):
-        pass
-
-
-def traces(broker, collector):
-    """A collector receives a span for a request, and child spans for its phases within the same time."""
-    produce(broker, 1)
-    (root,) = wait_until(lambda: [span for span in collector.spans if span.name == "Produce"][:1], ANSWER_SECONDS, "a span arrives")
-    check(len(root.trace_id) == 16 and len(root.span_id) == 8, "the length of an id is wrong")
-    inside = [span for span in collector.spans if span.parent_span_id == root.span_id]
-    check({"local", "remote"} <= {span.name for span in inside}, f"{[span.name for span in inside]}")
-    for span in inside:
-        check(span.trace_id == root.trace_id, "another trace")
-        check(root.start_time_unix_nano <= span.start_time_unix_nano <= span.end_time_unix_nano <= root.end_time_unix_nano, f"{span}")
-    attributes = {attribute.key: attribute.value.string_value for attribute in root.attributes}
-    check(attributes["messaging.destination.name"] == TOPIC and attributes["messaging.client.id"] == "writer-of-seen", f"{attributes}")
-    counted = lambda: value(samples(broker), "yeoul_spans_total", fate="sent") >= 1  # noqa: E731 (after the response)
-    wait_until(counted, ANSWER_SECONDS, "the broker counts the sent spans")
-
-
 def connect(broker):
     return socket.create_connection(("127.0.0.1", broker.port), timeout=ANSWER_SECONDS)
 
@@ -507,14 +458,10 @@ def main():
                     suite.step(title, action, broker)
             suite.step("the broker stops cleanly", broker.stop)
             suite.last_words_of(broker)
-        collector = Collector()
-        properties = {
-            "max.connections.per.ip": "20", "yeoul.slow.request.ms": "0",
-            "yeoul.traces.endpoint": f"http://127.0.0.1:{collector.server_port}"}
+        properties = {"max.connections.per.ip": "20", "yeoul.slow.request.ms": "0"}
         with SeenBroker(Path(home) / "two", properties) as broker:
             if suite.step("create the topic for the limits", create_topic, broker):
                 suite.step("the broker logs and counts slow requests", slow_requests, broker)
-                suite.step("the broker sends spans to a collector", traces, broker, collector)
                 suite.step("periodic jobs show their last success", periodic_jobs, broker)
                 suite.step("the limit of connections per address", per_address, broker)
             suite.step("the broker with limits stops cleanly", broker.stop)

@@ -1,4 +1,4 @@
-//! The HTTP client for OAuth providers, trace collectors, schema registries and a broker's HTTP listener.
+//! The HTTP client for OAuth providers, schema registries and a broker's HTTP listener.
 //! It follows no redirects. It always uses the real network, also in a simulation.
 
 use std::io;
@@ -143,15 +143,6 @@ impl Endpoint {
         let request = self.client.post(self.url.to_string()).header(header::AUTHORIZATION, sensitive(authorization)?);
         let request = request.header(header::CONTENT_TYPE, "application/x-www-form-urlencoded");
         self.send(request.body(form)).await
-    }
-
-    /// Sends a POST request with JSON.
-    ///
-    /// # Errors
-    /// Those of [`get`](Endpoint::get). The server may have processed the body.
-    pub async fn post_json(&self, json: Bytes) -> io::Result<Response> {
-        let request = self.client.post(self.url.to_string()).header(header::CONTENT_TYPE, "application/json");
-        self.send(request.body(json)).await
     }
 
     /// Sends a request with a method such as `PUT`, maybe with the header `Authorization` and with JSON.

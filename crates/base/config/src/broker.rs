@@ -16,7 +16,7 @@ mod unenforced;
 mod zookeeper;
 
 pub use authorization::Authorization;
-pub use monitoring::{Monitoring, TracesEndpoint};
+pub use monitoring::Monitoring;
 pub use network::Network;
 pub use node::{Node, Roles, Voter};
 pub use replication::{ReplicaSelector, Replication};
@@ -47,7 +47,7 @@ pub struct BrokerConfig {
     pub authorization: Option<Authorization>,
     /// Limits on connections, requests and sessions.
     pub limits: Limits,
-    /// Metrics listener, slow request log and traces.
+    /// Metrics listener and slow request log.
     pub monitoring: Monitoring,
     /// Defaults for new topics.
     pub topics: Topics,

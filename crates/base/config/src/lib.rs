@@ -34,7 +34,7 @@ mod value;
 pub use broker::{
     Authorization, BrokerConfig, ConsumerGroups, GroupNames, Groups, Limits, Logs, Monitoring, Network, Node,
     OffsetsTopic, ReplicaSelector, Replication, Roles, ShareGroups, ShareTopic, StreamsGroups, Tier, Topics,
-    TracesEndpoint, TransactionTopic, Transactions, Voter,
+    TransactionTopic, Transactions, Voter,
 };
 pub use client_metrics::{
     ClientAttribute, ClientMetricsConfig, Fault, PUSH_INTERVAL_DEFAULT_MS, validate_client_metrics,

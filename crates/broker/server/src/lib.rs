@@ -8,7 +8,7 @@
 //! |---|---|---|
 //! | 1 | `node` | identity, settings and metadata; requests to the active controller and to other brokers |
 //! | 2 | [`network`] | connections of clients: admission, framing, memory, and the order of requests and responses |
-//! | 3 | `meters` | counters, slow requests and traces |
+//! | 3 | `meters` | counters and slow requests |
 //! | 4 | [`security`] | TLS, logins, permissions, quotas and the audit trail |
 //! | 5 | `log_dirs` | log directories, acknowledgements, retention, and the producers in the logs |
 //! | 6 | `membership` | registration, heartbeats, fencing and controlled shutdown |

@@ -1,4 +1,4 @@
-//! Settings for metrics, the console, slow requests and traces.
+//! Settings for metrics, the console and slow requests.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use crate::keys::{Key, OfBroker};
 use crate::layers::Layers;
 use crate::listener::parse_host_port;
 
-/// HTTP listener, console, slow request log and traces.
+/// HTTP listener, console and slow request log.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Monitoring {
     /// `yeoul.http.listener`: the host, empty for all interfaces, and the port, 0 for a free one.
@@ -29,21 +29,6 @@ pub struct Monitoring {
     pub cluster_name: Option<String>,
     /// `yeoul.slow.request.ms`; `None` disables the log.
     pub slow_request: Option<Duration>,
-    /// `yeoul.traces.endpoint`.
-    pub traces_endpoint: Option<TracesEndpoint>,
-    /// `yeoul.traces.ratio`, from 0 to 1.
-    pub traces_ratio: f64,
-}
-
-/// An `http://` URL without user and query.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct TracesEndpoint {
-    /// A host name or address. An IPv6 address has no brackets.
-    pub host: String,
-    /// The port.
-    pub port: u16,
-    /// Starts with a slash.
-    pub path: String,
 }
 
 impl Monitoring {
@@ -59,8 +44,6 @@ impl Monitoring {
             lake_url: text(layers, YEOUL_CONSOLE_LAKE_URL).map(str::to_owned),
             cluster_name: text(layers, YEOUL_CLUSTER_NAME).map(str::to_owned),
             slow_request: slow_request(layers),
-            traces_endpoint: text(layers, YEOUL_TRACES_ENDPOINT).map(endpoint).transpose()?,
-            traces_ratio: layers.get(YEOUL_TRACES_RATIO),
         })
     }
 
@@ -84,36 +67,9 @@ fn listener(key: Key<OfBroker, String>, text: &str, usual_port: u16) -> Result<(
     })
 }
 
-fn endpoint(text: &str) -> Result<TracesEndpoint, ConfigError> {
-    let parsed = || {
-        let (address, path) = match text.strip_prefix("http://")?.split_once('/') {
-            Some((address, path)) => (address, format!("/{path}")),
-            None => (text.strip_prefix("http://")?, "/v1/traces".to_owned()),
-        };
-        let (host, port) = parse_host_port(address).or_else(|| parse_host_port(&format!("{address}:4318")))?;
-        let is_clean = !host.is_empty() && path.bytes().all(|byte| byte.is_ascii_graphic());
-        is_clean.then_some(TracesEndpoint { host, port, path })
-    };
-    parsed().ok_or_else(|| {
-        ConfigError::new(format!("`yeoul.traces.endpoint` is `{text}`, which is not a valid http:// URL"))
-            .with_hint("write `http://127.0.0.1:4318/v1/traces`")
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn an_endpoint_without_port_or_path_uses_the_defaults_of_otlp() {
-        let parse = |text: &str| endpoint(text).map(|found| (found.host, found.port, found.path)).ok();
-        let expected = |host: &str, port, path: &str| Some((host.to_owned(), port, path.to_owned()));
-        assert_eq!(parse("http://collector"), expected("collector", 4318, "/v1/traces"));
-        assert_eq!(parse("http://[::1]:80/x/y"), expected("::1", 80, "/x/y"));
-        for wrong in ["https://collector", "collector:4318", "http://", "http://a b", "http://h/\r\nx", "http://h:x"] {
-            assert_eq!(parse(wrong), None, "{wrong}");
-        }
-    }
 
     #[test]
     fn a_listener_needs_a_port() {

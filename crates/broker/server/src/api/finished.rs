@@ -1,15 +1,14 @@
-//! Processing after the response is sent: metrics, the log of slow requests, and traces.
+//! Processing after the response is sent: metrics, and the log of slow requests.
 
 use std::num::NonZeroU64;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use protocol::{ApiKey, ErrorCode};
+use protocol::ApiKey;
 
 use super::Throttle;
 use crate::Broker;
 use crate::meters::slow::{Slowness, slowness};
-use crate::meters::traces::RequestSpan;
 use crate::network::{Finish, Peer};
 
 /// The information that is kept until the response is sent. None if the request header could not be read.
@@ -25,7 +24,7 @@ pub(crate) struct RequestInfo {
     pub(super) throttle: Option<Arc<Throttle>>,
 }
 
-/// Counts a finished request, and exports or logs it if configured.
+/// Counts a finished request, and logs it if it was slow.
 pub(super) fn note(broker: &Broker, peer: &Peer, request: &RequestInfo, finish: &Finish) {
     // Report has no name in Kafka's protocol, and it waits for a sample on purpose.
     if request.key == super::report::REPORT {
@@ -38,32 +37,7 @@ pub(super) fn note(broker: &Broker, peer: &Peer, request: &RequestInfo, finish: 
         let now = broker.node.host.clock.monotonic().as_secs();
         broker.meters.readers.of(&request.client_id, peer.address.ip(), now).note_throttle(time, quota, now);
     }
-    if let Some(tracer) = &broker.meters.tracer {
-        tracer.offer(&*broker.node.host.random, || span(broker, peer, request, finish));
-    }
     log_if_slow(broker, peer, request, finish);
-}
-
-fn span(broker: &Broker, peer: &Peer, request: &RequestInfo, finish: &Finish) -> RequestSpan {
-    let timing = &finish.timing;
-    RequestSpan {
-        api: request.key.name(),
-        version: request.version,
-        client_id: Arc::clone(&request.client_id),
-        address: peer.address,
-        topic: finish.notes.subject.clone(),
-        ended_ms: broker.node.host.clock.now_ms(),
-        phases: [
-            ("request queue", timing.request_queue()),
-            ("local", timing.local()),
-            ("remote", timing.remote()),
-            ("response queue", timing.response_queue()),
-            ("response send", timing.response_send()),
-        ],
-        request_bytes: request.request_bytes,
-        response_bytes: finish.response_bytes,
-        error: finish.notes.errors.first().map(|code| ErrorCode::from(*code).name()),
-    }
 }
 
 fn log_if_slow(broker: &Broker, peer: &Peer, request: &RequestInfo, finish: &Finish) {

@@ -27,7 +27,6 @@ use crate::log_dirs::producer_memory::ProducerMemory;
 use crate::lookups::Lookups;
 use crate::membership::{Incarnation, Membership};
 use crate::meters::Meters;
-use crate::meters::traces::Tracer;
 use crate::monitoring::Monitoring;
 use crate::monitoring::http::HttpListener;
 use crate::monitoring::status::BrokerStatus;
@@ -189,7 +188,7 @@ impl Assembly<'_> {
             lookups,
             points,
             monitoring: Monitoring::new(&node.host, options.console.is_some(), &api::inspect::ViewerRequests),
-            meters: Arc::new(Meters::new(node.listeners.len(), Tracer::start(&node))),
+            meters: Arc::new(Meters::new(node.listeners.len())),
             api: ApiState::default(),
             security,
             node,

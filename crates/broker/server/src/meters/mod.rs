@@ -1,10 +1,9 @@
 //! Layer 3: counters that handlers and connections update while they work: only atomics for each API, partition and
 //! reader.
 //!
-//! `slow` explains slow requests, and `traces` exports their spans. `monitoring::metrics` reads the counters.
+//! `slow` explains slow requests. `monitoring::metrics` reads the counters.
 
 pub(crate) mod slow;
-pub(crate) mod traces;
 
 mod api;
 mod log_limiter;
@@ -31,7 +30,6 @@ pub(crate) use shortages::Shortages;
 
 use crate::network::Limits;
 use api::ApiMeters;
-use traces::Tracer;
 
 /// The counters of a broker, except those of its partitions.
 pub(crate) struct Meters {
@@ -65,13 +63,11 @@ pub(crate) struct Meters {
     pub(crate) setbacks: Mutex<SetbackBook>,
     /// The number of slow requests.
     pub(crate) slow_requests: AtomicU64,
-    /// The exporter of request spans. None if tracing is disabled.
-    pub(crate) tracer: Option<Tracer>,
 }
 
 impl Meters {
     /// Creates the counters for this many listeners.
-    pub(crate) fn new(listeners: usize, tracer: Option<Tracer>) -> Meters {
+    pub(crate) fn new(listeners: usize) -> Meters {
         Meters {
             apis: ApiMeters::default(),
             readers: Readers::default(),
@@ -89,7 +85,6 @@ impl Meters {
             rebalances: RebalanceCounts::default(),
             setbacks: Mutex::default(),
             slow_requests: AtomicU64::new(0),
-            tracer,
         }
     }
 

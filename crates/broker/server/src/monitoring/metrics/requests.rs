@@ -132,15 +132,7 @@ pub(super) fn of_connections(broker: &Broker) -> Vec<Family> {
         |limits: &Arc<Limits>| limits.requests.used() + limits.trusted.as_ref().map_or(0, |set| set.requests.used());
     let in_progress = broker.meters.client_limits.get().map_or(0, with_trusted);
     let slow = Family::counter("yeoul_slow_requests", "Requests that took at least yeoul.slow.request.ms");
-    let mut spans = Family::counter("yeoul_spans", "Request spans, sent or dropped");
-    if let Some(tracer) = &broker.meters.tracer {
-        let (sent, dropped) = tracer.counts();
-        for (fate, count) in [("sent", sent), ("dropped", dropped)] {
-            spans.add(vec![("fate", fate.to_owned())], Value::Counter(count));
-        }
-    }
     vec![
-        spans,
         connections,
         refused,
         at_work.with(Vec::new(), Value::whole(in_progress)),
