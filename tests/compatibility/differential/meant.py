@@ -95,8 +95,6 @@ MEANT = [
             lambda kafka, yeoul: kafka == "absent"),
     Allowed("DescribeQuorum", ANY, r".*(leader_epoch|high_watermark|log_end_offset|_timestamp)",
             "Each metadata log has its own offsets, epochs and timestamps"),
-    Allowed("GetTelemetrySubscriptions|PushTelemetry", ANY, "subscription_id",
-            "The subscription ID depends on a random instance ID of each broker"),
     Allowed("OffsetForLeaderEpoch", "invalid epochs", ".*",
             "Yeoul treats leader epochs below -1 as unknown. Apache Kafka returns the end offset 0. "
             "For an epoch above its own, Yeoul returns `UNKNOWN_LEADER_EPOCH`, unless the client and the controller confirm its epoch"),

@@ -30,7 +30,7 @@ SUITES = {
 MISSING_FEATURES = {
     "share groups": {76, 77, 78, 79, 83, 84, 85, 86, 87, 90, 91, 92}, "streams groups": {88, 89, 93},
 }
-# Yeoul responds to these APIs, but neither broker advertises them without a metrics receiver.
+# Yeoul refuses these APIs, and neither broker advertises them without a metrics receiver.
 NOT_ADVERTISED = {71, 72}
 COMPACTION = """
 ## Differences in compacted logs
@@ -54,8 +54,8 @@ dash means that the broker does not advertise the API.
 | clients | The number of [tested clients](clients.md) that use the API, and whether Apache Kafka's command lines use it |
 | other tests | Other [test suites](../../../tests/README.md) in which Kafka's own programs use the API. For an unsupported API, the missing feature |
 
-Yeoul responds to GetTelemetrySubscriptions and PushTelemetry, but does not advertise them, because it cannot export client metrics yet. Apache
-Kafka without a metrics receiver does the same.
+Yeoul collects no client metrics. It does not advertise GetTelemetrySubscriptions and PushTelemetry, and answers both with `UNSUPPORTED_VERSION`.
+Apache Kafka without a metrics receiver does not advertise them either, but accepts their requests.
 
 `tests/run differential --page` generates this page. The suite fails if the page is out of date.
 

@@ -37,7 +37,7 @@ class Known:
 
     def __init__(self):
         self.topic_ids, self.member_ids, self.sessions, self.producers = [], [], [], [-1, 0, 1]
-        self.joined, self.subscribed, self.log_dirs, self.made = {}, {}, [], 0
+        self.joined, self.log_dirs, self.made = {}, [], 0
 
     def learn(self, api, asked, answer):
         """Stores values for later requests."""
@@ -48,8 +48,6 @@ class Known:
             self.member_ids = [*self.member_ids[-20:], answer["member_id"]]
             if answer["error_code"] == 0:
                 self.joined = {"group_id": asked["group_id"], "member_id": answer["member_id"], "generation_id": answer["generation_id"]}
-        elif api == "GetTelemetrySubscriptions":
-            self.subscribed = {"client_instance_id": answer["client_instance_id"], "subscription_id": answer["subscription_id"]}
         elif api == "DescribeLogDirs":
             self.log_dirs = [one["log_dir"] for one in answer["results"]]
         elif api == "Fetch" and answer.get("session_id"):
@@ -68,8 +66,6 @@ class Known:
         match api:
             case "Heartbeat" | "SyncGroup":
                 return {**self.joined, "group_instance_id": None, "protocol_type": None, "protocol_name": None} if self.joined else {}
-            case "PushTelemetry":
-                return {**self.subscribed, "compression_type": 0} if self.subscribed else {}
             case "AlterReplicaLogDirs":
                 topic = {"name": TOPICS[0], "partitions": [0]}
                 return {"dirs": [{"path": path, "topics": [topic]} for path in self.log_dirs[:1]]}

@@ -36,9 +36,7 @@ pub use broker::{
     OffsetsTopic, ReplicaSelector, Replication, Roles, ShareGroups, ShareTopic, StreamsGroups, Tier, Topics,
     TransactionTopic, Transactions, Voter,
 };
-pub use client_metrics::{
-    ClientAttribute, ClientMetricsConfig, Fault, PUSH_INTERVAL_DEFAULT_MS, validate_client_metrics,
-};
+pub use client_metrics::{Fault, validate_client_metrics};
 pub use describe::{
     ConfigRow, Source, Synonym, describe_broker, describe_client_metrics, describe_cluster_defaults, describe_group,
     describe_loggers, describe_topic, is_sensitive,

@@ -34,7 +34,7 @@ pub fn reference_page() -> String {
         (
             Scope::ClientMetrics,
             "Client metrics subscriptions",
-            "Yeoul cannot export client metrics yet, so it does not request them from clients (KIP-714).",
+            "It only stores them, and requests no metrics from clients (KIP-714).",
         ),
         (Scope::Quota, "Client quotas", "A quota applies to a user, a client ID, or a combination of both."),
     ] {

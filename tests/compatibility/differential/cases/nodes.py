@@ -1,4 +1,4 @@
-"""Requests about a node: the quorum, features, client metrics, log directories and reassignments."""
+"""Requests about a node: the quorum, features, log directories and reassignments."""
 
 from tests.compatibility.differential.cases.logs import produce
 from tests.compatibility.differential.script import NOBODYS_ID, ONCE, Ask, Batch, Case, Topic, on_topic
@@ -17,18 +17,6 @@ def features(*updates, validate_only=True, timeout_ms=10_000):
     told = [{"feature": name, "max_version_level": level, "upgrade_type": kind, "allow_downgrade": kind != 1} for name, level,
     kind in updates]
     return Ask("UpdateFeatures", {"feature_updates": told, "validate_only": validate_only, "timeout_ms": timeout_ms})
-
-
-def push(subscription, instance="$instance", terminating=False, compression=0, metrics=b""):
-    """A PushTelemetry request."""
-    return Ask("PushTelemetry", {"client_instance_id": instance, "subscription_id": subscription, "terminating": terminating,
-                                 "compression_type": compression, "metrics": metrics})
-
-
-def subscriptions(instance=ZERO):
-    """A GetTelemetrySubscriptions request."""
-    save = {"instance": "client_instance_id", "subscription": "subscription_id"}
-    return Ask("GetTelemetrySubscriptions", {"client_instance_id": instance}, save=save)
 
 
 def log_dirs(*partitions, topic="placed"):
@@ -75,10 +63,6 @@ CASES = [
     Case("UpdateFeatures", "a feature twice", features(("group.version", 1, 1), ("group.version", 0, 2)), versions=range(1, 99)),
     Case("UpdateFeatures", "nothing", features(), versions=range(1, 99)),
     Case("UpdateFeatures", "no time", features(("group.version", 1, 1), timeout_ms=0), versions=range(1, 99)),
-    Case("GetTelemetrySubscriptions", "a new client", subscriptions(), versions=ONCE),
-    Case("PushTelemetry", "metrics that were not requested", subscriptions(), push("$subscription"), versions=ONCE),
-    Case("PushTelemetry", "an unknown subscription", subscriptions(), push(12_345), versions=ONCE),
-    Case("PushTelemetry", "an unknown client", push(1, instance=NOBODYS_ID), push(1, instance=ZERO), versions=ONCE),
     Case("DescribeLogDirs", "partitions", PLACED, produce((0, Batch("a")), topic="placed"), log_dirs(0, 1), versions=ONCE),
     Case("DescribeLogDirs", "some partitions", PLACED, log_dirs(0, 1), log_dirs(1, 9)),
     Case("DescribeLogDirs", "an unknown topic", log_dirs(0, topic="nobody")),

@@ -4,7 +4,7 @@
 //! from it. Each request type implements [`Handle`]. [`Call`] encodes the response in the version of the request.
 //!
 //! The handlers are in a folder for each area: `records`, `topics`, `groups`, `share`, `transactions`, `configs`,
-//! `security`, `cluster` and `telemetry`. The other modules serve several areas:
+//! `security` and `cluster`. `telemetry` refuses the metrics of clients. The other modules serve several areas:
 //!
 //! | module | task |
 //! |---|---|
@@ -21,7 +21,7 @@ mod groups;
 mod records;
 mod security;
 mod share;
-pub(crate) mod telemetry;
+mod telemetry;
 mod topics;
 mod transactions;
 
@@ -82,7 +82,7 @@ use protocol::messages::{
     ReadShareGroupStateSummaryRequest, WriteShareGroupStateRequest,
 };
 use protocol::{
-    ApiKey, EncodeError, Listener, Message, Principal, Reader, Request, Uuid, VersionRange, Weights, Writer,
+    ApiKey, EncodeError, Listener, Message, Principal, Reader, Request, VersionRange, Weights, Writer,
     decode_request_header, encode_response_header,
 };
 use tokio::sync::Semaphore;
@@ -96,7 +96,6 @@ use guards::Guard;
 use lists::{Estimator, Listing, OFFSET_WEIGHTS, SETTINGS_BYTES, WEIGHTS};
 use records::produce;
 use security::sasl;
-use telemetry::client_metrics::{Client, ClientMetrics};
 use throttling::Throttle;
 use topics::automatic_topics::CreationFailures;
 
@@ -104,7 +103,7 @@ use crate::Broker;
 use crate::membership::active_controller;
 use crate::network::{
     CloseReason, Done, FileSlice, Finish, Held, Notes, Peer, Pending, Refusal, Response, Role, Service, Shortage,
-    Software, Started, connection_limits,
+    Started, connection_limits,
 };
 use crate::node::inspect::INSPECT;
 use crate::node::long_work::{self, LARGE_REQUEST_BYTES};
@@ -120,7 +119,6 @@ pub(crate) struct ApiState {
     /// The permits for writing a report.
     reports: Semaphore,
     creation_failures: CreationFailures,
-    pub(crate) client_metrics: ClientMetrics,
 }
 
 impl Default for ApiState {
@@ -130,7 +128,6 @@ impl Default for ApiState {
             decompressions: Arc::new(Semaphore::new(host::cores())),
             reports: Semaphore::new(report::REPORTS_MAX),
             creation_failures: CreationFailures::default(),
-            client_metrics: ClientMetrics::default(),
         }
     }
 }
@@ -299,8 +296,7 @@ impl Row {
         Row { on_brokers: false, on_controllers: true, ..self }
     }
 
-    /// Hides the API in the ApiVersions response. Clients must not push metrics while there is no receiver for them
-    /// (KIP-714).
+    /// Hides the API in the ApiVersions response. Clients push metrics only if it is listed there (KIP-714).
     const fn unadvertised(self) -> Row {
         Row { advertised: false, ..self }
     }
@@ -438,20 +434,6 @@ impl Call {
         self.listener == Listener::Controller
             && checks::needs_permission(self.key) == Some(true)
             && self.access(broker).lacks_acls()
-    }
-
-    /// Returns the client's attributes for matching client metrics subscriptions.
-    pub(crate) fn client(&self, instance_id: Uuid) -> Client<'_> {
-        let software = self.peer.software.get();
-        let named = |name: fn(&Software) -> &str| software.map_or("unknown", name);
-        Client {
-            instance_id,
-            client_id: &self.client_id,
-            software_name: named(|software| &software.name),
-            software_version: named(|software| &software.version),
-            address: self.peer.address,
-            connection_id: self.peer.connection_id,
-        }
     }
 
     /// Returns the name under which the state of this client counts.
@@ -694,7 +676,6 @@ impl Service for Requests {
 
     fn closed(&self, peer: &Peer) {
         self.broker.meters.connections_changed(peer.listener, -1);
-        self.broker.api.client_metrics.forget_connection(peer.connection_id);
         self.broker.partitions.fetch_sessions.disconnect(peer.connection_id);
         self.broker.coordinators.deliveries.with_sessions(|sessions| sessions.disconnect(peer.connection_id));
         if self.broker.node.listener_kind(peer.listener) == Listener::Controller {

@@ -11,10 +11,7 @@ use host::{Clock, Host};
 use net::Sockets;
 use protocol::ErrorCode;
 use protocol::messages::join_group_request::JoinGroupRequestProtocol;
-use protocol::messages::{
-    FetchRequest, FindCoordinatorRequest, GetTelemetrySubscriptionsRequest, HeartbeatRequest, JoinGroupRequest,
-    SyncGroupRequest,
-};
+use protocol::messages::{FetchRequest, FindCoordinatorRequest, HeartbeatRequest, JoinGroupRequest, SyncGroupRequest};
 
 use crate::support::{Client, batch, fetch, host, produce, sockets, start_as};
 
@@ -113,9 +110,6 @@ async fn sessions_members_and_waiting_fetches_are_not_affected_by_clock_jumps() 
         session.session_epoch += 1;
         let read = client.request(&session, 12).await;
         assert_eq!((read.error_code, read.responses[0].partitions[0].high_watermark), (0, round + 1));
-        // The first request of a client must not be throttled.
-        let telemetry = GetTelemetrySubscriptionsRequest::default();
-        assert_eq!(client.request(&telemetry, 0).await.error_code, 0);
     }
     server.stop().await.unwrap();
 }
