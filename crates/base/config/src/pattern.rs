@@ -1,6 +1,7 @@
 //! Regular expressions from clients.
 
 use regex_automata::meta::{Config, Regex};
+use regex_syntax::hir::{Hir, Look};
 
 /// The limit for the length of a pattern. Its parser needs up to 3 KB for each byte.
 const TEXT_BYTES_MAX: usize = 4096;
@@ -29,8 +30,11 @@ impl Pattern {
         if pattern.len() > TEXT_BYTES_MAX || folded_classes(pattern) > FOLDED_CLASSES_MAX {
             return None;
         }
-        let bounded = bounded_regex(COMPILED_BYTES_MAX);
-        Regex::builder().configure(bounded).build(&format!(r"\A(?:{pattern})\z")).ok().map(Pattern)
+
+        // The anchors surround the parsed pattern. As text, `a)|(b` could close their group and escape them.
+        let parsed = regex_syntax::parse(pattern).ok()?;
+        let whole = Hir::concat(vec![Hir::look(Look::Start), parsed, Hir::look(Look::End)]);
+        Regex::builder().configure(bounded_regex(COMPILED_BYTES_MAX)).build_from_hir(&whole).ok().map(Pattern)
     }
 
     /// Whether the pattern matches the whole text.
@@ -55,6 +59,16 @@ fn folded_classes(pattern: &str) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_pattern_cannot_escape_its_anchors() {
+        assert!(Pattern::new("a)|(b").is_none());
+
+        for text in ["a|b", "(?x) a | b # a comment"] {
+            let pattern = Pattern::new(text).unwrap();
+            assert_eq!(["a", "b", "ax", "xb"].map(|name| pattern.is_match(name)), [true, true, false, false], "{text}");
+        }
+    }
 
     #[test]
     fn a_pattern_has_at_most_4096_bytes() {
