@@ -79,6 +79,7 @@ impl View {
 fn merge(sum: &mut RoundFinding, part: RoundFinding) {
     if sum.obstacle.is_empty() {
         sum.obstacle = part.obstacle;
+        sum.is_lasting = part.is_lasting;
     }
     sum.read_bytes = sum.read_bytes.saturating_add(part.read_bytes);
     sum.undecided.extend(part.undecided);

@@ -238,6 +238,20 @@ fn a_round_fails_if_one_leader_is_silent_or_knows_a_change() {
 }
 
 #[test]
+fn the_first_obstacle_of_a_key_decides_whether_a_retry_is_useless() {
+    let own = view(1, &[], &[partition(1, &[1, 2]), partition(2, &[1, 2])]).unwrap();
+    let with = |obstacle: &str, is_lasting| {
+        let finding = RoundFinding { obstacle: obstacle.to_owned(), is_lasting, ..RoundFinding::default() };
+        Some(RoundReply { findings: vec![finding], ..reply(&own, 0)? })
+    };
+    let is_lasting = |first, second| own.verdict(vec![first, second]).unwrap()[0].is_lasting;
+
+    assert!(is_lasting(with("", false), with("any words", true)));
+    assert!(is_lasting(with("any words", true), with("other words", false)));
+    assert!(!is_lasting(with("any words", false), with("other words", true)));
+}
+
+#[test]
 fn a_round_asks_each_leader_or_does_not_start() {
     let nodes = |fenced, partition| view(1, fenced, &[partition]).ok().map(|view| Vec::from_iter(view.nodes));
     assert_eq!(nodes(&[], partition(2, &[1, 2])), Some(vec![2]));

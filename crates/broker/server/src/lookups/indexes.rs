@@ -19,8 +19,6 @@ use crate::node::Retry;
 use crate::partitions::Partition;
 use crate::security::Turn;
 
-/// The obstacles of a single key that no retry removes.
-pub(super) const LASTING: [&str; 2] = [NEEDS_BYTES, NEEDS_TEXT];
 const NEEDS_BYTES: &str = "one of its keys can be another key, or this key as a binary number or with another default. \
                            Give the bytes of the key with --key-hex or key_hex";
 const NEEDS_TEXT: &str = "its keys have their schema ids in headers. Give the key as text, not as bytes";
@@ -251,7 +249,10 @@ impl Indexes {
         let mut read_bytes = 0;
         for key in keys {
             let mut found = RoundFinding::default();
-            found.obstacle = self.find_key(lookups, led, key, &mut found).err().unwrap_or_default();
+            if let Err(obstacle) = self.find_key(lookups, led, key, &mut found) {
+                found.obstacle = obstacle.reason;
+                found.is_lasting = obstacle.is_lasting;
+            }
             read_bytes += found.read_bytes;
             // A catch-up that has failed halfway can have passed a gap, so the other keys need a new round.
             let is_last = read_bytes >= ROUND_BYTES || !found.obstacle.is_empty();
@@ -274,18 +275,19 @@ impl Indexes {
         led: &[Arc<Partition>],
         key: &RoundKey,
         found: &mut RoundFinding,
-    ) -> Result<(), String> {
+    ) -> Result<(), Obstacle> {
         if self.keys.has_header_ids && key.forms.iter().any(|form| form.is_exact) {
-            return Err(NEEDS_TEXT.to_owned());
+            return Err(Obstacle { reason: NEEDS_TEXT.to_owned(), is_lasting: true });
         }
         let mut forms = self.keys.hash_forms(lookups, key)?;
         let (likely, doubtful) = self.keys.hash_readings(lookups, key)?;
         let mut indexes = self.replicas.values().map(|replica| &replica.index);
         if indexes.any(|index| index.newest(&doubtful, &[]).or(index.undecided(&doubtful)).is_some()) {
-            return Err(NEEDS_BYTES.to_owned());
+            return Err(Obstacle { reason: NEEDS_BYTES.to_owned(), is_lasting: true });
         }
         forms.extend(likely);
-        self.with_each(lookups, led, |replica, source| replica.find(&forms, source, found))
+        self.with_each(lookups, led, |replica, source| replica.find(&forms, source, found))?;
+        Ok(())
     }
 
     fn with_each(

@@ -16,7 +16,6 @@ use quota::Holder;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
-use super::indexes::LASTING;
 use super::pools::COUNTED_BYTES_MIN;
 use super::replica_index::HEADER_BYTES;
 use super::rounds::{CHANGING, Waiter};
@@ -139,7 +138,7 @@ impl Lookup<'_> {
         if let Some(record) = finding.records.first_mut() {
             reserve(&self.lookups.pools.answers, &self.holder, record)?;
         }
-        let is_lasting = LASTING.contains(&finding.obstacle.as_str());
+        let is_lasting = finding.is_lasting;
         if finding.obstacle.is_empty() { Ok(finding) } else { Err(Obstacle { reason: finding.obstacle, is_lasting }) }
     }
 
