@@ -41,6 +41,7 @@ use futures::{StreamExt, stream};
 use host::Host;
 use metadata::Topic;
 use protocol::messages::{RestoreTierRequest, RestoredPartition};
+use store::StoreError;
 use tokio::sync::Semaphore;
 
 use self::report::{PartitionEnd, Report};
@@ -143,7 +144,7 @@ struct Restore<'a> {
 /// Restores all that it can, and prints the report. Fails if the report has a problem.
 pub fn run(host: &Host, args: &RestoreArgs, out: &mut impl Write) -> Result<(), Failure> {
     if let Some(topic) = &args.topic {
-        return deleted_topic::run(host, args, topic, out).map_err(with_flags);
+        return deleted_topic::run(host, args, topic, out);
     }
     let report = block_on(async {
         let (source, target) = waiting("looking for the backup", open(args)).await?;
@@ -151,15 +152,15 @@ pub fn run(host: &Host, args: &RestoreArgs, out: &mut impl Write) -> Result<(), 
         let describe = || restore.progress();
         Work::new(describe()).follow(restore.all(), describe).await?;
         Ok(restore.report.into_inner())
-    })
-    .map_err(with_flags)?;
+    })?;
     report.print(args.form.output, args.accept_loss, out)
 }
 
 async fn open(args: &RestoreArgs) -> Result<(Source, Option<Target>), Failure> {
     let mut options = store_settings(args.from_config.as_deref())?;
     options.retain(|(key, _)| key != "url");
-    let store = store::open_read_only(args.from.as_deref().unwrap_or_default(), &options)?;
+    let url = args.from.as_deref().unwrap_or_default();
+    let store = store::open_read_only(url, &options).map_err(|error| access_failure(url, &error))?;
     if args.dry_run {
         return Ok((Source::find(store, args, None).await?, None));
     }
@@ -170,16 +171,14 @@ async fn open(args: &RestoreArgs) -> Result<(Source, Option<Target>), Failure> {
     Ok((source, Some(target)))
 }
 
-/// The store's advice names settings, but not their file.
-fn with_flags(failure: Failure) -> Failure {
-    match failure {
-        Failure::Failed(why) if why.contains("rsm.config.ssl.") || why.contains("rsm.config.allow.") => {
-            Failure::Failed(format!(
-                "{why}. This command reads `rsm.config.*` from the files of --from-config and --to-config"
-            ))
-        }
-        other => other,
+/// Returns the failure of the first access to a store. A bucket's advice names settings, but not their file.
+fn access_failure(url: &str, error: &StoreError) -> Failure {
+    if !store::is_bucket(url) {
+        return Failure::failed(error);
     }
+    Failure::Failed(format!(
+        "{error}. This command reads `rsm.config.*` from the files of --from-config and --to-config"
+    ))
 }
 
 /// Returns the `rsm.config.*` of a file, without that prefix.

@@ -19,8 +19,8 @@ use tier::Folder;
 use tier::backup::{self, BackupName, Subject};
 use tier::restore::LEADER_EPOCH_STEP;
 
-use super::RestoreArgs;
 use super::report::{PartitionEnd, time};
+use super::{RestoreArgs, access_failure};
 use crate::commands::storage::objects::{Fault, load, unless_damaged};
 use crate::terminal::failure::Failure;
 use crate::terminal::units::counted;
@@ -48,16 +48,19 @@ impl Source {
         args: &RestoreArgs,
         own_id: Option<Uuid>,
     ) -> Result<Source, Failure> {
+        let from = args.from.as_deref().unwrap_or_default();
+        let folders = store.folders("").await.map_err(|error| access_failure(from, &error))?;
+
         let mut found = Vec::new();
         // Only root can read this folder of a mounted disk.
-        for cluster_id in store.folders("").await?.into_iter().filter(|name| name != "lost+found") {
+        for cluster_id in folders.into_iter().filter(|name| name != "lost+found") {
             let mut ids = store.folders(&format!("{cluster_id}/backup")).await?;
             ids.retain(|id| args.backup.as_ref().is_none_or(|wanted| [id, &cluster_id].contains(&wanted)));
             for id in ids.iter().filter_map(|id| id.parse().ok()).filter(|id| Some(*id) != own_id) {
                 found.extend(Source::load(&store, &cluster_id, id, args.accept_loss).await?);
             }
         }
-        let url = store::printable(args.from.as_deref().unwrap_or_default());
+        let url = store::printable(from);
         if found.len() > 1 {
             found.sort_by_key(|it| it.backup.time_ms);
             let choices: String = found.iter().map(Source::choice).collect();

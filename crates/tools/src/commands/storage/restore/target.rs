@@ -18,6 +18,7 @@ use store::{Store, StoreError};
 use tier::Folder;
 use tokio::time::{Instant, sleep};
 
+use super::access_failure;
 use super::report::PartitionEnd;
 use super::source::Source;
 use super::space::{disks, loaded_bytes};
@@ -142,7 +143,8 @@ impl Target {
     ) -> Result<Target, Failure> {
         let described = describe(&cluster).await?;
         let url = options.extract_if(.., |(key, _)| key == "url").last().map(|(_, url)| url);
-        let store = store::open(url.as_ref().unwrap_or(&described.url), &options)?;
+        let url = url.as_ref().unwrap_or(&described.url);
+        let store = store::open(url, &options).map_err(|error| access_failure(url, &error))?;
         Ok(Target { cluster, store, described, backup_id, log_bytes: Cell::new(0) })
     }
 
