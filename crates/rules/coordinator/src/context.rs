@@ -21,6 +21,8 @@ pub(crate) struct Context<'a> {
     /// The bytes by which the decision may still enlarge its group.
     pub room: Cell<usize>,
     pub lacked_room: Cell<bool>,
+    /// Whether the decision has rejected a member whose topology differs from that of its streams group.
+    pub rejected_topology: Cell<bool>,
     /// The group of a loaded member whose principal and library the decision has learned.
     pub identified: Option<Arc<str>>,
     pub now: Now,

@@ -172,6 +172,7 @@ impl GroupCoordinatorState {
             saved: &self.groups,
             room,
             lacked_room,
+            rejected_topology: false.into(),
             identified: None,
             now,
             decision,

@@ -17,6 +17,7 @@ const KEPT: usize = 2;
 /// The name of a user or of a setting alone can fill a string of the protocol.
 const OMITTED_BYTES_MAX: usize = 1000;
 /// In `TierMetadata::omitted`, the name of a user follows this text.
+/// These words are part of the stored format: a restore recognizes the entry by them.
 pub const OMITTED_PASSWORD: &str = "the password of user ";
 /// In a backup, the settings of this invalid topic name are the cluster's defaults for compaction.
 pub const DEFAULTS_TOPIC: &str = "";

@@ -59,6 +59,9 @@ pub enum BatchError {
     /// A length or another number in a record is invalid.
     #[error("invalid record: {0}")]
     InvalidRecord(&'static str),
+    /// The offsets contradict the neighbors of the batch in its log.
+    #[error("invalid record: the offsets of the batch do not match the adjacent batches")]
+    Misplaced,
 }
 
 impl From<CompressionError> for BatchError {

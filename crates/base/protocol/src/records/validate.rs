@@ -167,6 +167,7 @@ impl From<BatchError> for InvalidRecords {
         // The same error codes as in Apache Kafka.
         let code = match &error {
             BatchError::InvalidRecord(_)
+            | BatchError::Misplaced
             | BatchError::InvalidCount { .. }
             | BatchError::TrailingBytes(_)
             | BatchError::Short { .. }

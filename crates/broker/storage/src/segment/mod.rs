@@ -42,7 +42,7 @@ pub use checker::BatchChecker;
 pub(crate) use corrupt_ranges::{CorruptRange, CorruptionScan, Findings};
 pub(crate) use file_state::FileState;
 pub(crate) use markers::{MarkerScan, OpenTransactions};
-pub(crate) use neighbors::{MISPLACED, check_count, check_within};
+pub(crate) use neighbors::{check_count, check_within};
 pub use pages::Pages;
 pub use read::{FoundTimestamp, Located, SegmentRange};
 pub use recover::{OnDisk, SegmentRecovery};

@@ -5,9 +5,6 @@ use std::ops::Range;
 
 use protocol::records::{BatchError, BatchHeader, HEADER_BYTES, NO_LEADER_EPOCH};
 
-/// The error of a batch whose offsets contradict its neighbors.
-pub(crate) const MISPLACED: BatchError =
-    BatchError::InvalidRecord("the offsets of the batch do not match the adjacent batches");
 const WRONG_EPOCH: BatchError =
     BatchError::InvalidRecord("the leader epoch of the batch does not match the adjacent batches");
 
@@ -31,7 +28,7 @@ pub(super) struct Neighbors {
 pub(crate) fn check_within(batch: &BatchHeader, range: Range<i64>) -> Result<(), BatchError> {
     let first = batch.base_offset;
     let last = batch.last_offset();
-    if range.start <= first && first <= last && last < range.end { Ok(()) } else { Err(MISPLACED) }
+    if range.start <= first && first <= last && last < range.end { Ok(()) } else { Err(BatchError::Misplaced) }
 }
 
 /// Checks the record count of an unverified batch.

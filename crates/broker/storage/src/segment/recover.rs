@@ -8,7 +8,7 @@ use host::OpenMode;
 use protocol::records::{BatchError, BatchHeader, verify};
 
 use super::index::{Entry, SparseIndex};
-use super::neighbors::{MISPLACED, Neighbors, check_count, check_within};
+use super::neighbors::{Neighbors, check_count, check_within};
 use super::ranges::Ranges;
 use super::scan::{Headers, Verified};
 use super::{Located, PartitionDir, Segment, SegmentError, State};
@@ -134,18 +134,21 @@ impl Segment {
         let (size, end_offset) = self.extent();
         let next_offset = || Ok::<_, SegmentError>(Headers::new(self, size, len)?.peek()?.map(|next| next.base_offset));
         if size > 0 && end_offset < trusted_below && next_offset()? != Some(end_offset) {
-            return Err(self.corrupt(size, MISPLACED));
+            return Err(self.corrupt(size, BatchError::Misplaced));
         }
         if size == 0 || size == len {
             return Ok(None);
         }
         if self.has_second_end(len)? {
-            return Err(self.corrupt(size, MISPLACED));
+            return Err(self.corrupt(size, BatchError::Misplaced));
         }
 
         // A damaged index entry can point at bytes that only look like headers.
         let is_last = |batch: &Located| batch.position + batch.header.size_in_bytes() as u64 == size;
-        let last = self.locate(end_offset - 1, size)?.filter(is_last).ok_or_else(|| self.corrupt(size, MISPLACED))?;
+        let last = self
+            .locate(end_offset - 1, size)?
+            .filter(is_last)
+            .ok_or_else(|| self.corrupt(size, BatchError::Misplaced))?;
         let verified = verify(&self.read(last.position, last.header.size_in_bytes())?);
         let header = verified.map_err(|source| self.corrupt(last.position, source))?;
         Ok(Some(header.partition_leader_epoch))
@@ -224,8 +227,8 @@ impl Segment {
         let scratch = Segment::with(self.partition_dir.clone(), self.base_offset, 0, State::new(0, self.base_offset));
         let on_disk = OnDisk { known_end, ..OnDisk::from(i64::MAX) };
         let recovery = scratch.add_verified(&mut batches, on_disk, u32::MAX, &mut |_, _| {})?;
-        if recovery.fault == Some(MISPLACED) {
-            return Err(self.corrupt(scratch.size(), MISPLACED));
+        if recovery.fault == Some(BatchError::Misplaced) {
+            return Err(self.corrupt(scratch.size(), BatchError::Misplaced));
         }
         Ok(batches.has_repaired())
     }
@@ -352,7 +355,7 @@ impl Segment {
     fn end_before(&self, batch: Located, len: u64, index_interval_bytes: u32) -> Result<(), SegmentError> {
         self.trust_below(batch.header.base_offset, len, index_interval_bytes)?;
         let size = self.size();
-        if size == batch.position { Ok(()) } else { Err(self.corrupt(size, MISPLACED)) }
+        if size == batch.position { Ok(()) } else { Err(self.corrupt(size, BatchError::Misplaced)) }
     }
 
     /// Flushes the truncated indexes. Otherwise, removed entries could return after a power failure, and a later

@@ -89,6 +89,8 @@ struct Parser {
     named: HashMap<String, Id>,
     /// Each short name repeats its namespace, so the names can be far longer than the text.
     name_bytes: usize,
+    /// Whether the error names its field already. The fields around that field then add nothing.
+    is_error_located: bool,
 }
 
 impl Avro {
@@ -271,22 +273,26 @@ impl Parser {
 
     fn field(&mut self, part: Part, record: &str, depth: usize) -> Result<Field, String> {
         let name = part.text("name").ok_or_else(|| format!("a field of `{record}` lacks a string in `name`"))?;
-        let located = |why: String| {
-            if why.starts_with("in the field") { why } else { format!("in the field `{name}` of `{record}`, {why}") }
-        };
-        let kind = part.get("type").ok_or_else(|| located("`type` is missing".to_owned()))?;
-        let id = self.node(kind, split_name(record).0, depth + 1).map_err(located)?;
+        match self.named_field(part, name.clone(), record, depth) {
+            Err(why) if !self.is_error_located => {
+                self.is_error_located = true;
+                Err(format!("in the field `{name}` of `{record}`, {why}"))
+            }
+            result => result,
+        }
+    }
+
+    fn named_field(&mut self, part: Part, name: String, record: &str, depth: usize) -> Result<Field, String> {
+        let kind = part.get("type").ok_or("`type` is missing")?;
+        let id = self.node(kind, split_name(record).0, depth + 1)?;
 
         let order =
             part.get("order").map(|it| it.string().unwrap_or_default().to_lowercase()).filter(|it| it != "ascending");
         if !matches!(order.as_deref(), None | Some("descending" | "ignore")) {
-            return Err(located("`order` must be ascending, descending or ignore".to_owned()));
+            return Err("`order` must be ascending, descending or ignore".to_owned());
         }
 
-        let notes = Notes {
-            default: part.get("default").map(Part::compact),
-            ..self.notes(part, FIELD_KEYS, "").map_err(located)?
-        };
+        let notes = Notes { default: part.get("default").map(Part::compact), ..self.notes(part, FIELD_KEYS, "")? };
         Ok(Field { prepared: PreparedName::new(&name), name, id, order, notes })
     }
 

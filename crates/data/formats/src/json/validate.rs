@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use columns::json::Document;
 use columns::{Form, Primitive, Scalar};
 use jsonschema::error::{TypeKind, ValidationErrorKind};
-use jsonschema::{Draft, Keyword, PatternOptions, ValidationError, Validator};
+use jsonschema::{Draft, JsonType, Keyword, PatternOptions, ValidationError, Validator};
 use registry::Source;
 use serde_json::Value;
 
@@ -76,7 +76,9 @@ pub fn validate(validator: &Validator, json: &str) -> Result<(), String> {
     }
 
     let error = within_budget(Some(EXPLAINED_BYTES_MAX), || validator.validate(&value).err()).flatten();
-    let (path, problem) = error.as_ref().map_or((Vec::new(), "does not match the schema".to_owned()), explain);
+    let Some(Explanation { path, problem, .. }) = error.as_ref().map(explain) else {
+        return Err("the value does not match the schema".to_owned());
+    };
     Err(if path.is_empty() {
         format!("the value {problem}")
     } else {
@@ -84,16 +86,25 @@ pub fn validate(validator: &Validator, json: &str) -> Result<(), String> {
     })
 }
 
-/// Returns the path of the wrong field, and its problem.
-fn explain(error: &ValidationError) -> (Vec<String>, String) {
+/// The path of a wrong field, and its problem.
+struct Explanation {
+    path: Vec<String>,
+    problem: String,
+    /// Whether the schema demands null there. The user has rarely meant this alternative of an optional field.
+    needs_null: bool,
+}
+
+fn explain(error: &ValidationError) -> Explanation {
     use ValidationErrorKind::*;
     let mut path = Vec::from_iter(error.instance_path().segments().map(|step| step.to_string()));
     let problem = match error.kind() {
         AnyOf { context } | OneOfNotValid { context } => {
             // The longest path usually comes from the alternative that the user meant.
             let first_errors = context.iter().filter_map(|errors| errors.first()).map(explain);
-            let meant = first_errors.max_by_key(|(path, problem)| (path.len(), !problem.ends_with("null")));
-            return meant.unwrap_or((path, "matches no alternative".to_owned()));
+            match first_errors.max_by_key(|it| (it.path.len(), !it.needs_null)) {
+                Some(meant) => return meant,
+                None => "matches no alternative".to_owned(),
+            }
         }
         Required { property } => {
             path.extend(property.as_str().map(str::to_owned));
@@ -111,7 +122,8 @@ fn explain(error: &ValidationError) -> (Vec<String>, String) {
         }
         other => format!("violates `{}`: {:.300}", other.keyword(), error.masked_with("it").to_string()),
     };
-    (path, problem)
+    let needs_null = matches!(error.kind(), Type { kind: TypeKind::Single(JsonType::Null) });
+    Explanation { path, problem, needs_null }
 }
 
 struct Budget {

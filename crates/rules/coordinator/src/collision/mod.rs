@@ -28,7 +28,6 @@ use self::watch::{News, Watch};
 use crate::catalog::Catalog;
 use crate::context::Context;
 use crate::kind::AnyGroup;
-use crate::streams::OTHER_TOPOLOGY;
 use crate::{Caller, GroupCoordinatorState, LiveGroups, Notice, Record, Reply, Request, Settings, Timer};
 
 /// A review follows a change after this time, so that it covers all changes of a rebalance.
@@ -127,7 +126,8 @@ impl LiveGroups {
             return;
         }
 
-        let is_rejected = context.decision.replies().iter().any(|(to, reply)| *to == token && is_mismatch(reply));
+        let is_rejected = context.rejected_topology.get()
+            || context.decision.replies().iter().any(|(to, reply)| *to == token && is_mismatch(reply));
         let watch = self.watches.schedule(&group_id, self.review_delay_ms(&group_id), context);
         if is_rejected {
             watch.note_incident(CollisionKind::RejectedJoin, None, side_of(&caller, &group_id), context.now);
@@ -196,17 +196,16 @@ impl LiveGroups {
     }
 }
 
-/// Whether the coordinator rejects a join for its protocol, its assignors or its topology.
+/// Whether the coordinator rejects a join for its protocol or its assignors.
 fn is_mismatch(reply: &Reply) -> bool {
-    let (error, message) = match reply {
-        Reply::JoinGroup(response) => (response.error_code.into(), None),
-        Reply::ConsumerGroupHeartbeat(response, _) => (response.error_code.into(), None),
-        Reply::StreamsGroupHeartbeat(response, _) => (response.error_code.into(), response.error_message.as_deref()),
-        Reply::Share(Err(rejection)) => (rejection.code, None),
+    let error: ErrorCode = match reply {
+        Reply::JoinGroup(response) => response.error_code.into(),
+        Reply::ConsumerGroupHeartbeat(response, _) => response.error_code.into(),
+        Reply::StreamsGroupHeartbeat(response, _) => response.error_code.into(),
+        Reply::Share(Err(rejection)) => rejection.code,
         _ => return false,
     };
     matches!(error, ErrorCode::InconsistentGroupProtocol | ErrorCode::GroupIdNotFound)
-        || message == Some(OTHER_TOPOLOGY)
 }
 
 fn is_allowed(group_id: &str, settings: &Settings, catalog: &Catalog) -> bool {

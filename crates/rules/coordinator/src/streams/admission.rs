@@ -19,7 +19,7 @@ use crate::group::STRING_BYTES_MAX;
 use crate::{Caller, rejection};
 
 /// Kafka's message for a member whose topology differs from that of its group.
-pub(crate) const OTHER_TOPOLOGY: &str = "Topology updates are not supported yet.";
+const OTHER_TOPOLOGY: &str = "Topology updates are not supported yet.";
 /// A partition and an offset.
 const TASK_OFFSET_BYTES: usize = 12;
 
@@ -93,7 +93,10 @@ impl StreamsGroup {
         let offered = Arc::new(Topology::new(offered));
         match &self.saved.topology {
             Some(stored) if stored.epoch() > offered.epoch() || stored.is_same_as(&offered) => Ok(stored.clone()),
-            Some(_) => Err(ApiError::new(ErrorCode::InvalidRequest, OTHER_TOPOLOGY)),
+            Some(_) => {
+                context.rejected_topology.set(true);
+                Err(ApiError::new(ErrorCode::InvalidRequest, OTHER_TOPOLOGY))
+            }
             None if self.fits(&StreamsRecord::Topology(Some(offered.clone())), context) => Ok(offered),
             None => Err(too_large(ErrorCode::StreamsInvalidTopology, "The topology exceeds")),
         }

@@ -34,7 +34,6 @@ use std::sync::Arc;
 use protocol::ErrorCode;
 use protocol::messages::OffsetCommitRequest;
 
-pub(crate) use admission::OTHER_TOPOLOGY;
 pub(crate) use describe::describe_error;
 pub(crate) use heartbeat::Heartbeat;
 pub use layout::MissingTopics;

@@ -8,7 +8,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use host::HashMap;
-use protocol::records::{BatchHeader, Batches, EndTxn, read_end_txn, verify};
+use protocol::records::{BatchError, BatchHeader, Batches, EndTxn, read_end_txn, verify};
 
 pub(super) use history::{load_history, lose_history};
 
@@ -17,7 +17,7 @@ use super::{Log, Writer};
 use crate::error::StorageError;
 use crate::files::producer_snapshot::{self, ProducerEntry};
 use crate::producers::{LastRecord, Producers, sequences_below};
-use crate::segment::{MISPLACED, PartitionDir, Segment, SegmentError, check_count, is_placeholder};
+use crate::segment::{PartitionDir, Segment, SegmentError, check_count, is_placeholder};
 
 /// The producer state at an offset that is not in a segment yet.
 pub(super) struct PendingSnapshot {
@@ -131,7 +131,7 @@ impl Log {
                 let (header, bytes) = batch.map_err(|fault| self.segments.damage_at(first, fault))?;
                 check_count(&header).map_err(|fault| self.segments.damage_at(first, fault))?;
                 if header.last_offset() < next || (header.base_offset >= to && !header.is_legacy()) {
-                    return Err(self.segments.damage_at(first, MISPLACED));
+                    return Err(self.segments.damage_at(first, BatchError::Misplaced));
                 }
                 on_batch(&header, bytes);
                 next = header.next_offset();

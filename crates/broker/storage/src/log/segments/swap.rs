@@ -17,11 +17,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use host::{DirEntry, Disk};
-use protocol::records::BatchHeader;
+use protocol::records::{BatchError, BatchHeader};
 
 use crate::error::StorageError;
 use crate::files::names::{self, SEGMENT_FILES};
-use crate::segment::{FileState, Located, MISPLACED, PartitionDir, Segment, SegmentError};
+use crate::segment::{FileState, Located, PartitionDir, Segment, SegmentError};
 
 /// Replaces `originals` with a segment whose files are complete and flushed. After an error, another call continues.
 pub(super) fn replace_files(
@@ -163,7 +163,7 @@ fn end_of_swap(partition_dir: &Arc<PartitionDir>, base_offset: i64, entries: &[D
     };
 
     let ends_file = position + header.size_in_bytes() as u64 == swap.size();
-    if is_in_place && ends_file { Ok(end_offset) } else { Err(swap.corrupt(position, MISPLACED).into()) }
+    if is_in_place && ends_file { Ok(end_offset) } else { Err(swap.corrupt(position, BatchError::Misplaced).into()) }
 }
 
 /// Returns whether the cleaner of Yeoul or of Apache Kafka can have turned `original` into `cleaned`.
