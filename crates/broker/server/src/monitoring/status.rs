@@ -10,7 +10,7 @@ use metadata::{Index, Partition};
 use storage::{LogDir, StorageError};
 
 use crate::Broker;
-use crate::monitoring::metrics::{NextRecords, ThreadUse};
+use crate::monitoring::metrics::ThreadUse;
 
 /// The status of a broker. Available before the broker serves clients and until it has stopped.
 pub(crate) struct BrokerStatus {
@@ -18,8 +18,8 @@ pub(crate) struct BrokerStatus {
     clock: Arc<dyn Clock>,
     started: Duration,
     has_caught_up: AtomicBool,
-    /// Cached between scrapes. The lock also makes scrapes run one at a time.
-    pub(crate) next_records: tokio::sync::Mutex<NextRecords>,
+    /// Makes scrapes run one at a time.
+    pub(crate) scrape_turn: tokio::sync::Mutex<()>,
     /// The start of the period for the next idle share.
     pub(crate) thread_use: Mutex<ThreadUse>,
 }
@@ -49,7 +49,7 @@ impl BrokerStatus {
             clock,
             started,
             has_caught_up: AtomicBool::new(false),
-            next_records: tokio::sync::Mutex::default(),
+            scrape_turn: tokio::sync::Mutex::default(),
             thread_use: Mutex::new(ThreadUse::default()),
         })
     }

@@ -1,25 +1,16 @@
-//! Metrics of groups: their number by state, their rebalances by cause, and the lag of each in records and in seconds.
+//! Metrics of groups: their number by state, and their rebalances by cause. Also reads their committed offsets.
 
 use std::sync::Arc;
 
 use coordinator::{Cause, GroupType, Reply, Request};
 use futures::future::join_all;
-use host::HashMap;
-use protocol::TopicPartition;
 use protocol::messages::ListGroupsRequest;
 use protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
-use storage::{Log, NextMessage};
 
-use super::family::{Family, Labels, Value};
-use super::remote_ends::RemoteEnds;
+use super::family::{Family, Value};
 use super::{GROUP_ID_BYTES_MAX, SERIES_MAX};
 use crate::Broker;
 use crate::coordinators::groups::share_progress;
-use crate::log_dirs::replica_log::ReplicaLog;
-use crate::partitions::tier::LAG_DOWNLOADS_MAX;
-
-/// The limit for records that a scrape looks up on disk. Further groups get no lag in seconds.
-const LOOKUPS_MAX: usize = 1_000;
 
 const STATES: [(&str, &str); 5] = [
     ("kafka_coordinator_group_groupmetadatamanager_numgroupspreparingrebalance", "PreparingRebalance"),
@@ -100,61 +91,8 @@ async fn committed_by(broker: &Broker, group_id: &str) -> Vec<(String, i32, i64)
     response.topics.into_iter().flat_map(of_topic).collect()
 }
 
-/// The timestamps of the next records that groups have to read, cached between scrapes.
-#[derive(Default)]
-pub(crate) struct NextRecords {
-    /// Milliseconds since 1970 by topic, partition and offset.
-    known: HashMap<(String, i32, i64), i64>,
-    /// The entries that the current scrape used.
-    used: HashMap<(String, i32, i64), i64>,
-    lookups: usize,
-    downloads_left: usize,
-}
-
-impl NextRecords {
-    /// Removes the entries that the last scrape did not use.
-    /// A scrape must not wait for a hanging disk, so it then uses only the cache.
-    fn begin(&mut self, has_hanging_disk: bool) {
-        self.known = std::mem::take(&mut self.used);
-        self.downloads_left = LAG_DOWNLOADS_MAX;
-        self.lookups = if has_hanging_disk { LOOKUPS_MAX } else { 0 };
-    }
-
-    /// Returns the timestamp of the next record from an offset on, or `now_ms` if only transaction markers follow.
-    /// Can wait for the disk if the timestamp is not cached.
-    fn timestamp(&mut self, broker: &Broker, log: &Log, offset: i64, now_ms: i64) -> Option<i64> {
-        let key = (log.id().topic.to_string(), log.id().partition, offset);
-        let found = match self.known.get(&key).or_else(|| self.used.get(&key)) {
-            Some(known) => Some(*known),
-            None if self.lookups >= LOOKUPS_MAX => None,
-            None => {
-                self.lookups += 1;
-                let next = match broker.partitions.served.in_any_role(log.id().topic_id, log.id().partition) {
-                    Some(served) => broker.partitions.reader().next_message(&served, offset, &mut self.downloads_left),
-                    None => log.next_message(offset),
-                };
-                match next? {
-                    NextMessage::At { timestamp, .. } | NextMessage::Unstable { timestamp, .. } => {
-                        Some(timestamp).filter(|timestamp| *timestamp >= 0)
-                    }
-                    // A follower may lack records that its leader has.
-                    NextMessage::Absent => return (offset < log.high_watermark()).then_some(now_ms),
-                }
-            }
-        }?;
-        self.used.insert(key, found);
-        Some(found)
-    }
-}
-
-/// Returns the number of groups by state, and the lag of each group.
-pub(super) fn of_groups(
-    broker: &Broker,
-    groups: &[GroupOffsets],
-    ends: &RemoteEnds,
-    next_records: &mut NextRecords,
-    now_ms: i64,
-) -> Vec<Family> {
+/// Returns the number of groups by state, their rebalances, and the groups with a collision or an unknown lag.
+pub(super) fn of_groups(broker: &Broker, groups: &[GroupOffsets]) -> Vec<Family> {
     let all =
         Family::gauge("kafka_coordinator_group_groupmetadatamanager_numgroups", "Groups that this broker coordinates");
     let mut families = vec![all.with(Vec::new(), Value::whole(groups.len()))];
@@ -164,7 +102,6 @@ pub(super) fn of_groups(
     }
     families.extend([of_types(groups), of_consumer_states(groups), of_share_states(groups), of_streams_states(groups)]);
     families.extend([of_rebalances(broker), of_collisions(broker), unknown_lags(broker)]);
-    families.extend(lags(broker, groups, ends, next_records, now_ms));
     families
 }
 
@@ -237,74 +174,4 @@ fn unknown_lags(broker: &Broker) -> Family {
         family.add(vec![("consumergroup", group.id.to_string())], Value::whole(1_usize));
     }
     family
-}
-
-fn lags(
-    broker: &Broker,
-    groups: &[GroupOffsets],
-    ends: &RemoteEnds,
-    next_records: &mut NextRecords,
-    now_ms: i64,
-) -> [Family; 3] {
-    next_records.begin(broker.node.health.has_hanging_disk.get());
-    let mut offsets = Family::gauge("kafka_consumergroup_current_offset", "Committed offset of the group");
-    let mut records =
-        Family::gauge("kafka_consumergroup_lag", "Offsets between the committed offset and the high watermark");
-    let mut seconds = Family::gauge(
-        "yeoul_consumergroup_lag_seconds",
-        "Age of the next record that the group has to read, in seconds",
-    );
-    let groups = groups.iter().filter(|group| group.id.len() <= GROUP_ID_BYTES_MAX);
-    let committed = groups.flat_map(|group| group.committed.iter().map(move |committed| (&group.id, committed)));
-    for (group, (topic, number, offset)) in committed.take(SERIES_MAX) {
-        let labels = || -> Labels {
-            let topic = topic.clone();
-            let partition = number.to_string();
-            vec![("consumergroup", group.clone()), ("topic", topic), ("partition", partition)]
-        };
-        offsets.add(labels(), Value::whole(*offset));
-        let own_end = broker.partitions.by_name(topic, *number).ok().map(|led| led.log.high_watermark());
-        let Some(end) = own_end.or_else(|| ends.of(topic, *number)) else { continue };
-        let Some(lag) = lag(*offset, end) else { continue };
-        records.add(labels(), Value::whole(lag));
-        let replica = ReplicaLog::find(
-            &broker.node,
-            &broker.log_dirs.directories,
-            &TopicPartition { topic: topic.as_str().into(), partition: *number },
-        );
-        let next = (*offset)
-            .max(replica.as_ref().map_or(0, |replica| super::partitions::log_start_offset(broker, &replica.log)));
-        let age = if next >= end {
-            Some(0.0)
-        } else {
-            let written_ms = replica.and_then(|replica| next_records.timestamp(broker, &replica.log, next, now_ms));
-            written_ms.map(|written_ms| age_seconds(written_ms, now_ms))
-        };
-        if let Some(age) = age {
-            seconds.add(labels(), Value::Gauge(age));
-        }
-    }
-    [offsets, records, seconds]
-}
-
-/// Returns the lag as Kafka's tools count it: it includes records that were deleted before the group read them.
-/// It is unknown for an offset beyond the end, because that group can have missed any number of records.
-fn lag(committed: i64, end: i64) -> Option<i64> {
-    Some(end.saturating_sub(committed)).filter(|lag| *lag >= 0)
-}
-
-fn age_seconds(written_ms: i64, now_ms: i64) -> f64 {
-    now_ms.saturating_sub(written_ms).max(0) as f64 / 1e3
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_group_ahead_of_the_log_has_an_unknown_lag_and_one_ahead_of_the_clock_has_none() {
-        assert_eq!([3, 7, 10].map(|committed| lag(committed, 7)), [Some(4), Some(0), None]);
-        assert!(age_seconds(2_000, 1_000).abs() < f64::EPSILON);
-        assert!((age_seconds(500, 2_000) - 1.5).abs() < f64::EPSILON);
-    }
 }

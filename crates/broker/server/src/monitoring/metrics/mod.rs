@@ -12,10 +12,11 @@ mod family;
 mod faults;
 mod groups;
 mod jobs;
+mod lag;
 mod lookups;
 mod partitions;
 mod quotas;
-mod remote_ends;
+mod remote_offsets;
 mod requests;
 mod share_delivery;
 mod tier;
@@ -26,11 +27,11 @@ use std::fmt;
 use std::sync::Arc;
 
 pub(crate) use cluster::ThreadUse;
-pub(crate) use groups::{GroupOffsets, NextRecords, groups_of};
+pub(crate) use groups::{GroupOffsets, groups_of};
 
 use crate::monitoring::status::{BrokerStatus, Serving, Stage};
 use family::Family;
-use remote_ends::RemoteEnds;
+use lag::PartitionLag;
 
 /// The limit for partitions with their own series, and for partitions of groups. Sums include the others.
 const SERIES_MAX: usize = 10_000;
@@ -46,7 +47,7 @@ pub(crate) enum Names {
 
 /// Returns all metrics as text. Scrapes run one at a time.
 pub(crate) async fn scrape(status: &Arc<BrokerStatus>, names: Names) -> Result<String, fmt::Error> {
-    let mut next_records = status.next_records.lock().await;
+    let _turn = status.scrape_turn.lock().await;
     let mut families = cluster::of_process(status);
     if let Stage::Serving(serving) = status.stage() {
         let (groups, transactions, witness) = futures::future::join3(
@@ -58,18 +59,12 @@ pub(crate) async fn scrape(status: &Arc<BrokerStatus>, names: Names) -> Result<S
         families.extend(transactions);
         families.extend(witness);
         families.extend(cluster::of_threads(status));
-        let ends = RemoteEnds::ask(&serving.broker, &groups).await;
-        let known = std::mem::take(&mut *next_records);
+
+        let lags = lag::measure(&serving.broker, &groups).await;
         let now_ms = status.now_ms();
-        // Looking up the next records of slow groups can wait for the disk.
-        let gathered = tasks::spawn_blocking(move || {
-            let mut known = known;
-            let families = of_serving(&serving, &groups, &ends, &mut known, now_ms);
-            (families, known)
-        });
-        let (more, known) = gathered.await.unwrap_or_default();
-        *next_records = known;
-        families.extend(more);
+        // Thousands of series would delay the other tasks of this thread.
+        let gathered = tasks::spawn_blocking(move || of_serving(&serving, &groups, &lags, now_ms));
+        families.extend(gathered.await.unwrap_or_default());
     }
     if names == Names::Hidden {
         for family in families.iter_mut() {
@@ -79,13 +74,7 @@ pub(crate) async fn scrape(status: &Arc<BrokerStatus>, names: Names) -> Result<S
     family::text(families)
 }
 
-fn of_serving(
-    serving: &Serving,
-    groups: &[GroupOffsets],
-    ends: &RemoteEnds,
-    next_records: &mut NextRecords,
-    now_ms: i64,
-) -> Vec<Family> {
+fn of_serving(serving: &Serving, groups: &[GroupOffsets], lags: &[PartitionLag], now_ms: i64) -> Vec<Family> {
     let broker = &serving.broker;
     let mut families = requests::of_apis(&broker.meters);
     families.extend(requests::of_connections(broker));
@@ -107,6 +96,7 @@ fn of_serving(
     families.push(jobs::of_scheduler(&broker.node.scheduler));
     families.extend(faults::of_node(broker));
     families.extend(dead_letters::of_groups(broker));
-    families.extend(groups::of_groups(broker, groups, ends, next_records, now_ms));
+    families.extend(groups::of_groups(broker, groups));
+    families.extend(lag::of_partitions(lags, now_ms));
     families
 }

@@ -217,7 +217,7 @@ fn of_throttles(broker: &Broker) -> [Family; 2] {
 }
 
 /// Returns the first offset that clients see, which can be in the tier.
-pub(super) fn log_start_offset(broker: &Broker, log: &Log) -> i64 {
+fn log_start_offset(broker: &Broker, log: &Log) -> i64 {
     let served = broker.partitions.served.in_any_role(log.id().topic_id, log.id().partition);
     served.map_or_else(|| log.local_log_start_offset(), |served| served.log_start_offset())
 }

@@ -33,7 +33,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 pub(crate) use groups::of_member;
 pub(crate) use reading::{Start, tier_error, witness_disk};
-pub(crate) use round::{answer_positions, answer_reading};
+pub(crate) use round::{answer_positions, answer_reading, next_messages};
 
 use crate::Broker;
 use crate::monitoring::inspection::{Inspector, Permissions};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use diagnostics::{Draft, Layout, Merger, Position, Reading, Sample, Transaction, Wire};
+use diagnostics::{Draft, Layout, Lookup, Merger, Position, Reading, Sample, Transaction, Wire};
 use futures::future::join;
 use protocol::ErrorCode;
 use tokio::task::JoinSet;
@@ -108,6 +108,16 @@ async fn add_clues(broker: &Arc<Broker>, draft: &mut Draft, entries: usize, wait
         (producer_id, Transaction { id: Some(state.transactional_id), since_ms, timeout_ms })
     });
     draft.set_transactions(open.collect());
+}
+
+/// Asks leaders for the next message at each of their positions, as a sample does. Omits a leader that does not answer.
+/// If the limits of a leader do not suffice, its first positions win.
+pub(crate) async fn next_messages(
+    broker: &Arc<Broker>,
+    positions: &BTreeMap<i32, Vec<Position>>,
+) -> BTreeMap<i32, Vec<Lookup>> {
+    let mut waited = Duration::ZERO;
+    ask_leaders(broker, Kind::Lookups, lookups::at, positions, &mut waited).await
 }
 
 /// Returns the results of each leader that answers. `answer` is the function that each of them runs for its positions.

@@ -1,4 +1,4 @@
-//! Asks other brokers for high watermarks, because a coordinator does not lead all partitions that its groups read.
+//! Asks other brokers for the bounds of logs, because a coordinator does not lead all partitions that its groups read.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -15,31 +15,34 @@ use crate::Broker;
 /// The time that a scrape waits for the other brokers.
 const WAIT_MAX: Duration = Duration::from_secs(2);
 /// The timestamp that selects the high watermark.
-const LATEST: i64 = -1;
+pub(super) const LATEST: i64 = -1;
+/// The timestamp that selects the log start offset.
+pub(super) const EARLIEST: i64 = -2;
 
 type PartitionsByTopic<'a> = BTreeMap<&'a str, BTreeSet<i32>>;
 
-/// High watermarks by topic and partition. A partition is missing if its leader did not respond.
-pub(super) struct RemoteEnds(BTreeMap<String, BTreeMap<i32, i64>>);
+/// Offsets by topic and partition. A partition is missing if its leader did not respond.
+pub(super) struct RemoteOffsets(BTreeMap<String, BTreeMap<i32, i64>>);
 
-impl RemoteEnds {
+impl RemoteOffsets {
     /// Sends ListOffsets to each other broker that leads a partition of these groups.
-    pub(super) async fn ask(broker: &Broker, groups: &[GroupOffsets]) -> RemoteEnds {
+    pub(super) async fn ask(broker: &Broker, groups: &[GroupOffsets], timestamp: i64) -> RemoteOffsets {
         let image = &broker.node.published().image;
         let others = by_leader(image, groups).into_iter().filter(|(leader, _)| *leader != broker.node.id);
-        let requests: Vec<_> = others.map(|(leader, topics)| (leader, request(topics))).collect();
+        let requests: Vec<_> = others.map(|(leader, topics)| (leader, request(topics, timestamp))).collect();
         let responses: Vec<_> = requests
             .iter()
             .map(|(leader, request)| timeout(WAIT_MAX, broker.node.ask_broker(*leader, request)))
             .collect();
-        let mut ends = BTreeMap::<_, BTreeMap<_, _>>::new();
+        let mut offsets = BTreeMap::<_, BTreeMap<_, _>>::new();
         for topic in join_all(responses).await.into_iter().flatten().flatten().flat_map(|response| response.topics) {
             let found = topic.partitions.iter().filter(|partition| partition.error_code == 0);
-            ends.entry(topic.name)
+            offsets
+                .entry(topic.name)
                 .or_default()
                 .extend(found.map(|partition| (partition.partition_index, partition.offset)));
         }
-        RemoteEnds(ends)
+        RemoteOffsets(offsets)
     }
 
     pub(super) fn of(&self, topic: &str, number: i32) -> Option<i64> {
@@ -57,8 +60,8 @@ fn by_leader<'a>(image: &Image, groups: &'a [GroupOffsets]) -> BTreeMap<i32, Par
     leaders
 }
 
-fn request(topics: PartitionsByTopic<'_>) -> ListOffsetsRequest {
-    let partition = |partition_index| ListOffsetsPartition { partition_index, timestamp: LATEST, ..Default::default() };
+fn request(topics: PartitionsByTopic<'_>, timestamp: i64) -> ListOffsetsRequest {
+    let partition = |partition_index| ListOffsetsPartition { partition_index, timestamp, ..Default::default() };
     let topics = topics.into_iter().map(|(name, numbers)| ListOffsetsTopic {
         name: name.to_owned(),
         partitions: numbers.into_iter().map(partition).collect(),
