@@ -32,7 +32,7 @@ fn image() -> Image {
     let mut records: Vec<MetadataRecord> = Vec::new();
     for (name, topic_id, generation) in topics {
         records.push(TopicRecord { name: name.to_owned(), topic_id }.into());
-        records.push(PartitionRecord { topic_id, replicas: vec![1], ..Default::default() }.into());
+        records.push(PartitionRecord { topic_id, partition_id: 0, replicas: vec![1], ..Default::default() }.into());
         if let Some(generation) = generation {
             records.push(TierTopicRecord { topic_id, generation, is_tiered: true, is_backup: true }.into());
         }

@@ -200,13 +200,20 @@ fn a_former_leader_and_a_former_coordinator_contribute_to_no_point() {
 fn a_round_fails_if_a_hold_expires_before_its_release() {
     attack(layout(), |script| {
         script.spread_over_brokers();
-        // Some rounds must succeed, and in others this broker must read after the end of its own hold.
-        let link = Link { jitter: Duration::from_millis(150), ..Link::default() };
-        script.cluster.network.set_link(ip(CARETAKER), ip(4), link);
-        let lines = lines_during(LOG_OF_ROUNDS, || script.run_load(&[], 5));
+        script.write_checked(3, 0, -1);
+        script.await_history();
 
-        script.cluster.check_points();
+        // Each step arrives in time, but two of them take longer than a hold.
+        script.set_latency(CARETAKER, 4, Duration::from_millis(60));
+        script.cluster.run_for(ROUNDS);
+        let point_count = script.cluster.clients.stored_point_count();
+        script.write_checked(3, 0, -1);
+        let lines = lines_during(LOG_OF_ROUNDS, || script.cluster.run_for(ROUNDS));
         assert!(count(&lines, "the hold has expired") > 0, "{lines:?}");
+        assert_eq!(script.cluster.clients.stored_point_count(), point_count);
+
+        script.set_latency(CARETAKER, 4, FAR);
+        script.await_history();
     });
 }
 
