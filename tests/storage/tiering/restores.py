@@ -160,7 +160,7 @@ def changed_source(cluster):
         for _ in range(2):
             restore(new, cluster.store)
         orders.configure({"max.message.bytes": "123456"})
-        cluster.yeoul("configs", "--alter", "--broker-defaults", "--add-config", "log.retention.ms=999999999")
+        cluster.yeoul("configs", "--alter", "--broker-defaults", "--add-config", "log.retention.ms=999999999999999")
         cluster.yeoul("configs", "--alter", "--user", "guest", "--add-config", "producer_byte_rate=1000")
         cluster.yeoul("acls", "--add", "--deny-principal", "User:guest", "--topic", "secrets")
         erase_offsets(orders.leader(), "orders", [3])
