@@ -11,6 +11,7 @@ mod retention;
 mod txn_commit;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use metadata::Topic;
 
@@ -26,8 +27,10 @@ pub use txn_commit::{txn_offset_commit_request, txn_offset_commit_response};
 use crate::{CommittedOffset, GroupCoordinatorState, Record, SavedGroup};
 
 /// The offsets of a group, by topic and partition.
+///
+/// A clone shares the partitions of each topic until they change. A restore point clones all groups while clients wait.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Offsets<T = CommittedOffset>(BTreeMap<String, BTreeMap<i32, T>>);
+pub struct Offsets<T = CommittedOffset>(BTreeMap<String, Arc<BTreeMap<i32, T>>>);
 
 impl<T> Default for Offsets<T> {
     fn default() -> Self {
@@ -63,8 +66,11 @@ impl<T> Offsets<T> {
         })
     }
 
-    pub(crate) fn set(&mut self, topic: &str, partition: i32, offset: Option<T>) {
-        match (self.0.get_mut(topic), offset) {
+    pub(crate) fn set(&mut self, topic: &str, partition: i32, offset: Option<T>)
+    where
+        T: Clone,
+    {
+        match (self.0.get_mut(topic).map(Arc::make_mut), offset) {
             (Some(partitions), Some(offset)) => drop(partitions.insert(partition, offset)),
             (Some(partitions), None) => {
                 partitions.remove(&partition);
@@ -73,7 +79,7 @@ impl<T> Offsets<T> {
                 }
             }
             (None, Some(offset)) => {
-                self.0.insert(topic.to_owned(), BTreeMap::from([(partition, offset)]));
+                self.0.insert(topic.to_owned(), Arc::new(BTreeMap::from([(partition, offset)])));
             }
             (None, None) => {}
         }
