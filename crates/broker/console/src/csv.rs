@@ -1,6 +1,6 @@
 //! CSV files (RFC 4180) for spreadsheets. An apostrophe prevents a spreadsheet from running a value as a formula.
 
-use crate::names::visible;
+use text::visible;
 
 /// Returns the text that must precede a value. A negative number remains a number.
 fn guard(value: &str) -> &'static str {

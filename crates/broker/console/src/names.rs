@@ -1,23 +1,7 @@
 //! Shows and compares names that clients chose. A group id can be any string of up to 32,767 bytes.
 
-use std::borrow::Cow;
-
-use diagnostics::advice::{is_hidden, printable};
 use maud::{Markup, Render};
-
-/// Writes hidden characters as escapes such as `\u{202e}`. Line feeds and tabs remain.
-pub(crate) fn visible(text: &str) -> Cow<'_, str> {
-    let is_escaped = |character| is_hidden(character) && !matches!(character, '\n' | '\t');
-    if !text.contains(is_escaped) {
-        return Cow::Borrowed(text);
-    }
-
-    let mut escaped = String::new();
-    for character in text.chars() {
-        if is_escaped(character) { escaped.extend(character.escape_default()) } else { escaped.push(character) }
-    }
-    Cow::Owned(escaped)
-}
+use text::printable;
 
 /// Shows a name on one line. A long name is cut, and a blank name gets quotation marks.
 pub(crate) fn name(text: &str) -> Markup {
@@ -48,12 +32,6 @@ mod tests {
     fn a_name_shows_hidden_characters_and_blanks() {
         assert_eq!(name("a\u{202e}b\n\0<한").0, "a\\u{202e}b\\n\\u{0}&lt;한");
         assert_eq!([name("").0, name("a ").0], ["“”", "“a ”"]);
-        assert_eq!(visible("a\n\tb\r"), "a\n\tb\\r");
-    }
-
-    #[test]
-    fn a_long_name_is_cut_between_characters() {
-        assert_eq!(name(&"한".repeat(251)).0, "한".repeat(250) + "…");
     }
 
     #[test]

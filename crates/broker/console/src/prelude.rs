@@ -6,11 +6,12 @@ pub(crate) use axum::response::Response;
 pub(crate) use maud::{Markup, Render, html};
 pub(crate) use schemars::JsonSchema;
 pub(crate) use serde::{Deserialize, Serialize};
+pub(crate) use text::visible;
 
 pub(crate) use crate::context::Context;
 pub(crate) use crate::error::{Error, Result};
 pub(crate) use crate::locale::{Locale, Precision};
-pub(crate) use crate::names::{contains, name, visible};
+pub(crate) use crate::names::{contains, name};
 pub(crate) use crate::openapi::Doc;
 pub(crate) use crate::page::{Freshness, Page, Section};
 pub(crate) use crate::responses::{attachment, redirect};

@@ -12,9 +12,9 @@ use std::sync::LazyLock;
 
 use diagnostics::advice::Phrase;
 use maud::{Markup, PreEscaped, Render};
+use text::visible;
 
 use crate::locale::{KOREAN_UNITS, Language};
-use crate::names::visible;
 
 /// Translates a sentence and fills its placeholders: `t!(cx, "Topic {topic} is empty.", topic = name)`.
 macro_rules! t {

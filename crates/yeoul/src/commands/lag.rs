@@ -7,9 +7,10 @@ mod text;
 use std::io::{self, IsTerminal, Write};
 use std::time::Duration;
 
+use ::text::printable;
 use bytes::Bytes;
 use client::{ClientError, Cluster, ReportKind};
-use diagnostics::advice::{Command, LagQuery, LagReport, printable};
+use diagnostics::advice::{Command, LagQuery, LagReport};
 use protocol::ErrorCode;
 use tokio::time::{Instant, sleep};
 use yeoul_tools::HELP;

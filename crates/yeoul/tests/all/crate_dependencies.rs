@@ -13,7 +13,7 @@ use crate::repository::root;
 /// The folders of `crates/`. A crate may use its own folder and the earlier ones.
 const FOLDERS: [&str; 6] = ["base", "rules", "data", "broker", "tools", "yeoul"];
 /// Crates outside `rules/` that work without tokio, so that any thread can call them.
-const WITHOUT_TOKIO: [&str; 7] = ["config", "decoder", "host", "meter", "protocol", "sasl", "storage"];
+const WITHOUT_TOKIO: [&str; 8] = ["config", "decoder", "host", "meter", "protocol", "sasl", "storage", "text"];
 
 /// The crates in `crates/`, by the names of their directories.
 static CRATES: LazyLock<BTreeMap<String, Crate>> =

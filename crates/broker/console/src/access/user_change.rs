@@ -1,11 +1,11 @@
 //! Creates and deletes users, and changes their passwords.
 //! A password occurs only in the body of a request, and in no response.
 
-use diagnostics::advice::is_hidden;
 use protocol::messages::AlterUserScramCredentialsRequest;
 use protocol::messages::alter_user_scram_credentials_request::{ScramCredentialDeletion, ScramCredentialUpsertion};
 use protocol::scram::{ITERATIONS_MIN, ScramMechanism};
 use server::monitoring::inspection::scram_mechanisms;
+use text::is_hidden;
 
 use super::users::{credentials, is_super_user};
 use super::{ALTER, Consent, Outcome, change_page, has_authorizer, require};

@@ -5,8 +5,7 @@ use std::ops::Range;
 
 use maud::{Markup, html};
 use serde::de::IgnoredAny;
-
-use crate::names::visible;
+use text::visible;
 
 /// Later tokens get no color, because an element can be 25 times as large as its token.
 const TOKENS_MAX: usize = 1000;

@@ -6,9 +6,10 @@ use std::collections::BTreeSet;
 
 use config::keys::topic::{REMOTE_LOG_COPY_DISABLE, YEOUL_BACKUP_ENABLE};
 use config::{BrokerConfig, Listener};
-use diagnostics::advice::{BackupStatus, Check, Command, node_ids, printable, sized};
+use diagnostics::advice::{BackupStatus, Check, Command, node_ids, sized};
 use diagnostics::{Disk, DiskState, LogExtent, Partition, PointStatus, Problem, Sample, Topic};
 use metadata::Image;
+use text::printable;
 
 use super::inspection::{authenticates, has_tls};
 

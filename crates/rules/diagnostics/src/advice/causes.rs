@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::{Advice, Case, Page, Sentence, Value, count, name, number, printable, say, topic};
+use text::printable;
+
+use super::{Advice, Case, Page, Sentence, Value, count, name, number, say, topic};
 use crate::{Capacity, Client, Diagnosis, Forecast, GroupType, HotKey, Lag, MINUTE_MS, Quota, Rebalance};
 
 impl Case<'_> {

@@ -29,14 +29,12 @@ mod witness;
 
 use std::sync::Arc;
 
+pub use self::text::{Command, ENGLISH_UNITS, Page, Phrase, Sentence, Value, duration, grouped, rate, sized};
+use self::text::{say, say_n};
 pub use backup::BackupStatus;
 pub use outages::node_ids;
 pub use report::{GroupLag, LagQuery, LagReport, PartitionLag, ReportedStep};
 pub use status::{Check, NodeState, NodeStatus, ReportedProblem, StatusReport, WitnessStatus};
-pub use text::{
-    Command, ENGLISH_UNITS, Page, Phrase, Sentence, Value, duration, grouped, is_hidden, printable, rate, sized,
-};
-use text::{say, say_n};
 
 use crate::{Diagnosis, Group, GroupType, Problem, Sample};
 

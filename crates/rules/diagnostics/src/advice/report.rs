@@ -4,8 +4,9 @@ use std::cmp::Reverse;
 use std::collections::HashMap;
 
 use serde::{Deserialize, Serialize};
+use text::printable;
 
-use super::{Case, Phrase, Step, printable};
+use super::{Case, Phrase, Step};
 use crate::{
     Diagnosis, Group, GroupIdCollision, GroupPartition, GroupTopic, GroupType, Lag, Problem, Reason, Sample, Trend,
 };

@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
+use text::printable;
 
 use super::report::{CONNECTION_BYTES_MAX, step};
-use super::{BackupStatus, Command, Phrase, ReportedStep, printable};
+use super::{BackupStatus, Command, Phrase, ReportedStep};
 use crate::problem::is_absent;
 use crate::{
     Broker, BrokerState, Condition, Fault, Partition, PointStatus, Problem, Quorum, ReplicaFault, Sample, Severity,

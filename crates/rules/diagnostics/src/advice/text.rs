@@ -7,11 +7,9 @@ use std::fmt;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use text::{printable, shell_word};
 
 use crate::{DAY_MS, HOUR_MS, MINUTE_MS};
-
-/// The longest name that a text shows in full. Each topic name fits.
-const NAME_CHARACTERS_MAX: usize = 250;
 
 /// Builds a [`Sentence`]: `say!("{group} keeps up", group = name(id))`.
 macro_rules! say {
@@ -216,25 +214,6 @@ pub fn duration(ms: i64, [day, days, hour, minute, second]: [&str; 5]) -> String
     }
 }
 
-/// Whether a character is invisible or changes the direction of text, so that one name could look like another.
-pub fn is_hidden(character: char) -> bool {
-    character.is_control()
-        || matches!(character, '\u{ad}' | '\u{61c}' | '\u{200b}' | '\u{200e}' | '\u{200f}' | '\u{feff}')
-        || matches!(character, '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{2069}')
-}
-
-/// Shows a name on one line. Hidden characters become escapes, a long name is cut, and a blank name gets quotation
-/// marks.
-pub fn printable(name: &str) -> String {
-    let mut shown = String::new();
-    let mut characters = name.chars();
-    for character in characters.by_ref().take(NAME_CHARACTERS_MAX) {
-        if is_hidden(character) { shown.extend(character.escape_default()) } else { shown.push(character) }
-    }
-    let rest = if characters.next().is_some() { "…" } else { "" };
-    if shown.is_empty() || shown.trim() != shown { format!("“{shown}”{rest}") } else { shown + rest }
-}
-
 /// A call of a `yeoul` tool that a reader can copy into a shell.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Command(String);
@@ -248,7 +227,7 @@ impl Command {
 
     /// Appends a word.
     pub fn flag(self, word: &str) -> Command {
-        Command(format!("{} {}", self.0, quoted(word)))
+        Command(format!("{} {}", self.0, shell_word(word)))
     }
 
     /// Appends an option with its value.
@@ -262,7 +241,7 @@ impl Command {
 
     /// Pipes lines into the command.
     pub(super) fn reading(self, lines: impl Iterator<Item = String>) -> Command {
-        let words: Vec<String> = lines.map(|line| quoted(&line)).collect();
+        let words: Vec<String> = lines.map(|line| shell_word(&line)).collect();
         Command(format!("printf '%s\\n' {} | {}", words.join(" "), self.0))
     }
 }
@@ -273,59 +252,9 @@ impl fmt::Display for Command {
     }
 }
 
-/// Quotes a word for a POSIX shell. Hidden characters become escapes, so that the reader sees all that the shell
-/// receives.
-fn quoted(word: &str) -> String {
-    if word.contains(is_hidden) {
-        // A shell without `$'…'`, such as dash, would end the word at an escaped apostrophe and run the rest.
-        let escape = |character: char| match character.to_string() {
-            // No argument can contain NUL. Bash would end the word there, and its start can name another group or user.
-            _ if character == '\0' => char::REPLACEMENT_CHARACTER.to_string(),
-            text if is_hidden(character) || matches!(character, '\'' | '\\') => {
-                text.bytes().map(|byte| format!("\\{byte:03o}")).collect()
-            }
-            text => text,
-        };
-        format!("$'{}'", word.chars().map(escape).collect::<String>())
-    } else if word.starts_with(|c| c != '=')
-        && word.chars().all(|c| c.is_ascii_alphanumeric() || "-_.,:/=+@".contains(c))
-    {
-        word.to_owned()
-    } else if word.ends_with('\\') || word.contains(r"\'") {
-        // The shell fish reads a backslash before an apostrophe as an escape, also within apostrophes.
-        word.split('\\').map(quoted).collect::<Vec<_>>().join(r"\\")
-    } else {
-        format!("'{}'", word.replace('\'', "'\\''"))
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_shell_reads_a_quoted_word_unchanged() {
-        let words =
-            ["a.b:9092", "", "a b", "it's", "$(id)`id`;*", "~", "=x", "a\n1'\\", "\u{202e}한", "!!", r"a\'; b\"];
-        let script = format!("printf '%s\\0' {}", words.map(quoted).join(" "));
-        assert!(!script.contains(is_hidden));
-        match std::process::Command::new("bash").args(["-c", &script]).output() {
-            Ok(output) => assert_eq!(String::from_utf8(output.stdout).unwrap(), words.join("\0") + "\0"),
-            // The Rust tests must pass without other programs. CI has bash, because its scripts need it.
-            Err(error) => assert_eq!(error.kind(), std::io::ErrorKind::NotFound),
-        }
-    }
-
-    #[test]
-    fn no_shell_can_read_an_apostrophe_as_escaped() {
-        assert_eq!(quoted("\n'; id #"), r"$'\012\047; id #'");
-        assert_eq!(quoted(r"a\'; id #"), r"a\\''\''; id #'");
-    }
-
-    #[test]
-    fn a_name_with_nul_does_not_become_its_start() {
-        assert_eq!(quoted("billing\0x"), "$'billing\u{fffd}x'");
-    }
 
     #[test]
     fn a_value_with_a_hyphen_stays_with_its_option() {

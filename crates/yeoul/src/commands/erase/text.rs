@@ -1,10 +1,10 @@
 //! The output of `yeoul erase` (pure). Keys, values, reasons and names come from other users, so they are escaped.
 
 use client::erasure::{Kind, Place, Readers, Receipt, Selected, Selection, State, utc};
-use diagnostics::advice::printable;
 use protocol::Uuid;
 use protocol::messages::ErasureEntry;
 use serde::{Serialize, Serializer};
+use text::printable;
 use yeoul_tools::terminal::columns::{aligned, or_missing};
 use yeoul_tools::terminal::units::counted;
 

@@ -1,7 +1,8 @@
 //! The output of `yeoul lag` (pure).
 
 use diagnostics::Trend;
-use diagnostics::advice::{Command, GroupLag, LagReport, PartitionLag, ReportedStep, Value, is_hidden, printable};
+use diagnostics::advice::{Command, GroupLag, LagReport, PartitionLag, ReportedStep, Value};
+use text::{is_hidden, printable};
 use yeoul_tools::terminal::columns::{aligned, or_missing};
 use yeoul_tools::terminal::units::counted;
 

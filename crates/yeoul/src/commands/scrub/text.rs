@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use diagnostics::advice::{Command, printable};
+use diagnostics::advice::Command;
 use diagnostics::{DamagedReplica, RepairState, offset_list};
+use text::printable;
 use yeoul_tools::terminal::columns::aligned;
 use yeoul_tools::terminal::units::{counted, size};
 
