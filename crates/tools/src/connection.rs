@@ -106,7 +106,7 @@ impl Brokers {
         // The file can have another address.
         let is_implied = self.command_config.is_none() && self.bootstrap_server.iter().all(|it| is_default(it));
         let omitted = if is_implied { 2 } else { 0 };
-        self.words().iter().skip(omitted).map(|word| format!(" {}", config::shell_word(word))).collect()
+        self.words().iter().skip(omitted).map(|word| format!(" {}", text::shell_word(word))).collect()
     }
 
     /// Connects to the cluster.

@@ -5,8 +5,9 @@ use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
+use config::Properties;
 use config::keys::client::BOOTSTRAP_SERVERS;
-use config::{Properties, shell_word};
+use text::shell_word;
 use yeoul_tools::connection::{read_properties, resolve_references};
 use yeoul_tools::terminal::failure::Failure;
 

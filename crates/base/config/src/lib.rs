@@ -25,7 +25,6 @@ mod properties;
 mod providers;
 mod reference;
 mod setting;
-mod shell;
 mod table_columns;
 mod throttled_replicas;
 mod topic;
@@ -57,7 +56,6 @@ pub use properties::{Properties, PropertiesError};
 pub use providers::{Sources, resolve_references};
 pub use reference::reference_page;
 pub use setting::{Bounds, Importance, Kind, Preset, Scope, Setting, Update, closest, nearest, setting, settings};
-pub use shell::shell_word;
 pub use table_columns::{Declaration, Primitive};
 pub use throttled_replicas::ThrottledReplicas;
 pub use topic::{

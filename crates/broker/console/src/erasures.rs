@@ -43,7 +43,7 @@ async fn describe(cx: &Context, request: &DescribeErasuresRequest) -> Result<Des
 
 async fn receipt(cx: &Context, erasure_id: Uuid, include_entries: bool) -> Result<Option<ErasureReceipt>> {
     let response = describe(cx, &DescribeErasuresRequest { erasure_id, include_entries, ..Default::default() }).await?;
-    let flags: String = cx.connection().iter().map(|word| format!(" {}", config::shell_word(word))).collect();
+    let flags: String = cx.connection().iter().map(|word| format!(" {}", text::shell_word(word))).collect();
     Ok(response.erasures.first().map(|erasure| ErasureReceipt(Receipt::new(erasure, &flags))))
 }
 

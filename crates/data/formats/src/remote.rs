@@ -343,7 +343,7 @@ impl Client {
         }
 
         let Rejection { error_code, message } = serde_json::from_slice(body).unwrap_or_default();
-        let message = self.printable(message);
+        let message = self.safe_message(message);
         let is_lookup = target.strip_prefix("/schemas/ids/").is_some_and(|id| !id.contains('/'));
         Err(match status {
             401 => Error::Unavailable(format!(
@@ -359,11 +359,11 @@ impl Client {
     }
 
     /// A registry's message can repeat the password, or control the terminal.
-    fn printable(&self, mut message: String) -> String {
+    fn safe_message(&self, mut message: String) -> String {
         if let Route::Http(sites) = &*self.route {
             message = sites.iter().fold(message, |message, site| site.hide_password(message));
         }
-        message.chars().take(MESSAGE_CHARS_MAX).map(|it| if it.is_control() { ' ' } else { it }).collect()
+        text::excerpt(&message, MESSAGE_CHARS_MAX)
     }
 
     fn unavailable(&self, why: impl fmt::Display) -> Error {

@@ -167,11 +167,11 @@ impl Rebalance {
     }
 
     pub(crate) fn of_member(cause: Cause, member_id: &str, client_id: &str, client_host: &str) -> Rebalance {
-        Rebalance { member: Some([member_id, client_id, client_host].map(printable)), ..Rebalance::new(cause) }
+        Rebalance { member: Some([member_id, client_id, client_host].map(client_text)), ..Rebalance::new(cause) }
     }
 
     pub(crate) fn with_reason(self, reason: Option<&str>) -> Rebalance {
-        Rebalance { reason: reason.filter(|reason| !reason.is_empty()).map(printable), ..self }
+        Rebalance { reason: reason.filter(|reason| !reason.is_empty()).map(client_text), ..self }
     }
 
     /// Whether the responsible member has exceeded `max.poll.interval.ms`.
@@ -199,7 +199,7 @@ impl From<&Rebalance> for diagnostics::Rebalance {
 }
 
 pub(crate) fn client(client_id: &str, client_host: &str) -> Client {
-    Client { client_id: printable(client_id), host: client_host.trim_start_matches('/').to_owned() }
+    Client { client_id: client_text(client_id), host: client_host.trim_start_matches('/').to_owned() }
 }
 
 impl fmt::Display for Rebalance {
@@ -215,9 +215,9 @@ impl fmt::Display for Rebalance {
     }
 }
 
-pub(crate) fn printable(text: &str) -> String {
-    let replace = |character: char| if character.is_control() { char::REPLACEMENT_CHARACTER } else { character };
-    text.chars().take(TEXT_CHARS_MAX).map(replace).collect()
+/// Returns what the coordinator keeps and shows of a text that a client chose.
+pub(crate) fn client_text(chosen: &str) -> String {
+    text::excerpt(chosen, TEXT_CHARS_MAX)
 }
 
 #[cfg(test)]
@@ -227,7 +227,7 @@ mod tests {
     #[test]
     fn a_client_cannot_forge_or_flood_lines_of_the_log() {
         let rebalance = Rebalance::of_member(Cause::MemberLeft, "m\n1", "c", "/h").with_reason(Some("closed"));
-        assert_eq!(rebalance.to_string(), "member m\u{fffd}1 (client c at /h) left (client's reason: closed)");
+        assert_eq!(rebalance.to_string(), r"member m\n1 (client c at /h) left (client's reason: closed)");
         assert!(rebalance.with_reason(Some(&"x".repeat(30_000))).to_string().len() < 400);
     }
 }

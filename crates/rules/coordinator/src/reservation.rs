@@ -9,7 +9,7 @@ use diagnostics::Side;
 
 use crate::collision::{fingerprint, side_of};
 use crate::context::Context;
-use crate::notice::printable;
+use crate::notice::client_text;
 use crate::{Caller, LiveGroups, Notice, Request};
 
 /// A partition logs this many different rejections in a minute.
@@ -122,14 +122,14 @@ impl LiveGroups {
         let denial = match Reservation::new(values) {
             Some(reservation) => {
                 let setting = reservation.mismatch(client_id, caller.principal.as_deref(), &caller.client_host)?;
-                Denial::Reserved(printable(reservation.owner), setting)
+                Denial::Reserved(client_text(reservation.owner), setting)
             }
             None if self.may_use(group_id, context) => return None,
             None => Denial::Unknown,
         };
 
         if let Some(client) = self.logged_denials.admit(group_id, caller, context.now.uptime_ms) {
-            context.decision.send(Notice::Denied(printable(group_id), client, denial.clone()));
+            context.decision.send(Notice::Denied(client_text(group_id), client, denial.clone()));
         }
         Some(denial)
     }

@@ -14,9 +14,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use client::{ClientError, Cluster, DeliveryResult, Producer, ProducerRecord, Receipt};
-use config::shell_word;
 use formats::decoder::Part;
 use protocol::ErrorCode;
+use text::shell_word;
 use tokio::time::sleep;
 
 pub use arguments::ConsoleProducerArgs;

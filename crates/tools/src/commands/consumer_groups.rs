@@ -149,7 +149,7 @@ async fn describe(
             Err(error)
                 if error.code() == Some(ErrorCode::GroupIdNotFound) && collision::is_reserved(cluster, id).await =>
             {
-                say(format_args!("Group {} has neither members nor offsets yet.", collision::printable(id)));
+                say(format_args!("Group {} has neither members nor offsets yet.", text::escaped(id)));
             }
             Err(error) => return Err(undescribed(cluster, id, &error).await),
         }

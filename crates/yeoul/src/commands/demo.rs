@@ -35,9 +35,9 @@ use super::server::{format_standalone, program, read_config, stop_within};
 use crate::stop_signals::StopSignals;
 use crate::temporary_directory::Directory;
 use crate::version::{IS_OPTIMIZED, NOT_OPTIMIZED};
-use config::shell_word;
 use login::Login;
 use shop::BEST_SELLER;
+use text::shell_word;
 use trade::Trade;
 
 const EXAMPLES: &str = "\

@@ -5,12 +5,12 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use client::{Cluster, ScramChange, ScramUser};
-use config::shell_word;
 use data_encoding::HEXLOWER;
 use host::Host;
 use protocol::ErrorCode;
 use protocol::scram::{ITERATIONS_MIN, ScramMechanism};
 use serde_json::{Value, json};
+use text::shell_word;
 use yeoul_tools::HELP;
 use yeoul_tools::connection::{Brokers, block_on};
 use yeoul_tools::terminal::failure::{Failure, say};

@@ -91,12 +91,8 @@ fn described(shortage: &Shortage) -> diagnostics::Shortage {
         principal: peer.identity.principal.to_string(),
         // With the port, each new connection would start a series in the metrics.
         address: peer.address.ip().to_string(),
-        client_id: peer.client_id.get().map(|id| printable(id)).unwrap_or_default(),
+        client_id: peer.client_id.get().map(|id| text::excerpt(id, CLIENT_ID_CHARS_MAX)).unwrap_or_default(),
     }
-}
-
-fn printable(client_id: &str) -> String {
-    client_id.chars().take(CLIENT_ID_CHARS_MAX).map(|next| if next.is_control() { '?' } else { next }).collect()
 }
 
 fn advice(budget: &str) -> &'static str {

@@ -92,7 +92,7 @@ pub enum StorageError {
         "{}: {lost_records}. No intact record was deleted. If the cluster has a backup, `yeoul storage restore` \
          may bring them back. To start without the lost records, run: yeoul storage recover --log-dir {} --accept-data-loss {}",
         dir.display(),
-        shell_quoted(dir),
+        text::shell_word(&dir.to_string_lossy()),
         lost_records.count()
     )]
     LostRecords {
@@ -132,13 +132,6 @@ pub enum StorageError {
         /// The cause.
         reason: Arc<str>,
     },
-}
-
-/// Quotes a path for a shell command.
-fn shell_quoted(path: &Path) -> String {
-    let text = path.display().to_string();
-    let is_plain = |letter: char| letter.is_alphanumeric() || "/._-+:@%,=".contains(letter);
-    if text.chars().all(is_plain) { text } else { format!("'{}'", text.replace('\'', "'\\''")) }
 }
 
 impl StorageError {

@@ -7,7 +7,7 @@ use diagnostics::{CollisionKind, Side};
 use twox_hash::XxHash64;
 
 use super::name::{explicit_name, is_connect_task};
-use crate::notice::printable;
+use crate::notice::client_text;
 use crate::{Caller, MemberSummary};
 
 /// The rules compare this many of the oldest profiles, and as many of the newest.
@@ -141,7 +141,7 @@ impl Profile {
         Profile {
             fingerprint: fingerprint(&traits),
             traits,
-            client_id: printable(client_id),
+            client_id: client_text(client_id),
             hosts: BTreeSet::new(),
             foreign_topics: BTreeSet::new(),
             members: 0,
@@ -170,12 +170,12 @@ impl Profile {
     }
 
     pub fn side(&self) -> Side {
-        let listed = |text: &String| printable(text.trim_start_matches('/'));
+        let listed = |text: &String| client_text(text.trim_start_matches('/'));
         Side {
-            name: self.traits.name.as_deref().map(printable),
+            name: self.traits.name.as_deref().map(client_text),
             client_id: self.client_id.clone(),
-            principal: self.traits.principal.as_deref().map(printable),
-            library: self.traits.library.as_deref().map(printable),
+            principal: self.traits.principal.as_deref().map(client_text),
+            library: self.traits.library.as_deref().map(client_text),
             hosts: self.hosts.iter().take(LISTED_MAX).map(listed).collect(),
             topics: self.traits.topics.iter().flatten().take(LISTED_MAX).map(listed).collect(),
             members: self.members,

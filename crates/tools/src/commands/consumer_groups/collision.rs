@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use client::{ClientError, Cluster, Connection, ReportKind};
-use config::shell_word;
 use coordinator::Reservation;
 use diagnostics::{GroupIdCollision, NameReport};
+use text::{escaped, shell_word};
 
 use super::flags::General;
 use crate::scripts::is_called_as_script;
@@ -71,18 +71,13 @@ pub(super) fn conditions(Reservation { owner, client_ids, principals, hosts }: R
     let given: Vec<_> =
         lists.filter(|(_, list)| !list.is_empty()).map(|(noun, list)| format!("{noun} {list}")).collect();
     if given.is_empty() {
-        return printable(&format!("{owner}. It has no condition, so it admits all clients."));
+        return escaped(&format!("{owner}. It has no condition, so it admits all clients."));
     }
-    printable(&format!("{owner}. It admits only clients with {}.", given.join(" and ")))
-}
-
-/// Clients choose these texts, and a terminal would execute their control characters.
-pub(super) fn printable(text: &str) -> String {
-    text.replace(char::is_control, "\u{fffd}")
+    escaped(&format!("{owner}. It admits only clients with {}.", given.join(" and ")))
 }
 
 fn lines(report: &NameReport, broker_flags: &str) -> Vec<String> {
-    let id = printable(&report.group);
+    let id = escaped(&report.group);
     let reserved = reservation_of(report).map(|it| format!("\nGroup {id} is reserved for {}", conditions(it)));
     let Some(collision) = &report.collision else { return Vec::from_iter(reserved) };
 
@@ -113,7 +108,7 @@ fn steps(report: &NameReport, collision: &GroupIdCollision, broker_flags: &str) 
             .map(|copy| format!("Stop the second application, and copy the offsets to a new group:{}", command(copy))),
         Some(format!(
             "Run the first application as before, and the second with group.id={}",
-            printable(&separation.new_group)
+            escaped(&separation.new_group)
         )),
         separation.reserve.map(|reserve| format!("Reserve the name for the first application:{}", command(reserve))),
         separation.rewind.is_some().then(|| MISSED.to_owned()),
@@ -138,9 +133,6 @@ mod tests {
         let report = NameReport { group: "-\u{1b};".to_owned(), collision, has_offsets: true, ..NameReport::default() };
         let text = lines(&report, "").join(" ").replace('\n', " ");
         assert!(!text.contains(char::is_control), "{text}");
-        assert!(
-            text.contains(r"--reserve --adopt $'\x2d\x2dgroup\x3d\x2d\x1b\x3b' --owner billing --client-id 'billing*'"),
-            "{text}"
-        );
+        assert!(text.contains(r"--reserve --adopt $'--group=-\033;' --owner billing --client-id 'billing*'"), "{text}");
     }
 }

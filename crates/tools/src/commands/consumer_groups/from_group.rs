@@ -3,7 +3,7 @@
 
 use clap::Args;
 use client::Cluster;
-use config::shell_word;
+use text::shell_word;
 
 use super::flags::{self, Distances, NEW_OFFSETS, Reset, ResetFlags, reject};
 use super::new_offsets;

@@ -5,12 +5,12 @@ use std::io::Write;
 
 use clap::Args;
 use client::{Cluster, ConfigResource, ConfigResourceType};
-use config::shell_word;
 use coordinator::Reservation;
 use diagnostics::{Member, NameReport};
 use serde_json::json;
+use text::{escaped, shell_word};
 
-use super::collision::{self, printable};
+use super::collision;
 use super::flags::{self, General, ResetFlags, usage};
 use crate::terminal::failure::{Failure, say};
 use crate::terminal::table::Output;
@@ -160,7 +160,7 @@ impl Change {
         let of_pattern = |list: &String| {
             format!(
                 "Warning: {} is not read as a regular expression. Only * is special, and stands for any characters, as in billing-*.",
-                printable(list)
+                escaped(list)
             )
         };
         let of_group = self
@@ -172,7 +172,7 @@ impl Change {
 
     /// Returns the reason why the change must not happen.
     fn check(&self, group: &NameReport, broker_flags: &str) -> Result<(), String> {
-        let id = printable(&self.group);
+        let id = escaped(&self.group);
         let current = collision::reservation_of(group);
         let wanted = self.wanted();
 
@@ -215,7 +215,7 @@ impl Change {
     }
 
     fn lines(&self, rejected: &[(&Member, String)], is_executed: bool) -> Vec<String> {
-        let id = printable(&self.group);
+        let id = escaped(&self.group);
         let verb = if is_executed { "is" } else { "would be" };
         let mut lines = Vec::new();
         if !rejected.is_empty() {
@@ -250,7 +250,7 @@ impl Change {
 
 fn member_text(member: &Member) -> String {
     let principal = member.principal.as_deref().unwrap_or("unknown principal");
-    printable(&format!("{} on {} ({principal})", member.client_id, member.host))
+    escaped(&format!("{} on {} ({principal})", member.client_id, member.host))
 }
 
 #[cfg(test)]
@@ -270,7 +270,7 @@ mod tests {
     #[test]
     fn a_group_in_use_needs_adopt_and_a_group_of_another_owner_is_refused() {
         let running = NameReport { members: vec![member(None)], ..NameReport::default() };
-        assert!(change("payments", false).check(&running, "").unwrap_err().contains("member a\u{fffd} on"));
+        assert!(change("payments", false).check(&running, "").unwrap_err().contains(r"member a\u{1b} on"));
         assert_eq!(change("payments", true).check(&running, ""), Ok(()));
         let reserved = NameReport { reservation: change("payments", false).values.into(), ..running };
         assert_eq!(change("payments", false).check(&reserved, ""), Ok(()));

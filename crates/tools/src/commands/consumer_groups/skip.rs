@@ -13,9 +13,9 @@ use std::time::Duration;
 
 use clap::Args;
 use client::{ClientError, Cluster, DescribedGroup, OffsetSpec};
-use config::shell_word;
 use coordinator::SKIP_MEMBER_ID;
 use protocol::{ErrorCode, TopicPartition};
+use text::shell_word;
 use tokio::time::{Instant, sleep};
 
 use self::copy::SaveTopic;

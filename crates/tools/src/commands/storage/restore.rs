@@ -35,13 +35,13 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
-use config::shell_word;
 use futures::future::try_join_all;
 use futures::{StreamExt, stream};
 use host::Host;
 use metadata::Topic;
 use protocol::messages::{RestoreTierRequest, RestoredPartition};
 use store::StoreError;
+use text::shell_word;
 use tokio::sync::Semaphore;
 
 use self::report::{PartitionEnd, Report};

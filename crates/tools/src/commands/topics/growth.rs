@@ -5,11 +5,11 @@ use std::io::Write;
 
 use client::{ClientError, Cluster, DescribedTopic};
 use config::keys::topic::CLEANUP_POLICY;
-use config::shell_word;
 use metadata::growth::is_streams_application;
 use protocol::ErrorCode;
 use protocol::messages::list_groups_response::ListedGroup;
 use serde_json::{Value, json};
+use text::shell_word;
 
 use crate::terminal::failure::{Failure, say};
 use crate::terminal::hints::RETURNING_KEYS;

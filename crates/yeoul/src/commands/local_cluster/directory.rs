@@ -16,7 +16,7 @@ use yeoul_tools::terminal::failure::Failure;
 use super::StartArgs;
 use crate::commands::running_brokers::running_brokers;
 use crate::commands::server::{program, read_config};
-use config::shell_word;
+use text::shell_word;
 
 /// The name of a node's properties file.
 pub const PROPERTIES: &str = "server.properties";

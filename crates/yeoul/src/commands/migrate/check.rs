@@ -88,7 +88,7 @@ pub async fn run(args: &Check, brokers: &Brokers) -> Result<(), Failure> {
     let cluster =
         connect(brokers, client_options(brokers.command_config.as_deref())?).await.map_err(connection_failure)?;
     let facts = waiting("checking the cluster", survey::take(cluster, &controllers, args.to)).await?;
-    let connection_flags = brokers.words().iter().map(|word| config::shell_word(word)).collect::<Vec<_>>().join(" ");
+    let connection_flags = brokers.words().iter().map(|word| text::shell_word(word)).collect::<Vec<_>>().join(" ");
     let facts = Facts { files, connection_flags, ..facts };
 
     let findings = judge(&facts, args.to);

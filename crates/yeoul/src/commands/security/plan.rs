@@ -1,8 +1,8 @@
 //! The nodes, settings and instructions of `yeoul security init`. Pure.
 
-use config::shell_word;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
+use text::shell_word;
 
 use config::HostPort;
 

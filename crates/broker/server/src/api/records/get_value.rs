@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use authorizer::checks;
-use config::shell_word;
 use protocol::messages::{GetValueRequest, GetValueResponse, RequestHeader};
 use protocol::{ApiKey, ErrorCode, Listener};
 use quota::Holder;
+use text::shell_word;
 
 use crate::api::guards::Guard;
 use crate::api::{Call, Handle, Throttle, inspect};

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use config::shell_word;
 use coordinator::Notice;
 use diagnostics::GroupIdCollision;
+use text::shell_word;
 
 use crate::coordinators::Coordinators;
 use crate::meters::Meters;

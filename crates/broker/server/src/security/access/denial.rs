@@ -3,9 +3,7 @@
 use std::fmt;
 
 use authorizer::{Check, Operation, ResourceType, Verdict, WILDCARD, WILDCARD_PRINCIPAL};
-
-/// The limit for the characters of a name in the log.
-const NAME_CHARS_MAX: usize = 256;
+use text::{printable, shell_word};
 
 /// A check that has failed.
 pub(super) struct Denial<'a> {
@@ -31,7 +29,7 @@ impl Denial<'_> {
                 if self.check.resource == ResourceType::Cluster { "" } else { " --resource-pattern-type match" };
             return Some(format!("an ACL denies it; to find that ACL, run: {command} --list {resource}{pattern}"));
         }
-        let principal = shell_word(self.principal)?;
+        let principal = hint_argument(self.principal)?;
         let operation = self.check.operation;
         Some(format!(
             "to allow it, run: {command} --add --allow-principal {principal} --operation {operation:?} {resource}"
@@ -48,7 +46,7 @@ impl Denial<'_> {
             ResourceType::User => "--user-principal",
             _ => return Some("--cluster".to_owned()),
         };
-        Some(format!("{option} {}", shell_word(self.name)?))
+        Some(format!("{option} {}", hint_argument(self.name)?))
     }
 }
 
@@ -69,20 +67,16 @@ impl fmt::Display for Denial<'_> {
     }
 }
 
-fn printable(name: &str) -> String {
-    name.chars().take(NAME_CHARS_MAX).flat_map(char::escape_debug).collect()
-}
-
 /// Quotes a name for a shell. `None` for a wildcard, and for a name that the log or the tool would change or read as an
 /// option.
-fn shell_word(name: &str) -> Option<String> {
-    let is_special = ["", WILDCARD, WILDCARD_PRINCIPAL].contains(&name) || name.starts_with('-');
-    if is_special || name.trim() != name || printable(name) != name {
+fn hint_argument(name: &str) -> Option<String> {
+    let is_special = [WILDCARD, WILDCARD_PRINCIPAL].contains(&name) || name.starts_with('-');
+    // A log in JSON adds backslashes, which would break the quoting of these characters.
+    let needs_backslash = name.contains(['\'', '"', '\\']);
+    if is_special || needs_backslash || printable(name) != name {
         return None;
     }
-    let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-:@/".contains(&byte));
-    // `printable` escapes quotes, so the name contains none.
-    Some(if is_plain { name.to_owned() } else { format!("'{name}'") })
+    Some(shell_word(name))
 }
 
 #[cfg(test)]
@@ -98,10 +92,7 @@ mod tests {
     #[test]
     fn the_hint_quotes_names_for_the_shell() {
         let hint = denial("$(reboot)").hint().unwrap();
-        assert!(
-            hint.ends_with("--add --allow-principal 'User:CN=a,O=b' --operation Read --group '$(reboot)'"),
-            "{hint}"
-        );
+        assert!(hint.ends_with("--add --allow-principal User:CN=a,O=b --operation Read --group '$(reboot)'"), "{hint}");
     }
 
     #[test]

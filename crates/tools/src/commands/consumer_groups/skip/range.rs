@@ -178,7 +178,7 @@ pub fn first_offsets(exposed: Vec<Log>, force: bool) -> Result<Vec<(TopicPartiti
 pub fn obstacle(group: &DescribedGroup, waiting: &BTreeSet<TopicPartition>) -> String {
     let owners = group.members.iter().filter(|member| member.assigned.iter().any(|it| waiting.contains(it)));
     let owners = owners.map(|member| format!("{} (client {} at {})", member.member_id, member.client_id, member.host));
-    let owners = owners.take(LISTED_MAX).collect::<Vec<_>>().join(", ").replace(char::is_control, "\u{fffd}");
+    let owners = text::escaped(&owners.take(LISTED_MAX).collect::<Vec<_>>().join(", "));
     let partitions = waiting.iter().take(LISTED_MAX).map(name).collect::<Vec<_>>().join(", ");
 
     if owners.is_empty() {

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use config::shell_word;
 use metadata::Image;
 use protocol::messages::TierGroup;
 use serde::{Deserialize, Serialize};
+use text::shell_word;
 
 /// An instruction. A word in capitals in a command is for the operator to replace.
 #[derive(Clone, Serialize, Deserialize)]

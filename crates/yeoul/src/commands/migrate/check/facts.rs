@@ -13,7 +13,7 @@ use protocol::messages::metadata_response::MetadataResponseTopic;
 
 use super::described::NodeSettings;
 use super::startup::Startup;
-use config::shell_word;
+use text::shell_word;
 
 /// The program of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]

@@ -4,7 +4,7 @@ use metadata::{ApplyError, METADATA_VERSION, MetadataVersion, check_readable};
 
 use super::facts::Facts;
 use super::findings::{Area, Findings};
-use config::shell_word;
+use text::shell_word;
 
 /// 4.3-IV0. Yeoul is tested in mixed clusters with this release and newer releases.
 const OLDEST_RELEASE: MetadataVersion = MetadataVersion(30);

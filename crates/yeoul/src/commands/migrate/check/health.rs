@@ -10,7 +10,7 @@ use protocol::messages::metadata_response::MetadataResponsePartition;
 
 use super::facts::{Facts, Gap, Node, Part};
 use super::findings::{Area, Findings, Severity};
-use config::shell_word;
+use text::shell_word;
 
 /// A healthy voter fetches twice a second.
 const VOTER_DELAY_MS_MAX: i64 = 5000;

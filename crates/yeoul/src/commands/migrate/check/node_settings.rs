@@ -15,7 +15,7 @@ use super::findings::{Area, Findings};
 use super::ignored::{Effect, effect};
 use super::listeners::ListenerSettings;
 use super::startup::{Startup, named_key, usable_config};
-use config::shell_word;
+use text::shell_word;
 
 /// Apache Kafka can change these settings at runtime. Yeoul reads them only from the file.
 const LISTENERS: [&str; 3] = ["listeners", "advertised.listeners", "listener.security.protocol.map"];

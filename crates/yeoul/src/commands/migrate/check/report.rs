@@ -1,6 +1,7 @@
 //! The report as text and as JSON.
 
 use serde_json::{Value, json};
+use text::excerpt;
 use yeoul_tools::terminal::columns::{aligned, or_missing};
 use yeoul_tools::terminal::units::counted;
 
@@ -16,7 +17,7 @@ const LINE_CHARS_MAX: usize = 2000;
 /// Returns the nodes, the findings, and the verdict in the last line.
 pub fn text(facts: &Facts, findings: &Findings, target: Program) -> String {
     let row = |(id, node): (&i32, &Node)| {
-        let address = Some(printable(&node.address)).filter(|address| !address.is_empty());
+        let address = Some(excerpt(&node.address, LINE_CHARS_MAX)).filter(|address| !address.is_empty());
         vec![
             id.to_string(),
             roles(node).join(","),
@@ -71,7 +72,9 @@ fn paragraph(problem: &Problem, finding: &Finding) -> String {
     let more = if omitted > 0 { format!(", and {omitted} more") } else { String::new() };
     let severity = problem.severity.name().to_uppercase();
     let area = problem.area.name();
-    let [text, subjects, remedy] = [&problem.text, &shown.join(", "), &remedy(finding)].map(|line| printable(line));
+    // Names and errors come from the cluster, so they must not control the terminal or forge a line.
+    let [text, subjects, remedy] =
+        [&problem.text, &shown.join(", "), &remedy(finding)].map(|line| excerpt(line, LINE_CHARS_MAX));
     format!("{severity} ({area}): {text}\n  Affects: {subjects}{more}\n  Remedy: {remedy}\n")
 }
 
@@ -89,9 +92,4 @@ fn verdict(facts: &Facts, findings: &Findings, target: Program) -> String {
         (0, warnings) => format!("{state} Read the {warnings} warnings above."),
         (blockers, _) => format!("The cluster cannot move to {target} yet: {}.", counted(blockers, "blocker")),
     }
-}
-
-/// Names and errors come from the cluster, so they must not control the terminal or forge a line.
-fn printable(text: &str) -> String {
-    text.chars().take(LINE_CHARS_MAX).map(|letter| if letter.is_control() { ' ' } else { letter }).collect()
 }

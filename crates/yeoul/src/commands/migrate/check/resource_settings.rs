@@ -6,7 +6,7 @@ use config::{Fault, Scope, parse_value, setting, validate_client_metrics};
 use super::facts::{Facts, Resource};
 use super::findings::{Area, Findings};
 use super::ignored::{Effect, effect};
-use config::shell_word;
+use text::shell_word;
 
 /// The part of the journal that the records of a request cannot use.
 const JOURNAL_MARGIN_BYTES: i64 = 2 << 20;

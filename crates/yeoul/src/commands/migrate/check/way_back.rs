@@ -11,7 +11,7 @@ use super::features::release;
 use super::findings::{Area, Findings};
 use super::listeners::ListenerSettings;
 use super::startup::usable_config;
-use config::shell_word;
+use text::shell_word;
 
 const OWN_PREFIX: &str = "yeoul.";
 const CONDITION_PREFIX: &str = "yeoul.group.allowed.";
