@@ -24,7 +24,6 @@ use crate::cluster::Cluster;
 use crate::error::ClientError;
 pub use assignor::{Assignor, PreviousAssignment};
 use fetch::Fetcher;
-pub use fetched::Aborted;
 pub(crate) use fetched::DECOMPRESSED_BYTES_MAX;
 pub use group::committed::CommittedOffset;
 pub(crate) use group::{COMMIT_BY_NAME_MAX, assigned_partitions, commit_topics, committed};

@@ -8,6 +8,7 @@
 
 mod admin;
 mod backoff;
+mod batches;
 mod bootstrap;
 mod cluster;
 mod connection;
@@ -31,13 +32,14 @@ pub use admin::{
     ScramUser, SharePartitionOffset, TransactionFilter, UpgradeType, describe_quorum_request,
 };
 pub use backoff::Backoff;
+pub use batches::{FetchedBatch, FetchedBatches, InvalidBatch};
 pub use bootstrap::bootstrap_addresses;
 pub use cluster::{ClientOptions, Cluster, Coordinator, CoordinatorType, OUTDATED_BROKER, Partition};
 pub use connection::{Connection, api_versions_request};
 pub use consumer::{
-    Aborted, AcknowledgeOutcome, AcknowledgeType, AcknowledgedRange, AcquireMode, AssignmentChange, Assignor,
-    CommittedOffset, Consumer, ConsumerOptions, ConsumerRecord, GroupOptions, GroupProtocol, PreviousAssignment,
-    ShareConsumer, ShareOptions, Start, Topics,
+    AcknowledgeOutcome, AcknowledgeType, AcknowledgedRange, AcquireMode, AssignmentChange, Assignor, CommittedOffset,
+    Consumer, ConsumerOptions, ConsumerRecord, GroupOptions, GroupProtocol, PreviousAssignment, ShareConsumer,
+    ShareOptions, Start, Topics,
 };
 pub use error::ClientError;
 pub use partitioner::{Partitioner, Sticky, murmur2, partition_for_key};

@@ -1,13 +1,12 @@
 //! Fetched records that the caller has not read (pure). Batches stay as received and are decoded record by record.
 
-use std::collections::HashSet;
-
 use bytes::Bytes;
-use protocol::messages::fetch_response::{AbortedTransaction, PartitionData};
-use protocol::records::{BatchError, BatchHeader, Batches, Record, RecordIter, read_end_txn, records, verify};
+use protocol::messages::fetch_response::PartitionData;
+use protocol::records::{BatchError, Batches, Record, RecordIter, records};
 use protocol::{Records, TopicPartition};
 
 use super::ConsumerRecord;
+use crate::batches::{FetchedBatch, FetchedBatches};
 use crate::error::ClientError;
 
 /// Maximum size of a decompressed batch.
@@ -22,23 +21,26 @@ pub(super) struct Fetched {
     /// The offset after the last complete batch.
     end: i64,
     /// Batches that are not decoded yet.
-    rest: Bytes,
+    batches: FetchedBatches,
     /// The batch that is being decoded.
     open: Option<RecordIter>,
-    aborted: Aborted,
+    /// The error of the batch at `next`. Each later read returns it again, so that the caller skips no records.
+    failure: Option<BatchError>,
 }
 
 impl Fetched {
     /// Wraps the response for a partition that was fetched from this offset.
     pub(super) fn new(tp: TopicPartition, from: i64, read_committed: bool, data: PartitionData) -> Fetched {
-        let rest = match data.records {
+        let bytes = match data.records {
             Records::Bytes(bytes) => bytes,
             _ => Bytes::new(),
         };
-        let aborted = Aborted::new(read_committed, data.aborted_transactions);
-        let whole = Batches::new(&rest).map_while(Result::ok);
+        let whole = Batches::new(&bytes).map_while(Result::ok);
         let end = whole.last().map_or(from, |(header, _)| header.next_offset());
-        Fetched { partition: tp, next: from, end, rest, open: None, aborted }
+
+        let aborted = if read_committed { data.aborted_transactions } else { None };
+        let batches = FetchedBatches::new(bytes, aborted);
+        Fetched { partition: tp, next: from, end, batches, open: None, failure: None }
     }
 
     /// Returns the offset of the next record to return.
@@ -53,12 +55,12 @@ impl Fetched {
 
     /// Whether the response has no records for this partition.
     pub(super) fn is_empty(&self) -> bool {
-        self.rest.is_empty()
+        self.bytes() == 0
     }
 
     /// Returns the size of the batches that are not decoded yet.
     pub(super) fn bytes(&self) -> usize {
-        self.rest.len()
+        self.batches.remaining_bytes()
     }
 
     /// Adds records until `found` has `count_max`. Returns whether the partition is exhausted. After an error, the next
@@ -126,67 +128,33 @@ impl Fetched {
         }
     }
 
-    /// Opens the next batch with records for the caller. Returns false if there is none.
+    /// Opens the next batch, or skips it if the caller must not see it. Returns false if there is none.
     fn open_next(&mut self) -> Result<bool, BatchError> {
-        let rest = self.rest.clone();
-        let mut batches = Batches::new(&rest);
-        let (header, batch) = match batches.next() {
-            // The last batch of a response may be incomplete.
-            None | Some(Err(BatchError::Short { .. })) => return Ok(false),
-            Some(batch) => batch?,
-        };
+        if let Some(error) = &self.failure {
+            return Err(error.clone());
+        }
+        let Some(batch) = self.batches.next() else { return Ok(false) };
 
-        verify(batch)?;
-        if self.aborted.hides(&header, batch)? {
-            self.next = header.next_offset();
+        let opened = batch.map_err(|invalid| invalid.error).and_then(|batch| self.open_batch(&batch));
+        self.failure = opened.clone().err();
+        opened.map(|()| true)
+    }
+
+    fn open_batch(&mut self, batch: &FetchedBatch) -> Result<(), BatchError> {
+        if batch.is_visible() {
+            self.open = Some(records(&batch.bytes, DECOMPRESSED_BYTES_MAX)?);
         } else {
-            self.open = Some(records(&rest.slice_ref(batch), DECOMPRESSED_BYTES_MAX)?);
+            self.next = batch.header.next_offset();
         }
-        self.rest = rest.slice_ref(batches.rest());
-        Ok(true)
-    }
-}
-
-/// Finds the batches of aborted transactions in the fetch response of one partition (KIP-98).
-#[derive(Debug)]
-pub struct Aborted {
-    /// Aborted transactions after the current offset, by descending first offset.
-    ahead: Vec<AbortedTransaction>,
-    /// The producers whose transactions are aborted at the current offset.
-    now: HashSet<i64>,
-}
-
-impl Aborted {
-    /// Starts before the first batch of a response, which has `listed` these aborted transactions.
-    pub fn new(read_committed: bool, listed: Option<Vec<AbortedTransaction>>) -> Aborted {
-        let mut ahead = if read_committed { listed.unwrap_or_default() } else { Vec::new() };
-        ahead.sort_by_key(|transaction| std::cmp::Reverse(transaction.first_offset));
-        Aborted { ahead, now: HashSet::new() }
-    }
-
-    /// Whether to skip a batch: a control batch, or part of an aborted transaction. Call it for each batch, in order.
-    ///
-    /// # Errors
-    /// A control batch is invalid.
-    pub fn hides(&mut self, header: &BatchHeader, batch: &[u8]) -> Result<bool, BatchError> {
-        while let Some(begun) = self.ahead.pop_if(|next| next.first_offset <= header.last_offset()) {
-            self.now.insert(begun.producer_id);
-        }
-
-        if header.is_control() {
-            if read_end_txn(batch)?.is_some_and(|end| !end.committed) {
-                self.now.remove(&header.producer_id);
-            }
-            return Ok(true);
-        }
-        Ok(header.is_transactional() && self.now.contains(&header.producer_id))
+        Ok(())
     }
 }
 
 #[cfg(test)]
 mod tests {
     use protocol::compression::Compression;
-    use protocol::records::{BatchBuilder, empty_batch, end_txn_marker};
+    use protocol::messages::fetch_response::AbortedTransaction;
+    use protocol::records::{BatchBuilder, BatchHeader, empty_batch, end_txn_marker};
 
     use super::*;
 
@@ -257,6 +225,20 @@ mod tests {
         *damaged.last_mut().unwrap() ^= 1;
         let batches = [batch(0, &["a"], None), damaged.into()];
         assert_eq!(values(false, 0, &batches, &[]), (vec!["a".into()], 1, false));
+    }
+
+    #[test]
+    fn no_later_call_passes_a_corrupt_batch() {
+        let mut damaged = batch(0, &["a"], None).to_vec();
+        *damaged.last_mut().unwrap() ^= 1;
+        let bytes = [Bytes::from(damaged), batch(1, &["b"], None)].concat();
+        let data = PartitionData { records: Records::Bytes(bytes.into()), ..PartitionData::default() };
+        let mut fetched = Fetched::new(TopicPartition::new("t", 0), 0, false, data);
+
+        for _ in 0..2 {
+            assert!(fetched.take_records(&mut Vec::new(), 1).is_err());
+        }
+        assert_eq!(fetched.next(), 0);
     }
 
     #[test]

@@ -7,13 +7,13 @@ use bytes::Bytes;
 use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use protocol::messages::fetch_response::PartitionData;
 use protocol::messages::{ErasureEntry, FetchRequest, FetchResponse};
-use protocol::records::{BatchError, BatchHeader, Batches, NO_TIMESTAMP, Record, records, verify};
+use protocol::records::{BatchError, BatchHeader, NO_TIMESTAMP, Record, records};
 use protocol::{ApiError, ErrorCode, Records};
 
 use super::{Kind, Refusal, Selection};
 use crate::consumer::DECOMPRESSED_BYTES_MAX;
 use crate::error::check;
-use crate::{Aborted, ClientError};
+use crate::{ClientError, FetchedBatch, FetchedBatches};
 
 const FETCH_BYTES: i32 = 1 << 20;
 /// If the next wanted offset is further away, a fetch asks for a single batch.
@@ -158,12 +158,10 @@ impl Scan {
         let corrupt =
             |error: BatchError| ClientError::Corrupt { topic: topic.clone(), partition, why: error.to_string() };
 
-        let mut aborted = Aborted::new(true, data.aborted_transactions);
         let mut next = from;
-        for batch in Batches::new(&bytes).take_while(|batch| !matches!(batch, Err(BatchError::Short { .. }))) {
-            let (header, batch) = batch.map_err(corrupt)?;
-            verify(batch).map_err(corrupt)?;
-            let kind = if aborted.hides(&header, batch).map_err(corrupt)? {
+        for batch in FetchedBatches::new(bytes, data.aborted_transactions) {
+            let FetchedBatch { header, bytes, is_aborted } = batch.map_err(|invalid| corrupt(invalid.error))?;
+            let kind = if is_aborted {
                 Kind::Aborted
             } else if header.is_transactional() && from >= self.stable_end {
                 Kind::Open
@@ -171,7 +169,7 @@ impl Scan {
                 Kind::Committed
             };
 
-            for record in records(&bytes.slice_ref(batch), DECOMPRESSED_BYTES_MAX).map_err(corrupt)? {
+            for record in records(&bytes, DECOMPRESSED_BYTES_MAX).map_err(corrupt)? {
                 let record = record.map_err(corrupt)?;
                 if (next..self.offsets.end).contains(&record.offset) && self.advance_to(&header, &record, selection)? {
                     selection.add(partition, header.partition_leader_epoch, &record, kind)?;

@@ -4,12 +4,10 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use client::{Aborted, Connection};
+use client::{Connection, FetchedBatches};
 use protocol::Records;
 use protocol::messages::fetch_response::PartitionData;
-use protocol::records::{
-    BatchError, BatchHeader, Batches, Header, LOST_SEQUENCE, Record, RecordRef, RecordRefs, open_batch, verify,
-};
+use protocol::records::{BatchError, BatchHeader, Header, LOST_SEQUENCE, Record, RecordRef, RecordRefs, open_batch};
 use tracing::warn;
 
 use super::history::{Comparison, Fingerprints};
@@ -225,34 +223,27 @@ impl Cursor {
         self.set_position(partition, self.position(partition));
 
         let Records::Bytes(bytes) = data.records else { return Ok(()) };
-        let added = self.add_batches(partition, &bytes, Aborted::new(true, data.aborted_transactions));
+        let added = self.add_batches(partition, FetchedBatches::new(bytes, data.aborted_transactions));
         added.map_err(|why| LakeError::Batch { partition, offset: self.position(partition).offset, why })
     }
 
-    fn add_batches(
-        &mut self,
-        partition: i32,
-        bytes: &Bytes,
-        mut aborted: Aborted,
-    ) -> std::result::Result<(), BatchError> {
-        for batch in Batches::new(bytes) {
-            let (header, batch) = match batch {
-                // The last batch of a response may be incomplete.
-                Err(BatchError::Short { .. }) => break,
-                _ if self.is_full() => break,
-                batch => batch?,
-            };
-            verify(batch)?;
+    fn add_batches(&mut self, partition: i32, batches: FetchedBatches) -> std::result::Result<(), BatchError> {
+        for batch in batches {
+            if self.is_full() {
+                break;
+            }
+            let batch = batch.map_err(|invalid| invalid.error)?;
 
+            let header = batch.header;
             let epoch = header.partition_leader_epoch;
             let from = self.position(partition).offset;
             let mut next = header.next_offset();
             let first_row = self.rows.len();
-            if aborted.hides(&header, batch)? {
-                // A single row keeps its whole response in memory.
-                self.bytes += batch.len();
+            if batch.is_visible() {
+                next = self.add_records(partition, &header, from, &batch.bytes)?.unwrap_or(next);
             } else {
-                next = self.add_records(partition, &header, from, &bytes.slice_ref(batch))?.unwrap_or(next);
+                // A single row keeps its whole response in memory.
+                self.bytes += batch.bytes.len();
             }
             if next <= from {
                 continue;
@@ -384,7 +375,7 @@ fn size_in_memory(record: &Record) -> usize {
 mod tests {
     use protocol::compression::Compression;
     use protocol::messages::fetch_response::{AbortedTransaction, EpochEndOffset};
-    use protocol::records::{BatchBuilder, empty_batch};
+    use protocol::records::{BatchBuilder, Batches, empty_batch};
 
     use super::*;
 

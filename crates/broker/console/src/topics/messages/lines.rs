@@ -6,9 +6,9 @@ use std::io::{BufReader, BufWriter, Write};
 use std::ops::Range;
 use std::sync::Arc;
 
-use client::Aborted;
+use client::FetchedBatches;
 use metadata::Topic;
-use protocol::records::{BatchError, BatchHeader, Batches, RecordRef, RecordRefs, open_batch, verify};
+use protocol::records::{BatchError, BatchHeader, RecordRef, RecordRefs, open_batch};
 use sql::rows::{Record, Rows};
 use sql::window::{Window, length};
 
@@ -213,15 +213,19 @@ impl Step {
 
     fn accept(&mut self, Answer { read, records, aborted, is_first }: Answer) -> Result<()> {
         let Some(mut unread) = self.unread.remove(&read.partition) else { return Ok(()) };
-        let mut aborted = Aborted::new(true, aborted);
-        for (header, batch) in Batches::new(&records).map_while(Result::ok) {
+        for batch in FetchedBatches::new(records.clone(), aborted) {
             if unread.is_empty() || self.is_too_large() {
                 break;
             }
-            if !aborted.hides(&header, batch).map_err(|error| self.unreadable(read.partition, &header, &error))? {
-                self.accept_batch(read.partition, &header, batch, &unread)?;
+            let batch = batch.map_err(|invalid| {
+                let offset = invalid.header.map_or(unread.start, |header| header.base_offset);
+                self.unreadable(read.partition, offset, &invalid.error)
+            })?;
+
+            if batch.is_visible() {
+                self.accept_batch(read.partition, &batch.header, &batch.bytes, &unread)?;
             }
-            unread.start = unread.start.max(header.next_offset());
+            unread.start = unread.start.max(batch.header.next_offset());
         }
 
         // Compaction has removed all messages from here on.
@@ -233,13 +237,13 @@ impl Step {
     }
 
     fn accept_batch(&mut self, partition: i32, header: &BatchHeader, batch: &[u8], wanted: &Range<i64>) -> Result<()> {
-        let opened = verify(batch).and_then(|_| open_batch(header, batch, DECOMPRESSED_BYTES_MAX));
-        let (header, payload) = opened.map_err(|error| self.unreadable(partition, header, &error))?;
+        let opened = open_batch(header, batch, DECOMPRESSED_BYTES_MAX);
+        let (header, payload) = opened.map_err(|error| self.unreadable(partition, header.base_offset, &error))?;
 
         let mut records = RecordRefs::new(header.records_count, &payload).peekable();
         while records.peek().is_some() && !self.is_too_large() {
             let some = records.by_ref().take(BATCH_RECORDS).collect::<Result<Vec<_>, _>>();
-            let mut some = some.map_err(|error| self.unreadable(partition, &header, &error))?;
+            let mut some = some.map_err(|error| self.unreadable(partition, header.base_offset, &error))?;
             some.retain(|record| wanted.contains(&offset_of(&header, record)));
             self.write(partition, &header, &some)?;
         }
@@ -273,11 +277,11 @@ impl Step {
         Ok(())
     }
 
-    fn unreadable(&self, partition: i32, header: &BatchHeader, error: &BatchError) -> Error {
+    fn unreadable(&self, partition: i32, offset: i64, error: &BatchError) -> Error {
         Error::conflict(t!(
             self.cx,
             "The query did not run, because the batch at offset {offset} of partition {partition} is unreadable: {reason}.",
-            offset = header.base_offset,
+            offset = offset,
             partition = partition,
             reason = error.to_string()
         ))

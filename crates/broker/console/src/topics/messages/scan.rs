@@ -12,9 +12,9 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
 use bytes::Bytes;
-use client::Aborted;
+use client::{FetchedBatch, FetchedBatches, InvalidBatch};
 use protocol::messages::fetch_response::AbortedTransaction;
-use protocol::records::{BatchError, BatchHeader, Batches, RecordRef, RecordRefs, open_batch, verify};
+use protocol::records::{BatchError, BatchHeader, RecordRef, RecordRefs, open_batch};
 
 use super::cursor::Cursor;
 use super::filter::Filter;
@@ -103,9 +103,10 @@ struct Lane {
 }
 
 /// A complete batch of an answer.
-struct Batch<'a> {
+struct Batch {
     header: BatchHeader,
-    bytes: &'a [u8],
+    /// The verified bytes, or the reason why the batch is damaged.
+    bytes: Result<Bytes, BatchError>,
     transaction: Option<Transaction>,
 }
 
@@ -203,7 +204,7 @@ impl Scan {
         let Some(lane) = self.lanes.get_mut(&read.partition) else { return Ok(()) };
 
         let end = if read.is_stable { lane.unread.end.min(lane.stable_end) } else { lane.unread.end };
-        let mut batches = complete_batches(&records, aborted, read, end);
+        let mut batches = complete_batches(records.clone(), aborted, read, end);
         let reached = match batches.last() {
             Some(last) => last.header.next_offset().min(end),
             // Compaction has removed all messages from here on.
@@ -226,7 +227,10 @@ impl Scan {
                 return Ok(());
             }
             covered.start = batches.first().map_or(read.offset, |first| first.header.base_offset.min(read.offset));
-            lane.resize_window(end.saturating_sub(covered.start), batches.iter().map(|batch| batch.bytes.len()).sum());
+            lane.resize_window(
+                end.saturating_sub(covered.start),
+                batches.iter().map(|batch| batch.header.size_in_bytes()).sum(),
+            );
             batches.reverse();
         }
 
@@ -254,10 +258,10 @@ impl Scan {
     }
 
     /// Returns whether the next batch of the partition can still matter.
-    fn accept_batch(&mut self, partition: i32, batch: &Batch<'_>, decode: &mut Decode) -> bool {
+    fn accept_batch(&mut self, partition: i32, batch: &Batch, decode: &mut Decode) -> bool {
         let header = &batch.header;
         let offsets = header.base_offset..header.next_offset();
-        if header.is_control() {
+        if header.is_control() && batch.bytes.is_ok() {
             self.advance(partition, offsets, None);
             return true;
         }
@@ -299,12 +303,12 @@ impl Scan {
     fn offer_records(
         &mut self,
         partition: i32,
-        batch: &Batch<'_>,
+        batch: &Batch,
         unread: &Range<i64>,
         decode: &mut Decode,
     ) -> Result<i64, BatchError> {
-        verify(batch.bytes)?;
-        let (header, payload) = open_batch(&batch.header, batch.bytes, DECOMPRESSED_BYTES_MAX)?;
+        let bytes = batch.bytes.as_ref().map_err(BatchError::clone)?;
+        let (header, payload) = open_batch(&batch.header, bytes, DECOMPRESSED_BYTES_MAX)?;
 
         let extraction = self.extraction;
         let matches = Vec::from(self.matches(&header, &payload, unread, decode)?);
@@ -439,17 +443,34 @@ impl Lane {
 }
 
 /// Returns the complete batches of an answer, up to the batch that reaches the offset `end`.
-fn complete_batches(records: &[u8], aborted: Option<Vec<AbortedTransaction>>, read: Read, end: i64) -> Vec<Batch<'_>> {
-    let mut aborted = Aborted::new(read.is_stable, aborted);
+fn complete_batches(records: Bytes, aborted: Option<Vec<AbortedTransaction>>, read: Read, end: i64) -> Vec<Batch> {
+    let aborted = if read.is_stable { aborted } else { None };
+    let mut has_damaged_marker = false;
     let mut batches = Vec::new();
-    for (header, bytes) in Batches::new(records).map_while(Result::ok) {
-        let outcome = match aborted.hides(&header, bytes) {
-            Ok(true) => Transaction::Aborted,
-            Ok(false) if read.is_stable => Transaction::Committed,
-            _ => Transaction::Pending,
+    for fetched in FetchedBatches::new(records, aborted) {
+        let batch = match fetched {
+            Ok(FetchedBatch { header, bytes, is_aborted }) => {
+                let transaction = match is_aborted {
+                    _ if !header.is_transactional() => None,
+                    // The damaged marker may have ended the aborted transaction.
+                    true if has_damaged_marker => None,
+                    true => Some(Transaction::Aborted),
+                    false if read.is_stable => Some(Transaction::Committed),
+                    false => Some(Transaction::Pending),
+                };
+                Batch { header, bytes: Ok(bytes), transaction }
+            }
+            Err(InvalidBatch { header: Some(header), error }) => {
+                has_damaged_marker |= header.is_control();
+                Batch { header, bytes: Err(error), transaction: None }
+            }
+            // The partition fails when an answer starts with this header.
+            Err(InvalidBatch { header: None, .. }) => break,
         };
-        batches.push(Batch { header, bytes, transaction: header.is_transactional().then_some(outcome) });
-        if header.next_offset() >= end {
+
+        let reaches_end = batch.header.next_offset() >= end;
+        batches.push(batch);
+        if reaches_end {
             break;
         }
     }

@@ -195,6 +195,25 @@ fn messages_of_transactions_have_their_outcome_and_markers_are_not_messages() {
 }
 
 #[test]
+fn a_damaged_marker_is_reported_and_decides_no_outcome() {
+    let mut log = Log::default();
+    log.append_transactional(7);
+    log.append_marker(7, false);
+    log.append_transactional(7);
+    log.append_marker(7, true);
+    log.aborted = vec![AbortedTransaction { producer_id: 7, first_offset: 0 }];
+    let mut damaged = log.batches[1].to_vec();
+    *damaged.last_mut().unwrap() ^= 1;
+    log.batches[1] = damaged.into();
+
+    let found = pages(&[log], Direction::Forward, &Filter::default(), 50, 20);
+
+    let entries: Vec<_> =
+        found.iter().map(|found| (found.offset, found.unreadable.is_some(), found.transaction)).collect();
+    assert_eq!(entries, [(0, false, Some(Transaction::Aborted)), (1, true, None), (2, false, None)]);
+}
+
+#[test]
 fn a_batch_that_decompresses_to_too_many_bytes_is_reported_and_its_neighbours_are_read() {
     let mut log = Log::default();
     for size in [1, DECOMPRESSED_BYTES_MAX, 1000] {
