@@ -6,8 +6,7 @@ use axum::body::{Body, HttpBody};
 use axum::extract::Request;
 use axum::http::header;
 use bytes::Bytes;
-use http_body_util::Limited;
-use server::monitoring::http::BODY_BYTES_MAX;
+use server::monitoring::http::{BODY_BYTES_MAX, BODY_TIMEOUT};
 use server::monitoring::inspection::{BASIC_CHALLENGE, HttpPeer, LoginMode, NoLogin, State};
 use subtle::ConstantTimeEq;
 
@@ -192,8 +191,7 @@ async fn checked_body(cx: &Context, route: &Route, body: Body) -> Result<Bytes> 
     }
 
     let limit = if route.access == Access::Public { PUBLIC_BODY_BYTES_MAX } else { BODY_BYTES_MAX };
-    let chunks = Body::new(Limited::new(body, limit)).into_data_stream();
-    let body = net::join_chunks(chunks).await.map_err(|_| {
+    let body = net::http::read_body(body, limit, BODY_TIMEOUT).await.map_err(|_| {
         let message = t!(cx, "The request is incomplete or larger than {size}.", size = cx.bytes(limit));
         Error::new(StatusCode::PAYLOAD_TOO_LARGE, message)
     })?;

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use config::{ConfigError, Properties};
-use http_body_util::{BodyExt, Full, Limited};
+use http_body_util::Full;
 use hyper::body::Incoming;
 use hyper::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderValue};
 use hyper::server::conn::http1;
@@ -157,9 +157,8 @@ impl Connection {
 
     async fn respond(&self, request: Request<Incoming>) -> Result<Reply, Infallible> {
         let (head, body) = request.into_parts();
-        let chunks = Limited::new(body, PART_BYTES_MAX).into_data_stream();
         // The connection still counts as idle, so slow bodies keep nobody out.
-        let Ok(Ok(body)) = timeout(IDLE_MAX, net::join_chunks(chunks)).await else {
+        let Ok(body) = net::http::read_body(body, PART_BYTES_MAX, IDLE_MAX).await else {
             return Ok(reply(StatusCode::PAYLOAD_TOO_LARGE, "text/plain", "The body is too large or too slow"));
         };
         let call = Call { head, body, address: self.address };

@@ -2,7 +2,6 @@
 //! The metrics have only the limit for unsent responses.
 
 use std::future::ready;
-use std::io;
 use std::net::IpAddr;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -14,14 +13,12 @@ use axum::http::{StatusCode, header};
 use axum::middleware::map_response;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
-use futures::{StreamExt, TryStreamExt};
+use futures::TryStreamExt;
 use host::threads::Mutex;
-use http_body_util::Limited;
 use hyper::service::Service;
 use hyper_util::service::TowerToHyperService;
 use quota::StateLimit;
 use tokio::sync::Semaphore;
-use tokio::time::{Instant, timeout_at};
 
 use super::serve::holding;
 use crate::monitoring::inspection::{CLIENT_ID, HttpPeer, Viewer};
@@ -39,7 +36,8 @@ const UPLOADS_MAX: usize = REQUESTS_MAX * 3 / 4;
 const UPLOADS_PER_ADDRESS_MAX: usize = REQUESTS_MAX / 2;
 /// The largest body of a request to the console, in bytes. A form triples a message of 1 MiB at worst.
 pub const BODY_BYTES_MAX: usize = 4 << 20;
-const BODY_TIMEOUT: Duration = Duration::from_secs(10);
+/// The time in which the whole body of a request must arrive.
+pub const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 /// The limit for the responses that clients have not received yet, in bytes. The metrics have the same limit again.
 const UNSENT_BYTES_MAX: usize = 128 << 20;
 /// A smaller response does not count.
@@ -93,6 +91,12 @@ impl Uploads {
         places.push(Arc::downgrade(&place));
         Some(place)
     }
+}
+
+/// Returns the limit for the console's listener, which leaves file descriptors for the logs.
+/// A new connection replaces one without a current request, or waits if there is none.
+pub(super) fn connections_max(open_files_max: u64) -> usize {
+    (open_files_max / 8).clamp(128, 1024) as usize
 }
 
 /// Passes all requests that `routes` does not know to the console.
@@ -211,16 +215,14 @@ pub(super) fn limited(body: Body) -> Body {
     if body.is_end_stream() {
         return body;
     }
-    let chunks = Body::new(Limited::new(body, BODY_BYTES_MAX)).into_data_stream();
-    let deadline = Instant::now() + BODY_TIMEOUT;
-    Body::from_stream(futures::stream::try_unfold(chunks, move |mut chunks| async move {
-        let chunk = timeout_at(deadline, chunks.next()).await?.transpose().map_err(io::Error::other)?;
-        Ok::<_, io::Error>(chunk.map(|chunk| (chunk, chunks)))
-    }))
+    Body::from_stream(net::http::limited_chunks(body, BODY_BYTES_MAX, BODY_TIMEOUT))
 }
 
 #[cfg(test)]
 mod tests {
+    use std::io;
+
+    use futures::StreamExt;
     use http_body_util::BodyExt;
 
     use super::*;

@@ -11,7 +11,6 @@
 //!
 //! `registry` is a second listener, for the schema registry.
 
-mod connections;
 mod exposure;
 mod limits;
 pub(crate) mod registry;
@@ -19,7 +18,7 @@ mod routes;
 mod serve;
 mod start;
 
-pub use limits::{BODY_BYTES_MAX, LookupPlace};
+pub use limits::{BODY_BYTES_MAX, BODY_TIMEOUT, LookupPlace};
 pub(crate) use serve::HttpListener;
 pub(crate) use start::start;
 pub use start::{Console, DEFAULT_PORT, configured_address, url};

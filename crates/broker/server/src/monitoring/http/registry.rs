@@ -136,7 +136,7 @@ async fn receive(body: Body, lease: &mut Lease) -> Result<Bytes, Response> {
         received_bytes += chunk.len();
         if lease.grow_to(received_bytes) { Ok(chunk) } else { Err(share_is_full()) }
     });
-    net::join_chunks(leased).await
+    net::http::join_chunks(leased).await
 }
 
 impl RegistrySite {

@@ -1,49 +1,40 @@
-//! An HTTP server with limits on its resources.
+//! The broker's HTTP listeners: their limits, their TLS, and what a request knows of its sender.
 
-use std::convert::Infallible;
 use std::net::SocketAddr;
-use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use axum::Router;
 use axum::body::Body;
-use axum::http::{HeaderValue, Request, header};
+use axum::http::Request;
 use axum::response::Response;
-use host::threads::Mutex;
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
-use hyper::server::conn::http1;
-use hyper::service::{Service, service_fn};
-use hyper_util::rt::{TokioIo, TokioTimer};
+use hyper::service::Service;
 use hyper_util::service::TowerToHyperService;
 use net::Stream;
-use tokio::net::{TcpListener, TcpStream};
-use tokio::task::{JoinHandle, JoinSet};
-use tokio::time::{Instant, timeout};
+use net::http::{Busy, Connection, Lifetime, Limits, accept_all};
+use tokio::net::TcpListener;
+use tokio::task::JoinHandle;
+use tokio::time::timeout;
 
-use super::connections::{Busy, Connections, Stage};
 use super::exposure::ClientCertificate;
 use crate::monitoring::inspection::{AcceptedLogin, HttpPeer};
 use crate::network::ListenerTls;
-use crate::node::Retry;
 
 /// The timeout for the TLS handshake, for the header of a request, and for an idle connection.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
-/// After this time, a connection closes as soon as its response is complete.
-const CONNECTION_TIMEOUT: Duration = Duration::from_secs(60);
-/// The time for that last response.
-const LAST_RESPONSE_TIMEOUT: Duration = Duration::from_secs(120);
-/// The kernel closes a connection whose client accepts no bytes for this time, in milliseconds.
-const STALL_TIMEOUT_MS: u32 = 30_000;
-/// The largest header of a request, in bytes.
-const HEADER_BYTES_MAX: usize = 16 * 1024;
-const HEADERS_MAX: usize = 64;
-/// The pause after a failed accept. Usually the process has no free file descriptors, and some are released soon.
-const ACCEPT_RETRY: Retry = Retry::after(Duration::from_millis(50));
-/// The interval at which a new connection checks for room.
-const ROOM_PAUSE: Duration = Duration::from_millis(5);
+
+fn limits(connections_max: usize) -> Limits {
+    Limits {
+        connections_max,
+        header_timeout: HEADER_TIMEOUT,
+        header_bytes_max: 16 * 1024,
+        headers_max: 64,
+        stall_timeout_ms: Some(30_000),
+        lifetime: Some(Lifetime { duration: Duration::from_secs(60), last_response_timeout: Duration::from_secs(120) }),
+    }
+}
 
 /// A running HTTP listener. Dropping it stops the server.
 pub(crate) struct HttpListener {
@@ -55,8 +46,6 @@ pub(crate) struct HttpListener {
 struct Site {
     routes: TowerToHyperService<Router>,
     tls: Option<Arc<ListenerTls>>,
-    /// Whether a new connection waits for room. Connections then close after their response.
-    is_crowded: AtomicBool,
 }
 
 impl HttpListener {
@@ -68,8 +57,9 @@ impl HttpListener {
         tls: Option<Arc<ListenerTls>>,
         connections_max: usize,
     ) -> HttpListener {
-        let site = Site { routes: TowerToHyperService::new(router), tls, is_crowded: AtomicBool::new(false) };
-        HttpListener { address, task: tokio::spawn(accept_all(listener, Arc::new(site), connections_max)) }
+        let site = Arc::new(Site { routes: TowerToHyperService::new(router), tls });
+        let serve = move |stream: Stream, connection: Connection| Arc::clone(&site).serve(stream, connection);
+        HttpListener { address, task: tokio::spawn(accept_all(listener, limits(connections_max), serve)) }
     }
 
     /// Returns the bound address.
@@ -84,72 +74,33 @@ impl Drop for HttpListener {
     }
 }
 
-async fn accept_all(listener: TcpListener, site: Arc<Site>, connections_max: usize) {
-    let mut served = JoinSet::new();
-    let mut connections = Connections::default();
-    loop {
-        let Ok((stream, address)) = listener.accept().await else {
-            ACCEPT_RETRY.wait().await;
-            continue;
-        };
-        let address = SocketAddr::new(address.ip().to_canonical(), address.port());
-        while served.try_join_next().is_some() {}
-        while !connections.make_room(connections_max) {
-            site.is_crowded.store(true, Ordering::Relaxed);
-            let _ = timeout(ROOM_PAUSE, served.join_next()).await;
-        }
-        site.is_crowded.store(false, Ordering::Relaxed);
-        let stage = Arc::new(Mutex::new(Stage::New(Instant::now())));
-        let end = served.spawn(serve(stream, address, Arc::clone(&site), Arc::clone(&stage)));
-        connections.add(stage, end);
-    }
-}
-
-async fn serve(socket: TcpStream, address: SocketAddr, site: Arc<Site>, stage: Arc<Mutex<Stage>>) {
-    let Some((stream, certificate)) = site.open(socket).await else { return };
-    let peer = HttpPeer { address, uses_tls: site.tls.is_some() };
-    let login = AcceptedLogin::default();
-    let service = service_fn(|mut request: Request<Incoming>| {
-        request.extensions_mut().insert(peer);
-        request.extensions_mut().insert(login.clone());
-        request.extensions_mut().insert(certificate.clone());
-        Arc::clone(&site).respond(request, Busy::begin(&stage))
-    });
-    let mut connection = pin!(
-        http1::Builder::new()
-            .timer(TokioTimer::new())
-            .header_read_timeout(HEADER_TIMEOUT)
-            .max_headers(HEADERS_MAX)
-            .max_buf_size(HEADER_BYTES_MAX)
-            .serve_connection(TokioIo::new(stream), service)
-    );
-    let mut ended = timeout(CONNECTION_TIMEOUT, connection.as_mut()).await;
-    if ended.is_err() {
-        connection.as_mut().graceful_shutdown();
-        ended = timeout(LAST_RESPONSE_TIMEOUT, connection).await;
-    }
-    if let Ok(Err(error)) = ended {
-        tracing::debug!(%error, "an HTTP connection ended");
-    }
-}
-
 impl Site {
+    async fn serve(self: Arc<Self>, stream: Stream, connection: Connection) {
+        let Some((stream, certificate)) = self.open(stream).await else { return };
+        let peer = HttpPeer { address: connection.address, uses_tls: self.tls.is_some() };
+        let login = AcceptedLogin::default();
+
+        let served = connection.clone().serve(stream, move |mut request: Request<Incoming>| {
+            request.extensions_mut().insert(peer);
+            request.extensions_mut().insert(login.clone());
+            request.extensions_mut().insert(certificate.clone());
+            Arc::clone(&self).respond(request, connection.begin_request())
+        });
+        if let Err(error) = served.await {
+            tracing::debug!(%error, "an HTTP connection ended");
+        }
+    }
+
     /// Returns `None` if the TLS handshake fails.
-    async fn open(&self, socket: TcpStream) -> Option<(Stream, ClientCertificate)> {
-        // A streamed page has many small writes.
-        let _ = socket.set_nodelay(true);
-        host::os::close_when_stalled(&socket, STALL_TIMEOUT_MS);
-        let Some(tls) = &self.tls else { return Some((Stream::Tcp(socket), ClientCertificate(None))) };
-        let accepted = timeout(HEADER_TIMEOUT, tls.accept_http(Stream::Tcp(socket))).await.ok()??;
+    async fn open(&self, stream: Stream) -> Option<(Stream, ClientCertificate)> {
+        let Some(tls) = &self.tls else { return Some((stream, ClientCertificate(None))) };
+        let accepted = timeout(HEADER_TIMEOUT, tls.accept_http(stream)).await.ok()??;
         Some((accepted.stream, ClientCertificate(accepted.principal)))
     }
 
-    async fn respond(self: Arc<Self>, request: Request<Incoming>, busy: Busy) -> Result<Response, Infallible> {
-        let mut response = self.routes.call(request).await?;
-        if self.is_crowded.load(Ordering::Relaxed) {
-            response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
-        }
-        Ok(holding(response, busy))
+    async fn respond(self: Arc<Self>, request: Request<Incoming>, busy: Busy) -> Response {
+        let Ok(response) = self.routes.call(request).await;
+        holding(response, busy)
     }
 }
 

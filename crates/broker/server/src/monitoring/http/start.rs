@@ -10,9 +10,8 @@ use config::{BrokerConfig, HostPort, is_loopback};
 use host::Host;
 use tokio::net::TcpListener;
 
-use super::connections::connections_max;
 use super::exposure::{Guard, with_host_check};
-use super::limits::with_console;
+use super::limits::{connections_max, with_console};
 use super::routes::router;
 use super::serve::HttpListener;
 use crate::monitoring::inspection::{Inspector, tls_listener};

@@ -12,12 +12,6 @@ const GRACE: Duration = Duration::from_millis(100);
 /// While this many connections have sent no request, a new connection replaces only one of them.
 const SILENT_MAX: usize = 8;
 
-/// Returns the limit for the console's listener, which leaves file descriptors for the logs.
-/// A new connection replaces one without a current request, or waits if there is none.
-pub(super) fn connections_max(open_files_max: u64) -> usize {
-    (open_files_max / 8).clamp(128, 1024) as usize
-}
-
 /// The state of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Stage {
@@ -29,8 +23,8 @@ pub(super) enum Stage {
     Busy,
 }
 
-/// Keeps a connection busy until it is dropped.
-pub(super) struct Busy(Arc<Mutex<Stage>>);
+/// Keeps a connection busy until it is dropped. No new connection replaces a busy one.
+pub struct Busy(Arc<Mutex<Stage>>);
 
 impl Busy {
     pub(super) fn begin(stage: &Arc<Mutex<Stage>>) -> Busy {
@@ -61,7 +55,10 @@ impl Connections {
             return true;
         }
         let stages: Vec<Stage> = self.0.iter().map(|(stage, _)| *stage.lock()).collect();
-        replaceable(&stages, Instant::now()).map(|index| self.0.remove(index).1.abort()).is_some()
+        let Some(index) = replaceable(&stages, Instant::now()) else { return false };
+        let (_, end) = self.0.remove(index);
+        end.abort();
+        true
     }
 }
 
@@ -71,7 +68,7 @@ fn replaceable(stages: &[Stage], now: Instant) -> Option<usize> {
     let silent = stages.iter().position(|stage| matches!(stage, Stage::New(since) if is_late(since)));
     let idle = stages.iter().position(|stage| matches!(stage, Stage::Idle(since) if is_late(since)));
     let silent_count = stages.iter().filter(|stage| matches!(stage, Stage::New(_))).count();
-    silent.or(idle.filter(|_| silent_count < SILENT_MAX))
+    if silent_count < SILENT_MAX { silent.or(idle) } else { silent }
 }
 
 #[cfg(test)]
