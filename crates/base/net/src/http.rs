@@ -158,3 +158,42 @@ async fn closing_if_crowded<B>(
     }
     Ok(response)
 }
+
+#[cfg(test)]
+mod tests {
+    use tokio::net::TcpStream;
+    use tokio::sync::mpsc;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_new_connection_waits_while_all_others_are_busy() {
+        let limits = Limits {
+            connections_max: 1,
+            header_timeout: Duration::from_secs(60),
+            header_bytes_max: 8192,
+            headers_max: 8,
+            stall_timeout_ms: None,
+            lifetime: None,
+        };
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let (sender, mut admitted) = mpsc::unbounded_channel();
+        tokio::spawn(accept_all(listener, limits, move |_: Stream, connection: Connection| {
+            assert!(sender.send((connection.begin_request(), connection)).is_ok());
+            std::future::pending::<()>()
+        }));
+
+        let _first = TcpStream::connect(address).await.unwrap();
+        let (busy, first) = admitted.recv().await.unwrap();
+        let second = TcpStream::connect(address).await.unwrap();
+        while !first.is_crowded.load(Ordering::Relaxed) {
+            sleep(ROOM_PAUSE).await;
+        }
+        assert!(admitted.is_empty());
+
+        drop(busy);
+        let (_, connection) = admitted.recv().await.unwrap();
+        assert_eq!(connection.address, second.local_addr().unwrap());
+    }
+}

@@ -1,25 +1,21 @@
 //! The connections of the catalog and of the metrics, with their limits and their TLS.
 
-use std::convert::Infallible;
 use std::error::Error;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use config::{ConfigError, Properties};
 use http_body_util::Full;
 use hyper::body::Incoming;
 use hyper::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderValue};
-use hyper::server::conn::http1;
-use hyper::service::service_fn;
 use hyper::{Request, Response, StatusCode};
-use hyper_util::rt::{TokioIo, TokioTimer};
 use net::Stream;
+use net::http::{Connection, Limits, accept_all, read_body};
 use parking_lot::Mutex;
 use tls::{Acceptor, Handshakes, Settings};
 use tokio::net::TcpListener;
-use tokio::task::AbortHandle;
 use tokio::time::{sleep, timeout};
 use tracing::warn;
 
@@ -29,16 +25,21 @@ use super::{Call, monitoring};
 use crate::topics::Workers;
 
 pub const JSON: &str = "application/json";
-const CONNECTIONS_MAX: usize = 512;
 /// The catalog closes a connection that sends no complete request for this long.
 const IDLE_MAX: Duration = Duration::from_secs(120);
 /// The limit for the head of a request, and for its body.
 const PART_BYTES_MAX: usize = 64 << 10;
+const LIMITS: Limits = Limits {
+    connections_max: 512,
+    header_timeout: IDLE_MAX,
+    header_bytes_max: PART_BYTES_MAX,
+    headers_max: 100,
+    stall_timeout_ms: None,
+    lifetime: None,
+};
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(60);
 
 pub type Reply = Response<Full<Bytes>>;
-/// Since when a connection has had no request. `None` during a request.
-type IdleSince = Arc<Mutex<Option<Instant>>>;
 
 /// What a port serves besides the metrics and the health checks.
 #[derive(Clone)]
@@ -98,50 +99,19 @@ pub async fn bind(address: SocketAddr, flag: &str) -> Result<TcpListener, String
 
 /// Accepts connections. Never returns.
 pub async fn serve(listener: TcpListener, service: Service, workers: Arc<Workers>) {
-    let mut connections = Vec::new();
-    loop {
-        let Ok((stream, peer)) = listener.accept().await else {
-            // The process has no free file descriptor.
-            sleep(Duration::from_millis(100)).await;
-            continue;
-        };
-        if !make_room(&mut connections) {
-            continue;
-        }
-
-        let _ = stream.set_nodelay(true);
-        let idle_since = Arc::new(Mutex::new(Some(Instant::now())));
-        let connection = Connection {
-            service: service.clone(),
-            workers: workers.clone(),
-            address: peer.ip(),
-            idle_since: idle_since.clone(),
-        };
-        let task = tokio::spawn(connection.serve(Stream::Tcp(stream)));
-        connections.push((idle_since, task.abort_handle()));
-    }
+    let site = Arc::new(Site { service, workers });
+    let serve = move |stream: Stream, connection: Connection| Arc::clone(&site).serve(stream, connection);
+    accept_all(listener, LIMITS, serve).await;
 }
 
-/// At the limit, closes the connection that has been idle longest. Returns false if all connections have a request.
-fn make_room(connections: &mut Vec<(IdleSince, AbortHandle)>) -> bool {
-    connections.retain(|(_, task)| !task.is_finished());
-    if connections.len() >= CONNECTIONS_MAX {
-        let idle = connections.iter().enumerate().filter_map(|(index, (since, _))| Some(((*since.lock())?, index)));
-        let Some((_, oldest)) = idle.min() else { return false };
-        connections.swap_remove(oldest).1.abort();
-    }
-    true
-}
-
-struct Connection {
+/// The state that all connections share.
+struct Site {
     service: Service,
     workers: Arc<Workers>,
-    address: IpAddr,
-    idle_since: IdleSince,
 }
 
-impl Connection {
-    async fn serve(self, mut stream: Stream) {
+impl Site {
+    async fn serve(self: Arc<Self>, mut stream: Stream, connection: Connection) {
         if let Service::SecuredCatalog(tls, _) = &self.service {
             let acceptor = tls.acceptor.lock().clone();
             let Ok(Ok(Some(accepted))) = timeout(IDLE_MAX, acceptor.accept(stream, &tls.handshakes)).await else {
@@ -150,28 +120,27 @@ impl Connection {
             stream = accepted.stream;
         }
 
-        let mut builder = http1::Builder::new();
-        builder.timer(TokioTimer::new()).header_read_timeout(IDLE_MAX).max_buf_size(PART_BYTES_MAX);
-        let _ = builder.serve_connection(TokioIo::new(stream), service_fn(|request| self.respond(request))).await;
+        let served = connection
+            .clone()
+            .serve(stream, move |request: Request<Incoming>| Arc::clone(&self).respond(request, connection.clone()));
+        let _ = served.await;
     }
 
-    async fn respond(&self, request: Request<Incoming>) -> Result<Reply, Infallible> {
+    async fn respond(self: Arc<Self>, request: Request<Incoming>, connection: Connection) -> Reply {
         let (head, body) = request.into_parts();
         // The connection still counts as idle, so slow bodies keep nobody out.
-        let Ok(body) = net::http::read_body(body, PART_BYTES_MAX, IDLE_MAX).await else {
-            return Ok(reply(StatusCode::PAYLOAD_TOO_LARGE, "text/plain", "The body is too large or too slow"));
+        let Ok(body) = read_body(body, PART_BYTES_MAX, IDLE_MAX).await else {
+            return reply(StatusCode::PAYLOAD_TOO_LARGE, "text/plain", "The body is too large or too slow");
         };
-        let call = Call { head, body, address: self.address };
+        let call = Call { head, body, address: connection.address.ip() };
 
-        *self.idle_since.lock() = None;
-        let answer = match (monitoring::answer(call.head.uri.path(), &self.workers), &self.service) {
+        let _busy = connection.begin_request();
+        match (monitoring::answer(call.head.uri.path(), &self.workers), &self.service) {
             (Some(answer), _) => answer,
             (None, Service::OnlyMonitoring) => reply(StatusCode::NOT_FOUND, "text/plain", "See /metrics"),
             (None, Service::OpenCatalog) => super::answer(&call, None, &self.workers).await,
             (None, Service::SecuredCatalog(_, logins)) => super::answer(&call, Some(logins), &self.workers).await,
-        };
-        *self.idle_since.lock() = Some(Instant::now());
-        Ok(answer)
+        }
     }
 }
 
