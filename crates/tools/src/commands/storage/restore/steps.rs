@@ -34,7 +34,9 @@ pub(super) fn for_applications(is_at_moment: bool, flags: &str) -> Vec<Step> {
     let mut steps = vec![step(state, []), step(outside, [])];
     if !is_at_moment {
         let streams = "The cluster is not at one moment, so Kafka Streams can count wrongly. Reset each affected \
-            application. That repeats all its output, so first delete and create its output topics.";
+            application. That repeats all its output, so first delete and create its output topics, and empty the \
+            databases that they fill. Keep any output that other programs share, or whose input is gone. If the input \
+            lacks old records, a reset also loses their part of the state.";
         let reset = format!("yeoul streams-application-reset{flags} --application-id ID --input-topics TOPICS");
         let connect = "Source connectors of Kafka Connect can skip rows. Stop each one, and delete or rewind its \
             offsets before you resume it.";
@@ -119,6 +121,12 @@ mod tests {
         assert!(exact[0].text.contains("`state.dir`") && inexact[0].text.contains("`state.dir`"));
         assert!(exact.iter().all(|it| it.commands.is_empty()));
         assert!(inexact[2].commands[0].starts_with("yeoul streams-application-reset"));
+    }
+
+    #[test]
+    fn the_step_that_deletes_output_names_the_output_that_must_stay() {
+        let reset = &for_applications(false, "")[2].text;
+        assert!(reset.contains("first delete") && reset.contains("other programs share, or whose input is gone"));
     }
 
     #[test]
