@@ -64,6 +64,8 @@ def delayed(cluster):
     wait_for_backup(cluster, "--newest", ends={"orders": 20, "stuck": 10})
     with single_node(cluster, "moment") as orders.cluster:
         check_needs_no_reset(restore(orders.cluster, cluster.store))
+        problems = restore(orders.cluster, cluster.store, "--newest", code=1)["problems"]
+        check(problems and all("--newest has no effect" in it for it in problems), str(problems))
         orders.expected = earlier
         orders.check_records()
     with single_node(cluster, "newest") as orders.cluster:

@@ -277,6 +277,15 @@ impl<'a> Restore<'a> {
             ));
         }
 
+        if self.args.newest && ends.iter().any(|it| it.moment_ms.is_some()) {
+            self.note_problem(format!(
+                "topic `{}`: an earlier run has restored it to one moment, so --newest has no effect. Restore into an \
+                 empty cluster, or omit the flag",
+                topic.name
+            ));
+            return Ok(());
+        }
+
         if ends.iter().any(|it| it.moment_ms.is_some() && it.moment_ms != self.moment_ms()) {
             self.note_newer([format!("the restore point of topic `{}`", topic.name)]);
             return Ok(());

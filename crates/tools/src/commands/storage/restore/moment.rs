@@ -88,8 +88,8 @@ impl Restore<'_> {
         let created = listed(created.map(|it| &*it.name));
         if !created.is_empty() {
             self.warn(format!(
-                "These topics were created after the moment, so they are empty: {created}. --newest keeps their \
-                 records."
+                "These topics were created after the moment, so they are empty: {created}. To keep their records, \
+                 restore with --newest into an empty cluster."
             ));
         }
     }
@@ -99,7 +99,8 @@ impl Restore<'_> {
         let last_upload_ms = self.report.borrow().last_dropped_upload_ms();
         if let Some(ms) = last_upload_ms.filter(|ms| ms.saturating_sub(point.time_ms) > point::PATIENCE_MS) {
             self.warn(format!(
-                "The store has records from long after the moment: the last upload was at {}. --newest keeps them.",
+                "The store has records from long after the moment: the last upload was at {}. To keep them, restore \
+                 with --newest into an empty cluster.",
                 exact_time(ms)
             ));
         }
