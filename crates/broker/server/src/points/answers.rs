@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use coordinator::GroupCoordinatorState;
 use coordinator::share_state::ShareCoordinatorState;
 use coordinator::transactions::{Phase, TransactionCoordinatorState};
+use coordinator::{GroupCoordinatorState, Offsets};
 use metadata::Image;
 use protocol::messages::{
     TierGroup, TierGroupOffset, TierPartitionId, TierPendingOffset, TierPointPart, TierRoundQuestion, TierRoundReply,
@@ -19,6 +19,7 @@ use super::{HOLD_MAX, Points, Step, encode};
 use crate::coordinators::groups::{backup, lost_offsets};
 use crate::coordinators::shell::{CoordinatorState, TopicCoordinators};
 use crate::node::internal_topics::{CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE};
+use crate::node::long_work;
 use crate::partitions::tier::points::LedCut;
 
 /// The round of another broker may replace a round that has sent no step for this time.
@@ -53,9 +54,37 @@ struct JoinedRound {
     /// The partitions to read.
     unread: Vec<PartitionId>,
     /// The cuts whose records the store lacks, with the state of their coordinators.
-    waiting: Vec<(LedCut, TierPointPart)>,
+    waiting: Vec<(LedCut, Snapshot)>,
     /// The cuts that the caretaker has received.
     collected: Vec<LedCut>,
+}
+
+/// The state of a partition's coordinator during the hold. It is empty for other partitions.
+#[derive(Default)]
+struct Snapshot {
+    /// The committed offsets by group. They are cheap to clone, but their conversion would prolong the hold.
+    offsets: Vec<(String, Offsets)>,
+    rest: TierPointPart,
+}
+
+impl Snapshot {
+    fn into_part(self) -> TierPointPart {
+        let Snapshot { offsets, rest } = self;
+        if offsets.is_empty() {
+            return rest;
+        }
+
+        let groups = offsets
+            .into_iter()
+            .map(|(group_id, offsets)| TierGroup { group_id, offsets: offsets.iter().map(backup::copy).collect() });
+        TierPointPart { groups: long_work::run_blocking(|| groups.collect()), ..rest }
+    }
+}
+
+impl From<TierPointPart> for Snapshot {
+    fn from(rest: TierPointPart) -> Snapshot {
+        Snapshot { offsets: Vec::new(), rest }
+    }
 }
 
 impl Member {
@@ -167,26 +196,26 @@ fn read_partition(
     points: &Points,
     image: &Image,
     PartitionId { topic_id, partition: number }: PartitionId,
-) -> Option<(LedCut, TierPointPart)> {
+) -> Option<(LedCut, Snapshot)> {
     let led = points.partitions.served.get(topic_id, number)?;
     let coordinators = &points.coordinators;
-    let part = match &*led.log.id().topic {
+    let snapshot = match &*led.log.id().topic {
         CONSUMER_OFFSETS if lost_offsets::may_be_missing(&points.partitions.tier, &led) => return None,
         CONSUMER_OFFSETS => peek(&coordinators.groups, number, offsets)?,
         TRANSACTION_STATE => peek(&coordinators.transactions, number, commits)?,
         SHARE_GROUP_STATE => peek(&coordinators.share_states, number, start_offsets)?,
-        _ => TierPointPart::default(),
+        _ => Snapshot::default(),
     };
 
     // The end comes after the state, so that the commit of the log up to there confirms that state.
-    Some((LedCut::read(image, &led), part))
+    Some((LedCut::read(image, &led), snapshot))
 }
 
 fn peek<S: CoordinatorState>(
     coordinators: &TopicCoordinators<S>,
     number: i32,
-    read: fn(&S) -> TierPointPart,
-) -> Option<TierPointPart> {
+    read: fn(&S) -> Snapshot,
+) -> Option<Snapshot> {
     // A partition without a coordinator yields the default, which must not pass for an empty partition.
     if !coordinators.partitions_led().contains(&number) {
         return None;
@@ -194,25 +223,23 @@ fn peek<S: CoordinatorState>(
     coordinators.peek(number, |state, _| read(state))
 }
 
-fn offsets(state: &GroupCoordinatorState) -> TierPointPart {
-    let groups = state.committed_offsets().map(|(group_id, offsets)| TierGroup {
-        group_id: group_id.to_owned(),
-        offsets: offsets.iter().map(backup::copy).collect(),
-    });
+fn offsets(state: &GroupCoordinatorState) -> Snapshot {
+    let offsets = state.committed_offsets().map(|(group_id, offsets)| (group_id.to_owned(), offsets.clone())).collect();
+
     let mut pending_offsets = Vec::new();
     state.visit_pending_offsets(|group_id, producer_id, offset| {
         let offset = backup::copy(offset);
         pending_offsets.push(TierPendingOffset { group_id: group_id.to_owned(), producer_id, offset });
     });
-    TierPointPart { groups: groups.collect(), pending_offsets, ..Default::default() }
+    Snapshot { offsets, rest: TierPointPart { pending_offsets, ..Default::default() } }
 }
 
-fn commits(state: &TransactionCoordinatorState) -> TierPointPart {
+fn commits(state: &TransactionCoordinatorState) -> Snapshot {
     let committing = state.transactions().values().filter(|it| it.phase == Phase::PrepareCommit);
-    TierPointPart { committing_producers: committing.map(|it| it.producer.id).collect(), ..Default::default() }
+    TierPointPart { committing_producers: committing.map(|it| it.producer.id).collect(), ..Default::default() }.into()
 }
 
-fn start_offsets(state: &ShareCoordinatorState) -> TierPointPart {
+fn start_offsets(state: &ShareCoordinatorState) -> Snapshot {
     let groups = state.start_offsets().map(|(key, offset)| TierGroup {
         group_id: key.group_id.to_string(),
         offsets: vec![TierGroupOffset {
@@ -222,7 +249,7 @@ fn start_offsets(state: &ShareCoordinatorState) -> TierPointPart {
             ..Default::default()
         }],
     });
-    TierPointPart { share_groups: groups.collect(), ..Default::default() }
+    TierPointPart { share_groups: groups.collect(), ..Default::default() }.into()
 }
 
 /// Adds each part to one reply only. A cut that is lost appears in none.
@@ -243,16 +270,16 @@ fn check_cuts(points: &Points, number: i64, reply: &mut TierRoundReply) -> Resul
     let committed = points.node.quorum.image();
     let mut member = points.member.lock();
     let round = member.round(number)?;
-    for (mut led, part) in std::mem::take(&mut round.waiting) {
+    for (mut led, snapshot) in std::mem::take(&mut round.waiting) {
         let leader_epoch = led.leader_epoch;
         match led.check(&committed.image, &points.partitions.served, tier) {
-            CutState::Waiting => round.waiting.push((led, part)),
+            CutState::Waiting => round.waiting.push((led, snapshot)),
             CutState::Lost => {}
             CutState::Skipped => {
-                reply.parts.push(TierPointPart { leader_epoch, cut: led.cut, is_skipped: true, ..part })
+                reply.parts.push(TierPointPart { leader_epoch, cut: led.cut, is_skipped: true, ..snapshot.into_part() })
             }
             CutState::Stored => {
-                reply.parts.push(TierPointPart { leader_epoch, cut: led.cut.clone(), ..part });
+                reply.parts.push(TierPointPart { leader_epoch, cut: led.cut.clone(), ..snapshot.into_part() });
                 round.collected.push(led);
             }
         }
