@@ -14,6 +14,9 @@ use crate::commands::storage::objects::Fault;
 const RISKS: &str = "Partitions and offsets are from different moments, so applications can repeat or skip work, and a \
     transaction can be partial.";
 
+/// A later upload causes a warning. With the default interval, the point of a healthy cluster is younger.
+const UPLOAD_LEAD_MS_MAX: i64 = 120_000;
+
 impl Restore<'_> {
     /// Returns the point at which the records end.
     fn wanted_point(&self) -> Option<&TierPoint> {
@@ -97,7 +100,7 @@ impl Restore<'_> {
     /// The uploads can continue while all rounds fail, as without a quorum.
     fn warn_of_later_records(&self, point: &TierPoint) {
         let last_upload_ms = self.report.borrow().last_dropped_upload_ms();
-        if let Some(ms) = last_upload_ms.filter(|ms| ms.saturating_sub(point.time_ms) > point::PATIENCE_MS) {
+        if let Some(ms) = last_upload_ms.filter(|ms| ms.saturating_sub(point.time_ms) > UPLOAD_LEAD_MS_MAX) {
             self.warn(format!(
                 "The store has records from long after the moment: the last upload was at {}. To keep them, restore \
                  with --newest into an empty cluster.",
