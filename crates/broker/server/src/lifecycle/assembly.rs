@@ -76,6 +76,7 @@ impl Assembly<'_> {
         for opened in self.directories.opened() {
             queue.watch(&opened.dir);
         }
+
         let joined = self.join_quorum(Arc::clone(&queue)).await;
         if joined.is_err() {
             // The program that wrote the metadata can then use the directories again.
@@ -83,12 +84,14 @@ impl Assembly<'_> {
             let _ = tasks::spawn_blocking(move || log_dirs::close(&directories, -1)).await;
         }
         let quorum = joined?;
+
         let (publish, published) = watch::channel(Arc::default());
         let listeners = self.listeners;
         let broker = Arc::new(self.into_broker(quorum, published));
         for opened in broker.log_dirs.directories.opened() {
             opened.dir.set_settings_lease(broker.node.settings_lease());
         }
+
         Ok(Server {
             publisher: spawn_publisher(publisher(&broker, publish, assigned), updates).map_err(StartError::Thread)?,
             network: Network::new(Arc::new(api::Requests::new(Arc::clone(&broker)))),

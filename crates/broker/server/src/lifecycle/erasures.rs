@@ -27,6 +27,7 @@ pub(super) async fn settle(node: Arc<Node>, audit: Option<Arc<AuditTrail>>) {
                 record_completion(&node, audit.as_deref(), request);
             }
         }
+
         let changed = published.wait_for(|committed| committed.offset > seen.offset);
         if let Ok(Err(_)) = tokio::time::timeout(CHECK_INTERVAL, changed).await {
             return;

@@ -24,19 +24,24 @@ pub(super) fn open(
     for (path, error) in &loaded.unreadable {
         log_offline(path, error);
     }
+
     let open = |path: &Path| {
         let identity = loaded.directories.iter().find(|loaded| loaded.path == path);
         identity.map(|identity| (identity.directory_id, open_directory(host, config, identity, options)))
     };
+
     let metadata_path = &config.node.metadata_log_dir;
     let metadata = open(metadata_path).map_or(Err(StorageError::Closed), |(_, opened)| opened);
     let metadata = metadata.map_err(|error| match error {
         StorageError::Unopened { .. } => StartError::Quorum(error.into()),
         error => error.into(),
     })?;
-    let directory = |path: &PathBuf| match (path == metadata_path).then(|| metadata.clone()) {
-        Some(opened) => Ok(ConfiguredDirectory::opened(path, opened)),
-        None => match open(path) {
+
+    let directory = |path: &PathBuf| {
+        if path == metadata_path {
+            return Ok(ConfiguredDirectory::opened(path, metadata.clone()));
+        }
+        match open(path) {
             None => Ok(ConfiguredDirectory::offline(None, path)),
             Some((_, Ok(opened))) => Ok(ConfiguredDirectory::opened(path, opened)),
             Some((id, Err(error @ StorageError::Io { .. }))) => {
@@ -44,12 +49,18 @@ pub(super) fn open(
                 Ok(ConfiguredDirectory::offline(Some(id), path))
             }
             Some((_, Err(error))) => Err(error),
-        },
+        }
     };
+
     let configured = config.node.log_dirs.iter().map(directory).collect::<Result<_, _>>()?;
     let directories = Directories::new(configured, metadata);
+
     let checked = directories.online().try_for_each(|opened| check_kind(opened, config.node.roles.witness));
-    checked.inspect_err(|_| drop(close(&directories, -1))).map(|()| directories)
+    if let Err(error) = checked {
+        let _ = close(&directories, -1);
+        return Err(error);
+    }
+    Ok(directories)
 }
 
 /// A witness would discard the logs of a broker, and a broker would take the logs of a witness for complete ones.

@@ -113,7 +113,7 @@ impl Server {
         let address = self.http_address()?;
         let mode = LoginMode::of(&config, address.ip().to_canonical().is_loopback()).ok()?;
         let is_shown = config.monitoring.has_console && !matches!(mode, LoginMode::Unavailable(_));
-        self.url(&config, address).filter(|_| is_shown && !config.node.roles.witness)
+        if is_shown && !config.node.roles.witness { self.url(&config, address) } else { None }
     }
 
     /// Returns the bound address of the schema registry's listener.

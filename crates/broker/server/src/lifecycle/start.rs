@@ -46,8 +46,12 @@ const LOGIN_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// Refuses wrong options of the store. It sends no request, so the broker also starts during an outage.
 fn open_bucket(config: &BrokerConfig) -> Result<Option<Arc<dyn store::Store>>, ConfigError> {
     let roles = &config.node.roles;
+    if !roles.broker || roles.witness {
+        return Ok(None);
+    }
+    let Some(url) = &config.tier.url else { return Ok(None) };
     let options = &config.tier.options;
-    let Some(url) = config.tier.url.as_ref().filter(|_| roles.broker && !roles.witness) else { return Ok(None) };
+
     if store::is_bucket(url) {
         return store::open(url, options).map(Some).map_err(|error| ConfigError::new(error.to_string()));
     }
@@ -88,12 +92,15 @@ impl Server {
         if options.tier_store.is_none() {
             options.tier_store = open_bucket(&config)?;
         }
+
         let start = || Server::start_node(host.clone(), Arc::clone(&sockets), config.clone(), options.clone());
         let Some(replacement) = options.replacement else { return start().await };
+
         let security = Outgoing::new(&config).map_err(StartError::Join)?.security(Route::Controller);
         let preparation =
             Preparation { host: &host, sockets: &sockets, security, config: &config, options: &options, replacement };
         preparation.run().await?;
+
         match start().await {
             Err(error) if error.needs_new_metadata_log() => preparation.set_metadata_log_aside(&error).await?,
             started => return started,
@@ -111,6 +118,7 @@ impl Server {
         let (scheduler, shutdown) = Scheduler::new(Arc::clone(&host.clock));
         let logins = Logins::start(&config, &scheduler)?;
         let certificates = Certificates::load(&config, host.clock.now_ms())?;
+
         let loaded =
             quorum::load_directories(&host, &config.node.log_dirs, &config.node.metadata_log_dir, config.node.id)?;
         // Bind first: a port conflict must not leave changes on disk.
@@ -120,6 +128,7 @@ impl Server {
         // Health checks are available before the logs are loaded.
         let http = http::start(&host, &config, &status, &certificates, options.console).await?;
         let registry = http::registry::start(&host, &config, &status, &certificates).await?;
+
         let directories = Arc::new(log_dirs::open(&host, &config, &loaded, &options)?);
         let cluster_id = loaded.directories.into_iter().next().map(|first| first.cluster_id).unwrap_or_default();
         let (assign, assigned) = unbounded_channel();
@@ -137,6 +146,7 @@ impl Server {
             listeners: &listeners,
             certificates,
         };
+
         let mut server = assembly.finish(shutdown, assign, status, http, registry).await?;
         let Err(error) = server.serve(listeners, assigned, &options).await else { return Ok(server) };
         match (error, server.stop().await) {
@@ -158,11 +168,13 @@ impl Server {
         let roles = node.config().node.roles;
         let request = || registration::of_broker(node, membership.incarnation, directories, &listeners.advertised);
         let jobs = &node.scheduler;
+
         journal_watch::start(jobs, self.log_dirs());
         if roles.broker && !roles.witness && self.is_single_node().await? {
             // No other broker can register meanwhile, because the controller listeners are not served yet.
             single_node::register(node, directories, &request(), &listeners.advertised_controllers).await?;
         }
+
         jobs.periodic("metadata-checkpoint", Phase::Membership, |success| {
             voters::store_high_watermark(Arc::clone(node), Arc::clone(&directories.metadata().dir), success)
         });
@@ -171,6 +183,7 @@ impl Server {
             self.start_controller(listeners.controllers, listeners.advertised_controllers.clone());
         }
         self.catch_up(&mut listeners.clients, options).await?;
+
         jobs.spawn("pings", Phase::Membership, pings::run(Arc::clone(node), Arc::clone(membership)));
         // The first client must already get the certificates of the dynamic settings.
         certificates::follow(node, &broker.security.certificates).await;
@@ -183,6 +196,7 @@ impl Server {
             self.start_broker(listeners.clients).map_err(StartError::Thread)?;
             jobs.spawn("address-warning", Phase::Membership, addresses::warn_while_shared(Arc::clone(node)));
         }
+
         takeover::report(node);
         health::start(node, membership, directories, self.network.bounds());
         if options.replacement.is_some() {
@@ -192,6 +206,7 @@ impl Server {
             let join = replacement::join_voters(Arc::clone(&broker), listeners.advertised_controllers);
             jobs.spawn("voter-join", Phase::Membership, join);
         }
+
         jobs.spawn("directory-assignments", Phase::Broker, assignments::run(Arc::clone(node), assigned));
         self.status.advance(Stage::Serving(Arc::new(Serving { broker, log_dirs: self.log_dirs() })));
         Ok(())
@@ -251,9 +266,11 @@ impl Server {
         jobs.spawn("takeover-warning", Phase::Membership, voters::warn_while_alone(Arc::clone(node)));
         jobs.spawn("takeover", Phase::Membership, takeover::end_when_complete(Arc::clone(node)));
         jobs.spawn("second-quorum-warning", Phase::Membership, second_quorum::watch(Arc::clone(node)));
+
         delegation_tokens::start_expiry(node);
         let completion = super::erasures::settle(Arc::clone(node), self.broker.security.audit.clone());
         jobs.spawn("erasure-completion", Phase::Membership, completion);
+
         // Changes wait for the fetches of the voters, so a limit on requests would block their commit.
         // The memory budget still applies.
         self.listen(listeners, self.addresses.len(), usize::MAX);
@@ -267,6 +284,7 @@ impl Server {
         if broker.node.quorum.is_only_voter() {
             group_replicas::warn_at_start(&broker.node);
         }
+
         self.movers = Mover::start(&broker.node, &broker.log_dirs.directories, &broker.partitions.moves)?;
         retention::start(&broker.node, self.log_dirs());
         producer_expiry::start(&broker.node, &broker.log_dirs);
@@ -279,6 +297,7 @@ impl Server {
             crate::partitions::tier::deletion::run(Arc::clone(&broker.node), Arc::clone(&broker.partitions.tier));
         jobs.spawn("tier-deletion", Phase::Membership, deletion);
         crate::partitions::scrub::start(&broker.node, &broker.partitions, &broker.log_dirs.directories);
+
         if !broker.node.is_witness() {
             self.queue.watch_tier(&broker.node, &broker.partitions);
             crate::partitions::tier::leader::start(&broker.node, &broker.partitions);
@@ -290,6 +309,7 @@ impl Server {
                 crate::schemas::follower::start(&broker.schemas);
             }
         }
+
         crate::coordinators::groups::start(&broker.node, &broker.meters, &broker.coordinators);
         crate::coordinators::groups::growth::start(&broker.node, &broker.partitions);
         transactions::start(&broker.node, &broker.meters, &broker.partitions, &broker.coordinators);
@@ -301,6 +321,7 @@ impl Server {
         if self.console_url().is_some() {
             sampling::start(&broker);
         }
+
         let limits = self.listen(listeners, 0, broker.node.config().limits.queued_requests_max);
         broker.meters.client_limits.get_or_init(|| limits);
         // Compaction needs the topic configurations, which are known only now.
@@ -322,6 +343,7 @@ impl Server {
         if listener.protocol == SecurityProtocol::Plaintext {
             return None;
         }
+
         let config = self.broker.node.config();
         let timeout_ms = u64::try_from(config.values().long(YEOUL_LOGIN_TIMEOUT_MS)).unwrap_or_default();
         let request_bytes_max = self.broker.security.logins.request_bytes_max(&listener.name);
@@ -350,6 +372,7 @@ fn start_cleaner(server: &Server) -> std::io::Result<Option<Arc<Cleaner>>> {
     if !config.load().log_cleaner.enabled {
         return Ok(None);
     }
+
     let dirs = broker.log_dirs.directories.online().map(|opened| Arc::clone(&opened.dir)).collect();
     let memory = broker.node.memory;
     let settings = move || log_settings::of_cleaner(&config.load(), memory);

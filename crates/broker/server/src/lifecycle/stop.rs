@@ -26,19 +26,23 @@ impl Server {
         self.status.advance(Stage::Stopping);
         self.stop_broker().await;
         self.shutdown.stop(Phase::Membership).await;
+
         let Server { broker, network, cleaner, queue, publisher, http, shutdown, .. } = self;
         stop_quorum(&broker.node).await;
         network.stop(STOP_TIMEOUT).await;
         if let Some(audit) = &broker.security.audit {
             audit.stop().await;
         }
+
         // Retention must not meet closed logs. On a hanging disk, an earlier wait would keep this node in the quorum.
         shutdown.finish(Phase::Broker).await;
         queue.close();
         broker.partitions.served.clear();
+
         let epoch = broker.node.epoch();
         let directories = Arc::clone(&broker.log_dirs.directories);
         let closed = tasks::spawn_blocking(move || {
+            // The publisher and the cleaner write to the logs, so they end before the directories close.
             let _ = publisher.join();
             if let Some(cleaner) = cleaner.as_ref() {
                 cleaner.stop();
@@ -46,6 +50,7 @@ impl Server {
             log_dirs::close(&directories, epoch)
         });
         let closed = closed.await.unwrap_or(Err(StorageError::Closed));
+
         shutdown.stop(Phase::Last).await;
         drop(http);
         closed
@@ -54,8 +59,10 @@ impl Server {
     async fn stop_broker(&mut self) {
         let broker = Arc::clone(&self.broker);
         let Some(heartbeats) = self.heartbeats.take() else { return self.stop_serving().await };
+        // The upload needs the leaderships, so it precedes their handover.
         last_upload::run(&broker.node, &broker.partitions.tier, Box::pin(crate::points::take_last(&broker.points)))
             .await;
+
         if single_node::is_single(&broker.node) {
             self.shutdown.stop(Phase::Heartbeats).await;
             self.stop_serving().await;
@@ -73,6 +80,7 @@ impl Server {
         // The wait for busy jobs must not delay the coordinators.
         self.shutdown.stop(Phase::Broker).await;
         self.network.stop_listeners(0..self.addresses.len(), STOP_TIMEOUT).await;
+
         self.broker.partitions.moves.stop();
         let movers = std::mem::take(&mut self.movers);
         let _ = tasks::spawn_blocking(move || {

@@ -34,7 +34,11 @@ impl Takeover<'_> {
     /// Takes over if the flag is new. After a crash, the same flag continues the takeover.
     pub(super) async fn run(&self) -> Result<(), StartError> {
         match (self.0.options.takes_over, self.0.host.disk.exists(&self.flag_file())) {
-            (true, false) => self.take_over().await.and_then(|()| self.set_flag_used(true))?,
+            (true, false) => {
+                // The file comes last. Otherwise, a crash in between would make the next start ignore the flag.
+                self.take_over().await?;
+                self.set_flag_used(true)?;
+            }
             (true, true) => tracing::warn!(
                 hint = "remove the flag. For another takeover, first start this node once without it",
                 "ignoring --take-over, because this node has already taken over with this flag"
@@ -52,6 +56,7 @@ impl Takeover<'_> {
         if survivor.voters == [config.node.id] && survivor.image().features.is_taken_over() {
             return Ok(());
         }
+
         let (other, addresses) = survivor.other_voter().map_err(refusal)?;
         let answers = join_all(addresses.iter().map(|address| voters::may_run(address, self.probe_options()))).await;
         if let Some((address, _)) = addresses.iter().zip(answers).find(|(_, answers)| *answers) {
@@ -60,6 +65,7 @@ impl Takeover<'_> {
                  machine off first"
             )));
         }
+
         survivor.take_over(&self.0.endpoints(), stored_epoch::previous(directories) >= 0)?;
         tracing::warn!("took over from node {other}: this node is now the only voter");
         Ok(())
@@ -98,6 +104,7 @@ pub(super) fn report(node: &Node) {
         hint = "start the other machine with `yeoul server FILE --replace`, and never with --take-over",
         "after the takeover, min.insync.replicas counts as 1: new records can be on a single disk"
     );
+
     let mut offline = BTreeMap::<_, Vec<_>>::new();
     for (topic, number, _) in image.topics.indexed(Index::Leaderless) {
         offline.entry(&topic.name).or_default().push(format!("{}-{number}", topic.name));

@@ -13,6 +13,7 @@ pub(super) async fn log(node: Arc<Node>) {
     if let Some(reason) = controller::obstacle_to_backup(&node.published().image, &node.config()) {
         tracing::warn!(reason, "the backup is off, although the settings of this node have `yeoul.backup.enable=true`");
     }
+
     loop {
         if let Some(error) = node.missing_tier_store() {
             tracing::error!(%error, "this broker cannot read or upload the records of tiered topics");

@@ -73,18 +73,20 @@ impl Erasures {
         for erasure in image.erasures.iter() {
             requested.entry(erasure.request.topic_id).or_default().push(Arc::clone(&erasure.request));
         }
-        let topics = BTreeMap::from_iter(requested.into_iter().map(|(id, requests)| {
+
+        let mut topics = BTreeMap::new();
+        for (id, requests) in requested {
+            // An unchanged topic keeps its state, which knows whether the records are already removed.
             let is_same = |known: &&Topic| known.requests.iter().map(Arc::as_ptr).eq(requests.iter().map(Arc::as_ptr));
-            let known = before.get(&id).filter(is_same).map(|known| Arc::clone(&known.erased));
-            (
-                id,
-                Topic {
-                    erased: known.unwrap_or_else(|| ErasedTopic::new(records_of(id, entries_of(&requests)))),
-                    digest: requests.iter().fold(0, |sum, it| sum ^ u128::from_be_bytes(it.erasure_id.0)),
-                    requests,
-                },
-            )
-        }));
+            let erased = match before.get(&id).filter(is_same) {
+                Some(known) => Arc::clone(&known.erased),
+                None => ErasedTopic::new(records_of(id, entries_of(&requests))),
+            };
+            let digest = requests.iter().fold(0, |sum, it| sum ^ u128::from_be_bytes(it.erasure_id.0));
+            topics.insert(id, Topic { requests, erased, digest });
+        }
+
+        // The directories come first. Otherwise, a write could add a copy after the task has removed the records.
         for opened in directories.opened() {
             opened.dir.set_erased(topics.iter().map(|(id, topic)| (*id, Arc::clone(&topic.erased))).collect());
         }
@@ -117,13 +119,16 @@ impl Eraser {
             let begin = Instant::now();
             let is_lasting = pause >= LASTING;
             let is_done = self.advance(&erasures, is_lasting).await;
+
             let rest = rest_after(begin.elapsed(), is_lasting);
             if !self.recheck(&erasures, Instant::now() + pause + rest).await {
-                match is_done {
-                    true => erasures.changed.notified().await,
-                    false => _ = timeout(pause + rest, erasures.changed.notified()).await,
+                if is_done {
+                    erasures.changed.notified().await;
+                } else {
+                    let _ = timeout(pause + rest, erasures.changed.notified()).await;
                 }
             }
+
             if is_done {
                 retry = RETRY;
             } else {
@@ -138,6 +143,7 @@ impl Eraser {
         let mut is_done = true;
         let known = BTreeSet::from_iter(topics.values().flat_map(Topic::ids));
         self.outcomes.retain(|id, _| known.contains(id));
+
         for topic in topics.values() {
             let is_due = |id| !self.is_removed(id) && (self.outcomes.contains_key(&id) || self.is_awaited(id));
             is_done &= self.remove(topic, topic.select(is_due)).await;
@@ -173,6 +179,7 @@ impl Eraser {
             }
             return true;
         }
+
         let directories = Arc::clone(&self.directories);
         let requests = open.clone();
         let outcomes = tasks::spawn_blocking(move || erase(&directories, &requests, hidden.as_deref()));
@@ -190,6 +197,7 @@ impl Eraser {
             let advice = "Repair or replace the disk, and restart the broker";
             Outcome::Blocked(format!("the log directory {} is offline. {advice}", directory.absolute_path().display()))
         });
+
         let mut groups = BTreeMap::<&Outcome, Vec<Uuid>>::new();
         let uploading = Outcome::Busy("an earlier upload to the tier is still running".to_owned());
         let mut is_final = true;
@@ -200,10 +208,12 @@ impl Eraser {
             is_final &= !is_uploading;
             let own = if is_uploading { Some(&uploading) } else { self.outcomes.get(&id) };
             let own = own.filter(|outcome| outcome.is_news(is_awaited, is_lasting));
-            if let Some(outcome) = offline.as_ref().filter(|_| is_awaited).or(own) {
+            let outcome = if is_awaited { offline.as_ref().or(own) } else { own };
+            if let Some(outcome) = outcome {
                 groups.entry(outcome).or_default().push(id);
             }
         }
+
         for (outcome, ids) in groups {
             for ids in ids.chunks(ConfirmErasureRequest::ERASURES_AT_ONCE) {
                 if self.node.confirm_erasure(self.confirmation(ids, outcome)).await.is_err() {
@@ -278,15 +288,20 @@ fn erase(
     let topic = &requests[0].topic_name;
     let topic_id = requests[0].topic_id;
     let erased = records_of(topic_id, entries_of(requests));
+
     let obstacles =
         BTreeMap::from_iter(directories.online().flat_map(|it| erase_in_logs(&it.dir, topic, topic_id, &erased)));
-    if let Some(hidden) = hidden.filter(|_| obstacles.is_empty()) {
+    if obstacles.is_empty()
+        && let Some(hidden) = hidden
+    {
         hidden.note_removed();
     }
+
     // A stray can have the only copy of records whose offsets the log has reused.
     let of_strays = entries_of(requests).filter(|entry| entry.key_hash != ALL_KEYS);
     // A log can become a stray at any time, so the strays come later.
     let elsewhere = LazyCell::new(|| erase_outside_logs(directories, &requests[0], &records_of(topic_id, of_strays)));
+
     let outcome =
         |request: &ErasureRecord| match request.entries.iter().find_map(|it| obstacles.get_key_value(&it.partition)) {
             Some((partition, error)) => Outcome::of(format_args!("{topic}-{partition}"), error),

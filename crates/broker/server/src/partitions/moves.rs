@@ -157,6 +157,7 @@ pub(crate) fn begin(
             error.code()
         })?;
     }
+
     let is_moving = stays && directories.online().any(|other| other.dir.future_log(&name).is_some());
     if !stays || is_moving {
         moves.set(Move { partition: name, topic_id: id.topic_id, to: (!stays).then_some(to.id) });
@@ -227,7 +228,9 @@ impl Mover {
             moves: Arc::clone(moves),
             runtime: Handle::current(),
         };
+
         mover.resume();
+
         let threads = node.config().logs.moving_threads.unwrap_or(directories.all().len());
         let spawn = |number: usize| {
             let mover = mover.clone();
@@ -288,16 +291,22 @@ impl Mover {
             self.renew_assignment(&original)?;
             return Err(StorageError::Closed.into());
         }
+
         self.delete_copies(name, *to)?;
         // Search first, so that the metadata is new enough to explain a missing original.
         let original =
             ReplicaLog::find(&self.node, &self.directories, name).filter(|found| found.log.id().topic_id == *topic_id);
+
         let directories = &self.directories;
         let to = to.and_then(|id| directories.online().find(|opened| opened.id == id));
-        let Some(to) = to.filter(|_| self.is_replica(current)) else {
-            self.delete_copies(name, None)?;
-            return Ok(None);
+        let to = match to {
+            Some(to) if self.is_replica(current) => to,
+            _ => {
+                self.delete_copies(name, None)?;
+                return Ok(None);
+            }
         };
+
         let Some(original) = original else {
             // The publisher will create the log, unless it is in an offline directory.
             // Then the next start resumes the move.
@@ -307,6 +316,7 @@ impl Mover {
         if original.directory == to.id {
             return Ok(None);
         }
+
         let copy = self.copy_of(&original.log, to)?;
         match original.log.copy_to(&copy)? {
             copied @ FINAL_COPY_BYTES_MAX.. => Ok(Some(copied)),
@@ -335,8 +345,13 @@ impl Mover {
         let ReplicaLog { log, directory, assigned } = original;
         let is_complete = |copy: Arc<Log>| copy.log_end_offset() >= log.log_end_offset();
         let has_copy = |to: &&OpenDirectory| to.dir.future_log(&log.id().topic_partition()).is_some_and(is_complete);
-        let undone = self.directories.online().filter(|_| assigned == directory).find(has_copy);
-        undone.map_or(Ok(()), |to| self.assign(log, to))
+        if assigned != directory {
+            return Ok(());
+        }
+        match self.directories.online().find(has_copy) {
+            Some(to) => self.assign(log, to),
+            None => Ok(()),
+        }
     }
 
     /// Returns the copy. Starts a new copy if the old one ends before the original's first record.
@@ -359,6 +374,7 @@ impl Mover {
         if !self.node.is_active_controller() {
             self.wait_for(|node| async move { node.catch_up().await })??;
         }
+
         let frozen = original.freeze();
         let complete = || {
             frozen.wait()?;
@@ -366,12 +382,15 @@ impl Mover {
                 // The copy would accept appends in this epoch.
                 return Err(StorageError::Closed.into());
             }
+            // The report commits the move. So the copy must be complete and on disk before it.
             while original.copy_to(copy)? > 0 {}
             copy.advance_log_start(original.local_log_start_offset())?;
             to.dir.checkpoint()?;
             self.assign(original, to)
         };
+
         let switched = complete();
+        // If the outcome is unknown, the copy can still replace the original, and would lack later appends.
         if switched.as_ref().is_err_and(|error| !error.is_undecided()) {
             original.thaw();
         }
@@ -396,6 +415,7 @@ impl Mover {
                 Err(MoveError::Change(_)) => {}
                 outcome => return outcome,
             }
+
             is_unknown = true;
             self.moves.pause(retry.pause());
             if self.moves.state.lock().is_stopping {
@@ -443,6 +463,7 @@ async fn report(node: Arc<Node>, request: AssignReplicasToDirsRequest) -> Result
         node.catch_up().await?;
         response
     };
+
     let mut codes = Vec::new();
     response.visit_errors(&mut |code| codes.push(ErrorCode::from(code)));
     match codes.into_iter().find(|code| *code != ErrorCode::None) {

@@ -53,6 +53,7 @@ impl Partitions {
         if let Some(partition) = self.served.get(topic.id, number) {
             return Ok(partition);
         }
+
         let known = topic.partition(number).ok_or(ErrorCode::UnknownTopicOrPartition)?;
         // The publisher ends a leadership before it publishes the image with the new leader, or without the topic.
         let committed = self.node.quorum.image();
@@ -60,6 +61,7 @@ impl Partitions {
         if latest.ok_or(ErrorCode::UnknownTopicOrPartition)?.leader_epoch != known.leader_epoch {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
+
         // The partition has no usable log here: either the log cannot be opened or created, or its log directory is
         // offline.
         let own = known.leading_broker() == Some(self.node.id);

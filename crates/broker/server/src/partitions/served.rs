@@ -111,7 +111,7 @@ impl Partition {
     /// Fails if the leader epoch has ended since the request found the partition, or if this follower is not in sync.
     pub(crate) fn check_readable(&self) -> Result<(), ErrorCode> {
         let is_readable = self.replica.as_ref().map_or(self.leads, |replica| replica.is_readable(self.leader_epoch));
-        is_readable.then_some(()).ok_or(ErrorCode::NotLeaderOrFollower)
+        if is_readable { Ok(()) } else { Err(ErrorCode::NotLeaderOrFollower) }
     }
 
     /// Reads local records. Requests use `TierReader::read`. Waits for the disk if the offset [is cold](Log::is_cold).
@@ -238,6 +238,7 @@ impl ServedPartitions {
         if topic.len() <= index {
             topic.resize(index + 1, None);
         }
+
         let Some(before) = topic[index].replace(Arc::clone(&partition)) else { return };
         drop(topics);
         if before.leads && partition.leads {

@@ -35,8 +35,11 @@ impl SmallParts {
 
     /// Returns `None` if the part is so large that a log can keep its slice of the frame.
     pub(crate) fn copy(&mut self, part: &[u8]) -> Option<BytesMut> {
+        if part.len() >= self.large_bytes {
+            return None;
+        }
         let is_shared = (1..=SHARED_BYTES_MAX).contains(&part.len());
-        (part.len() < self.large_bytes).then(|| if is_shared { self.copy_to_block(part) } else { part.into() })
+        Some(if is_shared { self.copy_to_block(part) } else { part.into() })
     }
 
     fn copy_to_block(&mut self, part: &[u8]) -> BytesMut {

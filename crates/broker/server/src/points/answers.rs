@@ -90,8 +90,10 @@ impl From<TierPointPart> for Snapshot {
 impl Member {
     /// Fails if another round has replaced this one.
     fn round(&mut self, number: i64) -> Result<&mut JoinedRound, &'static str> {
-        let is_newest = number == self.highest_number;
-        let round = self.round.as_mut().filter(|_| is_newest).ok_or(BUSY)?;
+        if number != self.highest_number {
+            return Err(BUSY);
+        }
+        let round = self.round.as_mut().ok_or(BUSY)?;
         round.last_step = Instant::now();
         Ok(round)
     }
@@ -257,7 +259,7 @@ async fn collect(points: &Points, number: i64, reply: &mut TierRoundReply) -> Re
     points.partitions.tier.rounds.offsets_due.send_replace(number);
     let begun = Instant::now();
     loop {
-        check_cuts(points, number, reply)?;
+        collect_stored_cuts(points, number, reply)?;
         if reply.waiting.is_empty() || begun.elapsed() >= COLLECT_WAIT_MAX {
             return Ok(());
         }
@@ -265,14 +267,15 @@ async fn collect(points: &Points, number: i64, reply: &mut TierRoundReply) -> Re
     }
 }
 
-fn check_cuts(points: &Points, number: i64, reply: &mut TierRoundReply) -> Result<(), &'static str> {
+fn collect_stored_cuts(points: &Points, number: i64, reply: &mut TierRoundReply) -> Result<(), &'static str> {
     let tier = &points.partitions.tier;
     let committed = points.node.quorum.image();
     let mut member = points.member.lock();
     let round = member.round(number)?;
+
     for (mut led, snapshot) in std::mem::take(&mut round.waiting) {
         let leader_epoch = led.leader_epoch;
-        match led.check(&committed.image, &points.partitions.served, tier) {
+        match led.advance(&committed.image, &points.partitions.served, tier) {
             CutState::Waiting => round.waiting.push((led, snapshot)),
             CutState::Lost => {}
             CutState::Skipped => {
@@ -299,7 +302,11 @@ fn finish(points: &Points, number: i64, step: Step) -> Result<(), &'static str> 
 
     let mut member = points.member.lock();
     member.round(number)?;
-    let Some(round) = member.leave(points).filter(|_| step == Step::Finish) else { return Ok(()) };
+    let Some(round) = member.leave(points) else { return Ok(()) };
+    if step != Step::Finish {
+        return Ok(());
+    }
+
     member.moment = Some(round.begun);
     let uptime_ms = points.node.host.clock.uptime_ms();
     for led in &round.collected {

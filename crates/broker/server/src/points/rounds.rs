@@ -209,6 +209,7 @@ impl<'a> Caretaker<'a> {
         round.require(|_, it| it.broker.is_none(), Obstacle::lasting("the partition has no leader"))?;
         round.send(Step::Prepare).await?;
         let time_ms = node.host.clock.now_ms();
+        // Each step awaits all members. So no broker reads before all hold, and none resumes before all have read.
         round.send(Step::Hold).await?;
         round.send(Step::Read).await?;
         round.send(Step::Release).await?;
@@ -226,6 +227,7 @@ impl<'a> Caretaker<'a> {
         let point = long_work::run_blocking(|| point::assemble(&confirmed.image, parts, newest));
         let omitted = point::first_omitted(&confirmed.image, &point);
 
+        // The time alone is no reason to store a new point.
         let point = TierPoint { time_ms: newest.time_ms, ..point };
         if key.is_empty() || point != *newest {
             node.await_published(confirmed.offset).await.map_err(|_| Obstacle::lasting("the broker is stopping"))?;
@@ -269,9 +271,10 @@ struct Round<'a> {
 impl<'a> Round<'a> {
     fn new(points: &'a Arc<Points>, number: i64, newest: &TierPoint, overdue_at: Instant) -> Round<'a> {
         let leaders = point::leaders(&points.node.quorum.image().image);
-        let optional = match Instant::now() >= overdue_at {
-            true => leaders.keys().copied().collect(),
-            false => newest.stuck.iter().map(|it| PartitionId::new(it.topic_id, it.partition)).collect(),
+        let optional = if Instant::now() >= overdue_at {
+            leaders.keys().copied().collect()
+        } else {
+            newest.stuck.iter().map(|it| PartitionId::new(it.topic_id, it.partition)).collect()
         };
         let members = leaders.values().filter_map(|it| it.broker).chain([points.node.id]).collect();
         Round { points, number, leaders, optional, overdue_at, members, parts: BTreeMap::new() }

@@ -63,6 +63,7 @@ fn delete(broker: &Broker, call: Call, request: DeleteRecordsRequest) -> Started
             (topic, partitions)
         })
         .collect();
+
     let deadline = Instant::now() + Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
     let node = Arc::clone(&broker.node);
     // The followers can take long, and their fetches must not wait behind this request.
@@ -94,6 +95,7 @@ fn submit(broker: &Broker, topic: &str, number: i32, offset: i64) -> Result<Subm
         return Err(ErrorCode::InvalidTopicException);
     }
     let partition = partition?;
+
     let image = &broker.node.published().image;
     if controller::is_protected(image, topic) || controller::joins_partitions(image, topic) {
         return Err(ErrorCode::PolicyViolation);
@@ -136,11 +138,13 @@ async fn low_watermark(
             delete_locally(&partition, offset).map(|flush| (partition, offset, flush))?
         }
     };
+
     if let Some(flushed) = flush
         && !flushed.await.unwrap_or(false)
     {
         return Err(ErrorCode::KafkaStorageError);
     }
+
     delete_below(node, &partition, offset).await?;
     let log_start = partition.log_start_offset();
     if let Some(replica) = &partition.replica {

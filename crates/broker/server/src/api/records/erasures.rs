@@ -115,6 +115,7 @@ impl Guard for ConfirmErasureRequest {
         if let Some(topic) = new_table(self) {
             return Some(self.refused(call.version, access.check(confirm_erasure::NEW_TABLE, topic).err()?, None));
         }
+
         let check_table = |id: &Uuid| {
             access.check(confirm_erasure::TABLE, access.erased_topic(*id).ok_or(ErrorCode::ResourceNotFound)?)
         };
@@ -136,6 +137,7 @@ impl Forwardable for ConfirmErasureRequest {
                 .change(|context, _| controller::register_copy(context.image, context.config, self))
                 .await;
         }
+
         let requester = call.requester(broker);
         let now_ms = broker.node.host.clock.now_ms();
         let decided = broker.node.change(|context, _| match new_table(self) {
@@ -171,6 +173,7 @@ impl Forwardable for ConfirmErasureRequest {
         if new_table(self).is_some() && self.skips_table {
             return controller::find_location(&broker.node.published().image, &self.location);
         }
+
         let register = |topic| {
             controller::register_table(
                 &broker.node.published().image,
@@ -198,6 +201,7 @@ impl Handle for DescribeErasuresRequest {
             let error_message = Some(client::OUTDATED_BROKER.to_owned());
             return call.done(&DescribeErasuresResponse { error_code, error_message, ..Default::default() });
         }
+
         let published = broker.node.published();
         let access = call.access(broker);
         let answer = || call.done(&describe(&self, &published.image, &access));
@@ -221,6 +225,7 @@ fn description_bytes(request: &DescribeErasuresRequest, image: &Image, erasure: 
     let of_places = places.values().flat_map(|place| place.strays.iter().chain([&place.obstacle]));
     let of_lists = record.passed_groups.iter().chain(&record.dead_letter_topics);
     let texts = of_places.chain(of_lists).chain([&record.reason, &record.principal]);
+
     let mut bytes = (1 + places.len()) * DESCRIPTION_BYTES;
     bytes += texts.map(|text| size_of::<String>() + text.len()).sum::<usize>();
     if request.include_entries {
@@ -268,6 +273,7 @@ fn describe(request: &DescribeErasuresRequest, image: &Image, access: &Access) -
             Some("The erasures do not fit into one response. Use a newer `yeoul`, which asks for pages.".to_owned());
         return DescribeErasuresResponse { error_code, error_message, ..Default::default() };
     }
+
     let shows_paths = access.allows(describe_erasures::PATHS, "");
     let described = page
         .into_iter()
@@ -285,16 +291,18 @@ fn restricted(mut erasure: DescribedErasure, access: &Access) -> DescribedErasur
     record.has_all_groups &= names == record.passed_groups.len() + record.dead_letter_topics.len();
     // With a hash, a client could test whether a guessed key was erased.
     erasure.hides_key_hashes = !access.allows(describe_erasures::KEY_HASHES, &record.topic_name);
-    let has_key = |entry: &ErasureEntry| ![Uuid::ZERO, ALL_KEYS].contains(&entry.key_hash);
-    for entry in record.entries.iter_mut().filter(|entry| erasure.hides_key_hashes && has_key(entry)) {
-        entry.key_hash = HIDDEN_HASH;
-        entry.table_key_hash = Uuid::ZERO;
-    }
+
     if erasure.hides_key_hashes {
+        let has_key = |entry: &ErasureEntry| ![Uuid::ZERO, ALL_KEYS].contains(&entry.key_hash);
+        for entry in record.entries.iter_mut().filter(|entry| has_key(entry)) {
+            entry.key_hash = HIDDEN_HASH;
+            entry.table_key_hash = Uuid::ZERO;
+        }
         for place in erasure.places.iter_mut() {
             place.confirmed_locations.clear();
         }
     }
+
     if !access.allows(describe_erasures::PATHS, "") {
         for text in erasure.places.iter_mut().flat_map(|place| place.strays.iter_mut().chain([&mut place.obstacle])) {
             *text = without_directories(text);

@@ -58,18 +58,21 @@ impl Handle for FetchRequest {
         if follower_id(&self).is_some() {
             call.exempt_from_quotas();
         }
+
         let uptime_ms = broker.node.host.clock.uptime_ms();
         let access = call.access(broker);
         if follower_id(&self).is_some() && access.allows(checks::fetch::FOLLOWER, "") {
             call.peer.is_follower.store(true, Ordering::Relaxed);
             broker.node.health.note_contact(uptime_ms);
         }
+
         let plan = match plan(broker, &call, &access, &self, uptime_ms) {
             Ok(plan) => plan,
             Err(error) => {
                 return call.done(&FetchResponse { error_code: error.code(), ..Default::default() });
             }
         };
+
         let mut fetch = Fetch::new(broker, call, &access, self, plan);
         if fetch.plan.session.is_some() && (fetch.is_wasteful() || !may_park(broker, &fetch.request)) {
             broker.partitions.fetch_sessions.close(fetch.plan.session_id);
@@ -80,12 +83,17 @@ impl Handle for FetchRequest {
             fetch.plan.session = None;
             fetch.plan.session_id = 0;
         }
-        let read =
-            (!is_cold(&fetch.targets)).then(|| read_all(broker.partitions.reader(), &fetch.targets, fetch.bounds));
-        let read = read.map(|reading| reading.with_downloads(broker.partitions.reader(), &fetch.targets));
-        match read {
-            Some(reading) if fetch.is_complete_with(&reading) => Started::Done(fetch.respond(reading)),
-            read => Started::LongPoll(Box::pin(fetch.run(read))),
+
+        // A read that may wait for the disk must leave this thread.
+        if is_cold(&fetch.targets) {
+            return Started::LongPoll(Box::pin(fetch.run(None)));
+        }
+        let reader = broker.partitions.reader();
+        let reading = read_all(reader, &fetch.targets, fetch.bounds).with_downloads(reader, &fetch.targets);
+        if fetch.is_complete_with(&reading) {
+            Started::Done(fetch.respond(reading))
+        } else {
+            Started::LongPoll(Box::pin(fetch.run(Some(reading))))
         }
     }
 }
@@ -113,6 +121,7 @@ fn plan(
             ..Plan::default()
         });
     }
+
     // A random number costs a system call.
     let draw = if request.session_epoch == INITIAL_EPOCH { broker.node.host.random.next_u64() } else { 0 };
     let owner = Owner { principal: &call.peer.identity.principal, slot, acl_fingerprint: access.fingerprint() };
@@ -178,10 +187,12 @@ impl Target {
         let is_nearest_allowed = nearest::is_allowed(call, request);
         let found =
             check_permission(access, request, &key).and_then(|()| find(broker, call, request, &key, &requested));
-        let preferred = |partition: &Arc<Partition>| {
-            nearest::preferred_replica(broker, call, &request.rack_id, partition, requested.fetch_offset)
+        let preferred_replica = match &found {
+            Ok(partition) if is_nearest_allowed => {
+                nearest::preferred_replica(broker, call, &request.rack_id, partition, requested.fetch_offset)
+            }
+            _ => None,
         };
-        let preferred_replica = found.as_ref().ok().filter(|_| is_nearest_allowed).and_then(preferred);
         Target { key, requested, partition: found, diverging: None, preferred_replica, is_withheld: false }
     }
 
@@ -225,8 +236,11 @@ fn note_follower(
         log_start: requested.log_start_offset,
     };
     // Without a leader epoch, the request could describe the log of an earlier leader.
-    let replica = partition.replica.as_ref().filter(|_| requested.current_leader_epoch >= 0);
-    let replica = replica.ok_or(ErrorCode::NotLeaderOrFollower)?;
+    if requested.current_leader_epoch < 0 {
+        return Err(ErrorCode::NotLeaderOrFollower);
+    }
+    let replica = partition.replica.as_ref().ok_or(ErrorCode::NotLeaderOrFollower)?;
+
     let fetch = FollowerFetch { broker_id, broker_epoch, position };
     let Some(offset) = replica.witness_start(&fetch) else { return replica.follower_fetched(&fetch) };
     requested.fetch_offset = offset;
@@ -328,8 +342,10 @@ impl Fetch {
         for target in targets.iter_mut() {
             target.note_position(&request);
         }
+
         let throttled = follower_id(&request).and_then(|follower| Throttled::apply(broker, follower, &mut targets));
         let delay = throttled.as_ref().and_then(|throttled| throttled.delay).unwrap_or(Duration::MAX);
+
         let size = |bytes: i32| usize::try_from(bytes).unwrap_or(0);
         let admitted_max = call.throttle.as_ref().and_then(|throttle| throttle.fetch_bytes_max()).unwrap_or(usize::MAX);
         let bytes_max = size(request.max_bytes).min(broker.node.config().limits.fetch_bytes_max).min(admitted_max);
@@ -381,15 +397,18 @@ impl Fetch {
             Some(reading) => reading,
             None => read_anywhere(&self.broker, &self.targets, self.bounds).await,
         };
+
         self.allow_for_downloads(&reading);
         if reading.has_storage_error() {
             self.wait_max = self.wait_max.min(STORAGE_ERROR_WAIT);
         }
+
         if !self.is_complete_with(&reading) {
             self.wait(reading, begun + self.wait_max).await;
             self.follow_moves();
             reading = read_anywhere(&self.broker, &self.targets, self.bounds).await;
         }
+
         reading.reveal_failed_downloads();
         self.withhold_revoked(&mut reading);
         self.respond(reading)
@@ -447,11 +466,13 @@ impl Fetch {
             let unparked = self.unpark_changed(&wakeup);
             Arc::make_mut(&mut self.targets).extend_from_slice(&unparked);
             let has_enough = self.bytes_min <= 1 && unparked.iter().any(|it| it.has_records(self.bounds.up_to));
+
             // A follower must send a new request. Its old position could return it to the ISR after its disk has
             // failed.
             if wakeup == Wakeup::Respond || has_enough || follower_id(&self.request).is_some() {
                 return;
             }
+
             let unparked = Arc::new(unparked);
             let reading = read_anywhere(&self.broker, &unparked, self.bounds).await;
             if reading.is_urgent() || reading.has_storage_error() {
@@ -466,9 +487,10 @@ impl Fetch {
         let access = call.access(broker);
         let mut unparked = plan.session.as_ref().map(|session| session.lock().unpark_changed()).unwrap_or_default();
         if let Some(known) = &mut plan.sessionless {
-            let holds = known.check(&conditions(broker, call, &access, request));
+            let holds = known.forget_outdated_checks(&conditions(broker, call, &access, request));
             unparked = known.unpark(bounds.up_to, !holds || *wakeup == Wakeup::Respond);
         }
+
         if follower_id(request).is_some() {
             // Only the next request can apply the throttle, or move a witness without records past the history.
             let is_unlimited = || broker.node.config().replication.leader_throttled_rate.is_none();
@@ -510,19 +532,23 @@ impl Fetch {
     }
 
     fn respond(&mut self, mut reading: Reading) -> Done {
+        debug_assert_eq!(reading.partitions.len(), self.targets.len(), "each target has one result");
         if follower_id(&self.request).is_none() {
             self.withhold_outdated(&mut reading);
         }
+
         if self.call.throttle.as_ref().is_some_and(|throttle| !throttle.admit_fetch(reading.bytes)) {
             return self.respond_throttled();
         }
         if let Some(throttled) = &self.throttled {
             throttled.record(&self.broker, &reading);
         }
+
         let mut files = Vec::new();
         let mut response = FetchResponse { session_id: self.plan.session_id, ..Default::default() };
         let changed = self.changed(&reading);
         let reader = (reading.bytes > 0).then(|| self.reader(&reading));
+
         for ((target, read), changed) in self.targets.iter().zip(reading.partitions).zip(changed) {
             let observer = self.note(target, &read, reader.as_ref());
             if changed {
@@ -536,12 +562,14 @@ impl Fetch {
                 }
             }
         }
+
         if let Some(mut known) = self.plan.sessionless.take() {
             response.responses = known.take_responses(self.bounds.up_to);
             if !self.is_wasteful() {
                 self.broker.partitions.fetch_sessions.keep_sessionless(self.call.peer.connection_id, known);
             }
         }
+
         new_leaders::add_to_fetch(&self.broker, &self.call, &mut response);
         self.call.respond_with_files(&response, &files).noting(|notes| {
             notes.subject = self.logs().next().map(|(log, _)| Arc::clone(&log.id().topic));
@@ -578,6 +606,7 @@ impl Fetch {
                 return None;
             }
         };
+
         // As in Kafka, the bytes for followers do not count as consumed.
         meter.fetched(if self.bounds.up_to == ReadLimit::Follower { 0 } else { slice.data.len() });
         let in_file = match &slice.data {
@@ -585,6 +614,7 @@ impl Fetch {
             SliceData::Memory(_) => false,
             SliceData::File { .. } => true,
         };
+
         let now = self.now_seconds();
         let tail_bytes = tail_bytes(read);
         meter.reads().add_response(tail_bytes, now);
@@ -593,13 +623,16 @@ impl Fetch {
         for both in of_both.iter() {
             both.add_response(tail_bytes, now);
         }
+
         let clock = Arc::clone(&self.broker.node.host.clock);
         let reads = SliceReads { partition: Arc::clone(meter), reader, of_both, clock };
         if read.as_ref().is_ok_and(Read::is_from_tier) {
             reads.was_on_disk(slice.data.len(), self.awaited);
         }
-        let sent_slice = || SentSlice { log: Arc::clone(&partition.log), reads };
-        in_file.then(|| Arc::new(sent_slice()) as Arc<dyn ReadObserver>)
+        if !in_file {
+            return None;
+        }
+        Some(Arc::new(SentSlice { log: Arc::clone(&partition.log), reads }))
     }
 
     /// Returns which partitions the response must contain.
@@ -607,6 +640,7 @@ impl Fetch {
         let Some(session) = &self.plan.session else { return vec![true; self.targets.len()] };
         let sent = self.targets.iter().zip(&reading.partitions);
         let sent: Vec<_> = sent.map(|(target, read)| (target.key.clone(), sent_partition(read))).collect();
+
         let mut session = session.lock();
         let changed = session.note(&sent);
         let was_woken = reading.bytes > 0 && !self.awaited.is_zero();
@@ -628,15 +662,17 @@ fn find(
         TopicKey::Name(name) => broker.partitions.by_name(name, *number),
         TopicKey::Id(id) => broker.partitions.by_id(*id, *number),
     };
-    let partition = match led {
-        Err(error @ ErrorCode::NotLeaderOrFollower) if broker.node.is_witness() => {
-            follower_id(request).ok_or(error).and_then(|_| broker.partitions.in_any_role(key))
-        }
-        Err(ErrorCode::NotLeaderOrFollower) if nearest::is_allowed(call, request) => {
-            broker.partitions.in_any_role(key).inspect(|partition| partition.log.note_consumer())
-        }
-        led => led,
-    }?;
+    let partition =
+        match led {
+            Err(error @ ErrorCode::NotLeaderOrFollower) if broker.node.is_witness() => {
+                if follower_id(request).is_some() { broker.partitions.in_any_role(key) } else { Err(error) }
+            }
+            Err(ErrorCode::NotLeaderOrFollower) if nearest::is_allowed(call, request) => {
+                broker.partitions.in_any_role(key).inspect(|partition| partition.log.note_consumer())
+            }
+            led => led,
+        }?;
+
     partition.check_leader_epoch(requested.current_leader_epoch)?;
     if follower_id(request).is_none() {
         if requested.last_fetched_epoch > partition.leader_epoch {
@@ -664,6 +700,7 @@ async fn read_anywhere(broker: &Arc<Broker>, targets: &Arc<Vec<Target>>, bounds:
         return read_all(broker.partitions.reader(), targets, bounds)
             .with_downloads(broker.partitions.reader(), targets);
     }
+
     let requested: usize = logs(targets).map(|(_, requested)| requested.bytes_max).sum();
     // If all requested bytes fit into the response, the partitions can be read in parallel.
     let threads = if requested <= bounds.bytes_max { COLD_THREADS } else { 1 };
@@ -674,6 +711,7 @@ async fn read_anywhere(broker: &Arc<Broker>, targets: &Arc<Vec<Target>>, bounds:
         let to = targets.len().min(from + share);
         tasks::spawn_blocking(move || read_all(broker.partitions.reader(), &targets[from..to], bounds))
     });
+
     let mut all = Reading { partitions: Vec::with_capacity(targets.len()), bytes: 0 };
     for read in futures::future::join_all(shares).await {
         let read = read.unwrap_or_default();
@@ -702,6 +740,7 @@ fn read_one(reader: TierReader, target: &Target, bounds: Bounds, bytes_before: u
     let partition = target.partition.as_ref().map_err(|error| *error)?;
     let RequestedPartition { fetch_offset: offset, bytes_max, last_fetched_epoch, .. } = target.requested;
     let left = bounds.bytes_max.saturating_sub(bytes_before);
+
     // The rules of the replica have already checked a follower's position in this leader epoch, also if it was parked
     // since.
     let has_epoch = bounds.up_to != ReadLimit::Follower && last_fetched_epoch >= 0;
@@ -714,6 +753,7 @@ fn read_one(reader: TierReader, target: &Target, bounds: Bounds, bytes_before: u
         }
         (None, _) => None,
     };
+
     // A diverging reader must truncate first, and a redirected consumer reads from the follower.
     let needs_records =
         diverging.is_none() && target.preferred_replica.is_none() && !target.is_withheld && epoch_end.is_ok();
@@ -724,16 +764,19 @@ fn read_one(reader: TierReader, target: &Target, bounds: Bounds, bytes_before: u
     let offset = if epoch_end.is_err() { offset.min(partition.log.high_watermark()) } else { offset };
     // The first batch is always returned as a whole, so that readers with small limits make progress.
     let min_one_batch = bytes_before == 0 && needs_records;
+
     let request = ReadRequest { offset, max_bytes, min_one_batch, up_to: bounds.up_to };
     let mut read = reader.read(partition, request)?;
     // kafka-go delivers records while their response still arrives, so the end of the connection would come too late.
     if bounds.version == empty_batches::KAFKA_GO_VERSION && !read.slice.data.is_intact() {
         read = reader.read(partition, request)?;
     }
+
     let mut bytes = read.slice.data.len();
     if empty_batches::needs_filter(&read, &request, bounds.version) {
         (read, bytes) = empty_batches::filter(reader, partition, read, request, bounds.version)?;
     }
+
     let PartitionRead { slice, aborted, tiered } = read;
     let tiered = epoch_end.err().or(tiered);
     let preferred_replica = target.preferred_replica;

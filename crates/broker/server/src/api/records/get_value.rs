@@ -46,6 +46,7 @@ pub(crate) async fn of_viewer(broker: &Arc<Broker>, viewer: Arc<Peer>, request: 
     if let Some(denial) = request.denial(&call.access(broker), &call) {
         return denial;
     }
+
     let holder = call.holder();
     let Some(throttle) = Throttle::of(broker, &call) else {
         return lookups::get(&broker.lookups, holder, request).await.0;
@@ -53,6 +54,7 @@ pub(crate) async fn of_viewer(broker: &Arc<Broker>, viewer: Arc<Peer>, request: 
     if let Some(refusal) = quota_refusal(&throttle) {
         return refusal;
     }
+
     let (response, read_bytes) = lookups::get(&broker.lookups, holder, request).await;
     // Parallel lookups have all passed the first check.
     let response = quota_refusal(&throttle).unwrap_or(response);

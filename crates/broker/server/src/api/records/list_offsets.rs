@@ -50,6 +50,7 @@ impl Handle for ListOffsetsRequest {
         let check = checks::list_offsets::TOPIC;
         let denied = self.topics.extract_if(.., |topic| access.check(check, &topic.name).is_err());
         let denied: Vec<_> = denied.map(|topic| failed(&topic, check.error)).collect();
+
         let broker = Arc::clone(broker);
         let version = call.version;
         let searches = self.topics.iter().flat_map(|topic| &topic.partitions).any(searches_records);
@@ -57,6 +58,7 @@ impl Handle for ListOffsetsRequest {
             let timeout_ms = u64::try_from(self.timeout_ms).ok().filter(|ms| *ms > 0);
             let timeout_ms = timeout_ms.unwrap_or(broker.node.config().tier.list_offsets_timeout_ms);
             let deadline = Instant::now() + Duration::from_millis(timeout_ms);
+
             let topics = self.topics.clone();
             let shared = Arc::clone(&broker);
             let permit =
@@ -67,6 +69,7 @@ impl Handle for ListOffsetsRequest {
                 let _permit = permit;
                 list(&shared, &self, version)
             };
+
             let mut topics = match tasks::spawn_blocking(look_up).await {
                 Ok(lookups) => complete_all(&broker, lookups, version, deadline).await,
                 Err(_) => topics.iter().map(|topic| failed(topic, ErrorCode::UnknownServerError)).collect(),
@@ -118,6 +121,7 @@ async fn complete_all(
     let tiered = lookups.filter(|lookup| lookup.as_ref().is_ok_and(|lookup| lookup.partition.tier().is_some()));
     let searches = Vec::from_iter(tiered.map(|lookup| search_tier(broker, lookup, deadline)));
     join_many(searches).await;
+
     let partition = |(index, lookup): (i32, Result<Lookup, _>)| response(index, lookup.and_then(visible), version);
     let topic = |(name, partitions): TopicLookups| ListOffsetsTopicResponse {
         name,
@@ -179,18 +183,22 @@ fn look_up(
         OffsetSpec::Earliest if is_from_witness() => OffsetSpec::EarliestLocal,
         spec => spec,
     };
+
     let asks_any_replica = request.replica_id == DEBUGGING_REPLICA && spec == OffsetSpec::EarliestLocal;
-    let partition = match asks_any_replica || (is_follower && broker.node.is_witness()) {
-        true => broker.partitions.in_any_role(&(TopicKey::Name(topic.into()), requested.partition_index)),
-        false => broker.partitions.by_name(topic, requested.partition_index),
-    }?;
+    let partition = if asks_any_replica || (is_follower && broker.node.is_witness()) {
+        broker.partitions.in_any_role(&(TopicKey::Name(topic.into()), requested.partition_index))?
+    } else {
+        broker.partitions.by_name(topic, requested.partition_index)?
+    };
     partition.check_claimed_epoch(requested.current_leader_epoch)?;
     if !is_follower {
         broker.partitions.check_current(&partition)?;
     }
+
     let known_end = if is_follower { Ok(()) } else { partition.check(replica::Replica::check_latest_offset) };
     let end = partition.log.readable_end(up_to);
     let found = partition.offset_without_store(spec)?;
+    // This follows the reads, because a truncation by the next leader can overtake them.
     if !asks_any_replica {
         partition.check_still_leads()?;
     }

@@ -69,6 +69,7 @@ async fn end_of(
         }
         partition.check_still_leads()?;
     }
+
     // The download of the manifest continues, and clients try again after this error.
     let end = timeout_at(deadline, broker.partitions.reader().end_of_epoch(&partition, requested.leader_epoch)).await;
     end.unwrap_or(Err(ErrorCode::KafkaStorageError))

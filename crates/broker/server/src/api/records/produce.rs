@@ -51,14 +51,17 @@ pub(in crate::api) fn start(broker: &Arc<Broker>, call: Call, reader: Reader) ->
         Ok(request) => request,
         Err(error) => return Started::Done(Done::Close(error.into())),
     };
+
     if let Some(throttle) = &call.throttle {
         throttle.charge_bytes(call.request_bytes);
     }
+
     let records = records::take(&mut request, frame, broker.node.config.load().node.log_dirs.len());
     let mut work = Work::new(broker, &call, request, records);
     if !work.needs_coordinator() {
         work.append(None);
     }
+
     if work.needs_coordinator() || work.catch_up.is_due() {
         return Started::AwaitingBroker(Box::pin(async move { work.append_when_ready().await.replicate(call) }));
     }
@@ -194,6 +197,8 @@ impl Work {
             topics.push((topic.name.clone(), topic.topic_id));
             batches.extend(split(broker, call, &rules, &topic, topic_index, &mut records));
         }
+        debug_assert_eq!(records.len(), 0, "each partition of the request has taken its records");
+
         let deadline = Instant::now() + Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
         let verification = rules.verification.unwrap_or_default();
         Work {
@@ -232,6 +237,7 @@ impl Work {
             decompression: &mut self.decompression,
             now_ms,
         };
+
         while let Some(batch) = batches.next() {
             batch.append_if_ready(turn, &mut pass);
             // Decompressing a batch of some kilobytes can produce hundreds of megabytes.
@@ -299,7 +305,11 @@ impl Work {
 
     async fn await_turn(&mut self, partition: &Partition) -> Option<Turn> {
         let ready = ready(partition, self.waiting_bytes(&partition.log_dir));
-        tokio::time::timeout_at(self.deadline, ready).await.inspect_err(|_| self.time_out()).ok()?
+        let Ok(turn) = tokio::time::timeout_at(self.deadline, ready).await else {
+            self.time_out();
+            return None;
+        };
+        turn
     }
 
     fn first_waiting(&self) -> Option<Arc<Partition>> {
@@ -332,18 +342,18 @@ impl Work {
             .into_iter()
             .map(|(name, topic_id)| TopicProduceResponse { name, topic_id, ..Default::default() })
             .collect();
+
         for batch in self.batches {
             let response = match batch.state {
                 BatchState::Appended(partition, appended) => {
                     unacknowledged.add(self.acks, &partition, &appended);
                     let response = accepted(batch.index, &partition, &appended);
                     let can_wait = self.acks == ACKS_ALL || (self.acks != 0 && partition.replica.is_some());
-                    uncommitted.extend(can_wait.then(|| Uncommitted {
-                        place: (batch.topic, responses[batch.topic].partition_responses.len()),
-                        partition,
-                        end_offset: appended.last_offset + 1,
-                        bytes: batch.bytes,
-                    }));
+                    if can_wait {
+                        let place = (batch.topic, responses[batch.topic].partition_responses.len());
+                        let end_offset = appended.last_offset + 1;
+                        uncommitted.push(Uncommitted { place, partition, end_offset, bytes: batch.bytes });
+                    }
                     response
                 }
                 BatchState::Refused(response) => response,
@@ -351,6 +361,7 @@ impl Work {
             };
             responses[batch.topic].partition_responses.push(response);
         }
+
         let response = ProduceResponse { responses, ..Default::default() };
         Outcome { broker: self.broker, acks: self.acks, deadline: self.deadline, response, unacknowledged, uncommitted }
     }
@@ -398,6 +409,7 @@ fn append(Pending { partition, records, origin }: Pending, index: i32, pass: &mu
         }
         (done, _) => done,
     };
+
     partition.meter.produced();
     match appended {
         Ok(appended) => BatchState::Appended(partition, appended),
@@ -434,11 +446,13 @@ impl Drop for Turn {
 async fn ready(partition: &Partition, bytes: usize) -> Option<Turn> {
     let moved = Arc::new(Notify::new());
     let notice = Arc::clone(&moved);
+    // Watch before the check, so that the end of the move cannot fall between the two.
     let _watch = partition.log.watch(Arc::new(move || notice.notify_one()));
     if partition.log.is_frozen() {
         moved.notified().await;
         return None;
     }
+
     let (sender, begun) = oneshot::channel();
     let log_dir = Arc::clone(&partition.log_dir);
     // If the request has timed out already, this ends the turn.
@@ -561,6 +575,7 @@ impl Outcome {
 
     /// Sends the response after all records were acknowledged or lost.
     async fn settle(mut self, call: Call) -> Done {
+        // The leader's own flush comes first. The waits for the followers rely on it.
         if !self.unacknowledged.acknowledged().await {
             for batch in &self.uncommitted {
                 batch.partition.log.expect_late_retries();
@@ -581,9 +596,11 @@ impl Outcome {
 
     async fn await_followers(&mut self) {
         for Uncommitted { place, partition, end_offset, .. } in &self.uncommitted {
-            let stored = match partition.replica.as_ref().filter(|_| self.acks != ACKS_ALL) {
-                Some(replica) => replica.acknowledged(partition.leader_epoch, *end_offset, self.deadline).await,
-                None => self.broker.partitions.served.committed(partition, *end_offset, self.deadline).await,
+            let stored = match &partition.replica {
+                Some(replica) if self.acks != ACKS_ALL => {
+                    replica.acknowledged(partition.leader_epoch, *end_offset, self.deadline).await
+                }
+                _ => self.broker.partitions.served.committed(partition, *end_offset, self.deadline).await,
             };
             if let Err(error) = stored {
                 partition.log.expect_late_retries();

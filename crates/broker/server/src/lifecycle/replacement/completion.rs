@@ -61,6 +61,7 @@ async fn replace_voter(broker: &Broker, endpoints: &[Listener]) -> Result<(), Fa
         let response = broker.node.ask_controller(&request).await?;
         check(response.error_code, response.error_message)?;
     }
+
     let response = broker.node.ask_controller(&addition(broker, endpoints)).await?;
     check(response.error_code, response.error_message)
 }
@@ -96,11 +97,15 @@ impl ReplicaCounts {
     fn of(image: &Image, node_id: i32) -> ReplicaCounts {
         let mut counts = ReplicaCounts::default();
         for (_, _, partition) in image.topics.indexed(Index::Broker(node_id)) {
-            match partition.isr.contains(&node_id) {
-                _ if !image.cluster.is_assigned(partition, node_id) => {}
-                _ if partition.leading_broker().is_none() => counts.leaderless += 1,
-                true => counts.in_sync += 1,
-                false => counts.copying += 1,
+            if !image.cluster.is_assigned(partition, node_id) {
+                continue;
+            }
+            if partition.leading_broker().is_none() {
+                counts.leaderless += 1;
+            } else if partition.isr.contains(&node_id) {
+                counts.in_sync += 1;
+            } else {
+                counts.copying += 1;
             }
         }
         counts
@@ -113,6 +118,7 @@ async fn wait_for_replicas(broker: &Broker) -> ReplicaCounts {
         if counts.copying == 0 {
             return counts;
         }
+
         let logs = broker.log_dirs.directories.online().flat_map(|opened| opened.dir.logs());
         let megabytes = logs.map(|log| log.size_bytes()).sum::<u64>() / 1_000_000;
         let id = broker.node.id;

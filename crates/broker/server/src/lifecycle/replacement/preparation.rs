@@ -53,12 +53,14 @@ impl Preparation<'_> {
         if !matches!(loaded, Err(VerifyError::NotFormatted(_))) {
             return Ok(());
         }
+
         let network = self.find_cluster().await?;
         let formatting = Formatting::of(self.config, network.cluster_id.clone());
         let remaining = formatting.formatted_directory_ids(self.host)?;
         tracing::info!(cluster = network.cluster_id, "replacing node {}: copying the metadata log", node.id);
         let copy = node.metadata_log_dir.join(names::METADATA_DIR);
         let is_new = !self.host.disk.exists(&copy);
+
         let copied = self.copy_metadata(network, &remaining).await;
         // After a storage error, another process may hold the lock of the directory.
         if copied.is_err() && is_new && !matches!(copied, Err(StartError::Storage(_))) {
@@ -66,6 +68,8 @@ impl Preparation<'_> {
             let _ = self.host.disk.remove_dir_all(&copy);
         }
         copied?;
+
+        // Only a formatted node can vote, so this comes after the copy.
         quorum::format(self.host, &formatting, true).map_err(|error| self.refusal(&error))?;
         tracing::info!("replacing node {}: formatted the new log directories", node.id);
         Ok(())
@@ -80,6 +84,7 @@ impl Preparation<'_> {
         let cluster_id = loaded.directories.into_iter().next().map(|first| first.cluster_id).unwrap_or_default();
         let servers = self.network().servers_to_ask(&QuorumSettings::of(self.config, Uuid::ZERO));
         self.retry(|| self.find_leader(&servers, &cluster_id)).await?;
+
         let options = LogDirOptions { sets_metadata_log_aside: true, ..self.log_dir_options() };
         storage::recover(self.host.clone(), &node.metadata_log_dir, options)?;
         Ok(())
@@ -88,7 +93,7 @@ impl Preparation<'_> {
     async fn find_leader(&self, servers: &[Address], cluster_id: &str) -> Result<(), Obstacle> {
         let clusters = join_all(servers.iter().map(|address| cluster_at(address, self.client_options()))).await;
         let mut leaders = clusters.iter().flatten().filter(|it| it.cluster_id == cluster_id).map(|it| it.controller_id);
-        leaders.any(|id| id >= 0 && id != self.config.node.id).then_some(()).ok_or(Obstacle::NoLeader)
+        if leaders.any(|id| id >= 0 && id != self.config.node.id) { Ok(()) } else { Err(Obstacle::NoLeader) }
     }
 
     fn network(&self) -> QuorumNetwork {
@@ -112,7 +117,7 @@ impl Preparation<'_> {
         let ids = join_all(servers.iter().map(|address| cluster_id_at(address, self.client_options()))).await;
         let mut ids = ids.into_iter().flatten();
         let first = ids.next().ok_or(Obstacle::NoLeader)?;
-        ids.all(|id| id == first).then_some(first).ok_or(Obstacle::SeveralClusters)
+        if ids.all(|id| id == first) { Ok(first) } else { Err(Obstacle::SeveralClusters) }
     }
 
     async fn copy_metadata(&self, network: QuorumNetwork, remaining: &[Uuid]) -> Result<(), StartError> {
@@ -134,6 +139,7 @@ impl Preparation<'_> {
         let quorum =
             Quorum::join(self.host.clone(), log_dir, settings, network, |records| records, Arc::new(Unpublished))
                 .await?;
+
         let checked = tokio::select! {
             biased;
             error = quorum.ended() => Err(error.into()),

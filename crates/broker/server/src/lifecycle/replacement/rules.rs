@@ -57,7 +57,10 @@ fn replicas(quorum: &PartitionData) -> impl Iterator<Item = &ReplicaState> {
 
 impl Survey {
     pub(super) fn new(before: PartitionData, after: PartitionData) -> Result<Survey, Obstacle> {
-        (before.leader_epoch == after.leader_epoch).then_some(Survey { before, after }).ok_or(Obstacle::NoLeader)
+        if before.leader_epoch != after.leader_epoch {
+            return Err(Obstacle::NoLeader);
+        }
+        Ok(Survey { before, after })
     }
 
     /// Checks that no other process uses the node id, and that the leader has a majority without it.
@@ -69,9 +72,10 @@ impl Survey {
         if replicas(&self.after).filter(is_predecessor).any(|replica| self.is_running(replica)) {
             return Err(Obstacle::Running);
         }
+
         let voters = &self.after.current_voters;
         let running = voters.iter().filter(|voter| self.is_running(voter)).count();
-        (2 * running > voters.len()).then_some(()).ok_or(Obstacle::NoMajority)
+        if 2 * running > voters.len() { Ok(()) } else { Err(Obstacle::NoMajority) }
     }
 
     fn is_running(&self, replica: &ReplicaState) -> bool {
@@ -124,6 +128,7 @@ pub(super) fn check_records(image: &Image, node_id: i32, remaining: &[Uuid]) -> 
             .indexed(Index::Broker(node_id))
             .filter(|(_, _, partition)| image.cluster.is_assigned(partition, node_id) && is_lost(partition))
     };
+
     if let Some((topic, number, _)) = lost().find(|(_, _, partition)| image.cluster.witness_of(partition).is_some()) {
         return Err(Obstacle::AtWitness(format!("{}-{number}", topic.name)));
     }

@@ -201,13 +201,17 @@ impl FetchSessions {
             if self.find(request.session_id, owner).is_some() {
                 self.sessions.lock().remove(&request.session_id);
             }
+
             let partitions: Vec<_> = requested_partitions(request, version).collect();
-            let make = request.session_epoch == INITIAL_EPOCH;
-            let session =
-                if make { self.make(&partitions, version, owner, uptime_ms, follower_id(request), draw) } else { None };
+            let session = if request.session_epoch == INITIAL_EPOCH {
+                self.make(&partitions, version, owner, uptime_ms, follower_id(request), draw)
+            } else {
+                None
+            };
             let session_id = session.as_ref().map_or(0, |session| session.lock().id);
             return Ok(Plan { session, session_id, partitions, ..Plan::default() });
         }
+
         self.resume(request, version, owner, uptime_ms)
     }
 
@@ -250,6 +254,7 @@ impl FetchSessions {
         if (session.version >= TOPIC_IDS_SINCE) != (version >= TOPIC_IDS_SINCE) {
             return Err(ErrorCode::FetchSessionTopicIdError);
         }
+
         if std::mem::replace(&mut session.acl_fingerprint, owner.acl_fingerprint) != owner.acl_fingerprint {
             session.unpark_all();
         }
@@ -261,15 +266,18 @@ impl FetchSessions {
             self.close(request.session_id);
             return Err(ErrorCode::FetchSessionIdNotFound);
         }
+
         session.next_epoch = epoch_after(session.next_epoch);
         session.last_used_ms = uptime_ms;
         let partitions: Vec<_> = session.partitions.iter().map(|(key, known)| (key.clone(), known.requested)).collect();
         let is_empty = partitions.is_empty() && session.parked.is_empty();
         drop(session);
+
         if is_empty {
             self.sessions.lock().remove(&request.session_id);
             return Ok(Plan::default());
         }
+
         let session_id = request.session_id;
         Ok(Plan { session: Some(shared), session_id, is_incremental: true, partitions, sessionless: None })
     }
@@ -288,18 +296,21 @@ impl FetchSessions {
             // A follower cannot close a session after a restart, or if it missed the response with the id.
             sessions.retain(|_, session| !session.lock().replicates(follower_id, key));
         }
+
         let bytes = session_bytes(partitions.iter().map(|(key, _)| key));
         while self.table.room(&owner.slot.holder) < bytes && evict(&mut sessions, uptime_ms, UNUSED_MIN_MS) {}
         let mut lease = self.table.lease();
         if !try_resize(&mut lease, bytes, follower_id, owner) {
             return None;
         }
+
         // A follower fetches far more often than a consumer, so it evicts any session.
         let unused_min_ms = if follower_id.is_some() { -1 } else { UNUSED_MIN_MS };
         if sessions.len() >= self.sessions_max && !evict(&mut sessions, uptime_ms, unused_min_ms) {
             let displaced = displaced_by(&sessions, owner.slot)?;
             sessions.remove(&displaced);
         }
+
         let mut id = (draw as i32 & i32::MAX).max(1);
         while sessions.contains_key(&id) {
             id = epoch_after(id);
@@ -406,6 +417,7 @@ impl Session {
                 None => drop(self.partitions.insert(key, Remembered::new(requested))),
             }
         }
+
         let forgotten = request.forgotten_topics_data.iter().flat_map(|topic| {
             let key = topic_key(version, &topic.topic, topic.topic_id);
             topic.partitions.iter().map(move |number| (key.clone(), *number))
@@ -432,6 +444,7 @@ impl Session {
             known.note(sent)
         });
         let changed = changed.collect();
+
         if (1..self.partitions.len()).contains(&with_records.len()) {
             let moved: Vec<_> = self.partitions.extract_if(.., |key, _| with_records.contains(key)).collect();
             self.partitions.extend(moved);

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use super::{PartitionKey, Remembered, RequestedPartition, Session};
+use super::{PartitionKey, RequestedPartition, Session};
 use crate::node::inbox::Inbox;
 
 /// Each change of a parked partition ends the wait of a follower, also a new high watermark.
@@ -31,6 +31,7 @@ impl Session {
         watch: impl Fn(usize, &Changes) -> Option<Subscription>,
     ) {
         self.parked.extend(self.partitions.extract_if(.., |_, known| known.subscription.is_some()));
+
         // Some operations of the map take time in proportion to its capacity.
         if self.partitions.capacity() > 4 * self.partitions.len().max(CAPACITY_MIN) {
             self.partitions.shrink_to_fit();
@@ -38,6 +39,7 @@ impl Session {
         if self.parked.capacity() > 4 * self.parked.len().max(CAPACITY_MIN) {
             self.parked.shrink_to_fit();
         }
+
         // Such a consumer fetches for each new record.
         let idle_min = if was_woken && self.follower_id.is_none() { 1 } else { IDLE_RESPONSES };
         for (index, key) in keys.enumerate() {
@@ -69,6 +71,8 @@ impl Session {
 
     pub(super) fn unpark_all(&mut self) {
         self.partitions.extend(std::mem::take(&mut self.parked));
-        self.partitions.values_mut().for_each(Remembered::note_activity);
+        for known in self.partitions.values_mut() {
+            known.note_activity();
+        }
     }
 }

@@ -108,17 +108,22 @@ impl FetchSessions {
         if !is_consumer || (request.session_id, request.session_epoch) != (0, FINAL_EPOCH) {
             return None;
         }
+
         let mut known = self.sessionless.lock().remove(&slot.connection_id).unwrap_or_default();
         if known.round < IDLE_RESPONSES.into() {
             known.round += 1;
             self.keep_sessionless(slot.connection_id, known);
             return None;
         }
+
         let conditions = conditions();
-        known.check(&conditions);
+        known.forget_outdated_checks(&conditions);
         known.conditions = conditions;
         let lease = known.lease.get_or_insert_with(|| self.table.lease());
-        (self.try_lease(lease, request, slot) && known.update(request)).then_some(known)
+        if !self.try_lease(lease, request, slot) || !known.update(request) {
+            return None;
+        }
+        Some(known)
     }
 
     fn try_lease(&self, lease: &mut Lease, request: &FetchRequest, slot: &Slot) -> bool {
@@ -142,7 +147,7 @@ impl FetchSessions {
 
 impl Sessionless {
     /// Returns whether the checks still hold. Otherwise it forgets them.
-    pub(crate) fn check(&mut self, conditions: &Conditions) -> bool {
+    pub(crate) fn forget_outdated_checks(&mut self, conditions: &Conditions) -> bool {
         let holds = self.conditions == *conditions;
         if !holds {
             for entry in self.entries.values_mut() {
@@ -165,6 +170,7 @@ impl Sessionless {
                 }
             }
         }
+
         if self.entries.len() > self.order.len() {
             self.entries.retain(|_, entry| entry.round == self.round);
             self.entries.shrink_to_fit();
@@ -179,11 +185,15 @@ impl Sessionless {
         let next = self.order.last().map_or(0, |last| last + 1);
         let is_next = self.entries.get_index(next).is_some_and(|(known, _)| known == key);
         let index = if is_next { Some(next) } else { self.entries.get_index_of(key) };
+
         let new = || Entry { requested, round: 0, checked: None, answer: Answer::Open };
         let index = index.unwrap_or_else(|| self.entries.insert_full(key.clone(), new()).0);
         self.order.push(index);
         let entry = &mut self.entries[index];
-        entry.checked.take_if(|_| entry.requested.current_leader_epoch != requested.current_leader_epoch);
+
+        if entry.requested.current_leader_epoch != requested.current_leader_epoch {
+            entry.checked = None;
+        }
         entry.requested = requested;
         entry.answer = Answer::Open;
         std::mem::replace(&mut entry.round, self.round) != self.round
@@ -200,6 +210,7 @@ impl Sessionless {
             // A fetch that waits for many bytes must not wake up for each append.
             entry.checked.take_if(|checked| matches!(entry.answer, Answer::Unparked) || !checked.is_readable());
         }
+
         let mut unparked = Vec::new();
         for index in if looks_at_all { &self.order } else { &reported } {
             if let Some((key, entry)) = self.entries.get_index_mut(*index)
@@ -225,8 +236,12 @@ impl Sessionless {
             let tier_start = partition.tier().map(|tier| tier.pointer.start);
             Some(Checked { partition: Arc::clone(partition), log, tier_start, _watch }).filter(Checked::is_readable)
         };
-        let partition = partition.filter(|_| data.error_code == 0 && data.preferred_read_replica < 0);
-        entry.checked = partition.and_then(|partition| entry.checked.take().or_else(|| watch(partition)));
+
+        let is_served_here = data.error_code == 0 && data.preferred_read_replica < 0;
+        entry.checked = match partition {
+            Some(partition) if is_served_here => entry.checked.take().or_else(|| watch(partition)),
+            _ => None,
+        };
         entry.answer = Answer::Read(Box::new(data));
     }
 
@@ -235,6 +250,7 @@ impl Sessionless {
         let keys = self.entries.keys();
         let topics = self.order.chunk_by(|a, b| keys[*a].0 == keys[*b].0);
         let topics = Vec::from_iter(topics.map(|indexes| (keys[indexes[0]].0.response(), indexes)));
+
         let mut data = |index: &usize| match std::mem::replace(&mut self.entries[*index].answer, Answer::Open) {
             Answer::Parked { high_watermark, last_stable_offset, log_start_offset } => PartitionData {
                 partition_index: self.entries.keys()[*index].1,
@@ -248,6 +264,7 @@ impl Sessionless {
             Answer::Read(data) => *data,
             Answer::Open | Answer::Unparked => unreachable!("the fetch reads each partition that is not parked"),
         };
+
         let with_data = |(topic, indexes): (_, &[usize])| FetchableTopicResponse {
             partitions: indexes.iter().map(&mut data).collect(),
             ..topic

@@ -31,13 +31,8 @@ impl Faults {
     /// Returns the faults that the last tick has found, and the recent moves.
     pub(crate) fn all(&self) -> Vec<ReplicaFault> {
         let found = self.0.lock();
-        found
-            .current
-            .iter()
-            .chain(&found.unusable)
-            .chain(found.moves.values().map(|(_, fault)| fault))
-            .cloned()
-            .collect()
+        let moves = found.moves.values().map(|(_, fault)| fault);
+        found.current.iter().chain(&found.unusable).chain(moves).cloned().collect()
     }
 
     /// Replaces the list of the logs that the broker cannot open or create.
@@ -73,6 +68,7 @@ impl Faults {
         for replica in replicas {
             current.extend(replica.faults(uptime_ms).into_iter().map(|(fault, id)| of_log(&replica.log(), fault, id)));
         }
+
         let mut found = self.0.lock();
         found.current = current;
         found.moves.retain(|_, (at_ms, _)| uptime_ms - *at_ms < controller::PREFERRED_PAUSE_MS);

@@ -114,11 +114,13 @@ impl FetchPlan {
         if self.positions.is_empty() {
             return None;
         }
+
         let (sent, forgotten) = self.take_changes();
         let sent = sent.into_iter().map(|id| (id.topic_id, self.partition(id)));
         let forgotten = forgotten.into_iter().map(|id| (id.topic_id, id.partition));
         let topic = |topic_id, partitions| FetchTopic { topic_id, partitions, ..Default::default() };
         let forgotten_topic = |topic_id, partitions| ForgottenTopic { topic_id, partitions, ..Default::default() };
+
         let wait = self.delay(now).unwrap_or(Duration::MAX).min(self.config.fetch_wait_max);
         Some(FetchRequest {
             max_wait_ms: i32::try_from(wait.as_micros().div_ceil(1_000)).unwrap_or(i32::MAX),
@@ -137,6 +139,7 @@ impl FetchPlan {
         if self.session_epoch != INITIAL_EPOCH {
             return changed.into_iter().partition(|id| self.positions.contains_key(id));
         }
+
         // Without a session, the leader fills the response in the order of the request.
         // The last partitions must not starve.
         let mut all = Vec::from_iter(self.positions.keys().copied());

@@ -125,6 +125,7 @@ pub(super) async fn run(node: Arc<Node>, replicas: Arc<Replicas>, id: FetcherId,
     let mut was_interrupted = false;
     loop {
         let mut request = fetcher.next_request(&inbox).await;
+
         // The leader holds a request for `replica.fetch.wait.max.ms`. Producers of a new partition must not wait that
         // long, so a change interrupts the request. The next request is not held and has time to complete, so that
         // frequent changes cannot starve the fetcher.
@@ -133,6 +134,7 @@ pub(super) async fn run(node: Arc<Node>, replicas: Arc<Replicas>, id: FetcherId,
         if was_interrupted {
             request.max_wait_ms = 0;
         }
+
         let sent = Instant::now();
         let fetched = tokio::select! {
             biased;
@@ -140,6 +142,7 @@ pub(super) async fn run(node: Arc<Node>, replicas: Arc<Replicas>, id: FetcherId,
             () = async { inbox.filled().await; tokio::time::sleep(grace).await } => None,
         };
         was_interrupted = fetched.is_none();
+
         match fetched {
             Some(Ok(response)) => {
                 let answers = fetcher.read(response).await;
@@ -162,17 +165,20 @@ impl Fetcher {
             let changes = inbox.take();
             let producers = changes.values().flatten().map(|next| next.producers).max().unwrap_or(Producers::Idle);
             let is_slow = producers == Producers::Outpacing;
+
             for (id, next) in changes {
                 match next {
                     Some(next) => self.plan.insert(id, next, now),
                     None => self.plan.remove(id),
                 }
             }
+
             let pause = self.pause_for(producers, now);
             if !pause.is_zero() {
                 tokio::time::sleep(pause).await;
                 continue;
             }
+
             if let Some(request) = self.plan.next_request(now) {
                 return FetchRequest { max_bytes: allowed_bytes.min(self.response_bytes_max(is_slow)), ..request };
             }
@@ -195,8 +201,11 @@ impl Fetcher {
             self.next_report = now + REPORT_INTERVAL;
             throttle.lock().note_producers(now);
         }
-        let work = self.work.take().filter(|_| producers != Producers::Outpacing);
-        work.map_or(Duration::ZERO, |work| throttle.lock().reserve_turn(now, work))
+
+        match self.work.take() {
+            Some(work) if producers != Producers::Outpacing => throttle.lock().reserve_turn(now, work),
+            _ => Duration::ZERO,
+        }
     }
 
     fn response_bytes_max(&self, has_slow_replica: bool) -> i32 {
@@ -206,7 +215,10 @@ impl Fetcher {
     }
 
     fn throttled_rate(&self) -> Option<u64> {
-        (self.id.lane == Lane::Throttled).then(|| self.node.config().replication.follower_throttled_rate)?
+        if self.id.lane != Lane::Throttled {
+            return None;
+        }
+        self.node.config().replication.follower_throttled_rate
     }
 
     /// Returns the bytes that the throttle allows for the next response.
@@ -230,6 +242,7 @@ impl Fetcher {
             Some(connection) => connection,
             None => self.connect().await?,
         };
+
         let response = connection.call(&request).await?;
         self.connection = Some(connection);
         match ErrorCode::from(response.error_code) {
@@ -241,8 +254,12 @@ impl Fetcher {
     /// Adds the broker epoch (KIP-903), and the log start offsets that became durable after the replicas chose their
     /// positions.
     fn complete(&self, request: &mut FetchRequest) -> Result<(), Failure> {
-        let replica_epoch = Some(self.node.epoch()).filter(|epoch| *epoch >= 0).ok_or(Failure::Unregistered)?;
+        let replica_epoch = self.node.epoch();
+        if replica_epoch < 0 {
+            return Err(Failure::Unregistered);
+        }
         request.replica_state = ReplicaState { replica_id: self.node.id, replica_epoch };
+
         for topic in &mut request.topics {
             for partition in &mut topic.partitions {
                 let replica = self.replicas.get(PartitionId::new(topic.topic_id, partition.partition));
@@ -259,6 +276,7 @@ impl Fetcher {
         let committed = self.node.quorum.image();
         let address = self.node.inter_broker_address(&committed, self.id.leader);
         let address = address.ok_or_else(|| Failure::NoListener(config.network.inter_broker_listener.clone()))?;
+
         let client_id = format!("broker-{}-fetcher-{}", self.node.id, self.id.number);
         let mut options = self.node.client_options(Route::InterBroker, client_id, config.replication.socket_timeout);
         // The first batch of a response can exceed `replica.fetch.response.max.bytes`.
@@ -287,14 +305,17 @@ impl Fetcher {
     async fn read(&mut self, response: FetchResponse) -> Vec<Answered> {
         self.failures = 0;
         self.plan.continue_session(response.session_id);
+
         let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
         let sizes = partitions.map(|data| data.records.len());
         let frame_bytes = sizes.clone().sum();
         let mut small_parts = SmallParts::new(frame_bytes, sizes, self.node.config.load().node.log_dirs.len());
+
         if let Some(rate) = self.throttled_rate() {
             let now = self.node.host.clock.monotonic();
             self.replicas.follower_quota.lock().record(self.id, now, rate, frame_bytes);
         }
+
         let mut answers = Vec::new();
         for topic in response.responses {
             answers.extend(topic.partitions.into_iter().filter_map(|data| {
@@ -305,8 +326,12 @@ impl Fetcher {
                 Some(Answered { replica, position, answer, records: records_in(data.records, &mut small_parts) })
             }));
         }
+
         self.add_offset_ranges(&mut answers).await;
-        if let (Some(witness), Some(first), 1..) = (&self.replicas.shared.witness, answers.first(), frame_bytes) {
+        if frame_bytes > 0
+            && let Some(witness) = &self.replicas.shared.witness
+            && let Some(first) = answers.first()
+        {
             witness.measure(first.replica.directory().dir, frame_bytes).await;
             join_all(answers.iter_mut().map(|answered| self.copy_history(answered))).await;
         }
@@ -321,6 +346,7 @@ impl Fetcher {
         if last_fetched_epoch.is_some() || first.base_offset <= offset {
             return;
         }
+
         let end = first.next_offset();
         if let Err(error) =
             truncations::copy_base_snapshot(&self.node, self.id.leader, &answered.replica, leader_epoch, end).await
@@ -343,6 +369,7 @@ impl Fetcher {
         if outside.is_empty() {
             return;
         }
+
         let starts = self.list_offsets(&outside, EARLIEST).await;
         let ends = self.list_offsets(&outside, LATEST).await;
         for answered in outside {
@@ -365,6 +392,7 @@ impl Fetcher {
         });
         let topics = by_topic(partitions, |name, partitions| ListOffsetsTopic { name, partitions });
         let request = ListOffsetsRequest { replica_id: self.node.id, topics, ..Default::default() };
+
         let mut offsets = BTreeMap::new();
         let Some(connection) = &self.connection else { return offsets };
         for topic in connection.call(&request).await.unwrap_or_default().topics {
@@ -415,6 +443,7 @@ fn records_in(records: Records, small_parts: &mut SmallParts) -> Bytes {
 async fn store(node: &Arc<Node>, leader: i32, answers: Vec<Answered>) {
     let Some(first) = answers.first() else { return };
     let acknowledgements = first.replica.directory().acknowledgements;
+
     let mut appended = Vec::new();
     let mut diverged = Vec::new();
     for Answered { replica, position, answer, records } in &answers {
@@ -424,14 +453,19 @@ async fn store(node: &Arc<Node>, leader: i32, answers: Vec<Answered>) {
             None => {}
         }
     }
+
     if !diverged.is_empty() {
         truncations::start(node, leader, diverged);
     }
+
     // After a failed flush, the log discards the records, and the follower fetches them again.
     let _ = acknowledgements.wait(appended).await;
     for answered in answers.iter() {
         answered.replica.log_advanced();
     }
+
+    // The next request reports the log start offset, and the leader then confirms DeleteRecords.
+    // So a crash must no longer bring the deleted records back.
     if let Some(lsn) = answers.iter().filter_map(|answered| answered.replica.take_new_log_start()).max() {
         let _ = acknowledgements.wait_for_journal(lsn).await;
     }

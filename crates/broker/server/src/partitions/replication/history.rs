@@ -35,6 +35,7 @@ async fn find(node: &Node, replica: &LocalReplica, offset: i64) -> Option<Vec<Pr
     let committed = node.quorum.image();
     let partition = committed.image.topics.by_id(replica.id.topic_id)?.partition(replica.id.partition)?;
     let peers = Vec::from_iter(partition.isr.iter().chain(partition.elr.iter()).copied().filter(|id| *id != node.id));
+
     let mut is_lost = true;
     for peer in peers {
         match peer_reads::base_snapshot(node, peer, replica.id, offset).await {

@@ -33,6 +33,7 @@ async fn send(node: &Node, replicas: &Replicas, moves: &[(PartitionId, LeaderMov
         let partitions = moves.iter().map(|&(id, wish)| (id.topic_id, controller::leader_move(id.partition, wish)));
         let topics = by_topic(partitions, |topic_id, partitions| TopicData { topic_id, partitions });
         let request = AlterPartitionRequest { broker_id: node.id, broker_epoch: node.epoch(), topics };
+
         let before = node.quorum.image();
         let answers = node.ask_controller(&request).await.map(answers).unwrap_or_default();
         for (id, wish) in moves {
@@ -75,6 +76,7 @@ async fn confirm_unreachable(
 ) -> Vec<(PartitionId, LeaderMove)> {
     let committed = node.quorum.image();
     let partition = |id: PartitionId| committed.image.topics.by_id(id.topic_id)?.partition(id.partition);
+
     let brokers = moves
         .iter()
         .filter_map(|(id, _)| partition(*id))
@@ -82,12 +84,12 @@ async fn confirm_unreachable(
     let brokers: BTreeSet<i32> = brokers.filter(|id| *id != node.id).collect();
     let probes = join_all(brokers.into_iter().map(async |id| (id, node.reaches_broker(id, PROBE_TIMEOUT).await)));
     let answers = BTreeMap::from_iter(probes.await);
-    let answers = |id: &i32| answers.get(id) == Some(&true);
+    let is_reachable = |id: &i32| answers.get(id) == Some(&true);
+
     moves.retain(|(id, _)| {
-        partition(*id).zip(replicas.get(*id)).is_some_and(|(known, replica)| {
-            let peers = committed.image.cluster.replicas_and_witness(known);
-            !answers(&known.leader) && peers.filter(answers).count() >= replica.peers_needed()
-        })
+        let Some((known, replica)) = partition(*id).zip(replicas.get(*id)) else { return false };
+        let peers = committed.image.cluster.replicas_and_witness(known);
+        !is_reachable(&known.leader) && peers.filter(is_reachable).count() >= replica.peers_needed()
     });
     moves
 }

@@ -61,16 +61,19 @@ impl Role {
             elr: known.elr.iter().copied().filter(|id| image.cluster.is_assigned(known, *id)).collect(),
             incomplete_new_replicas: known.incomplete_new_replicas(),
         };
+
         let settings = Settings {
             min_insync_replicas: usize::try_from(topic.min_insync_replicas).unwrap_or(0),
             replica_lag_time_max_ms: i64::try_from(config.lag_time_max.as_millis()).unwrap_or(i64::MAX),
             slow_ms: i64::try_from(config.slow_delay.as_millis()).unwrap_or(i64::MAX),
         };
+
         // Producers wait for each copy from or to the witness.
         let is_between_brokers = known.leading_broker().is_some() && !broker.node.roles.witness;
         let is_listed = is_between_brokers && topic.follower_throttled_replicas.contains(number, node_id);
         let lane = Lane::of(known, node_id, is_listed && config.follower_throttled_rate.is_some());
         let throttles_followers = is_between_brokers && topic.leader_throttled_replicas.contains(number, node_id);
+
         let tier =
             image.tiers.tiered_pointer(topic_id, number).map(|&TierPointer { start, end, last_epoch, .. }| TierRange {
                 start,
@@ -194,11 +197,13 @@ impl LocalReplica {
         if Arc::ptr_eq(&former, log) {
             return true;
         }
+
         let is_copy = former.is_frozen() && log.acknowledged_end() == former.log_end_offset();
         // A follower starts anew, because its fetches and truncations belong to a log directory.
         if !state.leads || !is_copy || log.lead_followers(state.rules.leader_epoch()).is_err() {
             return false;
         }
+
         log.raise_high_watermark(state.rules.high_watermark());
         state.former_log = Arc::downgrade(&former);
         self.location.store(Location::new(Arc::downgrade(self), log, directory));
@@ -212,16 +217,19 @@ impl LocalReplica {
         if is_new_epoch {
             self.begin_epoch(&mut state, role)?;
         }
+
         state.throttles_followers = role.throttles_followers;
         state.tier = role.tier;
         if let Some(fetcher) = &mut state.fetcher {
             fetcher.assign(&self.shared, role.lane);
         }
+
         let now = self.now(&state);
         state.rules.assign(now, &role.partition, role.settings);
         if is_new_epoch {
             self.log().raise_high_watermark(state.rules.high_watermark());
         }
+
         self.execute(&mut state, &Bytes::new());
         self.wake_requests();
         Ok(())
@@ -230,10 +238,23 @@ impl LocalReplica {
     fn begin_epoch(&self, state: &mut State, role: &Role) -> Result<(), LeadershipError> {
         let PartitionState { leader, leader_epoch, .. } = role.partition;
         let leads = leader == Some(self.shared.node_id);
-        if leads { self.log().lead_followers(leader_epoch) } else { self.log().become_follower(leader_epoch) }?;
-        let id = |leader| FetcherId::of(self.id, leader, self.directory().id, role.fetchers, role.lane);
-        let fetcher = |leader| FetcherLink::new(&self.shared, self.id, id(leader));
-        (state.leads, state.failures, state.fetcher) = (leads, 0, leader.filter(|_| !leads).map(fetcher));
+
+        // The log changes its role first. If it refuses, the replica stays in its former epoch.
+        if leads {
+            self.log().lead_followers(leader_epoch)?;
+        } else {
+            self.log().become_follower(leader_epoch)?;
+        }
+
+        state.leads = leads;
+        state.failures = 0;
+        state.fetcher = match leader {
+            Some(leader) if !leads => {
+                let fetcher = FetcherId::of(self.id, leader, self.directory().id, role.fetchers, role.lane);
+                Some(FetcherLink::new(&self.shared, self.id, fetcher))
+            }
+            _ => None,
+        };
         Ok(())
     }
 
@@ -269,10 +290,11 @@ impl LocalReplica {
         // A truncation on another thread changes the offsets separately.
         let start = log.local_log_start_offset().min(end);
         let flushed = flushed.min(end);
-        let first_epoch = self.shared.witness.as_ref().and_then(|_| log.epochs().first().copied());
+
+        let first_epoch = if self.shared.witness.is_some() { log.epochs().first().copied() } else { None };
         let first_batch = first_epoch.map(|first| FirstBatch { offset: first.start_offset, epoch: first.epoch });
         let latest_epoch = log.latest_epoch();
-        let deleted_epoch = latest_epoch.map_or_else(|| log.last_deleted_epoch(), |_| None);
+        let deleted_epoch = if latest_epoch.is_none() { log.last_deleted_epoch() } else { None };
         let log = LogOffsets { start, end, flushed, latest_epoch, deleted_epoch, first_batch, tier: state.tier };
         Now { uptime_ms: self.shared.clock.uptime_ms(), log }
     }
@@ -362,24 +384,29 @@ impl LocalReplica {
         self.input(|rules, now| {
             // The log calls no watcher when it discards appends after a disk error.
             rules.log_advanced(now);
-            if let Some(write_ms) = &write_ms.get(&self.location.load().directory.id) {
-                rules.disk_measured(now, **write_ms);
+
+            if let Some(&write_ms) = write_ms.get(&self.location.load().directory.id) {
+                rules.disk_measured(now, write_ms);
             }
             rules.tick(now);
+
             let log_start = now.log.visible_start();
             if rules.low_watermark(log_start).is_ok_and(|low| low < Some(log_start)) {
                 // Retention calls no watcher, and the followers must learn the new log start offset.
                 self.log().wake_watchers();
             }
+
             // A full follower withdraws only when it misses records.
             // Otherwise its next fetch would return it to the ISR.
             let is_full_leader = self.location.load().directory.is_full() && rules.check_leader(None).is_ok();
             if is_full_leader || rules.wants_to_withdraw() {
                 self.shared.withdrawals.put(self.id, ());
             }
+
             if self.log().fenced_epoch() == Some(rules.leader_epoch()) {
                 self.shared.fenced_epochs.put(self.id, rules.leader_epoch());
             }
+
             if rules.check_produce() == Err(ErrorCode::NotEnoughReplicas) {
                 // Producers may have waited for a witness in vain.
                 self.changed.notify_waiters();
@@ -432,10 +459,12 @@ impl LocalReplica {
             }
             _ => {}
         }
+
         let now = self.now(&state);
         if let Some(fetcher) = &mut state.fetcher {
             fetcher.answered(position, answer);
         }
+
         let kept_records = state.rules.keeps_records();
         match self.gap_in(records) {
             Some(gap) => state.rules.gap_fetched(now, position, answer, gap),
@@ -448,6 +477,7 @@ impl LocalReplica {
                  If this lasts, start the brokers in the column Elr of `yeoul topics --describe`, and stop the leader's broker"
             );
         }
+
         self.execute(&mut state, records)
     }
 
@@ -520,7 +550,10 @@ impl LocalReplica {
 
     /// See [`Replica::witness_start`].
     pub(crate) fn witness_start(&self, fetch: &FollowerFetch) -> Option<i64> {
-        fetch.position.last_fetched_epoch.is_none().then(|| self.input(|rules, now| rules.witness_start(now, fetch)))?
+        if fetch.position.last_fetched_epoch.is_some() {
+            return None;
+        }
+        self.input(|rules, now| rules.witness_start(now, fetch))
     }
 
     /// Gives the partition to another in-sync replica, because the log has a corrupt range.
@@ -588,6 +621,7 @@ impl LocalReplica {
         is_reached: impl Fn(&Replica) -> Result<bool, ErrorCode>,
     ) -> Result<(), ErrorCode> {
         loop {
+            // Subscribe before the check, so that no change falls between the two.
             let changed = self.changed.notified();
             if self.check(&is_reached)? {
                 return Ok(());

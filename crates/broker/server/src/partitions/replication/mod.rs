@@ -176,8 +176,9 @@ impl Replicas {
 
     /// Ends the replication of a partition. Waiting requests fail.
     pub(crate) fn remove(&self, id: PartitionId) -> Option<Arc<LocalReplica>> {
-        let removed = self.by_id.write().remove(&id);
-        removed.inspect(|replica| replica.retire())
+        let removed = self.by_id.write().remove(&id)?;
+        removed.retire();
+        Some(removed)
     }
 
     /// Ends the replication of all partitions in a log directory.
@@ -215,6 +216,7 @@ pub(crate) fn start(node: &Arc<Node>, replicas: &Arc<Replicas>, directories: &Ar
     if let Some(warning) = node.config().replication.selector.warning() {
         tracing::warn!("{warning}");
     }
+
     let jobs = &node.scheduler;
     jobs.spawn("replication", Phase::Broker, serve_inboxes(Arc::clone(node), Arc::clone(replicas)));
     jobs.periodic("producer-restore", Phase::Broker, |success| {
@@ -264,6 +266,7 @@ async fn tick(node: Arc<Node>, replicas: Arc<Replicas>, directories: Arc<Directo
     let mut outage = None;
     loop {
         tokio::time::sleep(interval).await;
+
         let mean_write_ms = |opened: &OpenDirectory| {
             let times = opened.dir.write_times();
             let (count, sum_ns) = earlier.insert(opened.id, (times.count(), times.sum))?;
@@ -271,10 +274,12 @@ async fn tick(node: Arc<Node>, replicas: Arc<Replicas>, directories: Arc<Directo
             Some((opened.id, (mean_ns / 1_000_000).cast_signed()))
         };
         let write_ms: BTreeMap<Uuid, i64> = directories.online().filter_map(mean_write_ms).collect();
+
         let all = replicas.all();
         if let Some(witness) = &replicas.shared.witness {
             witness.note_partitions(all.len());
         }
+
         // Each log has its own flag, because followers of the metadata log in the same directory must wait for the
         // flush.
         let can_renew_epochs = controller::can_renew_epochs(&node.quorum.image().image);
@@ -284,8 +289,12 @@ async fn tick(node: Arc<Node>, replicas: Arc<Replicas>, directories: Arc<Directo
         for replica in all.iter() {
             replica.tick(&write_ms);
         }
-        if std::mem::replace(&mut outage, witness::outage(&node, &all)) != outage {
-            outage.iter().for_each(|outage| tracing::warn!("{outage}"));
+
+        let former_outage = std::mem::replace(&mut outage, witness::outage(&node, &all));
+        if outage != former_outage
+            && let Some(outage) = &outage
+        {
+            tracing::warn!("{outage}");
         }
         replicas.faults.update(node.id, &all, &directories, node.host.clock.uptime_ms());
         success.record();
@@ -306,6 +315,7 @@ async fn store_high_watermarks(
             success.record();
             continue;
         }
+
         let dirs: Vec<_> = directories.online().map(|opened| Arc::clone(&opened.dir)).collect();
         let mut are_stored = true;
         for dir in dirs {

@@ -42,6 +42,7 @@ async fn propose(node: &Node, replicas: &Replicas, proposals: &[(PartitionId, Pr
     // A replica that replaces another replica in the meantime must not receive its answer.
     let proposers: Vec<_> = proposals.iter().map(|(id, _)| replicas.get(*id)).collect();
     let mut answers = node.ask_controller(&request(node, proposals)).await.map(answers).unwrap_or_default();
+
     let mut are_accepted = true;
     for ((id, proposal), replica) in proposals.iter().zip(proposers) {
         let Some(replica) = replica else { continue };

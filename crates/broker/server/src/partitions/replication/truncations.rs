@@ -92,9 +92,12 @@ async fn run(node: Arc<Node>, leader: i32, mut truncations: TruncationRequests) 
     for (replica, truncation) in &truncations {
         report(&replica.log(), truncation);
     }
+
     let mut retry = RETRY;
     while !truncations.is_empty() {
         let without_snapshot = take_without_base_snapshot(&node, leader, &mut truncations).await;
+
+        // Save first: after an unclean election, this follower can have the last copy of committed records.
         let should_warn = retry.should_warn();
         let is_saved = move |(replica, truncation): &(Arc<LocalReplica>, TruncationRequest)| {
             save(replica, truncation, should_warn)
@@ -103,6 +106,7 @@ async fn run(node: Arc<Node>, leader: i32, mut truncations: TruncationRequests) 
         else {
             return;
         };
+
         truncations = [unsaved, without_snapshot].concat();
         truncate_with_retries(&node, leader, saved).await;
         if !truncations.is_empty() {
@@ -141,6 +145,7 @@ pub(super) async fn copy_base_snapshot(
         Ok(snapshot) if snapshot.is_empty() => return Ok(()),
         snapshot => snapshot?,
     };
+
     let log = replica.log();
     let is_witness = node.is_witness();
     let store =
@@ -160,10 +165,12 @@ fn save(replica: &LocalReplica, truncation: &TruncationRequest, should_warn: boo
     if (offset >= log.high_watermark() && !starts_anew) || !replica.is_in_epoch(leader_epoch) {
         return true;
     }
+
     let partition = log.id();
     let from = log.log_end_offset();
     let dir = replica.directory().dir;
     let saved = if starts_anew { dir.save_before_new_copy(&log) } else { dir.save_before_truncation(&log, offset) };
+
     match &saved {
         Ok(Some(dir)) if starts_anew => {
             tracing::info!(%partition, dir = %dir.display(), "this directory keeps the follower's old log for 7 days");
@@ -186,6 +193,7 @@ fn save(replica: &LocalReplica, truncation: &TruncationRequest, should_warn: boo
 async fn truncate_with_retries(node: &Node, leader: i32, mut truncations: TruncationRequests) {
     let Err(error) = attempt(truncations.clone(), execute).await else { return };
     tracing::warn!(%error, "the follower cannot truncate its logs; retrying every second");
+
     for retries in 0.. {
         for (replica, truncation) in std::mem::take(&mut truncations) {
             let alone = vec![(Arc::clone(&replica), truncation)];
@@ -193,6 +201,7 @@ async fn truncate_with_retries(node: &Node, leader: i32, mut truncations: Trunca
             if let Err(AppendError::Storage(error)) = &result
                 && error.is_damaged_batch()
             {
+                // An electable replica must not discard its log, because it could then lead without records.
                 if replica.is_electable() {
                     replica.withdraw();
                 }
@@ -208,8 +217,11 @@ async fn truncate_with_retries(node: &Node, leader: i32, mut truncations: Trunca
                     );
                 }
             }
-            truncations.extend(result.is_err().then_some((replica, truncation)));
+            if result.is_err() {
+                truncations.push((replica, truncation));
+            }
         }
+
         if truncations.is_empty() {
             return;
         }
@@ -268,17 +280,22 @@ fn execute(truncations: &TruncationRequests) -> Result<(), AppendError> {
     let Some((first, _)) = truncations.first() else { return Ok(()) };
     let directory = first.directory();
     let _truncating = directory.truncating.lock();
+
     let mut shortened = Vec::new();
     let current = truncations.iter().filter(|(replica, truncation)| replica.is_in_epoch(truncation.leader_epoch));
     for (replica, TruncationRequest { offset, leader_epoch, kind }) in current {
         let start =
             if *kind == TruncationKind::Suffix { offset_to_copy_from(replica, *offset)? } else { Some(*offset) };
-        match start.map(|start| replica.log().truncate_fully_and_start_at(start, *leader_epoch)) {
-            None => shortened.push((replica.log(), *offset, *leader_epoch)),
-            Some(Ok(()) | Err(AppendError::Leadership(_))) => {}
-            Some(error) => return error,
+        let Some(start) = start else {
+            shortened.push((replica.log(), *offset, *leader_epoch));
+            continue;
+        };
+        match replica.log().truncate_fully_and_start_at(start, *leader_epoch) {
+            Ok(()) | Err(AppendError::Leadership(_)) => {}
+            Err(error) => return Err(error),
         }
     }
+
     Ok(directory.dir.truncate_logs(&shortened)?)
 }
 
@@ -289,6 +306,7 @@ fn offset_to_copy_from(replica: &LocalReplica, offset: i64) -> Result<Option<i64
     if !log.truncation_loses_keys(offset)? {
         return Ok(None);
     }
+
     // With an empty log, this replica would lose all records if it became the leader.
     if replica.is_electable() {
         tracing::error!(
@@ -298,6 +316,7 @@ fn offset_to_copy_from(replica: &LocalReplica, offset: i64) -> Result<Option<i64
         );
         return Ok(None);
     }
+
     tracing::warn!(partition = %log.id(), offset, "the follower copies its log again, because compaction may have replaced older values with the truncated records");
     Ok(Some(log.local_log_start_offset()))
 }
@@ -310,17 +329,19 @@ pub(crate) fn complete(
     known: &metadata::Partition,
     node_id: i32,
 ) -> Result<(), AppendError> {
-    if log.fence_truncations(known.leader_epoch) {
-        let truncating = directory.truncating.lock();
-        let may_discard = !known.has_committed_records(node_id) && known.brokers_in_sync().next().is_some();
-        // The log remembers the offset of the unfinished truncation, and uses the lower of the two.
-        match log.truncate(i64::MAX, known.leader_epoch) {
-            Err(AppendError::Storage(error)) if error.is_damaged_batch() && may_discard => {
-                drop(truncating);
-                discard(log, directory, known.leader_epoch)?;
-            }
-            truncated => truncated?,
-        }
+    if !log.fence_truncations(known.leader_epoch) {
+        return Ok(());
     }
-    Ok(())
+
+    let truncating = directory.truncating.lock();
+    let may_discard = !known.has_committed_records(node_id) && known.brokers_in_sync().next().is_some();
+    // The log remembers the offset of the unfinished truncation, and uses the lower of the two.
+    match log.truncate(i64::MAX, known.leader_epoch) {
+        Err(AppendError::Storage(error)) if error.is_damaged_batch() && may_discard => {
+            // `discard` takes this lock itself.
+            drop(truncating);
+            discard(log, directory, known.leader_epoch)
+        }
+        truncated => truncated,
+    }
 }

@@ -23,18 +23,18 @@ pub(super) async fn run(node: &Node, replicas: &Replicas) {
             () = withdrawals.filled() => {}
             () = fenced_epochs.filled() => {}
         }
+
         let committed = node.quorum.image();
         let known = |id: PartitionId| committed.image.topics.by_id(id.topic_id)?.partition(id.partition);
         let renewals = Vec::from_iter(fenced_epochs.take().into_iter().filter_map(|(id, fenced)| {
-            Some((
-                id.topic_id,
-                controller::epoch_renewal(id.partition, known(id).filter(|known| known.leader_epoch == fenced)?),
-            ))
+            let partition = known(id).filter(|known| known.leader_epoch == fenced)?;
+            Some((id.topic_id, controller::epoch_renewal(id.partition, partition)))
         }));
         let withdrawal =
             |id: PartitionId| Some((id.topic_id, controller::withdrawal(node.id, id.partition, known(id)?)?));
         // A withdrawal ends the epoch too, and would be outdated after a renewal.
         let withdrawals = Vec::from_iter(withdrawals.take().into_keys().filter_map(withdrawal));
+
         if let partitions @ 1.. = send(node, &withdrawals).await {
             tracing::warn!(
                 partitions,

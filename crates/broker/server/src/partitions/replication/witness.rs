@@ -30,7 +30,10 @@ impl Witness {
         let Ok(Ok(room_bytes)) = tasks::spawn_blocking(move || dir.witness_room_bytes()).await else { return };
         let needed_bytes = self.refused_bytes.load(Ordering::Relaxed).max(bytes as u64);
         let is_full = room_bytes < needed_bytes;
-        if self.refused_bytes.swap(if is_full { needed_bytes } else { 0 }, Ordering::Relaxed) == 0 && is_full {
+
+        let refused_bytes = if is_full { needed_bytes } else { 0 };
+        let was_full = self.refused_bytes.swap(refused_bytes, Ordering::Relaxed) > 0;
+        if is_full && !was_full {
             tracing::error!(
                 "the disk of the witness is full while a broker is away, so acks=all fails with NOT_ENOUGH_REPLICAS. No record is lost. \
                  Start the absent broker, or give the witness more space"
@@ -56,6 +59,7 @@ impl Witness {
 pub(super) fn outage(node: &Node, replicas: &[Arc<LocalReplica>]) -> Option<String> {
     let image = &node.published().image;
     let witness = image.cluster.witness().filter(|id| *id != node.id)?;
+
     // Without a majority, the metadata shows neither absence.
     let session_ms = node.config().values().long(BROKER_SESSION_TIMEOUT_MS);
     if (1..=node.host.clock.uptime_ms() - session_ms).contains(&node.health.contact_ms()) {
@@ -64,6 +68,7 @@ pub(super) fn outage(node: &Node, replicas: &[Arc<LocalReplica>]) -> Option<Stri
              the network of this broker"
         ));
     }
+
     let absent = replicas.iter().find_map(|replica| {
         let known = image
             .topics
@@ -73,9 +78,11 @@ pub(super) fn outage(node: &Node, replicas: &[Arc<LocalReplica>]) -> Option<Stri
         let absent = known.replicas.iter().find(|id| !known.isr.contains(id))?;
         (replica.check(Replica::check_produce) == Err(ErrorCode::NotEnoughReplicas)).then_some(absent)
     })?;
-    let (state, remedy) = match image.cluster.is_active(witness) {
-        true => ("is full or has not caught up", "give the witness more disk space if `yeoul status` shows it as full"),
-        false => ("is away", "start the witness"),
+
+    let (state, remedy) = if image.cluster.is_active(witness) {
+        ("is full or has not caught up", "give the witness more disk space if `yeoul status` shows it as full")
+    } else {
+        ("is away", "start the witness")
     };
     Some(format!(
         "acks=all fails with NOT_ENOUGH_REPLICAS, because broker {absent} is out of sync and witness {witness} {state}. Start \

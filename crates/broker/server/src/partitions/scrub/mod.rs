@@ -72,6 +72,7 @@ impl Scrub {
     ) -> ScrubReport {
         let mut logs = Vec::from_iter(served.all().iter().map(|partition| Arc::clone(&partition.log)));
         logs.retain(|log| selects(&log.id().topic, log.id().partition));
+
         let mut requested = self.requested.lock();
         if action == ScrubAction::Start {
             for log in logs.iter() {
@@ -79,6 +80,7 @@ impl Scrub {
             }
         }
         let unchecked_bytes = logs.iter().filter_map(|log| requested.get(&id_of(log)).copied()).reduce(|a, b| a + b);
+
         let mut findings = self.findings.lock();
         let selected = findings.values_mut().filter(|found| selects(&found.report.topic, found.report.partition));
         let damaged = selected.map(|found| {
@@ -108,13 +110,16 @@ impl Scrub {
     fn found(&self, broker: i32, log: &Log, corrupt_ranges: Vec<Range<i64>>) {
         let mut findings = self.findings.lock();
         if let Some(known) = findings.get_mut(&id_of(log)).filter(|known| !known.report.state.is_whole()) {
-            known.due_ms = if known.report.corrupt_ranges == corrupt_ranges { known.due_ms } else { 0 };
+            if known.report.corrupt_ranges != corrupt_ranges {
+                known.due_ms = 0;
+            }
         } else if !corrupt_ranges.is_empty() && log.id().topic_id != Uuid::METADATA_TOPIC_ID {
             tracing::error!(
                 partition = %log.id(), offsets = %offset_list(&corrupt_ranges), dir = %log.dir().display(),
                 "found damaged records. Reads of these offsets fail until the broker has copied them from another replica. Check the \
                  disk. `yeoul scrub --status` shows the repair"
             );
+
             let topic = log.id().topic.to_string();
             let partition = log.id().partition;
             let state = RepairState::Repairing;

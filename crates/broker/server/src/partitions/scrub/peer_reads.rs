@@ -84,6 +84,7 @@ pub(crate) async fn ask(
         Wanted::FirstCorruptRange => -1,
     };
     let mut response = node.inspect(broker, Kind::Repair, request(id, offset), TIMEOUT).await?;
+
     let decoded = match response.try_get_u8() {
         Ok(BATCHES) => Some(RepairResponse::Batches(response)),
         Ok(LACKS) => response.try_get_i64().ok().map(RepairResponse::LacksBelow),
@@ -97,10 +98,11 @@ pub(crate) async fn ask(
 pub(crate) async fn verify(node: &Node, broker: i32, id: PartitionId, offsets: Range<i64>) -> Result<(), ErrorCode> {
     let Range { start: mut offset, end } = offsets;
     // Callers repeat a failed check, which must not read the whole log again.
-    if matches!(ask(node, broker, id, Wanted::FirstCorruptRange).await?, RepairResponse::DamagedBelow(start) if start < end)
-    {
+    let first_damage = ask(node, broker, id, Wanted::FirstCorruptRange).await?;
+    if matches!(first_damage, RepairResponse::DamagedBelow(start) if start < end) {
         return Err(ErrorCode::KafkaStorageError);
     }
+
     while offset < end {
         let next = match ask(node, broker, id, Wanted::Offset(offset)).await? {
             RepairResponse::Batches(batches) => {
@@ -120,6 +122,7 @@ pub(crate) async fn verify(node: &Node, broker: i32, id: PartitionId, offsets: R
 pub(crate) async fn answer(node: &Node, served: &ServedPartitions, request: Bytes) -> Result<Bytes, ErrorCode> {
     let (partition, offset) = requested(served, request)?;
     let response = |kind: u8, rest: &[u8]| Ok([&[kind], rest].concat().into());
+
     if node.is_witness() {
         if offset < 0 {
             return Err(ErrorCode::ReplicaNotAvailable);
@@ -130,9 +133,14 @@ pub(crate) async fn answer(node: &Node, served: &ServedPartitions, request: Byte
             return response(LACKS, &first_offset.to_be_bytes());
         }
     }
-    let read = move || match (offset < 0).then(|| partition.log.corrupt_ranges().first().cloned()).flatten() {
-        Some(range) => Ok(RepairResponse::DamagedBelow(range.start)),
-        None => RepairResponse::read(&partition.log, offset),
+
+    let read = move || {
+        if offset < 0
+            && let Some(range) = partition.log.corrupt_ranges().first()
+        {
+            return Ok(RepairResponse::DamagedBelow(range.start));
+        }
+        RepairResponse::read(&partition.log, offset)
     };
     match tasks::spawn_blocking(read).await {
         Ok(Ok(RepairResponse::Batches(batches))) => response(BATCHES, &batches),

@@ -64,8 +64,12 @@ impl Scrubber {
         let clock = &self.node.host.clock;
         let known = published.image.topics.by_id(id.topic_id).and_then(|topic| topic.partition(id.partition));
         let known = known.filter(|known| self.keeps_log(id, known) && !finding.report.state.is_whole());
-        let Some(known) = known else { return drop(self.scrub.findings.lock().remove(&id)) };
+        let Some(known) = known else {
+            self.scrub.findings.lock().remove(&id);
+            return;
+        };
         let Some(partition) = self.served.in_any_role(id.topic_id, id.partition) else { return };
+
         let before = finding.report.clone();
         let begin_ms = clock.uptime_ms();
         let log = Arc::clone(&partition.log);
@@ -73,12 +77,14 @@ impl Scrubber {
             Attempt { scrubber: self, id, partition, known, finding: &mut finding, has_changed_log: false, copy: None };
         attempt.run().await;
         let Attempt { partition, has_changed_log, copy, .. } = attempt;
+
         if let Some(replica) = &partition.replica {
             replica.start_anew(copy.clone().and_then(Result::ok));
         }
         if (finding.report.state, &finding.report.obstacle) != (before.state, &before.obstacle) {
             announce(&finding);
         }
+
         finding.due_ms = match finding.report.state {
             _ if has_changed_log => 0,
             state if state.is_whole() => begin_ms + REPORT_MS,
@@ -87,6 +93,7 @@ impl Scrubber {
                 begin_ms + RETRY_MS.max(took_ms + finding.rest.next_ms(RETRY_FACTOR * took_ms))
             }
         };
+
         let is_whole = finding.report.state.is_whole();
         // An operator can have accepted the loss during the attempt.
         if let Some(current) = self.scrub.findings.lock().get_mut(&id).filter(|it| it.accepted == finding.accepted) {
@@ -109,6 +116,7 @@ impl Attempt<'_> {
             (log.corrupt_ranges(), Repair::all(&log))
         };
         let Ok((corrupt_ranges, repairs)) = spawn_blocking(find).await else { return };
+
         let Finding { report, accepted, can_mix, .. } = &mut *self.finding;
         report.obstacle = None;
         *can_mix = false;
@@ -117,9 +125,11 @@ impl Attempt<'_> {
             report.state = if report.lost.is_empty() { RepairState::Repaired } else { RepairState::Accepted };
             return;
         }
+
         report.corrupt_ranges = corrupt_ranges;
         report.lost = Vec::new();
         report.state = RepairState::Repairing;
+
         for repair in repairs {
             let outcome = self.repair(repair).await;
             let report = &mut self.finding.report;
@@ -132,6 +142,7 @@ impl Attempt<'_> {
         while let Some(offset) = repair.wanted() {
             self.ask_replicas(&mut repair, offset).await?;
         }
+
         if !repair.accept_loss(&self.finding.accepted) {
             self.finding.report.lost.extend(repair.lost());
             return Ok(RepairState::Lost);
@@ -147,6 +158,7 @@ impl Attempt<'_> {
             let obstacle = obstacle + if is_backed_up { FROM_BACKUP } else { "" };
             return Err(obstacle + if repair.is_filled() { LAST_RESORT } else { "" });
         }
+
         let dir = Arc::clone(&self.partition.log_dir);
         match spawn_blocking(move || repair.apply(&dir)).await {
             Ok(Ok(Applied::Done(saved))) => {
@@ -172,6 +184,7 @@ impl Attempt<'_> {
         let witness = node.quorum.image().image.cluster.witness().filter(|id| self.known.has_committed_records(*id));
         let mut others = Vec::from_iter(self.known.replicas.iter().copied().chain(witness).filter(|id| *id != node.id));
         others.sort_by_key(|id| !isr.contains(id));
+
         let mut lost_below = i64::MAX;
         let mut silent = None;
         for broker in others {
@@ -184,6 +197,7 @@ impl Attempt<'_> {
                 None => silent = silent.or(Some(broker)),
             }
         }
+
         if let Some(witness) = witness.filter(|id| silent == Some(*id)) {
             return Err(format!(
                 "Witness {witness} may have the last copy, but it does not send it. Start it. If its disk is lost, start it with \
@@ -196,6 +210,7 @@ impl Attempt<'_> {
                  it from the replicas with `yeoul reassign-partitions`"
             ));
         }
+
         if !node.is_witness() && !repair.wants_only_epoch() {
             lost_below = lost_below.min(self.ask_store(repair, offset).await?);
         }
@@ -226,6 +241,7 @@ impl Attempt<'_> {
         if self.scrubber.node.is_witness() {
             return Err("The witness cannot repair this much damage. Start all brokers".to_owned());
         }
+
         let metadata::Partition { leader, isr, .. } = self.known;
         let own = self.scrubber.node.id;
         let needs = |what: &str| Err(format!("The replica must copy its whole log again, and needs {what}"));
@@ -239,17 +255,11 @@ impl Attempt<'_> {
                 "more in-sync replicas than min.insync.replicas. Start all brokers, add a replica, or lower that setting",
             );
         }
+
         let log = &self.partition.log;
         for source in sources {
-            if peer_reads::verify(
-                &self.scrubber.node,
-                source,
-                self.id,
-                log.local_log_start_offset()..log.high_watermark(),
-            )
-            .await
-            .is_ok()
-            {
+            let offsets = log.local_log_start_offset()..log.high_watermark();
+            if peer_reads::verify(&self.scrubber.node, source, self.id, offsets).await.is_ok() {
                 if let Some(replica) = &self.partition.replica {
                     replica.hand_over(source);
                 }

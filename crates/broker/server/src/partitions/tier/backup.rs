@@ -97,13 +97,17 @@ pub(crate) async fn run(node: Arc<Node>, tier: Arc<Tier>, success: LastSuccess) 
     let mut stored = None::<Image>;
     let mut compared_at = Instant::now();
     let mut renewed_ms = node.host.clock.uptime_ms();
+
     while let Ok(seen) = published.wait_for(|committed| has_work(&committed.image)).await {
         // A restore brings deleted records back until the store has their partition's new start.
         let interval = Duration::from_millis(node.config().tier.backup_interval_ms) / 2;
+
         let compares_all = compared_at.elapsed() >= interval;
-        compared_at = if compares_all { Instant::now() } else { compared_at };
-        if stored.as_ref().is_none_or(|old| backup::is_urgent(old, &seen.image) || (compares_all && *old != seen.image))
-        {
+        if compares_all {
+            compared_at = Instant::now();
+        }
+        let is_outdated = |old: &Image| backup::is_urgent(old, &seen.image) || (compares_all && *old != seen.image);
+        if stored.as_ref().is_none_or(is_outdated) {
             stored = store_metadata(&node, &tier).await.ok().map(|()| seen.image.clone());
         }
         success.record_if(stored.is_some());
@@ -118,7 +122,9 @@ pub(crate) async fn run(node: Arc<Node>, tier: Arc<Tier>, success: LastSuccess) 
 
         sleep(PAUSE.min(interval)).await;
         // Another caretaker can replace or delete the backups.
-        stored = stored.filter(|_| has_work(&node.published().image));
+        if stored.is_some() && !has_work(&node.published().image) {
+            stored = None;
+        }
     }
 }
 
@@ -133,15 +139,20 @@ pub(crate) async fn checked_folder(node: &Node, tier: &Tier) -> Result<Option<Fo
 
 /// Does nothing without tiered topics. Reports its error.
 pub(crate) async fn store_metadata(node: &Node, tier: &Tier) -> Result<(), StoreError> {
-    let Some(_) = checked_folder(node, tier).await? else { return Ok(()) };
+    if checked_folder(node, tier).await?.is_none() {
+        return Ok(());
+    }
+
     let committed = node.published();
     let Some(folder) = folder(node, &committed.image) else { return Ok(()) };
+
     let name = BackupName { subject: Subject::Metadata, epoch: committed.epoch, offset: committed.offset };
     let last_batch_ms = node.last_batch_ms(committed.offset).unwrap_or(-1);
     let encode = || {
         backup::of_image(&committed.image, &node.config(), node.host.clock.now_ms())
             .map(|it| seal(&TierMetadata { last_batch_ms, ..it }))
     };
+
     let stored = async {
         let sealed = long_work::run_blocking(encode).map_err(|error| StoreError::Failed(error.to_string()))?;
         node.tier_store()?.put(&folder.key(name), sealed).await
@@ -166,6 +177,7 @@ pub(crate) async fn bar_if_behind(node: &Node) -> Result<(), StoreError> {
     if !is_answered && !is_decided().await {
         return Err(StoreError::Failed("the backup waits for the controller. Check `yeoul status`".into()));
     }
+
     if node.published().image.tiers.id() != Some(tier_id) {
         tracing::warn!(
             backup = folder.as_str(),

@@ -102,8 +102,11 @@ impl Leader {
         manifest: &TierManifest,
         new: &TierObject,
     ) -> Result<(), TierError> {
-        let last = manifest.objects.last().filter(|last| last.end_offset == new.base_offset);
-        let Some(last) = last.filter(|_| log.may_be_compacted()) else { return Ok(()) };
+        let Some(last) = manifest.objects.last() else { return Ok(()) };
+        if last.end_offset != new.base_offset || !log.may_be_compacted() {
+            return Ok(());
+        }
+
         let gap = TierError::Gap(new.base_offset);
         let previous = match self.tier.index(&self.node, &self.folder, last).await {
             Err(TierError::Damaged { .. }) => return Err(gap),
@@ -113,6 +116,7 @@ impl Leader {
         if spanning.is_empty() {
             return Ok(());
         }
+
         let index = self.tier.index(&self.node, &self.folder, new).await?;
         let producers = producer_snapshot::decode(&index.producers).unwrap_or_default();
         let open_since = |id| producers.iter().find(|it| it.producer_id == id).map(|it| it.current_txn_first_offset);
@@ -136,7 +140,10 @@ impl Copier<'_> {
         if step != Some(Step::FullCopy) {
             self.paused_cleaner = None;
         }
-        step.filter(|_| !self.paused_cleaner.as_ref().is_some_and(|it| it.awaits_point(leader)))
+        if self.paused_cleaner.as_ref().is_some_and(|it| it.awaits_point(leader)) {
+            return None;
+        }
+        step
     }
 
     pub(super) async fn copy(&mut self, pointer: &TierPointer, led: &Partition, step: Step) -> Result<(), TierError> {
@@ -149,6 +156,7 @@ impl Copier<'_> {
             Step::Append(limit) => self.append(pointer, led, limit).await,
             Step::FullCopy => self.copy_fully(pointer, &led.log).await,
         };
+
         let Err(TierError::Gap(offset)) = result else { return result };
         self.leader.note_gap(offset);
         self.schedule.note_failure();

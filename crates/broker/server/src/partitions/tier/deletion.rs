@@ -25,11 +25,13 @@ pub(crate) async fn run(node: Arc<Node>, tier: Arc<Tier>) {
         // The writes that also wait for the ownership must end before the listing. The sweep reports any error.
         let _ = async { node.tier_store()?.await_ownership().await }.await;
         tokio::time::sleep(CHECK_INTERVAL).await;
+
         let deletions = controller::expired_copies(&seen.image, node.host.clock.now_ms());
         if !deletions.is_empty() {
             // The next round repeats a failed commit.
             let _ = node.commit_tier(CommitTierRequest { deletions, ..Default::default() }).await;
         }
+
         for deletion in Vec::from_iter(controller::due_tier_deletions(&seen.image, node.host.clock.now_ms())) {
             match sweep(&node, &seen.image.tiers, &deletion).await {
                 // After a failed commit, the deletion is still due.
@@ -38,11 +40,8 @@ pub(crate) async fn run(node: Arc<Node>, tier: Arc<Tier>) {
                 }
                 Ok(false) => break,
                 Err(error) => {
-                    tier.report(
-                        &node,
-                        &Folder::new(&node.cluster_id, deletion.topic_id, deletion.generation, 0),
-                        &error.into(),
-                    );
+                    let folder = Folder::new(&node.cluster_id, deletion.topic_id, deletion.generation, 0);
+                    tier.report(&node, &folder, &error.into());
                     RETRY.wait().await;
                 }
             }
@@ -62,9 +61,12 @@ pub(super) async fn sweep(node: &Node, seen: &Tiers, deletion: &TierDeletionReco
             return Ok(false);
         }
     }
-    match seen.id().filter(|_| may_delete_backups(seen)) {
-        Some(id) => delete_if(node, &::tier::backup::prefix(&node.cluster_id, id), may_delete_backups).await,
-        None => Ok(true),
+
+    match seen.id() {
+        Some(id) if may_delete_backups(seen) => {
+            delete_if(node, &::tier::backup::prefix(&node.cluster_id, id), may_delete_backups).await
+        }
+        _ => Ok(true),
     }
 }
 

@@ -148,9 +148,11 @@ impl<M: Message + Send + Sync + 'static> SharedCache<String, M> {
         if let Some(download) = entries.get(&key) {
             return Ok(download.clone());
         }
+
         let (sender, download) = watch::channel(None);
         entries.begin(key.clone(), download.clone(), 0);
         self.expire_later(node);
+
         let cache = Arc::clone(self);
         let clock = Arc::clone(&node.host.clock);
         let bytes_max = node.memory.tier_bytes / 4;
@@ -160,6 +162,7 @@ impl<M: Message + Send + Sync + 'static> SharedCache<String, M> {
             let bytes = file.as_ref().map_or(0, Bytes::len) * DECODED_FACTOR;
             let damaged = |error| TierError::Damaged { key: key.clone(), error };
             let result = file.map_err(TierError::from).and_then(|file| unseal(file).map(Arc::new).map_err(damaged));
+
             let uptime_ms = clock.uptime_ms();
             let mut entries = cache.entries.lock();
             entries.remove(&key);
@@ -232,6 +235,7 @@ impl Downloads {
         if let Some(download) = known {
             return completed(download).await;
         }
+
         let turn = self.turn.lock().await;
         let mut source = Some(source);
         loop {
@@ -256,12 +260,17 @@ impl Downloads {
         if let Some(download) = entries.get(&key) {
             return Some(download.clone());
         }
+
         let fits = self.charge(node, 0).is_zero() && entries.make_room(bytes, node.memory.tier_bytes, need, uptime_ms);
-        let source = source.take_if(|_| fits)?;
+        if !fits {
+            return None;
+        }
+        let source = source.take()?;
         self.charge(node, source.stored_bytes());
         let (sender, download) = watch::channel(None);
         entries.begin(key.clone(), download.clone(), bytes);
         self.chunks.expire_later(node);
+
         let cache = Arc::clone(&self.chunks);
         let shared = Arc::clone(node);
         node.scheduler.spawn("tier-download", Phase::Broker, async move {

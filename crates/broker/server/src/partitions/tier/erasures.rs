@@ -109,6 +109,7 @@ pub(crate) async fn run(node: Arc<Node>, tier: Arc<Tier>) {
             // The next round repeats a lost confirmation.
             let _ = node.confirm_erasure(report).await;
         }
+
         let rewritten = due(&seen.image).filter(|(_, partitions)| partitions.is_empty());
         let rewritten = Vec::from_iter(rewritten.map(|(request, _)| &**request));
         if !rewritten.is_empty() && seen.image.cluster.tier_caretaker() == Some(node.id) {
@@ -134,14 +135,14 @@ fn exchange_with_leaders(tier: &Tier, image: &Image) -> Vec<ConfirmErasureReques
     let mut blocked = Vec::new();
     for (request, partitions) in due(image) {
         let mut report = report_for(&[request]);
-        for (number, leader) in
-            partitions.iter().filter_map(|it| Some((*it, leaders.get(&PartitionId::new(request.topic_id, *it))?)))
-        {
+        for &number in partitions {
+            let Some(leader) = leaders.get(&PartitionId::new(request.topic_id, number)) else { continue };
             let mut progress = leader.lock();
             if progress.erasures.done.contains(&request.erasure_id) {
                 report.tier_partitions.push(number);
                 continue;
             }
+
             if progress.erasures.due.iter().all(|known| known.erasure_id != request.erasure_id) {
                 progress.erasures.due.push(Arc::clone(request));
             }
@@ -151,8 +152,11 @@ fn exchange_with_leaders(tier: &Tier, image: &Image) -> Vec<ConfirmErasureReques
                 blocked.push(leader);
             }
         }
-        reports.extend(Some(report).filter(|it| !(it.tier_partitions.is_empty() && it.obstacle.is_empty())));
+        if !report.tier_partitions.is_empty() || !report.obstacle.is_empty() {
+            reports.push(report);
+        }
     }
+
     for leader in blocked {
         leader.lock().erasures.obstacle = None;
     }
@@ -165,6 +169,7 @@ async fn confirm_tier(node: &Node, tier: &Tier, seen: &CommittedImage, requests:
         Ok(Some(keeps_versions)) => ConfirmErasureRequest { keeps_versions, ..report_for(requests) },
         Err(error) => ConfirmErasureRequest { obstacle: error.to_string(), ..report_for(requests) },
     };
+
     for ids in report.erasure_ids.chunks(ConfirmErasureRequest::ERASURES_AT_ONCE) {
         if node.confirm_erasure(ConfirmErasureRequest { erasure_ids: ids.to_vec(), ..report.clone() }).await.is_err() {
             return RETRY.wait().await;
@@ -189,6 +194,7 @@ async fn finish(
             return Ok(None);
         }
     }
+
     // The store can still complete a write that has timed out. A restore then needs the erasure.
     backup::store_metadata(node, tier).await?;
     node.tier_store()?.keeps_versions().await.map(Some)

@@ -73,6 +73,7 @@ impl Heartbeats<'_> {
             if let Some(error) = result.err().filter(is_new) {
                 tracing::error!("tiered storage has failed: {error}");
             }
+
             let woken = timeout(pause, published.wait_for(|it| it.image.tiers.store_id() != recorded)).await;
             if matches!(woken, Ok(Err(_))) {
                 // The node stops, and drops this task.
@@ -84,13 +85,19 @@ impl Heartbeats<'_> {
     /// A later round repeats what the controller has not answered.
     async fn round(&mut self) -> Result<(), StoreError> {
         let image = &self.node.published().image;
-        let Some(registered) = self.registered().filter(|_| !image.tiers.is_barred()) else {
+        let registered = self.registered();
+        if image.tiers.is_barred() {
             self.watch = new_watch(self.node);
-            return if image.tiers.is_barred() { Err(StoreError::Barred) } else { Ok(()) };
+            return Err(StoreError::Barred);
+        }
+        let Some(registered) = registered else {
+            self.watch = new_watch(self.node);
+            return Ok(());
         };
         if image.tiers.store_id().is_none() {
             return self.identify().await;
         }
+
         let found = self.store.heartbeat(self.store_id).await?;
         let predecessors = self.store.predecessors(self.store_id).await?;
         if predecessors.contains(&self.node.tier_store.incarnation_id) {
@@ -98,6 +105,7 @@ impl Heartbeats<'_> {
             self.record(true).await;
             return Ok(());
         }
+
         match self.watch.note_read(&found, &registered, self.node.host.clock.uptime_ms()) {
             Action::Wait => self.success.record_if(owner::permits(&found, self.node.tier_store.incarnation_id)),
             Action::Bar => self.record(true).await,
@@ -142,6 +150,7 @@ impl Heartbeats<'_> {
         if !is_current || image.tiers.store_id().is_some() || image.cluster.tier_caretaker() != Some(node.id) {
             return Ok(());
         }
+
         let key = identity_key(&node.cluster_id, self.store_id);
         match self.store.unchecked.get(&key).await {
             Err(StoreError::NotFound(_)) => {
@@ -155,6 +164,7 @@ impl Heartbeats<'_> {
             }
             found => _ = found?,
         }
+
         self.record(false).await;
         Ok(())
     }

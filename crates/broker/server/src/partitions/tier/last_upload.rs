@@ -139,6 +139,7 @@ async fn upload(node: &Node, tier: &Tier) -> Result<(), TierError> {
             sleep(CHECK_INTERVAL).await;
         }
     }
+
     // The caretaker can have stopped before the last commits of this broker.
     backup::store_metadata(node, tier).await?;
     tier.schema_barrier.wait(node).await

@@ -80,6 +80,7 @@ impl Term {
         let request = CommitTierRequest { topic_id, partition, generation, leader_epoch, ..Default::default() };
         node.commit_tier(CommitTierRequest { previous_manifest: previous.into(), pointer: pointer.clone(), ..request })
             .await?;
+
         let is_new =
             |now: &TierPointer| now.start >= pointer.start && (pointer.manifest.is_empty() || now.manifest != previous);
         let is_applied =
@@ -128,6 +129,7 @@ async fn follow_terms(node: Arc<Node>, tier: Arc<Tier>, served: Arc<ServedPartit
         for (id, term) in terms {
             tasks.entry(id).or_insert_with(|| (term, Leader::spawn(&node, &tier, &served, term)));
         }
+
         permits = resize(&tier.leaders.operations, permits, node.config().tier.uploads_max);
         if published.get().image.tiers.topics().next().is_some() {
             sleep(SEARCH_PAUSE).await;
@@ -168,6 +170,7 @@ impl Leader {
         let served = Arc::clone(served);
         let (running, ended) = oneshot::channel();
         let has_work = Arc::clone(&progress.lock().has_work);
+
         let leader = Leader {
             node: Arc::clone(node),
             tier,
@@ -181,6 +184,7 @@ impl Leader {
             progress,
             has_work,
         };
+
         node.scheduler.spawn("tier-leader", Phase::Broker, async move {
             tokio::select! {
                 biased;
@@ -227,11 +231,10 @@ impl Leader {
     /// Unlike the published pointer, it is never older than the local start.
     pub(super) fn pointer(&self) -> Option<TierPointer> {
         let image = &self.node.quorum.image().image;
-        image
-            .tiers
-            .pointer(self.term.id.topic_id, self.term.id.partition)
-            .filter(|_| self.term.is_current(image))
-            .cloned()
+        if !self.term.is_current(image) {
+            return None;
+        }
+        image.tiers.pointer(self.term.id.topic_id, self.term.id.partition).cloned()
     }
 
     pub(super) fn settings(&self, partition: &Partition) -> TopicConfig {

@@ -31,6 +31,7 @@ impl Partition {
             }
             error.code()
         })?;
+
         let Some(tier) = self.tier() else { return Ok(local) };
         let start = tier.pointer.start;
         let end = tier.pointer.end;
@@ -41,6 +42,7 @@ impl Partition {
             OffsetSpec::EarliestPendingUpload => end,
             _ => return Ok(local),
         };
+
         // Clients accept an unknown epoch, so the log start offset needs no manifest.
         let known = self.log.epochs().into_iter().rfind(|known| known.start_offset <= offset);
         let last_epoch = Some(tier.pointer.last_epoch).filter(|last| *last == 0 || offset == end - 1);
@@ -53,6 +55,7 @@ impl Partition {
         let local = self.log.end_offset_for_epoch(epoch);
         let Some(tier) = self.tier() else { return Ok(local) };
         let TierPointer { start, end, last_epoch, .. } = tier.pointer;
+
         let first = self.log.epochs().first().map(|first| (first.epoch, first.start_offset));
         let (first_epoch, first_offset) = first.unwrap_or((last_epoch.saturating_add(1), end));
         match start..first_offset.min(end) {
@@ -108,6 +111,7 @@ impl TierReader<'_> {
             (Some(tier), OffsetSpec::MaxTimestamp) => (tier, None),
             _ => return Ok(local),
         };
+
         let offsets = tier.pointer.start..partition.log.local_log_start_offset();
         // Another replica can have the records between the tier and this log.
         if partition.tier().is_some_and(|newest| newest.pointer.end < offsets.end) {
@@ -117,6 +121,7 @@ impl TierReader<'_> {
         if from_ms.is_some() && local.is_some_and(|local| local.offset < offsets.start) {
             return Err(ErrorCode::OffsetNotAvailable);
         }
+
         let search = TimeSearch { from_ms, offsets, found: local.map(|it| (it.timestamp, it.offset, it.leader_epoch)) };
         let found = self.with_newest_pointer(partition, || self.search_objects(partition, search.clone())).await?.found;
         Ok(found.map(|(timestamp, offset, leader_epoch)| TimestampOffset { timestamp, offset, leader_epoch }))
@@ -128,6 +133,7 @@ impl TierReader<'_> {
         let Some(tier) = tier else { return Ok(search) };
         let _permit = self.tier.searches.0.acquire().await;
         let manifest = self.tier.manifest(self.node, &tier.folder, &tier.pointer.manifest).await?;
+
         let mut objects = Vec::from_iter(&manifest.objects);
         objects.sort_by_key(|object| search.rank(object.max_timestamp, object.base_offset));
         for object in objects {

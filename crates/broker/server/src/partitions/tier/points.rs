@@ -134,12 +134,14 @@ impl LedCut {
 
     /// Asks for a tail backup as soon as the records are committed.
     /// The log of a coordinator has no copy, so its commit is enough.
-    pub(crate) fn check(&mut self, image: &Image, served: &ServedPartitions, tier: &Tier) -> CutState {
+    pub(crate) fn advance(&mut self, image: &Image, served: &ServedPartitions, tier: &Tier) -> CutState {
         let Some(led) = served.get(self.cut.topic_id, self.cut.partition) else { return CutState::Lost };
-        let state = match led.log.high_watermark() >= self.cut.end_offset {
-            false => CutState::Waiting,
-            true if image.tiers.generation(led.topic_id).is_none() => CutState::Stored,
-            true => self.check_copy(tier),
+        let state = if led.log.high_watermark() < self.cut.end_offset {
+            CutState::Waiting
+        } else if image.tiers.generation(led.topic_id).is_none() {
+            CutState::Stored
+        } else {
+            self.check_copy(tier)
         };
 
         // This comes last. After a truncation, other records can have reached the same offsets.

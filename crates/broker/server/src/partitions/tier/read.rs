@@ -97,9 +97,10 @@ impl TierReader<'_> {
             // So a pointer from after the read covers all that the read has missed.
             let mut local = partition.read(request);
             let Some(tier) = partition.tier() else { return local };
-            for read in local.iter_mut() {
+            if let Ok(read) = &mut local {
                 read.slice.log_start_offset = tier.pointer.start;
             }
+
             let offset = request.offset;
             let log = &partition.log;
             match local {
@@ -116,6 +117,7 @@ impl TierReader<'_> {
                 }
                 local => return local,
             }
+
             let mut read = without_records(log, &tier.pointer, request.up_to);
             if offset >= read.slice.readable_end || (request.max_bytes == 0 && !request.min_one_batch) {
                 return Ok(read);
@@ -132,11 +134,11 @@ impl TierReader<'_> {
         let (batches, next_offset) = take_batches(log, chunk, request, read.slice.readable_end)?;
         if !batches.is_empty() {
             read.slice.data = SliceData::Memory(batches);
-            let overlapping = || aborted_in(&chunk.aborted, request.offset..next_offset).map(aborted_transaction);
             if let Some(aborted) = &mut read.aborted {
-                aborted.extend(overlapping());
+                aborted.extend(aborted_in(&chunk.aborted, request.offset..next_offset).map(aborted_transaction));
             }
         }
+
         let downloads = &self.tier.downloads;
         downloads.note_read(self.node, chunk);
         let ahead = if next_offset < chunk.end_offset() { 0 } else { downloads.note_finished(self.node, chunk) };
@@ -157,13 +159,19 @@ impl TierReader<'_> {
     fn request(self, partition: &Arc<Partition>, offset: i64) -> Option<Arc<Wait>> {
         let key = (partition.tier()?.folder.clone(), offset);
         let mut awaited = self.tier.awaited.lock();
-        if awaited.contains_key(&key) || awaited.len() >= AWAITED_MAX {
-            return awaited.get(&key).inspect(|wait| wait.is_repeated.store(true, Ordering::Relaxed)).cloned();
+        if let Some(wait) = awaited.get(&key) {
+            wait.is_repeated.store(true, Ordering::Relaxed);
+            return Some(Arc::clone(wait));
         }
+        if awaited.len() >= AWAITED_MAX {
+            return None;
+        }
+
         let (failed, has_failed) = watch::channel(false);
         let wait = Arc::new(Wait { has_failed, is_repeated: true.into() });
         awaited.insert(key.clone(), Arc::clone(&wait));
         let abandoned = Arc::clone(&wait).abandoned();
+
         let node = Arc::clone(self.node);
         let tier = Arc::clone(self.tier);
         let partition = Arc::clone(partition);
@@ -198,6 +206,7 @@ impl TierReader<'_> {
                 Err(TierError::Stopping) => return Err(ErrorCode::NotLeaderOrFollower),
                 Err(error) => error,
             };
+
             let is_confirmed =
                 !error.is_mismatch() || (manifest() == before && self.node.catches_up(CATCH_UP_TIMEOUT).await);
             if error.is_mismatch() && manifest() != before {
@@ -220,14 +229,21 @@ impl TierReader<'_> {
 
     /// Loads chunks if the cache has room. The reader that needs them reports a failure.
     pub(super) fn prefetch(self, partition: &Arc<Partition>, offset: i64, count: usize) {
-        let permit = Arc::clone(&self.tier.prefetches.0).try_acquire_owned();
-        let Some(permit) = permit.ok().filter(|_| offset < partition.log.local_log_start_offset()) else { return };
+        let Ok(permit) = Arc::clone(&self.tier.prefetches.0).try_acquire_owned() else { return };
+        if offset >= partition.log.local_log_start_offset() {
+            return;
+        }
+
         let node = Arc::clone(self.node);
         let tier = Arc::clone(self.tier);
         let partition = Arc::clone(partition);
         self.node.scheduler.spawn("tier-read", Phase::Broker, async move {
             let sources = TierReader { node: &node, tier: &tier }.locate(&partition, offset, count).await;
-            let _ = sources.into_iter().flatten().all(|source| tier.downloads.prefetch(&node, source));
+            for source in sources.into_iter().flatten() {
+                if !tier.downloads.prefetch(&node, source) {
+                    break;
+                }
+            }
             drop(permit);
         });
     }
@@ -239,12 +255,16 @@ impl TierReader<'_> {
         let mut sources = Vec::new();
         let manifest = self.tier.manifest(self.node, folder, &tier.pointer.manifest).await?;
         let local_start = partition.log.local_log_start_offset().max(offset + 1);
+
         let mut objects = objects_from(&manifest, offset);
         objects = &objects[..objects.partition_point(|object| object.base_offset < local_start)];
         if objects.first().is_some_and(|first| first.base_offset > offset) {
             return Ok(sources);
         }
-        while let Some(next) = objects.first().filter(|_| sources.len() < count) {
+
+        while sources.len() < count
+            && let Some(next) = objects.first()
+        {
             // Small objects would otherwise cost a round trip each.
             let together = (count - sources.len()).div_ceil(1 + next.bytes as usize / CHUNK_BYTES).min(objects.len());
             let indexes = Vec::from_iter(objects[..together].iter().map(|it| self.tier.index(self.node, folder, it)));
@@ -291,6 +311,7 @@ fn take_batches(log: &Log, chunk: &Chunk, request: ReadRequest, limit: i64) -> R
         bytes += batch.len();
         next_offset = header.next_offset();
     }
+
     if bytes < chunk.batches.len() / SLICE_OVERHEAD_MAX {
         for batch in batches.iter_mut() {
             *batch = Bytes::copy_from_slice(batch);

@@ -25,6 +25,7 @@ pub(crate) async fn delete_below(node: &Node, partition: &Partition, offset: i64
     {
         return Ok(());
     }
+
     // Read the log first, because any pointer lets local retention move its start.
     let local_start = partition.log.local_log_start_offset();
     let committed = node.quorum.image().image.tiers.pointer(id.topic_id, id.partition).map(|pointer| pointer.start);
@@ -62,20 +63,24 @@ impl Leader {
         if self.term.is_backup {
             return self.examine_backup(&partition.log).await;
         }
+
         let local_start = partition.log.local_log_start_offset();
         if self.pointer().is_none() {
             self.raise_start(local_start).await?;
         }
         let Some(pointer) = self.pointer() else { return Ok(()) };
+
         let has_current_settings = self.node.settings_lease()();
         let settings = self.settings(&partition);
         let now_ms = self.node.host.clock.now_ms();
         let untiered = self.survey(Arc::clone(&partition.log), pointer.end).await?;
         let lag = Limits { ms: settings.tier.copy_lag_ms, bytes: settings.tier.copy_lag_bytes };
+
         let uploadable = self.uploadable(&untiered, &partition.log, &pointer, now_ms);
         let due = if settings.tier.is_copy_disabled { &[] } else { uploadable.due_for_upload(lag, now_ms) };
         self.progress.lock().set_waiting(due, now_ms);
         self.has_work.notify_one();
+
         let retention = Limits { ms: settings.retention_ms, bytes: settings.retention_bytes };
         if settings.cleanup_policy.delete
             && has_current_settings
@@ -134,6 +139,7 @@ impl Leader {
         if without_store.is_some() || !untiered.may_expire(pointer, *oldest, retention, now_ms) {
             return Ok(without_store);
         }
+
         // The download continues after the timeout, so a later round finds the manifest in the cache.
         let manifest =
             match timeout(self.pause(0), self.tier.manifest(&self.node, &self.folder, &pointer.manifest)).await {

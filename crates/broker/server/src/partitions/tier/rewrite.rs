@@ -47,13 +47,17 @@ impl Copier<'_> {
         let (requests, begin_ms) = (progress.lock().erasures.due.clone(), node.host.clock.uptime_ms());
         let outcome = self.rewrite_folder(&Arc::new(records_of(term.id, requests.iter()))).await;
         let error = OptionFuture::from(outcome.err().map(|error| self.leader.cause_of(error))).await;
-        for error in error.iter().filter(|error| !error.is_brief()) {
+        if let Some(error) = &error
+            && !error.is_brief()
+        {
             tier.report(node, folder, error);
         }
         let obstacle = error.map(|error| error.to_string());
+
         let work = &mut progress.lock().erasures;
         let uptime_ms = node.host.clock.uptime_ms();
         if obstacle.is_none() {
+            // Erasures that have arrived during the rewrite follow these in `due`, and stay there.
             work.done = work.due.drain(..requests.len()).map(|request| request.erasure_id).collect();
             self.schedule.note_erasure(node.config().tier.task_interval_ms.cast_signed(), uptime_ms);
             work.retry_ms = 0;
@@ -83,6 +87,7 @@ impl Copier<'_> {
         self.delete_all_garbage().await?;
         self.clean_tail_backups.clear();
         leader.rewrite_tail_backups(erased, &mut CleanTailBackups::new()).await?;
+
         // A sweep can adopt a manifest with further objects.
         loop {
             let manifest = self.manifest(&leader.pointer().ok_or(ExportError::Changed)?).await?;
@@ -147,12 +152,14 @@ impl Leader {
         let write = self.begin_write();
         let mut builder = ObjectBuilder::new(name);
         let erased = Arc::new(write.erased());
+
         let mut upload = store.upload(&self.folder.log_key(builder.object())).await?;
         for chunk in &index.chunks {
             let (batches, _) = self.filtered_chunk(old, chunk, &erased).await?;
             builder.push(&batches).map_err(damage_in(&self.folder.log_key(old)))?;
             upload.write(batches).await?;
         }
+
         store.finish(upload).await?;
         let (copy, chunks) = builder.finish(old.end_offset);
         store.put(&self.folder.index_key(&copy), seal_twice(&TierIndex { chunks, ..TierIndex::clone(&index) })).await?;
@@ -196,11 +203,13 @@ impl Leader {
         clean.retain(|key, bytes| sizes.get(key) == Some(&*bytes));
         let mut keys = ::tier::erasure::affected_tail_backups(sizes.keys().cloned().collect(), erased);
         keys.retain(|key| !clean.contains_key(key));
+
         for key in keys {
             if TailBackupName::parse(&key).is_none() {
                 store.delete(&[key]).await?;
                 continue;
             }
+
             let write = self.begin_write();
             let tail_backup: TierTailBackup = match store.get(&key).await.map(unseal) {
                 Err(StoreError::NotFound(_)) => continue,

@@ -98,6 +98,7 @@ impl Tier {
         if node.stopping.get() || is_reported {
             return;
         }
+
         let uptime_ms = node.host.clock.uptime_ms();
         let mut last = self.last_error.lock();
         if last.as_ref().is_none_or(|(_, logged_ms)| uptime_ms - logged_ms >= LOG_PAUSE_MS) {

@@ -87,6 +87,7 @@ impl TailBackupWriter<'_> {
         let committed = partition.log.high_watermark();
         let is_backup = self.leader.term.is_backup;
         let is_paused = !is_backup && self.leader.settings(&partition).tier.is_copy_disabled;
+
         if is_paused {
             self.end = None;
         } else if self.awaits_upload(log, committed) {
@@ -98,12 +99,14 @@ impl TailBackupWriter<'_> {
             self.note_limits(&partition, stored_end);
             stored?;
         }
+
         if committed < self.leader.inherited_end(log) {
             return Ok(false);
         }
         if !is_paused && self.skipped_end <= self.tier_end() {
             self.leader.progress.lock().coverage = Some((self.leader.term, Coverage { end_offset: committed, at_ms }));
         }
+
         // The rounds of a shutdown follow each other too fast for the schedule of the deletions.
         if pass == Pass::None {
             return self.delete_garbage().await.map(|()| true);
@@ -114,6 +117,7 @@ impl TailBackupWriter<'_> {
         if is_backup {
             self.leader.follow_log_start(log).await?;
         }
+
         self.leader.progress.lock().completed_pass = pass;
         Ok(true)
     }
@@ -142,6 +146,7 @@ impl TailBackupWriter<'_> {
         if self.next_offset(log) < committed {
             self.leader.tier.schema_barrier.wait(&self.leader.node).await?;
         }
+
         while self.next_offset(log) < committed {
             let _turn = self.leader.tier.tail_backups.0.acquire().await;
             let from = self.next_offset(log);
@@ -168,6 +173,7 @@ impl TailBackupWriter<'_> {
         for name in keys.iter().filter_map(|key| TailBackupName::parse(key)) {
             self.leader.backlog.lock().add(name.end_offset);
         }
+
         let log = Arc::clone(log);
         // The first copy of a backup has the history, so its tail backups skip nothing.
         let generation = if self.leader.term.is_backup { 0 } else { self.leader.term.generation };
@@ -193,6 +199,7 @@ impl TailBackupWriter<'_> {
         let Leader { node, folder, term, .. } = self.leader;
         let store = node.tier_store()?;
         let _write = self.leader.begin_write();
+
         // The epochs come first. They must reach back to the start, and each later read proves the leadership.
         let epochs = tier_epochs(&log.epochs());
         let local_start = log.local_log_start_offset();
@@ -200,6 +207,7 @@ impl TailBackupWriter<'_> {
         let log_start_offset = if term.is_backup { stored_start.max(local_start) } else { stored_start };
         let time_ms = node.host.clock.now_ms();
         let tail_backup = TierTailBackup { log_start_offset, epochs, time_ms, ..Default::default() };
+
         let log = Arc::clone(log);
         let term = *term;
         let (name, sealed) = on_disk(move || fill(tail_backup, &log, offsets, term)).await?;
@@ -238,12 +246,14 @@ fn fill(
     if is_backup {
         export = export.continuing_backup(tail_backup.log_start_offset);
     }
+
     let mut batches = Vec::new();
     while batches.len() < TAIL_BACKUP_BYTES
         && let Some(run) = export.read()?
     {
         batches.extend_from_slice(&run);
     }
+
     let last = protocol::records::Batches::new(&batches).map_while(Result::ok).last();
     let end_offset = last.ok_or(ExportError::Changed)?.0.next_offset();
     let last_epoch = tail_backups::epoch_before(&tail_backup.epochs, end_offset);

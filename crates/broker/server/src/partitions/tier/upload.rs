@@ -96,7 +96,9 @@ impl<'a> Copier<'a> {
             match Box::pin(self.step()).await {
                 Ok(true) => {}
                 Ok(false) => {
-                    (failures, leader.progress.lock().error) = (0, self.undeleted.as_ref().map(ToString::to_string));
+                    failures = 0;
+                    let undeleted = self.undeleted.as_ref().map(ToString::to_string);
+                    leader.progress.lock().error = undeleted;
                     let _ = timeout(leader.pause(0), leader.has_work.notified()).await;
                 }
                 Err(error) => {
@@ -117,12 +119,14 @@ impl<'a> Copier<'a> {
     async fn step(&mut self) -> Result<bool, TierError> {
         let leader = self.leader;
         let Some((pointer, _)) = self.next_operation() else { return Ok(false) };
+
         // The tail backups wait for the first manifest, so it must not wait for other uploads.
         let turns =
             if pointer.manifest.is_empty() { &leader.tier.tail_backups.0 } else { &leader.tier.leaders.operations };
         // The wait can outdate the choice.
         let _permit = turns.acquire().await;
         let Some((pointer, operation)) = self.next_operation() else { return Ok(false) };
+
         match operation {
             Operation::Erase => self.erase().await,
             Operation::Sweep => {
@@ -149,17 +153,20 @@ impl<'a> Copier<'a> {
         let delay_ms = led.as_ref().map_or(i64::MAX, |led| led.partition.log.config().file_delete_delay_ms);
         // The pointer of a backup waits for the points already. That of a tier is the log's start, and cannot wait.
         let start = if leader.term.is_backup { pointer.start } else { leader.droppable_below(pointer.start) };
+
         let due = Due {
             erasure: self.has_erasures(uptime_ms),
             sweep: self.schedule.is_sweep_due(uptime_ms),
             trim: self.schedule.due_trim(start, delay_ms, uptime_ms),
         };
-        let operation = match leader.term.is_backup {
-            true => operation::next(&pointer, due, None).or_else(|| {
+
+        let operation = if leader.term.is_backup {
+            operation::next(&pointer, due, None).or_else(|| {
                 let step = self.next_copy_step(&pointer, led.as_ref().map(|led| &*led.partition.log))?;
                 Some(Operation::Copy(led?, step))
-            })?,
-            false => operation::next(&pointer, due, led)?,
+            })?
+        } else {
+            operation::next(&pointer, due, led)?
         };
         Some((pointer, operation))
     }
@@ -180,12 +187,14 @@ impl<'a> Copier<'a> {
         let pointer = self.leader.pointer().ok_or(ExportError::Changed)?;
         let listed = node.tier_store()?.list(folder.as_str()).await?;
         let listing = Listing::new(folder, &pointer, listed.into_iter().map(|file| file.key));
+
         if adoption::is_needed(&listing, &pointer, local_start) && self.adopt(&pointer, &listing).await? {
             return Ok(false);
         }
         if listing.contradicts_pointer() {
             return Err(TierError::OtherStore(folder.key(&pointer.manifest)));
         }
+
         let manifest = self.manifest(&pointer).await?;
         self.undeleted = None;
         self.delete(listing.garbage(&manifest)).await;
@@ -207,9 +216,11 @@ impl<'a> Copier<'a> {
         if is_displaced || node.published().image.tiers.is_barred() {
             return Err(StoreError::Barred.into());
         }
+
         for name in listing.newer_manifests() {
             if let Some(newer) = listing.adoption(&*tier.manifest(node, folder, &name.to_string()).await?, name) {
                 assert!(newer.end >= pointer.end, "an adoption shortens the tier from {pointer:?} to {newer:?}");
+                // Save before the commit, because the new pointer replaces these records.
                 let is_saved = self.save_overlap(pointer.end, newer.end).await?;
                 self.leader.commit(&pointer.manifest, &newer).await?;
                 // The log can reach the new end during the commit.
@@ -254,6 +265,7 @@ impl<'a> Copier<'a> {
             manifests::trim(&mut manifest, start);
             self.commit(pointer, self.next_name(pointer), manifest).await?;
         }
+
         self.schedule.note_trim(start);
         self.leader.trimmed_below.store(start, Ordering::Relaxed);
         Ok(())
@@ -265,6 +277,7 @@ impl<'a> Copier<'a> {
         if !gap::is_confirmed(pointer, self.leader.pointer().as_ref(), local_start) {
             return Ok(());
         }
+
         let answers = self.ask_replicas(pointer.end).await;
         match gap::resolve(pointer, local_start, &answers) {
             Resolution::HandOver(broker) => {
@@ -306,6 +319,7 @@ impl<'a> Copier<'a> {
             .cloned();
         // The topic is deleted, so the controller rejects any commit.
         let Some(known) = known else { return Vec::new() };
+
         let mut answers = Vec::new();
         for broker in known.replicas.iter().copied().filter(|id| *id != node.id) {
             let first_offset = match peer_reads::ask(node, broker, term.id, Wanted::Offset(from)).await {
@@ -334,15 +348,18 @@ impl<'a> Copier<'a> {
         if self.leader.term.is_backup {
             export = export.continuing_backup(pointer.start);
         }
+
         let (mut object, epochs) =
             self.store_object(export, substitute, ObjectBuilder::new(name.object(pointer.end))).await?;
         if object.max_timestamp < 0 {
             object.max_timestamp = segment.max_timestamp;
         }
+
         assert_eq!(object.base_offset, pointer.end, "a new object does not continue the tier");
         if self.leader.term.is_backup {
             self.leader.check_aborts(&partition.log, &manifest, &object).await?;
         }
+
         manifests::append(&mut manifest, object, epochs);
         self.commit(pointer, name, manifest).await?;
         self.note_upload(segment.end_offset);
@@ -365,8 +382,10 @@ impl<'a> Copier<'a> {
         let store = self.leader.node.tier_store()?;
         let folder = &self.leader.folder;
         let (aborted, mut export) = on_disk(move || Ok((export.aborted()?, export))).await?;
+
         let write = self.leader.begin_write();
         let mut upload = store.upload(&folder.log_key(builder.object())).await?;
+
         loop {
             let substitute = substitute.take();
             let run;
@@ -384,11 +403,13 @@ impl<'a> Copier<'a> {
             }
             upload.write(run).await?;
         }
+
         let exported = on_disk(move || export.finish()).await?;
         let (object, chunks) = builder.finish(exported.end_offset);
         if chunks.is_empty() {
             return Err(ExportError::Changed.into());
         }
+
         store.finish(upload).await?;
         let index =
             TierIndex { chunks, aborted: aborted.into_iter().map(abort).collect(), producers: exported.producers };
@@ -421,6 +442,7 @@ impl<'a> Copier<'a> {
                 found => _ = found?,
             }
         }
+
         match tier.manifest(node, folder, &pointer.manifest).await {
             // The operator has skipped all its records, as the error advises.
             Err(TierError::Damaged { .. }) if manifests::may_replace_damaged(pointer) => Ok(TierManifest::default()),
@@ -445,8 +467,12 @@ impl<'a> Copier<'a> {
         let high_watermark = self.leader.partition().map_or(manifest.high_watermark, |led| led.log.high_watermark());
         manifest =
             TierManifest { log_start_offset: start, high_watermark, time_ms: node.host.clock.now_ms(), ..manifest };
+
+        // The manifest comes first. Otherwise, a crash could leave a pointer to a file that does not exist.
         node.tier_store()?.put(&folder.key(name), seal_twice(&manifest)).await?;
         self.leader.commit(&previous.manifest, &manifests::pointer_to(&manifest, name, start)).await?;
+
+        // Before the commit, the previous pointer still needs these files.
         let replaced = (!previous.manifest.is_empty()).then(|| folder.key(&previous.manifest));
         if !self.delete([Vec::from_iter(replaced), dropped]).await {
             self.schedule.note_failure();

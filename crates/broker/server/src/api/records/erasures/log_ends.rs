@@ -19,6 +19,7 @@ pub(super) async fn check(broker: &Broker, request: &EraseRecordsRequest) -> Res
     if refusal.code == ErrorCode::LeaderNotAvailable {
         return Err(refusal);
     }
+
     if Box::pin(broker.node.catch_up()).await.is_err() {
         return Err(ApiError::new(ErrorCode::NotController, client::OUTDATED_BROKER));
     }
@@ -30,6 +31,7 @@ async fn compare(broker: &Broker, request: &EraseRecordsRequest) -> Result<(), A
     let published = broker.node.published();
     let topic = &request.topic_name;
     let offsets = offsets_to_check(&published.image, request)?;
+
     let mut by_leader = BTreeMap::<i32, Vec<_>>::new();
     for &partition_index in offsets.keys() {
         let known = published.image.topics.by_id(request.topic_id).and_then(|it| it.partition(partition_index));
@@ -39,21 +41,25 @@ async fn compare(broker: &Broker, request: &EraseRecordsRequest) -> Result<(), A
             by_leader.entry(leader).or_default().push(wanted);
         }
     }
+
     let mut ends = BTreeMap::new();
     for (leader, partitions) in by_leader {
         ends.extend(high_watermarks(broker, leader, ListOffsetsTopic { name: topic.clone(), partitions }).await);
     }
-    offsets.into_iter().try_for_each(|(number, offset)| match ends.get(&number) {
-        Some(end) if offset < *end => Ok(()),
-        Some(end) => Err(ApiError::new(
-            ErrorCode::OffsetOutOfRange,
-            format!("Offset {offset} of {topic}-{number} is out of range: the partition ends before offset {end}."),
-        )),
-        None => Err(ApiError::new(
-            ErrorCode::LeaderNotAvailable,
-            format!("No leader of {topic}-{number} has confirmed that offset {offset} exists. Try again."),
-        )),
-    })
+
+    for (number, offset) in offsets {
+        let Some(&end) = ends.get(&number) else {
+            let message =
+                format!("No leader of {topic}-{number} has confirmed that offset {offset} exists. Try again.");
+            return Err(ApiError::new(ErrorCode::LeaderNotAvailable, message));
+        };
+        if offset >= end {
+            let message =
+                format!("Offset {offset} of {topic}-{number} is out of range: the partition ends before offset {end}.");
+            return Err(ApiError::new(ErrorCode::OffsetOutOfRange, message));
+        }
+    }
+    Ok(())
 }
 
 /// Omits the partitions for which the leader does not answer.

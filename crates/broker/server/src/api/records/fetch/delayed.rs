@@ -54,9 +54,12 @@ impl FirstRead {
             return Some(self.bytes);
         }
         // The log was truncated if it ends earlier.
-        let is_later = end.offset > self.end.offset;
-        let added = end.position.zip(self.end.position).and_then(|(now, before)| now.checked_sub(before));
-        let added = usize::try_from(added.filter(|_| is_later)?).ok()?;
+        if end.offset < self.end.offset {
+            return None;
+        }
+
+        let added = end.position?.checked_sub(self.end.position?)?;
+        let added = usize::try_from(added).ok()?;
         Some(self.bytes.saturating_add(added).min(self.bytes_max.max(self.bytes)))
     }
 }
@@ -93,6 +96,7 @@ impl AwaitedPartition {
         if log.is_deleted() || self.partition.check_readable().is_err() || self.requested.awaits(log.high_watermark()) {
             return None;
         }
+
         let offset = log.readable_end(up_to);
         let is_new = offset != self.first_read.end.offset && self.first_read.end.position.is_some();
         let end = ReadableEnd { offset, position: if is_new { log.bytes_before(offset) } else { None } };
@@ -130,6 +134,7 @@ impl DelayedFetch {
         let log = Arc::clone(&awaited.partition.log);
         let note_change = Arc::new(move || this.note_change(&awaited));
         let watch = log.watch_up_to(self.up_to, note_change.clone());
+
         // The log may have changed since the first read.
         note_change();
         watch

@@ -86,6 +86,7 @@ pub(super) fn filter(
     if offset != request.offset || read.slice.data.len() > READ_BYTES {
         read = reader.read(partition, search)?;
     }
+
     let mut searched_bytes = 0;
     loop {
         let data = std::mem::replace(&mut read.slice.data, SliceData::Empty);
@@ -97,6 +98,7 @@ pub(super) fn filter(
         let Some(&last) = batches.last() else { return Ok((read, 0)) };
         batches.retain(|(header, _)| header.records_count != 0);
         batches.retain(|(header, batch)| version != KAFKA_GO_VERSION || !is_empty_from(request.offset, header, batch));
+
         let has_records = !batches.is_empty();
         if !has_records {
             search = ReadRequest { offset: last.0.next_offset(), max_bytes: READ_BYTES, ..search };
@@ -106,12 +108,16 @@ pub(super) fn filter(
                 read = reader.read(partition, search)?;
                 continue;
             }
-            batches.extend((!matches!(version, KAFKA_GO_VERSION | KAFKA_PYTHON_VERSION)).then_some(last));
+            if !matches!(version, KAFKA_GO_VERSION | KAFKA_PYTHON_VERSION) {
+                batches.push(last);
+            }
         }
+
         if let Some(aborted) = &mut read.aborted {
             let unread = batches.iter().filter(|(header, batch)| !is_empty_from(request.offset, header, batch));
             sort_by_appearance(aborted, unread.map(|(header, _)| header));
         }
+
         read.slice.data = fitting(batches.iter().map(|(_, batch)| *batch), &request);
         let bytes = if has_records { read.slice.data.len() } else { 0 };
         return Ok((read, bytes));

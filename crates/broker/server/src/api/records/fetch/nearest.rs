@@ -31,11 +31,15 @@ pub(super) fn preferred_replica(
     if rack.is_empty() || broker.node.config().replication.selector != ReplicaSelector::RackAware {
         return None;
     }
+
     let published = broker.node.published();
     let is_near = |id: &i32| {
         let in_rack = published.image.cluster.broker(*id).filter(|known| known.rack.as_deref() == Some(rack));
         in_rack.is_some_and(|known| broker.node.endpoint_of(known, call.peer.listener).is_some())
     };
-    let replica = partition.replica.as_ref().filter(|_| !is_near(&broker.node.id))?;
+    let replica = partition.replica.as_ref()?;
+    if is_near(&broker.node.id) {
+        return None;
+    }
     replica.check(|rules| Ok(rules.followers_with(offset).find(is_near))).ok()?
 }

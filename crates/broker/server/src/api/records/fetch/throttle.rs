@@ -28,11 +28,13 @@ impl Throttled {
         if indexes.is_empty() {
             return None;
         }
+
         let now = broker.node.host.clock.monotonic();
         let (allowed, delay) = match broker.partitions.replicas.leader_quota.lock().allowance(follower, now, rate) {
             Allowance::Bytes(bytes) => (bytes, None),
             Allowance::After(delay) => (0, Some(delay)),
         };
+
         let mut left = allowed;
         for index in &indexes {
             let target = &mut targets[*index];

@@ -49,10 +49,12 @@ impl Fetch {
             return;
         }
         let remote_wait = Duration::from_millis(self.broker.node.config().tier.fetch_wait_max_ms);
-        (self.bytes_min, self.wait_max) = match self.bytes_min <= 1 || self.wait_max.is_zero() {
-            true => (1, remote_wait),
-            false => (self.bytes_min, self.wait_max.min(remote_wait)),
-        };
+        if self.bytes_min <= 1 || self.wait_max.is_zero() {
+            self.bytes_min = 1;
+            self.wait_max = remote_wait;
+        } else {
+            self.wait_max = self.wait_max.min(remote_wait);
+        }
     }
 }
 

@@ -64,12 +64,14 @@ impl Rules {
             broker.log_dirs.producers.admit(&broker.node, &partition.log, header.producer_id, &call.holder())?;
             order::check_first(broker, &partition, &header)?;
         }
+
         let in_sync = if self.acks == ACKS_ALL { partition.check(replica::Replica::check_produce) } else { Ok(()) };
         let may_be_deposed = |rules: &replica::Replica| {
             if rules.has_successor() { Err(ErrorCode::NotLeaderOrFollower) } else { in_sync }
         };
         let in_sync = if broker.node.health.is_isolated.get() { partition.check(may_be_deposed) } else { in_sync };
         in_sync.map_err(|error| order::note_failure(&partition, header, error))?;
+
         BatchState::begin(broker, verification.as_ref(), partition, records)
     }
 
@@ -87,6 +89,7 @@ impl Rules {
             self.access.check(checks::produce::TOPIC, &topic.name)?;
             broker.partitions.by_name(&topic.name, index)?
         };
+
         check_shape(records, self.version)?;
         if !(-1..=1).contains(&self.acks) {
             return Err(ErrorCode::InvalidRequiredAcks);

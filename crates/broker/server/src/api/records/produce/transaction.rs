@@ -31,9 +31,11 @@ pub(super) fn verification(
     let Some(producer) = producers.next() else { return Ok(None) };
     let id = request.transactional_id.as_deref().ok_or(ErrorCode::TransactionalIdAuthorizationFailed)?;
     access.check(checks::produce::TRANSACTION, id)?;
+
     if producers.any(|other| other != producer) {
         return Err(ErrorCode::InvalidProducerIdMapping);
     }
+
     let verification = Verification { api: TransactionalApi::Produce(version), transactional_id: id.into(), producer };
     Ok(verification.is_required(&broker.node).then_some(verification))
 }

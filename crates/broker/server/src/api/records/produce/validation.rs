@@ -71,16 +71,20 @@ pub(super) fn append(
     if key_validation.or(*value_validation).is_none() {
         return (log.append(records, info), Vec::new());
     }
+
     let state = &broker.schemas.snapshot().state;
     let topic = &*log.id().topic;
     let rule = |strategy: Option<SubjectStrategy>, field| {
         let strategy = strategy?;
         // A name with a dot need not be that of a copy, so a topic with its own subject accepts no other.
         let may_be_copy = topic.contains('.') && !state.has_subject(&format!("{topic}-{field}"));
-        let names = move || [topic].into_iter().chain(source_topics(topic).filter(move |_| may_be_copy));
-        let counts = move |subject: &str| names().any(|name| belongs(subject, strategy, name, field));
+        let counts = move |subject: &str| {
+            let belongs_to = |name: &str| belongs(subject, strategy, name, field);
+            belongs_to(topic) || (may_be_copy && source_topics(topic).any(belongs_to))
+        };
         Some(move |id: &[u8]| SchemaId::split(id).is_some_and(|(id, _)| state.subjects_of(id).any(counts)))
     };
+
     let key = rule(*key_validation, "key");
     let value = rule(*value_validation, "value");
     let mut check = SchemaCheck::new(key.as_ref().map(|it| it as AcceptsId), value.as_ref().map(|it| it as AcceptsId));
