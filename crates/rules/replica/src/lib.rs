@@ -74,7 +74,7 @@
 //!
 //! # The witness
 //! While only one broker is in sync, a witness follows it from [`Replica::witness_start`] on, and joins the ISR.
-//! [`Witnessed`] tells its shell when to create and to discard a log. If the last broker fails, the witness leads until
+//! [`WitnessPartition`] tells its shell when to create and to discard a log. If the last broker fails, the witness leads until
 //! a returning broker has its records.
 //!
 //! # Tests
@@ -112,4 +112,4 @@ pub use probation::Probation;
 pub use quota::{Allowance, Quota};
 pub use replica::Replica;
 pub use tier::TierRange;
-pub use witness::{FirstBatch, Witnessed};
+pub use witness::{FirstBatch, WitnessPartition};

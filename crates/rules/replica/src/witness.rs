@@ -56,7 +56,7 @@ impl LogOffsets {
 
 /// A partition as the witness sees it in new metadata.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Witnessed {
+pub struct WitnessPartition {
     /// Whether the ISR or the ELR contains the witness.
     pub is_electable: bool,
     /// The size of the ISR without the witness.
@@ -67,7 +67,7 @@ pub struct Witnessed {
     pub has_begun: bool,
 }
 
-impl Witnessed {
+impl WitnessPartition {
     /// Rule 5. Within a leader epoch, an earlier fetch can still bring the witness into the ISR. While no broker is in
     /// sync, even a damaged log can have the last copy of some records.
     pub fn keeps_log(self) -> bool {
@@ -75,7 +75,7 @@ impl Witnessed {
     }
 
     /// Rule 4: whether the witness follows or leads. It starts with an empty log unless it
-    /// [keeps](Witnessed::keeps_log) one.
+    /// [keeps](WitnessPartition::keeps_log) one.
     pub fn replicates(self) -> bool {
         self.is_electable || (self.brokers_in_sync == 1 && (self.min_isr == 2 || self.has_begun))
     }

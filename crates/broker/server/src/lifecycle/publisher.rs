@@ -18,7 +18,7 @@ use host::{Clock, HashMap};
 use metadata::{ConfigResource, Delta, Index, LeaderRecovery, ResourceType, Topic};
 use protocol::{PartitionId, TopicPartition, Uuid};
 use quorum::{CommittedImage, MetadataListener};
-use replica::Witnessed;
+use replica::WitnessPartition;
 use storage::{AppendError, Log, LogConfig, LogDir, StorageError, TopicIdPartition};
 use tasks::watch;
 use tokio::sync::mpsc::UnboundedSender;
@@ -36,7 +36,7 @@ use crate::partitions::erasures::Erasures;
 use crate::partitions::replication::{LocalReplica, Replicas, Role, complete_truncation};
 use crate::partitions::tier::start::{Starts, TieredLog};
 use crate::partitions::tier::start_loads;
-use crate::partitions::{Partition, Partitions, ServedPartitions, Tiered, in_sync_min};
+use crate::partitions::{CommittedTier, Partition, Partitions, ServedPartitions, in_sync_min};
 use crate::security::quotas::Quotas;
 
 /// The delay before an unusable log is tried again.
@@ -485,7 +485,7 @@ impl Publisher {
         for assigned @ Assigned { committed, topic, settings, number, known, .. } in partitions {
             let log = dir.log(&TopicPartition::new(Arc::clone(&topic.name), number));
             let is_registered = committed.image.cluster.witness() == Some(self.node_id);
-            let witnessed = Witnessed {
+            let witnessed = WitnessPartition {
                 is_electable: known.has_committed_records(self.node_id),
                 brokers_in_sync: known.brokers_in_sync().count(),
                 min_isr: in_sync_min(settings, known),
@@ -539,7 +539,7 @@ impl Publisher {
             tracing::debug!(partition = %name, "the replica waits for its backup");
         } else if assigned.kind == ReplicaKind::Tiered
             && let Some(tiered) =
-                Tiered::in_image(&assigned.committed.image, &self.cluster_id, PartitionId::new(topic.id, number))
+                CommittedTier::in_image(&assigned.committed.image, &self.cluster_id, PartitionId::new(topic.id, number))
         {
             self.apply_tiered(assigned, &log, directory, tiered)?;
         } else {
@@ -591,7 +591,7 @@ impl Publisher {
         let is_unclean_leader =
             known.leader == self.node_id && known.leader_recovery == metadata::LeaderRecovery::Recovering;
         let may_load = is_backed_up || (kind == ReplicaKind::Tiered && is_unclean_leader);
-        let backup = may_load.then(|| Tiered::in_image(&committed.image, &self.cluster_id, id)).flatten();
+        let backup = may_load.then(|| CommittedTier::in_image(&committed.image, &self.cluster_id, id)).flatten();
         let has_lost_backup = self.starts.has_lost_backup(id, log, backup.as_ref().map(|it| &it.folder));
         if (has_lost_backup || self.has_missed_load(assigned, log)) && self.starts.report_loss(id, known, self.node_id)
         {
@@ -622,7 +622,7 @@ impl Publisher {
         assigned: &Assigned<'_>,
         log: &Arc<Log>,
         directory: OpenDirectory,
-        tiered: Tiered,
+        tiered: CommittedTier,
     ) -> Result<(), AppendError> {
         let Assigned { topic, number, known, .. } = *assigned;
         let node_id = self.node_id;
@@ -674,7 +674,7 @@ impl Publisher {
         log: Arc<Log>,
         directory: OpenDirectory,
         replica: Option<Arc<LocalReplica>>,
-        tiered: Option<Tiered>,
+        tiered: Option<CommittedTier>,
     ) {
         let Assigned { topic, settings, number, known, .. } = *assigned;
         let leads = known.leading_broker() == Some(self.node_id);

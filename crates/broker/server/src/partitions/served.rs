@@ -47,22 +47,22 @@ pub(crate) struct Partition {
     /// The offsets of the empty batches that a fetch has skipped last. The next fetch need not read them again.
     pub(crate) empty_run: Arc<Mutex<Range<i64>>>,
     /// Shared with the earlier entries of the partition, because requests hold them while local retention continues.
-    pub(crate) tiered: Arc<ArcSwapOption<Tiered>>,
+    pub(crate) tiered: Arc<ArcSwapOption<CommittedTier>>,
 }
 
 /// The committed state of a partition's tier.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Tiered {
+pub(crate) struct CommittedTier {
     pub(crate) folder: Folder,
     pub(crate) pointer: TierPointer,
 }
 
-impl Tiered {
+impl CommittedTier {
     /// Returns `None` until the first leader of a tiered partition has committed a pointer.
-    pub(crate) fn in_image(image: &Image, cluster_id: &str, id: PartitionId) -> Option<Tiered> {
+    pub(crate) fn in_image(image: &Image, cluster_id: &str, id: PartitionId) -> Option<CommittedTier> {
         let pointer = image.tiers.pointer(id.topic_id, id.partition)?.clone();
         let generation = image.tiers.generation(id.topic_id)?;
-        Some(Tiered { folder: Folder::new(cluster_id, id.topic_id, generation, id.partition), pointer })
+        Some(CommittedTier { folder: Folder::new(cluster_id, id.topic_id, generation, id.partition), pointer })
     }
 
     pub(crate) fn has_records(&self) -> bool {
@@ -88,7 +88,7 @@ pub(crate) struct PartitionRead {
 
 impl Partition {
     /// Returns the newest pointer. It covers all records that local retention had deleted before this call.
-    pub(crate) fn tier(&self) -> Option<Arc<Tiered>> {
+    pub(crate) fn tier(&self) -> Option<Arc<CommittedTier>> {
         self.tiered.load_full()
     }
 

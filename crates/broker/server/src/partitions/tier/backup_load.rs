@@ -26,7 +26,7 @@ use super::start_loads::find_manifest;
 use super::{Tier, TierError};
 use crate::log_dirs::directories::OpenDirectory;
 use crate::node::Node;
-use crate::partitions::Tiered;
+use crate::partitions::CommittedTier;
 
 /// A load downloads this many chunks at once. As many wait for the disk, and as many are being written.
 const CHUNKS_MAX: usize = 4;
@@ -184,8 +184,13 @@ impl BackupLoader {
         result
     }
 
-    async fn load(&self, load: &Arc<BackupLoad>, tiered: &Tiered, begun: &mut Option<String>) -> Result<(), LoadError> {
-        let Tiered { folder, pointer } = tiered;
+    async fn load(
+        &self,
+        load: &Arc<BackupLoad>,
+        tiered: &CommittedTier,
+        begun: &mut Option<String>,
+    ) -> Result<(), LoadError> {
+        let CommittedTier { folder, pointer } = tiered;
         if !pointer.manifest.is_empty() {
             // The cache does not prove that the store works, and a wrong store would list no tail backups.
             find_manifest(&self.node, tiered).await?;
@@ -328,6 +333,6 @@ impl BackupLoader {
 }
 
 /// Returns the newest pointer of a tiered or backed-up partition. The leader deletes the manifests of older pointers.
-pub(super) fn stored_copy(node: &Node, id: PartitionId) -> Option<Tiered> {
-    Tiered::in_image(&node.quorum.image().image, &node.cluster_id, id)
+pub(super) fn stored_copy(node: &Node, id: PartitionId) -> Option<CommittedTier> {
+    CommittedTier::in_image(&node.quorum.image().image, &node.cluster_id, id)
 }

@@ -12,7 +12,7 @@ use storage::{DECOMPRESSED_BYTES_MAX, Log, NextMessage, OffsetSpec, ReadError, S
 
 use super::downloads::{Chunk, ChunkSource};
 use super::{TierError, TierReader, TierUse};
-use crate::partitions::{Partition, Tiered};
+use crate::partitions::{CommittedTier, Partition};
 
 /// The largest epoch up to the requested one, and its end offset.
 /// `None` if the requested epoch is newer than all known ones.
@@ -51,7 +51,7 @@ impl Partition {
     }
 
     /// Fails if only the manifest knows the answer, with the tiered offsets before the log's first epoch.
-    fn end_of_epoch_without_store(&self, epoch: i32) -> Result<EpochEnd, (Arc<Tiered>, Range<i64>)> {
+    fn end_of_epoch_without_store(&self, epoch: i32) -> Result<EpochEnd, (Arc<CommittedTier>, Range<i64>)> {
         let local = self.log.end_offset_for_epoch(epoch);
         let Some(tier) = self.tier() else { return Ok(local) };
         let TierPointer { start, end, last_epoch, .. } = tier.pointer;

@@ -12,7 +12,7 @@ use store::StoreError;
 use super::backup_load::stored_copy;
 use super::{Tier, TierError, tier_epochs};
 use crate::node::Node;
-use crate::partitions::Tiered;
+use crate::partitions::CommittedTier;
 
 /// The store's part of a log, from some offset on.
 pub(crate) struct StoredRun {
@@ -37,7 +37,7 @@ impl Tier {
     /// Reads the chunk or the tail backup with an offset of a log.
     pub(crate) async fn stored_run(&self, node: &Node, log: &Log, offset: i64) -> Result<StoredRun, TierError> {
         let copy = stored_copy(node, PartitionId::new(log.id().topic_id, log.id().partition));
-        let Some(Tiered { folder, pointer }) = copy else { return Ok(StoredRun::empty(i64::MAX)) };
+        let Some(CommittedTier { folder, pointer }) = copy else { return Ok(StoredRun::empty(i64::MAX)) };
         if offset < pointer.start {
             return Ok(StoredRun::empty(pointer.start));
         }
@@ -79,7 +79,7 @@ pub(super) async fn tail_backup_names(node: &Node, folder: &Folder) -> Result<Ve
 
 /// Returns the offset after the last record of a partition in the store. `None` without a copy.
 pub(crate) async fn stored_end(node: &Node, id: PartitionId) -> Result<Option<i64>, StoreError> {
-    let Some(Tiered { folder, pointer }) = stored_copy(node, id) else { return Ok(None) };
+    let Some(CommittedTier { folder, pointer }) = stored_copy(node, id) else { return Ok(None) };
     let newest = tail_backups::newest(&tail_backup_names(node, &folder).await?);
     Ok(Some(newest.map_or(0, |name| name.end_offset).max(pointer.end)))
 }

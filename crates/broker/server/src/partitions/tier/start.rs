@@ -24,7 +24,7 @@ use super::backup_load::BackupLoad;
 use super::start_loads::{Answer, Loaded, TierEnd, Transaction, Wanted};
 use super::{Tier, tier_epochs};
 use crate::log_dirs::directories::OpenDirectory;
-use crate::partitions::Tiered;
+use crate::partitions::CommittedTier;
 use crate::partitions::replication::{complete_truncation, faults};
 
 /// The publisher's results from the store.
@@ -43,7 +43,7 @@ pub(crate) struct Starts {
 /// A replica of a partition with a pointer.
 pub(crate) struct TieredLog<'a> {
     pub(crate) id: PartitionId,
-    pub(crate) tiered: &'a Tiered,
+    pub(crate) tiered: &'a CommittedTier,
     /// Whether the replica keeps all records. Otherwise the topic is tiered, and a load takes only the tail backups.
     pub(crate) is_backed_up: bool,
     pub(crate) known: &'a metadata::Partition,
@@ -277,9 +277,9 @@ impl Starts {
     }
 
     /// An older end also brings a log forward. The publisher must know a newer pointer before a log starts there.
-    fn loaded_end(&self, id: PartitionId, current: &Tiered) -> Option<(&TierPointer, &TierEnd)> {
+    fn loaded_end(&self, id: PartitionId, current: &CommittedTier) -> Option<(&TierPointer, &TierEnd)> {
         let mut loaded = self.answers.iter().filter(|it| it.id == id).flat_map(|it| &it.loaded);
-        let Loaded { tiered: Tiered { folder, pointer }, end } = loaded.find(|it| it.end.is_some())?;
+        let Loaded { tiered: CommittedTier { folder, pointer }, end } = loaded.find(|it| it.end.is_some())?;
         (*folder == current.folder && pointer.end <= current.pointer.end).then_some((pointer, end.as_ref()?))
     }
 

@@ -25,7 +25,7 @@ use super::{Tier, TierError};
 use crate::node::inbox::Inbox;
 use crate::node::{Node, Phase, Retry};
 use crate::partitions::replication::{Replicas, withdrawals};
-use crate::partitions::{Partitions, Tiered};
+use crate::partitions::{CommittedTier, Partitions};
 
 /// The number of concurrent requests of each kind.
 /// It also limits the logs that start together, while new metadata waits.
@@ -59,7 +59,7 @@ pub(super) enum Wanted {
 
 /// The result of a successful request.
 pub(crate) struct Loaded {
-    pub(super) tiered: Tiered,
+    pub(super) tiered: CommittedTier,
     /// `None` for [`Wanted::Manifest`].
     pub(super) end: Option<TierEnd>,
 }
@@ -186,7 +186,7 @@ impl Loader {
 
     async fn load(&self, id: PartitionId, wanted: Wanted) -> Option<Loaded> {
         let newest = || stored_copy(&self.node, id);
-        let tiered = newest().filter(Tiered::has_records)?;
+        let tiered = newest().filter(CommittedTier::has_records)?;
         let loaded = match wanted {
             Wanted::Manifest => find_manifest(&self.node, &tiered).await.map(|()| None).map_err(TierError::Unseen),
             Wanted::End(open) => {
@@ -201,9 +201,9 @@ impl Loader {
     }
 
     /// A missing manifest is no fault if the leader has replaced it. In a wrong store, the newest one is missing too.
-    async fn pause_after(&self, error: &TierError, tiered: &Tiered, newest: impl Fn() -> Option<Tiered>) {
+    async fn pause_after(&self, error: &TierError, tiered: &CommittedTier, newest: impl Fn() -> Option<CommittedTier>) {
         RETRY.wait().await;
-        let Some(probed) = newest().filter(Tiered::has_records) else { return };
+        let Some(probed) = newest().filter(CommittedTier::has_records) else { return };
         let is_fault = match find_manifest(&self.node, &probed).await {
             Ok(()) => probed == *tiered,
             Err(store::StoreError::NotFound(_)) => {
@@ -218,7 +218,10 @@ impl Loader {
 }
 
 /// Reads past the cache, and only one byte.
-pub(super) async fn find_manifest(node: &Node, Tiered { folder, pointer }: &Tiered) -> Result<(), store::StoreError> {
+pub(super) async fn find_manifest(
+    node: &Node,
+    CommittedTier { folder, pointer }: &CommittedTier,
+) -> Result<(), store::StoreError> {
     node.tier_store()?.get_range(&folder.key(&pointer.manifest), 0..1).await.map(drop)
 }
 
@@ -231,7 +234,7 @@ impl Tier {
     pub(super) async fn load_end(
         &self,
         node: &Node,
-        Tiered { folder, pointer }: &Tiered,
+        CommittedTier { folder, pointer }: &CommittedTier,
         open: Vec<Transaction>,
     ) -> Result<TierEnd, TierError> {
         let manifest = self.manifest(node, folder, &pointer.manifest).await?;

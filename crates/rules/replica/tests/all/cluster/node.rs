@@ -1,7 +1,9 @@
 //! A broker with its log: the shell around a replica.
 
 use protocol::ErrorCode;
-use replica::{Effect, FetchAnswer, FetchPosition, FollowerFetch, Now, PartitionState, Replica, Settings, Witnessed};
+use replica::{
+    Effect, FetchAnswer, FetchPosition, FollowerFetch, Now, PartitionState, Replica, Settings, WitnessPartition,
+};
 
 use crate::cluster::faults::Fault;
 use crate::cluster::history::History;
@@ -224,7 +226,7 @@ impl Node {
     /// Returns whether it replicates the partition.
     fn prepare_witness(&mut self, partition: &PartitionState) -> bool {
         let Some(process) = &mut self.process else { return false };
-        let witnessed = Witnessed {
+        let witnessed = WitnessPartition {
             is_electable: partition.isr.contains(&self.id) || partition.elr.contains(&self.id),
             brokers_in_sync: partition.isr.iter().filter(|id| **id != self.id).count(),
             min_isr: process.settings.min_insync_replicas,

@@ -1,6 +1,6 @@
 //! Node 3 is the witness. `cluster::witness` has the rules that need several nodes.
 
-use replica::{FirstBatch, MoveReason, Witnessed};
+use replica::{FirstBatch, MoveReason, WitnessPartition};
 
 use super::new_copies::{epoch_ends_at, wishing};
 use super::*;
@@ -28,7 +28,7 @@ fn fetch_at(id: i32, log_start: i64, offset: i64, last_fetched_epoch: Option<i32
 #[test]
 fn the_witness_begins_only_with_one_broker_in_sync_and_a_minimum_of_two() {
     let begins = |(brokers_in_sync, min_isr)| {
-        Witnessed { is_electable: false, has_begun: false, brokers_in_sync, min_isr }.replicates()
+        WitnessPartition { is_electable: false, has_begun: false, brokers_in_sync, min_isr }.replicates()
     };
     assert_eq!([(1, 2), (2, 2), (0, 2), (1, 1), (1, 3)].map(begins), [true, false, false, false, false]);
 }
