@@ -1,5 +1,7 @@
 //! The lag of groups in records and in seconds. The leaders look up the next records, as they do for `yeoul lag`.
 
+mod remote_offsets;
+
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,8 +12,8 @@ use futures::future::join;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
+use self::remote_offsets::{EARLIEST, LATEST, RemoteOffsets};
 use super::family::{Family, Labels, Value};
-use super::remote_offsets::{EARLIEST, LATEST, RemoteOffsets};
 use super::{GROUP_ID_BYTES_MAX, GroupOffsets, SERIES_MAX};
 use crate::Broker;
 use crate::monitoring::sampling::{self, by_size};

@@ -16,7 +16,6 @@ mod lag;
 mod lookups;
 mod partitions;
 mod quotas;
-mod remote_offsets;
 mod requests;
 mod share_delivery;
 mod tier;

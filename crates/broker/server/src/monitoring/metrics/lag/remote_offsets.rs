@@ -9,8 +9,8 @@ use protocol::messages::ListOffsetsRequest;
 use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use tokio::time::timeout;
 
-use super::{GroupOffsets, SERIES_MAX};
 use crate::Broker;
+use crate::monitoring::metrics::{GroupOffsets, SERIES_MAX};
 
 /// The time that a scrape waits for the other brokers.
 const WAIT_MAX: Duration = Duration::from_secs(2);
