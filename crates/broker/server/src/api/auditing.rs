@@ -154,6 +154,7 @@ impl Recording {
         {
             return None;
         }
+
         let exchange =
             Exchange { version: call.version, request: request()?, response: None, before: Before::of(broker) };
         let unrecorded = Some((origin(broker, call, forwarder), exchange));
@@ -220,6 +221,7 @@ pub(super) fn record_automatic_topics(
 ) {
     let results = response.topics.iter().filter(|result| result.error_code == 0);
     let results: BTreeMap<&str, _> = results.map(|result| (&*result.name, result)).collect();
+
     for topic in &request.topics {
         let Some(result) = results.get(&*topic.name) else { continue };
         let (resource, change) = topics::creation(topic, Some(result));
@@ -266,7 +268,9 @@ impl<K: Ord> Results<K> {
         let mut by_key = BTreeMap::new();
         for (key, error_code) in results {
             let known = by_key.entry(key).or_insert(error_code);
-            *known = if error_code == 0 { 0 } else { *known };
+            if error_code == 0 {
+                *known = 0;
+            }
         }
         Results { by_key, overall }
     }

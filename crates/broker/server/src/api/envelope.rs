@@ -35,18 +35,21 @@ fn open(envelope: EnvelopeRequest, broker: &Arc<Broker>, outer: &Call) -> Result
     let address = decode_address(&envelope.client_host_address).ok_or(ErrorCode::InvalidRequest)?;
     let mut reader = Reader::new(envelope.request_data);
     let header = decode_request_header(&mut reader).map_err(|_| ErrorCode::UnsupportedVersion)?;
+
     let peer = Peer {
         connection_id: outer.peer.connection_id,
         ..Peer::without_connection(SocketAddr::new(address, 0), outer.peer.listener, identity)
     };
     let call =
         Call { is_in_envelope: true, ..Call::new(header, Arc::new(peer), Listener::Controller, outer.request_bytes) };
+
     if call.key.versions().is_some() && !call.key.is_forwardable() {
         return Err(ErrorCode::InvalidRequest);
     }
     if call.is_premature(broker) {
         return Err(ErrorCode::NotController);
     }
+
     let row = rows_on(call.listener).find(|row| row.key == call.key && row.versions(broker).contains(call.version));
     Ok((call.key, row.ok_or(ErrorCode::UnsupportedVersion)?.run(broker, call, reader, Some(&outer.peer))))
 }

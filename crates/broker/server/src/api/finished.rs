@@ -46,6 +46,7 @@ fn log_if_slow(broker: &Broker, peer: &Peer, request: &RequestInfo, finish: &Fin
     if finish.timing.total() < slow_from {
         return;
     }
+
     let paused = broker.node.health.pause.within(finish.timing.total(), broker.node.host.clock.uptime_ms());
     let slowness = slowness(request.key, finish).with_pause(paused);
     if slowness.took >= slow_from {

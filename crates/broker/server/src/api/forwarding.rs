@@ -110,6 +110,7 @@ async fn answer_security_change<R: Forwardable>(
         Err(message) => Some(message),
     };
     let invalid = invalid.and_then(|message| request.take_invalid(change.index, message));
+
     let mut response = answer(&request, broker, call).await;
     match invalid {
         Some(invalid) => R::add_denied(&mut response, invalid),

@@ -232,6 +232,7 @@ impl Guard for m::AddPartitionsToTxnRequest {
             let error = access.check_cluster(BROKER).err()?;
             return Some(m::AddPartitionsToTxnResponse { error_code: error.code(), ..Default::default() });
         }
+
         let transaction = access.check(TRANSACTION, &self.v3_and_below_transactional_id);
         let is_internal = crate::node::internal_topics::is_internal;
         let check = |topic: &str| {
@@ -264,7 +265,10 @@ impl Guard for m::AlterReplicaLogDirsRequest {
 
 impl Guard for m::DescribeClusterRequest {
     fn denial(&self, access: &Access, call: &Call) -> Option<m::DescribeClusterResponse> {
-        let check = (call.listener == Listener::Controller).then_some(checks::describe_cluster::CONTROLLER)?;
+        if call.listener != Listener::Controller {
+            return None;
+        }
+        let check = checks::describe_cluster::CONTROLLER;
         let error_code = access.check_cluster(check).err()?.code();
         let error_message = Some(cluster_message(check));
         Some(m::DescribeClusterResponse { error_code, error_message, ..Default::default() })

@@ -91,9 +91,10 @@ fn check_sender(broker: &Broker, call: &Call, request: &InspectRequest) -> Resul
         return Err(ErrorCode::NotController);
     }
     call.access(broker).check_cluster(checks::envelope::CLUSTER)?;
+
     let committed = broker.node.quorum.image();
     let registered = committed.image.cluster.broker(request.broker_id).map(|known| known.incarnation_id);
-    let controller = committed.image.cluster.controller(request.broker_id).filter(|_| is_for_controller);
+    let controller = if is_for_controller { committed.image.cluster.controller(request.broker_id) } else { None };
     let mut ids = registered.into_iter().chain(controller.map(|known| known.incarnation_id));
     let is_proven = ids.any(|id| Secret::from(&id.0[..]).matches(&request.incarnation_id.0));
     if is_proven { Ok(()) } else { Err(ErrorCode::ClusterAuthorizationFailed) }
@@ -143,12 +144,14 @@ async fn run(
     let mut call = Call::new(decode_request_header(&mut reader)?, viewer, Listener::Broker, request_bytes);
     let row = rows_on(call.listener).find(|row| row.key == call.key && row.versions(broker).contains(call.version));
     let row = row.ok_or_else(|| CloseReason(format!("version {} of {} is not supported", call.version, call.key)))?;
+
     let throttle = Throttle::of(broker, &call);
     call.throttle.clone_from(&throttle);
     let mut started = row.run_in_turn(broker, call, reader, forwarder);
     if let Some(throttle) = &throttle {
         started = throttle.measure(started);
     }
+
     let response = response_of(started).await?;
     delay(throttle).await;
     Ok(response)

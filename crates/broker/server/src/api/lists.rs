@@ -51,6 +51,7 @@ pub(super) fn estimate(broker: &Broker, row: &Row, body: &Reader, version: i16) 
         // Two requests of this size never run at once.
         Some(bytes + (copies + further_bytes(broker, row.key, body, version)).min(bytes_max / 2))
     };
+
     let estimate = || within(bytes_max).or_else(with_partitions).and_then(with_further);
     let bytes = if body.remaining() > LONG_ESTIMATE_BYTES { long_work::run_blocking(estimate) } else { estimate() };
     let advice = "split the request, or set queued.max.request.bytes above that and restart the broker";
@@ -213,7 +214,7 @@ impl Listing for m::DescribeConfigsRequest {
     fn repetitions(&self) -> usize {
         repetitions(self.resources.iter().map(|resource| {
             let is_named = metadata::ResourceType(resource.resource_type) != metadata::ResourceType::BROKER;
-            let id = resource.resource_name.parse::<i32>().ok().filter(|_| !is_named);
+            let id = if is_named { None } else { resource.resource_name.parse::<i32>().ok() };
             (resource.resource_type, id.ok_or(&resource.resource_name))
         }))
     }

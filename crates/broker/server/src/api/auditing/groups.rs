@@ -26,6 +26,7 @@ impl Audited for OffsetCommitRequest {
         let results = response.topics.iter().flat_map(|topic| {
             topic.partitions.iter().map(|it| ((&topic.name, topic.topic_id, it.partition_index), it.error_code))
         });
+
         let results = Results::new(0, results);
         for topic in &self.topics {
             let name = before.topic_name(&topic.name, topic.topic_id);

@@ -33,6 +33,7 @@ impl Audited for DeleteAclsRequest {
             let resource = acl(codes, [&it.resource_name, &it.principal, &it.host].map(Some));
             entries.add(resource, Change::DeleteAcl, Some(it.error_code));
         }
+
         for (index, it) in self.filters.iter().enumerate() {
             let error_code = response.filter_results.get(index).map(|result| result.error_code);
             if error_code != Some(0) {

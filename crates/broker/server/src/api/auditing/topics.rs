@@ -113,6 +113,7 @@ impl Audited for RestoreTierRequest {
         if self.claims_store {
             return entries.add(Resource::Cluster, Change::ClaimStore, Some(response.error_code));
         }
+
         let erasure = self.erasure();
         let name = erasure.as_ref().map_or(&self.topic_name, |it| &it.topic_name);
         let resource = if name.is_empty() { Resource::Cluster } else { Resource::Topic { name: cut(name) } };
@@ -155,9 +156,13 @@ impl Audited for EraseRecordsRequest {
 fn topic_of_new_location<'a>(request: &'a ConfirmErasureRequest, before: &'a Before) -> Option<&'a str> {
     let image = before.image();
     let is_obstacle = request.node_id == ErasurePlace::TABLE && !request.skips_table && !request.obstacle.is_empty();
-    let ids = request.erasure_ids.iter().filter(|_| is_obstacle && !request.location.is_empty());
-    let mut revealed = ids.filter_map(|id| Some(image.erasures.get(*id)?.request.topic_name.as_str()));
-    let topic = new_table(request).or_else(|| revealed.next())?;
+    let mut revealed =
+        request.erasure_ids.iter().filter_map(|id| Some(image.erasures.get(*id)?.request.topic_name.as_str()));
+    let topic = match new_table(request) {
+        Some(topic) => topic,
+        None if is_obstacle && !request.location.is_empty() => revealed.next()?,
+        None => return None,
+    };
     image.configs.get(&ConfigResource::table(topic), &request.location).is_none().then_some(topic)
 }
 
@@ -173,12 +178,14 @@ impl Audited for ConfirmErasureRequest {
             }
             return;
         }
+
         // After these errors, the lake repeats its request every few seconds.
         let is_deferred = matches!(error, ErrorCode::UnsupportedVersion | ErrorCode::UnknownTopicOrPartition);
-        if let Some(topic) = topic_of_new_location(self, before).filter(|_| !is_deferred) {
+        if !is_deferred && let Some(topic) = topic_of_new_location(self, before) {
             let change = Change::RegisterTable { location: cut(&self.location) };
             entries.add(Resource::Topic { name: cut(topic) }, change, Some(response.error_code));
         }
+
         if self.node_id != ErasurePlace::TABLE || !(self.skips_table || self.obstacle.is_empty()) {
             return;
         }

@@ -61,6 +61,7 @@ fn refusal(request: &ApiVersionsRequest, broker: &Broker, call: &Call) -> Option
     if call.version >= SOFTWARE_SINCE && !named {
         return Some(ErrorCode::InvalidRequest);
     }
+
     let other_cluster = request.cluster_id.as_ref().is_some_and(|id| *id != broker.node.cluster_id);
     let other_node = request.node_id != -1 && request.node_id != broker.node.id;
     (call.version >= TARGET_SINCE && (other_cluster || other_node)).then_some(ErrorCode::RebootstrapRequired)
@@ -96,6 +97,7 @@ fn supported(broker: &Broker, call: &Call) -> ApiVersionsResponse {
     let is_offered =
         |row: &&Row| row.advertised && (!row.key.is_private() || &*call.client_id == client::REPORT_CLIENT_ID);
     let apis = rows_on(call.listener).filter(is_offered).map(|row| advertised(broker, row));
+
     ApiVersionsResponse {
         api_keys: apis.chain(inspect::advertised(broker, call)).chain(report::advertised(call)).collect(),
         supported_features: metadata::registered_features(false).filter(is_used).filter(shown).map(feature).collect(),

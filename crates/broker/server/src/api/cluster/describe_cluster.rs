@@ -21,6 +21,7 @@ impl Handle for DescribeClusterRequest {
         if call.version > 0 && self.endpoint_type != expected {
             return call.done(&mismatch(&self, expected));
         }
+
         let brokers = match call.listener {
             Listener::Broker => brokers(broker, &call, self.include_fenced_brokers),
             Listener::Controller => controllers(broker, &call),

@@ -64,7 +64,10 @@ impl Forwardable for AlterConfigsRequest {
             let checked = access.check(check_of(resource), &resource.resource_name);
             let settings = resource.configs.iter().map(|it| &it.name);
             let checked = checked.and_then(|()| check_highest_id(access, &resource.resource_name, settings));
-            checked.inspect_err(|error| responses.push(result(resource, ApiError::from(*error)))).is_ok()
+            if let Err(error) = checked {
+                responses.push(result(resource, ApiError::from(error)));
+            }
+            checked.is_ok()
         });
         Some(AlterConfigsResponse { responses, ..Default::default() })
     }
@@ -113,11 +116,12 @@ pub(super) fn merge<R>(local: Precheck, remote: Option<R>, result: impl FnOnce(A
 }
 
 fn warn_unsupported_in(request: &AlterConfigsRequest, response: &AlterConfigsResponse) {
-    let changed = request
-        .resources
-        .iter()
-        .zip(&response.responses)
-        .filter(|(_, result)| !request.validate_only && result.error_code == ErrorCode::None.code());
+    if request.validate_only {
+        return;
+    }
+
+    let results = request.resources.iter().zip(&response.responses);
+    let changed = results.filter(|(_, result)| result.error_code == ErrorCode::None.code());
     for (resource, _) in changed {
         let names = resource.configs.iter().map(|config| config.name.as_str());
         warn_unsupported(ResourceType(resource.resource_type), &resource.resource_name, names);

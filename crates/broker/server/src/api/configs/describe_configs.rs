@@ -45,6 +45,7 @@ fn describe(
             ..Default::default()
         };
     }
+
     match rows(broker, resource) {
         Ok(rows) => {
             let keys = &resource.configuration_keys;

@@ -68,7 +68,10 @@ impl Forwardable for IncrementalAlterConfigsRequest {
             let checked = access.check(check_of(resource, call.listener), &resource.resource_name);
             let settings = resource.configs.iter().map(|it| &it.name);
             let checked = checked.and_then(|()| check_highest_id(access, &resource.resource_name, settings));
-            checked.inspect_err(|error| responses.push(result(resource, ApiError::from(*error)))).is_ok()
+            if let Err(error) = checked {
+                responses.push(result(resource, ApiError::from(error)));
+            }
+            checked.is_ok()
         });
         Some(IncrementalAlterConfigsResponse { responses, ..Default::default() })
     }
@@ -105,11 +108,12 @@ fn check_of(resource: &AlterConfigsResource, listener: Listener) -> Check {
 
 /// Applies changes of log levels, which are not part of the metadata. Logs a warning for settings without effect.
 fn carry_out(broker: &Broker, request: &IncrementalAlterConfigsRequest, response: &IncrementalAlterConfigsResponse) {
-    let changed = request
-        .resources
-        .iter()
-        .zip(&response.responses)
-        .filter(|(_, result)| !request.validate_only && result.error_code == ErrorCode::None.code());
+    if request.validate_only {
+        return;
+    }
+
+    let results = request.resources.iter().zip(&response.responses);
+    let changed = results.filter(|(_, result)| result.error_code == ErrorCode::None.code());
     for (resource, _) in changed {
         if ResourceType(resource.resource_type) == ResourceType::BROKER_LOGGER {
             set_levels(broker, resource);
@@ -128,6 +132,7 @@ fn set_levels(broker: &Broker, resource: &AlterConfigsResource) {
         _ => config.value.as_deref().and_then(LogLevel::from_name),
     };
     loggers.set(resource.configs.iter().map(|config| (config.name.as_str(), change(config))));
+
     for config in &resource.configs {
         let level = change(config).map_or("inherited from the root logger", LogLevel::name);
         tracing::info!(logger = config.name, level, "changed the level of a logger");

@@ -43,9 +43,10 @@ fn describe(
     let reply = checked
         .map(|()| broker.coordinators.groups.request(Request::DescribeConsumerGroup { group_id: group_id.clone() }));
     let rebalance =
-        request.include_last_rebalance.then(|| broker.coordinators.groups.last_rebalance(&group_id)).flatten();
+        if request.include_last_rebalance { broker.coordinators.groups.last_rebalance(&group_id) } else { None };
     let access = access.clone();
     let with_operations = request.include_authorized_operations;
+
     async move {
         match async { reply?.await }.await {
             Ok(Reply::DescribeConsumerGroup(group)) if group.error_code != 0 => group,

@@ -35,6 +35,7 @@ impl Handle for ConsumerGroupHeartbeatRequest {
         if let Err(rejection) = check(&self, broker, &call) {
             return call.done(&ConsumerGroupHeartbeatResponse::from(rejection));
         }
+
         let group_id = self.group_id.clone();
         let caller = call.caller(broker);
         let newcomer = (self.member_epoch == 0).then(|| Arc::clone(&call.client_id));
@@ -43,12 +44,15 @@ impl Handle for ConsumerGroupHeartbeatRequest {
             .coordinators
             .groups
             .request_for(Some(&holder), Request::ConsumerGroupHeartbeat { caller, request: self });
+
         let broker = Arc::clone(broker);
         let peer = Arc::clone(&call.peer);
         call.pipelined(async move {
             match reply.await {
                 Ok(Reply::ConsumerGroupHeartbeat(response, regex)) => {
-                    if let Some(client_id) = newcomer.filter(|_| response.error_code == 0) {
+                    if response.error_code == 0
+                        && let Some(client_id) = newcomer
+                    {
                         changes::note_join(&broker, &group_id, &client_id);
                     }
                     if let Some(regex) = regex {
@@ -81,6 +85,7 @@ fn check(request: &ConsumerGroupHeartbeatRequest, broker: &Broker, call: &Call) 
         }
         return Err(ApiError::new(ErrorCode::UnsupportedVersion, format!("{problem}: {hint}")));
     }
+
     let validate = || validate_heartbeat(call.version, request, &broker.node.config().consumer_groups.assignors);
     match &request.subscribed_topic_regex {
         Some(regex) if regex.len() > SHORT_REGEX_BYTES_MAX => run_blocking(validate),

@@ -39,9 +39,10 @@ fn describe(
     let reply = checked
         .map(|()| broker.coordinators.groups.request(Request::DescribeGroup { version, group_id: group_id.clone() }));
     let rebalance =
-        request.include_last_rebalance.then(|| broker.coordinators.groups.last_rebalance(&group_id)).flatten();
+        if request.include_last_rebalance { broker.coordinators.groups.last_rebalance(&group_id) } else { None };
     let access = access.clone();
     let with_operations = request.include_authorized_operations;
+
     async move {
         match async { reply?.await }.await {
             Ok(Reply::DescribeGroup(mut group)) => {

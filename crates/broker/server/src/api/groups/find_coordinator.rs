@@ -39,6 +39,7 @@ impl Handle for FindCoordinatorRequest {
         else {
             return call.done(&respond(broker, &call, self));
         };
+
         call.needing_controller(broker, |broker, call| async move {
             automatic_topics::create(&broker, &call, automatic_topics::Creator::Broker, vec![topic.to_owned()]).await;
             call.respond(&respond(&broker, &call, self))

@@ -35,7 +35,7 @@ impl Handle for JoinGroupRequest {
                 Ok(Reply::JoinGroup(response)) => {
                     let is_admitted =
                         matches!(response.error_code.into(), ErrorCode::None | ErrorCode::MemberIdRequired);
-                    if let Some((broker, group, client_id)) = newcomer.filter(|_| is_admitted) {
+                    if is_admitted && let Some((broker, group, client_id)) = newcomer {
                         changes::note_join(&broker, &group, &client_id);
                     }
                     response

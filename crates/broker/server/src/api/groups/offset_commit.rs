@@ -33,10 +33,13 @@ impl Handle for OffsetCommitRequest {
             let reply = broker.coordinators.groups.request_for(Some(&call.holder()), request);
             async move {
                 let reply = reply.await;
-                OptionFuture::from(reset.map(|reset| Box::pin(reset.finish(&reply)))).await;
+                if let Some(reset) = reset {
+                    Box::pin(reset.finish(&reply)).await;
+                }
                 reply
             }
         };
+
         let rules = TopicRules {
             with_ids: version >= TOPIC_IDS_SINCE,
             access: call.access(broker),
@@ -75,6 +78,7 @@ pub(in crate::api) fn commit<F: Future<Output = Result<Reply, ErrorCode>> + Send
     let (known, unknown) = split(image, rules, request);
     let all = refused(&known.topics, ErrorCode::UnknownServerError.code());
     let reply = OptionFuture::from((!known.topics.is_empty()).then(|| send(known)));
+
     Box::pin(async move {
         let committed = match reply.await {
             Some(Ok(Reply::OffsetCommit(response))) => response.topics,
@@ -99,9 +103,12 @@ fn split(
                 topic.topic_id = found.id;
                 topic.name = found.name.to_string();
                 let missing = take_missing_partitions(found, &mut topic);
-                let error = ErrorCode::UnknownTopicOrPartition;
-                unknown.extend((!missing.partitions.is_empty()).then(|| refuse(&missing, error.code())));
-                known.extend((!topic.partitions.is_empty()).then_some(topic));
+                if !missing.partitions.is_empty() {
+                    unknown.push(refuse(&missing, ErrorCode::UnknownTopicOrPartition.code()));
+                }
+                if !topic.partitions.is_empty() {
+                    known.push(topic);
+                }
             }
             Err(error) => unknown.push(refuse(&topic, error.code())),
         }

@@ -38,7 +38,7 @@ fn take_unknown(image: &Image, access: &Access, request: &mut OffsetDeleteReques
     let mut unknown = Vec::new();
     for topic in &mut request.topics {
         let denial = access.check(checks::offset_delete::TOPIC, &topic.name).err();
-        let known = image.topics.by_name(&topic.name).filter(|_| denial.is_none());
+        let known = if denial.is_none() { image.topics.by_name(&topic.name) } else { None };
         let exists = |partition: &OffsetDeleteRequestPartition| {
             known.is_some_and(|known| known.partition(partition.partition_index).is_some())
         };

@@ -43,6 +43,7 @@ impl Handle for OffsetFetchRequest {
             Err(error) => ready(refused_group(group, error)).right_future(),
         });
         let fetched: Vec<_> = fetched.collect();
+
         call.awaiting_broker(async move {
             let groups: Vec<OffsetFetchResponseGroup> = join_many(fetched).await;
             let response: OffsetFetchResponse = offset_fetch_response(version, groups);
@@ -70,13 +71,16 @@ fn fetch(
     let published = broker.node.published();
     let is_for_all = group.topics.is_none();
     let access = access.clone();
-    let unknown = match with_ids {
-        true => name_topics(&published.image, &mut group),
-        false => identify_topics(&published.image, &mut group),
+    let unknown = if with_ids {
+        name_topics(&published.image, &mut group)
+    } else {
+        identify_topics(&published.image, &mut group)
     };
+
     let group_id = group.group_id.clone();
     let broker = Arc::clone(broker);
     let reply = broker.coordinators.groups.request(Request::OffsetFetch { request: group, require_stable });
+
     async move {
         let mut fetched = match reply.await {
             Ok(Reply::OffsetFetch(fetched)) => fetched,
@@ -84,7 +88,10 @@ fn fetch(
                 return OffsetFetchResponseGroup { group_id, error_code: error_code_of(&other), ..Default::default() };
             }
         };
-        fetched.topics.retain(|topic| !is_for_all || access.allows(checks::offset_fetch::TOPIC, &topic.name));
+
+        if is_for_all {
+            fetched.topics.retain(|topic| access.allows(checks::offset_fetch::TOPIC, &topic.name));
+        }
         if with_ids {
             fill_in_ids(&broker.node.published().image, &mut fetched.topics);
         }
@@ -106,9 +113,12 @@ fn take_denied(access: &Access, with_ids: bool, group: &mut OffsetFetchRequestGr
     let mut keep = |topic: &OffsetFetchRequestTopics| {
         let checked =
             if with_ids { access.check_topic_id(check, topic.topic_id) } else { access.check(check, &topic.name) };
-        checked.inspect_err(|error| denied.push(refused_topic(topic, *error))).is_ok()
+        if let Err(error) = checked {
+            denied.push(refused_topic(topic, error));
+        }
+        checked.is_ok()
     };
-    for topics in group.topics.iter_mut() {
+    if let Some(topics) = &mut group.topics {
         topics.retain(&mut keep);
     }
     denied
@@ -117,8 +127,7 @@ fn take_denied(access: &Access, with_ids: bool, group: &mut OffsetFetchRequestGr
 /// Sets the topic names for the ids. Removes unknown topics from the request and returns errors for them.
 fn name_topics(image: &Image, group: &mut OffsetFetchRequestGroup) -> Vec<OffsetFetchResponseTopics> {
     let mut unknown = Vec::new();
-    let topics = group.topics.iter_mut();
-    for topics in topics {
+    if let Some(topics) = &mut group.topics {
         topics.retain_mut(|topic| match image.topics.by_id(topic.topic_id) {
             Some(known) => {
                 topic.name = known.name.to_string();

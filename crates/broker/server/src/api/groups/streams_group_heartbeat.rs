@@ -35,6 +35,7 @@ impl Handle for StreamsGroupHeartbeatRequest {
         if let Err(rejection) = check(&self, broker, &call) {
             return call.done(&StreamsGroupHeartbeatResponse::from(rejection));
         }
+
         let joined_group = (self.member_epoch == 0).then(|| self.group_id.clone());
         let request = Request::StreamsGroupHeartbeat {
             version: call.version,
@@ -42,12 +43,15 @@ impl Handle for StreamsGroupHeartbeatRequest {
             request: Box::new(self),
         };
         let reply = broker.coordinators.groups.request_for(Some(&call.holder()), request);
+
         let broker = Arc::clone(broker);
         let sender = call.clone();
         call.pipelined(async move {
             match reply.await {
                 Ok(Reply::StreamsGroupHeartbeat(mut response, missing)) => {
-                    if let Some(group_id) = joined_group.filter(|_| response.error_code == 0) {
+                    if response.error_code == 0
+                        && let Some(group_id) = joined_group
+                    {
                         changes::note_join(&broker, &group_id, &sender.client_id);
                     }
                     if let Some(problem) = missing.and_then(|missing| create(&broker, &sender, &missing)) {
@@ -72,6 +76,7 @@ fn check(request: &StreamsGroupHeartbeatRequest, broker: &Broker, call: &Call) -
         }
         return Err(ApiError::new(ErrorCode::UnsupportedVersion, format!("{problem}: {hint}")));
     }
+
     if request.topology.is_some() {
         check_topics(&topics(request), &call.access(broker))?;
     }
@@ -115,6 +120,7 @@ fn create(broker: &Arc<Broker>, call: &Call, missing: &MissingTopics) -> Option<
     if !denied.is_empty() {
         return Some(format!("Unauthorized to CREATE on topics {}.", denied.join(", ")));
     }
+
     let retry_after = Duration::from_millis(missing.retry_after_ms);
     let failures = automatic_topics::create_in_background(broker, call, &missing.topics, retry_after);
     let named: Vec<String> =
