@@ -553,11 +553,13 @@ impl Requests {
         let mut call =
             Call::new(header, Arc::clone(peer), self.broker.node.listener_kind(peer.listener), request_bytes);
         tracing::trace!(api = %call.key, version = call.version, client = &*call.client_id, "request");
+
         if let Some(software) = peer.software.get() {
             software
                 .round_trip
                 .get_or_init(|| self.broker.node.host.clock.monotonic().saturating_sub(software.named_at));
         }
+
         if call.key == INSPECT && inspect::is_offered(&self.broker, &call) {
             return inspect::start(&self.broker, call, reader);
         }
@@ -565,6 +567,7 @@ impl Requests {
             *ticket = Some(call.begin(&self.broker));
             return report::start(&self.broker, call, reader);
         }
+
         let served = rows_on(call.listener).find(|row| row.key == call.key);
         let Some(row) = served else {
             return Err(CloseReason(format!("{} is not supported on this listener", call.key)));
@@ -576,6 +579,7 @@ impl Requests {
                 "this node has not loaded the ACLs yet; if {principal} is a node of the cluster, add it to super.users"
             )));
         }
+
         *ticket = Some(call.begin(&self.broker));
         if row.versions(&self.broker).contains(call.version) {
             return Ok(row.run_in_turn(&self.broker, call, reader, None));

@@ -93,6 +93,7 @@ async fn lag(broker: &Arc<Broker>, call: &Call, query: &[u8]) -> Result<Bytes, E
 async fn scrub(broker: &Broker, call: &Call, query: &[u8]) -> Result<Bytes, ErrorCode> {
     let query: ScrubQuery = serde_json::from_slice(query).map_err(|_| ErrorCode::InvalidRequest)?;
     let _turn = broker.api.reports.acquire().await;
+
     let access = call.access(broker);
     let is_change = query.action != ScrubAction::Describe;
     access.check_cluster(if is_change {
@@ -104,6 +105,7 @@ async fn scrub(broker: &Broker, call: &Call, query: &[u8]) -> Result<Bytes, Erro
         let topic = query.topic.as_ref().ok_or(ErrorCode::InvalidRequest)?;
         access.check(checks::delete_records::TOPIC, topic)?;
     }
+
     let selects = |topic: &str, partition| {
         query.selects(topic, partition) && access.allows_operation(Operation::Describe, ResourceType::Topic, topic)
     };
@@ -116,12 +118,14 @@ async fn status(broker: &Arc<Broker>, call: &Call, query: &[u8]) -> Result<Bytes
     let sample = sampling::fresh(broker).await.ok_or(ErrorCode::RequestTimedOut)?;
     let _turn = broker.api.reports.acquire().await;
     let connection: Vec<String> = serde_json::from_slice(query).map_err(|_| ErrorCode::InvalidRequest)?;
+
     let access = call.access(broker);
     let published = broker.node.published();
     let address = |id| {
         let endpoint = broker.node.endpoint_of(published.image.cluster.broker(id)?, call.peer.listener)?;
         Some(quorum::Address { host: endpoint.host.clone(), port: endpoint.port }.to_string())
     };
+
     sampling::by_size(sample.totals.health.partitions + sample.group_entries(), || {
         let visible = sampling::restricted(&sample, &access);
         let mut report = visible.status_report(&connection, address).ok_or(ErrorCode::InvalidRequest)?;

@@ -48,7 +48,11 @@ impl Throttle {
             return None;
         }
         let quota = |kind| call.quota(broker, kind);
-        let request_time = quota(Kind::Request).filter(|_| !is_between_nodes(broker, call));
+        let request_time = match quota(Kind::Request) {
+            Some(_) if is_between_nodes(broker, call) => None,
+            found => found,
+        };
+
         let (bytes, mutations) = match call.key {
             ApiKey::PRODUCE => (quota(Kind::Produce), None),
             ApiKey::FETCH | ApiKey::SHARE_FETCH | ApiKey::GET_VALUE if call.listener == Listener::Broker => {
@@ -59,11 +63,13 @@ impl Throttle {
             }
             _ => (None, None),
         };
-        (request_time.is_some() || bytes.is_some() || mutations.is_some()).then(|| {
-            let running_since = Some(Instant::now());
-            let state = State { request_time, running_since, time: Duration::ZERO, muted_until: None, cause: None };
-            Arc::new(Throttle { quotas: Arc::clone(&broker.security.quotas), bytes, state: Mutex::new(state) })
-        })
+        if request_time.is_none() && bytes.is_none() && mutations.is_none() {
+            return None;
+        }
+
+        let running_since = Some(Instant::now());
+        let state = State { request_time, running_since, time: Duration::ZERO, muted_until: None, cause: None };
+        Some(Arc::new(Throttle { quotas: Arc::clone(&broker.security.quotas), bytes, state: Mutex::new(state) }))
     }
 
     /// Records the processing time of the handler so far, and that of its future. Waiting does not count.

@@ -178,6 +178,7 @@ impl Directories {
         let find_log = |wanted: Option<Uuid>| {
             self.online().find(|opened| wanted.is_none_or(|id| id == opened.id) && opened.dir.log(partition).is_some())
         };
+
         let assigned_directory = self.by_id(assigned);
         if let Some(found) = find_log(Some(assigned)) {
             return Ok(LogLocation::Found(found));
@@ -198,6 +199,7 @@ impl Directories {
         if let Some(unopened) = self.online().find(|opened| opened.dir.is_unopened(partition)) {
             return Ok(LogLocation::New(unopened));
         }
+
         self.check_cannot_exist(assigned, missing)?;
         let preferred = self.preferred.lock().remove(partition).filter(|id| !cordoned.contains(id));
         let preferred = preferred.and_then(|id| self.online().find(|opened| opened.id == id));
@@ -216,16 +218,18 @@ impl Directories {
 
     fn check_cannot_exist(&self, assigned: Uuid, missing: MissingRecords) -> Result<(), StorageError> {
         let is_assigned = !DirectoryId::is_reserved(assigned) || assigned == DirectoryId::LOST;
-        let offline = self.configured.iter().find(|directory| match is_assigned {
-            true => directory.id == Some(assigned),
-            false => directory.online().is_none(),
-        });
+        let offline = self
+            .configured
+            .iter()
+            .find(|directory| if is_assigned { directory.id == Some(assigned) } else { directory.online().is_none() });
+
         let is_new = matches!(missing, MissingRecords::None | MissingRecords::NotCopied);
         let is_at_leader = matches!(missing, MissingRecords::AtLeader | MissingRecords::NotCopied);
         let is_replaced = is_at_leader && self.online().count() == self.configured.len();
         if is_replaced || (!is_assigned && (is_new || offline.is_none())) {
             return Ok(());
         }
+
         let dir = offline.map_or_else(PathBuf::new, |directory| directory.path.clone());
         let reason = match offline {
             Some(_) => "the partition's log may be in this directory".to_owned(),

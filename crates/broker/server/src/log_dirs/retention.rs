@@ -42,6 +42,7 @@ async fn apply(node: &Node, dirs: &[Arc<LogDir>]) -> bool {
             let partition = committed.image.topics.by_id(topic_id).and_then(|topic| topic.partition(number));
             partition.is_some_and(|known| known.replicas.contains(&node_id) && !known.isr.contains(&node_id))
         };
+
         let applied = tasks::spawn_blocking(move || {
             dir.expire_quarantined_records(lags);
             let path = dir.path().to_owned();

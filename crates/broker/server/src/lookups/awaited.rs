@@ -83,6 +83,7 @@ pub(super) async fn arrivals(
         },
         Some(_) => None,
     };
+
     for awaited in &mut all {
         awaited.move_to(position);
     }
@@ -90,6 +91,7 @@ pub(super) async fn arrivals(
     if unchecked.is_empty() {
         return Ok(Vec::new());
     }
+
     let arrived = decoder.arrivals(&registry, topic, &unchecked).await?;
     if arrived.is_empty() {
         for awaited in &mut all {

@@ -55,6 +55,7 @@ pub(super) async fn follow(lookups: &Arc<Lookups>, topic: &IndexedTopic) {
         let known = newest.image.topics.by_id(topic.id).filter(|it| is_enabled(&newest.image, &it.name));
         let Some(known) = known else { return };
         let due = topic.indexes.lock().await.due_partitions(lookups, known);
+
         let mut is_loading = false;
         let mut failure = None;
         let mut failing_since_ms = BTreeMap::new();
@@ -74,6 +75,7 @@ pub(super) async fn follow(lookups: &Arc<Lookups>, topic: &IndexedTopic) {
                 }
             }
         }
+
         *topic.failing_since_ms.lock() = failing_since_ms;
         topic.is_loading.store(is_loading, Ordering::Relaxed);
         match failure {
@@ -245,6 +247,7 @@ impl Indexes {
     ) -> Result<Vec<RoundFinding>, Obstacle> {
         self.with_each(lookups, led, ReplicaIndex::make_current)?;
         self.check_missing_schemas(lookups)?;
+
         let mut findings = Vec::new();
         let mut read_bytes = 0;
         for key in keys {
@@ -261,6 +264,7 @@ impl Indexes {
                 break;
             }
         }
+
         // The next leader's truncation can overtake the reads.
         self.with_each(lookups, led, |replica, source| {
             let is_intact = source.partition.check_still_leads().is_ok() && replica.describes(&source.partition.log);
@@ -279,12 +283,14 @@ impl Indexes {
         if self.keys.has_header_ids && key.forms.iter().any(|form| form.is_exact) {
             return Err(Obstacle { reason: NEEDS_TEXT.to_owned(), is_lasting: true });
         }
+
         let mut forms = self.keys.hash_forms(lookups, key)?;
         let (likely, doubtful) = self.keys.hash_readings(lookups, key)?;
         let mut indexes = self.replicas.values().map(|replica| &replica.index);
         if indexes.any(|index| index.newest(&doubtful, &[]).or(index.undecided(&doubtful)).is_some()) {
             return Err(Obstacle { reason: NEEDS_BYTES.to_owned(), is_lasting: true });
         }
+
         forms.extend(likely);
         self.with_each(lookups, led, |replica, source| replica.find(&forms, source, found))?;
         Ok(())

@@ -202,15 +202,11 @@ impl Keys {
         let mut doubtful = Vec::new();
         for form in &key.forms {
             self.update_versions(lookups, &form.text)?;
-            let readings = match form.is_exact {
+            let readings = if form.is_exact {
                 // The bytes are the user's answer to a doubt.
-                true => Readings {
-                    doubtful: Vec::new(),
-                    ..self.spellings.versions.readings(&form.text).unwrap_or_default()
-                },
-                false => {
-                    self.spellings.readings(&form.text).map_err(|why| format!("{why}. Use --key-hex or key_hex"))?
-                }
+                Readings { doubtful: Vec::new(), ..self.spellings.versions.readings(&form.text).unwrap_or_default() }
+            } else {
+                self.spellings.readings(&form.text).map_err(|why| format!("{why}. Use --key-hex or key_hex"))?
             };
             let mut hash = |bytes: Vec<u8>| KeyHash::new(&self.secret, &self.reader.normal_key(&bytes));
             likely.extend(readings.likely.into_iter().map(&mut hash));
@@ -263,6 +259,7 @@ impl Keys {
             self.has_header_ids |= key.header.is_some();
             return self.hash(text.as_bytes());
         }
+
         if matches!(text, KeyText::MissingSchema(_)) {
             self.counts.add_missing(id, key);
             self.has_lost_schema |= self.used_schemas.contains_key(&id);
@@ -350,6 +347,7 @@ pub(super) async fn forms(lookups: &Arc<Lookups>, request: &GetValueRequest) -> 
             }
         }
     }
+
     let mut reader = Reader::default();
     let normal_forms = spellings.iter().map(|it| reader.normal_key(it).into_owned());
     Ok(RoundKey { forms: normal_forms.map(|it| KeyForm { is_exact: !request.is_text, text: it.into() }).collect() })

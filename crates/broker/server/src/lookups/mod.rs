@@ -188,6 +188,7 @@ fn indexed(lookups: &Arc<Lookups>, known: &Topic) -> Arc<IndexedTopic> {
     if let Some(topic) = topics.get(&known.id) {
         return Arc::clone(topic);
     }
+
     let (waiting, waiters) = mpsc::unbounded_channel();
     let indexes = Arc::new(tokio::sync::Mutex::new(indexes::Indexes::new(lookups, known)));
     let name = Arc::clone(&known.name);
@@ -199,6 +200,7 @@ fn indexed(lookups: &Arc<Lookups>, known: &Topic) -> Arc<IndexedTopic> {
         is_loading: true.into(),
         failing_since_ms: Mutex::default(),
     });
+
     note_progress(lookups);
     topics.insert(known.id, Arc::clone(&topic));
     lookups.node.scheduler.spawn("lookups", Phase::Broker, run(Arc::clone(lookups), Arc::clone(&topic), waiters));

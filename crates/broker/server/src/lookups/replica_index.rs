@@ -170,9 +170,10 @@ impl ReplicaIndex {
             let Some(span) = &next else { break };
             let has_gap = self.read(span, source);
             self.failure = has_gap.as_ref().err().map(ToString::to_string);
-            next = match has_gap? {
-                true => self.observe(&source.partition.log, uptime_ms),
-                false => self.index.next_span(self.ends, uptime_ms),
+            next = if has_gap? {
+                self.observe(&source.partition.log, uptime_ms)
+            } else {
+                self.index.next_span(self.ends, uptime_ms)
             };
         }
         Ok(next.is_none())
@@ -221,6 +222,7 @@ impl ReplicaIndex {
             }
             gone.push(offset);
         }
+
         if let Some(offset) = self.index.undecided(forms) {
             let partition = source.partition.log.id().partition;
             found.undecided.push(UndecidedWrite { partition, offset, stable_offset: self.index.stable_end() });
@@ -244,6 +246,7 @@ fn scan(span: &Span, source: &mut Source<'_>) -> Outcome<(Scanned, Writes)> {
             return Err(format!("offset {} is not readable yet", request.offset).into());
         }
     }
+
     let is_aborted = |batch: &BatchHeader| {
         let mut own = aborted.iter().filter(|it| it.producer_id == batch.producer_id);
         own.any(|it| (it.first_offset..=it.last_offset).contains(&batch.last_offset()))
@@ -262,6 +265,7 @@ fn read_record(source: &mut Source<'_>, offset: i64, read_bytes: &mut i64) -> Ou
         Err(ReadError::OffsetOutOfRange { log_start_offset, .. }) if offset < log_start_offset => return Ok(None),
         slice => slice?,
     };
+
     let batches = source.load(slice.data)?;
     let Some((header, bytes)) = Batches::new(&batches).next().transpose()? else { return Ok(None) };
     let (header, payload) = source.inflate(|_, bytes_max| open_batch(&header, bytes, bytes_max))?;

@@ -93,6 +93,7 @@ impl Lookup<'_> {
                 Ok(outcome) => return outcome,
                 Err(newer) => obstacle = newer,
             }
+
             if self.lookups.node.stopping.get() {
                 obstacle = Obstacle { reason: "this broker is stopping. Ask another one".to_owned(), is_lasting: true };
             }
@@ -149,15 +150,17 @@ impl Lookup<'_> {
             let message = format!("The topic {name:.249} does not exist. `yeoul topics --list` shows the topics");
             return Err(ApiError::new(ErrorCode::UnknownTopicOrPartition, message));
         };
-        let message = match is_enabled(&newest.image, name) {
-            true => return Ok(Arc::clone(topic)),
-            false if is_internal(name) || name == registry::TOPIC => {
-                format!("The internal topic {name} cannot have yeoul.get.enable")
-            }
-            false => format!(
+        if is_enabled(&newest.image, name) {
+            return Ok(Arc::clone(topic));
+        }
+
+        let message = if is_internal(name) || name == registry::TOPIC {
+            format!("The internal topic {name} cannot have yeoul.get.enable")
+        } else {
+            format!(
                 "The topic {name} lacks yeoul.get.enable=true. {}",
                 how_to_enable(&self.lookups.node, &newest, topic)
-            ),
+            )
         };
         Err(ApiError::new(ErrorCode::InvalidConfig, message))
     }
@@ -174,6 +177,7 @@ fn how_to_enable(node: &Node, newest: &CommittedImage, topic: &Topic) -> String 
              --add-config {policy}yeoul.get.enable=true`"
         )
     };
+
     if topic_settings(newest, &node.config(), name).cleanup_policy.compact {
         format!(
             "The setting deletes nothing, and ends each retention but the topic's own retention.ms. To add it, {}",

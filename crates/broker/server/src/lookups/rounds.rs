@@ -41,6 +41,7 @@ pub(super) async fn run(lookups: &Arc<Lookups>, topic_id: Uuid, mut arrivals: mp
         if waiters.is_empty() {
             continue;
         }
+
         let keys = waiters.iter().map(|waiter| waiter.key.clone()).collect();
         let results: Vec<_> = match round(lookups, Arc::new(RoundQuestion { topic_id, keys })).await {
             Ok(findings) => findings.into_iter().take(waiters.len()).map(Ok).collect(),
@@ -117,6 +118,7 @@ async fn look_up(lookups: &Arc<Lookups>, question: Arc<RoundQuestion>) -> Result
     let known = image.topics.by_id(question.topic_id).filter(|it| is_enabled(image, &it.name)).ok_or(CHANGING)?;
     let view = Bytes::copy_from_slice(&view_of(lookups, &image.cluster, known)?.digest);
     let led = led_partitions(lookups, known)?;
+
     let mut indexes = Arc::clone(&indexed(lookups, known).indexes).lock_owned().await;
     let thread = lookups.pools.reads.take(&owner(&lookups.node, &known.name)).await;
     let lookups = Arc::clone(lookups);

@@ -82,6 +82,7 @@ pub(crate) async fn register(
         Ok(reply) => reply,
         Err(error) => return BrokerRegistrationResponse { error_code: error_code(error), ..Default::default() },
     };
+
     if let Some(refusal) = refusal
         && membership.controller.refusals.admit(node.host.clock.monotonic()).is_some()
     {
@@ -198,6 +199,7 @@ async fn tick(node: &Node, membership: &Membership, dead: Option<i32>) -> Result
         let Decision { records, reply } = controller.tick(context, arrival.uptime_ms);
         Decision { records, reply: (reply, controller.next_tick_ms(context.image).max(arrival.uptime_ms)) }
     });
+
     let (fenced, due_ms) = committed.await?;
     if let Some(id) = fenced {
         tracing::warn!(

@@ -65,6 +65,9 @@ async fn report_some(node: &Node, unreported: &mut Unreported) -> Result<(), Str
         ErrorCode::None | ErrorCode::UnsupportedVersion | ErrorCode::StaleBrokerEpoch => {}
         error => return Err(error.name().to_owned()),
     }
-    std::iter::from_fn(|| unreported.pop_first()).take(ASSIGNMENTS_MAX).for_each(drop);
+
+    for _ in 0..unreported.len().min(ASSIGNMENTS_MAX) {
+        unreported.pop_first();
+    }
     Ok(())
 }

@@ -73,6 +73,7 @@ async fn watch_disks(
                 health.has_hanging_metadata.set(disks.is_hanging(stall_ms));
             }
         }
+
         disks.observe(uptime_ms, longest_ms);
         if health.has_hanging_metadata.get() {
             node.quorum.resign();
@@ -81,18 +82,20 @@ async fn watch_disks(
             report_disks(disks.hangs());
             membership.directories_changed.notify_one();
         }
+
         bounds.refuse_clients(disks.hangs() && health.is_fenced.get());
         success.record();
     }
 }
 
 fn report_disks(hangs: bool) {
-    match hangs {
-        true => tracing::error!(
+    if hangs {
+        tracing::error!(
             "a disk has finished no write for broker.session.timeout.ms, so this node gives up its partitions, unless it is the last \
              broker. It returns by itself when the disk works again. Check the disk and the kernel's log"
-        ),
-        false => tracing::info!("the disks work again, and this node returns to its partitions"),
+        );
+    } else {
+        tracing::info!("the disks work again, and this node returns to its partitions");
     }
 }
 
@@ -133,6 +136,7 @@ async fn watch_links(node: &Node, bounds: &Bounds, session_ms: i64) {
         let has_doubt = lacks_contact(node) || absent_until_ms(node).is_some();
         let has_ended = has_doubt && timeout(EVIDENCE_WAIT, voters::majority_ended(node)).await.is_ok();
         health.quorum_ended.set(if has_ended { clock.uptime_ms() } else { 0 });
+
         let is_cut_off = has_doubt && !has_ended && is_silent(node);
         if is_cut_off {
             health.cut_off.set(clock.uptime_ms());
@@ -169,7 +173,8 @@ async fn catch_up_after_absences(node: &Node) {
 
 /// The only voter misses no change.
 fn absent_until_ms(node: &Node) -> Option<i64> {
-    node.health.absent_until_ms(node.host.clock.uptime_ms()).filter(|_| !node.quorum.is_only_voter())
+    let until_ms = node.health.absent_until_ms(node.host.clock.uptime_ms())?;
+    if node.quorum.is_only_voter() { None } else { Some(until_ms) }
 }
 
 fn is_silent(node: &Node) -> bool {

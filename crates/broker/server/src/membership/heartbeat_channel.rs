@@ -88,6 +88,7 @@ impl HeartbeatChannel {
                 response.unwrap_or_else(|_| Err("the active controller did not respond in time".to_owned()))
             }
         };
+
         let is_misled = self.node.health.has_hanging_metadata.get();
         let is_refused = matches!(&response, Ok(LifecycleResponse::Heartbeat(response)) if response.error_code != 0);
         if response.is_err() || (is_refused && (is_misled || self.detours > 0)) {
@@ -138,8 +139,12 @@ impl HeartbeatChannel {
             }
             LifecycleRequest::Heartbeat(mut request) => {
                 let version = connection.version::<BrokerHeartbeatRequest>(i16::MAX)?;
-                request.offline_log_dirs.retain(|_| version >= OFFLINE_SINCE);
-                request.cordoned_log_dirs.take_if(|_| version < CORDONED_SINCE);
+                if version < OFFLINE_SINCE {
+                    request.offline_log_dirs.clear();
+                }
+                if version < CORDONED_SINCE {
+                    request.cordoned_log_dirs = None;
+                }
                 connection.call(&request).await.map(LifecycleResponse::Heartbeat)
             }
         }

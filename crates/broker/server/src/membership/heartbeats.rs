@@ -57,6 +57,7 @@ impl Heartbeats {
             failing_since_ms: None,
             warnings: LogLimiter::each_minute(),
         };
+
         if node.epoch() >= 0 {
             shell.registration_answered(&BrokerRegistrationResponse {
                 broker_epoch: node.epoch(),
@@ -138,6 +139,7 @@ impl LifecycleShell {
         if !broker_states(before).eq(broker_states(after)) {
             self.lifecycle.brokers_changed();
         }
+
         let incarnation = self.membership.incarnation;
         if incarnation.is_unfenced(before)
             && !incarnation.is_unfenced(after)
@@ -195,7 +197,9 @@ impl LifecycleShell {
     fn registration_answered(&mut self, response: &BrokerRegistrationResponse) {
         self.lifecycle.registration_answered(response, self.uptime_ms());
         self.note_result(response.error_code.into());
-        if let Some(epoch) = self.lifecycle.broker_epoch().filter(|_| response.error_code == ErrorCode::None.code()) {
+        if response.error_code == ErrorCode::None.code()
+            && let Some(epoch) = self.lifecycle.broker_epoch()
+        {
             self.node.epoch.store(epoch, Ordering::Release);
             self.epoch.send_replace(Some(epoch));
             tracing::info!(broker = self.node.id, epoch, cluster = %self.node.cluster_id, "registered");

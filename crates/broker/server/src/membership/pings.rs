@@ -50,11 +50,13 @@ async fn run_rounds(node: &Node, membership: &Membership) {
     let mut ping = FuturesUnordered::new();
     let mut probes = FuturesUnordered::new();
     let mut probing = BTreeSet::new();
+
     loop {
         let is_ping_due = tokio::select! {
             biased;
             next = next_leader(node, leader.clone()) => {
-                if let Some(id) = next.leader_id.filter(|_| (next.epoch, next.leader_id) != (leader.epoch, leader.leader_id)) {
+                let is_new = (next.epoch, next.leader_id) != (leader.epoch, leader.leader_id);
+                if is_new && let Some(id) = next.leader_id {
                     membership.failure_detector.lock().follow(&node.quorum.image().image, id);
                 }
                 leader = next;
@@ -72,7 +74,10 @@ async fn run_rounds(node: &Node, membership: &Membership) {
                 ping.is_empty()
             }
         };
-        ping.extend(is_ping_due.then(|| send(node, membership, &pool, leader.clone())));
+
+        if is_ping_due {
+            ping.push(send(node, membership, &pool, leader.clone()));
+        }
         let probed = membership.failure_detector.lock().probed();
         probes.extend(probed.into_iter().filter(|id| probing.insert(*id)).map(|id| probe(node, membership, id)));
         report_silence(node, membership);
@@ -106,8 +111,11 @@ async fn probe(node: &Node, membership: &Membership, broker_id: i32) -> i32 {
 pub(crate) fn answer(node: &Node, membership: &Membership, request: &InspectRequest) -> Result<Bytes, ErrorCode> {
     let missed = decode(&request.payload);
     let suspects = membership.failure_detector.lock().received(request.broker_id, &missed);
-    let leads = node.quorum.leadership().get().leader_id == Some(node.id);
-    let suspects = suspects.filter(|_| leads).ok_or(ErrorCode::NotController)?;
+    if node.quorum.leadership().get().leader_id != Some(node.id) {
+        return Err(ErrorCode::NotController);
+    }
+    let suspects = suspects.ok_or(ErrorCode::NotController)?;
+
     node.health.note_contact(node.host.clock.uptime_ms());
     if !missed.is_empty() {
         report_silence(node, membership);

@@ -80,6 +80,7 @@ async fn reach_majority(node: &Node, membership: &Membership, old: OldVoters) ->
     for (voter_id, address) in &voters.nodes {
         attempts.push(reach_log_end(node, membership, voter_id.ok_or(UNCONFIRMED)?, Some(address.clone()), old));
     }
+
     let mut reached = BTreeSet::new();
     while reached.len() < majority {
         reached.extend(attempts.next().await.ok_or(UNCONFIRMED)?);
@@ -118,6 +119,7 @@ async fn ask(node: &Node, membership: &Membership, voter_id: i32, address: Addre
     if is_spare {
         sleep(HEAD_START).await;
     }
+
     let request = InspectRequest {
         broker_id: node.id,
         incarnation_id: membership.incarnation.id,
@@ -138,6 +140,8 @@ async fn ask(node: &Node, membership: &Membership, voter_id: i32, address: Addre
 
 /// Answers another broker with the end of the metadata log. Fails unless this node is the voter that it means.
 pub(crate) fn answer_metadata_end(node: &Node, voter_id: &[u8]) -> Result<Bytes, ErrorCode> {
-    let end_offset = node.quorum.voter_log_end().filter(|_| voter_id == node.id.to_be_bytes());
-    Ok(Bytes::copy_from_slice(&end_offset.ok_or(ErrorCode::NotController)?.to_be_bytes()))
+    match node.quorum.voter_log_end() {
+        Some(end_offset) if voter_id == node.id.to_be_bytes() => Ok(Bytes::copy_from_slice(&end_offset.to_be_bytes())),
+        _ => Err(ErrorCode::NotController),
+    }
 }

@@ -34,9 +34,11 @@ pub(crate) async fn watch(node: Arc<Node>) {
     if in_settings(&node.config()).len() < 2 {
         return;
     }
+
     while let Ok(led) = leadership.wait_for(|leadership| leadership.is_active).await {
         let rival = find_rival(&node, led.epoch).await;
-        if let Some(Rival { address, leader_id, .. }) = rival.as_ref().filter(|_| rival == previous)
+        if rival == previous
+            && let Some(Rival { address, leader_id, .. }) = &rival
             && warnings.admit(node.host.clock.monotonic()).is_some()
         {
             tracing::warn!(

@@ -33,6 +33,7 @@ pub(crate) async fn register(
     let cluster_id = &node.cluster_id;
     let incarnation_id = request.incarnation_id;
     let cordoned = directories.ids_of(&node.config().logs.cordoned_dirs);
+
     let of_controller = registration::of_controller(node, incarnation_id, controllers);
     // An old `metadata.version` rejects this registration, and needs none.
     let controller = node.change(|context, _| controller::controller_registration(context.image, &of_controller));
@@ -59,6 +60,7 @@ pub(crate) async fn register(
     let (controller, fenced, registered, reassigned, (cordoned, unfenced)) =
         futures::future::join5(controller, fenced, registered, reassigned, futures::future::join(cordoned, unfenced))
             .await;
+
     controller?;
     let refused = |refusal: ApiError| StartError::Registration(refusal.into_message());
     fenced?.map_err(refused)?;
@@ -66,6 +68,7 @@ pub(crate) async fn register(
     let without_leader = reassigned?.map_err(refused)?;
     cordoned?.map_err(refused)?;
     unfenced?.map_err(refused)?;
+
     node.change(|context, next_offset| Decision {
         records: controller::backup_from_file(context, id, next_offset),
         reply: (),

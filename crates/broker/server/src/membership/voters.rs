@@ -248,14 +248,17 @@ fn diagnose(own_id: &str, voters: &OtherVoters, cluster_ids: &[Option<String>]) 
              format all nodes with the same --cluster-id"
         ));
     }
-    Ok(match missing.is_empty() {
-        true => "waiting for the controllers to elect a leader, and for its metadata".to_owned(),
-        false if voters.are_all_needed => format!(
+
+    if missing.is_empty() {
+        return Ok("waiting for the controllers to elect a leader, and for its metadata".to_owned());
+    }
+    if voters.are_all_needed {
+        return Ok(format!(
             "waiting for all controllers, because the metadata log of this node is empty: {missing}. Only in a new cluster, \
              --allow-missing-voters starts without them"
-        ),
-        false => format!("waiting for a majority of the controllers: {missing}"),
-    })
+        ));
+    }
+    Ok(format!("waiting for a majority of the controllers: {missing}"))
 }
 
 fn describe((id, address): &(Option<i32>, Address), cluster_id: Option<&str>) -> String {

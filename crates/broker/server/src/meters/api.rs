@@ -83,6 +83,7 @@ impl ApiMeter {
         let version = usize::try_from(version).unwrap_or(0).min(VERSIONS - 1);
         self.by_version[version].fetch_add(1, Ordering::Relaxed);
         let timing = &finish.timing;
+
         self.request_queue.note_duration(timing.request_queue());
         self.local.note_duration(timing.local());
         self.remote.note_duration(timing.remote());
@@ -92,6 +93,7 @@ impl ApiMeter {
         self.total.note_duration(timing.total());
         self.request_bytes.note(request_bytes as u64);
         self.response_bytes.note(finish.response_bytes as u64);
+
         if finish.notes.successes > 0 {
             self.error(0).fetch_add(u64::from(finish.notes.successes), Ordering::Relaxed);
         }

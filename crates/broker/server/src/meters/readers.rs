@@ -136,7 +136,11 @@ impl Reader {
 
     /// Returns `None` if no fetch of the last minute had to wait.
     fn delay(&self, now_seconds: u64) -> Option<FetchDelay> {
-        let host = self.address.filter(|_| self.client_id.len() <= DELAYED_ID_BYTES_MAX)?;
+        if self.client_id.len() > DELAYED_ID_BYTES_MAX {
+            return None;
+        }
+        let host = self.address?;
+
         let throttled = self.throttled.lock();
         let throttled_ms = throttled.as_deref().map_or(0, |(times, _)| times.recent(now_seconds));
         let disk_ms = self.sources.recent(now_seconds).disk_wait_us / 1_000;

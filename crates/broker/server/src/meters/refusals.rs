@@ -63,6 +63,7 @@ impl Refusals {
             Refusal::Parked => 10,
             Refusal::OutOfService => 11,
         };
+
         self.counts[index].fetch_add(1, Ordering::Relaxed);
         if let Refusal::Invalid(reason) | Refusal::Handshake(reason) = refusal
             && self.is_repeated(reason, now)
@@ -77,6 +78,7 @@ impl Refusals {
         if let Refusal::AcceptFailed(error) = refusal {
             return tracing::warn!(listener, %error, suppressed, "{}", message(refusal));
         }
+
         let reason = match refusal {
             Refusal::Invalid(reason) | Refusal::Handshake(reason) => reason,
             _ => REASONS[index],

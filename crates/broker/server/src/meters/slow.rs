@@ -81,6 +81,7 @@ pub(crate) fn slowness(key: ApiKey, finish: &Finish) -> Slowness {
     let coordinators = if can_need_share_coordinators(key) { remote } else { Duration::ZERO };
     let disk =
         remote.saturating_sub(awaited + finish.notes.behind + finish.notes.followers + controller + coordinators);
+
     let durations = [
         (timing.request_queue(), Phase::RequestQueue),
         (timing.local(), Phase::Local),

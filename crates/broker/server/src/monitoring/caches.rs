@@ -92,6 +92,7 @@ fn partitions(broker: &Broker) -> Vec<PartitionView> {
     let mut all = broker.partitions.served.all();
     all.retain(|partition| partition.leads || partition.log.has_consumers());
     all.sort_by_cached_key(|partition| (Arc::clone(&partition.log.id().topic), partition.log.id().partition));
+
     let segments: Vec<Vec<(i64, u64)>> = all.iter().map(|partition| partition.log.segments().sizes()).collect();
     let mut files = Vec::new();
     let mut ranges = Vec::with_capacity(all.len());
@@ -99,10 +100,14 @@ fn partitions(broker: &Broker) -> Vec<PartitionView> {
         let begin = files.len();
         let log_file =
             |(base_offset, _): &(i64, u64)| partition.log.dir().join(names::of_offset(*base_offset, names::LOG));
-        let is_within = begin + segments.len() <= FILES_MAX;
-        files.extend(segments.iter().map(log_file).take(if is_within { segments.len() } else { 0 }));
-        ranges.push(is_within.then_some(begin..files.len()));
+        if begin + segments.len() <= FILES_MAX {
+            files.extend(segments.iter().map(log_file));
+            ranges.push(Some(begin..files.len()));
+        } else {
+            ranges.push(None);
+        }
     }
+
     let resident = broker.node.host.disk.resident_bytes(&files);
     let now = broker.node.host.clock.monotonic().as_secs();
     let views = all.iter().zip(segments).zip(ranges).map(|((partition, segments), range)| {
@@ -127,6 +132,7 @@ fn partition_view(
     let in_both = tail_bytes.saturating_sub(unwritten_bytes);
     // The kernel counts whole pages, and the reserved space after the last batch.
     let page_cache_bytes = page_cache_bytes.map(|cached| cached.min(segment_bytes));
+
     PartitionView {
         topic: Arc::clone(&log.id().topic),
         partition: log.id().partition,
@@ -167,6 +173,7 @@ async fn readers(broker: &Broker) -> Vec<ReaderView> {
             }
         })
         .collect();
+
     readers.sort_by(|a, b| (&a.client_id, &a.address).cmp(&(&b.client_id, &b.address)));
     readers
 }

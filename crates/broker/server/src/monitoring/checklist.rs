@@ -125,12 +125,14 @@ impl Checklist<'_> {
         if (1..3).contains(&voters) {
             return failed(name, "one failed controller stops all failovers", &fixes::nodes(self.connection));
         }
+
         let mut partitions = self.sample.topics.iter().flat_map(|topic| &topic.partitions);
         if partitions.clone().any(|partition| partition.replicas < needed) {
             let command = Command::new("rebalance", self.connection).option("--min-replicas", needed).flag("--execute");
             let finding = format!("a topic has too few replicas (< {needed})");
             return failed(name, &finding, &format!("Add replicas:\n  {command}"));
         }
+
         let is_wrong = |it: &Partition| it.in_sync_min < 2 || (it.in_sync_min >= it.replicas && it.witness.is_none());
         if partitions.any(is_wrong) {
             let topics = self.visible.topics.iter().map(|it| &**it).filter(|it| it.partitions.iter().any(is_wrong));
@@ -151,6 +153,7 @@ impl Checklist<'_> {
             let fix = "Move the witness to a third rack or zone, and restart it with:\n  broker.rack=ZONE";
             return failed("racks", "the witness shares the rack of a broker", fix);
         }
+
         let mut partitions = self.image.topics.iter().flat_map(|topic| topic.partitions());
         let is_crowded =
             |ids: &[i32]| BTreeSet::from_iter(ids.iter().map(|id| rack(*id))).len() < ids.len().min(racks.len());

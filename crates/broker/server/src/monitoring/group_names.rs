@@ -38,7 +38,7 @@ fn of_group(broker: &Broker, access: &Access, id: &str, with_members: bool) -> R
     }
     let groups = &broker.coordinators.groups;
     let read = |state: &GroupCoordinatorState, live: &LiveGroups| {
-        let summary = with_members.then(|| state.summary(live, id)).flatten();
+        let summary = if with_members { state.summary(live, id) } else { None };
         let offsets = state.group(id);
         let topics: BTreeSet<_> =
             offsets.iter().flat_map(|saved| saved.offsets.iter()).map(|(topic, ..)| topic).collect();
@@ -46,14 +46,16 @@ fn of_group(broker: &Broker, access: &Access, id: &str, with_members: bool) -> R
             collision: state.collision(live, id).cloned(),
             members: summary.into_iter().flat_map(|it| it.members).map(|it| of_member(it).member).collect(),
             has_offsets: !topics.is_empty(),
-            topics: topics.into_iter().filter(|_| with_members).map(str::to_owned).collect(),
+            topics: if with_members { topics.into_iter().map(str::to_owned).collect() } else { Default::default() },
             skips: if with_members { live.recent_skips(id) } else { Vec::new() },
             ..NameReport::default()
         }
     };
+
     let partition = groups.partition_of(id).filter(|it| groups.partitions_led().contains(it));
     let found = groups.peek(partition.ok_or(ErrorCode::NotCoordinator)?, read);
     let mut report = NameReport { group: id.to_owned(), ..found.ok_or(ErrorCode::CoordinatorLoadInProgress)? };
+
     let is_visible = |topic: &str| access.allows_operation(Operation::Describe, ResourceType::Topic, topic);
     report.topics.retain(|topic| is_visible(topic));
     report.skips.retain(|skip| is_visible(&skip.topic));

@@ -153,12 +153,14 @@ impl Admission {
         if !self.has_capacity(listener) {
             return Verdict::Wait;
         }
+
         let limits = self.limits.listener(listener);
         let wait = self.listener_rates.entry(listener).or_default().take(limits.rate_max, now);
         let common = match limits.role {
             Role::Clients => self.rate.take(self.limits.rate_max, now),
             Role::Brokers | Role::Controllers => Duration::ZERO,
         };
+
         let allowed = self.limits.of_address(address);
         let of_address = self.by_address.entry(address).or_default();
         if *of_address >= allowed {
@@ -167,6 +169,7 @@ impl Admission {
             }
             return Verdict::Refuse;
         }
+
         *of_address += 1;
         *self.by_listener.entry(listener).or_default() += 1;
         self.total += usize::from(limits.role != Role::Controllers);
@@ -226,6 +229,7 @@ impl Admission {
         if excess == 0 {
             return;
         }
+
         let mut by_use: Vec<(u64, u64)> = self.clients.iter().map(|(id, state)| (state.used_us(), *id)).collect();
         by_use.sort_unstable();
         for (_, id) in by_use.into_iter().take(excess) {

@@ -192,6 +192,7 @@ impl<S: Service> Connection<S> {
                 return self.poll_idle(cx);
             }
         }
+
         cx.waker().wake_by_ref();
         Poll::Pending
     }
@@ -352,6 +353,7 @@ impl<S: Service> Connection<S> {
         if is_stuck || self.is_blocked_by_client() {
             held_bytes += self.queued_bytes() + self.requests.iter().map(Request::held_bytes).sum::<usize>();
         }
+
         // A waiting request that does not respond when it is hurried waits for the disk or for another node.
         if !is_stuck && self.unsent.is_empty() {
             self.state.note_compliance();
@@ -359,6 +361,7 @@ impl<S: Service> Connection<S> {
         if held_bytes == 0 && self.state.parked.held_bytes() == 0 {
             return;
         }
+
         let now_us = self.state.us(Instant::now());
         self.state.parked.note(held_bytes, self.blocked_at.map_or(0, |at| self.outbox.sent() - at), now_us);
         self.state.parked.set_awaiting(!self.outbox.awaits_disk(), || now_us);
@@ -374,11 +377,13 @@ impl<S: Service> Connection<S> {
         {
             progress |= last.poll(cx);
         }
+
         while self.requests.front_mut().is_some_and(|first| first.poll(cx)) {
             let Some(first) = self.requests.pop_front() else { break };
             self.respond(first)?;
             progress = true;
         }
+
         if self.requests.is_empty() && self.requests.capacity() > 0 && self.frames.is_empty() {
             self.requests = VecDeque::new();
         }
@@ -419,6 +424,7 @@ impl<S: Service> Connection<S> {
         if self.unsent.front().is_none_or(|first| first.end > sent) {
             return;
         }
+
         let now = Instant::now();
         self.state.used(now);
         while let Some(Unsent { ticket, mut timing, notes, bytes, .. }) =
@@ -428,6 +434,7 @@ impl<S: Service> Connection<S> {
             let finish = Finish { timing, notes, response_bytes: bytes };
             self.service.finished(&self.peer, ticket, &finish);
         }
+
         if self.unsent.is_empty() {
             self.unsent = VecDeque::new();
         }
@@ -467,15 +474,17 @@ impl<S: Service> Connection<S> {
 
     /// Reads more data, unless requests are waiting already.
     fn poll_read(&mut self, cx: &mut Context<'_>) -> Result<bool, Ended> {
-        let has_room = match self.is_blocked_by_client() {
-            true => self.queued_bytes() < READ_AHEAD_BYTES_MAX,
-            false => self.frames.is_empty() && self.requests.len() < IN_FLIGHT_MAX,
+        let has_room = if self.is_blocked_by_client() {
+            self.queued_bytes() < READ_AHEAD_BYTES_MAX
+        } else {
+            self.frames.is_empty() && self.requests.len() < IN_FLIGHT_MAX
         };
         let reads_on = !self.read_closed && !self.stopping && self.muted.is_none() && has_room && self.has_capacity(cx);
         self.state.request.set_awaiting(reads_on, || self.state.us(Instant::now()));
         if !reads_on {
             return Ok(false);
         }
+
         let Connection { stream, frame_reader, frames, .. } = self;
         let queued = frames.len();
         let read = SCRATCH.with_borrow_mut(|scratch| frame_reader.poll_read(stream, cx, scratch, frames));
@@ -518,12 +527,16 @@ impl<S: Service> Connection<S> {
         if !self.requests.is_empty() {
             return Poll::Pending;
         }
-        let allowed = match self.frame_reader.is_inside_frame() && self.muted.is_none() && !self.is_blocked_by_client()
-        {
-            _ if self.stopping => STOP_STALL,
-            true => STALL,
-            false => self.limits.idle_max,
+
+        let awaits_rest = self.frame_reader.is_inside_frame() && self.muted.is_none() && !self.is_blocked_by_client();
+        let allowed = if self.stopping {
+            STOP_STALL
+        } else if awaits_rest {
+            STALL
+        } else {
+            self.limits.idle_max
         };
+
         let deadline = self.last_read + allowed.min(self.limits.idle_max);
         // A reset after each read would be slow, so a timer that is too early first expires.
         if self.idle.deadline() < deadline {

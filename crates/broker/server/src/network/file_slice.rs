@@ -78,12 +78,14 @@ impl FileSlice {
         let after_chunk = self.check_after(chunk)?;
         let taken = take()?;
         *self.check = if taken == chunk.len() { after_chunk } else { self.check_after(&chunk[..taken])? };
+
         let positions = self.next..self.next + taken as u64;
         if let Some(work) = self.pages.read_ahead(&positions, !waited.is_zero()) {
             drop(tasks::spawn_blocking(work));
         }
         let disk_bytes = self.pages.consume(&positions);
         self.next = positions.end;
+
         if let Some(observer) = &self.observer {
             observer.was_in_page_cache(taken - disk_bytes);
             if disk_bytes > 0 {

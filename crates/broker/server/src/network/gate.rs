@@ -71,6 +71,7 @@ impl Gate {
             () = tokio::time::sleep(self.timeout) => Err(Stopped::Refused(Refusal::SlowLogin)),
             passed = self.run_steps(stream, peer, service, state) => passed,
         };
+
         if let Err(Stopped::Refused(refusal)) = &passed {
             service.refused(listener, Some(address), None, refusal);
         }

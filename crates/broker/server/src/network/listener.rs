@@ -176,6 +176,7 @@ impl<S: Service> Network<S> {
             let before_login = self.pool_of(&gate.limits);
             (Arc::new(gate), before_login)
         });
+
         let (stop, stopped) = watch::channel(false);
         let spawner = Spawner {
             service: Arc::clone(&self.service),
@@ -186,6 +187,7 @@ impl<S: Service> Network<S> {
             gate,
             delayed_closes: Arc::new(Semaphore::new(DELAYED_CLOSES_MAX)),
         };
+
         self.listeners.push(ServedListener {
             index: listener,
             stop,
@@ -297,6 +299,7 @@ impl<S: Service> Spawner<S> {
             self.refused(Some(address), &Refusal::TooFastFromAddress);
             return self.close_after(delay, stream);
         }
+
         let verdict = loop {
             let now = self.connections.started.elapsed();
             match self.connections.admission.lock().admit(self.listener, address.ip(), now) {
@@ -309,6 +312,7 @@ impl<S: Service> Spawner<S> {
         let Verdict::Serve(wait) = verdict else {
             return self.refused(Some(address), &Refusal::TooManyFromAddress);
         };
+
         let open = self.register(address);
         if !wait.is_zero() {
             self.refused(Some(address), &Refusal::TooFast);
@@ -375,7 +379,10 @@ async fn serve_requests<S: Service>(
     pools: Pools,
     stop: watch::Receiver<bool>,
 ) {
-    let pool = pools.trusted.filter(|_| service.is_trusted(&peer)).unwrap_or(pools.clients);
+    let pool = match pools.trusted {
+        Some(trusted) if service.is_trusted(&peer) => trusted,
+        _ => pools.clients,
+    };
     let membership = pool.join(open.id, Some(&peer), &open.state);
     connection::run(stream, service, peer, Arc::clone(&open.state), Arc::clone(&membership.share), stop).await;
 }

@@ -42,6 +42,7 @@ pub(super) async fn log_in<S: Service>(
         drop(charge);
         state.request.note(0, 0, 0);
         write(stream, &response).await?;
+
         if let Some(login) = session.lock().login() {
             let identity = Identity { principal: login.principal.clone(), is_from_token: login.is_from_token };
             let software = OnceLock::clone(&peer.software);
@@ -82,6 +83,7 @@ async fn read_frame(stream: &mut Stream, state: &ConnectionState, limits: &Limit
     let mut charge = Charge::none(&limits.bytes);
     let mut round = WaitRound::default();
     let now_us = || state.us(Instant::now());
+
     while bytes.len() < size {
         let missing = size - bytes.len();
         if bytes.len() == bytes.capacity() {

@@ -142,6 +142,7 @@ impl Outbox {
             self.read = None;
             (*buffer, waited) = read?;
         }
+
         let chunk = &buffer[..len];
         let mut kept = Bytes::new();
         slice.pass_on(chunk, waited, || {
@@ -150,6 +151,7 @@ impl Outbox {
             kept = Bytes::copy_from_slice(&chunk[sent..len.min(sent + KEPT_BYTES)]);
             Ok(sent + kept.len())
         })?;
+
         self.items.pop_front_if(|first| first.is_empty());
         if !kept.is_empty() {
             self.items.push_front(ResponsePart::Bytes(kept));

@@ -109,6 +109,7 @@ impl Pool {
                 () = responses.exhausted() => false,
                 () = requests.exhausted() => false,
             };
+
             let begun = Instant::now();
             while lacks_results || self.limits.budgets().iter().any(|(_, budget)| is_short(budget)) {
                 let shortages = self.shed(lacks_results, begun.elapsed() >= REPORT_AFTER);
@@ -131,6 +132,7 @@ impl Pool {
         let lacks_results = lacks_results || is_short(results);
         let has_parked = (lacks_bytes || lacks_results) && members.hurry_parked(bytes.max().min(results.max()) / 4);
         let has_slow_requests = lacks_bytes && members.close_slow_requests(bytes);
+
         let is_reported = [
             lacks_bytes && (has_lasted || has_parked || has_slow_requests),
             lacks_results && (has_lasted || has_parked),

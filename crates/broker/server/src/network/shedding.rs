@@ -86,6 +86,7 @@ pub(super) fn slowest(mut transfers: Vec<Transfer>, held_max: usize, policy: Evi
         let rate_max = policy.rate_max.max(transfer.held_bytes as u64 / TRANSFER_SECONDS_MAX);
         transfer.held_bytes > 0 && transfer.age >= policy.age_min && transfer.rate() <= rate_max
     });
+
     let mut held: usize = transfers.iter().map(|transfer| transfer.held_bytes).sum();
     transfers
         .sort_by_key(|transfer| (transfer.rate(), Reverse((transfer.excess_bytes, transfer.held_bytes, transfer.age))));
@@ -97,6 +98,7 @@ pub(super) fn slowest(mut transfers: Vec<Transfer>, held_max: usize, policy: Evi
     if guaranteed.iter().map(|transfer| transfer.held_bytes).sum::<usize>() > held_max {
         transfers.extend(guaranteed);
     }
+
     let ended = transfers.into_iter().take_while(|transfer| {
         let is_too_much = held > held_max;
         held = held.saturating_sub(transfer.held_bytes);

@@ -90,6 +90,7 @@ impl Node {
         let exchange = async { pool.lease(self, &destination).await?.call(request, time_limit).await };
         let mut published = self.published.clone();
         let mut stopping = self.stopping.clone();
+
         let reason = tokio::select! {
             biased;
             outcome = timeout(time_limit, exchange) => match outcome {

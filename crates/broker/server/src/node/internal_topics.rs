@@ -138,7 +138,10 @@ fn schemas(config: &BrokerConfig) -> CreatableTopic {
         setting(MAX_MESSAGE_BYTES, registry::BODY_BYTES_MAX + 1024),
         setting(UNCLEAN_LEADER_ELECTION_ENABLE, false),
     ];
-    configs.extend((!config.get(config::keys::broker::YEOUL_ACKS_FLUSH)).then(|| setting(YEOUL_ACKS_FLUSH, true)));
+    if !config.get(config::keys::broker::YEOUL_ACKS_FLUSH) {
+        configs.push(setting(YEOUL_ACKS_FLUSH, true));
+    }
+
     let replication_factor = config.offsets_topic.replication_factor;
     CreatableTopic {
         name: registry::TOPIC.to_owned(),

@@ -121,8 +121,8 @@ fn options(config: &BrokerConfig) -> SocketOptions {
     let limits = &config.limits;
     let values = config.values();
     SocketOptions {
-        send_bytes: limits.socket_send_bytes.filter(|_| values.is_set(SOCKET_SEND_BUFFER_BYTES)),
-        receive_bytes: limits.socket_receive_bytes.filter(|_| values.is_set(SOCKET_RECEIVE_BUFFER_BYTES)),
+        send_bytes: if values.is_set(SOCKET_SEND_BUFFER_BYTES) { limits.socket_send_bytes } else { None },
+        receive_bytes: if values.is_set(SOCKET_RECEIVE_BUFFER_BYTES) { limits.socket_receive_bytes } else { None },
         backlog: u32::try_from(limits.listen_backlog).unwrap_or(50),
     }
 }

@@ -47,9 +47,17 @@ impl Outgoing {
     pub(crate) fn check_mechanisms(config: &BrokerConfig) -> Result<(), String> {
         let to_controllers = Target::of(config, Route::Controller);
         to_controllers.check_no_scram(config)?;
-        let to_brokers = config.node.roles.broker.then(|| Target::of(config, Route::InterBroker));
-        let mut targets = [to_controllers].into_iter().chain(to_brokers).filter(|_| !is_alone(config));
-        targets.try_for_each(|target| target.check_mechanism())
+
+        // A single node opens no connections.
+        if is_alone(config) {
+            return Ok(());
+        }
+
+        to_controllers.check_mechanism()?;
+        if config.node.roles.broker {
+            Target::of(config, Route::InterBroker).check_mechanism()?;
+        }
+        Ok(())
     }
 
     /// Returns the certificates with which this node connects to a listener of other nodes.
@@ -111,7 +119,11 @@ impl<'a> Target<'a> {
     /// Brokers can use SCRAM, and so can the only controller, because it needs no login to read the metadata log.
     fn check_no_scram(&self, config: &BrokerConfig) -> Result<(), String> {
         let elects = config.node.roles.controller && !is_alone(config);
-        match ScramMechanism::from_name(self.mechanism()).filter(|_| self.uses_sasl() && elects) {
+        if !elects || !self.uses_sasl() {
+            return Ok(());
+        }
+
+        match ScramMechanism::from_name(self.mechanism()) {
             None => Ok(()),
             Some(scram) => Err(format!(
                 "{} is {}, but controllers cannot log in at each other with SCRAM: the credentials are in the metadata log, which \

@@ -36,12 +36,10 @@ impl StoreState {
 impl Node {
     /// Returns an error if the cluster has tiered topics, but the settings of this broker name no usable store.
     pub(crate) fn missing_tier_store(&self) -> Option<StoreError> {
-        self.published()
-            .image
-            .tiers
-            .topics()
-            .next()
-            .filter(|_| self.config().node.roles.broker && !self.is_witness())?;
+        let has_topics = self.published().image.tiers.topics().next().is_some();
+        if !has_topics || !self.config().node.roles.broker || self.is_witness() {
+            return None;
+        }
         self.tier_store().err()
     }
 

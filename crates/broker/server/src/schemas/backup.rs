@@ -82,6 +82,7 @@ async fn await_backup(schemas: &Schemas, confirmed: &mut Option<(Folder, Bookmar
     let node = &schemas.node;
     let Some((folder, start)) = locate(node, &node.quorum.image().image) else { return Ok(()) };
     let Ok(portion) = feed::read(schemas, Bookmark { offset: i64::MAX, ..start }, false).await else { return Ok(()) };
+
     // A new leader's high watermark can be too low, but each backup of its epoch has all earlier records.
     let end = Bookmark { offset: portion.high_watermark, ..start };
     let wanted = Some((folder.clone(), end));
@@ -89,6 +90,7 @@ async fn await_backup(schemas: &Schemas, confirmed: &mut Option<(Folder, Bookmar
         // The backup waits for this too, which must not use up the patience.
         node.tier_store()?.await_ownership().await?;
     }
+
     let deadline = Instant::now() + PATIENCE;
     while *confirmed != wanted && Instant::now() < deadline {
         if newest_first(node, &folder, Subject::Schemas).await?.first() >= Some(&name_at(end)) {
@@ -149,10 +151,12 @@ async fn follow(schemas: &Schemas, start: Bookmark) -> Result<(), Obstacle> {
             }
         }
     }
+
     schemas.compared_epoch.store(start.leader_epoch, Ordering::Release);
     loop {
         let begun = Instant::now();
         let (compacted, end) = read(schemas, start).await?;
+
         let backup = TierSchemas {
             time_ms: node.host.clock.now_ms(),
             topic_id: start.topic_id,
@@ -163,6 +167,7 @@ async fn follow(schemas: &Schemas, start: Bookmark) -> Result<(), Obstacle> {
         node.tier_store()?.put(&folder.key(name_at(end)), long_work::run_blocking(|| seal(&backup))).await?;
         drop((compacted, backup));
         delete_old(node, tier, &folder).await;
+
         // Many changes in a row share a backup.
         sleep(PAUSE_MAX.min(begun.elapsed() * 4)).await;
         while feed::read(schemas, end, true).await.map_err(Unavailable::from)?.high_watermark == end.offset {}
@@ -203,9 +208,11 @@ async fn replay(
     is_wanted: fn(&Option<Bytes>) -> bool,
 ) -> Result<Bookmark, Unavailable> {
     loop {
-        let portion = Some(feed::read(schemas, at, false).await?)
-            .filter(|it| it.is_latest)
-            .ok_or(ErrorCode::OffsetNotAvailable)?;
+        let portion = feed::read(schemas, at, false).await?;
+        if !portion.is_latest {
+            return Err(ErrorCode::OffsetNotAvailable.into());
+        }
+
         let add = || {
             Batches::new(&portion.batches).try_fold(portion.high_watermark, |_, batch| {
                 let (header, batch) = batch?;
@@ -262,7 +269,9 @@ async fn add_lost(
     let fits = missing.is_ok();
     match missing {
         Ok(mut records) => {
-            records.extend(lost.reservations(skipped).into_iter().filter(|_| own.highest_id < lost.highest_id));
+            if own.highest_id < lost.highest_id {
+                records.extend(lost.reservations(skipped));
+            }
             append_lost(schemas, end, records).await?;
         }
         Err(reason) => tracing::warn!(
@@ -323,7 +332,9 @@ async fn highest_backup(schemas: &Schemas) -> Result<Option<TierSchemas>, StoreE
                 own.tiers.topics().any(|(id, _)| own.tiers.generation(id) == other.tiers.generation(id))
             })
         };
-        found.extend(is_related.then_some(backup));
+        if is_related {
+            found.push(backup);
+        }
     }
     Ok(found.into_iter().max_by_key(|it| (it.highest_id, it.time_ms)))
 }

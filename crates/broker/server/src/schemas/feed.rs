@@ -101,6 +101,7 @@ async fn read_here(schemas: &Schemas, from: Bookmark, waits: bool) -> Result<Por
     if waits {
         await_change(&schemas.node, &*from.partition(&schemas.partitions)?, from.offset).await;
     }
+
     let partition = from.partition(&schemas.partitions)?;
     // The high watermark only rises, so the check must precede it.
     let is_latest = partition.check(Replica::check_latest_offset).is_ok();
@@ -116,6 +117,7 @@ async fn read_here(schemas: &Schemas, from: Bookmark, waits: bool) -> Result<Por
             move || log.load(log.read(request).map_err(|error| error.code())?.data).map_err(|error| error.code());
         batches = tasks::spawn_blocking(load).await.or(Err(ErrorCode::KafkaStorageError))??.unwrap_or_default();
     }
+
     // The next leader's truncation can overtake the read.
     partition.check_still_leads()?;
     Ok(Portion { log_start, high_watermark, is_latest, batches })

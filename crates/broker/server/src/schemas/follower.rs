@@ -124,11 +124,13 @@ async fn update(schemas: &Arc<Schemas>, replay: &mut Replay) -> Result<(), Unava
         Some(start) => read_to_end(schemas, replay.continued_at(start)).await?,
         None => (Replay::default(), true),
     };
+
     let known = schemas.snapshot();
     let mut state = replay.state.clone();
     if !is_latest && known.position.is_some_and(|known| known.offset > replay.position.offset) {
         return Err(ErrorCode::OffsetNotAvailable.into());
     }
+
     state.reserve_ids(writer::saved_id(&schemas.node));
     let highest_id = known.state.highest_id();
     if highest_id > state.highest_id() && start.is_some() {
@@ -137,6 +139,7 @@ async fn update(schemas: &Arc<Schemas>, replay: &mut Replay) -> Result<(), Unava
     }
     state.reserve_ids(highest_id);
     state.memory_bytes_max = Some(schemas.node.memory.registry_bytes);
+
     schemas.snapshot.store(Arc::new(Snapshot {
         state,
         logged_id: replay.state.highest_id(),
@@ -217,18 +220,23 @@ impl Replay {
             for record in records(&portion.batches.slice_ref(batch), DECOMPRESSED_BYTES_MAX)? {
                 let record = record?;
                 found += i64::from(record.offset >= from.max(first_end));
-                let Some(key) = record.key.filter(|_| record.offset >= from && !header.is_control()) else { continue };
+                if record.offset < from || header.is_control() {
+                    continue;
+                }
+                let Some(key) = record.key else { continue };
                 let applied = self.state.apply(record.offset, &key, record.value.as_deref());
                 skipped = skipped.or(applied.err().map(|reason| (record.offset, reason)));
             }
             self.position.offset = header.next_offset();
         }
+
         if let Some((offset, reason)) = skipped {
             tracing::warn!(offset, reason, "the schema registry skips unreadable records of the topic _schemas");
         }
         if portion.batches.is_empty() {
             self.position.offset = portion.high_watermark;
         }
+
         let has_gap = found < self.position.offset - from.max(first_end);
         if has_gap || portion.log_start != first_start || portion.high_watermark < from {
             *self = Replay { position: self.start(), ..Replay::default() };

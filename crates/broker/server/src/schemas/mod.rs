@@ -229,6 +229,7 @@ impl Job {
                           yeoul.registry.listener=127.0.0.1:8081 in its properties file, and restart it";
             return Ok(Response::error(NOT_PERMITTED, reason));
         }
+
         let position = match snapshot.position {
             Some(position) => position,
             None => writer::create_topic(&self.schemas).await?,
@@ -244,7 +245,10 @@ impl Job {
 
     /// The schema of an id never changes, so an outdated state can answer.
     async fn known_schema(&self) -> Option<Response> {
-        let path = self.request.path.strip_prefix("/schemas/").filter(|_| !self.request.is_write())?;
+        if self.request.is_write() {
+            return None;
+        }
+        let path = self.request.path.strip_prefix("/schemas/")?;
         path.strip_prefix("ids/").or_else(|| path.strip_prefix("guids/"))?;
         Some(self.decide(&self.schemas.snapshot()).await.response).filter(|response| response.status == 200)
     }

@@ -59,6 +59,7 @@ pub(super) async fn write(
             };
             outcome = decided;
         }
+
         let end = snapshot.position.ok_or(ErrorCode::UnknownTopicOrPartition)?;
         super::backup::check_recovered(schemas, end)?;
         if let Some(response) = execute(schemas, end, &outcome).await? {
@@ -81,6 +82,7 @@ pub(super) async fn execute(
                       stop it. `yeoul groups --list` shows its group schema-registry";
         return Ok(Some(Response::error(NOT_PERMITTED, reason)));
     }
+
     let partition = end.partition(&schemas.partitions)?;
     let now_ms = schemas.node.host.clock.now_ms();
     partition.check(Replica::check_produce)?;
@@ -88,6 +90,7 @@ pub(super) async fn execute(
     if partition.log.log_end_offset() == end.offset {
         save_id(&schemas.node, outcome.highest_id.unwrap_or_default()).await?;
     }
+
     let info = AppendInfo { leader_epoch: end.leader_epoch, now_ms, origin: Origin::Coordinator };
     match partition.log.append_at(end.offset, batches(&outcome.records, now_ms), info) {
         Ok(appended) => Ok(Some(match commit(schemas, &partition, appended).await {
@@ -173,6 +176,7 @@ pub(super) async fn save_id(node: &Node, id: i32) -> Result<(), Unavailable> {
     if id <= saved_id(node) {
         return Ok(());
     }
+
     let setting = AlterableConfig {
         name: YEOUL_REGISTRY_HIGHEST_ID.to_string(),
         value: Some(id.to_string()),
@@ -184,6 +188,7 @@ pub(super) async fn save_id(node: &Node, id: i32) -> Result<(), Unavailable> {
         configs: vec![setting],
     };
     let request = IncrementalAlterConfigsRequest { resources: vec![topic], validate_only: false };
+
     let changed = node.change_or_ask(&request, |context| {
         controller::incremental_alter_configs(context, &request, Listener::Controller, node.host.clock.now_ms())
     });

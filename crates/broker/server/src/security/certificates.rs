@@ -280,6 +280,7 @@ fn log_start(listener: &Listener, acceptor: &Acceptor, layers: &Layers, now_ms: 
             subject, expires, "clients will reject the certificate: it has expired or is not valid yet"
         );
     }
+
     let is_set = |key| layers.own_text_of_listener(name, key).is_some() || layers.is_set(key);
     if acceptor.verifies_clients() && !is_set(SSL_TRUSTSTORE_LOCATION) && !is_set(SSL_TRUSTSTORE_CERTIFICATES) {
         let hint = "set ssl.truststore.location to the certificate of your own authority";
@@ -288,6 +289,7 @@ fn log_start(listener: &Listener, acceptor: &Acceptor, layers: &Layers, now_ms: 
             hint, "client certificates of every authority that the operating system trusts are accepted"
         );
     }
+
     let is_general =
         layers.text(SSL_CLIENT_AUTH) != Some("none") && layers.own_text_of_listener(name, SSL_CLIENT_AUTH).is_none();
     if listener.protocol == SecurityProtocol::SaslSsl && is_general {

@@ -199,7 +199,9 @@ impl Lease {
         if bytes == old_bytes {
             return;
         }
-        let enlarger = sender.filter(|_| (1..bytes).contains(&old_bytes)).map(|sender| (sender, self.table.limit()));
+
+        let grows = (1..bytes).contains(&old_bytes);
+        let enlarger = if grows { sender.map(|sender| (sender, self.table.limit())) } else { None };
         let mut ledger = self.table.ledger.lock();
         ledger.resize(&mut self.charge, bytes, sender);
         if let Some((sender, limit)) = enlarger {

@@ -25,6 +25,7 @@ pub fn security_errors(config: &BrokerConfig, secrets: Secrets) -> Vec<ConfigErr
             errors.extend(logins::errors(config.values(), &listener.name, secrets));
         }
     }
+
     let outgoing = match secrets {
         Secrets::Readable => Outgoing::new(config).map(drop),
         Secrets::Hidden => Outgoing::check_mechanisms(config),

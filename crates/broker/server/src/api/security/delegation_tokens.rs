@@ -37,7 +37,7 @@ const PRINCIPALS_BYTES_MAX: usize = 8 * 1024;
 fn check_login(call: &Call) -> Result<(), ErrorCode> {
     let identity = &call.peer.identity;
     let is_allowed = !identity.is_from_token && !identity.principal.is_anonymous();
-    is_allowed.then_some(()).ok_or(ErrorCode::DelegationTokenRequestNotAllowed)
+    if is_allowed { Ok(()) } else { Err(ErrorCode::DelegationTokenRequestNotAllowed) }
 }
 
 fn enabled_key(broker: &Broker) -> Result<Secret, ErrorCode> {
@@ -64,6 +64,7 @@ async fn create(broker: &Broker, token: &NewToken) -> Result<Result<DelegationTo
                 let Decision { records, reply } = controller::create_token(context, token, now_ms)?;
                 return Ok(Decision { records, reply: Some(reply) });
             }
+
             let Decision { records, reply: removed } = controller::remove_expired_tokens(context.image, now_ms);
             if removed == 0 {
                 recount(&broker.security.client_state.delegation_tokens, context.image);
@@ -136,7 +137,7 @@ fn check_creation(token: &NewToken, broker: &Broker, call: &Call) -> Result<(), 
         return Err(ErrorCode::InvalidPrincipalType);
     }
     let bytes: usize = principals().map(|principal| principal.as_str().len()).sum();
-    (bytes <= PRINCIPALS_BYTES_MAX).then_some(()).ok_or(ErrorCode::InvalidRequest)
+    if bytes <= PRINCIPALS_BYTES_MAX { Ok(()) } else { Err(ErrorCode::InvalidRequest) }
 }
 
 fn created(record: DelegationTokenRecord, key: &Secret) -> CreateDelegationTokenResponse {
@@ -262,15 +263,21 @@ fn visible_tokens(
     let requested: Option<BTreeSet<String>> = request.owners.as_ref().map(|owners| {
         owners.iter().map(|owner| format!("{}:{}", owner.principal_type, owner.principal_name)).collect()
     });
+
     let access = call.access(broker);
     let client = call.peer.identity.principal.as_str();
     let is_visible = |token: &DelegationTokenRecord| {
         let participants = || [&token.owner, &token.requester].into_iter().chain(&token.renewers);
-        requested.as_ref().is_none_or(|requested| participants().any(|principal| requested.contains(principal)))
-            && (participants().any(|principal| principal == client)
-                || access.allows(checks::describe_delegation_token::TOKEN, &token.token_id)
-                || access.allows(checks::describe_delegation_token::USER, &token.owner))
+        let is_requested =
+            requested.as_ref().is_none_or(|requested| participants().any(|principal| requested.contains(principal)));
+        if !is_requested {
+            return false;
+        }
+        participants().any(|principal| principal == client)
+            || access.allows(checks::describe_delegation_token::TOKEN, &token.token_id)
+            || access.allows(checks::describe_delegation_token::USER, &token.owner)
     };
+
     let published = broker.node.published();
     let tokens = published.image.security.tokens().filter(|token| is_visible(token));
     tokens.map(|token| described(token, call, key)).collect()

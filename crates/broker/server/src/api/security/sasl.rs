@@ -41,6 +41,7 @@ pub(in crate::api) fn intercept(broker: &Arc<Broker>, peer: &Arc<Peer>, frame: &
     if session.lock().permits(frame, || broker.node.host.clock.uptime_ms()) {
         return None;
     }
+
     let broker = Arc::clone(broker);
     let peer = Arc::clone(peer);
     let session = Arc::clone(session);

@@ -46,6 +46,7 @@ async fn alter(
     mut request: AlterShareGroupOffsetsRequest,
 ) -> Result<Vec<TopicResult>, ApiError> {
     groups::check_share_groups(&broker.node)?;
+
     let published = broker.node.published();
     let mut results = Vec::new();
     let mut accepted = Vec::new();
@@ -56,6 +57,7 @@ async fn alter(
             Err(error) => results.push(topic_result(Uuid::ZERO, topic, |_| Some(error.into()))),
         }
     }
+
     request.topics = accepted.iter().map(|(_, topic)| topic.clone()).collect();
     let (change, failures) =
         share_state::change(&broker.node, &broker.coordinators, Some(holder), ShareRequest::AlterOffsets(request))
@@ -67,10 +69,10 @@ async fn alter(
 }
 
 fn error_of(change: &StateChange, failures: &Failures, topic_id: Uuid, number: i32) -> Option<ApiError> {
-    match change.topics.get(&topic_id).is_some_and(|topic| topic.start_offsets.contains_key(&number)) {
-        true => failures.get(&(topic_id, number)).cloned(),
-        false => Some(ErrorCode::UnknownTopicOrPartition.into()),
+    if !change.topics.get(&topic_id).is_some_and(|topic| topic.start_offsets.contains_key(&number)) {
+        return Some(ErrorCode::UnknownTopicOrPartition.into());
     }
+    failures.get(&(topic_id, number)).cloned()
 }
 
 fn topic_result(topic_id: Uuid, topic: RequestedTopic, error_of: impl Fn(i32) -> Option<ApiError>) -> TopicResult {

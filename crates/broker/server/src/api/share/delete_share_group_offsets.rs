@@ -44,12 +44,14 @@ async fn delete(
     let (change, failures) =
         share_state::change(&broker.node, &broker.coordinators, None, ShareRequest::DeleteOffsets(request.clone()))
             .await?;
+
     for (topic_id, topic) in &change.topics {
         results.push(match failures.range((*topic_id, 0)..=(*topic_id, i32::MAX)).next() {
             Some((_, error)) => failed(topic.name.clone(), *topic_id, error.code.into()),
             None => TopicResult { topic_name: topic.name.clone(), topic_id: *topic_id, ..Default::default() },
         });
     }
+
     let with_state: BTreeSet<&String> = change.topics.values().map(|topic| &topic.name).collect();
     let others = request.topics.into_iter().filter(|topic| !with_state.contains(&topic.topic_name));
     results.extend(others.map(|topic| without_state(broker, topic.topic_name)));

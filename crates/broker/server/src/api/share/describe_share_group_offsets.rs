@@ -40,6 +40,7 @@ async fn describe(broker: &Arc<Broker>, access: &Access, group: RequestedGroup) 
         described.topics.retain(|topic| access.allows(TOPIC, &topic.topic_name));
         return described;
     };
+
     let (permitted, denied): (Vec<_>, Vec<_>) =
         topics.into_iter().partition(|topic| access.check(TOPIC, &topic.topic_name).is_ok());
     let mut described =

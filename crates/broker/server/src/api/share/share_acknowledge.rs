@@ -42,6 +42,7 @@ impl Handle for ShareAcknowledgeRequest {
             Ok(member) => member,
             Err(error) => return call.done(&refused(error)),
         };
+
         let settings = deliveries::settings(&broker.node, &member.group_id);
         let access = call.access(broker);
         let check = checks::share_acknowledge::TOPIC;
@@ -54,9 +55,11 @@ impl Handle for ShareAcknowledgeRequest {
             is_renewal: self.is_renew_ack,
         };
         let applied = acknowledger.apply(requested(self));
+
         if epoch == FINAL_EPOCH {
             broker.coordinators.deliveries.with_sessions(|sessions| sessions.close(&member));
         }
+
         let broker = Arc::clone(broker);
         Started::LongPoll(Box::pin(async move {
             let mut response = response(applied.results(&broker).await, &settings);
@@ -161,6 +164,7 @@ impl Acknowledger<'_> {
             }
             (Some(acknowledgements), found) => (acknowledgements, found?),
         };
+
         let not_fetched = || ApiError::new(ErrorCode::UnknownTopicOrPartition, NOT_FETCHED);
         let delivery =
             self.broker.coordinators.deliveries.get(&self.member.group_id, &partition).ok_or_else(not_fetched)?;

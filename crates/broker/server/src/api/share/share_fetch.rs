@@ -110,10 +110,13 @@ fn join_session(
     added: &[PartitionId],
 ) -> Result<Vec<(PartitionId, bool)>, ErrorCode> {
     let epoch = request.share_session_epoch;
-    let topics = request.forgotten_topics_data.iter().filter(|_| epoch != INITIAL_EPOCH);
-    let forgotten: Vec<_> = topics
-        .flat_map(|topic| topic.partitions.iter().map(|number| PartitionId::new(topic.topic_id, *number)))
-        .collect();
+    let mut forgotten = Vec::new();
+    if epoch != INITIAL_EPOCH {
+        for topic in &request.forgotten_topics_data {
+            forgotten.extend(topic.partitions.iter().map(|number| PartitionId::new(topic.topic_id, *number)));
+        }
+    }
+
     broker
         .coordinators
         .deliveries
@@ -165,6 +168,7 @@ impl Target {
             self.delivery = Err(error.into());
             return;
         }
+
         self.was_open |= delivery.next_offset(0, settings).is_some();
         let mut has_more = self.was_open;
         while has_more && !room.is_full() {
@@ -201,7 +205,8 @@ impl Target {
     fn into_data(self) -> Option<(Outcome, PartitionData)> {
         let result = self.delivery.and_then(|delivery| delivery.failure().map_or(Ok(delivery), Err));
         let delivery = match result {
-            Ok(delivery) => self.was_open.then_some(delivery)?,
+            Ok(_) if !self.was_open => return None,
+            Ok(delivery) => delivery,
             Err(ApiError { code, message }) => {
                 return Some((
                     Outcome::Failed,
@@ -209,6 +214,7 @@ impl Target {
                 ));
             }
         };
+
         delivery.partition().meter.fetched(self.batches.iter().map(Bytes::len).sum());
         let outcome = if self.ranges.is_empty() { Outcome::Empty } else { Outcome::Records };
         let acquired = self.ranges.into_iter().map(|Acquired { offsets, delivery_count }| AcquiredRecords {
@@ -274,6 +280,7 @@ impl ShareFetch {
         let has_acknowledgements = requested.values().any(|batches| !batches.is_empty());
         let demand = demand(&request, &member, has_acknowledgements)?;
         let partitions = join_session(broker, call, &member, &request, &requested.keys().copied().collect::<Vec<_>>())?;
+
         let access = call.access(broker);
         let settings = deliveries::settings(&broker.node, &member.group_id);
         let check = checks::share_fetch::TOPIC;
@@ -281,6 +288,7 @@ impl ShareFetch {
         let acknowledger =
             Acknowledger { broker, access: &access, check, member: &member, settings: &settings, is_renewal };
         let applied = if has_acknowledgements { acknowledger.apply(requested) } else { Applied::default() };
+
         let mut targets: Vec<_> =
             partitions.into_iter().map(|partition| Target::new(broker, &access, &member, partition)).collect();
         let useless = targets.iter().filter(|target| target.is_useless()).skip(USELESS_PARTITIONS_MAX);
@@ -291,7 +299,10 @@ impl ShareFetch {
         } else if !useless.is_empty() {
             broker.coordinators.deliveries.with_sessions(|sessions| sessions.update(&member, &[], &useless));
         }
-        targets.retain(|_| !is_renewal);
+        if is_renewal {
+            targets.clear();
+        }
+
         let size = |bytes: i32| usize::try_from(bytes).unwrap_or(0);
         let admitted_max = call.throttle.as_ref().and_then(|throttle| throttle.fetch_bytes_max()).unwrap_or(usize::MAX);
         let bytes_max = size(request.max_bytes)
@@ -349,9 +360,13 @@ impl ShareFetch {
     fn shorten_wait(&mut self) {
         let member_id = &self.member.member_id;
         let uptime_ms = self.broker.node.host.clock.uptime_ms();
-        let ordered = self.deliveries().filter(|_| self.settings.orders_keys);
-        let waits =
-            ordered.filter_map(|it| it.inspect(|records| records.wait_max_ms(member_id, &self.settings, uptime_ms))?);
+        if !self.settings.orders_keys {
+            return;
+        }
+
+        let waits = self
+            .deliveries()
+            .filter_map(|it| it.inspect(|records| records.wait_max_ms(member_id, &self.settings, uptime_ms))?);
         if let Some(wait_ms) = waits.min() {
             self.deadline = self.deadline.min(Instant::now() + Duration::from_millis(wait_ms.unsigned_abs()));
         }
@@ -366,6 +381,7 @@ impl ShareFetch {
             if is_due || self.has_min_bytes() {
                 self.acquire().await;
             }
+
             let is_satisfied =
                 self.room.bytes > 0 || (self.bytes_min == 0 && self.targets.iter().any(|target| target.was_open));
             if is_due || is_satisfied {
@@ -378,6 +394,7 @@ impl ShareFetch {
                 }
                 self.deadline = self.deadline.min(Instant::now() + STORAGE_ERROR_WAIT);
             }
+
             let _waiting = Counted::new(&self.broker.meters.waiting_fetches);
             let begun = Instant::now();
             let next_change =
@@ -392,6 +409,7 @@ impl ShareFetch {
             if is_hurried {
                 return;
             }
+
             self.settings = deliveries::settings(&self.broker.node, &self.member.group_id);
         }
     }
@@ -424,6 +442,7 @@ impl ShareFetch {
             let data = partitions.entry(id).or_insert_with(|| empty(id));
             (data.acknowledge_error_code, data.acknowledge_error_message) = code_and_message(result);
         }
+
         let topic = |(topic_id, partitions)| ShareFetchableTopicResponse { topic_id, partitions };
         let responses = by_topic(partitions).into_iter().map(topic).collect();
         let mut response = ShareFetchResponse {
@@ -431,6 +450,7 @@ impl ShareFetch {
             responses,
             ..Default::default()
         };
+
         new_leaders::add_to_share_fetch(&self.broker, &self.call, &mut response);
         // Unlike a throttled Fetch, the response keeps its records.
         // They would stay locked, and lose one of their deliveries.

@@ -40,6 +40,7 @@ fn describe(
     let reply =
         checked.map(|()| share_state::request(&broker.coordinators.groups, ShareRequest::Describe(group_id.clone())));
     let access = access.clone();
+
     async move {
         match async { reply?.await }.await.and_then(|reply| permitted(&access, reply)) {
             Ok(group) => DescribedGroup {

@@ -29,6 +29,7 @@ impl Handle for ShareGroupHeartbeatRequest {
         if let Err(rejection) = check(&self, broker, &call) {
             return call.done(&refused(rejection));
         }
+
         let newcomer =
             (self.member_epoch == 0).then(|| (Arc::clone(broker), self.group_id.clone(), Arc::clone(&call.client_id)));
         let reply = share_state::request_for(
@@ -36,6 +37,7 @@ impl Handle for ShareGroupHeartbeatRequest {
             Some(&call.holder()),
             ShareRequest::Heartbeat(call.caller(broker), self),
         );
+
         call.pipelined(async move {
             match reply.await {
                 Ok(ShareReply::Heartbeat(response)) => {

@@ -52,6 +52,7 @@ fn start<R: StateRequest>(request: &R, broker: &Broker, call: Call) -> Started {
     if group_id.is_empty() || has_empty_topic::<R>(&operations) {
         return call.done(&R::response(Vec::new()));
     }
+
     // As in Kafka, a repeated partition is executed each time, and the response contains its last result.
     let mut replies = BTreeMap::<Uuid, BTreeMap<i32, _>>::new();
     for (topic_id, operations) in operations {
@@ -63,6 +64,7 @@ fn start<R: StateRequest>(request: &R, broker: &Broker, call: Call) -> Started {
                 .insert(partition, broker.coordinators.share_states.execute(key, operation));
         }
     }
+
     call.pipelined(async move {
         let mut topics = Vec::new();
         for (topic_id, replies) in replies {

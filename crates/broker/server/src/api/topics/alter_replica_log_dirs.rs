@@ -65,6 +65,7 @@ fn begin(broker: &Broker, path: &str, topic: &str, partition: i32) -> Result<(),
     if directories.ids_of(&broker.node.config().logs.cordoned_dirs).contains(&to.id) {
         return Err(ErrorCode::InvalidReplicaAssignment);
     }
+
     let name = TopicPartition { topic: topic.into(), partition };
     match ReplicaLog::find(&broker.node, &broker.log_dirs.directories, &name) {
         Some(original) => moves::begin(&broker.partitions.moves, &broker.log_dirs.directories, &original, to),

@@ -96,9 +96,10 @@ pub(in crate::api) fn create_in_background(
 }
 
 async fn create_claimed(broker: Arc<Broker>, call: Call, request: CreateTopicsRequest, retry_after: Duration) {
-    let response = match broker.node.is_active_controller() {
-        true => create_here(&broker, &call, Creator::Client, &request).await,
-        false => forward(&broker, call, Creator::Client, &request).await,
+    let response = if broker.node.is_active_controller() {
+        create_here(&broker, &call, Creator::Client, &request).await
+    } else {
+        forward(&broker, call, Creator::Client, &request).await
     };
     broker.api.creation_failures.note(&response, broker.node.host.clock.monotonic() + retry_after);
     for topic in request.topics.iter() {

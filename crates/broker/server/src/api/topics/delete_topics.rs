@@ -19,6 +19,7 @@ impl Forwardable for DeleteTopicsRequest {
         if self.timeout_ms <= 0 {
             return Ok(self.refused(call.version, ErrorCode::RequestTimedOut, None));
         }
+
         let mutations = Mutations::of(broker, call);
         let decided = broker.node.change_for(call.requester(broker), |context, _| {
             mutations.limit(controller::delete_topics(context, self, call.version), |decision, admit| {
@@ -26,6 +27,7 @@ impl Forwardable for DeleteTopicsRequest {
             })
         });
         let mut response = decided.await?;
+
         if self.include_deadlines {
             let published = broker.node.published();
             for result in response.responses.iter_mut().filter(|result| result.error_code == 0) {

@@ -54,6 +54,7 @@ fn describe_one(
     topics: Option<&[DescribableLogDirTopic]>,
 ) -> Result<DescribeLogDirsResult, StorageError> {
     let space = opened.dir.space()?;
+
     let mut described: BTreeMap<Arc<str>, Vec<DescribeLogDirsPartition>> = BTreeMap::new();
     let mut add = |log: &Arc<Log>, offset_lag: i64, is_future_key: bool| {
         let id = log.id();
@@ -72,6 +73,7 @@ fn describe_one(
     for log in opened.dir.future_logs().iter() {
         add(log, lag(broker, log), true);
     }
+
     let topics = described.into_iter().map(|(name, mut partitions)| {
         partitions.sort_by_key(|partition| partition.partition_index);
         DescribeLogDirsTopic { name: name.to_string(), partitions }

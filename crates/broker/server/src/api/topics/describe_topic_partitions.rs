@@ -67,10 +67,12 @@ impl<'a> Page<'a> {
     fn fill(mut self, request: &DescribeTopicPartitionsRequest) -> DescribeTopicPartitionsResponse {
         let (first_topic, first_number) = start(request);
         let all = request.topics.is_empty();
-        let names: BTreeSet<&str> = match all {
-            true => self.cluster.image.topics.iter().map(|topic| &*topic.name).collect(),
-            false => request.topics.iter().map(|topic| &*topic.name).collect(),
+        let names: BTreeSet<&str> = if all {
+            self.cluster.image.topics.iter().map(|topic| &*topic.name).collect()
+        } else {
+            request.topics.iter().map(|topic| &*topic.name).collect()
         };
+
         for name in names.range(first_topic..) {
             // The cursor must not name a denied topic either.
             if !self.admit(name, all) {

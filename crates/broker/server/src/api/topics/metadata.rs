@@ -57,6 +57,7 @@ fn requested_topics(request: &MetadataRequest, version: i16) -> Result<Requested
     if version < TOPIC_IDS_SINCE && topics.iter().any(newer) {
         return Err(ErrorCode::InvalidRequest);
     }
+
     if topics.iter().any(|topic| !topic.topic_id.is_zero()) {
         let ids = topics.iter().map(|topic| topic.topic_id).filter(|id| !id.is_zero());
         return Ok(RequestedTopics::Ids(without_duplicates(ids)));

@@ -31,6 +31,7 @@ impl Guard for RestoreTierRequest {
             let message = "The list needs the permission Describe on the cluster.";
             return Some(self.refused(call.version, error, Some(message.to_owned())));
         }
+
         let error = access.check_cluster(restore_tier::CLUSTER).err()?;
         let action = if self.claims_store {
             "claim"
@@ -80,6 +81,7 @@ async fn checked(request: &RestoreTierRequest, node: &Node) -> Result<RestoreTie
     if request.lists_kept || request.purges_kept {
         return Ok(request.clone());
     }
+
     let image = &node.quorum.image().image;
     let refusal = |error: StoreError| {
         request.refused(0, ErrorCode::ResourceNotFound, Some(format!("Broker {}: {error}.", node.id)))

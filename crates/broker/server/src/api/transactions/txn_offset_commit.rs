@@ -37,6 +37,7 @@ impl Handle for TxnOffsetCommitRequest {
                 Request::TxnOffsetCommit { version, caller: call.committer(), producer, request },
             )
         };
+
         let request = txn_offset_commit_request(self);
         let access = call.access(broker);
         let check = checks::txn_offset_commit::TOPIC;
@@ -67,10 +68,12 @@ async fn commit(
     let number = broker.coordinators.groups.partition_of(group_id).ok_or(ErrorCode::NotCoordinator)?;
     let verified = broker.partitions.by_name(CONSUMER_OFFSETS, number).map_err(|_| ErrorCode::NotCoordinator)?;
     broker.log_dirs.producers.admit(&broker.node, &verified.log, verification.producer.id, &holder)?;
+
     let mut guard = verify(&broker, &verification, &verified.log).await?;
     while verification.must_repeat(&verified.log, guard) {
         guard = verify(&broker, &verification, &verified.log).await?;
     }
+
     let Producer { id, epoch } = verification.producer;
     let check = |current: &PartitionLog| {
         // A guard is valid only in its log and its leader epoch.
@@ -96,6 +99,7 @@ async fn verify(
         is_v2: api.is_v2(),
     };
     let guard = log.begin_verification(write, broker.node.host.clock.uptime_ms()).map_err(ProducerError::code)?;
+
     if guard.is_some() && verification.is_required(&broker.node) {
         let partition = (Arc::clone(&log.id().topic), log.id().partition);
         let verdict = verification

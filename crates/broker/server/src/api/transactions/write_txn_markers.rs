@@ -59,6 +59,7 @@ async fn write_all(broker: &Arc<Broker>, markers: &[WritableTxnMarker]) -> Vec<E
             }
         }
     }
+
     errors.extend(in_flight.collect::<Vec<_>>().await);
     errors
 }

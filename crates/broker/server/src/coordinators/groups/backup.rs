@@ -66,6 +66,7 @@ impl OffsetWriter {
                 let Ok(_) = published.wait_for(|it| backup::folder(&node, &it.image).is_some()).await else { return };
                 continue;
             };
+
             let mut due = tier.rounds.offsets_due.subscribe();
             let signal = due.get();
             let pass = tier.last_upload.pass();
@@ -74,12 +75,14 @@ impl OffsetWriter {
             if pass != Pass::None && self.has_compared_all_since(begin) {
                 *tier.last_upload.offsets.lock() = pass;
             }
+
             success.record_if(result.is_ok());
             match result {
                 Ok(false) => {}
                 Ok(true) => backup::delete_old(&node, &tier, &folder).await,
                 Err(error) => tier.report(&node, &folder, &error.into()),
             }
+
             tokio::select! {
                 biased;
                 _ = due.wait_for(|it| *it != signal) => {}

@@ -47,6 +47,7 @@ async fn run(node: Arc<Node>, partitions: Arc<Partitions>) {
             return;
         }
         drop(current);
+
         let earlier = std::mem::take(&mut log_ends);
         for (topic, parents) in grown {
             if let Err(reason) = update(&node, &partitions, &topic, parents, &earlier, &mut log_ends).await {
@@ -62,6 +63,7 @@ async fn run(node: Arc<Node>, partitions: Arc<Partitions>) {
                 retry.wait().await;
             }
         }
+
         tokio::time::sleep(PAUSE).await;
     }
 }
@@ -88,7 +90,7 @@ async fn update(
 ) -> Result<(), String> {
     let mut found = Vec::new();
     for parent in parents {
-        let Some(led) = partitions.by_name(&topic.name, parent.partition).ok() else { continue };
+        let Ok(led) = partitions.by_name(&topic.name, parent.partition) else { continue };
         let log = &led.log;
         let key = (topic.id, parent.partition, led.leader_epoch);
         match parent.end {
@@ -103,9 +105,11 @@ async fn update(
             }
         }
     }
+
     if found.is_empty() {
         return Ok(());
     }
+
     // A former leader lacks the records of its successor.
     node.catch_up().await.map_err(|error| error.to_string())?;
     let is_current =
@@ -121,6 +125,7 @@ async fn last_record_end(partitions: &Partitions, led: &Arc<Partition>, log_end:
     if led.log.last_stable_offset() < log_end {
         return None;
     }
+
     let mut end = log_end;
     let mut length = 1_i64;
     while end > led.log_start_offset() {
@@ -153,6 +158,7 @@ async fn store(node: &Node, topic: &Topic, ends: String) -> Result<(), String> {
         configs: vec![config],
     };
     let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
+
     let sent = node.change_or_ask(&request, |context| {
         controller::incremental_alter_configs(context, &request, Listener::Controller, node.host.clock.now_ms())
     });

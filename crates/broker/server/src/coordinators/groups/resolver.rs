@@ -115,6 +115,7 @@ fn resolve_now(
     // This image is at least as new as the image of the coordinator.
     let committed = node.quorum.image();
     let access = Access::of(node, authorizer, peer, ApiKey::CONSUMER_GROUP_HEARTBEAT);
+
     match matching_topics(node, &committed.image, &regex) {
         Ok(mut topics) => {
             topics.retain(|topic| access.allows(checks::consumer_group_heartbeat::TOPIC, topic));

@@ -47,6 +47,7 @@ pub(crate) async fn describe_all(
             Ok(_) => return failed_group(group_id, ErrorCode::UnknownServerError),
             Err(rejection) => return failed_group(group_id, rejection.code),
         };
+
     let published = node.published();
     let topics = partitions.chunk_by(|first, second| first.0 == second.0).filter_map(|chunk| {
         let topic_name = published.image.topics.by_id(chunk[0].0)?.name.to_string();
@@ -69,6 +70,7 @@ pub(crate) async fn describe(
     let started = summaries.iter().filter(|(_, summary)| summary.as_ref().is_ok_and(has_lag));
     let started: Vec<Key> = started.map(|(key, _)| *key).collect();
     let ends = end_offsets(node, local, &published.image, started).await;
+
     let topics = topics.iter().map(|topic| {
         let partitions = topic.partitions.iter().map(|number| {
             let key = (topic.topic_name.as_str(), *number);
@@ -165,10 +167,12 @@ async fn ask_leader<'a>(
         let own_end = |(topic, number)| local.by_name(topic, number).map(|led| led.log.high_watermark());
         return keys.into_iter().map(|key| (key, own_end(key))).collect();
     }
+
     let response = match leader {
         Some(leader) => node.ask_broker(leader, &list_offsets(&keys)).await,
         None => Err(ErrorCode::LeaderNotAvailable),
     };
+
     let mut found = EndOffsets::new();
     for topic in response.iter().flat_map(|response| &response.topics) {
         found.extend(topic.partitions.iter().map(|partition| {

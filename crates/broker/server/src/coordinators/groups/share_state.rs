@@ -87,7 +87,9 @@ async fn execute(
     });
     let operations: Vec<_> = operations.collect();
     let failures: Failures = join_many(operations).await.into_iter().flatten().collect();
-    if let Some(error) = failures.values().next().filter(|_| !node.stopping.get()) {
+    if let Some(error) = failures.values().next()
+        && !node.stopping.get()
+    {
         warn(&change, error);
     }
     request(&groups, ShareRequest::StateChanged(change, failures.keys().copied().collect())).await?;

@@ -122,6 +122,7 @@ impl Deliveries {
             if epoch == FINAL_EPOCH {
                 return Ok(Vec::new());
             }
+
             let partitions = update(&mut registry.sessions);
             let bytes = SESSION_BYTES + 3 * member.group_id.len() + partitions.len() * PARTITION_BYTES;
             if registry.leases.get_mut(member).is_some_and(|(_, lease)| lease.try_resize(bytes, &slot.holder)) {

@@ -203,7 +203,11 @@ impl Delivery {
     /// Returns `None` during a load, while the partition is withheld, and while the group has used all locks.
     pub(crate) fn next_offset(&self, floor: i64, settings: &Settings) -> Option<i64> {
         let state = &mut *self.state.lock();
-        let records = state.records.as_mut().filter(|_| !state.must_read)?;
+        if state.must_read {
+            return None;
+        }
+        let records = state.records.as_mut()?;
+
         let log_start_offset = state.partition.log_start_offset();
         if log_start_offset > records.start_offset() {
             // A deleted record still gets its letter, without a copy.
@@ -213,11 +217,14 @@ impl Delivery {
             records.set_log_start(log_start_offset);
             self.work.notify_one();
         }
+
         // The leaders of withheld partitions wait for the stored start offset.
         if settings.orders_keys && records.store_idle_start() {
             self.work.notify_one();
         }
-        records.next_offset(floor, settings).filter(|_| !(settings.orders_keys && state.is_withheld))
+
+        let next = records.next_offset(floor, settings);
+        if settings.orders_keys && state.is_withheld { None } else { next }
     }
 
     /// Estimates the bytes that a member can acquire. Records that have left the memory count as unlimited.
@@ -242,15 +249,17 @@ impl Delivery {
     ) -> Result<Delivered, ErrorCode> {
         let _turn = self.turn.lock().await;
         let Some(offset) = self.readable_offset(portion.floor, settings) else { return Ok(Delivered::default()) };
-        let result = match settings.orders_keys {
-            true => self.acquire_in_order(deliveries, &portion, settings).await,
-            false => self.acquire(deliveries, offset, &portion, settings).await,
+        let result = if settings.orders_keys {
+            self.acquire_in_order(deliveries, &portion, settings).await
+        } else {
+            self.acquire(deliveries, offset, &portion, settings).await
         };
         let mut delivered = match result {
             // Retention has overtaken the read, or the members must wait for the store.
             Err(ErrorCode::OffsetOutOfRange | DOWNLOADING) => Delivered::default(),
             result => result?,
         };
+
         delivered.has_progressed = self.next_offset(portion.floor, settings) != Some(offset);
         Ok(delivered)
     }
@@ -266,11 +275,13 @@ impl Delivery {
             Ok(()) | Err(DOWNLOADING) => {}
             Err(error) => return Err(error),
         }
+
         let id = PartitionId::new(self.key.topic_id, self.key.partition);
         let members = deliveries.with_sessions(|sessions| sessions.readers(&self.key.group_id, id));
         let demand = self.inspect(|records| records.fair_share(portion.demand, members, settings));
         let next = demand.filter(|demand| demand.records_max > 0).zip(self.readable_offset(portion.floor, settings));
         let Some((demand, offset)) = next else { return Ok(Delivered::default()) };
+
         let delivered = self.acquire(deliveries, offset, &Portion { demand: &demand, ..*portion }, settings).await?;
         let batches = delivered.batches.clone();
         let ranges = delivered.acquisition.ranges.clone();
@@ -289,6 +300,7 @@ impl Delivery {
         if wanted.is_empty() {
             return Ok(());
         }
+
         let uptime_ms = deliveries.node.host.clock.uptime_ms();
         let kept = self
             .state
@@ -303,8 +315,9 @@ impl Delivery {
             }
         };
         let read = window.keys(deliveries, wanted).await?;
+
         let mut state = self.state.lock();
-        for records in state.records.iter_mut() {
+        if let Some(records) = &mut state.records {
             records.add_keys(&read);
         }
         state.charge_keys(Some(holder));
@@ -338,6 +351,7 @@ impl Delivery {
             state.window = None;
             Arc::clone(&deliveries.window_permits).try_acquire_owned().ok()
         };
+
         let window =
             Arc::new(Window::read(deliveries.partitions.reader(), &partition, offset, up_to, permit.is_some()).await?);
         self.state.lock().window = permit.and_then(|permit| KeptWindow::new(&window, permit, uptime_ms));

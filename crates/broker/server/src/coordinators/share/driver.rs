@@ -147,6 +147,7 @@ impl Driver {
                 return Ok(());
             }
         }
+
         self.delivery.state.lock().must_read = false;
         self.delivery.changed.notify_waiters();
         Ok(())
@@ -209,10 +210,12 @@ impl Driver {
         if reset == OffsetReset::Earliest {
             return Ok(partition.log_start_offset());
         }
+
         partition.check(replica::Replica::check_latest_offset)?;
         let end = partition.log.high_watermark();
         let OffsetReset::ByDuration(age_ms) = reset else { return Ok(end) };
         let spec = OffsetSpec::Timestamp(self.deliveries.node.host.clock.now_ms().saturating_sub(age_ms).max(0));
+
         loop {
             let shared = Arc::clone(&partition);
             let local = tasks::spawn_blocking(move || shared.offset_without_store(spec)).await;
@@ -253,6 +256,7 @@ impl Driver {
         if result.as_ref().is_err_and(|error| error.code == NO_STATE) {
             self.delivery.verify();
         }
+
         let result = result.map_err(member_error);
         let fenced = result.clone().err().filter(|failure| is_final(failure.code));
         match (&fenced, &result) {
@@ -261,12 +265,14 @@ impl Driver {
             (None, Err(failure)) => self.warn("store", failure),
             (None, Ok(())) => {}
         }
+
         self.end_write(&write, result.is_ok());
         for waiter in waiters {
             drop(waiter.send(result.clone()));
         }
         self.delivery.changed.notify_waiters();
         self.has_dead_records.notify_one();
+
         // With key order, or without a stored start offset, the next write can repeat this write.
         let lacks_start = self.delivery.inspect(SharePartition::has_stored_start) == Some(false);
         if fenced.is_none() && result.is_err() && (lacks_start || self.settings().orders_keys) {
@@ -329,6 +335,7 @@ impl Driver {
                     sleep(PARENT_CHECK_INTERVAL).await;
                 }
             }
+
             self.delivery.state.lock().is_withheld = false;
             self.delivery.changed.notify_waiters();
         }
@@ -367,11 +374,12 @@ impl Driver {
         let previous = self.delivery.state.lock().letter_error.clone();
         let writer = Writer { deliveries: &self.deliveries, key: &self.delivery.key };
         let result = if dead.is_empty() { Ok(()) } else { Box::pin(writer.write(&mut remaining, previous)).await };
+
         let unwritten_from = remaining.first().map_or(i64::MAX, |records| records.first_offset);
         let mut state = self.delivery.state.lock();
         for range in dead.into_iter().filter(|range| range.first_offset < unwritten_from) {
             let written = DeadRecords { last_offset: range.last_offset.min(unwritten_from - 1), ..range };
-            for records in state.records.iter_mut() {
+            if let Some(records) = &mut state.records {
                 records.archive(&written);
             }
             self.delivery.work.notify_one();

@@ -60,6 +60,7 @@ impl Opener {
         if header.is_control() {
             return Some(keys);
         }
+
         for record in RecordRefs::new(header.records_count, &payload) {
             let record =
                 record.ok().filter(|it| previous < it.offset_delta && it.offset_delta <= header.last_offset_delta)?;
@@ -68,7 +69,9 @@ impl Opener {
             if offset >= wanted.end {
                 break;
             }
-            keys.extend((offset >= wanted.start).then(|| (offset, record.key.map_or(Key::Null, hash))));
+            if offset >= wanted.start {
+                keys.push((offset, record.key.map_or(Key::Null, hash)));
+            }
         }
         Some(keys)
     }
@@ -89,8 +92,12 @@ impl Opener {
                 kept.add(bytes, header.timestamp_of(&record));
             }
         }
+
+        if !(1..header.records_count).contains(&kept.count()) {
+            return None;
+        }
         header.attributes &= !i16::from(header.compression().ok()?.id());
-        (1..header.records_count).contains(&kept.count()).then(|| kept.rebuild(batch, &header, &payload, None).ok())?
+        kept.rebuild(batch, &header, &payload, None).ok()
     }
 }
 
@@ -116,6 +123,7 @@ pub(super) fn read<'a>(batches: impl Iterator<Item = (&'a LogBatch, &'a Bytes)>,
             end = part.start;
             break;
         }
+
         let unknown = || part.clone().map(|offset| (offset, Key::Unknown)).collect();
         records.append(&mut opener.keys(content, &part).unwrap_or_else(unknown));
         end = part.end;

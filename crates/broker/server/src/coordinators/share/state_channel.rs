@@ -74,6 +74,7 @@ async fn run_sender<R: StateRequest>(node: Arc<Node>, channel: Arc<StateChannel>
             }
             replies.insert(PartitionId::new(topic_id, index), reply);
         }
+
         let request = R::new(id.group_id.to_string(), operations);
         let response = node.ask_broker(id.node_id, &request).await;
         for (topic_id, results) in response.map(R::results).unwrap_or_default() {

@@ -64,6 +64,7 @@ impl Window {
         if reader.follow_up(partition, tiered).is_some() {
             return Err(DOWNLOADING);
         }
+
         let is_newest = matches!(slice.data, SliceData::Memory(_)) && slice.end_offset() >= Some(slice.readable_end);
         let is_from_file = tiered.is_some() || matches!(slice.data, SliceData::File { .. });
         let chunks = load(&partition.log, slice.data).await;
@@ -71,6 +72,7 @@ impl Window {
             // A truncation by the next leader can also overtake the load of the bytes.
             partition.check_readable()?;
         }
+
         let mut aborted = aborted.unwrap_or_default();
         aborted.sort_unstable_by_key(|entry| (entry.producer_id, entry.first_offset));
         let mut window = Window {
@@ -83,6 +85,7 @@ impl Window {
             is_from_file,
             erased,
         };
+
         for chunk in &chunks? {
             for batch in Batches::new(chunk) {
                 let (header, bytes) = batch.map_err(|_| ErrorCode::CorruptMessage)?;

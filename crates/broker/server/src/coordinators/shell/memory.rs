@@ -53,7 +53,9 @@ impl Leases {
     pub(super) fn settle<S: CoordinatorState>(&mut self, coordinator: &mut Runtime<S>, sender: Option<&Holder>) {
         let resized = coordinator.live_mut().map(S::take_resized).unwrap_or_default();
         let Some((table, live)) = self.table.as_ref().zip(coordinator.live()) else { return };
-        if let Some(sender) = sender.filter(|_| resized.lacked_room) {
+        if resized.lacked_room
+            && let Some(sender) = sender
+        {
             table.note_rejection(sender);
         }
         for key in resized.keys {

@@ -270,7 +270,9 @@ impl<S: CoordinatorState> TopicCoordinators<S> {
     }
 
     fn start(&self, partition: i32, request: S::Request, sender: Option<&Holder>) -> oneshot::Receiver<S::Reply> {
-        if let Some(reply) = S::reply_if_empty(&request).filter(|_| self.is_empty(partition)) {
+        if let Some(reply) = S::reply_if_empty(&request)
+            && self.is_empty(partition)
+        {
             return ready_reply(reply);
         }
         match self.activate(partition) {

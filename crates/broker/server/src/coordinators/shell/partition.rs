@@ -224,9 +224,9 @@ impl<S: CoordinatorState> Partition<S> {
                 inner.leases.grant_own(&mut inner.coordinator);
                 inner.coordinator.loaded(now, log_end_offset);
                 inner.leases.forget_lost(&inner.coordinator);
-                std::mem::take(&mut inner.announcements)
-                    .into_iter()
-                    .for_each(|(_, request)| inner.announce(now, request));
+                for (_, request) in std::mem::take(&mut inner.announcements) {
+                    inner.announce(now, request);
+                }
             }
         });
     }

@@ -94,9 +94,11 @@ fn add(
     if let Some(Err(error)) = client.map(|client| admit_markers(node, client, &partitions, transaction.producer_id)) {
         return ready(result(transaction, |_, _| error)).left_future();
     }
-    let action = match transaction.verify_only {
-        true => Action::VerifyPartitions(partitions),
-        false => Action::AddPartitions { partitions, may_wait },
+
+    let action = if transaction.verify_only {
+        Action::VerifyPartitions(partitions)
+    } else {
+        Action::AddPartitions { partitions, may_wait }
     };
     let producer = Producer::new(transaction.producer_id, transaction.producer_epoch);
     let holder = client.map(|client| client.holder);

@@ -73,7 +73,9 @@ impl<'a> Delivery<'a> {
                 Some((leader, batch)) = self.requests.next() => self.queue(leader).finish(&batch),
                 messages = self.writer.coordinators.transactions.messages() => {
                     self.writer.partitions.tier.rounds.hold.pass().await;
-                    messages.into_iter().for_each(|(sender, message)| self.accept(sender, message));
+                    for (sender, message) in messages {
+                        self.accept(sender, message);
+                    }
                 }
             }
             self.send_batches();

@@ -83,7 +83,9 @@ impl HangingTransactions {
                 (Some(count), None) => *count,
                 (Some(count), Some(false)) => count.saturating_add(1),
             };
-            found.extend((coordinated.is_some() && count == DENIALS_MIN).then(|| open.clone()));
+            if coordinated.is_some() && count == DENIALS_MIN {
+                found.push(open.clone());
+            }
             denials.insert(open, count);
         }
         found
@@ -157,6 +159,7 @@ async fn ask(
         .ask_broker_or_self(node_id, list, |list| list_transactions(node, coordinators, &Access::UNRESTRICTED, list))
         .await;
     let listed = listed.ok().filter(|listed| listed.error_code == 0)?.transaction_states;
+
     let describe = DescribeTransactionsRequest {
         transactional_ids: listed.into_iter().map(|state| state.transactional_id).collect(),
     };

@@ -46,8 +46,11 @@ impl PossibleReset {
     ) -> Option<Box<PossibleReset>> {
         let is_consumer = request.generation_id_or_member_epoch >= 0
             || peer.forward_commits.load(Ordering::Relaxed) >= FORWARD_COMMITS_MAX;
-        let log =
-            broker.monitoring.changes.as_ref().filter(|_| !is_consumer && request.group_id.len() <= GROUP_BYTES_MAX)?;
+        if is_consumer || request.group_id.len() > GROUP_BYTES_MAX {
+            return None;
+        }
+        let log = broker.monitoring.changes.as_ref()?;
+
         let topics = request.topics.iter().map(|topic| OffsetFetchRequestTopics {
             name: topic.name.clone(),
             topic_id: topic.topic_id,
@@ -75,6 +78,7 @@ impl PossibleReset {
         if moves.is_empty() || !is_reset(&log, &peer, &moves) {
             return;
         }
+
         let time_ms = log.clock.now_ms();
         let by = author_name(peer.identity.principal.as_str());
         for (topic, Move { partitions, skipped, repeated, .. }) in moves.into_iter().filter(|(_, it)| it.partitions > 0)
@@ -110,6 +114,7 @@ fn moves<'a>(
             topic.partitions.iter().filter(|it| it.error_code == 0).map(|it| (&*topic.name, it.partition_index))
         })
         .collect();
+
     let mut moves: BTreeMap<&str, Move> = BTreeMap::new();
     for (topic, commit) in topics.iter().flat_map(|topic| topic.partitions.iter().map(move |it| (&*topic.name, it))) {
         let key = (topic, commit.partition_index);
@@ -148,11 +153,15 @@ fn is_reset(log: &ChangeLog, peer: &Peer, moves: &BTreeMap<&str, Move>) -> bool 
 
 /// Notes a new member of a group, if it is the first one of its application. A random client id names no application.
 pub(crate) fn note_join(broker: &Broker, group: &str, client_id: &str) {
-    let Some(log) = broker.monitoring.changes.as_ref().filter(|_| group.len() <= GROUP_BYTES_MAX) else { return };
+    if group.len() > GROUP_BYTES_MAX {
+        return;
+    }
+    let Some(log) = &broker.monitoring.changes else { return };
     let application = shortened(&coordinator::application_name(client_id));
     if application.is_empty() {
         return;
     }
+
     let fingerprint = [group, &application].map(|name| crc32c::crc32c(name.as_bytes()));
     let mut known = log.applications.lock();
     if known.len() >= APPLICATIONS_MAX {

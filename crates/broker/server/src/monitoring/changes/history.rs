@@ -114,8 +114,8 @@ impl History {
         let (topic, count) = self.topics.get_mut(&topic_id).filter(|(_, count)| partition >= *count)?;
         let from = std::mem::replace(count, partition.saturating_add(1));
         let is_continued = self.growing.replace(topic_id) == Some(topic_id);
-        match self.changes.back_mut().map(|last| &mut last.event).filter(|_| is_continued) {
-            Some(Event::TopicCreated { partitions: to, .. } | Event::PartitionsAdded { to, .. }) => {
+        match self.changes.back_mut().map(|last| &mut last.event) {
+            Some(Event::TopicCreated { partitions: to, .. } | Event::PartitionsAdded { to, .. }) if is_continued => {
                 *to = *count;
                 None
             }
@@ -128,14 +128,17 @@ impl History {
         let owner = SettingOwner::of(resource)?;
         let is_sensitive = owner.is_sensitive(&record.name);
         let value = record.value.map(|value| if is_sensitive { String::new() } else { value });
+
         let before = self.store_setting(&owner, &record.name, value.clone());
         // The settings of a new topic or a new cluster are part of its creation.
         let is_unchanged = before == value && !(is_sensitive && value.is_some());
         if is_unchanged || self.is_being_created(&owner) || self.incarnations.is_empty() {
             return None;
         }
+
         self.growing = None;
-        let [from, to] = [before, value].map(|value| value.filter(|_| !is_sensitive).as_deref().map(shortened));
+        let [from, to] =
+            if is_sensitive { [None, None] } else { [before, value].map(|value| value.as_deref().map(shortened)) };
         Some(Event::SettingChanged { owner, name: shortened(&record.name), from, to, is_sensitive })
     }
 
@@ -144,18 +147,27 @@ impl History {
         let mut settings = self.settings.remove(owner).unwrap_or_default();
         let before = settings.remove(name);
         settings.extend(value.map(|value| (name.to_owned(), value)));
-        self.settings.extend((!settings.is_empty()).then(|| (owner.clone(), settings)));
+        if !settings.is_empty() {
+            self.settings.insert(owner.clone(), settings);
+        }
         before
     }
 
     fn is_being_created(&self, owner: &SettingOwner) -> bool {
-        let last = self.changes.back().map(|last| &last.event).filter(|_| self.growing.is_some());
+        if self.growing.is_none() {
+            return false;
+        }
+        let last = self.changes.back().map(|last| &last.event);
         matches!((last, owner), (Some(Event::TopicCreated { topic, .. }), SettingOwner::Topic(name)) if topic == name)
     }
 
     fn set_fenced(&mut self, broker: i32, is_fenced: bool) -> Option<Event> {
         let can_fail_over = self.incarnations.len() > 1 && self.witness != Some(broker);
-        let incarnation = *self.incarnations.get(&broker).filter(|_| can_fail_over)?;
+        if !can_fail_over {
+            return None;
+        }
+
+        let incarnation = *self.incarnations.get(&broker)?;
         if is_fenced {
             (self.down.insert(broker, incarnation) != Some(incarnation)).then_some(Event::BrokerDown { broker })
         } else {

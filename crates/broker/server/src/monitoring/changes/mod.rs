@@ -141,6 +141,7 @@ fn catch_up(history: &mut Option<History>, quorum: &Quorum) -> Result<(), Quorum
         Some(known) => history.insert(known),
         None => quorum.oldest_state().map(|(offset, records)| history.insert(History::at(offset, records)))?,
     };
+
     let end_offset = quorum.high_watermark();
     while history.end_offset < end_offset {
         let batches = quorum.past_batches(history.end_offset)?;
@@ -161,11 +162,13 @@ pub(crate) async fn of_cluster(broker: &Arc<Broker>) -> Changes {
     node_ids.retain(|id| *id != broker.node.id);
     log.update(broker, &[&node_ids[..], &[broker.node.id]].concat()).await;
     let own = log.notes.lock().clone();
+
     let (logged, others) = {
         let sources = log.sources.lock();
         node_ids.retain(|id| !sources.answering.contains(id));
         (sources.logged.clone(), sources.others.clone())
     };
+
     let is_loading = logged.is_none();
     let (logged, mut since_ms) = logged.unwrap_or_default();
     let mut list = notes::merge(&logged, &others.values().map(Arc::as_ref).chain([&own]).collect::<Vec<_>>());

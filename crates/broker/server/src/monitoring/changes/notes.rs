@@ -139,7 +139,7 @@ fn author_of(logged: &Logged, authors: &BTreeMap<&Target, Vec<&Author>>) -> Opti
         concurrent.retain(|author| author.value.is_none() || author.value.as_deref() == value);
     }
     let principal = &concurrent.first()?.principal;
-    concurrent.iter().all(|author| author.principal == *principal).then(|| principal.clone())?
+    if concurrent.iter().all(|author| author.principal == *principal) { principal.clone() } else { None }
 }
 
 fn targets_of(event: &Event) -> (Vec<Target>, Option<&str>) {

@@ -104,7 +104,7 @@ fn targets(change: audit::Change, resource: Resource) -> Vec<(Target, Option<Str
 
 fn setting_target(owner: &SettingOwner, setting: &Setting) -> (Target, Option<String>) {
     let is_stated = setting.operation == SettingOperation::Set && !owner.is_sensitive(&setting.name);
-    let value = setting.value.as_deref().filter(|_| is_stated).map(shortened);
+    let value = if is_stated { setting.value.as_deref().map(shortened) } else { None };
     (Target::Setting(owner.clone(), shortened(&setting.name)), value)
 }
 

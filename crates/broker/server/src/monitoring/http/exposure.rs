@@ -83,9 +83,13 @@ impl Guard {
     /// Returns the user of the password if the console has a login, and otherwise the user of the certificate.
     pub(super) async fn user(&self, request: &Parts, address: SocketAddr) -> Result<Option<Viewer>, Refusal> {
         if !matches!(self.inspector.login_mode(), LoginMode::Password { .. }) {
-            let certificate = request.extensions.get::<ClientCertificate>().filter(|_| self.accepts_certificates);
+            if !self.accepts_certificates {
+                return Ok(None);
+            }
+            let certificate = request.extensions.get::<ClientCertificate>();
             return Ok(certificate.and_then(|it| it.0.clone()).map(|principal| Viewer { principal, address }));
         }
+
         let login = request.headers.get(header::AUTHORIZATION).and_then(|value| basic_login(value.to_str().ok()?));
         let (name, password) = login.ok_or(Refusal::NoLogin)?;
         let credential = self.inspector.log_in(&name, password.into(), address).await.map_err(Refusal::Login)?;

@@ -87,7 +87,11 @@ impl Uploads {
         let mut places = self.0.lock();
         places.retain(|place| place.strong_count() > 0);
         let of_address = places.iter().filter_map(Weak::upgrade).filter(|other| **other == address).count();
-        let place = (places.len() < UPLOADS_MAX && of_address < UPLOADS_PER_ADDRESS_MAX).then(|| Arc::new(address))?;
+        if places.len() >= UPLOADS_MAX || of_address >= UPLOADS_PER_ADDRESS_MAX {
+            return None;
+        }
+
+        let place = Arc::new(address);
         places.push(Arc::downgrade(&place));
         Some(place)
     }
@@ -127,11 +131,12 @@ async fn respond(State(console): State<Arc<Console>>, request: Request) -> Respo
     if request.body().size_hint().lower() > BODY_BYTES_MAX as u64 {
         return refusal(StatusCode::PAYLOAD_TOO_LARGE, "The body of the request exceeds 4 MiB.");
     }
-    let sender = request.extensions().get::<HttpPeer>().filter(|_| !request.body().is_end_stream());
+    let sender = if request.body().is_end_stream() { None } else { request.extensions().get::<HttpPeer>() };
     let upload = sender.map(|peer| console.uploads.admit(peer.address.ip()));
     if upload == Some(None) {
         return busy();
     }
+
     let is_read = request.method().is_safe();
     let Ok(response) = in_turns(console.routes.call(request.map(limited)), &console.turns).await;
     holding(counted(response, &console.unsent, COUNTED_BYTES_MIN, is_read), place)

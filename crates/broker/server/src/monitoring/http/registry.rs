@@ -53,11 +53,16 @@ pub(crate) async fn start(
 ) -> Result<Option<HttpListener>, StartError> {
     // A simulation has no TCP, so its clients send CallRegistry.
     let listens = config.node.roles.broker && !config.node.roles.witness && !host::threads::is_simulated();
-    let Some((name, port)) = config.monitoring.registry_listener.as_ref().filter(|_| listens) else { return Ok(None) };
+    if !listens {
+        return Ok(None);
+    }
+    let Some((name, port)) = &config.monitoring.registry_listener else { return Ok(None) };
+
     let config = &as_http_listener(config);
     let tls = tls_listener(config)
         .map_err(|_| no_certificate())?
         .and_then(|listener| certificates.of_listener(&listener.name));
+
     let bound = net::listen(name, *port, net::SocketOptions::HTTP).await;
     let (address, listener) = match bound.and_then(|it| Ok((it.local_addr()?, it))) {
         Err(error) if error.kind() == ErrorKind::AddrInUse => {
@@ -69,6 +74,7 @@ pub(crate) async fn start(
         }
         bound => bound.map_err(|error| BindError::registry(name, *port, error))?,
     };
+
     let inspector = Inspector::new(host, config, status, address)?;
     let site = Arc::new(RegistrySite {
         guard: Guard::new(config, status, inspector.clone())?,
@@ -77,6 +83,7 @@ pub(crate) async fn start(
         shares: Shares::new(BODIES, CONNECTIONS_MAX),
         inspector,
     });
+
     let routes = Router::new().fallback(respond).with_state(Arc::clone(&site));
     if site.inspector.is_loopback() {
         return Ok(Some(HttpListener::start(listener, address, with_host_check(routes, name), tls, CONNECTIONS_MAX)));

@@ -41,10 +41,13 @@ pub(crate) async fn start(
     let tls = tls_listener(config)?.and_then(|listener| certificates.of_listener(&listener.name));
     let Some(listener) = bind(config, name, port).await? else { return Ok(None) };
     let address = listener.local_addr().map_err(|source| BindError::http(name, port, source))?;
+
     let inspector = Inspector::new(host, config, status, address)?;
     let mut routes = router(Arc::clone(status), Guard::new(config, status, inspector.clone())?);
     let connections_max = connections_max(host::raise_open_files());
-    if let Some(console) = console.filter(|_| config.monitoring.has_console) {
+    if config.monitoring.has_console
+        && let Some(console) = console
+    {
         routes = with_console(routes, console(inspector.clone()), connections_max);
     }
     if inspector.is_loopback() {
@@ -55,8 +58,10 @@ pub(crate) async fn start(
 
 /// Returns the host and the port in `yeoul.http.listener`. `None` if the setting is empty or missing.
 pub fn configured_address(config: &BrokerConfig) -> Option<(&str, u16)> {
-    let address = config.monitoring.http_listener.as_ref().filter(|_| config.values().is_set(YEOUL_HTTP_LISTENER));
-    address.map(|(host, port)| (host.as_str(), *port))
+    if !config.values().is_set(YEOUL_HTTP_LISTENER) {
+        return None;
+    }
+    config.monitoring.http_listener.as_ref().map(|(host, port)| (host.as_str(), *port))
 }
 
 /// Returns the address of the HTTP listener for a browser, such as `http://127.0.0.1:9095`.

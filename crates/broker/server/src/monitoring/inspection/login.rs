@@ -221,6 +221,7 @@ impl Inspector {
         if [name.len(), password.expose().len()].iter().any(|len| !(1..=TEXT_BYTES_MAX).contains(len)) {
             return Err(LoginError::Rejected);
         }
+
         let attempt = Attempt { broker, listener, name: name.to_owned(), password, address };
         let shared = Arc::clone(&self.0);
         let (reply, result) = tokio::sync::oneshot::channel();

@@ -60,8 +60,9 @@ pub fn is_secured(config: &BrokerConfig) -> bool {
 /// `None` if the node is not a broker.
 fn console_listener(config: &BrokerConfig) -> Result<Option<&Listener>, ConfigError> {
     let listeners = &config.network.listeners;
-    let Some(name) = config.monitoring.console_listener.as_ref().filter(|_| !listeners.is_empty()) else {
-        return Ok(most_protected(config, listeners.iter()));
+    let name = match &config.monitoring.console_listener {
+        Some(name) if !listeners.is_empty() => name,
+        _ => return Ok(most_protected(config, listeners.iter())),
     };
     listeners.iter().find(|listener| listener.name == *name).map(Some).ok_or_else(|| {
         let names: Vec<&str> = listeners.iter().map(|listener| listener.name.as_str()).collect();
@@ -116,7 +117,7 @@ pub(crate) fn authenticates(config: &BrokerConfig, listener: &Listener) -> bool 
 /// As in Kafka, `ssl.client.auth` without a prefix does not apply to SASL_SSL.
 fn requires_certificate(config: &BrokerConfig, listener: &Listener) -> bool {
     let own = config.values().own_text_of_listener(&listener.name, SSL_CLIENT_AUTH);
-    let common = config.values().text(SSL_CLIENT_AUTH).filter(|_| !has_sasl(listener));
+    let common = if has_sasl(listener) { None } else { config.values().text(SSL_CLIENT_AUTH) };
     has_tls(listener) && own.or(common).is_some_and(|text| text.trim().eq_ignore_ascii_case("required"))
 }
 
@@ -127,10 +128,13 @@ fn accepts_passwords(config: &BrokerConfig, listener: &Listener) -> bool {
 }
 
 fn mechanisms(config: &BrokerConfig, listener: &Listener) -> Vec<Mechanism> {
+    if !has_sasl(listener) {
+        return Vec::new();
+    }
+
     let values = config.values();
     let key = SASL_ENABLED_MECHANISMS;
-    let names =
-        values.own_text_of_listener(&listener.name, key).or_else(|| values.text(key)).filter(|_| has_sasl(listener));
+    let names = values.own_text_of_listener(&listener.name, key).or_else(|| values.text(key));
     names.unwrap_or_default().split(',').filter_map(|name| Mechanism::from_name(name.trim())).collect()
 }
 

@@ -136,10 +136,12 @@ impl Inspector {
                 Some(None) => return Err(SendError::NoLeader),
                 Some(Some(leader)) => self.send(viewer, leader, request).await?,
             };
-            match pauses.next().filter(|_| has_error(&response, ErrorCode::UnknownTopicOrPartition)) {
-                Some(pause_ms) => sleep(Duration::from_millis(pause_ms)).await,
-                None => return Ok(response),
+            if !has_error(&response, ErrorCode::UnknownTopicOrPartition) {
+                return Ok(response);
             }
+
+            let Some(pause_ms) = pauses.next() else { return Ok(response) };
+            sleep(Duration::from_millis(pause_ms)).await;
         }
     }
 
@@ -156,10 +158,12 @@ impl Inspector {
         let mut pauses = RETRY_PAUSES_MS.into_iter();
         loop {
             let response = self.send(viewer, self.coordinator(viewer, group).await?, request).await?;
-            match pauses.next().filter(|_| COORDINATOR_ERRORS.iter().any(|error| has_error(&response, *error))) {
-                Some(pause_ms) => sleep(Duration::from_millis(pause_ms)).await,
-                None => return Ok(response),
+            if !COORDINATOR_ERRORS.iter().any(|error| has_error(&response, *error)) {
+                return Ok(response);
             }
+
+            let Some(pause_ms) = pauses.next() else { return Ok(response) };
+            sleep(Duration::from_millis(pause_ms)).await;
         }
     }
 
@@ -198,6 +202,7 @@ impl Inspector {
             let response = broker.monitoring.handlers.run(&broker, viewer.peer(&broker), frame).await?;
             Ok(decode_response::<CallRegistryRequest>(response, 0)?)
         };
+
         match exchange.await {
             Ok(response) => registry::Response {
                 status: response.status,

@@ -17,6 +17,7 @@ pub(super) fn of_budgets(broker: &Broker) -> Vec<Family> {
         max.add(labels(), Value::whole(budget.max()));
         exhaustions.add(labels(), Value::Counter(shortages.count(name)));
     }
+
     let mut holders =
         Family::gauge("yeoul_budget_holder", "Amount of the largest holder of a budget that was recently exhausted");
     for shortage in shortages.recent(broker.node.host.clock.monotonic()) {

@@ -14,6 +14,7 @@ pub(super) fn of_tables(broker: &Broker) -> [Family; 4] {
     let mut largest =
         Family::gauge("yeoul_state_largest_principal_bytes", "Memory of the principal with the most state");
     let mut rejections = Family::counter("yeoul_state_rejections", "Requests whose new state had no room");
+
     for table in broker.security.client_state.tables() {
         limits.add(labels(table.name), Value::whole(table.limit().bytes_max));
         rejections.add(labels(table.name), Value::Counter(table.rejections.load(Ordering::Relaxed)));

@@ -42,6 +42,7 @@ pub(super) fn of_process(status: &BrokerStatus) -> Vec<Family> {
         Family::gauge("yeoul_build_info", "Version of the broker")
             .with(vec![("version", env!("CARGO_PKG_VERSION").to_owned())], Value::whole(1)),
     ];
+
     if let Some(usage) = host::process_usage() {
         families.push(gauge(
             "process_resident_memory_bytes",
@@ -119,6 +120,7 @@ pub(super) fn of_cluster(broker: &Broker) -> Vec<Family> {
             topics.indexed(Index::NonPreferredLeader).count(),
         ),
     ];
+
     let family = |(name, help, count)| Family::gauge(name, help).with(Vec::new(), Value::whole(count));
     let applied = Family::gauge(
         "kafka_server_brokermetadatametrics_last_applied_record_offset",
@@ -171,6 +173,7 @@ pub(super) fn of_quorum(broker: &Broker) -> Vec<Family> {
         ("kafka_server_raftchannelmetrics_incoming_byte", "Size of the quorum's responses", activity.response_bytes),
         ("kafka_controller_controllerstats_uncleanleaderelections", "Unclean elections", activity.unclean_elections),
     ];
+
     let state = Family::gauge("kafka_server_raftmetrics_current_state", "State of this node in the quorum");
     let mut families = vec![state.with(vec![("current_state", activity.state.to_owned())], Value::whole(1))];
     families.extend(gauges.map(|(name, help, value)| Family::gauge(name, help).with(Vec::new(), Value::Gauge(value))));

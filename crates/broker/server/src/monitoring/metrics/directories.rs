@@ -35,11 +35,13 @@ pub(super) fn of_directories(log_dirs: &[Arc<LogDir>]) -> Vec<Family> {
         }
         family
     });
+
     let mut stalls =
         Family::counter("yeoul_journal_stalls", "Times that appends waited while the disk made no progress for 10 s");
     for (path, usage) in usages.iter() {
         stalls.add(label(path), Value::Counter(usage.journal_stalls));
     }
+
     let mut writes = Family::histogram(
         "kafka_log_logflushstats_logflushrateandtimems",
         "Time for a write that producers wait for, including the flush",
@@ -47,6 +49,7 @@ pub(super) fn of_directories(log_dirs: &[Arc<LogDir>]) -> Vec<Family> {
     for (path, usage) in &usages {
         writes.add(label(path), Value::millis(usage.journal_writes.clone()));
     }
+
     let failing = log_dirs.iter().filter(|dir| dir.failure().is_some()).count();
     let offline = Family::gauge(
         "kafka_log_logmanager_offlinelogdirectorycount",

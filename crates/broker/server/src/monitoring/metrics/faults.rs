@@ -53,6 +53,7 @@ pub(super) fn of_node(broker: &Broker) -> Vec<Family> {
     for (label, reason) in MOVE_REASONS {
         moves.add(vec![("reason", label.to_owned())], Value::Counter(faults.move_count(reason)));
     }
+
     let mut families = vec![
         gauge(
             "yeoul_disk_hanging",
@@ -86,6 +87,7 @@ pub(super) fn of_node(broker: &Broker) -> Vec<Family> {
         ),
         moves,
     ];
+
     let count = |fault| Value::whole(found.iter().filter(|replica| replica.fault == fault).count());
     families.extend(FAULT_METRICS.map(|(name, help, fault)| gauge(name, help, count(fault))));
     families

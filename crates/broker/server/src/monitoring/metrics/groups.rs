@@ -39,6 +39,7 @@ pub(crate) async fn groups_of(broker: &Broker) -> Vec<GroupOffsets> {
     let list = || Request::ListGroups(ListGroupsRequest::default());
     let replies: Vec<_> =
         partitions.map(|partition| broker.coordinators.groups.request_in_partition(partition, list())).collect();
+
     let mut groups = Vec::new();
     for reply in join_all(replies).await {
         let Ok(Reply::ListGroups(listed)) = reply else { continue };

@@ -95,6 +95,7 @@ pub(super) fn of_partitions(broker: &Broker) -> Vec<Family> {
     partitions.sort_by_cached_key(name);
     let mut families = of_topics(&partitions, past);
     partitions.retain(|partition| partition.leads);
+
     let logs = logs(broker);
     families.extend(of_logs(broker, &logs));
     let published = broker.node.published();
@@ -125,6 +126,7 @@ fn of_topics(partitions: &[Arc<Partition>], past: PartitionCounts) -> Vec<Family
             topic.reads.add(&reads.total());
         }
     }
+
     let traffic = TOPIC_METRICS.iter().map(|(name, help, of)| {
         let mut family = Family::counter(name, help).with(Vec::new(), Value::Counter(of(&total)));
         for (topic, sum) in topics.iter().take(SERIES_MAX) {
@@ -183,6 +185,7 @@ fn of_assignments(image: &Image, node_id: i32) -> Vec<Family> {
             family.add(vec![("topic", topic.name.to_string()), ("partition", number.to_string())], of(partition));
         }
     }
+
     let mut counts = Family::gauge("kafka_topic_partitions", "Partitions of the topic");
     if lowest_id == Some(node_id) {
         for topic in image.topics.iter().take(SERIES_MAX) {
@@ -266,6 +269,7 @@ fn of_replicas(broker: &Broker, partitions: &[Arc<Partition>], log_count: usize)
         |wanted: &dyn Fn(&Partition) -> bool| partitions.iter().filter(|partition| wanted(partition)).count();
     let led = || assigned.iter().filter(|partition| partition.leader == broker.node.id);
     let under_replicated = led().filter(|partition| is_under_replicated(partition)).count();
+
     let counts = [
         (
             "kafka_server_replicamanager_reassigningpartitions",

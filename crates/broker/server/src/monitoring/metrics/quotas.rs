@@ -20,6 +20,7 @@ pub(super) fn of_quotas(broker: &Broker) -> Vec<Family> {
     let mut values = Kind::ALL.map(family_of);
     let mut limits = Family::gauge("yeoul_quota_limit", "The quota at the last request");
     let mut throttled = Family::counter("yeoul_quota_throttle_time_ms", "Sum of the throttle times of a quota");
+
     for Reading { quota, value, throttled: time } in readings {
         let mut labels = labels(&quota.owner);
         values[quota.owner.kind as usize].add(labels.clone(), Value::Gauge(value));

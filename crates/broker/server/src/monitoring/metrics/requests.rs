@@ -97,6 +97,7 @@ pub(super) fn of_apis(meters: &Meters) -> Vec<Family> {
             errors.add(labels, Value::Counter(found.count));
         }
     }
+
     let phases = PHASES.iter().map(|phase| distribution(meters, phase, Value::millis));
     let sizes = SIZES.iter().map(|size| distribution(meters, size, |reading| Value::Histogram(reading, 1.0)));
     [requests, errors].into_iter().chain(phases).chain(sizes).collect()
@@ -117,6 +118,7 @@ pub(super) fn of_connections(broker: &Broker) -> Vec<Family> {
         let labels: Labels = vec![("listener", listener.clone())];
         connections.add(labels, Value::whole(open));
     }
+
     let mut refused = Family::counter(
         "yeoul_connections_hindered",
         "Connections that were refused, delayed or closed by the broker, by reason",
@@ -124,6 +126,7 @@ pub(super) fn of_connections(broker: &Broker) -> Vec<Family> {
     for (reason, count) in broker.meters.refusals.counts() {
         refused.add(vec![("reason", reason.to_owned())], Value::Counter(count));
     }
+
     let waiting = broker.meters.waiting_fetches.load(Ordering::Relaxed);
     let purgatory =
         Family::gauge("kafka_server_delayedoperationpurgatory_purgatorysize", "Requests that wait for new records");

@@ -18,6 +18,7 @@ pub(super) fn of_deliveries(broker: &Broker) -> Vec<Family> {
     for (kind, count) in AcknowledgeType::ALL.iter().zip(&meters.acknowledged).skip(1) {
         acknowledged.add(vec![("ackType", format!("{kind:?}"))], Value::Counter(count.load(Ordering::Relaxed)));
     }
+
     let failed = Family::counter(
         "kafka_server_brokertopicmetrics_failedshareacknowledgementrequests",
         "Partitions in requests whose acknowledgements have failed",

@@ -22,6 +22,7 @@ pub(super) fn of_leaders(broker: &Broker, now_ms: i64) -> Vec<Family> {
     if image.tiers.id().is_none() {
         return Vec::new();
     }
+
     let statuses = tier.status();
     let mut topics = BTreeMap::<&str, [u64; 3]>::new();
     for status in &statuses {
@@ -31,6 +32,7 @@ pub(super) fn of_leaders(broker: &Broker, now_ms: i64) -> Vec<Family> {
         *waiting_bytes += status.waiting_bytes;
         *waiting_segments += status.waiting_segments as u64;
     }
+
     let gauge = |name, help, value| Family::gauge(name, help).with(Vec::new(), value);
     let of_topics = TOPIC_METRICS.into_iter().enumerate().map(|(index, (name, help))| {
         let mut family = gauge(name, help, Value::whole(topics.values().map(|sums| sums[index]).sum::<u64>()));
@@ -39,6 +41,7 @@ pub(super) fn of_leaders(broker: &Broker, now_ms: i64) -> Vec<Family> {
         }
         family
     });
+
     let since_ms = statuses.iter().filter_map(|status| status.waiting_since_ms).fold(now_ms, i64::min);
     let waited = Value::Gauge(now_ms.saturating_sub(since_ms) as f64 / 1e3);
     let waited = gauge("yeoul_tier_oldest_waiting_segment_seconds", "Longest wait of a segment for its upload", waited);
@@ -84,6 +87,7 @@ fn of_backup(broker: &Broker) -> Vec<Family> {
             lags.push(led.and_then(|led| broker.partitions.tier.backup_lag_ms(image, &led, uptime_ms)));
         }
     }
+
     let status = BackupStatus::of(lags);
     let unknown_count = status.as_ref().map_or(0, |it| it.unknown_partitions) as u64;
     let unknown = Family::gauge("yeoul_backup_unknown_partitions", "Led partitions whose backup has an unknown age");

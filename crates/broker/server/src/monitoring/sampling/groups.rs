@@ -31,6 +31,7 @@ pub(super) async fn read(broker: &Arc<Broker>) -> (Vec<GroupReading>, bool) {
             yield_now().await;
         }
     }
+
     let mut shares: Vec<_> = groups.iter_mut().filter(|group| group.group_type == GroupType::Share).collect();
     let progress =
         share_progress::read(&broker.node, &broker.coordinators, shares.iter().map(|group| group.id.clone()).collect())
@@ -67,7 +68,7 @@ fn slice(broker: &Broker, state: &GroupCoordinatorState, live: &LiveGroups, afte
         let is_rebalancing = !matches!(summary.state, "Stable" | "Empty");
         let obstacles = Obstacles {
             setbacks: broker.meters.setbacks.lock().of(&summary.id, now_ms).cloned().unwrap_or_default(),
-            rebalance: live.last_rebalance(&summary.id).filter(|_| is_rebalancing).map(Into::into),
+            rebalance: if is_rebalancing { live.last_rebalance(&summary.id).map(Into::into) } else { None },
             withheld: state.withheld_partitions(live, &summary.id, now_ms),
             skips: live.recent_skips(&summary.id),
             is_streams: live.is_classic_streams(&summary.id),
@@ -93,6 +94,7 @@ fn of_group(summary: GroupSummary, offsets: Option<&Offsets>) -> GroupReading {
             _ => commits.push((topic.to_owned(), vec![commit])),
         }
     }
+
     GroupReading {
         id: summary.id,
         group_type: match summary.group_type {

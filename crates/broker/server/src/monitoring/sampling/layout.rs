@@ -38,11 +38,13 @@ fn of_topic(image: &Image, topic: &Topic, settings: &TopicConfig, is_active: &im
         in_sync_replicas.extend(replicas().chain(image.cluster.witness()).filter(is_in_sync).map(|id| (number, id)));
         // A partition with a single replica keeps its leader while the broker is away.
         let leader = partition.leading_broker().filter(|id| is_active(*id));
-        let witness = image.cluster.witness().and_then(|id| match is_in_sync(&id) {
-            true if partition.leader == id => Some(WitnessRole::Leads),
-            true => Some(WitnessRole::InSync),
-            false => (in_sync_min(settings, partition) == 2).then_some(WitnessRole::Standby),
-        });
+        let witness = match image.cluster.witness() {
+            Some(id) if !is_in_sync(&id) => (in_sync_min(settings, partition) == 2).then_some(WitnessRole::Standby),
+            Some(id) if partition.leader == id => Some(WitnessRole::Leads),
+            Some(_) => Some(WitnessRole::InSync),
+            None => None,
+        };
+
         partitions.push(PartitionLayout {
             partition: number,
             leader,
@@ -53,6 +55,7 @@ fn of_topic(image: &Image, topic: &Topic, settings: &TopicConfig, is_active: &im
             in_sync: replicas().filter(is_in_sync).count().try_into().unwrap_or(u16::MAX),
         });
     }
+
     let has_own_minimum = image.configs.of_topic(&topic.name).text(MIN_INSYNC_REPLICAS).is_some();
     let source = if has_own_minimum { LowMinimum::OfTopic } else { LowMinimum::OfCluster };
     TopicLayout {

@@ -23,6 +23,7 @@ pub(super) fn at(broker: &Broker, positions: &[Position]) -> Vec<Lookup> {
     let deadline = uptime() + TIME_MAX;
     let mut lookups = vec![Lookup::Skipped; positions.len()];
     let mut on_disk = Vec::new();
+
     by_size(positions.len().saturating_mul(LOOKUP_ENTRIES), || {
         for (position, lookup) in positions.iter().zip(&mut lookups).take_while(|_| uptime() < deadline) {
             let Some(led) = broker.partitions.served.get(position.topic_id, position.partition) else { continue };
@@ -33,6 +34,7 @@ pub(super) fn at(broker: &Broker, positions: &[Position]) -> Vec<Lookup> {
             }
         }
     });
+
     if !on_disk.is_empty() && !broker.node.health.has_hanging_disk.get() {
         let in_time = on_disk.into_iter().take_while(|_| uptime() < deadline);
         let mut downloads = LAG_DOWNLOADS_MAX;
@@ -52,8 +54,10 @@ pub(super) fn hot_keys(broker: &Broker, positions: &[Position]) -> Vec<Option<Ho
     }
     let deadline = uptime() + TIME_MAX;
     let count = |position: &Position| {
-        let led =
-            broker.partitions.served.get(position.topic_id, position.partition).filter(|_| uptime() < deadline)?;
+        let led = broker.partitions.served.get(position.topic_id, position.partition)?;
+        if uptime() >= deadline {
+            return None;
+        }
         HotKey::of(led.log.keys_before(position.offset, HotKey::COUNTED_MAX).into_iter())
     };
     by_size(positions.len().saturating_mul(LOOKUP_ENTRIES * HotKey::COUNTED_MAX), || {

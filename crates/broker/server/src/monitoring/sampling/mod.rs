@@ -149,6 +149,7 @@ async fn run(broker: Arc<Broker>) {
         sampler.until_due(started, demands).await;
         started = Instant::now();
         demands = sampler.demands.load(Ordering::Acquire);
+
         let (sample, cost) = rounds.next(&broker).await;
         let before = sampler.newest.send_replace(Some(Taken { sample, started, demands, cost }));
         by_size(cost.entries, || drop(before));

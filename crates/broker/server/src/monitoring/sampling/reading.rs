@@ -39,6 +39,7 @@ pub(super) async fn take(broker: &Arc<Broker>) -> Reading {
     let logs = broker.log_dirs.directories.online().map(|opened| opened.dir.log_count()).sum();
     let (topics, disks) = by_size(logs, || read_logs(broker));
     let drops = broker.coordinators.deliveries.dead_letters.drops.lock().recent(broker.node.host.clock.now_ms());
+
     Reading {
         process: Process {
             started_ms: broker.monitoring.start.wall_ms,
@@ -77,8 +78,11 @@ pub(super) async fn take(broker: &Arc<Broker>) -> Reading {
 
 /// Returns `None` unless this node is a witness whose disk works.
 pub(crate) fn witness_disk(broker: &Broker) -> Option<WitnessDisk> {
-    let works = broker.node.is_witness() && !broker.node.health.has_hanging_disk.get();
-    let opened = broker.log_dirs.directories.online().next().filter(|_| works)?;
+    if !broker.node.is_witness() || broker.node.health.has_hanging_disk.get() {
+        return None;
+    }
+
+    let opened = broker.log_dirs.directories.online().next()?;
     let logs = opened.dir.logs().into_iter().filter(|log| &*log.id().topic != METADATA);
     let is_full = opened.is_full() || broker.partitions.replicas.is_full_witness();
     Some(WitnessDisk {
@@ -125,6 +129,7 @@ fn read_logs(broker: &Broker) -> (Vec<TopicReading>, Vec<DiskReading>) {
     let uploads = broker.partitions.tier.status().into_iter();
     let waiting =
         BTreeMap::from_iter(uploads.filter_map(|it| Some(((it.topic_id, it.partition), it.waiting_since_ms?))));
+
     for id in broker.partitions.served.topic_ids() {
         let replicas = broker.partitions.served.of_topic(id);
         let mut logs = Vec::with_capacity(replicas.iter().filter(|replica| replica.leads).count());
@@ -148,6 +153,7 @@ fn read_logs(broker: &Broker) -> (Vec<TopicReading>, Vec<DiskReading>) {
             topics.push(TopicReading { id, retention: retention(&replicas[0].log), logs });
         }
     }
+
     for disk in &mut disks {
         disk.largest_topics.sort_unstable_by_key(|(_, bytes)| Reverse(*bytes));
         disk.largest_topics.truncate(LARGEST_TOPICS);
@@ -174,6 +180,7 @@ fn read_log(
     let counts = led.counts();
     let (memory_offset, in_memory_since_ms) = log.memory_start();
     let reads = led.meter.reads_so_far().map(|reads| reads.recent(now_seconds)).unwrap_or_default();
+
     LogReading {
         partition: log.id().partition,
         extent: LogExtent {
@@ -198,11 +205,8 @@ fn read_log(
 fn retention(log: &Log) -> Retention {
     let config = log.config();
     let rules = &config.retention;
-    Retention {
-        ms: rules.ms.filter(|_| rules.delete),
-        bytes: rules.bytes.filter(|_| rules.delete),
-        compacted: config.compacted,
-    }
+    let (ms, bytes) = if rules.delete { (rules.ms, rules.bytes) } else { (None, None) };
+    Retention { ms, bytes, compacted: config.compacted }
 }
 
 fn read_disk(broker: &Broker, directory: &ConfiguredDirectory) -> DiskReading {

@@ -37,6 +37,7 @@ impl Rounds {
         let mut waited = Duration::ZERO;
         self.update_layout(broker);
         let readings = self.ask_nodes(broker, &mut waited).await;
+
         let partitions: usize = self.layout.topics.iter().map(|topic| topic.partitions.len()).sum();
         let entries = partitions + readings.values().map(reading::group_entries).sum::<usize>();
         let now_ms = broker.node.host.clock.now_ms();
@@ -45,10 +46,12 @@ impl Rounds {
             let positions = draft.positions().collect();
             (draft, positions)
         });
+
         let lookups = ask_leaders(broker, Kind::Lookups, lookups::at, &positions, &mut waited).await;
         by_size(entries, || draft.set_lookups(&lookups));
         add_clues(broker, &mut draft, entries, &mut waited).await;
         let sample = by_size(entries, || self.merger.finish(draft));
+
         let duration = started.elapsed();
         (sample, Cost { entries, work: duration.saturating_sub(waited), duration })
     }
@@ -95,6 +98,7 @@ async fn add_clues(broker: &Arc<Broker>, draft: &mut Draft, entries: usize, wait
     if producers.is_empty() {
         return;
     }
+
     let started = Instant::now();
     let states = timeout(WAIT_MAX, ask_coordinators(&broker.node, &broker.coordinators, &producers))
         .await

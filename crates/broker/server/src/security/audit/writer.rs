@@ -53,7 +53,7 @@ impl Entries<'_> {
 
     /// Adds an entry. `error_code` is `None` if the response has no result for the resource.
     pub(crate) fn add(&mut self, resource: Resource, change: Change, error_code: Option<i16>) {
-        let error = error_code.filter(|_| self.is_answered).map(ErrorCode::from);
+        let error = if self.is_answered { error_code.map(ErrorCode::from) } else { None };
         let outcome = Outcome::of(error);
         if self.admits(outcome) {
             let error = error.filter(|error| error.is_error()).map(|error| error.name().to_owned());
@@ -127,6 +127,7 @@ impl Writer {
         if lost_requests > 0 {
             self.encode(&Line::Gap { time: time_text(self.clock.now_ms()), node: self.node, lost_requests });
         }
+
         let lines = std::mem::take(&mut self.lines);
         let count = std::mem::take(&mut self.line_count);
         if count == 0 {

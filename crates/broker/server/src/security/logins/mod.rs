@@ -72,6 +72,7 @@ impl Logins {
                 Ok(Some(SaslListener { name: listener.name.clone(), rules, signing_keys, counts: Default::default() }))
             }
         };
+
         let listeners = config.network.listeners.iter().chain(&config.network.controller_listeners);
         Ok(Logins {
             listeners: listeners.map(read).collect::<Result<_, ConfigError>>()?,
@@ -85,9 +86,14 @@ impl Logins {
     /// Rejects a new dynamic SASL setting on a node with SASL.
     /// Otherwise an operator could believe that a removed user is locked out.
     pub(crate) fn check_unchanged(&self, current: &BrokerConfig, proposed: &BrokerConfig) -> Result<(), String> {
+        let uses_sasl = self.listeners.iter().any(Option::is_some);
+        if !uses_sasl {
+            return Ok(());
+        }
+
         let is_new = |(key, value): &(&String, &String)| current.values().node.get(*key) != Some(*value);
         let changed = proposed.values().node.iter().filter(is_new).find(|(key, _)| controller::is_sasl_setting(key));
-        let Some((key, _)) = changed.filter(|_| self.listeners.iter().any(Option::is_some)) else { return Ok(()) };
+        let Some((key, _)) = changed else { return Ok(()) };
         Err(format!("{key} cannot change while the node runs: set it in the properties file, and restart the node"))
     }
 

@@ -36,11 +36,14 @@ pub(super) fn read(values: &Layers, listener: &str) -> Result<(Rules, Option<Pro
     let request_bytes_max = request_bytes_max.unwrap_or_else(|_| values.size(SOCKET_REQUEST_MAX_BYTES));
     let mut rules = Rules { mechanisms: common.mechanisms()?, request_bytes_max, ..Rules::default() };
     let mut provider = None;
+
     for mechanism in rules.mechanisms.clone() {
         let settings = Settings::new(values, listener, Some(mechanism));
         settings.check_classes()?;
         let session_ms_max = settings.values.get(CONNECTIONS_MAX_REAUTH_MS);
-        rules.session_ms_max.extend((session_ms_max > 0).then_some((mechanism, session_ms_max)));
+        if session_ms_max > 0 {
+            rules.session_ms_max.insert(mechanism, session_ms_max);
+        }
         match mechanism {
             Mechanism::Plain => rules.passwords = settings.passwords()?,
             Mechanism::Scram(_) => {}

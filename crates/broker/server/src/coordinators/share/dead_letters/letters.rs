@@ -46,7 +46,10 @@ impl LetterBatch {
 
     /// Returns the offset of the next letter's record. `None` if the batch takes no more letters.
     pub(super) fn next_offset(&self) -> Option<i64> {
-        self.remaining.last().map(|records| records.first_offset).filter(|_| !self.is_full)
+        if self.is_full {
+            return None;
+        }
+        self.remaining.last().map(|records| records.first_offset)
     }
 
     /// Copies a record of the source if it needs a letter. Offsets must ascend.

@@ -82,6 +82,7 @@ async fn append(
     if partition.key_validation.or(partition.value_validation).is_some() {
         return send(node, destination, batch).await;
     }
+
     partition.check(replica::Replica::check_produce)?;
     let now_ms = node.host.clock.now_ms();
     let info = AppendInfo { leader_epoch: partition.leader_epoch, now_ms, origin: Origin::Client };
@@ -90,6 +91,7 @@ async fn append(
         AppendError::Leadership(_) | AppendError::Frozen(_) => ErrorCode::NotLeaderOrFollower,
         error => error.code(),
     })?;
+
     partition.meter.produced();
     if partition.acknowledgements.wait(vec![appended.pending]).await != Ok(true) {
         return Err(ErrorCode::KafkaStorageError);

@@ -120,6 +120,7 @@ impl Writer<'_> {
             remaining.clear();
             return Ok(());
         }
+
         self.source()?;
         self.count(|counts| counts.failures += 1);
         if previous.as_ref() != Some(&error) {
@@ -157,7 +158,11 @@ impl Writer<'_> {
                 result => return result,
             };
             self.source()?;
-            let pause = pauses.next().filter(|_| error.is_retriable()).ok_or(WriteError::Produce(error))?;
+            if !error.is_retriable() {
+                return Err(WriteError::Produce(error));
+            }
+            let pause = pauses.next().ok_or(WriteError::Produce(error))?;
+
             let mut published = self.deliveries.node.published.clone();
             let mut stopping = self.deliveries.node.stopping.clone();
             let has_changed = |image: &Arc<CommittedImage>| self.destination(image).as_ref() != Ok(&destination);
@@ -181,6 +186,7 @@ impl Writer<'_> {
                 return Err(WriteError::Produce(ErrorCode::UnknownTopicOrPartition));
             }
         };
+
         let Letters { batch, count, remaining } = self.build(partition, records).await?;
         self.count(|counts| counts.attempts += 1);
         logs::produce(&self.deliveries.node, &self.deliveries.partitions, partition, batch)
@@ -198,6 +204,7 @@ impl Writer<'_> {
         if !topic::copies_records(&self.deliveries.node.published().image, &self.key.group_id) {
             return Ok(batch.finish());
         }
+
         self.register(&source, partition).await.map_err(WriteError::Unregistered)?;
         loop {
             let partitions = Arc::clone(&self.deliveries.partitions);
@@ -233,8 +240,10 @@ impl Writer<'_> {
     }
 
     fn source(&self) -> Result<Arc<Partition>, WriteError> {
-        let partition = self.deliveries.partitions.served.get(self.key.topic_id, self.key.partition);
-        partition.filter(|_| !self.deliveries.node.stopping.get()).ok_or(WriteError::SourceLost)
+        match self.deliveries.partitions.served.get(self.key.topic_id, self.key.partition) {
+            Some(partition) if !self.deliveries.node.stopping.get() => Ok(partition),
+            _ => Err(WriteError::SourceLost),
+        }
     }
 
     fn log(&self, error: &WriteError, remaining: &[DeadRecords], outcome: &str) {

@@ -75,12 +75,14 @@ pub(super) fn destination(
     if !name.starts_with(&settings.dead_letter_prefix) {
         return Err(TopicError::Prefix(name, settings.dead_letter_prefix.clone()));
     }
+
     let topic = match image.topics.by_name(&name) {
         Some(topic) if image.configs.of_topic(&name).get(ERRORS_DEADLETTERQUEUE_GROUP_ENABLE) == Some(true) => topic,
         Some(_) => return Err(TopicError::Disabled(name)),
         None if settings.creates_dead_letter_topics => return Ok(Destination::Missing(name)),
         None => return Err(TopicError::Missing(name)),
     };
+
     let index = source_index % i32::try_from(topic.partition_count()).unwrap_or(i32::MAX).max(1);
     let overrides = image.configs.of(&resource).map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
     Ok(Destination::Partition(LetterPartition {

@@ -34,6 +34,7 @@ impl RemoteOffsets {
             .iter()
             .map(|(leader, request)| timeout(WAIT_MAX, broker.node.ask_broker(*leader, request)))
             .collect();
+
         let mut offsets = BTreeMap::<_, BTreeMap<_, _>>::new();
         for topic in join_all(responses).await.into_iter().flatten().flatten().flat_map(|response| response.topics) {
             let found = topic.partitions.iter().filter(|partition| partition.error_code == 0);
