@@ -71,6 +71,15 @@ pub fn leaders(image: &Image) -> BTreeMap<PartitionId, Leadership> {
     leaders
 }
 
+/// Leaves only the [`leaders`] that are still current. Returns the partitions that are new, or have another leader.
+pub fn keep_unchanged(
+    asked: &mut BTreeMap<PartitionId, Leadership>,
+    current: &BTreeMap<PartitionId, Leadership>,
+) -> Vec<PartitionId> {
+    asked.retain(|id, leadership| current.get(id).copied() == Some(*leadership));
+    current.keys().copied().filter(|id| !asked.contains_key(id)).collect()
+}
+
 /// Returns how long a copy keeps records for the newest point, if no further point has its partition.
 pub fn wait_max_ms(interval_ms: i64) -> i64 {
     interval_ms.saturating_mul(2).saturating_add(PATIENCE_MS + MARGIN_MS)

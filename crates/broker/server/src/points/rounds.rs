@@ -217,9 +217,7 @@ impl<'a> Caretaker<'a> {
         // A former leader can have answered, or a new partition can have records already.
         round.confirm().await?;
         let confirmed = node.quorum.image();
-        if point::leaders(&confirmed.image) != round.leaders {
-            return Err(Obstacle::brief("the partitions or their leaders have changed"));
-        }
+        round.omit_changed(&point::leaders(&confirmed.image))?;
 
         round.collect(self.grace).await?;
         let parts = std::mem::take(&mut round.parts);
@@ -323,6 +321,20 @@ impl<'a> Round<'a> {
     /// Returns when this broker's metadata has each change that was committed before the call.
     async fn confirm(&self) -> Result<(), Obstacle> {
         confirm_metadata(&self.points.node, &self.points.membership).await.map_err(|it| Obstacle::lasting(it.reason))
+    }
+
+    /// Ignores the answers for partitions that are deleted, or have another leader.
+    /// Fails if the point needs a partition that is new, or has another leader.
+    fn omit_changed(&mut self, current: &BTreeMap<PartitionId, Leadership>) -> Result<(), Obstacle> {
+        let changed = point::keep_unchanged(&mut self.leaders, current);
+
+        // A client that keeps creating topics must not prevent all points.
+        if Instant::now() >= self.overdue_at {
+            return Ok(());
+        }
+
+        let Some(id) = changed.into_iter().find(|id| !self.optional.contains(id)) else { return Ok(()) };
+        Err(Obstacle { partition: Some(id), ..Obstacle::brief("it is new, or its leader has changed") })
     }
 
     /// Waits until the store has the records of all cuts. Waits only for `grace` if the point may omit the rest.

@@ -8,7 +8,7 @@ use protocol::messages::{
 use protocol::{PartitionId, Uuid};
 use tier::ManifestName;
 use tier::backup::{BackupName, garbage};
-use tier::point::{self, CopyLimits, CutState};
+use tier::point::{self, CopyLimits, CutState, Leadership};
 use tier::restore::Plan;
 use tier::tail_backups::TailBackupName;
 
@@ -86,6 +86,17 @@ fn plan() -> Plan {
 fn a_round_reads_the_coordinators_but_no_first_copy_and_no_excluded_topic() {
     let read = Vec::from_iter(point::leaders(&image()).into_keys().map(|PartitionId { topic_id, .. }| topic_id));
     assert_eq!(read, [ORDERS, OFFSETS, TRANSACTIONS, SHARES]);
+}
+
+#[test]
+fn a_new_partition_and_a_new_leader_concern_a_round_but_a_deleted_topic_does_not() {
+    let [same, elected, deleted, created] = [1, 2, 3, 4].map(|id| PartitionId::new(Uuid([id; 16]), 0));
+    let led = |epoch| Leadership { broker: Some(1), epoch };
+    let mut asked = BTreeMap::from([(same, led(0)), (elected, led(0)), (deleted, led(0))]);
+    let current = BTreeMap::from([(same, led(0)), (elected, led(1)), (created, led(0))]);
+
+    assert_eq!(point::keep_unchanged(&mut asked, &current), [elected, created]);
+    assert_eq!(Vec::from_iter(asked.into_keys()), [same]);
 }
 
 #[test]
