@@ -10,7 +10,7 @@ use ::tier::point::{self, CopyLimits, CutState};
 use host::threads::Mutex;
 use metadata::Image;
 use protocol::PartitionId;
-use protocol::messages::TierCut;
+use protocol::messages::{TierCut, TierPointer};
 use storage::Log;
 use tasks::watch;
 use tokio::sync::Notify;
@@ -201,6 +201,14 @@ impl Leader {
         let uptime_ms = self.node.host.clock.uptime_ms();
         let progress = self.progress.lock();
         (uptime_ms - progress.point.since_ms < wait_max_ms).then(|| progress.point.offsets.clone())
+    }
+
+    /// Whether a tier's next upload would drop records of the newest point.
+    ///
+    /// If the log's start has passed all objects, the next object replaces them and their tail backups.
+    pub(super) fn upload_awaits_point(&self, pointer: &TierPointer) -> bool {
+        pointer.start >= pointer.end
+            && self.offsets_in_point().is_some_and(|kept| !kept.is_empty() && kept.start < pointer.start)
     }
 
     /// Returns the offset below which the store may drop records, if the log starts at `start`.

@@ -168,6 +168,9 @@ impl<'a> Copier<'a> {
         } else {
             operation::next(&pointer, due, led)?
         };
+        if matches!(operation, Operation::Upload(..)) && leader.upload_awaits_point(&pointer) {
+            return None;
+        }
         Some((pointer, operation))
     }
 

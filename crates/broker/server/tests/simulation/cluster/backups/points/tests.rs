@@ -358,6 +358,29 @@ fn the_store_keeps_deleted_records_until_a_point_has_the_new_start() {
     }
 }
 
+#[test]
+fn an_upload_beyond_deleted_records_waits_for_a_point_with_the_new_start() {
+    attack(layout(), |script| {
+        let clients = script.cluster.clients;
+        script.create_events(&[TIERED, ("segment.ms", "2000")], &[3]);
+        script.write_event(3, "a");
+        script.await_events("a");
+
+        script.block_rounds();
+        script.write_event(3, "b");
+        script.write_event(3, "c");
+        script.delete_events_below(3, 2);
+        script.cluster.run_for(Duration::from_millis(2100));
+        script.write_event(3, "d");
+        script.cluster.run_for(SETTLING);
+        assert_eq!(script.restore_now().events_at_moment().as_deref(), Some("a"));
+
+        script.heal();
+        script.await_events("c d");
+        script.cluster.run_until("the leader uploads a segment", |_| clients.tiers.end(EVENTS_TOPIC) > 2);
+    });
+}
+
 /// Kafka Streams purges its repartition topics like this.
 #[test]
 fn rounds_succeed_while_a_client_deletes_each_record_after_the_next_one() {
