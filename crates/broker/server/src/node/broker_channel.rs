@@ -43,7 +43,11 @@ impl BrokerChannel {
     fn inspection_pool(&self, node_id: i32, kind: Kind) -> Arc<ConnectionPool> {
         // Each topic has its own rounds of lookups, and slow topics must leave connections for the others.
         let count_max = if kind == Kind::Values { CONNECTIONS_MAX } else { INSPECTIONS_MAX };
-        let new = || Arc::new(ConnectionPool::new(Route::InterBroker, count_max).with_client_id(BROKER_CLIENT_ID));
+        let new = || {
+            let pool = ConnectionPool::new(Route::InterBroker, count_max).with_client_id(BROKER_CLIENT_ID);
+            // A reply for a point has all offsets of a broker, which only `yeoul.state.groups.bytes.max` limits.
+            Arc::new(if kind == Kind::Point { pool.with_response_limit(i32::MAX as usize) } else { pool })
+        };
         Arc::clone(self.inspection_pools.lock().entry((node_id, kind)).or_insert_with(new))
     }
 }

@@ -26,6 +26,8 @@ pub(crate) struct ConnectionPool {
     route: Route,
     /// `None` stands for the node id.
     client_id: Option<&'static str>,
+    /// `None` stands for the client's default.
+    response_bytes_max: Option<usize>,
     permits: Semaphore,
     /// Connections without a request in flight.
     idle: Mutex<Vec<(Destination, Connection)>>,
@@ -33,18 +35,33 @@ pub(crate) struct ConnectionPool {
 
 impl ConnectionPool {
     pub(crate) fn new(route: Route, connections_max: usize) -> ConnectionPool {
-        ConnectionPool { route, client_id: None, permits: Semaphore::new(connections_max), idle: Mutex::default() }
+        ConnectionPool {
+            route,
+            client_id: None,
+            response_bytes_max: None,
+            permits: Semaphore::new(connections_max),
+            idle: Mutex::default(),
+        }
     }
 
     pub(crate) fn with_client_id(self, client_id: &'static str) -> ConnectionPool {
         ConnectionPool { client_id: Some(client_id), ..self }
     }
 
+    pub(crate) fn with_response_limit(self, bytes_max: usize) -> ConnectionPool {
+        ConnectionPool { response_bytes_max: Some(bytes_max), ..self }
+    }
+
     /// Returns a connection for one request. Waits while all connections are in use.
     pub(crate) async fn lease(&self, node: &Node, destination: &Destination) -> Result<Lease<'_>, ClientError> {
         let _permit = self.permits.acquire().await.expect("the pool never closes its semaphore");
         let client_id = || self.client_id.map_or_else(|| node.id.to_string(), str::to_owned);
-        let options = || node.client_options(self.route, client_id(), CONNECT_TIMEOUT);
+        let options = || {
+            let mut options = node.client_options(self.route, client_id(), CONNECT_TIMEOUT);
+            options.response_bytes_max = self.response_bytes_max.unwrap_or(options.response_bytes_max);
+            options
+        };
+
         let connection = match self.take(destination) {
             Some(connection) => connection,
             None => Connection::open(&destination.address.to_string(), options()).await?,
