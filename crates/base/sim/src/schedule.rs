@@ -96,6 +96,7 @@ impl Threads {
             if let Some((number, _)) = self.all.iter().find(|(_, thread)| matches!(thread.pause, Pause::Idle)) {
                 return *number;
             }
+
             let end = self.next_end();
             self.now = end.unwrap_or_else(|| panic!("deadlock: all threads wait for each other: {self:?}"));
         }
@@ -114,6 +115,7 @@ impl Threads {
         let waits = |thread: &Thread| matches!(thread.pause, Pause::Event { event: Some(of), .. } if of == event);
         let waiting = self.all.iter().filter(|(_, thread)| waits(thread));
         let mut waiting: Vec<u64> = waiting.map(|(number, _)| *number).collect();
+
         for _ in 0..count.min(waiting.len()) {
             let number = waiting.swap_remove(random.below(waiting.len() as u64) as usize);
             let thread = self.thread(number);
@@ -224,7 +226,13 @@ impl Schedule {
     fn unwind_if_killed(&self) {
         let mut threads = self.threads.borrow_mut();
         let number = self.running.get();
-        if threads.is_killed && number != MAIN && !std::mem::replace(&mut threads.thread(number).is_unwinding, true) {
+        if !threads.is_killed || number == MAIN {
+            return;
+        }
+
+        let thread = threads.thread(number);
+        if !thread.is_unwinding {
+            thread.is_unwinding = true;
             resume_unwind(Box::new("the process was killed"));
         }
     }
@@ -240,6 +248,7 @@ impl Schedule {
             own.pause = pause;
             own.was_notified = false;
         }
+
         if number == MAIN {
             self.run_until_main()
         } else {
@@ -263,8 +272,11 @@ impl Schedule {
                 thread.pause = Pause::Ready;
                 thread.coroutine.take()
             };
+
+            // Only the main thread has no coroutine.
             let Some(mut coroutine) = coroutine else { return };
             coroutine.resume();
+
             let mut threads = self.threads.borrow_mut();
             if coroutine.is_done() {
                 threads.steps += 1;

@@ -192,7 +192,7 @@ fn render(cx: &Context, view: &Overview) -> Page {
             div {
                 @if groups > 0 { (groups_section(cx, &view.groups_behind)) }
                 @if brokers == 1 || groups == 0 { (topics_section(cx, &view.recent_topics)) }
-                @if let Some(first) = view.recent_topics.first().filter(|_| is_trial) { (first_run::next_steps(cx, &first.topic)) }
+                @if is_trial { @if let Some(first) = view.recent_topics.first() { (first_run::next_steps(cx, &first.topic)) } }
                 (brokers::witness_section(cx))
                 @if let Some(point) = cx.loaded_sample().and_then(|sample| sample.point()) {
                     section {

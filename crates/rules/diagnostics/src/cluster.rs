@@ -193,10 +193,10 @@ impl Sample {
                 unreachable: self.contact.unreachable.clone(),
             },
             totals: Totals {
-                produce_latency_ms: self.totals.produce_latency_ms.filter(|_| may.cluster),
+                produce_latency_ms: if may.cluster { self.totals.produce_latency_ms } else { None },
                 ..Totals::default()
             },
-            history: self.history.clone().filter(|_| has_all_topics),
+            history: if has_all_topics { self.history.clone() } else { None },
             first_hours: if has_all_topics { self.first_hours.clone() } else { FirstHours::default() },
             charts: if has_all_topics { self.charts.clone() } else { self.charts.without_brokers() },
             topics,
@@ -219,13 +219,17 @@ impl Sample {
     /// Derives the sums, the readers of the topics and the problems.
     pub(crate) fn summed(mut self) -> Sample {
         self.sum_by_leader();
+
         let has_no_topics = self.user_topics().next().is_none();
         let traffic = known_sum(self.user_topics().map(|topic| topic.traffic));
         let is_hidden = self.user_topics().any(|topic| topic.health.stalled > 0 && topic.traffic.is_none());
-        self.totals.traffic = traffic.filter(|_| !is_hidden).or(has_no_topics.then(Traffic::default));
+        let traffic = if is_hidden { None } else { traffic };
+        self.totals.traffic = traffic.or(has_no_topics.then(Traffic::default));
+
         self.totals.health = self.topics.iter().fold(Health::default(), |sum, topic| sum + topic.health);
         self.totals.connections =
             known_total(self.brokers.iter().map(|broker| Some(broker.process.as_ref()?.connections)));
+
         let silent = self.brokers.iter().filter(|broker| broker.state == BrokerState::Silent);
         self.silent = silent.map(|broker| self.missing_of(broker)).collect();
         self.readers = readers(&self.groups);

@@ -24,14 +24,19 @@ pub(crate) fn forecast(read: &GroupTopic, has_members: bool, now_ms: i64) -> For
     };
     let is_near_retention = read.retention_ms.is_some_and(|retention_ms| lag_ms > retention_ms / 2);
     let is_behind = worst.lag.is_behind() || is_near_retention;
+
     // Consumers that assign partitions to themselves commit offsets without being members.
     if !has_members && read.progress.consumed_per_second.is_none_or(|rate| rate == 0.0) {
         let may_be_read = worst.is_fetched && worst.committed_ms > Some(now_ms - CHECKPOINT_MS_MAX);
         if may_be_read && !is_near_retention && read.size_limit.is_none() {
             return AWAITS_COMMIT;
         }
-        return loss(read, 1.0, WARNING_MS).filter(|_| is_behind).unwrap_or(Forecast::NoMembers);
+        if !is_behind {
+            return Forecast::NoMembers;
+        }
+        return loss(read, 1.0, WARNING_MS).unwrap_or(Forecast::NoMembers);
     }
+
     if !is_near_retention && read.partitions.iter().all(|read| lag_at_commit_ms(read, now_ms) <= Some(STEADY_MS_MAX)) {
         return Forecast::KeepsUp;
     }
@@ -43,12 +48,14 @@ pub(crate) fn forecast(read: &GroupTopic, has_members: bool, now_ms: i64) -> For
             Some(_) => Forecast::KeepsUp,
         };
     }
+
     if worst.is_stalled() {
         if worst.tenure.is_new && !is_near_retention && read.size_limit.is_none() {
             return Forecast::Unknown { reason: Reason::NotMeasuredYet };
         }
         return loss(read, 1.0, WARNING_MS).unwrap_or(Forecast::FallingBehind);
     }
+
     if let Some(in_ms) = catch_up_ms(read, worst) {
         return Forecast::CatchesUp { in_ms };
     }
@@ -103,6 +110,7 @@ fn catch_up_ms(read: &GroupTopic, worst: &GroupPartition) -> Option<i64> {
     if consumed <= produced * HEADROOM {
         return None;
     }
+
     let surplus = read.progress.consumed_per_second? - read.progress.produced_per_second?;
     let seconds = if surplus > 0.0 {
         read.progress.messages_behind? as f64 / surplus

@@ -90,7 +90,7 @@ impl FirstHours {
         let is_due = now_ms.saturating_sub(last_ms) >= Self::STEP_MS_MIN.max(age_ms / Self::STEPS_PER_AGE);
         if age_ms > Self::SPAN_MS {
             self.rates = Vec::new();
-        } else if let Some(traffic) = traffic.filter(|_| is_due) {
+        } else if is_due && let Some(traffic) = traffic {
             // The first rate covers the time since the first sample, so it already makes a line.
             let start = self.rates.is_empty().then_some(since_ms);
             self.rates.extend(start.into_iter().chain([now_ms]).map(|at_ms| (at_ms, traffic)));

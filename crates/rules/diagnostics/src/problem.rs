@@ -488,13 +488,17 @@ fn of_absent_nodes(sample: &Sample) -> Vec<Problem> {
     let partitions = sample.totals.health.stalled;
     brokers.retain(|id| sample.witness.as_ref().is_none_or(|witness| witness.id != *id));
     problems.extend(sample.witness_problem());
+
     // After a takeover, a plain start does not bring the other machine back.
     let needs_replacement = sample.is_taken_over && sample.brokers.len() == 2;
     problems.extend((!brokers.is_empty()).then_some(Problem::BrokersUnreachable { brokers, partitions }));
     for broker in &sample.brokers {
-        problems.extend(broker_down(broker, sample).filter(|_| !needs_replacement));
+        if !needs_replacement {
+            problems.extend(broker_down(broker, sample));
+        }
         problems.extend(broker.condition.is_isolated.then_some(Problem::BrokerIsolated { broker: broker.id }));
     }
+
     let all = sample.contact.quorum.controllers();
     let voters = all.len();
     let up_to_date = all.iter().filter(|voter| voter.is_up_to_date).count();
@@ -668,7 +672,7 @@ fn loss(group: &Group, now_ms: i64) -> Option<Problem> {
         }
         Forecast::LosesMessages { in_ms } => {
             let retention_bytes = read.size_limit.filter(|(ms, _)| *ms == in_ms).map(|(_, bytes)| bytes);
-            let retention_ms = read.retention_ms.filter(|_| retention_bytes.is_none());
+            let retention_ms = if retention_bytes.is_some() { None } else { read.retention_ms };
             Some(Problem::LosesMessages { group, topic, in_ms, lag, retention_ms, retention_bytes, is_abandoned })
         }
         _ => None,

@@ -108,8 +108,10 @@ impl SetbackBook {
 
     fn change(&mut self, group: Arc<str>, now_ms: i64, change: impl FnOnce(&mut Setbacks)) {
         let is_recent = self.of(&group, now_ms).is_some();
-        let mut setbacks = self.remove(&group).filter(|_| is_recent).unwrap_or_default();
+        let earlier = self.remove(&group);
+        let mut setbacks = if is_recent { earlier.unwrap_or_default() } else { Setbacks::default() };
         change(&mut setbacks);
+
         self.bytes += setbacks.bytes(&group);
         self.groups.insert(group, setbacks);
         if self.bytes > BOOK_BYTES_MAX {

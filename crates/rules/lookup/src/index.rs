@@ -70,21 +70,25 @@ impl Span {
         let mut scanned = Scanned { end, is_stable: self.is_stable, has_gap: batches.is_empty() };
         let mut inflated_bytes = 0;
         let mut kept_bytes = 0;
+
         for batch in Batches::new(batches) {
             if scanned.end == self.offsets.end || inflated_bytes >= SCAN_BYTES {
                 break;
             }
+
             let (header, bytes) = batch?;
             let (header, payload) = match open_batch(&header, bytes, decompressed_bytes_max) {
                 Err(BatchError::TooLarge { .. }) if scanned.end > self.offsets.start => break,
                 opened => opened?,
             };
+
             inflated_bytes += payload.len();
             scanned.has_gap |= header.base_offset > scanned.end || header.records_count <= header.last_offset_delta;
             scanned.end = header.next_offset().min(self.offsets.end);
             if header.is_control() || (header.is_transactional() && is_aborted(&header)) {
                 continue;
             }
+
             let is_decided = self.is_stable || !header.is_transactional();
             for record in RecordRefs::new(header.records_count, &payload) {
                 let record = record?;
@@ -122,6 +126,7 @@ impl Index {
         self.start = ends.start;
         self.stable_end = self.stable_end.max(ends.start);
         self.end = self.end.max(ends.start);
+
         let stable = Span { offsets: self.stable_end..ends.stable.min(ends.high_watermark), is_stable: true };
         let unstable = Span { offsets: self.end..ends.high_watermark, is_stable: false };
         let next = [stable, unstable].into_iter().find(|span| !span.offsets.is_empty());
@@ -135,11 +140,13 @@ impl Index {
     pub fn apply(&mut self, scanned: Scanned, writes: &[(KeyHash, Write)]) {
         for (hash, write) in writes {
             self.may_have_dead_keys |= write.is_tombstone;
-            match write.is_decided {
-                true => self.committed.raise(*hash, write.offset, 0),
-                false => self.undecided.raise(*hash, write.offset, self.stable_end),
+            if write.is_decided {
+                self.committed.raise(*hash, write.offset, 0);
+            } else {
+                self.undecided.raise(*hash, write.offset, self.stable_end);
             }
         }
+
         self.end = self.end.max(scanned.end);
         if scanned.is_stable {
             self.stable_end = scanned.end;

@@ -68,10 +68,12 @@ impl View {
             if reply.view[..] != self.digest {
                 return Err(format!("broker {node} has other metadata, so a leader may have changed").into());
             }
+
             for (sum, part) in merged.iter_mut().zip(reply.findings) {
                 merge(sum, part);
             }
         }
+
         if merged.is_empty() { Err("a broker has answered no key".into()) } else { Ok(merged) }
     }
 }
@@ -95,6 +97,7 @@ pub fn add_record(finding: &mut RoundFinding, mut record: ValueRecord) {
     if (record.timestamp, record.partition) > (winner.timestamp, winner.partition) {
         std::mem::swap(winner, &mut record);
     }
+
     let value = record.value.map(|_| Default::default());
     finding.records.push(ValueRecord { key: Default::default(), value, headers: Vec::new(), ..record });
 }

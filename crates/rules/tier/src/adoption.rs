@@ -43,6 +43,7 @@ pub fn overlap(
     if must_check_backups {
         return Overlap::Wait;
     }
+
     let from = added.start.max(local_start);
     if from < added.end && added.end <= log_end() { Overlap::SaveFrom(from) } else { Overlap::Ignore }
 }

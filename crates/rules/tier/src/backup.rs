@@ -116,6 +116,7 @@ pub fn of_image(image: &Image, config: &BrokerConfig, time_ms: i64) -> Result<Ti
     let token = image.tiers.id_record().token;
     let takes_points = crate::point::are_known(image);
     let mut backup = TierMetadata { time_ms, token, takes_points, retention_ms, retention_bytes, ..Default::default() };
+
     for record in image.records().chain(compaction_defaults(config)) {
         match &record {
             MetadataRecord::RegisterBroker(_) | MetadataRecord::RegisterController(_) => {}
@@ -129,6 +130,7 @@ pub fn of_image(image: &Image, config: &BrokerConfig, time_ms: i64) -> Result<Ti
             }
         }
     }
+
     for text in backup.omitted.iter_mut() {
         text.truncate(text.floor_char_boundary(OMITTED_BYTES_MAX));
     }

@@ -83,16 +83,19 @@ pub fn next(
     if pointer.manifest.is_empty() && generation == 0 {
         return (log.high_watermark > pointer.end).then_some(Step::Begin(0));
     }
+
     let end = log.stable_end()?;
     let is_unfinished = is_first_copy_unfinished(generation, pointer);
     // An unclean election can have shortened the log.
     if is_unfinished && (pointer.manifest.is_empty() || pointer.first_copy_end > end) {
         return Some(Step::Begin(end));
     }
+
     // The pointer's start must follow the log's first. A shorter log never replaces the copy.
     if log.start > pointer.end || end < pointer.end || end <= log.start {
         return None;
     }
+
     match found.open_gap(pointer) {
         Some(gap) => (gap < end).then_some(Step::FullCopy),
         None if found.stale_copy_ms == Some(pointer.full_copy_ms) => Some(Step::FullCopy),

@@ -50,6 +50,7 @@ pub fn without(
         let rest = erased
             .erase(batch, decompressed_bytes_max)
             .map_err(|error| FormatError::Batch(header.base_offset, error))?;
+
         kept.extend_from_slice(rest.as_deref().unwrap_or(batch));
         offset = header.next_offset();
         has_changed = has_changed || rest.is_some();

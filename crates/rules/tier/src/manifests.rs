@@ -19,6 +19,7 @@ pub fn append(manifest: &mut TierManifest, object: TierObject, epochs: impl Into
     if manifest.objects.last().is_none_or(|last| last.end_offset != object.base_offset) {
         trim(manifest, i64::MAX);
     }
+
     for epoch in epochs {
         // The last entry must be that of the last record, because replicas compare it with their logs.
         manifest.epochs.retain(|known| known.epoch <= epoch.epoch);
@@ -46,7 +47,12 @@ pub fn end_of_gap(pointer: &TierPointer, end_offset: i64) -> Bytes {
 /// Removes the objects that end at or below `start`, and their leader epochs.
 pub fn trim(manifest: &mut TierManifest, start: i64) {
     manifest.objects.retain(|object| object.end_offset > start);
-    let Some(first) = manifest.objects.first() else { return manifest.epochs.clear() };
+    let Some(first) = manifest.objects.first() else {
+        manifest.epochs.clear();
+        return;
+    };
+
+    // The epoch of the first record stays, although it can begin in a removed object.
     let begun = manifest.epochs.partition_point(|epoch| epoch.start_offset <= first.base_offset);
     manifest.epochs.drain(..begun.saturating_sub(1));
 }
@@ -75,6 +81,7 @@ pub fn pointer_to(manifest: &TierManifest, name: ManifestName, start: i64) -> Ti
         full_copy_ms: manifest.full_copy_ms,
         ..Default::default()
     };
+
     let Some(last) = objects.last().filter(|last| last.end_offset >= start) else { return empty };
     TierPointer {
         end: last.end_offset,
@@ -123,7 +130,8 @@ impl<'a> Listing<'a> {
     /// Returns the pointer for a newer manifest, if all its objects exist and it does not shorten the tier.
     pub fn adoption(&self, manifest: &TierManifest, name: ManifestName) -> Option<TierPointer> {
         let is_complete = keys_of(self.folder, manifest).all(|key| self.keys.contains(&key));
-        Some(pointer_to(manifest, name, self.pointer.start)).filter(|new| is_complete && new.end >= self.pointer.end)
+        let adopted = pointer_to(manifest, name, self.pointer.start);
+        (is_complete && adopted.end >= self.pointer.end).then_some(adopted)
     }
 
     /// Returns whether a failed upload has left files.
@@ -138,6 +146,7 @@ impl<'a> Listing<'a> {
         let named =
             BTreeSet::from_iter(keys_of(self.folder, manifest).chain([self.folder.key(&self.pointer.manifest)]));
         let unnamed = self.numbered().filter(|(key, number)| *number <= self.number && !named.contains(*key));
+
         // A former leader's tail backup can arrive after the usual deletion.
         let end = manifest.objects.last().map_or(manifest.log_start_offset, |last| last.end_offset);
         let tail_backups = self.keys.iter().filter(|key| crate::tail_backups::is_garbage(key, end));

@@ -120,6 +120,7 @@ impl Watch {
         let has_changed = self.seen.take_if(|(old, _)| old != found).is_some();
         let (_, since_ms) = *self.seen.get_or_insert_with(|| (found.clone(), uptime_ms));
         self.reads = if has_changed { 1 } else { self.reads + 1 };
+
         if found.incarnation_ids.contains(&self.settings.incarnation_id) {
             self.stranger = None;
             return if self.is_due(found, registered, uptime_ms - since_ms) { Action::Beat } else { Action::Wait };
@@ -152,6 +153,7 @@ impl Watch {
             None if self.settings.is_private => return Action::Beat,
             None => interval_ms.saturating_mul(5) / 2,
         };
+
         let silence_ms = (self.reads - 1) * self.settings.pause_ms();
         if silence_ms >= needed_ms { Action::Claim } else { Action::Wait }
     }

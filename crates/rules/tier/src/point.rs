@@ -1,5 +1,16 @@
 //! A *point* describes the whole cluster at one moment. It has a *cut* for each partition, the offsets of the groups,
 //! and the producers whose commit is decided. `docs/internals/decisions/backup.md` has the reasons.
+//!
+//! A *round* takes a point. It asks the [`leaders`] for their cuts, waits until the store has the records of each
+//! ([`CutState`]), and stores the result of [`assemble`].
+//!
+//! A restore takes the newest intact point, and then for each partition:
+//!
+//! 1. [`cut_of`] finds the offsets that the partition had at that moment.
+//! 2. [`can_return`] decides whether the store still has exactly these records.
+//! 3. [`narrow`] removes all other records from the [`Plan`].
+//!
+//! If one of the first two steps fails, the partition gets its newest records, and the restore reports that.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -94,8 +105,10 @@ pub fn is_late(age_ms: i64, interval_ms: i64) -> bool {
 ///
 /// The leader's own epoch is always among them, because its tail backup can continue beyond the cut.
 pub fn epochs_of_cut(mut epochs: Vec<TierEpoch>, objects_end: i64, end: i64, leader_epoch: i32) -> Vec<TierEpoch> {
+    // Of the epochs that begin below the offset, only the last one stays.
     let begun = epochs.partition_point(|it| it.start_offset < objects_end.min(end));
     epochs.drain(..begun.saturating_sub(1));
+
     if epochs.last().is_none_or(|last| last.epoch < leader_epoch) {
         epochs.push(TierEpoch { epoch: leader_epoch, start_offset: end });
     }
@@ -138,6 +151,7 @@ impl CopyLimits {
         if cut.start_offset < self.intact_start || cut.end_offset < self.compacted_end {
             return CutState::Lost;
         }
+
         if stored_end >= Some(cut.end_offset) { CutState::Stored } else { CutState::Waiting }
     }
 }
@@ -226,35 +240,48 @@ pub fn stuck_coordinators(point: &TierPoint) -> Vec<String> {
 
 /// Returns a partition that keeps a restore from reaching the moment of a new point.
 pub fn first_omitted(image: &Image, point: &TierPoint) -> Option<PartitionId> {
+    if let Some(stuck) = point.stuck.first() {
+        return Some(PartitionId::new(stuck.topic_id, stuck.partition));
+    }
+
     let copied = image.topics.iter().filter(|it| image.tiers.generation(it.id).is_some());
     let mut partitions =
         copied.flat_map(|topic| topic.partitions().map(move |(number, _)| PartitionId::new(topic.id, number)));
-    let stuck = point.stuck.first().map(|it| PartitionId::new(it.topic_id, it.partition));
-    stuck.or_else(|| partitions.find(|id| cut_of(point, *id).is_none()))
+    partitions.find(|id| cut_of(point, *id).is_none())
 }
 
 /// Returns `None` if the point omits the partition. A partition that is younger than the point was empty.
 pub fn cut_of(point: &TierPoint, PartitionId { topic_id, partition }: PartitionId) -> Option<TierCut> {
+    // The cuts are in order, because `assemble` takes them from a sorted map.
     if let Ok(index) = point.cuts.binary_search_by_key(&(topic_id, partition), |it| (it.topic_id, it.partition)) {
         return Some(point.cuts[index].clone());
     }
 
     let existed = point.topics.iter().any(|it| it.topic_id == topic_id && partition < it.partition_count);
-    (!existed).then(|| TierCut { topic_id, partition, ..Default::default() })
+    if existed {
+        return None;
+    }
+    Some(TierCut { topic_id, partition, ..Default::default() })
 }
 
 /// Whether the store still has a partition as it was at a cut.
 ///
 /// Only the objects and the tail backups count. They stay for a point although the log has a higher start.
 pub fn can_return(plan: &Plan, cut: &TierCut) -> bool {
-    if !(0..cut.end_offset).contains(&cut.start_offset) {
-        return cut.start_offset >= 0 && cut.start_offset == cut.end_offset;
+    if cut.start_offset < 0 || cut.start_offset > cut.end_offset {
+        return false;
+    }
+    // An empty partition needs nothing from the store.
+    if cut.start_offset == cut.end_offset {
+        return true;
     }
 
     let manifest = &plan.manifest;
     let objects = objects_from(manifest, cut.start_offset);
     let lacks_start = objects.first().is_some_and(|first| first.base_offset > cut.start_offset);
-    if lacks_start || cut.end_offset < manifest.compacted_end {
+    // In a later full copy, a record beyond the cut can have displaced the value that its key had at the cut.
+    let is_compacted_beyond = cut.end_offset < manifest.compacted_end;
+    if lacks_start || is_compacted_beyond {
         return false;
     }
 
@@ -263,9 +290,11 @@ pub fn can_return(plan: &Plan, cut: &TierCut) -> bool {
         // After an unclean election, the objects can have other records at these offsets.
         let stored = epoch_before(&manifest.epochs, cut.end_offset);
         let wanted = epoch_before(&cut.epochs, cut.end_offset);
-        return stored == wanted || stored.min(wanted) < 0;
+        let is_unknown = stored < 0 || wanted < 0;
+        return stored == wanted || is_unknown;
     }
 
+    // The tail backups must lead from the objects to the cut without a gap, and belong to the log that was cut.
     let last_epoch = if objects.is_empty() { -1 } else { epoch_before(&manifest.epochs, objects_end) };
     let tail_backups = chain(&plan.tail_backups, objects_end, last_epoch, &cut.epochs);
     tail_backups.last().is_some_and(|last| last.end_offset >= cut.end_offset)
@@ -279,12 +308,15 @@ pub fn narrow(plan: &mut Plan, cut: &TierCut) -> Vec<TierObject> {
     let has_records = cut.start_offset < cut.end_offset;
     let needs_tail_backups = has_records && end_of(&plan.manifest) < cut.end_offset;
     plan.tail_backups.retain(|it| needs_tail_backups && it.base_offset < cut.end_offset);
+
+    // These epochs choose among the tail backups of several leaders.
     plan.newest_tail_backup.epochs.clone_from(&cut.epochs);
     plan.stored_end = cut.end_offset;
     plan.manifest.log_start_offset = cut.start_offset;
 
     let objects = &mut plan.manifest.objects;
     objects.retain(|it| has_records && it.end_offset > cut.start_offset && it.base_offset < cut.end_offset);
+
     let stable_count = objects.partition_point(|it| it.end_offset <= cut.stable_offset.min(cut.end_offset));
     objects.split_off(stable_count)
 }

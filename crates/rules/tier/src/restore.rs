@@ -38,9 +38,12 @@ impl Plan {
         let last_leader = newest.map(|it| (it.leader_epoch, &newest_tail_backup.epochs[..]));
         let chosen = choose_manifest(manifests, last_leader, exists);
         let (writer_epoch, mut manifest) = chosen.map(|(name, it)| (name.leader_epoch, it)).unwrap_or_default();
+
+        // The pointer and the tail backups can be newer than the manifest.
         manifest.log_start_offset = manifest.log_start_offset.max(known.start).max(newest_tail_backup.log_start_offset);
         manifest.high_watermark = manifest.high_watermark.max(newest_tail_backup.high_watermark);
         manifest.time_ms = manifest.time_ms.max(newest_tail_backup.time_ms);
+
         // An unclean election can have dropped the records in the tail backups of a former leader.
         let tail_backups_end = newest.filter(|it| it.leader_epoch >= writer_epoch).map_or(0, |it| it.end_offset);
         let stored_end = end_of(&manifest).max(known.end).max(tail_backups_end);
@@ -58,6 +61,7 @@ pub fn next_name<'a>(
     let files = keys.clone().filter_map(|key| folder.file(key));
     let of_manifests = files.clone().filter_map(ManifestName::parse).map(|it| it.leader_epoch);
     let of_tail_backups = keys.filter_map(|key| TailBackupName::parse(key)).map(|it| it.leader_epoch);
+
     ManifestName {
         number: files.filter_map(number_of).fold(0, u64::max).saturating_add(1),
         leader_epoch: of_tail_backups.chain(of_manifests).fold(known_epoch, i32::max).saturating_add(LEADER_EPOCH_STEP),
@@ -87,6 +91,7 @@ pub fn choose_manifest(
             leader_epoch > name.leader_epoch && epoch_before(epochs, end) > name.leader_epoch
         });
         let is_complete = manifest.objects.iter().all(&exists);
+
         // A failed trim can arrive late, after the leader has deleted the tail backups below a higher start.
         (!is_overruled, name.number, is_complete, name.leader_epoch, end, manifest.log_start_offset)
     })

@@ -45,10 +45,13 @@ pub fn seal_twice<M: Message>(message: &M) -> Bytes {
 /// # Errors
 /// [`FormatError::Checksum`] or [`FormatError::Unknown`].
 pub fn unseal<M: Message>(bytes: Bytes) -> Result<M, FormatError> {
+    // The intact copy is the whole file, or one half of a file that was sealed twice.
     let (first, second) = bytes.split_at(bytes.len() / 2);
     let mut copies = [&bytes, first, second].into_iter().filter_map(<[u8]>::split_last_chunk);
     let intact = copies.find(|(body, crc)| crc32c::crc32c(body) == u32::from_be_bytes(**crc));
-    let mut reader = Reader::new(bytes.slice_ref(intact.ok_or(FormatError::Checksum)?.0));
+
+    let (body, _) = intact.ok_or(FormatError::Checksum)?;
+    let mut reader = Reader::new(bytes.slice_ref(body));
     let version = reader.i16()?;
     Ok(M::decode(&mut reader, version)?)
 }

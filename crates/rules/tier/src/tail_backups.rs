@@ -86,12 +86,15 @@ pub fn chain(names: &[TailBackupName], start: i64, last_epoch: i32, epochs: &[Ti
     if own_epoch != last_epoch && own_epoch.min(last_epoch) >= 0 {
         return Vec::new();
     }
+
     let mut names = names.to_vec();
     let mut end = start;
     names.sort();
     names.retain(|name| {
         let continues = (name.base_offset..name.end_offset).contains(&end) && name.belongs_to(epochs);
-        end = if continues { name.end_offset } else { end };
+        if continues {
+            end = name.end_offset;
+        }
         continues
     });
     names

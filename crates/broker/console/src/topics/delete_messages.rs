@@ -85,6 +85,7 @@ struct MessageDeletion {
 fn check_topic(cx: &Context, topic: &Topic) -> Result<()> {
     cx.require(Operation::Delete, ResourceType::Topic, &topic.name)?;
     super::kept::check_protection(cx, &topic.name)?;
+
     if is_internal(&topic.name) {
         return Err(Error::kafka(
             ErrorCode::InvalidTopicException,
@@ -98,6 +99,7 @@ fn check_topic(cx: &Context, topic: &Topic) -> Result<()> {
         );
         return Err(Error::kafka(ErrorCode::PolicyViolation, text));
     }
+
     let policy = config::TopicConfig::resolve(&cx.inspector().config(), &overrides(&cx.inspector().image(), topic))
         .cleanup_policy;
     if policy.compact && !policy.delete {
@@ -113,6 +115,7 @@ fn check_topic(cx: &Context, topic: &Topic) -> Result<()> {
 async fn plan(cx: Context, query: Query) -> Result<MessageDeletion> {
     let topic = find(&cx)?;
     check_topic(&cx, &topic)?;
+
     let only = parse_partition(&cx, &topic, query.partition.as_deref())?;
     let mut extents = Extents::list(&cx, &topic, only).await;
     let offsets = match query.before() {
@@ -129,6 +132,7 @@ async fn plan(cx: Context, query: Query) -> Result<MessageDeletion> {
             [(partition, parse_offset(&cx, query.offset.as_deref())?)].into()
         }
     };
+
     effects(&cx, &topic, &extents, offsets).await
 }
 
@@ -149,6 +153,7 @@ async fn effects(
             return Err(Error::invalid(text).field("offset"));
         }
     }
+
     offsets.retain(|partition, offset| extents.offsets.get(partition).is_some_and(|extent| *offset > extent.start));
     Ok(MessageDeletion {
         topic: topic.name.to_string(),
@@ -172,6 +177,7 @@ fn command(cx: &Context, topic: &str, offsets: &BTreeMap<i32, i64>) -> Option<St
                 .to_string(),
         );
     }
+
     // The name of a topic has no character that JSON or a shell would read as special.
     let entry = |(partition, offset)| format!(r#"{{"topic":"{topic}","partition":{partition},"offset":{offset}}}"#);
     let entries = offsets.iter().map(entry).collect::<Vec<_>>().join(",");
@@ -187,6 +193,7 @@ async fn delete(cx: Context, input: Input) -> Result<MessageDeletion> {
     for partition in input.offsets.keys() {
         check_partition(&cx, &topic, *partition).map(drop)?;
     }
+
     let mut extents = Extents::list(&cx, &topic, None).await;
     extents.offsets.retain(|partition, _| input.offsets.contains_key(partition));
     extents.failures.retain(|partition, _| input.offsets.contains_key(partition));
@@ -194,10 +201,12 @@ async fn delete(cx: Context, input: Input) -> Result<MessageDeletion> {
     if input.dry_run {
         return Ok(effects);
     }
+
     if !extents.failures.is_empty() {
         let reasons = reasons(&cx, &effects.loss.unavailable);
         return Err(Error::unavailable(html! { b { (t!(cx, "No messages were deleted.")) } (reasons) }));
     }
+
     // The request names the topic, and finding the effects takes time.
     find_previewed(&cx, Some(&effects.topic_id))?;
     let failures = delete_records(&cx, &topic, &effects.offsets).await;
@@ -219,6 +228,7 @@ async fn delete_records(cx: &Context, topic: &Topic, offsets: &BTreeMap<i32, i64
         let request = DeleteRecordsRequest { topics, timeout_ms: CHANGE_TIMEOUT_MS };
         (Some(leader), offsets, cx.inspector().send(cx.viewer(), leader, &request).await)
     };
+
     let leaders = by_leader(cx, topic, offsets.clone(), &mut failures);
     for (broker, offsets, response) in join_all(leaders.into_iter().map(ask)).await {
         failures.extend(offsets.iter().map(|(partition, _)| (*partition, Failure { broker, error: None })));

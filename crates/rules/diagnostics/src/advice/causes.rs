@@ -219,11 +219,13 @@ impl Case<'_> {
             None => say!("A skip of messages is in progress. It ends when the member has released the partition."),
         };
         let end = until_ms.filter(|ms| *ms > self.sample.at_ms);
+        let idle_members = if waits_for.is_some() { self.idle_members(read) } else { None };
+
         Advice::new(headline)
             .summary(say!("withheld partition"), say!("wait"))
             .because(cause)
             .because(end.map(|ms| say!("The wait lasts at least {time} more.", time = self.until(ms))))
-            .then_all(self.idle_members(read).filter(|_| waits_for.is_some()).map(Into::into))
+            .then_all(idle_members.map(Into::into))
     }
 
     /// An assignor that does not know which partitions are withheld can give a member only these.

@@ -136,7 +136,8 @@ impl Case<'_> {
             Problem::LosesMessages { topic, in_ms, retention_ms, retention_bytes, .. } => {
                 let by_size =
                     retention_bytes.map(|bytes| ("retention.bytes", i64::try_from(bytes).unwrap_or(i64::MAX)));
-                let limit = retention_ms.map(|ms| ("retention.ms", ms)).or(by_size).filter(|_| *in_ms <= CRITICAL_MS);
+                let by_age = retention_ms.map(|ms| ("retention.ms", ms));
+                let limit = if *in_ms <= CRITICAL_MS { by_age.or(by_size) } else { None };
                 advice
                     .because(coming_loss(topic, *in_ms))
                     .because(
@@ -159,13 +160,16 @@ impl Case<'_> {
 
     fn with_loss(self, mut advice: Advice, lost: &Arc<str>, messages: u64) -> Advice {
         // A share group continues at the oldest message by itself.
-        if let Some(read) = self.group.topic(lost).filter(|_| self.group.group_type != GroupType::Share) {
+        if self.group.group_type != GroupType::Share
+            && let Some(read) = self.group.topic(lost)
+        {
             let text = say!(
                 "With `auto.offset.reset=latest`, the consumers also skip the remaining messages. To read them, stop all members, and reset the offsets:"
             );
             let is_deleted = |read: &GroupPartition| read.committed_offset.is_some_and(|offset| offset < read.position);
             advice.steps.insert(0, self.reset_to_earliest(text, read, is_deleted));
         }
+
         let headline = match messages {
             1 => say!("{group} lost an unread message", group = self.name()),
             _ => say!("{group} lost {n} unread messages", group = self.name(), n = count(messages)),

@@ -37,6 +37,7 @@ impl Sample {
         if (!is_at_risk && !group.progress.lag.is_behind()) || &*group.state == "NotReady" {
             return None;
         }
+
         // A withheld partition waits for another partition, and the last message of a partition may be processed
         // already.
         let rank = |(topic, read): &(&GroupTopic, &GroupPartition)| {
@@ -52,6 +53,7 @@ impl Sample {
         if topic.progress.forecast == AWAITS_COMMIT {
             return None;
         }
+
         // A group whose members crash is often empty or rebalancing, so its dropouts come first.
         let obstacle = behind.dropouts().or_else(|| behind.no_members()).or_else(|| behind.open_transaction());
         let obstacle = obstacle.or_else(|| behind.rebalancing()).or_else(|| behind.withheld());
@@ -65,8 +67,11 @@ impl Behind<'_> {
     fn no_members(self) -> Option<Diagnosis> {
         let Behind { group, .. } = self;
         // Consumers that assign partitions to themselves commit offsets without being members.
-        (group.members.is_empty() && group.progress.consumed_per_second.is_none_or(|rate| rate == 0.0))
-            .then(|| Diagnosis::NoMembers { committed_ms: group.committed_ms() })
+        let is_read = group.progress.consumed_per_second.is_some_and(|rate| rate != 0.0);
+        if !group.members.is_empty() || is_read {
+            return None;
+        }
+        Some(Diagnosis::NoMembers { committed_ms: group.committed_ms() })
     }
 
     fn missing_commit(self) -> Option<Diagnosis> {
@@ -77,10 +82,12 @@ impl Behind<'_> {
     }
 
     fn rebalancing(self) -> Option<Diagnosis> {
-        let last = || self.group.obstacles.as_ref()?.rebalance.clone();
-        self.group
-            .is_rebalancing()
-            .then(|| Diagnosis::Rebalancing { since_ms: self.group.state_since_ms, last: last() })
+        if !self.group.is_rebalancing() {
+            return None;
+        }
+
+        let last = self.group.obstacles.as_ref().and_then(|obstacles| obstacles.rebalance.clone());
+        Some(Diagnosis::Rebalancing { since_ms: self.group.state_since_ms, last })
     }
 
     /// Explains an offset that does not advance.
@@ -91,6 +98,7 @@ impl Behind<'_> {
         if !worst.is_stalled() || group.group_type == GroupType::Share {
             return None;
         }
+
         if worst.tenure.is_new {
             return group.other_application().or(Some(Diagnosis::Measuring));
         }
@@ -104,13 +112,16 @@ impl Behind<'_> {
                 .or_else(|| self.harmless_standstill())
                 .or_else(|| group.stalled_member(member));
         }
+
         // Clients work through the fetched messages of a partition before they turn to the next partition.
         let is_busy = group.held_by(member).any(|read| read.advances() && read.lag.is_behind());
-        let foreign = || group.other_application().filter(|_| group.has_foreign_assignment());
-        foreign()
+        if is_busy {
+            return None;
+        }
+        group
+            .foreign_assignment()
             .or_else(|| self.harmless_standstill())
             .or_else(|| group.stuck_partition(topic, worst))
-            .filter(|_| !is_busy)
     }
 
     fn without_member(self) -> Option<Diagnosis> {
@@ -119,12 +130,14 @@ impl Behind<'_> {
             return None;
         }
         if !topic.partitions.iter().any(GroupPartition::advances) {
-            let foreign = group.other_application().filter(|_| group.has_foreign_assignment());
-            return foreign.or_else(|| Some(Diagnosis::Unassigned { topic: topic.topic.clone() }));
+            return group.foreign_assignment().or_else(|| Some(Diagnosis::Unassigned { topic: topic.topic.clone() }));
         }
+        if !group.members.is_empty() {
+            return None;
+        }
+
         // Consumers that assign partitions to themselves read the rest of the topic.
-        let stuck = || self.harmless_standstill().or_else(|| group.stuck_partition(topic, worst));
-        group.members.is_empty().then(stuck)?
+        self.harmless_standstill().or_else(|| group.stuck_partition(topic, worst))
     }
 
     /// Finds the offsets at which a healthy consumer can stand still too.
@@ -135,7 +148,11 @@ impl Behind<'_> {
         if is_lost && self.worst.committed_offset < Some(self.worst.position) {
             return Some(Diagnosis::DeletedOffset { topic, partition });
         }
-        let offset = self.worst.next_offset().filter(|_| self.worst.is_at_last_message())?;
+
+        if !self.worst.is_at_last_message() {
+            return None;
+        }
+        let offset = self.worst.next_offset()?;
         Some(Diagnosis::LastMessage { topic, partition, offset })
     }
 
@@ -152,10 +169,12 @@ impl Behind<'_> {
         {
             return None;
         }
+
         // The messages of withheld partitions are not the fault of the members, and the topic has only just grown.
         if let Some(withheld) = topic.partitions.iter().find_map(|read| Behind { worst: read, ..self }.withheld()) {
             return Some(withheld);
         }
+
         // Without its rate, the partition may still turn out to be stalled.
         // Without the rate of another partition, its member seems slower.
         let lacks_rate = |read: &GroupPartition| {
@@ -168,12 +187,16 @@ impl Behind<'_> {
         {
             return Some(Diagnosis::Measuring);
         }
+
         if let Some(hot) = sample.serial_key(group) {
             return Some(hot);
         }
         let exceeds_member =
             group.group_type != GroupType::Share && worst.produced_per_second > group.member_per_second();
-        sample.hot_partition(topic, worst).filter(|_| exceeds_member).or_else(|| sample.too_slow(group, topic))
+        if exceeds_member && let Some(hot) = sample.hot_partition(topic, worst) {
+            return Some(hot);
+        }
+        sample.too_slow(group, topic)
     }
 }
 
@@ -192,11 +215,13 @@ impl Sample {
         if consumed_per_second >= produced_per_second {
             return None;
         }
+
         let produced =
             |read: &GroupPartition| read.lasting_rates(self.at_ms).map(|(_, rate)| rate).or(read.produced_per_second);
         let rates = |read: &GroupTopic| read.partitions.iter().map(|read| produced(read).unwrap_or(0.0)).collect();
         let is_read = |read: &&GroupTopic| members == 0 || read.partitions.iter().any(|read| read.member.is_some());
         let topics: Vec<Vec<f64>> = group.topics.iter().filter(is_read).map(rates).collect();
+
         let capacity = match group.group_type {
             GroupType::Share => crate::Capacity::Members {
                 needed: ((produced_per_second * HEADROOM / member_per_second).ceil() as usize).max(members + 1),
@@ -226,7 +251,11 @@ impl Sample {
 
     /// Finds a key that gets more messages than a member of a share group with key order reads.
     fn serial_key(&self, group: &Group) -> Option<Diagnosis> {
-        let member_per_second = group.member_per_second().filter(|_| group.orders_keys())?;
+        if !group.orders_keys() {
+            return None;
+        }
+
+        let member_per_second = group.member_per_second()?;
         group.partitions().filter(|(_, read)| read.lag.is_behind()).find_map(|(topic, read)| {
             let key = self.clues.hot_keys.get(&(topic.topic.clone(), read.partition))?;
             let produced = read.produced_per_second?;
@@ -292,6 +321,10 @@ impl Group {
         self.collision.as_ref().is_some_and(|found| found.kind == CollisionKind::ForeignAssignment)
     }
 
+    fn foreign_assignment(&self) -> Option<Diagnosis> {
+        if self.has_foreign_assignment() { self.other_application() } else { None }
+    }
+
     fn other_application(&self) -> Option<Diagnosis> {
         let found = self.collision.as_ref().filter(|found| found.is_warning || self.has_foreign_assignment())?;
         let [main_application, application] = [&found.first, &found.second].map(|side| side.label().to_owned());
@@ -335,6 +368,7 @@ impl Group {
             return Some(self.progress.consumed_per_second? / self.members.len().max(1) as f64)
                 .filter(|rate| *rate > 0.0);
         }
+
         let mut rates = vec![(0.0, false); self.members.len()];
         for (_, read) in self.partitions() {
             if let Some((rate, has_backlog)) = read.member.and_then(|member| rates.get_mut(member as usize)) {
@@ -342,6 +376,7 @@ impl Group {
                 *has_backlog |= read.lag.is_behind();
             }
         }
+
         rates.retain(|(rate, has_backlog)| *has_backlog && *rate > 0.0);
         (!rates.is_empty()).then(|| rates.iter().map(|(rate, _)| rate).sum::<f64>() / rates.len() as f64)
     }

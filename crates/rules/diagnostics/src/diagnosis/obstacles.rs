@@ -22,7 +22,11 @@ impl Behind<'_> {
     pub(super) fn dropouts(self) -> Option<Diagnosis> {
         let Behind { sample, group, topic, worst } = self;
         let all = group.obstacles.as_ref()?.setbacks.current_dropouts(sample.at_ms);
-        let (first, last) = all.first().zip(all.last()).filter(|_| all.len() >= DROPOUTS_MIN)?;
+        if all.len() < DROPOUTS_MIN {
+            return None;
+        }
+
+        let (first, last) = all.first().zip(all.last())?;
         let dropouts = all.iter().filter(|dropout| Some(dropout.event.at_ms) >= worst.reached_ms()).count();
         let is_record = !last.exceeds_poll_interval && dropouts >= DROPOUTS_MIN && !worst.advances();
         Some(match worst.next_offset() {
@@ -49,6 +53,7 @@ impl Behind<'_> {
         if !has_lasted {
             return (!self.worst.advances()).then_some(Diagnosis::Measuring);
         }
+
         Some(Diagnosis::OpenTransaction {
             topic: self.topic.topic.clone(),
             partition: self.worst.partition,
@@ -73,6 +78,7 @@ impl Behind<'_> {
         let is_overdue = rewind.at_ms < sample.at_ms - REWIND_PATIENCE_MS && group.trend() == Trend::Growing;
         let is_blocked = worst.is_stalled()
             && worst.member.is_none_or(|member| !group.held_by(member).any(GroupPartition::advances));
+
         let (partitions, left): (Vec<RewoundPartition>, Vec<u64>) = rewind
             .partitions
             .iter()
@@ -102,6 +108,7 @@ impl Behind<'_> {
         let member = group.member_of(worst)?.client();
         let broker = sample.topic(&topic.topic)?.partition(worst.partition)?.leader?;
         let delay = sample.clues.delay(broker, &member)?;
+
         // The broker cannot tell members with the same client id and host apart. Only those with a backlog on it wait.
         let waits = |(topic, read): &(&GroupTopic, &GroupPartition)| {
             let leader = sample.topic(&topic.topic).and_then(|topic| topic.partition(read.partition)?.leader);
@@ -114,10 +121,14 @@ impl Behind<'_> {
             Some((ms as f64 / delay.period_ms as f64 / twins.len().max(1) as f64).min(1.0))
                 .filter(|share| *share >= DELAY_SHARE_MIN)
         };
+
         if let Some(time_share) = share(delay.throttled_ms) {
             return Some(Diagnosis::Throttled { member, broker, time_share, quota: delay.quota.clone() });
         }
-        let time_share = share(delay.disk_ms).filter(|_| worst.reads_from_disk == Some(true))?;
+        if worst.reads_from_disk != Some(true) {
+            return None;
+        }
+        let time_share = share(delay.disk_ms)?;
         Some(Diagnosis::SlowDisk { member, broker, topic: topic.topic.clone(), time_share })
     }
 }

@@ -63,17 +63,20 @@ impl CommitRate {
             patience_ms: patience_ms.clamp(PATIENCE_MS_MIN, PATIENCE_MS_MAX) as i32,
             has_advanced,
         };
+
         let age_ms = now_ms.saturating_sub(commit.at_ms);
         let comparable = before.filter(|(before, _)| before.offset <= commit.offset && before.since_ms <= now_ms);
         let Some((before, rate)) = comparable else {
             return (commit_rate(0, false), (is_deserted || age_ms > FIRST_PATIENCE_MS).then_some(0.0));
         };
+
         let elapsed_ms = now_ms - before.since_ms;
         if elapsed_ms < WINDOW_MS_MIN {
             // A standstill has ended, but the window is too short for the new rate.
             let rate = if rate == Some(0.0) && commit.offset > before.offset { None } else { rate };
             return (before, rate.or(is_deserted.then_some(0.0)));
         }
+
         let busy_since_ms = if was_idle { before.since_ms.max(before.busy_since_ms) } else { before.busy_since_ms };
         if commit.offset == before.offset {
             let is_awaited = !is_deserted && commit.at_ms == before.committed_ms && age_ms <= before.patience_ms.into();
@@ -84,6 +87,7 @@ impl CommitRate {
             };
             return (same, if is_awaited { rate } else { Some(0.0) });
         }
+
         let start_ms = before.committed_ms.max(busy_since_ms.saturating_sub(MINUTE_MS));
         let start_ms = assigned_ms.filter(|ms| (start_ms..commit.at_ms).contains(ms)).unwrap_or(start_ms);
         let span_ms = commit.at_ms.saturating_sub(start_ms).clamp(elapsed_ms / 2, elapsed_ms + PATIENCE_MS_MAX);

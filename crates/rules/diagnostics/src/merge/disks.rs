@@ -75,11 +75,14 @@ impl DiskHistory {
     /// system.
     fn growing_topic(&self, reading: &DiskReading, disk_growth: f64, sample: &Sample) -> Option<GrowingTopic> {
         let (at_ms, before) = self.topics.front()?;
-        let smallest = before.iter().map(|(_, bytes)| *bytes).min().filter(|_| before.len() >= LARGEST_TOPICS);
+        // A topic that a full list lacked was at most as large as its smallest entry.
+        let is_full = before.len() >= LARGEST_TOPICS;
+        let smallest = if is_full { before.iter().map(|(_, bytes)| *bytes).min() } else { None };
         let growth = |(id, bytes): &(Uuid, u64)| {
             let earlier = before.iter().find(|(known, _)| known == id).map(|(_, bytes)| *bytes);
             Some((*id, per_day(earlier.or(smallest).unwrap_or(0), *bytes, sample.at_ms - at_ms)?))
         };
+
         let fastest = reading.largest_topics.iter().filter_map(growth).max_by(|a, b| a.1.total_cmp(&b.1));
         let (id, growth) = fastest.filter(|(_, growth)| *growth >= disk_growth / 10.0)?;
         let topic = sample.topics.iter().find(|topic| topic.id == id)?;

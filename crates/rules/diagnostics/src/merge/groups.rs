@@ -54,6 +54,7 @@ pub(super) fn draft(readings: &mut BTreeMap<i32, Reading>, sample: &Sample, prev
     groups.sort_unstable_by(|(_, a), (_, b)| a.id.cmp(&b.id));
     // While a coordinator moves, two brokers can report a group.
     groups.dedup_by(|(_, a), (_, b)| a.id == b.id);
+
     let mut earlier = [&previous.groups, &previous.missing_groups].map(|groups| Cursor::new(groups, |group| &group.id));
     let topic_indexes: HashMap<&str, usize> = sample.topics.iter().map(|topic| &*topic.name).zip(0..).collect();
     let mut claims = Vec::new();
@@ -101,6 +102,7 @@ fn collect_claims(
         };
         claims.extend(commits.iter().filter(|commit| commit.offset >= 0).map(claim));
     }
+
     for (topic, offsets) in &reading.share_offsets {
         let Some(&topic_index) = topic_indexes.get(topic.as_str()) else { continue };
         claims.extend(offsets.iter().map(|share| {
@@ -108,6 +110,7 @@ fn collect_claims(
             Claim { topic_index, partition: share.partition, commit, share: Some(*share), ..Claim::default() }
         }));
     }
+
     for (member, index) in reading.members.iter().zip(0..) {
         for (topic, partitions) in &member.assignment {
             let Some(&topic_index) = topic_indexes.get(topic.as_str()) else { continue };
@@ -120,6 +123,7 @@ fn collect_claims(
             }));
         }
     }
+
     for skip in reading.obstacles.iter().flat_map(|obstacles| &obstacles.skips) {
         let Some(&topic_index) = topic_indexes.get(skip.topic.as_str()) else { continue };
         claims.push(Claim {
@@ -129,6 +133,7 @@ fn collect_claims(
             ..Claim::default()
         });
     }
+
     claims.sort_by_key(Claim::place);
 }
 
@@ -186,6 +191,7 @@ fn draft_group(
     };
     let GroupReading { id, group_type, state, state_since_ms, protocol_type, members, collision, obstacles, .. } =
         reading;
+
     let by_topic = || claims.chunk_by(|a, b| a.topic_index == b.topic_index);
     let mut topics = Vec::with_capacity(by_topic().count());
     for claims in by_topic() {
@@ -196,6 +202,7 @@ fn draft_group(
         }
         topics.push(read);
     }
+
     let members: Vec<_> = members.into_iter().map(|reading| reading.member).collect();
     let progress = Progress::UNKNOWN;
     Group {
@@ -244,6 +251,7 @@ fn draft_topic(topic: &Topic, claims: &[Claim], before: Option<&GroupTopic>, at:
             at,
         ));
     }
+
     (!partitions.is_empty()).then(|| GroupTopic {
         topic: topic.name.clone(),
         topic_id: topic.id,
@@ -275,6 +283,7 @@ fn draft_partition(
     let was_idle = before.is_some_and(|before| before.lag.ms() == Some(0));
     let tenure = Tenure::next(before, claim.owner, claim.commit, partition.log, at);
     let commit_rate = claim.commit.map(|commit| CommitRate::next(earlier, commit, was_idle, tenure.since_ms, at));
+
     let offsets = claim.commit.zip(partition.log);
     let position = offsets.map(|(commit, log)| commit.offset.max(log.first_offset));
     let reads_from = position.map(|position| match claim.member {
@@ -283,6 +292,7 @@ fn draft_partition(
         Some(_) => partition.read_source,
         None => ReadSource::PageCacheOrDisk,
     });
+
     let was_fetched = before.is_some_and(|it| it.is_fetched && it.committed_offset == claim.commit.map(|it| it.offset));
     let mut read = GroupPartition {
         partition: claim.partition,
@@ -296,7 +306,7 @@ fn draft_partition(
         committed_offset: claim.commit.map(|commit| commit.offset),
         start_offset: claim.share.and_then(|share| share.start_offset),
         is_unanswered: claim.share.is_some_and(|share| share.start_offset.is_none()),
-        committed_ms: claim.commit.filter(|_| claim.share.is_none()).map(|commit| commit.at_ms),
+        committed_ms: if claim.share.is_some() { None } else { claim.commit.map(|commit| commit.at_ms) },
         reads_from,
         reads_from_disk: reads_from.map(|source| source > ReadSource::PageCache),
         member: claim.member,
@@ -308,7 +318,8 @@ fn draft_partition(
         lookup: Lookup::Skipped,
         first_unread: None,
     };
-    if let Some(log) = partition.log.filter(|_| position.is_some()) {
+
+    if let Some((_, log)) = offsets {
         read.lookup = if read.position >= log.next_offset { Lookup::NoMessage } else { known_lookup(&read, before) };
     }
     read

@@ -52,6 +52,7 @@ pub(super) fn questions(groups: &[DraftGroup], topics: &[Arc<Topic>]) -> BTreeMa
             });
         }
     }
+
     for questions in by_leader.values_mut() {
         questions.sort_by_key(|question| question.priority);
     }
@@ -74,6 +75,7 @@ pub(super) fn finish(draft: DraftGroup, topics: &[Arc<Topic>], before_ms: i64, n
         let before = earlier_read(before.as_deref(), topic);
         set_lags(read, topic, before, now_ms - before_ms, now_ms);
         sum(read, before, before_ms, now_ms);
+
         read.size_limit = size_limit(read, topic);
         read.progress.forecast = match lost_messages(read) {
             0 => forecast(read, has_members, now_ms),
@@ -84,6 +86,7 @@ pub(super) fn finish(draft: DraftGroup, topics: &[Arc<Topic>], before_ms: i64, n
             _ => Some(before_ms),
         });
     }
+
     group.progress = Progress::of_topics(&group.topics, has_members);
     group
 }
@@ -95,6 +98,7 @@ fn set_lags(read: &mut GroupTopic, topic: &Topic, before: Option<&GroupTopic>, e
         let unmoved = before.filter(|before| before.committed_offset == read.committed_offset);
         read.first_unread = first_unread(read, log, unmoved);
         read.pace = Pace::next(read, before, now_ms);
+
         // A new commit can be younger than the reading of its log.
         let is_beyond_end = unmoved.is_some() && log.is_some_and(|log| read.position > log.next_offset);
         read.lag = match (read.committed_offset, read.messages_behind, read.lookup) {

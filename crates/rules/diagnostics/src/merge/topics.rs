@@ -34,6 +34,7 @@ pub(super) fn merge(
             by_id.entry(reading.id).or_default().push(Led { broker, window, reading });
         }
     }
+
     let mut earlier = Cursor::new(&previous.topics, |topic| &topic.name);
     let mut partitions = Vec::new();
     let unreachable = &layout.contact.unreachable;
@@ -55,11 +56,13 @@ pub(super) fn merge(
                 !continues && partition.leader.is_some() && stalled.binary_search(&partition.partition).is_ok();
             Partition { is_stalled, ..merge_partition(partition, leaders_log(partition, led), before) }
         }));
+
         let mut topic = sum(layout, &partitions);
         topic.retention = led.first().map(|led| led.reading.retention).or_else(|| before?.retention);
         topic.known_since_ms = before.map_or(now_ms, |before| before.known_since_ms);
         let history = before.map(|before| before.history.clone()).unwrap_or_default();
         topic.history = history.with(topic.traffic, previous.at_ms, now_ms);
+
         // Most topics of a large cluster are quiet. Consecutive samples share them.
         let unchanged = before.filter(|before| is_unchanged(before, &topic, &partitions)).cloned();
         unchanged.unwrap_or_else(|| Arc::new(Topic { partitions: partitions.clone(), ..topic }))
@@ -71,6 +74,7 @@ pub(super) fn merge(
 fn sum(layout: &TopicLayout, partitions: &[Partition]) -> Topic {
     let logs = || partitions.iter().map(|partition| partition.log.as_ref());
     let total = |of: fn(&LogExtent) -> u64| logs().try_fold(0, |sum: u64, log| Some(sum.saturating_add(of(log?))));
+    let hides_traffic = partitions.iter().any(Partition::hides_traffic);
     Topic {
         name: layout.name.clone(),
         id: layout.id,
@@ -80,8 +84,7 @@ fn sum(layout: &TopicLayout, partitions: &[Partition]) -> Topic {
         retention: None,
         partitions: Vec::new(),
         health: partitions.iter().fold(Health::default(), |sum, partition| sum + partition.health()),
-        traffic: known_sum(partitions.iter().map(|partition| partition.traffic))
-            .filter(|_| !partitions.iter().any(Partition::hides_traffic)),
+        traffic: if hides_traffic { None } else { known_sum(partitions.iter().map(|partition| partition.traffic)) },
         size_bytes: total(|log| log.size_bytes),
         messages: total(LogExtent::messages),
         last_append_ms: logs().filter_map(|log| log?.last_append_ms).max(),
@@ -113,8 +116,11 @@ fn merge_partition(
 ) -> Partition {
     let PartitionLayout { partition, leader, replicas, in_sync, in_sync_min, is_lost, witness } = *layout;
     // The counters of a new partition start at 0. The counters of another leader are not comparable.
-    let baseline =
-        before.map_or(Some(Counters::default()), |before| before.baseline.filter(|_| before.leader == leader));
+    let baseline = match before {
+        None => Some(Counters::default()),
+        Some(before) if before.leader == leader => before.baseline,
+        Some(_) => None,
+    };
     let unreported = Partition {
         partition,
         leader,
@@ -127,6 +133,7 @@ fn merge_partition(
         ..Partition::default()
     };
     let Some((log, window)) = log else { return unreported };
+
     let earlier = before.and_then(|before| before.traffic);
     let is_unchanged = baseline == Some(log.counters);
     let (traffic, baseline) = match window {
@@ -155,12 +162,15 @@ fn rates(before: Counters, after: Counters, seconds: f64) -> Option<Traffic> {
 impl TrafficHistory {
     /// Adds the rates between two samples. `before_ms` is 0 for the first sample.
     pub(crate) fn with(mut self, traffic: Option<Traffic>, before_ms: i64, now_ms: i64) -> TrafficHistory {
-        if let Some(traffic) = traffic.filter(|_| (1..now_ms).contains(&before_ms)) {
+        if let Some(traffic) = traffic
+            && (1..now_ms).contains(&before_ms)
+        {
             let seconds = (now_ms - before_ms) as f64 / 1e3;
             self.since_ms.get_or_insert(before_ms);
             self.produced_bytes += traffic.produced_bytes_per_second * seconds;
             self.consumed_bytes += traffic.consumed_bytes_per_second * seconds;
         }
+
         if !Day::is_due(before_ms, now_ms) {
             return self;
         }

@@ -88,6 +88,7 @@ pub async fn target(cluster: &mut Cluster, plan: &Plan, schemas: &mut Schemas, k
     // After a growth with `--keep-key-order`, a record in the key's former partition would break the order.
     let steps = timeout(PATIENCE, cluster.topic_setting(&plan.topic, YEOUL_GROWTH_STEPS.name)).await;
     let has_moved = matches!(steps, Ok(Ok(steps)) if !steps.is_empty());
+
     let text = String::from_utf8_lossy(&key);
     let mut selector = if is_text { Selector::new(&text) } else { Selector::default() };
     selector.literals.extend(encoded.iter().map(|it| it.to_vec()));
@@ -107,6 +108,7 @@ pub async fn target(cluster: &mut Cluster, plan: &Plan, schemas: &mut Schemas, k
     if may_respell && (evidence.is_doubtful || is_new_number) {
         return Err(Failure::failed(AMBIGUOUS));
     }
+
     // A stray key without the topic's schema must not get a successor.
     let is_usable = |it: &Target| is_plain || frame(Part::Key, &it.key, it.header.as_slice()).is_some();
     let mut target = match &newest {
@@ -182,6 +184,7 @@ impl Evidence {
         let (records, coverage) = newest_records(cluster, &request.topic, |count| SAMPLE_OFFSETS_MAX / count).await;
         self.coverage = coverage;
         let texts = self.decode(registry, &request.topic, &records).await;
+
         let mut own = self.sample.clone();
         let mut targets = BTreeMap::new();
         for (record, text) in records.iter().zip(texts) {
@@ -195,6 +198,7 @@ impl Evidence {
                 targets.insert(record.partition, Target::of_record(key.clone(), &record.headers));
             }
         }
+
         if self.newest.is_none() {
             let placement = own.place(&request.key, false);
             self.newest = targets.remove(&placement.partition()).zip(Some(placement));
@@ -275,14 +279,12 @@ pub async fn newest_records(
         }
         Ok::<bool, Failure>(is_complete)
     };
-    let read = timeout(PATIENCE, read).await;
-    (
-        all,
-        read.map_or_else(
-            |_| Err("some partitions did not answer in time".to_owned()),
-            |it| it.map_err(Failure::into_reason),
-        ),
-    )
+
+    let coverage = match timeout(PATIENCE, read).await {
+        Ok(result) => result.map_err(Failure::into_reason),
+        Err(_) => Err("some partitions did not answer in time".to_owned()),
+    };
+    (all, coverage)
 }
 
 /// Returns the ranges before and after the last stable offsets, and whether they have all records.
@@ -297,6 +299,7 @@ async fn newest_ranges(
     let starts = cluster.list_offsets(all(OffsetSpec::Earliest), false).await?;
     let stable_ends = cluster.list_offsets(all(OffsetSpec::Latest), true).await?;
     let ends = cluster.list_offsets(all(OffsetSpec::Latest), false).await?;
+
     let share = share(partitions.len().max(1) as i64).max(1);
     let mut decided = Ranges::new();
     let mut undecided = Ranges::new();

@@ -146,6 +146,7 @@ pub fn run(host: &Host, args: &RestoreArgs, out: &mut impl Write) -> Result<(), 
     if let Some(topic) = &args.topic {
         return deleted_topic::run(host, args, topic, out);
     }
+
     let report = block_on(async {
         let (source, target) = waiting("looking for the backup", open(args)).await?;
         let restore = Restore::new(host, args, source, target);
@@ -161,9 +162,11 @@ async fn open(args: &RestoreArgs) -> Result<(Source, Option<Target>), Failure> {
     options.retain(|(key, _)| key != "url");
     let url = args.from.as_deref().unwrap_or_default();
     let store = store::open_read_only(url, &options).map_err(|error| access_failure(url, &error))?;
+
     if args.dry_run {
         return Ok((Source::find(store, args, None).await?, None));
     }
+
     let cluster = connect(&args.brokers).await?;
     let source = Source::find(store, args, Some(target::describe(&cluster).await?.tier_id)).await?;
     let options = if args.to_config.is_some() { store_settings(args.to_config.as_deref())? } else { options };
@@ -224,6 +227,7 @@ impl<'a> Restore<'a> {
             space::check(&self.source, &target.cluster).await?;
             self.schemas().await?;
         }
+
         let image = &self.source.image;
         let mut settings = target.once("settings", target.restore_settings(image, Phase::First)).await?;
         if let Some(report) = finished {
@@ -248,7 +252,9 @@ impl<'a> Restore<'a> {
         }
 
         let mut report = self.report.borrow_mut();
-        report.acls *= usize::from(acls.is_empty());
+        if !acls.is_empty() {
+            report.acls = 0;
+        }
         report.missing.extend(settings.into_iter().chain(acls));
         Ok(())
     }
@@ -326,23 +332,28 @@ impl<'a> Restore<'a> {
         // The offsets are read first, so that those of a live source are not ahead of the records.
         let (groups, damage) = self.source.offsets().await?;
         self.note_damage(self.source.damage.iter().cloned().chain(damage));
+
         let restore = async |topic: &Topic| match self.topic(topic, self.topic_request(topic)).await {
             Ok(ends) => self.report.borrow_mut().add_topic(&self.source, topic, ends),
             Err(failure) => self.note_problem(format!("topic `{}`: {}", topic.name, failure.into_reason())),
         };
         let (registry, others): (Vec<_>, Vec<_>) = self.source.topics().partition(|it| self.source.is_registry(it));
         stream::iter(others).for_each_concurrent(PARALLEL_COPIES, restore).await;
+
         // A live source can have registered schemas during the copy.
         self.note_damage(self.schemas().await?.into_iter());
         for topic in registry.iter() {
             self.report.borrow_mut().add_registry(topic);
         }
         self.report.borrow_mut().partitions.sort();
+
         self.judge_moment().await?;
         let conflicts = self.groups(groups).await?;
         self.share_groups().await?;
+
         let recreated = self.recreated().await?;
         let users = self.present_users().await;
+
         let mut report = self.report.borrow_mut();
         report.note_present_users(&users);
         report.warn_of_retention();
@@ -377,6 +388,7 @@ impl<'a> Restore<'a> {
 
     async fn topic(&self, topic: &Topic, request: RestoreTierRequest) -> Result<Vec<PartitionEnd>, Failure> {
         let Some(target) = &self.target else { return Ok(self.partitions(topic).await?.1) };
+
         let receipt = topic.id.to_string();
         let found = target.send(RestoreTierRequest { validate_only: true, ..request.clone() }).await?;
         if found.replication_factor < request.replication_factor {
@@ -385,23 +397,28 @@ impl<'a> Restore<'a> {
                 topic.name, request.replication_factor, found.replication_factor
             ));
         }
+
         if !found.was_restored {
             let (partitions, ends) = self.partitions(topic).await?;
+            // The receipt precedes the topic, so that a topic without one cannot be from this backup.
             target.store_receipt(&receipt, &ends).await?;
             let settings = source::limit_growth(request.settings, &ends);
             target.send(RestoreTierRequest { partitions, settings, ..request }).await?;
         }
+
         let ends: Option<Vec<_>> = target.receipt(&receipt).await?;
         let ends =
             ends.ok_or_else(|| Failure::failed("the cluster already has this topic, but not from this backup"))?;
         if found.was_restored {
             self.compare_topic(target, topic).await?;
         }
+
         for erasure in self.source.erasures(topic) {
             let erasure = protocol::metadata_record::encode(&erasure.into(), 0).map_err(Failure::failed)?;
             target.send(RestoreTierRequest { erasure, ..Default::default() }).await?;
         }
-        target.await_leaders(&self.source.image, topic, &ends).await.map(|()| ends)
+        target.await_leaders(&self.source.image, topic, &ends).await?;
+        Ok(ends)
     }
 
     /// Copies the records of a topic. A topic without a copy has no ends.
@@ -409,9 +426,11 @@ impl<'a> Restore<'a> {
         let Some(generation) = self.source.image.tiers.generation(topic.id) else {
             return Ok((self.source.request(topic).partitions, Vec::new()));
         };
+
         let copies =
             try_join_all(topic.partitions().map(|(number, _)| partition::copy(self, topic, generation, number)))
                 .await?;
+
         // Missing objects and tail backups count only if the store is still there.
         self.source.backups().await?;
         for partition::Copied { end, damage, .. } in &copies {
@@ -419,6 +438,7 @@ impl<'a> Restore<'a> {
                 damage.iter().map(|reason| format!("records of {}-{}: {reason}", end.topic, end.partition)),
             );
         }
+
         if self.target.is_some() && !self.args.accept_loss && copies.iter().any(|it| !it.damage.is_empty()) {
             return Err(Failure::failed(
                 "its copy is damaged or unfinished, so it was not created. Repair the store, or add --accept-data-loss. A \
@@ -440,6 +460,7 @@ impl<'a> Restore<'a> {
 
     fn note_damage(&self, damage: impl Iterator<Item = String>) {
         let report = &mut *self.report.borrow_mut();
-        if self.args.accept_loss { &mut report.missing } else { &mut report.problems }.extend(damage);
+        let list = if self.args.accept_loss { &mut report.missing } else { &mut report.problems };
+        list.extend(damage);
     }
 }

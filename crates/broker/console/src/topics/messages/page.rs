@@ -110,7 +110,7 @@ async fn list(
                 @else { a href=(newest.with("follow", "yes")) { (t!(cx, "Follow new messages")) } }
                 @if !found.is_empty() { " " (json_link(cx)) }
             }
-            (undecoded_note(cx, &header.name, summary.undecoded.as_deref().filter(|_| !rows.is_single)))
+            (undecoded_note(cx, &header.name, if rows.is_single { None } else { summary.undecoded.as_deref() }))
             @if follows || !found.is_empty() {
                 table #messages data-live[follows] { (Rows::head(cx)) tbody { @for message in &found { (rows.row(cx, message)) } } }
             }

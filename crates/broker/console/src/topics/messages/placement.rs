@@ -55,6 +55,7 @@ pub(crate) async fn place(
     let has_other_bytes = answer.record.as_ref().is_some_and(|record| record.key != *key);
     let is_absent = answer.error_code == 0 && answer.record.is_none() && !answer.pending;
     let timestamp_ms = cx.now_ms.max(outranking_timestamp(&answer));
+
     let (placement, has_other_bytes) = match answer.record {
         Some(record) if !has_moved_keys(cx, topic) => {
             (Placement::Found { partition: record.partition, conflicts: answer.conflicts }, has_other_bytes)
@@ -83,6 +84,7 @@ async fn by_messages(
     let has_moved = has_moved_keys(cx, topic);
     let is_compacted = is_compacted(cx, &topic.name);
     let (mut messages, mut is_complete) = newest(cx, topic, Filter::default()).await;
+
     let mut selector = Selector::new(text);
     let mut has_schemas = false;
     for found in &messages {
@@ -104,6 +106,7 @@ async fn by_messages(
         messages.extend(found);
         is_complete = are_all;
     }
+
     messages.sort_by_key(|found| found.offset);
     if !has_moved {
         for found in &messages {
@@ -117,8 +120,11 @@ async fn by_messages(
         placement => placement,
     };
 
+    if !is_compacted {
+        return (placement, false);
+    }
     let last = messages.iter().rfind(|found| found.partition == placement.partition());
-    let (Some(last), true) = (last, is_compacted) else { return (placement, false) };
+    let Some(last) = last else { return (placement, false) };
     let stored = read_one(cx, Arc::clone(topic), last.partition, last.offset, KEY_BYTES_MAX, Encoding::Stored).await;
     (placement, stored.is_ok_and(|found| found.key.is_some_and(|it| it.bytes != key)))
 }

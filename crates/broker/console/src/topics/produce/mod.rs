@@ -105,6 +105,7 @@ fn check_topic(cx: &Context, topic: &Topic) -> Result<()> {
 async fn create(cx: Context, new: NewMessage) -> Result<ProducedMessage> {
     let topic = find(&cx)?;
     check_topic(&cx, &topic)?;
+
     let requested = new.partition.or(new.copy_of.map(|place| place.partition));
     let dry_run = new.dry_run;
     let is_empty = new.key.is_none() && new.value.is_none();
@@ -114,10 +115,12 @@ async fn create(cx: Context, new: NewMessage) -> Result<ProducedMessage> {
         None if !is_empty => draft_of(&cx, new)?,
         _ => return Err(Error::invalid(t!(cx, "Send either `copy_of`, or a message with `key` or `value`."))),
     };
+
     let typed = draft.key_text();
     let draft = encoded(&cx, &topic, draft, [&key_schema, &value_schema]).await?;
     let Destination { partition, timestamp_ms, warning } =
         choose_destination(&cx, &topic, requested, None, &draft, typed).await?;
+
     let offset = if dry_run { None } else { Some(produce(&cx, &topic, partition, timestamp_ms, &draft).await?) };
     Ok(ProducedMessage {
         topic: topic.name.to_string(),
@@ -198,6 +201,7 @@ async fn choose_destination(
         )),
         _ => None,
     };
+
     let effect = t!(
         cx,
         "This message goes to partition {partition}, and replaces no value in another partition.",
@@ -242,14 +246,17 @@ async fn produce(cx: &Context, topic: &Topic, index: i32, timestamp_ms: i64, dra
         let text = html! { b { (t!(cx, "The message was not produced.")) } (reasons(cx, &unavailable(&failures))) };
         return Err(Error::kafka(ErrorCode::LeaderNotAvailable, text));
     }
+
     let builder = BatchBuilder::new(0, Compression::None);
     let batch = builder.append(timestamp_ms, draft.key.as_deref(), draft.value.as_deref(), &draft.headers).build();
     let partition_data = vec![PartitionProduceData { index, records: batch.into() }];
     let topic_data = vec![TopicProduceData { name: topic.name.to_string(), partition_data, ..Default::default() }];
     let request = ProduceRequest { acks: ACKS_ALL, timeout_ms: CHANGE_TIMEOUT_MS, topic_data, ..Default::default() };
+
     let response = cx.inspector().produce(cx.viewer(), &topic.name, index, &request).await;
     let topics = response.map_err(|error| unanswered(cx, error))?.responses;
     let result = only(cx, topics.into_iter().flat_map(|topic| topic.partition_responses))?;
+
     let outcome = match result.error_code {
         code if ERRORS_AFTER_APPEND.contains(&ErrorCode::from(code)) => {
             t!(cx, "The replicas did not confirm the message, but the topic can have it.")
@@ -294,13 +301,14 @@ impl Form {
 async fn show(cx: Context, query: Query) -> Result<Response> {
     let topic = find(&cx)?;
     let place = query.partition.zip(query.offset).map(|(partition, offset)| Place { partition, offset });
-    let produced = place.filter(|_| query.produced.is_some());
+    let produced = if query.produced.is_some() { place } else { None };
     let draft = match place {
         // A user who may only write gets an empty form after each message.
         Some(place) if produced.is_some() => original(&cx, &topic, place).await.ok(),
         Some(place) => Some(original(&cx, &topic, place).await?),
         None => None,
     };
+
     let mut form = Form::default();
     if let Some((draft, Place { partition, offset })) = draft.as_ref().zip(place) {
         form.fields = draft.fields();
@@ -309,6 +317,7 @@ async fn show(cx: Context, query: Query) -> Result<Response> {
             form.partition = partition.to_string();
         }
     }
+
     let notice = html! {
         @if let Some(Place { partition, offset }) = produced {
             p.note role="status" { (t!(cx, "Produced to partition {partition}, offset {offset}. [Show message](url)", partition = partition,
@@ -321,6 +330,7 @@ async fn show(cx: Context, query: Query) -> Result<Response> {
 async fn submit(cx: Context, mut form: Form) -> Result<Response> {
     let topic = find_previewed(&cx, form.topic_id.as_deref())?;
     check_topic(&cx, &topic)?;
+
     let started_with = match form.original() {
         Some(place) => original(&cx, &topic, place).await.map(Some),
         None => Ok(None),
@@ -329,8 +339,12 @@ async fn submit(cx: Context, mut form: Form) -> Result<Response> {
         Ok(draft) => produce_form(&cx, &topic, &form, draft.clone().unwrap_or_default()).await,
         Err(error) => Err(error.clone()),
     };
+
     // If the original is gone, the form keeps the user's text and becomes a form for a new message.
-    form.original.take_if(|_| started_with.as_ref().is_err_and(|error| error.status == StatusCode::NOT_FOUND));
+    if started_with.as_ref().is_err_and(|error| error.status == StatusCode::NOT_FOUND) {
+        form.original = None;
+    }
+
     Ok(match outcome {
         Ok(Place { partition, offset }) => redirect(
             urls::topic(&topic.name)
@@ -358,11 +372,13 @@ async fn produce_form(cx: &Context, topic: &Arc<Topic>, form: &Form, started_wit
     if form.fields.headers.split(['\r', '\n']).filter(|line| !line.is_empty()).count() > HEADERS_MAX {
         return Err(invalid(HEADERS_MAX + 1));
     }
+
     let original_key = started_with.key.clone();
     let draft = started_with.edited(&form.fields).map_err(invalid)?;
     let origin = if draft.key == original_key { form.original().map(|place| place.partition) } else { None };
     let typed = draft.key_text();
     let draft = encoded(cx, topic, draft, [&form.key_schema, &form.value_schema]).await?;
+
     let requested = parse_partition(cx, topic, Some(&form.partition))?;
     let Destination { partition, timestamp_ms, warning } =
         choose_destination(cx, topic, requested, origin, &draft, typed).await?;
@@ -370,6 +386,7 @@ async fn produce_form(cx: &Context, topic: &Arc<Topic>, form: &Form, started_wit
     if let Some(warning) = warning.filter(|warning| form.accepted != Some(plain(warning))) {
         return Err(Error::conflict(warning).field("accepted"));
     }
+
     Ok(Place { partition, offset: produce(cx, topic, partition, timestamp_ms, &draft).await? })
 }
 
@@ -399,6 +416,7 @@ fn fields(cx: &Context, topic: &Topic, form: &Form, original: Option<&Draft>, er
         ui::input(label, name, choice, error).attribute("size", 10).attribute("placeholder", plain(&t!(cx, "by topic")))
     };
     let has_wrong_headers = error.is_some_and(|error| error.field == Some("headers"));
+
     // A parser of HTML drops the first line break of a `<textarea>`.
     html! {
         input type="hidden" name="topic_id" value=(topic.id.to_string());

@@ -34,6 +34,7 @@ async fn parts(source: &Source) -> Result<Vec<Part>, Failure> {
     let acls = image.security.acls().map(|it| it.id.to_string());
     let erasures = source.topics().flat_map(|it| source.erasures(it)).map(|it| it.erasure_id.to_string());
     let schemas = source.schemas().await?.0.unwrap_or_default().records;
+
     let mut parts = vec![
         part("settings", "settings", settings(Phase::First)),
         part("reservations and limits", "limits", settings(Phase::Last)),
@@ -42,6 +43,7 @@ async fn parts(source: &Source) -> Result<Vec<Part>, Failure> {
         part("erasures", "topics", erasures),
         part("schemas", "topics", schemas.iter().map(|it| (&it.key[..], &it.value[..]))),
     ];
+
     for topic in source.topics() {
         let resource = ConfigResource::topic(&*topic.name);
         let partitions = topic.partition_count().to_string();

@@ -77,9 +77,12 @@ impl Restore<'_> {
     /// Only a point has share groups. They repeat the records from their start offsets on.
     pub(super) async fn share_groups(&self) -> Result<(), Failure> {
         let groups = self.limited(self.source.point().map(|it| it.share_groups.clone()).unwrap_or_default());
-        let Some(target) = self.target.as_ref().filter(|_| !groups.is_empty()) else {
-            self.report.borrow_mut().share_groups = groups.len();
-            return Ok(());
+        let target = match &self.target {
+            Some(target) if !groups.is_empty() => target,
+            _ => {
+                self.report.borrow_mut().share_groups = groups.len();
+                return Ok(());
+            }
         };
 
         let mut receipt: Receipt = target.receipt(SHARE_RECEIPT).await?.unwrap_or_default();

@@ -1,4 +1,9 @@
 //! Chooses the cuts of a restore, and reports whether it has reached one moment.
+//!
+//! The moment is the time of the newest intact [point](tier::point), which `Source::load` has read. Nobody chooses a
+//! time, and the timestamps of records play no part: the point has the offsets at which each partition ends.
+//! `Copier::attempt` stops there if the store still has these records, and else takes the newest ones. Afterwards,
+//! `Restore::judge_moment` lists the partitions that have missed the moment.
 
 use metadata::Topic;
 use protocol::PartitionId;
@@ -20,7 +25,7 @@ const UPLOAD_LEAD_MS_MAX: i64 = 120_000;
 impl Restore<'_> {
     /// Returns the point at which the records end.
     fn wanted_point(&self) -> Option<&TierPoint> {
-        self.source.point().filter(|_| !self.args.newest)
+        if self.args.newest { None } else { self.source.point() }
     }
 
     /// Returns the time of that point, in milliseconds since 1970.

@@ -67,16 +67,21 @@ pub(super) async fn copy_to(
     let source = &restore.source;
     let present = if let Some((store, folder)) = &to { list(*store, folder).await? } else { Listing::new() };
     let mut copier = Copier { to, present, ..Copier::reading(restore, topic, generation, partition) };
+
     let mut listing = list(&*source.store, &copier.from).await?;
     let mut attempts = 1..ATTEMPTS_MAX;
     loop {
         let copied = copier.attempt(&listing, topic, partition).await?;
-        if copied.damage.is_empty()
-            || attempts.next().is_none()
-            || std::mem::replace(&mut listing, list(&*source.store, &copier.from).await?) == listing
-        {
+        if copied.damage.is_empty() || attempts.next().is_none() {
             return Ok(copied);
         }
+
+        // If no file has changed, the damage is real.
+        let newer = list(&*source.store, &copier.from).await?;
+        if newer == listing {
+            return Ok(copied);
+        }
+        listing = newer;
     }
 }
 
@@ -92,9 +97,11 @@ pub(super) async fn stored_end(restore: &Restore<'_>, topic: &Topic, partition: 
 pub(super) async fn stored_bytes(source: &Source, topic: &Topic, partition: i32) -> Result<u64, Fault> {
     let generation = source.image.tiers.generation(topic.id).unwrap_or_default();
     let folder = Folder::new(&source.cluster_id, source.stored_id(topic), generation, partition);
+
     let listing = list(&*source.store, &folder).await?;
     let newest = listing.keys().filter_map(|key| ManifestName::parse(folder.file(key)?)).max_by_key(|it| it.number);
     let Some(newest) = newest else { return Ok(0) };
+
     // The copy reports the damage.
     let manifest = unless_damaged(load(&*source.store, &folder.key(newest)).await, &mut Vec::new())?;
     let manifest: TierManifest = manifest.unwrap_or_default();
@@ -120,12 +127,19 @@ impl<'a> Copier<'a> {
         Copier { restore, from, to: None, erased, present: Listing::new(), copied: BTreeMap::new(), damage: Vec::new() }
     }
 
+    /// Copies the partition up to its cut. Without a cut that the store can serve, it copies the newest records.
     async fn attempt(&mut self, listing: &Listing, topic: &Topic, partition: i32) -> Result<Copied, Fault> {
         let known = self.restore.source.image.tiers.pointer(topic.id, partition).cloned().unwrap_or_default();
-        let mut plan = self.plan(listing, &known, topic.partition(partition).map_or(0, |it| it.leader_epoch)).await?;
+        let known_epoch = topic.partition(partition).map_or(0, |it| it.leader_epoch);
+        let mut plan = self.plan(listing, &known, known_epoch).await?;
         let newest_end = plan.stored_end;
+
+        // The objects below the cut's last stable offset are copied whole. The others join the tail backups.
         let cut = self.restore.wanted_cut(topic, partition).filter(|cut| point::can_return(&plan, cut));
-        let unstable = cut.as_ref().map(|cut| point::narrow(&mut plan, cut)).unwrap_or_default();
+        let unstable = match &cut {
+            Some(cut) => point::narrow(&mut plan, cut),
+            None => Vec::new(),
+        };
         self.copy_objects(listing, &mut plan.manifest).await?;
 
         // The newest records get the commits of the point too, because its offsets count on them.
@@ -144,6 +158,7 @@ impl<'a> Copier<'a> {
         if end_offset < stored_end {
             self.damage.push(format!("the records end at offset {end_offset}, but uploads had reached {stored_end}"));
         }
+
         let stored = listing.keys().find(|key| self.from.file(key).and_then(ManifestName::parse).is_some());
         let stored = TierPointer {
             manifest: stored.cloned().unwrap_or_default(),
@@ -156,12 +171,16 @@ impl<'a> Copier<'a> {
         if cut.is_none() && tiers.is_backed_up(topic.id) && tier::copy::is_first_copy_unfinished(generation, &stored) {
             self.damage.push(format!("the first copy is unfinished, and ends at offset {end_offset}"));
         }
+
         // The new copy has all that the new log has.
         manifest.first_copy_end = 0;
         manifest.compacted_end = 0;
         let pointer = tier::manifests::pointer_to(&manifest, name, manifest.log_start_offset);
+
         let retention_ms = self.restore.retention_ms(topic);
         let now_ms = self.restore.host.clock.now_ms();
+        // With a cut, `narrow` has made its end the `stored_end`.
+        let is_at_moment = cut.is_some() && end_offset == stored_end;
         let end = PartitionEnd {
             topic: topic.name.to_string(),
             partition,
@@ -170,11 +189,12 @@ impl<'a> Copier<'a> {
             bytes: pointer.bytes,
             last_upload_ms: Some(manifest.time_ms).filter(|ms| *ms > 0),
             stored_end: newest_end.max(end_offset),
-            moment_ms: self.restore.moment_ms().filter(|_| cut.is_some() && end_offset == stored_end),
+            moment_ms: if is_at_moment { self.restore.moment_ms() } else { None },
             is_damaged: !self.damage.is_empty(),
             retention_ms,
             has_expired_records: retention::has_expired(&manifest.objects, retention_ms, now_ms),
         };
+
         if let Some((store, folder)) = &self.to {
             store.put(&folder.key(name), seal_twice(&TierManifest { high_watermark: pointer.end, ..manifest })).await?;
         }
@@ -188,10 +208,12 @@ impl<'a> Copier<'a> {
         let name = next_name(&self.from, listing.keys(), known_epoch, self.restore.host.random.next_u64());
         let mut manifests = Vec::new();
         for name in listing.keys().filter_map(|key| ManifestName::parse(self.from.file(key)?)) {
-            manifests.extend(
-                unless_damaged(load(store, &self.from.key(name)).await, &mut self.damage)?.map(|it| (name, it)),
-            );
+            let loaded = load(store, &self.from.key(name)).await;
+            if let Some(manifest) = unless_damaged(loaded, &mut self.damage)? {
+                manifests.push((name, manifest));
+            }
         }
+
         let newest_tail_backup = self.newest_tail_backup(&mut tail_backups).await?;
         Ok(Plan::new(name, known, manifests, tail_backups, newest_tail_backup, |object| {
             has_object(listing, &self.from, object)
@@ -207,6 +229,7 @@ impl<'a> Copier<'a> {
             self.copied.extend(copy.clone().map(|it| (it.name.clone(), it)));
             copies.push(copy);
         }
+
         let run = longest_run(&copies);
         manifest.log_start_offset = wanted[..run.start].last().map_or(manifest.log_start_offset, |it| it.end_offset);
         manifest.objects = copies.drain(run).flatten().collect();
@@ -222,15 +245,18 @@ impl<'a> Copier<'a> {
         if let Some(copy) = self.copied.get(&object.name).or(is_present.then_some(object)) {
             return Ok(copy.clone());
         }
+
         if listing.get(&key).is_some_and(|bytes| *bytes != object.bytes as u64) {
             return Err(Fault::damage(&key, "its size is wrong"));
         }
+
         let index: TierIndex = load(&**store, &self.from.index_key(object)).await?;
         let mut new = NewObject { builder: ObjectBuilder::copy_of(object), upload: None };
         let mut chunks = read_chunks(store, &key, &index.chunks, &self.erased);
         while let Some(chunk) = chunks.try_next().await? {
             self.write(&mut new, chunk).await?;
         }
+
         let mut open = super::tail_backups::open_transactions(&index).map_err(|error| Fault::damage(&key, error))?;
         for producer in &mut open {
             producer.producer_id = self.restored_id(producer.producer_id);
@@ -254,6 +280,7 @@ impl<'a> Copier<'a> {
         let batches = batches.map_err(|error| Fault::damage(&self.from.log_key(new.builder.object()), error))?;
         new.builder.push(&batches).map_err(|error| Fault::damage(&self.from.log_key(new.builder.object()), error))?;
         self.restore.read_bytes.update(|bytes| bytes + batches.len() as u64);
+
         let Some((store, folder)) = &self.to else { return Ok(()) };
         let upload = match &mut new.upload {
             Some(upload) => upload,
@@ -272,6 +299,7 @@ impl<'a> Copier<'a> {
         if let Some(upload) = new.upload {
             upload.finish().await.map_err(Fault::Store)?;
         }
+
         let (object, chunks) = new.builder.finish(end);
         if let Some((store, folder)) = &self.to {
             store

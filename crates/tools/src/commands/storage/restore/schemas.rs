@@ -23,6 +23,7 @@ impl Restore<'_> {
         let backup = backup.unwrap_or_default();
         let schemas = Compacted::of(backup.records.into_iter().map(|it| (it.key, it.value)));
         self.report.borrow_mut().schemas = (!backup.topic_id.is_zero()).then(|| schemas.schema_count());
+
         let Some(target) = &self.target else { return Ok(damage) };
         let step =
             restore(target, topic, &schemas, highest_lost_id(backup.highest_id.max(self.saved_id().unwrap_or(0))));
@@ -72,12 +73,14 @@ async fn restore(
         missing(schemas, &read(&cluster).await?)?;
         reserve_ids(&mut cluster, highest_id).await?;
     }
+
     let own = read(&cluster).await?;
-    let records = schemas
-        .reservations(highest_id)
-        .into_iter()
-        .filter(|_| own.highest_id < highest_id)
-        .chain(missing(schemas, &own)?);
+    let mut records = Vec::new();
+    if own.highest_id < highest_id {
+        records.extend(schemas.reservations(highest_id));
+    }
+    records.extend(missing(schemas, &own)?);
+
     let producer = Producer::new(
         cluster.duplicate().await?,
         ProducerOptions { request_bytes_max: BATCH_BYTES_MAX, ..Default::default() },
@@ -95,6 +98,7 @@ async fn restore(
         };
         receipts.push(producer.send(record).await);
     }
+
     producer.flush().await;
     for receipt in receipts {
         receipt

@@ -60,12 +60,14 @@ impl Source {
                 found.extend(Source::load(&store, &cluster_id, id, args.accept_loss).await?);
             }
         }
+
         let url = store::printable(from);
         if found.len() > 1 {
             found.sort_by_key(|it| it.backup.time_ms);
             let choices: String = found.iter().map(Source::choice).collect();
             return Err(Failure::Failed(format!("{url} has the backups of several clusters. Choose one:{choices}")));
         }
+
         let which = args.backup.as_ref().map(|id| format!(" `{id}`")).unwrap_or_default();
         let whose = if own_id.is_some_and(|id| !id.is_zero()) { " of another cluster" } else { "" };
         found.pop().ok_or_else(|| {
@@ -75,6 +77,7 @@ impl Source {
         })
     }
 
+    /// Reads the newest backup of the metadata, and the newest intact point. Returns `None` without a backup.
     pub(super) async fn load(
         store: &Arc<dyn Store>,
         cluster_id: &str,
@@ -83,6 +86,7 @@ impl Source {
     ) -> Result<Option<Source>, Failure> {
         let prefix = backup::prefix(cluster_id, id);
         let mut damage = Vec::new();
+
         // One listing serves both, so that the point of a running source has no topic that the metadata lacks.
         let names = newest_first(&**store, &prefix).await?;
         for name in names.iter().filter(|it| it.subject == Subject::Metadata) {
@@ -90,9 +94,10 @@ impl Source {
             if let Some(backup) = unless_damaged::<TierMetadata>(load(&**store, &key).await, &mut damage)? {
                 let image = backup::image_of(&backup).map_err(|error| Fault::damage(&key, error))?;
                 // An older version continues the backup, and leaves the last points as they are.
-                let point = match backup.takes_points {
-                    true => newest_point(&**store, &prefix, &names, &mut damage).await?,
-                    false => None,
+                let point = if backup.takes_points {
+                    newest_point(&**store, &prefix, &names, &mut damage).await?
+                } else {
+                    None
                 };
                 return Ok(Some(Source {
                     store: Arc::clone(store),
@@ -134,9 +139,12 @@ impl Source {
     /// Fails without any, because a bare mount point must not pass for a loss.
     pub(super) async fn backups(&self) -> Result<Vec<BackupName>, Fault> {
         let names = newest_first(&*self.store, &backup::prefix(&self.cluster_id, self.id)).await?;
-        let vanished =
-            || Fault::Store(StoreError::Failed("the backup has vanished, as if its volume was unmounted".into()));
-        Some(names).filter(|names| !names.is_empty()).ok_or_else(vanished)
+        if names.is_empty() {
+            return Err(Fault::Store(StoreError::Failed(
+                "the backup has vanished, as if its volume was unmounted".into(),
+            )));
+        }
+        Ok(names)
     }
 
     pub(super) fn point(&self) -> Option<&TierPoint> {
@@ -246,16 +254,22 @@ impl Source {
         let throttles = [LEADER_REPLICATION_THROTTLED_REPLICAS.name, FOLLOWER_REPLICATION_THROTTLED_REPLICAS.name];
         let resource = ConfigResource::topic(&*topic.name);
         let own = self.image.configs.of(&resource).filter(|(name, _)| !throttles.contains(name));
-        let copy = ConfigResource::copy(topic.id);
-        // An untiered topic is restored without its copies.
-        let sources = self.image.configs.of(&copy).filter(|_| self.image.tiers.generation(topic.id).is_some());
-        let sources = sources.map(|(source, kind)| RestoredSetting {
-            name: ConfigResource::RESTORED_COPY_SOURCE.into(),
-            value: source.into(),
-            is_inherited: kind == ConfigResource::INDIRECT_SOURCE,
-        });
         let own =
             own.map(|(name, value)| RestoredSetting { name: name.into(), value: value.into(), is_inherited: false });
+
+        // An untiered topic is restored without its copies.
+        let mut sources = Vec::new();
+        if self.image.tiers.generation(topic.id).is_some() {
+            let copy = ConfigResource::copy(topic.id);
+            for (source, kind) in self.image.configs.of(&copy) {
+                sources.push(RestoredSetting {
+                    name: ConfigResource::RESTORED_COPY_SOURCE.into(),
+                    value: source.into(),
+                    is_inherited: kind == ConfigResource::INDIRECT_SOURCE,
+                });
+            }
+        }
+
         let inherited =
             [(RETENTION_MS.name, self.backup.retention_ms), (RETENTION_BYTES.name, self.backup.retention_bytes)];
         // The retention would become the topic's own, and so begin to apply to a topic with lookups.
@@ -266,16 +280,19 @@ impl Source {
             value: value.to_string(),
             is_inherited: true,
         });
+
         let defaults = ConfigResource::topic(backup::DEFAULTS_TOPIC);
         let compaction = self.image.configs.of(&defaults).map(|(name, value)| RestoredSetting {
             name: name.into(),
             value: value.into(),
             is_inherited: true,
         });
+
         // Without the backup, the replicas would not load the copy.
         let backup =
             RestoredSetting { name: YEOUL_BACKUP_ENABLE.name.into(), value: "true".into(), is_inherited: true };
         let backup = self.image.tiers.is_backed_up(topic.id).then_some(backup);
+
         inherited.chain(compaction).chain(backup).chain(own).chain(sources).chain(self.origins(topic)).collect()
     }
 

@@ -57,9 +57,11 @@ pub(super) async fn check(source: &Source, cluster: &Cluster) -> Result<(), Fail
     if needs.is_empty() {
         return Ok(());
     }
+
     let needs: Vec<Need> = stream::iter(needs).buffer_unordered(PARALLEL_COPIES).try_collect().await?;
     let disks = retry(cluster, async |cluster| disks(cluster).await).await;
     let disks = disks.map_err(|error| Failure::Failed(format!("cannot check the brokers' free space: {error}")))?;
+
     let needed = share(&needs, disks.len().max(1));
     match disks.iter().find(|(_, disk)| free_bytes(disk) < needed) {
         None => Ok(()),

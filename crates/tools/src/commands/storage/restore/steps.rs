@@ -32,6 +32,7 @@ pub(super) fn for_applications(is_at_moment: bool, flags: &str) -> Vec<Step> {
         Connect, or it skips rows. Databases that consumers fill can have the effects of lost records, so fill \
         them again.";
     let mut steps = vec![step(state, []), step(outside, [])];
+
     if !is_at_moment {
         let streams = "The cluster is not at one moment, so Kafka Streams can count wrongly. Reset each affected \
             application. That repeats all its output, so first delete and create its output topics, and empty the \
@@ -42,6 +43,7 @@ pub(super) fn for_applications(is_at_moment: bool, flags: &str) -> Vec<Step> {
             offsets before you resume it.";
         steps.extend([step(streams, [reset]), step(connect, [])]);
     }
+
     steps.push(step(lake, []));
     steps
 }

@@ -62,15 +62,18 @@ impl Tail {
         if header.next_offset() <= self.end {
             return false;
         }
-        let marker = header.is_control().then(|| read_end_txn(batch).ok().flatten()).flatten();
+
+        let marker = if header.is_control() { read_end_txn(batch).ok().flatten() } else { None };
         if let Some(AbortedTransaction { producer_id, first_offset, last_offset, .. }) =
             self.producers.record(header, marker)
         {
             self.aborted.push(TierAbort { producer_id, first_offset, last_offset });
         }
+
         if header.partition_leader_epoch > self.epochs.last().map_or(-1, |it| it.epoch) {
             self.epochs.push(TierEpoch { epoch: header.partition_leader_epoch, start_offset: self.end });
         }
+
         self.end = header.next_offset();
         self.producers.high_watermark_moved(self.end);
         true
@@ -78,8 +81,13 @@ impl Tail {
 
     /// Returns the batches below `limit` that the log did not have.
     fn add_all(&mut self, batches: &[u8], limit: i64) -> Vec<u8> {
-        let wanted = Batches::new(batches).flatten().filter(|(header, _)| header.next_offset() <= limit);
-        wanted.filter(|(header, batch)| self.add(header, batch)).map(|it| it.1).collect::<Vec<_>>().concat()
+        let mut added = Vec::new();
+        for (header, batch) in Batches::new(batches).flatten() {
+            if header.next_offset() <= limit && self.add(&header, batch) {
+                added.extend_from_slice(batch);
+            }
+        }
+        added
     }
 
     /// Lets the open transactions of these producers commit, if they begin below an offset.

@@ -113,7 +113,8 @@ pub(crate) async fn retry<T>(
     cluster: &Cluster,
     call: impl AsyncFn(&mut Cluster) -> Result<T, ClientError>,
 ) -> Result<T, ClientError> {
-    let (mut cluster, deadline) = (cluster.share_connections(), Instant::now() + cluster.options().retry_for);
+    let deadline = Instant::now() + cluster.options().retry_for;
+    let mut cluster = cluster.share_connections();
     loop {
         match call(&mut cluster).await {
             Err(error) if error.is_retriable() && Instant::now() < deadline => sleep(POLL).await,
@@ -188,6 +189,7 @@ impl Target {
         if self.receipt::<bool>(name).await?.is_some() {
             return Ok(Vec::new());
         }
+
         let missing = step.await?;
         if missing.is_empty() {
             self.store_receipt(name, &true).await?;
@@ -206,6 +208,7 @@ impl Target {
         let wanted = || {
             topic.partitions().map(|(number, _)| (TopicPartition::new(topic.name.clone(), number), OffsetSpec::Latest))
         };
+
         loop {
             let before = self.log_bytes.get();
             let readable = retry(&self.cluster, async |cluster| {
@@ -262,6 +265,7 @@ impl Target {
         if topics.is_empty() {
             return Ok(());
         }
+
         let topics = topics.into_iter().map(|(name, partitions)| OffsetCommitRequestTopic {
             name,
             partitions,
@@ -269,6 +273,7 @@ impl Target {
         });
         let request =
             OffsetCommitRequest { group_id: group_id.to_owned(), topics: topics.collect(), ..Default::default() };
+
         let code = |response: &OffsetCommitResponse| {
             response
                 .topics
@@ -324,6 +329,7 @@ impl Target {
         });
         let mut creations: Vec<_> = creations.collect();
         creations.sort_by_key(|acl| acl.resource_name == authorizer::CLUSTER_NAME);
+
         for part in creations.rchunks(ACLS_PER_REQUEST).rev() {
             match retry(&self.cluster, async |cluster| cluster.create_acls(part.to_vec()).await).await {
                 Err(error) if error.code() == Some(ErrorCode::SecurityDisabled) => {
