@@ -4,7 +4,7 @@
 use std::sync::LazyLock;
 
 use data_encoding::BASE64;
-use formats::{Payload, Schema, Typed};
+use formats::{Payload, Schema, TypedSchema};
 use registry::{Format, Role, Source};
 
 use crate::descriptors;

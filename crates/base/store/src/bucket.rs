@@ -13,7 +13,7 @@ use tokio::io::AsyncWriteExt;
 
 use crate::options::Origin;
 use crate::secrets::Secrets;
-use crate::{Access, Listed, Store, StoreError, Upload, async_trait, providers, relative, within};
+use crate::{Access, ListedObject, Store, StoreError, Upload, async_trait, providers, relative, within};
 
 const PART_BYTES: usize = 8 << 20;
 const PARTS_IN_FLIGHT_MAX: usize = 3;
@@ -111,12 +111,12 @@ impl Store for Bucket {
         Ok(Box::new(BucketUpload { bucket: self.clone(), key: key.into(), writer }))
     }
 
-    async fn list(&self, prefix: &str) -> Result<Vec<Listed>, StoreError> {
+    async fn list(&self, prefix: &str) -> Result<Vec<ListedObject>, StoreError> {
         let mut objects = self.objects.list(Some(&self.path(prefix)?));
         let mut listed = Vec::new();
         while let Some(object) = self.call(prefix, 0, objects.try_next()).await? {
             if let Some(parts) = object.location.prefix_match(&self.prefix) {
-                listed.push(Listed { key: Path::from_iter(parts).into(), bytes: object.size });
+                listed.push(ListedObject { key: Path::from_iter(parts).into(), bytes: object.size });
             }
         }
         listed.sort();

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use crate::throttled::DirectFile;
-use crate::{Access, Listed, Store, StoreError, Upload, async_trait, relative, within};
+use crate::{Access, ListedObject, Store, StoreError, Upload, async_trait, relative, within};
 
 /// The limit for uploads, and the limit for all other calls.
 const THREADS_MAX: usize = 64;
@@ -113,14 +113,14 @@ impl Store for Directory {
         Ok(Box::new(FileUpload { key: key.into(), steps, outcome, part_bytes_max: 0 }))
     }
 
-    async fn list(&self, prefix: &str) -> Result<Vec<Listed>, StoreError> {
+    async fn list(&self, prefix: &str) -> Result<Vec<ListedObject>, StoreError> {
         let mut folders = vec![String::from(relative(prefix)?)];
         let mut listed = Vec::new();
         while let Some(folder) = folders.pop() {
             for (name, bytes) in self.call(&folder, |_, path| entries(path)).await? {
                 let key = if folder.is_empty() { name } else { format!("{folder}/{name}") };
                 match bytes {
-                    Some(bytes) => listed.push(Listed { key, bytes }),
+                    Some(bytes) => listed.push(ListedObject { key, bytes }),
                     None => folders.push(key),
                 }
             }

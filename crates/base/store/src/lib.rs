@@ -56,7 +56,7 @@ pub enum StoreError {
 
 /// An object in a listing.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Listed {
+pub struct ListedObject {
     /// The whole key, with the prefix. The key of an unfinished file in a directory ends with `#` and a number.
     pub key: String,
     /// The size of the object.
@@ -83,7 +83,7 @@ pub trait Store: Send + Sync {
 
     /// Returns all objects below a prefix, sorted by key.
     /// It includes the unfinished files of a directory, so that callers can delete them.
-    async fn list(&self, prefix: &str) -> Result<Vec<Listed>, StoreError>;
+    async fn list(&self, prefix: &str) -> Result<Vec<ListedObject>, StoreError>;
 
     /// Returns the sorted names of the folders directly below a prefix, without the prefix.
     async fn folders(&self, prefix: &str) -> Result<Vec<String>, StoreError>;

@@ -47,7 +47,7 @@ pub struct Acceptor {
 
 /// A connection after its handshake.
 #[derive(Debug)]
-pub struct Accepted {
+pub struct AcceptedConnection {
     /// Flush it after each message.
     pub stream: Stream,
     /// The user name from the client certificate. None without a certificate.
@@ -142,7 +142,11 @@ impl Acceptor {
     /// # Errors
     /// If the client does not speak TLS, one side rejects the other, or the connection is lost. [`Failure::of`] tells
     /// the first two from the last.
-    pub async fn accept(self: Arc<Self>, mut stream: Stream, handshakes: &Handshakes) -> io::Result<Option<Accepted>> {
+    pub async fn accept(
+        self: Arc<Self>,
+        mut stream: Stream,
+        handshakes: &Handshakes,
+    ) -> io::Result<Option<AcceptedConnection>> {
         // A silent connection gets neither a session nor a place among the handshakes.
         let mut start = [0; EMPTY_HELLO.len()];
         let Ok(len @ 1..) = stream.read(&mut start).await else { return Ok(None) };
@@ -160,7 +164,7 @@ impl Acceptor {
         Ok(Some(accepted))
     }
 
-    async fn handshake(&self, socket: Stream, received: &[u8]) -> io::Result<Accepted> {
+    async fn handshake(&self, socket: Stream, received: &[u8]) -> io::Result<AcceptedConnection> {
         let session = ServerConnection::new(Arc::clone(&self.config)).map_err(Failure::from)?;
         let mut stream = TlsStream::new(socket, session, received.to_vec());
         if let Err(error) = stream.handshake().await {
@@ -171,7 +175,7 @@ impl Acceptor {
         let leaf = stream.session.peer_certificates().and_then(<[_]>::first);
         let principal = leaf.map(|leaf| self.principal(leaf)).transpose()?;
         let is_resumed = stream.session.handshake_kind() == Some(HandshakeKind::Resumed);
-        Ok(Accepted { stream: Stream::Tls(stream), principal, is_resumed })
+        Ok(AcceptedConnection { stream: Stream::Tls(stream), principal, is_resumed })
     }
 
     fn principal(&self, leaf: &[u8]) -> Result<Principal, Failure> {

@@ -15,7 +15,7 @@ use rustls::pki_types::ServerName;
 #[derive(Debug)]
 pub struct Authority {
     issuer: Issuer<'static, KeyPair>,
-    own: Issued,
+    own: IssuedCertificate,
     curve: Curve,
 }
 
@@ -43,7 +43,7 @@ impl Curve {
 
 /// A certificate and its private key, both in PEM.
 #[derive(Clone, Debug)]
-pub struct Issued {
+pub struct IssuedCertificate {
     /// The certificate.
     pub certificate: String,
     /// The key as PKCS#8, without encryption.
@@ -70,13 +70,15 @@ impl Authority {
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
 
         let key = curve.new_key()?;
-        let own =
-            Issued { certificate: params.self_signed(&key).map_err(failed)?.pem(), key: key.serialize_pem().into() };
+        let own = IssuedCertificate {
+            certificate: params.self_signed(&key).map_err(failed)?.pem(),
+            key: key.serialize_pem().into(),
+        };
         Ok(Authority { issuer: Issuer::new(params, key), own, curve })
     }
 
     /// Returns the certificate and the key of the authority.
-    pub fn own(&self) -> &Issued {
+    pub fn own(&self) -> &IssuedCertificate {
         &self.own
     }
 
@@ -84,7 +86,12 @@ impl Authority {
     ///
     /// # Errors
     /// For an invalid host name, and those of [`Authority::new`].
-    pub fn issue(&self, name: &str, purpose: Purpose<'_>, validity: Range<SystemTime>) -> Result<Issued, ConfigError> {
+    pub fn issue(
+        &self,
+        name: &str,
+        purpose: Purpose<'_>,
+        validity: Range<SystemTime>,
+    ) -> Result<IssuedCertificate, ConfigError> {
         use ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
         let (hosts, usages) = match purpose {
             Purpose::Client => (&[][..], vec![ClientAuth]),
@@ -99,11 +106,11 @@ impl Authority {
 
         let key = self.curve.new_key()?;
         let certificate = params.signed_by(&key, &self.issuer).map_err(failed)?.pem();
-        Ok(Issued { certificate, key: key.serialize_pem().into() })
+        Ok(IssuedCertificate { certificate, key: key.serialize_pem().into() })
     }
 }
 
-impl Issued {
+impl IssuedCertificate {
     /// Returns a key store in PEM: the key, then the certificate.
     pub fn key_store(&self) -> Secret {
         [self.key.expose(), self.certificate.as_bytes()].concat().into()

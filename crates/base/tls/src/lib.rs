@@ -22,8 +22,8 @@ mod store;
 mod stream;
 mod trust;
 
-pub use acceptor::{Accepted, Acceptor, EMPTY_HELLO};
-pub use authority::{Authority, Curve, Issued, Purpose};
+pub use acceptor::{AcceptedConnection, Acceptor, EMPTY_HELLO};
+pub use authority::{Authority, Curve, IssuedCertificate, Purpose};
 pub use connector::Connector;
 pub use failure::Failure;
 pub use handshakes::Handshakes;

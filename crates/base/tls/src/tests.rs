@@ -30,13 +30,13 @@ fn authority() -> Authority {
     Authority::new("authority", Curve::P256, current()).unwrap()
 }
 
-fn node(authority: &Authority, hosts: &[&str]) -> Issued {
+fn node(authority: &Authority, hosts: &[&str]) -> IssuedCertificate {
     let hosts: Vec<String> = hosts.iter().map(|host| host.to_string()).collect();
     authority.issue("node", Purpose::Node(&hosts), current()).unwrap()
 }
 
-fn pairs(own: Option<&Issued>, trusted: &Issued, more: &[(&'static str, &str)]) -> Pairs {
-    let key = |own: &Issued| String::from_utf8(own.key.expose().to_vec()).unwrap().replace('\n', " ");
+fn pairs(own: Option<&IssuedCertificate>, trusted: &IssuedCertificate, more: &[(&'static str, &str)]) -> Pairs {
+    let key = |own: &IssuedCertificate| String::from_utf8(own.key.expose().to_vec()).unwrap().replace('\n', " ");
     let own = own
         .into_iter()
         .flat_map(|own| [("ssl.keystore.key", key(own)), ("ssl.keystore.certificate.chain", own.certificate.clone())]);
@@ -58,7 +58,7 @@ async fn connect(
     client: &Connector,
     host: &str,
     pipe_bytes: usize,
-) -> (io::Result<Accepted>, io::Result<Stream>) {
+) -> (io::Result<AcceptedConnection>, io::Result<Stream>) {
     let acceptor = Arc::new(Acceptor::load(&read(server).unwrap()).unwrap());
     let (near, far) = tokio::io::duplex(pipe_bytes);
     let handshakes = Handshakes::start().unwrap();
@@ -72,13 +72,22 @@ fn failure(error: io::Error) -> String {
 }
 
 /// Returns the reason why the client rejects the server, or an empty text.
-async fn client_verdict(server: &Issued, trusted: &Issued, host: &str, more: &[(&'static str, &str)]) -> String {
+async fn client_verdict(
+    server: &IssuedCertificate,
+    trusted: &IssuedCertificate,
+    host: &str,
+    more: &[(&'static str, &str)],
+) -> String {
     let client = connector(&pairs(None, trusted, more));
     connect(&pairs(Some(server), trusted, &[]), &client, host, 65_536).await.1.err().map(failure).unwrap_or_default()
 }
 
 /// Returns the principal of the client, or the reason why the server rejects it.
-async fn server_verdict(client: Option<&Issued>, trusted: &Issued, more: &[(&'static str, &str)]) -> String {
+async fn server_verdict(
+    client: Option<&IssuedCertificate>,
+    trusted: &IssuedCertificate,
+    more: &[(&'static str, &str)],
+) -> String {
     let of_server = authority();
     let more = [more, &[("ssl.client.auth", "required")]].concat();
     let server = pairs(Some(&node(&of_server, &["a"])), trusted, &more);
@@ -91,14 +100,17 @@ fn custom(
     name: &str,
     issuer: Option<&Issuer<'_, KeyPair>>,
     change: impl FnOnce(&mut CertificateParams),
-) -> (Issued, Issuer<'static, KeyPair>) {
+) -> (IssuedCertificate, Issuer<'static, KeyPair>) {
     let mut params = CertificateParams::default();
     let key = KeyPair::generate().unwrap();
     params.distinguished_name.push(DnType::CommonName, name);
     params.is_ca = IsCa::ExplicitNoCa;
     change(&mut params);
     let certificate = issuer.map_or_else(|| params.self_signed(&key), |issuer| params.signed_by(&key, issuer));
-    (Issued { certificate: certificate.unwrap().pem(), key: key.serialize_pem().into() }, Issuer::new(params, key))
+    (
+        IssuedCertificate { certificate: certificate.unwrap().pem(), key: key.serialize_pem().into() },
+        Issuer::new(params, key),
+    )
 }
 
 fn as_authority(params: &mut CertificateParams) {
@@ -259,7 +271,7 @@ async fn handshakes_without_places_do_not_delay_their_sibling() {
 async fn a_renewal_keeps_names_and_trust_and_reaches_every_clone() {
     let ours = authority();
     let old = connector(&pairs(Some(&node(&ours, &["a", "b"])), ours.own(), &[]));
-    let verdict = |new: &Issued, more: &[(&'static str, &str)]| {
+    let verdict = |new: &IssuedCertificate, more: &[(&'static str, &str)]| {
         let new = pairs(Some(new), ours.own(), more);
         old.check_replacement(&connector(&new), &read(&new).unwrap())
             .err()

@@ -103,7 +103,7 @@ pub struct Endpoint {
 
 /// The result of formatting.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Formatted {
+pub struct FormatReport {
     /// The initial records of the cluster.
     pub records: Vec<MetadataRecord>,
     /// The newly formatted directories, in the order of the settings.
@@ -193,7 +193,7 @@ pub enum FormatError {
 /// After [`FormatError::Io`] or [`FormatError::File`], the earlier directories are formatted, and a call with
 /// `ignore_formatted` formats the rest. [`FormatError::Feature`], [`FormatError::Verify`],
 /// [`FormatError::AlreadyFormatted`] and [`FormatError::NoneAvailable`] occur before the first write.
-pub fn format(host: &Host, formatting: &Formatting, ignore_formatted: bool) -> Result<Formatted, FormatError> {
+pub fn format(host: &Host, formatting: &Formatting, ignore_formatted: bool) -> Result<FormatReport, FormatError> {
     let dynamic = formatting.voters != VoterSet::Static;
     let mut records = initial_features(formatting.metadata_version, &formatting.features, dynamic)?;
     records.extend(formatting.records.iter().cloned());
@@ -212,7 +212,7 @@ pub fn format(host: &Host, formatting: &Formatting, ignore_formatted: bool) -> R
 
     let formatter = Formatter { host, formatting, bootstrap: bootstrap_checkpoint(host, &records)? };
     let formatted = found.empty.iter().map(|path| formatter.format(path)).collect::<Result<_, _>>()?;
-    Ok(Formatted { records, formatted, already, unreadable: found.unreadable })
+    Ok(FormatReport { records, formatted, already, unreadable: found.unreadable })
 }
 
 /// The state of the directories before formatting.

@@ -86,14 +86,14 @@ mod voter_changes;
 mod voters;
 mod wire;
 
-pub use crate::quorum::{Changed, Leadership, OtherVoters, Quorum};
+pub use crate::quorum::{CommittedChange, Leadership, OtherVoters, Quorum};
 pub use activity::Activity;
 pub use directories::{LoadedDirectories, LoadedDirectory, VerifyError, load_directories};
 pub use driver::lease::MetadataLease;
 pub use error::QuorumError;
 pub use features::FeatureError;
 pub use format::{
-    DirectoryKind, Endpoint, FormatError, Formatted, FormattedDirectory, Formatting, InitialVoter, VoterSet, format,
+    DirectoryKind, Endpoint, FormatError, FormatReport, FormattedDirectory, Formatting, InitialVoter, VoterSet, format,
 };
 pub use history::PastBatch;
 pub use listener::{CommittedImage, MetadataListener};

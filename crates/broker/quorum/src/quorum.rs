@@ -61,7 +61,7 @@ pub struct OtherVoters {
 
 /// A change that is committed and applied on this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Changed<R> {
+pub struct CommittedChange<R> {
     /// The reply of the `decide` function.
     pub reply: R,
     /// The offset after the last record. Images at or after this offset contain the change.
@@ -306,7 +306,7 @@ impl Quorum {
     pub async fn change<R>(
         &self,
         decide: impl FnOnce(&Image, i64) -> (Vec<MetadataRecord>, R) + Send,
-    ) -> Result<Changed<R>, QuorumError> {
+    ) -> Result<CommittedChange<R>, QuorumError> {
         let now_ms = self.shared.host.clock.now_ms();
         let decided = self.shared.pending.lock().decide(now_ms, self.shared.disk_full(), decide)?;
 
@@ -314,7 +314,7 @@ impl Quorum {
             self.shared.has_changes.notify_one();
             outcome.await.unwrap_or(Err(QuorumError::Stopped))?;
         }
-        Ok(Changed { reply: decided.reply, offset: decided.end_offset })
+        Ok(CommittedChange { reply: decided.reply, offset: decided.end_offset })
     }
 
     /// Lets another voter lead, because the disk of this node hangs. Needs no write.

@@ -142,17 +142,17 @@ mod pacing;
 mod repair;
 mod rewrite;
 
-pub use cleaner::{Cleaned, Cleaner, CleanerSettings, UnreadableBatches};
+pub use cleaner::{Cleaner, CleanerSettings, CleaningReport, UnreadableBatches};
 pub use context::{ErasedTopic, ReadCheck, overhead_bytes};
 pub use erasure::{ErasureError, erase_in_logs};
 pub use error::{LostOffsets, LostRecords, StorageError};
-pub use export::{Export, ExportError, Exported};
+pub use export::{Export, ExportError, ExportSummary};
 pub use files::TopicIdPartition;
 pub use files::producer_snapshot::ProducerEntry;
 pub use files::transaction_index::AbortedTransaction;
 pub use journal::{Journal, Lsn};
 pub use log::{
-    AppendError, AppendInfo, Appended, CleanerPause, CompactionRules, DECOMPRESSED_BYTES_MAX, DeletionError,
+    AppendError, AppendInfo, AppendResult, CleanerPause, CompactionRules, DECOMPRESSED_BYTES_MAX, DeletionError,
     DeletionRefusal, LeadershipError, Log, LogConfig, LogCounts, LogSegments, LogSlice, NextMessage, OffsetSpec,
     PendingAppend, ReadError, ReadLimit, ReadRequest, RetentionRules, SegmentPart, SliceData, TailBytes,
     TimestampOffset, Watch, timestamp_at,
@@ -162,5 +162,5 @@ pub use log_dir::{
 };
 pub use pacing::Throttle;
 pub use producers::Origin;
-pub use repair::{AcceptedLoss, Applied, Repair, RepairResponse, Scan};
+pub use repair::{AcceptedLoss, Repair, RepairOutcome, RepairResponse, Scan};
 pub use segment::{BatchChecker, Pages};

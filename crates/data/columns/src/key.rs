@@ -14,7 +14,7 @@ use data_encoding::{BASE64, HEXLOWER_PERMISSIVE};
 pub use self::versions::Versions;
 use crate::json::{Document, Kind, quote};
 use crate::reader::KeyPayload;
-use crate::{Profile, Reader, Typed};
+use crate::{Profile, Reader, TypedSchema};
 
 /// The members of a JSON object that are not null: each quoted name with the normal form of its value.
 pub type Members = BTreeMap<String, String>;
@@ -245,7 +245,7 @@ impl Selector {
     }
 
     /// Notes the schema that has decoded a key of the topic. `bytes` follow the schema id.
-    pub fn add_schema(&mut self, id: String, schema: &dyn Typed, bytes: &[u8]) {
+    pub fn add_schema(&mut self, id: String, schema: &dyn TypedSchema, bytes: &[u8]) {
         if self.is_object() && self.spellings.versions.lacks(&id) {
             self.spellings.versions.add(id, schema.outline(bytes).ok().flatten());
             self.refresh();

@@ -34,7 +34,7 @@ pub use names::{HIDDEN_PREFIX, PARTITION_ALIAS, SCHEMA_GUID, SCHEMA_ID, SCHEMA_N
 pub use number::Number;
 pub use payload::{Payload, PreparedName};
 pub use profile::{Change, OMITTED_FIELDS, Profile};
-pub use reader::{Parsed, Reader, Typed, unwrapped_key};
+pub use reader::{ParsedValue, Reader, TypedSchema, unwrapped_key};
 pub use resolution::{Completion, Resolution};
 pub use scalar::{Cell, DAY_NS, Form, MILLIS, MILLISECOND_NS, Scalar, parse_time, type_name};
 pub use writers::Writers;

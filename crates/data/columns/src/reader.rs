@@ -18,7 +18,7 @@ const SHAPES_MAX: usize = 10_000;
 
 /// A schema from a registry. `bytes` is a key or value after its schema id.
 /// An error is a sentence without the value's content.
-pub trait Typed {
+pub trait TypedSchema {
     /// Writes the value.
     fn decode(&self, bytes: &[u8], out: &mut Payload) -> Result<(), String>;
     /// Writes a value with each field of this value's type, so that a field has its column even while it is only null.
@@ -30,7 +30,7 @@ pub trait Typed {
 }
 
 /// The value of a record.
-pub struct Parsed<'a> {
+pub struct ParsedValue<'a> {
     /// Its fields.
     pub document: Document<'a>,
     /// Whether the value had an envelope or a schema id, so that the document has its own text.
@@ -43,7 +43,7 @@ pub struct Parsed<'a> {
     pub label: Option<Arc<Label>>,
 }
 
-impl<'a> Parsed<'a> {
+impl<'a> ParsedValue<'a> {
     /// Whether Debezium has flattened a delete event to this value: a null with a schema, or a row with `__deleted`.
     pub fn is_flat_delete(&self) -> bool {
         (self.is_unwrapped && self.document.source(0) == NULL_PAYLOAD) || debezium::is_marked_deleted(&self.document)
@@ -54,10 +54,10 @@ impl<'a> Parsed<'a> {
         is_unwrapped: bool,
         profile: &Profile,
         after: &'a mut Vec<Token>,
-    ) -> Result<Parsed<'a>, &'static str> {
+    ) -> Result<ParsedValue<'a>, &'static str> {
         let (document, effect) =
             if profile.stores_after { debezium::open(document, after)? } else { (document, Effect::Put) };
-        Ok(Parsed { document, is_unwrapped, is_converted: false, effect, label: None })
+        Ok(ParsedValue { document, is_unwrapped, is_converted: false, effect, label: None })
     }
 }
 
@@ -92,7 +92,7 @@ struct Shape {
 impl Shape {
     /// Adds the value's schema and its example to the profile.
     fn learn(
-        schema: &dyn Typed,
+        schema: &dyn TypedSchema,
         bytes: &[u8],
         profile: &mut Profile,
         changed: &mut dyn FnMut(&str, Change),
@@ -147,7 +147,7 @@ impl Reader {
         bytes: &'a [u8],
         profile: &mut Profile,
         changed: &mut dyn FnMut(&str, Change),
-    ) -> Result<Parsed<'a>, &'static str> {
+    ) -> Result<ParsedValue<'a>, &'static str> {
         let Reader { converted, tokens, event_tokens, payload, value_schemas, after, .. } = self;
         let (bytes, is_converted) = match config::as_utf8(bytes) {
             Cow::Borrowed(text) => (text, false),
@@ -180,23 +180,23 @@ impl Reader {
             document = payload.unwrapped(is_object, |out| out.write(schema, &document, index))?;
         }
 
-        let mut parsed = Parsed::new(document, envelope.is_some(), profile, after)?;
+        let mut parsed = ParsedValue::new(document, envelope.is_some(), profile, after)?;
         if envelope.is_some_and(|envelope| envelope.schema.is_none()) && document.source(0) == NULL_PAYLOAD {
             parsed.effect = Effect::Delete;
         }
         profile.observe(&parsed.document, changed);
-        Ok(Parsed { is_converted, ..parsed })
+        Ok(ParsedValue { is_converted, ..parsed })
     }
 
     /// Like [`Reader::value`], for the bytes after a schema id.
     /// If they do not match the schema, it fails and the profile stays.
     pub fn typed_value(
         &mut self,
-        schema: &dyn Typed,
+        schema: &dyn TypedSchema,
         bytes: &[u8],
         profile: &mut Profile,
         changed: &mut dyn FnMut(&str, Change),
-    ) -> Result<Parsed<'_>, String> {
+    ) -> Result<ParsedValue<'_>, String> {
         let document = self.payload.row(|out| schema.decode(bytes, out))?;
 
         if self.shapes.len() >= SHAPES_MAX {
@@ -218,7 +218,7 @@ impl Reader {
             Some(completion) => completion.apply(&document, &mut self.completed),
             None => Ok(document),
         };
-        let parsed = completed.and_then(|document| Parsed::new(document, true, profile, &mut self.after));
+        let parsed = completed.and_then(|document| ParsedValue::new(document, true, profile, &mut self.after));
         if let Ok(parsed) = &parsed {
             profile.observe(&parsed.document, changed);
         }
@@ -227,12 +227,12 @@ impl Reader {
         {
             profile.writers.foreign_fields.extend(fields);
         }
-        Ok(Parsed { label: shape.label.clone(), ..parsed? })
+        Ok(ParsedValue { label: shape.label.clone(), ..parsed? })
     }
 
     /// Returns the `_key` for the bytes after a schema id: the content of a string, or else JSON.
     /// It fails as the schema does.
-    pub fn typed_key(&mut self, schema: &dyn Typed, bytes: &[u8]) -> Result<String, String> {
+    pub fn typed_key(&mut self, schema: &dyn TypedSchema, bytes: &[u8]) -> Result<String, String> {
         Ok(self.payload.value(|out| schema.decode(bytes, out))?.text(0).into_owned())
     }
 

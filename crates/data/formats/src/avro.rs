@@ -13,7 +13,7 @@ use std::collections::HashMap;
 
 use columns::outline::Outline;
 use columns::{Logical, Payload, PreparedName};
-use registry::{Flaw, Parsed, Role};
+use registry::{Flaw, ParsedSchema, Role};
 
 use crate::Language;
 pub use encode::{decimal, time_count};
@@ -193,10 +193,10 @@ fn listed<'a>(mut names: impl Iterator<Item = &'a String>) -> String {
 }
 
 impl Language for Avro {
-    fn parsed(&self, normalize: bool) -> Result<Parsed, String> {
+    fn parsed(&self, normalize: bool) -> Result<ParsedSchema, String> {
         let identity = print::schema(self, Style::Normalized)?;
         let text = if normalize { identity.clone() } else { print::schema(self, Style::Stored)? };
-        Ok(Parsed { text, identity, flaws: self.flaws() })
+        Ok(ParsedSchema { text, identity, flaws: self.flaws() })
     }
 
     fn incompatibilities(&self, writer: &dyn Any, new: Role) -> Option<Vec<String>> {

@@ -15,7 +15,7 @@ use registry::subject::{Relation, names_record_of, source_topics};
 use registry::wire::{self, SchemaId};
 use tokio::time::Instant;
 
-use crate::remote::{Client, Error, Registered};
+use crate::remote::{Client, Error, RegisteredSchema};
 use crate::{Origin, Schema};
 
 /// The limits of a decoder's cache. The bytes are those of the texts.
@@ -343,7 +343,7 @@ impl<S> Decoder<S> {
     /// Looks up the schema of a frame. This can remove all other schemas from the cache.
     pub async fn fetch(&mut self, frame: &Frame<'_>) -> Result<(), Unavailable> {
         let (entry, bytes) = match self.client.schema(frame.id, &self.part.subject(&self.topic)).await {
-            Ok(Registered { source, subjects }) => {
+            Ok(RegisteredSchema { source, subjects }) => {
                 let bytes = source.references.iter().fold(source.text.len(), |sum, (_, text)| sum + text.len());
                 let relation = self.part.relation(&self.topic, &subjects);
                 if is_misplaced(&self.client, &self.topic, self.part, &subjects).await {

@@ -16,15 +16,15 @@ use std::any::Any;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use columns::outline::{Outline, Owner};
-pub use columns::{Payload, Typed};
+pub use columns::{Payload, TypedSchema};
 use registry::wire::SchemaId;
-use registry::{Format, Parsed, Role, Source};
+use registry::{Format, ParsedSchema, Role, Source};
 use serde::{Deserialize, Serialize};
 pub use tokens::without_comments;
 
-/// What each format implements. [`Schema`] and [`Typed`] describe the functions.
+/// What each format implements. [`Schema`] and [`TypedSchema`] describe the functions.
 trait Language: Any + Send + Sync {
-    fn parsed(&self, normalize: bool) -> Result<Parsed, String>;
+    fn parsed(&self, normalize: bool) -> Result<ParsedSchema, String>;
     /// `None` if the writer has another format.
     fn incompatibilities(&self, writer: &dyn Any, new: Role) -> Option<Vec<String>>;
     fn decode(&self, bytes: &[u8], out: &mut Payload) -> Result<(), String>;
@@ -107,7 +107,7 @@ impl Schema {
     }
 
     /// Returns what a registry stores and compares.
-    pub fn parsed(&self, normalize: bool) -> Result<Parsed, String> {
+    pub fn parsed(&self, normalize: bool) -> Result<ParsedSchema, String> {
         self.language.parsed(normalize)
     }
 
@@ -153,7 +153,7 @@ impl Schema {
     }
 }
 
-impl Typed for Schema {
+impl TypedSchema for Schema {
     fn decode(&self, bytes: &[u8], out: &mut Payload) -> Result<(), String> {
         match self.origin {
             // Each registry counts its own numbers. A GUID is a hash of its schema.

@@ -49,7 +49,7 @@ pub enum Error {
 
 /// A schema in a registry.
 #[derive(Clone, Debug)]
-pub struct Registered {
+pub struct RegisteredSchema {
     /// The schema with its references.
     pub source: Source,
     /// The subjects that contain it, without their context. Empty for a GUID, and if the registry does not list them.
@@ -168,7 +168,7 @@ impl Client {
 
     /// Fetches a schema with its references and its subjects.
     /// If several contexts have the id, the reader's `subject` decides.
-    pub async fn schema(&self, id: SchemaId, subject: &str) -> Result<Registered, Error> {
+    pub async fn schema(&self, id: SchemaId, subject: &str) -> Result<RegisteredSchema, Error> {
         let path = format!("/schemas/{}/{id}", if matches!(id, SchemaId::Number(_)) { "ids" } else { "guids" });
         let users = format!("{path}/subjects?deleted=true&subject={}", escaped(subject));
         let subjects: Vec<String> = match id {
@@ -193,7 +193,7 @@ impl Client {
 
         let late = |_| self.unavailable(format_args!("the references of schema {id} take too long"));
         let source = timeout(REFERENCES_TIMEOUT, self.resolve(version)).await.map_err(late)??;
-        Ok(Registered { source, subjects: subjects.iter().map(|it| split(it).1.to_owned()).collect() })
+        Ok(RegisteredSchema { source, subjects: subjects.iter().map(|it| split(it).1.to_owned()).collect() })
     }
 
     /// Follows the references depth first, so that each follows its dependencies.

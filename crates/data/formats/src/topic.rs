@@ -8,8 +8,8 @@ use registry::Source;
 use registry::wire::SchemaId;
 
 use crate::decoder::{Part, owner};
-use crate::remote::{Client, Error, Registered};
-use crate::{Origin, Schema, Typed};
+use crate::remote::{Client, Error, RegisteredSchema};
+use crate::{Origin, Schema, TypedSchema};
 
 /// This many of the newest records show which schemas the producers use.
 pub const RECENT_RECORDS: usize = 20;
@@ -80,7 +80,7 @@ pub async fn add_key_versions<F: Future<Output = Result<Option<Outline>, Error>>
             continue;
         }
         let outline = match client.schema(id, &subject).await {
-            Ok(Registered { source, subjects }) => {
+            Ok(RegisteredSchema { source, subjects }) => {
                 describe(Origin { id, owner: owner(Part::Key.relation(topic, &subjects)) }, source).await?
             }
             Err(Error::Unknown(_) | Error::Invalid(_)) => None,

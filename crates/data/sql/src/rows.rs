@@ -10,7 +10,9 @@ use std::sync::Arc;
 
 use columns::json::{Document, quote};
 use columns::outline::Label;
-use columns::{Declaration, Layout, Payload, Profile, Reader, SCHEMA_GUID, SCHEMA_ID, SCHEMA_NAME, Typed, property};
+use columns::{
+    Declaration, Layout, Payload, Profile, Reader, SCHEMA_GUID, SCHEMA_ID, SCHEMA_NAME, TypedSchema, property,
+};
 use config::Overrides;
 use config::keys::topic::{YEOUL_TABLE_COLUMNS, YEOUL_TABLE_ENVELOPE, YEOUL_TABLE_MODE};
 use data_encoding::BASE64;
@@ -189,12 +191,12 @@ impl Rows {
     }
 
     /// Returns the text of a key with a schema. Fails if the bytes after the id do not match the schema.
-    pub fn typed_key(&mut self, schema: &dyn Typed, bytes: &[u8]) -> Result<String, String> {
+    pub fn typed_key(&mut self, schema: &dyn TypedSchema, bytes: &[u8]) -> Result<String, String> {
         self.reader.typed_key(schema, bytes)
     }
 
     /// Adds the columns of a value with a schema, and returns its JSON object. Fails as [`Rows::typed_key`] does.
-    pub fn typed_value(&mut self, schema: &dyn Typed, bytes: &[u8]) -> Result<Object, String> {
+    pub fn typed_value(&mut self, schema: &dyn TypedSchema, bytes: &[u8]) -> Result<Object, String> {
         let parsed = self.reader.typed_value(schema, bytes, &mut self.profile, &mut |_, _| {})?;
         Ok(Object { json: parsed.document.source(0).to_owned(), label: parsed.label })
     }

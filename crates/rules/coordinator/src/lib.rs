@@ -36,7 +36,7 @@
 //!   [`MissingTopics`] in its reply.
 //! - **New partitions.** Before a new image, pass each [`Growth`] to [`GroupCoordinatorState::note_growths`] and in a
 //!   [`Request::TopicsGrown`].
-//! - **Memory.** Call [`GroupCoordinatorState::set_room`] before a request, and count the [`Resized`] groups after each
+//! - **Memory.** Call [`GroupCoordinatorState::set_room`] before a request, and count the [`SizeChanges`] after each
 //!   input.
 //! - **Timers.** Each partition has one timer, set by [`Effect::SetTimer`](coordinator_runtime::Effect::SetTimer).
 //! - **Stopping.** Call [`resign`](coordinator_runtime::Runtime::resign) with `NOT_COORDINATOR`, or with
@@ -91,7 +91,7 @@ mod withholding;
 pub use collision::application_name;
 pub use consumer::{ConsumerRecord, TopicRegex, validate_heartbeat};
 pub use log::{Loader, LogRecord, to_batches};
-pub use memory::Resized;
+pub use memory::SizeChanges;
 pub use notice::{Cause, GroupType, Notice, Rebalance};
 pub use offsets::{
     Growth, Offsets, offset_fetch_groups, offset_fetch_response, txn_offset_commit_request, txn_offset_commit_response,

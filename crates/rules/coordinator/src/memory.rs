@@ -1,7 +1,7 @@
 //! Estimates the memory of groups, so that the broker can limit it.
 //!
 //! Before a request, the broker sets the [room](GroupCoordinatorState::set_room) of its sender. A rule checks the room
-//! before it enlarges a group. After each input, the broker counts the [`Resized`] groups. Loading checks nothing.
+//! before it enlarges a group. After each input, the broker counts the [`SizeChanges`]. Loading checks nothing.
 //!
 //! An estimate includes the indexes and the timers of the leader, and the unused parts of tree nodes.
 
@@ -25,14 +25,14 @@ const STORED_MEMBER_BYTES: usize = 256;
 
 /// The notes of the decisions since the broker last took them.
 #[derive(Debug, Default)]
-pub struct Resized {
+pub struct SizeChanges {
     /// The groups or transactional ids whose size may have changed.
     pub keys: BTreeSet<Arc<str>>,
     /// Whether a decision has needed more than its room.
     pub lacked_room: bool,
 }
 
-impl Resized {
+impl SizeChanges {
     pub(crate) fn note(&mut self, key: &str) {
         if !self.keys.contains(key) {
             self.keys.insert(key.into());

@@ -26,7 +26,7 @@ use crate::reservation::LoggedDenials;
 use crate::share::{SavedShareGroup, ShareGroup};
 use crate::streams::{Heartbeat, SavedStreamsGroup, StreamsGroup};
 use crate::{
-    ConsumerRecord, GroupType, Notice, Record, Reply, Request, Resized, Settings, ShareRecord, ShareReply,
+    ConsumerRecord, GroupType, Notice, Record, Reply, Request, Settings, ShareRecord, ShareReply, SizeChanges,
     StreamsRecord,
 };
 
@@ -84,7 +84,7 @@ pub struct LiveGroups {
     pub(crate) watches: Watches,
     pub(crate) logged_denials: LoggedDenials,
     /// The broker takes these notes after each input.
-    pub resized: Resized,
+    pub resized: SizeChanges,
 }
 
 /// The timers of a partition.

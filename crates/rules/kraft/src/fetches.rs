@@ -6,7 +6,7 @@ use crate::fault::Fault;
 use crate::leader::REPLICAS_MAX;
 use crate::log::Position;
 use crate::machine::{Machine, Role};
-use crate::messages::{FetchRequest, Fetched, FetchedContent, ResponseBody};
+use crate::messages::{FetchRequest, FetchResult, FetchedContent, ResponseBody};
 use crate::{OffsetAndEpoch, Read, Token};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -18,7 +18,7 @@ pub(crate) struct WaitingFetch {
 
 /// The body of a response without records.
 pub(crate) fn no_batches() -> ResponseBody {
-    ResponseBody::Fetch(Fetched { high_watermark: None, content: FetchedContent::Batches(Vec::new()) })
+    ResponseBody::Fetch(FetchResult { high_watermark: None, content: FetchedContent::Batches(Vec::new()) })
 }
 
 impl Machine {
@@ -99,7 +99,7 @@ impl Machine {
             Position::Snapshot(id) => (FetchedContent::Snapshot(id), None),
         };
 
-        let fetched = Fetched { high_watermark: self.epoch_high_watermark(), content };
+        let fetched = FetchResult { high_watermark: self.epoch_high_watermark(), content };
         self.respond_with(fetch.token, ErrorCode::None, ResponseBody::Fetch(fetched), read);
     }
 

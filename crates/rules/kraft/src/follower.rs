@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::fault::Fault;
 use crate::machine::{Machine, Role};
-use crate::messages::{Batch, FetchRequest, FetchSnapshotRequest, Fetched, FetchedContent, Request};
+use crate::messages::{Batch, FetchRequest, FetchResult, FetchSnapshotRequest, FetchedContent, Request};
 use crate::snapshots::SnapshotFetch;
 use crate::{Destination, Effect, OffsetAndEpoch, Violation};
 
@@ -128,7 +128,7 @@ impl Machine {
     }
 
     /// Returns false if the response is of no use.
-    pub(crate) fn fetched(&mut self, fetched: Fetched) -> bool {
+    pub(crate) fn fetched(&mut self, fetched: FetchResult) -> bool {
         let Role::Follower(follower) = &mut self.role else { return true };
 
         // This response can change the log, so an unfinished snapshot may no longer be ahead of it.

@@ -137,7 +137,7 @@ pub enum ResponseBody {
     /// EndQuorumEpoch.
     EndQuorumEpoch,
     /// Fetch.
-    Fetch(Fetched),
+    Fetch(FetchResult),
     /// FetchSnapshot.
     FetchSnapshot(SnapshotPart),
     /// ApiVersions, with the feature `kraft.version` if the node has it.
@@ -152,7 +152,7 @@ pub enum ResponseBody {
 
 /// The result of a fetch.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Fetched {
+pub struct FetchResult {
     /// The leader's high watermark, if it is known in this epoch.
     pub high_watermark: Option<i64>,
     /// Records, or another instruction to the follower.

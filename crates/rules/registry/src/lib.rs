@@ -18,7 +18,7 @@ pub mod wire;
 pub use api::answer;
 pub use async_trait::async_trait;
 pub use http::{Caller, Outcome, Permission, Record, Request, Response};
-pub use parser::{Flaw, Format, Parsed, Parser, ParserError, Role, Source};
+pub use parser::{Flaw, Format, ParsedSchema, Parser, ParserError, Role, Source};
 pub use state::State;
 pub use subject::topic_of;
 

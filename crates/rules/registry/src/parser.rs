@@ -44,7 +44,7 @@ pub struct Source {
 
 /// A readable schema.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Parsed {
+pub struct ParsedSchema {
     /// The text to store. Parsing it gives the same identity again.
     pub text: String,
     /// Equal for two spellings of one schema, and different for all other schemas.
@@ -92,7 +92,7 @@ impl std::fmt::Debug for dyn Parser {
 #[async_trait::async_trait]
 pub trait Parser: Send + Sync {
     /// Checks a schema. With `normalize`, the text also loses each order that has no meaning.
-    async fn parse(&self, source: &Source, normalize: bool) -> Result<Parsed, ParserError>;
+    async fn parse(&self, source: &Source, normalize: bool) -> Result<ParsedSchema, ParserError>;
 
     /// The reasons why `reader` cannot read the data of `writer`. Each names a field, and a remedy in the `new` schema.
     async fn incompatibilities(&self, reader: &Source, writer: &Source, new: Role) -> Result<Vec<String>, ParserError>;

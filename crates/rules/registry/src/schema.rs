@@ -27,7 +27,7 @@ pub(crate) struct Schema {
     pub text: String,
     pub references: Vec<Reference>,
     pub contract: Contract,
-    /// Caches a hash of [`crate::Parsed::identity`], without and with normalization.
+    /// Caches a hash of [`crate::ParsedSchema::identity`], without and with normalization.
     pub identities: [OnceLock<[u8; 16]>; 2],
 }
 

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use store::{Listed, Store, StoreError};
+use store::{ListedObject, Store, StoreError};
 
 fn directory() -> (tempfile::TempDir, PathBuf, Arc<dyn Store>) {
     let parent = tempfile::tempdir().expect("a temporary directory");
@@ -32,7 +32,7 @@ async fn objects_are_replaced_read_listed_and_deleted_with_their_folders() {
     assert!(matches!(store.get_range("t/1/a", 2..u64::MAX).await, Err(StoreError::Failed(_))));
     assert!(matches!(store.get("t/../../a").await, Err(StoreError::Invalid(_))));
     assert_eq!(store.get("t/2/a").await, Err(StoreError::NotFound("t/2/a".into())));
-    assert_eq!(store.list("t/1/").await.unwrap(), [Listed { key: "t/1/a".into(), bytes: 6 }]);
+    assert_eq!(store.list("t/1/").await.unwrap(), [ListedObject { key: "t/1/a".into(), bytes: 6 }]);
     assert_eq!(store.folders("t").await.unwrap(), ["1", "10"]);
     store.delete(&["t/1/a", "t/10/a", "t/2/a"].map(String::from)).await.unwrap();
     assert_eq!(fs::read_dir(root).unwrap().count(), 0);

@@ -15,7 +15,7 @@ use std::process::{self, Command, ExitCode, Stdio};
 use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};
 
-use formats::{Origin, Payload, Schema, Typed};
+use formats::{Origin, Payload, Schema, TypedSchema};
 use registry::wire::SchemaId;
 use registry::{Role, Source};
 use serde::de::DeserializeOwned;
@@ -57,7 +57,7 @@ pub(super) enum Question {
     Describe(Origin, Source),
     /// The child keeps the schema for `Decode`.
     Load(Origin, Source),
-    /// The only part has a value of a loaded schema. The answer is that of [`Typed::outline`].
+    /// The only part has a value of a loaded schema. The answer is that of [`TypedSchema::outline`].
     Outline(SchemaId),
     /// Each entry has a part with its bytes. The answer has [`Shapes`], and two parts for each success: JSON and its
     /// marks.
@@ -74,7 +74,7 @@ pub(crate) enum Output {
     Value,
     /// The fields of a table's row.
     Row,
-    /// See [`Typed::example`].
+    /// See [`TypedSchema::example`].
     Example,
 }
 

@@ -7,7 +7,7 @@ use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
 use columns::outline::Outline;
-use columns::{Payload, Typed};
+use columns::{Payload, TypedSchema};
 use formats::Origin;
 use formats::decoder::{Decoded, Decoder, Frame, Part};
 use formats::remote::Client;
@@ -64,7 +64,7 @@ pub type FieldJson = Option<(SchemaId, Result<String, String>)>;
 /// The key and the value of a record. `None` has no schema.
 pub(crate) type Fields = [Option<Field>; 2];
 
-/// The result of decoding. As [`Typed`], it ignores the argument `bytes`.
+/// The result of decoding. As [`TypedSchema`], it ignores the argument `bytes`.
 pub(crate) struct Value {
     json: String,
     marks: Vec<u16>,
@@ -73,7 +73,7 @@ pub(crate) struct Value {
     origin: (Arc<Child>, SchemaId, Vec<u8>),
 }
 
-impl Typed for Value {
+impl TypedSchema for Value {
     fn decode(&self, _: &[u8], out: &mut Payload) -> Result<(), String> {
         out.marked(&self.json, &self.marks);
         Ok(())

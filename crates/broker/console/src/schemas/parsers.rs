@@ -10,7 +10,7 @@ use std::time::Duration;
 use columns::outline::Outline;
 use formats::{Origin, remote};
 use host::threads::Mutex;
-use registry::{Parsed, Parser, ParserError, Role, Source};
+use registry::{ParsedSchema, Parser, ParserError, Role, Source};
 use serde::de::DeserializeOwned;
 use server::security::Turns;
 use tokio::sync::Semaphore;
@@ -124,7 +124,7 @@ fn busy() -> ParserError {
 
 #[registry::async_trait]
 impl Parser for Parsers {
-    async fn parse(&self, source: &Source, normalize: bool) -> Result<Parsed, ParserError> {
+    async fn parse(&self, source: &Source, normalize: bool) -> Result<ParsedSchema, ParserError> {
         self.ask(Question::Parse { source: source.clone(), normalize }).await
     }
 

@@ -12,7 +12,7 @@ use super::create::until_published;
 use super::header::{check_partition, find};
 use super::leaders::{check, send};
 use super::loss::preview;
-use super::messages::{Encoding, Found, Transaction, is_internal, read_one, table_of_one};
+use super::messages::{Encoding, FoundMessage, Transaction, is_internal, read_one, table_of_one};
 use crate::context::Permission;
 use crate::erasures::copies;
 use crate::prelude::*;
@@ -73,7 +73,7 @@ struct ErasurePlan {
     /// The same change as a command line.
     command: String,
     #[serde(skip)]
-    message: Found,
+    message: FoundMessage,
     #[serde(skip)]
     request: EraseRecordsRequest,
 }
@@ -153,7 +153,7 @@ async fn ask(cx: &Context, request: &EraseRecordsRequest) -> Result<EraseRecords
     Ok(response)
 }
 
-fn select(cx: &Context, selection: &mut Selection, message: &Found) -> Result<()> {
+fn select(cx: &Context, selection: &mut Selection, message: &FoundMessage) -> Result<()> {
     if selection.is_compacted && message.key.as_ref().is_some_and(|key| key.is_cut) {
         return Err(Error::conflict(t!(cx, "The key is too long for the console. Use the command `yeoul erase`.")));
     }

@@ -1,7 +1,7 @@
 //! Followers and observers: they change their log as the responses of the leader require.
 
 use bytes::Bytes;
-use kraft::messages::{Fetched, Response, ResponseBody};
+use kraft::messages::{FetchResult, Response, ResponseBody};
 use kraft::{Input, OffsetAndEpoch, RequestId};
 
 use super::Driver;
@@ -29,7 +29,7 @@ impl Driver {
 
     /// The node has caught up at the first high watermark that a leader reports. It might never reach the newest.
     fn note_high_watermark(&mut self, id: RequestId, response: &Response) {
-        if let ResponseBody::Fetch(Fetched { high_watermark: Some(offset), .. }) = response.body
+        if let ResponseBody::Fetch(FetchResult { high_watermark: Some(offset), .. }) = response.body
             && !response.error.is_error()
             && response.epoch == self.machine.election().epoch
         {

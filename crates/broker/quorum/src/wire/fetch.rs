@@ -1,7 +1,7 @@
 //! Fetch: a follower or an observer reads the log of the leader (KIP-595).
 
 use bytes::Bytes;
-use kraft::messages::{self, Batch, Fetched, FetchedContent, Request, ResponseBody};
+use kraft::messages::{self, Batch, FetchResult, FetchedContent, Request, ResponseBody};
 use kraft::{OffsetAndEpoch, ReplicaKey};
 use protocol::messages::{FetchRequest, FetchResponse, fetch_request as request, fetch_response as response};
 use protocol::records::{BatchError, Batches};
@@ -91,7 +91,7 @@ impl Api for FetchRequest {
         let partition = accepted(response.error_code, partition)?;
 
         let high_watermark = Some(partition.high_watermark).filter(|offset| *offset >= 0);
-        let body = ResponseBody::Fetch(Fetched { high_watermark, content: content(partition)? });
+        let body = ResponseBody::Fetch(FetchResult { high_watermark, content: content(partition)? });
         let leader = &partition.current_leader;
         let reply = Reply {
             data: bytes_of(&partition.records),

@@ -1,6 +1,6 @@
 //! Sends each message through the codec.
 
-use kraft::messages::{self, Fetched, FetchedContent, SnapshotPart};
+use kraft::messages::{self, FetchResult, FetchedContent, SnapshotPart};
 use kraft::{KRaftVersions, OffsetAndEpoch, Voter};
 use protocol::compression::Compression;
 use protocol::messages::{
@@ -65,7 +65,11 @@ fn the_messages_of_followers_survive_all_versions() {
     let fetch = messages::FetchRequest { epoch: 5, replica: KEY, end: END, high_watermark: 60, max_wait_ms: 500 };
     for content in [FetchedContent::Batches(Vec::new()), FetchedContent::Diverging(END), FetchedContent::Snapshot(END)]
     {
-        check::<FetchRequest>(fetch, Request::Fetch, ResponseBody::Fetch(Fetched { high_watermark: Some(9), content }));
+        check::<FetchRequest>(
+            fetch,
+            Request::Fetch,
+            ResponseBody::Fetch(FetchResult { high_watermark: Some(9), content }),
+        );
     }
     let fetch = messages::FetchSnapshotRequest { epoch: 5, replica: KEY, snapshot: END, position: 8 };
     let part = SnapshotPart { snapshot: END, size: 20, position: 8, len: 0 };
@@ -82,10 +86,10 @@ fn batch(base_offset: i64) -> Bytes {
 }
 
 fn count_fetched(data: &[u8]) -> Result<usize, ErrorCode> {
-    let body = ResponseBody::Fetch(Fetched { high_watermark: None, content: FetchedContent::Batches(Vec::new()) });
+    let body = ResponseBody::Fetch(FetchResult { high_watermark: None, content: FetchedContent::Batches(Vec::new()) });
     let reply = Reply { data: Bytes::copy_from_slice(data), ..Reply::new(0, 5, 2, body) };
     match FetchRequest::read_response(FetchRequest::response(reply, FetchRequest::MAX_VERSION))?.response.body {
-        ResponseBody::Fetch(Fetched { content: FetchedContent::Batches(batches), .. }) => Ok(batches.len()),
+        ResponseBody::Fetch(FetchResult { content: FetchedContent::Batches(batches), .. }) => Ok(batches.len()),
         body => panic!("{body:?}"),
     }
 }

@@ -43,7 +43,7 @@ impl ListenerTls {
 
     /// Performs the handshake of an HTTPS connection.
     /// Browsers abort it for an unknown authority, so a failure is no warning.
-    pub(crate) async fn accept_http(&self, stream: Stream) -> Option<tls::Accepted> {
+    pub(crate) async fn accept_http(&self, stream: Stream) -> Option<tls::AcceptedConnection> {
         let accepted = self.acceptor.load_full().accept(stream, &self.http_handshakes).await;
         accepted.inspect_err(|error| tracing::debug!(%error, "an HTTPS handshake failed")).ok()?
     }

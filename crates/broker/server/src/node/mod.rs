@@ -48,7 +48,7 @@ use net::Sockets;
 use protocol::Listener;
 use protocol::messages::RegisterBrokerRecord;
 use protocol::messages::register_broker_record::BrokerEndpoint;
-use quorum::{Changed, CommittedImage, Quorum, QuorumError};
+use quorum::{CommittedChange, CommittedImage, Quorum, QuorumError};
 use tasks::watch;
 
 use broker_channel::BrokerChannel;
@@ -171,7 +171,7 @@ impl Node {
     pub(crate) async fn commit<R: Send>(
         &self,
         decide: impl FnOnce(&mut Context<'_>, i64) -> Decision<R> + Send,
-    ) -> Result<Changed<R>, QuorumError> {
+    ) -> Result<CommittedChange<R>, QuorumError> {
         self.commit_checked(decide, |_, decision| decision).await
     }
 
@@ -180,7 +180,7 @@ impl Node {
         &self,
         decide: impl FnOnce(&mut Context<'_>, i64) -> Decision<R> + Send,
         check: impl FnOnce(&Context<'_>, Decision<R>) -> Decision<C> + Send,
-    ) -> Result<Changed<C>, QuorumError> {
+    ) -> Result<CommittedChange<C>, QuorumError> {
         let config = self.config();
         let now_ms = self.host.clock.now_ms();
         let random = Arc::clone(&self.host.random);

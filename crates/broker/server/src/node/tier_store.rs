@@ -8,7 +8,7 @@ use futures::future::try_join;
 use protocol::Uuid;
 use protocol::messages::TierHeartbeat;
 use quorum::CommittedImage;
-use store::{Listed, Store, StoreError, Upload};
+use store::{ListedObject, Store, StoreError, Upload};
 use tasks::watch;
 use tier::owner::{heartbeat_key, identity_key, permits, predecessors_key};
 
@@ -87,7 +87,7 @@ impl TierStore {
         self.read(|| self.unchecked.get_range(key, range.clone())).await
     }
 
-    pub(crate) async fn list(&self, prefix: &str) -> Result<Vec<Listed>, StoreError> {
+    pub(crate) async fn list(&self, prefix: &str) -> Result<Vec<ListedObject>, StoreError> {
         self.identified(self.unchecked.list(prefix)).await
     }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use protocol::Principal;
-use registry::{Parsed, Parser, ParserError, Role, Source, async_trait};
+use registry::{ParsedSchema, Parser, ParserError, Role, Source, async_trait};
 use tokio::sync::Semaphore;
 
 use crate::network::Peer;
@@ -41,7 +41,7 @@ fn missing<T>() -> Result<T, ParserError> {
 
 #[async_trait]
 impl Parser for NoParser {
-    async fn parse(&self, _: &Source, _: bool) -> Result<Parsed, ParserError> {
+    async fn parse(&self, _: &Source, _: bool) -> Result<ParsedSchema, ParserError> {
         missing()
     }
 

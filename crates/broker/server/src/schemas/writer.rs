@@ -19,7 +19,7 @@ use protocol::records::BatchBuilder;
 use protocol::{ErrorCode, Listener};
 use registry::{GROUP, Outcome, PROTOCOL_TYPE, Record, Response, TOPIC};
 use replica::Replica;
-use storage::{AppendError, AppendInfo, Appended, Origin};
+use storage::{AppendError, AppendInfo, AppendResult, Origin};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::feed::Bookmark;
@@ -115,7 +115,7 @@ pub(super) async fn execute(
 }
 
 /// Waits as a producer with acks=all does.
-async fn commit(schemas: &Schemas, partition: &Partition, appended: Appended) -> Result<(), ErrorCode> {
+async fn commit(schemas: &Schemas, partition: &Partition, appended: AppendResult) -> Result<(), ErrorCode> {
     partition.meter.produced();
     if partition.acknowledgements.wait(vec![appended.pending]).await != Ok(true) {
         return Err(ErrorCode::KafkaStorageError);

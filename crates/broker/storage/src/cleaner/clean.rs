@@ -27,7 +27,7 @@ use crate::segment::{Segment, SegmentError, remedy};
 
 /// The result of a cleaning.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Cleaned {
+pub struct CleaningReport {
     /// The log.
     pub log: TopicIdPartition,
     /// First dirty offset before the cleaning.
@@ -99,7 +99,7 @@ type SkippedSegments = BTreeSet<i64>;
 
 impl Cleaning<'_> {
     /// Cleans the log as far as the memory for keys allows. Keeps segments that cannot be read to their end.
-    pub(super) fn run(&self) -> Result<Cleaned, RewriteError> {
+    pub(super) fn run(&self) -> Result<CleaningReport, RewriteError> {
         self.prepare()?;
 
         let mut skipped = self.mark_damaged()?;
@@ -120,7 +120,8 @@ impl Cleaning<'_> {
                     return Err(error);
                 }
                 done => {
-                    return done.map(|cleaned| Cleaned { unreadable: unreadable.or(cleaned.unreadable), ..cleaned });
+                    return done
+                        .map(|cleaned| CleaningReport { unreadable: unreadable.or(cleaned.unreadable), ..cleaned });
                 }
             }
         }
@@ -191,7 +192,7 @@ impl Cleaning<'_> {
         Ok(())
     }
 
-    fn run_without(&self, skipped: &SkippedSegments) -> Result<Cleaned, RewriteError> {
+    fn run_without(&self, skipped: &SkippedSegments) -> Result<CleaningReport, RewriteError> {
         let mut segments = self.log.segments().inactive();
         segments.retain(|(_, end_offset)| *end_offset <= self.dirty_part.first_uncleanable_offset);
 
@@ -202,7 +203,7 @@ impl Cleaning<'_> {
         segments.retain(|(segment, _)| segment.base_offset() < end_offset);
         let rewritten = self.rewrite_groups(&segments, skipped, &map, end_offset, &mut reader)?;
 
-        Ok(Cleaned {
+        Ok(CleaningReport {
             log: self.log.id().clone(),
             first_dirty_offset: self.dirty_part.first_dirty_offset,
             end_offset,

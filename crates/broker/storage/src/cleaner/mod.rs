@@ -20,6 +20,6 @@ mod settings;
 mod threads;
 mod transactions;
 
-pub use clean::{Cleaned, UnreadableBatches};
+pub use clean::{CleaningReport, UnreadableBatches};
 pub use settings::CleanerSettings;
 pub use threads::Cleaner;

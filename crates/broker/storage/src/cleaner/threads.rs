@@ -9,7 +9,7 @@ use host::{HashMap, HashSet, Host};
 
 use super::choice::{DirtyPart, LogFacts, filthiest};
 use super::clean::Cleaning;
-use super::{Cleaned, CleanerSettings, UnreadableBatches};
+use super::{CleanerSettings, CleaningReport, UnreadableBatches};
 use crate::files::TopicIdPartition;
 use crate::log::{Log, LogVersion};
 use crate::log_dir::LogDir;
@@ -126,7 +126,7 @@ impl Cleaner {
 impl Cleaner {
     /// Cleans the log with the highest ratio of dirty bytes, if it is due, and returns the result. Logs an error if
     /// this fails. The cleaner retries the log later, unless another attempt would fail too. Blocks on disk I/O.
-    pub fn clean_filthiest(&self) -> Option<Cleaned> {
+    pub fn clean_filthiest(&self) -> Option<CleaningReport> {
         let chosen = self.choose()?;
         let result =
             SegmentRewrite::run(chosen.dir, &chosen.log, chosen.version, |rewrite| self.clean(&chosen, rewrite));
@@ -146,7 +146,7 @@ impl Cleaner {
     }
 
     /// Logs unreadable batches, but only once.
-    fn note_unreadable(&self, cleaned: &Cleaned) {
+    fn note_unreadable(&self, cleaned: &CleaningReport) {
         let mut state = self.state.lock();
         state.failing.remove(&cleaned.log);
 
@@ -221,7 +221,7 @@ impl Cleaner {
         Some(ChosenLog { log, dirty_part, version, dir })
     }
 
-    fn clean(&self, chosen: &ChosenLog<'_>, rewrite: &SegmentRewrite<'_>) -> Result<Cleaned, RewriteError> {
+    fn clean(&self, chosen: &ChosenLog<'_>, rewrite: &SegmentRewrite<'_>) -> Result<CleaningReport, RewriteError> {
         // A pause that began after the choice may have seen no running rewrite.
         if chosen.log.is_cleaner_paused() {
             return Err(RewriteError::Canceled);
@@ -291,8 +291,8 @@ impl Cleaner {
     }
 }
 
-fn report(cleaned: &Cleaned) {
-    let Cleaned { log, first_dirty_offset, end_offset, keys, bytes_before, bytes_after, took, .. } = cleaned;
+fn report(cleaned: &CleaningReport) {
+    let CleaningReport { log, first_dirty_offset, end_offset, keys, bytes_before, bytes_after, took, .. } = cleaned;
     let took = took.as_millis();
     tracing::info!(%log, first_dirty_offset, end_offset, keys, bytes_before, bytes_after, "cleaned the log in {took} ms");
 }

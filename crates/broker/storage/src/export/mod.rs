@@ -49,7 +49,7 @@ pub struct Export {
 
 /// The state of the log at the end of an export.
 #[derive(Debug)]
-pub struct Exported {
+pub struct ExportSummary {
     /// The offset after the last batch. It is below the requested end if compaction has left a gap there.
     pub end_offset: i64,
     /// The leader epochs of the batches. Old message formats have none.
@@ -125,10 +125,10 @@ impl Export {
     ///
     /// # Errors
     /// See [`ExportError`].
-    pub fn finish(self) -> Result<Exported, ExportError> {
+    pub fn finish(self) -> Result<ExportSummary, ExportError> {
         let producers = self.checked(self.log.rebuild_producers(self.offsets.end))?;
         let producers = producer_snapshot::encode(producers.to_full_snapshot(), None).into();
-        Ok(Exported { end_offset: self.next_offset, epochs: self.epochs, producers })
+        Ok(ExportSummary { end_offset: self.next_offset, epochs: self.epochs, producers })
     }
 
     /// A truncation or a deletion can overtake a read, and then also explains its error.

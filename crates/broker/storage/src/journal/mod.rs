@@ -359,12 +359,12 @@ impl Journal {
         if self.is_refusing.load(Ordering::Acquire) {
             self.queue.lock().check(is_essential)?;
         }
-        self.check_can_hold(records_bytes)
+        self.request_capacity(records_bytes)
     }
 
     /// Fails if the ring is too small for the records and could not grow. Also triggers another attempt, so that a
     /// later append can succeed. Without this check, such an append would be queued and fail all others.
-    fn check_can_hold(&self, records_bytes: usize) -> Result<(), StorageError> {
+    fn request_capacity(&self, records_bytes: usize) -> Result<(), StorageError> {
         // Most appends are small and need no lock.
         if records_bytes as u64 <= self.limits.ring_bytes_min / 4 {
             return Ok(());

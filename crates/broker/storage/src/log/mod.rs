@@ -52,7 +52,7 @@ pub(crate) use producer_state::is_snapshot_current;
 pub(crate) use read::{Load, RUN_BYTES, run_from};
 pub use read::{NextMessage, Watch, timestamp_at};
 pub use replica::{CleanerPause, LeadershipError};
-pub use request::{AppendInfo, Appended, LogSlice, OffsetSpec, ReadLimit, ReadRequest, SliceData, TimestampOffset};
+pub use request::{AppendInfo, AppendResult, LogSlice, OffsetSpec, ReadLimit, ReadRequest, SliceData, TimestampOffset};
 pub(crate) use retention::RetentionPlan;
 pub use retention::{DeletionRefusal, RetentionRules, SegmentPart};
 pub use segments::LogSegments;

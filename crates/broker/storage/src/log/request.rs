@@ -24,7 +24,7 @@ pub struct AppendInfo {
 
 /// The result of an append. The records are in memory.
 #[derive(Clone, Debug)]
-pub struct Appended {
+pub struct AppendResult {
     /// Offset of the first record.
     pub base_offset: i64,
     /// Offset of the last record.

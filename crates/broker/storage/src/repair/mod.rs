@@ -60,7 +60,7 @@ pub struct AcceptedLoss {
 
 /// The result of [`Repair::apply`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Applied {
+pub enum RepairOutcome {
     /// The log has the new segment. If that lacks a part of a corrupt range, this stray directory has the damaged
     /// bytes.
     Done(Option<PathBuf>),
@@ -206,11 +206,11 @@ impl Repair {
     ///
     /// # Panics
     /// If the repair still [wants](Repair::wanted) records.
-    pub fn apply(mut self, dir: &LogDir) -> Result<Applied, StorageError> {
+    pub fn apply(mut self, dir: &LogDir) -> Result<RepairOutcome, StorageError> {
         assert!(self.wanted().is_none(), "a repair is applied after the other replicas have answered");
         let log = Arc::clone(&self.log);
         let done = SegmentRewrite::run_or_postpone(dir, &log, self.version, |rewrite| self.rewrite(dir, rewrite))?;
-        Ok(done.map_or(Applied::Postponed, Applied::Done))
+        Ok(done.map_or(RepairOutcome::Postponed, RepairOutcome::Done))
     }
 
     fn rewrite(&mut self, dir: &LogDir, rewrite: &SegmentRewrite<'_>) -> Result<Option<PathBuf>, RewriteError> {

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use protocol::records::{BatchError, BatchHeader, HEADER_BYTES};
 
 use super::neighbors::check_within;
-use super::scan::Verified;
+use super::scan::VerifiedBatches;
 use super::{Segment, SegmentError};
 use crate::files::leader_epochs::LeaderEpochs;
 use crate::files::{is_failure, names};
@@ -122,7 +122,7 @@ impl CorruptionScan {
             return Ok(());
         }
 
-        let mut batches = Verified::uncached(segment, start, end)?;
+        let mut batches = VerifiedBatches::uncached(segment, start, end)?;
         while self.positions.start < end.min(start + STEP_BYTES) {
             let position = self.positions.start;
             self.is_guessed = self.is_guessed && !segment.is_indexed(position)?;
@@ -144,7 +144,7 @@ impl CorruptionScan {
     }
 
     /// The checksum does not cover the offsets. A gap is real only if the next batch follows it too.
-    fn fits(&self, header: &BatchHeader, batches: &mut Verified<'_>) -> Result<bool, SegmentError> {
+    fn fits(&self, header: &BatchHeader, batches: &mut VerifiedBatches<'_>) -> Result<bool, SegmentError> {
         let [next] =
             if header.base_offset > self.offsets.start { batches.valid_at(batches.position())? } else { [None] };
         let end = next.map_or(i64::MAX, |next| next.base_offset).min(self.offsets.end);
@@ -191,7 +191,7 @@ impl CorruptionScan {
         }
     }
 
-    fn skip_damage(&mut self, batches: &mut Verified<'_>) -> Result<(), SegmentError> {
+    fn skip_damage(&mut self, batches: &mut VerifiedBatches<'_>) -> Result<(), SegmentError> {
         let header = BatchHeader::parse(batches.bytes(HEADER_BYTES)?).ok();
         let lacks_length = match header {
             Some(header) => batches.precedes_false_header(&header)?,
@@ -312,7 +312,7 @@ impl Segment {
             return Ok(());
         }
 
-        let mut batches = Verified::uncached(self, start, end)?;
+        let mut batches = VerifiedBatches::uncached(self, start, end)?;
         let mut position = start;
         while let Some(batch) = batches.next_bounded()? {
             let (header, bytes) = batch.map_err(|fault| self.corrupt(position, fault))?;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use protocol::records::{BatchHeader, EndTxn, read_end_txn};
 
-use super::scan::Verified;
+use super::scan::VerifiedBatches;
 use super::{Segment, SegmentError, check_within};
 use crate::files::index_checksum::LastBatch;
 use crate::files::producer_snapshot::ProducerEntry;
@@ -89,9 +89,9 @@ impl Segment {
     ) -> Result<u64, SegmentError> {
         let (size, segment_end) = self.extent();
         let mut batches = if self.is_unprovable() {
-            Verified::new(self, position, size)?
+            VerifiedBatches::new(self, position, size)?
         } else {
-            Verified::uncached(self, position, size)?
+            VerifiedBatches::uncached(self, position, size)?
         };
 
         while position < size && !is_done(scan) {

@@ -44,9 +44,9 @@ pub(crate) use file_state::FileState;
 pub(crate) use markers::{MarkerScan, OpenTransactions};
 pub(crate) use neighbors::{check_count, check_within};
 pub use pages::Pages;
-pub use read::{FoundTimestamp, Located, SegmentRange};
+pub use read::{FoundTimestamp, LocatedBatch, SegmentRange};
 pub use recover::{OnDisk, SegmentRecovery};
-pub(crate) use roll::{Incoming, RollRules, SegmentFacts, must_roll};
+pub(crate) use roll::{IncomingBatch, RollRules, SegmentFacts, must_roll};
 
 use crate::files::fenced_disk::FencedDisk;
 use crate::files::index_checksum::LastBatch;

@@ -19,11 +19,11 @@ use crate::files::time_index::TimeEntry;
 const SKIPPED_READ_BYTES: usize = 128 * 1024;
 
 /// Checks a batch that a search skips, such as the one before a gap in the offsets.
-type SkipCheck = fn(&Segment, Located) -> Result<(), SegmentError>;
+type SkipCheck = fn(&Segment, LocatedBatch) -> Result<(), SegmentError>;
 
 /// A batch in the log file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Located {
+pub struct LocatedBatch {
     /// Position of the batch.
     pub position: u64,
     /// Header of the batch.
@@ -71,11 +71,11 @@ impl Segment {
     /// # Errors
     /// `Io` if a file is unreadable. `Corrupt` if the search meets a damaged header.
     /// A missing or wrong index only makes it slower.
-    pub fn locate(&self, offset: i64, end_position: u64) -> Result<Option<Located>, SegmentError> {
+    pub fn locate(&self, offset: i64, end_position: u64) -> Result<Option<LocatedBatch>, SegmentError> {
         self.search(offset, end_position, Segment::check_record_count)
     }
 
-    fn check_record_count(&self, batch: Located) -> Result<(), SegmentError> {
+    fn check_record_count(&self, batch: LocatedBatch) -> Result<(), SegmentError> {
         check_count(&batch.header).map_err(|fault| self.corrupt(batch.position, fault))
     }
 
@@ -85,7 +85,7 @@ impl Segment {
     }
 
     /// Verifies the CRC of a batch that a search skips because of its header. No reader would verify it.
-    pub(crate) fn verify_skipped(&self, Located { position, header }: Located) -> Result<(), SegmentError> {
+    pub(crate) fn verify_skipped(&self, LocatedBatch { position, header }: LocatedBatch) -> Result<(), SegmentError> {
         let mut checksum = Checksum::new(&header);
         let size = header.size_in_bytes();
         for start in (0..size).step_by(SKIPPED_READ_BYTES) {
@@ -96,11 +96,11 @@ impl Segment {
 
     /// Verifies the first batch that a truncation at `offset` removes, if it starts earlier.
     /// With a raised last offset, a batch that must remain seems to contain the offset.
-    pub(super) fn verify_if_split(&self, batch: Located, offset: i64) -> Result<(), SegmentError> {
+    pub(super) fn verify_if_split(&self, batch: LocatedBatch, offset: i64) -> Result<(), SegmentError> {
         if batch.header.base_offset < offset { self.verify_skipped(batch) } else { Ok(()) }
     }
 
-    fn search(&self, offset: i64, end_position: u64, check: SkipCheck) -> Result<Option<Located>, SegmentError> {
+    fn search(&self, offset: i64, end_position: u64, check: SkipCheck) -> Result<Option<LocatedBatch>, SegmentError> {
         let hint = self.offset_floor(|entry| self.offset_of(entry) <= offset)?;
         let located = self.scan_for(hint, end_position, offset, check);
 
@@ -149,10 +149,10 @@ impl Segment {
             && let Some((position, header)) = batches.next()?
         {
             if header.last_offset() >= offset {
-                self.verify_if_split(Located { position, header }, offset)?;
+                self.verify_if_split(LocatedBatch { position, header }, offset)?;
                 break;
             }
-            check(self, Located { position, header })?;
+            check(self, LocatedBatch { position, header })?;
             end_offset = header.next_offset();
         }
         Ok(end_offset)
@@ -164,7 +164,7 @@ impl Segment {
         end: u64,
         offset: i64,
         check: SkipCheck,
-    ) -> Result<Option<Located>, SegmentError> {
+    ) -> Result<Option<LocatedBatch>, SegmentError> {
         let [corrupt, _] = self.corrupt_ranges_around(offset);
         // Start behind a corrupt range, because the search could not pass its damaged headers.
         let in_the_way =
@@ -178,10 +178,10 @@ impl Segment {
         let mut found = None;
         while let Some((position, header)) = batches.next()? {
             if header.last_offset() >= offset {
-                found = Some(Located { position, header });
+                found = Some(LocatedBatch { position, header });
                 break;
             }
-            previous = Some(Located { position, header });
+            previous = Some(LocatedBatch { position, header });
         }
 
         let gap_end = found.map_or_else(|| self.next_offset(), |batch| batch.header.base_offset);
@@ -327,7 +327,7 @@ impl Segment {
         let mut headers = Ordered::at_batch(self, start.position, start.header.base_offset, end_position)?;
         while let Some((position, header)) = headers.next()? {
             if header.max_timestamp < timestamp || header.last_offset() < from_offset {
-                self.verify_skipped(Located { position, header })?;
+                self.verify_skipped(LocatedBatch { position, header })?;
                 continue;
             }
 
@@ -349,7 +349,7 @@ impl Segment {
         timestamp: i64,
         from_offset: i64,
         end_position: u64,
-    ) -> Result<Option<Located>, SegmentError> {
+    ) -> Result<Option<LocatedBatch>, SegmentError> {
         // An entry with a flipped offset can point at a later batch with the same timestamp.
         // The earlier of two entries is safe.
         if let Some(last) = self.time_floor(|entry| entry.timestamp < timestamp)?
@@ -365,7 +365,7 @@ impl Segment {
     }
 
     /// Returns the batch of a time index entry, or `None` if the log contradicts the entry.
-    fn batch_of(&self, entry: &TimeEntry, end_position: u64) -> Result<Option<Located>, SegmentError> {
+    fn batch_of(&self, entry: &TimeEntry, end_position: u64) -> Result<Option<LocatedBatch>, SegmentError> {
         let located = self.locate(self.time_offset(entry), end_position)?;
         Ok(located.filter(|batch| batch.header.max_timestamp == entry.timestamp))
     }
@@ -469,7 +469,7 @@ impl Segment {
         let mut headers = Headers::new(self, positions.start, positions.end.min(self.size()))?;
         while let Some((position, header)) = headers.next()? {
             if header.last_offset() >= from_offset {
-                self.verify_skipped(Located { position, header })?;
+                self.verify_skipped(LocatedBatch { position, header })?;
             }
         }
         self.state.write().unverified_times = 0..0;
@@ -531,12 +531,12 @@ impl Segment {
     }
 
     /// Returns the last whole batch, if there is one.
-    pub(crate) fn last_batch(&self) -> Result<Option<Located>, SegmentError> {
+    pub(crate) fn last_batch(&self) -> Result<Option<LocatedBatch>, SegmentError> {
         let start = self.offset_floor(|_| true)?.map_or(0, |entry| u64::from(entry.position));
         let mut headers = Headers::new(self, start, self.size())?;
         let mut last = None;
         while let Some((position, header)) = headers.next()? {
-            last = Some(Located { position, header });
+            last = Some(LocatedBatch { position, header });
         }
         Ok(last)
     }
@@ -546,7 +546,7 @@ impl Segment {
         let mut headers = Headers::new(self, 0, self.size())?.with_read_ahead();
         while let Some((position, header)) = headers.next()? {
             if header.last_offset() >= offset {
-                self.verify_skipped(Located { position, header })?;
+                self.verify_skipped(LocatedBatch { position, header })?;
                 return Ok(Some(header));
             }
         }

@@ -10,8 +10,8 @@ use protocol::records::{BatchError, BatchHeader, verify};
 use super::index::{Entry, SparseIndex};
 use super::neighbors::{Neighbors, check_count, check_within};
 use super::ranges::Ranges;
-use super::scan::{Headers, Verified};
-use super::{Located, PartitionDir, Segment, SegmentError, State};
+use super::scan::{Headers, VerifiedBatches};
+use super::{LocatedBatch, PartitionDir, Segment, SegmentError, State};
 use crate::files::offset_index::{self, OffsetEntry};
 use crate::files::time_index::{self, TimeEntry};
 use crate::files::{evict_pages_from, load_whole, names};
@@ -144,7 +144,7 @@ impl Segment {
         }
 
         // A damaged index entry can point at bytes that only look like headers.
-        let is_last = |batch: &Located| batch.position + batch.header.size_in_bytes() as u64 == size;
+        let is_last = |batch: &LocatedBatch| batch.position + batch.header.size_in_bytes() as u64 == size;
         let last = self
             .locate(end_offset - 1, size)?
             .filter(is_last)
@@ -191,7 +191,7 @@ impl Segment {
         index_interval_bytes: u32,
         sink: &mut dyn FnMut(&BatchHeader, &[u8]),
     ) -> Result<SegmentRecovery, SegmentError> {
-        let mut batches = Verified::new(self, self.size(), len)?;
+        let mut batches = VerifiedBatches::new(self, self.size(), len)?;
         let mut recovery = self.add_verified(&mut batches, on_disk, index_interval_bytes, sink)?;
 
         let end = self.size();
@@ -222,7 +222,7 @@ impl Segment {
     /// Repairs batches in a completely flushed file, whose records may be known to end at an offset.
     /// Returns whether the file has changed. Fails at a batch with a damaged offset.
     pub(super) fn repair(&self, len: u64, known_end: Option<i64>) -> Result<bool, SegmentError> {
-        let mut batches = Verified::new(self, 0, len)?;
+        let mut batches = VerifiedBatches::new(self, 0, len)?;
         // The state of this segment stays unchanged.
         let scratch = Segment::with(self.partition_dir.clone(), self.base_offset, 0, State::new(0, self.base_offset));
         let on_disk = OnDisk { known_end, ..OnDisk::from(i64::MAX) };
@@ -236,7 +236,7 @@ impl Segment {
     /// Repairs and adds batches, up to the first one that the segment cannot keep.
     fn add_verified(
         &self,
-        batches: &mut Verified<'_>,
+        batches: &mut VerifiedBatches<'_>,
         OnDisk { flushed_below, journalled, known_end, next_base, complete_below, previous_epoch, .. }: OnDisk<'_>,
         index_interval_bytes: u32,
         sink: &mut dyn FnMut(&BatchHeader, &[u8]),
@@ -352,7 +352,7 @@ impl Segment {
 
     /// Drops the index entries and headers from a batch on. Fails unless the remaining headers lead to that batch,
     /// because the next append would overwrite the bytes in between.
-    fn end_before(&self, batch: Located, len: u64, index_interval_bytes: u32) -> Result<(), SegmentError> {
+    fn end_before(&self, batch: LocatedBatch, len: u64, index_interval_bytes: u32) -> Result<(), SegmentError> {
         self.trust_below(batch.header.base_offset, len, index_interval_bytes)?;
         let size = self.size();
         if size == batch.position { Ok(()) } else { Err(self.corrupt(size, BatchError::Misplaced)) }

@@ -3,7 +3,7 @@
 use protocol::records::{BatchError, BatchHeader, HEADER_BYTES, verify};
 
 use super::SegmentError;
-use super::scan::Verified;
+use super::scan::VerifiedBatches;
 use crate::files::flipped_bit::{FlippedBit, flipped_bit};
 
 /// Header bytes that the checksum does not cover but that determine the end of the batch: length and format.
@@ -45,8 +45,9 @@ impl Flip {
     }
 }
 
-impl Verified<'_> {
-    /// Repairs the damaged batch that [`next`](Verified::next) returned in the file, and returns whether it succeeded.
+impl VerifiedBatches<'_> {
+    /// Repairs the damaged batch that [`next`](VerifiedBatches::next) returned in the file, and returns whether it
+    /// succeeded.
     /// Batches from `flushed_below` on can be torn writes, whose checksum can suggest a flipped bit by chance.
     pub(super) fn repair(&mut self, flushed_below: i64) -> Result<bool, SegmentError> {
         let mut header = self.bytes(HEADER_BYTES)?.to_vec();

@@ -17,7 +17,7 @@ pub struct RollRules {
 
 /// The batch to append.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Incoming {
+pub struct IncomingBatch {
     /// Size of the batch.
     pub size_in_bytes: u64,
     /// Largest timestamp of the batch, in milliseconds.
@@ -66,7 +66,12 @@ pub enum RollReason {
 
 /// Returns why the segment must be rolled before this batch is appended, or `None`. The age of a segment depends on the
 /// timestamps of its records, if they have any.
-pub fn must_roll(segment: &SegmentFacts, rules: &RollRules, incoming: &Incoming, now_ms: i64) -> Option<RollReason> {
+pub fn must_roll(
+    segment: &SegmentFacts,
+    rules: &RollRules,
+    incoming: &IncomingBatch,
+    now_ms: i64,
+) -> Option<RollReason> {
     if segment.size.saturating_add(incoming.size_in_bytes) > rules.segment_bytes {
         // Never roll an empty segment, because the next one would be empty too.
         return (segment.size > 0).then_some(RollReason::Size);
@@ -105,24 +110,24 @@ mod tests {
         offset_entries: 3,
         time_entries: 2,
     };
-    const INCOMING: Incoming = Incoming { size_in_bytes: 400, max_timestamp: 1_500, last_offset: 50 };
+    const INCOMING: IncomingBatch = IncomingBatch { size_in_bytes: 400, max_timestamp: 1_500, last_offset: 50 };
 
-    fn roll(segment: SegmentFacts, rules: RollRules, incoming: Incoming) -> Option<RollReason> {
+    fn roll(segment: SegmentFacts, rules: RollRules, incoming: IncomingBatch) -> Option<RollReason> {
         must_roll(&segment, &rules, &incoming, 9_000_000)
     }
 
     #[test]
     fn a_segment_rolls_when_the_batch_does_not_fit() {
         assert_eq!(roll(SEGMENT, RULES, INCOMING), None);
-        let larger = Incoming { size_in_bytes: 401, ..INCOMING };
+        let larger = IncomingBatch { size_in_bytes: 401, ..INCOMING };
         assert_eq!(roll(SEGMENT, RULES, larger), Some(RollReason::Size));
         let empty = SegmentFacts { size: 0, first_timestamp: None, ..SEGMENT };
-        assert_eq!(roll(empty, RULES, Incoming { size_in_bytes: 5_000, ..INCOMING }), None);
+        assert_eq!(roll(empty, RULES, IncomingBatch { size_in_bytes: 5_000, ..INCOMING }), None);
     }
 
     #[test]
     fn the_age_depends_on_record_timestamps_or_else_on_the_clock() {
-        let later = Incoming { max_timestamp: 1_501, ..INCOMING };
+        let later = IncomingBatch { max_timestamp: 1_501, ..INCOMING };
         assert_eq!(roll(SEGMENT, RULES, later), Some(RollReason::Age));
         assert_eq!(roll(SEGMENT, RollRules { jitter_ms: 1, ..RULES }, INCOMING), Some(RollReason::Age));
         let timeless = SegmentFacts { first_timestamp: Some(-1), ..SEGMENT };
@@ -135,7 +140,7 @@ mod tests {
     fn a_full_index_or_a_distant_offset_rolls_the_segment() {
         assert_eq!(roll(SegmentFacts { offset_entries: 12, ..SEGMENT }, RULES, INCOMING), Some(RollReason::IndexFull));
         assert_eq!(roll(SegmentFacts { time_entries: 7, ..SEGMENT }, RULES, INCOMING), Some(RollReason::IndexFull));
-        let far = |last_offset| roll(SEGMENT, RULES, Incoming { last_offset, ..INCOMING });
+        let far = |last_offset| roll(SEGMENT, RULES, IncomingBatch { last_offset, ..INCOMING });
         assert_eq!(far(10 + i64::from(i32::MAX)), None);
         assert_eq!(far(11 + i64::from(i32::MAX)), Some(RollReason::OffsetRange));
         assert_eq!(far(9), Some(RollReason::OffsetRange));

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use host::OpenMode;
 use protocol::records::BatchHeader;
 
-use super::scan::Verified;
+use super::scan::VerifiedBatches;
 use super::{Segment, SegmentError};
 use crate::files::{is_full, names, remove_if_there};
 
@@ -94,7 +94,7 @@ impl Segment {
             found.is_ok_and(|index| journalled[index].0.crc == batch.crc)
         };
 
-        let mut batches = Verified::new(self, start, len)?;
+        let mut batches = VerifiedBatches::new(self, start, len)?;
         let mut end = None;
         let mut damaged_headers = 0;
         while let Some(batch) = batches.next()? {

@@ -125,25 +125,25 @@ impl<'a> Headers<'a> {
 }
 
 /// Iterates over whole batches and verifies them.
-pub(super) struct Verified<'a> {
+pub(super) struct VerifiedBatches<'a> {
     window: Window<'a>,
     position: u64,
     has_repaired: bool,
 }
 
-impl<'a> Verified<'a> {
-    pub(super) fn new(segment: &'a Segment, position: u64, end: u64) -> Result<Verified<'a>, SegmentError> {
+impl<'a> VerifiedBatches<'a> {
+    pub(super) fn new(segment: &'a Segment, position: u64, end: u64) -> Result<VerifiedBatches<'a>, SegmentError> {
         let window = Window::new(segment, end, BATCHES_BYTES)?;
-        Ok(Verified { window, position, has_repaired: false })
+        Ok(VerifiedBatches { window, position, has_repaired: false })
     }
 
     /// Does the same, and bypasses the page cache.
-    pub(super) fn uncached(segment: &'a Segment, position: u64, end: u64) -> Result<Verified<'a>, SegmentError> {
+    pub(super) fn uncached(segment: &'a Segment, position: u64, end: u64) -> Result<VerifiedBatches<'a>, SegmentError> {
         let window = Window { bypasses_cache: true, ..Window::new(segment, end, BATCHES_BYTES)? };
-        Ok(Verified { window, position, has_repaired: false })
+        Ok(VerifiedBatches { window, position, has_repaired: false })
     }
 
-    /// Like [`next`](Verified::next), but reads a large batch only if another one follows.
+    /// Like [`next`](VerifiedBatches::next), but reads a large batch only if another one follows.
     /// A damaged length then costs no memory.
     #[expect(clippy::type_complexity, reason = "either the disk fails, or the batch does")]
     pub(super) fn next_bounded(&mut self) -> Result<Option<Result<(BatchHeader, &[u8]), BatchError>>, SegmentError> {
@@ -292,8 +292,8 @@ impl<'a> Verified<'a> {
         }
     }
 
-    /// Skips the damaged batch that [`next`](Verified::next) returned, if it ends below an offset and the next batch
-    /// can still be found.
+    /// Skips the damaged batch that [`next`](VerifiedBatches::next) returned, if it ends below an offset and the next
+    /// batch can still be found.
     pub(super) fn skip_damaged(&mut self, below: i64) -> Result<Option<(BatchHeader, &[u8])>, SegmentError> {
         let Ok(header) = BatchHeader::parse(self.bytes(HEADER_BYTES)?) else { return Ok(None) };
         let is_last = header.next_offset() == below && self.precedes_zeros(&header)?;

@@ -18,7 +18,7 @@ use columns::outline::Outline;
 use columns::{Payload, Primitive};
 use indexmap::IndexMap;
 use regex_automata::meta::Regex;
-use registry::{Parsed, Role, Source};
+use registry::{ParsedSchema, Role, Source};
 
 use crate::Language;
 
@@ -120,7 +120,7 @@ impl JsonSchema {
 }
 
 impl Language for JsonSchema {
-    fn parsed(&self, normalize: bool) -> Result<Parsed, String> {
+    fn parsed(&self, normalize: bool) -> Result<ParsedSchema, String> {
         let mut text = String::new();
         let mut identity = String::new();
         let mut nodes = Vec::new();
@@ -128,7 +128,7 @@ impl Language for JsonSchema {
         compact(&document, 0, normalize, &mut text);
         // Karapace sorts the keys of a schema before it stores it.
         compact(&document, 0, true, &mut identity);
-        Ok(Parsed { text, identity, flaws: Vec::new() })
+        Ok(ParsedSchema { text, identity, flaws: Vec::new() })
     }
 
     fn incompatibilities(&self, writer: &dyn Any, new: Role) -> Option<Vec<String>> {

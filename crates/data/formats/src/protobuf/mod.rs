@@ -19,7 +19,7 @@ use columns::outline::Outline;
 use data_encoding::BASE64;
 use prost_reflect::prost::encoding::decode_varint;
 use prost_reflect::{DynamicMessage, FieldDescriptor, FileDescriptor, MapKey, MessageDescriptor, Value};
-use registry::{LEVELS_MAX, Parsed, Role, Source};
+use registry::{LEVELS_MAX, ParsedSchema, Role, Source};
 
 use crate::Language;
 
@@ -100,10 +100,10 @@ fn choose(candidates: &[MessageDescriptor], body: &[u8]) -> Result<MessageDescri
 }
 
 impl Language for Protobuf {
-    fn parsed(&self, normalize: bool) -> Result<Parsed, String> {
+    fn parsed(&self, normalize: bool) -> Result<ParsedSchema, String> {
         let identity = if self.lacks_options { self.text.clone() } else { print::identity(&self.file, normalize) };
         let text = if normalize && !self.lacks_options { print::file(&self.file, true) } else { self.text.clone() };
-        Ok(Parsed { text, identity, flaws: Vec::new() })
+        Ok(ParsedSchema { text, identity, flaws: Vec::new() })
     }
 
     fn incompatibilities(&self, writer: &dyn Any, new: Role) -> Option<Vec<String>> {

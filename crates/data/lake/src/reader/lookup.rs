@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use formats::decoder::{Decoded, Decoder, Part, Unavailable};
 use formats::remote::Client;
-use formats::{Payload, Schema, Typed};
+use formats::{Payload, Schema, TypedSchema};
 use protocol::records::Record;
 use tracing::{info, warn};
 

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use columns::key::Versions;
-use columns::{Parsed, Profile, Reader, Typed};
+use columns::{ParsedValue, Profile, Reader, TypedSchema};
 use formats::Schema;
 use formats::decoder::{Frame, Part};
 use protocol::records::Record;
@@ -51,7 +51,7 @@ impl Row {
         reader: &'a mut Reader,
         profile: &mut Profile,
         changes: &mut Changes,
-    ) -> Option<Result<Parsed<'a>, Rejection>> {
+    ) -> Option<Result<ParsedValue<'a>, Rejection>> {
         let changed = &mut |field: &str, change| changes.note(field, change, self.id());
         let resembles_id = || frame(&self.record, Part::Value).is_some_and(|frame| frame.is_likely());
         Some(match self.typed(Part::Value) {

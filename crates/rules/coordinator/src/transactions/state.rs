@@ -10,7 +10,7 @@ use super::held::HeldRequest;
 use super::leader::Leader;
 use super::markers::Delivery;
 use super::{Message, Record, Reply, Request, Settings, Transaction};
-use crate::Resized;
+use crate::SizeChanges;
 use crate::state::of_append;
 
 /// The transactional ids of one partition, as stored in the log.
@@ -33,7 +33,7 @@ pub struct LiveTransactions {
     pub(super) previous_epochs: BTreeMap<Arc<str>, i16>,
     pub(super) unused_producer_id: Option<i64>,
     /// The broker takes these notes after each input.
-    pub resized: Resized,
+    pub resized: SizeChanges,
 }
 
 /// The timers of a partition.

@@ -161,7 +161,11 @@ impl Node {
     fn fetched(&mut self, high_watermark: i64, content: FetchedContent) {
         let (id, ..) = self.sent().pop().expect("the node fetches");
         let leader_id = self.machine.election().leader_id;
-        self.respond_to(id, leader_id, ResponseBody::Fetch(Fetched { high_watermark: Some(high_watermark), content }));
+        self.respond_to(
+            id,
+            leader_id,
+            ResponseBody::Fetch(FetchResult { high_watermark: Some(high_watermark), content }),
+        );
     }
 }
 
@@ -275,7 +279,7 @@ impl Liar {
         Response { error, epoch: self.epoch(node), leader_id, body }
     }
 
-    fn fetched(&mut self, node: &Node) -> Fetched {
+    fn fetched(&mut self, node: &Node) -> FetchResult {
         let content = match self.below(6) {
             0 => FetchedContent::Diverging(self.end(node)),
             1 => FetchedContent::Snapshot(self.end(node)),
@@ -287,7 +291,7 @@ impl Liar {
                 FetchedContent::Batches(vec![Batch { base_offset, end_offset, epoch, voters }])
             }
         };
-        Fetched { high_watermark: Some(self.number(node.machine.log_end().offset)), content }
+        FetchResult { high_watermark: Some(self.number(node.machine.log_end().offset)), content }
     }
 }
 
@@ -588,7 +592,7 @@ fn a_late_response_does_not_truncate_records_that_the_follower_has_confirmed() {
     node.fetched(0, content.clone());
     node.fetched(0, FetchedContent::Batches(vec![batch(7, 5)]));
     assert!(matches!(node.sent().pop(), Some((_, _, Request::Fetch(fetch))) if fetch.end == end(5, 8)));
-    node.respond_to(late, Some(1), ResponseBody::Fetch(Fetched { high_watermark: None, content }));
+    node.respond_to(late, Some(1), ResponseBody::Fetch(FetchResult { high_watermark: None, content }));
     assert_eq!(node.machine.log_end(), end(5, 8));
 }
 
@@ -598,7 +602,7 @@ fn a_node_asks_for_votes_only_when_its_log_is_on_disk() {
     let mut node = Node::start(0, StoredState { election, ..formatted(&[0, 1, 2]) });
     let (id, ..) = node.sent().pop().expect("the follower fetches");
     let content = FetchedContent::Batches(vec![Batch { base_offset: 0, end_offset: 3, epoch: 1, voters: None }]);
-    let body = ResponseBody::Fetch(Fetched { high_watermark: None, content });
+    let body = ResponseBody::Fetch(FetchResult { high_watermark: None, content });
     let response = Response { error: ErrorCode::None, epoch: 1, leader_id: Some(1), body };
     node.machine.handle(node.uptime_ms, Input::Answered(id, Some(response)));
     assert!(matches!(node.machine.next_effect(), Some(Effect::AppendFetched(3))));

@@ -157,7 +157,7 @@ fn an_observer_returns_to_the_leader_that_a_bootstrap_server_names() {
     node.wait(2_000);
     let (id, to, _) = node.sent().pop().expect("the node fetches");
     assert_eq!(to, Destination::BootstrapServer(0));
-    let body = ResponseBody::Fetch(Fetched { high_watermark: None, content: FetchedContent::Batches(Vec::new()) });
+    let body = ResponseBody::Fetch(FetchResult { high_watermark: None, content: FetchedContent::Batches(Vec::new()) });
     let response = Response { error: ErrorCode::NotLeaderOrFollower, epoch: 5, leader_id: Some(1), body };
     node.handle(Input::Answered(id, Some(response)));
     node.wait(100);
@@ -208,7 +208,8 @@ fn an_observer_enters_no_epoch_without_a_leader() {
     for (epoch, leader_id) in [(3, None), (2, Some(1))] {
         node.wait(100);
         let (id, ..) = node.sent().pop().expect("the node fetches");
-        let body = ResponseBody::Fetch(Fetched { high_watermark: None, content: FetchedContent::Batches(Vec::new()) });
+        let body =
+            ResponseBody::Fetch(FetchResult { high_watermark: None, content: FetchedContent::Batches(Vec::new()) });
         let response = Response { error: ErrorCode::FencedLeaderEpoch, epoch, leader_id, body };
         node.handle(Input::Answered(id, Some(response)));
     }

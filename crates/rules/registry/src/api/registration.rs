@@ -14,7 +14,7 @@ use crate::schema::{LATEST, Schema};
 use crate::state::{Term, Version};
 use crate::subject::{self, ALL_CONTEXTS, DEFAULT_CONTEXT, topic_of};
 use crate::wire::SchemaId;
-use crate::{Format, Outcome, Parsed, ParserError, Permission, REFERENCES_MAX, Record, SCHEMA_BYTES_MAX, Source};
+use crate::{Format, Outcome, ParsedSchema, ParserError, Permission, REFERENCES_MAX, Record, SCHEMA_BYTES_MAX, Source};
 
 /// The limit for the stored schemas that a registration searches for a twin, or for its flaws.
 const CANDIDATES_MAX: usize = 32;
@@ -30,7 +30,7 @@ pub(super) struct Proposal {
     normalize: bool,
     id: Option<i32>,
     number: Option<i32>,
-    parsed: OnceLock<Parsed>,
+    parsed: OnceLock<ParsedSchema>,
 }
 
 impl Proposal {
@@ -152,7 +152,7 @@ impl<'a> Call<'a> {
     }
 
     /// Returns `None` if the parser rejects the schema.
-    async fn parse_stored(&self, version: &Version, normalize: bool) -> Result<Option<Parsed>, ParserError> {
+    async fn parse_stored(&self, version: &Version, normalize: bool) -> Result<Option<ParsedSchema>, ParserError> {
         let Ok(source) = self.state.resolve(version.context(), &version.schema) else { return Ok(None) };
         match self.parser.parse(&source, normalize).await {
             Err(ParserError::Invalid(_)) => Ok(None),
@@ -160,7 +160,7 @@ impl<'a> Call<'a> {
         }
     }
 
-    async fn parse<'p>(&self, proposal: &'p Proposal) -> Result<&'p Parsed, ParserError> {
+    async fn parse<'p>(&self, proposal: &'p Proposal) -> Result<&'p ParsedSchema, ParserError> {
         if let Some(parsed) = proposal.parsed.get() {
             return Ok(parsed);
         }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Poll, Waker};
 
-use registry::{Caller, Flaw, Parsed, Parser, ParserError, Permission, Record, Request, Role, Source, State};
+use registry::{Caller, Flaw, ParsedSchema, Parser, ParserError, Permission, Record, Request, Role, Source, State};
 use serde_json::{Value, json};
 
 /// A schema is a list of fields. A reader needs all its fields, except those that end with `?`.
@@ -23,7 +23,7 @@ fn fields(source: &Source) -> Result<Vec<&str>, ParserError> {
 
 #[registry::async_trait]
 impl Parser for Words {
-    async fn parse(&self, source: &Source, normalize: bool) -> Result<Parsed, ParserError> {
+    async fn parse(&self, source: &Source, normalize: bool) -> Result<ParsedSchema, ParserError> {
         self.parses.fetch_add(1, Ordering::Relaxed);
         let mut fields = fields(source)?;
         if normalize {
@@ -31,7 +31,7 @@ impl Parser for Words {
         }
         let invalid = fields.iter().filter(|field| field.contains('~') || !field.is_ascii());
         let flaws = invalid.map(|field| Flaw { reason: (*field).into(), is_common: !field.is_ascii() }).collect();
-        Ok(Parsed { flaws, text: fields.join(" "), identity: format!("{fields:?}{:?}", source.references) })
+        Ok(ParsedSchema { flaws, text: fields.join(" "), identity: format!("{fields:?}{:?}", source.references) })
     }
 
     async fn incompatibilities(&self, reader: &Source, writer: &Source, new: Role) -> Result<Vec<String>, ParserError> {

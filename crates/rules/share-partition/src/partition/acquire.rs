@@ -42,7 +42,7 @@ pub struct LogBatch {
 
 /// Consecutive records that a member has locked.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Acquired {
+pub struct AcquiredRange {
     /// The offsets.
     pub offsets: Range<i64>,
     /// The number of deliveries, including this one.
@@ -53,7 +53,7 @@ pub struct Acquired {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Acquisition {
     /// The locked records, ascending.
-    pub ranges: Vec<Acquired>,
+    pub ranges: Vec<AcquiredRange>,
     /// The number of their offsets.
     pub count: i64,
     /// Whether records near the delivery limit, or the member's fair share, have ended the acquisition. The response
@@ -70,7 +70,7 @@ impl Acquisition {
             {
                 last.offsets.end = offsets.end;
             }
-            _ => self.ranges.push(Acquired { offsets, delivery_count }),
+            _ => self.ranges.push(AcquiredRange { offsets, delivery_count }),
         }
     }
 }

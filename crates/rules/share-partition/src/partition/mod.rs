@@ -23,7 +23,7 @@ mod scenarios;
 mod schedules;
 mod store;
 
-pub use acquire::{AcquireMode, Acquired, Acquisition, Demand, LogBatch};
+pub use acquire::{AcquireMode, AcquiredRange, Acquisition, Demand, LogBatch};
 use order::Keys;
 pub use order::{Key, LogKeys};
 use runs::{Lock, Run, Runs, State};

@@ -191,7 +191,7 @@ impl World {
         let acquisition = self.partition.acquire(&demand, offset, batches, &self.settings, self.uptime_ms);
         assert!(mode == AcquireMode::BatchOptimized || acquisition.count <= demand.records_max, "record_limit");
         assert!(acquisition.ranges.is_sorted_by(|a, b| a.offsets.end <= b.offsets.start));
-        for Acquired { offsets, delivery_count } in acquisition.ranges {
+        for AcquiredRange { offsets, delivery_count } in acquisition.ranges {
             assert!(offsets.start >= self.log_start && !offsets.is_empty());
             for offset in offsets.clone().filter(|_| self.settings.orders_keys) {
                 assert_eq!(self.predecessors(offset), [], "key_order at {offset}");

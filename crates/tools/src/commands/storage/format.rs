@@ -7,7 +7,7 @@ use clap::Args;
 use host::{Host, Random};
 use metadata::{METADATA_VERSION, MetadataVersion};
 use protocol::messages::MetadataRecord;
-use quorum::{Endpoint, FormatError, Formatted, Formatting, VerifyError, VoterSet};
+use quorum::{Endpoint, FormatError, FormatReport, Formatting, VerifyError, VoterSet};
 
 use super::initial_voters::parse_voters;
 use super::scram::{self, Credential};
@@ -183,7 +183,7 @@ pub(super) fn endpoints(config: &BrokerConfig) -> Vec<Endpoint> {
 }
 
 /// Returns the text of Kafka's tool, with the directories in its order.
-fn lines(done: &Formatted) -> Vec<String> {
+fn lines(done: &FormatReport) -> Vec<String> {
     if done.formatted.is_empty() {
         return vec!["All of the log directories are already formatted.".to_owned()];
     }
@@ -297,10 +297,10 @@ mod tests {
         let record = FeatureLevelRecord { name: METADATA_VERSION.to_owned(), feature_level: 21 };
         let directory =
             |path: &str, kind| FormattedDirectory { path: path.into(), kind, directory_id: protocol::Uuid::ZERO };
-        let done = Formatted {
+        let done = FormatReport {
             records: vec![MetadataRecord::FeatureLevel(record)],
             formatted: vec![directory("/a", DirectoryKind::Metadata), directory("/b", DirectoryKind::Data)],
-            ..Formatted::default()
+            ..FormatReport::default()
         };
         assert_eq!(
             lines(&done),
@@ -311,6 +311,6 @@ mod tests {
                 "Formatting data directory /b with metadata.version 3.9-IV0.",
             ]
         );
-        assert_eq!(lines(&Formatted::default()), ["All of the log directories are already formatted."]);
+        assert_eq!(lines(&FormatReport::default()), ["All of the log directories are already formatted."]);
     }
 }

@@ -8,7 +8,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::Message;
-use super::found::{Excerpt, Found, Transaction};
+use super::found::{Excerpt, FoundMessage, Transaction};
 use crate::schemas::{FieldJson, unquoted};
 
 /// A larger field keeps Connect's envelope, because its tokens need up to 16 times its size.
@@ -48,9 +48,9 @@ impl CurrentValue {
 }
 
 /// Cuts nothing, because the lookup has limited the size of the record.
-pub(super) fn message_of(record: &ValueRecord, [key, value]: [FieldJson; 2]) -> Found {
+pub(super) fn message_of(record: &ValueRecord, [key, value]: [FieldJson; 2]) -> FoundMessage {
     let compression = Compression::from_id((record.batch_attributes & COMPRESSION) as u8);
-    Found {
+    FoundMessage {
         partition: record.partition,
         offset: record.offset,
         stored_timestamp: record.timestamp,
@@ -60,7 +60,7 @@ pub(super) fn message_of(record: &ValueRecord, [key, value]: [FieldJson; 2]) -> 
         header_count: record.headers.len(),
         compression: compression.filter(|it| *it != Compression::None),
         transaction: (record.batch_attributes & TRANSACTIONAL != 0).then_some(Transaction::Committed),
-        ..Found::default()
+        ..FoundMessage::default()
     }
 }
 

@@ -5,7 +5,7 @@ use protocol::messages::GetValueRequest;
 
 use super::answer::message_of;
 use super::content::{Format, indented};
-use super::found::{Excerpt, Found};
+use super::found::{Excerpt, FoundMessage};
 use super::value::look_up;
 use super::{HTML_PAGE_BYTES, Query, is_internal, rows};
 use crate::prelude::*;
@@ -14,7 +14,7 @@ use crate::ui::Colored;
 
 struct Current {
     /// The newest message of the key. It can be a tombstone.
-    message: Option<Found>,
+    message: Option<FoundMessage>,
     pending: bool,
     conflicts: Vec<i32>,
 }
@@ -79,8 +79,8 @@ pub(crate) fn conflict_text(cx: &Context, partitions: &[i32]) -> Markup {
     t!(cx, "This key also has messages in other partitions: {partitions}.", partitions = list)
 }
 
-fn message(cx: &Context, found: &Found, format: Format) -> Markup {
-    let found = Found { value: found.value.as_ref().map(|value| value.cut(HTML_PAGE_BYTES)), ..found.clone() };
+fn message(cx: &Context, found: &FoundMessage, format: Format) -> Markup {
+    let found = FoundMessage { value: found.value.as_ref().map(|value| value.cut(HTML_PAGE_BYTES)), ..found.clone() };
     let at = |url: Url| url.with("partition", found.partition).with("offset", found.offset);
     let correction = html! { a.button href=(at(urls::topic(cx.name()).join("produce"))) { (t!(cx, "Correct value")) } };
     html! {

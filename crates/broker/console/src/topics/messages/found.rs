@@ -71,7 +71,7 @@ pub(crate) enum Transaction {
 
 /// A message, or a batch that cannot be read.
 #[derive(Clone, Default)]
-pub(crate) struct Found {
+pub(crate) struct FoundMessage {
     pub partition: i32,
     pub offset: i64,
     /// The timestamp even if it is negative. With the leader epoch of the batch, it identifies the message for an
@@ -128,7 +128,7 @@ impl Extraction {
     }
 
     /// Copies the fields of a record. The caller adds partition and transaction.
-    pub fn message(self, header: &BatchHeader, record: &RecordRef<'_>, fields: &Fields) -> Found {
+    pub fn message(self, header: &BatchHeader, record: &RecordRef<'_>, fields: &Fields) -> FoundMessage {
         let decoded = self.decode(record);
         let wrapped = record.key.filter(|key| self.unwraps_keys && key.len() <= PARSED_KEY_BYTES_MAX);
         let payload = wrapped.and_then(columns::unwrapped_key);
@@ -143,7 +143,7 @@ impl Extraction {
             }
         };
 
-        Found {
+        FoundMessage {
             offset: offset_of(header, record),
             stored_timestamp: header.timestamp_of(record),
             leader_epoch: header.partition_leader_epoch,
@@ -157,7 +157,7 @@ impl Extraction {
             header_count: record.headers().count(),
             compression: header.compression().ok().filter(|compression| *compression != Compression::None),
             is_decoded: decoded.is_some(),
-            ..Found::default()
+            ..FoundMessage::default()
         }
     }
 
@@ -181,7 +181,7 @@ impl Extraction {
     }
 }
 
-impl Found {
+impl FoundMessage {
     /// Returns milliseconds since 1970, or `None` for a message without a timestamp.
     pub fn timestamp(&self) -> Option<i64> {
         (self.stored_timestamp >= 0).then_some(self.stored_timestamp)

@@ -26,7 +26,7 @@ use self::content::{Content, Format};
 pub(super) use self::current::{computed_topic_hint, conflict_text};
 use self::cursor::Cursor;
 use self::filter::Filter;
-pub(super) use self::found::{Excerpt, Found, Transaction};
+pub(super) use self::found::{Excerpt, FoundMessage, Transaction};
 use self::found::{Extraction, coordinator_of};
 pub(crate) use self::lines::{MESSAGE_BYTES_MAX, read_lines};
 pub(super) use self::placement::{KeyPlacement, place};
@@ -196,8 +196,8 @@ struct UnreadableBatch {
     reason: String,
 }
 
-impl From<Found> for Message {
-    fn from(found: Found) -> Message {
+impl From<FoundMessage> for Message {
+    fn from(found: FoundMessage) -> Message {
         let header = |(key, value): &(Excerpt, Option<Excerpt>)| MessageHeader {
             key: key.into(),
             value: value.as_ref().map(Content::from),
@@ -245,7 +245,7 @@ pub(super) async fn read_one(
     offset: i64,
     bytes_max: usize,
     encoding: Encoding,
-) -> Result<Found> {
+) -> Result<FoundMessage> {
     let position = Position::Exactly(offset);
     let extraction = Extraction { bytes_max, coordinator: None, unwraps_keys: encoding == Encoding::Decoded };
     let direction = Direction::Forward;

@@ -4,7 +4,7 @@ use futures::stream;
 use maud::PreEscaped;
 
 use super::content::Format;
-use super::found::Found;
+use super::found::FoundMessage;
 use super::reading::{self, Event, Position, Selection, Summary};
 use super::rows::Rows;
 use super::scan::Direction;
@@ -146,7 +146,7 @@ pub(super) fn missing_text(cx: &Context, partition: i32, offset: i64) -> Markup 
     )
 }
 
-fn list_end(cx: &Context, header: &Header, selection: &Selection, found: &[Found], summary: &Summary) -> Markup {
+fn list_end(cx: &Context, header: &Header, selection: &Selection, found: &[FoundMessage], summary: &Summary) -> Markup {
     let is_empty = found.is_empty() && summary.unavailable.is_empty() && summary.next.is_none();
     let may_produce =
         !header.internal && ui::obstacle(cx, &[(Operation::Write, ResourceType::Topic, &header.name)]).is_none();
@@ -231,7 +231,7 @@ struct Results {
 }
 
 impl Results {
-    fn rows(&mut self, found: &[Found]) -> Markup {
+    fn rows(&mut self, found: &[FoundMessage]) -> Markup {
         let is_first = self.count == 0;
         self.count += found.len();
         html! {

@@ -11,7 +11,7 @@ use metadata::growth::Growth;
 use protocol::messages::GetValueRequest;
 
 use super::filter::Filter;
-use super::found::{Extraction, Found, Transaction};
+use super::found::{Extraction, FoundMessage, Transaction};
 use super::reading::{self, Position, Selection};
 use super::scan::Direction;
 use super::{Encoding, LIMIT_MAX, read_one};
@@ -130,7 +130,7 @@ async fn by_messages(
 }
 
 /// Returns the newest messages with a key that pass the filter, and whether the topic certainly has no others.
-async fn newest(cx: &Context, topic: &Arc<Topic>, filter: Filter) -> (Vec<Found>, bool) {
+async fn newest(cx: &Context, topic: &Arc<Topic>, filter: Filter) -> (Vec<FoundMessage>, bool) {
     let uses_schemas = filter.is_search();
     let selection = Selection {
         topic: Arc::clone(topic),

@@ -18,7 +18,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
 
 use super::cursor::Cursor;
 use super::filter::Filter;
-use super::found::{Extraction, Found};
+use super::found::{Extraction, FoundMessage};
 use super::scan::{Answer, Decode, Direction, Read, Scan, Span, undecoded};
 use crate::prelude::*;
 use crate::schemas::{self, Decoding, Output, Registry};
@@ -87,7 +87,7 @@ pub(super) struct Summary {
 }
 
 pub(super) enum Event {
-    Messages(Vec<Found>),
+    Messages(Vec<FoundMessage>),
     End(Summary),
 }
 
@@ -122,7 +122,7 @@ pub(super) async fn start(cx: &Context, selection: Selection) -> Result<Unbounde
 }
 
 /// Reads a whole page.
-pub(super) async fn read(cx: &Context, selection: Selection) -> Result<(Vec<Found>, Summary)> {
+pub(super) async fn read(cx: &Context, selection: Selection) -> Result<(Vec<FoundMessage>, Summary)> {
     let mut events = start(cx, selection).await?;
     let mut messages = Vec::new();
     loop {
@@ -236,7 +236,7 @@ impl Reading {
     }
 
     /// Marks the fields that lack the topic's schema, and sends the messages. Returns `None` if the receiver has left.
-    async fn send(&self, mut messages: Vec<Found>, mut decoding: Option<&mut Decoding>) -> Option<()> {
+    async fn send(&self, mut messages: Vec<FoundMessage>, mut decoding: Option<&mut Decoding>) -> Option<()> {
         for found in &mut messages {
             for (part, field) in [(Part::Key, &mut found.key), (Part::Value, &mut found.value)] {
                 if let (Some(field), Some(decoding)) = (field, &mut decoding) {

@@ -6,7 +6,7 @@ use protocol::records::BatchError;
 
 use super::Query;
 use super::content::{Format, indented};
-use super::found::{Excerpt, Found, Transaction};
+use super::found::{Excerpt, FoundMessage, Transaction};
 use super::reading::{Position, Selection};
 use crate::prelude::*;
 use crate::schemas::registry_hint;
@@ -32,7 +32,7 @@ pub(super) struct Rows {
 }
 
 /// Returns a table with one open message of the topic in the address.
-pub(crate) fn table_of_one(cx: &Context, found: &Found) -> Markup {
+pub(crate) fn table_of_one(cx: &Context, found: &FoundMessage) -> Markup {
     let topic = urls::topic(cx.name());
     let format = Format::Automatic;
     let rows = Rows { topic, format, text: None, is_single: true, offers_changes: false };
@@ -62,7 +62,7 @@ impl Rows {
         }
     }
 
-    pub fn row(&self, cx: &Context, found: &Found) -> Markup {
+    pub fn row(&self, cx: &Context, found: &FoundMessage) -> Markup {
         html! {
             tr id={ "message-" (found.partition) "-" (found.offset) } {
                 @if let Some(ms) = found.timestamp() { td { (cx.time(ms, Precision::Millisecond)) } } @else { td.quiet { (t!(cx, "no timestamp")) } }
@@ -109,7 +109,7 @@ impl Rows {
         html! { @for (index, gap) in gaps.enumerate() { @if index > 0 { mark { (visible(wanted)) } } (colored.part(gap)) } }
     }
 
-    fn details(&self, cx: &Context, found: &Found) -> Markup {
+    fn details(&self, cx: &Context, found: &FoundMessage) -> Markup {
         let is_json = matches!(self.format, Format::Automatic | Format::Json);
         let value = found.value.as_ref().filter(|value| !value.bytes.is_empty());
         let framed = if is_json { value.and_then(Excerpt::framed_json) } else { None };
@@ -143,7 +143,7 @@ impl Rows {
         }
     }
 
-    fn facts(&self, cx: &Context, found: &Found) -> Vec<Markup> {
+    fn facts(&self, cx: &Context, found: &FoundMessage) -> Vec<Markup> {
         let offset = cx.count(found.offset);
         let key = self.short(cx, found.key.as_ref());
         let mut facts = vec![t!(
@@ -174,7 +174,7 @@ impl Rows {
         facts
     }
 
-    fn links(&self, cx: &Context, found: &Found) -> Markup {
+    fn links(&self, cx: &Context, found: &FoundMessage) -> Markup {
         let at = |url: Url| url.with("partition", found.partition).with("offset", found.offset);
         let url = at(self.topic.clone());
         let may = |operation| {
@@ -196,7 +196,7 @@ fn lacks_schema(field: &Option<Excerpt>) -> bool {
     field.as_ref().is_some_and(|field| field.lacks_schema)
 }
 
-pub(super) fn notes(cx: &Context, found: &Found) -> Markup {
+pub(super) fn notes(cx: &Context, found: &FoundMessage) -> Markup {
     let [key, value] = [&found.key, &found.value].map(|field| field.as_ref()?.decoding_error.as_ref());
     html! {
         @if lacks_schema(&found.key) || lacks_schema(&found.value) {
@@ -221,7 +221,7 @@ pub(super) fn notes(cx: &Context, found: &Found) -> Markup {
 }
 
 /// Explains an entry that stands for an unreadable batch.
-pub(super) fn unreadable_text(cx: &Context, found: &Found) -> Option<Markup> {
+pub(super) fn unreadable_text(cx: &Context, found: &FoundMessage) -> Option<Markup> {
     let (last, error) = found.unreadable.as_ref()?;
     let first = cx.count(found.offset);
     let last = cx.count(*last);

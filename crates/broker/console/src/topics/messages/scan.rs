@@ -18,7 +18,7 @@ use protocol::records::{BatchError, BatchHeader, RecordRef, RecordRefs, open_bat
 
 use super::cursor::Cursor;
 use super::filter::Filter;
-use super::found::{Extraction, Found, Transaction, offset_of};
+use super::found::{Extraction, FoundMessage, Transaction, offset_of};
 use crate::schemas::{BATCH_RECORDS, Fields};
 
 /// The limit on the decompressed size of a batch.
@@ -117,7 +117,7 @@ pub(crate) struct Scan {
     extraction: Extraction,
     lanes: BTreeMap<i32, Lane>,
     /// The best messages that the caller has not taken, at most `room`.
-    best: BTreeMap<Rank, Found>,
+    best: BTreeMap<Rank, FoundMessage>,
     room: usize,
     /// The number of messages that the scan has tested.
     pub searched: u64,
@@ -286,7 +286,8 @@ impl Scan {
                 if offset < unread.end {
                     let stored_timestamp = header.max_timestamp;
                     let unreadable = Some((header.last_offset(), error));
-                    let found = || Found { partition, offset, stored_timestamp, unreadable, ..Found::default() };
+                    let found =
+                        || FoundMessage { partition, offset, stored_timestamp, unreadable, ..FoundMessage::default() };
                     self.offer(partition, offset, header.max_timestamp, found);
                 }
                 offsets.start
@@ -315,8 +316,11 @@ impl Scan {
         // A search decodes its matches twice, because their whole texts could need too much memory.
         decode(&matches, &mut |index, fields| {
             let record = matches[index];
-            let found =
-                || Found { partition, transaction: batch.transaction, ..extraction.message(&header, &record, &fields) };
+            let found = || FoundMessage {
+                partition,
+                transaction: batch.transaction,
+                ..extraction.message(&header, &record, &fields)
+            };
             self.offer(partition, offset_of(&header, &record), header.timestamp_of(&record), found);
         });
         Ok(header.base_offset)
@@ -353,7 +357,7 @@ impl Scan {
     }
 
     /// Adds the next message of a partition to the result, if it is among the best.
-    fn offer(&mut self, partition: i32, offset: i64, timestamp: i64, found: impl FnOnce() -> Found) {
+    fn offer(&mut self, partition: i32, offset: i64, timestamp: i64, found: impl FnOnce() -> FoundMessage) {
         let time = self.time_of(timestamp).unwrap_or(i64::MIN);
         let Some(lane) = self.lanes.get_mut(&partition) else { return };
         lane.time = lane.time.max(time);
@@ -379,7 +383,7 @@ impl Scan {
     }
 
     /// Removes and returns the messages before which no unread message can rank.
-    pub fn take_certain(&mut self) -> Vec<Found> {
+    pub fn take_certain(&mut self) -> Vec<FoundMessage> {
         let Some(open) = self.open_lanes().map(|(rank, ..)| rank).min() else { return self.take_all() };
         let uncertain = self.best.split_off(&open);
         let certain = self.take_all();
@@ -388,7 +392,7 @@ impl Scan {
     }
 
     /// Removes and returns all messages. Use it when the time is up.
-    pub fn take_all(&mut self) -> Vec<Found> {
+    pub fn take_all(&mut self) -> Vec<FoundMessage> {
         self.room -= self.best.len();
         std::mem::take(&mut self.best).into_values().collect()
     }

@@ -8,7 +8,7 @@ use formats::decoder::Part;
 use protocol::records::Header;
 use serde::Deserialize;
 
-use crate::topics::messages::{Excerpt, Found};
+use crate::topics::messages::{Excerpt, FoundMessage};
 
 /// A form does not show a larger field.
 const EDITABLE_BYTES_MAX: usize = 256 << 10;
@@ -32,8 +32,8 @@ pub(super) struct Fields {
     pub tombstone: Option<String>,
 }
 
-impl From<Found> for Draft {
-    fn from(found: Found) -> Draft {
+impl From<FoundMessage> for Draft {
+    fn from(found: FoundMessage) -> Draft {
         let bytes = |excerpt: Excerpt| excerpt.bytes;
         let headers = found.headers.into_iter().map(|(key, value)| Header { key: key.bytes, value: value.map(bytes) });
         Draft { key: found.key.map(bytes), value: found.value.map(bytes), headers: headers.collect() }

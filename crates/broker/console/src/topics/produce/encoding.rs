@@ -83,7 +83,7 @@ impl Encoder<'_> {
 
     async fn encode(&self, id: SchemaId, text: &[u8]) -> Result<Vec<u8>> {
         let registered = self.client.schema(id, &self.part.subject(&self.topic.name)).await;
-        let remote::Registered { source, subjects } = registered.map_err(|error| self.unreadable(error))?;
+        let remote::RegisteredSchema { source, subjects } = registered.map_err(|error| self.unreadable(error))?;
         if is_misplaced(self.client, &self.topic.name, self.part, &subjects).await {
             let cx = self.cx;
             return Err(Error::invalid(t!(cx, "Schema {id} belongs to another topic.", id = id.to_string())));

@@ -13,8 +13,8 @@ use protocol::messages::{BeginTransactionRecord, ConfigRecord, EndTransactionRec
 use protocol::records::{BatchHeader, Batches, records, verify};
 use protocol::{Uuid, metadata_record};
 use quorum::{
-    Changed, CommittedImage, Endpoint, Formatting, MetadataListener, Quorum, QuorumError, QuorumSettings, VoterSet,
-    format, load_directories,
+    CommittedChange, CommittedImage, Endpoint, Formatting, MetadataListener, Quorum, QuorumError, QuorumSettings,
+    VoterSet, format, load_directories,
 };
 use storage::{Log, LogDir, LogDirOptions, ReadLimit, ReadRequest, SliceData};
 
@@ -111,7 +111,7 @@ impl Node {
         tasks::spawn_blocking(move || log_dir.close()).await.expect("no panic").expect("a working disk");
     }
 
-    pub async fn create_topic(&self, name: &str) -> Result<Changed<Uuid>, QuorumError> {
+    pub async fn create_topic(&self, name: &str) -> Result<CommittedChange<Uuid>, QuorumError> {
         self.quorum.change(|_, _| topic(name)).await
     }
 }

@@ -28,7 +28,7 @@ use protocol::messages::produce_response::{BatchIndexAndErrorMessage, PartitionP
 use protocol::messages::{ProduceRequest, ProduceResponse};
 use protocol::records::BatchHeader;
 use protocol::{ErrorCode, Message, Reader, Uuid};
-use storage::{AppendError, AppendInfo, Appended, LogDir, Origin, PendingAppend};
+use storage::{AppendError, AppendInfo, AppendResult, LogDir, Origin, PendingAppend};
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 
@@ -149,7 +149,7 @@ enum BatchState {
     /// The batch waits: the journal is busy, the log is moving to another log directory, the request must catch up
     /// with the registry, or all cores decompress.
     Waiting(Pending),
-    Appended(Arc<Partition>, Appended),
+    Appended(Arc<Partition>, AppendResult),
     Refused(PartitionProduceResponse),
 }
 
@@ -461,7 +461,7 @@ async fn ready(partition: &Partition, bytes: usize) -> Option<Turn> {
     begun.await.ok()
 }
 
-fn accepted(index: i32, partition: &Partition, appended: &Appended) -> PartitionProduceResponse {
+fn accepted(index: i32, partition: &Partition, appended: &AppendResult) -> PartitionProduceResponse {
     PartitionProduceResponse {
         index,
         base_offset: appended.base_offset,
@@ -516,7 +516,7 @@ impl Unacknowledged {
         self.appends.is_empty()
     }
 
-    fn add(&mut self, acks: i16, partition: &Partition, appended: &Appended) {
+    fn add(&mut self, acks: i16, partition: &Partition, appended: &AppendResult) {
         self.topic.get_or_insert_with(|| Arc::clone(&partition.log.id().topic));
         if acks != 0 {
             let acknowledgements = &partition.acknowledgements;

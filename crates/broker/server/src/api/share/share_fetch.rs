@@ -13,7 +13,7 @@ use protocol::messages::{ShareFetchRequest, ShareFetchResponse};
 use protocol::{ApiError, ErrorCode, PartitionId, Records};
 use quota::Holder;
 use share_partition::{
-    AcknowledgementBatch, AcquireMode, Acquired, Demand, FINAL_EPOCH, INITIAL_EPOCH, Member, Outcome, Settings,
+    AcknowledgementBatch, AcquireMode, AcquiredRange, Demand, FINAL_EPOCH, INITIAL_EPOCH, Member, Outcome, Settings,
 };
 use tokio::time::{Instant, timeout_at};
 
@@ -130,7 +130,7 @@ struct Target {
     is_new: bool,
     /// Whether the partition was loaded and had free locks. As in Kafka, the response omits the other partitions.
     was_open: bool,
-    ranges: Vec<Acquired>,
+    ranges: Vec<AcquiredRange>,
     batches: Vec<Bytes>,
     /// The first offset that the fetch can still acquire. Clients need ascending offsets, and each batch only once.
     floor: i64,
@@ -217,7 +217,7 @@ impl Target {
 
         delivery.partition().meter.fetched(self.batches.iter().map(Bytes::len).sum());
         let outcome = if self.ranges.is_empty() { Outcome::Empty } else { Outcome::Records };
-        let acquired = self.ranges.into_iter().map(|Acquired { offsets, delivery_count }| AcquiredRecords {
+        let acquired = self.ranges.into_iter().map(|AcquiredRange { offsets, delivery_count }| AcquiredRecords {
             first_offset: offsets.start,
             last_offset: offsets.end - 1,
             delivery_count,

@@ -29,7 +29,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use config::BrokerConfig;
 use coordinator::transactions::Producer;
-use coordinator::{GroupCoordinatorState, Growth, Record, Reply, Request, Resized, Settings, ShareRequest};
+use coordinator::{GroupCoordinatorState, Growth, Record, Reply, Request, Settings, ShareRequest, SizeChanges};
 use diagnostics::GroupIdCollision;
 use futures::FutureExt;
 use metadata::{Delta, Image};
@@ -127,7 +127,7 @@ impl CoordinatorState for GroupCoordinatorState {
         self.set_room(room.unwrap_or(0));
     }
 
-    fn take_resized(live: &mut Self::Live) -> Resized {
+    fn take_resized(live: &mut Self::Live) -> SizeChanges {
         std::mem::take(&mut live.resized)
     }
 

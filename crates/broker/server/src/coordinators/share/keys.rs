@@ -8,7 +8,7 @@ use bytes::Bytes;
 use protocol::ErrorCode;
 use protocol::compression::Compression;
 use protocol::records::{BatchHeader, KeptRecords, RecordRefs, open_batch, records_with_ranges, verify};
-use share_partition::{Acquired, Key, LogBatch, LogKeys};
+use share_partition::{AcquiredRange, Key, LogBatch, LogKeys};
 
 use super::deliveries::Deliveries;
 
@@ -77,7 +77,7 @@ impl Opener {
     }
 
     /// Returns an uncompressed batch with only the acquired records, in the form that compaction leaves.
-    fn trim(&mut self, batch: &[u8], ranges: &[Acquired]) -> Option<Bytes> {
+    fn trim(&mut self, batch: &[u8], ranges: &[AcquiredRange]) -> Option<Bytes> {
         let stored = BatchHeader::parse(batch).ok().filter(|header| !header.is_legacy() && !self.is_exhausted())?;
         let ranges = &ranges[ranges.partition_point(|range| range.offsets.end <= stored.base_offset)..];
         let (mut header, payload) = self.open(batch)?;
@@ -137,7 +137,7 @@ pub(super) fn read<'a>(batches: impl Iterator<Item = (&'a LogBatch, &'a Bytes)>,
 /// Removes the records that the member has not acquired, from each batch that becomes smaller.
 ///
 /// Members receive few records of a batch at a time. Otherwise the group would receive a large batch hundreds of times.
-pub(super) fn trim(batches: Vec<Bytes>, ranges: &[Acquired]) -> Vec<Bytes> {
+pub(super) fn trim(batches: Vec<Bytes>, ranges: &[AcquiredRange]) -> Vec<Bytes> {
     let mut opener = Opener::default();
     let trim =
         |batch: Bytes| opener.trim(&batch, ranges).filter(|trimmed| trimmed.len() < batch.len()).unwrap_or(batch);
@@ -186,12 +186,15 @@ mod tests {
     fn a_damaged_batch_has_unknown_keys_and_keeps_its_checksum() {
         let log = [damaged(batch(0..3, Compression::None))];
         assert_eq!(keys(&log, 1..10).records, [(1, Key::Unknown), (2, Key::Unknown)]);
-        assert_eq!(trim(vec![log[0].1.clone()], &[Acquired { offsets: 0..1, delivery_count: 1 }]), [log[0].1.clone()]);
+        assert_eq!(
+            trim(vec![log[0].1.clone()], &[AcquiredRange { offsets: 0..1, delivery_count: 1 }]),
+            [log[0].1.clone()]
+        );
     }
 
     #[test]
     fn a_trimmed_batch_is_valid_and_contains_only_the_acquired_records() {
-        let ranges = [3..5, 150..151, 199..201].map(|offsets| Acquired { offsets, delivery_count: 1 });
+        let ranges = [3..5, 150..151, 199..201].map(|offsets| AcquiredRange { offsets, delivery_count: 1 });
         let trimmed = trim(vec![batch(0..200, Compression::Zstd).1, batch(200..400, Compression::None).1], &ranges);
         for batch in trimmed.iter() {
             assert!(verify(batch).is_ok());

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use protocol::ErrorCode;
 use protocol::records::{BatchHeader, Batches};
-use share_partition::{Acquired, LogBatch, LogKeys};
+use share_partition::{AcquiredRange, LogBatch, LogKeys};
 use storage::{AbortedTransaction, ErasedTopic, Log, ReadLimit, ReadRequest, SliceData};
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -150,10 +150,10 @@ impl Window {
     }
 
     /// Returns each batch that contains some of these records, and the offset after the last of them.
-    pub(super) fn containing(&self, ranges: &[Acquired]) -> (Vec<Bytes>, i64) {
+    pub(super) fn containing(&self, ranges: &[AcquiredRange]) -> (Vec<Bytes>, i64) {
         let mut contents = Vec::new();
         let mut next = 0;
-        for Acquired { offsets, .. } in ranges {
+        for AcquiredRange { offsets, .. } in ranges {
             let first = next.max(self.index_of(offsets.start));
             next = self.batches.partition_point(|batch| batch.offsets.start < offsets.end).max(first);
             contents.extend_from_slice(&self.contents[first..next]);

@@ -12,7 +12,7 @@ use host::threads::Mutex;
 use protocol::ErrorCode;
 use protocol::records::BatchError;
 use quota::Holder;
-use storage::{AppendError, AppendInfo, Appended, Log, Origin, Watch};
+use storage::{AppendError, AppendInfo, AppendResult, Log, Origin, Watch};
 use tokio::sync::oneshot;
 
 use super::mailbox::Mailbox;
@@ -327,7 +327,7 @@ impl<S: CoordinatorState> Partition<S> {
         })
     }
 
-    fn write(&self, batches: Bytes, leader_epoch: i32, now: Now) -> Result<Appended, ErrorCode> {
+    fn write(&self, batches: Bytes, leader_epoch: i32, now: Now) -> Result<AppendResult, ErrorCode> {
         let info = AppendInfo { leader_epoch, now_ms: now.wall_ms, origin: Origin::Coordinator };
         self.log.append(batches, info).map_err(|error| match error {
             // At each election, the log changes its epoch before the coordinator does.
@@ -341,7 +341,7 @@ impl<S: CoordinatorState> Partition<S> {
 
     /// Records count as appended only when they are durable.
     /// After a disk error, later records can get the same offsets.
-    fn await_flush(&self, appended: &Appended, correlations: Vec<u64>) {
+    fn await_flush(&self, appended: &AppendResult, correlations: Vec<u64>) {
         let mailbox = self.mailbox.clone();
         let last_offset = appended.last_offset;
         appended.pending.when_acknowledged(Box::new(move |result| {

@@ -1,7 +1,7 @@
 //! The differences between the kinds of coordinators.
 
 use bytes::Bytes;
-use coordinator::{LogRecord, Resized};
+use coordinator::{LogRecord, SizeChanges};
 use coordinator_runtime::ReplicatedState;
 use protocol::EncodeError;
 
@@ -34,8 +34,8 @@ pub trait CoordinatorState:
     fn limit_growth(&mut self, _room: Option<usize>) {}
 
     /// Returns the keys whose size may have changed since the last call.
-    fn take_resized(_live: &mut Self::Live) -> Resized {
-        Resized::default()
+    fn take_resized(_live: &mut Self::Live) -> SizeChanges {
+        SizeChanges::default()
     }
 
     /// Returns the estimated memory of a key in bytes. 0 if the key does not exist.

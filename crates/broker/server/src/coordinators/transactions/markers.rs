@@ -7,7 +7,7 @@ use futures::FutureExt;
 use protocol::ErrorCode;
 use protocol::messages::write_txn_markers_request::WritableTxnMarker;
 use protocol::records::end_txn_marker;
-use storage::{AppendError, AppendInfo, Appended, Origin};
+use storage::{AppendError, AppendInfo, AppendResult, Origin};
 use tokio::time::Instant;
 
 use crate::coordinators::groups::Groups;
@@ -46,7 +46,7 @@ fn append(
     node: &Node,
     partition: Arc<Partition>,
     marker: &WritableTxnMarker,
-) -> Result<(Arc<Partition>, Appended), ErrorCode> {
+) -> Result<(Arc<Partition>, AppendResult), ErrorCode> {
     partition.check(replica::Replica::check_produce)?;
     let WritableTxnMarker { producer_id, producer_epoch, transaction_result, coordinator_epoch, .. } = *marker;
     let now_ms = node.host.clock.now_ms();
@@ -62,7 +62,7 @@ fn append(
 
 async fn committed(
     served: &ServedPartitions,
-    (partition, appended): (Arc<Partition>, Appended),
+    (partition, appended): (Arc<Partition>, AppendResult),
 ) -> Result<(), ErrorCode> {
     if partition.acknowledgements.wait(vec![appended.pending]).await != Ok(true) {
         return Err(ErrorCode::KafkaStorageError);

@@ -25,7 +25,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use config::BrokerConfig;
-use coordinator::Resized;
+use coordinator::SizeChanges;
 use coordinator::transactions::{
     self, Action, Producer, ProducerRequest, Record, Reply, Request, Settings, TransactionCoordinatorState,
 };
@@ -108,7 +108,7 @@ impl CoordinatorState for TransactionCoordinatorState {
         self.set_room(room.unwrap_or(usize::MAX));
     }
 
-    fn take_resized(live: &mut Self::Live) -> Resized {
+    fn take_resized(live: &mut Self::Live) -> SizeChanges {
         std::mem::take(&mut live.resized)
     }
 

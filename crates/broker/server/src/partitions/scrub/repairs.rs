@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use diagnostics::{RepairState, offset_list};
 use protocol::PartitionId;
-use storage::{Applied, Repair, RepairResponse};
+use storage::{Repair, RepairOutcome, RepairResponse};
 use tasks::spawn_blocking;
 use tokio::time::sleep;
 
@@ -161,7 +161,7 @@ impl Attempt<'_> {
 
         let dir = Arc::clone(&self.partition.log_dir);
         match spawn_blocking(move || repair.apply(&dir)).await {
-            Ok(Ok(Applied::Done(saved))) => {
+            Ok(Ok(RepairOutcome::Done(saved))) => {
                 self.has_changed_log = true;
                 if let Some(dir) = saved {
                     tracing::warn!(dir = %dir.display(), "saved the damaged bytes of a segment. This directory stays until you delete it");

@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use host::sim::SeededRandom;
 use host::threads::uptime;
-use store::{Listed, Store, StoreError, Upload, async_trait};
+use store::{ListedObject, Store, StoreError, Upload, async_trait};
 use tokio::time::sleep;
 use tracing::debug;
 
@@ -216,9 +216,9 @@ impl Store for Client {
         Ok(Box::new(Parts { client: self.clone(), key: key.into(), parts: Vec::new() }))
     }
 
-    async fn list(&self, prefix: &str) -> Result<Vec<Listed>, StoreError> {
+    async fn list(&self, prefix: &str) -> Result<Vec<ListedObject>, StoreError> {
         let listed =
-            |(key, _, content): (&String, &str, &Bytes)| Listed { key: key.clone(), bytes: content.len() as u64 };
+            |(key, _, content): (&String, &str, &Bytes)| ListedObject { key: key.clone(), bytes: content.len() as u64 };
         self.call(prefix, Vec::new(), |state| state.below(prefix).map(listed).collect()).await
     }
 

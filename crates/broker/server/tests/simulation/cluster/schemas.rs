@@ -5,7 +5,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 
 use protocol::messages::CallRegistryRequest;
-use registry::{Parsed, Parser, ParserError, Role, Source};
+use registry::{ParsedSchema, Parser, ParserError, Role, Source};
 use serde_json::{Value, json};
 use tracing::debug;
 
@@ -16,10 +16,10 @@ pub struct LenientParser;
 
 #[registry::async_trait]
 impl Parser for LenientParser {
-    async fn parse(&self, source: &Source, _: bool) -> Result<Parsed, ParserError> {
+    async fn parse(&self, source: &Source, _: bool) -> Result<ParsedSchema, ParserError> {
         // Other requests can overtake a request that waits for a child process.
         tokio::task::yield_now().await;
-        Ok(Parsed { text: source.text.clone(), identity: source.text.clone(), flaws: Vec::new() })
+        Ok(ParsedSchema { text: source.text.clone(), identity: source.text.clone(), flaws: Vec::new() })
     }
 
     async fn incompatibilities(&self, _: &Source, _: &Source, _: Role) -> Result<Vec<String>, ParserError> {

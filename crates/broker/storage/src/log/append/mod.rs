@@ -22,14 +22,15 @@ pub(super) use validate::CheckedBatch;
 use super::producer_state::PendingSnapshot;
 use super::replica::Role;
 use super::state::TailBatch;
-use super::{AppendError, AppendInfo, Appended, Log, LogConfig, Writer};
+use super::{AppendError, AppendInfo, AppendResult, Log, LogConfig, Writer};
 use crate::error::StorageError;
 use crate::journal::{Entry, EntryKind};
 use crate::producers::{Admission, Duplicate, Origin};
-use validate::{Checked, check};
+use validate::{CheckedRecords, check};
 
 impl Log {
-    /// Appends batches and assigns their offsets. Wait for [`Appended::pending`] before you acknowledge the records.
+    /// Appends batches and assigns their offsets. Wait for [`AppendResult::pending`] before you acknowledge the
+    /// records.
     /// Never blocks on disk I/O.
     ///
     /// Changes a `BytesMut` in place and keeps it in memory. A `Bytes` is copied first if it is shared. An append for a
@@ -48,7 +49,11 @@ impl Log {
     /// - `Frozen`: a move has paused the log. Append the returned records again when the move has ended.
     /// - `Storage`: a refusal, a [fenced epoch](Log::fenced_epoch), or the disk error that keeps the journal from
     ///   growing for a large batch.
-    pub fn append(self: &Arc<Self>, records: impl Into<BytesMut>, info: AppendInfo) -> Result<Appended, AppendError> {
+    pub fn append(
+        self: &Arc<Self>,
+        records: impl Into<BytesMut>,
+        info: AppendInfo,
+    ) -> Result<AppendResult, AppendError> {
         self.append_with_schemas(records.into(), info, None)
     }
 
@@ -61,7 +66,7 @@ impl Log {
         records: BytesMut,
         info: AppendInfo,
         schemas: Option<&mut SchemaCheck<'_>>,
-    ) -> Result<Appended, AppendError> {
+    ) -> Result<AppendResult, AppendError> {
         self.append_owned(records, info, schemas, None)
     }
 
@@ -75,7 +80,7 @@ impl Log {
         offset: i64,
         records: BytesMut,
         info: AppendInfo,
-    ) -> Result<Appended, AppendError> {
+    ) -> Result<AppendResult, AppendError> {
         self.append_owned(records, info, None, Some(offset))
     }
 
@@ -85,7 +90,7 @@ impl Log {
         info: AppendInfo,
         schemas: Option<&mut SchemaCheck<'_>>,
         offset: Option<i64>,
-    ) -> Result<Appended, AppendError> {
+    ) -> Result<AppendResult, AppendError> {
         let frozen = self.moving.frozen.read();
         if *frozen && !self.is_deleted() {
             return Err(AppendError::Frozen(records));
@@ -124,8 +129,8 @@ impl Log {
 
     /// Returns the result for a duplicate batch, which may not be on disk yet.
     /// The batch's timestamp replaces the time of the append.
-    pub(super) fn answer_duplicate(self: &Arc<Self>, duplicate: Duplicate) -> Appended {
-        Appended {
+    pub(super) fn answer_duplicate(self: &Arc<Self>, duplicate: Duplicate) -> AppendResult {
+        AppendResult {
             base_offset: duplicate.base_offset,
             last_offset: duplicate.last_offset,
             log_append_time_ms: duplicate.timestamp,
@@ -138,11 +143,11 @@ impl Log {
     fn append_checked(
         self: &Arc<Self>,
         writer: &mut Writer,
-        checked: Checked,
+        checked: CheckedRecords,
         info: &AppendInfo,
         config: &LogConfig,
-    ) -> Result<Appended, AppendError> {
-        let Checked { bytes, mut batches, log_append_time_ms } = checked;
+    ) -> Result<AppendResult, AppendError> {
+        let CheckedRecords { bytes, mut batches, log_append_time_ms } = checked;
         let base_offset = self.log_end_offset();
         let bytes = assign_offsets(bytes, &mut batches, base_offset, info.leader_epoch);
         let byte_count = bytes.len();
@@ -151,7 +156,14 @@ impl Log {
         let last_offset = batches.last().map_or(base_offset, |batch| batch.header.last_offset());
         self.counts.add(last_offset + 1 - base_offset, byte_count);
         let local_log_start_offset = self.local_log_start_offset();
-        Ok(Appended { base_offset, last_offset, log_append_time_ms, local_log_start_offset, pending, duplicate: false })
+        Ok(AppendResult {
+            base_offset,
+            last_offset,
+            log_append_time_ms,
+            local_log_start_offset,
+            pending,
+            duplicate: false,
+        })
     }
 
     /// Appends batches that have their final offsets and leader epochs, and returns their end.

@@ -6,7 +6,7 @@ use protocol::records::BatchHeader;
 use crate::error::StorageError;
 use crate::log::producer_state::PendingSnapshot;
 use crate::log::{Log, LogConfig};
-use crate::segment::{Incoming, SegmentFacts, must_roll};
+use crate::segment::{IncomingBatch, SegmentFacts, must_roll};
 
 /// The predicted state of the active segment.
 #[derive(Clone, Copy, Debug)]
@@ -53,7 +53,7 @@ impl ActiveFacts {
 
     /// Returns whether the batch must start a new segment.
     pub(super) fn must_roll(&self, batch: &BatchHeader, config: &LogConfig, now_ms: i64) -> bool {
-        let incoming = Incoming {
+        let incoming = IncomingBatch {
             size_in_bytes: batch.size_in_bytes() as u64,
             max_timestamp: batch.max_timestamp,
             last_offset: batch.last_offset(),

@@ -12,7 +12,7 @@ use crate::producers::Origin;
 
 /// Valid records.
 #[derive(Debug)]
-pub(in crate::log) struct Checked {
+pub(in crate::log) struct CheckedRecords {
     /// The batches, without their final offsets.
     pub(in crate::log) bytes: BytesMut,
     /// The headers of the batches, in order.
@@ -42,7 +42,7 @@ pub(super) fn check(
     info: &AppendInfo,
     config: &LogConfig,
     schemas: Option<&mut SchemaCheck<'_>>,
-) -> Result<Checked, AppendError> {
+) -> Result<CheckedRecords, AppendError> {
     let checked = match info.origin {
         Origin::Client | Origin::Transaction(_) => check_client(records, info, config, schemas)?,
         Origin::Coordinator | Origin::Marker { .. } | Origin::Raft => check_internal(records)?,
@@ -59,7 +59,7 @@ pub(super) fn check(
     Ok(checked)
 }
 
-fn check_sizes(checked: &Checked, config: &LogConfig) -> Result<(), AppendError> {
+fn check_sizes(checked: &CheckedRecords, config: &LogConfig) -> Result<(), AppendError> {
     let size_max = config.batch_bytes_max as usize;
     let largest = checked.batches.iter().map(|batch| batch.header.size_in_bytes()).max().unwrap_or(0);
     if largest > size_max {
@@ -73,7 +73,7 @@ fn check_client(
     info: &AppendInfo,
     config: &LogConfig,
     mut schemas: Option<&mut SchemaCheck<'_>>,
-) -> Result<Checked, AppendError> {
+) -> Result<CheckedRecords, AppendError> {
     // Check the size before decompression, as the client compressed the batch.
     // The recompressed batch is checked again later.
     let size_max = config.batch_bytes_max as usize;
@@ -92,7 +92,7 @@ fn check_client(
     set_max_timestamp(&mut bytes, config.timestamp_type, valid.max_timestamp);
     let append_time = config.timestamp_type == TimestampType::LogAppendTime;
     let header = BatchHeader::parse(&bytes)?;
-    Ok(Checked {
+    Ok(CheckedRecords {
         batches: vec![CheckedBatch::of(header, &bytes)?],
         bytes,
         log_append_time_ms: if append_time { info.now_ms } else { -1 },
@@ -123,7 +123,7 @@ fn rebuild(batch: &Bytes, header: &BatchHeader, wanted: Compressor) -> Result<By
     Ok(builder.build().into())
 }
 
-fn check_internal(bytes: BytesMut) -> Result<Checked, AppendError> {
+fn check_internal(bytes: BytesMut) -> Result<CheckedRecords, AppendError> {
     if bytes.is_empty() {
         return Err(BatchError::Short { needed: HEADER_BYTES, remaining: 0 }.into());
     }
@@ -133,5 +133,5 @@ fn check_internal(bytes: BytesMut) -> Result<Checked, AppendError> {
         let (_, batch) = batch?;
         batches.push(CheckedBatch::of(verify(batch)?, batch)?);
     }
-    Ok(Checked { bytes, batches, log_append_time_ms: -1 })
+    Ok(CheckedRecords { bytes, batches, log_append_time_ms: -1 })
 }

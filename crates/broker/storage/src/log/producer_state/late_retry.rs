@@ -8,7 +8,7 @@ use protocol::records::{BatchHeader, Batches};
 use crate::error::StorageError;
 use crate::log::read::Load;
 use crate::log::replica::Role;
-use crate::log::{AppendError, Appended, Log, Writer};
+use crate::log::{AppendError, AppendResult, Log, Writer};
 use crate::producers::EarlierBatches;
 
 /// A search reads this many offsets first, and doubles the number in each step.
@@ -45,7 +45,7 @@ impl Log {
         self: &Arc<Self>,
         retry: &BatchHeader,
         leader_epoch: i32,
-    ) -> Result<Option<Appended>, AppendError> {
+    ) -> Result<Option<AppendResult>, AppendError> {
         let Some(mut earlier) = self.writer.lock().begin_search(retry) else {
             return Ok(None);
         };

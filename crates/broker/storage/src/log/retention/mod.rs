@@ -12,7 +12,7 @@ pub use rules::{DeletionRefusal, RetentionRules};
 pub use tiered::SegmentPart;
 
 use super::Log;
-use super::segments::{RetentionFacts, Unwritten};
+use super::segments::{RetentionFacts, UnwrittenBatches};
 use crate::error::StorageError;
 use crate::journal::Lsn;
 use crate::segment::Segment;
@@ -126,7 +126,7 @@ impl Log {
     }
 }
 
-fn extents(segments: &[Arc<Segment>], unwritten: &Unwritten) -> Vec<SegmentExtent> {
+fn extents(segments: &[Arc<Segment>], unwritten: &UnwrittenBatches) -> Vec<SegmentExtent> {
     let ends = segments.iter().skip(1).map(|segment| segment.base_offset()).chain([unwritten.end_offset]);
     let extent = |(segment, end_offset): (&Arc<Segment>, i64)| SegmentExtent { size: segment.size(), end_offset };
     let mut extents: Vec<SegmentExtent> = segments.iter().zip(ends).map(extent).collect();

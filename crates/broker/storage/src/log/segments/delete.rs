@@ -17,12 +17,12 @@ use crate::segment::{FileState, Segment};
 /// The state of a log, as input for retention.
 pub(in crate::log) struct RetentionFacts {
     pub(in crate::log) segments: Vec<Arc<Segment>>,
-    pub(in crate::log) unwritten: Unwritten,
+    pub(in crate::log) unwritten: UnwrittenBatches,
     pub(in crate::log) bounds: LogBounds,
 }
 
 /// Batches that belong to the last segment but are not written to it yet.
-pub(in crate::log) struct Unwritten {
+pub(in crate::log) struct UnwrittenBatches {
     /// End offset of the segment, exclusive.
     pub(in crate::log) end_offset: i64,
     pub(in crate::log) bytes: u64,
@@ -50,10 +50,10 @@ impl LogSegments {
     }
 
     /// Returns the batches that belong to the last segment but are not written to it yet.
-    fn unwritten(&self, active: Option<i64>, now_ms: i64) -> Unwritten {
+    fn unwritten(&self, active: Option<i64>, now_ms: i64) -> UnwrittenBatches {
         let tail = self.state.tail.read();
         let mut unwritten =
-            Unwritten { end_offset: tail.end_offset(), bytes: 0, max_timestamp: None, is_followed: false };
+            UnwrittenBatches { end_offset: tail.end_offset(), bytes: 0, max_timestamp: None, is_followed: false };
         for batch in tail.since(self.state.offsets.destaged_end()) {
             if batch.rolls && active != Some(batch.base_offset) {
                 unwritten.end_offset = batch.base_offset;

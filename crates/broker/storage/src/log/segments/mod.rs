@@ -40,7 +40,7 @@ use std::sync::Arc;
 
 use host::threads::{Mutex, MutexGuard, RwLock};
 
-pub(super) use delete::{RetentionFacts, Unwritten};
+pub(super) use delete::{RetentionFacts, UnwrittenBatches};
 pub(crate) use deletion_mark::finish_deletion;
 pub(crate) use gaps::BOUNDARY_OFFSETS;
 pub(super) use gaps::crosses_boundary;

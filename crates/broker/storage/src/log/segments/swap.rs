@@ -21,7 +21,7 @@ use protocol::records::{BatchError, BatchHeader};
 
 use crate::error::StorageError;
 use crate::files::names::{self, SEGMENT_FILES};
-use crate::segment::{FileState, Located, PartitionDir, Segment, SegmentError};
+use crate::segment::{FileState, LocatedBatch, PartitionDir, Segment, SegmentError};
 
 /// Replaces `originals` with a segment whose files are complete and flushed. After an error, another call continues.
 pub(super) fn replace_files(
@@ -146,14 +146,14 @@ pub(super) fn offset_of(name: &str) -> Option<i64> {
 /// A damaged base offset still passes if it leads into a gap between two segments, or to a possible original.
 fn end_of_swap(partition_dir: &Arc<PartitionDir>, base_offset: i64, entries: &[DirEntry]) -> Result<i64, StorageError> {
     let swap = Segment::open_swap(partition_dir.clone(), base_offset)?;
-    let Some(Located { position, header }) = swap.last_batch()? else { return Ok(base_offset) };
+    let Some(LocatedBatch { position, header }) = swap.last_batch()? else { return Ok(base_offset) };
     let end_offset = header.next_offset();
 
     let mut segments = entries.iter().filter_map(|entry| Some((names::offset_in(&entry.name, names::LOG)?, entry.len)));
     let merged = segments.clone().filter(|(base, _)| (base_offset + 1..end_offset).contains(base));
     let Some((last_base, size)) = merged.max() else { return Ok(end_offset) };
 
-    swap.verify_skipped(Located { position, header })?;
+    swap.verify_skipped(LocatedBatch { position, header })?;
     let last_merged = Segment::sealed(partition_dir.clone(), last_base, size, i64::MAX);
     let is_in_place = match last_merged.first_batch_reaching(header.last_offset()) {
         Ok(Some(original)) => can_result_from(&header, &original),

@@ -9,7 +9,7 @@ use host::sim::SimDisk;
 use host::{Disk, OpenMode};
 use protocol::compression::Compression;
 use protocol::records::{BatchBuilder, TimestampType, set_max_timestamp};
-use storage::{AppendInfo, Cleaned, Cleaner, Origin, Scan};
+use storage::{AppendInfo, Cleaner, CleaningReport, Origin, Scan};
 
 use crate::compaction_support::*;
 use crate::support;
@@ -61,7 +61,7 @@ fn damage(disk: &SimDisk, text: &str, distance: isize) {
     file.write_all_at(&[bytes[at] ^ 0x40], at as u64).expect("the disk works");
 }
 
-fn unreadable(cleaned: &[Cleaned]) -> Vec<(i64, usize)> {
+fn unreadable(cleaned: &[CleaningReport]) -> Vec<(i64, usize)> {
     let all = cleaned.iter().filter_map(|cleaned| cleaned.unreadable.as_ref());
     all.map(|unreadable| (unreadable.first_offset, unreadable.count)).collect()
 }

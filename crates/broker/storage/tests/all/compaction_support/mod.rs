@@ -10,7 +10,7 @@ use host::sim::{ManualClock, SeededRandom, SimDisk};
 use host::{Disk, Host};
 use protocol::compression::Compression;
 use protocol::records::{BatchBuilder, records};
-use storage::{Cleaned, Cleaner, CleanerSettings, CompactionRules, Log, LogConfig, LogDir};
+use storage::{Cleaner, CleanerSettings, CleaningReport, CompactionRules, Log, LogConfig, LogDir};
 
 use crate::support::*;
 
@@ -53,7 +53,7 @@ impl RunningLog {
     }
 
     /// Cleans until nothing is dirty, and returns the results.
-    pub fn clean_all(&self) -> Vec<Cleaned> {
+    pub fn clean_all(&self) -> Vec<CleaningReport> {
         std::iter::from_fn(|| self.cleaner.clean_filthiest()).take(100).collect()
     }
 

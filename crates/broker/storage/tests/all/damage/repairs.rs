@@ -535,7 +535,7 @@ fn a_repair_takes_no_batch_of_another_leader_and_ends_with_a_truncation_or_a_del
         assert_eq!(repair.add_response(&RepairResponse::Batches(diverged.into()), false), 7);
         assert_eq!(repair.add_response(&RepairResponse::Batches(batches[7].clone()), false), 8);
         change(&replica.log);
-        assert_eq!(repair.apply(&replica.dir).unwrap(), storage::Applied::Postponed);
+        assert_eq!(repair.apply(&replica.dir).unwrap(), storage::RepairOutcome::Postponed);
         assert!(replica.corrupt_ranges().is_empty() && replica.stored() == batches[kept]);
     }
 }

@@ -7,11 +7,11 @@ use host::sim::SimDisk;
 use protocol::compression::Compression;
 use protocol::records::{BatchBuilder, end_txn_marker};
 use storage::files::{names, producer_snapshot};
-use storage::{AppendInfo, Export, ExportError, Exported, Log, LogConfig, LogDir, Origin};
+use storage::{AppendInfo, Export, ExportError, ExportSummary, Log, LogConfig, LogDir, Origin};
 
 use crate::support::*;
 
-pub fn export(log: &Arc<Log>, offsets: Range<i64>) -> Result<(Vec<u8>, Exported), ExportError> {
+pub fn export(log: &Arc<Log>, offsets: Range<i64>) -> Result<(Vec<u8>, ExportSummary), ExportError> {
     let mut export = Export::new(log, offsets, info().leader_epoch);
     let mut bytes = Vec::new();
     while let Some(run) = export.read()? {

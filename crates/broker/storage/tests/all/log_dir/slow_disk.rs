@@ -15,7 +15,7 @@ use host::Host;
 use host::sim::{DiskSpeed, ScheduleClock, SeededRandom, SimDisk};
 use host::threads::{self, JoinHandle, Sender, channel};
 use sim::Schedule;
-use storage::{Appended, Log, LogConfig, LogDir, LogDirOptions};
+use storage::{AppendResult, Log, LogConfig, LogDir, LogDirOptions};
 
 use crate::support::*;
 
@@ -74,7 +74,7 @@ struct Running {
 }
 
 impl Running {
-    fn append_in_turn(&self, log: &Arc<Log>) -> Appended {
+    fn append_in_turn(&self, log: &Arc<Log>) -> AppendResult {
         let (sender, begun) = channel();
         self.dir.journal().wait_for_turn(self.records.len(), Box::new(move || sender.send(()).unwrap()));
         begun.recv().unwrap();

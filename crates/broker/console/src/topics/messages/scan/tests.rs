@@ -50,7 +50,7 @@ impl Log {
 }
 
 /// Reads all pages. A page ends after `rounds_max` rounds, as if its time were up.
-fn pages(logs: &[Log], direction: Direction, filter: &Filter, limit: usize, rounds_max: usize) -> Vec<Found> {
+fn pages(logs: &[Log], direction: Direction, filter: &Filter, limit: usize, rounds_max: usize) -> Vec<FoundMessage> {
     let mut offsets: Vec<Range<i64>> = logs.iter().map(|log| log.offsets.clone()).collect();
     let mut all = Vec::new();
     for page in 0..10_000 {

@@ -12,7 +12,7 @@ use protocol::messages::produce_response::{BatchIndexAndErrorMessage, PartitionP
 use protocol::records::{AcceptsId, SchemaCheck, SchemaFault};
 use registry::subject::source_topics;
 use registry::wire::SchemaId;
-use storage::{AppendError, AppendInfo, Appended};
+use storage::{AppendError, AppendInfo, AppendResult};
 
 use super::{BatchState, Pending, refused};
 use crate::Broker;
@@ -66,7 +66,7 @@ pub(super) fn append(
     partition: &Partition,
     records: BytesMut,
     info: AppendInfo,
-) -> (Result<Appended, AppendError>, Vec<SchemaFault>) {
+) -> (Result<AppendResult, AppendError>, Vec<SchemaFault>) {
     let Partition { log, key_validation, value_validation, .. } = partition;
     if key_validation.or(*value_validation).is_none() {
         return (log.append(records, info), Vec::new());
