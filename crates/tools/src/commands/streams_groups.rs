@@ -178,7 +178,11 @@ async fn reset(
             continue;
         }
 
-        let offsets = offsets_of_group(cluster, id, options, args.group.len() == 1, report).await?;
+        // A group without new offsets keeps its internal topics: it would not read its input again to refill them.
+        let Some(offsets) = offsets_of_group(cluster, id, options, args.group.len() == 1, report).await? else {
+            plan.add(id, Vec::new());
+            continue;
+        };
         if options.execute {
             cluster.alter_group_offsets(id, &offsets).await.map_err(|error| Failure::Failed(sentence(&error)))?;
             if let Some(group) = &group {
@@ -193,13 +197,14 @@ async fn reset(
     Ok(write!(io::stdout(), "{text}")?)
 }
 
+/// Returns the new offsets. `None` if a partition has no committed offset, or if the file has no line for the group.
 async fn offsets_of_group(
     cluster: &mut Cluster,
     id: &str,
     options: &Reset,
     is_only: bool,
     report: &mut Report,
-) -> Result<Vec<(TopicPartition, i64)>, Failure> {
+) -> Result<Option<Vec<(TopicPartition, i64)>>, Failure> {
     let committed = new_offsets::committed(cluster, id).await.map_err(failure)?;
     let partitions = match &options.topics {
         _ if matches!(options.goal, Goal::File(_)) => Vec::new(),
@@ -214,11 +219,14 @@ async fn offsets_of_group(
         // A partition that does not exist has its own error.
         new_offsets::all_offsets(cluster, &partitions, OffsetSpec::Latest, false).await?;
         report.error(format_args!("One or more topics are not part of the group '{id}'."))?;
-        return Ok(Vec::new());
+        return Ok(None);
     }
 
     let wanted = new_offsets::wanted(&options.goal, id, is_only, partitions, report)?;
-    new_offsets::determine(cluster, wanted, &committed, new_offsets::Finished::BeforeOffsets, report).await
+    if wanted.is_empty() && matches!(options.goal, Goal::File(_)) {
+        return Ok(None);
+    }
+    new_offsets::determine(cluster, wanted, &committed, new_offsets::Finished::BeforeOffsets, report).await.map(Some)
 }
 
 async fn delete_topics_after_reset(
