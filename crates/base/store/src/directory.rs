@@ -57,7 +57,7 @@ impl Directory {
 
         let (sender, outcome) = oneshot::channel();
         let run = move || {
-            let result = root.require_once_seen().and_then(|()| work(&root, &path));
+            let result = root.check_not_vanished().and_then(|()| work(&root, &path));
             let _ = sender.send(result.map_err(|why| StoreError::Failed(format!("`{}`: {why}", path.display()))));
             drop(permit);
         };
@@ -195,7 +195,7 @@ struct Root {
 
 impl Root {
     /// Fails if the directory is missing although it must exist. Once it is there, it must stay.
-    fn require_once_seen(&self) -> io::Result<()> {
+    fn check_not_vanished(&self) -> io::Result<()> {
         let must_exist = self.must_exist.load(Ordering::Acquire);
         match if_found(fs::metadata(&self.path))? {
             Some(_) => self.must_exist.store(true, Ordering::Release),
@@ -208,7 +208,7 @@ impl Root {
     fn write(&self, path: &Path, mut steps: mpsc::Receiver<Step>) -> io::Result<()> {
         // A deletion can remove the new folder while it is still empty.
         let mut file = DirectFile::create(path).or_else(|_| DirectFile::create(path))?;
-        self.require_once_seen()?;
+        self.check_not_vanished()?;
 
         loop {
             match steps.blocking_recv() {

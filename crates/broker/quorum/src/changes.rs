@@ -212,7 +212,7 @@ impl PendingChanges {
             return Err(QuorumError::DiskFull(error));
         }
 
-        // Only the last step cannot fail. In any other order, a rejected change would leave a part of itself behind.
+        // Encode before applying, and queue last. Otherwise a rejected change would leave a part of itself behind.
         let encoded = EncodedChange::new(records, self.metadata.image())?;
         self.apply(records)?;
         self.add(encoded, now_ms);

@@ -145,7 +145,7 @@ impl LiveGroups {
 /// Returns the sender of a request that needs a check, with the client id that must match.
 fn checked_sender(request: &Request) -> Option<(&Caller, Option<&str>)> {
     let caller = match request {
-        // A tool may reset the offsets of each group.
+        // A tool may reset the offsets of any group.
         Request::OffsetCommit { caller, request, .. }
             if caller.is_admin && request.generation_id_or_member_epoch < 0 =>
         {

@@ -85,7 +85,7 @@ pub fn grow(brokers: &[Broker], partitions: &[Partition], replicas_min: usize, t
         partition.replicas = replicas.into_iter().filter(|id| *id >= 0).collect();
     }
 
-    // The second plan only balances the leaders, because no broker has space for a further replica.
+    // The second plan only balances the leaders, because it treats every broker as full.
     let full = brokers.iter().map(|broker| Broker { incoming_bytes_max: 0, ..broker.clone() });
     plan(&Vec::from_iter(full), &grown, tolerance)
 }

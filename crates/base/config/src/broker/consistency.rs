@@ -22,12 +22,9 @@ fn retention(layers: &Layers) -> Option<ConfigError> {
         return None;
     }
 
-    let error = ConfigError::new("log.retention.ms must be unlimited (-1) or, greater than or equal to 1");
-    Some(
-        error.with_hint(
-            "if `log.retention.ms` is not set, `log.retention.minutes` or `log.retention.hours` sets its value",
-        ),
-    )
+    let message = "log.retention.ms must be unlimited (-1) or, greater than or equal to 1";
+    let hint = "if `log.retention.ms` is not set, `log.retention.minutes` or `log.retention.hours` sets its value";
+    Some(ConfigError::new(message).with_hint(hint))
 }
 
 fn queue(layers: &Layers) -> Option<ConfigError> {

@@ -152,8 +152,8 @@ impl Assignment {
                 (Role::Active, _) | (_, None) => (None, true),
                 (_, Some(replica)) => (Some(Grant::new(replica, 0)), false),
             };
-            if let Some(grant) = keeps {
-                kept.insert(task.clone(), grant);
+            if let Some(kept_grant) = keeps {
+                kept.insert(task.clone(), kept_grant);
             }
             if revokes {
                 revoked.insert(task.clone(), *grant);

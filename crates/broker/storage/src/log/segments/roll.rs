@@ -71,7 +71,7 @@ impl LockedSegments<'_> {
             None => {}
         }
 
-        // Recovery takes a gap across a boundary for legal, so the earlier segments must not lose their ends.
+        // Recovery accepts a gap across a boundary, so the earlier segments must not lose their ends.
         if crosses_boundary(previous_base_offset, base_offset) {
             self.flush_records()?;
         }
