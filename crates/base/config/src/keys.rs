@@ -123,7 +123,7 @@ impl ValueType for Vec<String> {
 impl<T: ValueType> ValueType for Option<T> {
     const ABSENT: Option<Self> = Some(None);
 
-    fn from_text(text: &str) -> Option<Option<T>> {
+    fn from_text(text: &str) -> Option<Self> {
         T::from_text(text).map(Some)
     }
 }

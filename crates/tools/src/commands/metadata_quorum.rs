@@ -92,7 +92,7 @@ pub fn run(args: &MetadataQuorumArgs) -> Result<(), Failure> {
     let mut out = io::stdout().lock();
     match &args.action {
         &Action::Describe { status, replication, human_readable, form } => {
-            check_options(status, replication, human_readable).map_err(Failure::failed)?;
+            check_options(DescribeOptions { status, replication, human_readable }).map_err(Failure::failed)?;
             block_on(async {
                 let mut cluster = args.nodes.connect().await?;
                 let quorum = cluster.describe_quorum().await?;
@@ -188,11 +188,18 @@ fn unregister(nodes: &Nodes, id: i32, dry_run: bool, out: &mut impl Write) -> Re
     })
 }
 
-fn check_options(status: bool, replication: bool, human_readable: bool) -> Result<(), &'static str> {
-    match (status, replication) {
+#[derive(Clone, Copy, Default)]
+struct DescribeOptions {
+    status: bool,
+    replication: bool,
+    human_readable: bool,
+}
+
+fn check_options(options: DescribeOptions) -> Result<(), &'static str> {
+    match (options.status, options.replication) {
         (true, true) => Err("Only one of --status or --replication should be specified with describe sub-command"),
         (false, false) => Err("One of --status or --replication must be specified with describe sub-command"),
-        (true, false) if human_readable => {
+        (true, false) if options.human_readable => {
             Err("The option --human-readable is only supported along with --replication")
         }
         _ => Ok(()),
@@ -390,9 +397,10 @@ mod tests {
 
     #[test]
     fn describe_needs_either_status_or_replication() {
-        assert!(check_options(true, true, false).is_err());
-        assert!(check_options(false, false, false).is_err());
-        assert!(check_options(true, false, true).is_err());
-        assert_eq!(check_options(false, true, true), Ok(()));
+        let none = DescribeOptions::default();
+        assert!(check_options(DescribeOptions { status: true, replication: true, ..none }).is_err());
+        assert!(check_options(none).is_err());
+        assert!(check_options(DescribeOptions { status: true, human_readable: true, ..none }).is_err());
+        assert_eq!(check_options(DescribeOptions { replication: true, human_readable: true, ..none }), Ok(()));
     }
 }

@@ -169,6 +169,7 @@ mod tests {
     }
 
     #[derive(Debug, PartialEq, Eq, clap::Args)]
+    #[expect(clippy::option_option, reason = "clap reads this type as a flag with an optional value")]
     struct Flags {
         #[arg(long)]
         list: bool,

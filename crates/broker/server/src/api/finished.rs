@@ -8,6 +8,7 @@ use protocol::ApiKey;
 
 use super::Throttle;
 use crate::Broker;
+use crate::meters::LogPermit;
 use crate::meters::slow::{Slowness, slowness};
 use crate::network::{Finish, Peer};
 
@@ -51,7 +52,7 @@ fn log_if_slow(broker: &Broker, peer: &Peer, request: &RequestInfo, finish: &Fin
     let slowness = slowness(request.key, finish).with_pause(paused);
     if slowness.took >= slow_from {
         broker.meters.slow_requests.fetch_add(1, Ordering::Relaxed);
-        if let Some(suppressed) = broker.meters.slow.admit(broker.node.host.clock.monotonic()) {
+        if let Some(LogPermit { suppressed }) = broker.meters.slow.admit(broker.node.host.clock.monotonic()) {
             log_slow_request(peer, request, finish, &slowness, suppressed);
         }
     }

@@ -51,6 +51,8 @@ pub(crate) enum Update {
     Offline(Arc<LogDir>),
     /// Tiered partitions need another check.
     Tier,
+    /// Unusable logs, strays or the epoch need a retry. It comes from the publisher's timer, never from the queue.
+    Retry,
 }
 
 /// The queue between the quorum and the publisher.
@@ -148,18 +150,18 @@ impl Publisher {
         let mut lacks_epoch = false;
         while let Some(update) = self.next(updates, &mut retry_at, lacks_epoch) {
             match update {
-                None => {
+                Update::Retry => {
                     lacks_epoch =
                         stored_epoch::update(&self.directories, self.incarnation, &self.published.get().image, true);
                     self.retry();
                 }
-                Some(Update::Offline(dir)) => self.remove_directory(&dir),
-                Some(Update::Tier) => {
+                Update::Offline(dir) => self.remove_directory(&dir),
+                Update::Tier => {
                     for id in self.starts.receive() {
                         self.check_again(id, Ok(()));
                     }
                 }
-                Some(Update::Metadata(image, delta)) => {
+                Update::Metadata(image, delta) => {
                     lacks_epoch = stored_epoch::update(&self.directories, self.incarnation, &image.image, lacks_epoch);
                     if delta.as_ref().is_none_or(|delta| delta.quotas_changed) {
                         self.quotas.apply(&image.image.quotas);
@@ -196,26 +198,20 @@ impl Publisher {
         }
     }
 
-    /// Waits for the next event. Returns `Some(None)` when unusable logs, strays or the epoch need a retry, and `None`
-    /// when the queue is closed.
-    fn next(
-        &self,
-        updates: &Receiver<Update>,
-        retry_at: &mut Option<Duration>,
-        lacks_epoch: bool,
-    ) -> Option<Option<Update>> {
+    /// Waits for the next event. Returns `None` when the queue is closed.
+    fn next(&self, updates: &Receiver<Update>, retry_at: &mut Option<Duration>, lacks_epoch: bool) -> Option<Update> {
         self.replicas.faults.set_unusable(self.unusable.values().map(|unusable| unusable.fault.clone()).collect());
         if self.unusable.is_empty() && !self.has_strays && !lacks_epoch {
-            return updates.recv().ok().map(Some);
+            return updates.recv().ok();
         }
         // Frequent updates must not postpone the retry.
         let now = self.clock.monotonic();
         let wait = retry_at.get_or_insert(now + RETRY.pause()).saturating_sub(now);
         match if wait.is_zero() { Err(RecvTimeoutError::Timeout) } else { updates.recv_timeout(wait) } {
-            Ok(update) => Some(Some(update)),
+            Ok(update) => Some(update),
             Err(RecvTimeoutError::Timeout) => {
                 *retry_at = None;
-                Some(None)
+                Some(Update::Retry)
             }
             Err(RecvTimeoutError::Disconnected) => None,
         }

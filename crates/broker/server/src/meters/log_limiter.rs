@@ -15,6 +15,13 @@ pub(crate) struct LogLimiter {
     state: Mutex<State>,
 }
 
+/// Allows one log line.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct LogPermit {
+    /// The lines that were suppressed since the last one. `None` instead of 0, so that the line has no field for it.
+    pub(crate) suppressed: Option<NonZeroU64>,
+}
+
 #[derive(Debug, Default)]
 struct State {
     /// The start of the period.
@@ -40,9 +47,8 @@ impl LogLimiter {
         LogLimiter::new(1, Duration::from_secs(60))
     }
 
-    /// Returns whether to log now, and if so, how many lines were suppressed since the last one. The inner option is
-    /// `None` instead of 0, so that the log line has no field for it. `now` must come from a monotonic clock.
-    pub(crate) fn admit(&self, now: Duration) -> Option<Option<NonZeroU64>> {
+    /// Returns `None` if the line must be suppressed. `now` must come from a monotonic clock.
+    pub(crate) fn admit(&self, now: Duration) -> Option<LogPermit> {
         let mut state = self.state.lock();
         if now.saturating_sub(state.since) >= self.period {
             state.since = now;
@@ -53,7 +59,7 @@ impl LogLimiter {
             return None;
         }
         state.lines += 1;
-        Some(NonZeroU64::new(std::mem::take(&mut state.suppressed)))
+        Some(LogPermit { suppressed: NonZeroU64::new(std::mem::take(&mut state.suppressed)) })
     }
 }
 
@@ -65,10 +71,10 @@ mod tests {
     fn suppressed_lines_are_counted_and_reported_with_the_next_line() {
         let limiter = LogLimiter::default();
         let at = Duration::from_secs;
-        assert!((0..10).all(|_| limiter.admit(at(100)) == Some(None)));
+        assert!((0..10).all(|_| limiter.admit(at(100)) == Some(LogPermit { suppressed: None })));
         assert_eq!(limiter.admit(at(101)), None);
         assert_eq!(limiter.admit(at(109)), None);
-        assert_eq!(limiter.admit(at(110)), Some(NonZeroU64::new(2)));
-        assert_eq!(limiter.admit(at(111)), Some(None));
+        assert_eq!(limiter.admit(at(110)), Some(LogPermit { suppressed: NonZeroU64::new(2) }));
+        assert_eq!(limiter.admit(at(111)), Some(LogPermit { suppressed: None }));
     }
 }

@@ -21,7 +21,7 @@ use host::threads::Mutex;
 use protocol::ApiKey;
 
 pub(crate) use api::ApiMeter;
-pub(crate) use log_limiter::LogLimiter;
+pub(crate) use log_limiter::{LogLimiter, LogPermit};
 pub(crate) use partition::{PartitionCounts, PartitionMeter};
 pub(crate) use readers::{PartitionReading, Reader, Readers, SliceReads, SourcesReading};
 pub(crate) use rebalances::RebalanceCounts;

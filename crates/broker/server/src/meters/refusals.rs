@@ -7,7 +7,7 @@ use std::time::Duration;
 use host::threads::Mutex;
 use protocol::Principal;
 
-use super::LogLimiter;
+use super::{LogLimiter, LogPermit};
 use crate::network::Refusal;
 
 /// A client with wrong settings, such as TLS on a PLAINTEXT listener, connects again and again. The same reason is
@@ -70,7 +70,7 @@ impl Refusals {
         {
             return;
         }
-        let Some(suppressed) = self.limiters[index].admit(now) else {
+        let Some(LogPermit { suppressed }) = self.limiters[index].admit(now) else {
             // The reason did not reach the log, so its next occurrence is no repetition.
             *self.last_invalid.lock() = None;
             return;

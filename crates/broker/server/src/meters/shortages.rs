@@ -1,12 +1,11 @@
 //! Counts exhausted budgets, remembers the client that holds most of each, and logs it.
 
 use std::collections::BTreeMap;
-use std::num::NonZeroU64;
 use std::time::Duration;
 
 use host::threads::Mutex;
 
-use super::LogLimiter;
+use super::{LogLimiter, LogPermit};
 use crate::network::Shortage;
 
 /// The metrics and the console name a holder for this long.
@@ -30,7 +29,7 @@ impl Shortages {
     /// Counts a shortage, and logs it at most once a minute for each budget. `now` must come from a monotonic clock.
     pub(crate) fn note(&self, shortage: &Shortage, now: Duration) {
         let latest = described(shortage);
-        let Some(suppressed) = self.record(shortage.budget, &latest, now) else {
+        let Some(LogPermit { suppressed }) = self.record(shortage.budget, &latest, now) else {
             return;
         };
         tracing::warn!(
@@ -48,12 +47,7 @@ impl Shortages {
     }
 
     /// Returns the answer of the budget's [`LogLimiter`].
-    fn record(
-        &self,
-        budget: &'static str,
-        latest: &diagnostics::Shortage,
-        now: Duration,
-    ) -> Option<Option<NonZeroU64>> {
+    fn record(&self, budget: &'static str, latest: &diagnostics::Shortage, now: Duration) -> Option<LogPermit> {
         let mut budgets = self.0.lock();
         let of_budget = budgets.entry(budget).or_insert_with(|| OfBudget {
             count: 0,

@@ -21,7 +21,7 @@ use host::threads::Mutex;
 use protocol::Principal;
 use quota::{Charge, Holder, Ledger, StateLimit};
 
-use crate::meters::LogLimiter;
+use crate::meters::{LogLimiter, LogPermit};
 
 /// `yeoul status` and the console report a rejection for this long.
 const RECENT: Duration = Duration::from_secs(5 * 60);
@@ -153,7 +153,7 @@ impl Table {
         let now = self.clock.monotonic();
         *self.last_rejection.lock() = Some((now, holder.to_owned()));
 
-        let Some(suppressed) = self.log.admit(now) else { return };
+        let Some(LogPermit { suppressed }) = self.log.admit(now) else { return };
         let (principal_bytes, bytes, largest) = {
             let ledger = self.ledger.lock();
             (ledger.bytes_of(holder), ledger.bytes(), ledger.largest().map(|(largest, _)| Arc::clone(largest)))

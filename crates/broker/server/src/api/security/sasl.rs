@@ -13,6 +13,7 @@ use sasl::server::{Failure, Mechanism, Now, Session, Step};
 use crate::Broker;
 use crate::api::cluster::api_versions;
 use crate::api::{Call, Handle};
+use crate::meters::LogPermit;
 use crate::network::{CloseReason, Done, Peer, Response, ResponsePart, Started};
 use crate::security::logins::{Accounts, Outcome, SaslListener};
 
@@ -147,7 +148,8 @@ impl Exchange<'_> {
     }
 
     fn log(&self, user: Option<&str>, cause: &str) {
-        let Some(suppressed) = self.broker.security.logins.failure_log.admit(self.broker.node.host.clock.monotonic())
+        let Some(LogPermit { suppressed }) =
+            self.broker.security.logins.failure_log.admit(self.broker.node.host.clock.monotonic())
         else {
             return;
         };

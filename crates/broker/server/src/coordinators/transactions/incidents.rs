@@ -2,11 +2,11 @@
 
 use coordinator::transactions::Incident;
 
-use crate::meters::Meters;
+use crate::meters::{LogPermit, Meters};
 use crate::node::Node;
 
 pub(super) fn log(node: &Node, meters: &Meters, transactional_id: &str, incident: Incident) {
-    let Some(suppressed) = meters.transaction_incidents.admit(node.host.clock.monotonic()) else {
+    let Some(LogPermit { suppressed }) = meters.transaction_incidents.admit(node.host.clock.monotonic()) else {
         return;
     };
     match incident {

@@ -18,6 +18,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 
 use super::{Inspector, LoginMode, Viewer};
 use crate::Broker;
+use crate::meters::LogPermit;
 use crate::security::logins::{Accounts, Outcome};
 
 /// The value of the header `WWW-Authenticate` in a response that demands a login.
@@ -304,7 +305,8 @@ impl Attempt {
     }
 
     fn log_failure(&self) {
-        let Some(suppressed) = self.broker.security.logins.failure_log.admit(self.broker.node.host.clock.monotonic())
+        let Some(LogPermit { suppressed }) =
+            self.broker.security.logins.failure_log.admit(self.broker.node.host.clock.monotonic())
         else {
             return;
         };

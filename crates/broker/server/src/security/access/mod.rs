@@ -15,7 +15,7 @@ use protocol::{ApiKey, ErrorCode, Request, Uuid};
 use quorum::{CommittedImage, Quorum};
 
 use self::denial::Denial;
-use crate::meters::LogLimiter;
+use crate::meters::{LogLimiter, LogPermit};
 use crate::network::Peer;
 use crate::node::Node;
 use crate::node::inspect::INSPECT;
@@ -185,7 +185,9 @@ impl Restricted {
     }
 
     fn log(&self, check: Check, name: &str, verdict: Verdict) {
-        let Some(suppressed) = self.authorizer.denials.admit(self.authorizer.clock.monotonic()) else { return };
+        let Some(LogPermit { suppressed }) = self.authorizer.denials.admit(self.authorizer.clock.monotonic()) else {
+            return;
+        };
         let name = &name[..name.floor_char_boundary(LOGGED_NAME_BYTES_MAX)];
         let denial = Denial { principal: self.peer.identity.principal.as_str(), check, name, verdict };
         let address = self.peer.address.ip().to_canonical();

@@ -12,7 +12,7 @@ use host::threads::uptime;
 use sasl::server::KeySet;
 use tokio::time::Instant;
 
-use crate::meters::LogLimiter;
+use crate::meters::{LogLimiter, LogPermit};
 use crate::node::LastSuccess;
 
 /// The interval at which the broker reads a JWKS file. Kafka notices a changed file at the next login.
@@ -135,7 +135,7 @@ impl SigningKeys {
             Err(cause) => Some(cause.as_str()),
         };
         if let Some(cause) = problem
-            && let Some(suppressed) = self.log.admit(uptime())
+            && let Some(LogPermit { suppressed }) = self.log.admit(uptime())
         {
             let location = &self.provider.location;
             tracing::warn!(%location, cause, suppressed, "cannot load the keys of sasl.oauthbearer.jwks.endpoint.url");

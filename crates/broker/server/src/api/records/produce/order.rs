@@ -6,6 +6,7 @@ use protocol::records::BatchHeader;
 use storage::producers::Order;
 
 use crate::Broker;
+use crate::meters::LogPermit;
 use crate::partitions::Partition;
 
 /// Every client retries after this error, and librdkafka does not count that retry.
@@ -51,7 +52,8 @@ pub(super) fn note_failure(partition: &Partition, batch: Option<BatchHeader>, er
 fn check_gap(broker: &Broker, partition: &Partition, batch: &BatchHeader) -> Result<(), ErrorCode> {
     let order = partition.log.note_attempt(batch, partition.leader_epoch);
     if order == Order::AfterLoss
-        && let Some(suppressed) = broker.meters.abandoned_batches.admit(broker.node.host.clock.monotonic())
+        && let Some(LogPermit { suppressed }) =
+            broker.meters.abandoned_batches.admit(broker.node.host.clock.monotonic())
     {
         tracing::warn!(
             partition = %partition.log.id(), producer_id = batch.producer_id, suppressed,

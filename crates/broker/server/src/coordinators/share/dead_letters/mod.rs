@@ -27,7 +27,7 @@ use topic::{Destination, LetterPartition, TopicError};
 use super::deliveries::Deliveries;
 use super::keys::with_opened;
 use crate::coordinators::topic_creation::request_topic;
-use crate::meters::LogLimiter;
+use crate::meters::{LogLimiter, LogPermit};
 use crate::node::Node;
 use crate::partitions::Partition;
 
@@ -88,7 +88,7 @@ pub(super) fn note_drops(node: &Node, letters: &DeadLetters, group: &Arc<str>, s
     let drops =
         Drops { group: Arc::clone(group), topic_id: source.topic_id, messages: records, last_ms: clock.now_ms() };
     letters.drops.lock().note(drops);
-    if let Some(suppressed) = letters.drop_warnings.admit(clock.monotonic()) {
+    if let Some(LogPermit { suppressed }) = letters.drop_warnings.admit(clock.monotonic()) {
         tracing::warn!(
             group = &**group,
             partition = %source.log.id(),
@@ -247,7 +247,7 @@ impl Writer<'_> {
     }
 
     fn log(&self, error: &WriteError, remaining: &[DeadRecords], outcome: &str) {
-        if let Some(suppressed) =
+        if let Some(LogPermit { suppressed }) =
             self.deliveries.dead_letters.failures.admit(self.deliveries.node.host.clock.monotonic())
         {
             let partition = self.source().ok().map(|led| led.log.id().to_string());
