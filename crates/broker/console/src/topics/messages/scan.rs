@@ -454,13 +454,16 @@ fn complete_batches(records: Bytes, aborted: Option<Vec<AbortedTransaction>>, re
     for fetched in FetchedBatches::new(records, aborted) {
         let batch = match fetched {
             Ok(FetchedBatch { header, bytes, is_aborted }) => {
-                let transaction = match is_aborted {
-                    _ if !header.is_transactional() => None,
-                    // The damaged marker may have ended the aborted transaction.
-                    true if has_damaged_marker => None,
-                    true => Some(Transaction::Aborted),
-                    false if read.is_stable => Some(Transaction::Committed),
-                    false => Some(Transaction::Pending),
+                // A damaged marker may have ended the aborted transaction.
+                let is_unknown = is_aborted && has_damaged_marker;
+                let transaction = if !header.is_transactional() || is_unknown {
+                    None
+                } else if is_aborted {
+                    Some(Transaction::Aborted)
+                } else if read.is_stable {
+                    Some(Transaction::Committed)
+                } else {
+                    Some(Transaction::Pending)
                 };
                 Batch { header, bytes: Ok(bytes), transaction }
             }

@@ -73,6 +73,7 @@ fn hint_argument(name: &str) -> Option<String> {
     let is_special = [WILDCARD, WILDCARD_PRINCIPAL].contains(&name) || name.starts_with('-');
     // A log in JSON adds backslashes, which would break the quoting of these characters.
     let needs_backslash = name.contains(['\'', '"', '\\']);
+    // `printable` also changes an empty name, and one that starts or ends with a space, which the tool would trim.
     if is_special || needs_backslash || printable(name) != name {
         return None;
     }
