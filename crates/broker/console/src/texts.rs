@@ -203,7 +203,7 @@ mod tests {
     fn code_of_commands() -> String {
         let paths = [
             "../server/src/api/report.rs",
-            "../server/src/monitoring/checklist.rs",
+            "../server/src/monitoring/checklist/mod.rs",
             "../server/src/monitoring/checklist/fixes.rs",
             "../../yeoul/src/commands/lag/text.rs",
             "../../yeoul/src/commands/status/text.rs",

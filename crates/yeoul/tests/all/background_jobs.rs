@@ -26,7 +26,7 @@ const OWNERS: &[&str] = &[
     "log_dirs/acknowledgements.rs",
     "log_dirs/writes_in_place.rs",
     // Requests to other nodes, for which the caller waits.
-    "monitoring/metrics/lag.rs",
+    "monitoring/metrics/lag/mod.rs",
     "monitoring/sampling/round.rs",
     "partitions/moves.rs",
 ];

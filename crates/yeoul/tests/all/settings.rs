@@ -9,7 +9,7 @@ use config::{Scope, Setting, setting, settings};
 
 /// The files that only store settings in fields. Such a setting is used if other code reads its field.
 const STORING: [&str; 3] =
-    ["base/config/src/topic/tier.rs", "base/config/src/broker/sections.rs", "base/config/src/topic.rs"];
+    ["base/config/src/topic/tier.rs", "base/config/src/broker/sections.rs", "base/config/src/topic/mod.rs"];
 /// The code that applies settings. Tools are left out, because they name settings without applying them.
 const APPLYING: [&str; 10] = [
     "base/client/src/security",
