@@ -37,6 +37,7 @@ LONG_LAYOUTS = {
     "one moment, connect": Layout([moments.connectors], THREE, properties=moments.CONNECT_PROPERTIES),
     "points, delayed": Layout([points.delayed], [BROKER, BROKER, CONTROLLER], properties=restores.PROPERTIES),
     "points, omitted": Layout([points.omitted], SINGLE, properties=restores.PROPERTIES),
+    "points, late schemas": Layout([points.late_schemas], SINGLE, properties=restores.PROPERTIES),
     "points, bounded": Layout([points.bounded], SINGLE),
     "points, newly tiered": Layout([points.newly_tiered], SINGLE, properties=restores.PROPERTIES),
     "restore, S3 cluster": Layout([restores.compacted], THREE, SeaweedFs, restores.PROPERTIES),

@@ -3,6 +3,7 @@
 import json
 import subprocess
 
+from tests.data.schemas.registries import add_registry, record
 from tests.harness.broker import yeoul_binary
 from tests.harness.checks import check, same
 from tests.harness.clusters import SECONDS_MAX
@@ -99,6 +100,32 @@ def omitted(cluster):
         same(restore(new, cluster.store, code=1)["off_moment"], ["paused-0"])
         report = restore(new, cluster.store, "--accept-data-loss")
         check("streams-application-reset" in str(commands_of(report)), f"the steps are {report['steps']}")
+
+
+def late_schemas(cluster):
+    """no point has a record whose schema the store lacks"""
+    registry = add_registry(cluster[1]).registry
+    cluster.restart()
+    orders = History(cluster, "orders", configs=UNTIERED).add(10)
+    registry.register("first-value", record("first", n="int"))
+    wait_for_backup(cluster, ends={"orders": 10}, schemas=1)
+
+    # A directory with its name makes the next backup of the schemas fail.
+    stored = [key.rpartition(".") for key in cluster.store.keys() if "/schemas." in key and "#" not in key]
+    prefix, _, offset = max(stored, key=lambda it: int(it[2]))
+    obstacle = cluster.store.path / f"{prefix}.{int(offset) + 1}"
+    obstacle.mkdir()
+    registry.register("orders-value", record("orders", n="int"))
+    orders.add(10)
+
+    def ends():
+        return restore(cluster, cluster.store, "--dry-run")["ends"]
+    wait_for_backup(cluster, "--newest", ends={"orders": 20}, schemas=1)
+    cluster.until(lambda: ends() != {"orders": 10} or cluster.metrics(AGE)[0] > 15, "a round ends")
+    same(ends(), {"orders": 10})
+
+    obstacle.rmdir()
+    wait_for_backup(cluster, ends={"orders": 20}, schemas=2)
 
 
 def bounded(cluster):

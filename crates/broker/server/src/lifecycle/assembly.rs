@@ -180,7 +180,7 @@ impl Assembly<'_> {
         let parser = options.schema_parser.clone();
         let schemas = Arc::new(Schemas::new(&node, &membership, &partitions, &coordinators.groups, authorizer, parser));
         let lookups = Arc::new(Lookups::new(&node, &membership, &partitions, &schemas, options.key_decoder.clone()));
-        let points = Arc::new(Points::new(&node, &membership, &partitions, &coordinators));
+        let points = Arc::new(Points::new(&node, &membership, &partitions, &coordinators, &schemas));
 
         Broker {
             log_dirs: Arc::new(LogDirs { directories, producers }),

@@ -35,6 +35,7 @@ use crate::coordinators::Coordinators;
 use crate::membership::Membership;
 use crate::node::{Node, Phase};
 use crate::partitions::Partitions;
+use crate::schemas::Schemas;
 
 /// A broker resumes by itself after this time. The round then fails.
 const HOLD_MAX: Duration = Duration::from_millis(100);
@@ -45,6 +46,7 @@ pub(crate) struct Points {
     membership: Arc<Membership>,
     partitions: Arc<Partitions>,
     coordinators: Arc<Coordinators>,
+    schemas: Arc<Schemas>,
     member: Mutex<answers::Member>,
     /// What the rounds of this broker have found.
     findings: Mutex<Findings>,
@@ -87,12 +89,14 @@ impl Points {
         membership: &Arc<Membership>,
         partitions: &Arc<Partitions>,
         coordinators: &Arc<Coordinators>,
+        schemas: &Arc<Schemas>,
     ) -> Points {
         Points {
             node: Arc::clone(node),
             membership: Arc::clone(membership),
             partitions: Arc::clone(partitions),
             coordinators: Arc::clone(coordinators),
+            schemas: Arc::clone(schemas),
             member: Mutex::default(),
             findings: Mutex::default(),
         }

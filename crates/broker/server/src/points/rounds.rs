@@ -19,6 +19,7 @@ use crate::membership::quorum_read::confirm_metadata;
 use crate::node::inspect::Kind;
 use crate::node::{LastSuccess, long_work};
 use crate::partitions::tier::backup;
+use crate::schemas;
 
 /// The pause after a failed round. The caretaker also looks for new partitions this often.
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
@@ -228,6 +229,11 @@ impl<'a> Caretaker<'a> {
         // The time alone is no reason to store a new point.
         let point = TierPoint { time_ms: newest.time_ms, ..point };
         if key.is_empty() || point != *newest {
+            // The records wait only briefly for their schemas, and a restore could not decode them.
+            if Instant::now() < round.overdue_at && schemas::backup::is_late(&points.schemas).await? {
+                return Err(Obstacle::lasting("the backup of the schemas is late"));
+            }
+
             node.await_published(confirmed.offset).await.map_err(|_| Obstacle::lasting("the broker is stopping"))?;
             self.store(folder, round.number, TierPoint { time_ms, ..point }).await?;
         }

@@ -72,16 +72,24 @@ pub(crate) async fn run(schemas: Arc<Schemas>) {
 async fn release_records(schemas: Arc<Schemas>) {
     let mut confirmed = None;
     loop {
-        schemas.partitions.tier.schema_barrier.release_after(await_backup(&schemas, &mut confirmed)).await;
+        let check = async { await_backup(&schemas, &mut confirmed).await.map(drop) };
+        schemas.partitions.tier.schema_barrier.release_after(check).await;
     }
 }
 
-/// Waits until the store has all acknowledged schemas.
+/// Whether the store still lacks an acknowledged schema after a wait. It is `false` if the registry does not answer.
+pub(crate) async fn is_late(schemas: &Schemas) -> Result<bool, StoreError> {
+    await_backup(schemas, &mut None).await
+}
+
+/// Waits until the store has all acknowledged schemas. Returns whether their backup is still late.
 /// It gives up if only the registry fails, because that must not stop the tier.
-async fn await_backup(schemas: &Schemas, confirmed: &mut Option<(Folder, Bookmark)>) -> Result<(), StoreError> {
+async fn await_backup(schemas: &Schemas, confirmed: &mut Option<(Folder, Bookmark)>) -> Result<bool, StoreError> {
     let node = &schemas.node;
-    let Some((folder, start)) = locate(node, &node.quorum.image().image) else { return Ok(()) };
-    let Ok(portion) = feed::read(schemas, Bookmark { offset: i64::MAX, ..start }, false).await else { return Ok(()) };
+    let Some((folder, start)) = locate(node, &node.quorum.image().image) else { return Ok(false) };
+    let Ok(portion) = feed::read(schemas, Bookmark { offset: i64::MAX, ..start }, false).await else {
+        return Ok(false);
+    };
 
     // A new leader's high watermark can be too low, but each backup of its epoch has all earlier records.
     let end = Bookmark { offset: portion.high_watermark, ..start };
@@ -99,7 +107,7 @@ async fn await_backup(schemas: &Schemas, confirmed: &mut Option<(Folder, Bookmar
             RETRY.wait().await;
         }
     }
-    Ok(())
+    Ok(*confirmed != wanted)
 }
 
 fn name_at(end: Bookmark) -> BackupName {
