@@ -232,10 +232,10 @@ pub fn stuck_offsets(point: &TierPoint) -> BTreeSet<i32> {
     stuck_in(point, CONSUMER_OFFSETS).collect()
 }
 
-/// Returns the names of the coordinators' partitions that a point lacks.
-pub fn stuck_coordinators(point: &TierPoint) -> Vec<String> {
+/// Returns the names of the internal partitions that a point lacks: those of the coordinators, and of the schemas.
+pub fn stuck_internal_partitions(point: &TierPoint) -> Vec<String> {
     let names = |topic: &'static str| stuck_in(point, topic).map(move |number| format!("{topic}-{number}"));
-    COORDINATOR_TOPICS.into_iter().flat_map(names).collect()
+    COORDINATOR_TOPICS.into_iter().chain(["_schemas"]).flat_map(names).collect()
 }
 
 /// Returns a partition that keeps a restore from reaching the moment of a new point.

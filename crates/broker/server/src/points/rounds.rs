@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use metadata::Image;
-use protocol::messages::{TierPoint, TierPointPart, TierRoundQuestion, TierRoundReply};
+use protocol::messages::{TierPartitionId, TierPoint, TierPointPart, TierRoundQuestion, TierRoundReply};
 use protocol::{Message, PartitionId, Reader};
 use store::StoreError;
 use tier::backup::{BackupName, Subject};
@@ -107,6 +107,8 @@ struct Caretaker<'a> {
     grace: Duration,
     /// The newest point in the store, and its key.
     newest: (String, TierPoint),
+    /// It spares an idle cluster a request to the store.
+    stored_schemas: schemas::backup::Confirmation,
     /// The highest number of a round that any broker has reported.
     highest_number: i64,
     /// The start of the first round after the last successful one.
@@ -115,7 +117,14 @@ struct Caretaker<'a> {
 
 impl<'a> Caretaker<'a> {
     fn new(points: &'a Arc<Points>, grace: Duration) -> Caretaker<'a> {
-        Caretaker { points, grace, newest: Default::default(), highest_number: 0, trying_since: None }
+        Caretaker {
+            points,
+            grace,
+            newest: Default::default(),
+            stored_schemas: None,
+            highest_number: 0,
+            trying_since: None,
+        }
     }
 
     /// Returns when this broker is no longer the caretaker.
@@ -221,19 +230,22 @@ impl<'a> Caretaker<'a> {
         round.omit_changed(&point::leaders(&confirmed.image))?;
 
         round.collect(self.grace).await?;
+
+        // The records wait only briefly for their schemas, and a restore could not decode them.
+        let late_schemas = schemas::backup::late_partition(&points.schemas, &mut self.stored_schemas).await?;
+        if late_schemas.is_some_and(|id| !round.may_omit(&id)) {
+            return Err(Obstacle { partition: late_schemas, ..Obstacle::lasting("its backup is late") });
+        }
+
         let parts = std::mem::take(&mut round.parts);
         let (key, newest) = &self.newest;
-        let point = long_work::run_blocking(|| point::assemble(&confirmed.image, parts, newest));
+        let mut point = long_work::run_blocking(|| point::assemble(&confirmed.image, parts, newest));
+        point.stuck.extend(late_schemas.map(|id| TierPartitionId { topic_id: id.topic_id, partition: id.partition }));
         let omitted = point::first_omitted(&confirmed.image, &point);
 
         // The time alone is no reason to store a new point.
         let point = TierPoint { time_ms: newest.time_ms, ..point };
         if key.is_empty() || point != *newest {
-            // The records wait only briefly for their schemas, and a restore could not decode them.
-            if Instant::now() < round.overdue_at && schemas::backup::is_late(&points.schemas).await? {
-                return Err(Obstacle::lasting("the backup of the schemas is late"));
-            }
-
             node.await_published(confirmed.offset).await.map_err(|_| Obstacle::lasting("the broker is stopping"))?;
             self.store(folder, round.number, TierPoint { time_ms, ..point }).await?;
         }
@@ -333,14 +345,13 @@ impl<'a> Round<'a> {
     /// Fails if the point needs a partition that is new, or has another leader.
     fn omit_changed(&mut self, current: &BTreeMap<PartitionId, Leadership>) -> Result<(), Obstacle> {
         let changed = point::keep_unchanged(&mut self.leaders, current);
-
-        // A client that keeps creating topics must not prevent all points.
-        if Instant::now() >= self.overdue_at {
-            return Ok(());
-        }
-
-        let Some(id) = changed.into_iter().find(|id| !self.optional.contains(id)) else { return Ok(()) };
+        let Some(id) = changed.into_iter().find(|id| !self.may_omit(id)) else { return Ok(()) };
         Err(Obstacle { partition: Some(id), ..Obstacle::brief("it is new, or its leader has changed") })
+    }
+
+    /// Also decides for a partition that the round has not asked for, so that none can prevent all points.
+    fn may_omit(&self, id: &PartitionId) -> bool {
+        self.optional.contains(id) || Instant::now() >= self.overdue_at
     }
 
     /// Waits until the store has the records of all cuts. Waits only for `grace` if the point may omit the rest.

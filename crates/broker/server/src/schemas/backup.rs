@@ -10,9 +10,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use metadata::Image;
-use protocol::ErrorCode;
 use protocol::messages::{TierSchemaRecord, TierSchemas};
 use protocol::records::{BatchError, Batches, records};
+use protocol::{ErrorCode, PartitionId};
 use registry::backup::{Compacted, highest_lost_id};
 use registry::{Outcome, Record, Response, TOPIC};
 use storage::Log;
@@ -77,14 +77,25 @@ async fn release_records(schemas: Arc<Schemas>) {
     }
 }
 
-/// Whether the store still lacks an acknowledged schema after a wait. It is `false` if the registry does not answer.
-pub(crate) async fn is_late(schemas: &Schemas) -> Result<bool, StoreError> {
-    await_backup(schemas, &mut None).await
+/// The folder and the end of the last backup that a wait has found in the store.
+pub(crate) type Confirmation = Option<(Folder, Bookmark)>;
+
+/// Returns the partition of `_schemas` if it has no leader, or if the store still lacks a schema after a wait.
+pub(crate) async fn late_partition(
+    schemas: &Schemas,
+    confirmed: &mut Confirmation,
+) -> Result<Option<PartitionId>, StoreError> {
+    let committed = schemas.node.quorum.image();
+    let Some(topic) = committed.image.topics.by_name(TOPIC) else { return Ok(None) };
+
+    let is_offline = topic.partition(0).is_some_and(|known| known.leading_broker().is_none());
+    let is_late = is_offline || await_backup(schemas, confirmed).await?;
+    Ok(is_late.then_some(PartitionId::new(topic.id, 0)))
 }
 
 /// Waits until the store has all acknowledged schemas. Returns whether their backup is still late.
 /// It gives up if only the registry fails, because that must not stop the tier.
-async fn await_backup(schemas: &Schemas, confirmed: &mut Option<(Folder, Bookmark)>) -> Result<bool, StoreError> {
+async fn await_backup(schemas: &Schemas, confirmed: &mut Confirmation) -> Result<bool, StoreError> {
     let node = &schemas.node;
     let Some((folder, start)) = locate(node, &node.quorum.image().image) else { return Ok(false) };
     let Ok(portion) = feed::read(schemas, Bookmark { offset: i64::MAX, ..start }, false).await else {

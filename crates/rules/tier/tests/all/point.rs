@@ -3,7 +3,8 @@ use std::collections::BTreeMap;
 use metadata::{Delta, Image};
 use protocol::messages::{
     MetadataRecord, PartitionRecord, TierCut, TierEpoch, TierGroup, TierGroupOffset, TierManifest, TierObject,
-    TierPendingOffset, TierPoint, TierPointPart, TierTailBackup, TierTopicRecord, TopicRecord,
+    TierPartitionId, TierPendingOffset, TierPoint, TierPointPart, TierPointTopic, TierTailBackup, TierTopicRecord,
+    TopicRecord,
 };
 use protocol::{PartitionId, Uuid};
 use tier::ManifestName;
@@ -131,8 +132,16 @@ fn the_start_offsets_of_a_stuck_share_coordinator_stay() {
     let previous = TierPoint { share_groups: vec![group("jobs", 4)], ..Default::default() };
     let stuck = assemble(vec![part(ORDERS), part(OFFSETS), part(TRANSACTIONS)], &previous);
     assert_eq!(stuck.share_groups, previous.share_groups);
-    assert_eq!(point::stuck_coordinators(&stuck), ["__share_group_state-0"]);
+    assert_eq!(point::stuck_internal_partitions(&stuck), ["__share_group_state-0"]);
     assert!(assemble(vec![part(SHARES)], &previous).share_groups.is_empty());
+}
+
+#[test]
+fn a_restore_names_the_schemas_if_a_point_lacks_their_backup() {
+    let topic_id = Uuid([7; 16]);
+    let topics = vec![TierPointTopic { topic_id, name: "_schemas".into(), partition_count: 1 }];
+    let point = TierPoint { topics, stuck: vec![TierPartitionId { topic_id, partition: 0 }], ..Default::default() };
+    assert_eq!(point::stuck_internal_partitions(&point), ["_schemas-0"]);
 }
 
 #[test]

@@ -56,7 +56,7 @@ impl Restore<'_> {
 
         let mut missed = self.report.borrow().partitions_off(self.moment_ms());
         if let Some(point) = source.point() {
-            missed.extend(point::stuck_coordinators(point));
+            missed.extend(point::stuck_internal_partitions(point));
             self.warn_of_topics(point);
             self.warn_of_later_records(point);
         }

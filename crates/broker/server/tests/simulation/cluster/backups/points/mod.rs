@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use protocol::PartitionId;
 use protocol::messages::TierPoint;
 use protocol::records::{BatchHeader, Record};
-use tier::point::{cut_of, stuck_coordinators};
+use tier::point::{cut_of, stuck_internal_partitions};
 
 use super::moment::{Moment, PartitionCopy, Restored, Target};
 use crate::clients::TOPIC;
@@ -57,7 +57,7 @@ impl Clients {
         }
 
         // Otherwise the command reports that it has not reached one moment.
-        let is_one_moment = copies.iter().all(|it| it.is_at_moment) && stuck_coordinators(point).is_empty();
+        let is_one_moment = copies.iter().all(|it| it.is_at_moment) && stuck_internal_partitions(point).is_empty();
         if is_one_moment && !copies.is_empty() {
             State::new(self, moment, &restored, point, copies).check();
         }
