@@ -372,7 +372,8 @@ fn an_upload_beyond_deleted_records_waits_for_a_point_with_the_new_start() {
         script.delete_events_below(3, 2);
         script.cluster.run_for(Duration::from_millis(2100));
         script.write_event(3, "d");
-        script.cluster.run_for(SETTLING);
+        // Without the wait for a point, the leader would upload the segment in this time.
+        script.cluster.run_for(Duration::from_secs(40));
         assert_eq!(script.restore_now().events_at_moment().as_deref(), Some("a"));
 
         script.heal();
