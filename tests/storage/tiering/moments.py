@@ -23,8 +23,7 @@ from tests.storage.tiering.restores import PROPERTIES, check_needs_no_reset
 from tests.storage.tiering.tiers import Directory
 from tests.storage.tiering.total_loss import billing, rehearse
 
-# A dry run reads a changelog's objects while full copies replace them, so they must stay as long as by default.
-STREAMS_PROPERTIES = PROPERTIES | BROKER_PROPERTIES | {"log.segment.delete.delay.ms": 60_000}
+STREAMS_PROPERTIES = PROPERTIES | BROKER_PROPERTIES
 # The topics of the workers have one replica.
 CONNECT_PROPERTIES = PROPERTIES | {"min.insync.replicas": 1}
 LOSSES = 5

@@ -71,17 +71,22 @@ pub(super) async fn copy_to(
     let mut listing = list(&*source.store, &copier.from).await?;
     let mut attempts = 1..ATTEMPTS_MAX;
     loop {
-        let copied = copier.attempt(&listing, topic, partition).await?;
-        if copied.damage.is_empty() || attempts.next().is_none() {
-            return Ok(copied);
+        let outcome = copier.attempt(&listing, topic, partition).await;
+        let has_damage = match &outcome {
+            Ok(copied) => !copied.damage.is_empty(),
+            Err(fault) => matches!(fault, Fault::Damage(_)),
+        };
+        if !has_damage || attempts.next().is_none() {
+            return outcome;
         }
 
         // If no file has changed, the damage is real.
         let newer = list(&*source.store, &copier.from).await?;
         if newer == listing {
-            return Ok(copied);
+            return outcome;
         }
         listing = newer;
+        copier.damage.clear();
     }
 }
 
