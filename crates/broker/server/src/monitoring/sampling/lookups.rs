@@ -27,7 +27,9 @@ pub(super) fn at(broker: &Broker, positions: &[Position]) -> Vec<Lookup> {
     by_size(positions.len().saturating_mul(LOOKUP_ENTRIES), || {
         for (position, lookup) in positions.iter().zip(&mut lookups).take_while(|_| uptime() < deadline) {
             let Some(led) = broker.partitions.served.get(position.topic_id, position.partition) else { continue };
-            if !led.log.is_cold(position.offset) {
+            // The tail in memory can begin below the local log, which then refuses to read there.
+            let is_in_tier = position.offset < led.log.local_log_start_offset();
+            if !is_in_tier && !led.log.is_cold(position.offset) {
                 *lookup = lookup_of(led.log.next_message(position.offset));
             } else if on_disk.len() < DISK_LOOKUPS_MAX {
                 on_disk.push((led, position.offset, lookup));
