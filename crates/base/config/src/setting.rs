@@ -240,8 +240,8 @@ mod tests {
                 assert_eq!(setting(scope, row.name), Some(row));
             }
         }
-        assert_eq!(settings(Scope::Broker).len(), 419);
-        assert_eq!(settings(Scope::Topic).len(), 61);
+        assert_eq!(settings(Scope::Broker).len(), 417);
+        assert_eq!(settings(Scope::Topic).len(), 62);
     }
 
     #[test]

@@ -74,8 +74,8 @@
 //!
 //! # The witness
 //! While only one broker is in sync, a witness follows it from [`Replica::witness_start`] on, and joins the ISR.
-//! [`WitnessPartition`] tells its shell when to create and to discard a log. If the last broker fails, the witness leads until
-//! a returning broker has its records.
+//! [`WitnessPartition`] tells its shell when to create and to discard a log. If the last broker fails, the witness
+//! leads until a returning broker has its records.
 //!
 //! # Tests
 //! `tests/all/cluster` runs replicas with a simulated network, controller and logs: all schedules of a tiny cluster,
