@@ -12,4 +12,5 @@ mod point;
 mod reading;
 mod restore;
 mod start;
+mod start_steps;
 mod uploads;

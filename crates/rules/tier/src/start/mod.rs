@@ -1,9 +1,14 @@
-//! Decides whether a replica's log continues the tier. Otherwise the replica discards it, and starts at the tier's end.
-//! The replica of a backed-up topic loads the whole copy instead.
+//! Decides when a replica may lead or follow. Begin with [`next_step`], which has the whole decision.
+//!
+//! This file has the comparisons of a log with the store, which that rule and its steps use.
+
+mod step;
 
 use std::ops::Range;
 
 use protocol::messages::{TierEpoch, TierIndex, TierPointer};
+
+pub use step::{Facts, LoadState, Lookups, OpenTransactions, PendingWork, Question, ReplicaKind, StartStep, next_step};
 
 /// How a log relates to the tier.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,19 +55,6 @@ impl Standing {
     }
 }
 
-/// The latest load of a backup into a log, in this process.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum LoadState {
-    /// None runs, and no complete one began in this leader epoch.
-    Idle,
-    /// It has met no error.
-    Running,
-    /// It has met an error, and tries again.
-    Failing,
-    /// It began in this leader epoch, and is complete.
-    Complete,
-}
-
 /// A replica of a backed-up partition.
 #[derive(Clone, Copy, Debug)]
 pub struct BackedUpLog {
@@ -94,7 +86,7 @@ impl BackedUpLog {
             LoadState::Failing => true,
             // All records of a small partition can be in tail backups, which the pointer does not show.
             LoadState::Idle if self.is_blank_leader && !pointer.manifest.is_empty() => true,
-            LoadState::Idle | LoadState::Complete => self.is_half_loaded || standing()? != Standing::Continues,
+            _ => self.is_half_loaded || standing()? != Standing::Continues,
         })
     }
 }
