@@ -21,6 +21,7 @@ use quorum::{CommittedImage, MetadataListener};
 use replica::WitnessPartition;
 use storage::{AppendError, Log, LogConfig, LogDir, StorageError, TopicIdPartition};
 use tasks::watch;
+use tier::start::{PendingWork, ReplicaKind, StartStep};
 use tokio::sync::mpsc::UnboundedSender;
 
 use crate::coordinators::groups::Groups;
@@ -34,8 +35,7 @@ use crate::node::internal_topics::METADATA;
 use crate::node::{Node, Retry, overrides_in, topic_settings};
 use crate::partitions::erasures::Erasures;
 use crate::partitions::replication::{LocalReplica, Replicas, Role, complete_truncation};
-use crate::partitions::tier::start::{Starts, TieredLog};
-use crate::partitions::tier::start_loads;
+use crate::partitions::tier::start::{StartingReplica, Starts, loader};
 use crate::partitions::{CommittedTier, Partition, Partitions, ServedPartitions, in_sync_min};
 use crate::security::quotas::Quotas;
 
@@ -51,8 +51,15 @@ pub(crate) enum Update {
     Offline(Arc<LogDir>),
     /// Tiered partitions need another check.
     Tier,
-    /// Unusable logs, strays or the epoch need a retry. It comes from the publisher's timer, never from the queue.
+}
+
+/// Why the publisher stops waiting.
+enum Wakeup {
+    Update(Update),
+    /// Unusable logs, strays or the stored epoch need another attempt.
     Retry,
+    /// The queue is closed and empty.
+    Closed,
 }
 
 /// The queue between the quorum and the publisher.
@@ -85,7 +92,7 @@ impl Queue {
     /// Passes the answers of the store to the publisher.
     pub(crate) fn watch_tier(self: &Arc<Self>, node: &Arc<Node>, partitions: &Partitions) {
         let queue = Arc::clone(self);
-        start_loads::start(node, partitions, Box::new(move || queue.send(Update::Tier)));
+        loader::start(node, partitions, Box::new(move || queue.send(Update::Tier)));
     }
 
     /// Closes the queue. The publisher ends after the queued events.
@@ -148,73 +155,88 @@ impl Publisher {
         let mut has_partitions = false;
         let mut retry_at = None;
         let mut lacks_epoch = false;
-        while let Some(update) = self.next(updates, &mut retry_at, lacks_epoch) {
-            match update {
-                Update::Retry => {
+        loop {
+            let faults = self.unusable.values().map(|unusable| unusable.fault.clone());
+            self.replicas.faults.set_unusable(faults.collect());
+
+            match self.next(updates, &mut retry_at, lacks_epoch) {
+                Wakeup::Closed => return,
+                Wakeup::Retry => {
                     lacks_epoch =
                         stored_epoch::update(&self.directories, self.incarnation, &self.published.get().image, true);
                     self.retry();
                 }
-                Update::Offline(dir) => self.remove_directory(&dir),
-                Update::Tier => {
-                    for id in self.starts.receive() {
-                        self.check_again(id, Ok(()));
+                Wakeup::Update(Update::Offline(dir)) => self.remove_directory(&dir),
+                Wakeup::Update(Update::Tier) => {
+                    for id in self.starts.take_answers() {
+                        self.resume_start(id, Ok(()));
                     }
                 }
-                Update::Metadata(image, delta) => {
+                Wakeup::Update(Update::Metadata(image, delta)) => {
                     lacks_epoch = stored_epoch::update(&self.directories, self.incarnation, &image.image, lacks_epoch);
-                    if delta.as_ref().is_none_or(|delta| delta.quotas_changed) {
-                        self.quotas.apply(&image.image.quotas);
-                    }
-                    let delta = delta.filter(|_| has_partitions);
-                    // The changes that a starting broker replays are not recent.
-                    if has_partitions {
-                        let before = self.published.get();
-                        let now_ms = self.clock.now_ms();
-                        self.groups.start_new_partitions(&before.image, &image.image, delta.as_ref(), now_ms);
-                    }
-                    // Older metadata contains the leaderships of the previous process, and may lack partitions that are
-                    // on disk.
-                    has_partitions |= self.incarnation.registration(&image.image).is_some();
-                    if has_partitions && delta.as_ref().is_none_or(|delta| delta.erasures_changed) {
-                        self.tier.forget_chunks();
-                        self.erasures.hide(&image.image, &self.directories);
-                    }
-                    if has_partitions {
-                        self.tier.unclean_elections.note(&image.image);
-                    }
-                    // A coordinator that starts with this image must already know its topics.
-                    self.groups.set_image(&self.published.get().image, &image.image, delta.as_ref());
-                    self.share_states.set_image(&image.image);
-                    match delta {
-                        Some(delta) => self.publish(&image, &delta),
-                        None if has_partitions => self.publish_all(&image),
-                        None => self.apply_broker_settings(&image),
-                    }
-                    self.published.send_replace(image);
+                    self.apply_image(image, delta, &mut has_partitions);
                 }
             }
+
             self.finish_starts();
         }
     }
 
-    /// Waits for the next event. Returns `None` when the queue is closed.
-    fn next(&self, updates: &Receiver<Update>, retry_at: &mut Option<Duration>, lacks_epoch: bool) -> Option<Update> {
-        self.replicas.faults.set_unusable(self.unusable.values().map(|unusable| unusable.fault.clone()).collect());
+    /// Waits for the next event, or for the time of a retry.
+    fn next(&self, updates: &Receiver<Update>, retry_at: &mut Option<Duration>, lacks_epoch: bool) -> Wakeup {
         if self.unusable.is_empty() && !self.has_strays && !lacks_epoch {
-            return updates.recv().ok();
+            return updates.recv().map_or(Wakeup::Closed, Wakeup::Update);
         }
+
         // Frequent updates must not postpone the retry.
         let now = self.clock.monotonic();
         let wait = retry_at.get_or_insert(now + RETRY.pause()).saturating_sub(now);
-        match if wait.is_zero() { Err(RecvTimeoutError::Timeout) } else { updates.recv_timeout(wait) } {
-            Ok(update) => Some(update),
+        let received = if wait.is_zero() { Err(RecvTimeoutError::Timeout) } else { updates.recv_timeout(wait) };
+
+        match received {
+            Ok(update) => Wakeup::Update(update),
             Err(RecvTimeoutError::Timeout) => {
                 *retry_at = None;
-                Some(Update::Retry)
+                Wakeup::Retry
             }
-            Err(RecvTimeoutError::Disconnected) => None,
+            Err(RecvTimeoutError::Disconnected) => Wakeup::Closed,
         }
+    }
+
+    /// Applies an image, and then shows it to the clients. `has_partitions` tells whether partitions are applied yet.
+    fn apply_image(&mut self, image: Arc<CommittedImage>, delta: Option<Delta>, has_partitions: &mut bool) {
+        if delta.as_ref().is_none_or(|delta| delta.quotas_changed) {
+            self.quotas.apply(&image.image.quotas);
+        }
+
+        // The changes that a starting broker replays are not recent.
+        let delta = if *has_partitions { delta } else { None };
+        if *has_partitions {
+            let before = self.published.get();
+            let now_ms = self.clock.now_ms();
+            self.groups.start_new_partitions(&before.image, &image.image, delta.as_ref(), now_ms);
+        }
+
+        // Older metadata contains the leaderships of the previous process, and may lack partitions that are on disk.
+        *has_partitions |= self.incarnation.registration(&image.image).is_some();
+        if *has_partitions {
+            if delta.as_ref().is_none_or(|delta| delta.erasures_changed) {
+                self.tier.forget_chunks();
+                self.erasures.hide(&image.image, &self.directories);
+            }
+            self.tier.unclean_elections.note(&image.image);
+        }
+
+        // A coordinator that starts with this image must already know its topics.
+        self.groups.set_image(&self.published.get().image, &image.image, delta.as_ref());
+        self.share_states.set_image(&image.image);
+
+        match delta {
+            Some(delta) => self.publish(&image, &delta),
+            None if *has_partitions => self.publish_all(&image),
+            None => self.apply_broker_settings(&image),
+        }
+        self.published.send_replace(image);
     }
 
     /// Tries again to rename the strays, and to use the unusable logs.
@@ -223,6 +245,7 @@ impl Publisher {
         if self.has_strays {
             self.rename_strays(&committed);
         }
+
         let unusable: Vec<_> = self.unusable.iter().map(|(key, unusable)| (*key, unusable.is_new)).collect();
         for (id, is_new) in unusable {
             match committed.image.topics.by_id(id.topic_id) {
@@ -232,25 +255,24 @@ impl Publisher {
         }
     }
 
+    /// Executes the planned truncations. The answers stay until then, because the next check of these logs needs them.
     fn finish_starts(&mut self) {
         while let Some(results) = self.starts.truncate_logs_fully() {
             for (id, result) in results {
-                self.check_again(id, result);
+                self.resume_start(id, result);
             }
         }
-        self.starts.answers.clear();
+        self.starts.release_answers();
     }
 
-    fn check_again(
-        &mut self,
-        PartitionId { topic_id, partition: number }: PartitionId,
-        last_step: Result<(), AppendError>,
-    ) {
+    /// Applies a partition again, after the work for which its replica has waited.
+    fn resume_start(&mut self, id: PartitionId, awaited: Result<(), AppendError>) {
         let committed = self.published.get();
-        let Some(topic) = committed.image.topics.by_id(topic_id) else { return };
-        match last_step {
-            Ok(()) => self.apply_partitions(&committed, topic, &BTreeSet::from([number]), false),
-            Err(error) => self.note_unusable(topic, number, false, &error),
+        let Some(topic) = committed.image.topics.by_id(id.topic_id) else { return };
+
+        match awaited {
+            Ok(()) => self.apply_partitions(&committed, topic, &BTreeSet::from([id.partition]), false),
+            Err(error) => self.note_unusable(topic, id.partition, false, &error),
         }
     }
 
@@ -269,12 +291,14 @@ impl Publisher {
         let deleted = before.image.topics.iter().filter(|topic| committed.image.topics.by_id(topic.id).is_none());
         let deleted_topics = deleted.map(|topic| (topic.id, Arc::clone(topic))).collect();
         let logs = self.remove_topics(&Delta { deleted_topics, ..Delta::default() });
+
         // Controllers that were all formatted again know neither this process nor its topics.
         // Nobody has deleted these, so they become strays.
         let epoch_in = |image| self.incarnation.registration(image).map(|known| known.broker_epoch);
         if epoch_in(&before.image).is_none_or(|epoch| epoch_in(&committed.image) == Some(epoch)) {
             self.delete_logs(&logs);
         }
+
         self.rename_strays(committed);
         self.apply_broker_settings(committed);
         self.apply_local_topics(committed);
@@ -285,8 +309,10 @@ impl Publisher {
         if delta.features_changed {
             self.transactions.apply_settings(&self.config.load(), &committed.image);
         }
+
         let logs = self.remove_topics(delta);
         self.delete_logs(&logs);
+
         for (changed, may_be_new) in [(&delta.changed_partitions, true), (&delta.tiers_changed, false)] {
             for (topic_id, numbers) in changed {
                 if let Some(topic) = committed.image.topics.by_id(*topic_id) {
@@ -295,12 +321,14 @@ impl Publisher {
             }
         }
         self.replicas.brokers_changed(&committed.image, &delta.changed_brokers);
+
         // The witness belongs to all partitions, and its feature ends with its registration.
         if delta.features_changed
             || committed.image.cluster.witness().is_some_and(|id| delta.changed_brokers.contains(&id))
         {
             self.apply_local_topics(committed);
         }
+
         for resource in &delta.changed_configs {
             if resource.resource_type == ResourceType::TOPIC
                 && let Some(topic) = committed.image.topics.by_name(&resource.name)
@@ -336,6 +364,7 @@ impl Publisher {
         if self.config.load().node.roles.witness {
             return topics.iter().for_each(|topic| self.apply_topic(committed, topic));
         }
+
         let logs: Vec<_> = self.directories.online().flat_map(|opened| opened.dir.logs()).collect();
         let stored = logs.iter().map(|log| (&*log.id().topic, log.id().partition));
         let assigned = topics.indexed(Index::Broker(self.node_id)).map(|(topic, number, _)| (&*topic.name, number));
@@ -343,6 +372,7 @@ impl Publisher {
         for (name, number) in stored.chain(assigned) {
             local.entry(name).or_default().insert(number);
         }
+
         for (name, numbers) in local {
             if let Some(topic) = &topics.by_name(name) {
                 self.apply_partitions(committed, topic, &numbers, false);
@@ -365,6 +395,7 @@ impl Publisher {
             self.partitions.remove_topic(topic.id);
             self.directories.forget_preferences(&topic.name);
         }
+
         let names: Vec<String> = delta.deleted_topics.values().map(|topic| topic.name.to_string()).collect();
         if !names.is_empty() {
             self.groups.topics_deleted(&names);
@@ -435,10 +466,11 @@ impl Publisher {
         if let Some(coordinators) = self.coordinators_of(&topic.name) {
             coordinators.set_partition_count(i32::try_from(topic.partition_count()).unwrap_or(i32::MAX));
         }
+
         let kind = self.replica_kind(committed, topic);
         let assigned = |&number: &i32| {
             let known = topic.partition(number)?;
-            Some(Assigned {
+            Some(AssignedReplica {
                 committed,
                 topic,
                 settings: &settings,
@@ -452,11 +484,13 @@ impl Publisher {
         if kind == ReplicaKind::Witness {
             return self.apply_as_witness(partitions);
         }
+
         let mut removed = Vec::new();
         for assigned in partitions {
-            match assigned.known.replicas.contains(&self.node_id) {
-                true => self.apply_or_retry(&assigned),
-                false => removed.extend(self.remove_replica(topic, assigned.number)),
+            if assigned.known.replicas.contains(&self.node_id) {
+                self.apply_or_retry(&assigned);
+            } else {
+                removed.extend(self.remove_replica(topic, assigned.number));
             }
         }
         self.delete_logs(&removed);
@@ -467,6 +501,8 @@ impl Publisher {
             ReplicaKind::Witness
         } else if committed.image.tiers.is_tiered(topic.id) {
             ReplicaKind::Tiered
+        } else if committed.image.tiers.is_backed_up(topic.id) {
+            ReplicaKind::BackedUp
         } else {
             ReplicaKind::Local
         }
@@ -474,11 +510,11 @@ impl Publisher {
 
     /// Discards the logs that the witness no longer needs, and then creates those for the partitions that lack a
     /// broker.
-    fn apply_as_witness<'a>(&mut self, partitions: impl Iterator<Item = Assigned<'a>>) {
+    fn apply_as_witness<'a>(&mut self, partitions: impl Iterator<Item = AssignedReplica<'a>>) {
         let Some(dir) = self.directories.online().next().map(|only| Arc::clone(&only.dir)) else { return };
         let mut discarded = Vec::new();
         let mut replicated = Vec::new();
-        for assigned @ Assigned { committed, topic, settings, number, known, .. } in partitions {
+        for assigned @ AssignedReplica { committed, topic, settings, number, known, .. } in partitions {
             let log = dir.log(&TopicPartition::new(Arc::clone(&topic.name), number));
             let is_registered = committed.image.cluster.witness() == Some(self.node_id);
             let witnessed = WitnessPartition {
@@ -487,24 +523,27 @@ impl Publisher {
                 min_isr: in_sync_min(settings, known),
                 has_begun: is_registered && log.is_some_and(|log| log.role_epoch() == Some(known.leader_epoch)),
             };
+
             if !witnessed.keeps_log() {
                 for log in self.remove_replica(topic, number) {
                     save_abandoned(&dir, &log, known);
                     discarded.push(log);
                 }
             }
-            match is_registered && witnessed.replicates() {
-                true => replicated.push(assigned),
-                false => drop(self.end_role(topic, number)),
+            if is_registered && witnessed.replicates() {
+                replicated.push(assigned);
+            } else {
+                self.end_role(topic, number);
             }
         }
+
         self.delete_logs(&discarded);
         for assigned in replicated.iter() {
             self.apply_or_retry(assigned);
         }
     }
 
-    fn apply_or_retry(&mut self, assigned @ &Assigned { topic, number, is_new, .. }: &Assigned<'_>) {
+    fn apply_or_retry(&mut self, assigned @ &AssignedReplica { topic, number, is_new, .. }: &AssignedReplica<'_>) {
         self.removed_unopened.remove(&PartitionId::new(topic.id, number));
         match self.apply_replica(assigned) {
             // A full truncation that keeps failing logs its reason only once.
@@ -514,51 +553,129 @@ impl Publisher {
         }
     }
 
-    fn apply_replica(&self, assigned: &Assigned<'_>) -> Result<(), AppendError> {
-        let Assigned { topic, number, known, .. } = *assigned;
+    fn apply_replica(&mut self, assigned: &AssignedReplica<'_>) -> Result<(), AppendError> {
+        let AssignedReplica { topic, number, known, .. } = *assigned;
         if known.leader < 0 {
             self.update_cleanup(assigned);
             // A request may still hold the log.
-            return Ok(self.end_role(topic, number).map_or(Ok(()), |log| log.become_follower(known.leader_epoch))?);
+            if let Some(log) = self.end_role(topic, number) {
+                log.become_follower(known.leader_epoch)?;
+            }
+            return Ok(());
         }
+
         if known.leader != self.node_id {
             // Resign first. Otherwise the next leader's high watermark would release the coordinator's waiting replies.
             self.stop_leading(topic, number);
         }
+
         let LocatedLog { log, directory, former } =
             self.log_of(assigned).inspect_err(|_| self.update_cleanup(assigned))?;
         // Rule 11 of the witness: at a gap, the absent broker would discard the second copy of the older records.
         log.set_compaction_suspended(assigned.needs_witness());
         log.set_backup_end(assigned.committed.image.tiers.backup_end(topic.id, number));
-        let name = log.id().topic_partition();
-        if !self.check_backup(assigned, &log, &directory)? {
-            tracing::debug!(partition = %name, "the replica waits for its backup");
-        } else if assigned.kind == ReplicaKind::Tiered
-            && let Some(tiered) =
-                CommittedTier::in_image(&assigned.committed.image, &self.cluster_id, PartitionId::new(topic.id, number))
-        {
-            self.apply_tiered(assigned, &log, directory, tiered)?;
-        } else {
-            log.set_tier(0, 0);
-            let replica = self.begin_role(assigned, &log, &directory)?;
-            if assigned.kind == ReplicaKind::Witness
-                && known.leader == self.node_id
-                && let Some(pointer) = assigned.committed.image.tiers.tiered_pointer(topic.id, number)
-            {
-                // Rule 12 of the witness.
-                log.follow_log_start(pointer.start)?;
-            }
-            self.serve(assigned, log, directory, replica, None);
-        }
+
+        self.start_replica(assigned, &log, &directory)?;
+
         // No reader uses the former directory any more.
-        for former in former.iter() {
-            delete_former(former, &name);
+        if let Some(former) = former {
+            delete_former(&former, &log.id().topic_partition());
         }
         Ok(())
     }
 
+    /// Executes the steps of [`tier::start::next_step`], until the replica has its role or must wait.
+    fn start_replica(
+        &mut self,
+        assigned: &AssignedReplica<'_>,
+        log: &Arc<Log>,
+        directory: &OpenDirectory,
+    ) -> Result<(), AppendError> {
+        let AssignedReplica { committed, topic, number, known, kind, .. } = *assigned;
+        let id = PartitionId::new(topic.id, number);
+        let stored = match kind {
+            ReplicaKind::BackedUp | ReplicaKind::Tiered => {
+                CommittedTier::in_image(&committed.image, &self.cluster_id, id)
+            }
+            ReplicaKind::Local | ReplicaKind::Witness => None,
+        };
+        let tiered = if kind == ReplicaKind::Tiered { stored.as_ref() } else { None };
+        let replica = StartingReplica {
+            id,
+            kind,
+            image: &committed.image,
+            known,
+            stored: stored.as_ref(),
+            node_id: self.node_id,
+            log,
+            directory,
+            had_role: self.partitions.in_any_role(topic.id, number).is_some(),
+        };
+
+        let serve = |publisher: &Publisher, deletion_limit: i64| match tiered {
+            Some(tiered) => publisher.serve_tiered(assigned, log, directory, tiered, deletion_limit),
+            None => publisher.serve_untiered(assigned, log, directory),
+        };
+        // The log may not continue the tier, so local retention must not rely on it.
+        let suspend_local_retention = || {
+            if let Some(tiered) = tiered {
+                log.set_tier(tiered.pointer.start, 0);
+            }
+        };
+
+        let mut done = Vec::new();
+        loop {
+            // Each step gets new facts. Until its role has ended, a log can take records at any moment.
+            let step = self.starts.next_step(&replica, &done)?;
+            self.starts.update_fault(&replica, step);
+
+            match step {
+                StartStep::EndRole => {
+                    self.end_role(topic, number);
+                    // A request may still hold the log.
+                    log.become_follower(known.leader_epoch)?;
+                }
+                StartStep::CompleteTruncation => complete_truncation(log, directory, known, self.node_id)?,
+                StartStep::CancelLoad => self.starts.cancel_load(id),
+                StartStep::ClearHalfLoadedLog => replica.clear_half_loaded_log()?,
+                StartStep::DiscardLog => replica.discard_contradicting_log()?,
+                StartStep::PlanFullTruncation => self.starts.plan_full_truncation(&replica)?,
+                StartStep::WriteMarkers => self.starts.write_markers(&replica, self.clock.now_ms())?,
+
+                StartStep::Serve { deletion_limit } => return serve(self, deletion_limit),
+                StartStep::ServeAndAsk(question) => {
+                    self.starts.ask_store(&replica, question);
+                    return serve(self, 0);
+                }
+
+                StartStep::ReportLoss => {
+                    self.starts.report_loss(&replica);
+                    break;
+                }
+                StartStep::LoadBackup => {
+                    self.starts.begin_load(&replica);
+                    break;
+                }
+                StartStep::AskStore(question) => {
+                    self.starts.ask_store(&replica, question);
+                    suspend_local_retention();
+                    break;
+                }
+                StartStep::Wait(PendingWork::Truncation) => {
+                    suspend_local_retention();
+                    break;
+                }
+                StartStep::Wait(PendingWork::Load) => break,
+            }
+            done.push(step);
+        }
+
+        tracing::debug!(partition = %log.id(), "the replica waits without a role");
+        Ok(())
+    }
+
     /// Retention and compaction also run on a log that gets no role, so they need the topic's current settings.
-    fn update_cleanup(&self, assigned: &Assigned<'_>) {
+    fn update_cleanup(&self, assigned: &AssignedReplica<'_>) {
         let name = TopicPartition::new(Arc::clone(&assigned.topic.name), assigned.number);
         let logs = self.directories.online().filter_map(|opened| opened.dir.log(&name));
         for log in logs.filter(|log| log.id().topic_id == assigned.topic.id) {
@@ -574,91 +691,74 @@ impl Publisher {
         }
     }
 
-    /// Returns false while a log has no role, because it loads its backup. A witness never loads one.
-    fn check_backup(
+    /// Gives a role to a log whose readers never need the tier.
+    fn serve_untiered(
         &self,
-        assigned: &Assigned<'_>,
+        assigned: &AssignedReplica<'_>,
         log: &Arc<Log>,
         directory: &OpenDirectory,
-    ) -> Result<bool, AppendError> {
-        let Assigned { committed, topic, number, known, kind, .. } = *assigned;
-        let id = PartitionId::new(topic.id, number);
-        let is_backed_up = kind != ReplicaKind::Witness && committed.image.tiers.is_backed_up(topic.id);
-        let is_unclean_leader =
-            known.leader == self.node_id && known.leader_recovery == metadata::LeaderRecovery::Recovering;
-        let may_load = is_backed_up || (kind == ReplicaKind::Tiered && is_unclean_leader);
-        let backup = may_load.then(|| CommittedTier::in_image(&committed.image, &self.cluster_id, id)).flatten();
-        let has_lost_backup = self.starts.has_lost_backup(id, log, backup.as_ref().map(|it| &it.folder));
-        if (has_lost_backup || self.has_missed_load(assigned, log)) && self.starts.report_loss(id, known, self.node_id)
-        {
-            return Ok(false);
-        }
-        if let Some(tiered) = backup {
-            let checked = TieredLog { id, tiered: &tiered, is_backed_up, known, node_id: self.node_id, log, directory };
-            return self.starts.check_backup(&checked, self.clock.now_ms(), || drop(self.end_role(topic, number)));
-        }
-        self.starts.abandon_load(id, log, directory, known.leader_epoch).map(|()| true)
-    }
-
-    /// Whether a log never got the records of an ended backup, for example because its broker was down.
-    ///
-    /// A log with a role does not count. Otherwise the replicas of an emptied partition would keep leaving the ISR.
-    fn has_missed_load(&self, assigned: &Assigned<'_>, log: &Log) -> bool {
-        let Assigned { committed, topic, number, kind, .. } = *assigned;
-        let is_blank = log.log_end_offset() == 0 || log.is_half_loaded();
-        if !is_blank || kind == ReplicaKind::Witness || self.partitions.in_any_role(topic.id, number).is_some() {
-            return false;
-        }
-        controller::may_have_missed_load(&committed.image, topic.id, number)
-    }
-
-    /// Readers and followers learn a pointer before local retention uses it.
-    fn apply_tiered(
-        &self,
-        assigned: &Assigned<'_>,
-        log: &Arc<Log>,
-        directory: OpenDirectory,
-        tiered: CommittedTier,
     ) -> Result<(), AppendError> {
-        let Assigned { topic, number, known, .. } = *assigned;
-        let node_id = self.node_id;
-        let start = tiered.pointer.start;
-        let id = PartitionId::new(topic.id, number);
-        let checked =
-            TieredLog { id, tiered: &tiered, is_backed_up: false, known, node_id, log, directory: &directory };
-        let stored_end = self.starts.check(&checked, self.clock.now_ms(), || drop(self.end_role(topic, number)))?;
-        if stored_end.is_some() {
-            let replica = self.begin_role(assigned, log, &directory)?;
-            self.serve(assigned, Arc::clone(log), directory, replica, Some(tiered));
-            if known.leader == node_id {
-                // Retention deletes the segments after a failure too.
-                // A follower first compares its log with the leader's.
-                let _ = log.follow_log_start(start);
-            }
+        let AssignedReplica { committed, topic, number, known, kind, .. } = *assigned;
+        log.set_tier(0, 0);
+        let replica = self.begin_role(assigned, log, directory)?;
+
+        // Rule 12 of the witness.
+        if kind == ReplicaKind::Witness
+            && known.leader == self.node_id
+            && let Some(pointer) = committed.image.tiers.tiered_pointer(topic.id, number)
+        {
+            log.follow_log_start(pointer.start)?;
         }
-        log.set_tier(start, stored_end.unwrap_or(0));
+
+        self.serve(assigned, Arc::clone(log), directory.clone(), replica, None);
+        Ok(())
+    }
+
+    /// Gives a role to a tiered log. Local retention may then delete below `deletion_limit`.
+    fn serve_tiered(
+        &self,
+        assigned: &AssignedReplica<'_>,
+        log: &Arc<Log>,
+        directory: &OpenDirectory,
+        tiered: &CommittedTier,
+        deletion_limit: i64,
+    ) -> Result<(), AppendError> {
+        let replica = self.begin_role(assigned, log, directory)?;
+        self.serve(assigned, Arc::clone(log), directory.clone(), replica, Some(tiered.clone()));
+
+        // A follower first compares its log with the leader's.
+        if assigned.known.leader == self.node_id {
+            // Retention deletes the segments after a failure too.
+            let _ = log.follow_log_start(tiered.pointer.start);
+        }
+
+        // This comes last. Otherwise retention could delete records that the readers' older pointer does not cover.
+        log.set_tier(tiered.pointer.start, deletion_limit);
         Ok(())
     }
 
     /// Lets the log lead or follow. Returns `None` if the partition has a single replica.
     fn begin_role(
         &self,
-        assigned: &Assigned<'_>,
+        assigned: &AssignedReplica<'_>,
         log: &Arc<Log>,
         directory: &OpenDirectory,
     ) -> Result<Option<Arc<LocalReplica>>, AppendError> {
-        let Assigned { committed, topic, settings, number, known, .. } = *assigned;
+        let AssignedReplica { committed, topic, settings, number, known, .. } = *assigned;
         complete_truncation(log, directory, known, self.node_id)?;
+
         if known.replicas.len() == 1 {
             self.replicas.remove(PartitionId::new(topic.id, number));
             log.become_leader(known.leader_epoch)?;
             return Ok(None);
         }
+
         if known.leader == self.node_id && assigned.kind != ReplicaKind::Witness {
             log.extend_first_epoch()?;
         }
         // The witness is not among these replicas. Its records begin after those that all brokers have.
         log.set_all_in_sync(known.replicas.iter().all(|id| known.isr.contains(id)));
+
         let role = Role::of(&committed.image, PartitionId::new(topic.id, number), known, settings, &self.config.load());
         Ok(Some(self.replicas.assign(PartitionId::new(topic.id, number), log, directory, &role)?))
     }
@@ -666,13 +766,13 @@ impl Publisher {
     /// Serves the clients of a partition.
     fn serve(
         &self,
-        assigned: &Assigned<'_>,
+        assigned: &AssignedReplica<'_>,
         log: Arc<Log>,
         directory: OpenDirectory,
         replica: Option<Arc<LocalReplica>>,
         tiered: Option<CommittedTier>,
     ) {
-        let Assigned { topic, settings, number, known, .. } = *assigned;
+        let AssignedReplica { topic, settings, number, known, .. } = *assigned;
         let leads = known.leading_broker() == Some(self.node_id);
         let former = self.partitions.in_any_role(topic.id, number);
         let partition = Partition {
@@ -692,6 +792,7 @@ impl Publisher {
             tiered: former.map(|it| Arc::clone(&it.tiered)).unwrap_or_default(),
         };
         partition.tiered.store(tiered.map(Arc::new));
+
         let has_enough_in_sync = partition.has_enough_in_sync();
         self.partitions.put(topic.id, number, Arc::new(partition));
         if leads && let Some(coordinators) = self.coordinators_of(&topic.name) {
@@ -730,6 +831,7 @@ impl Publisher {
     fn note_unusable(&mut self, topic: &Topic, number: i32, is_new: bool, error: &AppendError) {
         self.end_role(topic, number);
         self.replicas.withdraw(PartitionId::new(topic.id, number));
+
         let key = PartitionId::new(topic.id, number);
         let reason = error.to_string();
         let leads = topic.partition(number).is_some_and(|known| known.leader == self.node_id);
@@ -737,6 +839,7 @@ impl Publisher {
         let fault =
             ReplicaFault { fault, broker: self.node_id, topic: Arc::clone(&topic.name), partition: number, path: None };
         let before = self.unusable.insert(key, Unusable { is_new, reason: reason.clone(), fault });
+
         // The log directory has already logged the logs that it could not open.
         let is_named = matches!(error, AppendError::Storage(StorageError::Unopened { .. }));
         if !is_named && before.is_none_or(|before| before.reason != reason) {
@@ -744,11 +847,11 @@ impl Publisher {
         }
     }
 
-    fn log_config(&self, replica: &Assigned<'_>) -> LogConfig {
-        let Assigned { topic, settings, kind, .. } = *replica;
+    fn log_config(&self, replica: &AssignedReplica<'_>) -> LogConfig {
+        let AssignedReplica { topic, settings, kind, .. } = *replica;
         let config = log_settings::of_topic(&topic.name, settings, &self.decompressed_bytes);
         match kind {
-            ReplicaKind::Local => config,
+            ReplicaKind::Local | ReplicaKind::BackedUp => config,
             ReplicaKind::Tiered => {
                 LogConfig { local_retention: Some(log_settings::local_retention(settings)), ..config }
             }
@@ -757,12 +860,13 @@ impl Publisher {
     }
 
     /// Returns the log of a partition. Creates it if it does not exist.
-    fn log_of(&self, replica: &Assigned<'_>) -> Result<LocatedLog, StorageError> {
-        let Assigned { topic, number, known, .. } = *replica;
+    fn log_of(&self, replica: &AssignedReplica<'_>) -> Result<LocatedLog, StorageError> {
+        let AssignedReplica { topic, number, known, .. } = *replica;
         let assigned = known.directory_of(self.node_id);
         let config = self.log_config(replica);
         let id = TopicIdPartition::new(Arc::clone(&topic.name), topic.id, number);
         let partition = id.topic_partition();
+
         let mut former = None;
         let cordoned = self.directories.ids_of(&self.config.load().logs.cordoned_dirs);
         let directory = match self.directories.locate(
@@ -784,12 +888,14 @@ impl Publisher {
                 copy
             }
         };
+
         if former.is_none() {
             for other in self.directories.other_holders(&partition, directory.id) {
                 other.dir.rename_strays(std::slice::from_ref(&partition))?;
             }
         }
         identify_log(directory, &id, known.leader == self.node_id)?;
+
         let replace = || {
             directory.dir.rename_strays(std::slice::from_ref(&partition))?;
             directory.dir.create_log(&id, config.clone())
@@ -802,6 +908,7 @@ impl Publisher {
             }
             made => made,
         }?;
+
         if directory.id != assigned && replica.kind != ReplicaKind::Witness {
             let topic_id = topic.id;
             let partition = number;
@@ -825,6 +932,7 @@ impl Publisher {
                 .map(|log| log.id().topic_partition())
                 .chain(unopened.cloned())
                 .collect();
+
             if let Err(error) = dir.rename_strays(&strays) {
                 self.has_strays = true;
                 if !is_repeated {
@@ -832,26 +940,16 @@ impl Publisher {
                 }
             }
         }
+
         if !self.has_strays {
             self.removed_unopened.clear();
         }
     }
 }
 
-/// Which records of its partition a replica keeps.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum ReplicaKind {
-    /// All records.
-    Local,
-    /// The newer records. The tier has the older ones, once the leader has committed a pointer.
-    Tiered,
-    /// Only the records that a broker may lack. It never starts from the tier.
-    Witness,
-}
-
 /// A replica that the metadata assigns to this broker.
 #[derive(Clone, Copy)]
-struct Assigned<'a> {
+struct AssignedReplica<'a> {
     committed: &'a CommittedImage,
     topic: &'a Topic,
     settings: &'a TopicConfig,
@@ -861,7 +959,7 @@ struct Assigned<'a> {
     is_new: bool,
 }
 
-impl Assigned<'_> {
+impl AssignedReplica<'_> {
     /// Whether the other replicas have all committed records, so that this one can start empty.
     fn is_dispensable(&self, node_id: i32) -> bool {
         let known = self.known;
@@ -917,9 +1015,12 @@ fn identify_log(directory: &OpenDirectory, id: &TopicIdPartition, leads: bool) -
 
 /// After an unclean election, the witness can have the last copy of some records.
 fn save_abandoned(dir: &LogDir, log: &Log, known: &metadata::Partition) {
+    if known.leader_recovery != LeaderRecovery::Recovering {
+        return;
+    }
+
     let partition = log.id();
-    let is_unclean = known.leader_recovery == LeaderRecovery::Recovering;
-    match if is_unclean { dir.save_before_truncation(log, log.local_log_start_offset()) } else { Ok(None) } {
+    match dir.save_before_truncation(log, log.local_log_start_offset()) {
         Ok(Some(dir)) => tracing::error!(
             %partition, dir = %dir.display(),
             "an unclean election has given up the records of the witness. This directory keeps them for 7 days. To read them, run \

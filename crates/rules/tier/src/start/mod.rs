@@ -55,42 +55,6 @@ impl Standing {
     }
 }
 
-/// A replica of a backed-up partition.
-#[derive(Clone, Copy, Debug)]
-pub struct BackedUpLog {
-    /// Whether the controller could elect the replica cleanly. A leader counts too.
-    pub has_committed_records: bool,
-    /// Whether a load has changed the log, and has not finished.
-    pub is_half_loaded: bool,
-    /// Whether it leads after an unclean election, and has never had a record.
-    pub is_blank_leader: bool,
-    /// See [`LoadState`].
-    pub load: LoadState,
-}
-
-impl BackedUpLog {
-    /// Whether the replica loads the copy now, without a role.
-    /// Otherwise it discards a half-loaded log, and needs no store.
-    ///
-    /// # Errors
-    /// Those of `standing`, which is never called for a log that a load can change.
-    pub fn must_load<E>(
-        self,
-        pointer: &TierPointer,
-        standing: impl FnOnce() -> Result<Standing, E>,
-    ) -> Result<bool, E> {
-        Ok(match self.load {
-            // After a restore, the first complete replica drops the others from the ISR. They keep their progress.
-            LoadState::Running => true,
-            _ if !self.has_committed_records => false,
-            LoadState::Failing => true,
-            // All records of a small partition can be in tail backups, which the pointer does not show.
-            LoadState::Idle if self.is_blank_leader && !pointer.manifest.is_empty() => true,
-            _ => self.is_half_loaded || standing()? != Standing::Continues,
-        })
-    }
-}
-
 /// Returns whether a load adds the tail backups: only if no other replica has their records.
 ///
 /// `None` without a leader. The load must then wait, because a finished log could lead alone without these records.

@@ -127,7 +127,7 @@ pub enum StartStep {
     // After these steps, the broker reads the facts again.
     /// Stop to lead or to follow, so that the log takes no more records.
     EndRole,
-    /// Finish a truncation that a crash or an error has interrupted, if there is one.
+    /// Forbid the truncations of earlier leader epochs, and finish one that has begun.
     CompleteTruncation,
     /// End the load, and forget it. The log stays as it is.
     CancelLoad,
@@ -321,7 +321,7 @@ fn tier_step<L: Lookups>(facts: &Facts<'_>, pointer: &TierPointer, lookups: &L) 
     })
 }
 
-/// Ends the open transactions before the leader serves. Otherwise a producer could continue one, and change its outcome.
+/// Ends the open transactions before the leader serves. Otherwise a producer could continue one of them.
 fn marker_step(facts: &Facts<'_>, lookups: &impl Lookups) -> Option<StartStep> {
     if facts.has_done(StartStep::WriteMarkers) {
         return None;

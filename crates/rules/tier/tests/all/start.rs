@@ -4,10 +4,7 @@ use std::ops::Range;
 
 use protocol::messages::{TierAbort, TierEpoch, TierIndex, TierPointer};
 use tier::start::Standing::{self, Behind, Continues, Contradicts};
-use tier::start::{
-    BackedUpLog, DiscardedLog, LoadState, first_difference, first_replaced, needs_marker, needs_tail_backups,
-    was_aborted,
-};
+use tier::start::{DiscardedLog, first_difference, first_replaced, needs_marker, needs_tail_backups, was_aborted};
 
 fn epoch((epoch, start_offset): (i32, i64)) -> TierEpoch {
     TierEpoch { epoch, start_offset }
@@ -101,31 +98,6 @@ fn a_discarded_log_saves_the_committed_records_that_the_tier_may_lack() {
         let log = DiscardedLog { standing, has_committed_records, committed, epochs: &epochs };
         assert_eq!(log.first_to_save(&pointer, &tier), expected, "{case}");
     }
-}
-
-const ELECTABLE: BackedUpLog =
-    BackedUpLog { has_committed_records: true, is_half_loaded: false, is_blank_leader: false, load: LoadState::Idle };
-
-fn loads(log: BackedUpLog, manifest: &str, standing: Standing) -> bool {
-    let pointer = TierPointer { manifest: manifest.into(), ..TierPointer::default() };
-    log.must_load(&pointer, || Ok::<_, ()>(standing)) == Ok(true)
-}
-
-#[test]
-fn only_an_electable_replica_that_is_not_whole_waits_for_its_backup() {
-    assert_eq!([Continues, Behind, Contradicts].map(|it| loads(ELECTABLE, "m", it)), [false, true, true]);
-    assert!(loads(BackedUpLog { is_half_loaded: true, ..ELECTABLE }, "m", Continues));
-    let follower = |load| BackedUpLog { has_committed_records: false, is_half_loaded: true, load, ..ELECTABLE };
-    let states = [LoadState::Idle, LoadState::Running, LoadState::Failing];
-    assert_eq!(states.map(|it| loads(follower(it), "m", Behind)), [false, true, false]);
-}
-
-#[test]
-fn a_blank_unclean_leader_looks_for_tail_backups_once() {
-    let blank = BackedUpLog { is_blank_leader: true, ..ELECTABLE };
-    assert!(loads(blank, "m", Continues));
-    assert!(!loads(blank, "", Continues));
-    assert!(!loads(BackedUpLog { load: LoadState::Complete, ..blank }, "m", Continues));
 }
 
 #[test]

@@ -14,13 +14,11 @@
 //! | `heartbeat` | the store's identity, and its owner |
 //! | `deletion` | deletes the folders of topics that are no longer tiered |
 //! | `downloads` | loads manifests, indexes and chunks in the background, and caches them |
-//! | `start`, `start_loads` | start a log at the tier's end, and allow local retention |
-//! | `backup_load` | fills a log with the whole copy of a backed-up partition |
+//! | `start` | starts a log at the tier's end, or fills it with its backup, and allows local retention |
 //! | `salvage` | reads the copy for a repair |
 //! | `read`, `lookup` | records below the local start, and their offsets by timestamp and by leader epoch |
 
 pub(crate) mod backup;
-mod backup_load;
 mod copy;
 pub(crate) mod deletion;
 mod downloads;
@@ -35,7 +33,6 @@ pub(crate) mod retention;
 mod rewrite;
 pub(crate) mod salvage;
 pub(crate) mod start;
-pub(crate) mod start_loads;
 pub(crate) mod status;
 mod tail_backups;
 mod upload;
@@ -57,7 +54,7 @@ pub(crate) use read::{Loading, TierReader, TierUse};
 #[derive(Default)]
 pub(crate) struct Tier {
     downloads: downloads::Downloads,
-    loads: start_loads::Loads,
+    loads: start::loader::Loads,
     awaited: read::Awaited,
     prefetches: read::Permits<32>,
     searches: read::Permits<8>,

@@ -9,7 +9,6 @@ use protocol::records::Batches;
 use storage::Log;
 use store::StoreError;
 
-use super::backup_load::stored_copy;
 use super::{Tier, TierError, tier_epochs};
 use crate::node::Node;
 use crate::partitions::CommittedTier;
@@ -82,4 +81,9 @@ pub(crate) async fn stored_end(node: &Node, id: PartitionId) -> Result<Option<i6
     let Some(CommittedTier { folder, pointer }) = stored_copy(node, id) else { return Ok(None) };
     let newest = tail_backups::newest(&tail_backup_names(node, &folder).await?);
     Ok(Some(newest.map_or(0, |name| name.end_offset).max(pointer.end)))
+}
+
+/// Returns the newest pointer of a tiered or backed-up partition. The leader deletes the manifests of older pointers.
+pub(super) fn stored_copy(node: &Node, id: PartitionId) -> Option<CommittedTier> {
+    CommittedTier::in_image(&node.quorum.image().image, &node.cluster_id, id)
 }

@@ -6,25 +6,23 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use ::tier::objects_from;
-use ::tier::start::was_aborted;
+use ::tier::Folder;
 use diagnostics::ReplicaFault;
 use futures::StreamExt;
 use futures::future::join5;
 use host::threads::Mutex;
 use protocol::PartitionId;
-use protocol::messages::TierEpoch;
 use protocol::messages::alter_partition_request::PartitionData;
-use storage::ProducerEntry;
-use storage::files::producer_snapshot;
 use tokio::sync::oneshot;
 
-use super::backup_load::{BackupLoad, BackupLoader, LoadError, stored_copy};
-use super::status::CATCH_UP_TIMEOUT;
-use super::{Tier, TierError};
+use super::backup_load::{BackupLoad, BackupLoader, LoadError};
+use super::tier_end::{TierEnd, Transaction, find_manifest};
 use crate::node::inbox::Inbox;
 use crate::node::{Node, Phase, Retry};
 use crate::partitions::replication::{Replicas, withdrawals};
+use crate::partitions::tier::salvage::stored_copy;
+use crate::partitions::tier::status::CATCH_UP_TIMEOUT;
+use crate::partitions::tier::{Tier, TierError};
 use crate::partitions::{CommittedTier, Partitions};
 
 /// The number of concurrent requests of each kind.
@@ -33,14 +31,11 @@ const LOADS_MAX: usize = 32;
 const RETRY: Retry = Retry::after(Duration::from_secs(1));
 const BACKUP_RETRY: Retry = Retry::exponential(Duration::from_secs(1), Duration::from_secs(10));
 
-/// A producer id and the first offset of its transaction.
-pub(super) type Transaction = (i64, i64);
-
 /// The publisher's requests. A partition waits for the tier's end, so these do not queue behind the others.
 #[derive(Default)]
-pub(super) struct Loads {
-    pub(super) ends: Inbox<PartitionId, Wanted>,
-    pub(super) manifests: Inbox<PartitionId, Wanted>,
+pub(crate) struct Loads {
+    pub(super) ends: Inbox<PartitionId, StoreRequest>,
+    pub(super) manifests: Inbox<PartitionId, StoreRequest>,
     pub(super) backups: Inbox<PartitionId, Weak<BackupLoad>>,
     /// See [`controller::loss_report`].
     pub(super) losses: Inbox<PartitionId, PartitionData>,
@@ -50,7 +45,8 @@ pub(super) struct Loads {
     pub(super) answers: Mutex<Vec<Answer>>,
 }
 
-pub(super) enum Wanted {
+/// What the publisher needs from the store.
+pub(super) enum StoreRequest {
     /// Whether this broker's store has the committed manifest.
     Manifest,
     /// The state at the tier's end, with the outcomes of these transactions.
@@ -58,25 +54,18 @@ pub(super) enum Wanted {
 }
 
 /// The result of a successful request.
-pub(crate) struct Loaded {
-    pub(super) tiered: CommittedTier,
-    /// `None` for [`Wanted::Manifest`].
-    pub(super) end: Option<TierEnd>,
-}
-
-/// What a log needs to continue the tier.
-#[derive(Default)]
-pub(super) struct TierEnd {
-    pub(super) producers: Vec<ProducerEntry>,
-    pub(super) epochs: Vec<TierEpoch>,
-    /// Whether each transaction was committed.
-    pub(super) commits: BTreeMap<Transaction, bool>,
+pub(super) enum StoreReply {
+    /// This folder has the committed manifest.
+    Manifest(Folder),
+    /// The state at the end of this pointer. It was the newest one when the loader took the request.
+    End(CommittedTier, TierEnd),
 }
 
 /// Tells the publisher to check a partition again.
-pub(crate) struct Answer {
-    pub(crate) id: PartitionId,
-    pub(crate) loaded: Option<Loaded>,
+pub(super) struct Answer {
+    pub(super) id: PartitionId,
+    /// `None` after a failure, and if the store was not asked.
+    pub(super) reply: Option<StoreReply>,
     /// The publisher drops this after the check.
     _checked: oneshot::Sender<()>,
 }
@@ -98,6 +87,7 @@ pub(crate) fn start(node: &Arc<Node>, partitions: &Partitions, wake: Box<dyn Fn(
         backups: BackupLoader::new(node, &partitions.tier),
         wake,
     });
+
     node.scheduler.spawn("tier-start", Phase::Broker, async move {
         let Loads { ends, manifests, .. } = &loader.tier.loads;
         let checks = loader.repeat_checks(loader.replicas.below_tier());
@@ -107,10 +97,10 @@ pub(crate) fn start(node: &Arc<Node>, partitions: &Partitions, wake: Box<dyn Fn(
 }
 
 impl Loader {
-    async fn serve(&self, inbox: &Inbox<PartitionId, Wanted>) {
+    async fn serve(&self, inbox: &Inbox<PartitionId, StoreRequest>) {
         loop {
             inbox.filled().await;
-            let answer = |(id, wanted)| async move { self.answer(id, self.load(id, wanted).await).await };
+            let answer = |(id, request)| async move { self.answer(id, self.load(id, request).await).await };
             futures::stream::iter(inbox.take()).for_each_concurrent(LOADS_MAX, answer).await;
         }
     }
@@ -122,6 +112,7 @@ impl Loader {
             let reports =
                 Vec::from_iter(self.tier.loads.losses.take().into_iter().map(|(id, report)| (id.topic_id, report)));
             withdrawals::send(&self.node, &reports).await;
+
             RETRY.wait().await;
             for (topic_id, report) in reports {
                 self.replicas.below_tier().put(PartitionId::new(topic_id, report.partition_index), ());
@@ -171,11 +162,11 @@ impl Loader {
         }
     }
 
-    async fn answer(&self, id: PartitionId, loaded: Option<Loaded>) {
+    async fn answer(&self, id: PartitionId, reply: Option<StoreReply>) {
         let (checked, has_ended) = oneshot::channel();
         {
             let mut answers = self.tier.loads.answers.lock();
-            answers.push(Answer { id, loaded, _checked: checked });
+            answers.push(Answer { id, reply, _checked: checked });
             // With further calls, later answers would overtake the metadata in the publisher's queue.
             if answers.len() == 1 {
                 (self.wake)();
@@ -184,19 +175,22 @@ impl Loader {
         let _ = has_ended.await;
     }
 
-    async fn load(&self, id: PartitionId, wanted: Wanted) -> Option<Loaded> {
+    async fn load(&self, id: PartitionId, request: StoreRequest) -> Option<StoreReply> {
         let newest = || stored_copy(&self.node, id);
         let tiered = newest().filter(CommittedTier::has_records)?;
-        let loaded = match wanted {
-            Wanted::Manifest => find_manifest(&self.node, &tiered).await.map(|()| None).map_err(TierError::Unseen),
-            Wanted::End(open) => {
-                self.tier.load_end(&self.node, &tiered, open).await.map(Some).map_err(|it| TierError::Start(it.into()))
-            }
+
+        let error = match request {
+            StoreRequest::Manifest => match find_manifest(&self.node, &tiered).await {
+                Ok(()) => return Some(StoreReply::Manifest(tiered.folder.clone())),
+                Err(error) => TierError::Unseen(error),
+            },
+            StoreRequest::End(open) => match self.tier.load_end(&self.node, &tiered, open).await {
+                Ok(end) => return Some(StoreReply::End(tiered.clone(), end)),
+                Err(error) => TierError::Start(error.into()),
+            },
         };
-        match loaded {
-            Ok(end) => return Some(Loaded { tiered, end }),
-            Err(error) => self.pause_after(&error, &tiered, newest).await,
-        }
+
+        self.pause_after(&error, &tiered, newest).await;
         None
     }
 
@@ -204,6 +198,7 @@ impl Loader {
     async fn pause_after(&self, error: &TierError, tiered: &CommittedTier, newest: impl Fn() -> Option<CommittedTier>) {
         RETRY.wait().await;
         let Some(probed) = newest().filter(CommittedTier::has_records) else { return };
+
         let is_fault = match find_manifest(&self.node, &probed).await {
             Ok(()) => probed == *tiered,
             Err(store::StoreError::NotFound(_)) => {
@@ -211,49 +206,16 @@ impl Loader {
             }
             Err(_) => true,
         };
+
         if is_fault {
             self.tier.report(&self.node, &tiered.folder, error);
         }
     }
 }
 
-/// Reads past the cache, and only one byte.
-pub(super) async fn find_manifest(
-    node: &Node,
-    CommittedTier { folder, pointer }: &CommittedTier,
-) -> Result<(), store::StoreError> {
-    node.tier_store()?.get_range(&folder.key(&pointer.manifest), 0..1).await.map(drop)
-}
-
 impl Tier {
     /// Returns the replicas that have no role until they have loaded their backups.
     pub(crate) fn faults(&self) -> Vec<ReplicaFault> {
         self.loads.faults.lock().values().cloned().collect()
-    }
-
-    pub(super) async fn load_end(
-        &self,
-        node: &Node,
-        CommittedTier { folder, pointer }: &CommittedTier,
-        open: Vec<Transaction>,
-    ) -> Result<TierEnd, TierError> {
-        let manifest = self.manifest(node, folder, &pointer.manifest).await?;
-        let unfit = |reason| TierError::NoProducers { key: folder.key(&pointer.manifest), reason };
-        let last = manifest.objects.last().filter(|last| last.end_offset == pointer.end);
-        let last = last.ok_or_else(|| unfit(format!("no object ends at offset {}", pointer.end)))?;
-        let last_index = self.index(node, folder, last).await?;
-        let producers = match &last_index.producers[..] {
-            [] => Vec::new(),
-            snapshot => producer_snapshot::decode(snapshot).map_err(|error| unfit(error.to_string()))?,
-        };
-        let mut commits = BTreeMap::new();
-        for (producer_id, first_offset) in open {
-            // The last object can lack records of the transaction, and retention can have deleted its first ones.
-            let first = objects_from(&manifest, first_offset.max(pointer.start)).first().unwrap_or(last);
-            let indexes = [&self.index(node, folder, first).await?, &last_index];
-            let is_aborted = indexes.iter().any(|index| was_aborted(index, producer_id, first_offset));
-            commits.insert((producer_id, first_offset), !is_aborted);
-        }
-        Ok(TierEnd { producers, epochs: manifest.epochs.clone(), commits })
     }
 }

@@ -1,4 +1,4 @@
-//! Loads the backup of a partition into a log that has no role. [`start`](super::start) decides when.
+//! Loads the backup of a partition into a log that has no role. [`::tier::start::next_step`] decides when.
 //!
 //! Nothing changes before the store has answered, and the disk has room. After an error of the store, a load continues
 //! if the manifest is the same. Otherwise it begins again, because a mix of two copies can revive a deleted key.
@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use ::tier::manifests::end_of_gap;
-use ::tier::start::{Standing, needs_tail_backups};
+use ::tier::start::{ReplicaKind, Standing, needs_tail_backups};
 use ::tier::tail_backups;
 use ::tier::{CHUNK_BYTES, Folder, chunks_from, objects_from, unseal, verify_chunk};
 use bytes::Bytes;
@@ -20,13 +20,13 @@ use storage::{AppendError, Log, StorageError};
 use store::StoreError;
 use tokio::sync::{Semaphore, mpsc};
 
-use super::salvage::tail_backup_names;
-use super::start::{TieredLog, save_replaced, standing_of, survives_loss};
-use super::start_loads::find_manifest;
-use super::{Tier, TierError};
+use super::replica::{StartingReplica, save_replaced, standing_of, survives_loss};
+use super::tier_end::find_manifest;
 use crate::log_dirs::directories::OpenDirectory;
 use crate::node::Node;
 use crate::partitions::CommittedTier;
+use crate::partitions::tier::salvage::{stored_copy, tail_backup_names};
+use crate::partitions::tier::{Tier, TierError};
 
 /// A load downloads this many chunks at once. As many wait for the disk, and as many are being written.
 const CHUNKS_MAX: usize = 4;
@@ -78,13 +78,13 @@ impl From<StoreError> for LoadError {
 }
 
 impl BackupLoad {
-    pub(super) fn new(replica: &TieredLog<'_>) -> Arc<BackupLoad> {
+    pub(super) fn new(replica: &StartingReplica<'_>, folder: &Folder) -> Arc<BackupLoad> {
         Arc::new(BackupLoad {
             id: replica.id,
-            folder: replica.tiered.folder.clone(),
+            folder: folder.clone(),
             log: Arc::clone(replica.log),
             leader_epoch: replica.known.leader_epoch,
-            takes_objects: replica.is_backed_up,
+            takes_objects: replica.kind == ReplicaKind::BackedUp,
             directory: replica.directory.clone(),
             changing: Mutex::default(),
             has_ended: false.into(),
@@ -145,8 +145,10 @@ impl BackupLoad {
     }
 
     fn finish(&self) -> Result<(), AppendError> {
+        // The mark goes first. Otherwise the publisher would take the log for the rest of an interrupted load.
         self.log.finish_load()?;
         self.has_ended.store(true, Ordering::Release);
+
         let end = self.log.log_end_offset();
         tracing::info!(partition = %self.log.id(), end, "the replica has loaded its backup");
         Ok(())
@@ -174,6 +176,7 @@ impl BackupLoader {
         let _turn = self.turns.acquire().await;
         let tiered = stored_copy(&self.node, load.id).filter(|it| it.folder == load.folder && !load.has_ended());
         let tiered = tiered.ok_or_else(|| TierError::Busy("the backup has ended".into()))?;
+
         let result = self.load(load, &tiered, begun).await;
         self.running.lock().retain(|(other, _)| !Arc::ptr_eq(other, load));
         if matches!(result, Err(LoadError::Log(_))) {
@@ -195,12 +198,14 @@ impl BackupLoader {
             // The cache does not prove that the store works, and a wrong store would list no tail backups.
             find_manifest(&self.node, tiered).await?;
         }
+
         let manifest = self.tier.manifest(&self.node, folder, &pointer.manifest).await?;
         let mut producers = Vec::new();
         if tiered.has_records() {
             producers = self.tier.load_end(&self.node, tiered, Vec::new()).await?.producers;
             producers.retain(survives_loss);
         }
+
         let start = if load.takes_objects { pointer.start } else { pointer.end };
         if begun.as_ref() != Some(&pointer.manifest) || load.log.log_end_offset() < start {
             *begun = None;
@@ -209,6 +214,7 @@ impl BackupLoader {
         } else {
             self.reserve(load, objects_from(&manifest, start), load.log.size_bytes()).await?;
         }
+
         self.load_objects(load, objects_from(&manifest, load.log.log_end_offset())).await?;
         let end = load.log.log_end_offset();
         if end < pointer.end {
@@ -217,9 +223,12 @@ impl BackupLoader {
         if end <= pointer.end {
             load.on_disk(|load| Ok(load.log.set_loaded_producers(producers)?)).await?;
         }
+
         if !pointer.manifest.is_empty() {
             self.load_tail_backups(load, pointer).await?;
         }
+
+        // A log that does not continue the copy would load it again and again.
         let loaded = pointer.clone();
         if load.on_disk(move |load| Ok(standing_of(&load.log, &loaded)?)).await? != Standing::Continues {
             return Err(LoadError::Damaged(folder.key(&pointer.manifest)));
@@ -239,6 +248,7 @@ impl BackupLoader {
     async fn reserve(&self, load: &Arc<BackupLoad>, objects: &[TierObject], loaded: u64) -> Result<u64, LoadError> {
         let space = load.on_disk(|load| Ok(load.directory.dir.space()?)).await?;
         let needed = objects.iter().map(|object| object.bytes.unsigned_abs()).fold(0, u64::saturating_add);
+
         let mut running = self.running.lock();
         let neighbors = running.iter().filter(|(it, _)| it.directory.id == load.directory.id);
         let awaited = neighbors.map(|(it, bytes)| bytes.saturating_sub(it.log.size_bytes()));
@@ -246,6 +256,7 @@ impl BackupLoader {
         if needed > usable {
             return Err(LoadError::NoRoom { needed, usable, dir: load.directory.dir.path().display().to_string() });
         }
+
         running.push((Arc::clone(load), needed));
         Ok(needed)
     }
@@ -264,6 +275,7 @@ impl BackupLoader {
             }
             Ok::<(), LoadError>(())
         };
+
         let write = async move {
             let mut runs = Vec::new();
             while receiver.recv_many(&mut runs, CHUNKS_MAX).await > 0 {
@@ -271,6 +283,7 @@ impl BackupLoader {
             }
             Ok::<(), LoadError>(())
         };
+
         let (downloaded, written) = futures::future::join(download, write).await;
         written.and(downloaded)
     }
@@ -307,20 +320,24 @@ impl BackupLoader {
             .and_then(|it| it.partition(load.id.partition))
             .cloned();
         let Some(known) = known else { return Ok(()) };
+
         let is_needed = needs_tail_backups(node.id, known.leader, known.isr.len());
         if !is_needed.ok_or_else(|| TierError::Busy("the partition has no leader".into()))? {
             return Ok(());
         }
+
         let names = tail_backup_names(node, &load.folder).await?;
         let Some(newest) = tail_backups::newest(&names) else { return Ok(()) };
         let epochs = self.tail_backup(newest.key(&load.folder)).await?.epochs;
         let last_epoch = load.log.latest_epoch().unwrap_or(pointer.last_epoch);
         let chain = tail_backups::chain(&names, load.log.log_end_offset(), last_epoch, &epochs);
+
         let mut reads =
             stream::iter(chain).map(|name| self.tail_backup(name.key(&load.folder))).buffered(CHUNKS_MAX).boxed();
         while let Some(tail_backup) = reads.try_next().await? {
             load.append(vec![tail_backup.batches]).await?;
         }
+
         // The indexes have the outcomes of the earlier transactions.
         let objects_end = pointer.end;
         Ok(load.on_disk(move |load| load.abort_from(objects_end, known.leader_epoch)).await?)
@@ -330,9 +347,4 @@ impl BackupLoader {
         let file = self.node.tier_store()?.get(&key).await?;
         unseal(file).map_err(|_| LoadError::Damaged(key))
     }
-}
-
-/// Returns the newest pointer of a tiered or backed-up partition. The leader deletes the manifests of older pointers.
-pub(super) fn stored_copy(node: &Node, id: PartitionId) -> Option<CommittedTier> {
-    CommittedTier::in_image(&node.quorum.image().image, &node.cluster_id, id)
 }
