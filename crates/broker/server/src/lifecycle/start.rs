@@ -293,14 +293,16 @@ impl Server {
         replication::start(&broker.node, &broker.partitions.replicas, &broker.log_dirs.directories);
         crate::partitions::erasures::start(&broker.node, &broker.partitions, &broker.log_dirs.directories);
         jobs.spawn("tier-notices", Phase::Membership, super::tier_notices::log(Arc::clone(&broker.node)));
-        let deletion =
-            crate::partitions::tier::deletion::run(Arc::clone(&broker.node), Arc::clone(&broker.partitions.tier));
+        let deletion = crate::partitions::tier::upload::deletion::run(
+            Arc::clone(&broker.node),
+            Arc::clone(&broker.partitions.tier),
+        );
         jobs.spawn("tier-deletion", Phase::Membership, deletion);
         crate::partitions::scrub::start(&broker.node, &broker.partitions, &broker.log_dirs.directories);
 
         if !broker.node.is_witness() {
             self.queue.watch_tier(&broker.node, &broker.partitions);
-            crate::partitions::tier::leader::start(&broker.node, &broker.partitions);
+            crate::partitions::tier::upload::leader::start(&broker.node, &broker.partitions);
             crate::coordinators::groups::backup::start(&broker.node, &broker.partitions, &broker.coordinators.groups);
             crate::points::start(&broker.points);
             crate::lookups::start(&broker.lookups);

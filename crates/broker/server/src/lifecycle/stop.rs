@@ -10,7 +10,7 @@ use super::{Server, log_dirs};
 use crate::membership::{single_node, voters};
 use crate::monitoring::status::Stage;
 use crate::node::{Node, Phase};
-use crate::partitions::tier::last_upload;
+use crate::partitions::tier::upload::last_upload;
 
 /// The time that connections have to receive their last responses when the broker stops.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);

@@ -20,7 +20,7 @@ use crate::coordinators::groups::{backup, lost_offsets};
 use crate::coordinators::shell::{CoordinatorState, TopicCoordinators};
 use crate::node::internal_topics::{CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE};
 use crate::node::long_work;
-use crate::partitions::tier::points::LedCut;
+use crate::partitions::tier::upload::points::LedCut;
 
 /// The round of another broker may replace a round that has sent no step for this time.
 const SILENCE_MAX: Duration = Duration::from_secs(3);

@@ -12,7 +12,8 @@
 //! 5. **Collect.** A broker returns each partition when the store has its records. The caretaker repeats this step.
 //! 6. **Finish.** The caretaker has stored the point, or has given up.
 //!
-//! `rounds` sends the steps, and `answers` executes them. `partitions::tier::points` has the part of the leaders.
+//! `rounds` sends the steps, and `answers` executes them.
+//! `partitions::tier::upload::points` has the part of the leaders.
 
 mod answers;
 mod rounds;

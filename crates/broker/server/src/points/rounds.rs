@@ -18,7 +18,7 @@ use super::{Findings, HOLD_MAX, Points, Step, answers, encode, runs_rounds};
 use crate::membership::quorum_read::confirm_metadata;
 use crate::node::inspect::Kind;
 use crate::node::{LastSuccess, long_work};
-use crate::partitions::tier::backup;
+use crate::partitions::tier::upload::backup;
 use crate::schemas;
 
 /// The pause after a failed round. The caretaker also looks for new partitions this often.

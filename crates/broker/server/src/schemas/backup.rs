@@ -25,7 +25,7 @@ use super::feed::{self, Bookmark};
 use super::follower::DECOMPRESSED_BYTES_MAX;
 use super::{PATIENCE, RETRY, Schemas, Unavailable, catch_up, writer};
 use crate::node::{Node, Phase, Retry, long_work};
-use crate::partitions::tier::backup::{checked_folder, delete_old, folder, newest, newest_first};
+use crate::partitions::tier::upload::backup::{checked_folder, delete_old, folder, newest, newest_first};
 
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// The pause between the warnings about an append that only an operator can allow.

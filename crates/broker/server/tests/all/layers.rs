@@ -10,6 +10,8 @@ const SERVER: Crate =
 const STORAGE: Crate = Crate { name: "storage", upper_entries: &["lib.rs"] };
 /// The folders of `server` that use `Broker`, from the lowest on.
 const BROKER_FOLDERS: [&str; 3] = ["monitoring", "api", "lifecycle"];
+/// The folders of `partitions/tier` in `server`, from the lowest on.
+const TIER_FOLDERS: [&str; 3] = ["read", "start", "upload"];
 /// The limit for the files of one folder, without its `mod.rs` and its subfolders.
 const FILES_MAX: usize = 20;
 
@@ -111,8 +113,14 @@ impl Source {
 
     /// Returns the names in the crate's root through which the paths of this file lead. The root itself is `crate`.
     fn used_roots(&self) -> BTreeSet<String> {
+        let root = |path: Vec<String>| path.into_iter().next().unwrap_or_else(|| "crate".to_owned());
+        self.used_paths().into_iter().map(root).collect()
+    }
+
+    /// Returns the paths of this file that stay in the crate, each from the crate's root on.
+    fn used_paths(&self) -> BTreeSet<Vec<String>> {
         let mut module = self.module();
-        let mut roots = BTreeSet::new();
+        let mut paths = BTreeSet::new();
         // For each open brace, whether it belongs to an inline module.
         let mut braces = Vec::new();
         let mut rest = &self.tokens[..];
@@ -120,7 +128,7 @@ impl Source {
             let names: Vec<&str> = rest.iter().take(3).map(String::as_str).collect();
             let mut length = 1;
             match names[..] {
-                [] => return roots,
+                [] => return paths,
                 ["pub", "(", "crate" | "super" | "in"] => {
                     length += rest.iter().take_while(|token| *token != ")").count()
                 }
@@ -133,7 +141,7 @@ impl Source {
                 ["}", ..] => {
                     module.truncate(module.len() - usize::from(braces.pop().expect("the braces are balanced")))
                 }
-                ["crate" | "super", ..] | ["self", "::", _] => length = follow(rest, module.clone(), &mut roots),
+                ["crate" | "super", ..] | ["self", "::", _] => length = follow(rest, module.clone(), &mut paths),
                 _ => {}
             }
             rest = &rest[length..];
@@ -191,9 +199,9 @@ fn token_bytes(text: &str) -> usize {
     }
 }
 
-/// Follows the path or the tree of imports at the start from a module, and notes its roots.
+/// Follows the path or the tree of imports at the start from a module, and notes where it leads.
 /// Returns the number of its tokens.
-fn follow(tokens: &[String], mut path: Vec<String>, roots: &mut BTreeSet<String>) -> usize {
+fn follow(tokens: &[String], mut path: Vec<String>, paths: &mut BTreeSet<Vec<String>>) -> usize {
     match tokens[0].as_str() {
         "{" => {
             let mut length = 1;
@@ -201,7 +209,7 @@ fn follow(tokens: &[String], mut path: Vec<String>, roots: &mut BTreeSet<String>
                 length += match tokens[length].as_str() {
                     "," => 1,
                     "as" => 2,
-                    _ => follow(&tokens[length..], path.clone(), roots),
+                    _ => follow(&tokens[length..], path.clone(), paths),
                 };
             }
             return length + 1;
@@ -212,9 +220,9 @@ fn follow(tokens: &[String], mut path: Vec<String>, roots: &mut BTreeSet<String>
         name => path.push(name.to_owned()),
     }
     if tokens[1] == "::" {
-        return 2 + follow(&tokens[2..], path, roots);
+        return 2 + follow(&tokens[2..], path, paths);
     }
-    roots.insert(path.into_iter().next().unwrap_or_else(|| "crate".to_owned()));
+    paths.insert(path);
     1
 }
 
@@ -282,6 +290,27 @@ fn a_folder_with_the_broker_uses_only_lower_folders() {
     for folder in BROKER_FOLDERS {
         allowed.push(folder.to_owned());
         violations.extend(SERVER.forbidden_uses(folder, &allowed));
+    }
+    assert_none(&violations);
+}
+
+#[test]
+fn a_folder_of_the_tier_uses_only_lower_folders() {
+    let tier = SERVER.path("src/partitions/tier");
+    let expected = TIER_FOLDERS.iter().chain(&["errors.rs", "mod.rs"]).map(|entry| tier.join(entry));
+    assert_eq!(entries(&tier), expected.collect());
+
+    let mut violations = Vec::new();
+    for (index, folder) in TIER_FOLDERS.iter().enumerate() {
+        for source in SERVER.sources_in(&format!("partitions/tier/{folder}")) {
+            let paths = source.used_paths();
+            for higher in &TIER_FOLDERS[index + 1..] {
+                let prefix = ["partitions", "tier", *higher].map(str::to_owned);
+                if paths.iter().any(|path| path.starts_with(&prefix)) {
+                    violations.push(format!("{} uses tier::{higher}", source.path.display()));
+                }
+            }
+        }
     }
     assert_none(&violations);
 }

@@ -19,7 +19,7 @@ use crate::network::Started;
 use crate::node::Node;
 use crate::node::internal_topics::is_internal;
 use crate::partitions::Partition;
-use crate::partitions::tier::retention::delete_below;
+use crate::partitions::tier::upload::retention::delete_below;
 
 /// The response contains this if the request failed.
 const NO_LOW_WATERMARK: i64 = -1;

@@ -13,7 +13,7 @@ use crate::api::Call;
 use crate::api::forwarding::{Forwardable, forward_change};
 use crate::api::guards::Guard;
 use crate::node::{ChangeError, Node};
-use crate::partitions::tier::backup::bar_if_behind;
+use crate::partitions::tier::upload::backup::bar_if_behind;
 use crate::security::access::Access;
 
 const PARALLEL_CHECKS: usize = 16;

@@ -20,8 +20,9 @@ use tokio::time::Instant;
 use super::{Groups, kept_offsets, lost_offsets};
 use crate::node::internal_topics::CONSUMER_OFFSETS;
 use crate::node::{LastSuccess, Node, Phase, long_work};
-use crate::partitions::tier::last_upload::Pass;
-use crate::partitions::tier::{Tier, backup};
+use crate::partitions::tier::Tier;
+use crate::partitions::tier::upload::backup;
+use crate::partitions::tier::upload::last_upload::Pass;
 use crate::partitions::{Partition, Partitions, ServedPartitions};
 
 /// A new coordinator must not wait for the next round, and neither must a failed write.

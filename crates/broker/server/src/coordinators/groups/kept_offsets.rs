@@ -9,7 +9,7 @@ use tier::backup::Subject;
 use tier::{Folder, seal};
 
 use crate::node::Node;
-use crate::partitions::tier::backup;
+use crate::partitions::tier::upload::backup;
 
 /// The folders for the offsets of deleted topics, with the ids of these topics.
 pub(super) type Copies = BTreeMap<Folder, Uuid>;

@@ -13,7 +13,9 @@ use super::Groups;
 use crate::coordinators::shell::error_code_of;
 use crate::node::Node;
 use crate::node::internal_topics::CONSUMER_OFFSETS;
-use crate::partitions::tier::{Tier, backup, salvage};
+use crate::partitions::tier::Tier;
+use crate::partitions::tier::read::salvage;
+use crate::partitions::tier::upload::backup;
 use crate::partitions::{Partition, Partitions};
 
 /// The offsets of one commit, which must fit a batch also with their metadata.

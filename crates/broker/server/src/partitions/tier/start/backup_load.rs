@@ -25,7 +25,7 @@ use super::tier_end::find_manifest;
 use crate::log_dirs::directories::OpenDirectory;
 use crate::node::Node;
 use crate::partitions::CommittedTier;
-use crate::partitions::tier::salvage::{stored_copy, tail_backup_names};
+use crate::partitions::tier::read::salvage::{stored_copy, tail_backup_names};
 use crate::partitions::tier::{Tier, TierError};
 
 /// A load downloads this many chunks at once. As many wait for the disk, and as many are being written.

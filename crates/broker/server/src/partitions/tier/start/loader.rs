@@ -20,8 +20,8 @@ use super::tier_end::{TierEnd, Transaction, find_manifest};
 use crate::node::inbox::Inbox;
 use crate::node::{Node, Phase, Retry};
 use crate::partitions::replication::{Replicas, withdrawals};
-use crate::partitions::tier::salvage::stored_copy;
-use crate::partitions::tier::status::CATCH_UP_TIMEOUT;
+use crate::partitions::tier::errors::CATCH_UP_TIMEOUT;
+use crate::partitions::tier::read::salvage::stored_copy;
 use crate::partitions::tier::{Tier, TierError};
 use crate::partitions::{CommittedTier, Partitions};
 

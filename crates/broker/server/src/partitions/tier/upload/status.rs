@@ -1,29 +1,16 @@
-//! The segments that wait for their upload, the age of the backup, and the errors of all tier operations: for the log,
-//! the console and the metrics.
+//! The segments that wait for their upload, and the age of the backup: for the console and the metrics.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
-use ::tier::Folder;
 use ::tier::retention::Extent;
 use ::tier::tail_backups::Coverage;
-use host::threads::Mutex;
 use metadata::Image;
 use protocol::{PartitionId, Uuid};
-use store::StoreError;
 
 use super::leader::Term;
-use super::{Tier, TierError};
-use crate::node::Node;
 use crate::partitions::Partition;
-
-/// An outage hits all partitions, so the log gets only one error in this time.
-const LOG_PAUSE_MS: i64 = 10_000;
-/// A lasting failure repeats within this time.
-const RECENT_MS: i64 = 120_000;
-/// A missing file is a fault of the store only if the broker applies all earlier commits within this time.
-pub(super) const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
+use crate::partitions::tier::Tier;
 
 /// The uploads of a partition that this broker leads.
 pub(crate) struct TierStatus {
@@ -58,9 +45,6 @@ impl Progress {
     }
 }
 
-/// The last error in the log, with its uptime in milliseconds.
-pub(super) type LastError = Mutex<Option<(String, i64)>>;
-
 impl Tier {
     /// Returns the state of the tiered partitions that this broker leads. Waits for neither the disk nor the store.
     pub(crate) fn status(&self) -> Vec<TierStatus> {
@@ -89,27 +73,5 @@ impl Tier {
         let (term, coverage) = progress.lock().coverage?;
         // The task of a leader outlives its term for a moment.
         term.is_current(image).then(|| coverage.lag_ms(led.log.high_watermark(), uptime_ms))
-    }
-
-    /// Logs an error, unless another one was logged a moment ago. A broker that stops interrupts its own operations.
-    pub(crate) fn report(&self, node: &Node, folder: &Folder, error: &TierError) {
-        // The heartbeat reports these two while they last. Their repetitions would hide other errors.
-        let is_reported = matches!(error, TierError::Store(StoreError::Barred | StoreError::Unidentified(_)));
-        if node.stopping.get() || is_reported {
-            return;
-        }
-
-        let uptime_ms = node.host.clock.uptime_ms();
-        let mut last = self.last_error.lock();
-        if last.as_ref().is_none_or(|(_, logged_ms)| uptime_ms - logged_ms >= LOG_PAUSE_MS) {
-            tracing::error!(folder = folder.as_str(), "tiered storage has failed: {error}");
-            *last = Some((error.to_string(), uptime_ms));
-        }
-    }
-
-    /// Returns a [reported](Tier::report) error of the last two minutes.
-    pub(crate) fn last_error(&self, node: &Node) -> Option<String> {
-        let (error, logged_ms) = self.last_error.lock().clone()?;
-        (node.host.clock.uptime_ms() - logged_ms < RECENT_MS).then_some(error)
     }
 }

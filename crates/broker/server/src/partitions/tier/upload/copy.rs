@@ -11,10 +11,10 @@ use storage::files::producer_snapshot;
 use storage::{CleanerPause, Export, ExportError, Log};
 use tokio::time::timeout;
 
-use super::TierError;
+use super::copier::Copier;
 use super::leader::{Leader, on_disk};
-use super::upload::Copier;
 use crate::partitions::Partition;
+use crate::partitions::tier::TierError;
 
 /// A full copy checks this often whether the running cleaning has ended.
 const CLEANER_CHECK_INTERVAL: Duration = Duration::from_millis(200);

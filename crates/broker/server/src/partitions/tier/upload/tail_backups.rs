@@ -17,8 +17,8 @@ use tokio::time::Instant;
 
 use super::last_upload::Pass;
 use super::leader::{Leader, Term, on_disk};
-use super::{TierError, tier_epochs};
 use crate::partitions::Partition;
+use crate::partitions::tier::{TierError, tier_epochs};
 
 /// The tail backups that a broker has in memory at once.
 const TAIL_BACKUPS_MAX: usize = 8;
@@ -26,7 +26,7 @@ const TAIL_BACKUPS_MAX: usize = 8;
 const START_PAUSE: Duration = Duration::from_millis(500);
 
 /// The partitions take turns after each tail backup, so that the oldest records go first.
-pub(super) struct Turns(pub(super) Semaphore);
+pub(crate) struct Turns(pub(super) Semaphore);
 
 impl Default for Turns {
     fn default() -> Turns {

@@ -11,7 +11,8 @@ use protocol::records::{BatchError, Batches, records};
 use storage::{DECOMPRESSED_BYTES_MAX, Log, NextMessage, OffsetSpec, ReadError, SliceData, TimestampOffset};
 
 use super::downloads::{Chunk, ChunkSource};
-use super::{TierError, TierReader, TierUse};
+use super::reader::{TierReader, TierUse};
+use crate::partitions::tier::TierError;
 use crate::partitions::{CommittedTier, Partition};
 
 /// The largest epoch up to the requested one, and its end offset.

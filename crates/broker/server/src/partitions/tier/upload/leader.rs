@@ -2,7 +2,7 @@
 //! It ends with the leadership, also in the middle of an upload.
 //!
 //! The task has two loops, so that a store that hangs cannot stop retention: [`retention`](super::retention) and
-//! [`upload`](super::upload). The [`tail_backups`](super::tail_backups) have a further loop, so that they never wait
+//! [`copier`](super::copier). The [`tail_backups`](super::tail_backups) have a further loop, so that they never wait
 //! for an upload.
 
 use std::collections::BTreeMap;
@@ -24,11 +24,11 @@ use storage::{ExportError, Log};
 use tokio::sync::{Notify, Semaphore, oneshot};
 use tokio::time::sleep;
 
+use super::copier::Copier;
 use super::copy::CopyState;
 use super::status::Progress;
-use super::upload::Copier;
-use super::{Quota, Tier, TierError};
 use crate::node::{Node, Phase, topic_settings};
+use crate::partitions::tier::{Quota, Tier, TierError};
 use crate::partitions::{Partition, Partitions, ServedPartitions};
 
 /// Each upload changes the metadata. The search for new leaderships visits all tiered partitions, so it pauses in
@@ -40,7 +40,7 @@ const SURVEYS_MAX: usize = 8;
 const QUIET_FAILURES: u32 = 5;
 
 /// What the leaders of a broker share.
-pub(super) struct Leaders {
+pub(crate) struct Leaders {
     pub(super) progress: Mutex<BTreeMap<PartitionId, Arc<Mutex<Progress>>>>,
     /// `remote.log.manager.copier.thread.pool.size` limits the running operations on the store, and so their memory.
     pub(super) operations: Semaphore,

@@ -19,8 +19,9 @@ use store::StoreError;
 use tokio::time::sleep;
 
 use super::leader::Leader;
-use super::{Tier, backup, deletion};
+use super::{backup, deletion};
 use crate::node::{Node, Rest, Retry};
+use crate::partitions::tier::Tier;
 
 /// The partitions that finish within this time share a confirmation.
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
@@ -39,14 +40,14 @@ pub(super) struct Work {
 }
 
 /// A running write of records to the store. It lasts until it is dropped.
-pub(super) struct Write {
+pub(crate) struct Write {
     id: PartitionId,
     /// The erasures that the logs obeyed when the write began.
     obeyed: Erasures,
 }
 
 /// The running writes of a broker.
-pub(super) type Writes = Mutex<Vec<Weak<Write>>>;
+pub(crate) type Writes = Mutex<Vec<Weak<Write>>>;
 
 impl Write {
     /// Returns the records that this write must leave out.

@@ -11,10 +11,11 @@ use protocol::PartitionId;
 use tasks::watch;
 use tokio::time::{Instant, sleep, timeout_at};
 
+use super::backup;
 use super::leader::terms_of;
-use super::{Tier, TierError, backup};
 use crate::node::Node;
 use crate::partitions::Partition;
+use crate::partitions::tier::{Tier, TierError};
 
 /// A slow or absent store delays a shutdown by at most this time.
 const TIME_MAX: Duration = Duration::from_secs(10);

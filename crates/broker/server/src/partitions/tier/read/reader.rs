@@ -22,9 +22,9 @@ use tasks::watch;
 use tokio::time::sleep;
 
 use super::downloads::{Chunk, ChunkSource};
-use super::status::CATCH_UP_TIMEOUT;
-use super::{Tier, TierError};
 use crate::node::{Node, Phase, Retry};
+use crate::partitions::tier::errors::CATCH_UP_TIMEOUT;
+use crate::partitions::tier::{Tier, TierError};
 use crate::partitions::{Partition, PartitionRead};
 
 /// The limit for the offsets that wait for a chunk. Further readers get empty responses, and try again.
@@ -37,7 +37,7 @@ const PATIENCE: Duration = Duration::from_secs(5);
 const SLICE_OVERHEAD_MAX: usize = 8;
 
 /// The downloads for which readers wait, by folder and offset.
-pub(super) type Awaited = Mutex<BTreeMap<(Folder, i64), Arc<Wait>>>;
+pub(crate) type Awaited = Mutex<BTreeMap<(Folder, i64), Arc<Wait>>>;
 
 /// The part of the tier in a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,7 +52,7 @@ pub(crate) enum TierUse {
 #[derive(Clone)]
 pub(crate) struct Loading(Option<Arc<Wait>>);
 
-pub(super) struct Wait {
+pub(crate) struct Wait {
     has_failed: watch::Receiver<bool>,
     is_repeated: AtomicBool,
 }
@@ -325,7 +325,7 @@ fn aborted_transaction(&TierAbort { producer_id, first_offset, last_offset }: &T
 }
 
 /// Limits the tasks of one kind, which a hanging store would accumulate.
-pub(super) struct Permits<const COUNT: usize>(pub(super) Arc<tokio::sync::Semaphore>);
+pub(crate) struct Permits<const COUNT: usize>(pub(crate) Arc<tokio::sync::Semaphore>);
 
 impl<const COUNT: usize> Default for Permits<COUNT> {
     fn default() -> Self {

@@ -17,8 +17,8 @@ use tasks::watch;
 use tokio::sync::{Notify, Semaphore};
 use tokio::time::{sleep, timeout};
 
-use super::{Quota, Tier, TierError};
 use crate::node::{Node, Phase};
+use crate::partitions::tier::{Quota, Tier, TierError};
 
 /// The concurrent requests to the store for each cache.
 const REQUESTS_MAX: usize = 32;
@@ -35,7 +35,7 @@ type Download<V> = watch::Receiver<Option<Result<Arc<V>, TierError>>>;
 type ChunkKey = (Folder, i64, i64);
 
 #[derive(Default)]
-pub(super) struct Downloads {
+pub(crate) struct Downloads {
     manifests: Arc<SharedCache<String, TierManifest>>,
     indexes: Arc<SharedCache<String, TierIndex>>,
     chunks: Arc<SharedCache<ChunkKey, Chunk>>,

@@ -9,9 +9,9 @@ use protocol::records::Batches;
 use storage::Log;
 use store::StoreError;
 
-use super::{Tier, TierError, tier_epochs};
 use crate::node::Node;
 use crate::partitions::CommittedTier;
+use crate::partitions::tier::{Tier, TierError, tier_epochs};
 
 /// The store's part of a log, from some offset on.
 pub(crate) struct StoredRun {
@@ -71,7 +71,7 @@ async fn read_tail(node: &Node, folder: &Folder, log: &Log, offset: i64) -> Resu
     Ok(StoredRun::new(&stored.batches, offset, name.end_offset))
 }
 
-pub(super) async fn tail_backup_names(node: &Node, folder: &Folder) -> Result<Vec<TailBackupName>, StoreError> {
+pub(crate) async fn tail_backup_names(node: &Node, folder: &Folder) -> Result<Vec<TailBackupName>, StoreError> {
     let listed = node.tier_store()?.list(&tail_backups::prefix(folder)).await?;
     Ok(listed.iter().filter_map(|file| TailBackupName::parse(&file.key)).collect())
 }
@@ -84,6 +84,6 @@ pub(crate) async fn stored_end(node: &Node, id: PartitionId) -> Result<Option<i6
 }
 
 /// Returns the newest pointer of a tiered or backed-up partition. The leader deletes the manifests of older pointers.
-pub(super) fn stored_copy(node: &Node, id: PartitionId) -> Option<CommittedTier> {
+pub(crate) fn stored_copy(node: &Node, id: PartitionId) -> Option<CommittedTier> {
     CommittedTier::in_image(&node.quorum.image().image, &node.cluster_id, id)
 }

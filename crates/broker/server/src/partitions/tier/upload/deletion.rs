@@ -9,8 +9,8 @@ use metadata::{Image, Tiers};
 use protocol::messages::{CommitTierRequest, TierDeletionRecord};
 use store::StoreError;
 
-use super::Tier;
 use crate::node::{Node, Retry};
+use crate::partitions::tier::Tier;
 
 /// This pause also lets the leaders end their uploads, so that the first deletion usually leaves nothing.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);

@@ -16,9 +16,9 @@ use store::StoreError;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, sleep};
 
-use super::{Tier, TierError};
 use crate::node::internal_topics::CONSUMER_OFFSETS;
 use crate::node::{LastSuccess, Node, long_work};
+use crate::partitions::tier::{Tier, TierError};
 
 /// Many changes in a row share a backup.
 const PAUSE: Duration = Duration::from_secs(1);

@@ -18,7 +18,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::leader::Leader;
 use super::status::Progress;
-use super::{Tier, tier_epochs};
+use crate::partitions::tier::{Tier, tier_epochs};
 use crate::partitions::{Partition, ServedPartitions};
 
 /// How a round reaches the rest of a broker.

@@ -22,10 +22,10 @@ use tokio::time::{sleep, timeout};
 use super::copy::PausedCleaner;
 use super::leader::{Leader, on_disk};
 use super::rewrite::CleanTailBackups;
-use super::start::save_replaced;
-use super::{TierError, tier_epochs};
 use crate::partitions::Partition;
 use crate::partitions::scrub::peer_reads::{self, Wanted};
+use crate::partitions::tier::start::save_replaced;
+use crate::partitions::tier::{TierError, tier_epochs};
 
 /// The upload loop of a leader.
 pub(super) struct Copier<'a> {

@@ -10,10 +10,10 @@ use protocol::{ErrorCode, PartitionId};
 use storage::{Log, SegmentPart, StorageError};
 use tokio::time::timeout;
 
-use super::TierError;
 use super::leader::{Leader, Term, on_disk};
 use crate::node::Node;
 use crate::partitions::Partition;
+use crate::partitions::tier::TierError;
 
 /// Deletes the tiered records below an offset, if the topic is tiered.
 pub(crate) async fn delete_below(node: &Node, partition: &Partition, offset: i64) -> Result<(), ErrorCode> {

@@ -14,11 +14,11 @@ use protocol::records::ErasedRecords;
 use storage::ExportError;
 use store::StoreError;
 
-use super::TierError;
+use super::copier::Copier;
 use super::erasures::{Work, records_of, removed_records};
 use super::leader::{Leader, on_disk};
-use super::upload::Copier;
 use crate::node::Rest;
+use crate::partitions::tier::TierError;
 
 /// The first sweep can adopt a manifest, and the second can commit one that makes the files of a failed upload garbage.
 const SWEEPS_MAX: usize = 3;
