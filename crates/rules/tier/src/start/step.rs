@@ -137,7 +137,7 @@ pub enum StartStep {
     DiscardLog,
     /// Save the records that the tier may lack, and plan to start again at the tier's end.
     PlanFullTruncation,
-    /// Append the markers of the open transactions.
+    /// Append the markers of the open transactions, if all their outcomes are still known.
     WriteMarkers,
 
     // These steps end the check with a role.
@@ -323,12 +323,9 @@ fn tier_step<L: Lookups>(facts: &Facts<'_>, pointer: &TierPointer, lookups: &L) 
 
 /// Ends the open transactions before the leader serves. Otherwise a producer could continue one of them.
 fn marker_step(facts: &Facts<'_>, lookups: &impl Lookups) -> Option<StartStep> {
-    if facts.has_done(StartStep::WriteMarkers) {
-        return None;
-    }
-
     match lookups.open_transactions() {
         OpenTransactions::None => None,
+        OpenTransactions::Decided if facts.has_done(StartStep::WriteMarkers) => None,
         OpenTransactions::Decided => Some(facts.without_role(StartStep::WriteMarkers)),
         OpenTransactions::Undecided => Some(facts.without_role(StartStep::AskStore(Question::Outcomes))),
     }

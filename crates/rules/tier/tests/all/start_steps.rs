@@ -36,6 +36,8 @@ struct Replica {
     has_seen_manifest: bool,
     /// Whether the log gets records, and then continues the tier, just before its role ends.
     appends_in_last_moment: bool,
+    /// Whether the log loses an earlier marker just before it gets the new ones.
+    loses_marker: bool,
 }
 
 /// An electable replica with all records.
@@ -55,6 +57,7 @@ const LOCAL: Replica = Replica {
     has_answer: false,
     has_seen_manifest: true,
     appends_in_last_moment: false,
+    loses_marker: false,
 };
 const BACKED_UP: Replica = Replica { kind: ReplicaKind::BackedUp, stored: Some((0, "m")), ..LOCAL };
 const TIERED: Replica = Replica { kind: ReplicaKind::Tiered, ..BACKED_UP };
@@ -111,6 +114,7 @@ impl Replica {
                 EndRole if self.appends_in_last_moment => {
                     self = Replica { is_empty: false, standing: Continues, ..self };
                 }
+                WriteMarkers if self.loses_marker => self.open = OpenTransactions::Undecided,
                 CancelLoad => self.load = LoadState::Idle,
                 ClearHalfLoadedLog => self = Replica { is_half_loaded: false, is_empty: true, ..self },
                 EndRole | CompleteTruncation | DiscardLog | PlanFullTruncation | WriteMarkers => {}
@@ -248,5 +252,8 @@ fn a_leader_ends_the_stored_transactions_before_it_serves() {
 
         let decided = Replica { open: OpenTransactions::Decided, has_answer: true, ..whole };
         assert_steps("with the answer", decided, &[CompleteTruncation, EndRole, WriteMarkers, serve]);
+
+        let asks_again = [CompleteTruncation, EndRole, WriteMarkers, AskStore(Outcomes)];
+        assert_steps("a full disk reopens a transaction", Replica { loses_marker: true, ..decided }, &asks_again);
     }
 }

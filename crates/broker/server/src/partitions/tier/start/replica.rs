@@ -133,19 +133,23 @@ impl StartingReplica<'_> {
     }
 
     /// Ends the open transactions with the outcomes in `end`, and waits until the markers are on disk.
+    /// Changes nothing if an outcome is missing.
     pub(super) fn write_markers(&self, end: &TierEnd, now_ms: i64) -> Result<(), AppendError> {
         let open = self.open_transactions();
-        let leader_epoch = self.known.leader_epoch;
+        let mut markers = Vec::new();
+        for producer in &open {
+            // A full disk can drop the marker of an earlier check at any moment. The next step then asks the store.
+            let Some(&commits) = end.commits.get(&transaction_of(producer)) else { return Ok(()) };
+            let coordinator_epoch = producer.coordinator_epoch.max(0);
+            markers.push(end_txn_marker(now_ms, producer.producer_id, producer.epoch, commits, coordinator_epoch));
+        }
 
         // The log accepts appends from now on, but no producer can reach it before it is served.
+        let leader_epoch = self.known.leader_epoch;
         self.log.lead_followers(leader_epoch)?;
 
         let mut last = None;
-        for producer in &open {
-            let commits =
-                *end.commits.get(&transaction_of(producer)).expect("a log without a role gains no transaction");
-            let coordinator_epoch = producer.coordinator_epoch.max(0);
-            let marker = end_txn_marker(now_ms, producer.producer_id, producer.epoch, commits, coordinator_epoch);
+        for marker in markers {
             let info = AppendInfo { leader_epoch, now_ms, origin: Origin::Marker { is_v2: false } };
             last = Some(self.log.append(marker, info)?);
         }
