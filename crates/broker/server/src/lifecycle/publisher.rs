@@ -623,10 +623,11 @@ impl Publisher {
             }
         };
 
-        let mut done = Vec::new();
+        let mut done: Vec<StartStep> = Vec::new();
         loop {
             // Each step gets new facts. Until its role has ended, a log can take records at any moment.
             let step = self.starts.next_step(&replica, &done)?;
+            debug_assert!(!done.contains(&step), "{step:?} repeats after {done:?}, so the check may never end");
             self.starts.update_fault(&replica, step);
 
             match step {

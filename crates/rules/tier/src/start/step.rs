@@ -2,6 +2,7 @@
 //!
 //! The broker checks a replica at each change of its role or its pointer, and after each answer of the store. A check
 //! is a loop: read the [`Facts`], ask for the next step, and execute it. It ends when the replica serves or waits.
+//! No step occurs twice in a check.
 //!
 //! # When an empty replica may lead
 //! The controller elects a replica without seeing its log. So an empty leader first looks for its records elsewhere:
@@ -188,11 +189,13 @@ const SERVE: StartStep = StartStep::Serve { deletion_limit: 0 };
 /// # Errors
 /// Those of [`Lookups::standing`].
 pub fn next_step<L: Lookups>(facts: &Facts<'_>, lookups: &L) -> Result<StartStep, L::Error> {
-    // This comes first, because the later steps remove the evidence: the load and the mark of the log.
-    // As a leader, such a replica would make the whole replicas truncate their records.
+    // A leader that lacks an ended backup would make the whole replicas truncate their records.
+    // Only the first step can tell, because the others remove the evidence: the load and the mark of the log.
     if facts.done.is_empty() && facts.can_report_loss && lacks_ended_backup(facts, lookups) {
         return Ok(StartStep::ReportLoss);
     }
+
+    // No load may begin on a log that is about to be truncated.
     if facts.is_truncation_planned {
         return Ok(StartStep::Wait(PendingWork::Truncation));
     }
@@ -224,7 +227,7 @@ fn lacks_ended_backup(facts: &Facts<'_>, lookups: &impl Lookups) -> bool {
     (facts.is_empty || facts.is_half_loaded) && lookups.may_have_missed_load()
 }
 
-/// Begins, awaits or abandons a load. `None` if no load runs, none is needed, and the log has no rest of one.
+/// Begins, awaits or abandons a load. `None` if no load runs, none is needed, and the log is not half-loaded.
 fn load_step<L: Lookups>(facts: &Facts<'_>, lookups: &L) -> Result<Option<StartStep>, L::Error> {
     // Two loads must never write to one log.
     if matches!(facts.load, LoadState::Orphaned | LoadState::Obsolete) {
@@ -244,7 +247,8 @@ fn load_step<L: Lookups>(facts: &Facts<'_>, lookups: &L) -> Result<Option<StartS
         }
     }
 
-    // The load ends before the log is cleared. Otherwise it could append to a log that has lost its mark.
+    // From here on, the replica goes without the copy.
+    // Its load ends before the log is cleared. Otherwise it could append to a log that has lost its mark.
     if facts.load == LoadState::Failing {
         return Ok(Some(StartStep::CancelLoad));
     }
@@ -270,8 +274,9 @@ fn must_load<L: Lookups>(facts: &Facts<'_>, pointer: &TierPointer, lookups: &L) 
     }
 
     // All records of a small partition can be in tail backups, which the pointer does not show.
-    let may_have_tail_backups = facts.load == LoadState::Idle && !pointer.manifest.is_empty();
-    if facts.is_unclean_leader && facts.is_empty && may_have_tail_backups {
+    let may_have_tail_backups = !pointer.manifest.is_empty();
+    let has_looked = facts.load == LoadState::Complete;
+    if facts.is_unclean_leader && facts.is_empty && may_have_tail_backups && !has_looked {
         return Ok(true);
     }
 

@@ -198,6 +198,7 @@ impl Starts {
         let is_waiting = match step {
             StartStep::Serve { .. } | StartStep::ServeAndAsk(_) => false,
             StartStep::LoadBackup | StartStep::AskStore(_) | StartStep::Wait(_) => true,
+            // The other steps continue the check, or wait for the controller.
             _ => return,
         };
 
