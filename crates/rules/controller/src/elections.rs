@@ -121,7 +121,9 @@ fn elect_leader(
 
 /// Returns a running broker of a partition whose replicas have all lost their log directories. A broker that is only
 /// down keeps its directories, until an operator unregisters it.
-/// Only an operator's election asks for this, because it discards all records.
+///
+/// Only an operator's unclean election makes this broker the leader, because it gives up the records of all replicas.
+/// The broker then looks for records in the store before it serves: see `tier::start::next_step`.
 pub fn empty_leader(image: &Image, partition: &Partition) -> Option<i32> {
     let cluster = &image.cluster;
     let is_lost =

@@ -1,4 +1,4 @@
-//! May this replica lead or follow now? [`next_step`] is the only place that decides it.
+//! May this replica take the role that the controller has given it? [`next_step`] is the only place that decides it.
 //!
 //! The broker checks a replica at each change of its role or its pointer, and after each answer of the store. A check
 //! is a loop: read the [`Facts`], ask for the next step, and execute it. It ends when the replica serves or waits.
@@ -15,6 +15,10 @@
 //! 4. It ends the transactions that are open in the stored records.
 //!
 //! It leads when none of these is left. While it needs the store and cannot read it, it has no role.
+//!
+//! A topic without a backup or a tier has nothing to load, so only step 1 can stop its empty leader. If all replicas
+//! have lost their directories, an operator can have an empty one elected: see `controller::empty_leader`. That
+//! replica is an unclean leader, and takes the same steps.
 
 use protocol::messages::TierPointer;
 
@@ -68,11 +72,12 @@ pub struct Facts<'a> {
     pub kind: ReplicaKind,
     /// The committed pointer. `None` before the first one, and for a local replica or a witness.
     pub pointer: Option<&'a TierPointer>,
-    /// Whether the controller could elect the replica cleanly. A leader counts too.
+    /// Whether the replica is in the ISR or the ELR, so that the controller could elect it cleanly. A leader counts
+    /// too. This is what the metadata says: the log itself can be empty.
     pub has_committed_records: bool,
     /// Whether the replica leads after an unclean election.
     pub is_unclean_leader: bool,
-    /// Whether this replica and another one are electable.
+    /// Whether this replica and another one are in the ISR or the ELR, so that this one may leave both.
     pub can_report_loss: bool,
 
     /// Whether the replica led or followed when the check began.

@@ -4,6 +4,9 @@
 //! time, and the timestamps of records play no part: the point has the offsets at which each partition ends.
 //! `Copier::attempt` stops there if the store still has these records, and else takes the newest ones. Afterwards,
 //! `Restore::judge_moment` lists the partitions that have missed the moment.
+//!
+//! The time is only a label: the broker that ran the round read its clock just before the leaders held their requests.
+//! A round that finds no change stores no point, so the moment of an idle cluster can be old although nothing is lost.
 
 use metadata::Topic;
 use protocol::PartitionId;
@@ -23,7 +26,7 @@ const RISKS: &str = "Partitions and offsets are from different moments, so appli
 const UPLOAD_LEAD_MS_MAX: i64 = 120_000;
 
 impl Restore<'_> {
-    /// Returns the point at which the records end.
+    /// Returns the point at which the records end. `None` with `--newest`, or if the source has no point.
     fn wanted_point(&self) -> Option<&TierPoint> {
         if self.args.newest { None } else { self.source.point() }
     }
@@ -33,7 +36,8 @@ impl Restore<'_> {
         self.wanted_point().map(|point| point.time_ms)
     }
 
-    /// Returns `None` if the partition gets its newest records in any case.
+    /// Returns the offsets that a partition had at the moment. `None` without a wanted point, or if the point omits
+    /// the partition. It then gets its newest records.
     pub(super) fn wanted_cut(&self, topic: &Topic, partition: i32) -> Option<TierCut> {
         point::cut_of(self.wanted_point()?, PartitionId::new(topic.id, partition))
     }
@@ -61,7 +65,8 @@ impl Restore<'_> {
             self.warn_of_later_records(point);
         }
 
-        // A running source drops what only an older point needs. A real restore has the wrong records all the same.
+        // A running source deletes records that only an older point needs. A dry run forgives that, because it is no
+        // fault of the backup. A real restore has copied other records instead, so it still reports the partitions.
         let was_complete = source.point().is_some_and(|it| point::first_omitted(&source.image, it).is_none());
         if self.args.dry_run && was_complete && !missed.is_empty() && self.has_newer_point().await? {
             self.warn(format!(

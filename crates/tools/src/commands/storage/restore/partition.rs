@@ -137,9 +137,11 @@ impl<'a> Copier<'a> {
         let known = self.restore.source.image.tiers.pointer(topic.id, partition).cloned().unwrap_or_default();
         let known_epoch = topic.partition(partition).map_or(0, |it| it.leader_epoch);
         let mut plan = self.plan(listing, &known, known_epoch).await?;
+        // `narrow` replaces `stored_end` with the cut's end, but the report needs the end of the uploads.
         let newest_end = plan.stored_end;
 
-        // The objects below the cut's last stable offset are copied whole. The others join the tail backups.
+        // The objects below the cut's last stable offset are copied whole. `join_tail_backups` reads the `unstable`
+        // ones batch by batch, and writes them and the tail backups into one last object.
         let cut = self.restore.wanted_cut(topic, partition).filter(|cut| point::can_return(&plan, cut));
         let unstable = match &cut {
             Some(cut) => point::narrow(&mut plan, cut),
@@ -147,7 +149,8 @@ impl<'a> Copier<'a> {
         };
         self.copy_objects(listing, &mut plan.manifest).await?;
 
-        // The newest records get the commits of the point too, because its offsets count on them.
+        // The groups get their offsets from the point even without a cut, as with `--newest`. These offsets count on
+        // the transactions that the point has as committing, so those are committed in any case.
         let newest_point = self.restore.source.point();
         let point_end = newest_point
             .and_then(|it| point::cut_of(it, PartitionId::new(topic.id, partition)))
@@ -164,9 +167,10 @@ impl<'a> Copier<'a> {
             self.damage.push(format!("the records end at offset {end_offset}, but uploads had reached {stored_end}"));
         }
 
-        let stored = listing.keys().find(|key| self.from.file(key).and_then(ManifestName::parse).is_some());
+        // This pointer serves only the check for an unfinished first copy, which asks whether any manifest exists.
+        let any_manifest = listing.keys().find(|key| self.from.file(key).and_then(ManifestName::parse).is_some());
         let stored = TierPointer {
-            manifest: stored.cloned().unwrap_or_default(),
+            manifest: any_manifest.cloned().unwrap_or_default(),
             end: end_offset,
             first_copy_end: manifest.first_copy_end,
             ..Default::default()

@@ -1,5 +1,15 @@
-//! Produce (KIP-98, KIP-219, KIP-467, KIP-516): appends each batch to its log, and responds after the flush. With
-//! acks=all, it also waits for the flush of all in-sync followers.
+//! Produce (KIP-98, KIP-219, KIP-467, KIP-516): appends each batch to its log, and responds when it is stored.
+//!
+//! # When a request is answered
+//!
+//! - acks=0: never. A rejected batch closes the connection.
+//! - acks=1: after the leader's flush. While the leader hands its partition over, it also waits as for acks=all.
+//! - acks=all: after the leader's flush, when the high watermark has reached the end of each batch.
+//!
+//! A topic with `yeoul.acks.flush=false` does not wait for the flush: the page cache is enough. The request's
+//! `timeout_ms` limits the wait for the followers, but not the wait for the leader's flush. See `Outcome::settle`.
+//!
+//! # The way of a request
 //!
 //! 1. `network::connection` reads a frame, and charges it and its estimated results to the client's share in a
 //!    `network::pool`.
@@ -68,6 +78,7 @@ pub(in crate::api) fn start(broker: &Arc<Broker>, call: Call, reader: Reader) ->
     if work.is_waiting() {
         return Started::Exclusive(Box::pin(work.finish_when_ready(call)));
     }
+    // Each batch is appended or rejected. The request waits for nothing, for the flush, or also for the followers.
     match work.into_outcome() {
         outcome if outcome.unacknowledged.is_empty() => Started::Done(outcome.finish(&call)),
         outcome if !outcome.has_followers() => Started::Pipelined(Box::pin(outcome.settle(call))),
@@ -348,8 +359,10 @@ impl Work {
                 BatchState::Appended(partition, appended) => {
                     unacknowledged.add(self.acks, &partition, &appended);
                     let response = accepted(batch.index, &partition, &appended);
-                    let can_wait = self.acks == ACKS_ALL || (self.acks != 0 && partition.replica.is_some());
-                    if can_wait {
+                    // A single replica has no `replica`. With acks=all it counts too, because a reassignment can
+                    // add followers during the flush. With acks=1, only a handover causes a wait.
+                    let may_await_followers = self.acks == ACKS_ALL || (self.acks != 0 && partition.replica.is_some());
+                    if may_await_followers {
                         let place = (batch.topic, responses[batch.topic].partition_responses.len());
                         let end_offset = appended.last_offset + 1;
                         uncommitted.push(Uncommitted { place, partition, end_offset, bytes: batch.bytes });
@@ -503,7 +516,8 @@ fn includes_log_start(error: ErrorCode) -> bool {
     )
 }
 
-/// The appends that must be acknowledged before the response is sent, by log directory.
+/// The appends that the leader's own storage must acknowledge before the response is sent, by log directory.
+/// [`Uncommitted`] has the wait for the followers.
 #[derive(Default)]
 struct Unacknowledged {
     /// The first topic with an appended batch.
@@ -561,10 +575,13 @@ struct Outcome {
 }
 
 impl Outcome {
+    /// Whether the request has acks=all and a batch in a replicated partition. Other requests can still wait for
+    /// followers: see [`Outcome::settle`].
     fn has_followers(&self) -> bool {
         self.acks == ACKS_ALL && self.uncommitted.iter().any(|batch| batch.partition.replica.is_some())
     }
 
+    /// Hands [`Outcome::settle`] to the connection, which can start its next request meanwhile. It copies no records.
     fn replicate(self, call: Call) -> Done {
         let appended_bytes = self.uncommitted.iter().map(|batch| batch.bytes).sum();
         let listed: usize = self.response.responses.iter().map(|topic| topic.partition_responses.len()).sum();
@@ -573,10 +590,11 @@ impl Outcome {
         Done::Replicating(Replicating { appended_bytes, result_bytes, response })
     }
 
-    /// Sends the response after all records were acknowledged or lost.
+    /// Waits for the leader's flush and then for the followers, and returns the response.
     async fn settle(mut self, call: Call) -> Done {
         // The leader's own flush comes first. The waits for the followers rely on it.
         if !self.unacknowledged.acknowledged().await {
+            // The wait does not tell which append is lost, so all accepted batches get the error.
             for batch in &self.uncommitted {
                 batch.partition.log.expect_late_retries();
             }
@@ -589,6 +607,7 @@ impl Outcome {
             self.await_followers().await;
             return self.finish(&call).noting(|notes| notes.followers = flushed.elapsed());
         } else {
+            // This waits only during a handover (acks=1), or if a single replica has gained followers (acks=all).
             self.await_followers().await;
         }
         self.finish(&call)
