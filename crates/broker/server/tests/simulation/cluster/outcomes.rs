@@ -22,6 +22,7 @@ pub struct Outcomes {
     by_number: RefCell<Vec<Outcome>>,
     /// Whether a broker with a tier has returned from a snapshot during an outage of the others, which is outside the
     /// fault model. Its coordinator can then repeat an old marker, in a log that has forgotten the producer.
+    /// Its load of a backup also aborts the open transactions, with the epochs of their records.
     pub allows_old_markers: Cell<bool>,
 }
 
@@ -121,7 +122,8 @@ impl<'a> TransactionReader<'a> {
         // With transaction version 2, a marker has a newer epoch than its records.
         let is_version_2 =
             before.open_transaction.is_some_and(|number| !self.outcomes.by_number.borrow()[number].is_version_1);
-        let epoch_min = before.epoch + i16::from(header.is_control() && is_version_2);
+        let needs_new_epoch = header.is_control() && is_version_2 && !self.outcomes.allows_old_markers.get();
+        let epoch_min = before.epoch + i16::from(needs_new_epoch);
         assert!(epoch >= epoch_min, "the batch at {place} has the old epoch {epoch}, expected {epoch_min} or newer");
         before.open_transaction
     }
