@@ -51,6 +51,9 @@ pub mod property {
     pub const MODE: &str = "yeoul.mode";
     /// A JSON array with a sentence for each reason why the table can differ from the current state of its topic.
     pub const WARNINGS: &str = "yeoul.warnings";
+    /// The start of each sentence in [`WARNINGS`] that names a column. The name follows.
+    /// These words are part of the stored format: a reader that must hide column names recognizes the sentence by them.
+    pub const COLUMN_WARNING_PREFIX: &str = "the column `";
     /// A line for each reason why rows can differ from what a consumer with a schema reads.
     pub const SCHEMA_WARNINGS: &str = "yeoul.schema-warnings";
     /// The number of offsets that the topic had and the table lacked.

@@ -178,7 +178,7 @@ impl LakeTable {
     pub fn warnings(&self) -> Vec<String> {
         let mut warnings: Vec<String> = self.parsed(property::WARNINGS).unwrap_or_default();
         if self.hides_foreign_fields {
-            warnings.retain(|warning| !warning.contains("column `"));
+            warnings.retain(|warning| !warning.starts_with(property::COLUMN_WARNING_PREFIX));
         }
         warnings
     }

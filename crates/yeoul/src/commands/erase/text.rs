@@ -197,13 +197,17 @@ pub fn erasure(Erasure { id, topic, state, records, is_earlier, .. }: &Erasure, 
     format!("{line} Its receipt:\n  yeoul erase{flags} --status {id}")
 }
 
+/// The command that deletes a table. A lake or a controller of any version writes the obstacle, but each advice to
+/// delete a table must name this command, whatever its other words are.
+const DROP_COMMAND: &str = "yeoul lake drop";
+
 /// Returns the state of an erasure, and a line for each place that has not erased.
 /// Only an overdue one gets advice that deletes a table.
 pub fn progress(receipt: &Receipt, is_overdue: bool) -> String {
     let line = |place: &Place| {
         let name = place.node_id.map_or(place.kind.to_owned(), |id| format!("{} {id}", place.kind));
         let obstacle = place.obstacle.clone().unwrap_or(place.state.to_string()).replace(char::is_control, " ");
-        let sentences = obstacle.split_inclusive(". ").take_while(|it| is_overdue || !it.contains("yeoul lake drop"));
+        let sentences = obstacle.split_inclusive(". ").take_while(|it| is_overdue || !it.contains(DROP_COMMAND));
         format!("\n  {name}: {}", String::from_iter(sentences).trim_end())
     };
 

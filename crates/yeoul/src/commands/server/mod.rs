@@ -69,7 +69,7 @@ const DAMAGED_ONLY_COPY_HINT: &str = "\nhint: no other node has this partition. 
      move that folder out of the log directory, and run `yeoul storage recover --log-dir DIR`. The partition then has \
      only its newest records, from the journal. Keep the folder, because it can have the only copy of the others";
 
-/// The beginning of the last line of a broker that fails.
+/// The beginning of the last line of a broker that fails. A start in the background finds the error in the log by it.
 const ERROR: &str = "yeoul server: ";
 
 /// Runs a broker, with or without a properties file.

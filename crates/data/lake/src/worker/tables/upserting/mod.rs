@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use chrono::DateTime;
-use columns::property::{COMPLETE_AS_OF, INCOMPLETE_REASON, MODE, WARNINGS};
+use columns::property::{COLUMN_WARNING_PREFIX, COMPLETE_AS_OF, INCOMPLETE_REASON, MODE, WARNINGS};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tracing::warn;
@@ -116,10 +116,10 @@ impl Saved {
         if self.is_recreated {
             warnings.push(format!("{RECREATED}. {REFILL}"));
         }
-        // The console recognizes the name of a column by these words, and hides it from some viewers.
+        // The console hides the sentences with this prefix from viewers that may not see all columns.
         for name in &self.incomplete_columns {
             warnings.push(format!(
-                "the column `{name}` can contain Debezium's placeholder for a large value that PostgreSQL did not log. \
+                "{COLUMN_WARNING_PREFIX}{name}` can contain Debezium's placeholder for a large value that PostgreSQL did not log. \
                  Run `alter table NAME replica identity full` there, and take a new snapshot"
             ));
         }
