@@ -389,6 +389,7 @@ impl Problem {
         }
     }
 
+    /// Returns the key for sorting: the severity, the rank of the kind, and the time until a forecast comes true.
     /// Failures come before forecasts, and the nearest forecast first.
     fn order(&self) -> (Severity, u8, i64) {
         let severity = self.severity();
@@ -429,36 +430,46 @@ pub(crate) fn of_sample(sample: &Sample) -> Vec<Problem> {
     if sample.clients_work == Some(false) && sample.judge(|_| true) != Some(false) {
         problems.push(Problem::HiddenFailure);
     }
-    // The remedy needs all nodes. During an outage, a higher minimum would stop producers.
+
+    // Report single copies only without an outage. Their remedy needs all nodes, and during an outage a higher
+    // `min.insync.replicas` would stop producers.
     if problems.is_empty() && sample.brokers.len() > 1 && !sample.is_taken_over {
         problems.extend(single_copy(&sample.topics));
     }
+
     problems.extend(faulty_replicas(sample));
     problems.extend(sample.late_backup());
     problems.extend(sample.stalled_table());
     problems.extend(sample.topic("_schemas").and_then(refused_by_registry));
-    problems.extend(sample.is_taken_over.then_some(Problem::TakenOver));
-    for broker in sample.nodes() {
-        problems.extend(
-            broker
-                .condition
-                .is_recovering_controller
-                .then_some(Problem::ControllerRecovering { controller: broker.id }),
-        );
-        let observes = Problem::ControllerObserves { controller: broker.id };
-        problems.extend(broker.condition.is_observing_controller.then_some(observes));
+    if sample.is_taken_over {
+        problems.push(Problem::TakenOver);
     }
+
+    for node in sample.nodes() {
+        if node.condition.is_recovering_controller {
+            problems.push(Problem::ControllerRecovering { controller: node.id });
+        }
+        if node.condition.is_observing_controller {
+            problems.push(Problem::ControllerObserves { controller: node.id });
+        }
+    }
+
     for broker in &sample.brokers {
-        problems.extend(broker.condition.has_hanging_disk.then_some(Problem::DiskHangs { broker: broker.id }));
+        if broker.condition.has_hanging_disk {
+            problems.push(Problem::DiskHangs { broker: broker.id });
+        }
         problems.extend(budget_exhausted(broker));
         let full_tables = broker.process.iter().flat_map(|process| process.full_tables.clone());
         problems.extend(full_tables.map(|table| Problem::StateRefused { broker: broker.id, table }));
-        problems
-            .extend(broker.condition.tier_error.clone().map(|error| Problem::TierFails { broker: broker.id, error }));
+        if let Some(error) = &broker.condition.tier_error {
+            problems.push(Problem::TierFails { broker: broker.id, error: error.clone() });
+        }
         problems.extend(broker.disks.iter().filter_map(|disk| of_disk(disk, broker).or_else(|| nearly_full(disk))));
     }
+
     problems.extend(sample.groups.iter().filter_map(|group| dropped_messages(group)));
     problems.extend(sample.groups.iter().filter_map(|group| of_group(group, sample.at_ms)));
+
     problems.sort_by_key(Problem::order);
     problems
 }
@@ -484,19 +495,24 @@ pub(crate) fn is_absent(sample: &Sample, id: i32) -> bool {
 
 fn of_absent_nodes(sample: &Sample) -> Vec<Problem> {
     let mut problems: Vec<_> = no_leader(&sample.topics).into_iter().chain(producers_fail(&sample.topics)).collect();
-    let mut brokers = sample.contact.unreachable.clone();
-    let partitions = sample.totals.health.stalled;
-    brokers.retain(|id| sample.witness.as_ref().is_none_or(|witness| witness.id != *id));
     problems.extend(sample.witness_problem());
+
+    // An unreachable witness has its own problem.
+    let mut brokers = sample.contact.unreachable.clone();
+    brokers.retain(|id| sample.witness.as_ref().is_none_or(|witness| witness.id != *id));
+    if !brokers.is_empty() {
+        problems.push(Problem::BrokersUnreachable { brokers, partitions: sample.totals.health.stalled });
+    }
 
     // After a takeover, a plain start does not bring the other machine back.
     let needs_replacement = sample.is_taken_over && sample.brokers.len() == 2;
-    problems.extend((!brokers.is_empty()).then_some(Problem::BrokersUnreachable { brokers, partitions }));
     for broker in &sample.brokers {
         if !needs_replacement {
             problems.extend(broker_down(broker, sample));
         }
-        problems.extend(broker.condition.is_isolated.then_some(Problem::BrokerIsolated { broker: broker.id }));
+        if broker.condition.is_isolated {
+            problems.push(Problem::BrokerIsolated { broker: broker.id });
+        }
     }
 
     let all = sample.contact.quorum.controllers();
@@ -556,7 +572,10 @@ fn affected(topics: &[Arc<Topic>], has_fault: fn(&Partition) -> bool) -> Option<
     let count = |topic: &Topic| topic.partitions.iter().filter(|partition| has_fault(partition)).count();
     let is_affected = |topic: &&Topic| topic.health.failing() > 0 && count(topic) > 0;
     let topics: Vec<&Topic> = topics.iter().map(|topic| &**topic).filter(is_affected).collect();
+
+    // The sentence names a topic of an application if possible. Among equals, `max_by_key` takes the last.
     let worst = topics.iter().rev().max_by_key(|topic| (!topic.is_internal, count(topic)))?;
+
     let absent = topics.iter().flat_map(|topic| absent_replicas(topic));
     let brokers: BTreeSet<_> = absent.filter(|(partition, _)| has_fault(partition)).map(|(_, id)| id).collect();
     let partitions = topics.iter().map(|topic| count(topic)).sum();
@@ -583,6 +602,7 @@ fn broker_down(broker: &Broker, sample: &Sample) -> Option<Problem> {
     let BrokerState::Down { since_ms } = broker.state else { return None };
     let absent = sample.topics.iter().flat_map(|topic| absent_replicas(topic));
     let partitions: Vec<_> = absent.filter(|(_, id)| *id == broker.id).map(|(partition, _)| partition).collect();
+
     let fewest = partitions.iter().map(|partition| (partition.in_sync, partition.replicas)).min();
     let (in_sync, replicas) = fewest.unwrap_or_default();
     let clients_work = sample.clients_work == Some(true);
@@ -628,6 +648,7 @@ fn nearly_full(disk: &Disk) -> Option<Problem> {
     })
 }
 
+/// Returns the path and the free bytes of the emptiest disk of the broker, if it has more than twice the free space.
 fn spare_disk(filling: &Disk, owner: &Broker) -> Option<(String, u64)> {
     let online = owner.disks.iter().filter(|disk| disk.state == DiskState::Online);
     let emptiest = online.max_by_key(|disk| disk.free_bytes)?;
@@ -642,35 +663,42 @@ fn dropped_messages(group: &Group) -> Option<Problem> {
 
 /// A group has at most one of these problems. Its diagnosis names a second application as the cause of a loss.
 fn of_group(group: &Group, now_ms: i64) -> Option<Problem> {
-    let collision = || {
-        let [first, second] =
-            group.collision_warning().map(|found| [&found.first, &found.second].map(|side| side.label().to_owned()))?;
-        Some(Problem::GroupIdCollision { group: group.id.clone(), first, second })
-    };
-    loss(group, now_ms).or_else(collision).or_else(|| {
-        let (topic, partition) = group.overdue_partition(now_ms)?;
-        Some(Problem::UnknownLag { group: group.id.clone(), topic, partition })
-    })
+    if let Some(problem) = loss(group, now_ms) {
+        return Some(problem);
+    }
+
+    if let Some(collision) = group.collision_warning() {
+        let first = collision.first.label().to_owned();
+        let second = collision.second.label().to_owned();
+        return Some(Problem::GroupIdCollision { group: group.id.clone(), first, second });
+    }
+
+    let (topic, partition) = group.overdue_partition(now_ms)?;
+    Some(Problem::UnknownLag { group: group.id.clone(), topic, partition })
 }
 
 fn loss(group: &Group, now_ms: i64) -> Option<Problem> {
     if !matches!(group.progress.forecast, Forecast::LosesMessages { .. } | Forecast::LostMessages { .. }) {
         return None;
     }
-    let size = |read: &&GroupTopic| match read.progress.forecast {
+
+    let urgency = |read: &&GroupTopic| match read.progress.forecast {
         Forecast::LostMessages { messages } => (read.progress.forecast.rank(), messages),
         other => (other.rank(), 0),
     };
-    let read = group.topics.iter().max_by_key(size)?;
+    let read = group.topics.iter().max_by_key(urgency)?;
+
     let is_abandoned = group.members.is_empty() && group.committed_ms().is_none_or(|at_ms| at_ms < now_ms - DAY_MS);
     let group = group.id.clone();
     let topic = read.topic.clone();
     let lag = read.progress.lag;
+
     match read.progress.forecast {
         Forecast::LostMessages { messages } => {
             Some(Problem::LostMessages { group, topic, messages, since_ms: read.lost_since_ms, is_abandoned })
         }
         Forecast::LosesMessages { in_ms } => {
+            // Name only the limit that the topic reaches first.
             let retention_bytes = read.size_limit.filter(|(ms, _)| *ms == in_ms).map(|(_, bytes)| bytes);
             let retention_ms = if retention_bytes.is_some() { None } else { read.retention_ms };
             Some(Problem::LosesMessages { group, topic, in_ms, lag, retention_ms, retention_bytes, is_abandoned })

@@ -92,6 +92,7 @@ impl Case<'_> {
             "If no application needs the group any more, [delete the group](url) with its offsets:",
             url = Value::Link(Page::DeleteGroup)
         );
+
         Advice::new(say!("{group} has no running consumer", group = self.name()))
             .summary(say!("no members"), say!("start the application"))
             .because(committed_ms.map(|ms| say!("The last commit was {time} ago.", time = self.since(ms))))
@@ -117,6 +118,7 @@ impl Case<'_> {
             producer = id.map_or(number(producer), name),
             topic = topic(read)
         );
+
         Advice::new(headline)
             .summary(say!("open transaction"), say!("end the transaction"))
             .because(cause)
@@ -138,6 +140,7 @@ impl Case<'_> {
         );
         let explanation =
             say!("That client is a member. It called `seek`, or `auto.offset.reset` replaced an invalid offset.");
+
         Advice::new(headline)
             .summary(say!("rewind"), say!("wait, or undo the rewind"))
             .because(cause)
@@ -147,14 +150,18 @@ impl Case<'_> {
 
     pub(super) fn rebalancing(self, since_ms: Option<i64>, last: Option<&Rebalance>) -> Advice {
         let time = |ms| say!("The rebalance began {time} ago.", time = self.since(ms));
-        let members = self.on_group("--describe").flag("--members");
+
         let advice = Advice::new(say!("{group} is rebalancing", group = self.name()))
             .because(say!("The members wait for a new assignment of the partitions."))
             .because(since_ms.map(time))
             .because(last.map(rebalance_cause));
+
+        // A rebalance of less than a minute needs no action.
         if since_ms > Some(self.sample.at_ms - MINUTE_MS) {
             return advice;
         }
+
+        let members = self.on_group("--describe").flag("--members");
         advice
             .summary(say!("rebalancing"), say!("wait, or restart the member that hangs"))
             .then(say!("A member that does not poll delays a rebalance for up to `max.poll.interval.ms`. If this lasts, restart that member:").run(members))
@@ -172,36 +179,36 @@ impl Case<'_> {
             );
             (say!("read the member's log"), step)
         };
+
         let headline = say!(
             "{group} lost a member {count} times in {time}",
             group = self.name(),
             count = count(dropouts),
             time = self.since(since_ms)
         );
+        let reason =
+            last.reason.as_deref().map(|reason| say!("The client gave this reason: {reason}", reason = name(reason)));
+
         Advice::new(headline)
             .summary(say!("rebalance loop"), remedy)
             .because(rebalance_cause(last))
-            .because(
-                last.reason
-                    .as_deref()
-                    .map(|reason| say!("The client gave this reason: {reason}", reason = name(reason))),
-            )
+            .because(reason)
             .then(step)
     }
 
     fn unread_topic(self, read: &Arc<str>) -> Advice {
-        let delete = match self.has_plain_consumers() {
-            true => say!("Otherwise, delete the offsets. The members can keep running:"),
-            false => say!("Otherwise, stop all members and delete the offsets:"),
+        let headline =
+            say!("{group} has offsets for {topic}, but no member reads them", group = self.name(), topic = topic(read));
+        let delete = if self.has_plain_consumers() {
+            say!("Otherwise, delete the offsets. The members can keep running:")
+        } else {
+            say!("Otherwise, stop all members and delete the offsets:")
         };
-        Advice::new(say!(
-            "{group} has offsets for {topic}, but no member reads them",
-            group = self.name(),
-            topic = topic(read)
-        ))
-        .summary(say!("unread topic"), say!("subscribe to {topic}, or delete its offsets", topic = topic(read)))
-        .then(say!("If the application needs this topic, add the topic to its subscription."))
-        .or([delete.run(self.on_group("--delete-offsets").option(self.topic_flag(), read))])
+
+        Advice::new(headline)
+            .summary(say!("unread topic"), say!("subscribe to {topic}, or delete its offsets", topic = topic(read)))
+            .then(say!("If the application needs this topic, add the topic to its subscription."))
+            .or([delete.run(self.on_group("--delete-offsets").option(self.topic_flag(), read))])
     }
 
     fn withheld(self, read: &Arc<str>, partition: i32, waits_for: Option<i32>, until_ms: Option<i64>) -> Advice {
@@ -233,12 +240,14 @@ impl Case<'_> {
         let busy: BTreeSet<_> = self.group.partitions().filter_map(|(_, read)| read.member).collect();
         let members = self.group.members.len();
         let partitions = self.sample.topic(read)?.partitions.len();
-        (self.has_plain_consumers() && busy.len() < members && members < partitions).then(|| {
-            say!(
-                "Some members have only withheld partitions, and are idle. To spread the old partitions, run {count} members.",
-                count = count(partitions)
-            )
-        })
+        if !self.has_plain_consumers() || busy.len() >= members || members >= partitions {
+            return None;
+        }
+
+        Some(say!(
+            "Some members have only withheld partitions, and are idle. To spread the old partitions, run {count} members.",
+            count = count(partitions)
+        ))
     }
 
     fn crashes(self, at: (&Arc<str>, i32, i64), dropouts: usize, since_ms: Option<i64>) -> Advice {
@@ -261,11 +270,13 @@ impl Case<'_> {
                 .stuck(cause, at, since_ms)
                 .summary(say!("failing record or crash"), say!("read the consumer's log"));
         };
+
         let cause = say!(
             "Member {member} advances in other partitions. It has paused this partition of {topic}, or it retries a record.",
             member = client(member),
             topic = topic(read)
         );
+
         let remedy = say!(
             "fix the consumer, or skip offset {offset} of {place}",
             offset = number(offset),
@@ -287,6 +298,7 @@ impl Case<'_> {
             "Look for offset {offset} in the consumer's log. If the consumer has processed it, no message waits. Change the consumer, so that it commits the offset plus 1.",
             offset = number(offset)
         );
+
         Advice::new(headline)
             .summary(say!("last record uncommitted"), say!("read the consumer's log"))
             .because(say!("Either the consumer commits the offset of its last message instead of the next offset, or it hangs or fails on that message."))
@@ -302,9 +314,11 @@ impl Case<'_> {
             "The offset in partition {partition} does not advance. Either the consumer hangs, or it has jumped to the end, and commits only after the next message.",
             partition = number(partition)
         );
+
         let mut withheld = self.group.obstacles.iter().flat_map(|obstacles| &obstacles.withheld);
         let child = withheld
             .find(|withheld| withheld.topic == *read && withheld.parent.is_some_and(|(parent, _)| parent == partition));
+
         Advice::new(headline)
             .summary(say!("deleted offset"), say!("stop the members, and reset the offset"))
             .because(cause)
@@ -325,6 +339,7 @@ impl Case<'_> {
             offset = number(offset),
             partition = number(partition)
         );
+
         Advice::new(headline)
             .because(cause)
             .because(self.last_advance(since_ms))
@@ -360,6 +375,7 @@ impl Case<'_> {
                 topic = topic(read)
             )
         };
+
         Advice::new(headline)
             .summary(
                 say!("stalled member"),
@@ -383,6 +399,7 @@ impl Case<'_> {
         let limit =
             |quota: &Quota| say!("The quota `{key}` is {limit}.", key = name(&quota.key), limit = count(quota.limit));
         let ask = || say!("You may not describe the quota. Ask an administrator to raise it.").into();
+
         Advice::new(say!("{group} is throttled by a quota", group = self.name()))
             .summary(say!("quota"), say!("raise the quota"))
             .because(cause)
@@ -414,6 +431,8 @@ impl Case<'_> {
             share = Value::Share(share),
             topic = topic(read)
         );
+
+        // A key is the cause if it has at least half of the counted messages.
         let Some(hot) = key.filter(|key| key.messages.saturating_mul(2) >= key.counted) else {
             let headline = say!(
                 "{group} cannot keep up with the hot partition {partition}",
@@ -443,15 +462,18 @@ impl Case<'_> {
                 counted = counted
             ),
         };
-        Advice::new(say!(
+
+        let headline = say!(
             "{group} cannot keep up with a hot key in partition {partition}",
             group = self.name(),
             partition = number(partition)
-        ))
-        .summary(say!("hot key"), say!("use a key with more values"))
-        .because(cause)
-        .because(frequency)
-        .then(spread(read, partition))
+        );
+
+        Advice::new(headline)
+            .summary(say!("hot key"), say!("use a key with more values"))
+            .because(cause)
+            .because(frequency)
+            .then(spread(read, partition))
     }
 
     fn serial_key(self, read: &Arc<str>, partition: i32, hot: &HotKey) -> Advice {

@@ -20,21 +20,29 @@ impl Case<'_> {
     /// Explains a group that is not behind, or whose figures show no cause.
     pub(super) fn undiagnosed(self) -> Advice {
         let group = self.name();
+        if self.group.is_without_consumers() {
+            return Advice::new(say!("{group} is not a group of consumers", group = group)).because(say!(
+                "The members use the protocol `{protocol}` to divide their work. The group reads no topics, so it has no lag.",
+                protocol = name(&self.group.protocol_type)
+            ));
+        }
+        if &*self.group.state == "NotReady" {
+            return Advice::new(say!("{group} waits for topics", group = group))
+                .summary(say!("missing topic"), say!("read the application's log"))
+                .because(say!("A topic of the application is missing, or has the wrong number of partitions. The log of the application names it."));
+        }
+        if !matches!(&*self.group.state, "Stable" | "Empty" | "Dead") {
+            return self.rebalancing(self.group.state_since_ms, None);
+        }
+
         let progress = self.group.progress;
+        // The marker of a transaction has an offset, but it is no unread message.
         let has_only_markers = || {
             self.group
                 .partitions()
                 .all(|(_, read)| read.lookup == Lookup::NoMessage || read.messages_behind.unwrap_or(0) == 0)
         };
         match (progress.lag, progress.forecast) {
-            _ if self.group.is_without_consumers() => Advice::new(say!("{group} is not a group of consumers", group = group)).because(say!(
-                "The members use the protocol `{protocol}` to divide their work. The group reads no topics, so it has no lag.",
-                protocol = name(&self.group.protocol_type)
-            )),
-            _ if &*self.group.state == "NotReady" => Advice::new(say!("{group} waits for topics", group = group))
-                .summary(say!("missing topic"), say!("read the application's log"))
-                .because(say!("A topic of the application is missing, or has the wrong number of partitions. The log of the application names it.")),
-            _ if !matches!(&*self.group.state, "Stable" | "Empty" | "Dead") => self.rebalancing(self.group.state_since_ms, None),
             (Lag::Unknown { reason }, _) => {
                 Advice::new(say!("The lag of {group} is unknown", group = group)).because(self.unknown_lag(reason))
             }
@@ -108,6 +116,7 @@ impl Case<'_> {
     pub(super) fn with_offsets_beyond_end(self, advice: Advice) -> Advice {
         let is_beyond = |read: &GroupPartition| read.lag == Lag::Unknown { reason: Reason::OffsetBeyondEnd };
         let Some((read, _)) = self.group.partitions().find(|(_, read)| is_beyond(read)) else { return advice };
+
         let base =
             Advice::new(say!("{group} has committed an offset beyond the end of a partition", group = self.name()));
         let advice = if advice.cause.is_some() {
@@ -115,6 +124,7 @@ impl Case<'_> {
         } else {
             base.summary(say!("offset beyond the end"), say!("reset the offset"))
         };
+
         let cause = say!(
             "A committed offset is beyond the end of a partition of {topic}, so the group can miss messages.",
             topic = topic(&read.topic)
@@ -137,7 +147,9 @@ impl Case<'_> {
                 let by_size =
                     retention_bytes.map(|bytes| ("retention.bytes", i64::try_from(bytes).unwrap_or(i64::MAX)));
                 let by_age = retention_ms.map(|ms| ("retention.ms", ms));
+                // Advise a higher retention only if the loss is near.
                 let limit = if *in_ms <= CRITICAL_MS { by_age.or(by_size) } else { None };
+
                 advice
                     .because(coming_loss(topic, *in_ms))
                     .because(
@@ -192,10 +204,12 @@ impl Case<'_> {
             return advice;
         };
         let advice = if collision.is_warning { advice } else { self.foreign_assignment() };
+
         let first = || name(collision.first.label());
         let second = || name(collision.second.label());
         let command =
             |words: Vec<String>| words.iter().fold(self.command("consumer-groups"), |command, word| command.flag(word));
+
         let missed = say!(
             "Each application has missed the messages that the other has read. If it can safely repeat its own messages too, stop it, and rewind its group. For {second}, use `--group {id}`.",
             second = second(),
@@ -208,6 +222,7 @@ impl Case<'_> {
         let rewind = say!(
             "Only a rewind to the earliest offsets is sure to recover all messages, but it repeats the whole history:"
         );
+
         let copy = say!("Stop {second}, and copy the offsets to a new group:", second = second());
         let start = say!(
             "Restart {second} with `group.id={id}`, and run {first} as before.",
@@ -219,6 +234,7 @@ impl Case<'_> {
             collision.condition().map(|(flag, value)| Action::Reserve(collision.owner(&self.group.id), flag, value));
         let reserve =
             say!("Reserve the group for {first}, so that the broker rejects other applications:", first = first());
+
         advice
             .because(say!("{first} and {second} use the same `group.id`.", first = first(), second = second()))
             .then_all(separation.copy.map(|words| copy.run(command(words))))

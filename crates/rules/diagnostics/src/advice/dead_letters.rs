@@ -15,12 +15,14 @@ impl Sample {
             topic = name(read)
         );
         let has_letters = self.group(id).and_then(|it| it.obstacles.as_ref()).is_some_and(|it| it.has_dead_letters);
+
         let reset = Command::new("share-groups", connection).flag("--reset-offsets").flag("--to-earliest");
         let reset = reset.option("--group", id).option("--topic", read).flag("--dry-run");
         let repair = say!(
             "Repair the fault that the members log. To get the dropped messages, stop the members, and reset the group. This also repeats all finished messages:"
         );
         let note = say!("This shows a preview. Replace `--dry-run` with `--execute` to make the change.");
+
         Advice::new(headline)
             .summary(say!("dropped messages"), say!("read the member's log"))
             .because(say!("They reached `share.delivery.count.limit` without a dead letter topic. The group does not receive them again."))

@@ -26,6 +26,8 @@ pub(super) fn restart(brokers: &[i32]) -> Sentence {
     }
 }
 
+/// `controllers` are the voters that do not answer, and `brokers` the absent brokers. `partitions` do not work.
+/// `isolated` is a broker that is cut off.
 pub(super) fn no_controller(
     voters: usize,
     controllers: &[i32],
@@ -42,17 +44,23 @@ pub(super) fn no_controller(
             "No active controller answers, and {n} partitions do not work"
         ),
     });
+
     let running = voters - controllers.len();
     let majority = voters / 2 + 1;
-    let cause = (voters > 0).then(|| match running < majority {
-        true => say!(
+    let cause = if voters == 0 {
+        None
+    } else if running < majority {
+        Some(say!(
             "Controllers that answer: {some} of {all}. The cluster needs {majority}.",
             some = count(running),
             all = count(voters),
             majority = count(majority)
-        ),
-        false => say!("A majority of the controllers answers, but they have not elected a leader. A controller with an empty disk does not vote."),
-    });
+        ))
+    } else {
+        Some(say!(
+            "A majority of the controllers answers, but they have not elected a leader. A controller with an empty disk does not vote."
+        ))
+    };
     let effect = match clients_work {
         None => say!("It is unknown whether clients can work."),
         Some(true) => {
@@ -62,6 +70,7 @@ pub(super) fn no_controller(
             "No controller can replace the missing brokers, so messages with `acks=all` fail, and consumers get no new messages."
         ),
     };
+
     let absent = Vec::from_iter(controllers.iter().chain(brokers).copied().collect::<BTreeSet<_>>());
     let start = match absent[..] {
         _ if voters == 0 && absent.is_empty() => {
@@ -72,6 +81,8 @@ pub(super) fn no_controller(
         _ => say!("Start the nodes {ids}. If they run, check their logs and the network.", ids = ids(&absent)),
     };
     let advice = advice.because(cause).because(effect).then(start);
+
+    // One of two voters is no majority, so only a takeover continues without the other machine.
     if let (2, [id]) = (voters, controllers)
         && brokers.contains(id)
     {
@@ -80,6 +91,7 @@ pub(super) fn no_controller(
             id = number(*id)
         ));
     }
+
     let cut_off = isolated.map(|id| {
         say!(
             "If only broker {id} is cut off, the other brokers still work: check them with `yeoul status`.",
@@ -97,6 +109,7 @@ pub(super) fn unreachable(brokers: &[i32], partitions: usize) -> Advice {
         "{n} partition commits no messages until the controller or its leader removes the missing replicas.",
         "{n} partitions commit no messages until the controller or their leaders remove the missing replicas."
     );
+
     Advice::new(match brokers {
         [id] => say!("Broker {id} accepts no connection", id = number(*id)),
         _ => say!("The brokers {ids} accept no connection", ids = ids(brokers)),
@@ -144,6 +157,7 @@ pub(super) fn lost(
             topic = name(topic)
         )
     };
+
     Advice::new(say_n!(
         partitions,
         "{n} partition has lost all its replicas",
@@ -219,6 +233,7 @@ pub(super) fn faulty_replicas(partitions: usize, first: &ReplicaFault, connectio
     };
     let check_machine = say!("Check the disks and the network of broker {id}.", id = id());
     let findings = Command::new("scrub", connection).flag("--status");
+
     match first.fault {
         Fault::UnusableLeader | Fault::UnusableFollower => about(say!("Broker {id} cannot open the files of a partition", id = id()))
             .because(first.fault.stops_clients().then(|| say!("It is the leader, so producers and consumers fail.")))

@@ -89,17 +89,20 @@ impl Sample {
             topic = name(first)
         ))
         .because(say!("With one replica or `min.insync.replicas=1`, an acknowledged message can have a single copy."));
+
         let replicas = self.brokers.len().min(3);
         if replicas == 2 && self.witness.is_none() {
             advice = advice.because(say!(
                 "A minimum of 2 stops `acks=all` while one of two brokers is down, so first add a broker or a witness."
             ));
         }
+
         let topics = self.topics.iter().filter(|topic| topic.has_single_copy());
         if topics.clone().flat_map(|topic| &topic.partitions).any(|it| usize::from(it.replicas) < replicas) {
             let rebalance = Command::new("rebalance", connection).option("--min-replicas", replicas).flag("--execute");
             advice = advice.then(say!("Add replicas:").run(rebalance));
         }
+
         let raise =
             || Command::new("configs", connection).flag("--alter").option("--add-config", "min.insync.replicas=2");
         if topics.clone().any(|topic| topic.low_minimum == Some(LowMinimum::OfCluster)) {
@@ -169,16 +172,19 @@ fn broker_down(id: i32, since: Option<Value>, missing: Option<(usize, u16, u16)>
             ))
             .because(clients_work.then(|| say!("Producers and consumers work.")));
     }
+
     advice
         .then(restart(&[id]))
         .then(say!("If it runs, check for a paused process, a broken network or a hanging disk."))
 }
 
 fn tier_fails(id: i32, error: &str) -> Advice {
-    // A long name loses its end, but a store's error has its cause and its remedy there, after long paths.
+    // `name` would remove the end of a long text. But a store's error ends with its cause and its remedy, after long
+    // paths, so remove the middle.
     let head = error.floor_char_boundary(70);
     let tail = error.floor_char_boundary(error.len().saturating_sub(170));
     let error = if head < tail { format!("{}…{}", &error[..head], &error[tail..]) } else { error.to_owned() };
+
     Advice::new(say!("Tiered storage fails on broker {id}", id = number(id)))
         .because(say!("Error: {error}.", error = name(error.trim_end_matches('.'))))
         .because(say!("Reads of tiered messages can fail. Messages stay on the local disks until their upload works."))
@@ -232,26 +238,28 @@ fn growth(bytes_per_day: i64, topic: Option<&GrowingTopic>) -> Sentence {
 
 fn budget_exhausted(id: i32, shortage: &Shortage) -> Advice {
     let amount = |units: u64| if shortage.budget == "requests" { count(units) } else { Value::Bytes(units) };
-    Advice::new(say!(
+    let headline = say!(
         "Clients exhausted the budget `{budget}` of broker {id}",
         budget = name(&shortage.budget),
         id = number(id)
-    ))
-    .because(say!(
+    );
+    let holder = say!(
         "During the last 5 minutes, client {client} ({principal}, {address}) held the largest part: {held} of {max}.",
         client = name(&shortage.client_id),
         principal = name(&shortage.principal),
         address = name(&shortage.address),
         held = amount(shortage.holder_used.min(shortage.max)),
         max = amount(shortage.max)
-    ))
-    .then(match &*shortage.budget {
+    );
+    let remedy = match &*shortage.budget {
         "response_bytes" => say!("Check that the client reads its responses, or give the broker more memory."),
         "requests" => {
             say!("Check the client, or raise `queued.max.requests` in server.properties and restart the broker.")
         }
         _ => say!("Check the client, or raise `queued.max.request.bytes` in server.properties and restart the broker."),
-    })
+    };
+
+    Advice::new(headline).because(holder).then(remedy)
 }
 
 fn state_refused(id: i32, table: &FullTable, connection: &[String]) -> Advice {
@@ -260,6 +268,7 @@ fn state_refused(id: i32, table: &FullTable, connection: &[String]) -> Advice {
     let remedy = say!(
         "Stop the client that creates too much state. If the load is intended and the broker has free memory, raise the limit:"
     );
+
     Advice::new(say!("The table `{table}` of broker {id} refuses clients", table = name(&table.name), id = number(id)))
         .because(say!(
             "During the last 5 minutes, {principal} had no room for new state. The table has a limit of {max}.",

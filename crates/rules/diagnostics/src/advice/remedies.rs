@@ -19,6 +19,7 @@ impl Case<'_> {
             "Look at [the record](url). If the consumer commits batches, the failing record can also be a later record of the batch:",
             url = url
         );
+
         let saved = derived_topic(read, "skipped");
         let next = offset.saturating_add(1);
         let is_committed = self
@@ -37,17 +38,22 @@ impl Case<'_> {
             say!("If the consumer cannot process the record, stop all members, and skip it:")
                 .preview(self.reset(read, &[partition]).option("--to-offset", next))
         };
+
         vec![look.run(consume.option("--offset", offset).option("--max-messages", 1)), skip]
     }
 
     pub(super) fn skip_backlog(self, read: &Arc<str>) -> Option<Step> {
+        if !self.has_plain_consumers() || self.group.members.is_empty() {
+            return None;
+        }
+
         let saved = derived_topic(read, "backlog");
         let command = self.on_group("--skip").option("--topic", read).flag("--to-latest").option("--save-to", &saved);
         let text = say!(
             "If new messages matter more than the order, move the backlog to topic {saved}, and process it later:",
             saved = name(&saved)
         );
-        (self.has_plain_consumers() && !self.group.members.is_empty()).then(|| text.preview(command))
+        Some(text.preview(command))
     }
 
     /// Starts a reset of some partitions. The caller adds the target.
@@ -80,6 +86,7 @@ impl Case<'_> {
         let offsets = self.command("share-groups").flag("--reset-offsets").option("--group", &id);
         let create = say!("A share group lets many members read a partition. Create one that keeps the order of each key, and skips aborted messages:")
             .run(order.option("--add-config", "yeoul.share.order=key,share.isolation.level=read_committed"));
+
         let switch = [
             say!("A released message returns at once, and soon uses up its deliveries. Let the application wait before it releases a message.").into(),
             say!("Stop the members of {group}, and copy its offsets to the share group:", group = self.name())
@@ -88,6 +95,7 @@ impl Case<'_> {
                 .into(),
             say!("When the share group works, delete {group}. Its members would process the same messages again:", group = self.name()).run(self.on_group("--delete")),
         ];
+
         [create].into_iter().chain(self.sample.keep_dead_letters(&id, read, self.connection)).chain(switch).collect()
     }
 
@@ -96,6 +104,20 @@ impl Case<'_> {
     pub(super) fn grow(self, read: &Arc<str>, partitions: usize) -> Option<Step> {
         let current = self.sample.topic(read)?.partitions.len();
         let is_compacted = self.sample.topic(read).and_then(|it| it.retention).is_some_and(|it| it.compacted);
+        if is_compacted || partitions > current.saturating_mul(GROWTH_FACTOR_MAX) || !self.has_plain_consumers() {
+            return None;
+        }
+
+        let mut rates = self.group.topic(read)?.partitions.iter().filter_map(|it| it.lasting_rates(self.sample.at_ms));
+        let has_lasted = rates.any(|(consumed, produced)| produced > consumed * HEADROOM);
+        if !has_lasted {
+            return Some(Step::from(say!(
+                "The topic needs about {count} partitions and members. You cannot remove partitions, so the command appears only after the backlog has grown for a minute.",
+                count = count(partitions)
+            )));
+        }
+
+        // `topics --topic` takes a regular expression.
         let pattern = read.replace('.', r"\.");
         let command =
             self.command("topics").flag("--alter").option("--topic", pattern).option("--partitions", partitions);
@@ -104,17 +126,6 @@ impl Case<'_> {
             topic = topic(read),
             count = count(partitions)
         );
-        let mut rates = self.group.topic(read)?.partitions.iter().filter_map(|it| it.lasting_rates(self.sample.at_ms));
-        let has_lasted = rates.any(|(consumed, produced)| produced > consumed * HEADROOM);
-        if is_compacted || partitions > current.saturating_mul(GROWTH_FACTOR_MAX) || !self.has_plain_consumers() {
-            return None;
-        }
-        if !has_lasted {
-            return Some(Step::from(say!(
-                "The topic needs about {count} partitions and members. You cannot remove partitions, so the command appears only after the backlog has grown for a minute.",
-                count = count(partitions)
-            )));
-        }
         Some(Step {
             text,
             command: Some(command.flag("--keep-key-order").flag("--dry-run")),
@@ -129,12 +140,14 @@ impl Case<'_> {
         let produced: f64 = topics.map(|traffic| traffic.produced_bytes_per_second).sum();
         let needed = if quota.key == "consumer_byte_rate" { produced as u64 } else { 0 };
         let limit = quota.limit.max(needed).max(1).saturating_mul(2);
-        let entity = [("--user", &quota.user), ("--client", &quota.client_id)];
-        let command =
-            entity.into_iter().fold(self.command("configs").flag("--alter"), |command, (flag, name)| match name {
-                Some(name) => command.option(flag, name),
-                None => command,
-            });
+
+        let mut command = self.command("configs").flag("--alter");
+        if let Some(user) = &quota.user {
+            command = command.option("--user", user);
+        }
+        if let Some(client_id) = &quota.client_id {
+            command = command.option("--client", client_id);
+        }
         say!("Raise the quota. The change affects all clients with this quota:")
             .run(command.option("--add-config", format!("{}={limit}", quota.key)))
     }

@@ -194,8 +194,19 @@ impl Case<'_> {
         let trend =
             if diagnosis.as_ref().is_some_and(Diagnosis::is_standstill) { Trend::Growing } else { group.trend() };
         let advice = self.advice(diagnosis.as_ref(), problem);
+
         let lacks_trend =
             trend == Trend::Unknown && group.progress.messages_behind > Some(0) && !group.members.is_empty();
+        let is_measuring = diagnosis == Some(Diagnosis::Measuring)
+            || group.progress.lag == Lag::Unknown { reason: Reason::NotMeasuredYet }
+            || self.awaits_second_reading()
+            || (lacks_trend && diagnosis.is_none() && group.progress.lag.ms().is_some());
+
+        let mut evidence: Vec<String> = advice.evidence.iter().map(ToString::to_string).collect();
+        if let Some(collision) = group.collision.as_deref() {
+            evidence.extend(sides(collision));
+        }
+
         GroupLag {
             group: group.id.to_string(),
             group_type: group.group_type,
@@ -204,20 +215,12 @@ impl Case<'_> {
             lag: group.progress.messages_behind,
             lag_ms: group.progress.lag.ms(),
             trend,
-            is_measuring: diagnosis == Some(Diagnosis::Measuring)
-                || group.progress.lag == Lag::Unknown { reason: Reason::NotMeasuredYet }
-                || self.awaits_second_reading()
-                || (lacks_trend && diagnosis.is_none() && group.progress.lag.ms().is_some()),
+            is_measuring,
             phrases: advice.phrases(),
             headline: advice.headline.to_string(),
             cause: advice.cause.map(|cause| cause.to_string()),
             remedy: advice.remedy.map(|remedy| remedy.to_string()),
-            evidence: advice
-                .evidence
-                .iter()
-                .map(ToString::to_string)
-                .chain(group.collision.as_deref().map(sides).into_iter().flatten())
-                .collect(),
+            evidence,
             steps: advice.steps.iter().map(step).collect(),
             alternatives: advice.alternatives.iter().map(|steps| steps.iter().map(step).collect()).collect(),
             partitions: Vec::new(),

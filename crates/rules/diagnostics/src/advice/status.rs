@@ -151,6 +151,7 @@ impl Sample {
         if connection.iter().map(|word| word.len() + 1).sum::<usize>() > CONNECTION_BYTES_MAX {
             return None;
         }
+
         let voters = self.voters();
         let ids: BTreeSet<i32> = self.nodes().map(|it| it.id).chain(voters.iter().map(|it| it.0)).collect();
         let node = |id| {
@@ -165,6 +166,10 @@ impl Sample {
                 version: broker.and_then(|broker| Some(printable(&broker.process.as_ref()?.version))),
             }
         };
+
+        let partitions = self.topics.iter().flat_map(|topic| &topic.partitions);
+        let partitions_without_spare =
+            partitions.filter(|it| it.replicas <= it.in_sync_min && it.witness.is_none()).count();
         let is_refusal = |it: &Problem| matches!(it, Problem::StateRefused { table, .. } if table.stops_clients());
         Some(StatusReport {
             clients_work: self.clients_work,
@@ -178,12 +183,7 @@ impl Sample {
             point: self.point(),
             partitions: self.totals.health.partitions,
             partitions_in_sync: self.totals.health.in_sync,
-            partitions_without_spare: self
-                .topics
-                .iter()
-                .flat_map(|topic| &topic.partitions)
-                .filter(|it| it.replicas <= it.in_sync_min && it.witness.is_none())
-                .count(),
+            partitions_without_spare,
             problems: self.problems.iter().take(PROBLEMS_MAX).map(|it| self.reported(it, connection)).collect(),
             omitted: self.problems.len().saturating_sub(PROBLEMS_MAX),
             advice: Vec::from_iter(self.third_replica_advice(connection)),
@@ -235,6 +235,7 @@ impl Sample {
                 || is_recovering_controller
                 || is_observing_controller)
         };
+
         quorum.is_active() == Some(true)
             && quorum.controllers().iter().all(|voter| voter.is_up_to_date)
             && self.nodes().all(works)
