@@ -68,6 +68,7 @@ impl KeySample {
         // As in a lookup, the later timestamp wins, and then the higher partition.
         let newest = self.found.iter().map(|(at, (time, has_value))| (*time, *at, *has_value)).max();
         if let Some((_, partition, is_live)) = newest {
+            // Another partition contradicts this record, unless both have a tombstone.
             let others =
                 self.found.iter().filter(|(other, (_, has_value))| **other != partition && (is_live || *has_value));
             return Placement::Found { partition, conflicts: others.map(|(other, _)| *other).collect() };
@@ -77,6 +78,8 @@ impl KeySample {
         let crc32 = Partitioner::Crc32.partition(Some(key), self.partitions).unwrap_or(murmur2);
         let partition = if self.crc32_misses < self.murmur2_misses { crc32 } else { murmur2 };
 
+        // If both partitioners explain the sample, it does not tell which of them the producers use. That is harmless
+        // if the key certainly has no record, or if there is no other partition.
         let is_explained = match (self.murmur2_misses, self.crc32_misses) {
             (0, 0) => is_complete || self.partitions == 1,
             (0, _) | (_, 0) => true,

@@ -63,7 +63,7 @@ impl Type {
             Type::Scalar(_) | Type::Mixed(_) => keeps.next()?.then(|| self.clone()),
             Type::List(element) => Some(Type::List(element.with_leaves(keeps)?.into())),
             Type::Map(value) => {
-                // The leaf of the keys stays or goes with the values.
+                // Skip the flag of the keys. A map keeps its keys if it keeps any leaf of its values.
                 keeps.next()?;
                 Some(Type::Map(value.with_leaves(keeps)?.into()))
             }

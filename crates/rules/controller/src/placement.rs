@@ -38,18 +38,26 @@ pub(crate) fn place_replicas(
         ));
     }
 
+    // A round gives each active broker one partition to lead. In a large cluster, most topics end within their first
+    // round. So both the first leader and the first round are random. Otherwise a leader would have the same followers
+    // in all these topics.
     let draw = (context.random)();
     let count = active.len() as u64;
-    // In a large cluster, most topics end within their first round.
-    let start = (draw % count) as usize;
+    let first_leader = (draw % count) as usize;
     let first_round = (draw / count % (count - 1).max(1)) as usize;
 
     let replicas = |partition: usize| {
-        let mut brokers = rotated(&active, start + partition);
+        let turn = first_leader + partition;
+        let mut brokers = rotated(&active, turn);
+
         // Each round gives a leader other followers, so that its partitions move to different brokers when it fails.
-        let followers = rotated(&brokers.split_off(1), first_round + partition / active.len());
-        let candidates = brokers.into_iter().chain(followers).chain(rotated(&fenced, start + partition));
-        alternate_racks(candidates).iter().take(wanted).map(|broker| broker.broker_id).collect()
+        let round = first_round + partition / active.len();
+        let followers = brokers.split_off(1);
+        brokers.extend(rotated(&followers, round));
+
+        // A fenced broker is the last choice within its rack.
+        brokers.extend(rotated(&fenced, turn));
+        alternate_racks(brokers.into_iter()).iter().take(wanted).map(|broker| broker.broker_id).collect()
     };
     Ok((0..partitions).map(replicas).collect())
 }
@@ -67,13 +75,21 @@ fn usable_brokers(image: &Image, fenced: bool) -> Vec<&RegisterBrokerRecord> {
 
 /// Returns the first broker of each rack, then the second broker of each rack, and so on.
 fn alternate_racks<'a>(brokers: impl Iterator<Item = &'a RegisterBrokerRecord>) -> Vec<&'a RegisterBrokerRecord> {
+    // The rank of a broker is the number of earlier brokers in its rack.
     let mut counts: BTreeMap<Option<&str>, usize> = BTreeMap::new();
-    let mut rank = |rack| *counts.entry(rack).and_modify(|count| *count += 1).or_default();
-    let mut ranked: Vec<_> = brokers.map(|broker| (rank(broker.rack.as_deref()), broker)).collect();
+    let mut ranked = Vec::new();
+    for broker in brokers {
+        let count = counts.entry(broker.rack.as_deref()).or_default();
+        ranked.push((*count, broker));
+        *count += 1;
+    }
+
+    // The sort is stable, so brokers of equal rank keep their order, and the first broker stays first.
     ranked.sort_by_key(|(rank, _)| *rank);
     ranked.into_iter().map(|(_, broker)| broker).collect()
 }
 
+/// Returns the items from the index `steps` on, and then the earlier ones. The index wraps around.
 fn rotated<T: Copy>(items: &[T], steps: usize) -> Vec<T> {
     let (front, back) = items.split_at(steps % items.len().max(1));
     [back, front].concat()

@@ -179,9 +179,9 @@ pub(crate) fn obstacle_to_lowering(image: &Image, is_unsafe: bool) -> Option<Str
     if let Some(obstacle) = backups::obstacle_to_lowering(image) {
         return Some(obstacle);
     }
-    let pending =
-        "The brokers still delete the objects of formerly tiered topics. Try again, or add `--unsafe` to leave them.";
+
     if !is_unsafe && image.tiers.deletions().any(|deletion| deletion.swept_ms < 0) {
+        let pending = "The brokers still delete the objects of formerly tiered topics. Try again, or add `--unsafe` to leave them.";
         return Some(pending.to_owned());
     }
     crate::kept::obstacle_to_lowering(image, is_unsafe)

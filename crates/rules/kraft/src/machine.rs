@@ -270,7 +270,7 @@ impl Machine {
 
     /// Executes everything that is due: timeouts, and requests to other nodes.
     fn advance(&mut self) {
-        // A new role can have due work of its own.
+        // Repeat after each change of the role, because the new role can also have work that is due.
         while !self.is_installing {
             let role = discriminant(&self.role);
             match &self.role {

@@ -132,6 +132,7 @@ impl Tiers {
             &MetadataRecord::TierTopic(TierTopicRecord { topic_id, generation, is_tiered, is_backup }) => {
                 let partitions = topics.by_id(topic_id).ok_or(unknown(topic_id))?.partitions();
                 delta.tiers_changed.entry(topic_id).or_default().extend(partitions.map(|(number, _)| number));
+
                 // A backed-up topic has both flags.
                 if !is_tiered {
                     self.remove_topic(topic_id);

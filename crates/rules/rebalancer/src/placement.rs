@@ -136,10 +136,19 @@ impl<'a> Placement<'a> {
     pub fn profits(&self, partition: usize, from: usize) -> impl Fn(usize) -> f64 {
         let weight = self.weights[partition];
         let current = &self.current[partition][..];
+
+        // A step lowers the imbalance by weight · (load of `from` - weight - load of `to`). This is the part of it
+        // that does not depend on the destination.
         let relief = dot(weight, self.holdings[from].load) - dot(weight, weight);
+
+        // The price depends on how the number of new holders changes.
         let dropped = f64::from(self.is_new(partition, from));
         let [to_current, to_new] = [0.0, 1.0].map(|added| relief - self.price(partition, added - dropped));
-        move |to| (if current.contains(&to) { to_current } else { to_new }) - dot(weight, self.holdings[to].load)
+
+        move |to| {
+            let profit_if_empty = if current.contains(&to) { to_current } else { to_new };
+            profit_if_empty - dot(weight, self.holdings[to].load)
+        }
     }
 
     /// Returns the additional profit if a broker receives one of these partitions and gives the other partition away.

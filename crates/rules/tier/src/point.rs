@@ -36,7 +36,7 @@ const CONSUMER_OFFSETS: &str = "__consumer_offsets";
 const SHARE_GROUP_STATE: &str = "__share_group_state";
 const COORDINATOR_TOPICS: [&str; 3] = [CONSUMER_OFFSETS, SHARE_GROUP_STATE, "__transaction_state"];
 
-/// Who leads a partition.
+/// The leader of a partition, and its epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Leadership {
     /// `None` if no broker leads it.

@@ -622,7 +622,8 @@ impl Service for Requests {
         self.broker.meters.shortages.note(shortage, self.broker.node.host.clock.monotonic());
     }
 
-    /// Fetches change nothing that a point has, and the commits need them. The round itself needs the other exceptions.
+    /// Delays a request while a round takes a restore point. Fetches continue, because they do not change the state in
+    /// a point, and the commits need them. The round itself needs the other exceptions.
     fn hold(&self, peer: &Peer, frame: &Bytes) -> Option<Held> {
         let delay = self.broker.partitions.tier.rounds.hold.delay()?;
         let key = ApiKey(i16::from_be_bytes(*frame.first_chunk()?));

@@ -16,13 +16,13 @@ pub(crate) enum Trust {
     /// The checksum was not read yet.
     #[default]
     Unchecked,
-    /// They are.
+    /// The index is complete.
     Verified,
     /// The checksum is missing or wrong.
     Unverified,
-    /// The same, and the index waits for its rebuild.
+    /// The checksum is missing or wrong, and the index waits for its rebuild.
     Queued,
-    /// The same, and a damaged batch prevents a rebuild.
+    /// The checksum is missing or wrong, and a damaged batch prevents a rebuild.
     Unverifiable,
 }
 
@@ -30,9 +30,9 @@ pub(crate) enum Trust {
 #[derive(Default)]
 pub(super) struct TransactionIndex {
     trust: Trust,
-    /// The entries at the start of the file. Only a truncation or a rebuild changes them.
+    /// Identifies the entries at the start of the file. Only a truncation or a rebuild changes these entries.
     stored: Digest,
-    /// The later entries.
+    /// The later entries, which the next flush writes.
     recent: Vec<AbortedTransaction>,
     /// The offset after the marker of the last entry.
     end_offset: i64,
@@ -87,8 +87,8 @@ impl Segment {
             return Ok(Some([self.decode(entries), recent].concat()));
         }
 
+        // The file lacks the expected entries. That is damage, unless a truncation has changed the index meanwhile.
         let index = &mut self.state.write().transactions;
-        // Otherwise a truncation has changed the file meanwhile.
         if (index.trust, index.stored) == (Trust::Verified, stored) {
             index.trust = Trust::Unverified;
         }
@@ -146,16 +146,22 @@ impl Segment {
     /// next flush.
     pub(super) fn open_transaction_index(&self, appended_from: i64) -> Result<(), SegmentError> {
         let file = self.load(names::TRANSACTION_INDEX)?;
+
+        // The checksum covers the markers up to its last batch, and the caller adds those from `appended_from` on.
+        // A marker between the two would be missing.
         let leaves_no_gap = |IndexChecksum { last_batch, .. }: &IndexChecksum| {
             last_batch.end_position == self.size() || last_batch.end_offset >= appended_from
         };
-        let verified =
-            self.load_index_checksum()?.filter(leaves_no_gap).and_then(|checksum| checksum.entries.entries_in(&file));
+        let checksum = self.load_index_checksum()?.filter(leaves_no_gap);
+        let verified = checksum.and_then(|checksum| checksum.entries.entries_in(&file));
 
+        // Without a checksum, keep only the entries that the caller does not add again.
         let entries = self.decode(verified.unwrap_or(&file));
         let end_offset = if verified.is_some() { i64::MAX } else { appended_from.min(self.next_offset()) };
-        let is_verified = verified.is_some() || appended_from <= self.base_offset || self.size() == 0;
         let kept = &entries[..count_below(&entries, end_offset)];
+
+        // The index is also complete if the caller adds all its entries, or if the segment has no batch.
+        let is_verified = verified.is_some() || appended_from <= self.base_offset || self.size() == 0;
         self.state.write().transactions = TransactionIndex::after(kept, file.len(), is_verified);
         Ok(())
     }
@@ -204,7 +210,8 @@ impl Segment {
         self.decode(&self.load(names::TRANSACTION_INDEX).ok()?).last().map(|last| last.last_offset)
     }
 
-    /// A later append could put an equal batch at the position in the checksum file, after other batches.
+    /// Removes the checksum when its last batch leaves the log. Otherwise a later append could put an equal batch at
+    /// that position, and the old checksum would seem valid for other batches.
     fn remove_index_checksum(&self) -> Result<(), SegmentError> {
         remove_if_there(self.partition_dir.disk(), &self.path(names::INDEX_CHECKSUM))?;
         Ok(())
@@ -231,11 +238,12 @@ impl Segment {
         last_batch: Option<LastBatch>,
     ) -> Result<usize, SegmentError> {
         let _guard = self.flushing.lock();
-        let known = [self.decode(&self.load(names::TRANSACTION_INDEX)?), self.state.read().transactions.recent.clone()];
-        let has_marker = |known: &Vec<AbortedTransaction>, entry: &AbortedTransaction| {
+        let stored = self.decode(&self.load(names::TRANSACTION_INDEX)?);
+        let recent = self.state.read().transactions.recent.clone();
+        let has_marker = |known: &[AbortedTransaction], entry: &AbortedTransaction| {
             known.binary_search_by_key(&entry.last_offset, |known| known.last_offset).is_ok()
         };
-        let missing = entries.iter().filter(|entry| !known.iter().any(|known| has_marker(known, entry))).count();
+        let missing = entries.iter().filter(|entry| !has_marker(&stored, entry) && !has_marker(&recent, entry)).count();
 
         {
             let mut state = self.state.write();
@@ -262,6 +270,7 @@ impl Segment {
         }
     }
 
+    /// Returns the checksum to write, or `None` if the index may be incomplete or the last batch is unknown.
     fn index_checksum(&self) -> Option<IndexChecksum> {
         let state = self.state.read();
         let last_batch = state.last_batch.filter(|last| last.end_position == state.size)?;
@@ -269,6 +278,7 @@ impl Segment {
         (trust == Trust::Verified).then_some(IndexChecksum { last_batch, entries: stored })
     }
 
+    /// Writes the recent entries after the stored ones, and removes any other bytes from the file.
     fn flush_entries(&self) -> Result<(), SegmentError> {
         let (stored, bytes) = match &self.state.read().transactions {
             TransactionIndex { recent, has_excess: false, .. } if recent.is_empty() => return Ok(()),

@@ -107,7 +107,7 @@ impl Avro {
     }
 
     fn label_branches(&mut self) {
-        // Records with the same field names share a group. Each other node is a group of its own.
+        // Records with the same field names share a group. Each other node gets a separate group.
         let mut first_with = HashMap::new();
         let groups = Vec::from_iter(self.nodes.iter().enumerate().map(|(id, node)| match node.kind {
             Kind::Record { .. } => *first_with.entry(BTreeSet::from_iter(node.positions.keys())).or_insert(id),

@@ -1,4 +1,8 @@
 //! The commit point of the built-in catalog. A commit creates the next metadata file, and fails if that file exists.
+//!
+//! A *version* is the number of a metadata file. The *version hint* is a file that tells engines the newest version.
+//! A *drop* deletes a table. It first writes a [`TOMBSTONE`] as the newest metadata file, and leaves a *drop note* with
+//! that version outside the table's folder. A *claim* is a file that reserves the folder for an external catalog.
 
 use std::collections::VecDeque;
 
@@ -18,6 +22,7 @@ pub async fn stored_versions(store: &Store, location: &str) -> Result<Vec<u64>> 
     let files = store.files(&format!("{location}/{}", names::METADATA)).await?;
     let mut versions: Vec<u64> = files.iter().filter_map(|path| names::version_of(path)).collect();
     versions.sort_unstable();
+
     match store.catalog {
         Some(_) if !versions.is_empty() => Err(LakeError::OtherCatalog("the built-in catalog. Omit")),
         None if files.contains(&names::claim(location)) => Err(LakeError::OtherCatalog("an external catalog. Set")),
@@ -31,11 +36,13 @@ pub async fn dropped_version(store: &Store, location: &str) -> Result<u64> {
     if store.catalog.is_some() {
         return Ok(0);
     }
+
     let notes = store.files(&names::drop_notes(store.location(), location)).await?;
-    Ok(notes.iter().filter_map(|path| path.rsplit('/').next()?.parse::<u64>().ok()).max().unwrap_or(0))
+    let versions = notes.iter().filter_map(|path| path.rsplit('/').next()?.parse::<u64>().ok());
+    Ok(versions.max().unwrap_or(0))
 }
 
-/// Whether a version is the newest of its folder, and no drop has passed it.
+/// Whether a version is the newest of its folder, and above all versions of dropped tables.
 async fn is_newest(store: &Store, location: &str, version: u64) -> Result<bool> {
     let versions = stored_versions(store, location).await?;
     Ok(versions.last() == Some(&version) && dropped_version(store, location).await? < version)
@@ -64,12 +71,13 @@ pub struct Files {
 }
 
 impl Files {
+    /// Lists the metadata files without reading them.
     pub async fn list(store: &Store, location: &str) -> Result<Files> {
         let versions = stored_versions(store, location).await?.into();
         Ok(Files { store: store.clone(), location: location.to_owned(), versions, e_tag: None })
     }
 
-    /// Also returns the version that a writer continues.
+    /// Lists the metadata files, and reads the version that a writer continues. It is `None` if there is no table.
     pub async fn open(store: &Store, location: &str) -> Result<(Files, Option<Version>)> {
         let mut files = Files::list(store, location).await?;
         let version = files.newest_version().await?;
@@ -87,9 +95,11 @@ impl Files {
         self.versions.back().copied().unwrap_or(0)
     }
 
-    /// A version that arrives after the drop of its table is no table.
+    /// Reads the newest metadata file. Returns `None` if there is none, or if a late writer has created it after the
+    /// drop of its table.
     pub async fn newest_version(&self) -> Result<Option<Version>> {
         let Some(&number) = self.versions.back() else { return Ok(None) };
+
         let file = self.path(number);
         let decode = |content: &[u8]| {
             if content == TOMBSTONE.as_bytes() {
@@ -99,18 +109,21 @@ impl Files {
         };
         let metadata = read(&self.store, &file, decode).await??;
         check_location(&metadata.location, &self.location)?;
+
         if number > dropped_version(&self.store, &self.location).await? {
             return Ok(Some(Version { number, file, metadata }));
         }
 
-        // The hint can be late too. But an operator can have restored the table, and a successor would delete its rows.
+        // The file belongs to a dropped table. If it has rows and a version hint, an operator can have restored that
+        // table, and a new table would delete its rows. A late writer can leave the same files, so the operator decides.
         if metadata.snapshot().is_some() && self.store.exists(&names::version_hint(&self.location)).await? {
             return Err(LakeError::Reappeared(names::drop_notes(self.store.location(), &self.location)));
         }
         Ok(None)
     }
 
-    /// Some servers ignore the condition of a PUT. They then receive the same content a second time.
+    /// Warns if the store lets two writers create the same file, because some servers ignore the condition of a PUT.
+    /// The test creates the newest file again with the same content, so it does no harm on such a server.
     pub async fn check_exclusion(&self, newest: &Metadata) -> Result<()> {
         match self.store.create(&self.path(self.newest()), newest.to_json().to_string().into()).await {
             Err(LakeError::Conflict) => Ok(()),
@@ -124,16 +137,18 @@ impl Files {
         }
     }
 
-    /// Fails if the table was dropped.
+    /// Fails if the last known version is gone: with `Dropped` if the folder has no version, or else with `Conflict`.
     pub async fn check(&self, table_uuid: &str) -> Result<()> {
         if self.has_last_version(table_uuid).await? {
             return Ok(());
         }
+
         let is_gone = stored_versions(&self.store, &self.location).await?.is_empty();
         Err(if is_gone { LakeError::Dropped } else { LakeError::Conflict })
     }
 
-    /// Whether the last known version still exists. Versions repeat if somebody deletes the folder by hand.
+    /// Whether the last known version still exists, and belongs to this table. If somebody deletes the folder by hand,
+    /// a new table uses the same numbers again.
     async fn has_last_version(&self, table_uuid: &str) -> Result<bool> {
         match self.store.get_changed(&self.path(self.newest()), self.e_tag.clone()).await {
             Ok(None) => Ok(true),
@@ -143,18 +158,21 @@ impl Files {
         }
     }
 
+    /// Whether another writer has created the next version. An error counts as no.
     pub async fn has_successor(&self) -> bool {
         matches!(self.store.exists(&self.path(self.newest() + 1)).await, Ok(true))
     }
 
-    /// Returns the path of the new metadata file.
+    /// Creates the metadata file of a version, and returns its path. Fails with `Conflict` if another writer was first.
     pub async fn commit(&mut self, version: u64, next: &Metadata) -> Result<String> {
         let path = self.path(version);
         let e_tag = self.store.create(&path, next.to_json().to_string().into()).await?;
 
-        // A writer that was suspended for long can create a version that its successor has already deleted.
+        // The creation alone proves too little. While this writer was suspended, another one can have written this
+        // version and many more, and deleted the old ones. It has then deleted the previous version too.
         if self.versions.is_empty() {
-            // The file stays, because another writer can have continued it.
+            // The first version has no previous one, so list the folder. The file stays after a conflict, because
+            // another writer can have continued it.
             if !is_newest(&self.store, &self.location, version).await? {
                 return Err(LakeError::Conflict);
             }
@@ -169,11 +187,12 @@ impl Files {
         Ok(path)
     }
 
-    /// The check in `commit` requires that versions are deleted in ascending order.
+    /// Deletes the oldest versions beyond [`VERSIONS_KEPT`]. The order must be ascending: `commit` concludes from an
+    /// existing version that the next one was never deleted.
     pub async fn delete_old(&mut self) -> Result<()> {
         while self.versions.len() > VERSIONS_KEPT {
-            let oldest = self.versions.pop_front().map(|oldest| self.path(oldest));
-            self.store.delete(oldest.as_slice()).await?;
+            let Some(oldest) = self.versions.pop_front() else { break };
+            self.store.delete(&[self.path(oldest)]).await?;
         }
         Ok(())
     }

@@ -73,6 +73,8 @@ fn has_moved_keys(cx: &Context, topic: &Topic) -> bool {
     Growth::of(&cx.inspector().image(), topic).is_some()
 }
 
+/// Chooses the partition from the newest messages of the topic. `is_absent` says that a lookup has found no such key.
+/// Also returns whether a compacted topic has the key with other bytes.
 async fn by_messages(
     cx: &Context,
     topic: &Arc<Topic>,
@@ -94,6 +96,7 @@ async fn by_messages(
         selector.add_key(&key.bytes);
         sample.add_other(found.partition, &key.bytes);
     }
+
     messages.retain(|found| {
         found.key.as_ref().is_some_and(|it| !it.is_cut && (it.bytes == key || selector.matches(&it.bytes)))
     });
@@ -113,6 +116,7 @@ async fn by_messages(
             sample.add_own(found.partition, found.stored_timestamp, found.value.is_some());
         }
     }
+
     let placement = match sample.place(key, is_complete || is_absent) {
         Placement::Inferred(partition) if needs_search && !is_complete && topic.partition_count() > 1 => {
             Placement::Guessed(partition)

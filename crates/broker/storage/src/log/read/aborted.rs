@@ -1,7 +1,7 @@
 //! Finds the aborted transactions of a read, in memory and in the transaction indexes.
 //!
-//! If an index has no valid checksum, a reader scans its own batches up to their markers.
-//! So it never waits for a rebuild.
+//! A marker is the control record that commits or aborts a transaction. If an index has no valid checksum, a reader
+//! scans the batches that it reads, and continues up to their markers. So it never waits for a rebuild of the index.
 
 use crate::error::StorageError;
 use crate::files::transaction_index::AbortedTransaction;
@@ -16,9 +16,11 @@ struct Aborted {
     entries: Vec<AbortedTransaction>,
     /// The first offset whose outcome is unknown, because its transaction is open or its marker may be damaged.
     undecided: Option<i64>,
+    /// The damaged batch at which the scan for markers has stopped.
     damage: Option<StorageError>,
 }
 
+/// Joins the entries from the disk and from memory. A transaction can be in both.
 fn merged(mut entries: Vec<AbortedTransaction>, recent: Vec<AbortedTransaction>) -> Vec<AbortedTransaction> {
     entries.extend(recent);
     entries.sort_unstable_by_key(|entry| (entry.last_offset, entry.first_offset));
@@ -34,14 +36,18 @@ impl Log {
     /// # Errors
     /// The disk failed, or a damaged batch may be the marker of one of these records.
     pub fn aborted_transactions(&self, from: i64, to: i64) -> Result<Vec<AbortedTransaction>, StorageError> {
-        let found = self.aborted_between(from, to);
+        let found = self.aborted_between(from, to).inspect_err(|error| self.handle_disk_error(error))?;
+
         // Without damage, an undecided transaction is open, so it is not aborted. Only a read must end before it.
-        let Aborted { entries, damage, .. } = found.inspect_err(|error| self.handle_disk_error(error))?;
-        damage.map_or(Ok(entries), Err)
+        match found.damage {
+            Some(damage) => Err(damage),
+            None => Ok(found.entries),
+        }
     }
 
     fn aborted_between(&self, from: i64, to: i64) -> Result<Aborted, StorageError> {
-        // Read the memory first: transactions removed after this point are already in the segments.
+        // Read the memory first. A transaction leaves it only when the segments have it. In the other order, it could
+        // move between the two reads, and its records would pass for committed.
         let recent = self.state.aborted.overlapping(from, to);
         if !self.is_below_tail(from) {
             return Ok(Aborted { entries: recent, ..Aborted::default() });
@@ -71,10 +77,12 @@ impl Log {
     fn find_in_markers(&self, from: i64, to: i64) -> Result<Aborted, StorageError> {
         let mut scan = MarkerScan::default();
         let is_done = |scan: &MarkerScan| scan.decided_end() >= to;
-        let scanned = self.scan_segments(&mut scan, from, &is_done);
-        let damage = match scanned {
+
+        // Damage ends the scan, but the transactions that have ended before it are still known.
+        let damage: Option<StorageError> = match self.scan_segments(&mut scan, from, &is_done) {
+            Ok(()) => None,
             Err(damage @ SegmentError::Corrupt { .. }) => Some(damage.into()),
-            scanned => scanned.map(|()| None)?,
+            Err(error) => return Err(error.into()),
         };
         if damage.is_none() && !is_done(&scan) {
             self.scan_newest(&mut scan, from)?;
@@ -126,16 +134,19 @@ impl Log {
             let version = self.segments.version();
             let was_truncating = self.is_truncating();
             let slice = self.read(request)?;
-            // A truncation removes aborted transactions before it lowers the last stable offset.
+
+            // A truncation removes aborted transactions before it lowers the last stable offset. Their records would
+            // pass for committed meanwhile, so return nothing.
             let end = match slice.end_offset() {
                 Some(end) if !was_truncating => end,
                 _ => return Ok((LogSlice { data: SliceData::Empty, ..slice }, Vec::new())),
             };
 
-            let decided = self.aborted_between(request.offset, end);
-            let decided = decided.and_then(|aborted| self.decided_part(&request, slice, aborted));
+            let found = self.aborted_between(request.offset, end);
+            let decided = found.and_then(|aborted| self.decided_part(&request, slice, aborted));
 
-            // After a change, the entries may be gone, although the slice still refers to their records.
+            // If the batches have changed meanwhile, their aborted transactions can be gone, although the slice still
+            // refers to their records. Then read again.
             let has_changed = self.segments.version().have_batches_changed_since(version) || self.is_truncating();
             if !has_changed && self.local_log_start_offset() <= request.offset {
                 return self.checked_read(|| Ok(decided?));
@@ -143,6 +154,8 @@ impl Log {
         }
     }
 
+    /// Ends a read before the first transaction with an unknown outcome. Reports damage only if no batch is left, so
+    /// that a consumer gets all records before it.
     fn decided_part(
         &self,
         request: &ReadRequest,
@@ -150,6 +163,7 @@ impl Log {
         Aborted { entries, undecided, damage }: Aborted,
     ) -> Result<(LogSlice, Vec<AbortedTransaction>), StorageError> {
         let Some(undecided) = undecided else { return Ok((slice, entries)) };
+
         let data = if undecided > request.offset { self.read_visible(request, undecided)? } else { SliceData::Empty };
         match damage {
             Some(damage) if data.is_empty() => Err(damage),

@@ -105,6 +105,7 @@ impl Report {
     pub(super) fn add_topic(&mut self, source: &Source, topic: &Topic, ends: Vec<PartitionEnd>) {
         if ends.is_empty() {
             let records = format!("the records of topic `{}`, which had no backup and no tier", topic.name);
+            // A topic that was excluded from the backup on purpose is missing, but no loss.
             let is_excluded = source.image.configs.of_topic(&topic.name).get(YEOUL_BACKUP_ENABLE) == Some(false);
             if is_excluded {
                 self.missing.push(records)
@@ -113,6 +114,7 @@ impl Report {
             }
             self.empty_topics.insert(topic.name.to_string());
         }
+
         if !ends.is_empty() && source.image.configs.of_topic(&topic.name).get(REMOTE_LOG_COPY_DISABLE) == Some(true) {
             self.missing
                 .push(format!("the records of topic `{}` since `{REMOTE_LOG_COPY_DISABLE}` was set", topic.name));

@@ -186,6 +186,7 @@ impl TierReader<'_> {
                 self.prefetch(partition, offset, 1);
                 return None;
             };
+
             if let found @ Some(_) = first_message(&chunk, offset) {
                 return found;
             }

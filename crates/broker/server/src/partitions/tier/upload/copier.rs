@@ -105,6 +105,7 @@ impl<'a> Copier<'a> {
                     if !matches!(error, TierError::Busy(_) | TierError::LocalLog(_)) {
                         self.schedule.note_failure();
                     }
+
                     let error = leader.cause_of(error).await;
                     if leader.count_failure(&mut failures, &error) {
                         leader.progress.lock().error = Some(error.to_string());

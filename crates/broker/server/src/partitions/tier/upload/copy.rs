@@ -224,9 +224,11 @@ impl Copier<'_> {
         end: i64,
     ) -> Result<TierManifest, TierError> {
         let export = |offsets| Export::new(log, offsets, self.leader.term.leader_epoch);
+
         let mut manifest = TierManifest::default();
         let mut from = start;
         for to in object_ends(log, start, end).await? {
+            // Offsets without batches get no object. The next object covers them.
             let mut probe = export(from..to);
             if on_disk(move || probe.read()).await?.is_some() {
                 let (object, epochs) =
@@ -235,6 +237,7 @@ impl Copier<'_> {
                 manifests::append(&mut manifest, object, epochs);
             }
         }
+
         // A replica that loads the copy must reach its end.
         if from < end {
             let last = manifests::end_of_gap(&manifests::pointer_to(&manifest, name, start), end);
