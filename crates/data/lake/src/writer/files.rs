@@ -187,7 +187,7 @@ impl Files {
         Ok(path)
     }
 
-    /// Deletes the oldest versions beyond [`VERSIONS_KEPT`]. The order must be ascending: `commit` concludes from an
+    /// Deletes the oldest versions beyond `VERSIONS_KEPT`. The order must be ascending: `commit` concludes from an
     /// existing version that the next one was never deleted.
     pub async fn delete_old(&mut self) -> Result<()> {
         while self.versions.len() > VERSIONS_KEPT {

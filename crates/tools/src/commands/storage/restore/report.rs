@@ -123,6 +123,7 @@ impl Report {
             let effect = "If it is compacted, it can lack keys, and have old values or deleted keys";
             self.missing.push(format!("a part of topic `{}`. {effect}", topic.name));
         }
+
         self.topics += 1;
         self.erasures += source.erasures(topic).count();
         self.partitions.extend(ends);
