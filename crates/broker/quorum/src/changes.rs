@@ -263,10 +263,11 @@ impl PendingChanges {
             if !self.batches.back().is_some_and(|last| fits(&last.builder, value_bytes_max(&value), 1)) {
                 self.start_batch(now_ms, None);
             }
-            if let Some(last) = self.batches.back_mut() {
-                last.builder.push(last.timestamp_ms, None, Some(&value), &[]);
-                self.next_offset = last.builder.next_offset();
-            }
+
+            // The record is already applied, so it must reach the log.
+            let last = self.batches.back_mut().expect("a batch was started if there was none");
+            last.builder.push(last.timestamp_ms, None, Some(&value), &[]);
+            self.next_offset = last.builder.next_offset();
         }
     }
 

@@ -2,6 +2,7 @@
 //! It asks other nodes for the leader, until its election timeout.
 
 use crate::Destination;
+use crate::fault::Fault;
 use crate::machine::{Machine, Role};
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -49,6 +50,10 @@ impl Machine {
 
     /// Asks a random server, because any of them may know the leader.
     pub(crate) fn fetch_from_any_server(&mut self) {
+        // The server can be the leader, which takes a fetch as the promise that all earlier records are on disk.
+        let may_fetch = self.log.is_flushed() || self.has(Fault::FetchesBeforeFlushing);
+        assert!(may_fetch, "a node fetches before its log is on disk");
+
         if self.connections.is_any_waiting(self.uptime_ms) {
             return;
         }

@@ -435,6 +435,9 @@ impl Replica {
 
     fn send_proposal(&mut self) {
         let Role::Leader(leader) = &self.role else { return };
+        // The controller can add the members at once, so they must already count for the high watermark.
+        assert!(leader.isr.awaits(self.last_request), "the leader sends an ISR that it has not noted as proposed");
+
         self.effects.push_back(Effect::AlterPartition {
             request: self.last_request,
             leader_epoch: self.leader_epoch,

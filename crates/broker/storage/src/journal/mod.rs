@@ -494,6 +494,9 @@ impl Journal {
             return Ok(());
         };
 
+        // A recovery starts at the new tail, so it must still find each entry that the segments can lack.
+        assert!(superblock.tail_lsn - 1 <= up_to.0, "the journal releases more entries than the segments contain");
+
         // The writer can continue without the lock, because it only uses space that is already free.
         drop(state);
         self.store_superblock(&superblock)?;
@@ -540,6 +543,7 @@ impl Journal {
             (state.ring.capacity(), state.ring.larger_capacity(state.needed_bytes, self.limits.ring_bytes_max))
         };
         let Some(target) = larger else { return Ok(()) };
+        assert!(capacity < target, "the journal zeroes space that is not new");
 
         let zeroed = self.with_file(|file| file::zero(file, capacity, target));
         zeroed.map_err(|source| StorageError::io(&self.path, source))?;

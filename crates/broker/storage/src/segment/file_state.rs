@@ -93,6 +93,10 @@ impl Segment {
             return Ok(());
         }
 
+        // Only `.swap` files tell a start after a crash that it must finish a replacement.
+        let skips_swap = *file_state == FileState::Cleaned && to == FileState::InLog;
+        assert!(!skips_swap, "a cleaned segment joins the log without the suffix .swap");
+
         let mut files = names::SEGMENT_FILES;
         // The log file gets the suffix `.swap` last and loses it first, so that its name tells whether all files are
         // complete.

@@ -16,6 +16,10 @@ use crate::segment::{PartitionDir, Segment};
 impl LogSegments {
     /// Stores that a start must delete the segments below `first_kept`, and returns the path of the mark.
     pub(super) fn mark_deletion(&self, removed: &[Arc<Segment>], first_kept: i64) -> Result<PathBuf, StorageError> {
+        // After a crash, a segment that the mark omits could stay, although earlier or later ones are gone.
+        let covers_all = removed.iter().all(|segment| segment.base_offset() < first_kept);
+        assert!(covers_all, "the deletion mark of {} omits a removed segment", self.state.id);
+
         let disk = self.partition_dir.disk();
         let path = self.partition_dir.path.join(names::of_offset(first_kept, names::DELETION_MARK));
         // The name of the kept snapshot must reach the disk first.
