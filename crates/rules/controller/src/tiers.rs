@@ -181,7 +181,8 @@ pub(crate) fn obstacle_to_lowering(image: &Image, is_unsafe: bool) -> Option<Str
     }
 
     if !is_unsafe && image.tiers.deletions().any(|deletion| deletion.swept_ms < 0) {
-        let pending = "The brokers still delete the objects of formerly tiered topics. Try again, or add `--unsafe` to leave them.";
+        let pending = "The brokers still delete the objects of formerly tiered topics. Try again, or add \
+                       `--unsafe` to leave them.";
         return Some(pending.to_owned());
     }
     crate::kept::obstacle_to_lowering(image, is_unsafe)

@@ -115,7 +115,7 @@ impl Files {
         }
 
         // The file belongs to a dropped table. If it has rows and a version hint, an operator can have restored that
-        // table, and a new table would delete its rows. A late writer can leave the same files, so the operator decides.
+        // table, and a new table would delete its rows. A late writer can leave the same files, so report an error.
         if metadata.snapshot().is_some() && self.store.exists(&names::version_hint(&self.location)).await? {
             return Err(LakeError::Reappeared(names::drop_notes(self.store.location(), &self.location)));
         }
