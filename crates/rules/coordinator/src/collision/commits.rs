@@ -2,9 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use protocol::PartitionId;
 use protocol::messages::OffsetCommitRequest;
-
-use crate::consumer::Partition;
 
 /// Commits belong together if they are at most this far apart.
 pub(super) const PAUSE_MS_MAX: i64 = 300_000;
@@ -38,7 +37,7 @@ impl OutsideCommits {
 
 /// The last committers of some partitions.
 #[derive(Debug, Default)]
-pub(super) struct Turns(BTreeMap<Partition, Turn>);
+pub(super) struct Turns(BTreeMap<PartitionId, Turn>);
 
 #[derive(Debug)]
 struct Turn {
@@ -59,12 +58,13 @@ pub(super) enum Handover {
 
 impl Turns {
     pub fn note(&mut self, connection: u64, request: &OffsetCommitRequest, uptime_ms: i64) -> Option<Handover> {
-        let partitions = (request.topics.iter())
-            .flat_map(|topic| topic.partitions.iter().map(|partition| (topic.topic_id, partition.partition_index)));
+        let partitions = request.topics.iter().flat_map(|topic| {
+            topic.partitions.iter().map(|partition| PartitionId::new(topic.topic_id, partition.partition_index))
+        });
         partitions.filter_map(|partition| self.take_turn(partition, connection, uptime_ms)).max()
     }
 
-    fn take_turn(&mut self, partition: Partition, connection: u64, uptime_ms: i64) -> Option<Handover> {
+    fn take_turn(&mut self, partition: PartitionId, connection: u64, uptime_ms: i64) -> Option<Handover> {
         if self.0.len() >= PARTITIONS_MAX && !self.0.contains_key(&partition) {
             return None;
         }

@@ -275,7 +275,7 @@ pub(super) fn owned_partitions(subscription: &ConsumerProtocolSubscription, cata
 pub(super) fn with_ids<'a>(topics: impl Iterator<Item = (&'a String, &'a Vec<i32>)>, catalog: &Catalog) -> Partitions {
     let known = topics.filter_map(|(name, numbers)| {
         let topic = catalog.image.topics.by_name(name)?;
-        Some(of_topic(topic.id, numbers).filter(|(_, number)| topic.partition(*number).is_some()))
+        Some(of_topic(topic.id, numbers).filter(|id| topic.partition(id.partition).is_some()))
     });
     known.flatten().collect()
 }

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use protocol::messages::consumer_group_describe_response::{
     Assignment, DescribedGroup, Member as DescribedMember, TopicPartitions,
 };
-use protocol::{ApiError, ErrorCode};
+use protocol::{ApiError, ErrorCode, PartitionId};
 
-use super::record::{Member, Partition, Partitions, by_topic};
+use super::record::{Member, Partitions, by_topic};
 use super::{ConsumerGroup, is_classic};
 use crate::catalog::Catalog;
 use crate::group::CONSUMER;
@@ -94,7 +94,7 @@ impl ConsumerGroup {
 }
 
 /// Omits deleted topics.
-pub(super) fn with_names(partitions: impl IntoIterator<Item = Partition>, catalog: &Catalog) -> Assignment {
+pub(super) fn with_names(partitions: impl IntoIterator<Item = PartitionId>, catalog: &Catalog) -> Assignment {
     let topics = by_topic(partitions).into_iter().filter_map(|(topic_id, partitions)| {
         let topic_name = catalog.image.topics.by_id(topic_id)?.name.to_string();
         Some(TopicPartitions { topic_id, topic_name, partitions })

@@ -6,12 +6,12 @@ use std::sync::Arc;
 use config::keys::group::CONSUMER_HEARTBEAT_INTERVAL_MS;
 use protocol::messages::consumer_group_heartbeat_response::{Assignment as AssignmentMessage, TopicPartitions};
 use protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
-use protocol::{ApiError, ErrorCode, Uuid};
+use protocol::{ApiError, ErrorCode, PartitionId, Uuid};
 
 use super::members::{check_size, new_member};
 use super::memory::member_bytes;
 use super::reconcile::Assignment;
-use super::record::{Member, Partition, Partitions, by_topic, of_topic, sorted};
+use super::record::{Member, Partitions, by_topic, of_topic, sorted};
 use super::{ConsumerGroup, JOIN_EPOCH, STATIC_LEAVE_EPOCH, is_classic};
 use crate::context::Context;
 use crate::kind::AnyGroup;
@@ -118,7 +118,7 @@ impl ConsumerGroup {
     ) -> Result<Reply, ApiError> {
         let (id, known) = self.identify(request, context)?;
         // Only held partitions matter.
-        let is_held = |partition: &Partition| self.index.holders.of(partition) > 0;
+        let is_held = |partition: &PartitionId| self.index.holders.of(partition) > 0;
         let owned: Option<Partitions> = owned(request).map(|partitions| partitions.filter(is_held).collect());
         let member = match updated(&known, caller, request) {
             Cow::Borrowed(_) => known.clone(),
@@ -192,7 +192,7 @@ impl ConsumerGroup {
 }
 
 /// The partitions that the member reports, if the request contains the list.
-fn owned(request: &ConsumerGroupHeartbeatRequest) -> Option<impl Iterator<Item = Partition>> {
+fn owned(request: &ConsumerGroupHeartbeatRequest) -> Option<impl Iterator<Item = PartitionId>> {
     Some(request.topic_partitions.as_ref()?.iter().flat_map(|topic| of_topic(topic.topic_id, &topic.partitions)))
 }
 

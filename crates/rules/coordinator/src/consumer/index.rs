@@ -3,15 +3,17 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use protocol::PartitionId;
+
 use super::reconcile::MemberState;
-use super::record::{ConsumerRecord, Member, Partition, SavedConsumerGroup};
+use super::record::{ConsumerRecord, Member, SavedConsumerGroup};
 use super::regex_of;
 use crate::counts::{Counts, Sign};
 
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Index {
     /// The members that hold each partition.
-    pub holders: Counts<Partition>,
+    pub holders: Counts<PartitionId>,
     /// The stable members in each epoch.
     pub stable_members: Counts<i32>,
     /// The member id of each instance id.

@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use protocol::messages::ConsumerGroupTargetAssignmentMetadataValue;
-use protocol::{ApiError, ErrorCode};
+use protocol::{ApiError, ErrorCode, PartitionId};
 
 use super::memory::member_bytes;
 use super::reconcile::{Assignment, MemberState, Step};
-use super::record::{ConsumerRecord, Member, Partition, Partitions, texts_of};
+use super::record::{ConsumerRecord, Member, Partitions, texts_of};
 use super::{ConsumerGroup, JOIN_EPOCH, STATIC_LEAVE_EPOCH, fits, is_classic, regex_of};
 use crate::context::Context;
 use crate::group::STRING_BYTES_MAX;
@@ -253,8 +253,8 @@ impl ConsumerGroup {
         let member = self.saved.members.get(id)?;
         let no_target = Partitions::new();
         let names = [&member.subscribed_topic_names, self.resolved_topics(member).unwrap_or_default()];
-        let is_subscribed = |(topic_id, _): &Partition| {
-            let topic = context.catalog.image.topics.by_id(*topic_id);
+        let is_subscribed = |partition: &PartitionId| {
+            let topic = context.catalog.image.topics.by_id(partition.topic_id);
             topic.is_some_and(|topic| names.iter().any(|names| contains(names, &topic.name)))
         };
         Some(self.assignment(id).next(&Step {

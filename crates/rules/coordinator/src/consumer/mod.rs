@@ -34,7 +34,7 @@ use protocol::{ApiError, ErrorCode};
 
 pub(crate) use describe::describe_error;
 pub use record::ConsumerRecord;
-pub(crate) use record::{Partition, Partitions, SavedConsumerGroup, by_topic, of_topic, set, sorted, texts_bytes_max};
+pub(crate) use record::{Partitions, SavedConsumerGroup, by_topic, of_topic, set, sorted, texts_bytes_max};
 pub use regex::TopicRegex;
 pub use validation::validate_heartbeat;
 

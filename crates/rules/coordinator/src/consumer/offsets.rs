@@ -1,8 +1,8 @@
 //! Fences the offset commits and offset fetches of members with old epochs.
 
-use protocol::ErrorCode;
 use protocol::messages::OffsetCommitRequest;
 use protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
+use protocol::{ErrorCode, PartitionId};
 
 use super::reconcile::{Assignment, UNASSIGNED};
 use super::{ConsumerGroup, SavedConsumerGroup, is_classic};
@@ -22,8 +22,9 @@ impl ConsumerGroup {
 /// An older epoch is valid for the partitions that the member has held since then (KIP-1251).
 fn may_commit(assignment: &Assignment, request: &OffsetCommitRequest) -> bool {
     let epoch = request.generation_id_or_member_epoch;
-    let mut partitions = (request.topics.iter())
-        .flat_map(|topic| topic.partitions.iter().map(|partition| (topic.topic_id, partition.partition_index)));
+    let mut partitions = request.topics.iter().flat_map(|topic| {
+        topic.partitions.iter().map(|partition| PartitionId::new(topic.topic_id, partition.partition_index))
+    });
     let was_held = |partition| {
         let since = assignment.assigned.get(&partition).or_else(|| assignment.revoking.get(&partition));
         since.is_some_and(|since| *since <= epoch)

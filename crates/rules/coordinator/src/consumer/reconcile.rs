@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use super::record::{Partition, Partitions};
+use protocol::PartitionId;
+
+use super::record::Partitions;
 
 /// The progress of a member, with Kafka's codes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,8 +34,8 @@ pub struct Assignment {
     pub(crate) epoch: i32,
     pub(crate) previous_epoch: i32,
     pub(crate) state: MemberState,
-    pub(crate) assigned: BTreeMap<Partition, i32>,
-    pub(crate) revoking: BTreeMap<Partition, i32>,
+    pub(crate) assigned: BTreeMap<PartitionId, i32>,
+    pub(crate) revoking: BTreeMap<PartitionId, i32>,
 }
 
 /// The assignment of a member that has not received an epoch yet.
@@ -52,20 +54,20 @@ pub(crate) struct Step<'a> {
     /// The partitions that the member reports. A heartbeat without this list confirms nothing.
     pub owned: Option<&'a Partitions>,
     /// The target can be older than the subscription.
-    pub is_subscribed: &'a dyn Fn(&Partition) -> bool,
+    pub is_subscribed: &'a dyn Fn(&PartitionId) -> bool,
     /// Whether any member holds the partition.
-    pub is_held: &'a dyn Fn(&Partition) -> bool,
+    pub is_held: &'a dyn Fn(&PartitionId) -> bool,
 }
 
 impl Step<'_> {
-    fn owns_any(&self, partitions: &BTreeMap<Partition, i32>) -> bool {
+    fn owns_any(&self, partitions: &BTreeMap<PartitionId, i32>) -> bool {
         partitions.keys().any(|partition| self.owned.is_none_or(|owned| owned.contains(partition)))
     }
 }
 
 impl Assignment {
     /// The partitions that no other member may get.
-    pub(crate) fn held(&self) -> impl Iterator<Item = &Partition> {
+    pub(crate) fn held(&self) -> impl Iterator<Item = &PartitionId> {
         self.assigned.keys().chain(self.revoking.keys())
     }
 
@@ -99,7 +101,7 @@ impl Assignment {
     }
 
     /// Enters the target's epoch, and adds the partitions of the target that no other member holds.
-    fn with_free_partitions(&self, mut assigned: BTreeMap<Partition, i32>, step: &Step) -> Assignment {
+    fn with_free_partitions(&self, mut assigned: BTreeMap<PartitionId, i32>, step: &Step) -> Assignment {
         let mut state = MemberState::Stable;
         for partition in step.target {
             if assigned.contains_key(partition) || !(step.is_subscribed)(partition) {

@@ -5,7 +5,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use protocol::Uuid;
 use protocol::messages::consumer_group_current_member_assignment_value::TopicPartitions;
 use protocol::messages::consumer_group_target_assignment_member_value::TopicPartition;
 use protocol::messages::{
@@ -16,6 +15,7 @@ use protocol::messages::{
     ConsumerGroupTargetAssignmentMetadataKey, ConsumerGroupTargetAssignmentMetadataValue, CoordinatorRecordKey as Key,
     CoordinatorRecordValue as Value,
 };
+use protocol::{PartitionId, Uuid};
 
 use super::classic::protocols_of;
 use super::reconcile::{Assignment, MemberState};
@@ -29,9 +29,8 @@ const PARTITION_BYTES: usize = 8;
 /// Upper limit for the length field of a string.
 const LENGTH_BYTES: usize = 5;
 
-/// A topic id and a partition number.
-pub(crate) type Partition = (Uuid, i32);
-pub(crate) type Partitions = BTreeSet<Partition>;
+/// Partitions, sorted by topic id.
+pub(crate) type Partitions = BTreeSet<PartitionId>;
 /// The client and the subscription of a member. The topic names are sorted and unique.
 pub(crate) type Member = ConsumerGroupMemberMetadataValue;
 
@@ -229,17 +228,17 @@ pub(crate) fn sorted(mut names: Vec<String>) -> Vec<String> {
     names
 }
 
-pub(crate) fn of_topic(topic_id: Uuid, numbers: &[i32]) -> impl Iterator<Item = Partition> {
-    numbers.iter().map(move |number| (topic_id, *number))
+pub(crate) fn of_topic(topic_id: Uuid, numbers: &[i32]) -> impl Iterator<Item = PartitionId> {
+    numbers.iter().map(move |number| PartitionId::new(topic_id, *number))
 }
 
-/// Groups items that are sorted by their topics.
-pub(crate) fn by_topic<T>(items: impl IntoIterator<Item = (Uuid, T)>) -> Vec<(Uuid, Vec<T>)> {
-    let mut topics: Vec<(Uuid, Vec<T>)> = Vec::new();
-    for (topic_id, item) in items {
+/// Groups the numbers of sorted partitions by their topics.
+pub(crate) fn by_topic(partitions: impl IntoIterator<Item = PartitionId>) -> Vec<(Uuid, Vec<i32>)> {
+    let mut topics: Vec<(Uuid, Vec<i32>)> = Vec::new();
+    for PartitionId { topic_id, partition } in partitions {
         match topics.last_mut() {
-            Some((last, items)) if *last == topic_id => items.push(item),
-            _ => topics.push((topic_id, vec![item])),
+            Some((last, numbers)) if *last == topic_id => numbers.push(partition),
+            _ => topics.push((topic_id, vec![partition])),
         }
     }
     topics
@@ -252,13 +251,12 @@ fn target_message(target: &Partitions) -> ConsumerGroupTargetAssignmentMemberVal
 }
 
 fn assignment_message(assignment: &Assignment) -> ConsumerGroupCurrentMemberAssignmentValue {
-    let topics = |epochs: &BTreeMap<Partition, i32>| {
-        let topics = by_topic(epochs.iter().map(|((topic_id, number), epoch)| (*topic_id, (*number, *epoch))));
-        let topic = |(topic_id, pairs): (Uuid, Vec<(i32, i32)>)| {
-            let (partitions, epochs) = pairs.into_iter().unzip();
-            TopicPartitions { topic_id, partitions, assignment_epochs: Some(epochs) }
+    let topics = |epochs: &BTreeMap<PartitionId, i32>| {
+        let topic = |(topic_id, partitions): (Uuid, Vec<i32>)| {
+            let assignment_epochs = Some(of_topic(topic_id, &partitions).map(|id| epochs[&id]).collect());
+            TopicPartitions { topic_id, partitions, assignment_epochs }
         };
-        topics.into_iter().map(topic).collect()
+        by_topic(epochs.keys().copied()).into_iter().map(topic).collect()
     };
     ConsumerGroupCurrentMemberAssignmentValue {
         member_epoch: assignment.epoch,

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use config::Assignor;
 use metadata::Topic;
+use protocol::PartitionId;
 
 use super::ConsumerGroup;
 use super::record::Partitions;
@@ -36,7 +37,7 @@ impl ConsumerGroup {
         for topic in self.index.topics.keys().filter_map(|name| context.catalog.image.topics.by_name(name)) {
             for number in self.withholding.blocked(&self.id, topic, context) {
                 withheld.set(&topic.name, number, Some(()));
-                blocked.insert((topic.id, number));
+                blocked.insert(PartitionId::new(topic.id, number));
             }
         }
 
@@ -64,9 +65,9 @@ impl Reassignable for ConsumerGroup {
 
     fn assigned(&self, catalog: &Catalog) -> Option<PartitionSet> {
         let mut assigned = PartitionSet::default();
-        for (topic_id, number) in self.saved.targets.values().flat_map(|target| target.iter()) {
-            if let Some(topic) = catalog.image.topics.by_id(*topic_id) {
-                assigned.set(&topic.name, *number, Some(()));
+        for id in self.saved.targets.values().flat_map(|target| target.iter()) {
+            if let Some(topic) = catalog.image.topics.by_id(id.topic_id) {
+                assigned.set(&topic.name, id.partition, Some(()));
             }
         }
         Some(assigned)
@@ -78,7 +79,7 @@ impl Reassignable for ConsumerGroup {
     }
 
     fn is_revoking(&self, topic: &Topic, partition: i32) -> bool {
-        self.index.holders.of(&(topic.id, partition)) > 0
+        self.index.holders.of(&PartitionId::new(topic.id, partition)) > 0
     }
 
     fn reassign(&mut self, context: &mut Context) {

@@ -7,9 +7,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use protocol::Uuid;
+use protocol::{PartitionId, Uuid};
 
-use crate::consumer::{Partition, Partitions};
+use crate::consumer::Partitions;
 
 pub(super) const NAME: &str = "simple";
 
@@ -23,7 +23,7 @@ pub(super) struct Subscriber<'a> {
 /// Returns the target of each member. `partitions` are the partitions of the subscribed topics.
 pub(super) fn assign(partitions: &Partitions, members: &[Subscriber]) -> Vec<Partitions> {
     let mut targets = vec![Partitions::new(); members.len()];
-    let partitions: Vec<Partition> = partitions.iter().copied().collect();
+    let partitions: Vec<PartitionId> = partitions.iter().copied().collect();
     if members.windows(2).all(|pair| pair[0].topics == pair[1].topics) {
         assign_pool(&partitions, (0..members.len()).collect(), members, &mut targets);
         return targets;
@@ -36,14 +36,14 @@ pub(super) fn assign(partitions: &Partitions, members: &[Subscriber]) -> Vec<Par
         }
     }
 
-    for topic in partitions.chunk_by(|first, second| first.0 == second.0) {
-        assign_pool(topic, subscribers.remove(&topic[0].0).unwrap_or_default(), members, &mut targets);
+    for topic in partitions.chunk_by(|first, second| first.topic_id == second.topic_id) {
+        assign_pool(topic, subscribers.remove(&topic[0].topic_id).unwrap_or_default(), members, &mut targets);
     }
     targets
 }
 
 /// Assigns sorted partitions to the members at these positions.
-fn assign_pool(partitions: &[Partition], positions: Vec<usize>, members: &[Subscriber], targets: &mut [Partitions]) {
+fn assign_pool(partitions: &[PartitionId], positions: Vec<usize>, members: &[Subscriber], targets: &mut [Partitions]) {
     if partitions.is_empty() || positions.is_empty() {
         return;
     }
@@ -66,7 +66,7 @@ fn assign_pool(partitions: &[Partition], positions: Vec<usize>, members: &[Subsc
 }
 
 struct Pool<'a> {
-    partitions: &'a [Partition],
+    partitions: &'a [PartitionId],
     /// The number of members that each partition still needs.
     vacancies: Vec<usize>,
     targets: &'a mut [Partitions],
@@ -116,7 +116,11 @@ mod tests {
     }
 
     fn partitions(sizes: &[i32]) -> Partitions {
-        sizes.iter().enumerate().flat_map(|(topic, size)| (0..*size).map(move |number| (id(topic), number))).collect()
+        sizes
+            .iter()
+            .enumerate()
+            .flat_map(|(topic, size)| (0..*size).map(move |number| PartitionId::new(id(topic), number)))
+            .collect()
     }
 
     /// Members beyond `previous` are new.
@@ -126,7 +130,7 @@ mod tests {
         let members: Vec<_> =
             members.map(|(at, topics)| Subscriber { topics, target: previous.get(at).unwrap_or(&none) }).collect();
         let mut subscribed = partitions(sizes);
-        subscribed.retain(|(topic, _)| subscriptions.iter().any(|topics| topics.contains(topic)));
+        subscribed.retain(|it| subscriptions.iter().any(|topics| topics.contains(&it.topic_id)));
         assign(&subscribed, &members)
     }
 
@@ -148,7 +152,7 @@ mod tests {
     }
 
     fn any_targets() -> impl Strategy<Value = Vec<Partitions>> {
-        vec(btree_set((0..4_usize, -1..6).prop_map(|(topic, number)| (id(topic), number)), 0..8), 0..24)
+        vec(btree_set((0..4_usize, -1..6).prop_map(|(topic, number)| PartitionId::new(id(topic), number)), 0..8), 0..24)
     }
 
     proptest! {
@@ -170,7 +174,7 @@ mod tests {
             subscriptions.push((0..3).map(id).collect());
             let targets = run(&sizes, &subscriptions, &previous);
             for topic in (0..3).map(id) {
-                let pool = partitions(&sizes).into_iter().filter(|partition| partition.0 == topic).collect();
+                let pool = partitions(&sizes).into_iter().filter(|partition| partition.topic_id == topic).collect();
                 let (readers, others): (Vec<_>, Vec<_>) = (0..targets.len()).partition(|at| subscriptions[*at].contains(&topic));
                 prop_assert!(is_even(&pool, &readers.iter().map(|at| &targets[*at]).collect::<Vec<_>>()));
                 prop_assert!(others.iter().all(|at| targets[*at].is_disjoint(&pool)));

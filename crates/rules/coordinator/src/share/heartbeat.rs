@@ -8,12 +8,12 @@ use protocol::messages::share_group_heartbeat_response::{Assignment as Assignmen
 use protocol::messages::{
     ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse, ShareGroupTargetAssignmentMetadataValue,
 };
-use protocol::{ApiError, ErrorCode};
+use protocol::{ApiError, ErrorCode, PartitionId};
 
 use super::memory::member_bytes;
 use super::record::{Assignment, Member, texts_of};
 use super::{ShareGroup, ShareRecord};
-use crate::consumer::{Partition, Partitions, by_topic, sorted};
+use crate::consumer::{Partitions, by_topic, sorted};
 use crate::context::Context;
 use crate::group::STRING_BYTES_MAX;
 use crate::kind::AnyGroup;
@@ -212,8 +212,8 @@ impl ShareGroup {
         }
         let Some(member) = self.saved.members.get(id) else { return false };
 
-        let is_subscribed = |(topic_id, _): &&Partition| {
-            let topic = context.catalog.image.topics.by_id(*topic_id);
+        let is_subscribed = |partition: &&PartitionId| {
+            let topic = context.catalog.image.topics.by_id(partition.topic_id);
             let names = &member.subscribed_topic_names;
             topic.is_some_and(|topic| names.binary_search_by(|name| name.as_str().cmp(&topic.name)).is_ok())
         };

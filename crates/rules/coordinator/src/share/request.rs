@@ -1,12 +1,12 @@
 //! The requests and replies of share groups.
 
 use coordinator_runtime::Token;
-use protocol::ApiError;
 use protocol::messages::share_group_describe_response::DescribedGroup;
 use protocol::messages::{
     AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest, ShareGroupHeartbeatRequest,
     ShareGroupHeartbeatResponse,
 };
+use protocol::{ApiError, PartitionId};
 
 use super::StateChange;
 use crate::consumer::Partitions;
@@ -38,7 +38,7 @@ pub enum ShareReply {
     Heartbeat(ShareGroupHeartbeatResponse),
     /// A group of the response to ShareGroupDescribe.
     Description(DescribedGroup),
-    /// Topic ids with partition numbers.
+    /// The initialized partitions of a group.
     Partitions(Partitions),
     /// The broker must execute this change, and report its outcome with [`ShareRequest::StateChanged`].
     Change(StateChange),
@@ -95,7 +95,8 @@ impl GroupCoordinatorState {
         }
         let saved = self.share_group(request.group_id()).into_iter();
         let topics = saved.flat_map(|saved| &saved.state_partitions().initialized);
-        let partitions = topics.flat_map(|(id, (_, numbers))| numbers.iter().map(|number| (*id, *number)));
+        let partitions =
+            topics.flat_map(|(id, (_, numbers))| numbers.iter().map(|number| PartitionId::new(*id, *number)));
         Ok(ShareReply::Partitions(partitions.collect()))
     }
 }

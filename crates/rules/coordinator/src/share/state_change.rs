@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use coordinator_runtime::Token;
 use metadata::Topic;
-use protocol::{ApiError, ErrorCode, Uuid};
+use protocol::{ApiError, ErrorCode, PartitionId, Uuid};
 
 use super::memory::state_bytes;
 use super::record::StatePartitions;
@@ -102,7 +102,7 @@ impl Attempts {
             return false;
         };
 
-        attempt.topics = failed.iter().map(|(topic_id, _)| *topic_id).collect();
+        attempt.topics = failed.iter().map(|partition| partition.topic_id).collect();
         attempt.until_ms = attempt.until_ms.min(context.now.uptime_ms + FAILURE_PAUSE_MS);
         self.0.retain(|_, attempt| !attempt.topics.is_empty());
         true
@@ -229,7 +229,7 @@ impl ShareGroup {
 
         let mut state = self.saved.state_partitions().clone();
         for (id, topic) in &change.topics {
-            let has_failed = |number: &i32| failed.contains(&(*id, *number));
+            let has_failed = |number: &i32| failed.contains(&PartitionId::new(*id, *number));
             let is_complete = !topic.start_offsets.keys().any(has_failed);
             match change.action {
                 StateAction::Delete if is_complete => drop(state.deleting.remove(id)),

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use config::keys::group::SHARE_ASSIGNMENT_INTERVAL_MS;
-use protocol::Uuid;
 use protocol::messages::{ShareGroupMetadataValue, ShareGroupTargetAssignmentMetadataValue};
+use protocol::{PartitionId, Uuid};
 
 use super::assignor::{self, Subscriber};
 use super::{ShareGroup, ShareRecord};
@@ -74,7 +74,7 @@ impl ShareGroup {
         let initialized = &self.saved.state_partitions().initialized;
         let topics = self.topics.keys().filter_map(|name| context.catalog.image.topics.by_name(name));
         let topics = topics.filter_map(|topic| initialized.get_key_value(&topic.id));
-        topics.flat_map(|(id, (_, numbers))| numbers.iter().map(|number| (*id, *number))).collect()
+        topics.flat_map(|(id, (_, numbers))| numbers.iter().map(|number| PartitionId::new(*id, *number))).collect()
     }
 
     fn may_assign(&self, context: &Context) -> bool {

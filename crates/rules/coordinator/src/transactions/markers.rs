@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use protocol::ErrorCode;
 use protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
+use protocol::{ErrorCode, TopicPartition};
 
 use super::leader::Leader;
 use super::transaction::by_topic;
-use super::{Incident, Message, Partition, Partitions, Producer, Timer, Transaction};
+use super::{Incident, Message, Partitions, Producer, Timer, Transaction};
 
 /// The pause before the first retry of a marker. Each retry doubles it.
 const BACKOFF_MS_MIN: i64 = 10;
@@ -49,7 +49,7 @@ impl Marker {
 pub(super) struct Delivery {
     marker: Marker,
     /// The partitions that wait for an outcome, with the marker of their current attempt.
-    in_flight: BTreeMap<Partition, Arc<Marker>>,
+    in_flight: BTreeMap<TopicPartition, Arc<Marker>>,
     /// The partitions that wait for the next attempt.
     unsent: Partitions,
     retries: u32,
@@ -73,7 +73,7 @@ impl Delivery {
 
     /// Accepts only the outcome of the current attempt. In version 1, the markers of earlier transactions can have
     /// equal fields (KAFKA-16352), and a retry that is still in flight would end the next transaction.
-    fn note(&mut self, attempt: &Arc<Marker>, partition: Partition, error: ErrorCode) {
+    fn note(&mut self, attempt: &Arc<Marker>, partition: TopicPartition, error: ErrorCode) {
         let is_current = self.in_flight.get(&partition).is_some_and(|current| Arc::ptr_eq(current, attempt));
         if !is_current {
             return;
@@ -101,7 +101,7 @@ impl Leader<'_> {
     }
 
     /// Retries after each kind of error, because a transaction must not complete without all its markers.
-    pub fn note_marker_outcomes(&mut self, marker: &Arc<Marker>, outcomes: Vec<(Partition, ErrorCode)>) {
+    pub fn note_marker_outcomes(&mut self, marker: &Arc<Marker>, outcomes: Vec<(TopicPartition, ErrorCode)>) {
         let id = &marker.transactional_id;
         let Some(delivery) = self.live.deliveries.get_mut(id) else { return };
 

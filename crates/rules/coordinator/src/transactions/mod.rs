@@ -34,7 +34,7 @@ pub use record::{Record, to_batches};
 pub use request::{Action, Incident, Message, ProducerRequest, Reply, Request};
 pub use settings::Settings;
 pub use state::{LiveTransactions, Timer, TransactionCoordinatorState};
-pub use transaction::{Partition, Partitions, Phase, Producer, Transaction, by_topic};
+pub use transaction::{Partitions, Phase, Producer, Transaction, by_topic};
 pub use verification::TransactionalApi;
 
 /// The coordinator of one partition of `__transaction_state`.

@@ -7,7 +7,7 @@ use protocol::compression::Compression;
 use protocol::messages::transaction_log_value::PartitionsSchema;
 use protocol::messages::{TransactionLogKey, TransactionLogValue};
 use protocol::records::{BatchBuilder, BatchHeader, NO_PRODUCER_ID};
-use protocol::{DecodeError, EncodeError, Message, Reader, Writer};
+use protocol::{DecodeError, EncodeError, Message, Reader, TopicPartition, Writer};
 
 use super::transaction::by_topic;
 use super::{Phase, Producer, Settings, Transaction};
@@ -108,7 +108,7 @@ impl Transaction {
     fn from_message(value: TransactionLogValue) -> Option<Transaction> {
         let partitions = value.transaction_partitions.into_iter().flatten().flat_map(|topic| {
             let name: Arc<str> = topic.topic.into();
-            topic.partition_ids.into_iter().map(move |index| (name.clone(), index))
+            topic.partition_ids.into_iter().map(move |index| TopicPartition::new(name.clone(), index))
         });
 
         Some(Transaction {

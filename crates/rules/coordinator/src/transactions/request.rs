@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use protocol::ErrorCode;
 use protocol::messages::{describe_transactions_response, list_transactions_response};
+use protocol::{ErrorCode, TopicPartition};
 
-use super::{ListFilter, Marker, Partition, Partitions, Producer};
+use super::{ListFilter, Marker, Partitions, Producer};
 
 /// A request for one transactional id, or for all ids of the partition. Each request can also get [`Reply::Failed`].
 #[derive(Clone, Debug)]
@@ -18,7 +18,7 @@ pub enum Request {
     List(Arc<ListFilter>),
     /// The outcome of [`Message::WriteMarker`] for some of its partitions. Pass the `Arc` of the message, because its
     /// address identifies the attempt. Returns [`Reply::Done`].
-    MarkerOutcome(Arc<Marker>, Vec<(Partition, ErrorCode)>),
+    MarkerOutcome(Arc<Marker>, Vec<(TopicPartition, ErrorCode)>),
     /// The outcome of [`Message::AllocateProducerId`]: the transactional id, and a producer id that was never used.
     /// Returns [`Reply::Done`].
     ProducerIdAllocated(Arc<str>, i64),
@@ -60,7 +60,7 @@ pub enum Action {
     /// AddPartitionsToTxn with `verify_only`. Returns [`Reply::Done`] or [`Reply::Unverified`].
     VerifyPartitions(Partitions),
     /// AddOffsetsToTxn, with the group's partition of `__consumer_offsets`. Returns [`Reply::Done`].
-    AddOffsets(Partition),
+    AddOffsets(TopicPartition),
     /// EndTxn. Returns [`Reply::Producer`].
     End {
         /// True for a commit, false for an abort.
@@ -127,7 +127,7 @@ pub enum Incident {
     /// A new producer has aborted the transaction of its predecessor.
     Superseded,
     /// This partition has not accepted a marker after many retries.
-    MarkerDelayed(Partition),
+    MarkerDelayed(TopicPartition),
     /// The state needs a batch of this many bytes, which exceeds `max.message.bytes`.
     TooLarge(usize),
 }

@@ -1,8 +1,8 @@
 //! The stored state of a transactional id, and its transitions.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
+use protocol::TopicPartition;
 use protocol::records::{NO_PRODUCER_EPOCH, NO_PRODUCER_ID, NO_TIMESTAMP};
 
 /// The last epoch that a producer receives. The coordinator needs the next one to fence it.
@@ -37,16 +37,14 @@ impl Producer {
     }
 }
 
-/// A topic name and a partition number.
-pub type Partition = (Arc<str>, i32);
 /// Partitions, sorted by topic.
-pub type Partitions = BTreeSet<Partition>;
+pub type Partitions = BTreeSet<TopicPartition>;
 
 /// Groups partitions as Kafka's messages do.
 pub fn by_topic<T>(partitions: &Partitions, topic: impl Fn(String, Vec<i32>) -> T) -> Vec<T> {
     let partitions = Vec::from_iter(partitions);
-    let runs = partitions.chunk_by(|a, b| a.0 == b.0);
-    runs.map(|run| topic(run[0].0.to_string(), run.iter().map(|(_, index)| *index).collect())).collect()
+    let runs = partitions.chunk_by(|a, b| a.topic == b.topic);
+    runs.map(|run| topic(run[0].topic.to_string(), run.iter().map(|it| it.partition).collect())).collect()
 }
 
 /// The state of a transaction, with its number in the log.

@@ -10,7 +10,7 @@ use protocol::messages::alter_share_group_offsets_response::{
     AlterShareGroupOffsetsResponsePartition as PartitionResult, AlterShareGroupOffsetsResponseTopic as TopicResult,
 };
 use protocol::messages::{AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse};
-use protocol::{ApiError, ErrorCode, Uuid};
+use protocol::{ApiError, ErrorCode, PartitionId, Uuid};
 use quota::Holder;
 
 use crate::Broker;
@@ -72,7 +72,7 @@ fn error_of(change: &StateChange, failures: &Failures, topic_id: Uuid, number: i
     if !change.topics.get(&topic_id).is_some_and(|topic| topic.start_offsets.contains_key(&number)) {
         return Some(ErrorCode::UnknownTopicOrPartition.into());
     }
-    failures.get(&(topic_id, number)).cloned()
+    failures.get(&PartitionId::new(topic_id, number)).cloned()
 }
 
 fn topic_result(topic_id: Uuid, topic: RequestedTopic, error_of: impl Fn(i32) -> Option<ApiError>) -> TopicResult {

@@ -7,7 +7,7 @@ use authorizer::checks::delete_share_group_offsets::TOPIC;
 use coordinator::ShareRequest;
 use protocol::messages::delete_share_group_offsets_response::DeleteShareGroupOffsetsResponseTopic as TopicResult;
 use protocol::messages::{DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse};
-use protocol::{ApiError, ErrorCode, Uuid};
+use protocol::{ApiError, ErrorCode, PartitionId, Uuid};
 
 use crate::Broker;
 use crate::api::{Call, Handle};
@@ -46,7 +46,8 @@ async fn delete(
             .await?;
 
     for (topic_id, topic) in &change.topics {
-        results.push(match failures.range((*topic_id, 0)..=(*topic_id, i32::MAX)).next() {
+        let partitions = PartitionId::new(*topic_id, 0)..=PartitionId::new(*topic_id, i32::MAX);
+        results.push(match failures.range(partitions).next() {
             Some((_, error)) => failed(topic.name.clone(), *topic_id, error.code.into()),
             None => TopicResult { topic_name: topic.name.clone(), topic_id: *topic_id, ..Default::default() },
         });

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use coordinator::transactions::{Action, Producer};
-use protocol::ErrorCode;
 use protocol::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
+use protocol::{ErrorCode, TopicPartition};
 
 use crate::Broker;
 use crate::api::{Call, Handle};
@@ -17,7 +17,7 @@ impl Handle for AddOffsetsToTxnRequest {
             return call.done(&response(ErrorCode::CoordinatorNotAvailable));
         };
         let producer = Producer::new(self.producer_id, self.producer_epoch);
-        let action = Action::AddOffsets((CONSUMER_OFFSETS.into(), partition));
+        let action = Action::AddOffsets(TopicPartition::new(CONSUMER_OFFSETS, partition));
         let reply = broker.coordinators.transactions.act(None, &self.transactional_id, producer, call.version, action);
         call.pipelined(async move { response(reply.await.err().unwrap_or(ErrorCode::None)) })
     }

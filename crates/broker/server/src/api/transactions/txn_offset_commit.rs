@@ -5,9 +5,9 @@ use std::sync::Arc;
 use authorizer::checks;
 use coordinator::transactions::{Producer, TransactionalApi};
 use coordinator::{Reply, Request, txn_offset_commit_request, txn_offset_commit_response};
-use protocol::ErrorCode;
 use protocol::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 use protocol::records::NO_SEQUENCE;
+use protocol::{ErrorCode, TopicPartition};
 use quota::Holder;
 use storage::Log;
 use storage::producers::{ProducerError, TransactionalWrite, VerificationGuard};
@@ -101,7 +101,7 @@ async fn verify(
     let guard = log.begin_verification(write, broker.node.host.clock.uptime_ms()).map_err(ProducerError::code)?;
 
     if guard.is_some() && verification.is_required(&broker.node) {
-        let partition = (Arc::clone(&log.id().topic), log.id().partition);
+        let partition = TopicPartition::new(Arc::clone(&log.id().topic), log.id().partition);
         let verdict = verification
             .run(&broker.node, &broker.partitions.tier, &broker.coordinators, &[partition.clone()].into())
             .await;

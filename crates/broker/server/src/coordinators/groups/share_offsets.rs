@@ -49,9 +49,9 @@ pub(crate) async fn describe_all(
         };
 
     let published = node.published();
-    let topics = partitions.chunk_by(|first, second| first.0 == second.0).filter_map(|chunk| {
-        let topic_name = published.image.topics.by_id(chunk[0].0)?.name.to_string();
-        Some(RequestedTopic { topic_name, partitions: chunk.iter().map(|(_, number)| *number).collect() })
+    let topics = partitions.chunk_by(|first, second| first.topic_id == second.topic_id).filter_map(|chunk| {
+        let topic_name = published.image.topics.by_id(chunk[0].topic_id)?.name.to_string();
+        Some(RequestedTopic { topic_name, partitions: chunk.iter().map(|id| id.partition).collect() })
     });
     let topics: Vec<_> = topics.collect();
     describe(node, local, coordinators, group_id, &topics).await

@@ -7,6 +7,7 @@ use std::time::Duration;
 use coordinator::share_state::SharePartitionKey;
 use coordinator::{ShareReply, ShareRequest};
 use diagnostics::ShareOffset;
+use protocol::PartitionId;
 use tokio::time::{Instant, timeout_at};
 
 use super::share_state;
@@ -32,7 +33,11 @@ pub(crate) async fn read(node: &Node, coordinators: &Coordinators, ids: Vec<Arc<
 async fn of_group(node: &Node, coordinators: &Coordinators, group_id: Arc<str>, deadline: Instant) -> Progress {
     let listed = share_state::request(&coordinators.groups, ShareRequest::ListPartitions(group_id.to_string()));
     let Ok(Ok(ShareReply::Partitions(partitions))) = timeout_at(deadline, listed).await else { return Vec::new() };
-    let key = |(topic_id, partition)| SharePartitionKey { group_id: Arc::clone(&group_id), topic_id, partition };
+    let key = |PartitionId { topic_id, partition }| SharePartitionKey {
+        group_id: Arc::clone(&group_id),
+        topic_id,
+        partition,
+    };
     let keys: Vec<SharePartitionKey> = partitions.into_iter().map(key).collect();
     let offsets: Vec<_> = keys.iter().map(|key| of_partition(&coordinators.persister, key, deadline)).collect();
     let mut offsets = join_many(offsets).await.into_iter();

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use coordinator::share_state::SharePartitionKey;
 use coordinator::{Reply, Request, ShareReply, ShareRequest, StateAction, StateChange};
-use protocol::{ApiError, ErrorCode, Uuid};
+use protocol::{ApiError, ErrorCode, PartitionId};
 use quota::Holder;
 
 use super::Groups;
@@ -15,8 +15,8 @@ use crate::coordinators::shell::error_code_of;
 use crate::node::Node;
 use crate::node::long_work::join_many;
 
-/// The errors of a change, by topic id and partition number.
-pub(crate) type Failures = BTreeMap<(Uuid, i32), ApiError>;
+/// The errors of a change, by partition.
+pub(crate) type Failures = BTreeMap<PartitionId, ApiError>;
 
 /// Sends a request to the coordinator of a share group now. The future returns the reply.
 pub(crate) fn request(
@@ -83,7 +83,9 @@ async fn execute(
     node.await_published(node.quorum.image().offset).await.map_err(|_| ErrorCode::CoordinatorNotAvailable)?;
     let operations = change.topics.iter().flat_map(|(topic_id, topic)| {
         let offsets = topic.start_offsets.iter();
-        offsets.map(|(number, start_offset)| change_partition(&persister, &change, (*topic_id, *number), *start_offset))
+        offsets.map(|(number, start_offset)| {
+            change_partition(&persister, &change, PartitionId::new(*topic_id, *number), *start_offset)
+        })
     });
     let operations: Vec<_> = operations.collect();
     let failures: Failures = join_many(operations).await.into_iter().flatten().collect();
@@ -100,15 +102,16 @@ async fn execute(
 async fn change_partition(
     persister: &Persister,
     change: &StateChange,
-    (topic_id, partition): (Uuid, i32),
+    id: PartitionId,
     start_offset: i64,
-) -> Option<((Uuid, i32), ApiError)> {
+) -> Option<(PartitionId, ApiError)> {
+    let PartitionId { topic_id, partition } = id;
     let key = SharePartitionKey { group_id: Arc::clone(&change.group_id), topic_id, partition };
     let result = match change.action {
         StateAction::Initialize(state_epoch) => persister.initialize(&key, state_epoch, start_offset).await,
         StateAction::Delete => persister.delete(&key).await,
     };
-    result.err().map(|error| ((topic_id, partition), error))
+    result.err().map(|error| (id, error))
 }
 
 fn warn(change: &StateChange, error: &ApiError) {

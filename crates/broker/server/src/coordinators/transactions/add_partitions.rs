@@ -4,15 +4,15 @@ use std::collections::BTreeMap;
 use std::future::ready;
 use std::sync::Arc;
 
-use coordinator::transactions::{Action, Partition, Partitions, Producer, Reply};
+use coordinator::transactions::{Action, Partitions, Producer, Reply};
 use futures::FutureExt;
 use metadata::Image;
-use protocol::ErrorCode;
 use protocol::messages::add_partitions_to_txn_request::{AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction};
 use protocol::messages::add_partitions_to_txn_response::{
     AddPartitionsToTxnPartitionResult, AddPartitionsToTxnResult, AddPartitionsToTxnTopicResult,
 };
 use protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
+use protocol::{ErrorCode, TopicPartition};
 use quota::Holder;
 
 use crate::coordinators::Coordinators;
@@ -108,13 +108,13 @@ fn add(
 
 /// Reserves the producer's memory in those partitions of a transaction that this broker leads.
 fn admit_markers(node: &Node, client: &Client<'_>, partitions: &Partitions, producer_id: i64) -> Result<(), ErrorCode> {
-    let mut led = partitions.iter().filter_map(|(topic, number)| client.partitions.by_name(topic, *number).ok());
+    let mut led = partitions.iter().filter_map(|it| client.partitions.by_name(&it.topic, it.partition).ok());
     led.try_for_each(|partition| client.producers.admit_marker(node, &partition.log, producer_id, client.holder))
 }
 
-fn find(image: &Image, topic: &str, index: i32) -> Option<Partition> {
+fn find(image: &Image, topic: &str, index: i32) -> Option<TopicPartition> {
     let topic = image.topics.by_name(topic)?;
-    topic.partition(index).map(|_| (Arc::clone(&topic.name), index))
+    topic.partition(index).map(|_| TopicPartition::new(Arc::clone(&topic.name), index))
 }
 
 /// Returns `None` if a partition is unknown.
@@ -131,7 +131,9 @@ fn unattempted(image: &Image, transaction: AddPartitionsToTxnTransaction) -> Add
 
 fn error_of(reply: &Result<Reply, ErrorCode>, topic: &str, index: i32) -> ErrorCode {
     match reply {
-        Ok(Reply::Unverified(missing)) if missing.contains(&(topic.into(), index)) => ErrorCode::TransactionAbortable,
+        Ok(Reply::Unverified(missing)) if missing.contains(&TopicPartition::new(topic, index)) => {
+            ErrorCode::TransactionAbortable
+        }
         Ok(_) => ErrorCode::None,
         Err(error) => *error,
     }

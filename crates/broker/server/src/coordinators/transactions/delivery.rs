@@ -7,12 +7,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use coordinator::transactions::{Marker, Message, Partition, Partitions, Request};
+use coordinator::transactions::{Marker, Message, Partitions, Request};
 use futures::future::{BoxFuture, join_all};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 use metadata::Image;
-use protocol::ErrorCode;
+use protocol::{ErrorCode, TopicPartition};
 
 use super::incidents;
 use super::marker_queue::{Attempt, MarkerBatch, MarkerQueue};
@@ -127,8 +127,8 @@ async fn allocate_producer_id(writer: &MarkerWriter, sender: Sender, transaction
 }
 
 /// Returns `None` for an unknown partition, and -1 for a partition without a leader.
-fn leader_of(image: &Image, (topic, index): &Partition) -> Option<i32> {
-    Some(image.topics.by_name(topic)?.partition(*index)?.leader)
+fn leader_of(image: &Image, TopicPartition { topic, partition }: &TopicPartition) -> Option<i32> {
+    Some(image.topics.by_name(topic)?.partition(*partition)?.leader)
 }
 
 fn by_leader(image: &Image, partitions: Partitions) -> BTreeMap<Option<i32>, Partitions> {
@@ -152,8 +152,8 @@ async fn skip_deleted(writer: &MarkerWriter, attempt: Attempt) {
 
 async fn write_locally(writer: &MarkerWriter, attempt: Attempt) {
     let marker = attempt.to_request();
-    let writes = attempt.partitions.iter().map(|(topic, index)| {
-        write_marker(&writer.node, &writer.partitions, &writer.coordinators.groups, topic, *index, &marker)
+    let writes = attempt.partitions.iter().map(|TopicPartition { topic, partition }| {
+        write_marker(&writer.node, &writer.partitions, &writer.coordinators.groups, topic, *partition, &marker)
     });
     let errors = join_all(writes).await;
     writer.partitions.tier.rounds.hold.pass().await;
@@ -169,7 +169,7 @@ async fn write_remotely(writer: &MarkerWriter, leader: i32, batch: MarkerBatch) 
     (leader, batch)
 }
 
-fn report(writer: &MarkerWriter, attempt: &Attempt, outcomes: Vec<(Partition, ErrorCode)>) {
+fn report(writer: &MarkerWriter, attempt: &Attempt, outcomes: Vec<(TopicPartition, ErrorCode)>) {
     if let Some((partition, error)) = outcomes.iter().find(|(_, error)| error.is_error() && !error.is_retriable()) {
         log_rejection(writer, &attempt.marker, partition, *error);
     }
@@ -179,7 +179,12 @@ fn report(writer: &MarkerWriter, attempt: &Attempt, outcomes: Vec<(Partition, Er
         .report(attempt.sender, Request::MarkerOutcome(Arc::clone(&attempt.marker), outcomes));
 }
 
-fn log_rejection(writer: &MarkerWriter, marker: &Marker, (topic, partition): &Partition, error: ErrorCode) {
+fn log_rejection(
+    writer: &MarkerWriter,
+    marker: &Marker,
+    TopicPartition { topic, partition }: &TopicPartition,
+    error: ErrorCode,
+) {
     if writer.meters.rejected_markers.admit(writer.node.host.clock.monotonic()).is_some() {
         tracing::warn!(
             transactional_id = &*marker.transactional_id,

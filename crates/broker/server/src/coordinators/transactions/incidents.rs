@@ -39,9 +39,9 @@ pub(super) fn log(node: &Node, meters: &Meters, transactional_id: &str, incident
             hint = "raise max.message.bytes of the topic __transaction_state",
             "the coordinator cannot store a transaction, because its record is too large"
         ),
-        Incident::MarkerDelayed((topic, number)) => tracing::warn!(
+        Incident::MarkerDelayed(partition) => tracing::warn!(
             transactional_id,
-            partition = %format_args!("{topic}-{number}"),
+            %partition,
             suppressed,
             hint = "check its leader and its in-sync replicas with `yeoul topics --describe`",
             "a transaction cannot complete, because a partition does not accept its marker; retrying"

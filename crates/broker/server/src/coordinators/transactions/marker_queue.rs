@@ -6,10 +6,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use coordinator::transactions::{Marker, Partition, Partitions};
-use protocol::ErrorCode;
+use coordinator::transactions::{Marker, Partitions};
 use protocol::messages::write_txn_markers_request::WritableTxnMarker;
 use protocol::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
+use protocol::{ErrorCode, TopicPartition};
 
 use crate::coordinators::shell::Sender;
 
@@ -28,7 +28,7 @@ impl Attempt {
         self.marker.to_request(&self.partitions, self.sender.leader_epoch)
     }
 
-    pub(super) fn outcomes(&self, outcome: impl Fn(&Partition) -> ErrorCode) -> Vec<(Partition, ErrorCode)> {
+    pub(super) fn outcomes(&self, outcome: impl Fn(&TopicPartition) -> ErrorCode) -> Vec<(TopicPartition, ErrorCode)> {
         self.partitions.iter().map(|partition| (partition.clone(), outcome(partition))).collect()
     }
 }
@@ -48,10 +48,11 @@ impl MarkerBatch {
     pub(super) fn outcomes(
         &self,
         response: &WriteTxnMarkersResponse,
-    ) -> impl Iterator<Item = (&Attempt, Vec<(Partition, ErrorCode)>)> {
+    ) -> impl Iterator<Item = (&Attempt, Vec<(TopicPartition, ErrorCode)>)> {
         let errors = errors_by_partition(response);
         self.attempts.iter().map(move |attempt| {
-            let find = |(topic, index): &Partition| errors.get(&(attempt.marker.producer.id, topic, *index)).copied();
+            let find =
+                |it: &TopicPartition| errors.get(&(attempt.marker.producer.id, &*it.topic, it.partition)).copied();
             (attempt, attempt.outcomes(|partition| find(partition).unwrap_or(ErrorCode::NetworkException)))
         })
     }
@@ -130,7 +131,7 @@ mod tests {
         Attempt {
             sender: Sender { partition: 0, leader_epoch: 0 },
             marker: Arc::new(marker),
-            partitions: [("t".into(), partition)].into(),
+            partitions: [TopicPartition::new("t", partition)].into(),
         }
     }
 

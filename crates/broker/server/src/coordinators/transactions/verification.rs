@@ -6,10 +6,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use coordinator::transactions::{Partition, Partitions, Producer, TransactionalApi, by_topic};
+use coordinator::transactions::{Partitions, Producer, TransactionalApi, by_topic};
 use protocol::messages::add_partitions_to_txn_request::{AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction};
 use protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
-use protocol::{ErrorCode, Message};
+use protocol::{ErrorCode, Message, TopicPartition};
 use storage::Log;
 use storage::producers::{ProducerError, VerificationGuard};
 
@@ -97,12 +97,12 @@ impl Verification {
 }
 
 /// The coordinator's error code for each partition, or the error of the whole request.
-pub(crate) struct Verdict(Result<BTreeMap<Partition, ErrorCode>, ErrorCode>);
+pub(crate) struct Verdict(Result<BTreeMap<TopicPartition, ErrorCode>, ErrorCode>);
 
 impl Verdict {
     /// Fails unless the coordinator has confirmed the partition. Clients need the error's
     /// [`TransactionalApi::client_error`].
-    pub(crate) fn check(&self, partition: &Partition) -> Result<(), ErrorCode> {
+    pub(crate) fn check(&self, partition: &TopicPartition) -> Result<(), ErrorCode> {
         match self.0.as_ref().map_err(|error| *error)?.get(partition) {
             Some(ErrorCode::None) => Ok(()),
             // The coordinator's metadata lacks another partition of the request.
@@ -113,7 +113,7 @@ impl Verdict {
     }
 }
 
-fn errors_by_partition(response: AddPartitionsToTxnResponse) -> Result<BTreeMap<Partition, ErrorCode>, ErrorCode> {
+fn errors_by_partition(response: AddPartitionsToTxnResponse) -> Result<BTreeMap<TopicPartition, ErrorCode>, ErrorCode> {
     if response.error_code != 0 {
         return Err(response.error_code.into());
     }
@@ -121,7 +121,8 @@ fn errors_by_partition(response: AddPartitionsToTxnResponse) -> Result<BTreeMap<
     for topic in response.results_by_transaction.into_iter().flat_map(|transaction| transaction.topic_results) {
         let name = Arc::<str>::from(topic.name);
         for result in topic.results_by_partition {
-            errors.insert((Arc::clone(&name), result.partition_index), result.partition_error_code.into());
+            let partition = TopicPartition::new(Arc::clone(&name), result.partition_index);
+            errors.insert(partition, result.partition_error_code.into());
         }
     }
     Ok(errors)

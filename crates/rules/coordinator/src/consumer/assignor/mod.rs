@@ -63,6 +63,7 @@ pub(super) fn assign(assignor: Assignor, spec: &Spec) -> Vec<Partitions> {
 mod tests {
     use proptest::collection::{btree_set, vec};
     use proptest::prelude::*;
+    use protocol::PartitionId;
 
     use super::*;
 
@@ -126,9 +127,14 @@ mod tests {
             members in vec((btree_set(0..4_usize, 0..4), btree_set((0..5_usize, -1..22), 0..30)), 1..8),
         ) {
             let subscriptions: Vec<Vec<usize>> = members.iter().map(|(topics, _)| topics.iter().copied().collect()).collect();
-            let old: Vec<Partitions> = members.iter().map(|(_, old)| old.iter().map(|(topic, at)| (id(*topic), *at)).collect()).collect();
+            let old: Vec<Partitions> = members
+                .iter()
+                .map(|(_, old)| old.iter().map(|(topic, at)| PartitionId::new(id(*topic), *at)).collect())
+                .collect();
             let subscribed = (0..4).filter(|topic| subscriptions.iter().any(|topics| topics.contains(topic)));
-            let expected: Vec<_> = subscribed.flat_map(|topic| (0..sizes[topic] as i32).map(move |at| (id(topic), at))).collect();
+            let expected: Vec<_> = subscribed
+                .flat_map(|topic| (0..sizes[topic] as i32).map(move |at| PartitionId::new(id(topic), at)))
+                .collect();
             let reads = |member: usize, topic_id| subscriptions[member].iter().any(|topic| id(*topic) == topic_id);
             for assignor in [Assignor::Uniform, Assignor::Range] {
                 let targets = assign(assignor, &sizes, &subscriptions, &old);
@@ -137,8 +143,8 @@ mod tests {
                 prop_assert_eq!(&all, &expected);
                 prop_assert_eq!(&assign(assignor, &sizes, &subscriptions, &targets), &targets);
                 for (member, target) in targets.iter().enumerate() {
-                    prop_assert!(target.iter().all(|(topic_id, _)| reads(member, *topic_id)));
-                    let could_take = |other: usize| target.iter().any(|(topic_id, _)| reads(other, *topic_id));
+                    prop_assert!(target.iter().all(|it| reads(member, it.topic_id)));
+                    let could_take = |other: usize| target.iter().any(|it| reads(other, it.topic_id));
                     let is_fair = |other: usize| targets[other].len() + 1 >= target.len() || !could_take(other);
                     prop_assert!(assignor == Assignor::Range || (0..targets.len()).all(is_fair));
                 }
@@ -157,7 +163,7 @@ mod tests {
     #[test]
     fn a_second_member_takes_half_of_each_topic() {
         let after = uniform(&[4, 4], 2, &uniform(&[4, 4], 1, &[]));
-        assert_eq!(after[1].iter().filter(|(topic_id, _)| *topic_id == id(0)).count(), 2);
+        assert_eq!(after[1].iter().filter(|it| it.topic_id == id(0)).count(), 2);
     }
 
     #[test]
@@ -167,7 +173,7 @@ mod tests {
             [None, Some("b"), Some("a")].map(|instance_id| Subscriber { instance_id, subscription: 0, target: &none });
         let spec =
             Spec { topics: vec![(id(0), 4), (id(1), 4)], subscriptions: vec![vec![0, 1]], members: members.into() };
-        let numbers = |target: &Partitions| target.iter().map(|(_, number)| *number).collect::<Vec<_>>();
+        let numbers = |target: &Partitions| target.iter().map(|it| it.partition).collect::<Vec<_>>();
         let targets: Vec<_> = super::assign(Assignor::Range, &spec).iter().map(numbers).collect();
         assert_eq!(targets, [vec![3, 3], vec![2, 2], vec![0, 1, 0, 1]]);
     }

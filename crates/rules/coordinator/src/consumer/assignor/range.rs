@@ -1,5 +1,7 @@
 //! The range assignor. Its result depends only on the order of the members, as in Kafka.
 
+use protocol::PartitionId;
+
 use super::{Partitions, Spec};
 
 pub(super) fn assign(spec: &Spec) -> Vec<Partitions> {
@@ -13,7 +15,7 @@ pub(super) fn assign(spec: &Spec) -> Vec<Partitions> {
         let subscribers = order.iter().filter(|member| spec.is_subscribed(**member, topic));
         for (rank, member) in subscribers.take(size).enumerate() {
             let quota = size / subscriber_count + usize::from(rank < size % subscriber_count);
-            targets[*member].extend(numbers.by_ref().take(quota).map(|number| (topic_id, number)));
+            targets[*member].extend(numbers.by_ref().take(quota).map(|number| PartitionId::new(topic_id, number)));
         }
     }
     targets

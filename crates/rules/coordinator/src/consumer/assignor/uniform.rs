@@ -11,6 +11,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 
 use super::{Partitions, Spec};
+use crate::consumer::of_topic;
 
 /// With different subscriptions, a move can enable a move for an earlier member. Each round visits all members again.
 const ROUNDS_MAX: usize = 16;
@@ -63,8 +64,7 @@ impl MemberAssignment {
     }
 
     fn to_target(&self, spec: &Spec) -> Partitions {
-        let topics = self.topics.iter();
-        topics.flat_map(|(topic, numbers)| numbers.iter().map(|number| (spec.topics[*topic].0, *number))).collect()
+        self.topics.iter().flat_map(|(topic, numbers)| of_topic(spec.topics[*topic].0, numbers)).collect()
     }
 }
 
@@ -92,14 +92,14 @@ impl<'a> Plan<'a> {
         let positions: BTreeMap<_, _> = spec.topics.iter().enumerate().map(|(topic, (id, _))| (*id, topic)).collect();
         let mut is_free: Vec<Vec<bool>> = spec.topics.iter().map(|(_, size)| vec![true; *size]).collect();
         for (member, subscriber) in spec.members.iter().enumerate() {
-            for (topic_id, number) in subscriber.target {
-                if let Some(&topic) = positions.get(topic_id)
+            for id in subscriber.target {
+                if let Some(&topic) = positions.get(&id.topic_id)
                     && spec.is_subscribed(member, topic)
-                    && let Some(is_free) = usize::try_from(*number).ok().and_then(|at| is_free[topic].get_mut(at))
+                    && let Some(is_free) = usize::try_from(id.partition).ok().and_then(|at| is_free[topic].get_mut(at))
                     && *is_free
                 {
                     *is_free = false;
-                    self.assignments[member].push(topic, *number);
+                    self.assignments[member].push(topic, id.partition);
                 }
             }
             self.by_load.insert((self.assignments[member].load, member));

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use coordinator::transactions::{self, Action, Marker, Partition, Producer, ProducerRequest, TransactionalApi};
+use coordinator::transactions::{self, Action, Marker, Producer, ProducerRequest, TransactionalApi};
 use coordinator::{Reply, Request, txn_offset_commit_request, txn_offset_commit_response};
 use protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use protocol::messages::txn_offset_commit_request::{TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic};
 use protocol::messages::write_txn_markers_request::WritableTxnMarker;
 use protocol::messages::{OffsetCommitRequest, TxnOffsetCommitRequest};
-use protocol::{ErrorCode, Uuid};
+use protocol::{ErrorCode, TopicPartition, Uuid};
 use storage::producers::VerificationGuard;
 
 /// The number of the log of `__consumer_offsets`. The lower numbers are the partitions of the topic `t`.
@@ -17,8 +17,8 @@ pub const OFFSETS: usize = 3;
 pub const STATE: usize = 4;
 pub const TOPIC_ID: Uuid = Uuid([7; 16]);
 
-pub fn partition_of(log: usize) -> Partition {
-    if log == OFFSETS { ("__consumer_offsets".into(), 0) } else { ("t".into(), log as i32) }
+pub fn partition_of(log: usize) -> TopicPartition {
+    if log == OFFSETS { TopicPartition::new("__consumer_offsets", 0) } else { TopicPartition::new("t", log as i32) }
 }
 
 pub fn log_of(topic: &str, partition: i32) -> usize {

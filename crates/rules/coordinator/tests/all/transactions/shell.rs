@@ -49,7 +49,7 @@ impl State for TransactionCoordinatorState {
             Message::WriteMarker(marker, partitions) => {
                 check_marker_is_durable(&marker, log);
                 for partition in partitions {
-                    let target = log_of(&partition.0, partition.1);
+                    let target = log_of(&partition.topic, partition.partition);
                     let call = Call::Marker(target, marker.to_request(&[partition].into(), log.leader_epoch));
                     network.push(Packet::Call(Caller::Coordinator(marker.clone(), target), call));
                 }

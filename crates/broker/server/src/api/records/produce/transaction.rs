@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use authorizer::checks;
 use bytes::BytesMut;
-use coordinator::transactions::{self, Partitions, Producer, TransactionalApi};
-use protocol::ErrorCode;
+use coordinator::transactions::{Partitions, Producer, TransactionalApi};
 use protocol::messages::ProduceRequest;
 use protocol::messages::produce_response::PartitionProduceResponse;
 use protocol::records::BatchHeader;
+use protocol::{ErrorCode, TopicPartition};
 use storage::producers::{Origin, TransactionalWrite};
 
 use super::{BatchState, PartitionBatch, Pending, Work, refused};
@@ -85,9 +85,9 @@ impl Work {
 }
 
 impl PartitionBatch {
-    fn unverified(&self) -> Option<transactions::Partition> {
+    fn unverified(&self) -> Option<TopicPartition> {
         let BatchState::Unverified(pending) = &self.state else { return None };
-        Some((Arc::clone(&pending.partition.log.id().topic), self.index))
+        Some(TopicPartition::new(Arc::clone(&pending.partition.log.id().topic), self.index))
     }
 
     fn end_verification(&mut self, api: TransactionalApi, verdict: &Verdict) {

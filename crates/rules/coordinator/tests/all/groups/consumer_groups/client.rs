@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use coordinator::{Reply, Request};
 use coordinator_runtime::Token;
-use protocol::ErrorCode;
 use protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use protocol::messages::leave_group_request::MemberIdentity;
 use protocol::messages::sync_group_request::SyncGroupRequestAssignment;
@@ -14,6 +13,7 @@ use protocol::messages::{
     ConsumerProtocolSubscription, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, SyncGroupRequest,
     SyncGroupResponse, consumer_protocol_assignment, consumer_protocol_subscription,
 };
+use protocol::{ErrorCode, PartitionId};
 
 use super::requests::{Partitions, REBALANCE_MS, assigned, embed, extract, is_match, joining, owning, staying};
 use crate::support::TestCoordinator;
@@ -235,7 +235,7 @@ impl Client {
             Some(&response.assignment).filter(|bytes| !bytes.is_empty()).map(extract::<ConsumerProtocolAssignment>);
         let topics = topics.unwrap_or_default().assigned_partitions;
         let of_topic = |topic: consumer_protocol_assignment::TopicPartition| {
-            group.partitions_of(&topic.topic).into_iter().filter(move |(_, number)| topic.partitions.contains(number))
+            group.partitions_of(&topic.topic).into_iter().filter(move |id| topic.partitions.contains(&id.partition))
         };
         let partitions: Partitions = topics.into_iter().flat_map(of_topic).collect();
         self.must_rejoin |= !self.owned.is_subset(&partitions);
@@ -247,7 +247,9 @@ impl Client {
 }
 
 fn named(partitions: &Partitions, group: &TestCoordinator) -> impl Iterator<Item = (String, Vec<i32>)> {
-    partitions.iter().filter_map(|(id, number)| Some((group.image.topics.by_id(*id)?.name.to_string(), vec![*number])))
+    partitions
+        .iter()
+        .filter_map(|id| Some((group.image.topics.by_id(id.topic_id)?.name.to_string(), vec![id.partition])))
 }
 
 /// The leader's round-robin assignment. It omits partitions that another member still owns.
@@ -263,7 +265,7 @@ fn assign(response: &JoinGroupResponse, group: &TestCoordinator) -> Vec<SyncGrou
             let mut others =
                 subscriptions.iter().filter(|(other, _)| *other != id).flat_map(|(_, other)| &other.owned_partitions);
             if !others.any(|owned| *owned.topic == *topic.name && owned.partitions.contains(&number)) {
-                shares.entry(id).or_default().insert((topic.id, number));
+                shares.entry(id).or_default().insert(PartitionId::new(topic.id, number));
             }
         }
     }

@@ -14,12 +14,12 @@ use protocol::messages::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, MetadataRecord, OffsetCommitRequest,
     PartitionRecord, RemoveTopicRecord, TopicRecord,
 };
-use protocol::{ErrorCode, Message, Reader, Uuid, Writer};
+use protocol::{ErrorCode, Message, PartitionId, Reader, Uuid, Writer};
 
 use crate::support::TestCoordinator;
 use crate::support::requests::GROUP;
 
-pub type Partitions = BTreeSet<(Uuid, i32)>;
+pub type Partitions = BTreeSet<PartitionId>;
 
 pub const REBALANCE_MS: i32 = 8_000;
 
@@ -41,14 +41,17 @@ pub fn staying(member_id: &str, member_epoch: i32) -> ConsumerGroupHeartbeatRequ
 }
 
 pub fn owning(member_id: &str, epoch: i32, owned: &Partitions) -> ConsumerGroupHeartbeatRequest {
-    let topics =
-        owned.iter().map(|(topic_id, number)| TopicPartitions { topic_id: *topic_id, partitions: vec![*number] });
+    let topics = owned.iter().map(|id| TopicPartitions { topic_id: id.topic_id, partitions: vec![id.partition] });
     ConsumerGroupHeartbeatRequest { topic_partitions: Some(topics.collect()), ..staying(member_id, epoch) }
 }
 
 pub fn assigned(response: &ConsumerGroupHeartbeatResponse) -> Option<Partitions> {
     let topics = response.assignment.as_ref()?.topic_partitions.iter();
-    Some(topics.flat_map(|topic| topic.partitions.iter().map(|number| (topic.topic_id, *number))).collect())
+    Some(
+        topics
+            .flat_map(|topic| topic.partitions.iter().map(|number| PartitionId::new(topic.topic_id, *number)))
+            .collect(),
+    )
 }
 
 /// Compiles each expression only once, because the schedules use a few of them very often.
@@ -108,7 +111,7 @@ impl TestCoordinator {
 
     pub fn partitions_of(&self, name: &str) -> Partitions {
         let topic = self.image.topics.by_name(name).into_iter();
-        topic.flat_map(|topic| topic.partitions().map(|(number, _)| (topic.id, number))).collect()
+        topic.flat_map(|topic| topic.partitions().map(|(number, _)| PartitionId::new(topic.id, number))).collect()
     }
 
     pub fn call(&mut self, request: Request) -> Reply {
@@ -151,7 +154,7 @@ impl TestCoordinator {
         &self,
         member_id: &str,
         epoch: i32,
-        (topic_id, partition_index): (Uuid, i32),
+        PartitionId { topic_id, partition: partition_index }: PartitionId,
     ) -> OffsetCommitRequest {
         let name = self.image.topics.by_id(topic_id).map(|topic| topic.name.to_string()).unwrap_or_default();
         let partitions =
@@ -170,7 +173,7 @@ impl TestCoordinator {
         response.topics[0].partitions[0].error_code.into()
     }
 
-    pub fn commit_partition(&mut self, member_id: &str, epoch: i32, partition: (Uuid, i32)) -> ErrorCode {
+    pub fn commit_partition(&mut self, member_id: &str, epoch: i32, partition: PartitionId) -> ErrorCode {
         self.commit_error(Request::OffsetCommit {
             version: 9,
             caller: Default::default(),

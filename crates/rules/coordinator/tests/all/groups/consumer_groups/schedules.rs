@@ -7,9 +7,9 @@ use std::panic::catch_unwind;
 use config::{ConsumerGroups, MigrationPolicy};
 use coordinator::{GroupSummary, GroupType, Settings};
 use host::sim::{SeededRandom, seeds};
-use protocol::ErrorCode;
 use protocol::coordinator_record::{decode_key, decode_value};
 use protocol::messages::{CoordinatorRecordKey as Key, CoordinatorRecordValue as Value};
+use protocol::{ErrorCode, PartitionId};
 
 use super::client::{Client, Protocol, SESSION_MS, run_round};
 use super::requests::Partitions;
@@ -213,7 +213,9 @@ impl Schedule {
                 ) => {
                     let topics = value.assigned_partitions.iter().chain(&value.partitions_pending_revocation);
                     let own = topics
-                        .flat_map(|topic| topic.partitions.iter().map(|number| (topic.topic_id, *number)))
+                        .flat_map(|topic| {
+                            topic.partitions.iter().map(|number| PartitionId::new(topic.topic_id, *number))
+                        })
                         .collect();
                     held.remove(&key.member_id);
                     assert!(held.values().all(|other| other.is_disjoint(&own)));

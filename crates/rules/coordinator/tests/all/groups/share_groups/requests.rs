@@ -11,11 +11,11 @@ use protocol::messages::{
     AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest, ShareGroupHeartbeatRequest,
     ShareGroupHeartbeatResponse,
 };
-use protocol::{ApiError, ErrorCode, Uuid};
+use protocol::{ApiError, ErrorCode, PartitionId};
 
 use crate::support::TestCoordinator;
 
-pub type Partitions = BTreeSet<(Uuid, i32)>;
+pub type Partitions = BTreeSet<PartitionId>;
 
 /// An empty list of topics leaves the subscription unchanged.
 pub fn heartbeat(group_id: &str, member_id: &str, member_epoch: i32, topics: &[&str]) -> ShareRequest {
@@ -50,13 +50,19 @@ pub fn deletion(group_id: &str, topic: &str) -> ShareRequest {
 
 pub fn assigned(response: &ShareGroupHeartbeatResponse) -> Option<Partitions> {
     let topics = response.assignment.as_ref()?.topic_partitions.iter();
-    Some(topics.flat_map(|topic| topic.partitions.iter().map(|number| (topic.topic_id, *number))).collect())
+    Some(
+        topics
+            .flat_map(|topic| topic.partitions.iter().map(|number| PartitionId::new(topic.topic_id, *number)))
+            .collect(),
+    )
 }
 
 /// The partitions of a change with their start offsets.
-pub fn offsets_of(change: &StateChange) -> impl Iterator<Item = ((Uuid, i32), i64)> {
+pub fn offsets_of(change: &StateChange) -> impl Iterator<Item = (PartitionId, i64)> {
     let topics = change.topics.iter();
-    topics.flat_map(|(id, topic)| topic.start_offsets.iter().map(|(number, offset)| ((*id, *number), *offset)))
+    topics.flat_map(|(id, topic)| {
+        topic.start_offsets.iter().map(|(number, offset)| (PartitionId::new(*id, *number), *offset))
+    })
 }
 
 impl TestCoordinator {

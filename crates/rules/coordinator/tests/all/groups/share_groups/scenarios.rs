@@ -41,7 +41,7 @@ fn only_change(group: &mut TestCoordinator) -> StateChange {
 }
 
 fn start_offsets(change: &StateChange) -> Vec<(i32, i64)> {
-    offsets_of(change).map(|((_, number), offset)| (number, offset)).collect()
+    offsets_of(change).map(|(id, offset)| (id.partition, offset)).collect()
 }
 
 /// Member a has both partitions, in epoch 3.

@@ -12,7 +12,7 @@ use protocol::messages::{
     ConsumerGroupHeartbeatRequest, CoordinatorRecordKey as Key, JoinGroupRequest, OffsetCommitRequest,
     StreamsGroupHeartbeatRequest,
 };
-use protocol::{ErrorCode, Uuid};
+use protocol::{ErrorCode, PartitionId};
 
 use super::requests::{Partitions, alteration, assigned, deletion, heartbeat, offsets_of};
 use crate::groups::consumer_groups::requests::{joining, staying};
@@ -84,7 +84,7 @@ struct Schedule {
     group: TestCoordinator,
     clients: [Option<Client>; CLIENTS],
     flights: Vec<Flight>,
-    stored: BTreeMap<(String, (Uuid, i32)), Stored>,
+    stored: BTreeMap<(String, PartitionId), Stored>,
     /// The ids that belong to share groups.
     share_ids: BTreeSet<&'static str>,
     checked_records: usize,
@@ -199,7 +199,7 @@ impl Schedule {
     }
 
     /// Follows the rules of the share coordinator. Returns whether the request succeeds.
-    fn execute(&mut self, flight: &Flight, partition: (Uuid, i32)) -> bool {
+    fn execute(&mut self, flight: &Flight, partition: PartitionId) -> bool {
         let key = (flight.change.group_id.to_string(), partition);
         let StateAction::Initialize(state_epoch) = flight.change.action else {
             self.stored.remove(&key);
@@ -251,8 +251,8 @@ impl Schedule {
                 // The next group with this id starts with low epochs again, so it cannot fence these changes.
                 self.flights.retain(|flight| *flight.change.group_id != *group_id);
                 self.share_ids.remove(group_id);
-                let is_left = |(id, (topic_id, _)): &(String, (Uuid, i32)), stored: &Stored| {
-                    id == group_id && stored.has_progress && self.group.image.topics.by_id(*topic_id).is_some()
+                let is_left = |(id, partition): &(String, PartitionId), stored: &Stored| {
+                    id == group_id && stored.has_progress && self.group.image.topics.by_id(partition.topic_id).is_some()
                 };
                 assert!(!self.stored.iter().any(|(key, stored)| is_left(key, stored)), "deletes_state");
                 self.stored.retain(|(id, _), _| id != group_id);

@@ -7,8 +7,8 @@ use std::panic::catch_unwind;
 use config::StreamsGroups;
 use coordinator::Settings;
 use host::sim::{SeededRandom, seeds};
-use protocol::ErrorCode;
 use protocol::messages::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
+use protocol::{ErrorCode, PartitionId};
 
 use super::requests::{ACTIVE, Tasks, assigned, joining, owning, staying, streams_request, word_count};
 use crate::support::TestCoordinator;
@@ -259,7 +259,7 @@ impl Schedule {
         for (task, role) in clients.iter().flat_map(|client| &client.owned) {
             found.entry(task.clone()).or_default()[*role] += 1;
         }
-        let expected = self.group.partitions_of(TOPICS[0]).into_iter().flat_map(|(_, partition)| {
+        let expected = self.group.partitions_of(TOPICS[0]).into_iter().flat_map(|PartitionId { partition, .. }| {
             [
                 (("0".to_owned(), partition), [1, 0]),
                 (("1".to_owned(), partition), [1, self.replicas.min(other_processes)]),
