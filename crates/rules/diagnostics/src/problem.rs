@@ -331,10 +331,9 @@ impl Problem {
     /// Returns the urgency.
     pub fn severity(&self) -> Severity {
         match self {
-            Problem::FaultyReplicas { first, .. }
-                if !matches!(first.fault, Fault::KeepsRecords | Fault::Damaged) && !first.fault.stops_clients() =>
-            {
-                Severity::Warning
+            Problem::FaultyReplicas { first, .. } => {
+                let risks_records = matches!(first.fault, Fault::KeepsRecords | Fault::Damaged);
+                if risks_records || first.fault.stops_clients() { Severity::Critical } else { Severity::Warning }
             }
             Problem::BrokerDown { .. }
             | Problem::BrokersUnreachable { partitions: 0, .. }
@@ -368,10 +367,11 @@ impl Problem {
     /// Returns the part of the console that explains the problem.
     pub fn subject(&self) -> Subject {
         match self {
-            Problem::NoLeader { .. } | Problem::ProducersFail { .. } | Problem::PartitionsLost { .. } => {
-                Subject::Topics
-            }
-            Problem::SingleCopy { .. } | Problem::TableStalled { .. } => Subject::Topics,
+            Problem::NoLeader { .. }
+            | Problem::ProducersFail { .. }
+            | Problem::PartitionsLost { .. }
+            | Problem::SingleCopy { .. }
+            | Problem::TableStalled { .. } => Subject::Topics,
             _ if self.group().is_some() => Subject::Groups,
             _ => Subject::Brokers,
         }
@@ -392,8 +392,7 @@ impl Problem {
     /// Returns the key for sorting: the severity, the rank of the kind, and the time until a forecast comes true.
     /// Failures come before forecasts, and the nearest forecast first.
     fn order(&self) -> (Severity, u8, i64) {
-        let severity = self.severity();
-        let (kind, in_ms) = match self {
+        let (rank, in_ms) = match self {
             Problem::DiskHangs { .. } | Problem::BrokerIsolated { .. } => (0, 0),
             Problem::NoController { .. } | Problem::BrokersUnreachable { .. } => (1, 0),
             Problem::NoLeader { .. } | Problem::PartitionsLost { .. } => (2, 0),
@@ -416,7 +415,7 @@ impl Problem {
             Problem::DroppedMessages { .. } => (13, 0),
             Problem::SingleCopy { .. } => (14, 0),
         };
-        (severity, kind, in_ms)
+        (self.severity(), rank, in_ms)
     }
 }
 

@@ -24,11 +24,14 @@ impl BackupStatus {
     /// Takes the age of each partition in milliseconds, if it is known. Returns `None` without partitions.
     pub fn of(lags: impl IntoIterator<Item = Option<i64>>) -> Option<BackupStatus> {
         let lags = Vec::from_iter(lags);
-        (!lags.is_empty()).then(|| BackupStatus {
-            partitions: lags.len(),
-            unknown_partitions: lags.iter().filter(|lag_ms| lag_ms.is_none()).count(),
-            lag_ms: lags.iter().try_fold(0, |max: i64, lag_ms| Some(max.max((*lag_ms)?))),
-        })
+        if lags.is_empty() {
+            return None;
+        }
+
+        let unknown_partitions = lags.iter().filter(|lag_ms| lag_ms.is_none()).count();
+        let oldest_ms = lags.iter().flatten().copied().fold(0, i64::max);
+        let lag_ms = (unknown_partitions == 0).then_some(oldest_ms);
+        Some(BackupStatus { partitions: lags.len(), unknown_partitions, lag_ms })
     }
 
     /// Returns the figures as a sentence.
@@ -52,11 +55,20 @@ impl PointStatus {
             Some(ms) => say!("The restore point is {time} old.", time = Value::Duration(ms.max(1000))),
             None => say!("The age of the restore point is unknown."),
         };
-        let omission = self.is_partial.then(|| say!("It omits a partition, so a restore cannot reach one moment."));
-        let delay = self.delayed_by.as_ref().map(|(topic, partition)| {
-            say!("Partition {partition} of {topic} delays it.", partition = number(*partition), topic = name(topic))
-        });
-        [age].into_iter().chain(omission).chain(delay).collect()
+
+        let mut sentences = vec![age];
+        if self.is_partial {
+            sentences.push(say!("It omits a partition, so a restore cannot reach one moment."));
+        }
+        if let Some((topic, partition)) = &self.delayed_by {
+            let delay = say!(
+                "Partition {partition} of {topic} delays it.",
+                partition = number(*partition),
+                topic = name(topic)
+            );
+            sentences.push(delay);
+        }
+        sentences
     }
 }
 
@@ -72,11 +84,13 @@ impl Sample {
         reported.or_else(|| self.backup_lags().next().map(|_| PointStatus::default()))
     }
 
+    /// Reports the topic with the oldest backup, if that is late. An unknown age does not count.
     pub(crate) fn late_backup(&self) -> Option<Problem> {
         let (lag_ms, topic) = self.backup_lags().filter_map(|(topic, lag_ms)| Some((lag_ms?, &topic.name))).max()?;
         (lag_ms > BackupStatus::LATE_MS).then(|| Problem::BackupLate { topic: topic.clone(), lag_ms })
     }
 
+    /// Returns the topic and the age of the backup for each backed-up partition. The age is `None` if it is unknown.
     fn backup_lags(&self) -> impl Iterator<Item = (&Topic, Option<i64>)> {
         let topics = self.topics.iter().map(|topic| &**topic).filter(|topic| topic.is_backed_up);
         topics

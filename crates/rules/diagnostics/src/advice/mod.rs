@@ -7,8 +7,10 @@
 //! | `conditions` | groups without a diagnosis, and the loss of messages |
 //! | `dead_letters` | the messages that a share group drops, and the steps that keep them |
 //! | `problems` | the advice for each [`Problem`] |
-//! | `outages` | its part for nodes and replicas that do not work |
-//! | `witness` | its part for the witness and for a takeover |
+//! | `outages` | the problems of nodes and replicas that do not work |
+//! | `witness` | the problems of the witness, and a takeover |
+//! | `backup` | the age of the backup and of the restore point |
+//! | `lake` | tables that get no rows |
 //! | `remedies` | the steps with commands, which several causes share |
 //! | `report` | the answer for `yeoul lag` |
 //! | `status` | the answer for `yeoul status` |
@@ -55,7 +57,7 @@ pub struct Advice {
     pub alternatives: Vec<Vec<Step>>,
 }
 
-/// A thing to do.
+/// An instruction for the reader.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Step {
     /// The instruction. It ends with a colon if a command follows.
@@ -93,10 +95,12 @@ impl Advice {
         }
     }
 
+    /// Sets the short forms for a table.
     fn summary(self, cause: Sentence, remedy: Sentence) -> Advice {
         Advice { cause: Some(cause), remedy: Some(remedy), ..self }
     }
 
+    /// Returns the parts from which a command translates the sentences with values.
     fn phrases(&self) -> Vec<Phrase> {
         let steps = self.steps.iter().chain(self.alternatives.iter().flatten()).map(|step| &step.text);
         [&self.headline]
@@ -108,11 +112,13 @@ impl Advice {
             .collect()
     }
 
+    /// Adds a fact to the evidence, unless it is `None`.
     fn because(mut self, evidence: impl Into<Option<Sentence>>) -> Advice {
         self.evidence.extend(evidence.into());
         self
     }
 
+    /// Adds a step to the recommended remedy.
     fn then(self, step: impl Into<Step>) -> Advice {
         self.then_all([step.into()])
     }
@@ -141,16 +147,19 @@ impl From<Sentence> for Step {
 }
 
 impl Sentence {
+    /// Makes a step from this instruction and its command.
     fn run(self, command: Command) -> Step {
         Step { command: Some(command), ..Step::from(self) }
     }
 
+    /// Like `run`, for a command that changes nothing without `--execute`.
     fn preview(self, command: Command) -> Step {
         Step { note: Some(say!("This shows a preview. Add `--execute` to make the change.")), ..self.run(command) }
     }
 }
 
 impl Step {
+    /// Adds the same change in the console.
     fn offering(self, action: impl Into<Option<Action>>) -> Step {
         Step { action: action.into(), ..self }
     }
@@ -177,23 +186,28 @@ struct Case<'a> {
 
 impl Case<'_> {
     fn advice(self, diagnosis: Option<&Diagnosis>, problem: Option<&Problem>) -> Advice {
-        let advice = diagnosis.map_or_else(|| self.undiagnosed(), |diagnosis| self.of_cause(diagnosis));
-        let advice = self.with_offsets_beyond_end(advice).because(self.missing_commit());
-        self.with_drops(match problem {
-            Some(problem) => self.with_problem(advice, problem, diagnosis),
-            None => advice,
-        })
+        let mut advice = match diagnosis {
+            Some(diagnosis) => self.of_cause(diagnosis),
+            None => self.undiagnosed(),
+        };
+
+        advice = self.with_offsets_beyond_end(advice).because(self.missing_commit());
+        if let Some(problem) = problem {
+            advice = self.with_problem(advice, problem, diagnosis);
+        }
+        self.with_drops(advice)
     }
 
     fn name(self) -> Value {
         name(&self.group.id)
     }
 
-    /// Returns the time from `ms` to the sample.
+    /// Returns the time from `ms` to the sample, in whole seconds.
     fn since(self, ms: i64) -> Value {
         Value::Duration(self.sample.at_ms.saturating_sub(ms).max(0) / 1000 * 1000)
     }
 
+    /// Returns the time from the sample to `ms`.
     fn until(self, ms: i64) -> Value {
         Value::Duration(ms.saturating_sub(self.sample.at_ms))
     }

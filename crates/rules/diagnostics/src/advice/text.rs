@@ -80,8 +80,11 @@ pub enum Page {
 
 impl fmt::Display for Sentence {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter
-            .write_str(&filled(self.english, |name| Some(self.values.iter().find(|it| it.0 == name)?.1.to_string())))
+        let text = filled(self.english, |placeholder| {
+            let (_, value) = self.values.iter().find(|(name, _)| *name == placeholder)?;
+            Some(value.to_string())
+        });
+        formatter.write_str(&text)
     }
 }
 
@@ -99,24 +102,30 @@ pub struct Phrase {
 impl Phrase {
     /// Returns `None` for a sentence without values.
     pub fn of(sentence: &Sentence) -> Option<Phrase> {
+        if sentence.values.is_empty() {
+            return None;
+        }
+
         let ms = |value: &Value| if let Value::Duration(ms) = value { Some(*ms) } else { None };
         let values =
             Vec::from_iter(sentence.values.iter().map(|(name, it)| ((*name).to_owned(), it.to_string(), ms(it))));
-        (!values.is_empty()).then(|| Phrase { text: sentence.to_string(), key: sentence.key.to_owned(), values })
+        Some(Phrase { text: sentence.to_string(), key: sentence.key.to_owned(), values })
     }
 
     /// Fills a translation of the key. `units` are those of [`duration`].
     pub fn translated(&self, template: &str, units: [&str; 5]) -> String {
-        filled(template, |name| {
-            let (_, text, ms) = self.values.iter().find(|it| it.0 == name)?;
+        filled(template, |placeholder| {
+            let (_, text, ms) = self.values.iter().find(|(name, ..)| name == placeholder)?;
             Some(ms.map_or_else(|| text.clone(), |ms| duration(ms, units)))
         })
     }
 }
 
+/// Replaces each `{name}` of a template with its value, and each `[label](name)` with its label.
 fn filled(mut template: &str, value: impl Fn(&str) -> Option<String>) -> String {
     let mut text = String::new();
     while let Some(at) = template.find(['{', '[', ']']) {
+        // A mark is `{name}`, `[` or `](name)`. Only the first kind has a value, so the others disappear.
         let (before, marked) = template.split_at(at);
         let end = match marked.as_bytes()[0] {
             b'{' => marked.find('}'),
@@ -124,6 +133,7 @@ fn filled(mut template: &str, value: impl Fn(&str) -> Option<String>) -> String 
             _ => None,
         };
         let (mark, after) = marked.split_at(end.unwrap_or(0) + 1);
+
         text += before;
         text.extend(value(mark.trim_matches(['{', '}'])));
         template = after;
@@ -183,6 +193,7 @@ pub fn sized(bytes: f64) -> String {
             unit = larger;
         }
     }
+
     let decimals = usize::from(unit != "B" && size < 99.95);
     format!("{sign}{size:.decimals$} {unit}")
 }
@@ -203,6 +214,7 @@ pub fn duration(ms: i64, [day, days, hour, minute, second]: [&str; 5]) -> String
     let days = || unit(ms / DAY_MS, if ms / DAY_MS == 1 { day } else { days });
     let hours = || unit(ms % DAY_MS / HOUR_MS, hour);
     let minutes = || unit(ms % HOUR_MS / MINUTE_MS, minute);
+
     match ms {
         1..1000 => format!("{ms} ms"),
         ..MINUTE_MS => unit(ms.max(0) / 1000, second),

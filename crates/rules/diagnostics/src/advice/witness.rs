@@ -12,25 +12,39 @@ impl Sample {
     }
 
     fn unprotected(&self) -> Option<Sentence> {
+        // The sentence names a topic of an application if possible.
+        let example = self.unprotected_topics().min_by_key(|topic| topic.is_internal)?;
+        let topics = self.unprotected_topics().count();
+
         Some(say_n!(
-            self.unprotected_topics().count(),
+            topics,
             "It does not protect topic {topic}: that needs two replicas and `min.insync.replicas=2`. `yeoul rebalance --bootstrap-server BROKER --min-replicas 2` adds the replicas.",
             "It does not protect {n} topics, such as {topic}: that needs two replicas and `min.insync.replicas=2`. `yeoul rebalance --bootstrap-server BROKER --min-replicas 2` adds the replicas.",
-            topic = name(&self.unprotected_topics().min_by_key(|topic| topic.is_internal)?.name)
+            topic = name(&example.name)
         ))
     }
 
     pub(super) fn witness_helps(&self) -> Option<Sentence> {
+        let partitions = self.witnessed(WitnessRole::InSync);
+        if partitions == 0 || self.has_unusable_witness() {
+            return None;
+        }
+
         Some(say_n!(
-            Some(self.witnessed(WitnessRole::InSync)).filter(|count| *count > 0 && !self.has_unusable_witness())?,
+            partitions,
             "The witness has the second copy of the new messages of {n} partition.",
             "The witness has the second copy of the new messages of {n} partitions."
         ))
     }
 
     pub(super) fn witness_leads(&self) -> Option<Sentence> {
+        let partitions = self.witnessed(WitnessRole::Leads);
+        if partitions == 0 {
+            return None;
+        }
+
         Some(say_n!(
-            Some(self.witnessed(WitnessRole::Leads)).filter(|count| *count > 0)?,
+            partitions,
             "Only the witness is in sync for {n} partition, and it serves no client. A broker that has the older messages copies the new ones from it, and then leads.",
             "Only the witness is in sync for {n} partitions, and it serves no client. A broker that has the older messages copies the new ones from it, and then leads."
         ))
@@ -60,7 +74,9 @@ fn stored(witness: &Witness) -> Option<Sentence> {
 }
 
 fn room(witness: &Witness) -> Option<Sentence> {
-    let size = Value::Bytes(witness.disk.filter(|disk| disk.room_bytes > 0)?.room_bytes);
+    let disk = witness.disk.filter(|disk| disk.room_bytes > 0)?;
+    let size = Value::Bytes(disk.room_bytes);
+
     Some(match witness.lasts_ms {
         None => say!("Its disk has room for {size}. No recent writes show how long that lasts.", size = size),
         Some(ms) if ms > 365 * DAY_MS => {
@@ -90,6 +106,7 @@ pub(super) fn fills(id: i32, partitions: usize, in_ms: i64) -> Advice {
         .then(make_room(partitions))
 }
 
+/// Says what clients notice. `partitions` is the number of partitions that need the witness now.
 fn effect(partitions: usize) -> Sentence {
     match partitions {
         0 => say!("Clients do not need it now, but the next failure of a broker stops messages with `acks=all`."),
