@@ -16,9 +16,9 @@
 //!
 //! It leads when none of these is left. While it needs the store and cannot read it, it has no role.
 //!
-//! A topic without a backup or a tier has nothing to load, so only step 1 can stop its empty leader. If all replicas
-//! have lost their directories, an operator can have an empty one elected: see `controller::empty_leader`. That
-//! replica is an unclean leader, and takes the same steps.
+//! A topic without a backup or a tier has no stored records to load, so only step 1 can stop its empty leader. If all
+//! replicas have lost their directories, an operator can have an empty one elected: see `controller::empty_leader`.
+//! That replica is an unclean leader, and takes the same steps.
 
 use protocol::messages::TierPointer;
 
@@ -62,7 +62,7 @@ pub enum LoadState {
     Obsolete,
 }
 
-/// What a broker knows about a replica whose partition has a leader.
+/// The facts that a broker knows about a replica whose partition has a leader.
 #[derive(Clone, Copy, Debug)]
 pub struct Facts<'a> {
     /// The steps that this check has executed.

@@ -157,7 +157,7 @@ impl Truncation {
 
     /// Journals, applies and finishes at least one truncation.
     fn run_prepared(context: &Context<Log>, truncations: &[Truncation]) -> Result<(), StorageError> {
-        assert!(!truncations.is_empty(), "the journal gets no entry to wait for");
+        assert!(!truncations.is_empty(), "an empty list of truncations has no journal entry to wait for");
 
         // Step 3 holds no lock of the logs: the journal may be waiting for a checkpoint, which needs them.
         let entries: Vec<Entry> = truncations.iter().flat_map(Truncation::entries).collect();
@@ -285,7 +285,11 @@ impl Truncation {
 
     /// Truncates the log after its journal entries are on disk. `lsn` is the number of the last one or a later one.
     fn apply(&self, lsn: Lsn) -> Result<(), StorageError> {
-        assert!(self.extent != Extent::Nothing, "a truncation of {} applies an end that it never fixed", self.log.id());
+        assert!(
+            self.extent != Extent::Nothing,
+            "a truncation of {} that must keep all records is applied",
+            self.log.id()
+        );
         // Without the entry, a start after a crash could not finish a half-done truncation.
         let is_journaled = lsn <= self.log.state.context.journal.durable();
         assert!(is_journaled, "a truncation of {} removes records before its entry is on disk", self.log.id());

@@ -270,7 +270,7 @@ impl Starts {
 /// Answers the questions of the rule.
 struct ReplicaLookups<'a> {
     replica: &'a StartingReplica<'a>,
-    /// What the store has just answered.
+    /// The end of the stored records, if the store has just answered.
     end: Option<&'a TierEnd>,
 }
 
