@@ -26,7 +26,13 @@ VARIANTS = [KAFKA, BEFORE, YEOUL, MEMORY, MINIMAL]
 def variants_of(row):
     """Returns the variants for a row; the environment variable VARIANTS selects some of them."""
     wanted = os.environ.get("VARIANTS", ",".join(VARIANTS)).split(",")
-    is_possible = {KAFKA: row.with_kafka, BEFORE: os.environ.get("BEFORE"), YEOUL: True, MEMORY: row.from_memory, MINIMAL: row.minimal}
+    is_possible = {
+        KAFKA: row.with_kafka,
+        BEFORE: os.environ.get("BEFORE"),
+        YEOUL: True,
+        MEMORY: row.from_memory,
+        MINIMAL: row.minimal,
+    }
     return [name for name in VARIANTS if name in wanted and is_possible[name]]
 
 
@@ -71,8 +77,11 @@ def machine():
     model = [line for line in Path("/proc/cpuinfo").read_text().splitlines() if line.startswith("model name")]
     memory = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES") / 1e9
     return {
-        "cpus": os.cpu_count(), "model": model[0].split(":", 1)[1].strip() if model else platform.machine(),
-        "memory_gb": round(memory, 1), "kernel": platform.release()}
+        "cpus": os.cpu_count(),
+        "model": model[0].split(":", 1)[1].strip() if model else platform.machine(),
+        "memory_gb": round(memory, 1),
+        "kernel": platform.release(),
+    }
 
 
 def require_space(names, scale):
@@ -94,7 +103,12 @@ def measured_row(name, rounds, scale):
     begin, others = time.monotonic(), measure.other_cpu_seconds()
     results = run_row(name, rounds, scale)
     seconds = time.monotonic() - begin
-    return {**conditions, "seconds": seconds, "others_cpus": (measure.other_cpu_seconds() - others) / seconds, "results": results}
+    return {
+        **conditions,
+        "seconds": seconds,
+        "others_cpus": (measure.other_cpu_seconds() - others) / seconds,
+        "results": results,
+    }
 
 
 def selected(names, available):
@@ -134,7 +148,13 @@ def run(names, is_published):
             Path(os.environ["JSON"]).write_text(json.dumps(report, indent=1) + "\n")
     if report:
         samples = figures.samples_of(row["results"] for row in report.values())
-        print("", page.conditions(report.values()), figures.table(samples), figures.tools_table(figures.medians_of(samples)), sep="\n\n")
+        print(
+            "",
+            page.conditions(report.values()),
+            figures.table(samples),
+            figures.tools_table(figures.medians_of(samples)),
+            sep="\n\n",
+        )
     return [name for name in names if name not in report]
 
 
@@ -147,7 +167,9 @@ def main(words):
     is_published = words[:1] == ["publish"]
     names = selected(words[1:], page.PLANS) if is_published else selected(words, rows.ROWS)
     if failed := run(names, is_published):
-        sys.exit(f"Some rows failed. Repeat them with: bench/run {'publish ' if is_published else ''}{' '.join(failed)}")
+        sys.exit(
+            f"Some rows failed. Repeat them with: bench/run {'publish ' if is_published else ''}{' '.join(failed)}"
+        )
 
 
 if __name__ == "__main__":

@@ -30,8 +30,13 @@ from tests.storage.tiering.tiers import Directory, TieredCluster
 
 PAIRS, LOAD_MB_S, PARTITIONS = int(os.environ.get("PAIRS", "5")), float(os.environ.get("LOAD_MB_S", "0")), 4
 # With the default intervals and segments, a round would end before its first upload.
-PROPERTIES = {"yeoul.tier.backup.interval.ms": 1_000, "remote.log.manager.task.interval.ms": 1_000, "yeoul.tier.heartbeat.interval.ms": 1_000,
-              "log.segment.bytes": max(1 << 20, int(SCALE * 100e6)), "log.cleaner.backoff.ms": 1_000}
+PROPERTIES = {
+    "yeoul.tier.backup.interval.ms": 1_000,
+    "remote.log.manager.task.interval.ms": 1_000,
+    "yeoul.tier.heartbeat.interval.ms": 1_000,
+    "log.segment.bytes": max(1 << 20, int(SCALE * 100e6)),
+    "log.cleaner.backoff.ms": 1_000,
+}
 
 
 def folder(variable):
@@ -41,24 +46,44 @@ def folder(variable):
 @contextlib.contextmanager
 def node(has_backup):
     with folder("BENCH_DIR") as home, folder("STORE_DIR") as store:
-        cluster = TieredCluster(home, [COMBINED], Directory(store, "store"), PROPERTIES | {"yeoul.backup.enable": str(has_backup).lower()})
+        cluster = TieredCluster(
+            home, [COMBINED], Directory(store, "store"), PROPERTIES | {"yeoul.backup.enable": str(has_backup).lower()}
+        )
         del cluster.properties["yeoul.journal.bytes.max"], cluster.properties["broker.session.timeout.ms"]
         with cluster:
             yield cluster
 
 
 def restored_records(store, *flags):
-    done = subprocess.run([yeoul_binary(), "storage", "restore", "--from", store.url, "--output", "json", *flags], capture_output=True, text=True)
+    done = subprocess.run(
+        [yeoul_binary(), "storage", "restore", "--from", store.url, "--output", "json", *flags],
+        capture_output=True,
+        text=True,
+    )
     return done.stderr if done.returncode else sum(it["end_offset"] for it in json.loads(done.stdout)["partitions"])
 
 
 def wait_for_copy(cluster, records):
-    wait_until(lambda: restored_records(cluster.store, "--dry-run") == records, WAIT_SECONDS_MAX, "the store has all records", pause=1)
+    wait_until(
+        lambda: restored_records(cluster.store, "--dry-run") == records,
+        WAIT_SECONDS_MAX,
+        "the store has all records",
+        pause=1,
+    )
 
 
 def produce(cluster, records):
-    sizes = ["--num-records", records, "--record-size", LOAD.value_bytes, "--throughput", int(LOAD_MB_S * 1e6 / LOAD.value_bytes) or -1]
-    run_tool("producer-perf-test", cluster, "load", *map(str, sizes), "--command-property", "acks=all", "batch.size=500000")
+    sizes = [
+        "--num-records",
+        records,
+        "--record-size",
+        LOAD.value_bytes,
+        "--throughput",
+        int(LOAD_MB_S * 1e6 / LOAD.value_bytes) or -1,
+    ]
+    run_tool(
+        "producer-perf-test", cluster, "load", *map(str, sizes), "--command-property", "acks=all", "batch.size=500000"
+    )
 
 
 def producer_rate(has_backup):
@@ -73,11 +98,18 @@ def producer_rate(has_backup):
 
 
 def producers():
-    pairs = [{it: producer_rate(it) for it in ((False, True) if number % 2 else (True, False))} for number in range(PAIRS)]
+    pairs = [
+        {it: producer_rate(it) for it in ((False, True) if number % 2 else (True, False))} for number in range(PAIRS)
+    ]
     without, with_backup = (statistics.median(pair[it] for pair in pairs) for it in (False, True))
     ratio = statistics.median(pair[True] / pair[False] for pair in pairs)
     result = f"{with_backup:.0f} MB/s, {ratio:.2f}× the {without:.0f} MB/s without it"
-    yield report(f"a producer with the backup on, at {f'{LOAD_MB_S:g} MB/s' if LOAD_MB_S else 'full speed'}", result, "≥ 0.9×", ratio >= 0.9)
+    yield report(
+        f"a producer with the backup on, at {f'{LOAD_MB_S:g} MB/s' if LOAD_MB_S else 'full speed'}",
+        result,
+        "≥ 0.9×",
+        ratio >= 0.9,
+    )
 
 
 def fill(cluster, policy, records):
@@ -108,9 +140,13 @@ def restore():
         lost[1].replace_disk()
         gigabytes = sum(path.stat().st_size for path in files_below(lost.store.path)) / 1e9
         with folder("STORE_DIR") as store, folder("BENCH_DIR") as disk:
-            copy = cold_seconds(lost.store, lambda: shutil.copytree(shutil.copytree(lost.store.path, f"{store}/copy"), f"{disk}/copy"))
+            copy = cold_seconds(
+                lost.store, lambda: shutil.copytree(shutil.copytree(lost.store.path, f"{store}/copy"), f"{disk}/copy")
+            )
         with node(False) as new:
-            seconds = cold_seconds(lost.store, lambda: same(restored_records(lost.store, "--bootstrap-server", new.bootstrap), 2 * records))
+            seconds = cold_seconds(
+                lost.store, lambda: same(restored_records(lost.store, "--bootstrap-server", new.bootstrap), 2 * records)
+            )
     result = f"{seconds:.1f} s, {seconds / copy:.2f}× the {copy:.1f} s to copy {gigabytes:.2f} GB of objects to the new store and to disk"
     yield report(f"a restore of {5 * SCALE:g} GB, half of it compacted", result, "≤ 2×", seconds <= 2 * copy)
 

@@ -63,13 +63,19 @@ class Stream:
         def note(error, _):
             self.errors += [error] if error else []
             self.latencies[number] = time.time() - due
+
         self.producer.produce(self.topic, bytes(LOAD.value_bytes), partition=number % self.partitions, on_delivery=note)
 
     def sorted_latencies(self, start, seconds):
         """Waits for the records that are due in this period, and returns their latencies in seconds."""
         first = int((start - self.begin) * self.records_per_second)
         numbers = range(first, first + int(seconds * self.records_per_second) + 1)
-        wait_until(lambda: all(number in self.latencies for number in reversed(numbers)), SECONDS_MAX, "the records are acknowledged", pause=0.1)
+        wait_until(
+            lambda: all(number in self.latencies for number in reversed(numbers)),
+            SECONDS_MAX,
+            "the records are acknowledged",
+            pause=0.1,
+        )
         same(self.errors, [])
         return sorted(self.latencies[number] for number in numbers)
 
@@ -91,8 +97,12 @@ def hanging(cluster):
         active = hanging_seconds(cluster.active_controller(), "active")
         cluster.wait_until_in_sync()
         other = hanging_seconds(cluster[cluster.active_controller().id % 3 + 1], "other")
-    return report("hanging disk, until all partitions take writes", f"active controller {active:.1f} s, another node {other:.1f} s",
-                  f"≤ {HANGING_TARGET_SECONDS} s", max(active, other) <= HANGING_TARGET_SECONDS)
+    return report(
+        "hanging disk, until all partitions take writes",
+        f"active controller {active:.1f} s, another node {other:.1f} s",
+        f"≤ {HANGING_TARGET_SECONDS} s",
+        max(active, other) <= HANGING_TARGET_SECONDS,
+    )
 
 
 def hanging_seconds(node, topic):
@@ -116,7 +126,12 @@ def slow(cluster):
     result = f"{'' if p99s[-1] <= 2 * quiet else 'more than '}{seconds} s; p99 {quiet:.1f} ms before, {max(p99s):.0f} at worst, {p99s[-1]:.1f} after"
     if "a disk has finished no write" in cluster[3].log.read_text():
         result += "; the disk counted as hanging"
-    return report("slow follower, until p99 is within 2× of quiet", result, f"≤ {SLOW_TARGET_SECONDS} s", seconds <= SLOW_TARGET_SECONDS)
+    return report(
+        "slow follower, until p99 is within 2× of quiet",
+        result,
+        f"≤ {SLOW_TARGET_SECONDS} s",
+        seconds <= SLOW_TARGET_SECONDS,
+    )
 
 
 def p99s_until(stream, good_ms):
@@ -140,8 +155,14 @@ def damaged(cluster):
         scrub_seconds, found = time.time() - begin, logged_at(leader, "found damaged records")
         seconds = logged_at(leader, "repaired damaged records") - found
         scrubbing, repairing = stream.p99_ms(begin, scrub_seconds), stream.p99_ms(found, seconds)
-    report(f"damaged segment of {SEGMENT_BYTES >> 20} MiB, from detection to repair", f"{seconds:.2f} s; p99 {quiet:.1f} ms before, {repairing:.1f} during")
-    check(filecmp.cmp(leader.data / segment, cluster[leader.id % 3 + 1].data / segment, shallow=False), "the replicas differ after the repair")
+    report(
+        f"damaged segment of {SEGMENT_BYTES >> 20} MiB, from detection to repair",
+        f"{seconds:.2f} s; p99 {quiet:.1f} ms before, {repairing:.1f} during",
+    )
+    check(
+        filecmp.cmp(leader.data / segment, cluster[leader.id % 3 + 1].data / segment, shallow=False),
+        "the replicas differ after the repair",
+    )
     return report("… the whole `yeoul scrub`", f"{scrub_seconds:.1f} s; p99 {scrubbing:.1f} ms")
 
 
@@ -168,7 +189,9 @@ def overload(cluster):
     fill(cluster, "load", LOAD.records(SCALE))
     rate, counts = gigabytes * 1000 / (time.monotonic() - begin), alarms(cluster, before)
     result = ", ".join(f"{count} {name.replace('_', ' ')}" for name, count in counts.items())
-    return report(f"{gigabytes:g} GB at full speed", f"{rate:.0f} MB/s; {result}", "no change", not any(counts.values()))
+    return report(
+        f"{gigabytes:g} GB at full speed", f"{rate:.0f} MB/s; {result}", "no change", not any(counts.values())
+    )
 
 
 def fill(cluster, topic, records):
@@ -177,14 +200,21 @@ def fill(cluster, topic, records):
 
 
 def run_tool(name, cluster, topic, *flags):
-    done = subprocess.run([yeoul_binary(), name, "--bootstrap-server", cluster.bootstrap, "--topic", topic, *flags], capture_output=True, text=True)
+    done = subprocess.run(
+        [yeoul_binary(), name, "--bootstrap-server", cluster.bootstrap, "--topic", topic, *flags],
+        capture_output=True,
+        text=True,
+    )
     check(done.returncode == 0, f"{name} exited with {done.returncode}: {done.stdout}{done.stderr}")
 
 
 def run(part):
     # The slow node must be only a follower, and not by chance the active controller.
     roles = [BROKER] * 3 + [CONTROLLER] if part is slow else [COMBINED] * 3
-    with tempfile.TemporaryDirectory(prefix="yeoul-bench-", dir=os.environ.get("BENCH_DIR")) as home, Cluster(Path(home), roles) as cluster:
+    with (
+        tempfile.TemporaryDirectory(prefix="yeoul-bench-", dir=os.environ.get("BENCH_DIR")) as home,
+        Cluster(Path(home), roles) as cluster,
+    ):
         yield part(cluster)
 
 

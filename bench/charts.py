@@ -20,13 +20,23 @@ def chart(panels):
     """Draws two panels in a line. A panel is (title, figure, {variant: [value of each round]})."""
     parts, top, width = [], MARGIN, 2 * PANEL_WIDTH + 3 * MARGIN
     for first in range(0, len(panels), 2):
-        pair = panels[first:first + 2]
+        pair = panels[first : first + 2]
         for place, content in enumerate(pair):
-            parts += [f'<g transform="translate({MARGIN + place * (PANEL_WIDTH + MARGIN)} {top})">', *panel(*content), "</g>"]
+            parts += [
+                f'<g transform="translate({MARGIN + place * (PANEL_WIDTH + MARGIN)} {top})">',
+                *panel(*content),
+                "</g>",
+            ]
         top += TITLE_HEIGHT + LINE_HEIGHT * max(len(columns) for _, _, columns in pair) + MARGIN
-    return "\n".join([
-        f'<svg xmlns="http://www.w3.org/2000/svg" width="{width}" height="{top}" viewBox="0 0 {width} {top}">',
-        f"<style>{STYLE}</style>", f'<rect class="paper" width="{width}" height="{top}" rx="8"/>', *parts, "</svg>\n"])
+    return "\n".join(
+        [
+            f'<svg xmlns="http://www.w3.org/2000/svg" width="{width}" height="{top}" viewBox="0 0 {width} {top}">',
+            f"<style>{STYLE}</style>",
+            f'<rect class="paper" width="{width}" height="{top}" rx="8"/>',
+            *parts,
+            "</svg>\n",
+        ]
+    )
 
 
 def panel(title, figure, columns):

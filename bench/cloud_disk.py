@@ -36,8 +36,13 @@ def check_enforced(wrapper, directory):
     with tempfile.NamedTemporaryFile(dir=directory) as file:
         copy = ["dd", "status=none", "bs=1M", f"count={BYTES_PER_SECOND >> 20}"]
         subprocess.run([*copy, "if=/dev/zero", f"of={file.name}", "oflag=direct"], check=True)
-        seconds = measure.seconds_of(subprocess.check_call, [*wrapper, *copy, f"if={file.name}", "of=/dev/null", "iflag=direct"])
-    check(seconds > 0.75, "this machine does not enforce a disk limit. Run the row as root, with systemd or with cgroups of version 1")
+        seconds = measure.seconds_of(
+            subprocess.check_call, [*wrapper, *copy, f"if={file.name}", "of=/dev/null", "iflag=direct"]
+        )
+    check(
+        seconds > 0.75,
+        "this machine does not enforce a disk limit. Run the row as root, with systemd or with cgroups of version 1",
+    )
 
 
 def late_groups(make, scale):
@@ -59,8 +64,11 @@ def write(broker, topic, scale):
 
 def read_together(name, broker, topic, scale):
     """All groups start at once. The time ends with the slowest."""
+
     def read(_):
-        return measure.drive("consume", broker.bootstrap, topic=topic, partitions=LOAD.partitions, records=LOAD.records(scale))
+        return measure.drive(
+            "consume", broker.bootstrap, topic=topic, partitions=LOAD.partitions, records=LOAD.records(scale)
+        )
 
     before = measure.broker_cpu_seconds(broker)
     with page_cache.observed(name, broker, topic) as figures, concurrent.futures.ThreadPoolExecutor(GROUPS) as pool:
@@ -69,15 +77,21 @@ def read_together(name, broker, topic, scale):
     return {
         **figures,
         f"{name}_mb_s": total / 1e6 / max(result["seconds"] for result in reads),
-        f"{name}_cpu_s_gb": (measure.broker_cpu_seconds(broker) - before) / (total / 1e9)}
+        f"{name}_cpu_s_gb": (measure.broker_cpu_seconds(broker) - before) / (total / 1e9),
+    }
 
 
 def java(make, scale):
     """Kafka's own producer-perf-test with its default settings, to one partition."""
     load = tools.Load("java", LOAD.records(scale), LOAD.value_bytes, "none")
     with limited_broker(make) as broker:
+
         def send(topic, records):
-            return throughput.send_with_java(tools.Side(broker.bootstrap, broker.home, load, records), topic, {}, partitions=1)
+            return throughput.send_with_java(
+                tools.Side(broker.bootstrap, broker.home, load, records), topic, {}, partitions=1
+            )
 
         send("warm", LOAD.records(scale * WARM_UP_SHARE))
-        return throughput.rates_with_disk("produce-java-1", measure.with_use(broker, lambda: send("load", load.records)))
+        return throughput.rates_with_disk(
+            "produce-java-1", measure.with_use(broker, lambda: send("load", load.records))
+        )

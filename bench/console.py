@@ -28,8 +28,21 @@ PARTITIONS = 10
 TOPICS = [f"topic-{number:05}" for number in range(COUNT)]
 SECONDS_MAX = 1800
 PREFIXED = 4
-PAGES = ["/", "/topics", "/topics?sort=name", "/topics?q=77", "/topics/topic-00001", "/topics/topic-00001/partitions",
-         "/topics/topic-00001/groups", "/groups?show=all", "/groups/group-00001", "/brokers", "/changes", "/search?q=01", "/api/v1/topics"]
+PAGES = [
+    "/",
+    "/topics",
+    "/topics?sort=name",
+    "/topics?q=77",
+    "/topics/topic-00001",
+    "/topics/topic-00001/partitions",
+    "/topics/topic-00001/groups",
+    "/groups?show=all",
+    "/groups/group-00001",
+    "/brokers",
+    "/changes",
+    "/search?q=01",
+    "/api/v1/topics",
+]
 REPEATS = 15
 LOOKING_SECONDS = 30 * MINUTES
 # The broker takes frequent samples for 30 seconds after a page.
@@ -37,7 +50,7 @@ SETTLING_SECONDS = 45
 
 
 def chunks(items, size):
-    return [items[start:start + size] for start in range(0, len(items), size)]
+    return [items[start : start + size] for start in range(0, len(items), size)]
 
 
 def create_topics(connection):
@@ -57,6 +70,7 @@ def fill_topics(broker):
             for topic, indexes in acknowledged(ask(broker.port, produce_request(pending, records), SECONDS_MAX)):
                 pending[topic] -= indexes
             return not any(pending.values())
+
         wait_until(is_done, SECONDS_MAX, "all partitions acknowledge a message")
 
 
@@ -65,7 +79,11 @@ def commit_offsets(connection):
     partitions = [{"partition_index": index, "committed_offset": 0} for index in range(PARTITIONS)]
     for names in chunks(TOPICS, 50):
         for name in names:
-            connection.send("OffsetCommit", 8, {"group_id": name.replace("topic", "group"), "topics": [{"name": name, "partitions": partitions}]})
+            connection.send(
+                "OffsetCommit",
+                8,
+                {"group_id": name.replace("topic", "group"), "topics": [{"name": name, "partitions": partitions}]},
+            )
         for _ in names:
             check_commit(connection.receive())
 
@@ -100,7 +118,9 @@ def megabytes(broker):
 
 def measure_pages(broker):
     admin, alice = (Browser(broker).sign_in(user) for user in ("admin", "alice"))
-    wait_until(lambda: admin.api("/overview")["counts"]["groups"] == COUNT, SECONDS_MAX, "the sample has all groups", pause=1)
+    wait_until(
+        lambda: admin.api("/overview")["counts"]["groups"] == COUNT, SECONDS_MAX, "the sample has all groups", pause=1
+    )
     print("\n| page: median and maximum, target 100 ms | super user | user with ACLs |\n|---|--:|--:|")
     for page in PAGES:
         times = [[1000 * measure.seconds_of(browser.get, page) for _ in range(REPEATS)] for browser in (admin, alice)]
@@ -113,7 +133,10 @@ def large_broker(has_console):
     with tempfile.TemporaryDirectory(prefix="yeoul-bench-", dir=os.environ.get("BENCH_DIR")) as home:
         properties = {"offsets.topic.num.partitions": 50, "yeoul.console.enable": str(has_console).lower()}
         with add_console(add_logins(Broker(home, "yeoul", properties))) as broker:
-            print(f"Built in {measure.seconds_of(build, broker):.0f} s, {'with' if has_console else 'without'} a console.", flush=True)
+            print(
+                f"Built in {measure.seconds_of(build, broker):.0f} s, {'with' if has_console else 'without'} a console.",
+                flush=True,
+            )
             yield broker
 
 
@@ -127,7 +150,10 @@ def main():
     with large_broker(True) as broker:
         admin, sampled = measure_pages(broker), set()
         background = in_background(broker)
-        looking = cpu_percent(broker, LOOKING_SECONDS, lambda: sampled.add(admin.api("/problems")["sampled_ms"])), megabytes(broker)
+        looking = (
+            cpu_percent(broker, LOOKING_SECONDS, lambda: sampled.add(admin.api("/problems")["sampled_ms"])),
+            megabytes(broker),
+        )
     # The first page shows a sample from the background.
     recent = sorted(sampled)[1:]
     interval = (recent[-1] - recent[0]) / 1000 / max(1, len(recent) - 1)
@@ -137,7 +163,9 @@ def main():
     print(flush=True)
     with large_broker(False) as broker:
         percent, memory = in_background(broker)
-    print(f"Without a console: {percent:.2f} % and {memory}. The sample adds {background[0] - percent:.2f} % and {looking[0] - percent:.2f} %.")
+    print(
+        f"Without a console: {percent:.2f} % and {memory}. The sample adds {background[0] - percent:.2f} % and {looking[0] - percent:.2f} %."
+    )
 
 
 if __name__ == "__main__":

@@ -56,8 +56,10 @@ def require_space(directory, gigabytes, row):
     """Exits if the disk has less free space than the row needs."""
     free = shutil.disk_usage(directory).free / 1e9
     if free < gigabytes:
-        sys.exit(f"`{row}` needs {gigabytes:.0f} GB, but {directory} has only {free:.0f} GB free. "
-                 "Set BENCH_DIR to another disk, or SCALE to less than 1.")
+        sys.exit(
+            f"`{row}` needs {gigabytes:.0f} GB, but {directory} has only {free:.0f} GB free. "
+            "Set BENCH_DIR to another disk, or SCALE to less than 1."
+        )
 
 
 def speed(directory, seconds):

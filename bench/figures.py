@@ -27,7 +27,9 @@ class Figure:
 
 
 FIGURES = [
-    Figure("serial_p50_ms", "one node, one record at a time: until the acknowledgement, p50", "ms", reach=1.5, base=MINIMAL),
+    Figure(
+        "serial_p50_ms", "one node, one record at a time: until the acknowledgement, p50", "ms", reach=1.5, base=MINIMAL
+    ),
     Figure("serial_p99_ms", "… p99", "ms"),
     Figure("serial_cpu_us", "… broker CPU per record", "µs", reach=2, base=MINIMAL),
     Figure("cluster-serial_p50_ms", "three nodes, one record at a time: until the acknowledgement, p50", "ms"),
@@ -37,7 +39,9 @@ FIGURES = [
     Figure("trickle_p50_ms", "… end to end, p50", "ms"),
     Figure("trickle-1000_cpu_us", "2,000 records/s, 1,000 partitions in each fetch: broker CPU per record", "µs"),
     Figure("trickle-1000_p50_ms", "… end to end, p50", "ms"),
-    Figure("trickle-session_cpu_us", "2,000 records/s, 1,000 partitions in a fetch session: broker CPU per record", "µs"),
+    Figure(
+        "trickle-session_cpu_us", "2,000 records/s, 1,000 partitions in a fetch session: broker CPU per record", "µs"
+    ),
     Figure("smallest_survived", "one core and 256 MB: the broker survives", YES_OR_NO, True),
     Figure("smallest_produce_mb_s", "… produce 1 GB", "MB/s", True),
     Figure("smallest_consume_mb_s", "… catch-up read of the same", "MB/s", True),
@@ -48,13 +52,26 @@ FIGURES = [
     Figure("produce_written", "… bytes written to the disk for each byte", "", reach=1.15, absolute=True),
     Figure("produce_mb_s", "… acknowledged from memory", "MB/s", True, 1.5, variant=MEMORY),
     Figure("produce_cpu_s_gb", "… acknowledged from memory, broker CPU", "s/GB", variant=MEMORY),
-    Figure("produce_written", "… acknowledged from memory, bytes written to the disk for each byte", "", variant=MEMORY),
-    Figure("client_limit_mb_s", "… limit of the client: to a server that discards the records, just afterwards", "MB/s", True),
+    Figure(
+        "produce_written", "… acknowledged from memory, bytes written to the disk for each byte", "", variant=MEMORY
+    ),
+    Figure(
+        "client_limit_mb_s",
+        "… limit of the client: to a server that discards the records, just afterwards",
+        "MB/s",
+        True,
+    ),
     Figure("consume_mb_s", "catch-up read of the same by one late group", "MB/s", True, 1),
     Figure("consume_cpu_s_gb", "… broker CPU", "s/GB", reach=1),
     Figure("consume_cached_gb", "… in the page cache before", "GB", True),
     Figure("consume_disk_gb", "… read from the disk", "GB"),
-    Figure("loaded_resident_mb", "resident memory after that (4 GB with the warm-up), without the page cache", "MB", reach=200, absolute=True),
+    Figure(
+        "loaded_resident_mb",
+        "resident memory after that (4 GB with the warm-up), without the page cache",
+        "MB",
+        reach=200,
+        absolute=True,
+    ),
     Figure("produce-long_mb_s", "produce 12 GB in a row: flushed", "MB/s", True, 1.1),
     Figure("produce-long_synced_mb_s", "… until all of it is on the disk", "MB/s", True),
     Figure("produce-long_cpu_s_gb", "… broker CPU", "s/GB", reach=0.8),
@@ -68,13 +85,18 @@ for load, size in {"prepared": "2 GB", "prepared-long": "12 GB"}.items():
         Figure(f"{load}_mb_s", f"produce {size} in prepared batches: flushed", "MB/s", True, 0.9, base=MINIMAL),
         Figure(f"{load}_synced_mb_s", "… until all of it is on the disk", "MB/s", True),
         Figure(f"{load}_cpu_s_gb", "… broker CPU", "s/GB"),
-        Figure(f"{load}_mb_s", "… acknowledged from memory", "MB/s", True, variant=MEMORY)]
-for read, read_title, times in [("late", "four late groups read 1 GB, disk with 125 MB/s", 1), ("evicted", "the same after an eviction", None)]:
+        Figure(f"{load}_mb_s", "… acknowledged from memory", "MB/s", True, variant=MEMORY),
+    ]
+for read, read_title, times in [
+    ("late", "four late groups read 1 GB, disk with 125 MB/s", 1),
+    ("evicted", "the same after an eviction", None),
+]:
     FIGURES += [
         Figure(f"{read}_mb_s", f"{read_title}: all groups together", "MB/s", True, times),
         Figure(f"{read}_cpu_s_gb", "… broker CPU", "s/GB"),
         Figure(f"{read}_cached_gb", "… in the page cache before", "GB", True),
-        Figure(f"{read}_disk_gb", "… read from the disk", "GB", reach=1.1, absolute=True)]
+        Figure(f"{read}_disk_gb", "… read from the disk", "GB", reach=1.1, absolute=True),
+    ]
 for load, load_title in {
     "produce-small": "produce 1 GB in records of 100 bytes",
     "produce-lz4": "produce 2 GB, lz4",
@@ -87,7 +109,8 @@ for load, load_title in {
     FIGURES += [
         Figure(f"{load}_mb_s", f"{load_title}: flushed", "MB/s", True, 1),
         Figure(f"{load}_cpu_s_gb", "… broker CPU", "s/GB"),
-        Figure(f"{load}_written", "… bytes written to the disk for each byte", "")]
+        Figure(f"{load}_written", "… bytes written to the disk for each byte", ""),
+    ]
 FIGURES += [
     Figure("single_per_s", "one record per request, acks=1, 64 connections: flushed", "1/s", True, 1),
     Figure("single_per_s", "… acknowledged from memory", "1/s", True, 3, variant=MEMORY),
@@ -110,7 +133,9 @@ FIGURES += [
     Figure("connection_kb", "… per idle connection (of 2,000)", "kB", reach=12, absolute=True),
     Figure("create_s", "create 2,000 partitions, until all are available", "s", reach=1 / 3),
     Figure("create_answered_s", "… until the response", "s"),
-    Figure("tls-produce_mb_s", "TLS: produce 2 GB, 1 KiB, 16 partitions, acks=all, idempotent: flushed", "MB/s", True, 1.2),
+    Figure(
+        "tls-produce_mb_s", "TLS: produce 2 GB, 1 KiB, 16 partitions, acks=all, idempotent: flushed", "MB/s", True, 1.2
+    ),
     Figure("tls-produce_cpu_s_gb", "… broker CPU", "s/GB", reach=0.8),
     Figure("tls-consume_mb_s", "TLS: catch-up read of the same", "MB/s", True, 1.2),
     Figure("tls-consume_cpu_s_gb", "… broker CPU", "s/GB", reach=1),
@@ -121,9 +146,16 @@ FIGURES += [
     Figure("handshakes_times", "… relative to p99 without them", "×", reach=1.5, absolute=True),
     Figure("join_ms", "100 members join a classic group, after the initial delay", "ms", reach=0.5),
     Figure("rejoin_ms", "… all members rejoin, median", "ms", reach=0.5),
-    Figure("groups_consumer_100_s", "100 members start a consumer group, until all have their partitions", "s", reach=0.25),
+    Figure(
+        "groups_consumer_100_s", "100 members start a consumer group, until all have their partitions", "s", reach=0.25
+    ),
     Figure("groups_consumer_1000_s", "… 1,000 members", "s", reach=0.25),
-    Figure("groups_classic_100_s", "100 members start a classic group without an initial delay, until all have their partitions", "s", reach=0.25),
+    Figure(
+        "groups_classic_100_s",
+        "100 members start a classic group without an initial delay, until all have their partitions",
+        "s",
+        reach=0.25,
+    ),
     Figure("groups_classic_1000_s", "… 1,000 members", "s", reach=0.25),
     Figure("partitions_create_s", "create 10,000 partitions, until all are available", "s", reach=1 / 3),
     Figure("partitions_kb", "… resident memory per partition", "kB", reach=6, absolute=True),
@@ -140,33 +172,79 @@ FIGURES += [
     Figure("tools_list_times", "topics --list over kafka-topics --list, seconds", "×", reach=1 / 50, absolute=True),
 ]
 for shape, shape_title in {
-        "1_1": "share group, 256 bytes: 1 partition, 1 consumer", "1_4": "… 1 partition, 4 consumers",
-        "8_1": "… 8 partitions, 1 consumer", "8_4": "… 8 partitions, 4 consumers"}.items():
+    "1_1": "share group, 256 bytes: 1 partition, 1 consumer",
+    "1_4": "… 1 partition, 4 consumers",
+    "8_1": "… 8 partitions, 1 consumer",
+    "8_4": "… 8 partitions, 4 consumers",
+}.items():
     FIGURES += [
         Figure(f"share_{shape}_per_s", shape_title, "records/s", True, 1),
-        Figure(f"share_{shape}_cpu_us", "… broker CPU per record", "µs")]
+        Figure(f"share_{shape}_cpu_us", "… broker CPU per record", "µs"),
+    ]
 for fault, fault_title, seconds in [("kill", "kill -9", 1), ("pause", "SIGSTOP", 3), ("cut", "cut links", 3)]:
     for role, role_title in {"broker": "a leader", "controller": "a leader that is the active controller"}.items():
         FIGURES += [
-            Figure(f"{fault}_{role}_s", f"three nodes: {fault_title} of {role_title}, until all partitions acknowledge", "s", reach=seconds, absolute=True),
-            Figure(f"{fault}_{role}_max_s", "… maximum", "s")]
+            Figure(
+                f"{fault}_{role}_s",
+                f"three nodes: {fault_title} of {role_title}, until all partitions acknowledge",
+                "s",
+                reach=seconds,
+                absolute=True,
+            ),
+            Figure(f"{fault}_{role}_max_s", "… maximum", "s"),
+        ]
 FIGURES += [
-    Figure("cluster-memory_mb", "three nodes: resident memory of the largest node, a minute after 3 GB", "MB", reach=200, absolute=True),
+    Figure(
+        "cluster-memory_mb",
+        "three nodes: resident memory of the largest node, a minute after 3 GB",
+        "MB",
+        reach=200,
+        absolute=True,
+    ),
     Figure("cluster-memory_peak_mb", "… its peak", "MB"),
-    Figure("many_create_s", "three nodes: create 10,000 partitions with 3 replicas, until all acknowledge", "s", reach=1 / 5),
+    Figure(
+        "many_create_s",
+        "three nodes: create 10,000 partitions with 3 replicas, until all acknowledge",
+        "s",
+        reach=1 / 5,
+    ),
     Figure("many_created_mb", "… memory of the largest node after that", "MB", reach=100, absolute=True),
     Figure("many_write_s", "… write a record to each partition, each second: median", "s"),
     Figure("many_write_max_s", "… maximum", "s"),
     Figure("many_written_mb", "… memory after that", "MB", reach=100, absolute=True),
     Figure("many_broker_s", "… kill -9 of a node, until all partitions acknowledge", "s", reach=3, absolute=True),
-    Figure("many_controller_s", "… kill -9 of the active controller, until all partitions acknowledge", "s", reach=3, absolute=True),
+    Figure(
+        "many_controller_s",
+        "… kill -9 of the active controller, until all partitions acknowledge",
+        "s",
+        reach=3,
+        absolute=True,
+    ),
     Figure("many_failover_mb", "… memory after a failover", "MB", reach=100, absolute=True),
     Figure("million_create_s", "100 simulated brokers: create 1,000,000 partitions with 3 replicas", "s"),
     Figure("million_controller_mb", "… peak memory of a controller", "MB", reach=2000, absolute=True),
     Figure("million_broker_mb", "… peak memory of a real broker without replicas", "MB", reach=2000, absolute=True),
-    Figure("million_join_s", "… first start of that broker, until it has fetched and applied the metadata", "s", reach=5, absolute=True),
-    Figure("million_restart_s", "… start of a killed controller, until it has applied the metadata", "s", reach=5, absolute=True),
-    Figure("million_failover_s", "… kill -9 of the active controller, until the next commits a change", "s", reach=2, absolute=True),
+    Figure(
+        "million_join_s",
+        "… first start of that broker, until it has fetched and applied the metadata",
+        "s",
+        reach=5,
+        absolute=True,
+    ),
+    Figure(
+        "million_restart_s",
+        "… start of a killed controller, until it has applied the metadata",
+        "s",
+        reach=5,
+        absolute=True,
+    ),
+    Figure(
+        "million_failover_s",
+        "… kill -9 of the active controller, until the next commits a change",
+        "s",
+        reach=2,
+        absolute=True,
+    ),
     Figure("million_fence_s", "… fence a broker with 30,000 replicas, until all brokers have the change", "s"),
     Figure("million_empty_cpu", "… CPU of the active controller for heartbeats and fetches: without partitions", "%"),
     Figure("million_full_cpu", "… with all partitions", "%"),
@@ -174,7 +252,13 @@ FIGURES += [
     Figure("rolling_failed", "three nodes: rolling restart, failed writes", "", reach=0, absolute=True),
     Figure("rolling_gap_ms", "… longest time between two acknowledgements of a partition", "ms"),
     Figure("rolling_s", "… duration", "s"),
-    Figure("cluster-produce_mb_s", "three nodes: produce 12 GB, 1 KiB, 12 partitions, 3 replicas, acks=all: flushed", "MB/s", True, 1.2),
+    Figure(
+        "cluster-produce_mb_s",
+        "three nodes: produce 12 GB, 1 KiB, 12 partitions, 3 replicas, acks=all: flushed",
+        "MB/s",
+        True,
+        1.2,
+    ),
     Figure("cluster-produce_synced_mb_s", "… until all of it is on the disk", "MB/s", True),
     Figure("cluster-produce_cpu_s_gb", "… CPU of all brokers", "s/GB", reach=0.8),
     Figure("cluster-produce_written", "… bytes written to the disk for each byte", ""),
@@ -183,11 +267,16 @@ FIGURES += [
     Figure("cluster-produce_isr_changes", "… ISR changes", "", reach=0, absolute=True),
     Figure("cluster-produce_elections", "… controller elections", "", reach=0, absolute=True),
     Figure("cluster-produce_mb_s", "… acknowledged from memory", "MB/s", True, variant=MEMORY),
-    *(figure for mode in ("throttled", "unthrottled") for figure in [
-        Figure(f"move_{mode}_mb_s", f"10 GB move to a fourth broker, {mode}", "MB/s", True),
-        Figure(f"move_{mode}_quiet_p99_ms", "… 5,000 records/s, acks=all, before the move: p99", "ms"),
-        Figure(f"move_{mode}_p99_ms", "… during the move: p99", "ms"),
-        Figure(f"move_{mode}_times", "… relative to p99 before the move", "×", reach=1.5, absolute=True)]),
+    *(
+        figure
+        for mode in ("throttled", "unthrottled")
+        for figure in [
+            Figure(f"move_{mode}_mb_s", f"10 GB move to a fourth broker, {mode}", "MB/s", True),
+            Figure(f"move_{mode}_quiet_p99_ms", "… 5,000 records/s, acks=all, before the move: p99", "ms"),
+            Figure(f"move_{mode}_p99_ms", "… during the move: p99", "ms"),
+            Figure(f"move_{mode}_times", "… relative to p99 before the move", "×", reach=1.5, absolute=True),
+        ]
+    ),
     Figure("cluster-paced_p50_ms", "three nodes: 5,000 records/s, 3 replicas, acks=all, end to end: p50", "ms"),
     Figure("cluster-paced_p99_ms", "… p99", "ms", reach=1),
     Figure("cluster-paced_p999_ms", "… p99.9", "ms"),
@@ -200,10 +289,12 @@ for row, row_title in {"transactions1": "one node", "transactions3": "three node
             Figure(f"{row}_{phase}_per_s", f"{row_title}: transactions of {phase_title}", "1/s", True, 2),
             Figure(f"{row}_{phase}_cpu_us", "… broker CPU per transaction", "µs"),
             Figure(f"{row}_{phase}_client_cpu_us", "… client CPU per transaction", "µs"),
-            Figure(f"{row}_{phase}_read_per_s", "… records of a read_committed consumer that follows", "1/s", True, 1)]
+            Figure(f"{row}_{phase}_read_per_s", "… records of a read_committed consumer that follows", "1/s", True, 1),
+        ]
     FIGURES += [
         Figure(f"{row}_rewind_read_per_s", "… records of a read_committed consumer that catches up", "1/s", True, 1),
-        Figure(f"{row}_rewind_per_s", "… transactions during that time", "1/s", True)]
+        Figure(f"{row}_rewind_per_s", "… transactions during that time", "1/s", True),
+    ]
 
 TOOLS = {"yeoul": "Yeoul's", "librdkafka": "librdkafka's", "kafka": "Kafka's"}
 TOOL_LOADS = {"1k": "1 KiB", "100": "100 bytes", "lz4": "100 bytes, lz4"}
@@ -213,7 +304,8 @@ for load, load_title in TOOL_LOADS.items():
         title = f"{command} over rdkafka_performance, {load_title}"
         FIGURES += [
             Figure(f"tools_{load}_{what}_times", f"{title}: records/s", "×", True, 1, absolute=True),
-            Figure(f"tools_{load}_{what}_cpu_times", "… CPU per record", "×", reach=1, absolute=True)]
+            Figure(f"tools_{load}_{what}_cpu_times", "… CPU per record", "×", reach=1, absolute=True),
+        ]
 
 
 def shown(value):
@@ -235,13 +327,17 @@ def samples_of(rows):
 
 def medians_of(samples):
     """Returns {variant: {key: median of the rounds}}."""
-    return {variant: {key: statistics.median(values) for key, values in found.items()} for variant, found in samples.items()}
+    return {
+        variant: {key: statistics.median(values) for key, values in found.items()} for variant, found in samples.items()
+    }
 
 
 def columns_of(figure, samples):
     """Returns {column: [value of each round]} for the variants that have this figure."""
     variants = {name: name for name in NAMES} if figure.variant == YEOUL else {KAFKA: KAFKA, YEOUL: figure.variant}
-    columns = {column: samples[variant][figure.key] for column, variant in variants.items() if figure.key in samples[variant]}
+    columns = {
+        column: samples[variant][figure.key] for column, variant in variants.items() if figure.key in samples[variant]
+    }
     return columns if figure.variant == YEOUL or YEOUL in columns else {}
 
 
@@ -281,14 +377,27 @@ def table(samples, selected=FIGURES):
     for figure, columns in found:
         ratios = [None if figure.unit == YES_OR_NO else ratio(columns, base) for base in bases]
         times = ["" if value is None else f"{shown(value)}×" for value in ratios]
-        lines.append([figure.title, figure.unit, *(cell(figure, columns.get(name)) for name in names), *times, target(figure, columns)])
+        lines.append(
+            [
+                figure.title,
+                figure.unit,
+                *(cell(figure, columns.get(name)) for name in names),
+                *times,
+                target(figure, columns),
+            ]
+        )
     return "\n".join(f"| {' | '.join(cells)} |" for cells in lines)
 
 
 def tools_table(medians):
     """Formats the results of the tools on each broker as a Markdown table. Empty if they were not measured."""
-    measured = [(variant, load, what) for variant, found in medians.items() for load in TOOL_LOADS for what in TOOL_COMMANDS
-             if f"tools_{load}_{what}_yeoul_per_s" in found]
+    measured = [
+        (variant, load, what)
+        for variant, found in medians.items()
+        for load in TOOL_LOADS
+        for what in TOOL_COMMANDS
+        if f"tools_{load}_{what}_yeoul_per_s" in found
+    ]
     lines = ["| broker | load | command |", "|---|---|---|"]
     for title in TOOLS.values():
         lines[0] += f" {title}: records/s | CPU µs | MB |"

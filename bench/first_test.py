@@ -24,7 +24,10 @@ from tests.harness.checks import check, same
 sys.path.insert(0, str(REPOSITORY / "packaging" / "python"))
 from yeoul import Broker
 
-SOURCES = [REPOSITORY / "bench" / "FirstTest.java", REPOSITORY / "packaging/java/src/main/java/io/yeoul/YeoulBroker.java"]
+SOURCES = [
+    REPOSITORY / "bench" / "FirstTest.java",
+    REPOSITORY / "packaging/java/src/main/java/io/yeoul/YeoulBroker.java",
+]
 
 
 def python_test():
@@ -59,7 +62,10 @@ def many_brokers(count):
         starts = [pool.submit(Broker) for _ in range(count)]
         brokers = [running.enter_context(start.result()) for start in starts]
         seconds = time.monotonic() - begin
-        kibibytes = [int(re.search(r"Pss: +(\d+)", Path(f"/proc/{broker.pid}/smaps_rollup").read_text())[1]) for broker in brokers]
+        kibibytes = [
+            int(re.search(r"Pss: +(\d+)", Path(f"/proc/{broker.pid}/smaps_rollup").read_text())[1])
+            for broker in brokers
+        ]
         return seconds, sum(kibibytes) * 1024 / 1e6
 
 
@@ -75,7 +81,9 @@ def main():
     flags = parser.parse_args()
     os.environ["YEOUL"] = yeoul_binary()
     jars = f"{jar_folder('embedded')}/*"
-    print("Medians, and the range.\n\n| seconds until | the broker is ready | the record arrives | all has stopped |\n|---|--:|--:|--:|")
+    print(
+        "Medians, and the range.\n\n| seconds until | the broker is ready | the record arrives | all has stopped |\n|---|--:|--:|--:|"
+    )
     print_row("Yeoul, Python", [python_test() for _ in range(4 * flags.rounds)])
     with tempfile.TemporaryDirectory() as work:
         subprocess.run(["javac", "-proc:none", "-cp", jars, "-d", work, *SOURCES], check=True)

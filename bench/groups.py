@@ -23,7 +23,12 @@ REBALANCE_IN_PROGRESS, UNKNOWN_MEMBER_ID = 27, 25
 def consumer_member(group, number, _, sizes):
     """Confirms each new assignment at once, as Java's consumer does."""
     identity = {"group_id": group, "member_id": f"member-{number}"}
-    fields = {"member_epoch": 0, "rebalance_timeout_ms": REBALANCE_MS, "subscribed_topic_names": [TOPIC], "topic_partitions": []}
+    fields = {
+        "member_epoch": 0,
+        "rebalance_timeout_ms": REBALANCE_MS,
+        "subscribed_topic_names": [TOPIC],
+        "topic_partitions": [],
+    }
     while True:
         response = yield "ConsumerGroupHeartbeat", 1, identity | fields
         check(response["error_code"] == 0, f"a member received {response}")
@@ -37,14 +42,22 @@ def consumer_member(group, number, _, sizes):
 
 def classic_member(group, number, partitions, sizes):
     """The leader gives each member an assignment with one byte for each partition."""
-    join = {"group_id": group, "session_timeout_ms": SESSION_MS, "rebalance_timeout_ms": REBALANCE_MS, "protocol_type": "bench",
-            "protocols": [{"name": "even", "metadata": b""}]}
+    join = {
+        "group_id": group,
+        "session_timeout_ms": SESSION_MS,
+        "rebalance_timeout_ms": REBALANCE_MS,
+        "protocol_type": "bench",
+        "protocols": [{"name": "even", "metadata": b""}],
+    }
     join["member_id"] = (yield "JoinGroup", 5, join)["member_id"]
     while True:
         sizes[number] = 0
         joined = yield "JoinGroup", 5, join
         identity = {"group_id": group, "member_id": join["member_id"], "generation_id": joined["generation_id"]}
-        shares = [{"member_id": one["member_id"], "assignment": bytes(partitions // len(joined["members"]))} for one in joined["members"]]
+        shares = [
+            {"member_id": one["member_id"], "assignment": bytes(partitions // len(joined["members"]))}
+            for one in joined["members"]
+        ]
         response = yield "SyncGroup", 3, identity | {"assignments": shares}
         sizes[number] = len(response["assignment"])
         while response["error_code"] == 0:
@@ -71,7 +84,10 @@ def seconds_to_assign(port, kind, group, count):
             heapq.heappush(sleepers, (time.monotonic() + step, number))
 
     while sizes != even:
-        check(time.monotonic() - begin < SECONDS_MAX, f"the members have {sorted(set(sizes))} partitions after {SECONDS_MAX} s")
+        check(
+            time.monotonic() - begin < SECONDS_MAX,
+            f"the members have {sorted(set(sizes))} partitions after {SECONDS_MAX} s",
+        )
         while sleepers and sleepers[0][0] <= time.monotonic():
             resume(heapq.heappop(sleepers)[1], None)
         for key, _ in selector.select(sleepers[0][0] - time.monotonic() if sleepers else 1):
@@ -84,8 +100,14 @@ def seconds_to_assign(port, kind, group, count):
 
 def wait_for_coordinator(port, group):
     connection = Connection(port)
-    wait_until(lambda: connection.ask("FindCoordinator", 3, {"key": group})["error_code"] == 0
-               and connection.ask("Heartbeat", 3, {"group_id": group})["error_code"] == UNKNOWN_MEMBER_ID, SECONDS_MAX, "the coordinator has loaded")
+    wait_until(
+        lambda: (
+            connection.ask("FindCoordinator", 3, {"key": group})["error_code"] == 0
+            and connection.ask("Heartbeat", 3, {"group_id": group})["error_code"] == UNKNOWN_MEMBER_ID
+        ),
+        SECONDS_MAX,
+        "the coordinator has loaded",
+    )
     connection.close()
 
 

@@ -25,18 +25,22 @@ KEYS, MEMBERS, WORK_SECONDS, TARGET = 1_000, 16, 0.01, 10
 
 def start_consumer(jobs):
     """A consumer group gives the partition to one member, so further members would only add rebalances."""
+
     def consume():
         with Consumer(jobs.settings | {"group.id": jobs.name, "auto.offset.reset": "earliest"}) as consumer:
             consumer.subscribe([jobs.name])
             while not jobs.stopping.is_set():
                 if (message := consumer.poll(0.2)) is not None:
                     jobs.process(message, 0, WORK_SECONDS)
+
     jobs.start(consume)
 
 
 def sent_bytes(port, topic):
     with urllib.request.urlopen(f"http://127.0.0.1:{port}/metrics") as response:
-        return float(re.search(rf'brokertopicmetrics_bytesout_total{{topic="{topic}"}} (\S+)', response.read().decode())[1])
+        return float(
+            re.search(rf'brokertopicmetrics_bytesout_total{{topic="{topic}"}} (\S+)', response.read().decode())[1]
+        )
 
 
 def drain(broker, port, name, start):
@@ -48,20 +52,33 @@ def drain(broker, port, name, start):
         jobs.await_numbers(range(RECORDS), seconds=60 + 2 * RECORDS * WORK_SECONDS)
     jobs.check_order()
     same(len(jobs.done), RECORDS)
-    seconds, first = (max(job.end for job in jobs.done) - begin) / 1e9, (min(job.begin for job in jobs.done) - begin) / 1e9
+    seconds, first = (
+        (max(job.end for job in jobs.done) - begin) / 1e9,
+        (min(job.begin for job in jobs.done) - begin) / 1e9,
+    )
     counts = Counter(job.member for job in jobs.done).values()
-    print(f"| {name} | {seconds:.1f} | {first:.1f} | {len(counts)} | {min(counts):,} to {max(counts):,} | {sent_bytes(port, name) / RECORDS:.0f} |",
-          flush=True)
+    print(
+        f"| {name} | {seconds:.1f} | {first:.1f} | {len(counts)} | {min(counts):,} to {max(counts):,} | {sent_bytes(port, name) / RECORDS:.0f} |",
+        flush=True,
+    )
     return seconds
 
 
 def main():
     port = reserve_port()
-    print("| group | seconds | … until the first record | busy members | records of a member | bytes sent for each record |\n|---|" + "--:|" * 5)
-    with tempfile.TemporaryDirectory(prefix="yeoul-bench-") as home, Broker(home, properties={"yeoul.http.listener": f"127.0.0.1:{port}"}) as broker:
+    print(
+        "| group | seconds | … until the first record | busy members | records of a member | bytes sent for each record |\n|---|"
+        + "--:|" * 5
+    )
+    with (
+        tempfile.TemporaryDirectory(prefix="yeoul-bench-") as home,
+        Broker(home, properties={"yeoul.http.listener": f"127.0.0.1:{port}"}) as broker,
+    ):
         serial = drain(broker, port, "consumer-group", start_consumer)
         parallel = drain(broker, port, "share-group", lambda jobs: jobs.start_members(MEMBERS, WORK_SECONDS))
-    print(f"\nThe share group kept the order of each key, and was {serial / parallel:.1f}× as fast. The target is {TARGET}×.")
+    print(
+        f"\nThe share group kept the order of each key, and was {serial / parallel:.1f}× as fast. The target is {TARGET}×."
+    )
     return serial / parallel < TARGET
 
 

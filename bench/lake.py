@@ -39,8 +39,10 @@ PROCESSES = multiprocessing.get_context("spawn")
 def write_flights(broker, path, megabytes):
     """Writes the same JSON to a topic and to a file. Returns the number of records."""
     producer = producer_for(broker, **{"linger.ms": 50})
-    flights = [(flight["carrier"], json.dumps({**flight, "id": 0}, separators=(",", ":")).encode().removeprefix(b'{"id":0'))
-               for flight in flight_objects(min(FLIGHTS, megabytes * 4000))]
+    flights = [
+        (flight["carrier"], json.dumps({**flight, "id": 0}, separators=(",", ":")).encode().removeprefix(b'{"id":0'))
+        for flight in flight_objects(min(FLIGHTS, megabytes * 4000))
+    ]
     with open(path, "wb") as file:
         for number, (carrier, rest) in enumerate(itertools.cycle(flights)):
             line = b'{"id":%d%b' % (number, rest)
@@ -105,7 +107,10 @@ def settle(broker, source):
     # The source stays on the disk, because a disk that discards its blocks would delay the producer.
     with open(source, "rb") as file:
         os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
-    if all(long_share(quiet_waits(broker), QUIET_SECONDS) >= SETTLED_SHARE for _ in range(SETTLE_SECONDS_MAX // QUIET_SECONDS)):
+    if all(
+        long_share(quiet_waits(broker), QUIET_SECONDS) >= SETTLED_SHARE
+        for _ in range(SETTLE_SECONDS_MAX // QUIET_SECONDS)
+    ):
         print("The machine stalls the producer even without a backfill, so the next ratio is unreliable")
 
 
@@ -116,8 +121,12 @@ def backfill(lake, records):
 
     def is_idle():
         return timed(lambda: time.sleep(1), lambda: cpu_seconds(lake.process.pid)) < 0.015
+
     lake.start()
-    same(summary(wait_until(complete, BACKFILL_SECONDS_MAX, "the table is complete", pause=1))["total-records"], str(records))
+    same(
+        summary(wait_until(complete, BACKFILL_SECONDS_MAX, "the table is complete", pause=1))["total-records"],
+        str(records),
+    )
     # The last merges belong to the backfill. They would otherwise raise the quiet p99.
     wait_until(is_idle, BACKFILL_SECONDS_MAX, "the merges are finished")
 
@@ -133,13 +142,20 @@ def delays(broker, connection, count):
     producer = producer_for(broker, **{"linger.ms": 0})
     for number in range(count):
         send(producer, "fresh", {"n": number})
-        yield timed(lambda: wait_until(lambda: connection.execute("select max(n) from lake.topics.fresh").fetchone() == (number,), 60, "a row"))
+        yield timed(
+            lambda: wait_until(
+                lambda: connection.execute("select max(n) from lake.topics.fresh").fetchone() == (number,), 60, "a row"
+            )
+        )
 
 
 def report(figures, value, limit, is_minimum=False):
     """Prints a result, and returns whether it meets its goal."""
     is_met = value >= limit if is_minimum else value <= limit
-    print(f"{figures}: {value:.2f} (goal: {limit} or {'more' if is_minimum else 'less'}){'' if is_met else ' MISSED'}", flush=True)
+    print(
+        f"{figures}: {value:.2f} (goal: {limit} or {'more' if is_minimum else 'less'}){'' if is_met else ' MISSED'}",
+        flush=True,
+    )
     return is_met
 
 
@@ -148,8 +164,14 @@ def disturbance(broker, lake, records):
     before = quiet_waits(broker)
     seconds, busy = probed(broker, lambda: timed(lambda: backfill(lake, records)))
     quiet = before + quiet_waits(broker)
-    print(f"backfill in {seconds:.0f} s. Producer: {long_waits(busy, seconds)}. Quiet: {long_waits(quiet, 2 * QUIET_SECONDS)}")
-    return report(f"producer's p99 during the backfill {p99(busy) * 1e3:.2f} ms, quiet {p99(quiet) * 1e3:.2f} ms", p99(busy) / p99(quiet), 1.5)
+    print(
+        f"backfill in {seconds:.0f} s. Producer: {long_waits(busy, seconds)}. Quiet: {long_waits(quiet, 2 * QUIET_SECONDS)}"
+    )
+    return report(
+        f"producer's p99 during the backfill {p99(busy) * 1e3:.2f} ms, quiet {p99(quiet) * 1e3:.2f} ms",
+        p99(busy) / p99(quiet),
+        1.5,
+    )
 
 
 def measure(broker, flags):
@@ -158,16 +180,26 @@ def measure(broker, flags):
         lake.stop()
         records = write_flights(broker, source, flags.megabytes)
         megabytes, duckdb = source.stat().st_size / 1e6, duckdb_with_iceberg()
-        theirs = timed(lambda: duckdb.execute(f"copy (from read_json('{source}')) to '{copy}' (compression zstd)"), time.process_time)
+        theirs = timed(
+            lambda: duckdb.execute(f"copy (from read_json('{source}')) to '{copy}' (compression zstd)"),
+            time.process_time,
+        )
         on_json = timed(lambda: duckdb.execute(QUERY.format(f"'{source}'")).fetchall())
         settle(broker, source)
         yield disturbance(broker, lake, records)
         ours, connection = cpu_seconds(lake.process.pid), lake.duckdb()
-        yield report(f"JSON to table {megabytes / ours:.0f} MB a CPU second, DuckDB {megabytes / theirs:.0f}", theirs / ours, 0.5, is_minimum=True)
+        yield report(
+            f"JSON to table {megabytes / ours:.0f} MB a CPU second, DuckDB {megabytes / theirs:.0f}",
+            theirs / ours,
+            0.5,
+            is_minimum=True,
+        )
         table, own = query_seconds(connection, "lake.topics.flights", f"'{copy}'")
         yield report(f"query {table * 1e3:.0f} ms, on DuckDB's Parquet {own * 1e3:.0f} ms", table / own, 1.3)
         yield report(f"the same, on the JSON {on_json * 1e3:.0f} ms", table / on_json, 0.1)
-        yield report("seconds from acknowledgement to query, p99", p99(list(delays(broker, connection, flags.queries))), 1)
+        yield report(
+            "seconds from acknowledgement to query, p99", p99(list(delays(broker, connection, flags.queries))), 1
+        )
 
 
 def fill_seconds(broker, records, *flags):
@@ -175,7 +207,12 @@ def fill_seconds(broker, records, *flags):
         os.sync()
         begin = time.perf_counter()
         with Lake(broker, "--topics", "flights", *flags, location=location) as lake:
-            wait_until(lambda: lake.metadata("flights")["properties"]["yeoul.complete"] == "true", BACKFILL_SECONDS_MAX, "a full table", pause=0.1)
+            wait_until(
+                lambda: lake.metadata("flights")["properties"]["yeoul.complete"] == "true",
+                BACKFILL_SECONDS_MAX,
+                "a full table",
+                pause=0.1,
+            )
             seconds = time.perf_counter() - begin
             same(summary(lake.metadata("flights"))["total-records"], str(records))
     return seconds
@@ -186,19 +223,31 @@ def compare_catalogs(broker, flags):
     source = broker.home / "flights.json"
     records = write_flights(broker, source, flags.megabytes)
     with Servlet(broker.home) as servlet:
-        rounds = [(fill_seconds(broker, records), fill_seconds(broker, records, "--catalog", servlet.url, "--namespace", f"round{number}"))
-                  for number in range(4)]
+        rounds = [
+            (
+                fill_seconds(broker, records),
+                fill_seconds(broker, records, "--catalog", servlet.url, "--namespace", f"round{number}"),
+            )
+            for number in range(4)
+        ]
     own, external = (source.stat().st_size / 1e6 / statistics.median(seconds) for seconds in zip(*rounds[1:]))
-    yield report(f"external against built-in fill rate, {external:.1f} and {own:.1f} MB/s", external / own, 0.9, is_minimum=True)
+    yield report(
+        f"external against built-in fill rate, {external:.1f} and {own:.1f} MB/s", external / own, 0.9, is_minimum=True
+    )
 
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
     parser.add_argument("--megabytes", type=int, default=1000)
     parser.add_argument("--queries", type=int, default=300)
-    parser.add_argument("--catalogs", action="store_true", help="only compare the fill rates with an external and the built-in catalog")
+    parser.add_argument(
+        "--catalogs", action="store_true", help="only compare the fill rates with an external and the built-in catalog"
+    )
     flags = parser.parse_args()
-    with tempfile.TemporaryDirectory(prefix="yeoul-bench-") as home, Broker(home, properties={"num.partitions": PARTITIONS}) as broker:
+    with (
+        tempfile.TemporaryDirectory(prefix="yeoul-bench-") as home,
+        Broker(home, properties={"num.partitions": PARTITIONS}) as broker,
+    ):
         return 0 if all(list((compare_catalogs if flags.catalogs else measure)(broker, flags))) else 1
 
 

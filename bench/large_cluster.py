@@ -21,7 +21,9 @@ def run(make, scale):
     cluster = make([CONTROLLER] * 3 + [BROKER]).start(1, 2, 3)
     with contextlib.ExitStack() as stack:
         stack.push(cluster)
-        cluster.until(lambda: all(is_registered(node) for node in cluster.controllers), "all controllers are registered")
+        cluster.until(
+            lambda: all(is_registered(node) for node in cluster.controllers), "all controllers are registered"
+        )
         brokers = [stack.enter_context(SimulatedBroker(cluster, broker_id)) for broker_id in BROKER_IDS]
         first_epoch = cluster.active_controller().quorum()["leader_epoch"]
         results = grow(cluster, brokers, scale)
@@ -45,12 +47,17 @@ def grow(cluster, brokers, scale):
         "empty_cpu": idle_cpu_percent(cluster, brokers),
         "create_s": measure.seconds_of(create_all, cluster, whole(REQUESTS * scale)),
         "full_cpu": idle_cpu_percent(cluster, brokers),
-        "join_s": start_seconds(real, real.answers)}
+        "join_s": start_seconds(real, real.answers),
+    }
 
 
 def wait_until_current(cluster, brokers):
     end = cluster.active_controller().quorum()["high_watermark"]
-    wait_until(lambda: all(broker.offset >= end and not broker.is_fenced for broker in brokers), SECONDS_MAX, "all brokers are current")
+    wait_until(
+        lambda: all(broker.offset >= end and not broker.is_fenced for broker in brokers),
+        SECONDS_MAX,
+        "all brokers are current",
+    )
 
 
 def idle_cpu_percent(cluster, brokers, seconds=5):
@@ -71,7 +78,11 @@ def create_all(cluster, requests):
 
 
 def create(controllers, names, partitions):
-    wait_until(lambda: any(creates(node, names, partitions) for node in controllers), SECONDS_MAX, f"a controller creates {names[0]}")
+    wait_until(
+        lambda: any(creates(node, names, partitions) for node in controllers),
+        SECONDS_MAX,
+        f"a controller creates {names[0]}",
+    )
 
 
 def creates(controller, names, partitions):
@@ -82,7 +93,9 @@ def creates(controller, names, partitions):
 
 
 def start_seconds(node, has_applied):
-    return measure.seconds_of(node.spawn) + measure.seconds_of(wait_until, has_applied, SECONDS_MAX, f"node {node.id} has the metadata")
+    return measure.seconds_of(node.spawn) + measure.seconds_of(
+        wait_until, has_applied, SECONDS_MAX, f"node {node.id} has the metadata"
+    )
 
 
 def fence_seconds(cluster, fenced, others):
@@ -94,7 +107,11 @@ def fence_seconds(cluster, fenced, others):
     with contextlib.closing(cluster.active_controller().connect(CONTROLLER)) as connection:
         begin = time.monotonic()
         check(fenced.heartbeat(connection, want_fence=True), "the controller rejected the heartbeat")
-    wait_until(lambda: real.broker_ids() == {broker.id for broker in [real, *others]}, SECONDS_MAX, "the real broker applies the fence")
+    wait_until(
+        lambda: real.broker_ids() == {broker.id for broker in [real, *others]},
+        SECONDS_MAX,
+        "the real broker applies the fence",
+    )
     wait_until_current(cluster, others)
     return time.monotonic() - begin
 
@@ -108,11 +125,17 @@ def fail_over(cluster, brokers, topic):
     create(others, [topic], 1)
     failover_s = time.monotonic() - begin
     wait_until_current(cluster, brokers)
-    return {"controller_mb": peak, "failover_s": failover_s, "restart_s": start_seconds(killed, lambda: knows(killed, topic))}
+    return {
+        "controller_mb": peak,
+        "failover_s": failover_s,
+        "restart_s": start_seconds(killed, lambda: knows(killed, topic)),
+    }
 
 
 def knows(controller, topic):
-    response = controller.probe("DescribeConfigs", 4, {"resources": [{"resource_type": TOPIC_RESOURCE, "resource_name": topic}]}, CONTROLLER)
+    response = controller.probe(
+        "DescribeConfigs", 4, {"resources": [{"resource_type": TOPIC_RESOURCE, "resource_name": topic}]}, CONTROLLER
+    )
     return response and response["results"][0]["error_code"] == 0
 
 

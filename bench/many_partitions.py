@@ -36,17 +36,23 @@ class Producer:
 
     def write_to_all(self):
         """Sends a record to each partition, until a leader acknowledges it."""
-        records = batch(record(b"probe"), times=(int(time.time() * 1000),) * 2, producer=(PRODUCER_ID, 0, next(self.sequences)))
+        records = batch(
+            record(b"probe"), times=(int(time.time() * 1000),) * 2, producer=(PRODUCER_ID, 0, next(self.sequences))
+        )
         pending, attempts = {topic: set(self.indexes) for topic in TOPICS}, itertools.count(1)
 
         def is_done():
             nodes = self.cluster.running_brokers()
             is_search = next(attempts) % ATTEMPTS_PER_SEARCH == 0
-            requests = [produce_request(pending if is_search else led_by(node, nodes, pending, self.assignment), records) for node in nodes]
+            requests = [
+                produce_request(pending if is_search else led_by(node, nodes, pending, self.assignment), records)
+                for node in nodes
+            ]
             for response in pool.map(lambda node, request: ask(node.port, request, SECONDS_MAX), nodes, requests):
                 for topic, indexes in acknowledged(response):
                     pending[topic] -= indexes
             return not any(pending.values())
+
         with ThreadPoolExecutor() as pool:
             wait_until(is_done, SECONDS_MAX, "all partitions acknowledge a record", pause=0.05)
 
@@ -84,7 +90,12 @@ def run(make, scale):
         producer = Producer(cluster, whole(PARTITIONS_PER_TOPIC * scale))
         results = {"create_s": measure.seconds_of(create, cluster, producer), "created_mb": largest_mb(cluster)}
         times = [paced_write_seconds(producer) for _ in range(whole(WRITE_ROUNDS * scale))]
-        results |= {"write_s": statistics.median(times), "write_max_s": max(times), "written_mb": largest_mb(cluster), "failover_mb": 0}
+        results |= {
+            "write_s": statistics.median(times),
+            "write_max_s": max(times),
+            "written_mb": largest_mb(cluster),
+            "failover_mb": 0,
+        }
         for role in ("broker", "controller"):
             results[f"{role}_s"] = failover_seconds(cluster, producer, role)
             results["failover_mb"] = max(results["failover_mb"], largest_mb(cluster))
@@ -92,7 +103,10 @@ def run(make, scale):
 
 
 def create(cluster, producer):
-    assignments = [{"partition_index": index, "broker_ids": ids} for index, ids in zip(producer.indexes, itertools.cycle(producer.assignment))]
+    assignments = [
+        {"partition_index": index, "broker_ids": ids}
+        for index, ids in zip(producer.indexes, itertools.cycle(producer.assignment))
+    ]
     for name in TOPICS:
         topic = {"name": name, "num_partitions": -1, "replication_factor": -1, "assignments": assignments}
         (result,) = cluster[1].ask("CreateTopics", 7, {"topics": [topic]}, seconds=SECONDS_MAX)["topics"]
@@ -115,7 +129,12 @@ def failover_seconds(cluster, producer, role):
     for node in cluster.nodes:
         if not node.process:
             node.spawn()
-    wait_until(lambda: cluster.brokers_are_listed() and restore_leaders(cluster[1]), SECONDS_MAX, "the cluster has recovered", pause=1)
+    wait_until(
+        lambda: cluster.brokers_are_listed() and restore_leaders(cluster[1]),
+        SECONDS_MAX,
+        "the cluster has recovered",
+        pause=1,
+    )
     producer.write_to_all()
     active = cluster.active_controller()
     node = active if role == "controller" else next(node for node in cluster.nodes if node is not active)
@@ -126,4 +145,7 @@ def restore_leaders(node):
     """Requests preferred elections. Returns whether all replicas are in sync and each first replica leads."""
     node.ask("ElectLeaders", 2, {"topic_partitions": None})
     rows = [row for topic in node.ask("Metadata", 12, {"topics": None})["topics"] for row in topic["partitions"]]
-    return all(len(row["isr_nodes"]) == len(row["replica_nodes"]) and row["leader_id"] == row["replica_nodes"][0] for row in rows)
+    return all(
+        len(row["isr_nodes"]) == len(row["replica_nodes"]) and row["leader_id"] == row["replica_nodes"][0]
+        for row in rows
+    )

@@ -88,7 +88,9 @@ def arguments(command, bootstrap, options):
 
 def drive(command, bootstrap, **options):
     """Runs the driver and returns its result, with its CPU time as `driver_cpu_seconds`."""
-    process = subprocess.Popen(arguments(command, bootstrap, options), stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, text=True)
+    process = subprocess.Popen(
+        arguments(command, bootstrap, options), stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, text=True
+    )
     said = process.stdout.read()
     _, status, usage = os.wait4(process.pid, 0)
     process.returncode = os.waitstatus_to_exitcode(status)
@@ -100,7 +102,8 @@ def drive(command, bootstrap, **options):
 def begin(command, bootstrap, **options):
     """Starts a driver command that prints a line when it is ready. Returns after that line."""
     process = subprocess.Popen(
-        arguments(command, bootstrap, options), stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+        arguments(command, bootstrap, options), stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
+    )
     if not process.stdout.readline():
         raise RuntimeError(f"bench-driver {command} failed with exit code {process.wait()}")
     return process

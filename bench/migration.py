@@ -44,15 +44,37 @@ class Phase:
 
     def rows(self):
         longest = {name: max(waits[name] for waits in self.waits_ms.values()) for name in WRITERS}
-        steps = [(f"… {step}", self.seconds[step], waits) for step, waits in self.waits_ms.items() if len(self.waits_ms) > 1]
+        steps = [
+            (f"… {step}", self.seconds[step], waits) for step, waits in self.waits_ms.items() if len(self.waits_ms) > 1
+        ]
         for title, seconds, waits in [(self.name, sum(self.seconds.values()), longest), *steps]:
-            yield [title, f"{seconds:.1f}", *(f"**{waits[name]:,}**" if waits[name] > GOAL_MS else f"{waits[name]:,}" for name in WRITERS)]
+            yield [
+                title,
+                f"{seconds:.1f}",
+                *(f"**{waits[name]:,}**" if waits[name] > GOAL_MS else f"{waits[name]:,}" for name in WRITERS),
+            ]
 
 
 def fill(cluster, gigabytes):
     cluster.create_topic("history", partitions=12)
-    flags = ["--bootstrap-server", cluster.bootstrap, "--command-config", cluster.admin_settings(), "--topic", "history", "--throughput", "-1"]
-    sizes = ["--num-records", str(int(gigabytes * 1e9 / RECORD_BYTES)), "--record-size", str(RECORD_BYTES), "--command-property", "batch.size=500000"]
+    flags = [
+        "--bootstrap-server",
+        cluster.bootstrap,
+        "--command-config",
+        cluster.admin_settings(),
+        "--topic",
+        "history",
+        "--throughput",
+        "-1",
+    ]
+    sizes = [
+        "--num-records",
+        str(int(gigabytes * 1e9 / RECORD_BYTES)),
+        "--record-size",
+        str(RECORD_BYTES),
+        "--command-property",
+        "batch.size=500000",
+    ]
     subprocess.run([yeoul_binary(), "producer-perf-test", *flags, *sizes], check=True, stdout=subprocess.DEVNULL)
     os.sync()
 
@@ -82,7 +104,9 @@ def measure(cluster, shop, options):
     fill(cluster, options.gigabytes)
     shop.write(options.pause_ms)
     idle(Phase("warm-up", shop), options.idle_seconds)
-    print(f"| step | duration, s | {' | '.join(f'{name}, ms' for name in WRITERS)} |\n|---|{'--:|' * (1 + len(WRITERS))}")
+    print(
+        f"| step | duration, s | {' | '.join(f'{name}, ms' for name in WRITERS)} |\n|---|{'--:|' * (1 + len(WRITERS))}"
+    )
     for name, action, *arguments in [
         ("Apache Kafka without a restart", idle, options.idle_seconds),
         *([] if options.no_reference else [("rolling restart of Apache Kafka", restart, cluster)]),
@@ -98,12 +122,26 @@ def measure(cluster, shop, options):
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--gigabytes", type=float, default=0.1, help="the size of the records, of which each node stores a copy")
+    parser.add_argument(
+        "--gigabytes", type=float, default=0.1, help="the size of the records, of which each node stores a copy"
+    )
     parser.add_argument("--pause-ms", type=int, default=50, help="the pause of each producer between two rounds")
-    parser.add_argument("--idle-seconds", type=float, default=15, help="the duration of the warm-up and of the rows without a restart")
+    parser.add_argument(
+        "--idle-seconds", type=float, default=15, help="the duration of the warm-up and of the rows without a restart"
+    )
     parser.add_argument("--no-reference", action="store_true", help="omit the rolling restart of Apache Kafka")
-    parser.add_argument("--quick-jvm", action="store_true", help="run Apache Kafka without the optimizing compiler, which competes for few cores")
-    parser.add_argument("--setting", action="append", default=[], metavar="KEY=VALUE", help="a further setting of all nodes; can be repeated")
+    parser.add_argument(
+        "--quick-jvm",
+        action="store_true",
+        help="run Apache Kafka without the optimizing compiler, which competes for few cores",
+    )
+    parser.add_argument(
+        "--setting",
+        action="append",
+        default=[],
+        metavar="KEY=VALUE",
+        help="a further setting of all nodes; can be repeated",
+    )
     options = parser.parse_args()
     jvm, settings = TEST_JVM if options.quick_jvm else JVM, dict(pair.split("=", 1) for pair in options.setting)
     with tempfile.TemporaryDirectory(prefix="yeoul-bench-", dir=os.environ.get("BENCH_DIR")) as home:

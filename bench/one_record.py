@@ -22,11 +22,13 @@ def minimal_servers(home, count):
     """Starts a leader and its followers. Provides the leader's address and the ids of all processes."""
     *followers, leader = addresses = [f"127.0.0.1:{port}" for port in reserve_ports(count)]
     with contextlib.ExitStack() as stack:
+
         def start(address):
             options = {"journal": home / address, "followers": ",".join(followers) if address == leader else ""}
             server = measure.begin("minimal", address, topic=TOPIC, partitions=PARTITIONS, **options)
             stack.callback(measure.finish, server)
             return server.pid
+
         yield leader, [start(address) for address in addresses]
 
 
@@ -45,7 +47,11 @@ def trickle_seconds(broker, partitions, scale):
 
 
 def costs(name, result, used_seconds):
-    return {f"{name}_p50_ms": result["p50_ms"], f"{name}_p99_ms": result["p99_ms"], f"{name}_cpu_us": used_seconds / result["records"] * 1e6}
+    return {
+        f"{name}_p50_ms": result["p50_ms"],
+        f"{name}_p99_ms": result["p99_ms"],
+        f"{name}_cpu_us": used_seconds / result["records"] * 1e6,
+    }
 
 
 def serial(make, scale):
@@ -59,7 +65,13 @@ def cluster_serial(make, scale):
     """One record at a time on three nodes, which lead the partitions in turn."""
     with make() as cluster:
         replication.create(cluster, TOPIC)
-        return serial_costs("cluster-serial", cluster.bootstrap, [node.pid() for node in cluster.nodes], warm_up_seconds(cluster[1]), scale)
+        return serial_costs(
+            "cluster-serial",
+            cluster.bootstrap,
+            [node.pid() for node in cluster.nodes],
+            warm_up_seconds(cluster[1]),
+            scale,
+        )
 
 
 def minimal_serial(name, count, home, scale):

@@ -57,18 +57,30 @@ PLANS = {
 FIGURES = [figure for figure in figures.FIGURES if figure.variant == YEOUL and not figure.key.endswith("_max_s")]
 # The figures with a panel in the chart of their section.
 PANELS = {
-    "serial_p50_ms": "One node: median time for a record", "serial_cpu_us": "One node: CPU for a record",
-    "cluster-serial_p50_ms": "Three nodes: median time for a record", "cluster-serial_cpu_us": "Three nodes: CPU for a record",
-    "trickle_cpu_us": "2,000 records/s: CPU for a record", "trickle-1000_cpu_us": "… with 1,000 partitions",
-    "start_s": "Start, until the first record", "restart_killed_s": "Restart after kill -9",
-    "produce_mb_s": "Produce 2 GB", "produce_cpu_s_gb": "Produce 2 GB: broker CPU",
-    "consume_mb_s": "Catch-up read of 2 GB", "loaded_resident_mb": "Memory after that",
-    "produce-long_mb_s": "Produce 12 GB", "produce-slow_mb_s": "Produce 0.8 GB to a slow disk",
-    "late_mb_s": "Four late groups read 1 GB", "late_disk_gb": "… read from the disk",
-    "evicted_mb_s": "The same after an eviction", "evicted_disk_gb": "… read from the disk",
-    "kill_broker_s": "Failover: killed leader", "kill_controller_s": "Failover: killed controller",
-    "pause_broker_s": "Failover: silent leader", "pause_controller_s": "Failover: silent controller",
-    "cluster-memory_mb": "Memory a minute after 3 GB", "cluster-produce_mb_s": "Produce 12 GB with 3 replicas",
+    "serial_p50_ms": "One node: median time for a record",
+    "serial_cpu_us": "One node: CPU for a record",
+    "cluster-serial_p50_ms": "Three nodes: median time for a record",
+    "cluster-serial_cpu_us": "Three nodes: CPU for a record",
+    "trickle_cpu_us": "2,000 records/s: CPU for a record",
+    "trickle-1000_cpu_us": "… with 1,000 partitions",
+    "start_s": "Start, until the first record",
+    "restart_killed_s": "Restart after kill -9",
+    "produce_mb_s": "Produce 2 GB",
+    "produce_cpu_s_gb": "Produce 2 GB: broker CPU",
+    "consume_mb_s": "Catch-up read of 2 GB",
+    "loaded_resident_mb": "Memory after that",
+    "produce-long_mb_s": "Produce 12 GB",
+    "produce-slow_mb_s": "Produce 0.8 GB to a slow disk",
+    "late_mb_s": "Four late groups read 1 GB",
+    "late_disk_gb": "… read from the disk",
+    "evicted_mb_s": "The same after an eviction",
+    "evicted_disk_gb": "… read from the disk",
+    "kill_broker_s": "Failover: killed leader",
+    "kill_controller_s": "Failover: killed controller",
+    "pause_broker_s": "Failover: silent leader",
+    "pause_controller_s": "Failover: silent controller",
+    "cluster-memory_mb": "Memory a minute after 3 GB",
+    "cluster-produce_mb_s": "Produce 12 GB with 3 replicas",
 }
 
 
@@ -90,7 +102,10 @@ def publish(folder, new_rows):
 
     def replaced(match):
         rows = [report[name] for name, plan in PLANS.items() if plan.section == match[1] and name in report]
-        return f"<!-- results: {match[1]} -->\n\n{section(folder, match[1], rows)}\n\n<!-- end -->" if rows else match[0]
+        return (
+            f"<!-- results: {match[1]} -->\n\n{section(folder, match[1], rows)}\n\n<!-- end -->" if rows else match[0]
+        )
+
     readme.write_text(re.sub(r"<!-- results: (\S+) -->.*?<!-- end -->", replaced, readme.read_text(), flags=re.DOTALL))
 
 
@@ -98,7 +113,11 @@ def section(folder, name, rows):
     """Writes the chart of a section, and returns its Markdown."""
     samples = figures.samples_of(row["results"] for row in rows)
     text = f"{figures.table(samples, FIGURES)}\n\n{conditions(rows)}"
-    panels = [(PANELS[figure.key], figure, columns) for figure in FIGURES if figure.key in PANELS and (columns := figures.columns_of(figure, samples))]
+    panels = [
+        (PANELS[figure.key], figure, columns)
+        for figure in FIGURES
+        if figure.key in PANELS and (columns := figures.columns_of(figure, samples))
+    ]
     if not panels:
         return text
     (folder / "images").mkdir(exist_ok=True)
@@ -108,15 +127,21 @@ def section(folder, name, rows):
 
 def conditions(rows):
     """Describes when and where these rows ran."""
+
     def span(key):
         values = [row["disk"][key] for row in rows]
         return " to ".join(dict.fromkeys(f"{value:,.0f}" for value in (min(values), max(values))))
 
     places = dict.fromkeys(
-        "{0:.10}, {cpus} × {model}, {memory_gb} GB, Linux {kernel}, {file_system}".format(row["date"], **row["machine"], **row["disk"]) for row in rows)
+        "{0:.10}, {cpus} × {model}, {memory_gb} GB, Linux {kernel}, {file_system}".format(
+            row["date"], **row["machine"], **row["disk"]
+        )
+        for row in rows
+    )
     return (
         f"{'; '.join(places)}. The disk wrote {span('flushed_mb_s')} MB/s, or {span('small_writes_s')} synchronous blocks of 4 KiB per second.\n"
-        f"The kernel and other programs used up to {max(0, *(row['others_cpus'] for row in rows)):.2f} cores.")
+        f"The kernel and other programs used up to {max(0, *(row['others_cpus'] for row in rows)):.2f} cores."
+    )
 
 
 if __name__ == "__main__":

@@ -29,7 +29,11 @@ HOLD = re.compile(r"hold_us=(\d+)")
 
 @contextlib.contextmanager
 def three_nodes(interval_ms, has_backup=True, program=None):
-    properties = {"yeoul.backup.enable": str(has_backup).lower(), "yeoul.tier.backup.interval.ms": interval_ms, "offsets.topic.num.partitions": 50}
+    properties = {
+        "yeoul.backup.enable": str(has_backup).lower(),
+        "yeoul.tier.backup.interval.ms": interval_ms,
+        "offsets.topic.num.partitions": 50,
+    }
     with tempfile.TemporaryDirectory(prefix="yeoul-bench-", dir=os.environ.get("BENCH_DIR")) as home:
         cluster = TieredCluster(home, [COMBINED] * 3, Directory(home, "store"), properties)
         del cluster.properties["yeoul.journal.bytes.max"], cluster.properties["broker.session.timeout.ms"]
@@ -41,7 +45,10 @@ def three_nodes(interval_ms, has_backup=True, program=None):
 
 
 def commit_all(cluster, group):
-    topics = [{"name": name, "partitions": [{"partition_index": index, "committed_offset": 0} for index in range(PARTITIONS)]} for name in TOPICS]
+    topics = [
+        {"name": name, "partitions": [{"partition_index": index, "committed_offset": 0} for index in range(PARTITIONS)]}
+        for name in TOPICS
+    ]
 
     def is_committed():
         found = cluster[1].ask("FindCoordinator", 3, {"key": group})
@@ -49,6 +56,7 @@ def commit_all(cluster, group):
             return False
         response = cluster[found["node_id"]].ask("OffsetCommit", 8, {"group_id": group, "topics": topics})
         return not any(partition["error_code"] for topic in response["topics"] for partition in topic["partitions"])
+
     cluster.until(is_committed, f"the group {group} has its offsets")
 
 
@@ -63,6 +71,7 @@ def fill(cluster):
     def is_stored():
         found, ends = rehearse(cluster)
         return found and found["moment_ms"] and (found["groups"], len(ends)) == (GROUPS, len(TOPICS) * PARTITIONS)
+
     wait_until(is_stored, WAIT_SECONDS_MAX, "a restore point has all partitions and groups", pause=5)
 
 
@@ -73,18 +82,22 @@ def holds_ms(node):
 
 def hold():
     """The figure is the median of the slowest node."""
+
     def stored_points():
         return {key for key in cluster.store.keys() if "/point." in key}
 
     def new_holds():
         return [holds_ms(node)[count:] for node, count in zip(cluster.nodes, earlier)]
+
     rounds = max(3, int(30 * SCALE))
     with three_nodes(INTERVAL_MS) as cluster:
         fill(cluster)
         cluster.wait_for_point()
         earlier, before = [len(holds_ms(node)) for node in cluster.nodes], stored_points()
         check(all(earlier), "a node logs no hold")
-        wait_until(lambda: min(map(len, new_holds())) >= rounds, WAIT_SECONDS_MAX, f"each node holds {rounds} times", pause=1)
+        wait_until(
+            lambda: min(map(len, new_holds())) >= rounds, WAIT_SECONDS_MAX, f"each node holds {rounds} times", pause=1
+        )
         holds, new_points = new_holds(), stored_points() - before
 
     medians = [statistics.median(it) for it in holds]
@@ -116,6 +129,7 @@ def latency():
 
     def summary(runs):
         return f"{statistics.median(runs):.1f} ms ({runs[0]:.1f} to {runs[-1]:.1f})"
+
     other = "with the backup of OLD_YEOUL" if "OLD_YEOUL" in os.environ else "without a backup"
     figure = f"p99 of acknowledgements at {RECORDS_PER_SECOND:,} records/s, with a round every {INTERVAL_MS / 1000:g} s"
     result = f"{summary(with_rounds)}, against {summary(without)} {other}"
@@ -132,6 +146,7 @@ def age():
         check(found, "no broker knows the age of the restore point")
         ages.extend(found)
         return time.monotonic() > end
+
     with three_nodes(DEFAULT_INTERVAL_MS) as cluster:
         fill(cluster)
         with Stream(cluster, TOPICS[0], PARTITIONS, RECORDS_PER_SECOND) as stream:
@@ -141,7 +156,12 @@ def age():
             wait_until(has_ended, 2 * seconds, "the measurement ends", pause=1)
         same(stream.errors, [])
     result = f"at most {max(ages):.0f} s, median {statistics.median(ages):.0f} s, during {seconds:.0f} s"
-    yield report(f"the age of the point under load, with an interval of {interval:g} s", result, f"≤ {2 * interval:g} s", max(ages) <= 2 * interval)
+    yield report(
+        f"the age of the point under load, with an interval of {interval:g} s",
+        result,
+        f"≤ {2 * interval:g} s",
+        max(ages) <= 2 * interval,
+    )
 
 
 if __name__ == "__main__":

@@ -39,8 +39,12 @@ def measure_move(cluster, scale, flags):
     quiet = latency_during(cluster, lambda: time.sleep(QUIET_SECONDS * min(1, scale * 4)))
     moving = latency_during(cluster, lambda: move_to(new, flags))
     return {
-        "quiet_p99_ms": quiet["p99_ms"], "p99_ms": moving["p99_ms"], "max_ms": moving["max_ms"],
-        "times": moving["p99_ms"] / quiet["p99_ms"], "mb_s": LOAD.records(scale) * LOAD.value_bytes / 1e6 / moving["seconds"]}
+        "quiet_p99_ms": quiet["p99_ms"],
+        "p99_ms": moving["p99_ms"],
+        "max_ms": moving["max_ms"],
+        "times": moving["p99_ms"] / quiet["p99_ms"],
+        "mb_s": LOAD.records(scale) * LOAD.value_bytes / 1e6 / moving["seconds"],
+    }
 
 
 def latency_during(cluster, action):
@@ -53,7 +57,25 @@ def latency_during(cluster, action):
 
 def move_to(node, flags):
     plan = node.home / "plan.json"
-    plan.write_text(json.dumps({"partitions": [{"topic": "moving", "partition": index, "replicas": [node.id]} for index in range(PARTITIONS)]}))
+    plan.write_text(
+        json.dumps(
+            {
+                "partitions": [
+                    {"topic": "moving", "partition": index, "replicas": [node.id]} for index in range(PARTITIONS)
+                ]
+            }
+        )
+    )
     subprocess.check_output(
-        [yeoul_binary(), "reassign-partitions", "--bootstrap-server", node.bootstrap, "--execute", "--reassignment-json-file", plan, *flags])
+        [
+            yeoul_binary(),
+            "reassign-partitions",
+            "--bootstrap-server",
+            node.bootstrap,
+            "--execute",
+            "--reassignment-json-file",
+            plan,
+            *flags,
+        ]
+    )
     wait_until(lambda: not node.cluster.reassignments(), MOVE_SECONDS_MAX, "the partitions have moved", pause=0.25)

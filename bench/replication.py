@@ -43,6 +43,7 @@ def write_to_all(cluster, topic, without=None):
             if node is not without:
                 pending.difference_update(acknowledged(node, topic, pending))
         return not pending
+
     wait_until(is_done, SECONDS_MAX, f"all partitions of {topic} acknowledge a record", pause=0.01)
 
 
@@ -50,7 +51,11 @@ def acknowledged(node, topic, partitions):
     """Sends a record to each partition with acks=all, and returns the partitions that acknowledge it."""
     records = batch(record(b"probe"), times=(int(time.time() * 1000),) * 2)
     data = [{"name": topic, "partition_data": [{"index": index, "records": records} for index in partitions]}]
-    responses = node.ask("Produce", 9, {"acks": -1, "timeout_ms": 30_000, "topic_data": data})["responses"] if partitions else []
+    responses = (
+        node.ask("Produce", 9, {"acks": -1, "timeout_ms": 30_000, "topic_data": data})["responses"]
+        if partitions
+        else []
+    )
     return {row["index"] for response in responses for row in response["partition_responses"] if row["error_code"] == 0}
 
 
@@ -78,6 +83,7 @@ def link_fault(cluster, stack):
     def isolate(node):
         for other in set(cluster.nodes) - {node}:
             network.cut(node, other)
+
     return isolate, network.heal
 
 
@@ -111,23 +117,43 @@ def rolling_restart(make, _):
         output = cluster.home / "producer.json"
         with start_producer(cluster, "rolling", output) as producer:
             try:
-                wait_until(lambda: output.read_text().count("send_success") > 2000, SECONDS_MAX, "the producer is warm", pause=0.2)
+                wait_until(
+                    lambda: output.read_text().count("send_success") > 2000,
+                    SECONDS_MAX,
+                    "the producer is warm",
+                    pause=0.2,
+                )
                 seconds = restart_each(cluster)
                 check(producer.poll() is None, f"the producer exited with {producer.returncode}")
             finally:
                 producer.terminate()
         events = [json.loads(line) for line in output.read_text().splitlines() if line.startswith("{")]
     (totals,) = [event for event in events if event["name"] == "tool_data"]
-    return {"rolling_failed": totals["sent"] - totals["acked"], "rolling_gap_ms": longest_gap_ms(events), "rolling_s": seconds}
+    return {
+        "rolling_failed": totals["sent"] - totals["acked"],
+        "rolling_gap_ms": longest_gap_ms(events),
+        "rolling_s": seconds,
+    }
 
 
 def start_producer(cluster, topic, output):
     """Starts kafka-verifiable-producer with the default of the Java client for retries, which the tool would disable."""
     settings = cluster.home / "producer.properties"
     settings.write_text(f"retries={2**31 - 1}\n")
-    flags = ["--bootstrap-server", cluster.bootstrap, "--topic", topic, "--throughput", "1000", "--repeating-keys", "100"]
+    flags = [
+        "--bootstrap-server",
+        cluster.bootstrap,
+        "--topic",
+        topic,
+        "--throughput",
+        "1000",
+        "--repeating-keys",
+        "100",
+    ]
     with open(output, "wb") as file:
-        command = java(["org.apache.kafka.tools.VerifiableProducer", *flags, "--command-config", settings], log_level="OFF")
+        command = java(
+            ["org.apache.kafka.tools.VerifiableProducer", *flags, "--command-config", settings], log_level="OFF"
+        )
         return subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=file)
 
 
@@ -155,8 +181,12 @@ def produce(make, scale):
         for topic in ("warm", "load"):
             create(cluster, topic)
         before = cluster.active_controller().quorum()
-        measure.drive("produce", cluster.bootstrap, topic="warm", records=LOAD.records(scale / LOAD.gigabytes), **LOAD.options())
-        result = measure.driven_with_use(cluster, "produce", topic="load", records=LOAD.records(scale), **LOAD.options())
+        measure.drive(
+            "produce", cluster.bootstrap, topic="warm", records=LOAD.records(scale / LOAD.gigabytes), **LOAD.options()
+        )
+        result = measure.driven_with_use(
+            cluster, "produce", topic="load", records=LOAD.records(scale), **LOAD.options()
+        )
         counts = {f"cluster-produce_{name}": count for name, count in alarms(cluster, before).items()}
     return rates_with_disk("cluster-produce", result) | counts
 
@@ -168,11 +198,14 @@ def memory(make, scale):
         create(cluster, "load")
         measure.drive("produce", cluster.bootstrap, topic="load", records=load.records(scale), **load.options())
         # `create` has written a record to each partition.
-        measure.drive("consume", cluster.bootstrap, topic="load", records=load.records(scale) + PARTITIONS, partitions=PARTITIONS)
+        measure.drive(
+            "consume", cluster.bootstrap, topic="load", records=load.records(scale) + PARTITIONS, partitions=PARTITIONS
+        )
         time.sleep(60 * scale)
         return {
             "cluster-memory_mb": max(measure.resident_bytes(node.pid()) for node in cluster.nodes) / 1e6,
-            "cluster-memory_peak_mb": max(measure.peak_resident_bytes(node.pid()) for node in cluster.nodes) / 1e6}
+            "cluster-memory_peak_mb": max(measure.peak_resident_bytes(node.pid()) for node in cluster.nodes) / 1e6,
+        }
 
 
 def alarms(cluster, before):
@@ -184,7 +217,10 @@ def alarms(cluster, before):
     records = metadata_records(active, range(before["high_watermark"], after["high_watermark"]))
     changes = [entry["data"] for entry in records if entry["type"] == "PARTITION_CHANGE_RECORD"]
     return {
-        "fences": sum(entry["type"] == "BROKER_REGISTRATION_CHANGE_RECORD" and entry["data"].get("fenced") == 1 for entry in records),
+        "fences": sum(
+            entry["type"] == "BROKER_REGISTRATION_CHANGE_RECORD" and entry["data"].get("fenced") == 1
+            for entry in records
+        ),
         "leader_changes": sum("leader" in change for change in changes),
         "isr_changes": sum("isr" in change for change in changes),
         "elections": after["leader_epoch"] - before["leader_epoch"],
@@ -193,13 +229,22 @@ def alarms(cluster, before):
 
 def metadata_records(node, offsets):
     files = ",".join(map(str, sorted(node.data.glob("__cluster_metadata-0/*.log"))))
-    dump = subprocess.check_output([yeoul_binary(), "dump-log", "--cluster-metadata-decoder", "--files", files], text=True)
+    dump = subprocess.check_output(
+        [yeoul_binary(), "dump-log", "--cluster-metadata-decoder", "--files", files], text=True
+    )
     return [json.loads(payload) for offset, payload in DUMPED_RECORD.findall(dump) if int(offset) in offsets]
 
 
 def paced(make, scale):
     """End-to-end latency at 5,000 records per second, after a warm-up of the same length."""
-    options = {"topic": "paced", "partitions": PARTITIONS, "rate": 5000, "bytes": LOAD.value_bytes, "linger": 5, "seconds": whole(60 * scale)}
+    options = {
+        "topic": "paced",
+        "partitions": PARTITIONS,
+        "rate": 5000,
+        "bytes": LOAD.value_bytes,
+        "linger": 5,
+        "seconds": whole(60 * scale),
+    }
     with make() as cluster:
         create(cluster, "paced")
         measure.drive("paced", cluster.bootstrap, **options)

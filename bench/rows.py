@@ -19,8 +19,13 @@ RECORD_BYTES = 1024
 def single(make, scale):
     """One record per request, on 64 connections with one outstanding request each."""
     options = {
-        "topic": "single", "partitions": PARTITIONS, "connections": 64, "bytes": RECORD_BYTES, "acks": 1,
-        "seconds": 15 * scale}
+        "topic": "single",
+        "partitions": PARTITIONS,
+        "connections": 64,
+        "bytes": RECORD_BYTES,
+        "acks": 1,
+        "seconds": 15 * scale,
+    }
     with make() as broker:
         measure.drive("create", broker.bootstrap, topic="single", partitions=PARTITIONS)
         measure.drive("single", broker.bootstrap, **options)
@@ -37,8 +42,13 @@ def single(make, scale):
 def paced(make, scale):
     """End-to-end latency at 20,000 records per second, measured from the scheduled time of each record."""
     options = {
-        "topic": "paced", "partitions": PARTITIONS, "rate": 20_000, "bytes": RECORD_BYTES, "linger": 5,
-        "seconds": whole(60 * scale)}
+        "topic": "paced",
+        "partitions": PARTITIONS,
+        "rate": 20_000,
+        "bytes": RECORD_BYTES,
+        "linger": 5,
+        "seconds": whole(60 * scale),
+    }
     with make() as broker:
         measure.drive("create", broker.bootstrap, topic="paced", partitions=PARTITIONS)
         measure.drive("paced", broker.bootstrap, **options)
@@ -83,7 +93,9 @@ def restart(make, scale):
     records = whole(3 * GB / RECORD_BYTES * scale)
     with make() as broker:
         measure.drive("create", broker.bootstrap, topic="load", partitions=PARTITIONS)
-        measure.drive("produce", broker.bootstrap, topic="load", partitions=PARTITIONS, records=records, bytes=RECORD_BYTES)
+        measure.drive(
+            "produce", broker.bootstrap, topic="load", partitions=PARTITIONS, records=records, bytes=RECORD_BYTES
+        )
         broker.kill()
         crashed = first_record_seconds(broker, "load", broker.spawn)
         stop_after_write_back(broker)
@@ -102,7 +114,10 @@ def idle_memory(make, scale):
     """Resident memory after the start on an empty directory."""
     with make() as broker:
         time.sleep(10 * scale)
-        return {"idle_mb": measure.resident_bytes(broker.pid()) / 1e6, "idle_allocated_mb": measure.allocated_bytes(broker.pid()) / 1e6}
+        return {
+            "idle_mb": measure.resident_bytes(broker.pid()) / 1e6,
+            "idle_allocated_mb": measure.allocated_bytes(broker.pid()) / 1e6,
+        }
 
 
 def memory(make, scale):
@@ -146,7 +161,10 @@ def partitions(make, scale):
         settle = max(1, 10 * scale)
         measure.drive("create", broker.bootstrap, topic="first", partitions=1)
         before = measure.settled_resident_bytes(broker.pid(), settle)
-        made = [measure.drive("create", broker.bootstrap, topic=f"many-{number}", partitions=each) for number in range(topics)]
+        made = [
+            measure.drive("create", broker.bootstrap, topic=f"many-{number}", partitions=each)
+            for number in range(topics)
+        ]
         after = measure.settled_resident_bytes(broker.pid(), settle)
         broker.kill()
         restarted = first_record_seconds(broker, "first", broker.spawn)
@@ -168,8 +186,12 @@ def cleaner(make, scale):
     records = whole(GB / 272 * scale)
     broker = make()
     eager = {
-        **broker.extra, "log.cleanup.policy": "compact", "log.segment.bytes": str(whole(max(1, 64 * scale)) << 20),
-        "log.cleaner.backoff.ms": "100", "log.cleaner.min.cleanable.ratio": "0.01"}
+        **broker.extra,
+        "log.cleanup.policy": "compact",
+        "log.segment.bytes": str(whole(max(1, 64 * scale)) << 20),
+        "log.cleaner.backoff.ms": "100",
+        "log.cleaner.min.cleanable.ratio": "0.01",
+    }
     broker.extra = {**eager, "log.cleaner.enable": "false"}
     with broker:
         measure.drive("create", broker.bootstrap, topic="keyed", partitions=1)
@@ -232,7 +254,9 @@ def load(name, gigabytes, reserved_gb=1, from_memory=False):
 ROWS = {
     "produce": Row(throughput.produce, 5, from_memory=True),
     "produce-long": load("produce-long", 15, from_memory=True),
-    "produce-slow": Row(functools.partial(throughput.only_produce, "produce-slow"), 3, slow_disk="100MB", needs_root=True),
+    "produce-slow": Row(
+        functools.partial(throughput.only_produce, "produce-slow"), 3, slow_disk="100MB", needs_root=True
+    ),
     "produce-prepared": Row(throughput.prepared, 15, from_memory=True, minimal=throughput.minimal_prepared),
     "produce-small": load("produce-small", 3),
     "produce-lz4": load("produce-lz4", 4),
@@ -266,7 +290,11 @@ ROWS = {
     "cluster-kill": Row(functools.partial(replication.failover, "kill"), is_cluster=True),
     "cluster-pause": Row(functools.partial(replication.failover, "pause"), is_cluster=True),
     "cluster-cut": Row(functools.partial(replication.failover, "cut"), is_cluster=True, needs_root=True),
-    "cluster-serial": Row(one_record.cluster_serial, is_cluster=True, minimal=functools.partial(one_record.minimal_serial, "cluster-serial", 3)),
+    "cluster-serial": Row(
+        one_record.cluster_serial,
+        is_cluster=True,
+        minimal=functools.partial(one_record.minimal_serial, "cluster-serial", 3),
+    ),
     "cluster-memory": Row(replication.memory, 10, reserved_gb=2, is_cluster=True),
     "cluster-partitions": Row(many_partitions.run, 2, is_cluster=True),
     "cluster-million": Row(large_cluster.run, 3, is_cluster=True, with_kafka=False),

@@ -49,14 +49,19 @@ def running():
 
 def in_turns(one_round, first, second, count=PAIRS):
     """Returns pairs of results. The order alternates, and a warm-up comes first."""
-    pairs = [{it: one_round(it) for it in ((first, second) if number % 2 else (second, first))} for number in range(count + 1)]
+    pairs = [
+        {it: one_round(it) for it in ((first, second) if number % 2 else (second, first))}
+        for number in range(count + 1)
+    ]
     return [(pair[first], pair[second]) for pair in pairs[1:]]
 
 
 def report_ratio(figure, pairs, limit):
     before, after = map(statistics.median, zip(*pairs))
     low, ratio, high = statistics.quantiles(second / first for first, second in pairs)
-    result = f"{before:.3f} and {after:.3f}; median of {len(pairs)} ratios {ratio:.3f}, quartiles {low:.3f} to {high:.3f}"
+    result = (
+        f"{before:.3f} and {after:.3f}; median of {len(pairs)} ratios {ratio:.3f}, quartiles {low:.3f} to {high:.3f}"
+    )
     return report(figure, result, f"≤ {limit}", ratio <= limit)
 
 
@@ -68,36 +73,67 @@ def unused():
         node.program = yeoul_binary() if address else os.path.abspath(os.environ.get("OLD_YEOUL", yeoul_binary()))
         node.format()
         os.sync()
-        seconds = measure.seconds_of(lambda: node.spawn() or wait_until(node.answers, SECONDS_MAX, "the broker starts", pause=0.001))
+        seconds = measure.seconds_of(
+            lambda: node.spawn() or wait_until(node.answers, SECONDS_MAX, "the broker starts", pause=0.001)
+        )
         figures = {"ms": seconds * 1000, "MB": measure.settled_resident_bytes(node.pid(), 0.5) / 1e6}
         check(not address or node.registry.get("/subjects") == [], "the registry is not empty")
         return figures
+
     with running() as node:
         pairs = in_turns(start, None, node.extra[LISTENER])
     for figure, unit, limit in [("start", "ms", 5), ("idle memory", "MB", 1)]:
         base, added = map(statistics.median, zip(*((off[unit], on[unit] - off[unit]) for off, on in pairs)))
-        yield report(f"an unused registry: {figure}", f"{base:.1f} {unit} without it, {added:+.2f} with it", f"≤ +{limit} {unit}", added <= limit)
+        yield report(
+            f"an unused registry: {figure}",
+            f"{base:.1f} {unit} without it, {added:+.2f} with it",
+            f"≤ +{limit} {unit}",
+            added <= limit,
+        )
 
 
 def validation():
     """The batches have Kafka's default size. The tool reads its payloads as lines of text, which the prefix of id 1 allows."""
+
     def produce(topic):
         os.sync()
-        load = ["--num-records", str(records), "--payload-file", payloads, "--throughput", "-1", "--command-property", f"compression.type={codec}"]
-        return cpu_seconds_of(node.cluster, run_tool, "producer-perf-test", node.cluster, topic, *load) / (records * VALUE_BYTES / 1e9)
+        load = [
+            "--num-records",
+            str(records),
+            "--payload-file",
+            payloads,
+            "--throughput",
+            "-1",
+            "--command-property",
+            f"compression.type={codec}",
+        ]
+        return cpu_seconds_of(node.cluster, run_tool, "producer-perf-test", node.cluster, topic, *load) / (
+            records * VALUE_BYTES / 1e9
+        )
+
     records = max(1000, int(1_000_000 * SCALE))
     for codec in ("none", "lz4"):
         with running() as node:
-            number, payloads = node.registry.register("on-value", {"type": "fixed", "name": "Text", "size": VALUE_BYTES - 5}), node.home / "payloads"
-            payloads.write_bytes(b"\n".join(framed(number, random.randbytes(20).hex().encode()).ljust(VALUE_BYTES, b".") for _ in range(10_000)))
+            number, payloads = (
+                node.registry.register("on-value", {"type": "fixed", "name": "Text", "size": VALUE_BYTES - 5}),
+                node.home / "payloads",
+            )
+            payloads.write_bytes(
+                b"\n".join(
+                    framed(number, random.randbytes(20).hex().encode()).ljust(VALUE_BYTES, b".") for _ in range(10_000)
+                )
+            )
             for name, value in [("off", "false"), ("on", "true")]:
                 node.cluster.create_topic(name, configs={"yeoul.value.schema.validation": value}, partitions=6)
             pairs = in_turns(produce, "off", "on")
-        yield report_ratio(f"produce with the codec {codec}, without and with validation: CPU seconds per GB", pairs, 1.05)
+        yield report_ratio(
+            f"produce with the codec {codec}, without and with validation: CPU seconds per GB", pairs, 1.05
+        )
 
 
 def conversion():
     """Both topics have the same flights. Each round converts one topic with a new lake."""
+
     def convert(topic, program=None):
         with patch.dict(os.environ, YEOUL=program or yeoul_binary()), Lake(node, "--topics", topic) as lake:
             same(summary(lake.complete(topic))["total-records"], str(records))
@@ -105,13 +141,17 @@ def conversion():
             check('"dep_delay"' in json.dumps(lake.metadata(topic)["schemas"]), "the fields are not columns")
         shutil.rmtree(lake.location)
         return seconds / records * 1e6
+
     records = max(1000, int(1_000_000 * SCALE))
     flights = flight_objects(min(records, 100_000))
     schema = record("Flight", **{name: ["null", "string" if name in TEXTS else "long"] for name in flights[0]})
     with running() as node:
         number, parsed = node.registry.register("avro-value", schema), fastavro.parse_schema(schema)
         producer = producer_for(node, **{"linger.ms": 50})
-        for topic, encode in [("json", lambda it: json.dumps(it, separators=(",", ":"))), ("avro", lambda it: avro(number, parsed, it))]:
+        for topic, encode in [
+            ("json", lambda it: json.dumps(it, separators=(",", ":"))),
+            ("avro", lambda it: avro(number, parsed, it)),
+        ]:
             node.cluster.create_topic(topic, partitions=1)
             for left, value in zip(reversed(range(records)), itertools.cycle(map(encode, flights))):
                 producer.produce(topic, value)

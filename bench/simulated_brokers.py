@@ -53,19 +53,37 @@ class SimulatedBroker(threading.Thread):
                 self.fetch(connection)
 
     def heartbeat(self, connection, want_fence=False):
-        response = connection.ask("BrokerHeartbeat", 2, {
-            "broker_id": self.id, "broker_epoch": self.epoch, "current_metadata_offset": self.offset - 1, "want_fence": want_fence,
-            "cordoned_log_dirs": []})
+        response = connection.ask(
+            "BrokerHeartbeat",
+            2,
+            {
+                "broker_id": self.id,
+                "broker_epoch": self.epoch,
+                "current_metadata_offset": self.offset - 1,
+                "want_fence": want_fence,
+                "cordoned_log_dirs": [],
+            },
+        )
         self.is_fenced = response["is_fenced"]
         return response["error_code"] == 0
 
     def fetch(self, connection):
         position = {
-            "current_leader_epoch": self.leader_epoch, "fetch_offset": self.offset, "last_fetched_epoch": self.last_epoch,
-            "partition_max_bytes": FETCH_BYTES}
-        response = connection.ask("Fetch", 17, {
-            "replica_state": {"replica_id": self.id}, "max_wait_ms": FETCH_WAIT_MS, "max_bytes": FETCH_BYTES,
-            "topics": [{"topic_id": METADATA_TOPIC_ID, "partitions": [position]}]})
+            "current_leader_epoch": self.leader_epoch,
+            "fetch_offset": self.offset,
+            "last_fetched_epoch": self.last_epoch,
+            "partition_max_bytes": FETCH_BYTES,
+        }
+        response = connection.ask(
+            "Fetch",
+            17,
+            {
+                "replica_state": {"replica_id": self.id},
+                "max_wait_ms": FETCH_WAIT_MS,
+                "max_bytes": FETCH_BYTES,
+                "topics": [{"topic_id": METADATA_TOPIC_ID, "partitions": [position]}],
+            },
+        )
         (data,) = response["responses"][0]["partitions"]
         self.leader_epoch = max(self.leader_epoch, data["current_leader"]["leader_epoch"])
         self.advance(data)
@@ -80,15 +98,27 @@ class SimulatedBroker(threading.Thread):
         records = memoryview(data["records"] or b"")
         while records:
             base_offset, length, self.last_epoch, last_delta = BATCH_HEADER.unpack_from(records)
-            self.offset, records = base_offset + last_delta + 1, records[12 + length:]
+            self.offset, records = base_offset + last_delta + 1, records[12 + length :]
 
 
 def register(controller, broker_id):
     """Registers a broker that supports all levels of all features. Returns its epoch."""
-    features = [{"name": f"{name}.version", "min_supported_version": 0, "max_supported_version": 2**15 - 1} for name in FEATURES]
-    response = controller.ask("BrokerRegistration", 4, {
-        "broker_id": broker_id, "cluster_id": CLUSTER_ID, "incarnation_id": str(uuid.uuid4()), "features": features, "rack": None,
-        "listeners": [{"name": "PLAINTEXT", "host": f"broker-{broker_id}.invalid", "port": 9092}], "log_dirs": [str(uuid.uuid4())]},
-        CONTROLLER)
+    features = [
+        {"name": f"{name}.version", "min_supported_version": 0, "max_supported_version": 2**15 - 1} for name in FEATURES
+    ]
+    response = controller.ask(
+        "BrokerRegistration",
+        4,
+        {
+            "broker_id": broker_id,
+            "cluster_id": CLUSTER_ID,
+            "incarnation_id": str(uuid.uuid4()),
+            "features": features,
+            "rack": None,
+            "listeners": [{"name": "PLAINTEXT", "host": f"broker-{broker_id}.invalid", "port": 9092}],
+            "log_dirs": [str(uuid.uuid4())],
+        },
+        CONTROLLER,
+    )
     check(response["error_code"] == 0, f"the registration of broker {broker_id} failed with {error_of(response)}")
     return response["broker_epoch"]

@@ -39,10 +39,14 @@ def small_broker(make, wrapper=()):
 
 def check_enforced(wrapper):
     """A broken wrapper must not look like a broker that fails or survives."""
+
     def fits(size):
         return subprocess.run([*wrapper, sys.executable, "-c", f"b'x' * {size}"]).returncode == 0
+
     if not fits(1) or fits(MEMORY_BYTES):
-        raise Failure("this machine does not enforce a memory limit. Run the row as root, with systemd or with cgroups of version 1")
+        raise Failure(
+            "this machine does not enforce a memory limit. Run the row as root, with systemd or with cgroups of version 1"
+        )
 
 
 def run(make, scale):
@@ -87,7 +91,8 @@ def replay_figures(node, scale):
         "behind_p99_ms": disturbed,
         "behind_times": disturbed / quiet,
         "behind_read_mb_s": statistics.harmonic_mean(rates),
-        "behind_disk_gb": (measure.disk_read_bytes(node.pid()) - before) / 1e9 / len(rates)}
+        "behind_disk_gb": (measure.disk_read_bytes(node.pid()) - before) / 1e9 / len(rates),
+    }
 
 
 def p99_ms_during(node, seconds, action):
@@ -112,7 +117,9 @@ def result_of(driver, node, seconds):
 
 
 def mb_s(node, command, scale):
-    words = measure.arguments(command, node.bootstrap, {"topic": "load", "records": LOAD.records(scale), **LOAD.options()})
+    words = measure.arguments(
+        command, node.bootstrap, {"topic": "load", "records": LOAD.records(scale), **LOAD.options()}
+    )
     with subprocess.Popen(words, stdout=subprocess.PIPE, text=True) as driver:
         try:
             result = result_of(driver, node, STEP_SECONDS_MAX * max(1, scale))

@@ -34,7 +34,9 @@ def measure(title, command, environment):
         begin, cpu = time.monotonic(), cpu_seconds()
         output = subprocess.run(command, env=environment, check=True, capture_output=True).stdout
         runs.append((time.monotonic() - begin, cpu_seconds() - cpu))
-    print(f"| {title} | " + " | ".join(f"{statistics.median(column):.2f} s" for column in zip(*runs)) + " |", flush=True)
+    print(
+        f"| {title} | " + " | ".join(f"{statistics.median(column):.2f} s" for column in zip(*runs)) + " |", flush=True
+    )
     return output
 
 
@@ -43,11 +45,19 @@ def main():
         shell, file, flights = Shell(broker), Path(home) / "flights.json", list(json_flights())
         file.write_text("".join(f"{value}\n" for _, value in flights))
         shell.fill("flights", ({"key": carrier, "value": value} for carrier, value in flights), PARTITIONS)
-        print(f"{len(flights):,} flights, {file.stat().st_size / 1e6:.0f} MB\n\n| command | time | CPU |\n|---|---|---|")
+        print(
+            f"{len(flights):,} flights, {file.stat().st_size / 1e6:.0f} MB\n\n| command | time | CPU |\n|---|---|---|"
+        )
         commands = {
             "DuckDB on the file": [DUCKDB, "-csv", "-c", QUERY.format(f"'{file}'")],
-            "DuckDB on the file, with types from all lines": [DUCKDB, "-csv", "-c", QUERY.format(f"read_json('{file}', sample_size = -1)")],
-            "`yeoul sql`": shell.command("sql", "--output=csv", QUERY.format("flights"))}
+            "DuckDB on the file, with types from all lines": [
+                DUCKDB,
+                "-csv",
+                "-c",
+                QUERY.format(f"read_json('{file}', sample_size = -1)"),
+            ],
+            "`yeoul sql`": shell.command("sql", "--output=csv", QUERY.format("flights")),
+        }
         same(len({measure(title, command, shell.environment) for title, command in commands.items()}), 1)
         consume = shell.command("consume", "--topic=flights", "--from-beginning", f"--max-messages={len(flights)}")
         measure("`yeoul consume`, without a query", consume, shell.environment)

@@ -120,7 +120,9 @@ def prepared(make, scale):
 def minimal_prepared(home, scale):
     """The minimal server writes the same batches through the page cache, and flushes each."""
     bootstrap = f"127.0.0.1:{reserve_port()}"
-    with measure.begin("minimal", bootstrap, topic="load", partitions=PREPARED_WARM_UP.partitions, segments=home) as server:
+    with measure.begin(
+        "minimal", bootstrap, topic="load", partitions=PREPARED_WARM_UP.partitions, segments=home
+    ) as server:
         results = prepared_rates(SimpleNamespace(bootstrap=bootstrap, home=home, pid=lambda: server.pid), scale)
         measure.finish(server)
     return results
@@ -156,4 +158,7 @@ def send_with_java(side, topic, settings, partitions=tools.PARTITIONS):
     measure.drive("create", side.bootstrap, topic=topic, partitions=partitions)
     use = side.use_to_produce("kafka", topic, settings)
     return {
-        "bytes": side.records * side.load.value_bytes, "seconds": use.seconds, "driver_cpu_seconds": use.cpu_seconds}
+        "bytes": side.records * side.load.value_bytes,
+        "seconds": use.seconds,
+        "driver_cpu_seconds": use.cpu_seconds,
+    }

@@ -27,11 +27,21 @@ from tests.storage.tiering.tiers import EARLIEST_LOCAL, LATEST_TIERED, Directory
 
 PAIRS, READS, WAIT_SECONDS_MAX = int(os.environ.get("PAIRS", "15")), 3, 1200
 # A prompt start of uploads and deletions. Tail backups would upload a varying part of the records a second time.
-PROPERTIES = {"remote.log.manager.task.interval.ms": 500, "log.retention.check.interval.ms": 500, "log.initial.task.delay.ms": 0,
-              "log.segment.delete.delay.ms": 0, "yeoul.tier.backup.interval.ms": 3_600_000}
+PROPERTIES = {
+    "remote.log.manager.task.interval.ms": 500,
+    "log.retention.check.interval.ms": 500,
+    "log.initial.task.delay.ms": 0,
+    "log.segment.delete.delay.ms": 0,
+    "yeoul.tier.backup.interval.ms": 3_600_000,
+}
 SEGMENT_BYTES = max(1 << 20, int(SCALE * 200e6))
-UNTIERED = {"remote.storage.enable": "false", "local.retention.ms": -2, "segment.bytes": SEGMENT_BYTES, "segment.index.bytes": 10 << 20,
-            "index.interval.bytes": 4096}
+UNTIERED = {
+    "remote.storage.enable": "false",
+    "local.retention.ms": -2,
+    "segment.bytes": SEGMENT_BYTES,
+    "segment.index.bytes": 10 << 20,
+    "index.interval.bytes": 4096,
+}
 
 
 def records_in(gigabytes):
@@ -49,7 +59,10 @@ def fill_randomly(cluster, topic, records):
 @contextlib.contextmanager
 def filled(kind, gigabytes, roles=(COMBINED,)):
     """Provides a partition on broker 1 that is not tiered yet."""
-    with tempfile.TemporaryDirectory(prefix="yeoul-bench-", dir=os.environ.get("BENCH_DIR")) as home, kind(Path(home, "store"), "tier") as store:
+    with (
+        tempfile.TemporaryDirectory(prefix="yeoul-bench-", dir=os.environ.get("BENCH_DIR")) as home,
+        kind(Path(home, "store"), "tier") as store,
+    ):
         require_space(Path(home), 2.3 * gigabytes * SCALE, "tiering")
         cluster = TieredCluster(home, roles, store, PROPERTIES)
         del cluster.properties["yeoul.journal.bytes.max"], cluster.properties["broker.session.timeout.ms"]
@@ -65,7 +78,9 @@ def upload(topic):
     """Waits until all closed segments are in the tier."""
     end = topic.segments(topic.cluster[1])[-1]
     topic.configure({"remote.storage.enable": "true"})
-    wait_until(lambda: topic.offset(LATEST_TIERED) >= end - 1, WAIT_SECONDS_MAX, "the segments are uploaded", pause=0.25)
+    wait_until(
+        lambda: topic.offset(LATEST_TIERED) >= end - 1, WAIT_SECONDS_MAX, "the segments are uploaded", pause=0.25
+    )
 
 
 def upload_costs(topic, store):
@@ -118,7 +133,12 @@ def s3():
         topic.cluster[1].link.delay_seconds = 0.03
         yield from upload_costs(topic, "S3")
         rate = read_rate(topic)
-    yield report("a consumer reads one partition from S3 with 30 ms of added latency", f"{rate:.0f} MB/s", "≥ 100 MB/s", rate >= 100)
+    yield report(
+        "a consumer reads one partition from S3 with 30 ms of added latency",
+        f"{rate:.0f} MB/s",
+        "≥ 100 MB/s",
+        rate >= 100,
+    )
 
 
 def add_replica(topic):
@@ -144,9 +164,16 @@ def replica():
         topic.wait_until_only_in_tier().configure({"local.retention.ms": -2, "segment.bytes": 1 << 30})
         fill(topic.cluster, topic.name, records_in(0.2))
         tiered = add_replica(topic)
-        check(topic.offset(EARLIEST_LOCAL) == topic.offset(LATEST_TIERED) + 1 == topic.count, "the local part has changed")
+        check(
+            topic.offset(EARLIEST_LOCAL) == topic.offset(LATEST_TIERED) + 1 == topic.count, "the local part has changed"
+        )
     result = f"{tiered:.1f} s, {tiered / untiered:.3f}× the {untiered:.1f} s without a tier"
-    yield report(f"adding a replica of {10 * SCALE:g} GB with {200 * SCALE:g} MB local", result, "≤ 0.1×", tiered <= untiered / 10)
+    yield report(
+        f"adding a replica of {10 * SCALE:g} GB with {200 * SCALE:g} MB local",
+        result,
+        "≤ 0.1×",
+        tiered <= untiered / 10,
+    )
 
 
 def untiered_round(cluster, program):
@@ -157,20 +184,29 @@ def untiered_round(cluster, program):
     node.program = program
     node.format()
     os.sync()
-    start = measure.seconds_of(lambda: node.spawn() or wait_until(node.answers, SECONDS_MAX, "the broker starts", pause=0.001))
+    start = measure.seconds_of(
+        lambda: node.spawn() or wait_until(node.answers, SECONDS_MAX, "the broker starts", pause=0.001)
+    )
     memory = measure.settled_resident_bytes(node.pid(), 1)
     cluster.create_topic("load", partitions=6)
     begin, gigabytes = time.monotonic(), records * LOAD.value_bytes / 1e9
     cpu = cpu_seconds_of(cluster, fill, cluster, "load", records)
-    return {"start, ms": start * 1000, "idle memory, MB": memory / 1e6, "produce, seconds per GB": (time.monotonic() - begin) / gigabytes,
-            "produce, CPU seconds per GB": cpu / gigabytes}
+    return {
+        "start, ms": start * 1000,
+        "idle memory, MB": memory / 1e6,
+        "produce, seconds per GB": (time.monotonic() - begin) / gigabytes,
+        "produce, CPU seconds per GB": cpu / gigabytes,
+    }
 
 
 def untiered():
     """The programs take turns. The first pair is a warm-up."""
     old, new = os.path.abspath(os.environ["OLD_YEOUL"]), yeoul_binary()
     with running([COMBINED]) as cluster:
-        pairs = [{it: untiered_round(cluster, it) for it in ((old, new) if number % 2 else (new, old))} for number in range(PAIRS + 1)][1:]
+        pairs = [
+            {it: untiered_round(cluster, it) for it in ((old, new) if number % 2 else (new, old))}
+            for number in range(PAIRS + 1)
+        ][1:]
     for name in pairs[0][old]:
         before, after = (statistics.median(pair[it][name] for pair in pairs) for it in (old, new))
         low, ratio, high = statistics.quantiles(pair[new][name] / pair[old][name] for pair in pairs)

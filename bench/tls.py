@@ -19,9 +19,12 @@ def secure(broker):
     port = reserve_port()
     settings = broker.properties()
     broker.extra = {
-        **broker.extra, **{key: f"{settings[key]},SSL://127.0.0.1:{port}" for key in ("listeners", "advertised.listeners")},
+        **broker.extra,
+        **{key: f"{settings[key]},SSL://127.0.0.1:{port}" for key in ("listeners", "advertised.listeners")},
         "listener.security.protocol.map": f"{settings['listener.security.protocol.map']},SSL:SSL",
-        "ssl.keystore.type": "PEM", "ssl.keystore.location": home / "node.pem"}
+        "ssl.keystore.type": "PEM",
+        "ssl.keystore.location": home / "node.pem",
+    }
     return port, str(home / "certificate.properties")
 
 
@@ -40,10 +43,15 @@ def rates(make, scale):
     with broker:
         for topic in ("warm", "load"):
             measure.drive("create", broker.bootstrap, topic=topic, partitions=tools.PARTITIONS)
-        commands = {"tls-produce": lambda topic: side.producer("yeoul", topic, tools.PRODUCER), "tls-consume": lambda topic: side.consumer("yeoul", topic)}
+        commands = {
+            "tls-produce": lambda topic: side.producer("yeoul", topic, tools.PRODUCER),
+            "tls-consume": lambda topic: side.consumer("yeoul", topic),
+        }
         for name, command in commands.items():
             transfer(command("warm"))
-            results |= throughput.rates(name, measure.with_use(broker, lambda command=command: transfer(command("load"))))
+            results |= throughput.rates(
+                name, measure.with_use(broker, lambda command=command: transfer(command("load")))
+            )
         broker.stop()
     return results
 
@@ -60,7 +68,14 @@ def handshakes(make, scale):
     broker = make()
     port, _ = secure(broker)
     seconds = whole(15 * scale)
-    stream = {"topic": "paced", "partitions": tools.PARTITIONS, "rate": 5_000, "bytes": RECORD_BYTES, "linger": 5, "seconds": seconds}
+    stream = {
+        "topic": "paced",
+        "partitions": tools.PARTITIONS,
+        "rate": 5_000,
+        "bytes": RECORD_BYTES,
+        "linger": 5,
+        "seconds": seconds,
+    }
 
     def disturbed():
         connecting = connect_steadily(port, seconds)

@@ -59,7 +59,9 @@ def use_of(command):
         said.seek(0)
         text = said.read()
     if process.returncode != 0:
-        raise RuntimeError(f"{' '.join(map(str, command[:2]))} failed with exit code {process.returncode}: {text[-500:]}")
+        raise RuntimeError(
+            f"{' '.join(map(str, command[:2]))} failed with exit code {process.returncode}: {text[-500:]}"
+        )
     return Use(seconds, usage.ru_utime + usage.ru_stime, resident_bytes), text
 
 
@@ -103,10 +105,35 @@ class Side:
         settings = [f"{key}={value}" for key, value in settings.items()]
         if tool == "librdkafka":
             more = [word for setting in settings for word in ("-X", setting)]
-            return [os.environ["RDKAFKA_PERFORMANCE"], "-P", "-q", "-b", self.bootstrap, "-t", topic, "-c", str(self.records),
-                    "-s", str(self.load.value_bytes), "-m", self.letters, *more]
-        words = ["--bootstrap-server", self.bootstrap, "--topic", topic, "--num-records", str(self.records), "--throughput", "-1",
-                 "--payload-file", str(self.payload), *(["--command-property", *settings] if settings else [])]
+            return [
+                os.environ["RDKAFKA_PERFORMANCE"],
+                "-P",
+                "-q",
+                "-b",
+                self.bootstrap,
+                "-t",
+                topic,
+                "-c",
+                str(self.records),
+                "-s",
+                str(self.load.value_bytes),
+                "-m",
+                self.letters,
+                *more,
+            ]
+        words = [
+            "--bootstrap-server",
+            self.bootstrap,
+            "--topic",
+            topic,
+            "--num-records",
+            str(self.records),
+            "--throughput",
+            "-1",
+            "--payload-file",
+            str(self.payload),
+            *(["--command-property", *settings] if settings else []),
+        ]
         if tool == "kafka":
             return java(["org.apache.kafka.tools.ProducerPerformance", *words], TOOL_JVM)
         return [yeoul_binary(), "producer-perf-test", *words]
@@ -114,8 +141,20 @@ class Side:
     def consumer(self, tool, topic):
         """Returns the command line to read the records, as the only member of a group. All tools verify checksums."""
         if tool == "librdkafka":
-            return [os.environ["RDKAFKA_PERFORMANCE"], "-G", f"librdkafka-{time.time_ns()}", "-q", "-b", self.bootstrap, "-t", topic,
-                    "-c", str(self.records), "-X", "check.crcs=true"]
+            return [
+                os.environ["RDKAFKA_PERFORMANCE"],
+                "-G",
+                f"librdkafka-{time.time_ns()}",
+                "-q",
+                "-b",
+                self.bootstrap,
+                "-t",
+                topic,
+                "-c",
+                str(self.records),
+                "-X",
+                "check.crcs=true",
+            ]
         words = ["--bootstrap-server", self.bootstrap, "--topic", topic, "--num-records", str(self.records)]
         if tool == "kafka":
             return java(["org.apache.kafka.tools.ConsumerPerformance", *words], TOOL_JVM)
@@ -136,7 +175,9 @@ class Side:
             uses["produce", tool] = self.use_to_produce(tool, topics[tool], settings)
         for tool in order:
             uses["consume", tool], said = use_of(self.consumer(tool, topics["yeoul"]))
-            uses["consume", tool] = with_reported_time(uses["consume", tool], tool, said, r"(?:[^,\n]*, ){5}([\d.]+), ", self.records)
+            uses["consume", tool] = with_reported_time(
+                uses["consume", tool], tool, said, r"(?:[^,\n]*, ){5}([\d.]+), ", self.records
+            )
         for topic in topics.values():
             self.administer("--delete", "--topic", topic)
         return uses
@@ -173,7 +214,8 @@ def listed(bootstrap):
     words = ["--bootstrap-server", bootstrap, "--list"]
     commands = {
         "kafka": java(["org.apache.kafka.tools.TopicCommand", *words], ["-Xmx256M", *TOOL_JVM[1:]]),
-        "yeoul": [yeoul_binary(), "topics", *words]}
+        "yeoul": [yeoul_binary(), "topics", *words],
+    }
     seconds = {"kafka": [], "yeoul": []}
     for _ in range(1 + LIST_CALLS):
         for tool, command in commands.items():

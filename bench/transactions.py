@@ -24,7 +24,9 @@ def run(nodes, make, scale):
             for phase in WARM_UP:
                 run_phase(client, scale, *phase)
             results = {name: measure_phase(cluster, client, scale, phase) for name, phase in PHASES.items()}
-    return {f"transactions{nodes}_{name}_{key}": value for name, result in results.items() for key, value in result.items()}
+    return {
+        f"transactions{nodes}_{name}_{key}": value for name, result in results.items() for key, value in result.items()
+    }
 
 
 def run_phase(client, scale, producers, seconds, mode):
@@ -38,6 +40,7 @@ def run_phase(client, scale, producers, seconds, mode):
 def measure_phase(cluster, client, scale, phase):
     def cpu_seconds():
         return {"cpu_us": measure.broker_cpu_seconds(cluster), "client_cpu_us": measure.process_cpu_seconds(client.pid)}
+
     before = cpu_seconds()
     transactions, records, seconds = run_phase(client, scale, *phase)
     costs = {key: (after - before[key]) / max(1, transactions) * 1e6 for key, after in cpu_seconds().items()}

@@ -31,7 +31,10 @@ VICTIMS = {"a broker": False, "the broker that is the active controller": True}
 
 @contextlib.contextmanager
 def running(roles):
-    with tempfile.TemporaryDirectory(prefix="yeoul-bench-", dir=os.environ.get("BENCH_DIR")) as home, Cluster(Path(home), roles) as cluster:
+    with (
+        tempfile.TemporaryDirectory(prefix="yeoul-bench-", dir=os.environ.get("BENCH_DIR")) as home,
+        Cluster(Path(home), roles) as cluster,
+    ):
         yield cluster
 
 
@@ -77,14 +80,19 @@ def with_partitions(partitions, roles, assignment):
 def interruption(partitions, target_seconds=None):
     three, two = (interruptions(partitions, *layout) for layout in LAYOUTS)
     for victim in VICTIMS:
-        cells = " | ".join(f"{statistics.median(times[victim]):.2f} s (at most {max(times[victim]):.2f})" for times in (three, two))
+        cells = " | ".join(
+            f"{statistics.median(times[victim]):.2f} s (at most {max(times[victim]):.2f})" for times in (three, two)
+        )
         target = (f"≤ {target_seconds} s", statistics.median(two[victim]) <= target_seconds) if target_seconds else ()
         yield report(f"`kill -9` of {victim}, until {partitions:,} partitions take a write", cells, *target)
 
 
 def interruptions(partitions, roles, assignment):
     with with_partitions(partitions, roles, assignment) as (cluster, producer):
-        return {victim: [failover_seconds(cluster, producer, is_active) for _ in range(ROUNDS)] for victim, is_active in VICTIMS.items()}
+        return {
+            victim: [failover_seconds(cluster, producer, is_active) for _ in range(ROUNDS)]
+            for victim, is_active in VICTIMS.items()
+        }
 
 
 def failover_seconds(cluster, producer, is_active):
@@ -99,8 +107,11 @@ def failover_seconds(cluster, producer, is_active):
 
 def settle(cluster, controllers):
     """Waits until one of these nodes is the active controller, the preferred replicas lead, and the witness has no logs."""
+
     def is_settled():
-        if not many_partitions.restore_leaders(cluster.start()[1]) or (cluster.witness and any(cluster.witness.data.glob("many-*"))):
+        if not many_partitions.restore_leaders(cluster.start()[1]) or (
+            cluster.witness and any(cluster.witness.data.glob("many-*"))
+        ):
             return False
         active = cluster.active_controller()
         if active not in controllers:
@@ -108,6 +119,7 @@ def settle(cluster, controllers):
             cluster.active_controller()
             active.resume()
         return active in controllers
+
     wait_until(is_settled, many_partitions.SECONDS_MAX, "the cluster has recovered", pause=0.2)
 
 
@@ -125,10 +137,20 @@ def idle_use(cluster, figure):
     before = measure.process_cpu_seconds(pid)
     time.sleep(IDLE_SECONDS)
     share, megabytes = (measure.process_cpu_seconds(pid) - before) / IDLE_SECONDS, measure.resident_bytes(pid) / 1e6
-    return report(figure + note, f"| {megabytes:.0f} MB, {100 * share:.1f} % of a core", "≤ 40 MB, ≤ 1 %", megabytes <= 40 and share <= 0.01)
+    return report(
+        figure + note,
+        f"| {megabytes:.0f} MB, {100 * share:.1f} % of a core",
+        "≤ 40 MB, ≤ 1 %",
+        megabytes <= 40 and share <= 0.01,
+    )
 
 
 if __name__ == "__main__":
-    parts = {"produce": produce, "12": partial(interruption, 12, 1.5), "1000": partial(interruption, scaled(1000), 3),
-             "idle": partial(idle, scaled(1000)), "10000": partial(interruption, scaled(10_000))}
+    parts = {
+        "produce": produce,
+        "12": partial(interruption, 12, 1.5),
+        "1000": partial(interruption, scaled(1000), 3),
+        "idle": partial(idle, scaled(1000)),
+        "10000": partial(interruption, scaled(10_000)),
+    }
     run_parts(__doc__, parts, columns=("three brokers", "two brokers and a witness"), only_by_name="10000")

@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
 """The correct decisions and answers, without a broker or an engine.
 
-    ./events.py 20000 | ./reference.py       the lines that each architecture must print
-    ./events.py 20000 | ./reference.py 2     the same with rule 2
+./events.py 20000 | ./reference.py       the lines that each architecture must print
+./events.py 20000 | ./reference.py 2     the same with rule 2
 """
 
 import json
@@ -28,9 +28,16 @@ def answers(events, rule=1):
         on_hand[item] += ON_HAND.get(event.kind, 0) * event.quantity + returned
         reserved[item] += RESERVED.get(event.kind, 0) * event.quantity
         shipped[event.happened // HOUR * HOUR] += (event.quantity if event.kind == "shipped" else 0) - returned
-    return sorted([f"events read {len(events)}",
-                   *(f"available {item} {on_hand[item] - reserved[item]}" for item in on_hand),
-                   *(f"shipped {time.strftime('%Y-%m-%dT%H:%M', time.gmtime(hour))} {total}" for hour, total in shipped.items())])
+    return sorted(
+        [
+            f"events read {len(events)}",
+            *(f"available {item} {on_hand[item] - reserved[item]}" for item in on_hand),
+            *(
+                f"shipped {time.strftime('%Y-%m-%dT%H:%M', time.gmtime(hour))} {total}"
+                for hour, total in shipped.items()
+            ),
+        ]
+    )
 
 
 class Stock:
@@ -83,4 +90,7 @@ def oversold(events):
 if __name__ == "__main__":
     if sys.argv[1:] not in ([], ["1"], ["2"]):
         sys.exit(__doc__)
-    print(*answers(decisions(Event(**json.loads(line)) for line in sys.stdin), rule=2 if "2" in sys.argv[1:] else 1), sep="\n")
+    print(
+        *answers(decisions(Event(**json.loads(line)) for line in sys.stdin), rule=2 if "2" in sys.argv[1:] else 1),
+        sep="\n",
+    )

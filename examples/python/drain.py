@@ -35,7 +35,12 @@ def share_group(name):
     entries = [ConfigEntry(key, value, incremental_operation=AlterConfigOpType.SET) for key, value in changes.items()]
     group = ConfigResource("group", name, incremental_configs=entries)
     admin.incremental_alter_configs([group])[group].result()
-    settings = {**SERVERS, "group.id": name, "max.poll.records": 5, "log_level": 3}  # librdkafka warns that this client is a preview
+    settings = {
+        **SERVERS,
+        "group.id": name,
+        "max.poll.records": 5,
+        "log_level": 3,
+    }  # librdkafka warns that this client is a preview
     return [ShareConsumer(settings) for _ in range(WORKERS)], lambda member: member.poll(0.1)
 
 

@@ -15,7 +15,9 @@ from pathlib import Path
 
 INDEX, KOREAN_INDEX = Path("docs/README.md"), Path("docs/README.ko.md")
 # The first two alternatives consume code, in which brackets are not a link.
-LINK = re.compile(r"^ *```(?s:.*?)^ *```|`[^`\n]*`|\]\((?![a-z]+:)(?P<file>[^)#\s]+)(?P<anchor>#[^)\s]*)?\)", re.MULTILINE)
+LINK = re.compile(
+    r"^ *```(?s:.*?)^ *```|`[^`\n]*`|\]\((?![a-z]+:)(?P<file>[^)#\s]+)(?P<anchor>#[^)\s]*)?\)", re.MULTILINE
+)
 SECTION = re.compile(r"^(###?) (.*)\n((?:(?!#).*\n)*)", re.MULTILINE)
 IMAGES = {".png", ".svg"}
 
@@ -23,9 +25,13 @@ IMAGES = {".png", ".svg"}
 def markdown(path):
     """The text of a page, the entries of a folder, or any other file as a block of code."""
     if path.is_dir():
-        return f"# `{path}/`\n\n" + "".join(f"- `{entry.name}`\n" for entry in sorted(path.iterdir()) if entry.name != "__pycache__")
+        return f"# `{path}/`\n\n" + "".join(
+            f"- `{entry.name}`\n" for entry in sorted(path.iterdir()) if entry.name != "__pycache__"
+        )
     text = path.read_text(encoding="utf-8")
-    return text if path.suffix == ".md" else f"# `{path}`\n\n``````{path.suffix[1:] or 'text'}\n{text.rstrip()}\n``````\n"
+    return (
+        text if path.suffix == ".md" else f"# `{path}`\n\n``````{path.suffix[1:] or 'text'}\n{text.rstrip()}\n``````\n"
+    )
 
 
 def target(page, link):
@@ -60,6 +66,7 @@ def address(page, path):
 
 def content(page):
     """The Markdown of a page, with links that work in the book."""
+
     def moved(link):
         return f"]({address(page, target(page, link['file']))}{link['anchor'] or ''})" if link["file"] else link[0]
 
@@ -93,16 +100,27 @@ def item(name, text, path, children):
     """A chapter in mdBook's JSON. mdBook indents and folds only chapters that have a number."""
     for child in children:
         child["Chapter"]["number"] = [1, 1]
-    return {"Chapter": dict(name=name, content=text, number=[1], sub_items=children, path=path, source_path=path, parent_names=[])}
+    return {
+        "Chapter": dict(
+            name=name, content=text, number=[1], sub_items=children, path=path, source_path=path, parent_names=[]
+        )
+    }
 
 
 def chapters(pages, unplaced):
     """The chapters of those pages that are in `unplaced`, which then loses them. The README of a folder in docs/ lists its subchapters."""
     for page in filter(unplaced.__contains__, pages):
         unplaced.remove(page)
-        children = [path for path in linked(page) if path.parent == page.parent] if page.match("docs/*/*/README.md") else []
+        children = (
+            [path for path in linked(page) if path.parent == page.parent] if page.match("docs/*/*/README.md") else []
+        )
         title = re.search(r"^# (.*)", markdown(page), re.MULTILINE)
-        yield item(title[1].replace("`", "") if title else str(page), content(page), str(location(page)), list(chapters(children, unplaced)))
+        yield item(
+            title[1].replace("`", "") if title else str(page),
+            content(page),
+            str(location(page)),
+            list(chapters(children, unplaced)),
+        )
 
 
 def book():
@@ -112,10 +130,18 @@ def book():
     for title, pages in parts():
         items += [{"PartTitle": title}, *chapters(pages, unplaced)]
     if missing := sorted(str(page) for page in unplaced if page.is_relative_to("docs") and page.is_file()):
-        sys.exit(f"No index lists {', '.join(missing)}. Add a row to {INDEX}, {KOREAN_INDEX} or docs/internals/decisions/README.md.")
+        sys.exit(
+            f"No index lists {', '.join(missing)}. Add a row to {INDEX}, {KOREAN_INDEX} or docs/internals/decisions/README.md."
+        )
     others = sorted(unplaced, key=location)
     listing = "# Files of the repository\n\n" + "".join(f"- [`{path}`]({location(path)})\n" for path in others)
-    return {"items": [*items, "Separator", item("Files of the repository", listing, "files.md", list(chapters(others, unplaced)))]}
+    return {
+        "items": [
+            *items,
+            "Separator",
+            item("Files of the repository", listing, "files.md", list(chapters(others, unplaced))),
+        ]
+    }
 
 
 def install_mermaid():
@@ -125,8 +151,15 @@ def install_mermaid():
     if installed.exists() and installed.read_bytes() == lock.read_bytes():
         return
     if not shutil.which("npm"):
-        sys.exit("npm is missing. The site needs it once, to download Mermaid for the diagrams. Install Node.js with npm.")
-    subprocess.run(["npm", "ci", "--ignore-scripts", "--loglevel=error", "--no-audit", "--no-fund"], cwd=folder, stdout=sys.stderr, check=True)
+        sys.exit(
+            "npm is missing. The site needs it once, to download Mermaid for the diagrams. Install Node.js with npm."
+        )
+    subprocess.run(
+        ["npm", "ci", "--ignore-scripts", "--loglevel=error", "--no-audit", "--no-fund"],
+        cwd=folder,
+        stdout=sys.stderr,
+        check=True,
+    )
     shutil.copy(lock, installed)
 
 

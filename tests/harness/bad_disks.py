@@ -39,7 +39,10 @@ def own_disk(node):
 @contextlib.contextmanager
 def on_own_disks(cluster):
     """Each node has a file system of its own during the block."""
-    with contextlib.ExitStack() as mounts, running_on(cluster, {node: mounts.enter_context(own_disk(node)).path for node in cluster.nodes}):
+    with (
+        contextlib.ExitStack() as mounts,
+        running_on(cluster, {node: mounts.enter_context(own_disk(node)).path for node in cluster.nodes}),
+    ):
         yield
 
 

@@ -55,8 +55,19 @@ def record(value, offset_delta=0, key_length=None, length_error=0, key=None, tim
     return varint(len(body) + length_error) + body
 
 
-def batch(records, count=1, last_delta=None, magic=2, attributes=0, crc_error=0, length_error=0, producer=(-1, -1, -1),
-          times=(WRITTEN_MS, WRITTEN_MS), base_offset=0, epoch=-1):
+def batch(
+    records,
+    count=1,
+    last_delta=None,
+    magic=2,
+    attributes=0,
+    crc_error=0,
+    length_error=0,
+    producer=(-1, -1, -1),
+    times=(WRITTEN_MS, WRITTEN_MS),
+    base_offset=0,
+    epoch=-1,
+):
     """Encodes a batch. Every field that can be false has a parameter. The checksum is correct unless crc_error is set."""
     last = count - 1 if last_delta is None else last_delta
     checked = struct.pack(">hiqqqhii", attributes, last, *times, *producer, count) + records

@@ -43,7 +43,11 @@ def checked_folder():
 def built_example(name):
     """The path of an example program of a crate. With `--workspace`, it shares the compiled crates with the other tests."""
     if not os.environ.get("COMPILED"):
-        subprocess.run(["cargo", "build", "--quiet", "--locked", "--profile", "checked", "--workspace", "--example", name], cwd=REPOSITORY, check=True)
+        subprocess.run(
+            ["cargo", "build", "--quiet", "--locked", "--profile", "checked", "--workspace", "--example", name],
+            cwd=REPOSITORY,
+            check=True,
+        )
     return checked_folder() / "examples" / name
 
 
@@ -159,7 +163,11 @@ class Broker:
             return
         done = subprocess.run(
             [*self.commands()[0], "format", "-t", CLUSTER_ID, "-c", path, *self.format_flags],
-            stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=START_SECONDS_MAX)
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            text=True,
+            timeout=START_SECONDS_MAX,
+        )
         check(done.returncode == 0, f"format exited with {done.returncode}: {done.stdout}{done.stderr}")
 
     def spawn(self, *flags):
@@ -167,7 +175,8 @@ class Broker:
         path = self.write_properties()
         with open(self.log, "ab") as log:
             self.process = subprocess.Popen(
-                [*self.commands()[1], path, *flags], stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+                [*self.commands()[1], path, *flags], stdin=subprocess.DEVNULL, stdout=log, stderr=log
+            )
 
     def start(self):
         """Formats the directory if necessary, starts the broker, and waits until it responds to clients."""
@@ -242,7 +251,11 @@ class TwoDirectories(Broker):
         (self.home / "other").mkdir(exist_ok=True)
         done = subprocess.run(
             [*self.commands()[0], "format", "-t", CLUSTER_ID, "-c", path, "--ignore-formatted"],
-            stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=START_SECONDS_MAX)
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            text=True,
+            timeout=START_SECONDS_MAX,
+        )
         check(done.returncode == 0, f"format exited with {done.returncode}: {done.stdout}{done.stderr}")
 
 

@@ -35,7 +35,12 @@ def limited(controller, files, properties):
     Version 1 takes the content of the controller's `files`. Version 2 takes the `properties` of systemd, which owns the hierarchy."""
     version_1 = re.search(rf"^\d+:{controller}:/(.*)", Path("/proc/self/cgroup").read_text(), re.MULTILINE)
     if not version_1:
-        yield ["systemd-run", "--quiet", "--scope", *(f"--property={name}={value}" for name, value in properties.items())]
+        yield [
+            "systemd-run",
+            "--quiet",
+            "--scope",
+            *(f"--property={name}={value}" for name, value in properties.items()),
+        ]
         return
     group = Path("/sys/fs/cgroup", controller, version_1[1], f"yeoul-{os.getpid()}")
     group.mkdir()

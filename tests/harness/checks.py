@@ -34,4 +34,6 @@ def wait_until(condition, seconds, sentence, pause=0.02):
 def shortened(text, length_max=20_000):
     """The first and the last characters of a long text."""
     half = length_max // 2
-    return text if len(text) <= length_max else f"{text[:half]}\n[{len(text) - length_max:,} characters]\n{text[-half:]}"
+    return (
+        text if len(text) <= length_max else f"{text[:half]}\n[{len(text) - length_max:,} characters]\n{text[-half:]}"
+    )

@@ -57,13 +57,18 @@ class Node(Broker):
 
     def properties(self):
         """Kafka's defaults, except for replication and smaller internal topics."""
-        listeners = {BROKER: f"PLAINTEXT://{self.bootstrap}", CONTROLLER: f"CONTROLLER://{self.host}:{self.controller_port}"}
+        listeners = {
+            BROKER: f"PLAINTEXT://{self.bootstrap}",
+            CONTROLLER: f"CONTROLLER://{self.host}:{self.controller_port}",
+        }
         replicas = min(3, len(self.cluster.brokers))
         in_sync_min = min(2, replicas) if self.cluster.witness else max(1, replicas - 1)
         return {
             "process.roles": self.roles,
             "node.id": self.id,
-            "controller.quorum.voters": ",".join(f"{node.id}@{node.host}:{node.controller_port}" for node in self.cluster.controllers),
+            "controller.quorum.voters": ",".join(
+                f"{node.id}@{node.host}:{node.controller_port}" for node in self.cluster.controllers
+            ),
             "listeners": ",".join(listeners[role] for role in self.roles.replace(WITNESS, COMBINED).split(",")),
             "controller.listener.names": "CONTROLLER",
             "log.dirs": self.data,
@@ -146,8 +151,15 @@ class Node(Broker):
         response = self.probe("DescribeTopicPartitions", 0, {"topics": [{"name": topic} for topic in topics]})
         return response and {
             (topic["name"], row["partition_index"]): Partition(
-                row["leader_id"], row["leader_epoch"], row["replica_nodes"], set(row["isr_nodes"]), set(row["eligible_leader_replicas"] or []))
-            for topic in response["topics"] for row in topic["partitions"]}
+                row["leader_id"],
+                row["leader_epoch"],
+                row["replica_nodes"],
+                set(row["isr_nodes"]),
+                set(row["eligible_leader_replicas"] or []),
+            )
+            for topic in response["topics"]
+            for row in topic["partitions"]
+        }
 
     def quorum(self):
         """The response to DescribeQuorum if this controller leads, or else None."""
@@ -164,7 +176,9 @@ class Cluster:
     def __init__(self, home, roles=(COMBINED,) * 3, kinds=None, properties=None, jvm=TEST_JVM):
         self.home, self.properties, self.jvm = home, properties or {}, jvm
         kinds = kinds or [default_kind()] * len(roles)
-        self.nodes = [self.node_class(self, node_id, *pair) for node_id, pair in enumerate(zip(roles, kinds, strict=True), 1)]
+        self.nodes = [
+            self.node_class(self, node_id, *pair) for node_id, pair in enumerate(zip(roles, kinds, strict=True), 1)
+        ]
         self.brokers = [node for node in self.nodes if BROKER in node.roles]
         self.controllers = [node for node in self.nodes if node.roles != BROKER]
 
@@ -193,7 +207,11 @@ class Cluster:
             node.format()
         for node in nodes:
             node.spawn()
-        self.until(lambda: self.brokers_are_listed() and all(node.answers() for node in nodes), "the nodes have started", START_SECONDS_MAX)
+        self.until(
+            lambda: self.brokers_are_listed() and all(node.answers() for node in nodes),
+            "the nodes have started",
+            START_SECONDS_MAX,
+        )
         return self
 
     def replace(self, node_id, kind):
@@ -229,7 +247,10 @@ class Cluster:
             kafka_nodes[0].stop()
         for node in self.signal_all(signal.SIGTERM):
             if node.is_apache_kafka() and self.outlives_quorum(node):
-                print(f"-- node {node.id} ({node.kind}) is killed, because its controlled shutdown waits for stopped controllers", flush=True)
+                print(
+                    f"-- node {node.id} ({node.kind}) is killed, because its controlled shutdown waits for stopped controllers",
+                    flush=True,
+                )
                 node.kill()
             else:
                 node.check_clean_exit()
@@ -254,14 +275,18 @@ class Cluster:
 
     def until(self, condition, sentence, seconds=SECONDS_MAX):
         """Waits for the first true value of condition(). Fails at once if a node exits by itself."""
+
         def checked():
             self.running_brokers()
             return condition()
+
         return wait_until(checked, seconds, sentence, pause=0.1)
 
     def active_controller(self):
         """Waits until a controller leads the quorum, and returns it."""
-        return self.until(lambda: next((node for node in self.controllers if node.quorum()), None), "a controller leads")
+        return self.until(
+            lambda: next((node for node in self.controllers if node.quorum()), None), "a controller leads"
+        )
 
     def wait_for_metadata(self, condition, sentence, *topics):
         """Waits until all running brokers describe the same partitions and condition(partitions) is true. Returns the partitions."""
@@ -271,6 +296,7 @@ class Cluster:
             views.update({node.id: node.partitions(*topics) for node in self.running_brokers()})
             first, *others = views.values()
             return first is not None and all(other == first for other in others) and condition(first)
+
         try:
             self.until(is_reached, sentence)
         except Failure as failure:
@@ -279,37 +305,52 @@ class Cluster:
 
     def partition(self, topic, index=0, **expected):
         """Waits until a partition has the expected fields, for example `leader=2, isr={2, 3}`, and returns it."""
+
         def matches(partitions):
             found = partitions.get((topic, index))
             return found and found == found._replace(**expected)
+
         return self.wait_for_metadata(matches, f"{topic}-{index} exists with {expected}", topic)[topic, index]
 
     def wait_until_in_sync(self):
         """Waits until every partition has a leader and all its replicas are in the ISR. Returns the partitions."""
+
         def is_in_sync(partitions):
             return all(found.leader in found.isr and found.isr == set(found.replicas) for found in partitions.values())
+
         return self.wait_for_metadata(is_in_sync, "all replicas are in sync")
 
     def wait_for_preferred_leaders(self):
         """Waits until all replicas are in sync and the first replica of each partition leads."""
         self.wait_until_in_sync()
-        self.wait_for_metadata(lambda partitions: all(found.leader == found.replicas[0] for found in partitions.values()), "preferred leaders")
+        self.wait_for_metadata(
+            lambda partitions: all(found.leader == found.replicas[0] for found in partitions.values()),
+            "preferred leaders",
+        )
 
     def create_topic(self, name, assignment=(), configs=None, partitions=-1, replicas=-1):
         """Creates a topic, and waits until all running brokers know it. `assignment` has a list of node ids for each partition."""
         topic = {
-            "name": name, "num_partitions": partitions, "replication_factor": replicas,
+            "name": name,
+            "num_partitions": partitions,
+            "replication_factor": replicas,
             "assignments": [{"partition_index": index, "broker_ids": ids} for index, ids in enumerate(assignment)],
-            "configs": [{"name": key, "value": str(value)} for key, value in (configs or {}).items()]}
+            "configs": [{"name": key, "value": str(value)} for key, value in (configs or {}).items()],
+        }
         (result,) = self.running_brokers()[0].ask("CreateTopics", 7, {"topics": [topic]})["topics"]
-        check(result["error_code"] == 0, f"CreateTopics of {name} failed with {error_of(result)}: {result['error_message']}")
+        check(
+            result["error_code"] == 0,
+            f"CreateTopics of {name} failed with {error_of(result)}: {result['error_message']}",
+        )
         self.partition(name)
 
     def reassign(self, topic, targets, **fields):
         """Starts reassignments. `targets` is {index: node ids}, with None to cancel. Returns {index: name of the error}."""
         partitions = [{"partition_index": index, "replicas": ids} for index, ids in targets.items()]
         version = 0 if any(node.kind.startswith("apache-kafka-3") for node in self.nodes) else 1
-        response = self.running_brokers()[0].ask("AlterPartitionReassignments", version, {"topics": [{"name": topic, "partitions": partitions}], **fields})
+        response = self.running_brokers()[0].ask(
+            "AlterPartitionReassignments", version, {"topics": [{"name": topic, "partitions": partitions}], **fields}
+        )
         check(response["error_code"] == 0, f"AlterPartitionReassignments of {topic} failed with {error_of(response)}")
         return {row["partition_index"]: error_of(row) for row in response["responses"][0]["partitions"]}
 
@@ -317,12 +358,19 @@ class Cluster:
         """{(topic, index): (replicas, adding, removing)} of the reassignments in progress."""
         response = self.running_brokers()[0].ask("ListPartitionReassignments", 0, {"topics": None})
         check(response["error_code"] == 0, f"ListPartitionReassignments failed with {error_of(response)}")
-        return {(topic["name"], row["partition_index"]): (row["replicas"], row["adding_replicas"], row["removing_replicas"])
-                for topic in response["topics"] for row in topic["partitions"]}
+        return {
+            (topic["name"], row["partition_index"]): (row["replicas"], row["adding_replicas"], row["removing_replicas"])
+            for topic in response["topics"]
+            for row in topic["partitions"]
+        }
 
     def last_words(self):
         """The last lines of the log of each node."""
-        return "\n".join(f"-- node {node.id} ({node.kind}, {node.roles}):\n{node.last_words()}" for node in self.nodes if node.log.exists())
+        return "\n".join(
+            f"-- node {node.id} ({node.kind}, {node.roles}):\n{node.last_words()}"
+            for node in self.nodes
+            if node.log.exists()
+        )
 
     def report_failure(self):
         """Prints the end of each node's log. Copies the complete logs of nodes and clients, because the caller deletes `home`."""

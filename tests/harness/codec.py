@@ -80,7 +80,9 @@ class Encoder:
             return self.one(field, value, flexible)
         if value is None:
             return length(None, flexible)
-        return length(len(value), flexible) + b"".join(self.one(field, each, flexible, is_element=True) for each in value)
+        return length(len(value), flexible) + b"".join(
+            self.one(field, each, flexible, is_element=True) for each in value
+        )
 
     def one(self, field, value, flexible, is_element=False):
         if field.kind in self.message.structs:
@@ -118,7 +120,7 @@ class Decoder:
         if count < 0 or self.at + count > len(self.data):
             raise Malformed(f"{count} bytes expected at position {self.at} of {len(self.data)}")
         self.at += count
-        return bytes(self.data[self.at - count:self.at])
+        return bytes(self.data[self.at - count : self.at])
 
     def number(self, kind):
         form = NUMBERS[kind]
@@ -205,7 +207,12 @@ def decode(message, version, data):
 
 def request_header(key, version, correlation_id, client_id, flexible):
     """Encodes the header of a request. `flexible` is true for flexible versions."""
-    header = {"request_api_key": key, "request_api_version": version, "correlation_id": correlation_id, "client_id": client_id}
+    header = {
+        "request_api_key": key,
+        "request_api_version": version,
+        "correlation_id": correlation_id,
+        "client_id": client_id,
+    }
     return encode(messages()["RequestHeader"], 2 if flexible else 1, header)
 
 

@@ -20,7 +20,9 @@ SECONDS_MAX = 90
 CODECS = ["none", "gzip", "snappy", "lz4", "zstd"]
 HEADER_BYTES, MAGIC_AT = 61, 16
 # The magic byte, the checksum, attributes with a codec, and the high byte of the last offset delta.
-COMPRESSED_HEADER = re.compile(rb"\x02(?=....\x00([%s])\x00)" % re.escape(bytes(byte for byte in range(128) if 1 <= byte & 7 <= 4)), re.DOTALL)
+COMPRESSED_HEADER = re.compile(
+    rb"\x02(?=....\x00([%s])\x00)" % re.escape(bytes(byte for byte in range(128) if 1 <= byte & 7 <= 4)), re.DOTALL
+)
 
 
 def compressed(name, data):
@@ -36,8 +38,12 @@ def decompressed_batches(content):
         start = match.start() - MAGIC_AT
         (length,) = struct.unpack_from(">I", content, start + 8)
         if start + 12 + length <= len(content):
-            with contextlib.suppress(Exception):  # Other bytes can resemble a header, and each codec has its own errors.
-                yield getattr(codec, f"{CODECS[match[1][0] & 7]}_decode")(content[start + HEADER_BYTES:start + 12 + length])
+            with contextlib.suppress(
+                Exception
+            ):  # Other bytes can resemble a header, and each codec has its own errors.
+                yield getattr(codec, f"{CODECS[match[1][0] & 7]}_decode")(
+                    content[start + HEADER_BYTES : start + 12 + length]
+                )
 
 
 def contains(content, value):
@@ -50,6 +56,7 @@ def files_below(folder):
 
 def copies(value, *nodes):
     """The files with these bytes in the nodes' homes, which include their logs and audit trails. A renamed file restarts the search."""
+
     def of_node(node):
         while True:
             with contextlib.suppress(FileNotFoundError):
@@ -57,6 +64,7 @@ def copies(value, *nodes):
                 found = [path for path in paths if contains(path.read_bytes(), value)]
                 if found or files_below(node.home) <= paths:
                     return found
+
     return sorted(path for node in nodes for path in of_node(node))
 
 
@@ -107,4 +115,7 @@ def receipt(broker, erasure_id):
 
 def segment_files(node, topic):
     """{name: (inode, bytes)} of the segments of partition 0. A rewritten segment has another inode."""
-    return {path.name: (path.stat().st_ino, path.stat().st_size) for path in sorted(directory_of(node, topic, 0).glob("*.log"))}
+    return {
+        path.name: (path.stat().st_ino, path.stat().st_size)
+        for path in sorted(directory_of(node, topic, 0).glob("*.log"))
+    }

@@ -12,8 +12,16 @@ OPEN_STATES = ["Ongoing", "PrepareCommit", "PrepareAbort", "PrepareEpochFence"]
 
 def read_committed(bootstrap, topic, partitions=1, settings=None):
     """Yields the messages that a new consumer of librdkafka reads up to the last stable offsets."""
-    defaults = {"bootstrap.servers": bootstrap, "group.id": "unused", "enable.auto.commit": False, "isolation.level": "read_committed",
-                "enable.partition.eof": True, "fetch.wait.max.ms": 10, "fetch.queue.backoff.ms": 10, "log_level": 0}
+    defaults = {
+        "bootstrap.servers": bootstrap,
+        "group.id": "unused",
+        "enable.auto.commit": False,
+        "isolation.level": "read_committed",
+        "enable.partition.eof": True,
+        "fetch.wait.max.ms": 10,
+        "fetch.queue.backoff.ms": 10,
+        "log_level": 0,
+    }
     with closing(Consumer(defaults | (settings or {}))) as consumer:
         unfinished = set(range(partitions))
         consumer.assign([TopicPartition(topic, index, OFFSET_BEGINNING) for index in unfinished])
@@ -32,9 +40,13 @@ def open_transactions(node, topics):
     listed = node.ask("ListTransactions", 0, {"state_filters": OPEN_STATES})
     if not topics and (listed["error_code"] or listed["transaction_states"]):
         yield f"node {node.id} lists {error_of(listed)}: {listed['transaction_states']}"
-    for (topic, index), partition in node.cluster.until(lambda: node.partitions(*topics), f"node {node.id} responds").items():
+    for (topic, index), partition in node.cluster.until(
+        lambda: node.partitions(*topics), f"node {node.id} responds"
+    ).items():
         if node.id in partition.replicas:
-            (row,) = node.ask("DescribeProducers", 0, {"topics": [{"name": topic, "partition_indexes": [index]}]})["topics"][0]["partitions"]
+            (row,) = node.ask("DescribeProducers", 0, {"topics": [{"name": topic, "partition_indexes": [index]}]})[
+                "topics"
+            ][0]["partitions"]
             producers = [producer for producer in row["active_producers"] if producer["current_txn_start_offset"] >= 0]
             if row["error_code"] or producers:
                 yield f"{topic}-{index} on node {node.id} describes {error_of(row)}: {producers}"
@@ -42,8 +54,10 @@ def open_transactions(node, topics):
 
 def hanging_transactions(cluster, *topics):
     """Waits until no transaction is open. Returns the transactions that remain at the time limit."""
+
     def remaining():
         return [found for node in cluster.running_brokers() for found in open_transactions(node, topics)]
+
     try:
         cluster.until(lambda: not remaining(), "all transactions end")
     except Failure:

@@ -25,11 +25,17 @@ class Server(Runner):
     def run(self, home, command, environment):
         home.mkdir()
         with open(home / "log", "wb") as log:
-            self.process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, cwd=home, env=os.environ | environment)
+            self.process = subprocess.Popen(
+                command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, cwd=home, env=os.environ | environment
+            )
 
         def is_ready():
-            check(self.process.poll() is None, f"{command[0]} exited: {(home / 'log').read_text(errors='replace')[-2000:]}")
+            check(
+                self.process.poll() is None,
+                f"{command[0]} exited: {(home / 'log').read_text(errors='replace')[-2000:]}",
+            )
             return self.create_bucket()
+
         with contextlib.ExitStack() as on_failure:
             on_failure.push(self)
             wait_until(is_ready, START_SECONDS_MAX, f"{command[0]} creates the bucket", pause=0.3)
@@ -47,14 +53,41 @@ class SeaweedFs(Server):
         self.bucket, self.url, self.address = bucket, f"s3://{bucket}", f"127.0.0.1:{ports[0]}"
         program = shutil.which("weed", path=f"{cache() / 'seaweedfs' / 'bin'}:{os.environ['PATH']}")
         check(program, "SeaweedFS is missing: `tests/run tiering` installs it")
-        command = [program, "server", f"-dir={home}", "-ip=127.0.0.1", f"-ip.bind={bind}", "-s3", "-s3.port.iceberg=0",
-                   "-master.peers=none", "-master.telemetry=false", "-master.volumeSizeLimitMB=256", "-volume.max=64",
-                   *(f"{name}={port}" for name, port in zip(names, ports))]
+        command = [
+            program,
+            "server",
+            f"-dir={home}",
+            "-ip=127.0.0.1",
+            f"-ip.bind={bind}",
+            "-s3",
+            "-s3.port.iceberg=0",
+            "-master.peers=none",
+            "-master.telemetry=false",
+            "-master.volumeSizeLimitMB=256",
+            "-volume.max=64",
+            *(f"{name}={port}" for name, port in zip(names, ports)),
+        ]
         self.run(home, command, {"AWS_ACCESS_KEY_ID": self.KEY, "AWS_SECRET_ACCESS_KEY": self.SECRET})
 
     def request(self, method, query="", *flags):
-        command = ["curl", "-sf", "--noproxy", "*", "-m", "30", "-X", method, "--aws-sigv4", "aws:amz:us-east-1:s3", "-u", f"{self.KEY}:{self.SECRET}",
-                   *flags, "-H", "x-amz-content-sha256: UNSIGNED-PAYLOAD", f"http://{self.address}/{self.bucket}{query}"]
+        command = [
+            "curl",
+            "-sf",
+            "--noproxy",
+            "*",
+            "-m",
+            "30",
+            "-X",
+            method,
+            "--aws-sigv4",
+            "aws:amz:us-east-1:s3",
+            "-u",
+            f"{self.KEY}:{self.SECRET}",
+            *flags,
+            "-H",
+            "x-amz-content-sha256: UNSIGNED-PAYLOAD",
+            f"http://{self.address}/{self.bucket}{query}",
+        ]
         return subprocess.run(command, capture_output=True)
 
     def create_bucket(self):
@@ -69,11 +102,24 @@ class SeaweedFs(Server):
         return self.request("GET", f"/{key}").stdout
 
     def options(self, address):
-        return {"endpoint": f"http://{address}", "allow.http": "true", "region": "us-east-1", "access.key.id": self.KEY, "secret.access.key": self.SECRET}
+        return {
+            "endpoint": f"http://{address}",
+            "allow.http": "true",
+            "region": "us-east-1",
+            "access.key.id": self.KEY,
+            "secret.access.key": self.SECRET,
+        }
 
     def files(self):
         from pyarrow.fs import S3FileSystem
-        return S3FileSystem(access_key=self.KEY, secret_key=self.SECRET, endpoint_override=self.address, scheme="http", region="us-east-1")
+
+        return S3FileSystem(
+            access_key=self.KEY,
+            secret_key=self.SECRET,
+            endpoint_override=self.address,
+            scheme="http",
+            region="us-east-1",
+        )
 
 
 def install_azurite():
@@ -83,7 +129,10 @@ def install_azurite():
     with open(cache() / "azurite.lock", "w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         if not program.exists():
-            subprocess.run(["npm", "install", "--silent", "--ignore-scripts", "--prefix", folder, f"azurite@{AZURITE_VERSION}"], check=True)
+            subprocess.run(
+                ["npm", "install", "--silent", "--ignore-scripts", "--prefix", folder, f"azurite@{AZURITE_VERSION}"],
+                check=True,
+            )
     return program
 
 
@@ -95,7 +144,15 @@ class Azurite(Server):
     def __init__(self, home, bucket):
         port = reserve_port()
         self.bucket, self.url, self.address = bucket, f"az://{bucket}", f"127.0.0.1:{port}"
-        command = [install_azurite(), "--blobPort", str(port), "--location", home, "--disableTelemetry", "--skipApiVersionCheck"]
+        command = [
+            install_azurite(),
+            "--blobPort",
+            str(port),
+            "--location",
+            home,
+            "--disableTelemetry",
+            "--skipApiVersionCheck",
+        ]
         self.run(home, command, {"AZURITE_ACCOUNTS": f"{self.ACCOUNT}:{self.SECRET}"})
 
     def create_bucket(self):
@@ -107,15 +164,32 @@ class Azurite(Server):
 
     def keys(self):
         from pyarrow.fs import FileSelector
-        return [it.path.partition("/")[2] for it in self.files().get_file_info(FileSelector(self.bucket, recursive=True)) if it.is_file]
+
+        return [
+            it.path.partition("/")[2]
+            for it in self.files().get_file_info(FileSelector(self.bucket, recursive=True))
+            if it.is_file
+        ]
 
     def options(self, address):
-        return {"endpoint": f"http://{address}/{self.ACCOUNT}", "allow.http": "true", "account.name": self.ACCOUNT, "account.key": self.SECRET}
+        return {
+            "endpoint": f"http://{address}/{self.ACCOUNT}",
+            "allow.http": "true",
+            "account.name": self.ACCOUNT,
+            "account.key": self.SECRET,
+        }
 
     def files(self):
         from pyarrow.fs import AzureFileSystem
-        return AzureFileSystem(self.ACCOUNT, account_key=self.SECRET, blob_storage_authority=self.address, dfs_storage_authority=self.address,
-                               blob_storage_scheme="http", dfs_storage_scheme="http")
+
+        return AzureFileSystem(
+            self.ACCOUNT,
+            account_key=self.SECRET,
+            blob_storage_authority=self.address,
+            dfs_storage_authority=self.address,
+            blob_storage_scheme="http",
+            dfs_storage_scheme="http",
+        )
 
 
 def cache():
@@ -164,7 +238,7 @@ def forward(source, target, admit):
     buffer = memoryview(bytearray(1 << 20))
     with contextlib.suppress(OSError):
         target.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        while (data := buffer[:source.recv_into(buffer)]) and admit(data):
+        while (data := buffer[: source.recv_into(buffer)]) and admit(data):
             target.sendall(data)
     with contextlib.suppress(OSError):
         target.shutdown(socket.SHUT_WR)

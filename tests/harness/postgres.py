@@ -21,13 +21,18 @@ SERVER = "io.debezium:debezium-server-dist:3.6.0.Final:tar.gz"
 PROTOS = "com.google.api.grpc:proto-google-common-protos:2.9.0"
 CONVERTER_JARS = {
     "confluent": r"(kafka-|common-).*-7\.0\.16\.jar|avro|commons-compress|guava-33|failureaccess|kotlin|okio-jvm|wire-|swagger-.*-1\.|"
-                 r"protobuf-java-(util-)?3|gson",
-    "apicurio": r"apicurio|avro|commons-compress|.*kiota|std-uri|vertx-|netty-.*-4\.1\.1\d\d|opentelemetry-(api|context|common)"}
+    r"protobuf-java-(util-)?3|gson",
+    "apicurio": r"apicurio|avro|commons-compress|.*kiota|std-uri|vertx-|netty-.*-4\.1\.1\d\d|opentelemetry-(api|context|common)",
+}
 SECONDS_MAX = 300
 
 
 def download(artifact, folder):
-    subprocess.run(["mvn", "-q", "-B", "dependency:copy", f"-Dartifact={artifact}", f"-DoutputDirectory={folder}"], check=True, cwd=folder)
+    subprocess.run(
+        ["mvn", "-q", "-B", "dependency:copy", f"-Dartifact={artifact}", f"-DoutputDirectory={folder}"],
+        check=True,
+        cwd=folder,
+    )
 
 
 def plugins():
@@ -52,7 +57,9 @@ def converters():
             with tarfile.open(next(Path(work).glob("*.tar.gz"))) as archive:
                 for member in filter(tarfile.TarInfo.isfile, archive):
                     name, content = Path(member.name).name, archive.extractfile(member).read()
-                    for plugin in (Path(work, "plugins", plugin) for plugin, jars in CONVERTER_JARS.items() if re.match(jars, name)):
+                    for plugin in (
+                        Path(work, "plugins", plugin) for plugin, jars in CONVERTER_JARS.items() if re.match(jars, name)
+                    ):
                         plugin.mkdir(parents=True, exist_ok=True)
                         (plugin / name).write_bytes(content)
             download(PROTOS, f"{work}/plugins/confluent")
@@ -63,22 +70,43 @@ def converters():
 @contextlib.contextmanager
 def database(port):
     """Yields a function that runs SQL. PostgreSQL refuses to run as root."""
-    programs = (max(Path("/usr/lib/postgresql").glob("*/bin/initdb"), default=None) or Path(shutil.which("initdb"))).parent
+    programs = (
+        max(Path("/usr/lib/postgresql").glob("*/bin/initdb"), default=None) or Path(shutil.which("initdb"))
+    ).parent
     address, user = ["-h", "127.0.0.1", "-p", str(port)], "nobody" if os.getuid() == 0 else None
     with tempfile.TemporaryDirectory(prefix="yeoul-postgres-") as home:
         shutil.chown(home, user or os.getuid())
         options = {"user": user, "cwd": home, "stdout": subprocess.DEVNULL}
-        subprocess.run([programs / "initdb", "-N", "-A", "trust", "-U", "test", "-E", "UTF8", "--no-locale", home], check=True, **options)
+        subprocess.run(
+            [programs / "initdb", "-N", "-A", "trust", "-U", "test", "-E", "UTF8", "--no-locale", home],
+            check=True,
+            **options,
+        )
         settings = ["--wal_level=logical", "--max_replication_slots=30", "--max_wal_senders=30"]
-        with subprocess.Popen([programs / "postgres", "-D", home, "-F", "-k", home, *settings, *address], **options) as server:
+        with subprocess.Popen(
+            [programs / "postgres", "-D", home, "-F", "-k", home, *settings, *address], **options
+        ) as server:
             try:
-                wait_until(lambda: subprocess.call([programs / "pg_isready", "-qUtest", "-dpostgres", *address]) == 0, SECONDS_MAX, "PostgreSQL starts", pause=0.2)
-                yield lambda text: subprocess.check_output([programs / "psql", "-XqAt", *address, "-c", text, "postgres", "test"], text=True)
+                wait_until(
+                    lambda: subprocess.call([programs / "pg_isready", "-qUtest", "-dpostgres", *address]) == 0,
+                    SECONDS_MAX,
+                    "PostgreSQL starts",
+                    pause=0.2,
+                )
+                yield lambda text: subprocess.check_output(
+                    [programs / "psql", "-XqAt", *address, "-c", text, "postgres", "test"], text=True
+                )
             finally:
                 server.send_signal(signal.SIGQUIT)
 
 
 def connector(port):
     """The settings with which Debezium reads `database(port)`."""
-    return {"connector.class": "io.debezium.connector.postgresql.PostgresConnector", "plugin.name": "pgoutput", "database.port": port,
-            "database.hostname": "127.0.0.1", "database.user": "test", "database.dbname": "postgres"}
+    return {
+        "connector.class": "io.debezium.connector.postgresql.PostgresConnector",
+        "plugin.name": "pgoutput",
+        "database.port": port,
+        "database.hostname": "127.0.0.1",
+        "database.user": "test",
+        "database.dbname": "postgres",
+    }

@@ -8,9 +8,17 @@ PARTITIONS = 2
 SESSION_MS = "600000"
 # The members send no heartbeats after they have their assignment.
 PROPERTIES = {
-    **{f"group.{kind}.{name}": value for kind in ("share", "streams") for name, value in (
-        ("session.timeout.ms", SESSION_MS), ("max.session.timeout.ms", SESSION_MS), ("assignment.interval.ms", "0"))},
-    "group.streams.initial.rebalance.delay.ms": "0", "offsets.topic.num.partitions": "1",
+    **{
+        f"group.{kind}.{name}": value
+        for kind in ("share", "streams")
+        for name, value in (
+            ("session.timeout.ms", SESSION_MS),
+            ("max.session.timeout.ms", SESSION_MS),
+            ("assignment.interval.ms", "0"),
+        )
+    },
+    "group.streams.initial.rebalance.delay.ms": "0",
+    "offsets.topic.num.partitions": "1",
     "share.coordinator.state.topic.num.partitions": "1",
 }
 COORDINATOR_ERRORS = (14, 15, 16)
@@ -30,6 +38,7 @@ class RawGroups:
             self.connection.ask("FindCoordinator", 3, {"key": fields["group_id"]})
             answers.append(self.connection.ask(api, version, fields))
             return answers[-1]["error_code"] not in COORDINATOR_ERRORS
+
         wait_until(is_answered, SECONDS_MAX, "the coordinator is ready")
         check(answers[-1]["error_code"] == 0, f"{api}: {answers[-1]}")
         return answers[-1]
@@ -37,7 +46,11 @@ class RawGroups:
     def start_offsets(self, group, topic, offsets):
         """Sets the start offsets of a share group, from partition 0 on."""
         partitions = [{"partition_index": index, "start_offset": offset} for index, offset in enumerate(offsets)]
-        answer = self.ask("AlterShareGroupOffsets", 0, {"group_id": group, "topics": [{"topic_name": topic, "partitions": partitions}]})
+        answer = self.ask(
+            "AlterShareGroupOffsets",
+            0,
+            {"group_id": group, "topics": [{"topic_name": topic, "partitions": partitions}]},
+        )
         check(not any(partition["error_code"] for partition in answer["responses"][0]["partitions"]), f"{answer}")
 
     def share_member(self, group, member, topics):
@@ -48,6 +61,7 @@ class RawGroups:
             answer = self.ask("ShareGroupHeartbeat", 1, fields)
             fields["member_epoch"] = answer["member_epoch"]
             return answer["assignment"] and len(answer["assignment"]["topic_partitions"]) == len(topics)
+
         wait_until(is_assigned, SECONDS_MAX, f"{member} has its partitions")
 
     def streams_member(self, group, member, source, waits=True):
@@ -55,16 +69,35 @@ class RawGroups:
         repartition, stores = f"{group}-words-repartition", [f"{group}-counts-changelog", f"store-of-{group}"]
         subtopologies = [
             {"subtopology_id": "0", "source_topics": [source], "repartition_sink_topics": [repartition]},
-            {"subtopology_id": "1", "repartition_source_topics": [{"name": repartition}],
-             "state_changelog_topics": [{"name": name} for name in stores]}]
+            {
+                "subtopology_id": "1",
+                "repartition_source_topics": [{"name": repartition}],
+                "state_changelog_topics": [{"name": name} for name in stores],
+            },
+        ]
         identity = {"group_id": group, "member_id": member}
-        answers = [self.ask("StreamsGroupHeartbeat", 0, {
-            **identity, "rebalance_timeout_ms": int(SESSION_MS), "process_id": f"process-of-{member}", "active_tasks": [],
-            "standby_tasks": [], "warmup_tasks": [], "topology": {"subtopologies": subtopologies}})]
+        answers = [
+            self.ask(
+                "StreamsGroupHeartbeat",
+                0,
+                {
+                    **identity,
+                    "rebalance_timeout_ms": int(SESSION_MS),
+                    "process_id": f"process-of-{member}",
+                    "active_tasks": [],
+                    "standby_tasks": [],
+                    "warmup_tasks": [],
+                    "topology": {"subtopologies": subtopologies},
+                },
+            )
+        ]
 
         def is_assigned():
-            answers.append(self.ask("StreamsGroupHeartbeat", 0, {**identity, "member_epoch": answers[-1]["member_epoch"]}))
+            answers.append(
+                self.ask("StreamsGroupHeartbeat", 0, {**identity, "member_epoch": answers[-1]["member_epoch"]})
+            )
             return any(answer["active_tasks"] for answer in answers)
+
         if waits:
             wait_until(is_assigned, SECONDS_MAX, f"{member} has its tasks")
         return answers[-1]["member_epoch"]
@@ -74,9 +107,20 @@ class RawGroups:
 
     def commit(self, group, topic, offsets, member="", epoch=-1):
         """Commits offsets, from partition 0 on."""
-        partitions = [{"partition_index": index, "committed_offset": offset, "committed_leader_epoch": 0} for index, offset in enumerate(offsets)]
-        answer = self.connection.ask("OffsetCommit", 9, {
-            "group_id": group, "member_id": member, "generation_id_or_member_epoch": epoch, "topics": [{"name": topic, "partitions": partitions}]})
+        partitions = [
+            {"partition_index": index, "committed_offset": offset, "committed_leader_epoch": 0}
+            for index, offset in enumerate(offsets)
+        ]
+        answer = self.connection.ask(
+            "OffsetCommit",
+            9,
+            {
+                "group_id": group,
+                "member_id": member,
+                "generation_id_or_member_epoch": epoch,
+                "topics": [{"name": topic, "partitions": partitions}],
+            },
+        )
         check(not any(partition["error_code"] for partition in answer["topics"][0]["partitions"]), f"{answer}")
 
     def stopped_application(self, group, source, offsets):
@@ -85,15 +129,30 @@ class RawGroups:
         self.leave_streams(group, "stopped")
         self.commit(group, source, offsets)
         # The coordinator learns of a topic a moment before the rest of the broker.
-        wait_until(lambda: f"{group}-words-repartition" in self.topics(), SECONDS_MAX, "the broker knows the repartition topic")
+        wait_until(
+            lambda: f"{group}-words-repartition" in self.topics(), SECONDS_MAX, "the broker knows the repartition topic"
+        )
         self.commit(group, f"{group}-words-repartition", [0] * PARTITIONS)
 
     def classic_member(self, group):
         """Joins a classic group. The member gets no partitions."""
         subscription = b"\0\0\0\0\0\0\xff\xff\xff\xff"
-        joined = self.ask("JoinGroup", 3, {"group_id": group, "session_timeout_ms": int(SESSION_MS), "rebalance_timeout_ms": 1000,
-                                           "protocol_type": "consumer", "protocols": [{"name": "stream", "metadata": subscription}]})
-        self.ask("SyncGroup", 2, {"group_id": group, "generation_id": joined["generation_id"], "member_id": joined["member_id"]})
+        joined = self.ask(
+            "JoinGroup",
+            3,
+            {
+                "group_id": group,
+                "session_timeout_ms": int(SESSION_MS),
+                "rebalance_timeout_ms": 1000,
+                "protocol_type": "consumer",
+                "protocols": [{"name": "stream", "metadata": subscription}],
+            },
+        )
+        self.ask(
+            "SyncGroup",
+            2,
+            {"group_id": group, "generation_id": joined["generation_id"], "member_id": joined["member_id"]},
+        )
 
     def topics(self):
         return {topic["name"] for topic in self.connection.ask("Metadata", 9, {"topics": None})["topics"]}
@@ -105,9 +164,17 @@ class RawGroups:
         """The committed offsets or the start offsets of a group, by topic and partition."""
         fields = {"groups": [{"group_id": group, "topics": None}]}
         found = {}
-        for api, version, name, offset in (("OffsetFetch", 8, "name", "committed_offset"), ("DescribeShareGroupOffsets", 0, "topic_name", "start_offset")):
+        for api, version, name, offset in (
+            ("OffsetFetch", 8, "name", "committed_offset"),
+            ("DescribeShareGroupOffsets", 0, "topic_name", "start_offset"),
+        ):
             for topic in self.connection.ask(api, version, fields)["groups"][0]["topics"]:
-                found.update({(topic[name], partition["partition_index"]): partition[offset] for partition in topic["partitions"]})
+                found.update(
+                    {
+                        (topic[name], partition["partition_index"]): partition[offset]
+                        for partition in topic["partitions"]
+                    }
+                )
         return found
 
     def delete(self, group):

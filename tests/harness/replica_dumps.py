@@ -11,8 +11,11 @@ from tests.storage.files.dump import Dumper, is_preallocated, kept
 
 METADATA = "__cluster_metadata"
 DECODERS = {
-    "__consumer_offsets": "--offsets-decoder", "__transaction_state": "--transaction-log-decoder",
-    "__share_group_state": "--share-group-state-decoder", METADATA: "--cluster-metadata-decoder"}
+    "__consumer_offsets": "--offsets-decoder",
+    "__transaction_state": "--transaction-log-decoder",
+    "__share_group_state": "--share-group-state-decoder",
+    METADATA: "--cluster-metadata-decoder",
+}
 BATCH = re.compile(r"^(?:baseOffset|offset): (\d+) ", re.MULTILINE)
 
 
@@ -21,15 +24,33 @@ class Verification(Runner):
 
     def __init__(self, cluster):
         self.output = Path(cluster.home) / "verification.log"
-        words = ["--broker-list", cluster.bootstrap, "--time", "-2", "--report-interval-ms", "200", "--max-wait-ms", "100"]
+        words = [
+            "--broker-list",
+            cluster.bootstrap,
+            "--time",
+            "-2",
+            "--report-interval-ms",
+            "200",
+            "--max-wait-ms",
+            "100",
+        ]
         # The tool always sends its newest version of Fetch, so it must not be newer than a broker.
-        jars = min((node.kind.removeprefix("apache-") for node in cluster.brokers if node.kind.startswith("apache-kafka-")), default="kafka")
+        jars = min(
+            (node.kind.removeprefix("apache-") for node in cluster.brokers if node.kind.startswith("apache-kafka-")),
+            default="kafka",
+        )
         with self.output.open("wb") as output:
-            self.process = subprocess.Popen(java(["org.apache.kafka.tools.ReplicaVerificationTool", *words], jars=jars), stdout=output, stderr=output)
+            self.process = subprocess.Popen(
+                java(["org.apache.kafka.tools.ReplicaVerificationTool", *words], jars=jars),
+                stdout=output,
+                stderr=output,
+            )
 
     def reports_no_lag(self, count):
         text = self.output.read_text()
-        check(self.process.poll() is None and "match" not in text, f"kafka-replica-verification printed: {text[-1_500:]}")
+        check(
+            self.process.poll() is None and "match" not in text, f"kafka-replica-verification printed: {text[-1_500:]}"
+        )
         return len(re.findall(rf"max lag is 0 .* among {count} partitions", text)) >= 3
 
 
@@ -37,13 +58,18 @@ def verify_replicas(cluster):
     """The cluster must be idle."""
     count = len(cluster.wait_until_in_sync())
     with Verification(cluster) as verification:
-        cluster.until(lambda: verification.reports_no_lag(count), f"kafka-replica-verification reports no lag in {count} partitions")
+        cluster.until(
+            lambda: verification.reports_no_lag(count),
+            f"kafka-replica-verification reports no lag in {count} partitions",
+        )
 
 
 def dumped_batches(dumper, topic, directory):
     """The text of each batch by its offset, without its position in the segment. Internal topics include their decoded records."""
     text = dumper.dump(sorted(directory.glob("*.log")), DECODERS.get(topic, "--deep-iteration"))
-    check("Error at" not in text and "Error decoding" not in text, f"kafka-dump-log cannot decode a record in {directory}")
+    check(
+        "Error at" not in text and "Error decoding" not in text, f"kafka-dump-log cannot decode a record in {directory}"
+    )
     _, *parts = BATCH.split(re.sub(r"position: \d+ |^(Dumping|Log starting offset).*\n", "", text, flags=re.MULTILINE))
     return dict(zip(map(int, parts[::2]), parts[1::2]))
 
@@ -74,5 +100,7 @@ def check_equal_dumps(tools, cluster, partitions):
     for node in cluster.brokers:
         indexes = [path for end in ("index", "timeindex") for path in kept(node.data, end) if not is_preallocated(path)]
         dumper.dump(indexes, "--index-sanity-check")
-        dumper.dump([*kept(node.data, "txnindex"), *(path for path in kept(node.data, "snapshot") if path.stat().st_size)])
+        dumper.dump(
+            [*kept(node.data, "txnindex"), *(path for path in kept(node.data, "snapshot") if path.stat().st_size)]
+        )
     return f"kafka-dump-log prints {count:,} equal batches, and {check_metadata_logs(dumper, cluster.nodes):,} of the metadata"

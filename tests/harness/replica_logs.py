@@ -18,7 +18,7 @@ def batches_in(directory):
         content, at = segment.read_bytes(), 0
         while at + 12 <= len(content):
             offset, length = struct.unpack_from(">qi", content, at)
-            found[offset] = content[at:at + 12 + length]
+            found[offset] = content[at : at + 12 + length]
             at += 12 + length
     return found
 
@@ -35,7 +35,11 @@ def offset_after(data):
 
 def directory_of(node, topic, index):
     """The directory of a replica, in any log directory of the node."""
-    (directory,) = [path for parent in str(node.properties()["log.dirs"]).split(",") if (path := Path(parent, f"{topic}-{index}")).exists()]
+    (directory,) = [
+        path
+        for parent in str(node.properties()["log.dirs"]).split(",")
+        if (path := Path(parent, f"{topic}-{index}")).exists()
+    ]
     return directory
 
 
@@ -54,10 +58,19 @@ def check_equal_logs(cluster, partitions):
         logs = {}
         for node in (cluster[node_id] for node_id in partition.replicas):
             start = log_start_offset(node, topic, index)
-            logs[node.id] = {offset: batch for offset, batch in batches_in(directory_of(node, topic, index)).items() if offset >= start}
+            logs[node.id] = {
+                offset: batch
+                for offset, batch in batches_in(directory_of(node, topic, index)).items()
+                if offset >= start
+            }
         expected = logs[partition.leader]
         for node_id, log in logs.items():
-            different = sorted(offset for offset in log.keys() | expected.keys() if log.get(offset) != expected.get(offset))
-            check(not different, f"{topic}-{index}: nodes {partition.leader} and {node_id} differ at the offsets {different[:10]}")
+            different = sorted(
+                offset for offset in log.keys() | expected.keys() if log.get(offset) != expected.get(offset)
+            )
+            check(
+                not different,
+                f"{topic}-{index}: nodes {partition.leader} and {node_id} differ at the offsets {different[:10]}",
+            )
         count += len(expected)
     return f"{count:,} batches in {len(partitions)} partitions"

@@ -79,7 +79,8 @@ def parse_field(words):
         tagged=versions(tagged) if tag else NEVER,
         # A null in Kafka's JSON file means that there is no default.
         default=None if default in ("None", '""') else default,
-        never_flexible=options.get("flexible") == "none")
+        never_flexible=options.get("flexible") == "none",
+    )
 
 
 def parse_message(block):
@@ -88,8 +89,12 @@ def parse_message(block):
     words = head.split()
     options = attributes(words)
     message = Message(
-        name=words[1], kind=words[0], key=int(options["key"]) if "key" in options else None,
-        versions=versions(options["versions"]), flexible=versions(options["flexible"]))
+        name=words[1],
+        kind=words[0],
+        key=int(options["key"]) if "key" in options else None,
+        versions=versions(options["versions"]),
+        flexible=versions(options["flexible"]),
+    )
     open_structs = [(2, message)]
     for line in lines:
         indent = len(line) - len(line.lstrip())
@@ -152,7 +157,11 @@ def broker_apis():
     """Returns the names of the APIs that brokers serve to clients, by key."""
     table = [line.split("\t") for line in (SCHEMAS / "api_keys.tsv").read_text().splitlines()]
     rows = [dict(zip(table[0], row)) for row in table[1:] if int(row[0]) < PRIVATE_KEYS_FROM]
-    return {int(row["api_key"]): row["name"] for row in rows if row["min"] != "none" and "broker" in row["listeners"].split(",")}
+    return {
+        int(row["api_key"]): row["name"]
+        for row in rows
+        if row["min"] != "none" and "broker" in row["listeners"].split(",")
+    }
 
 
 def error_table():

@@ -35,7 +35,19 @@ NOT_POSSIBLE = 3
 REQUEST_BYTES_MAX = 1 << 20
 # The protocol of include/uapi/linux/fuse.h: operations, flags, and the sizes of the headers.
 FORGET, GETATTR, OPEN, READ, WRITE, RELEASE, FSYNC, FLUSH, INIT, INTERRUPT, BATCH_FORGET, FALLOCATE = (
-    2, 3, 14, 15, 16, 18, 20, 25, 26, 36, 42, 43)
+    2,
+    3,
+    14,
+    15,
+    16,
+    18,
+    20,
+    25,
+    26,
+    36,
+    42,
+    43,
+)
 ASYNC_READ, BIG_WRITES, ASYNC_DIRECT_IO, MAX_PAGES = 1 << 0, 1 << 5, 1 << 15, 1 << 22
 HEADER_BYTES, WRITE_HEADER_BYTES = 40, 40
 
@@ -60,7 +72,12 @@ class SlowFile:
 
     def become_fast(self, *_):
         """For the end: nobody needs the data that the kernel still has to write."""
-        self.bytes_per_second, self.flush_seconds, self.read_bytes_per_second, self.busy_until = float("inf"), 0.0, 0, 0.0
+        self.bytes_per_second, self.flush_seconds, self.read_bytes_per_second, self.busy_until = (
+            float("inf"),
+            0.0,
+            0,
+            0.0,
+        )
 
     def serve(self):
         """Answers requests until the file is unmounted."""
@@ -108,13 +125,15 @@ class SlowFile:
         """Returns for how many seconds the disk is busy (None: it is not involved), and the body of the response."""
         if operation == WRITE:
             _, at, size = struct.unpack_from("=QQI", body)
-            os.pwrite(self.file, body[WRITE_HEADER_BYTES:WRITE_HEADER_BYTES + size], at)
+            os.pwrite(self.file, body[WRITE_HEADER_BYTES : WRITE_HEADER_BYTES + size], at)
             return size / self.bytes_per_second, struct.pack("=II", size, 0)
         if operation == FSYNC:
             return self.flush_seconds, b""
         if operation == READ:
             _, at, size = struct.unpack_from("=QQI", body)
-            return size / self.read_bytes_per_second if self.read_bytes_per_second else None, os.pread(self.file, size, at)
+            return size / self.read_bytes_per_second if self.read_bytes_per_second else None, os.pread(
+                self.file, size, at
+            )
         if operation == FALLOCATE:
             _, at, size, mode = struct.unpack_from("=QQQI", body)
             fallocate(self.file, mode, at, size)
@@ -130,7 +149,9 @@ class SlowFile:
             return struct.pack("=IIIIHHIIHH28x", *version, read_ahead, flags, 64, 48, REQUEST_BYTES_MAX, 1, pages, 0)
         if operation == GETATTR:
             found = os.fstat(self.file)
-            attributes = struct.pack("=6Q10I", 1, found.st_size, found.st_blocks, 0, 0, 0, 0, 0, 0, found.st_mode, 1, 0, 0, 0, 4096, 0)
+            attributes = struct.pack(
+                "=6Q10I", 1, found.st_size, found.st_blocks, 0, 0, 0, 0, 0, 0, found.st_mode, 1, 0, 0, 0, 4096, 0
+            )
             return struct.pack("=QII", 3600, 0, 0) + attributes
         if operation == OPEN:
             return bytes(16)
@@ -213,7 +234,9 @@ def served_disk(profile):
 def start_server(steps, image, served, speed):
     """Starts the process that serves the file. It ends when no process uses the disk anymore."""
     command = [sys.executable, "-m", __spec__.name, "serve", str(image), str(served), *map(str, speed)]
-    server = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
+    server = subprocess.Popen(
+        command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True
+    )
     if server.stdout.readline() != "mounted\n":
         raise NotPossible(f"FUSE: {server.stderr.read().strip().splitlines()[-1]}")
     steps.callback(subprocess.run, ["umount", "--lazy", str(served)])
@@ -226,7 +249,9 @@ def main(profile, *command):
     try:
         with slow_disk(profile) as directory:
             if command:
-                return subprocess.run(command, env={**os.environ, "BENCH_DIR": str(directory), "TMPDIR": str(directory)}).returncode
+                return subprocess.run(
+                    command, env={**os.environ, "BENCH_DIR": str(directory), "TMPDIR": str(directory)}
+                ).returncode
             print(directory, flush=True)
             signal.pause()
     except KeyboardInterrupt:

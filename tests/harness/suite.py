@@ -76,7 +76,9 @@ def trace(error):
 
 def selected(suite, areas, long=(), by_name=()):
     """The areas that `--only=AREA,AREA` names. Without that flag, `areas`, and at night also `long`. Exits if an area is unknown."""
-    only = [area for word in sys.argv[1:] if word.startswith("--only=") for area in word.removeprefix("--only=").split(",")]
+    only = [
+        area for word in sys.argv[1:] if word.startswith("--only=") for area in word.removeprefix("--only=").split(",")
+    ]
     known = [*areas, *long, *by_name]
     if unknown := set(only) - set(known):
         sys.exit(f"no area {', '.join(sorted(unknown))}: there are {', '.join(known)}")

@@ -3,7 +3,6 @@
 A suite fails if its section contains a call that the suite does not make. It only reports calls that are missing on the page.
 """
 
-
 from tests.harness.broker import REPOSITORY
 from tests.harness.checks import check
 
@@ -22,16 +21,35 @@ ABOUT = {
     "commands": "With Yeoul. The suite also runs the same command with `yeoul`, and compares the output and the exit codes.",
 }
 SCRIPTS = {
-    "BrokerApiVersionsCommand": "broker-api-versions", "ClientMetricsCommand": "client-metrics", "ClusterTool": "cluster",
-    "ConfigCommand": "configs", "ConsoleConsumer": "console-consumer", "ConsoleProducer": "console-producer",
-    "ConsumerGroupCommand": "consumer-groups", "ConsumerPerformance": "consumer-perf-test", "DeleteRecordsCommand": "delete-records",
-    "DumpLogSegments": "dump-log", "EndToEndLatency": "e2e-latency", "FeatureCommand": "features", "GetOffsetShell": "get-offsets",
-    "GroupsCommand": "groups", "LeaderElectionCommand": "leader-election", "LogDirsCommand": "log-dirs",
-    "MetadataQuorumCommand": "metadata-quorum", "ProducerPerformance": "producer-perf-test",
-    "ReassignPartitionsCommand": "reassign-partitions", "StorageTool": "storage", "TopicCommand": "topics",
-    "ShareGroupCommand": "share-groups", "StreamsGroupCommand": "streams-groups", "StreamsResetter": "streams-application-reset",
-    "TransactionsCommand": "transactions", "VerifiableConsumer": "verifiable-consumer", "VerifiableProducer": "verifiable-producer",
-    "ConsoleShareConsumer": "console-share-consumer", "ShareConsumerPerformance": "share-consumer-perf-test",
+    "BrokerApiVersionsCommand": "broker-api-versions",
+    "ClientMetricsCommand": "client-metrics",
+    "ClusterTool": "cluster",
+    "ConfigCommand": "configs",
+    "ConsoleConsumer": "console-consumer",
+    "ConsoleProducer": "console-producer",
+    "ConsumerGroupCommand": "consumer-groups",
+    "ConsumerPerformance": "consumer-perf-test",
+    "DeleteRecordsCommand": "delete-records",
+    "DumpLogSegments": "dump-log",
+    "EndToEndLatency": "e2e-latency",
+    "FeatureCommand": "features",
+    "GetOffsetShell": "get-offsets",
+    "GroupsCommand": "groups",
+    "LeaderElectionCommand": "leader-election",
+    "LogDirsCommand": "log-dirs",
+    "MetadataQuorumCommand": "metadata-quorum",
+    "ProducerPerformance": "producer-perf-test",
+    "ReassignPartitionsCommand": "reassign-partitions",
+    "StorageTool": "storage",
+    "TopicCommand": "topics",
+    "ShareGroupCommand": "share-groups",
+    "StreamsGroupCommand": "streams-groups",
+    "StreamsResetter": "streams-application-reset",
+    "TransactionsCommand": "transactions",
+    "VerifiableConsumer": "verifiable-consumer",
+    "VerifiableProducer": "verifiable-producer",
+    "ConsoleShareConsumer": "console-share-consumer",
+    "ShareConsumerPerformance": "share-consumer-perf-test",
 }
 PLACES = {"--bootstrap-server", "--bootstrap-controller"}
 # This tool has no subcommands. Its arguments without a flag are values, which differ in each run.
@@ -76,13 +94,17 @@ def told(suite):
 
 def write(suite, calls):
     """Replaces the section of a suite."""
-    sections = [section(one, calls) if one == suite else title(one) + told(one) for one in ABOUT if one == suite or told(one)]
+    sections = [
+        section(one, calls) if one == suite else title(one) + told(one) for one in ABOUT if one == suite or told(one)
+    ]
     PAGE.write_text(HEAD + "".join(one.rstrip("\n") + "\n" for one in sections))
 
 
 def stale(suite, calls):
     """The rows on the page that the suite did not call."""
-    return [line for line in told(suite).splitlines(keepends=True) if line.startswith("| kafka") and line not in rows(calls)]
+    return [
+        line for line in told(suite).splitlines(keepends=True) if line.startswith("| kafka") and line not in rows(calls)
+    ]
 
 
 def finish(run, suite, calls, words):
@@ -97,6 +119,9 @@ def finish(run, suite, calls, words):
 def compare(suite, calls):
     """Fails if the page contains other calls. Returns the number of calls that are missing on the page."""
     untrue = stale(suite, calls)
-    check(told(suite) and not untrue, f"docs/reference/reports/tools.md is out of date. Update it with: tests/run {suite} --page. Calls that do not exist: {untrue[:3]}")
+    check(
+        told(suite) and not untrue,
+        f"docs/reference/reports/tools.md is out of date. Update it with: tests/run {suite} --page. Calls that do not exist: {untrue[:3]}",
+    )
     new = [line for line in rows(calls) if line not in told(suite)]
     return f"{len(rows(calls))} different calls" + (f", {len(new)} of them not on the page" if new else "")

@@ -19,7 +19,9 @@ import time
 from collections import namedtuple
 from pathlib import Path
 
-CACHE = Path(os.environ.get("YEOUL_CACHE") or Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "yeoul")).absolute()
+CACHE = Path(
+    os.environ.get("YEOUL_CACHE") or Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "yeoul")
+).absolute()
 BUILD_SCRIPT = re.compile(r"(^|/)build(\.rs$|/)")
 
 File = namedtuple("File", "content is_executable")
@@ -45,7 +47,11 @@ def working_tree():
 def committed_tree(commit):
     """{path: File} of a commit."""
     with tarfile.open(fileobj=io.BytesIO(git("archive", commit))) as archive:
-        return {entry.name: File(archive.extractfile(entry).read(), bool(entry.mode & 0o100)) for entry in archive if entry.isfile()}
+        return {
+            entry.name: File(archive.extractfile(entry).read(), bool(entry.mode & 0o100))
+            for entry in archive
+            if entry.isfile()
+        }
 
 
 class BuildFolder:
@@ -64,7 +70,11 @@ class BuildFolder:
             try:
                 fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
             except BlockingIOError:
-                print(f"Another run uses {self.path}. This run waits for its end. To see its processes: fuser -v {lock.name}", file=sys.stderr, flush=True)
+                print(
+                    f"Another run uses {self.path}. This run waits for its end. To see its processes: fuser -v {lock.name}",
+                    file=sys.stderr,
+                    flush=True,
+                )
                 fcntl.flock(lock, fcntl.LOCK_EX)
             self.update(files)
             yield lock

@@ -43,21 +43,57 @@ COMPILING = {"readme", "release", "pip-install", "docker-build", "macos", "aarch
 REPEATING = {"simulated-clusters", "kills"}
 OUTSIDE = COMPILING | REPEATING
 # Their time is simulated, so they can take the CPU time that the others leave.
-RUST_PARTS = {"first-clusters", "states", "journal", "simulations", "replicas", "controller", "consumer-groups", "share-groups", "share-delivery",
-              "streams-groups", "transactions", "kraft", "voters"}
+RUST_PARTS = {
+    "first-clusters",
+    "states",
+    "journal",
+    "simulations",
+    "replicas",
+    "controller",
+    "consumer-groups",
+    "share-groups",
+    "share-delivery",
+    "streams-groups",
+    "transactions",
+    "kraft",
+    "voters",
+}
 # It compares two brokers at full speed, so it needs the whole machine.
 ALONE = {"overload"}
 # They keep a cluster under load, so they share one lane.
-UNDER_LOAD = {"faults", "moves", "transaction-faults", "mixed-faults", "witness-faults", "soak", "soak-brokers", "soak-witness"}
+UNDER_LOAD = {
+    "faults",
+    "moves",
+    "transaction-faults",
+    "mixed-faults",
+    "witness-faults",
+    "soak",
+    "soak-brokers",
+    "soak-witness",
+}
 # A search that is not listed runs one round, or until each kind of fault has occurred.
 MINUTES = {"decoders": 2, "requests": 2, "soak": 5, "soak-brokers": 15, "soak-witness": 15}
 # With these variables, a part would test something else, or hide a failure.
-IGNORED_VARIABLES = ["BROKER", "CARGO_INCREMENTAL", "CLIENT_SETTINGS", "KRAFT_SEED", "LANES", "OLD_YEOUL", "PORTABLE", "REPLAYS", "ROUNDS",
-                     "SOAK_RATE", "UNSTEADY", *seeds.VARIABLES]
+IGNORED_VARIABLES = [
+    "BROKER",
+    "CARGO_INCREMENTAL",
+    "CLIENT_SETTINGS",
+    "KRAFT_SEED",
+    "LANES",
+    "OLD_YEOUL",
+    "PORTABLE",
+    "REPLAYS",
+    "ROUNDS",
+    "SOAK_RATE",
+    "UNSTEADY",
+    *seeds.VARIABLES,
+]
 # The suites of the parts that do not have their suite's name.
 SUITES = {
     **dict.fromkeys(["frames", "tenants", "shapes"], ["hostile"]),
-    **dict.fromkeys(["chain", "leader-changes", "moves", "transaction-faults", "mixed-faults", "witness-faults"], ["faults"]),
+    **dict.fromkeys(
+        ["chain", "leader-changes", "moves", "transaction-faults", "mixed-faults", "witness-faults"], ["faults"]
+    ),
     **dict.fromkeys(["soak-brokers", "soak-witness"], ["soak"]),
     **dict.fromkeys([*RUST_PARTS, "decoders"], []),
     "rolling": ["faults", "upgrades"],
@@ -70,8 +106,10 @@ SUITES = {
 PAGES = re.compile(r"docs/.*|(?!tests/\w+/\w+/).*\.md")
 RUST_INPUTS = re.compile(r"(crates|fuzz|schemas)/.*|Cargo\.\w+|tests/(nightly|run|runner/cargo-test)")
 # All end-to-end parts share these files. They see the Rust sources only through the programs.
-SHARED_INPUTS = re.compile(r"(examples|packaging|schemas|tests/apache-kafka)/.*|crates/.*/(examples|fixtures)/.*|Dockerfile.*|"
-                           r"tests/(nightly|run|requirements\.txt)")
+SHARED_INPUTS = re.compile(
+    r"(examples|packaging|schemas|tests/apache-kafka)/.*|crates/.*/(examples|fixtures)/.*|Dockerfile.*|"
+    r"tests/(nightly|run|requirements\.txt)"
+)
 
 
 def suites_of(part):
@@ -198,12 +236,29 @@ class Gate:
         print(f"=== {part} writes to {log}")
 
         command = ["nice", "-n", "10" if part in RUST_PARTS else "0"]
-        command += [sys.executable, "-m", "tests.runner.times", "measure", times.path, part, "tests/nightly", "limited", part]
+        command += [
+            sys.executable,
+            "-m",
+            "tests.runner.times",
+            "measure",
+            times.path,
+            part,
+            "tests/nightly",
+            "limited",
+            part,
+        ]
         # The seed never changes, so a part repeats its failure. 400 simulated clusters reach each operation and each fault.
         variables = {"YEOUL": str(self.program), "SEED": "1", "CLUSTERS": "400", "MINUTES": str(MINUTES.get(part, 0))}
         with log.open("w") as output:
-            child = subprocess.Popen(command, cwd=CI_FOLDER.source, env=CI_FOLDER.environment() | variables,
-                                     stdin=subprocess.DEVNULL, stdout=output, stderr=subprocess.STDOUT, process_group=0)
+            child = subprocess.Popen(
+                command,
+                cwd=CI_FOLDER.source,
+                env=CI_FOLDER.environment() | variables,
+                stdin=subprocess.DEVNULL,
+                stdout=output,
+                stderr=subprocess.STDOUT,
+                process_group=0,
+            )
 
         while child.poll() is None:
             if self.interrupted.wait(0.2):
@@ -249,7 +304,9 @@ def report(gate):
     passed = sum(row.result == "passed" for row in own)
     print(f"\n{passed} of {len(own)} parts have passed. Commit {RUNS.path}. The logs are in {FOLDER / 'logs'}.")
     if blocking := [row.part for row in rows if row.result in ("failed", "unexplained")]:
-        print(f"These failures block the release: {', '.join(blocking)}. See: docs/internals/releasing.md#after-a-failure")
+        print(
+            f"These failures block the release: {', '.join(blocking)}. See: docs/internals/releasing.md#after-a-failure"
+        )
         return 1
     if passed < len(own):
         print("The other parts have no result for this tree. To run them: tests/nightly gate")
@@ -275,13 +332,19 @@ def main(named):
     commit = nightly("commit").strip()
     files = working_tree()
     with CI_FOLDER.holding(files):
-        print("=== building the optimized programs and the tests. Without earlier builds, this takes up to an hour on 2 cores")
+        print(
+            "=== building the optimized programs and the tests. Without earlier builds, this takes up to an hour on 2 cores"
+        )
         gate = Gate(parts, files, commit, optimized_programs())
         due = named or [part for part in parts if gate.row(part).result != "passed"]
         build("tests/run", "alone", "compile")
         build("tests/run", "alone", "install", *sorted({suite for part in due for suite in suites_of(part)}))
         if "rolling" in due:
-            build(CACHE / "venv/bin/python", "-c", "from tests.replication.faults.rolling import old_program; old_program()")
+            build(
+                CACHE / "venv/bin/python",
+                "-c",
+                "from tests.replication.faults.rolling import old_program; old_program()",
+            )
 
         print(f"=== {len(due)} of {len(parts)} parts run now. After Ctrl-C, `tests/nightly gate` resumes")
         begin = time.monotonic()

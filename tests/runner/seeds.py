@@ -62,7 +62,10 @@ class Simulator(namedtuple("Simulator", "commit variables")):
         if not self.program.exists():
             # An older commit would replace the build that the next `.ci/run` needs.
             folder = CI_FOLDER if resolve(self.commit) == resolve("HEAD") else FOLDER
-            print(f"Building the simulation of {self.commit} in {folder.path}. The first build takes several minutes.", file=sys.stderr)
+            print(
+                f"Building the simulation of {self.commit} in {folder.path}. The first build takes several minutes.",
+                file=sys.stderr,
+            )
             with folder.holding(committed_tree(resolve(self.commit))):
                 self.keep(compile_simulation(folder))
         os.utime(self.program)
@@ -81,7 +84,14 @@ class Simulator(namedtuple("Simulator", "commit variables")):
         command = [self.program, "--exact", "cluster::tests::one_cluster", "--nocapture"]
         try:
             # In the same process group, Ctrl-C would look like a failure.
-            done = subprocess.run(command, env=environment, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, process_group=0, timeout=SEED_SECONDS_MAX)
+            done = subprocess.run(
+                command,
+                env=environment,
+                stdout=subprocess.PIPE,
+                stderr=subprocess.STDOUT,
+                process_group=0,
+                timeout=SEED_SECONDS_MAX,
+            )
         except subprocess.TimeoutExpired as late:
             return (late.stdout or b"").decode(errors="replace"), f"no result after {SEED_SECONDS_MAX} s"
         output = done.stdout.decode(errors="replace")
@@ -96,10 +106,17 @@ def compile_simulation(folder):
     """Returns the path of the test program."""
     settings = [f"--config=profile.checked.{setting}" for setting in PROFILE]
     command = ["cargo", "build", *settings, "--profile=checked", "--locked", "--workspace", "--test=simulation"]
-    done = subprocess.run([*command, "--message-format=json-render-diagnostics"], cwd=folder.source, env=folder.environment(), stdout=subprocess.PIPE)
+    done = subprocess.run(
+        [*command, "--message-format=json-render-diagnostics"],
+        cwd=folder.source,
+        env=folder.environment(),
+        stdout=subprocess.PIPE,
+    )
     if done.returncode != 0:
         raise Refusal("the simulation does not compile. Commit a correction, or choose another commit with --commit")
-    return next(message["executable"] for message in map(json.loads, done.stdout.splitlines()) if message.get("executable"))
+    return next(
+        message["executable"] for message in map(json.loads, done.stdout.splitlines()) if message.get("executable")
+    )
 
 
 def symptom_of(exit_code, output):
@@ -111,7 +128,9 @@ def symptom_of(exit_code, output):
 
 
 def resolve(revision):
-    done = subprocess.run(["git", "rev-parse", "--quiet", "--verify", f"{revision}^{{commit}}"], capture_output=True, text=True)
+    done = subprocess.run(
+        ["git", "rev-parse", "--quiet", "--verify", f"{revision}^{{commit}}"], capture_output=True, text=True
+    )
     if done.returncode != 0:
         raise Refusal(f"this repository has no commit {revision}. If it is a shallow clone, run: git fetch --unshallow")
     return done.stdout[:8]
@@ -166,7 +185,16 @@ class Search:
             self.run_range(min(count, self.started + RANGE_SEEDS_MAX))
             last = self.first + self.started - 1
             if first <= last:
-                RANGES.append(Range(now(), *self.simulator, first, last, round(time.monotonic() - begin), self.failures - earlier_failures))
+                RANGES.append(
+                    Range(
+                        now(),
+                        *self.simulator,
+                        first,
+                        last,
+                        round(time.monotonic() - begin),
+                        self.failures - earlier_failures,
+                    )
+                )
 
     def run_range(self, count):
         cores = len(os.sched_getaffinity(0))
@@ -184,7 +212,9 @@ class Search:
         if symptom:
             self.failures += 1
             FAILED_SEEDS.append(FailedSeed(now(), *self.simulator, seed, symptom, NONE))
-            print(f"Seed {seed} fails: {symptom}\n  To see its log: tests/seeds replay {seed} --commit {self.simulator.commit}")
+            print(
+                f"Seed {seed} fails: {symptom}\n  To see its log: tests/seeds replay {seed} --commit {self.simulator.commit}"
+            )
         if time.monotonic() >= self.next_progress:
             self.next_progress = time.monotonic() + PROGRESS_SECONDS
             print(self.progress())
@@ -206,11 +236,15 @@ def search(arguments):
     if arguments.first is None:
         first = first_new_seed(FIRST_SEED, RANGES.rows())
     else:
-        first = first_new_seed(arguments.first, [one for one in RANGES.rows() if (one.commit, one.variables) == simulator])
+        first = first_new_seed(
+            arguments.first, [one for one in RANGES.rows() if (one.commit, one.variables) == simulator]
+        )
     seeds = Search(simulator, first, arguments.minutes)
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, seeds.stop)
-    print(f"Searching from seed {first} at commit {simulator.commit}, without uncommitted changes. Ctrl-C ends and records the search.")
+    print(
+        f"Searching from seed {first} at commit {simulator.commit}, without uncommitted changes. Ctrl-C ends and records the search."
+    )
     seeds.run(arguments.count)
     print(f"{seeds.progress()}. Commit {RANGES.path} and {FAILED_SEEDS.path}.")
     if seeds.failures:
@@ -237,7 +271,9 @@ def recorded_failure(arguments):
     """The last failure of the seed, preferably one without an explanation. None if it has not failed at the chosen commit."""
     rows = [row for row in FAILED_SEEDS.rows() if int(row.seed) == arguments.seed]
     if arguments.commit:
-        rows = [row for row in rows if row.commit == arguments.commit] or [row for row in rows if row.commit == resolve(arguments.commit)]
+        rows = [row for row in rows if row.commit == arguments.commit] or [
+            row for row in rows if row.commit == resolve(arguments.commit)
+        ]
     return (unexplained(rows) or rows)[-1] if rows else None
 
 
@@ -259,14 +295,18 @@ def repeat(failed):
     simulator.build()
     symptom = simulator.symptom(failed.seed)
     if not symptom:
-        raise Refusal(f"seed {failed.seed} now passes at {failed.commit}, so something outside the seed changed its run")
+        raise Refusal(
+            f"seed {failed.seed} now passes at {failed.commit}, so something outside the seed changed its run"
+        )
     return symptom
 
 
 def explain(arguments):
     failed = recorded_failure(arguments)
     if not failed:
-        raise Refusal(f"{FAILED_SEEDS.path} has no such failure of seed {arguments.seed}. To list the failures: tests/seeds status")
+        raise Refusal(
+            f"{FAILED_SEEDS.path} has no such failure of seed {arguments.seed}. To list the failures: tests/seeds status"
+        )
     if arguments.cause.strip() in ("", NONE):
         raise Refusal("the cause is empty. Say why the seed fails, and name the fix or the known issue")
     try:
@@ -287,20 +327,32 @@ def whole_number(text):
 
 
 def parse_arguments():
-    parser = argparse.ArgumentParser("tests/seeds", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser = argparse.ArgumentParser(
+        "tests/seeds", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
+    )
     subparsers = parser.add_subparsers(required=True)
     commands = {command: subparsers.add_parser(command.__name__) for command in (search, status, replay, explain)}
     for command, subparser in commands.items():
         subparser.set_defaults(command=command)
-    commands[search].add_argument("--minutes", type=float, default=math.inf, help="the time after the build (default: until Ctrl-C)")
+    commands[search].add_argument(
+        "--minutes", type=float, default=math.inf, help="the time after the build (default: until Ctrl-C)"
+    )
     commands[search].add_argument("--count", type=whole_number, default=math.inf, help="the number of seeds")
-    commands[search].add_argument("--first", type=whole_number, help="the first seed, unless it has run at this commit (default: the first that has never run)")
+    commands[search].add_argument(
+        "--first",
+        type=whole_number,
+        help="the first seed, unless it has run at this commit (default: the first that has never run)",
+    )
     commands[search].add_argument("--commit", help="default: HEAD")
     for command in (replay, explain):
         commands[command].add_argument("seed", type=whole_number)
         commands[command].add_argument("--commit", help="default: the commit at which the seed failed")
     commands[explain].add_argument("cause", help="why the seed fails, with the fix or the known issue")
-    commands[explain].add_argument("--unrepeatable", action="store_true", help="the cause says why no replay fails: a killed process, a lost commit")
+    commands[explain].add_argument(
+        "--unrepeatable",
+        action="store_true",
+        help="the cause says why no replay fails: a killed process, a lost commit",
+    )
     return parser.parse_args()
 
 

@@ -17,7 +17,10 @@ class Table:
         lines = [line for line in lines if line and not line.startswith("#")]
         for line in lines:
             if len(line.split("\t")) != len(self.row_type._fields):
-                print(f"{self.path} needs {len(self.row_type._fields)} columns with tabs between them. Correct this line: {line}", file=sys.stderr)
+                print(
+                    f"{self.path} needs {len(self.row_type._fields)} columns with tabs between them. Correct this line: {line}",
+                    file=sys.stderr,
+                )
                 sys.exit(2)
         return [self.row_type(*line.split("\t")) for line in lines[1:]]
 

@@ -39,7 +39,9 @@ def processes(ignored=()):
         with contextlib.suppress(OSError), open(f"/proc/{pid}/stat", errors="replace") as stat:
             name, _, rest = stat.read().partition("(")[2].rpartition(")")
             fields = rest.split()
-            found[int(pid)] = Process(int(fields[1]), name, (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK"))
+            found[int(pid)] = Process(
+                int(fields[1]), name, (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+            )
     return found
 
 
@@ -101,8 +103,10 @@ def report(file):
         print(f"{step:<14}", *(f"{value:>7}" for value in seconds))
     measured = {row.step: int(row.cpu) for row in rows}
     for step, expected in grown({row.step: int(row.cpu) for row in RECORDED.rows()}, measured):
-        print(f"{step} took {measured[step]} s of CPU, but its share in {RECORDED.path} is {expected} s. "
-              "Save that time, here or in another suite. Then run: .ci/run --record")
+        print(
+            f"{step} took {measured[step]} s of CPU, but its share in {RECORDED.path} is {expected} s. "
+            "Save that time, here or in another suite. Then run: .ci/run --record"
+        )
 
 
 if __name__ == "__main__":

@@ -29,7 +29,9 @@ class Kappa:
         old_job.stop()
 
     def progress(self, rule):
-        return self.database.run("select coalesce(max(events), 0) from kappa.progress where rule = :rule", rule=rule)[0][0]
+        return self.database.run("select coalesce(max(events), 0) from kappa.progress where rule = :rule", rule=rule)[
+            0
+        ][0]
 
     def crashes(self):
         return {"Kafka Streams": lambda: self.job.crash()}

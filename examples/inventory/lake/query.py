@@ -11,9 +11,13 @@ import duckdb
 
 def connect(catalog):
     """The extensions come from their Python packages, so DuckDB downloads nothing."""
-    session = duckdb.connect(config={"autoinstall_known_extensions": False, "temp_directory": f"{tempfile.gettempdir()}/duckdb"})
+    session = duckdb.connect(
+        config={"autoinstall_known_extensions": False, "temp_directory": f"{tempfile.gettempdir()}/duckdb"}
+    )
     for name in ("httpfs", "avro", "iceberg"):
-        session.load_extension(str(next(importlib.resources.files(f"duckdb_extension_{name}").rglob("*.duckdb_extension"))))
+        session.load_extension(
+            str(next(importlib.resources.files(f"duckdb_extension_{name}").rglob("*.duckdb_extension")))
+        )
     session.execute("set enable_progress_bar = false")
     session.execute(f"attach 'yeoul' as lake (type iceberg, endpoint '{catalog}', authorization_type 'none')")
     return session

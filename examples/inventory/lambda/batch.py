@@ -10,15 +10,21 @@ from pyspark.sql import SparkSession
 
 
 def connect(catalog):
-    return SparkSession.builder.master("local[2]").config(map={
-        "spark.sql.catalog.lake": "org.apache.iceberg.spark.SparkCatalog",
-        "spark.sql.catalog.lake.type": "rest",
-        "spark.sql.catalog.lake.uri": catalog,
-        "spark.sql.catalog.lake.cache-enabled": "false",
-        "spark.sql.shuffle.partitions": "2",
-        "spark.ui.enabled": "false",
-        "spark.ui.showConsoleProgress": "false",
-    }).getOrCreate()
+    return (
+        SparkSession.builder.master("local[2]")
+        .config(
+            map={
+                "spark.sql.catalog.lake": "org.apache.iceberg.spark.SparkCatalog",
+                "spark.sql.catalog.lake.type": "rest",
+                "spark.sql.catalog.lake.uri": catalog,
+                "spark.sql.catalog.lake.cache-enabled": "false",
+                "spark.sql.shuffle.partitions": "2",
+                "spark.ui.enabled": "false",
+                "spark.ui.showConsoleProgress": "false",
+            }
+        )
+        .getOrCreate()
+    )
 
 
 def newest_snapshot(spark, table):
@@ -42,10 +48,18 @@ def run(spark, table, generation, rule):
     print("computing the batch view", flush=True)
     if snapshot:
         query = Template(Path(__file__).with_name("batch.sql").read_text())
-        append(spark.sql(query.substitute(table=table, snapshot=snapshot.snapshot_id, generation=generation, rule=rule)), "lambda.batch_view")
+        append(
+            spark.sql(query.substitute(table=table, snapshot=snapshot.snapshot_id, generation=generation, rule=rule)),
+            "lambda.batch_view",
+        )
     # This row is the commit. If the job dies earlier, nobody reads the rows of its generation.
     offsets = json.dumps(next_offsets(snapshot) if snapshot else {})
-    append(spark.sql("select :generation as generation, :offsets as offsets", {"generation": generation, "offsets": offsets}), "lambda.batches")
+    append(
+        spark.sql(
+            "select :generation as generation, :offsets as offsets", {"generation": generation, "offsets": offsets}
+        ),
+        "lambda.batches",
+    )
 
 
 if __name__ == "__main__":

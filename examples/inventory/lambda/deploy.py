@@ -29,14 +29,23 @@ class Lambda:
             self.database.run(f"delete from lambda.{view} where generation < :generation", generation=generation)
 
     def start_batch(self, generation):
-        return self.site.spark(self.name, HERE / "batch.py", self.catalog, self.site.events_topic, generation, self.rule)
+        return self.site.spark(
+            self.name, HERE / "batch.py", self.catalog, self.site.events_topic, generation, self.rule
+        )
 
     def start_speed(self, generation):
         """An earlier start would count events twice, and a later start would lose events."""
-        [[stored]] = self.database.run("select offsets from lambda.batches where generation = :generation", generation=generation)
-        offsets = ";".join(f"partition:{number},offset:{json.loads(stored).get(str(number), 0)}" for number in range(self.site.cluster.partitions))
+        [[stored]] = self.database.run(
+            "select offsets from lambda.batches where generation = :generation", generation=generation
+        )
+        offsets = ";".join(
+            f"partition:{number},offset:{json.loads(stored).get(str(number), 0)}"
+            for number in range(self.site.cluster.partitions)
+        )
         self.site.say(f"lambda: Spark's snapshot has {self.progress(generation):,} events. Flink starts at {offsets}")
-        return self.site.java(self.name, "flink", "Speed", HERE / "speed.sql", self.site.events_topic, offsets, generation, self.rule)
+        return self.site.java(
+            self.name, "flink", "Speed", HERE / "speed.sql", self.site.events_topic, offsets, generation, self.rule
+        )
 
     def progress(self, generation):
         query = "select coalesce(sum(events), 0) from lambda.both_layers where generation = :generation"

@@ -1,6 +1,6 @@
 """A stock page without a database. It stores nothing: each number is a lookup in the broker.
 
-    server.py PORT BROKER_URL
+server.py PORT BROKER_URL
 """
 
 import contextlib
@@ -62,14 +62,25 @@ def look_up(broker, sku):
         return {"state": "pending" if answer["pending"] else "absent"}
     try:
         value = json.loads(answer["value"]["text"])
-        return {"state": "pending" if answer["pending"] else "found", "quantity": value["quantity"], "events": value["events"]}
+        return {
+            "state": "pending" if answer["pending"] else "found",
+            "quantity": value["quantity"],
+            "events": value["events"],
+        }
     except (ValueError, KeyError, TypeError):
         return {"state": "unavailable", "reason": f"The value of {key_of(sku)} is not an answer of the kappa job."}
 
 
 def new_request(kind, sku):
     now_ms = time.time_ns() // 1_000_000
-    return {"id": now_ms, "happened": now_ms // 1000, "kind": kind, "warehouse": WAREHOUSE, "sku": sku, "quantity": QUANTITIES[kind]}
+    return {
+        "id": now_ms,
+        "happened": now_ms // 1000,
+        "kind": kind,
+        "warehouse": WAREHOUSE,
+        "sku": sku,
+        "quantity": QUANTITIES[kind],
+    }
 
 
 class Handler(BaseHTTPRequestHandler):
@@ -101,7 +112,10 @@ class Handler(BaseHTTPRequestHandler):
         if kind not in QUANTITIES or sku not in SKUS:
             return self.reply(404, "Use /ordered/SKU or /received/SKU, with an item of the page.")
         try:
-            call(f"{self.server.broker}/api/v1/topics/requests/messages", {"key": sku, "value": json.dumps(new_request(kind, sku))})
+            call(
+                f"{self.server.broker}/api/v1/topics/requests/messages",
+                {"key": sku, "value": json.dumps(new_request(kind, sku))},
+            )
         except Unavailable as error:
             return self.reply(503, str(error))
         return self.reply(202, "The broker has the request.")

@@ -9,7 +9,11 @@ import time
 from reference import Event
 from runner.processes import PATIENCE, Failure, free_port, listens, say
 
-PROMPT_TIERING = ["log.initial.task.delay.ms=0", "log.retention.check.interval.ms=500", "remote.log.manager.task.interval.ms=500"]
+PROMPT_TIERING = [
+    "log.initial.task.delay.ms=0",
+    "log.retention.check.interval.ms=500",
+    "remote.log.manager.task.interval.ms=500",
+]
 
 
 class Cluster:
@@ -18,13 +22,22 @@ class Cluster:
     def __init__(self, supervisor, yeoul, address, command_config, is_tiered, serves=False):
         self.supervisor, self.yeoul, self.is_tiered = supervisor, yeoul, is_tiered
         self.has_topics, self.broker = False, None
-        self.prefix = "" if serves else f"inventory-{secrets.token_hex(4)}-"  # users type the names of `serve`, whose broker is private
+        self.prefix = (
+            "" if serves else f"inventory-{secrets.token_hex(4)}-"
+        )  # users type the names of `serve`, whose broker is private
         self.http_listener = f"127.0.0.1:{free_port()}" if serves else ""
         self.http_url = f"http://{self.http_listener}"
         self.address = address or self.start_broker()
-        self.flags = ["--bootstrap-server", self.address, *(["--command-config", command_config] if command_config else [])]
+        self.flags = [
+            "--bootstrap-server",
+            self.address,
+            *(["--command-config", command_config] if command_config else []),
+        ]
         self.java_settings = supervisor.folder / "client.properties"
-        self.java_settings.write_bytes((command_config.read_bytes() if command_config else b"") + f"\n\nbootstrap.servers={self.address}\n".encode())
+        self.java_settings.write_bytes(
+            (command_config.read_bytes() if command_config else b"")
+            + f"\n\nbootstrap.servers={self.address}\n".encode()
+        )
         say(f"using the broker at {self.address}")
         if self.prefix:
             say(f"the names of this run's topics and groups start with {self.prefix}")
@@ -32,10 +45,22 @@ class Cluster:
 
     def start_broker(self):
         self.port = free_port()
-        self.broker = self.supervisor.start("the broker", [
-            self.yeoul, "server", "--data", self.supervisor.folder / "broker", "--port", self.port,
-            "--override", f"yeoul.http.listener={self.http_listener}", "--override", "group.initial.rebalance.delay.ms=0",
-            *(f"--override={setting}" for setting in PROMPT_TIERING if self.is_tiered)])
+        self.broker = self.supervisor.start(
+            "the broker",
+            [
+                self.yeoul,
+                "server",
+                "--data",
+                self.supervisor.folder / "broker",
+                "--port",
+                self.port,
+                "--override",
+                f"yeoul.http.listener={self.http_listener}",
+                "--override",
+                "group.initial.rebalance.delay.ms=0",
+                *(f"--override={setting}" for setting in PROMPT_TIERING if self.is_tiered),
+            ],
+        )
         self.broker.wait_until(lambda: listens(self.port))
         return f"127.0.0.1:{self.port}"
 
@@ -52,7 +77,9 @@ class Cluster:
     def create_topic(self, suffix, *settings):
         self.has_topics = True
         configs = [f"--config={setting}" for setting in settings or ["retention.ms=-1"]]
-        self.command("topics", "--create", "--topic", self.name(suffix), "--partitions", self.partitions, *configs).finish()
+        self.command(
+            "topics", "--create", "--topic", self.name(suffix), "--partitions", self.partitions, *configs
+        ).finish()
         return self.name(suffix)
 
     def move_to_tier(self, topic):
@@ -62,21 +89,49 @@ class Cluster:
 
         def offsets(kind):
             return self.command("get-offsets", "--topic", topic, "--time", kind).finish()
-        self.command("configs", "--alter", "--topic", topic, "--add-config", "remote.storage.enable=true,local.retention.ms=1000").finish()
+
+        self.command(
+            "configs", "--alter", "--topic", topic, "--add-config", "remote.storage.enable=true,local.retention.ms=1000"
+        ).finish()
         self.broker.wait_until(lambda: offsets("earliest-local") == offsets("latest"))
         say("ok  the history is only in the tier")
 
     def producer(self, topic):
-        return Producer(self.command(
-            "produce", "--topic", topic, "--reader-property", "parse.key=true", "--timeout", 1, "--batch-size", 200_000,
-            "--message-send-max-retries", 10_000, "--request-timeout-ms", 30_000, stdin=subprocess.PIPE))
+        return Producer(
+            self.command(
+                "produce",
+                "--topic",
+                topic,
+                "--reader-property",
+                "parse.key=true",
+                "--timeout",
+                1,
+                "--batch-size",
+                200_000,
+                "--message-send-max-retries",
+                10_000,
+                "--request-timeout-ms",
+                30_000,
+                stdin=subprocess.PIPE,
+            )
+        )
 
     def read(self, topic, count):
         """The first `count` committed events. There are fewer if no more arrive."""
         if count == 0:
             return []
-        consumer = self.command("consume", "--topic", topic, "--from-beginning", "--isolation-level", "read_committed",
-                                "--max-messages", count, "--timeout-ms", PATIENCE * 1000)
+        consumer = self.command(
+            "consume",
+            "--topic",
+            topic,
+            "--from-beginning",
+            "--isolation-level",
+            "read_committed",
+            "--max-messages",
+            count,
+            "--timeout-ms",
+            PATIENCE * 1000,
+        )
         events = [parse(line) for line in consumer.finish().splitlines() if line.startswith("{")]
         consumer.log.unlink()
         return events
@@ -103,7 +158,9 @@ class Cluster:
         while groups := self.own("consumer-groups"):
             if time.monotonic() > deadline:
                 raise Failure(f"the cluster does not delete {', '.join(groups)}")
-            self.command("consumer-groups", "--delete", *(word for group in groups for word in ("--group", group))).child.wait()
+            self.command(
+                "consumer-groups", "--delete", *(word for group in groups for word in ("--group", group))
+            ).child.wait()
             time.sleep(0.5)
 
 
@@ -124,4 +181,6 @@ class Producer:
 
 def parse(line):
     """Shared strings halve the memory of millions of events."""
-    return Event(**{name: sys.intern(value) if isinstance(value, str) else value for name, value in json.loads(line).items()})
+    return Event(
+        **{name: sys.intern(value) if isinstance(value, str) else value for name, value in json.loads(line).items()}
+    )

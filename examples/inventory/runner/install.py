@@ -14,7 +14,9 @@ from runner.processes import Failure, say
 
 EXAMPLE = Path(__file__).resolve().parent.parent
 PACKAGES = EXAMPLE / "runner" / "packages"
-CACHES = Path(os.environ.get("YEOUL_CACHE") or Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "yeoul"))
+CACHES = Path(
+    os.environ.get("YEOUL_CACHE") or Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "yeoul")
+)
 CACHE = CACHES.absolute() / "inventory"
 JAVA_SOURCES = {"streams": ["kappa", "reservations"], "flink": ["lambda"]}
 # Spark 4.1 and Flink 2.2 support these releases.
@@ -34,8 +36,9 @@ def find_yeoul(with_lake):
         if not with_lake or program.with_name("yeoul-lake").exists():
             return program
     problem = f"there is no yeoul-lake beside {found[0]}" if found else f"found no program {', '.join(names)}"
-    raise Failure(f"{problem}.\nBuild it in {root}: cargo build --release\n"
-                  "Alternatively, set YEOUL to the path of the program.")
+    raise Failure(
+        f"{problem}.\nBuild it in {root}: cargo build --release\nAlternatively, set YEOUL to the path of the program."
+    )
 
 
 @contextlib.contextmanager
@@ -85,6 +88,7 @@ class Tools:
         def install():
             say(f"installing the Python packages of {name}.txt into {self.venv}")
             self.run("pip", [self.python, "-m", "pip", "install", "--disable-pip-version-check", "-r", wanted])
+
         wanted = PACKAGES / f"{name}.txt"
         once(self.venv / "python.txt", os.path.realpath(sys.executable), self.create_venv)
         once(self.venv / wanted.name, wanted.read_text(), install)
@@ -93,16 +97,32 @@ class Tools:
         try:
             self.run("venv", [sys.executable, "-m", "venv", "--clear", self.venv])
         except Failure as failure:
-            raise Failure(f"Python cannot create an environment. On Debian and Ubuntu, install python3-venv.\n{failure}") from None
+            raise Failure(
+                f"Python cannot create an environment. On Debian and Ubuntu, install python3-venv.\n{failure}"
+            ) from None
 
     def jars(self, name):
         def install():
             maven = self.maven
             say(f"downloading the jars of {name}.xml into {folder}")
             shutil.rmtree(folder, ignore_errors=True)
-            options = " ".join([*CHEAP_JVM, f"-Djava.io.tmpdir={self.supervisor.folder}", os.environ.get("MAVEN_OPTS", "")])
-            self.run("Maven", [maven, "-q", "-B", "-f", wanted, "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies",
-                               f"-DoutputDirectory={folder}"], environment={"JAVA_HOME": str(self.java_home), "MAVEN_OPTS": options})
+            options = " ".join(
+                [*CHEAP_JVM, f"-Djava.io.tmpdir={self.supervisor.folder}", os.environ.get("MAVEN_OPTS", "")]
+            )
+            self.run(
+                "Maven",
+                [
+                    maven,
+                    "-q",
+                    "-B",
+                    "-f",
+                    wanted,
+                    "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies",
+                    f"-DoutputDirectory={folder}",
+                ],
+                environment={"JAVA_HOME": str(self.java_home), "MAVEN_OPTS": options},
+            )
+
         wanted, folder = PACKAGES / f"{name}.xml", CACHE / "jars" / name
         once(folder / wanted.name, wanted.read_text(), install)
         return folder
@@ -110,8 +130,20 @@ class Tools:
     def build(self, name):
         """Compiles for each run, so that a changed source applies at once."""
         sources = [source for folder in JAVA_SOURCES[name] for source in (EXAMPLE / folder).glob("*.java")]
-        self.run("javac", [self.java_home / "bin/javac", *(f"-J{option}" for option in CHEAP_JVM), "-proc:none", "-nowarn",
-                           "-cp", f"{self.jars(name)}/*", "-d", self.supervisor.folder / f"{name}-classes", *sources])
+        self.run(
+            "javac",
+            [
+                self.java_home / "bin/javac",
+                *(f"-J{option}" for option in CHEAP_JVM),
+                "-proc:none",
+                "-nowarn",
+                "-cp",
+                f"{self.jars(name)}/*",
+                "-d",
+                self.supervisor.folder / f"{name}-classes",
+                *sources,
+            ],
+        )
 
     def classpath(self, name):
         return f"{self.supervisor.folder}/{name}-classes:{CACHE}/jars/{name}/*:{CACHE}/jars/jdbc/*"
@@ -122,7 +154,11 @@ class Tools:
         for home in [Path(os.environ.get("JAVA_HOME") or on_path), on_path, *Path("/usr/lib/jvm").glob("*")]:
             if is_supported_jdk(home):
                 return home
-        root = self.unpack("jdk", [f"openjdk-({'|'.join(JAVA_RELEASES)})-{part}-headless" for part in ("jdk", "jre")], self.trust_system_certificates)
+        root = self.unpack(
+            "jdk",
+            [f"openjdk-({'|'.join(JAVA_RELEASES)})-{part}-headless" for part in ("jdk", "jre")],
+            self.trust_system_certificates,
+        )
         return next(filter(is_supported_jdk, root.glob("usr/lib/jvm/*")))
 
     def trust_system_certificates(self, root):
@@ -130,7 +166,10 @@ class Tools:
         home = next(filter(is_supported_jdk, root.glob("usr/lib/jvm/*")))
         store = home / "lib/security/cacerts"
         store.unlink(missing_ok=True)
-        self.run("java", [home / "bin/java", *CHEAP_JVM, PACKAGES / "TrustStore.java", "/etc/ssl/certs/ca-certificates.crt", store])
+        self.run(
+            "java",
+            [home / "bin/java", *CHEAP_JVM, PACKAGES / "TrustStore.java", "/etc/ssl/certs/ca-certificates.crt", store],
+        )
 
     @functools.cached_property
     def maven(self):
@@ -143,10 +182,15 @@ class Tools:
             if (folder / "initdb").exists() and (folder / "postgres").exists():
                 return folder
         # Only the compiler of queries needs LLVM, and the run turns it off.
-        return next(self.unpack("postgres", ["postgresql-[0-9]+"], without="llvm|z3|perl|locales").glob("usr/lib/postgresql/*/bin"))
+        return next(
+            self.unpack("postgres", ["postgresql-[0-9]+"], without="llvm|z3|perl|locales").glob(
+                "usr/lib/postgresql/*/bin"
+            )
+        )
 
     def unpack(self, name, patterns, configure=lambda root: None, without="^$"):
         """Unpacks the newest Debian package for each pattern, with the dependencies that this machine lacks."""
+
         def install():
             say(f"this machine has no {name}: unpacking the system's package into {root}")
             shutil.rmtree(root, ignore_errors=True)
@@ -155,24 +199,37 @@ class Tools:
                 self.run("dpkg", ["dpkg", "-x", archive, root])
             keep_links_inside(root)
             configure(root)
+
         root = CACHE / "system" / name
         try:
             once(root / "complete", "", install)
         except (Failure, FileNotFoundError) as failure:
-            raise Failure(f"{failure}\nThis machine has no {name}, and the run could not unpack it. Install it yourself.\n"
-                          f"On Debian 12 and Ubuntu: apt-get install {DEBIAN_PACKAGES[name]}") from None
+            raise Failure(
+                f"{failure}\nThis machine has no {name}, and the run could not unpack it. Install it yourself.\n"
+                f"On Debian 12 and Ubuntu: apt-get install {DEBIAN_PACKAGES[name]}"
+            ) from None
         return root
 
     def download(self, patterns, without):
         """Uses private package lists, because only root can update those of the system."""
         state = self.supervisor.folder / "apt"
-        options = [f"-oDir::State::Lists={state}/lists", f"-oDir::Cache={state}", "-oDebug::NoLocking=1", "-oAPT::Sandbox::User=root"]
+        options = [
+            f"-oDir::State::Lists={state}/lists",
+            f"-oDir::Cache={state}",
+            "-oDebug::NoLocking=1",
+            "-oAPT::Sandbox::User=root",
+        ]
         if not state.exists():
             (state / "lists" / "partial").mkdir(parents=True)
             self.run("apt-get", ["apt-get", *options, "-qq", "update"])
         known = self.run("apt-cache", ["apt-cache", *options, "pkgnames"]).split()
-        packages = [max((name for name in known if re.fullmatch(pattern, name)), default=pattern) for pattern in patterns]
-        plan = self.run("apt-get", ["apt-get", *options, "--simulate", "--no-install-recommends", "--reinstall", "install", *packages])
+        packages = [
+            max((name for name in known if re.fullmatch(pattern, name)), default=pattern) for pattern in patterns
+        ]
+        plan = self.run(
+            "apt-get",
+            ["apt-get", *options, "--simulate", "--no-install-recommends", "--reinstall", "install", *packages],
+        )
         missing = [name for name in re.findall(r"^Inst (\S+)", plan, re.MULTILINE) if not re.search(without, name)]
         folder = state / packages[0]
         folder.mkdir()
@@ -182,7 +239,9 @@ class Tools:
 
 def is_supported_jdk(home):
     with contextlib.suppress(OSError):
-        return (home / "bin/javac").exists() and any(f'JAVA_VERSION="{release}' in (home / "release").read_text() for release in JAVA_RELEASES)
+        return (home / "bin/javac").exists() and any(
+            f'JAVA_VERSION="{release}' in (home / "release").read_text() for release in JAVA_RELEASES
+        )
 
 
 def keep_links_inside(root):

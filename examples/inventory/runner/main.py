@@ -30,12 +30,17 @@ SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT)
 
 def event_count(text):
     if not re.fullmatch(r"[0-9]{1,9}", text) or int(text) > EVENTS_MAX:
-        raise argparse.ArgumentTypeError(f"expected a whole number from 0 to {EVENTS_MAX}, not '{text}'. The reference keeps all events in memory")
+        raise argparse.ArgumentTypeError(
+            f"expected a whole number from 0 to {EVENTS_MAX}, not '{text}'. The reference keeps all events in memory"
+        )
     return int(text)
 
 
 def addresses(text):
-    if not all(re.fullmatch(r"\S+:[0-9]{1,5}", address) and 0 < int(address.rpartition(":")[2]) < 65536 for address in text.split(",")):
+    if not all(
+        re.fullmatch(r"\S+:[0-9]{1,5}", address) and 0 < int(address.rpartition(":")[2]) < 65536
+        for address in text.split(",")
+    ):
         raise argparse.ArgumentTypeError(f"expected HOST:PORT, or several with commas, not '{text}'")
     return text
 
@@ -47,16 +52,38 @@ def readable_file(text):
 
 
 def parse_arguments():
-    parser = argparse.ArgumentParser("examples/inventory/run", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("architecture", choices=[*ARCHITECTURES, "all", "serve"],
-                        help="all runs the three on the same events, and compares them. serve runs kappa and a stock page until Ctrl-C, without a database")
-    parser.add_argument("--events", metavar="N", type=event_count, default=20_000, help="number of events (default: 20000)")
-    parser.add_argument("--bootstrap-server", metavar="HOST:PORT", type=addresses,
-                        help="use this cluster instead of a private broker. The run deletes its own topics and groups at the end")
-    parser.add_argument("--command-config", metavar="FILE", type=readable_file, help="properties file with the client settings for that cluster")
-    parser.add_argument("--without-service", action="store_true", help="with lake: send the decisions of the reference, so that no Java is needed")
+    parser = argparse.ArgumentParser(
+        "examples/inventory/run", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
+    )
+    parser.add_argument(
+        "architecture",
+        choices=[*ARCHITECTURES, "all", "serve"],
+        help="all runs the three on the same events, and compares them. serve runs kappa and a stock page until Ctrl-C, without a database",
+    )
+    parser.add_argument(
+        "--events", metavar="N", type=event_count, default=20_000, help="number of events (default: 20000)"
+    )
+    parser.add_argument(
+        "--bootstrap-server",
+        metavar="HOST:PORT",
+        type=addresses,
+        help="use this cluster instead of a private broker. The run deletes its own topics and groups at the end",
+    )
+    parser.add_argument(
+        "--command-config",
+        metavar="FILE",
+        type=readable_file,
+        help="properties file with the client settings for that cluster",
+    )
+    parser.add_argument(
+        "--without-service",
+        action="store_true",
+        help="with lake: send the decisions of the reference, so that no Java is needed",
+    )
     parser.add_argument("--tiered", action="store_true", help="keep the history of the events only in tiered storage")
-    parser.add_argument("--update-pages", action="store_true", help="with all: write the figures to the two READMEs and their charts")
+    parser.add_argument(
+        "--update-pages", action="store_true", help="with all: write the figures to the two READMEs and their charts"
+    )
     arguments = parser.parse_args()
     if arguments.command_config and not arguments.bootstrap_server:
         parser.error("--command-config needs --bootstrap-server")
@@ -91,7 +118,9 @@ def run(arguments, cleanup):
     supervisor = Supervisor(Path(cleanup.enter_context(tempfile.TemporaryDirectory(prefix="yeoul-inventory-"))))
     cleanup.callback(supervisor.stop_all)
     try:
-        cluster = Cluster(supervisor, yeoul, arguments.bootstrap_server, arguments.command_config, arguments.tiered, serves)
+        cluster = Cluster(
+            supervisor, yeoul, arguments.bootstrap_server, arguments.command_config, arguments.tiered, serves
+        )
         cleanup.callback(cluster.delete_own)
         tools = Tools(supervisor)
         with locked_cache():

@@ -19,20 +19,44 @@ class Postgres:
     def __init__(self, supervisor, programs, cleanup):
         self.port, self.password = free_port(), secrets.token_hex(16)
         self.url = f"jdbc:postgresql://127.0.0.1:{self.port}/postgres?user=inventory&password={self.password}"
-        home = Path(cleanup.enter_context(tempfile.TemporaryDirectory(prefix="yeoul-inventory-", dir=folder_for_home())))
+        home = Path(
+            cleanup.enter_context(tempfile.TemporaryDirectory(prefix="yeoul-inventory-", dir=folder_for_home()))
+        )
         (home / "password").write_text(self.password)
         options = {"cwd": home, **account_for(home)}
         if programs.is_relative_to(CACHE):
             programs, options["environment"] = unpacked(programs, home)
-        supervisor.run("initdb", [programs / "initdb", "-D", home / "data", "-U", "inventory", "--pwfile", home / "password",
-                                  "--auth", "scram-sha-256", "--no-sync", "--no-locale", "-E", "UTF8"], **options)
+        supervisor.run(
+            "initdb",
+            [
+                programs / "initdb",
+                "-D",
+                home / "data",
+                "-U",
+                "inventory",
+                "--pwfile",
+                home / "password",
+                "--auth",
+                "scram-sha-256",
+                "--no-sync",
+                "--no-locale",
+                "-E",
+                "UTF8",
+            ],
+            **options,
+        )
         # After SIGQUIT, unlike SIGKILL, the server ends its children and frees its shared memory.
-        self.process = supervisor.start("PostgreSQL", [programs / "postgres", "-D", home / "data", "-p", self.port,
-                                                       *(f"--{setting}" for setting in SETTINGS)], stop_signal=signal.SIGQUIT, **options)
+        self.process = supervisor.start(
+            "PostgreSQL",
+            [programs / "postgres", "-D", home / "data", "-p", self.port, *(f"--{setting}" for setting in SETTINGS)],
+            stop_signal=signal.SIGQUIT,
+            **options,
+        )
         self.process.wait_for_output("ready to accept connections")
 
     def connect(self):
         import pg8000.native  # the run has just installed it
+
         return pg8000.native.Connection("inventory", "127.0.0.1", "postgres", self.port, self.password)
 
 

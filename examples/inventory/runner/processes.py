@@ -51,19 +51,29 @@ def listens(port):
 class Process:
     """A program and its children, in a process group. `owners` names the architectures that need it."""
 
-    def __init__(self, supervisor, title, command, owners=(), ends=False, stop_signal=signal.SIGKILL, environment=None, **options):
+    def __init__(
+        self, supervisor, title, command, owners=(), ends=False, stop_signal=signal.SIGKILL, environment=None, **options
+    ):
         self.supervisor, self.title, self.command = supervisor, title, [str(word) for word in command]
         self.owners, self.ends, self.stop_signal = set(owners), ends, stop_signal
         self.log = supervisor.folder / f"{len(supervisor.processes)}.log"
-        self.options = {"stdin": subprocess.DEVNULL, "env": {**supervisor.environment, **(environment or {})}, **options}
+        self.options = {
+            "stdin": subprocess.DEVNULL,
+            "env": {**supervisor.environment, **(environment or {})},
+            **options,
+        }
         self.child = None
         supervisor.processes.append(self)
         self.start()
 
     def start(self):
         with open(self.log, "ab") as log:
-            self.child = subprocess.Popen(self.command, **{"stdout": log, "stderr": log, **self.options}, start_new_session=True,
-                                          preexec_fn=lambda: LIBC.prctl(PR_SET_PDEATHSIG, int(self.stop_signal)))
+            self.child = subprocess.Popen(
+                self.command,
+                **{"stdout": log, "stderr": log, **self.options},
+                start_new_session=True,
+                preexec_fn=lambda: LIBC.prctl(PR_SET_PDEATHSIG, int(self.stop_signal)),
+            )
 
     def stop(self):
         if not self.child:
@@ -123,7 +133,9 @@ class Process:
             time.sleep(0.02)
 
     def last_lines(self):
-        return "\n".join([f"  | {line[:400]}" for line in self.output().splitlines() if not line.startswith("\tat ")][-25:])
+        return "\n".join(
+            [f"  | {line[:400]}" for line in self.output().splitlines() if not line.startswith("\tat ")][-25:]
+        )
 
     def failure(self):
         return Failure(f"{self.title} ended with exit code {self.child.wait()}:\n{self.last_lines()}")

@@ -24,12 +24,19 @@ COLORS = {"kappa": "#0072b2", "lambda": "#d55e00", "lake": "#009e73"}
 
 
 def measurements(figures, supervisor):
-    return {name: {
-        "code": lines_of_code(name), "programs": len(supervisor.programs(name)),
-        "memory": found["memory"] / 2**20, "peak": max(found["memory"], supervisor.peak_bytes[name]) / 2**20,
-        "delay": median(found["delays"]) * 1000, "slowest": max(found["delays"]) * 1000,
-        "query": median(found["queries"]) * 1000, "new rule": found["new rule"],
-    } for name, found in figures.items()}
+    return {
+        name: {
+            "code": lines_of_code(name),
+            "programs": len(supervisor.programs(name)),
+            "memory": found["memory"] / 2**20,
+            "peak": max(found["memory"], supervisor.peak_bytes[name]) / 2**20,
+            "delay": median(found["delays"]) * 1000,
+            "slowest": max(found["delays"]) * 1000,
+            "query": median(found["queries"]) * 1000,
+            "new rule": found["new rule"],
+        }
+        for name, found in figures.items()
+    }
 
 
 def lines_of_code(name):
@@ -40,7 +47,10 @@ def lines_of_code(name):
 
 def table(measured, korean=False):
     rows = [["", *(KOREAN[name] if korean else name for name in measured)]]
-    rows += [[titles[korean], *(form.format(figures[key]) for figures in measured.values())] for key, (form, *titles) in ROWS.items()]
+    rows += [
+        [titles[korean], *(form.format(figures[key]) for figures in measured.values())]
+        for key, (form, *titles) in ROWS.items()
+    ]
     rows.insert(1, ["-" * 29, *["------:"] * len(measured)])
     return "\n".join(f"| {row[0]:29} | {' | '.join(f'{cell:>7}' for cell in row[1:])} |" for row in rows)
 
@@ -58,19 +68,33 @@ def panel(key, measured, korean):
 
 
 def chart(measured, caption, korean):
-    panels = [f'<g transform="translate({20 + number % 3 * 295} {30 + number // 3 * 125})">{"".join(panel(key, measured, korean))}</g>'
-              for number, key in enumerate(CHARTED)]
-    return "\n".join(['<svg xmlns="http://www.w3.org/2000/svg" width="900" height="290" viewBox="0 0 900 290" font-family="sans-serif" '
-                      'font-size="14" fill="#222">', '<rect width="900" height="290" fill="#fff"/>', *panels,
-                      f'<text x="20" y="274" font-size="12" fill="#555">{caption}</text>', "</svg>\n"])
+    panels = [
+        f'<g transform="translate({20 + number % 3 * 295} {30 + number // 3 * 125})">{"".join(panel(key, measured, korean))}</g>'
+        for number, key in enumerate(CHARTED)
+    ]
+    return "\n".join(
+        [
+            '<svg xmlns="http://www.w3.org/2000/svg" width="900" height="290" viewBox="0 0 900 290" font-family="sans-serif" '
+            'font-size="14" fill="#222">',
+            '<rect width="900" height="290" fill="#fff"/>',
+            *panels,
+            f'<text x="20" y="274" font-size="12" fill="#555">{caption}</text>',
+            "</svg>\n",
+        ]
+    )
 
 
 def update_pages(measured, events):
     day, cores, load = time.strftime("%Y-%m-%d"), len(os.sched_getaffinity(0)), os.getloadavg()[1]
-    captions = {"": f"{events:,} events, {cores} cores, load average {load:.1f}, {day}. Less is better.",
-                ".ko": f"이벤트 {events:,}건, {cores}코어, 평균 부하 {load:.1f}, {day} 측정. 모두 작을수록 좋습니다."}
+    captions = {
+        "": f"{events:,} events, {cores} cores, load average {load:.1f}, {day}. Less is better.",
+        ".ko": f"이벤트 {events:,}건, {cores}코어, 평균 부하 {load:.1f}, {day} 측정. 모두 작을수록 좋습니다.",
+    }
     for language, caption in captions.items():
         (EXAMPLE / f"comparison{language}.svg").write_text(chart(measured, caption, bool(language)), "utf-8")
         page = EXAMPLE / f"README{language}.md"
         figures = f"<!-- figures -->\n{table(measured, bool(language))}\n\n{caption}\n<!-- end of figures -->"
-        page.write_text(re.sub(r"<!-- figures -->.*<!-- end of figures -->", figures, page.read_text("utf-8"), flags=re.DOTALL), "utf-8")
+        page.write_text(
+            re.sub(r"<!-- figures -->.*<!-- end of figures -->", figures, page.read_text("utf-8"), flags=re.DOTALL),
+            "utf-8",
+        )

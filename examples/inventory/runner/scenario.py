@@ -43,8 +43,14 @@ class Scenario:
         self.send(until=history)
         if self.with_service:
             say("starting the reservation service")
-            self.service = self.site.java("reservations", "streams", "Reservations", self.cluster.name("reservations"),
-                                          self.site.requests_topic, self.site.events_topic)
+            self.service = self.site.java(
+                "reservations",
+                "streams",
+                "Reservations",
+                self.cluster.name("reservations"),
+                self.site.requests_topic,
+                self.site.events_topic,
+            )
             self.cluster.read(self.site.events_topic, history)
         self.cluster.move_to_tier(self.site.events_topic)
         self.architectures = []
@@ -60,7 +66,7 @@ class Scenario:
         producer, first = self.producer(), self.sent
         for portion in range(1, 21):
             end = first + (until - first) * portion // 20
-            producer.send((self.requests if self.with_service else self.events)[self.sent:end])
+            producer.send((self.requests if self.with_service else self.events)[self.sent : end])
             self.sent = end
             if crash and portion == 10:
                 crash()
@@ -76,11 +82,12 @@ class Scenario:
             rows.clear()
             rows.update(architecture.answers())
             return int(rows["events read"])
+
         self.site.wait_for_events(architecture.name, self.sent, progress, pause)
         return as_lines(rows.items())
 
     def compare(self, moment, architectures=None):
-        expected = reference.answers(self.events[:self.sent], self.rule)
+        expected = reference.answers(self.events[: self.sent], self.rule)
         for architecture in architectures or self.architectures:
             lines = self.lines_of(architecture)
             require_same(f"{architecture.name} {moment}", lines, expected)
@@ -116,7 +123,9 @@ class Scenario:
             if found != expected:
                 raise Failure(f"the service wrote {found}, but the reference decided {expected}")
         kinds = Counter(event.kind for event in written)
-        say(f"ok  the service accepted {kinds['reserved']:,} orders and rejected {kinds['rejected']:,}, like the reference. Nothing was oversold")
+        say(
+            f"ok  the service accepted {kinds['reserved']:,} orders and rejected {kinds['rejected']:,}, like the reference. Nothing was oversold"
+        )
 
     def change_rule(self):
         say("rule 2 for the whole history: a return goes back on the shelf, and reduces the shipments of its hour")
@@ -163,10 +172,16 @@ class Scenario:
         for buyer in buyers:
             buyer.close()
         orders = BUYERS * ORDERS_OF_A_BUYER
-        kinds = Counter(event.kind for event in self.cluster.read(self.site.events_topic, self.sent + orders) if event.sku == item.sku)
+        kinds = Counter(
+            event.kind
+            for event in self.cluster.read(self.site.events_topic, self.sent + orders)
+            if event.sku == item.sku
+        )
         if kinds != {"received": 1, "reserved": LAST_ITEMS, "rejected": orders - LAST_ITEMS}:
             raise Failure(f"{orders} orders for the last {LAST_ITEMS} items gave {dict(kinds)}")
-        say(f"ok  {BUYERS} producers sent {orders} orders for the last {LAST_ITEMS} items, and the service accepted {LAST_ITEMS}")
+        say(
+            f"ok  {BUYERS} producers sent {orders} orders for the last {LAST_ITEMS} items, and the service accepted {LAST_ITEMS}"
+        )
 
 
 def as_lines(rows):
@@ -176,8 +191,15 @@ def as_lines(rows):
 def require_same(subject, found, expected):
     if found != expected:
         missing, wrong = sorted(set(expected) - set(found)), sorted(set(found) - set(expected))
-        raise Failure("\n".join([f"{subject} differs from the reference in {max(len(missing), len(wrong))} of {len(expected)} lines:",
-                                 *(f"  expected: {line}" for line in missing[:5]), *(f"  found:    {line}" for line in wrong[:5])]))
+        raise Failure(
+            "\n".join(
+                [
+                    f"{subject} differs from the reference in {max(len(missing), len(wrong))} of {len(expected)} lines:",
+                    *(f"  expected: {line}" for line in missing[:5]),
+                    *(f"  found:    {line}" for line in wrong[:5]),
+                ]
+            )
+        )
     say(f"ok  {subject}: the same {len(found)} lines as the reference")
 
 

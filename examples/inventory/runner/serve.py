@@ -19,16 +19,22 @@ def serve(site, count):
     cluster = site.cluster
     stock = cluster.create_topic("stock", "cleanup.policy=compact", "yeoul.get.enable=true")
     say(f"sending {count:,} requests, and a delivery of each item on the page")
-    requests = generator.requests(count) + [reference.Event(**page.new_request("received", sku)) for sku in page.STOCKED]
+    requests = generator.requests(count) + [
+        reference.Event(**page.new_request("received", sku)) for sku in page.STOCKED
+    ]
     producer = cluster.producer(site.requests_topic)
     producer.send(requests)
     producer.close()
     say("starting the reservation service and kappa")
     site.java("reservations", "streams", "Reservations", "reservations", site.requests_topic, site.events_topic)
     site.java("kappa", "streams", "Kappa", "kappa", site.events_topic, stock, 1, "--without-sink")
-    compare(site, [request for request in requests if request.warehouse == page.WAREHOUSE and request.sku in page.STOCKED])
+    compare(
+        site, [request for request in requests if request.warehouse == page.WAREHOUSE and request.sku in page.STOCKED]
+    )
     port = free_port()
-    site.supervisor.start("the stock page", [sys.executable, page.__file__, port, cluster.http_url]).wait_until(lambda: listens(port))
+    site.supervisor.start("the stock page", [sys.executable, page.__file__, port, cluster.http_url]).wait_until(
+        lambda: listens(port)
+    )
     print(greeting(cluster, port), flush=True)
     while True:
         site.supervisor.check()
@@ -43,11 +49,14 @@ def compare(site, requests):
         for sku in page.STOCKED:
             items[sku] = page.look_up(site.cluster.http_url, sku)
         return sum(item.get("events", 0) for item in items.values())
+
     site.wait_for_events("the page", len(requests), progress)
     if reasons := [item["reason"] for item in items.values() if "reason" in item]:
         raise Failure(f"a lookup failed: {reasons[0]}")
     expected = [line for line in reference.answers(reference.decisions(requests)) if line.startswith("available ")]
-    require_same("the page", as_lines((page.key_of(sku), item.get("quantity")) for sku, item in items.items()), expected)
+    require_same(
+        "the page", as_lines((page.key_of(sku), item.get("quantity")) for sku, item in items.items()), expected
+    )
 
 
 def greeting(cluster, port):

@@ -22,8 +22,11 @@ class Site:
     def __init__(self, supervisor, tools, cluster, cleanup, events):
         self.supervisor, self.tools, self.cluster, self.cleanup = supervisor, tools, cluster, cleanup
         self.requests_topic, self.events_topic = cluster.create_topic("requests"), cluster.create_topic("events")
-        self.jvm = [*(option for option in CHEAP_JVM if events < LONG_RUN_EVENTS or "Tiered" not in option),
-                    "-Xms32m", f"-Djava.io.tmpdir={supervisor.folder}"]
+        self.jvm = [
+            *(option for option in CHEAP_JVM if events < LONG_RUN_EVENTS or "Tiered" not in option),
+            "-Xms32m",
+            f"-Djava.io.tmpdir={supervisor.folder}",
+        ]
 
     @functools.cached_property
     def postgres(self):
@@ -39,9 +42,24 @@ class Site:
     @functools.cached_property
     def lake(self):
         self.catalog_url = f"http://127.0.0.1:{free_port()}"
-        process = self.supervisor.start("yeoul lake", [
-            self.cluster.yeoul, "lake", *self.cluster.flags, "--topics", self.events_topic, "--topic-config", "yeoul.table.format=json",
-            "--group", self.cluster.name("lake"), "--location", self.supervisor.folder / "lake", "--listen", self.catalog_url.removeprefix("http://")])
+        process = self.supervisor.start(
+            "yeoul lake",
+            [
+                self.cluster.yeoul,
+                "lake",
+                *self.cluster.flags,
+                "--topics",
+                self.events_topic,
+                "--topic-config",
+                "yeoul.table.format=json",
+                "--group",
+                self.cluster.name("lake"),
+                "--location",
+                self.supervisor.folder / "lake",
+                "--listen",
+                self.catalog_url.removeprefix("http://"),
+            ],
+        )
         process.wait_until(self.table_is_complete)
         return process
 
@@ -57,7 +75,9 @@ class Site:
     def table_is_complete(self):
         without_proxy = urllib.request.build_opener(urllib.request.ProxyHandler({}))
         try:
-            with without_proxy.open(f"{self.catalog_url}/v1/namespaces/topics/tables/{self.events_topic}", timeout=30) as response:
+            with without_proxy.open(
+                f"{self.catalog_url}/v1/namespaces/topics/tables/{self.events_topic}", timeout=30
+            ) as response:
                 return json.load(response)["metadata"]["properties"]["yeoul.complete"] == "true"
         except OSError:
             return False
@@ -65,23 +85,57 @@ class Site:
     def java(self, owner, engine, main_class, *arguments):
         """The program gets the file of client settings as its first argument."""
         title, heap = ENGINES[engine]
-        return self.supervisor.start(f"{title} ({main_class})", [
-            self.tools.java_home / "bin/java", *self.jvm, heap, "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn",
-            "-cp", self.tools.classpath(engine), main_class, self.cluster.java_settings, *arguments], owners=[owner])
+        return self.supervisor.start(
+            f"{title} ({main_class})",
+            [
+                self.tools.java_home / "bin/java",
+                *self.jvm,
+                heap,
+                "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn",
+                "-cp",
+                self.tools.classpath(engine),
+                main_class,
+                self.cluster.java_settings,
+                *arguments,
+            ],
+            owners=[owner],
+        )
 
     def duckdb(self, owner, script, *arguments):
         """A program that answers each line of input."""
-        return self.supervisor.start("DuckDB", [self.tools.python, script, *arguments], owners=[owner], stdin=subprocess.PIPE,
-                                     stdout=subprocess.PIPE, environment={"no_proxy": "127.0.0.1", "HTTP_PROXY": "", "http_proxy": ""})
+        return self.supervisor.start(
+            "DuckDB",
+            [self.tools.python, script, *arguments],
+            owners=[owner],
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            environment={"no_proxy": "127.0.0.1", "HTTP_PROXY": "", "http_proxy": ""},
+        )
 
     def spark(self, owner, script, *arguments):
-        submit = ["--driver-class-path", f"{CACHE}/jars/spark/*", "--driver-java-options", shlex.join(self.jvm), "pyspark-shell"]
+        submit = [
+            "--driver-class-path",
+            f"{CACHE}/jars/spark/*",
+            "--driver-java-options",
+            shlex.join(self.jvm),
+            "pyspark-shell",
+        ]
         environment = {
-            "JAVA_HOME": str(self.tools.java_home), "PYSPARK_PYTHON": str(self.tools.python), "PYSPARK_SUBMIT_ARGS": shlex.join(submit),
-            "SPARK_HOME": str(next(self.tools.venv.glob("lib/*/site-packages/pyspark"))), "SPARK_LOCAL_IP": "127.0.0.1",
-            "JDK_JAVA_OPTIONS": "-XX:-UsePerfData -Djava.net.preferIPv6Addresses=false"}
-        return self.supervisor.start("Spark", [self.tools.python, script, *arguments], owners=[owner], ends=True, environment=environment,
-                                     cwd=self.supervisor.folder)
+            "JAVA_HOME": str(self.tools.java_home),
+            "PYSPARK_PYTHON": str(self.tools.python),
+            "PYSPARK_SUBMIT_ARGS": shlex.join(submit),
+            "SPARK_HOME": str(next(self.tools.venv.glob("lib/*/site-packages/pyspark"))),
+            "SPARK_LOCAL_IP": "127.0.0.1",
+            "JDK_JAVA_OPTIONS": "-XX:-UsePerfData -Djava.net.preferIPv6Addresses=false",
+        }
+        return self.supervisor.start(
+            "Spark",
+            [self.tools.python, script, *arguments],
+            owners=[owner],
+            ends=True,
+            environment=environment,
+            cwd=self.supervisor.folder,
+        )
 
     def wait_for_events(self, reader, wanted, progress, pause=0.2):
         """Waits until `progress()` reaches `wanted` or stops growing. The comparison with the reference then gives the verdict."""

@@ -34,12 +34,15 @@ class Broker:
         self._log = tempfile.TemporaryFile()
         try:
             # The end of its input stops the broker. In its own session, it survives Ctrl-C in a debugger or a notebook.
-            self._process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=self._log, start_new_session=True)
+            self._process = subprocess.Popen(
+                command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=self._log, start_new_session=True
+            )
         except OSError as error:
             self._log.close()
             raise BrokerError(
                 f"cannot run {command[0]}: {error.strerror}. "
-                "Set YEOUL to the path of the program, or unset it and run `pip install .` in Yeoul's repository") from None
+                "Set YEOUL to the path of the program, or unset it and run `pip install .` in Yeoul's repository"
+            ) from None
         try:
             ready = self._wait_until_ready(timeout)
         except BaseException:

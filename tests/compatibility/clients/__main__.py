@@ -23,7 +23,17 @@ from tests.harness.kafka_tools import KafkaTools
 from tests.harness.suite import Suite
 
 CLIENTS = [
-    "java", "confluent", "rdkafka", "kcat", "kafka_python", "aiokafka", "franz", "kafka_go", "kafkajs", "platformatic"]
+    "java",
+    "confluent",
+    "rdkafka",
+    "kcat",
+    "kafka_python",
+    "aiokafka",
+    "franz",
+    "kafka_go",
+    "kafkajs",
+    "platformatic",
+]
 TOOLS = "kafka-tools"
 CONSUMER_PROTOCOL = "consumer-protocol"
 EVERYTHING = [*CLIENTS, TOOLS, CONSUMER_PROTOCOL]
@@ -81,7 +91,9 @@ def run_all(suite, kind, names):
     with (
         tempfile.TemporaryDirectory(prefix="yeoul-clients-") as home,
         Proxy() as proxy,
-        Broker(home, kind, {"advertised.listeners": f"PLAINTEXT://{proxy.bootstrap}", "log.retention.ms": "-1"}) as broker,
+        Broker(
+            home, kind, {"advertised.listeners": f"PLAINTEXT://{proxy.bootstrap}", "log.retention.ms": "-1"}
+        ) as broker,
     ):
         proxy.broker_port = broker.port
         clients = [client_of(name, proxy.bootstrap) for name in names if name in CLIENTS]
@@ -98,7 +110,10 @@ def run_all(suite, kind, names):
 
 def is_fresh(kind, results):
     """Checks that docs/reference/reports/clients.md contains the results for this broker."""
-    check(page.is_fresh(kind, results), "docs/reference/reports/clients.md is out of date. Update it with: tests/run clients --page")
+    check(
+        page.is_fresh(kind, results),
+        "docs/reference/reports/clients.md is out of date. Update it with: tests/run clients --page",
+    )
 
 
 def main(words):

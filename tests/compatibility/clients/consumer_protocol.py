@@ -24,8 +24,17 @@ class Librdkafka:
     """A member that reads in `poll`."""
 
     def __init__(self, broker, name, topic, settings):
-        self.consumer = Consumer({"bootstrap.servers": broker.bootstrap, "group.id": GROUP, "client.id": name, **RETRIES,
-                                  "auto.offset.reset": "earliest", "fetch.wait.max.ms": 50, **settings})
+        self.consumer = Consumer(
+            {
+                "bootstrap.servers": broker.bootstrap,
+                "group.id": GROUP,
+                "client.id": name,
+                **RETRIES,
+                "auto.offset.reset": "earliest",
+                "fetch.wait.max.ms": 50,
+                **settings,
+            }
+        )
         self.topic, self.values, self.losses = topic, [], []
         self.subscribe()
 
@@ -49,8 +58,23 @@ class Java:
     """Kafka's verifiable consumer."""
 
     def __init__(self, broker):
-        command = java(["org.apache.kafka.tools.VerifiableConsumer", "--bootstrap-server", broker.bootstrap, "--topic", TOPIC, "--verbose",
-                        "--group-id", GROUP, "--group-protocol", "consumer", "--reset-policy", "earliest"], log_level="OFF")
+        command = java(
+            [
+                "org.apache.kafka.tools.VerifiableConsumer",
+                "--bootstrap-server",
+                broker.bootstrap,
+                "--topic",
+                TOPIC,
+                "--verbose",
+                "--group-id",
+                GROUP,
+                "--group-protocol",
+                "consumer",
+                "--reset-policy",
+                "earliest",
+            ],
+            log_level="OFF",
+        )
         self.process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True)
         self.values, self.partitions = [], set()
         self.reader = threading.Thread(target=self.read, daemon=True)
@@ -115,7 +139,9 @@ class Group:
             wait_until(has_all, SECONDS_MAX, "the members have read all records")
         except Failure as failure:
             missing = sorted(set(range(1, self.sent + 1)) - set(map(int, self.values())))
-            raise Failure(f"{failure}; {len(missing)} are missing, first {missing[:20]}, and {self.producer.flush(0)} are unsent") from None
+            raise Failure(
+                f"{failure}; {len(missing)} are missing, first {missing[:20]}, and {self.producer.flush(0)} are unsent"
+            ) from None
         return shares
 
     def values(self):
@@ -169,14 +195,35 @@ class Group:
         return f"{self.sent:,} records, {len(self.values()) - self.sent} read twice"
 
     def explain(self):
-        command = [yeoul_binary(), "consumer-groups", "--bootstrap-server", self.broker.bootstrap, "--describe", "--group", GROUP, "--state"]
+        command = [
+            yeoul_binary(),
+            "consumer-groups",
+            "--bootstrap-server",
+            self.broker.bootstrap,
+            "--describe",
+            "--group",
+            GROUP,
+            "--state",
+        ]
         done = subprocess.run(command, capture_output=True, text=True, timeout=SECONDS_MAX)
         cause = f"(client consumer-{GROUP}-1 at /127.0.0.1) left"
-        check("(member_left)" in done.stderr and cause in done.stderr and "rebalance" not in done.stdout, f"the tool printed {done}")
+        check(
+            "(member_left)" in done.stderr and cause in done.stderr and "rebalance" not in done.stdout,
+            f"the tool printed {done}",
+        )
         check(cause in self.broker.log.read_text(), f"the broker logged {self.broker.last_words()}")
-        with urllib.request.urlopen(f"http://127.0.0.1:{self.broker.metrics_port}/metrics", timeout=SECONDS_MAX) as response:
-            lines = [line for line in response.read().decode().splitlines() if "member_left" in line and not line.endswith(" 0")]
-        wanted = [f'yeoul_group_rebalances_total{{protocol="{name}",cause="member_left"}} 1' for name in ("classic", "consumer")]
+        with urllib.request.urlopen(
+            f"http://127.0.0.1:{self.broker.metrics_port}/metrics", timeout=SECONDS_MAX
+        ) as response:
+            lines = [
+                line
+                for line in response.read().decode().splitlines()
+                if "member_left" in line and not line.endswith(" 0")
+            ]
+        wanted = [
+            f'yeoul_group_rebalances_total{{protocol="{name}",cause="member_left"}} 1'
+            for name in ("classic", "consumer")
+        ]
         check(lines == wanted, f"the metrics are {lines}")
 
     def close(self):
@@ -197,7 +244,9 @@ def join_over_a_slow_link(kind):
     with (
         tempfile.TemporaryDirectory(prefix="yeoul-slow-link-") as home,
         Proxy() as proxy,
-        Broker(home, kind, {"advertised.listeners": f"PLAINTEXT://{proxy.bootstrap}", "offsets.topic.num.partitions": "1"}) as broker,
+        Broker(
+            home, kind, {"advertised.listeners": f"PLAINTEXT://{proxy.bootstrap}", "offsets.topic.num.partitions": "1"}
+        ) as broker,
     ):
         proxy.broker_port = broker.port
         producer = Producer({"bootstrap.servers": proxy.bootstrap})
@@ -217,4 +266,6 @@ def run(suite, kind):
         if not all(suite.step(f"consumer protocol: {title}", action) for title, action in group.steps()):
             suite.last_words_of(broker)
         group.close()
-    suite.nightly_step("consumer protocol: librdkafka joins over a link with 1.4 s of delay", lambda: join_over_a_slow_link(kind))
+    suite.nightly_step(
+        "consumer protocol: librdkafka joins over a link with 1.4 s of delay", lambda: join_over_a_slow_link(kind)
+    )

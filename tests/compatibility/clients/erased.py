@@ -45,12 +45,14 @@ class ErasedTopic:
                 self.kept.append(Read(offset, Record(0, WRITTEN_MS + offset, b"key", value)))
         # As librdkafka writes it. platformatic cannot read the frame of snappy-java, so the erasure must not add one.
         payload = snappy.compress(records) if codec == "snappy" else compressed(codec, records)
-        return batch(payload, len(shape), attributes=CODECS.index(codec), times=(WRITTEN_MS + first, WRITTEN_MS + offset))
+        return batch(
+            payload, len(shape), attributes=CODECS.index(codec), times=(WRITTEN_MS + first, WRITTEN_MS + offset)
+        )
 
     def write(self, shapes, codec="none"):
         with closing(Connection(self.broker.port, seconds=SECONDS_MAX)) as connection:
             for start in range(0, len(shapes), PIPELINED):
-                for shape in shapes[start:start + PIPELINED]:
+                for shape in shapes[start : start + PIPELINED]:
                     topics = [{"name": self.name, "partition_data": [{"records": self.batch_of(shape, codec)}]}]
                     connection.send("Produce", 11, {"acks": -1, "timeout_ms": 60_000, "topic_data": topics})
                 while connection.asked:
@@ -67,28 +69,43 @@ class ErasedTopic:
     def check_end(self, observer):
         """kafka-python 2.0.2 uses version 4, and raises an IndexError at an empty last batch. Others need it to reach the end offset."""
         topics = [{"topic": self.name, "partitions": [{"fetch_offset": self.erased[-1], "partition_max_bytes": 1000}]}]
-        responses = {version: observer.ask("Fetch", version, {"topics": topics})["responses"][0]["partitions"][0] for version in (4, 11)}
-        same({version: (row["error_code"], len(row["records"])) for version, row in responses.items()}, {4: (0, 0), 11: (0, HEADER_BYTES)})
+        responses = {
+            version: observer.ask("Fetch", version, {"topics": topics})["responses"][0]["partitions"][0]
+            for version in (4, 11)
+        }
+        same(
+            {version: (row["error_code"], len(row["records"])) for version, row in responses.items()},
+            {4: (0, 0), 11: (0, HEADER_BYTES)},
+        )
 
     def note(self, frame):
         key, version, _, client_id = header(frame)
         if key == KEYS["Fetch"]:
-            body = frame[len(request_header(key, version, 0, client_id, version in request("Fetch").flexible)):]
-            offsets = [row["fetch_offset"] for topic in decode(request("Fetch"), version, body)["topics"] for row in topic["partitions"]]
+            body = frame[len(request_header(key, version, 0, client_id, version in request("Fetch").flexible)) :]
+            offsets = [
+                row["fetch_offset"]
+                for topic in decode(request("Fetch"), version, body)["topics"]
+                for row in topic["partitions"]
+            ]
             if self.fetches_at_end[client_id] or max(offsets, default=0) > self.kept[-1].offset:
                 self.fetches_at_end[client_id] += 1
 
     def append_after(self, readers):
         """Writes one more record when each client has handled a response for the erased last batches."""
+
         def is_at_end():
             return all(reader.done() or self.fetches_at_end[name] >= 3 for name, reader in readers.items())
+
         try:
             wait_until(is_at_end, SECONDS_MAX, "all clients wait at the end")
         finally:
             self.write(["."])
 
     def check_read(self, name, reader):
-        check(self.fetches_at_end[name], f"this client did not reach the end, so the others may time out too: {reader.exception()}")
+        check(
+            self.fetches_at_end[name],
+            f"this client did not reach the end, so the others may time out too: {reader.exception()}",
+        )
         same([read.offset for read in reader.result()], [read.offset for read in self.kept])
         same(reader.result(), self.kept)
 
@@ -111,7 +128,11 @@ class ErasedTransactions:
                 getattr(producers[name], step)()
                 kept = ongoing.pop(name)
                 self.committed += kept if step == "commit" else []
-                wait_until(lambda name=name: observer.transaction_state(f"{self.name}.{name}").startswith("Complete"), 30, "the marker exists")
+                wait_until(
+                    lambda name=name: observer.transaction_state(f"{self.name}.{name}").startswith("Complete"),
+                    30,
+                    "the marker exists",
+                )
             else:
                 self.write(producers[name].producer, step, ongoing.setdefault(name, []))
         same(len(self.erased), TRANSACTIONS.count("x"))
@@ -121,6 +142,7 @@ class ErasedTransactions:
         def note(error, message):
             same(error, None)
             (self.erased if message.value() == b"x" else kept).append(message.offset())
+
         producer.list_topics(self.name)  # Otherwise the first record can wait a second for the metadata.
         for sign in shape:
             producer.produce(self.name, sign, partition=0, on_delivery=note)
@@ -133,9 +155,18 @@ class ErasedTransactions:
 
 def read_transactions(suite, broker, observer, clients):
     topic = ErasedTransactions()
-    if clients and suite.step(f"{topic.name}: erase the starts of interleaved transactions", topic.prepare, broker, observer):
+    if clients and suite.step(
+        f"{topic.name}: erase the starts of interleaved transactions", topic.prepare, broker, observer
+    ):
         with ThreadPoolExecutor(len(clients)) as pool:
-            list(pool.map(lambda client: suite.step(f"{client.name}: read_committed past erased records", topic.check_read, client), clients))
+            list(
+                pool.map(
+                    lambda client: suite.step(
+                        f"{client.name}: read_committed past erased records", topic.check_read, client
+                    ),
+                    clients,
+                )
+            )
 
 
 def run(suite, broker, proxy, observer, clients):
@@ -151,7 +182,10 @@ def run(suite, broker, proxy, observer, clients):
 
 def read_together(suite, topic, clients):
     with ThreadPoolExecutor(len(clients)) as pool:
-        readers = {client.name: pool.submit(client.group_read, topic.name, f"erased.{client.name}", len(topic.kept) + 1) for client in clients}
+        readers = {
+            client.name: pool.submit(client.group_read, topic.name, f"erased.{client.name}", len(topic.kept) + 1)
+            for client in clients
+        }
         suite.step(f"{topic.name}: a new record follows the erased last batches", topic.append_after, readers)
         for name, reader in readers.items():
             suite.step(f"{name}: read past erased records", topic.check_read, name, reader)

@@ -36,7 +36,9 @@ class LineClient:
         `username` and `password`, or with `token`."""
         self.bootstrap, self.cluster_id = bootstrap, cluster_id
         environment = {**os.environ, "CLIENT_SECURITY": json.dumps(security or {}, default=str)}
-        self.process = subprocess.Popen(self.command(), env=environment, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+        self.process = subprocess.Popen(
+            self.command(), env=environment, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
+        )
 
     def __enter__(self):
         return self
@@ -151,7 +153,9 @@ def offsets(lines):
 def line(record):
     """A record as a line of the protocol."""
     headers = [word for name, value in record.headers for word in (name, hexadecimal(value))]
-    return "\t".join([str(record.partition), str(record.timestamp), hexadecimal(record.key), hexadecimal(record.value), *headers])
+    return "\t".join(
+        [str(record.partition), str(record.timestamp), hexadecimal(record.key), hexadecimal(record.value), *headers]
+    )
 
 
 def hexadecimal(data):

@@ -23,8 +23,11 @@ class Observer:
     def create(self, topic, partitions, configs):
         """Creates a topic, independent of the features of the client."""
         wanted = {
-            "name": topic, "num_partitions": partitions, "replication_factor": 1,
-            "configs": [{"name": name, "value": value} for name, value in configs.items()]}
+            "name": topic,
+            "num_partitions": partitions,
+            "replication_factor": 1,
+            "configs": [{"name": name, "value": value} for name, value in configs.items()],
+        }
         (made,) = self.ask("CreateTopics", 5, {"topics": [wanted], "timeout_ms": 30_000})["topics"]
         check(made["error_code"] == 0, f"creating {topic} failed: {made}")
         self.wait_for(topic, partitions)
@@ -33,7 +36,11 @@ class Observer:
         """Waits until all partitions of a topic accept requests. Apache Kafka may otherwise reorder the first two batches of an idempotent
         producer."""
         served = dict.fromkeys(range(partitions), 0)
-        wait_until(lambda: self.first_offsets(topic, partitions) == served, 30, f"{partitions} partitions of {topic} accept requests")
+        wait_until(
+            lambda: self.first_offsets(topic, partitions) == served,
+            30,
+            f"{partitions} partitions of {topic} accept requests",
+        )
 
     def partitions(self, topic):
         """The number of partitions of a topic that have a leader."""
@@ -53,7 +60,9 @@ class Observer:
 
     def committed_offset(self, group, topic):
         """The offset of a group in the first partition, or -1."""
-        (found,) = self.ask("OffsetFetch", 7, {"group_id": group, "topics": [{"name": topic, "partition_indexes": [0]}]})["topics"]
+        (found,) = self.ask(
+            "OffsetFetch", 7, {"group_id": group, "topics": [{"name": topic, "partition_indexes": [0]}]}
+        )["topics"]
         return found["partitions"][0]["committed_offset"]
 
     def transaction_state(self, transactional_id):

@@ -38,12 +38,21 @@ class Operators:
         """Writes compressed batches with timestamps one second apart, and starts a member that reads some of them."""
         for topic, partitions in ((TOPIC, PARTITIONS), (OTHER, 1)):
             self.tools.run(
-                "TopicCommand", "--create", "--topic", topic, "--partitions", str(partitions), "--config", "retention.ms=-1")
+                "TopicCommand",
+                "--create",
+                "--topic",
+                topic,
+                "--partitions",
+                str(partitions),
+                "--config",
+                "retention.ms=-1",
+            )
         who = {"bootstrap.servers": self.tools.bootstrap, "client.id": "operators"}
-        producer = Producer({
-            **who, "enable.idempotence": True, "compression.type": "gzip", "linger.ms": 200})
+        producer = Producer({**who, "enable.idempotence": True, "compression.type": "gzip", "linger.ms": 200})
         for number in range(RECORDS):
-            producer.produce(TOPIC, f"{number}", partition=number % PARTITIONS, timestamp=FIRST_TIMESTAMP + number * 1000)
+            producer.produce(
+                TOPIC, f"{number}", partition=number % PARTITIONS, timestamp=FIRST_TIMESTAMP + number * 1000
+            )
         check(producer.flush(30) == 0, "not all records were sent")
         self.member = Consumer({**who, "group.id": GROUP, "enable.auto.commit": False})
         self.member.subscribe([TOPIC])
@@ -57,8 +66,12 @@ class Operators:
 
     def described(self):
         """Lists a group with a member by state and type, and describes it in every way."""
-        check([GROUP, "Stable"] in rows(self.groups("--list", "--state", "stable")), "the group is not listed as stable")
-        check([GROUP, "Classic"] in rows(self.groups("--list", "--type", "classic")), "the group is not listed as classic")
+        check(
+            [GROUP, "Stable"] in rows(self.groups("--list", "--state", "stable")), "the group is not listed as stable"
+        )
+        check(
+            [GROUP, "Classic"] in rows(self.groups("--list", "--type", "classic")), "the group is not listed as classic"
+        )
         check([GROUP, "Empty"] not in rows(self.groups("--list", "--state", "Empty")), "the group is listed as empty")
         described = [row[:6] for row in rows(self.groups("--describe", "--group", GROUP))[1:]]
         wanted = [[GROUP, TOPIC, str(p), str(4 + p), "10", str(6 - p)] for p in range(PARTITIONS)]
@@ -71,7 +84,9 @@ class Operators:
 
     def protected(self):
         """Checks that a group with a member cannot be deleted or reset."""
-        check("The group is not empty." in self.groups("--delete", "--group", GROUP), "a group with a member was deleted")
+        check(
+            "The group is not empty." in self.groups("--delete", "--group", GROUP), "a group with a member was deleted"
+        )
         said = self.groups("--reset-offsets", "--group", GROUP, "--topic", TOPIC, "--to-earliest", "--execute")
         check("the current state is Stable" in said, f"the reset printed {said!r}")
         said = self.groups("--delete-offsets", "--group", GROUP, "--topic", TOPIC)
@@ -97,7 +112,9 @@ class Operators:
             for arguments, wanted in ways:
                 said = self.groups("--reset-offsets", "--group", GROUP, *arguments, "--execute")
                 check(new_offsets(said) == wanted, f"{arguments} printed {said!r}")
-        described = {int(row[2]): row[3] for row in rows(self.groups("--describe", "--group", GROUP))[1:] if row[1] == TOPIC}
+        described = {
+            int(row[2]): row[3] for row in rows(self.groups("--describe", "--group", GROUP))[1:] if row[1] == TOPIC
+        }
         check(described == {0: "1", 1: "10", 2: "2"}, f"the offsets are {described}")
         return f"{len(ways)} ways"
 
@@ -108,35 +125,52 @@ class Operators:
         left = [row[2] for row in rows(self.groups("--describe", "--group", GROUP))[1:] if row[1] == TOPIC]
         check(left == ["1", "2"], f"the remaining offsets are of partitions {left}")
         check("was successful" in self.groups("--delete", "--group", GROUP), "the group was not deleted")
-        check("The group id does not exist." in self.groups("--delete", "--group", GROUP), "the group was deleted twice")
+        check(
+            "The group id does not exist." in self.groups("--delete", "--group", GROUP), "the group was deleted twice"
+        )
 
     def partitions(self):
         """Adds partitions, and describes selected topics."""
         alter = ["TopicCommand", "--alter", "--topic", OTHER, "--partitions"]
         self.tools.run(*alter, "3")
-        check("Topic already has 3 partition(s)." in self.tools.refused(*alter, "3"), "the same partition count was accepted")
+        check(
+            "Topic already has 3 partition(s)." in self.tools.refused(*alter, "3"),
+            "the same partition count was accepted",
+        )
         check("2 would not be an increase." in self.tools.refused(*alter, "2"), "a lower partition count was accepted")
         self.tools.run(*alter, "5", "--replica-assignment", "1,1,1,1,1")
         said = self.tools.refused(*alter, "6", "--replica-assignment", "1,1,1,1,1,7")
         check("broker 7, but no such broker is registered" in said, f"with an unknown broker it printed {said!r}")
-        pages = self.tools.run("TopicCommand", "--describe", "--topic", OTHER, "--partition-size-limit-per-response", "2")
+        pages = self.tools.run(
+            "TopicCommand", "--describe", "--topic", OTHER, "--partition-size-limit-per-response", "2"
+        )
         check(pages.count("Leader: 1\tReplicas: 1\tIsr: 1\tElr: \tLastKnownElr: ") == 5, f"describe printed {pages!r}")
         for which in ("--under-replicated-partitions", "--unavailable-partitions", "--under-min-isr-partitions"):
             check(not self.tools.run("TopicCommand", "--describe", which).strip(), f"{which} lists something")
         at_min = self.tools.run("TopicCommand", "--describe", "--at-min-isr-partitions")
         check(at_min.count(f"Topic: {OTHER}\t") == 5, f"--at-min-isr-partitions printed {at_min!r}")
         overrides = self.tools.run("TopicCommand", "--describe", "--topics-with-overrides", "--exclude-internal")
-        check("retention.ms=-1" in overrides and "__consumer_offsets" not in overrides, f"the overrides are {overrides!r}")
+        check(
+            "retention.ms=-1" in overrides and "__consumer_offsets" not in overrides, f"the overrides are {overrides!r}"
+        )
 
     def times(self):
         """Reads offsets for every special time, and by timestamps within compressed batches."""
         wanted = {
-            "earliest": [0, 0, 0], "latest": [10, 10, 10], "max-timestamp": [9, 9, 9], "earliest-local": [0, 0, 0],
-            "latest-tiered": [], "earliest-pending-upload": [], str(FIRST_TIMESTAMP + 10_000): [4, 3, 3],
-            str(FIRST_TIMESTAMP + RECORDS * 1000): []}
+            "earliest": [0, 0, 0],
+            "latest": [10, 10, 10],
+            "max-timestamp": [9, 9, 9],
+            "earliest-local": [0, 0, 0],
+            "latest-tiered": [],
+            "earliest-pending-upload": [],
+            str(FIRST_TIMESTAMP + 10_000): [4, 3, 3],
+            str(FIRST_TIMESTAMP + RECORDS * 1000): [],
+        }
         for when, offsets in wanted.items():
             said = self.tools.run("GetOffsetShell", "--topic", TOPIC, "--time", when).split()
-            check(said == [f"{TOPIC}:{p}:{offset}" for p, offset in enumerate(offsets)], f"for {when} it printed {said}")
+            check(
+                said == [f"{TOPIC}:{p}:{offset}" for p, offset in enumerate(offsets)], f"for {when} it printed {said}"
+            )
         some = sorted(self.tools.run("GetOffsetShell", "--topic-partitions", f"{TOPIC}:1-2,{OTHER}:0").split())
         check(some == [f"{OTHER}:0:0", f"{TOPIC}:1:10"], f"for partitions it printed {some}")
         return f"{len(wanted)} times"
@@ -160,6 +194,13 @@ class Operators:
     def checks(self):
         """(title, action)"""
         return [
-            ("records and a member", self.prepare), ("describe a group", self.described), ("a group with members is protected", self.protected),
-            ("reset offsets", self.reset), ("delete offsets and groups", self.forgotten), ("add and describe partitions", self.partitions),
-            ("offsets by time", self.times), ("elect leaders", self.leaders), ("describe producers", self.producers)]
+            ("records and a member", self.prepare),
+            ("describe a group", self.described),
+            ("a group with members is protected", self.protected),
+            ("reset offsets", self.reset),
+            ("delete offsets and groups", self.forgotten),
+            ("add and describe partitions", self.partitions),
+            ("offsets by time", self.times),
+            ("elect leaders", self.leaders),
+            ("describe producers", self.producers),
+        ]

@@ -47,7 +47,8 @@ class Proxy:
         doomed = set()
         ways = [
             asyncio.ensure_future(self.carry_requests(reader, broker_writer, doomed)),
-            asyncio.ensure_future(self.carry_answers(broker_reader, writer, doomed))]
+            asyncio.ensure_future(self.carry_answers(broker_reader, writer, doomed)),
+        ]
         await asyncio.wait(ways, return_when=asyncio.FIRST_COMPLETED)
         for way in ways:
             way.cancel()
@@ -93,4 +94,4 @@ async def forward(writer, frame):
 def header(frame):
     """Reads the API key, version, correlation id and client id of a request."""
     key, version, correlation_id, length = struct.unpack_from(">hhih", frame)
-    return key, version, correlation_id, frame[10:10 + max(length, 0)].decode(errors="replace")
+    return key, version, correlation_id, frame[10 : 10 + max(length, 0)].decode(errors="replace")

@@ -128,7 +128,10 @@ def check_read(sent, read):
     for partition in range(PARTITIONS):
         expected = [record for record in sent if record.partition == partition]
         received = sorted((r for r in read if r.record.partition == partition), key=lambda r: r.offset)
-        check([r.offset for r in received] == list(range(len(expected))), f"offsets of {partition} are not 0..{len(expected)}")
+        check(
+            [r.offset for r in received] == list(range(len(expected))),
+            f"offsets of {partition} are not 0..{len(expected)}",
+        )
         for wanted, found in zip(expected, received, strict=True):
             check(is_as_sent(wanted, found.record), f"sent {brief(wanted)}, read {brief(found.record)}")
 
@@ -181,7 +184,10 @@ class Scenario:
         """The checks in which the client is alone, except for the last."""
         return [
             Check("create topic", ("topics",), self.create),
-            *[Check(f"produce {codec}", ("produce", codec), lambda codec=codec: self.produce(codec)) for codec in CODECS],
+            *[
+                Check(f"produce {codec}", ("produce", codec), lambda codec=codec: self.produce(codec))
+                for codec in CODECS
+            ],
             Check("read from the beginning", ("read_all",), self.read),
             Check("read from a timestamp", ("read_since",), self.since),
             Check("null and empty keys and values", ("empties",), self.empty),
@@ -220,7 +226,9 @@ class Scenario:
             self.client.create(self.topic, PARTITIONS, TOPIC_CONFIGS)
         else:
             self.client.touch(self.topic)
-        wait_until(lambda: self.client.topics().get(self.topic) == PARTITIONS, 30, f"{self.topic} has {PARTITIONS} partitions")
+        wait_until(
+            lambda: self.client.topics().get(self.topic) == PARTITIONS, 30, f"{self.topic} has {PARTITIONS} partitions"
+        )
         self.observer.wait_for(self.topic, PARTITIONS)
 
     def produce(self, codec):
@@ -241,7 +249,9 @@ class Scenario:
         for read in sorted(everything, key=lambda read: read.offset):
             if read.record.timestamp >= when:
                 first.setdefault(read.record.partition, read.offset)
-        wanted = {place(read) for read in everything if read.offset >= first.get(read.record.partition, len(everything))}
+        wanted = {
+            place(read) for read in everything if read.offset >= first.get(read.record.partition, len(everything))
+        }
         found = [place(read) for read in self.client.read_since(self.topic, when)]
         check(sorted(found) == sorted(wanted), f"from {when} on, {len(found)} of {len(wanted)} records were read")
 
@@ -309,10 +319,14 @@ class Scenario:
         group, instance = f"static.{self.client.name}", "one"
         first = self.client.static_read(self.topic, group, FIRST_READ, instance)
         state, members = self.observer.group(group)
-        check(state == "Stable" and list(members) == [instance], f"during the restart the group is {state} with {members}")
+        check(
+            state == "Stable" and list(members) == [instance], f"during the restart the group is {state} with {members}"
+        )
         rest = self.client.static_read(self.topic, group, len(self.sent) - len(first), instance)
         state, members = self.observer.group(group)
-        check(state == "Stable" and list(members) == [instance], f"after the restart the group is {state} with {members}")
+        check(
+            state == "Stable" and list(members) == [instance], f"after the restart the group is {state} with {members}"
+        )
         self.check_both(first, rest)
         self.observer.dismiss(group, instance)
 
@@ -360,7 +374,11 @@ class Scenario:
 
     def alter_config(self):
         self.client.alter_topic_config(self.topic, "file.delete.delay.ms", "12345")
-        wait_until(lambda: self.client.describe_topic_configs(self.topic)["file.delete.delay.ms"] == "12345", 30, "the setting is 12345")
+        wait_until(
+            lambda: self.client.describe_topic_configs(self.topic)["file.delete.delay.ms"] == "12345",
+            30,
+            "the setting is 12345",
+        )
 
     def add_partitions(self):
         topic = f"more.{self.client.name}"

@@ -41,22 +41,42 @@ class Tools:
 
     def topics(self):
         """Creates a topic, fails to create it again, lists it and describes it."""
-        created = self.run("TopicCommand", "--create", "--topic", TOPIC, "--partitions", "4", "--config", "retention.ms=86400000")
+        created = self.run(
+            "TopicCommand", "--create", "--topic", TOPIC, "--partitions", "4", "--config", "retention.ms=86400000"
+        )
         check(created.strip() == f"Created topic {TOPIC}.", f"create printed {created!r}")
         self.run("TopicCommand", "--create", "--if-not-exists", "--topic", TOPIC)
         check(TOPIC in self.run("TopicCommand", "--list").split(), "the topic is not listed")
         described = self.run("TopicCommand", "--describe", "--topic", TOPIC)
-        check("PartitionCount: 4" in described and "retention.ms=86400000" in described, f"describe printed {described!r}")
+        check(
+            "PartitionCount: 4" in described and "retention.ms=86400000" in described, f"describe printed {described!r}"
+        )
         check(described.count("Leader: 1\tReplicas: 1\tIsr: 1") == 4, f"describe printed {described!r}")
 
     def console(self):
         """Writes lines and reads them, in order for each key."""
         self.run(
-            "ConsoleProducer", "--topic", TOPIC, "--reader-property", "parse.key=true", "--compression-codec", "zstd",
-            stdin="\n".join(LINES) + "\n")
+            "ConsoleProducer",
+            "--topic",
+            TOPIC,
+            "--reader-property",
+            "parse.key=true",
+            "--compression-codec",
+            "zstd",
+            stdin="\n".join(LINES) + "\n",
+        )
         out = self.run(
-            "consumer.ConsoleConsumer", "--topic", TOPIC, "--from-beginning", "--max-messages", str(len(LINES)), "--timeout-ms", "30000",
-            "--formatter-property", "print.key=true")
+            "consumer.ConsoleConsumer",
+            "--topic",
+            TOPIC,
+            "--from-beginning",
+            "--max-messages",
+            str(len(LINES)),
+            "--timeout-ms",
+            "30000",
+            "--formatter-property",
+            "print.key=true",
+        )
         came = out.splitlines()
         check(sorted(came) == sorted(LINES), f"{len(came)} lines were read")
         for key in {line.split("\t")[0] for line in LINES}:
@@ -66,8 +86,12 @@ class Tools:
     def group(self):
         """Reads with a group of the console consumer in two parts."""
         arguments = ["--topic", TOPIC, "--group", "console", "--command-property", "auto.offset.reset=earliest"]
-        first = self.run("consumer.ConsoleConsumer", *arguments, "--max-messages", "120", "--timeout-ms", "30000").splitlines()
-        rest = self.run("consumer.ConsoleConsumer", *arguments, "--max-messages", "80", "--timeout-ms", "30000").splitlines()
+        first = self.run(
+            "consumer.ConsoleConsumer", *arguments, "--max-messages", "120", "--timeout-ms", "30000"
+        ).splitlines()
+        rest = self.run(
+            "consumer.ConsoleConsumer", *arguments, "--max-messages", "80", "--timeout-ms", "30000"
+        ).splitlines()
         values = sorted(line.split("\t")[1] for line in LINES)
         check(sorted([*first, *rest]) == values, f"{len(first)} and {len(rest)} lines")
 
@@ -91,7 +115,16 @@ class Tools:
     def performance(self):
         """Runs the performance tool as a smoke test."""
         out = self.run(
-            "ProducerPerformance", "--topic", TOPIC, "--num-records", "20000", "--record-size", "200", "--throughput", "-1")
+            "ProducerPerformance",
+            "--topic",
+            TOPIC,
+            "--num-records",
+            "20000",
+            "--record-size",
+            "200",
+            "--throughput",
+            "-1",
+        )
         check("20000 records sent" in out, f"it printed {out[-300:]}")
 
     def versions(self):
@@ -108,6 +141,12 @@ class Tools:
     def checks(self):
         """(title, action)"""
         return [
-            ("topics", self.topics), ("console producer and consumer", self.console), ("console consumer in a group", self.group),
-            ("get offsets", self.offsets), ("verifiable producer and consumer", self.verifiable),
-            ("producer performance", self.performance), ("broker api versions", self.versions), ("delete", self.delete)]
+            ("topics", self.topics),
+            ("console producer and consumer", self.console),
+            ("console consumer in a group", self.group),
+            ("get offsets", self.offsets),
+            ("verifiable producer and consumer", self.verifiable),
+            ("producer performance", self.performance),
+            ("broker api versions", self.versions),
+            ("delete", self.delete),
+        ]

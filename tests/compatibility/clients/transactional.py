@@ -64,7 +64,11 @@ class Transactions:
 
     def check_committed(self, name, *texts):
         """The coordinator writes the markers after it has answered the producer."""
-        wait_until(lambda: self.observer.transaction_state(name).startswith("Complete"), 30, f"the transaction of {name} is complete")
+        wait_until(
+            lambda: self.observer.transaction_state(name).startswith("Complete"),
+            30,
+            f"the transaction of {name} is complete",
+        )
         check_texts(self.peer.read_all(name), *texts)
 
     def commit_and_abort(self):

@@ -55,8 +55,15 @@ class Client:
     def consumer(self, group=None, topics=(), **more):
         """A consumer that starts at the first offset."""
         return AIOKafkaConsumer(
-            *topics, **self.who, group_id=group, enable_auto_commit=False, auto_offset_reset="earliest", heartbeat_interval_ms=500,
-            isolation_level="read_committed", **more)
+            *topics,
+            **self.who,
+            group_id=group,
+            enable_auto_commit=False,
+            auto_offset_reset="earliest",
+            heartbeat_interval_ms=500,
+            isolation_level="read_committed",
+            **more,
+        )
 
     def create(self, topic, partitions, configs):
         new = NewTopic(topic, partitions, 1, topic_configs=configs)
@@ -85,8 +92,12 @@ class Client:
     def produce(self, topic, codec, records):
         async def run():
             producer = AIOKafkaProducer(
-                **self.who, enable_idempotence=True, linger_ms=20, max_request_size=10_000_000,
-                compression_type=None if codec == "none" else codec)
+                **self.who,
+                enable_idempotence=True,
+                linger_ms=20,
+                max_request_size=10_000_000,
+                compression_type=None if codec == "none" else codec,
+            )
             await producer.start()
             try:
                 await asyncio.gather(*[await self.send(producer, topic, record) for record in records])
@@ -101,7 +112,13 @@ class Client:
     def send(self, producer, topic, record):
         """Sends a record. Returns a future of its position."""
         return producer.send(
-            topic, record.value, record.key, record.partition, timestamp_ms=record.timestamp, headers=list(record.headers))
+            topic,
+            record.value,
+            record.key,
+            record.partition,
+            timestamp_ms=record.timestamp,
+            headers=list(record.headers),
+        )
 
     def partitions(self, topic):
         """The partitions of a topic."""
@@ -244,7 +261,11 @@ class TransactionalProducer:
 
     def consume(self, topic):
         found = self.client.consume(lambda consumer: consumer.getone(), group=self.group, topics=[topic])
-        self.run(self.producer.send_offsets_to_transaction({TopicPartition(topic, found.partition): found.offset + 1}, self.group))
+        self.run(
+            self.producer.send_offsets_to_transaction(
+                {TopicPartition(topic, found.partition): found.offset + 1}, self.group
+            )
+        )
 
     def commit(self):
         self.run(self.producer.commit_transaction())

@@ -2,7 +2,15 @@
 
 from importlib.metadata import version
 
-from confluent_kafka import OFFSET_BEGINNING, Consumer, ConsumerGroupTopicPartitions, KafkaError, Producer, TopicPartition, libversion
+from confluent_kafka import (
+    OFFSET_BEGINNING,
+    Consumer,
+    ConsumerGroupTopicPartitions,
+    KafkaError,
+    Producer,
+    TopicPartition,
+    libversion,
+)
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewPartitions, NewTopic
 
 from tests.compatibility.clients.scenario import Read, Record, has_all, settled
@@ -47,27 +55,52 @@ class Client:
 
     def produce(self, topic, codec, records):
         errors = []
-        producer = Producer(self.settings(**{
-            "enable.idempotence": True, "compression.type": codec, "linger.ms": 20, "message.max.bytes": 10_000_000}))
+        producer = Producer(
+            self.settings(
+                **{
+                    "enable.idempotence": True,
+                    "compression.type": codec,
+                    "linger.ms": 20,
+                    "message.max.bytes": 10_000_000,
+                }
+            )
+        )
         for record in records:
             when = {} if record.timestamp is None else {"timestamp": record.timestamp}
             producer.produce(
-                topic, record.value, record.key, record.partition, headers=list(record.headers),
-                on_delivery=lambda error, _: error and errors.append(error.name()), **when)
+                topic,
+                record.value,
+                record.key,
+                record.partition,
+                headers=list(record.headers),
+                on_delivery=lambda error, _: error and errors.append(error.name()),
+                **when,
+            )
         check(producer.flush(60) == 0, "records were still in the queue after a minute")
         return errors[0] if errors else None
 
     def consumer(self, group="unused", **more):
         """A consumer that verifies checksums."""
-        return Consumer(self.settings(**{
-            "group.id": group, "enable.auto.commit": False, "auto.offset.reset": "earliest", "check.crcs": True,
-            "heartbeat.interval.ms": 500, **more}))
+        return Consumer(
+            self.settings(
+                **{
+                    "group.id": group,
+                    "enable.auto.commit": False,
+                    "auto.offset.reset": "earliest",
+                    "check.crcs": True,
+                    "heartbeat.interval.ms": 500,
+                    **more,
+                }
+            )
+        )
 
     def transactional(self, transactional_id):
         return TransactionalProducer(self, transactional_id)
 
     def read_all(self, topic):
-        return self.read_from([TopicPartition(topic, partition, OFFSET_BEGINNING) for partition in range(self.topics()[topic])])
+        return self.read_from(
+            [TopicPartition(topic, partition, OFFSET_BEGINNING) for partition in range(self.topics()[topic])]
+        )
 
     def read_since(self, topic, when):
         asked = [TopicPartition(topic, partition, when) for partition in range(self.topics()[topic])]
@@ -145,7 +178,9 @@ class Client:
         self.admin.create_partitions([NewPartitions(topic, total)])[topic].result(SECONDS)
 
     def delete_records(self, topic, partition, before):
-        (future,) = self.admin.delete_records([TopicPartition(topic, partition, before)], request_timeout=SECONDS).values()
+        (future,) = self.admin.delete_records(
+            [TopicPartition(topic, partition, before)], request_timeout=SECONDS
+        ).values()
         check(future.result(SECONDS).low_watermark == before, "the partition has another start offset")
 
     def offsets_at(self, topic, when):
@@ -172,7 +207,11 @@ class TransactionalProducer:
         self.client, self.group = client, transactional_id
         self.producer = Producer(client.settings(**{"transactional.id": transactional_id}))
         self.producer.init_transactions(SECONDS)
-        self.begin, self.commit, self.abort = self.producer.begin_transaction, self.producer.commit_transaction, self.producer.abort_transaction
+        self.begin, self.commit, self.abort = (
+            self.producer.begin_transaction,
+            self.producer.commit_transaction,
+            self.producer.abort_transaction,
+        )
 
     def close(self):
         """The client's own `close` raises the error of a fenced producer again. The destructor does not."""
@@ -185,5 +224,7 @@ class TransactionalProducer:
         consumer = self.client.consumer(self.group)
         consumer.subscribe([topic])
         check(consumer.poll(SECONDS) is not None, "no message for 30 s")
-        self.producer.send_offsets_to_transaction(consumer.position(consumer.assignment()), consumer.consumer_group_metadata(), SECONDS)
+        self.producer.send_offsets_to_transaction(
+            consumer.position(consumer.assignment()), consumer.consumer_group_metadata(), SECONDS
+        )
         consumer.close()

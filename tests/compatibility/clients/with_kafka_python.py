@@ -46,8 +46,12 @@ class Client:
 
     def produce(self, topic, codec, records):
         producer = KafkaProducer(
-            **self.who, enable_idempotence=True, linger_ms=20, max_request_size=10_000_000,
-            compression_type=None if codec == "none" else codec)
+            **self.who,
+            enable_idempotence=True,
+            linger_ms=20,
+            max_request_size=10_000_000,
+            compression_type=None if codec == "none" else codec,
+        )
         try:
             sent = [self.send(producer, topic, record) for record in records]
             for future in sent:
@@ -61,13 +65,24 @@ class Client:
     def send(self, producer, topic, record):
         """Sends a record. Returns a future of its position."""
         return producer.send(
-            topic, value=record.value, key=record.key, headers=list(record.headers), partition=record.partition,
-            timestamp_ms=record.timestamp)
+            topic,
+            value=record.value,
+            key=record.key,
+            headers=list(record.headers),
+            partition=record.partition,
+            timestamp_ms=record.timestamp,
+        )
 
     def consumer(self, group=None, **more):
         """A consumer that starts at the first offset."""
         return KafkaConsumer(
-            **self.who, group_id=group, enable_auto_commit=False, auto_offset_reset="earliest", heartbeat_interval_ms=500, **more)
+            **self.who,
+            group_id=group,
+            enable_auto_commit=False,
+            auto_offset_reset="earliest",
+            heartbeat_interval_ms=500,
+            **more,
+        )
 
     def partitions(self, topic):
         """The partitions of a topic."""
@@ -188,7 +203,9 @@ def polled(consumer):
 
 def read(message):
     """Converts a message to a record that the scenario can compare."""
-    record = Record(message.partition, message.timestamp, message.key, message.value, tuple(map(tuple, message.headers)))
+    record = Record(
+        message.partition, message.timestamp, message.key, message.value, tuple(map(tuple, message.headers))
+    )
     return Read(message.offset, record)
 
 
@@ -205,7 +222,11 @@ class TransactionalProducer:
         self.client, self.group = client, transactional_id
         self.producer = KafkaProducer(**client.who, transactional_id=transactional_id)
         self.producer.init_transactions()
-        self.begin, self.commit, self.abort = self.producer.begin_transaction, self.producer.commit_transaction, self.producer.abort_transaction
+        self.begin, self.commit, self.abort = (
+            self.producer.begin_transaction,
+            self.producer.commit_transaction,
+            self.producer.abort_transaction,
+        )
         self.close = self.producer.close
 
     def send(self, topic, partition, text):

@@ -11,8 +11,18 @@ from tests.harness.checks import check, wait_until
 DELIMITER = "\x01"
 ENDING = "\x02"
 NO_ADMIN = "the client has no admin functions"
-LACKS = ["committed", "groups", "describe_group", "delete_group", "describe_topic_configs", "alter_topic_config", "add_partitions",
-         "delete_records", "describe_cluster", "delete"]
+LACKS = [
+    "committed",
+    "groups",
+    "describe_group",
+    "delete_group",
+    "describe_topic_configs",
+    "alter_topic_config",
+    "add_partitions",
+    "delete_records",
+    "describe_cluster",
+    "delete",
+]
 
 
 class Client:
@@ -35,7 +45,12 @@ class Client:
 
     def kcat(self, *arguments, stdin=b"", seconds=60):
         """(exit code, stdout, stderr)"""
-        done = subprocess.run(["kcat", "-b", self.bootstrap, "-X", f"client.id={self.name}", *arguments], input=stdin, capture_output=True, timeout=seconds)
+        done = subprocess.run(
+            ["kcat", "-b", self.bootstrap, "-X", f"client.id={self.name}", *arguments],
+            input=stdin,
+            capture_output=True,
+            timeout=seconds,
+        )
         return done.returncode, done.stdout, done.stderr.decode(errors="replace")
 
     def asked(self, *arguments):
@@ -66,8 +81,26 @@ class Client:
         lines = [(r.key or b"") + DELIMITER.encode() + (r.value or b"") for r in records]
         named = [word for header in headers for word in ("-H", written(*header))]
         code, _, err = self.kcat(
-            "-P", "-E", "-t", topic, "-p", str(partition), "-K", DELIMITER, "-D", ENDING, "-Z", "-z", codec, *named,
-            "-X", "enable.idempotence=true", "-X", "message.max.bytes=10000000", stdin=ENDING.encode().join(lines))
+            "-P",
+            "-E",
+            "-t",
+            topic,
+            "-p",
+            str(partition),
+            "-K",
+            DELIMITER,
+            "-D",
+            ENDING,
+            "-Z",
+            "-z",
+            codec,
+            *named,
+            "-X",
+            "enable.idempotence=true",
+            "-X",
+            "message.max.bytes=10000000",
+            stdin=ENDING.encode().join(lines),
+        )
         return err if code else None
 
     def read_all(self, topic):
@@ -87,7 +120,19 @@ class Client:
     def group_read(self, topic, group, count, *more):
         """Reads with a group. kcat commits the offsets when it leaves."""
         out = self.asked(
-            "-G", group, "-c", str(count), "-q", "-J", "-X", "auto.offset.reset=earliest", "-X", "check.crcs=true", *more, topic)
+            "-G",
+            group,
+            "-c",
+            str(count),
+            "-q",
+            "-J",
+            "-X",
+            "auto.offset.reset=earliest",
+            "-X",
+            "check.crcs=true",
+            *more,
+            topic,
+        )
         return [read(json.loads(line)) for line in out.splitlines()]
 
     def offsets_at(self, topic, when):

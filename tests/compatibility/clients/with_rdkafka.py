@@ -18,7 +18,9 @@ class Client(LineClient):
     name = "rdkafka"
 
     def __init__(self, bootstrap, cluster_id):
-        packages = {one["name"]: one["version"] for one in tomllib.loads((FOLDER / "Cargo.lock").read_text())["package"]}
+        packages = {
+            one["name"]: one["version"] for one in tomllib.loads((FOLDER / "Cargo.lock").read_text())["package"]
+        }
         self.version = f"{packages['rdkafka']}, librdkafka {packages['rdkafka-sys'].split('+')[1]}"
         super().__init__(bootstrap, cluster_id)
 
@@ -26,5 +28,7 @@ class Client(LineClient):
         return [built(self.name, [*FOLDER.glob("Cargo.*"), *FOLDER.glob("src/**/*.rs")], self.build), self.bootstrap]
 
     def build(self, path):
-        subprocess.run(["cargo", "build", "--quiet", "--locked", "--target-dir", TARGET], cwd=FOLDER, check=True, timeout=1200)
+        subprocess.run(
+            ["cargo", "build", "--quiet", "--locked", "--target-dir", TARGET], cwd=FOLDER, check=True, timeout=1200
+        )
         shutil.copy(TARGET / "debug" / "yeoul-tests-rdkafka", path)

@@ -18,9 +18,30 @@ import time
 from pathlib import Path
 
 from tests.compatibility.commands import (
-    administration, apache, broker_restarts, conventions, deserializers, dumps, events, fetches, flags, group_kinds, groups, internal_topics,
-    kafka_internal_topics, line_reader, logs, memberships, operators, outputs_and_signals, perf, reassignments, share_consumers, transactions,
-    wrong_servers)
+    administration,
+    apache,
+    broker_restarts,
+    conventions,
+    deserializers,
+    dumps,
+    events,
+    fetches,
+    flags,
+    group_kinds,
+    groups,
+    internal_topics,
+    kafka_internal_topics,
+    line_reader,
+    logs,
+    memberships,
+    operators,
+    outputs_and_signals,
+    perf,
+    reassignments,
+    share_consumers,
+    transactions,
+    wrong_servers,
+)
 from tests.compatibility.commands.cases import CLASSES, CONSUMER, INTERNAL, KEYED_LINES, PRODUCER, STORAGE, TOPICS
 from tests.harness import tools_page
 from tests.harness.broker import Broker, java, yeoul_binary
@@ -45,7 +66,10 @@ MASKS = [
     (re.compile(r"(Error at (offset )?\d+, skipping\.) (?!Could not read|Found an).*"), r"\1 WHY"),
     (re.compile(r"(buffer due to:) .*"), r"\1 WHY"),
     # The tools have different messages for errors from the cluster.
-    (re.compile(r"(due to:?|Error:|error:) (?!Executing|Assignments|Deletion|Encountered|No reset|Consumer).*"), r"\1 WHY"),
+    (
+        re.compile(r"(due to:?|Error:|error:) (?!Executing|Assignments|Deletion|Encountered|No reset|Consumer).*"),
+        r"\1 WHY",
+    ),
 ]
 
 
@@ -120,21 +144,39 @@ class Commands:
             place = self.home / me
             place.mkdir()
             static, dynamic = "voters=1@127.0.0.1:9093", "bootstrap.servers=127.0.0.1:9093"
-            for name, quorum in (("static", static), ("dynamic", dynamic), ("scram", static), ("voter", dynamic), ("observer", dynamic),
-                                 ("unformatted", dynamic)):
+            for name, quorum in (
+                ("static", static),
+                ("dynamic", dynamic),
+                ("scram", static),
+                ("voter", dynamic),
+                ("observer", dynamic),
+                ("unformatted", dynamic),
+            ):
                 (place / f"{name}.properties").write_text(
                     "process.roles=broker,controller\nnode.id=1\n"
                     "listeners=PLAINTEXT://127.0.0.1:9092,CONTROLLER://127.0.0.1:9093\n"
                     "controller.listener.names=CONTROLLER\n"
                     "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT\n"
-                    f"controller.quorum.{quorum}\nlog.dirs={place}/{name}\n")
+                    f"controller.quorum.{quorum}\nlog.dirs={place}/{name}\n"
+                )
         (self.home / "elections.json").write_text(
-            '{"partitions": [{"topic": "set-kafka", "partition": 1}, {"topic": "nope", "partition": 0}]}')
+            '{"partitions": [{"topic": "set-kafka", "partition": 1}, {"topic": "nope", "partition": 0}]}'
+        )
         (self.home / "topic.properties").write_text("retention.bytes=5000\ncleanup.policy=compact,delete\n")
 
     def create(self, topic, partitions):
-        done = run(self.yeoul("topics", "--bootstrap-server", self.broker.bootstrap, "--create", "--topic", topic,
-                              "--partitions", str(partitions)))
+        done = run(
+            self.yeoul(
+                "topics",
+                "--bootstrap-server",
+                self.broker.bootstrap,
+                "--create",
+                "--topic",
+                topic,
+                "--partitions",
+                str(partitions),
+            )
+        )
         check(done.returncode == 0, f"topics --create exited with {done.returncode}: {done.stdout} {done.stderr}")
 
     def produce(self, topic, lines, *more):
@@ -145,8 +187,19 @@ class Commands:
 
     def consume(self, topic, count, *more):
         """Reads this number of lines from the start of a topic."""
-        command = self.yeoul("console-consumer", "--bootstrap-server", self.broker.bootstrap, "--topic", topic,
-                             "--from-beginning", "--max-messages", str(count), "--timeout-ms", "20000", *more)
+        command = self.yeoul(
+            "console-consumer",
+            "--bootstrap-server",
+            self.broker.bootstrap,
+            "--topic",
+            topic,
+            "--from-beginning",
+            "--max-messages",
+            str(count),
+            "--timeout-ms",
+            "20000",
+            *more,
+        )
         done = run(command)
         check(done.returncode == 0, f"console-consumer exited with {done.returncode}: {done.stderr[-500:]}")
         return done.stdout.decode().splitlines()
@@ -154,10 +207,23 @@ class Commands:
     def groups(self, suite):
         """Runs all cases for groups, while one group has two members."""
         groups.prepare(self)
-        about = ("--topic", groups.TOPIC, "--group", groups.BUSY, "--from-beginning",
-                 "--command-property", "heartbeat.interval.ms=300", "--command-property", "auto.commit.interval.ms=100")
+        about = (
+            "--topic",
+            groups.TOPIC,
+            "--group",
+            groups.BUSY,
+            "--from-beginning",
+            "--command-property",
+            "heartbeat.interval.ms=300",
+            "--command-property",
+            "auto.commit.interval.ms=100",
+        )
         with Reader(self, *about) as first, Reader(self, *about) as second:
-            wait_until(lambda: self.is_settled(groups.BUSY, 2, 30), SECONDS_MAX, "the members have read and committed all records")
+            wait_until(
+                lambda: self.is_settled(groups.BUSY, 2, 30),
+                SECONDS_MAX,
+                "the members have read and committed all records",
+            )
             for case in groups.GROUPS:
                 suite.step(case.title, self.compare, case)
             first.stop(signal.SIGTERM)
@@ -184,8 +250,18 @@ class Commands:
 
     def watched(self):
         """Checks `--watch`, which prints the rates of each partition until it receives a signal."""
-        command = self.yeoul("consumer-groups", "--bootstrap-server", self.broker.bootstrap, "--describe", "--group", groups.GROUP,
-                             "--watch", "1", "--output", "json")
+        command = self.yeoul(
+            "consumer-groups",
+            "--bootstrap-server",
+            self.broker.bootstrap,
+            "--describe",
+            "--group",
+            groups.GROUP,
+            "--watch",
+            "1",
+            "--output",
+            "json",
+        )
         process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
         looks = [json.loads(process.stdout.readline()) for _ in range(2)]
         process.send_signal(signal.SIGINT)
@@ -244,16 +320,26 @@ class Commands:
         self.create("formats", 1)
         keyed = (*KEYED_LINES, "--key-format", "integer", "--value-format", "hex")
         self.produce("formats", ["7:00ff", "-1:0a"], *keyed)
-        as_sent = self.consume("formats", 2, "--formatter-property", "print.key=true", "--key-format", "integer",
-                               "--value-format", "hex")
+        as_sent = self.consume(
+            "formats", 2, "--formatter-property", "print.key=true", "--key-format", "integer", "--value-format", "hex"
+        )
         check(as_sent == ["7\t00ff", "-1\t0a"], f"it printed {as_sent}")
-        records = [json.loads(line) for line in self.consume("formats", 2, "--output", "json", "--key-format", "integer",
-                                                              "--value-format", "base64")]
+        records = [
+            json.loads(line)
+            for line in self.consume(
+                "formats", 2, "--output", "json", "--key-format", "integer", "--value-format", "base64"
+            )
+        ]
         told = [(record["offset"], record["key"], record["value"]) for record in records]
         check(told == [(0, 7, "AP8="), (1, -1, "Cg==")], f"it printed {records}")
-        command = self.yeoul("console-producer", "--bootstrap-server", self.broker.bootstrap, "--topic", "formats", *keyed)
+        command = self.yeoul(
+            "console-producer", "--bootstrap-server", self.broker.bootstrap, "--topic", "formats", *keyed
+        )
         done = run(command, "8:00\nx:00\n")
-        check(done.returncode == 1 and b"Invalid key on line number 2" in done.stderr, f"it exited with {done.returncode}: {done.stderr}")
+        check(
+            done.returncode == 1 and b"Invalid key on line number 2" in done.stderr,
+            f"it exited with {done.returncode}: {done.stderr}",
+        )
 
     def partitioners(self):
         """Checks every partitioner. librdkafka provides the expected partitions for its own."""
@@ -263,9 +349,24 @@ class Commands:
             self.create(f"partitioned-{name}", 4)
             self.produce(f"partitioned-{name}", lines, *KEYED_LINES, "--partitioner", name)
         self.create("partitioned-librdkafka", 4)
-        run(["kcat", "-P", "-b", self.broker.bootstrap, "-t", "partitioned-librdkafka", "-K", ":", "-X", "partitioner=consistent"],
-            "".join(f"{line}\n" for line in lines))
-        placed = {name: self.placed(f"partitioned-{name}", len(keys)) for name in ("crc32", "round-robin", "2", "librdkafka")}
+        run(
+            [
+                "kcat",
+                "-P",
+                "-b",
+                self.broker.bootstrap,
+                "-t",
+                "partitioned-librdkafka",
+                "-K",
+                ":",
+                "-X",
+                "partitioner=consistent",
+            ],
+            "".join(f"{line}\n" for line in lines),
+        )
+        placed = {
+            name: self.placed(f"partitioned-{name}", len(keys)) for name in ("crc32", "round-robin", "2", "librdkafka")
+        }
         check(placed["crc32"] == placed["librdkafka"], f"crc32: {placed['crc32']}, librdkafka: {placed['librdkafka']}")
         counts = [list(placed["round-robin"].values()).count(partition) for partition in range(4)]
         check(counts == [10] * 4, f"round-robin wrote {counts} records to the partitions")
@@ -287,20 +388,35 @@ class Commands:
 
     def closed_pipe(self):
         """Closes the output of a consumer, which must exit with 0 and without an error."""
-        command = self.yeoul("console-consumer", "--bootstrap-server", self.broker.bootstrap, "--topic", "many", "--from-beginning")
+        command = self.yeoul(
+            "console-consumer", "--bootstrap-server", self.broker.bootstrap, "--topic", "many", "--from-beginning"
+        )
         process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
         check(process.stdout.readline(), "no line was printed")
         process.stdout.close()
         error = process.stderr.read().decode()
-        check(process.wait(SECONDS_MAX) == 0 and "panicked" not in error, f"it exited with {process.returncode}: {error[-500:]}")
+        check(
+            process.wait(SECONDS_MAX) == 0 and "panicked" not in error,
+            f"it exited with {process.returncode}: {error[-500:]}",
+        )
 
     def two_members(self):
         """Two members share a topic. After SIGINT of one, the other must get all partitions at once."""
         self.create("shared", 2)
-        group = ("--topic", "shared", "--group", "sharers", "--formatter-property", "print.partition=true",
-                 "--command-property", "heartbeat.interval.ms=300")
+        group = (
+            "--topic",
+            "shared",
+            "--group",
+            "sharers",
+            "--formatter-property",
+            "print.partition=true",
+            "--command-property",
+            "heartbeat.interval.ms=300",
+        )
         with Reader(self, *group) as first, Reader(self, *group) as second:
-            self.send_until("shared", lambda: first.partitions() and second.partitions() and first.is_apart_from(second))
+            self.send_until(
+                "shared", lambda: first.partitions() and second.partitions() and first.is_apart_from(second)
+            )
             first.stop(signal.SIGINT)
             second.forget()
             begin = time.monotonic()
@@ -311,10 +427,24 @@ class Commands:
 
     def assigned(self, name):
         """Two members of Yeoul's tool share a topic with an assignor, and a member of Kafka's tool joins. All must have equal shares."""
-        topic, assignor = f"assigned-{name.lower()}", f"partition.assignment.strategy=org.apache.kafka.clients.consumer.{name}Assignor"
+        topic, assignor = (
+            f"assigned-{name.lower()}",
+            f"partition.assignment.strategy=org.apache.kafka.clients.consumer.{name}Assignor",
+        )
         self.create(topic, 7)
-        more = ("--topic", topic, "--group", topic, "--command-property", "heartbeat.interval.ms=300", "--command-property", assignor)
-        command = java(["org.apache.kafka.tools.consumer.ConsoleConsumer", "--bootstrap-server", self.broker.bootstrap, *more])
+        more = (
+            "--topic",
+            topic,
+            "--group",
+            topic,
+            "--command-property",
+            "heartbeat.interval.ms=300",
+            "--command-property",
+            assignor,
+        )
+        command = java(
+            ["org.apache.kafka.tools.consumer.ConsoleConsumer", "--bootstrap-server", self.broker.bootstrap, *more]
+        )
         with Reader(self, *more) as first, Reader(self, *more) as second:
             wait_until(lambda: self.sizes(topic) == [3, 4], SECONDS_MAX, "two members share the topic")
             other = subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
@@ -327,20 +457,33 @@ class Commands:
     def sizes(self, group):
         """The number of partitions of each member, once every member has some."""
         done = self.json("consumer-groups", "--describe", "--group", group, "--members")
-        return sorted(len(member["currentAssignment"]) for member in json.loads(done.stdout)) if done.returncode == 0 else []
+        return (
+            sorted(len(member["currentAssignment"]) for member in json.loads(done.stdout))
+            if done.returncode == 0
+            else []
+        )
 
     def send_until(self, topic, condition):
         """Writes lines to all partitions until a condition of the members is true."""
+
         def once():
             self.produce(topic, [f"{key}:{key}" for key in range(20)], "--timeout", "0", *KEYED_LINES)
             return condition()
+
         wait_until(once, SECONDS_MAX, "the members have the expected partitions", pause=0.2)
 
     def interrupted_producer(self):
         """A line that waits in a batch must be sent when a signal arrives."""
         self.create("interrupted", 1)
-        command = self.yeoul("console-producer", "--bootstrap-server", self.broker.bootstrap, "--topic", "interrupted",
-                             "--timeout", "600000")
+        command = self.yeoul(
+            "console-producer",
+            "--bootstrap-server",
+            self.broker.bootstrap,
+            "--topic",
+            "interrupted",
+            "--timeout",
+            "600000",
+        )
         process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
         process.stdin.write(b"waits\n")
         process.stdin.flush()
@@ -356,7 +499,10 @@ class Commands:
         command = self.yeoul("console-producer", "--bootstrap-server", self.broker.bootstrap, "--topic", "large")
         done = run(command, "before\n" + "x" * 1_100_000 + "\nafter\n")
         error = done.stderr.decode()
-        check(done.returncode == 1 and "1 of 3 records were not delivered" in error, f"it exited with {done.returncode}: {error}")
+        check(
+            done.returncode == 1 and "1 of 3 records were not delivered" in error,
+            f"it exited with {done.returncode}: {error}",
+        )
         check(self.consume("large", 2) == ["before", "after"], "the other records were not sent")
 
     def scripts(self):
@@ -366,7 +512,10 @@ class Commands:
         check(done.returncode == 0, f"install-tools exited with {done.returncode}: {done.stderr}")
         for script in ("kafka-topics.sh", "kafka-topics"):
             done = run([place / script, "--bootstrap-server", self.broker.bootstrap, "--list"])
-            check(b"large" in done.stdout.splitlines(), f"{script} exited with {done.returncode}: {done.stdout} {done.stderr}")
+            check(
+                b"large" in done.stdout.splitlines(),
+                f"{script} exited with {done.returncode}: {done.stdout} {done.stderr}",
+            )
         check(run([place / "kafka-topics.sh", "--nonsense"]).returncode == 1, "invalid arguments do not exit with 1")
         check(run([yeoul_binary(), "install-tools", place]).returncode == 0, "it cannot be installed again")
 
@@ -491,7 +640,9 @@ def main(words):
             broker_restarts.run(commands, suite)
             fetches.run(commands, suite, home)
             share_consumers.run(commands, suite)
-            if suite.nightly("the tools for share groups, and the tools on Apache Kafka's internal topics and on damaged files"):
+            if suite.nightly(
+                "the tools for share groups, and the tools on Apache Kafka's internal topics and on damaged files"
+            ):
                 # Another JVM, because docs/reference/reports/tools.md lists only the calls of every run.
                 with Kafka() as nightly:
                     share_consumers.compare(Commands(broker, home, nightly), suite)

@@ -42,19 +42,32 @@ def log_dirs(title, arguments, **more):
 
 
 SETTINGS = [
-    Case("configs: create a topic", "topics",
-         "--bootstrap-server {broker} --create --topic set-{me} --partitions 2 --config retention.ms=9000"),
+    Case(
+        "configs: create a topic",
+        "topics",
+        "--bootstrap-server {broker} --create --topic set-{me} --partitions 2 --config retention.ms=9000",
+    ),
     configs("describe a topic", "--describe --topic set-{me}"),
     configs("describe a topic with other flags", "--describe --entity-type topics --entity-name set-{me}"),
-    configs("set two settings of a topic", "--alter --topic set-{me} --add-config retention.ms=1000,cleanup.policy=[compact,delete]"),
+    configs(
+        "set two settings of a topic",
+        "--alter --topic set-{me} --add-config retention.ms=1000,cleanup.policy=[compact,delete]",
+    ),
     configs("both settings are set", "--describe --topic set-{me}"),
-    configs("set one and delete one", "--alter --topic set-{me} --add-config segment.ms=7000 --delete-config retention.ms,nope"),
+    configs(
+        "set one and delete one",
+        "--alter --topic set-{me} --add-config segment.ms=7000 --delete-config retention.ms,nope",
+    ),
     configs("one is set and one is deleted", "--describe --topic set-{me}"),
     configs("set settings from a file", "--alter --topic set-{me} --add-config-file {home}/topic.properties"),
     configs("the settings from the file are set", "--describe --topic set-{me}"),
     configs("an invalid setting", "--alter --topic set-{me} --add-config nope=1", says=True),
     configs("an invalid value", "--alter --topic set-{me} --add-config retention.ms=", says=True),
-    configs("set and delete the same setting", "--alter --topic set-{me} --add-config retention.ms=1 --delete-config retention.ms", says=True),
+    configs(
+        "set and delete the same setting",
+        "--alter --topic set-{me} --add-config retention.ms=1 --delete-config retention.ms",
+        says=True,
+    ),
     configs("alter an unknown topic", "--alter --topic nope-{me} --add-config retention.ms=1", says=True),
     configs("describe an unknown topic", "--describe --topic nope"),
     configs("an argument without =", "--alter --topic t --add-config a", says=True),
@@ -83,7 +96,9 @@ SETTINGS = [
     configs("describe a group", "--describe --group g-{me}"),
     configs("describe all settings of a group", "--describe --group g-{me} --all"),
     configs("an unknown group", "--describe --group nope"),
-    configs("subscribe to client metrics", "--alter --client-metrics m-{me} --add-config metrics=[a,b],interval.ms=1000"),
+    configs(
+        "subscribe to client metrics", "--alter --client-metrics m-{me} --add-config metrics=[a,b],interval.ms=1000"
+    ),
     configs("describe a subscription", "--describe --client-metrics m-{me}"),
     configs("describe unknown subscriptions", "--describe --client-metrics nope"),
     configs("loggers without a broker", "--describe --entity-type broker-loggers", says=True),
@@ -98,7 +113,11 @@ SETTINGS = [
     configs("set a quota", "--alter --user u-{me} --add-config producer_byte_rate=1000"),
     configs("set a credential", "--alter --user u-{me} --add-config SCRAM-SHA-256=[password=secret]"),
     configs("the quota and the credential are set", "--describe --user u-{me}"),
-    configs("change defaults of a type without defaults", "--alter --entity-type topics --entity-default --add-config a=b", says=True),
+    configs(
+        "change defaults of a type without defaults",
+        "--alter --entity-type topics --entity-default --add-config a=b",
+        says=True,
+    ),
 ]
 
 NODES = [
@@ -108,7 +127,9 @@ NODES = [
     cluster("the cluster id from a controller", "cluster-id --bootstrap-controller {controller}"),
     cluster("the endpoints", "list-endpoints --bootstrap-server {broker} --include-fenced-brokers"),
     cluster("the endpoints of controllers", "list-endpoints --bootstrap-controller {controller}"),
-    cluster("fenced controllers", "list-endpoints --bootstrap-controller {controller} --include-fenced-brokers", says=True),
+    cluster(
+        "fenced controllers", "list-endpoints --bootstrap-controller {controller} --include-fenced-brokers", says=True
+    ),
     features("describe", "describe"),
     Case("features: describe with a controller", "features", "--bootstrap-controller {controller} describe"),
     features("upgrade to the current levels", "upgrade --feature transaction.version=2 --feature group.version=1"),
@@ -123,36 +144,61 @@ NODES = [
     features("disable without a feature", "disable", says=True),
     features("the levels of the newest release", "version-mapping"),
     features("the levels of a release", "version-mapping --release-version 3.9"),
-    features("dependencies of levels", "feature-dependencies --feature transaction.version=2 --feature eligible.leader.replicas.version=1"),
+    features(
+        "dependencies of levels",
+        "feature-dependencies --feature transaction.version=2 --feature eligible.leader.replicas.version=1",
+    ),
     features("dependencies of unknown levels", "feature-dependencies --feature nope=1", says=True),
     quorum("status", "describe --status"),
     quorum("replication", "describe --replication"),
     quorum("replication, human-readable", "describe --replication --human-readable"),
-    Case("metadata-quorum: status from a controller", "metadata-quorum", "--bootstrap-controller {controller} describe --status"),
+    Case(
+        "metadata-quorum: status from a controller",
+        "metadata-quorum",
+        "--bootstrap-controller {controller} describe --status",
+    ),
     quorum("neither", "describe", says=True),
     quorum("status and replication", "describe --status --replication", says=True),
     quorum("status, human-readable", "describe --status --human-readable", says=True),
-    quorum("remove a controller, dry run",
-           "remove-controller --controller-id 3 --controller-directory-id AAAAAAAAAAAAAAAAAAAAAQ --dry-run"),
-    quorum("remove a controller of a static quorum",
-           "remove-controller --controller-id 3 --controller-directory-id AAAAAAAAAAAAAAAAAAAAAQ", says=True),
+    quorum(
+        "remove a controller, dry run",
+        "remove-controller --controller-id 3 --controller-directory-id AAAAAAAAAAAAAAAAAAAAAQ --dry-run",
+    ),
+    quorum(
+        "remove a controller of a static quorum",
+        "remove-controller --controller-id 3 --controller-directory-id AAAAAAAAAAAAAAAAAAAAAQ",
+        says=True,
+    ),
     quorum("remove a negative controller id", "remove-controller -i -3 -d AAAAAAAAAAAAAAAAAAAAAQ", says=True),
     quorum("remove an invalid directory id", "remove-controller -i 3 -d nope"),
     quorum("add nobody", "add-controller", says=True),
-    quorum("add a controller with missing settings", "--command-config {home}/nope.properties add-controller", says=True),
-    quorum("add a controller that is not formatted", "--command-config {home}/{me}/unformatted.properties add-controller", says=True),
+    quorum(
+        "add a controller with missing settings", "--command-config {home}/nope.properties add-controller", says=True
+    ),
+    quorum(
+        "add a controller that is not formatted",
+        "--command-config {home}/{me}/unformatted.properties add-controller",
+        says=True,
+    ),
     quorum("add a controller, dry run", "--command-config {home}/{me}/voter.properties add-controller --dry-run"),
     quorum("add a controller to a static quorum", "--command-config {home}/{me}/voter.properties add-controller"),
     cluster("unregister an unknown broker", "unregister --bootstrap-server {broker} --id 7"),
     cluster("unregister an unknown controller", "unregister-controller --bootstrap-server {broker} --id 7"),
-    quorum("remove and unregister a controller, dry run", "remove-controller -i 3 -d AAAAAAAAAAAAAAAAAAAAAQ --unregister --dry-run"),
+    quorum(
+        "remove and unregister a controller, dry run",
+        "remove-controller -i 3 -d AAAAAAAAAAAAAAAAAAAAAQ --unregister --dry-run",
+    ),
     log_dirs("describe", "--describe"),
     log_dirs("describe a topic", "--describe --topic-list set-kafka,nope --broker-list 1"),
     log_dirs("an unknown broker", "--describe --broker-list 1,7", says=True),
     log_dirs("no action", "", says=True),
     Case("storage: the levels of a release", "storage", "version-mapping -r 3.9"),
     Case("storage: the levels of the newest release", "storage", "version-mapping"),
-    Case("storage: dependencies of levels", "storage", "feature-dependencies -f transaction.version=2 -f eligible.leader.replicas.version=1"),
+    Case(
+        "storage: dependencies of levels",
+        "storage",
+        "feature-dependencies -f transaction.version=2 -f eligible.leader.replicas.version=1",
+    ),
     Case("storage: dependencies of an unknown level", "storage", "feature-dependencies -f nope=2", says=True),
 ]
 
@@ -177,6 +223,7 @@ METRICS = [
     Case("client-metrics: no broker address", "client-metrics", "--list", says=True),
 ]
 
+
 def election(title, arguments, **more):
     return Case(f"leader-election: {title}", "leader-election", "--bootstrap-server {broker} " + arguments, **more)
 
@@ -186,13 +233,20 @@ ELECTIONS = [
     election("of one partition, unclean", "--election-type UNCLEAN --topic set-kafka --partition 1"),
     election("of an unknown topic", "--election-type preferred --topic nope --partition 0", says=True),
     election("of all partitions", "--election-type preferred --all-topic-partitions"),
-    election("of the partitions in a file", "--election-type preferred --path-to-json-file {home}/elections.json", says=True),
+    election(
+        "of the partitions in a file", "--election-type preferred --path-to-json-file {home}/elections.json", says=True
+    ),
     election("without a type", "--all-topic-partitions", says=True),
     election("of nothing", "--election-type preferred", says=True),
     election("of a topic without a partition", "--election-type preferred --topic t", says=True),
     election("of one and all partitions", "--election-type preferred --all-topic-partitions --topic t", says=True),
     election("of an unknown type", "--election-type nope --all-topic-partitions"),
-    Case("leader-election: no broker address", "leader-election", "--election-type preferred --all-topic-partitions", says=True),
+    Case(
+        "leader-election: no broker address",
+        "leader-election",
+        "--election-type preferred --all-topic-partitions",
+        says=True,
+    ),
 ]
 
 ALL = [*SETTINGS, *METRICS, *ELECTIONS, *NODES]

@@ -26,7 +26,9 @@ class Formatted(Broker):
 
     def format(self):
         words = ["-t", CLUSTER_ID, "-c", self.write_properties(), *self.format_words()]
-        done = subprocess.run([yeoul_binary(), "storage", "format", *words], capture_output=True, text=True, timeout=SECONDS_MAX)
+        done = subprocess.run(
+            [yeoul_binary(), "storage", "format", *words], capture_output=True, text=True, timeout=SECONDS_MAX
+        )
         check(done.returncode == 0, f"format exited with {done.returncode}: {done.stdout}{done.stderr}")
 
 
@@ -57,8 +59,12 @@ class ApacheKafka(Formatted):
 
     def format_words(self):
         """The arguments for formatting with this node as the only voter, and a user."""
-        return ["--initial-controllers", f"1@127.0.0.1:{self.controller_port}:{DIRECTORY}",
-                "--add-scram", f"SCRAM-SHA-512=[name=first,iterations=8192,password={FIRST_PASSWORD}]"]
+        return [
+            "--initial-controllers",
+            f"1@127.0.0.1:{self.controller_port}:{DIRECTORY}",
+            "--add-scram",
+            f"SCRAM-SHA-512=[name=first,iterations=8192,password={FIRST_PASSWORD}]",
+        ]
 
 
 class Observer(Formatted):
@@ -69,8 +75,11 @@ class Observer(Formatted):
         self.first = first
 
     def properties(self):
-        return {**super().properties(), "node.id": "2",
-                "controller.quorum.bootstrap.servers": f"127.0.0.1:{self.first.controller_port}"}
+        return {
+            **super().properties(),
+            "node.id": "2",
+            "controller.quorum.bootstrap.servers": f"127.0.0.1:{self.first.controller_port}",
+        }
 
     def format_words(self):
         """The voters are in the log of the first node."""
@@ -85,55 +94,113 @@ QUOTAS = [
     configs("quotas without entities", "--describe --entity-type users"),
     configs("quotas of a user", "--alter --user u-{me} --add-config producer_byte_rate=1000,request_percentage=0.0001"),
     configs("quotas of a user are shown", "--describe --user u-{me}"),
-    configs("three changes at once", "--alter --user u-{me} --add-config consumer_byte_rate=12345678,controller_mutation_rate=2.5 "
-            "--delete-config request_percentage"),
+    configs(
+        "three changes at once",
+        "--alter --user u-{me} --add-config consumer_byte_rate=12345678,controller_mutation_rate=2.5 "
+        "--delete-config request_percentage",
+    ),
     configs("the three changes are shown", "--describe --user u-{me}"),
     configs("quotas of a user's client", "--alter --user u-{me} --client c --add-config producer_byte_rate=1"),
-    configs("quotas of a user's other clients", "--alter --user u-{me} --client-defaults --add-config producer_byte_rate=2"),
+    configs(
+        "quotas of a user's other clients", "--alter --user u-{me} --client-defaults --add-config producer_byte_rate=2"
+    ),
     configs("quotas of other users' client", "--alter --user-defaults --client c --add-config producer_byte_rate=3"),
-    configs("quotas of all users' clients", "--alter --user-defaults --client-defaults --add-config request_percentage=12345678901"),
-    configs("quotas of users, with long flags",
-            "--alter --entity-type users --entity-default --add-config request_percentage=200"),
-    configs("quotas of clients, with long flags",
-            "--alter --entity-type clients --entity-default --add-config controller_mutation_rate=10"),
-    configs("quotas of a user's client, with long flags", "--alter --entity-type users --entity-default --entity-type clients "
-            "--entity-name d --add-config request_percentage=NaN"),
+    configs(
+        "quotas of all users' clients",
+        "--alter --user-defaults --client-defaults --add-config request_percentage=12345678901",
+    ),
+    configs(
+        "quotas of users, with long flags",
+        "--alter --entity-type users --entity-default --add-config request_percentage=200",
+    ),
+    configs(
+        "quotas of clients, with long flags",
+        "--alter --entity-type clients --entity-default --add-config controller_mutation_rate=10",
+    ),
+    configs(
+        "quotas of a user's client, with long flags",
+        "--alter --entity-type users --entity-default --entity-type clients "
+        "--entity-name d --add-config request_percentage=NaN",
+    ),
     configs("quotas of an address", "--alter --ip 127.0.0.1 --add-config connection_creation_rate=10"),
     configs("quotas of all addresses", "--alter --ip-defaults --add-config connection_creation_rate=20"),
-    *[configs(f"all quotas of {which}", f"--describe {words}") for which, words in (
-        ("users", "--entity-type users"), ("clients", "--entity-type clients"), ("addresses", "--entity-type ips"),
-        ("users' clients", "--entity-type users --entity-type clients"), ("the defaults of users", "--user-defaults"),
-        ("the defaults of users' clients", "--user-defaults --client-defaults"), ("an address", "--ip 127.0.0.1"),
-        ("one client of any user", "--entity-type clients --entity-name c --entity-type users"))],
+    *[
+        configs(f"all quotas of {which}", f"--describe {words}")
+        for which, words in (
+            ("users", "--entity-type users"),
+            ("clients", "--entity-type clients"),
+            ("addresses", "--entity-type ips"),
+            ("users' clients", "--entity-type users --entity-type clients"),
+            ("the defaults of users", "--user-defaults"),
+            ("the defaults of users' clients", "--user-defaults --client-defaults"),
+            ("an address", "--ip 127.0.0.1"),
+            ("one client of any user", "--entity-type clients --entity-name c --entity-type users"),
+        )
+    ],
     configs("an unknown quota", "--alter --user u-{me} --delete-config request_percentage", says=True),
     configs("a quota that is not a number", "--alter --user u-{me} --add-config producer_byte_rate=x", says=True),
     configs("an invalid quota", "--alter --user u-{me} --add-config producer_byte_rate=-1", says=True),
     configs("an unknown quota of a user", "--alter --user u-{me} --add-config nope=1,b=2", says=True),
     configs("an unknown quota of a client", "--alter --client c --delete-config aa,SCRAM-SHA-256,zz", says=True),
-    configs("an unknown quota of an address", "--alter --ip ::1 --add-config a=1,b=2,connection_creation_rate=1 --delete-config c", says=True),
+    configs(
+        "an unknown quota of an address",
+        "--alter --ip ::1 --add-config a=1,b=2,connection_creation_rate=1 --delete-config c",
+        says=True,
+    ),
     configs("an invalid address", "--describe --ip nowhere.invalid", says=True),
     configs("more names than types", "--describe --entity-type users --entity-name a --entity-default", says=True),
-    configs("more names than types, changed", "--alter --entity-type users --entity-name a --entity-name b --add-config a=b", says=True),
+    configs(
+        "more names than types, changed",
+        "--alter --entity-type users --entity-name a --entity-name b --add-config a=b",
+        says=True,
+    ),
     configs("a name and a default", "--describe --ip 127.0.0.1 --ip-defaults", says=True),
     configs("an address and a user", "--describe --ip 127.0.0.1 --user u", says=True),
-    Case("configs: quotas from a controller", "configs", "--bootstrap-controller {controller} --describe --entity-type users", says=True),
+    Case(
+        "configs: quotas from a controller",
+        "configs",
+        "--bootstrap-controller {controller} --describe --entity-type users",
+        says=True,
+    ),
 ]
 
 CREDENTIALS = [
-    configs("a credential", f"--alter --user s-{{me}} --add-config SCRAM-SHA-256=[iterations=8192,password={PASSWORD}]"),
+    configs(
+        "a credential", f"--alter --user s-{{me}} --add-config SCRAM-SHA-256=[iterations=8192,password={PASSWORD}]"
+    ),
     configs("another credential", f"--alter --user s-{{me}} --add-config SCRAM-SHA-512=[password={PASSWORD}]"),
     configs("credentials of a user", "--describe --user s-{me}"),
     configs("credentials and quotas of all users", "--describe --entity-type users"),
     configs("credentials of an unknown user", "--describe --user nobody"),
-    configs("two credentials at once", "--alter --user s-{me} --add-config SCRAM-SHA-256=[password=a],SCRAM-SHA-512=[password=b]", says=True),
+    configs(
+        "two credentials at once",
+        "--alter --user s-{me} --add-config SCRAM-SHA-256=[password=a],SCRAM-SHA-512=[password=b]",
+        says=True,
+    ),
     configs("an unknown credential", "--alter --user nobody --delete-config SCRAM-SHA-256", says=True),
-    configs("a credential with an empty password", "--alter --user s-{me} --add-config SCRAM-SHA-256=[password=]", says=True),
+    configs(
+        "a credential with an empty password", "--alter --user s-{me} --add-config SCRAM-SHA-256=[password=]", says=True
+    ),
     configs("an invalid credential", "--alter --user s-{me} --add-config SCRAM-SHA-256=secret", says=True),
-    configs("too few iterations", "--alter --user s-{me} --add-config SCRAM-SHA-256=[iterations=12,password=a]", says=True),
-    configs("too many iterations", "--alter --user s-{me} --add-config SCRAM-SHA-256=[iterations=99999,password=a]", says=True),
-    configs("iterations that are not a number", "--alter --user s-{me} --add-config SCRAM-SHA-256=[iterations=,password=a]", says=True),
+    configs(
+        "too few iterations", "--alter --user s-{me} --add-config SCRAM-SHA-256=[iterations=12,password=a]", says=True
+    ),
+    configs(
+        "too many iterations",
+        "--alter --user s-{me} --add-config SCRAM-SHA-256=[iterations=99999,password=a]",
+        says=True,
+    ),
+    configs(
+        "iterations that are not a number",
+        "--alter --user s-{me} --add-config SCRAM-SHA-256=[iterations=,password=a]",
+        says=True,
+    ),
     configs("a credential of all users", "--alter --user-defaults --add-config SCRAM-SHA-256=[password=a]", says=True),
-    configs("a credential and a quota", "--alter --user s-{me} --add-config SCRAM-SHA-256=[password=a],producer_byte_rate=1", says=True),
+    configs(
+        "a credential and a quota",
+        "--alter --user s-{me} --add-config SCRAM-SHA-256=[password=a],producer_byte_rate=1",
+        says=True,
+    ),
 ]
 
 REMOVED = [
@@ -143,7 +210,9 @@ REMOVED = [
 
 
 def quorum(title, arguments, **more):
-    return Case(f"metadata-quorum: {title}", "metadata-quorum", "--bootstrap-controller {controller} " + arguments, **more)
+    return Case(
+        f"metadata-quorum: {title}", "metadata-quorum", "--bootstrap-controller {controller} " + arguments, **more
+    )
 
 
 ADD = "--command-config {home}/observer/server.properties add-controller"
@@ -154,13 +223,21 @@ VOTERS = [
     Case("cluster: unregister an unknown broker", "cluster", "unregister --bootstrap-controller {controller} --id 7"),
 ]
 
+
 def run(commands, suite):
     """Runs all checks of this file on a separate broker."""
     suite.step("a user from formatting can log in", comes_in, commands, "first", "SCRAM-SHA-512", FIRST_PASSWORD)
     for case in [*QUOTAS, *CREDENTIALS]:
         suite.step(case.title, commands.compare, case)
     for mechanism in ("SCRAM-SHA-256", "SCRAM-SHA-512"):
-        suite.step(f"a user whose credential was set with Yeoul's tool can log in with {mechanism}", comes_in, commands, "s-yeoul", mechanism, PASSWORD)
+        suite.step(
+            f"a user whose credential was set with Yeoul's tool can log in with {mechanism}",
+            comes_in,
+            commands,
+            "s-yeoul",
+            mechanism,
+            PASSWORD,
+        )
     for case in REMOVED:
         suite.step(case.title, commands.compare, case)
 
@@ -182,7 +259,9 @@ def voters_come_and_go(commands):
         told[me] = []
         for words, status in ((ADD, {"Leader", "Follower"}), (remove, {"Leader", "Observer"})):
             told[me].append(answer(commands, me, "metadata-quorum", "--bootstrap-controller {controller} " + words))
-            wait_until(lambda: {node["status"] for node in nodes(commands)} == status, SECONDS_MAX, f"the nodes are {status}")
+            wait_until(
+                lambda: {node["status"] for node in nodes(commands)} == status, SECONDS_MAX, f"the nodes are {status}"
+            )
     check(told["kafka"] == told["yeoul"] and all(code == 0 for code, _ in told["kafka"]), f"they printed {told}")
 
 
@@ -202,8 +281,17 @@ def answer(commands, me, tool, arguments):
 
 def nodes(commands):
     """The nodes that replicate the metadata log."""
-    words = ["--bootstrap-controller", f"127.0.0.1:{commands.broker.controller_port}", "describe", "--replication", "--output", "json"]
-    done = subprocess.run(commands.yeoul("metadata-quorum", *words), capture_output=True, text=True, timeout=SECONDS_MAX)
+    words = [
+        "--bootstrap-controller",
+        f"127.0.0.1:{commands.broker.controller_port}",
+        "describe",
+        "--replication",
+        "--output",
+        "json",
+    ]
+    done = subprocess.run(
+        commands.yeoul("metadata-quorum", *words), capture_output=True, text=True, timeout=SECONDS_MAX
+    )
     return json.loads(done.stdout) if done.returncode == 0 else []
 
 
@@ -212,6 +300,12 @@ def comes_in(commands, user, mechanism, password):
     settings = commands.home / "scram.properties"
     login = f'org.apache.kafka.common.security.scram.ScramLoginModule required username="{user}" password="{password}";'
     settings.write_text(f"security.protocol=SASL_PLAINTEXT\nsasl.mechanism={mechanism}\nsasl.jaas.config={login}\n")
-    words = ["--bootstrap-server", f"127.0.0.1:{commands.broker.scram_port}", "--command-config", str(settings), "--list"]
+    words = [
+        "--bootstrap-server",
+        f"127.0.0.1:{commands.broker.scram_port}",
+        "--command-config",
+        str(settings),
+        "--list",
+    ]
     code, _, error = commands.kafka.call("topics", words, "")
     check(code == 0, f"the login failed: {error[:500]}")

@@ -27,7 +27,10 @@ AWAY_SECONDS_MAX = 7
 AWAY = f"max.poll.interval.ms={AWAY_SECONDS_MAX * 1000}"
 OUT = "more than max.poll.interval.ms"
 # The coordinator determines the session timeout of the consumer protocol.
-QUICK = {"group.consumer.min.session.timeout.ms": "6000", "group.consumer.session.timeout.ms": str(SESSION_SECONDS * 1000)}
+QUICK = {
+    "group.consumer.min.session.timeout.ms": "6000",
+    "group.consumer.session.timeout.ms": str(SESSION_SECONDS * 1000),
+}
 SESSION = {"classic": [f"session.timeout.ms={SESSION_SECONDS * 1000}", "heartbeat.interval.ms=300"], "consumer": []}
 # Kafka's tools run one at a time.
 ONE_AT_A_TIME = threading.Lock()
@@ -38,8 +41,17 @@ class Busy(Runner):
 
     def __init__(self, commands, group, protocol, *settings):
         properties = [word for one in (f"group.protocol={protocol}", *settings) for word in ("--command-property", one)]
-        command = commands.yeoul("console-consumer", "--bootstrap-server", commands.broker.bootstrap, "--topic", TOPIC, "--group", group,
-                                 "--from-beginning", *properties)
+        command = commands.yeoul(
+            "console-consumer",
+            "--bootstrap-server",
+            commands.broker.bootstrap,
+            "--topic",
+            TOPIC,
+            "--group",
+            group,
+            "--from-beginning",
+            *properties,
+        )
         self.begin = time.monotonic()
         self.process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
         self.lines, self.said, self.threads = [], [], []
@@ -49,6 +61,7 @@ class Busy(Runner):
         def all_of_it():
             for line in pipe:
                 lines.append(line.rstrip("\n"))
+
         self.threads.append(threading.Thread(target=all_of_it, daemon=True))
         self.threads[-1].start()
 
@@ -116,8 +129,11 @@ def outlives(commands, group, before, session_seconds=SESSION_SECONDS):
     begin = time.monotonic()
 
     def is_session_over():
-        check(ids(commands, group) == before and len(before) == 1, f"the members are {ids(commands, group)}, not {before}")
+        check(
+            ids(commands, group) == before and len(before) == 1, f"the members are {ids(commands, group)}, not {before}"
+        )
         return time.monotonic() > begin + 1.5 * session_seconds
+
     wait_until(is_session_over, SECONDS_MAX, "the session timeout has passed")
 
 
@@ -195,7 +211,9 @@ def survives(commands):
     fill_topic(commands)
     group = "survives"
     session_seconds = KAFKA_RESTART_SESSION_SECONDS if commands.broker.is_apache_kafka() else SESSION_SECONDS
-    with blocked(commands, group, "classic", f"session.timeout.ms={session_seconds * 1000}", "heartbeat.interval.ms=300") as member:
+    with blocked(
+        commands, group, "classic", f"session.timeout.ms={session_seconds * 1000}", "heartbeat.interval.ms=300"
+    ) as member:
         before = ids(commands, group)
         commands.broker.kill()
         commands.broker.restart()

@@ -21,10 +21,14 @@ class Running(Runner):
 
     def __init__(self, commands, *words):
         command = commands.yeoul(*words, "--bootstrap-server", commands.broker.bootstrap)
-        self.process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
+        self.process = subprocess.Popen(
+            command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True
+        )
         self.name, self.lines, self.said = words[0], [], []
-        self.threads = [threading.Thread(target=self.read, args=pipe, daemon=True)
-                        for pipe in ((self.process.stdout, self.lines), (self.process.stderr, self.said))]
+        self.threads = [
+            threading.Thread(target=self.read, args=pipe, daemon=True)
+            for pipe in ((self.process.stdout, self.lines), (self.process.stderr, self.said))
+        ]
         for thread in self.threads:
             thread.start()
 
@@ -52,19 +56,35 @@ class Running(Runner):
         for thread in self.threads:
             thread.join(SECONDS_MAX)
         wanted = 128 + with_signal if with_signal else 0
-        check(code == wanted and not any("panicked" in line for line in self.said), f"{self.name} exited with {code}: {self.said[-3:]}")
+        check(
+            code == wanted and not any("panicked" in line for line in self.said),
+            f"{self.name} exited with {code}: {self.said[-3:]}",
+        )
 
 
 def killed(commands):
     """Kills the broker under all long-running commands. They must continue, without lost or duplicate records."""
     settings = ("--command-config", str(commands.home / "mortal.properties"))
     group = ("--formatter-property", "print.offset=true", "--group", LINES, "--from-beginning")
-    with (Running(commands, "verifiable-producer", "--topic", NUMBERS, "--throughput", "500", *settings) as numbers,
-          Running(commands, "verifiable-consumer", "--topic", NUMBERS, "--group-id", NUMBERS, *settings) as reader,
-          Running(commands, "console-producer", "--topic", LINES, "--timeout", "5", *settings) as lines,
-          Running(commands, "console-consumer", "--topic", LINES, *group, *settings) as printer,
-          Running(commands, "producer-perf-test", "--topic", PACED, "--num-records", "1000000", "--record-size", "10", "--throughput", "500",
-                  *settings) as paced):
+    with (
+        Running(commands, "verifiable-producer", "--topic", NUMBERS, "--throughput", "500", *settings) as numbers,
+        Running(commands, "verifiable-consumer", "--topic", NUMBERS, "--group-id", NUMBERS, *settings) as reader,
+        Running(commands, "console-producer", "--topic", LINES, "--timeout", "5", *settings) as lines,
+        Running(commands, "console-consumer", "--topic", LINES, *group, *settings) as printer,
+        Running(
+            commands,
+            "producer-perf-test",
+            "--topic",
+            PACED,
+            "--num-records",
+            "1000000",
+            "--record-size",
+            "10",
+            "--throughput",
+            "500",
+            *settings,
+        ) as paced,
+    ):
         lines.feed(range(ENOUGH))
         wait_until(lambda: acked(numbers) >= ENOUGH, SECONDS_MAX, "the producer has sent records")
         wait_until(lambda: is_settled(reader), SECONDS_MAX, "the consumer has committed")
@@ -95,9 +115,16 @@ def die_and_go_on(commands, numbers, reader, lines, printer, watch):
     commands.broker.restart()
     lines.feed(range(2 * ENOUGH, 3 * ENOUGH))
     wait_until(lambda: acked(numbers) >= before + ENOUGH, SECONDS_MAX, "the producer continues")
-    wait_until(lambda: any(event["success"] for event in reader.events("offsets_committed")[commits:]), SECONDS_MAX, "the consumer continues")
-    wait_until(lambda: {int(line.split("\t")[1]) for line in list(printer.lines)} == set(range(3 * ENOUGH)), SECONDS_MAX,
-               "all lines were read")
+    wait_until(
+        lambda: any(event["success"] for event in reader.events("offsets_committed")[commits:]),
+        SECONDS_MAX,
+        "the consumer continues",
+    )
+    wait_until(
+        lambda: {int(line.split("\t")[1]) for line in list(printer.lines)} == set(range(3 * ENOUGH)),
+        SECONDS_MAX,
+        "all lines were read",
+    )
     wait_until(lambda: len(watch.lines) > watched, SECONDS_MAX, "the watch continues")
     lines.end()
 
@@ -122,8 +149,13 @@ def check_numbers(commands, producer):
     told = producer.events("producer_send_success")
     check(not producer.events("producer_send_error"), f"not sent: {producer.events('producer_send_error')[:3]}")
     came = commands.consume(NUMBERS, len(told))
-    check(came == [event["value"] for event in told], f"{len(told)} records were acknowledged, but {len(set(came))} different records of {len(came)} were read")
-    check([event["offset"] for event in told] == list(range(len(told))), "the offsets differ from the acknowledged ones")
+    check(
+        came == [event["value"] for event in told],
+        f"{len(told)} records were acknowledged, but {len(set(came))} different records of {len(came)} were read",
+    )
+    check(
+        [event["offset"] for event in told] == list(range(len(told))), "the offsets differ from the acknowledged ones"
+    )
 
 
 def check_reader(reader, count):
@@ -138,8 +170,10 @@ def check_reader(reader, count):
 
 def reborn(commands):
     """Deletes and creates a topic again under a producer and a consumer, which must continue with the new topic."""
-    with (Running(commands, "console-consumer", "--topic", REBORN, "--from-beginning") as reader,
-          Running(commands, "console-producer", "--topic", REBORN, "--timeout", "5") as producer):
+    with (
+        Running(commands, "console-consumer", "--topic", REBORN, "--from-beginning") as reader,
+        Running(commands, "console-producer", "--topic", REBORN, "--timeout", "5") as producer,
+    ):
         producer.feed(["a", "b", "c"])
         wait_until(lambda: reader.lines == ["a", "b", "c"], SECONDS_MAX, "the first lines were read")
         topics(commands, "--delete", "--topic", REBORN)
@@ -152,8 +186,12 @@ def reborn(commands):
 
 
 def topics(commands, *words):
-    done = subprocess.run(commands.yeoul("topics", "--bootstrap-server", commands.broker.bootstrap, *words), capture_output=True, text=True,
-                          timeout=SECONDS_MAX)
+    done = subprocess.run(
+        commands.yeoul("topics", "--bootstrap-server", commands.broker.bootstrap, *words),
+        capture_output=True,
+        text=True,
+        timeout=SECONDS_MAX,
+    )
     check(done.returncode == 0, f"topics {words} exited with {done.returncode}: {done.stdout}")
 
 

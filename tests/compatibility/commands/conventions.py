@@ -19,11 +19,40 @@ from tests.harness.checks import check, wait_until
 PAGE = REPOSITORY / "docs/reference/commands.md"
 SECONDS_MAX = 60
 # Commands without a counterpart in Kafka.
-OWN = ["server", "demo", "stop", "local-cluster", "security", "rebalance", "migrate", "wait", "status", "lag", "cache", "plan", "sql", "lake",
-       "health", "scrub", "erase", "install-tools", "completion", "profile", "users", "schemas", "backup", "get"]
+OWN = [
+    "server",
+    "demo",
+    "stop",
+    "local-cluster",
+    "security",
+    "rebalance",
+    "migrate",
+    "wait",
+    "status",
+    "lag",
+    "cache",
+    "plan",
+    "sql",
+    "lake",
+    "health",
+    "scrub",
+    "erase",
+    "install-tools",
+    "completion",
+    "profile",
+    "users",
+    "schemas",
+    "backup",
+    "get",
+]
 ESCAPE = b"\x1b"
 # Commands that accept the flags for a cluster but do not connect. The settings file of the last one is primarily that of a controller.
-OFFLINE = {("profile", "add"), ("features", "version-mapping"), ("features", "feature-dependencies"), ("metadata-quorum", "add-controller")}
+OFFLINE = {
+    ("profile", "add"),
+    ("features", "version-mapping"),
+    ("features", "feature-dependencies"),
+    ("metadata-quorum", "add-controller"),
+}
 # For each flag and typed prefix: the words that the shell suggests.
 OFFERED = {("--output", ""): ["text", "json"], ("--output", "j"): ["json"], ("--type", "C"): ["Consumer", "Classic"]}
 
@@ -31,14 +60,18 @@ OFFERED = {("--output", ""): ["text", "json"], ("--output", "j"): ["json"], ("--
 def run(*words, stdin=b"", environment=None):
     """Runs a command and returns the finished process."""
     environment = {**os.environ, **(environment or {})}
-    return subprocess.run([yeoul_binary(), *words], input=stdin, capture_output=True, timeout=SECONDS_MAX, env=environment)
+    return subprocess.run(
+        [yeoul_binary(), *words], input=stdin, capture_output=True, timeout=SECONDS_MAX, env=environment
+    )
 
 
 def on_a_terminal(*words, environment=None):
     """Runs a command with standard error on a terminal and standard output in a pipe. Returns both."""
     terminal, replica = pty.openpty()
     environment = {**os.environ, "TERM": "xterm", **(environment or {})}
-    process = subprocess.Popen([yeoul_binary(), *words], stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=replica, env=environment)
+    process = subprocess.Popen(
+        [yeoul_binary(), *words], stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=replica, env=environment
+    )
     os.close(replica)
     shown = b""
     # Reading fails when the other side of the terminal is closed.
@@ -93,21 +126,30 @@ class Conventions:
         for path in self.helps:
             done = run(*path, "--no-such-flag")
             wanted = 2 if path[0] in OWN else 1
-            check(done.returncode == wanted and not done.stdout and done.stderr, f"{path} exited with {done.returncode}: {done}")
+            check(
+                done.returncode == wanted and not done.stdout and done.stderr,
+                f"{path} exited with {done.returncode}: {done}",
+            )
 
     def completion(self):
         """The shell must complete every flag in the help, and the values of some flags."""
         script = ['source <("$0" completion bash)']
         for path in self.helps:
             words = " ".join(["yeoul", *path, "--"])
-            script.append(f'COMP_WORDS=({words}); COMP_CWORD={len(path) + 1}; _yeoul yeoul -- {path[-1]}; echo "${{COMPREPLY[@]}}"')
+            script.append(
+                f'COMP_WORDS=({words}); COMP_CWORD={len(path) + 1}; _yeoul yeoul -- {path[-1]}; echo "${{COMPREPLY[@]}}"'
+            )
         for flag, typed in OFFERED:
             words = f"yeoul consumer-groups {flag} {typed}"
-            script.append(f'COMP_WORDS=({words}); COMP_CWORD=3; _yeoul yeoul "{typed}" {flag}; echo "${{COMPREPLY[@]}}"')
-        done = subprocess.run(["bash", "-c", "\n".join(script), yeoul_binary()], capture_output=True, text=True, timeout=SECONDS_MAX)
+            script.append(
+                f'COMP_WORDS=({words}); COMP_CWORD=3; _yeoul yeoul "{typed}" {flag}; echo "${{COMPREPLY[@]}}"'
+            )
+        done = subprocess.run(
+            ["bash", "-c", "\n".join(script), yeoul_binary()], capture_output=True, text=True, timeout=SECONDS_MAX
+        )
         lines = done.stdout.splitlines()
         check(len(lines) == len(self.helps) + len(OFFERED), f"{len(lines)} results: {done.stderr[-500:]}")
-        offered = [line.split() for line in lines[len(self.helps):]]
+        offered = [line.split() for line in lines[len(self.helps) :]]
         check(offered == list(OFFERED.values()), f"the shell suggests {offered}")
         for path, line in zip(self.helps, lines):
             known = {word for word in line.split() if word.startswith("--")}
@@ -135,8 +177,13 @@ class Conventions:
                     line = line.replace("--config server.properties", "--check --bootstrap-server localhost:9092")
                 # `sql` looks for DuckDB first, which is in the Python environment.
                 line = f"PATH={Path(sys.executable).parent}:$PATH; {line}"
-                done = subprocess.run(["bash", "-c", f"yeoul() {{ '{yeoul_binary()}' \"$@\"; }}; {line}"], cwd=home, capture_output=True,
-                                      text=True, timeout=SECONDS_MAX)
+                done = subprocess.run(
+                    ["bash", "-c", f"yeoul() {{ '{yeoul_binary()}' \"$@\"; }}; {line}"],
+                    cwd=home,
+                    capture_output=True,
+                    text=True,
+                    timeout=SECONDS_MAX,
+                )
                 told = done.stdout + done.stderr
                 check("ignored: no.such.setting" in done.stderr, f"{line}: {told}")
                 check("set sasl.mechanism to PLAIN" in told, f"{line}: {told}")
@@ -144,7 +191,10 @@ class Conventions:
 
     def progress(self):
         """A command that waits for more than a second must show this on a terminal, until it continues, and not in a pipe."""
-        with tempfile.TemporaryDirectory(prefix="conventions-") as home, socket.create_server(("127.0.0.1", 0)) as silent:
+        with (
+            tempfile.TemporaryDirectory(prefix="conventions-") as home,
+            socket.create_server(("127.0.0.1", 0)) as silent,
+        ):
             file = Path(home) / "client.properties"
             file.write_text("default.api.timeout.ms=1600\nrequest.timeout.ms=1600\n")
             place = f"127.0.0.1:{silent.getsockname()[1]}"
@@ -154,8 +204,14 @@ class Conventions:
             line = f"connecting to {place}: 1 s"
             check(code == 1 and f"\r{line}" in text, f"the terminal showed {shown}")
             _, _, after = text.rpartition(line)
-            check(after.startswith("\r" + " " * len(line) + "\r") and line not in after, f"the line was not removed: {shown}")
-            check("connecting" not in run(*words).stderr.decode().replace("cannot connect", ""), "the line is also printed in a pipe")
+            check(
+                after.startswith("\r" + " " * len(line) + "\r") and line not in after,
+                f"the line was not removed: {shown}",
+            )
+            check(
+                "connecting" not in run(*words).stderr.decode().replace("cannot connect", ""),
+                "the line is also printed in a pipe",
+            )
 
     def colour(self):
         """Colors must appear only on a terminal, and not if NO_COLOR is set."""
@@ -165,7 +221,6 @@ class Conventions:
         _, _, shown = on_a_terminal(*words, environment={"NO_COLOR": "1"})
         check(shown and ESCAPE not in shown, f"with NO_COLOR the terminal showed {shown}")
         check(ESCAPE not in run(*words).stderr, "there are colors in a pipe")
-
 
 
 TOPIC = "conventions"
@@ -178,14 +233,25 @@ CALLS = {
     "storage feature-dependencies": ["--feature transaction.version=2 --feature eligible.leader.replicas.version=1"],
     "storage recover": ["--log-dir {home}/recovered"],
     "storage recover-quorum": ["--config {home}/survivor/server.properties"],
-    "topics": [f"{BROKER} --list", f"{BROKER} --describe", f"{BROKER} --describe --topics-with-overrides", f"{BROKER} --list --topic none"],
+    "topics": [
+        f"{BROKER} --list",
+        f"{BROKER} --describe",
+        f"{BROKER} --describe --topics-with-overrides",
+        f"{BROKER} --list --topic none",
+    ],
     "configs": [f"{BROKER} --describe --topic {TOPIC}", f"{BROKER} --describe --broker-defaults"],
     "console-consumer": [f"{BROKER} --topic {TOPIC} --from-beginning --max-messages 1"],
     "console-share-consumer": [f"{BROKER} --topic {TOPIC} --group {GROUP}-sharing --max-messages 1"],
     "consumer-groups": [
-        f"{BROKER} --list", *[f"{BROKER} --describe --group {GROUP} {view}" for view in ("", "--lag-time", "--members", "--state", "--watch 1")],
+        f"{BROKER} --list",
+        *[
+            f"{BROKER} --describe --group {GROUP} {view}"
+            for view in ("", "--lag-time", "--members", "--state", "--watch 1")
+        ],
         f"{BROKER} --reset-offsets --group {GROUP}-gone --topic {TOPIC} --to-latest --dry-run",
-        f"{BROKER} --delete-offsets --group {GROUP}-gone --topic {TOPIC}", f"{BROKER} --delete --group {GROUP}-gone"],
+        f"{BROKER} --delete-offsets --group {GROUP}-gone --topic {TOPIC}",
+        f"{BROKER} --delete --group {GROUP}-gone",
+    ],
     "groups": [f"{BROKER} --list"],
     "get-offsets": [f"{BROKER} --topic {TOPIC}"],
     "delete-records": [f"{BROKER} --topic {TOPIC} --partition 0 --before-offset 0"],
@@ -203,7 +269,8 @@ CALLS = {
     "leader-election": [f"{BROKER} --election-type preferred --topic {TOPIC} --partition 0"],
     "log-dirs": [f"{BROKER} --describe --topic-list {TOPIC}"],
     "producer-perf-test": [
-        f"{BROKER} --topic {TOPIC} --num-records 20 --record-size 10 --throughput -1 --reporting-interval 1 --warmup-records 5"],
+        f"{BROKER} --topic {TOPIC} --num-records 20 --record-size 10 --throughput -1 --reporting-interval 1 --warmup-records 5"
+    ],
     "consumer-perf-test": [f"{BROKER} --topic {TOPIC} --messages 1 --show-detailed-stats --reporting-interval 1"],
     "share-consumer-perf-test": [f"{BROKER} --topic {TOPIC} --num-records 1 --timeout 100"],
     "e2e-latency": [f"{BROKER} --topic {TOPIC}-late --num-records 3 --producer-acks 1 --record-size 8"],
@@ -230,20 +297,55 @@ OF_TRANSACTIONS = {f"transactions {command}" for command in ("list", "describe",
 # `group_kinds.py` reads the JSON of `share-groups` and `streams-groups`. `tests/run sql` reads that of `sql`.
 # `tests/run migration` reads the JSON of `migrate check`, and `tests/run console` that of `plan` and `status`.
 # The checks of erasures read the JSON of `erase` and `lake drop`, and `tests/run tiering` that of `storage restore`, `claim`, `deleted`, `purge` and `download`.
-ELSEWHERE = {"lake drop", "sql", "lag", "status", "share-groups", "streams-groups", "acls", "cache", "plan", "delegation-tokens", "rebalance", "migrate check",
-             "local-cluster status", "scrub", "erase", "storage restore", "storage claim", "storage deleted", "storage purge",
-             "storage download", *OF_TRANSACTIONS}
+ELSEWHERE = {
+    "lake drop",
+    "sql",
+    "lag",
+    "status",
+    "share-groups",
+    "streams-groups",
+    "acls",
+    "cache",
+    "plan",
+    "delegation-tokens",
+    "rebalance",
+    "migrate check",
+    "local-cluster status",
+    "scrub",
+    "erase",
+    "storage restore",
+    "storage claim",
+    "storage deleted",
+    "storage purge",
+    "storage download",
+    *OF_TRANSACTIONS,
+}
 # `tests/run quickstart` also reads these.
-ELSEWHERE |= {"profile list", *(f"users {it}" for it in ("list", "add", "password", "delete")),
-              *(f"schemas {it}" for it in ("list", "show", "check", "register", "compatibility", "delete"))}
+ELSEWHERE |= {
+    "profile list",
+    *(f"users {it}" for it in ("list", "add", "password", "delete")),
+    *(f"schemas {it}" for it in ("list", "show", "check", "register", "compatibility", "delete")),
+}
 # `tests/run lag` and `tests/run get` read these.
 ELSEWHERE |= {"backup", "get"}
 # Fields that the calls of this file do not print. They can be missing.
-ELSEWHERE_FIELDS = {"configs": {"entity", "quotas", "credentials", "mechanism", "iterations"},
-                    # `tests/run lag` checks the growth of topics, skips and reservations.
-                    "topics": {"delayMs", "oldPartitions"},
-                    "consumer-groups": {"action", "reason", "rejectedMembers", "clientIds", "hosts", "owner", "principal", "principals", "records",
-                                        "executed"}}
+ELSEWHERE_FIELDS = {
+    "configs": {"entity", "quotas", "credentials", "mechanism", "iterations"},
+    # `tests/run lag` checks the growth of topics, skips and reservations.
+    "topics": {"delayMs", "oldPartitions"},
+    "consumer-groups": {
+        "action",
+        "reason",
+        "rejectedMembers",
+        "clientIds",
+        "hosts",
+        "owner",
+        "principal",
+        "principals",
+        "records",
+        "executed",
+    },
+}
 # Fields that only a broker of Yeoul reports: the details of `lastRebalance`.
 YEOUL_FIELDS = {"consumer-groups": {"cause", "description", "timestamp"}}
 # Fields whose names are settings.
@@ -318,7 +420,8 @@ def exits(commands):
     """The exceptions must have the exit codes on the page."""
     places = {"broker": commands.broker.bootstrap, "home": str(commands.broker.home)}
     (commands.broker.home / "nowhere.properties").write_text(
-        (commands.broker.home / "recovered.properties").read_text().replace("/recovered", "/nowhere"))
+        (commands.broker.home / "recovered.properties").read_text().replace("/recovered", "/nowhere")
+    )
     for line, code in EXITS:
         done = run(*line.format(**places).split())
         check(done.returncode == code, f"{line} exited with {done.returncode}: {done.stdout} {done.stderr}")
@@ -327,10 +430,14 @@ def exits(commands):
 def prepare(commands):
     """Creates a formatted directory, a stopped node, a topic with a record, groups with and without members, and a client metrics subscription."""
     commands.create(TOPIC, 1)
-    commands.produce(TOPIC, ["h:v\tkey\tvalue"], "--reader-property", "parse.key=true", "--reader-property", "parse.headers=true")
-    for words in (["configs", "--alter", "--topic", TOPIC, "--add-config", "retention.ms=90000000"],
-                  ["configs", "--alter", "--group", f"{GROUP}-sharing", "--add-config", "share.auto.offset.reset=earliest"],
-                  ["client-metrics", "--alter", "--name", TOPIC, "--metrics", "org"]):
+    commands.produce(
+        TOPIC, ["h:v\tkey\tvalue"], "--reader-property", "parse.key=true", "--reader-property", "parse.headers=true"
+    )
+    for words in (
+        ["configs", "--alter", "--topic", TOPIC, "--add-config", "retention.ms=90000000"],
+        ["configs", "--alter", "--group", f"{GROUP}-sharing", "--add-config", "share.auto.offset.reset=earliest"],
+        ["client-metrics", "--alter", "--name", TOPIC, "--metrics", "org"],
+    ):
         done = run(words[0], "--bootstrap-server", commands.broker.bootstrap, *words[1:])
         check(done.returncode == 0, f"{words} exited with {done.returncode}: {done.stderr}")
     commands.consume(TOPIC, 1, "--group", f"{GROUP}-gone")
@@ -345,14 +452,34 @@ def prepare(commands):
 def run_all(commands, suite):
     """Runs all checks of this file."""
     conventions = Conventions()
-    for step in (conventions.help, conventions.version, conventions.nonsense, conventions.completion, conventions.settings, conventions.colour, conventions.progress):
+    for step in (
+        conventions.help,
+        conventions.version,
+        conventions.nonsense,
+        conventions.completion,
+        conventions.settings,
+        conventions.colour,
+        conventions.progress,
+    ):
         suite.step(f"every command: {step.__name__}", step)
     prepare(commands)
-    reader = commands.yeoul("console-consumer", "--bootstrap-server", commands.broker.bootstrap, "--topic", TOPIC, "--group", GROUP,
-                            "--from-beginning", "--command-property", "auto.commit.interval.ms=100")
+    reader = commands.yeoul(
+        "console-consumer",
+        "--bootstrap-server",
+        commands.broker.bootstrap,
+        "--topic",
+        TOPIC,
+        "--group",
+        GROUP,
+        "--from-beginning",
+        "--command-property",
+        "auto.commit.interval.ms=100",
+    )
     member = subprocess.Popen(reader, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
     try:
-        wait_until(lambda: commands.is_settled(GROUP, 1, 1), SECONDS_MAX, "the member has read and committed all records")
+        wait_until(
+            lambda: commands.is_settled(GROUP, 1, 1), SECONDS_MAX, "the member has read and committed all records"
+        )
         told = Json(commands, conventions)
         suite.step("json: all commands with JSON output are checked", told.all_are_looked_at)
         for command in CALLS:

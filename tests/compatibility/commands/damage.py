@@ -6,12 +6,15 @@ import struct
 from tests.harness.checks import check
 
 OFFSET_ENTRY, TIME_ENTRY = ">ii", ">qi"
-ABORTED = [struct.pack(">hqqqq", version, *numbers) for version, *numbers in ((0, 1, 2, 5, 2), (0, 1, 9, 3, 2), (5, 1, 2, 5, 2))]
+ABORTED = [
+    struct.pack(">hqqqq", version, *numbers)
+    for version, *numbers in ((0, 1, 2, 5, 2), (0, 1, 9, 3, 2), (5, 1, 2, 5, 2))
+]
 
 
 def put(at, form, *values):
     """Overwrites numbers at a position."""
-    return lambda whole: whole[:at] + struct.pack(form, *values) + whole[at + struct.calcsize(form):]
+    return lambda whole: whole[:at] + struct.pack(form, *values) + whole[at + struct.calcsize(form) :]
 
 
 def cut(count):
@@ -31,30 +34,76 @@ def instead(whole):
 
 # Damage of the first batch, or of the end of the file.
 LOG = {
-    "whole": more(b""), "empty": instead(b""), "cut": cut(7), "few zeros behind": more(bytes(10)),
-    "a length that is too small": put(8, ">i", 3), "too large": put(8, ">i", 2**31 - 1), "below zero": put(8, ">i", -5),
-    "another checksum": put(17, ">I", 0), "a format to come": put(16, ">b", 9), "an invalid codec": put(21, ">h", 7),
-    "another codec": put(21, ">h", 1), "control records without keys": put(21, ">h", 0x20), "too many records": put(57, ">i", 2**31 - 1),
-    "fewer than no records": put(57, ">i", -1), "a record of no length": put(61, ">5B", 255, 255, 255, 255, 15),
+    "whole": more(b""),
+    "empty": instead(b""),
+    "cut": cut(7),
+    "few zeros behind": more(bytes(10)),
+    "a length that is too small": put(8, ">i", 3),
+    "too large": put(8, ">i", 2**31 - 1),
+    "below zero": put(8, ">i", -5),
+    "another checksum": put(17, ">I", 0),
+    "a format to come": put(16, ">b", 9),
+    "an invalid codec": put(21, ">h", 7),
+    "another codec": put(21, ">h", 1),
+    "control records without keys": put(21, ">h", 0x20),
+    "too many records": put(57, ">i", 2**31 - 1),
+    "fewer than no records": put(57, ">i", -1),
+    "a record of no length": put(61, ">5B", 255, 255, 255, 255, 15),
 }
 INDEX = {
-    "whole": more(b""), "empty": instead(b""), "cut": cut(3), "zeros": instead(bytes(16)), "zeros behind": more(bytes(16)),
-    "a place between batches": put(4, ">i", 7), "a place behind the end": put(4, ">i", 10**6), "another offset": put(0, ">i", 3),
-    "an offset below zero": put(0, ">i", -1), "an older entry behind": more(struct.pack(OFFSET_ENTRY, 0, 5)),
+    "whole": more(b""),
+    "empty": instead(b""),
+    "cut": cut(3),
+    "zeros": instead(bytes(16)),
+    "zeros behind": more(bytes(16)),
+    "a place between batches": put(4, ">i", 7),
+    "a place behind the end": put(4, ">i", 10**6),
+    "another offset": put(0, ">i", 3),
+    "an offset below zero": put(0, ">i", -1),
+    "an older entry behind": more(struct.pack(OFFSET_ENTRY, 0, 5)),
 }
 TIME_INDEX = {
-    "whole": more(b""), "empty": instead(b""), "cut": cut(3), "zeros": instead(bytes(24)), "another time": put(0, ">q", 5),
-    "a time before all": put(0, ">q", -5), "another offset": put(8, ">i", 3), "an older entry behind": more(struct.pack(TIME_ENTRY, 5, 5)),
+    "whole": more(b""),
+    "empty": instead(b""),
+    "cut": cut(3),
+    "zeros": instead(bytes(24)),
+    "another time": put(0, ">q", 5),
+    "a time before all": put(0, ">q", -5),
+    "another offset": put(8, ">i", 3),
+    "an older entry behind": more(struct.pack(TIME_ENTRY, 5, 5)),
 }
-SNAPSHOT = {"whole": more(b""), "empty": instead(b""), "cut": cut(3), "another checksum": put(2, ">I", 0), "another version": put(0, ">h", 7)}
-TRANSACTIONS = {"two": instead(b"".join(ABORTED[:2])), "cut": instead(ABORTED[0] + ABORTED[1][:20]), "of a version to come": instead(ABORTED[2]),
-                "an unknown one": instead(b"\5" + ABORTED[0][1:]), "empty": instead(b"")}
+SNAPSHOT = {
+    "whole": more(b""),
+    "empty": instead(b""),
+    "cut": cut(3),
+    "another checksum": put(2, ">I", 0),
+    "another version": put(0, ">h", 7),
+}
+TRANSACTIONS = {
+    "two": instead(b"".join(ABORTED[:2])),
+    "cut": instead(ABORTED[0] + ABORTED[1][:20]),
+    "of a version to come": instead(ABORTED[2]),
+    "an unknown one": instead(b"\5" + ABORTED[0][1:]),
+    "empty": instead(b""),
+}
 WAYS = {
-    ".log": (LOG, ((), ("--print-data-log",))), ".index": (INDEX, ((), ("--verify-index-only",), ("--index-sanity-check",))),
-    ".timeindex": (TIME_INDEX, ((), ("--verify-index-only",), ("--index-sanity-check",))), ".snapshot": (SNAPSHOT, ((),)),
+    ".log": (LOG, ((), ("--print-data-log",))),
+    ".index": (INDEX, ((), ("--verify-index-only",), ("--index-sanity-check",))),
+    ".timeindex": (TIME_INDEX, ((), ("--verify-index-only",), ("--index-sanity-check",))),
+    ".snapshot": (SNAPSHOT, ((),)),
     ".txnindex": (TRANSACTIONS, ((),)),
 }
-NAMES = ["x.log", "12.log", "12.34.log", "a.checkpoint", "none", "x.index", "x.timeindex", "x.txnindex", f"{0:020}.log.deleted"]
+NAMES = [
+    "x.log",
+    "12.log",
+    "12.34.log",
+    "a.checkpoint",
+    "none",
+    "x.index",
+    "x.timeindex",
+    "x.txnindex",
+    f"{0:020}.log.deleted",
+]
 
 
 def run(commands, suite, segment, snapshot, home):
@@ -62,7 +111,16 @@ def run(commands, suite, segment, snapshot, home):
     files = [segment.with_suffix(suffix) for suffix in WAYS if suffix != ".snapshot"]
     for file in [*files, snapshot]:
         kinds, words = WAYS[file.suffix]
-        suite.step(f"dump-log: damaged {file.suffix}", damaged, commands, segment, file, kinds, words, home / f"damaged{file.suffix}")
+        suite.step(
+            f"dump-log: damaged {file.suffix}",
+            damaged,
+            commands,
+            segment,
+            file,
+            kinds,
+            words,
+            home / f"damaged{file.suffix}",
+        )
     suite.step("dump-log: empty files", named, commands, home / "named")
     suite.step("dump-log: reserved space", reserved, commands, segment, home / "reserved")
 

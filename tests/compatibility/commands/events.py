@@ -14,7 +14,10 @@ TIMES = {"timestamp", "avg_throughput"}
 
 PRODUCER = [
     ("numbers", f"--max-messages {RECORDS}"),
-    ("numbers with a prefix and keys", f"--max-messages {RECORDS} --value-prefix 7 --repeating-keys 3 --throughput 1000"),
+    (
+        "numbers with a prefix and keys",
+        f"--max-messages {RECORDS} --value-prefix 7 --repeating-keys 3 --throughput 1000",
+    ),
     ("acknowledged by the leader", "--max-messages 3 --acks 1 --message-create-time 1000"),
 ]
 CONSUMER = [
@@ -30,8 +33,11 @@ def run(commands, suite):
         case = Case("", "verifiable-producer", f"--bootstrap-server {{broker}} --topic verified-{{me}} {more}")
         suite.step(f"verifiable-producer: {title}", compare, commands, case)
     for title, more in CONSUMER:
-        case = Case("", "verifiable-consumer",
-                    f"--bootstrap-server {{broker}} --topic verified-{{me}} --group-id verifiers-{{me}} {more}")
+        case = Case(
+            "",
+            "verifiable-consumer",
+            f"--bootstrap-server {{broker}} --topic verified-{{me}} --group-id verifiers-{{me}} {more}",
+        )
         suite.step(f"verifiable-consumer: {title}", compare, commands, case)
     suite.step("verifiable-producer: stop it", stopped_producer, commands)
     suite.step("verifiable-consumer: stop it", stopped_consumer, commands)
@@ -44,7 +50,10 @@ def compare(commands, case):
     kafka = told("kafka", java([CLASSES[case.tool], *words["kafka"]]))
     yeoul = told("yeoul", commands.yeoul(case.tool, *words["yeoul"]))
     differing = [(from_kafka, from_yeoul) for from_kafka, from_yeoul in zip(kafka, yeoul) if from_kafka != from_yeoul]
-    check(kafka == yeoul, f"Kafka: {len(kafka)} events, Yeoul: {len(yeoul)} events, first {differing[:1]}, last {kafka[-3:]} and {yeoul[-3:]}")
+    check(
+        kafka == yeoul,
+        f"Kafka: {len(kafka)} events, Yeoul: {len(yeoul)} events, first {differing[:1]}, last {kafka[-3:]} and {yeoul[-3:]}",
+    )
 
 
 def told(me, command):
@@ -64,14 +73,18 @@ def events(output):
 
 def tidy(event, me):
     """An event without fields that differ between runs."""
-    return json.dumps({key: value for key, value in event.items() if key not in TIMES}, sort_keys=True).replace(me, "ME")
+    return json.dumps({key: value for key, value in event.items() if key not in TIMES}, sort_keys=True).replace(
+        me, "ME"
+    )
 
 
 class Running:
     """A running tool of Yeoul."""
 
     def __init__(self, commands, tool, *more):
-        command = commands.yeoul(tool, "--bootstrap-server", commands.broker.bootstrap, "--topic", "verified-yeoul", *more)
+        command = commands.yeoul(
+            tool, "--bootstrap-server", commands.broker.bootstrap, "--topic", "verified-yeoul", *more
+        )
         self.process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
         self.events = []
 
@@ -98,7 +111,9 @@ def stopped_producer(commands):
     running.read_until("producer_send_success")
     names = running.stop()
     totals = running.events[-1]
-    check(names[0] == "startup_complete" and names[-2:] == ["shutdown_complete", "tool_data"], f"it printed {names[-3:]}")
+    check(
+        names[0] == "startup_complete" and names[-2:] == ["shutdown_complete", "tool_data"], f"it printed {names[-3:]}"
+    )
     check(totals["sent"] == totals["acked"] == names.count("producer_send_success"), f"it printed {totals}")
 
 

@@ -118,7 +118,11 @@ def large_batches(commands):
     commands.create(topic, 2)
     for line in lines:
         commands.produce(topic, [f"key\t{line}"], "--reader-property", "parse.key=true")
-    settings = ["max.partition.fetch.bytes=1024", f"fetch.max.wait.ms={2_000 * SECONDS_MAX}", f"request.timeout.ms={3_000 * SECONDS_MAX}"]
+    settings = [
+        "max.partition.fetch.bytes=1024",
+        f"fetch.max.wait.ms={2_000 * SECONDS_MAX}",
+        f"request.timeout.ms={3_000 * SECONDS_MAX}",
+    ]
     flags = [word for setting in settings for word in ("--command-property", setting)]
     with Running(commands, "console-consumer", "--topic", topic, "--from-beginning", *flags) as reader:
         wait_until(lambda: reader.lines == lines, SECONDS_MAX, "three lines were read")

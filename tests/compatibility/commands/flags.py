@@ -28,27 +28,72 @@ NUMBERS = ("nonsense", "99999999999999999999", "1.5")
 
 # A flag with its deprecated name, or with both names.
 OLD_NAMES = [
-    Case("console-producer: settings with the old flag", "console-producer", f"--topic {TOPIC} --producer-property linger.ms=1", "a\n"),
-    Case("console-producer: a file with the old flag", "console-producer", f"--topic {TOPIC} --producer.config {{home}}/flagged", "a\n"),
-    Case("console-producer: all old flags", "console-producer",
-         f"--topic {TOPIC} --property parse.key=false --producer-property linger.ms=1 --max-partition-memory-bytes 100", "a\n"),
-    Case("console-producer: old and new flag", "console-producer", f"--topic {TOPIC} --property a=b --reader-property a=b", "a\n", says=True),
-    Case("console-producer: settings with old and new flag", "console-producer",
-         f"--topic {TOPIC} --producer-property linger.ms=1 --command-property linger.ms=1", "a\n", says=True),
+    Case(
+        "console-producer: settings with the old flag",
+        "console-producer",
+        f"--topic {TOPIC} --producer-property linger.ms=1",
+        "a\n",
+    ),
+    Case(
+        "console-producer: a file with the old flag",
+        "console-producer",
+        f"--topic {TOPIC} --producer.config {{home}}/flagged",
+        "a\n",
+    ),
+    Case(
+        "console-producer: all old flags",
+        "console-producer",
+        f"--topic {TOPIC} --property parse.key=false --producer-property linger.ms=1 --max-partition-memory-bytes 100",
+        "a\n",
+    ),
+    Case(
+        "console-producer: old and new flag",
+        "console-producer",
+        f"--topic {TOPIC} --property a=b --reader-property a=b",
+        "a\n",
+        says=True,
+    ),
+    Case(
+        "console-producer: settings with old and new flag",
+        "console-producer",
+        f"--topic {TOPIC} --producer-property linger.ms=1 --command-property linger.ms=1",
+        "a\n",
+        says=True,
+    ),
     Case("console-consumer: settings with the old flag", "console-consumer", f"{READ} --consumer-property client.id=x"),
-    Case("console-consumer: a file with the old flag", "console-consumer", f"{READ} --consumer.config {{home}}/flagged"),
-    Case("console-consumer: all old flags", "console-consumer", f"{READ} --property print.key=true --consumer-property client.id=x"),
-    Case("console-consumer: old and new flag", "console-consumer", f"{READ} --property a=b --formatter-property a=b", says=True),
-    Case("leader-election: a file with the old flag", "leader-election",
-         "--election-type preferred --all-topic-partitions --admin.config {home}/flagged"),
+    Case(
+        "console-consumer: a file with the old flag", "console-consumer", f"{READ} --consumer.config {{home}}/flagged"
+    ),
+    Case(
+        "console-consumer: all old flags",
+        "console-consumer",
+        f"{READ} --property print.key=true --consumer-property client.id=x",
+    ),
+    Case(
+        "console-consumer: old and new flag",
+        "console-consumer",
+        f"{READ} --property a=b --formatter-property a=b",
+        says=True,
+    ),
+    Case(
+        "leader-election: a file with the old flag",
+        "leader-election",
+        "--election-type preferred --all-topic-partitions --admin.config {home}/flagged",
+    ),
     Case("topics: --delete-config", "topics", "--list --delete-config retention.ms", says=True),
 ]
 # A flag of another action, an empty list, and a value that starts with a hyphen.
 OTHERS = [
-    *[Case(f"client-metrics: a list, and {flag}", "client-metrics", f"--list {flag}", says=True)
-      for flag in ("--name a", "--generate-name", "--interval 5", "--match a=b", "--metrics a")],
-    Case("leader-election: a partition without a topic", "leader-election",
-         "--election-type preferred --all-topic-partitions --partition 0", says=True),
+    *[
+        Case(f"client-metrics: a list, and {flag}", "client-metrics", f"--list {flag}", says=True)
+        for flag in ("--name a", "--generate-name", "--interval 5", "--match a=b", "--metrics a")
+    ],
+    Case(
+        "leader-election: a partition without a topic",
+        "leader-election",
+        "--election-type preferred --all-topic-partitions --partition 0",
+        says=True,
+    ),
     Case("log-dirs: an empty list of topics", "log-dirs", "--describe --topic-list="),
     Case("get-offsets: an empty list of partitions", "get-offsets", f"--topic {TOPIC} --partitions="),
     Case("topics: a name that starts with a hyphen", "topics", "--create --topic -begins-{me} --partitions 1"),

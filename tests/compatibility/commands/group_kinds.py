@@ -39,8 +39,15 @@ def resetter(*lines, **more):
     return cases("streams-application-reset", lines, **more)
 
 
-POSITIONS = ["--to-earliest", "--to-latest", "--to-offset 4", "--to-offset 99", "--to-offset -1", "--to-datetime 2020-01-01T00:00:00.000",
-             "--to-datetime 2099-01-01T00:00:00.000"]
+POSITIONS = [
+    "--to-earliest",
+    "--to-latest",
+    "--to-offset 4",
+    "--to-offset 99",
+    "--to-offset -1",
+    "--to-datetime 2020-01-01T00:00:00.000",
+    "--to-datetime 2099-01-01T00:00:00.000",
+]
 DISTANCES = ["--shift-by -4", "--shift-by 3", "--by-duration PT1H"]
 VIEWS = [f"{view} {verbose}".strip() for view in ("--offsets", "--members", "--state") for verbose in ("", "--verbose")]
 
@@ -51,52 +58,146 @@ ALWAYS = [
     *cases("groups", ["--list --share", "--list --streams"]),
 ]
 READING = [
-    *share("--list", "--list --state empty", *[f"--describe --all-groups {view}" for view in VIEWS[::2]],
-           *[f"--describe --group {group}" for group in ("nobody", CLASSIC, RUNNING)],
-           *[f"--reset-offsets --group {IDLE} --topic {TOPIC} --topic {OTHER}:1 {to} --dry-run" for to in [*POSITIONS, "--to-current"]],
-           *[f"--reset-offsets --group {IDLE} {scope} --dry-run" for scope in (
-               "--all-topics --to-latest --export", "--from-file {home}/kinds.csv", "--from-file {home}/named.csv", f"--topic {TOPIC}:9 --to-latest",
-               "--topic nothing --to-latest", "--group two --all-topics --to-latest")],
-           f"--reset-offsets --group nobody --topic {TOPIC} --to-earliest --dry-run", "--reset-offsets --group nobody --all-topics --to-earliest --dry-run",
-           f"--reset-offsets --group {CLASSIC} --topic {TOPIC} --to-earliest --execute",
-           *[f"--delete-offsets --group {group} --topic {TOPIC}" for group in (WORKERS, "nobody", CLASSIC)],
-           f"--delete --group {WORKERS} --group {CLASSIC} --group nobody"),
-    *streams("--list", "--list --state stable,empty", *[f"--describe --all-groups {view}" for view in VIEWS[::2]],
-             *[f"--describe --group {group}" for group in ("nobody", CLASSIC, WORKERS)], f"--describe --group {RUNNING} --topology",
-             *[f"--reset-offsets --group {STOPPED} --input-topic {TOPIC} {to} --dry-run" for to in [*POSITIONS, *DISTANCES, "--to-current"]],
-             *[f"--reset-offsets --group {STOPPED} {scope} --dry-run" for scope in (
-                 "--all-input-topics --to-latest --export", "--from-file {home}/kinds.csv", "--from-file {home}/named.csv",
-                 f"--input-topic {TOPIC}:9 --to-latest", f"--input-topic {OTHER} --to-latest", "--input-topic nothing --to-latest")],
-             *[f"--reset-offsets --all-groups --all-input-topics --to-earliest --dry-run {export}" for export in ("", "--export")],
-             *[f"--reset-offsets --group nobody {scope} --to-earliest --dry-run" for scope in (f"--input-topic {TOPIC}", "--all-input-topics")],
-             *[f"--delete-offsets --group {group} --input-topic {TOPIC}" for group in (RUNNING, "nobody")],
-             f"--delete --group {RUNNING} --group {CLASSIC} --group nobody"),
-    *resetter(*[f"--application-id {STOPPED} --input-topics {TOPIC} {to} --dry-run" for to in ["", *POSITIONS, *DISTANCES, "--from-file {home}/kinds.csv"]],
-              f"--application-id nobody --input-topics {TOPIC},{OTHER} --shift-by -2 --dry-run", f"--application-id {STOPPED} --dry-run",
-              f"--application-id {STOPPED} --intermediate-topics {OTHER},nothing --dry-run", f"--application-id {STOPPED} --internal-topics {TOPIC}",
-              f"--application-id {STOPPED} --config-file {{home}}/kinds.properties --dry-run", f"--application-id {RUNNING} --input-topics {TOPIC}",
-              f"--application-id {CLASSIC} --input-topics {TOPIC}"),
+    *share(
+        "--list",
+        "--list --state empty",
+        *[f"--describe --all-groups {view}" for view in VIEWS[::2]],
+        *[f"--describe --group {group}" for group in ("nobody", CLASSIC, RUNNING)],
+        *[
+            f"--reset-offsets --group {IDLE} --topic {TOPIC} --topic {OTHER}:1 {to} --dry-run"
+            for to in [*POSITIONS, "--to-current"]
+        ],
+        *[
+            f"--reset-offsets --group {IDLE} {scope} --dry-run"
+            for scope in (
+                "--all-topics --to-latest --export",
+                "--from-file {home}/kinds.csv",
+                "--from-file {home}/named.csv",
+                f"--topic {TOPIC}:9 --to-latest",
+                "--topic nothing --to-latest",
+                "--group two --all-topics --to-latest",
+            )
+        ],
+        f"--reset-offsets --group nobody --topic {TOPIC} --to-earliest --dry-run",
+        "--reset-offsets --group nobody --all-topics --to-earliest --dry-run",
+        f"--reset-offsets --group {CLASSIC} --topic {TOPIC} --to-earliest --execute",
+        *[f"--delete-offsets --group {group} --topic {TOPIC}" for group in (WORKERS, "nobody", CLASSIC)],
+        f"--delete --group {WORKERS} --group {CLASSIC} --group nobody",
+    ),
+    *streams(
+        "--list",
+        "--list --state stable,empty",
+        *[f"--describe --all-groups {view}" for view in VIEWS[::2]],
+        *[f"--describe --group {group}" for group in ("nobody", CLASSIC, WORKERS)],
+        f"--describe --group {RUNNING} --topology",
+        *[
+            f"--reset-offsets --group {STOPPED} --input-topic {TOPIC} {to} --dry-run"
+            for to in [*POSITIONS, *DISTANCES, "--to-current"]
+        ],
+        *[
+            f"--reset-offsets --group {STOPPED} {scope} --dry-run"
+            for scope in (
+                "--all-input-topics --to-latest --export",
+                "--from-file {home}/kinds.csv",
+                "--from-file {home}/named.csv",
+                f"--input-topic {TOPIC}:9 --to-latest",
+                f"--input-topic {OTHER} --to-latest",
+                "--input-topic nothing --to-latest",
+            )
+        ],
+        *[
+            f"--reset-offsets --all-groups --all-input-topics --to-earliest --dry-run {export}"
+            for export in ("", "--export")
+        ],
+        *[
+            f"--reset-offsets --group nobody {scope} --to-earliest --dry-run"
+            for scope in (f"--input-topic {TOPIC}", "--all-input-topics")
+        ],
+        *[f"--delete-offsets --group {group} --input-topic {TOPIC}" for group in (RUNNING, "nobody")],
+        f"--delete --group {RUNNING} --group {CLASSIC} --group nobody",
+    ),
+    *resetter(
+        *[
+            f"--application-id {STOPPED} --input-topics {TOPIC} {to} --dry-run"
+            for to in ["", *POSITIONS, *DISTANCES, "--from-file {home}/kinds.csv"]
+        ],
+        f"--application-id nobody --input-topics {TOPIC},{OTHER} --shift-by -2 --dry-run",
+        f"--application-id {STOPPED} --dry-run",
+        f"--application-id {STOPPED} --intermediate-topics {OTHER},nothing --dry-run",
+        f"--application-id {STOPPED} --internal-topics {TOPIC}",
+        f"--application-id {STOPPED} --config-file {{home}}/kinds.properties --dry-run",
+        f"--application-id {RUNNING} --input-topics {TOPIC}",
+        f"--application-id {CLASSIC} --input-topics {TOPIC}",
+    ),
     *cases("groups", ["--list", "--list --group-type share", "--list --protocol streams", "--list --consumer"]),
-    *cases("consumer-groups", ["--list --state --type", *[f"--describe --group {group}" for group in (WORKERS, RUNNING)],
-                               f"--delete-offsets --group {IDLE} --topic {TOPIC}"]),
+    *cases(
+        "consumer-groups",
+        [
+            "--list --state --type",
+            *[f"--describe --group {group}" for group in (WORKERS, RUNNING)],
+            f"--delete-offsets --group {IDLE} --topic {TOPIC}",
+        ],
+    ),
     *cases("configs", [f"--describe --group {IDLE}", f"--describe --group {RUNNING} --all"]),
     *cases("configs", ["--describe --entity-type groups"], shuffled=True),
 ]
 INVALID = [
-    *share("", "--list --delete --all-groups", "--describe", "--describe --all-groups --members --state", "--describe --all-groups --state empty",
-           "--list --verbose", "--list --group g", "--delete", "--delete --group g --all-groups", "--delete --group g --topic t",
-           "--delete-offsets --group g", "--reset-offsets", "--reset-offsets --execute --dry-run", "--reset-offsets --execute",
-           *[f"--reset-offsets --execute --group {IDLE} {more}" for more in (
-               "", "--topic t", "--topic t --all-topics", "--topic t --to-latest --to-earliest", "--topic t:x --to-latest")],
-           f"--reset-offsets --group {WORKERS} --all-topics --to-latest --execute", says=True),
-    *streams("", "--describe", "--describe --all-groups --members --topology", "--list --topology", "--list --dry-run", "--delete",
-             "--delete --group g --all-input-topics", "--delete-offsets --group g", "--delete-offsets --group g --group h --all-input-topics",
-             "--reset-offsets --group g", "--reset-offsets --execute", f"--reset-offsets --execute --group {STOPPED} --to-latest",
-             "--list --delete-all-internal-topics", "--delete --group g --delete-internal-topic t", "--describe --group g --input-topic t",
-             "--reset-offsets --group g --dry-run --delete-all-internal-topics", says=True),
-    *resetter("", "--application-id a --to-latest --to-earliest", "--application-id a --config-file a --command-config b", says=True),
+    *share(
+        "",
+        "--list --delete --all-groups",
+        "--describe",
+        "--describe --all-groups --members --state",
+        "--describe --all-groups --state empty",
+        "--list --verbose",
+        "--list --group g",
+        "--delete",
+        "--delete --group g --all-groups",
+        "--delete --group g --topic t",
+        "--delete-offsets --group g",
+        "--reset-offsets",
+        "--reset-offsets --execute --dry-run",
+        "--reset-offsets --execute",
+        *[
+            f"--reset-offsets --execute --group {IDLE} {more}"
+            for more in (
+                "",
+                "--topic t",
+                "--topic t --all-topics",
+                "--topic t --to-latest --to-earliest",
+                "--topic t:x --to-latest",
+            )
+        ],
+        f"--reset-offsets --group {WORKERS} --all-topics --to-latest --execute",
+        says=True,
+    ),
+    *streams(
+        "",
+        "--describe",
+        "--describe --all-groups --members --topology",
+        "--list --topology",
+        "--list --dry-run",
+        "--delete",
+        "--delete --group g --all-input-topics",
+        "--delete-offsets --group g",
+        "--delete-offsets --group g --group h --all-input-topics",
+        "--reset-offsets --group g",
+        "--reset-offsets --execute",
+        f"--reset-offsets --execute --group {STOPPED} --to-latest",
+        "--list --delete-all-internal-topics",
+        "--delete --group g --delete-internal-topic t",
+        "--describe --group g --input-topic t",
+        "--reset-offsets --group g --dry-run --delete-all-internal-topics",
+        says=True,
+    ),
+    *resetter(
+        "",
+        "--application-id a --to-latest --to-earliest",
+        "--application-id a --config-file a --command-config b",
+        says=True,
+    ),
     # Kafka's tools list the valid states in a random order.
-    *share("--list --state assigning"), *streams("--list --state foo"),
+    *share("--list --state assigning"),
+    *streams("--list --state foo"),
 ]
 CHANGING_ALWAYS = [
     *share(f"--reset-offsets --group {SHARED} --topic {TOPIC} --topic {OTHER}:1 --to-offset 4 --execute"),
@@ -104,20 +205,49 @@ CHANGING_ALWAYS = [
     *resetter(f"--application-id {APP} --input-topics {TOPIC}"),
 ]
 CHANGING = [
-    *share(f"--delete-offsets --group {SHARED} --topic {TOPIC}", f"--delete-offsets --group {SHARED} --topic {TOPIC} --topic {OTHER} --topic nothing",
-           f"--delete --group {SHARED}", f"--delete --group {SHARED} --group {WORKERS}"),
-    *streams(*[f"--reset-offsets --group {APP} --all-input-topics --to-earliest --execute {topics}" for topics in (
-        "", "--delete-all-internal-topics", f"--delete-internal-topic {APP}-counts-changelog", "--delete-internal-topic nothing")],
-             f"--delete-offsets --group {APP} --all-input-topics", f"--delete-offsets --group {APP} --input-topic {TOPIC}:1 --input-topic nothing",
-             f"--delete --group {APP}"),
-    *resetter(f"--application-id {APP} --input-topics {TOPIC} --intermediate-topics {OTHER} --to-offset 5 --internal-topics {APP}-counts-changelog"),
-    *cases("consumer-groups", [f"--delete --group {SHARED}", f"--reset-offsets --group {APP} --topic {TOPIC} --to-earliest --execute"]),
+    *share(
+        f"--delete-offsets --group {SHARED} --topic {TOPIC}",
+        f"--delete-offsets --group {SHARED} --topic {TOPIC} --topic {OTHER} --topic nothing",
+        f"--delete --group {SHARED}",
+        f"--delete --group {SHARED} --group {WORKERS}",
+    ),
+    *streams(
+        *[
+            f"--reset-offsets --group {APP} --all-input-topics --to-earliest --execute {topics}"
+            for topics in (
+                "",
+                "--delete-all-internal-topics",
+                f"--delete-internal-topic {APP}-counts-changelog",
+                "--delete-internal-topic nothing",
+            )
+        ],
+        f"--delete-offsets --group {APP} --all-input-topics",
+        f"--delete-offsets --group {APP} --input-topic {TOPIC}:1 --input-topic nothing",
+        f"--delete --group {APP}",
+    ),
+    *resetter(
+        f"--application-id {APP} --input-topics {TOPIC} --intermediate-topics {OTHER} --to-offset 5 --internal-topics {APP}-counts-changelog"
+    ),
+    *cases(
+        "consumer-groups",
+        [f"--delete --group {SHARED}", f"--reset-offsets --group {APP} --topic {TOPIC} --to-earliest --execute"],
+    ),
 ]
 JSON_CALLS = {
-    "share-groups": ["--list", *[f"--describe --group {WORKERS} {view}" for view in VIEWS[::2]], f"--delete --group {WORKERS}",
-                     f"--reset-offsets --group {IDLE} --all-topics --to-latest --dry-run", f"--delete-offsets --group {WORKERS} --topic {TOPIC}"],
-    "streams-groups": ["--list", *[f"--describe --group {RUNNING} {view}" for view in VIEWS[::2]], f"--delete --group {RUNNING}",
-                       f"--reset-offsets --group {STOPPED} --all-input-topics --to-latest --dry-run", f"--delete-offsets --group {RUNNING} --all-input-topics"],
+    "share-groups": [
+        "--list",
+        *[f"--describe --group {WORKERS} {view}" for view in VIEWS[::2]],
+        f"--delete --group {WORKERS}",
+        f"--reset-offsets --group {IDLE} --all-topics --to-latest --dry-run",
+        f"--delete-offsets --group {WORKERS} --topic {TOPIC}",
+    ],
+    "streams-groups": [
+        "--list",
+        *[f"--describe --group {RUNNING} {view}" for view in VIEWS[::2]],
+        f"--delete --group {RUNNING}",
+        f"--reset-offsets --group {STOPPED} --all-input-topics --to-latest --dry-run",
+        f"--delete-offsets --group {RUNNING} --all-input-topics",
+    ],
 }
 # Only Apache Kafka with a plugin stores the description of a topology.
 ABSENT_FIELDS = {"topology"}
@@ -146,7 +276,11 @@ class GroupKinds:
         self.raw.stopped_application(STOPPED, TOPIC, OFFSETS)
         self.raw.classic_member(CLASSIC)
         self.call("configs", f"--alter --group {IDLE} --add-config share.auto.offset.reset=earliest")
-        files = {"kinds.csv": f"{TOPIC},0,2\n{TOPIC},1,99\n", "named.csv": f"others,{TOPIC},0,2\n", "kinds.properties": "client.id=a\n"}
+        files = {
+            "kinds.csv": f"{TOPIC},0,2\n{TOPIC},1,99\n",
+            "named.csv": f"others,{TOPIC},0,2\n",
+            "kinds.properties": "client.id=a\n",
+        }
         for name, text in files.items():
             (self.commands.home / name).write_text(text)
 
@@ -154,7 +288,10 @@ class GroupKinds:
         """Both tools exit with 1. In the shared JVM, Kafka's tools catch their own exit and print it, so standard output differs."""
         (_, (code, _, expected)), (_, found) = self.commands.answers(case)
         check(code == found[0] == 1 and not found[1], f"Kafka: {code}, Yeoul: {found}")
-        check(not case.says or expected.splitlines()[0].endswith(found[2].splitlines()[0]), f"Kafka: {expected[:300]}, Yeoul: {found[2]}")
+        check(
+            not case.says or expected.splitlines()[0].endswith(found[2].splitlines()[0]),
+            f"Kafka: {expected[:300]}, Yeoul: {found[2]}",
+        )
 
     def compare_change(self, case):
         results = []
@@ -164,7 +301,7 @@ class GroupKinds:
             self.raw.start_offsets(SHARED, TOPIC, OFFSETS)
             self.raw.stopped_application(APP, TOPIC, OFFSETS)
             before = self.state()
-            (_, (code, out, _)), = self.commands.answers(case, [me])
+            ((_, (code, out, _)),) = self.commands.answers(case, [me])
             results.append((code, out, self.settled_state()))
         check(results[0] == results[1], f"Kafka: {results[0]}, Yeoul: {results[1]}")
         check(results[1][2] != before, f"nothing has changed: {results[1]}")
@@ -174,19 +311,28 @@ class GroupKinds:
 
     def settled_state(self):
         """The state after the coordinator has deleted the offsets of deleted topics."""
-        wait_until(lambda: {topic for topic, _ in self.raw.offsets(APP)} <= self.raw.topics(), SECONDS_MAX, "no offset is left over")
+        wait_until(
+            lambda: {topic for topic, _ in self.raw.offsets(APP)} <= self.raw.topics(),
+            SECONDS_MAX,
+            "no offset is left over",
+        )
         return self.state()
 
     def json_fields(self, tool):
         """The JSON of a tool has the fields in docs/reference/commands.md."""
-        found = set().union(*[conventions.names(json.loads(self.call(tool, f"{line} --output json")[1])) for line in JSON_CALLS[tool]])
+        found = set().union(
+            *[conventions.names(json.loads(self.call(tool, f"{line} --output json")[1])) for line in JSON_CALLS[tool]]
+        )
         documented = conventions.fields(tool, conventions.rows()) - ABSENT_FIELDS
         check(found == documented, f"missing on the page: {found - documented}, only on the page: {documented - found}")
 
     def last_rebalance(self):
         for tool, group, member in (("share-groups", WORKERS, "first"), ("streams-groups", STOPPED, "stopped")):
             error = self.call(tool, f"--describe --group {group} --state")[2]
-            check("Last rebalance at " in error and member in error.partition("Last rebalance")[2], f"{tool} printed {error}")
+            check(
+                "Last rebalance at " in error and member in error.partition("Last rebalance")[2],
+                f"{tool} printed {error}",
+            )
 
     def running_application(self):
         """Unlike Kafka's tool, the reset does not delete the internal topics of a running application."""
@@ -197,10 +343,17 @@ class GroupKinds:
     def forced_reset(self):
         """`--force` removes the members of a classic group, but not in a dry run."""
         for flag, state in (("--dry-run", "Stable"), ("", "Empty")):
-            code, out, error = self.call("streams-application-reset", f"--application-id {CLASSIC} --input-topics {TOPIC} --force {flag}")
-            check(code == 0 and out.startswith("Force deleting all active members"), f"it exited with {code}: {out} {error}")
+            code, out, error = self.call(
+                "streams-application-reset", f"--application-id {CLASSIC} --input-topics {TOPIC} --force {flag}"
+            )
+            check(
+                code == 0 and out.startswith("Force deleting all active members"),
+                f"it exited with {code}: {out} {error}",
+            )
             check(self.raw.groups()[CLASSIC] == state, f"the groups are {self.raw.groups()}")
-        check(self.raw.offsets(CLASSIC) == {(TOPIC, 0): 0, (TOPIC, 1): 0}, f"the offsets are {self.raw.offsets(CLASSIC)}")
+        check(
+            self.raw.offsets(CLASSIC) == {(TOPIC, 0): 0, (TOPIC, 1): 0}, f"the offsets are {self.raw.offsets(CLASSIC)}"
+        )
 
 
 def run(commands_for, suite, home):
@@ -233,8 +386,25 @@ def decoded(commands, suite):
     """Both tools decode the records of these groups alike, from the broker and from its files."""
     for topic, formatter in kafka_internal_topics.FORMATTERS:
         if topic != "__transaction_state":
-            suite.step(f"console-consumer: {topic} as {formatter}", kafka_internal_topics.read, commands, commands.broker, topic, formatter)
+            suite.step(
+                f"console-consumer: {topic} as {formatter}",
+                kafka_internal_topics.read,
+                commands,
+                commands.broker,
+                topic,
+                formatter,
+            )
     suite.step("the broker of share groups and streams groups stops", commands.broker.stop)
     for topic in ("__consumer_offsets", "__share_group_state"):
-        words = ["--files", str(commands.broker.data / f"{topic}-0" / f"{0:020}.log"), kafka_internal_topics.DECODERS[topic]]
-        suite.step(f"dump-log: {topic} with share groups and streams groups", kafka_internal_topics.compare, commands, "dump-log", words)
+        words = [
+            "--files",
+            str(commands.broker.data / f"{topic}-0" / f"{0:020}.log"),
+            kafka_internal_topics.DECODERS[topic],
+        ]
+        suite.step(
+            f"dump-log: {topic} with share groups and streams groups",
+            kafka_internal_topics.compare,
+            commands,
+            "dump-log",
+            words,
+        )

@@ -14,15 +14,25 @@ DRAWS = 2
 # In `schemas/`, but not in the release of the compared tools.
 LATER = {"assignment_epochs", "stored_description_topology_epoch", "failed_description_topology_epoch"}
 # Kafka's tools map these numbers to names and reject others.
-CHOICES = {"remote_log_segment_state": range(4), "remote_partition_delete_state": range(3), "start_offset": range(10),
-           "end_offset": range(10, 99), "transaction_status": range(7), "segment_size_in_bytes": range(99)}
+CHOICES = {
+    "remote_log_segment_state": range(4),
+    "remote_partition_delete_state": range(3),
+    "start_offset": range(10),
+    "end_offset": range(10, 99),
+    "transaction_status": range(7),
+    "segment_size_in_bytes": range(99),
+}
 INTEGERS = {"i8": 8, "i16": 16, "i32": 32, "i64": 64, "u16": 16, "u32": 32}
 COORDINATORS = {"groups": "group-records", "transactions": "transaction-records", "shares": "share-records"}
 FORMATTERS = {
-    "groups": ("Offsets", "GroupMetadata", "ShareGroup"), "transactions": ("TransactionLog",), "shares": (),
+    "groups": ("Offsets", "GroupMetadata", "ShareGroup"),
+    "transactions": ("TransactionLog",),
+    "shares": (),
 }
 DECODERS = {
-    "groups": "--offsets-decoder", "transactions": "--transaction-log-decoder", "shares": "--share-group-state-decoder",
+    "groups": "--offsets-decoder",
+    "transactions": "--transaction-log-decoder",
+    "shares": "--share-group-state-decoder",
     "remote": "--remote-log-metadata-decoder",
 }
 PACKAGE = "org.apache.kafka.tools.consumer"
@@ -43,7 +53,9 @@ class Draw:
     def fields(self, struct_):
         """Generates all fields, and some of the tagged fields."""
         known = [one for one in struct_.fields if self.version in one.versions and one.name not in LATER]
-        return {one.name: self.field(one) for one in known if self.version not in one.tagged or self.dice.random() < 0.5}
+        return {
+            one.name: self.field(one) for one in known if self.version not in one.tagged or self.dice.random() < 0.5
+        }
 
     def field(self, one):
         if self.version in one.nullable and self.dice.random() < 0.2:
@@ -57,10 +69,14 @@ class Draw:
             return self.dice.choice(CHOICES[one.name])
         if one.kind in INTEGERS:
             bits = INTEGERS[one.kind]
-            lowest = 0 if one.kind[0] == "u" else -2 ** (bits - 1)
+            lowest = 0 if one.kind[0] == "u" else -(2 ** (bits - 1))
             return self.dice.choice([lowest, 0, 1, 7, lowest + 2**bits - 1])
-        return {"bool": True, "uuid": str(uuid.UUID(int=self.dice.getrandbits(128))), "bytes": self.dice.randbytes(5),
-                "string": self.dice.choice(["", "a", 'say "so"', "여울", "consumer"])}[one.kind]
+        return {
+            "bool": True,
+            "uuid": str(uuid.UUID(int=self.dice.getrandbits(128))),
+            "bytes": self.dice.randbytes(5),
+            "string": self.dice.choice(["", "a", 'say "so"', "여울", "consumer"]),
+        }[one.kind]
 
 
 def coordinator_records(file):
@@ -97,7 +113,10 @@ def remote_log_records():
     yield None, uvarint(1) + uvarint(99) + uvarint(0)
 
 
-RECORDS = {**{name: list(coordinator_records(file)) for name, file in COORDINATORS.items()}, "remote": list(remote_log_records())}
+RECORDS = {
+    **{name: list(coordinator_records(file)) for name, file in COORDINATORS.items()},
+    "remote": list(remote_log_records()),
+}
 
 
 def prepare(commands):
@@ -110,14 +129,32 @@ def write(commands, name, records):
     commands.create(f"internal-{name}", 1)
     text = ("NULL" if field is None else field.hex() for record in records for field in record)
     lines = [f"{key}:{value}" for key, value in zip(text, text)]
-    commands.produce(f"internal-{name}", lines, "--timeout", "0", "--reader-property", "parse.key=true", "--reader-property",
-                     "key.separator=:", "--reader-property", "null.marker=NULL", "--key-format", "hex", "--value-format", "hex")
+    commands.produce(
+        f"internal-{name}",
+        lines,
+        "--timeout",
+        "0",
+        "--reader-property",
+        "parse.key=true",
+        "--reader-property",
+        "key.separator=:",
+        "--reader-property",
+        "null.marker=NULL",
+        "--key-format",
+        "hex",
+        "--value-format",
+        "hex",
+    )
 
 
 def formatter(title, topic, name, **more):
-    return Case(f"console-consumer: {title}", "console-consumer",
-                f"--bootstrap-server {{broker}} --topic internal-{topic} --from-beginning --max-messages {len(RECORDS[topic])} "
-                f"--formatter {name}", **more)
+    return Case(
+        f"console-consumer: {title}",
+        "console-consumer",
+        f"--bootstrap-server {{broker}} --topic internal-{topic} --from-beginning --max-messages {len(RECORDS[topic])} "
+        f"--formatter {name}",
+        **more,
+    )
 
 
 def skipping(title, topic, name):
@@ -125,8 +162,11 @@ def skipping(title, topic, name):
 
 
 CONSUMED = [
-    *[skipping(f"{topic} as {name}", topic, f"{PACKAGE}.{name}MessageFormatter")
-      for topic, names in FORMATTERS.items() for name in names],
+    *[
+        skipping(f"{topic} as {name}", topic, f"{PACKAGE}.{name}MessageFormatter")
+        for topic, names in FORMATTERS.items()
+        for name in names
+    ],
     skipping("the state of share groups", "shares", f"{PACKAGE}.group.share.ShareGroupStateMessageFormatter"),
     skipping("segments in remote storage", "remote", REMOTE),
     formatter("an invalid record ends it", "groups", f"{PACKAGE}.OffsetsMessageFormatter", exact=True),

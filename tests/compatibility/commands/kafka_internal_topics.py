@@ -16,8 +16,11 @@ from tests.harness.kafka_tools import KafkaTools
 
 TOPIC, LINES = "told", 20
 ONE_PARTITION = {
-    "num.partitions": "1", "offsets.topic.num.partitions": "1", "transaction.state.log.num.partitions": "1",
-    "share.coordinator.state.topic.num.partitions": "1", "share.coordinator.state.topic.replication.factor": "1",
+    "num.partitions": "1",
+    "offsets.topic.num.partitions": "1",
+    "transaction.state.log.num.partitions": "1",
+    "share.coordinator.state.topic.num.partitions": "1",
+    "share.coordinator.state.topic.replication.factor": "1",
     "share.coordinator.state.topic.min.isr": "1",
 }
 STREAMS = REPOSITORY / "tests" / "compatibility" / "systems" / "WordCount.java"
@@ -25,13 +28,19 @@ SHARE_CONSUMER = "org.apache.kafka.tools.consumer.ConsoleShareConsumer"
 SECONDS_MAX = 60
 
 FORMATTERS = [
-    *[("__consumer_offsets", f"{PACKAGE}.{name}MessageFormatter") for name in ("Offsets", "GroupMetadata", "ShareGroup")],
+    *[
+        ("__consumer_offsets", f"{PACKAGE}.{name}MessageFormatter")
+        for name in ("Offsets", "GroupMetadata", "ShareGroup")
+    ],
     ("__transaction_state", f"{PACKAGE}.TransactionLogMessageFormatter"),
     ("__share_group_state", f"{PACKAGE}.group.share.ShareGroupStateMessageFormatter"),
 ]
 DECODERS = {
-    "__consumer_offsets": "--offsets-decoder", "__transaction_state": "--transaction-log-decoder",
-    "__share_group_state": "--share-group-state-decoder", "__cluster_metadata": "--cluster-metadata-decoder", TOPIC: "--print-data-log",
+    "__consumer_offsets": "--offsets-decoder",
+    "__transaction_state": "--transaction-log-decoder",
+    "__share_group_state": "--share-group-state-decoder",
+    "__cluster_metadata": "--cluster-metadata-decoder",
+    TOPIC: "--print-data-log",
 }
 
 
@@ -43,9 +52,26 @@ def run(commands, suite, home):
         for topic, name in FORMATTERS:
             suite.step(f"console-consumer: Apache Kafka's {topic} as {name}", read, commands, broker, topic, name)
         for level in ("read_committed", "read_uncommitted"):
-            suite.step(f"console-consumer: Apache Kafka's transactions, {level}", compare, commands, "console-consumer", [
-                "--bootstrap-server", broker.bootstrap, "--topic", TOPIC, "--partition", "0", "--offset", "earliest",
-                "--timeout-ms", "1500", "--isolation-level", level])
+            suite.step(
+                f"console-consumer: Apache Kafka's transactions, {level}",
+                compare,
+                commands,
+                "console-consumer",
+                [
+                    "--bootstrap-server",
+                    broker.bootstrap,
+                    "--topic",
+                    TOPIC,
+                    "--partition",
+                    "0",
+                    "--offset",
+                    "earliest",
+                    "--timeout-ms",
+                    "1500",
+                    "--isolation-level",
+                    level,
+                ],
+            )
         suite.step("Apache Kafka stops", broker.stop)
         for file, words in dumped(broker.data):
             title = f"dump-log: Apache Kafka's {file.relative_to(broker.data)}"
@@ -58,8 +84,11 @@ def read(commands, broker, topic, name):
     """Reads all records of the only partition. A group would write to the topic that is read."""
     words = ["--bootstrap-server", broker.bootstrap, "--topic", topic]
     end = commands.kafka.call("get-offsets", words, "")[1].strip().rpartition(":")[2]
-    compare(commands, "console-consumer",
-            [*words, "--partition", "0", "--offset", "earliest", "--max-messages", end, "--formatter", name])
+    compare(
+        commands,
+        "console-consumer",
+        [*words, "--partition", "0", "--offset", "earliest", "--max-messages", end, "--formatter", name],
+    )
 
 
 def compare(commands, tool, words):
@@ -70,19 +99,29 @@ def compare(commands, tool, words):
 
 def write(commands, broker, home):
     """Creates records of every type."""
+
     def kafka(tool, words, stdin=""):
-        code, out, error = KafkaTools.call(commands.kafka, tool, ["--bootstrap-server", broker.bootstrap, *words.split()], stdin)
+        code, out, error = KafkaTools.call(
+            commands.kafka, tool, ["--bootstrap-server", broker.bootstrap, *words.split()], stdin
+        )
         check(code == 0, f"{tool} exited with {code}: {out[-500:]}{error[-500:]}")
         return out
+
     kafka(CLASSES["topics"], f"--create --topic {TOPIC}")
     kafka(CLASSES["topics"], "--create --topic counts")
     kafka(CLASSES["console-producer"], f"--topic {TOPIC}", "".join(f"line {number}\n" for number in range(LINES)))
     streams = Streams(broker, home)
     transactions(broker)
     for protocol in ("classic", "consumer"):
-        kafka(CLASSES["console-consumer"], f"--topic {TOPIC} --group {protocol} --from-beginning --max-messages {LINES} "
-                                           f"--command-property group.protocol={protocol}")
-    kafka("org.apache.kafka.tools.ConfigCommand", "--alter --entity-type groups --entity-name sharers --add-config share.auto.offset.reset=earliest")
+        kafka(
+            CLASSES["console-consumer"],
+            f"--topic {TOPIC} --group {protocol} --from-beginning --max-messages {LINES} "
+            f"--command-property group.protocol={protocol}",
+        )
+    kafka(
+        "org.apache.kafka.tools.ConfigCommand",
+        "--alter --entity-type groups --entity-name sharers --add-config share.auto.offset.reset=earliest",
+    )
     kafka(SHARE_CONSUMER, f"--topic {TOPIC} --group sharers --max-messages {LINES}")
     streams.run_and_stop()
 
@@ -101,8 +140,20 @@ class Streams:
     """A Kafka Streams application in a group of the streams protocol."""
 
     def __init__(self, broker, home):
-        command = java([str(STREAMS), broker.bootstrap, str(home / "streams"), TOPIC, "counts", "group.protocol=streams", "session.timeout.ms="])
-        self.process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True)
+        command = java(
+            [
+                str(STREAMS),
+                broker.bootstrap,
+                str(home / "streams"),
+                TOPIC,
+                "counts",
+                "group.protocol=streams",
+                "session.timeout.ms=",
+            ]
+        )
+        self.process = subprocess.Popen(
+            command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True
+        )
 
     def run_and_stop(self):
         """Waits until it is running, and stops it."""
@@ -118,5 +169,9 @@ def dumped(data):
     """The files, with the flags for each."""
     for file in sorted(data.glob("*-*/*.*")):
         decoder = DECODERS.get(file.parent.name.rpartition("-")[0])
-        if decoder and file.stat().st_size and file.suffix in (".log", ".checkpoint", ".snapshot", ".txnindex", ".index", ".timeindex"):
+        if (
+            decoder
+            and file.stat().st_size
+            and file.suffix in (".log", ".checkpoint", ".snapshot", ".txnindex", ".index", ".timeindex")
+        ):
             yield file, [decoder] if file.suffix in (".log", ".checkpoint") else []

@@ -11,7 +11,13 @@ READER = "org.apache.kafka.tools.LineMessageReader"
 
 def reader(title, properties, stdin, more="", **told):
     words = " ".join(f"--reader-property {one}" for one in properties.split())
-    return Case(f"console-producer: {title}", "console-producer", f"--bootstrap-server {{broker}} {TOPIC} {words} {more}", stdin, **told)
+    return Case(
+        f"console-producer: {title}",
+        "console-producer",
+        f"--bootstrap-server {{broker}} {TOPIC} {words} {more}",
+        stdin,
+        **told,
+    )
 
 
 HEADERS = "parse.headers=true"
@@ -20,8 +26,11 @@ READ = [
     reader("headers without values and with colons", HEADERS, "a:,b:1:2,c::\tv\n"),
     reader("an empty list of headers ends in an invalid pair", HEADERS, "\tv\n"),
     reader("commas after headers", HEADERS, "a:1,,b:2,,\tv\n"),
-    reader("custom separators", f"{HEADERS} headers.delimiter=| headers.separator=; headers.key.separator== parse.key=true key.separator=->",
-           "a=1;b=2|key->value->more\n"),
+    reader(
+        "custom separators",
+        f"{HEADERS} headers.delimiter=| headers.separator=; headers.key.separator== parse.key=true key.separator=->",
+        "a=1;b=2|key->value->more\n",
+    ),
     reader("null for each part", f"{HEADERS} parse.key=true null.marker=-", "a:-,b:1\t-\tv\n-\tk\t-\n-\t-\t-\n"),
     reader("a null marker without keys", "null.marker=NIL", "NIL\nnil\n"),
     reader("a header with the name of the null marker", f"{HEADERS} null.marker=NIL", "NIL:1\tv\n"),
@@ -38,18 +47,37 @@ READ = [
     reader("the class of the reader", "parse.key=true", "k\tv\n", f"--line-reader {READER}"),
     reader("an invalid reader", "", "v\n", "--line-reader nope.Nope"),
     reader("a missing file", "", "v\n", "--reader-config {home}/nothing"),
-    *[reader(f"{one} as {other}", f"{HEADERS} parse.key=true {one}=x {other}=x", "v\n") for one, other in (
-        ("headers.delimiter", "headers.separator"), ("headers.delimiter", "headers.key.separator"),
-        ("headers.separator", "headers.key.separator"), ("null.marker", "key.separator"), ("null.marker", "headers.delimiter"))],
+    *[
+        reader(f"{one} as {other}", f"{HEADERS} parse.key=true {one}=x {other}=x", "v\n")
+        for one, other in (
+            ("headers.delimiter", "headers.separator"),
+            ("headers.delimiter", "headers.key.separator"),
+            ("headers.separator", "headers.key.separator"),
+            ("null.marker", "key.separator"),
+            ("null.marker", "headers.delimiter"),
+        )
+    ],
     reader("one record at a time", "", "1\n2\n3\n", "--sync"),
     reader("a record that is too large, one at a time", "", f"{'x' * 1_100_000}\nnever\n", "--sync"),
-    reader("a record that exceeds the memory, one at a time", "", f"{'x' * 40_000}\nnever\n", "--sync --max-memory-bytes 30000"),
-    reader("every flag", "", "v\n",
-           "--request-required-acks 1 --timeout 5 --batch-size 100 --message-send-max-retries 5 --retry-backoff-ms 10 --max-block-ms 20000 "
-           "--request-timeout-ms 20000 --metadata-expiry-ms 60000 --max-memory-bytes 1000000 --socket-buffer-size 65536 "
-           "--compression-codec lz4 --command-property client.id=me"),
-    Case("console-producer: all records of the cases above", "console-consumer",
-         f"--bootstrap-server {{broker}} {TOPIC} --from-beginning --timeout-ms 2000 {ALL_FIELDS}"),
+    reader(
+        "a record that exceeds the memory, one at a time",
+        "",
+        f"{'x' * 40_000}\nnever\n",
+        "--sync --max-memory-bytes 30000",
+    ),
+    reader(
+        "every flag",
+        "",
+        "v\n",
+        "--request-required-acks 1 --timeout 5 --batch-size 100 --message-send-max-retries 5 --retry-backoff-ms 10 --max-block-ms 20000 "
+        "--request-timeout-ms 20000 --metadata-expiry-ms 60000 --max-memory-bytes 1000000 --socket-buffer-size 65536 "
+        "--compression-codec lz4 --command-property client.id=me",
+    ),
+    Case(
+        "console-producer: all records of the cases above",
+        "console-consumer",
+        f"--bootstrap-server {{broker}} {TOPIC} --from-beginning --timeout-ms 2000 {ALL_FIELDS}",
+    ),
 ]
 
 

@@ -11,23 +11,44 @@ def offsets(title, arguments, **more):
 
 def delete(title, arguments, **more):
     # Kafka's tool prints the partitions in a different order each time.
-    return Case(f"delete-records: {title}", "delete-records", "--bootstrap-server {broker} " + arguments, shuffled=True, **more)
+    return Case(
+        f"delete-records: {title}", "delete-records", "--bootstrap-server {broker} " + arguments, shuffled=True, **more
+    )
 
 
 OFFSETS = [
     offsets("of a topic", f"--topic {TOPIC}"),
     offsets("of all", "--exclude-internal-topics"),
     offsets("with a pattern", f"--topic {TOPIC}|nothing"),
-    *[offsets(f"at {time}", f"--topic {TOPIC} --time {time}")
-      for time in ("latest", "earliest", "max-timestamp", "earliest-local", "latest-tiered", "earliest-pending-upload",
-                   "-1", "-2", "-3", "-4", "-5", "-6", "0", "1700000000000", "99999999999999")],
+    *[
+        offsets(f"at {time}", f"--topic {TOPIC} --time {time}")
+        for time in (
+            "latest",
+            "earliest",
+            "max-timestamp",
+            "earliest-local",
+            "latest-tiered",
+            "earliest-pending-upload",
+            "-1",
+            "-2",
+            "-3",
+            "-4",
+            "-5",
+            "-6",
+            "0",
+            "1700000000000",
+            "99999999999999",
+        )
+    ],
     offsets("at an invalid time", f"--topic {TOPIC} --time foo", says=True),
     offsets("of partitions", f"--topic {TOPIC} --partitions 0,2,9"),
     offsets("of partitions of all topics", "--partitions 2 --exclude-internal-topics"),
     offsets("of an invalid partition", f"--topic {TOPIC} --partitions x", says=True),
     offsets("of an unknown topic", "--topic nothing", says=True),
-    *[offsets(f"of {rule}", f"--exclude-internal-topics --topic-partitions {rule}")
-      for rule in (TOPIC, f"{TOPIC}:1", f"{TOPIC}:0-2", f"{TOPIC}:1-", f"{TOPIC}:-1", ":2", f"{TOPIC}:0,counted.*:0")],
+    *[
+        offsets(f"of {rule}", f"--exclude-internal-topics --topic-partitions {rule}")
+        for rule in (TOPIC, f"{TOPIC}:1", f"{TOPIC}:0-2", f"{TOPIC}:1-", f"{TOPIC}:-1", ":2", f"{TOPIC}:0,counted.*:0")
+    ],
     offsets("of nothing", "--topic-partitions nothing:0", says=True),
     offsets("two ways to select partitions", f"--topic-partitions {TOPIC} --topic t", says=True),
     Case("get-offsets: no broker address", "get-offsets", f"--topic {TOPIC}", says=True),
@@ -48,8 +69,10 @@ FILES = {
 
 DELETIONS = [
     *[delete(name, f"--offset-json-file {{home}}/{name}.json") for name in ("three", "all", "beyond", "none")],
-    *[delete(name, f"--offset-json-file {{home}}/{name}.json", says=True)
-      for name in ("twice", "empty", "nonsense", "lacking", "of-words", "of-tomorrow")],
+    *[
+        delete(name, f"--offset-json-file {{home}}/{name}.json", says=True)
+        for name in ("twice", "empty", "nonsense", "lacking", "of-words", "of-tomorrow")
+    ],
     delete("no file", "", says=True),
     Case("delete-records: no broker address", "delete-records", "--offset-json-file x", says=True),
     offsets("after the deletions", f"--topic {TOPIC} --time earliest"),

@@ -18,7 +18,11 @@ RECORDS = 20
 TOPIC = "members"
 BY_CONSUMER = "--group-protocol consumer --group-remote-assignor uniform"
 # The heartbeat interval of the consumer protocol, which the coordinator sets.
-QUICK = {"group.consumer.min.heartbeat.interval.ms": "300", "group.consumer.heartbeat.interval.ms": "300", **blocked_members.QUICK}
+QUICK = {
+    "group.consumer.min.heartbeat.interval.ms": "300",
+    "group.consumer.heartbeat.interval.ms": "300",
+    **blocked_members.QUICK,
+}
 NEVER = "auto.commit.interval.ms=600000"
 CLASS = "org.apache.kafka.clients.consumer.{}Assignor"
 VERIFIABLE = "--bootstrap-server {broker} --topic members --group-id "
@@ -27,7 +31,10 @@ CONSOLE = "--bootstrap-server {broker} --topic members --timeout-ms 10000 "
 # Calls with the same output from both tools.
 EVENTS = [
     ("no reset policy", VERIFIABLE + "lost-{me} --reset-policy none"),
-    ("cooperative", VERIFIABLE + f"co-{{me}} --max-messages {RECORDS} --assignment-strategy {CLASS.format('CooperativeSticky')}"),
+    (
+        "cooperative",
+        VERIFIABLE + f"co-{{me}} --max-messages {RECORDS} --assignment-strategy {CLASS.format('CooperativeSticky')}",
+    ),
     ("the consumer protocol", VERIFIABLE + f"by-{{me}} --max-messages {RECORDS} {BY_CONSUMER}"),
     ("an invalid assignor", VERIFIABLE + "nope-{me} --group-protocol consumer --group-remote-assignor nope"),
 ]
@@ -38,7 +45,10 @@ SETTINGS = [
     ("two start positions", "auto.offset.reset=none --from-beginning"),
     ("an unknown protocol", "group.protocol=nope --group g"),
     ("a setting of the other protocol", "group.protocol=consumer --command-property heartbeat.interval.ms=300"),
-    ("the consumer protocol", f"group.protocol=consumer --group console-{{me}} --from-beginning --max-messages {RECORDS}"),
+    (
+        "the consumer protocol",
+        f"group.protocol=consumer --group console-{{me}} --from-beginning --max-messages {RECORDS}",
+    ),
 ]
 
 
@@ -57,17 +67,29 @@ def on_broker(commands, suite, compare, kind):
     commands.create(TOPIC, PARTITIONS)
     commands.produce(TOPIC, [str(number) for number in range(RECORDS)])
     for title, arguments in EVENTS:
-        suite.nightly_step(f"{kind}, verifiable-consumer: {title}", compare, commands, Case("", "verifiable-consumer", arguments))
+        suite.nightly_step(
+            f"{kind}, verifiable-consumer: {title}", compare, commands, Case("", "verifiable-consumer", arguments)
+        )
     for title, more in SETTINGS:
         case = Case("", "console-consumer", f"{CONSOLE}--command-property {more}", shuffled=True)
         suite.step(f"{kind}, console-consumer: {title}", commands.compare, case)
     quick = commands.home / "quick.properties"
     quick.write_text("heartbeat.interval.ms=300\n")
     classic = ["--command-config", str(quick), "--assignment-strategy"]
-    protocols = {name: [*classic, CLASS.format(assignor)] for name, assignor in (("eager", "Range"), ("cooperative", "CooperativeSticky"))}
+    protocols = {
+        name: [*classic, CLASS.format(assignor)]
+        for name, assignor in (("eager", "Range"), ("cooperative", "CooperativeSticky"))
+    }
     for name, more in {**protocols, "consumer": BY_CONSUMER.split()}.items():
         step = suite.nightly_step if name == "eager" else suite.step
-        step(f"{kind}: members of both tools in one group, {name}", mixed, commands, f"mixed-{name}", more, name != "eager")
+        step(
+            f"{kind}: members of both tools in one group, {name}",
+            mixed,
+            commands,
+            f"mixed-{name}",
+            more,
+            name != "eager",
+        )
     for name in ("classic", "consumer"):
         suite.step(f"{kind}: a console-consumer that is interrupted, {name}", interrupted, commands, name)
     blocked_members.run(commands, suite, kind, ["classic", "consumer"])
@@ -134,25 +156,41 @@ def mixed(commands, group, more, is_incremental):
         shared([first, second])
         second.stop()
         check(len(commands.members(group)) == 1, f"after one has left, the members are {commands.members(group)}")
-        wait_until(lambda: first.has() == set(range(PARTITIONS)), SECONDS_MAX, "the remaining member has all partitions")
+        wait_until(
+            lambda: first.has() == set(range(PARTITIONS)), SECONDS_MAX, "the remaining member has all partitions"
+        )
         first.stop()
         check(not commands.members(group), f"after the last has left, the members are {commands.members(group)}")
 
 
 def shared(members):
     """Waits until every partition has one member, and the members have equal shares."""
+
     def is_even():
         shares = [member.has() for member in members]
         sizes = [len(share) for share in shares]
         return sum(sizes) == PARTITIONS == len(set().union(*shares)) and max(sizes) - min(sizes) <= 1
+
     wait_until(is_even, SECONDS_MAX, f"{len(members)} members share {PARTITIONS} partitions")
 
 
 def interrupted(commands, protocol):
     """Sends SIGINT. When the process has exited, the offsets must be committed and the group must be empty."""
     group = f"interrupted-{protocol}"
-    command = commands.yeoul("console-consumer", "--bootstrap-server", commands.broker.bootstrap, "--topic", TOPIC, "--group", group,
-                             "--from-beginning", "--command-property", f"group.protocol={protocol}", "--command-property", NEVER)
+    command = commands.yeoul(
+        "console-consumer",
+        "--bootstrap-server",
+        commands.broker.bootstrap,
+        "--topic",
+        TOPIC,
+        "--group",
+        group,
+        "--from-beginning",
+        "--command-property",
+        f"group.protocol={protocol}",
+        "--command-property",
+        NEVER,
+    )
     process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
     for _ in range(RECORDS):
         process.stdout.readline()
@@ -178,19 +216,47 @@ def comes_back(commands):
 def described(commands):
     """Compares the views of a consumer group that has a classic member."""
     classic = ["--command-config", str(commands.home / "quick.properties")]
-    with Member(commands, "yeoul", "described", *BY_CONSUMER.split()) as first, Member(commands, "yeoul", "described", *classic) as second:
+    with (
+        Member(commands, "yeoul", "described", *BY_CONSUMER.split()) as first,
+        Member(commands, "yeoul", "described", *classic) as second,
+    ):
         shared([first, second])
         for view in ("--members", "--members --verbose", "--state", "--state --verbose"):
-            commands.compare(Case("", "consumer-groups", f"--bootstrap-server {{broker}} --describe --group described {view}", shuffled=True))
-        commands.compare(Case("", "consumer-groups", "--bootstrap-server {broker} --list --state stable --type consumer", shuffled=True))
+            commands.compare(
+                Case(
+                    "",
+                    "consumer-groups",
+                    f"--bootstrap-server {{broker}} --describe --group described {view}",
+                    shuffled=True,
+                )
+            )
+        commands.compare(
+            Case(
+                "",
+                "consumer-groups",
+                "--bootstrap-server {broker} --list --state stable --type consumer",
+                shuffled=True,
+            )
+        )
         commands.compare(Case("", "groups", "--bootstrap-server {broker} --list --group-type consumer", shuffled=True))
 
 
 def by_expression(commands):
     """Reads all topics that match an expression, including one that is created later."""
-    command = commands.yeoul("console-consumer", "--bootstrap-server", commands.broker.bootstrap, "--include", "expressed-.*",
-                             "--group", "expressed", "--from-beginning", "--max-messages", "2",
-                             "--command-property", "group.protocol=consumer")
+    command = commands.yeoul(
+        "console-consumer",
+        "--bootstrap-server",
+        commands.broker.bootstrap,
+        "--include",
+        "expressed-.*",
+        "--group",
+        "expressed",
+        "--from-beginning",
+        "--max-messages",
+        "2",
+        "--command-property",
+        "group.protocol=consumer",
+    )
     for name in ("expressed-a", "expressed-b"):
         commands.create(name, 1)
         commands.produce(name, [name])

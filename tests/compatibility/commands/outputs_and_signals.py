@@ -42,7 +42,13 @@ PRINTING = [
     ("verifiable-producer", "--topic", TOPIC, "--max-messages", "3"),
     ("verifiable-share-consumer", "--topic", TOPIC, "--group-id", "ended-sharing", "--max-messages", "0"),
 ]
-WITHOUT_BROKER = [("storage", "random-uuid"), ("storage", "version-mapping"), ("completion", "bash"), ("topics", "--help"), ("--version",)]
+WITHOUT_BROKER = [
+    ("storage", "random-uuid"),
+    ("storage", "version-mapping"),
+    ("completion", "bash"),
+    ("topics", "--help"),
+    ("--version",),
+]
 # Commands that wait for a broker, for input or for records until they receive a signal.
 WAITING = [
     ("console-consumer", "--topic", TOPIC),
@@ -58,7 +64,12 @@ WAITING = [
     ("verifiable-producer", "--topic", TOPIC, "--throughput", "1"),
 ]
 # Commands that wait only for a broker that does not respond.
-ASKING = [("broker-api-versions",), ("topics", "--list"), ("groups", "--list"), ("configs", "--describe", "--topic", TOPIC)]
+ASKING = [
+    ("broker-api-versions",),
+    ("topics", "--list"),
+    ("groups", "--list"),
+    ("configs", "--describe", "--topic", TOPIC),
+]
 
 
 def line(commands, words, address=None):
@@ -79,18 +90,27 @@ def into_closed_pipe(commands, words):
     """Closes the output. The command must exit with 0 and without an error."""
     reader, writer = os.pipe()
     os.close(reader)
-    done = subprocess.run(line(commands, words), stdin=subprocess.DEVNULL, stdout=writer, stderr=subprocess.PIPE, timeout=SECONDS_MAX)
+    done = subprocess.run(
+        line(commands, words), stdin=subprocess.DEVNULL, stdout=writer, stderr=subprocess.PIPE, timeout=SECONDS_MAX
+    )
     os.close(writer)
     error = done.stderr.decode()
-    check(done.returncode == 0 and "panicked" not in error and "Broken pipe" not in error, f"{words} exited with {done.returncode}: {error}")
+    check(
+        done.returncode == 0 and "panicked" not in error and "Broken pipe" not in error,
+        f"{words} exited with {done.returncode}: {error}",
+    )
 
 
 def into_full_disk(commands, words):
     """Writes to a full disk. The command must fail with an error."""
     with open("/dev/full", "wb") as full:
-        done = subprocess.run(line(commands, words), stdin=subprocess.DEVNULL, stdout=full, stderr=subprocess.PIPE, timeout=SECONDS_MAX)
+        done = subprocess.run(
+            line(commands, words), stdin=subprocess.DEVNULL, stdout=full, stderr=subprocess.PIPE, timeout=SECONDS_MAX
+        )
     error = done.stderr.decode()
-    check(done.returncode == 1 and "No space left on device" in error, f"{words} exited with {done.returncode}: {error}")
+    check(
+        done.returncode == 1 and "No space left on device" in error, f"{words} exited with {done.returncode}: {error}"
+    )
     check("panicked" not in error, f"{words} said {error}")
 
 
@@ -104,7 +124,9 @@ def without_streams(commands, words):
 def told_to_stop(commands, words, with_signal, address):
     """Sends a signal. The command must exit soon, with the code for the signal."""
     with tempfile.TemporaryFile("w+") as error:
-        process = subprocess.Popen(line(commands, words, address), stdin=subprocess.PIPE, stdout=subprocess.DEVNULL, stderr=error)
+        process = subprocess.Popen(
+            line(commands, words, address), stdin=subprocess.PIPE, stdout=subprocess.DEVNULL, stderr=error
+        )
         wait_until(lambda: is_connected(process.pid), SECONDS_MAX, f"{words} is connected to the broker")
         begin = time.monotonic()
         process.send_signal(with_signal)
@@ -113,7 +135,10 @@ def told_to_stop(commands, words, with_signal, address):
         said = error.read()
     # A command without cleanup is ended by the signal itself.
     check(code in (128 + with_signal, -with_signal), f"{words} exited with {code}: {said[-500:]}")
-    check(time.monotonic() - begin < 20 and "panicked" not in said, f"{words} took {time.monotonic() - begin:.1f} s: {said[-500:]}")
+    check(
+        time.monotonic() - begin < 20 and "panicked" not in said,
+        f"{words} took {time.monotonic() - begin:.1f} s: {said[-500:]}",
+    )
 
 
 def is_connected(pid):

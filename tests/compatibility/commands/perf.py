@@ -20,7 +20,9 @@ def sender(title, arguments, **more):
 
 
 def reader(title, arguments, **more):
-    return Case(f"consumer-perf-test: {title}", "consumer-perf-test", f"--bootstrap-server {{broker}} {arguments}", **more)
+    return Case(
+        f"consumer-perf-test: {title}", "consumer-perf-test", f"--bootstrap-server {{broker}} {arguments}", **more
+    )
 
 
 def traveller(title, arguments, **more):
@@ -29,20 +31,38 @@ def traveller(title, arguments, **more):
 
 SENDERS = [
     sender("random values", f"--num-records {RECORDS} --record-size 10 --throughput -1"),
-    sender("at a limited rate, with intermediate results", "--num-records 100 --record-size 10 --throughput 500 --reporting-interval 50"),
+    sender(
+        "at a limited rate, with intermediate results",
+        "--num-records 100 --record-size 10 --throughput 500 --reporting-interval 50",
+    ),
     # Long enough for both tools to print a result during the warmup, even if the first record takes long in a JVM.
-    sender("with a warmup and intermediate results",
-           "--num-records 200 --record-size 10 --throughput 200 --reporting-interval 50 --warmup-records 120"),
+    sender(
+        "with a warmup and intermediate results",
+        "--num-records 200 --record-size 10 --throughput 200 --reporting-interval 50 --warmup-records 120",
+    ),
     sender("with a warmup", f"--num-records {RECORDS} --record-size 10 --throughput -1 --warmup-records 5"),
-    sender("a warmup of the whole run", f"--num-records {RECORDS} --record-size 10 --throughput -1 --warmup-records {RECORDS}"),
+    sender(
+        "a warmup of the whole run",
+        f"--num-records {RECORDS} --record-size 10 --throughput -1 --warmup-records {RECORDS}",
+    ),
     sender("the lines of a file", f"--num-records {RECORDS} --throughput -1 --payload-file {{home}}/payloads"),
-    sender("the parts of a file", f"--num-records {RECORDS} --throughput -1 --payload-file {{home}}/payloads --payload-delimiter a"),
+    sender(
+        "the parts of a file",
+        f"--num-records {RECORDS} --throughput -1 --payload-file {{home}}/payloads --payload-delimiter a",
+    ),
     sender("an empty file", f"--num-records {RECORDS} --throughput -1 --payload-file /dev/null"),
     sender("numbers", f"--num-records {RECORDS} --throughput -1 --payload-monotonic"),
-    sender("settings", f"--num-records {RECORDS} --record-size 1 --throughput -1 --command-property acks=1 linger.ms=3"),
-    sender("settings with the old flag", f"--num-records {RECORDS} --record-size 1 --throughput -1 --producer-props acks=1 linger.ms=3"),
-    sender("a file of settings with the old flag",
-           f"--num-records {RECORDS} --record-size 1 --throughput -1 --producer.config {{home}}/paced.properties"),
+    sender(
+        "settings", f"--num-records {RECORDS} --record-size 1 --throughput -1 --command-property acks=1 linger.ms=3"
+    ),
+    sender(
+        "settings with the old flag",
+        f"--num-records {RECORDS} --record-size 1 --throughput -1 --producer-props acks=1 linger.ms=3",
+    ),
+    sender(
+        "a file of settings with the old flag",
+        f"--num-records {RECORDS} --record-size 1 --throughput -1 --producer.config {{home}}/paced.properties",
+    ),
     sender("a record that is too large", "--num-records 2 --record-size 2000000 --throughput -1"),
     sender("no record size", f"--num-records {RECORDS} --throughput -1"),
     sender("two sources of values", f"--num-records {RECORDS} --throughput -1 --payload-monotonic --record-size 1"),
@@ -50,23 +70,47 @@ SENDERS = [
     sender("no rate", f"--num-records {RECORDS} --record-size 1"),
     sender("an invalid size", f"--num-records {RECORDS} --throughput -1 --record-size 0"),
     sender("an invalid interval", f"--num-records {RECORDS} --throughput -1 --record-size 1 --reporting-interval 0"),
-    Case("producer-perf-test: no broker address", "producer-perf-test", "--topic t --num-records 1 --throughput -1 --record-size 1"),
+    Case(
+        "producer-perf-test: no broker address",
+        "producer-perf-test",
+        "--topic t --num-records 1 --throughput -1 --record-size 1",
+    ),
 ]
 
 READERS = [
     reader("all", f"--topic paced-{{me}} --num-records {RECORDS}"),
     reader("with the old flag", f"--topic paced-{{me}} --messages {RECORDS}", says=True),
-    reader("a file of settings with the old flag",
-           f"--topic paced-{{me}} --num-records {RECORDS} --consumer.config {{home}}/paced.properties"),
+    reader(
+        "a file of settings with the old flag",
+        f"--topic paced-{{me}} --num-records {RECORDS} --consumer.config {{home}}/paced.properties",
+    ),
     reader("without the header", f"--topic paced-{{me}} --num-records {RECORDS} --hide-header"),
     reader("with a pattern", f"--include paced-{{me}}|nothing --num-records {RECORDS}"),
-    reader("with intermediate results", f"--topic paced-{{me}} --num-records {RECORDS} --show-detailed-stats --reporting-interval 1"),
-    reader("with intermediate results, without the header",
-           f"--topic paced-{{me}} --num-records {RECORDS} --show-detailed-stats --reporting-interval 1 --hide-header"),
-    reader("in a group, with another date format",
-           f"--topic paced-{{me}} --num-records {RECORDS} --group pacers-{{me}} --date-format yyyy/M/d~HH.mm --fetch-size 1000000"),
-    *[reader(f"dates as {pattern}", f"--topic paced-{{me}} --num-records {RECORDS} --date-format {pattern}")
-      for pattern in ("EEE~d~MMM~yy", "EEEE~G~LLLL~D~F~u", "h~''a''~K~k", "Z~X~XX~XXX~z", "h~'o''clock'", "q", "'open", "XXXX")],
+    reader(
+        "with intermediate results",
+        f"--topic paced-{{me}} --num-records {RECORDS} --show-detailed-stats --reporting-interval 1",
+    ),
+    reader(
+        "with intermediate results, without the header",
+        f"--topic paced-{{me}} --num-records {RECORDS} --show-detailed-stats --reporting-interval 1 --hide-header",
+    ),
+    reader(
+        "in a group, with another date format",
+        f"--topic paced-{{me}} --num-records {RECORDS} --group pacers-{{me}} --date-format yyyy/M/d~HH.mm --fetch-size 1000000",
+    ),
+    *[
+        reader(f"dates as {pattern}", f"--topic paced-{{me}} --num-records {RECORDS} --date-format {pattern}")
+        for pattern in (
+            "EEE~d~MMM~yy",
+            "EEEE~G~LLLL~D~F~u",
+            "h~''a''~K~k",
+            "Z~X~XX~XXX~z",
+            "h~'o''clock'",
+            "q",
+            "'open",
+            "XXXX",
+        )
+    ],
     reader("more than exist", "--topic paced-{me} --num-records 100000 --timeout 1000"),
     reader("new records", "--topic paced-{me} --num-records 5 --from-latest --timeout 1000"),
     reader("old and new flag", "--topic paced-{me} --num-records 5 --messages 5", says=True),
@@ -77,10 +121,16 @@ READERS = [
 TRAVELLERS = [
     traveller("acknowledged by the leader", "--num-records 5 --producer-acks 1 --record-size 10"),
     traveller("acknowledged by all replicas", "--num-records 1001 --producer-acks all --record-size 10"),
-    traveller("keys and headers", "--num-records 5 --producer-acks 1 --record-size 10 --record-key-size 4 "
-                                  "--num-headers 2 --record-header-key-size 3 --record-header-size 5"),
-    Case("e2e-latency: a new topic", "e2e-latency",
-         "--bootstrap-server {broker} --topic travelled-{me} --num-records 5 --producer-acks 1 --record-size 10"),
+    traveller(
+        "keys and headers",
+        "--num-records 5 --producer-acks 1 --record-size 10 --record-key-size 4 "
+        "--num-headers 2 --record-header-key-size 3 --record-header-size 5",
+    ),
+    Case(
+        "e2e-latency: a new topic",
+        "e2e-latency",
+        "--bootstrap-server {broker} --topic travelled-{me} --num-records 5 --producer-acks 1 --record-size 10",
+    ),
     traveller("without acknowledgement", "--num-records 5 --producer-acks 0 --record-size 10", says=True),
     traveller("no records", "--num-records 0 --producer-acks 1 --record-size 10", says=True),
 ]
@@ -88,9 +138,12 @@ TRAVELLERS = [
 
 # A separate topic, because Kafka's consumer counts a fetch only when all its records were read.
 METRICS = [
-    Case("producer-perf-test: metrics", "producer-perf-test",
-         f"--bootstrap-server {{broker}} --topic metered-{{me}} --num-records {RECORDS} --record-size 10 --throughput -1 --warmup-records 5 "
-         "--print-metrics"),
+    Case(
+        "producer-perf-test: metrics",
+        "producer-perf-test",
+        f"--bootstrap-server {{broker}} --topic metered-{{me}} --num-records {RECORDS} --record-size 10 --throughput -1 --warmup-records 5 "
+        "--print-metrics",
+    ),
     reader("metrics", f"--topic metered-{{me}} --num-records {RECORDS} --print-metrics"),
 ]
 COUNTED = re.compile(r"(\S+-metrics:(?:record-\w+-total|records-\w+-total|buffer-total-bytes):\{[^}]*\}) +: (\S+)")
@@ -113,7 +166,12 @@ def run(commands, suite):
 
 def lost_end_offset(commands):
     """The tool must know the end of the topic before it sends."""
-    with Proxy(LIST_OFFSETS) as proxy, Broker(commands.home / "proxied", "yeoul", {"advertised.listeners": f"PLAINTEXT://{proxy.bootstrap}"}) as broker:
+    with (
+        Proxy(LIST_OFFSETS) as proxy,
+        Broker(
+            commands.home / "proxied", "yeoul", {"advertised.listeners": f"PLAINTEXT://{proxy.bootstrap}"}
+        ) as broker,
+    ):
         proxy.broker_port = broker.port
         proxy.losing.add("yeoul-e2e-latency")
         words = f"--bootstrap-server {proxy.bootstrap} --topic measured --num-records 1 --producer-acks all --record-size 10"
@@ -126,8 +184,14 @@ def counted(commands, case):
     """The metrics that Yeoul counts must have the same names and values in Kafka. The table must follow the results."""
     from_kafka, from_yeoul = (answer[1].replace(me, "ME") for me, answer in commands.answers(case))
     told = {"kafka": dict(COUNTED.findall(from_kafka)), "yeoul": dict(COUNTED.findall(from_yeoul))}
-    check(told["yeoul"] and told["yeoul"].items() <= told["kafka"].items(), f"Kafka: {told['kafka']}, Yeoul: {told['yeoul']}")
-    figures = [[line_form(line) for line in text.partition("\n\nMetric Name  ")[0].splitlines()] for text in (from_kafka, from_yeoul)]
+    check(
+        told["yeoul"] and told["yeoul"].items() <= told["kafka"].items(),
+        f"Kafka: {told['kafka']}, Yeoul: {told['yeoul']}",
+    )
+    figures = [
+        [line_form(line) for line in text.partition("\n\nMetric Name  ")[0].splitlines()]
+        for text in (from_kafka, from_yeoul)
+    ]
     check(figures[0] == figures[1], f"before the metrics Kafka: {figures[0]}, Yeoul: {figures[1]}")
 
 

@@ -30,7 +30,9 @@ class Moves:
         """Exit code, standard output and standard error."""
         if me == "kafka":
             return self.kafka.call(TOOL, words, "")
-        done = subprocess.run([f"kafka-{TOOL}.sh", *words], executable=yeoul_binary(), capture_output=True, text=True, timeout=SECONDS_MAX)
+        done = subprocess.run(
+            [f"kafka-{TOOL}.sh", *words], executable=yeoul_binary(), capture_output=True, text=True, timeout=SECONDS_MAX
+        )
         return done.returncode, done.stdout, done.stderr
 
     def compare(self, arguments, file=None, says=False):
@@ -40,17 +42,32 @@ class Moves:
         for me in TOOLS:
             path = self.home / f"{me}.json"
             path.write_text((file if isinstance(file, str) else json.dumps(file)).replace("ME", me))
-            code, out, error = self.call(me, arguments.format(broker=self.broker.bootstrap, plan=path,
-                                                              controller=f"127.0.0.1:{self.broker.controller_port}").split())
+            code, out, error = self.call(
+                me,
+                arguments.format(
+                    broker=self.broker.bootstrap, plan=path, controller=f"127.0.0.1:{self.broker.controller_port}"
+                ).split(),
+            )
             first = error.splitlines()[0] if says and error else ""
-            told.append((code, *(own if "--list" in arguments else own.replace(f"moved-{me}", "moved")
-                                 for own in (without_trace(out), first))))
+            told.append(
+                (
+                    code,
+                    *(
+                        own if "--list" in arguments else own.replace(f"moved-{me}", "moved")
+                        for own in (without_trace(out), first)
+                    ),
+                )
+            )
         check(told[0] == told[1], f"Kafka: {told[0]}, Yeoul: {told[1]}")
 
     def run_yeoul(self, tool, *words):
         """The output of Yeoul's tool, which must succeed."""
-        done = subprocess.run([yeoul_binary(), tool, "--bootstrap-server", self.broker.bootstrap, *words],
-                              capture_output=True, text=True, timeout=SECONDS_MAX)
+        done = subprocess.run(
+            [yeoul_binary(), tool, "--bootstrap-server", self.broker.bootstrap, *words],
+            capture_output=True,
+            text=True,
+            timeout=SECONDS_MAX,
+        )
         check(done.returncode == 0, f"{tool} exited with {done.returncode}: {done.stdout}{done.stderr}")
         return done.stdout
 
@@ -59,12 +76,26 @@ class Moves:
         lines = "".join("x" * LINE_BYTES + "\n" for _ in range(LINES))
         for me in TOOLS:
             self.run_yeoul("topics", "--create", "--topic", f"moved-{me}", *words)
-            done = subprocess.run([yeoul_binary(), "console-producer", "--bootstrap-server", self.broker.bootstrap,
-                                   "--topic", f"moved-{me}", "--partitioner", "round-robin"], input=lines, text=True, timeout=SECONDS_MAX)
+            done = subprocess.run(
+                [
+                    yeoul_binary(),
+                    "console-producer",
+                    "--bootstrap-server",
+                    self.broker.bootstrap,
+                    "--topic",
+                    f"moved-{me}",
+                    "--partitioner",
+                    "round-robin",
+                ],
+                input=lines,
+                text=True,
+                timeout=SECONDS_MAX,
+            )
             check(done.returncode == 0, f"console-producer exited with {done.returncode}")
 
     def settle(self, plan):
         """Waits until the plans of both tools have completed, without removing the throttles."""
+
         def is_done(me):
             path = self.home / "settle.json"
             path.write_text(json.dumps(plan).replace("ME", me))
@@ -84,7 +115,10 @@ class Moves:
 
     def settings(self, *words):
         """Compares the settings of both topics, and checks some settings of a broker."""
-        of_topics = [self.run_yeoul("configs", "--describe", "--topic", f"moved-{me}").replace(f"moved-{me}", "moved") for me in TOOLS]
+        of_topics = [
+            self.run_yeoul("configs", "--describe", "--topic", f"moved-{me}").replace(f"moved-{me}", "moved")
+            for me in TOOLS
+        ]
         check(of_topics[0] == of_topics[1], f"Kafka: {of_topics[0]}, Yeoul: {of_topics[1]}")
         for word in words:
             check(word in of_topics[0], f"{word} is not in {of_topics[0]}")
@@ -127,8 +161,16 @@ WRONG = [
     ("a partition that is not a number", "--execute " + WITH_PLAN, plan(("0", [1]))),
     ("an unknown broker", "--execute " + WITH_PLAN, plan((0, [9]))),
     ("an unknown partition", "--execute " + WITH_PLAN, plan((0, [1]), (77, [1]), (78, [1]))),
-    ("an unknown topic", "--execute " + WITH_PLAN, {"partitions": [{"topic": "nope", "partition": 0, "replicas": [1]}]}),
-    ("the state of an unknown topic", "--verify " + WITH_PLAN, {"partitions": [{"topic": "nope", "partition": 0, "replicas": [1]}]}),
+    (
+        "an unknown topic",
+        "--execute " + WITH_PLAN,
+        {"partitions": [{"topic": "nope", "partition": 0, "replicas": [1]}]},
+    ),
+    (
+        "the state of an unknown topic",
+        "--verify " + WITH_PLAN,
+        {"partitions": [{"topic": "nope", "partition": 0, "replicas": [1]}]},
+    ),
     ("no JSON", "--generate --broker-list 1 " + FOR_TOPICS, "nonsense"),
     ("a topic twice", "--generate --broker-list 1 " + FOR_TOPICS, {"topics": [{"topic": "t"}, {"topic": "t"}]}),
     ("a broker twice", "--generate --broker-list 1,1 " + FOR_TOPICS, MOVED),
@@ -187,16 +229,23 @@ def between_brokers(suite, moves):
     step("partitions start to move", "--execute " + slowly, apart)
     step("the moves in progress", "--list --bootstrap-server {broker}")
     step("the moves in progress, from a controller", "--list --bootstrap-controller {controller}")
-    suite.step(f"{TOOL}, two brokers: the throttles", moves.settings,
-               "leader.replication.throttled.replicas=0:1,1:1", "follower.replication.throttled.replicas=0:2,1:2")
+    suite.step(
+        f"{TOOL}, two brokers: the throttles",
+        moves.settings,
+        "leader.replication.throttled.replicas=0:1,1:1",
+        "follower.replication.throttled.replicas=0:2,1:2",
+    )
     suite.step(f"{TOOL}, two brokers: topics --describe shows the moves", moves.describe)
     step("another plan during the moves", "--execute " + WITH_PLAN)
     step("the same plan again", "--execute " + slowly, apart)
     step("the progress", "--verify " + WITH_PLAN, apart)
     step("cancel one partition", "--cancel --preserve-throttles " + WITH_PLAN, plan((0, [2])))
     step("one partition was canceled", "--verify " + WITH_PLAN, plan((0, [2])))
-    step("cancel the rest with a controller",
-         "--cancel --preserve-throttles --bootstrap-controller {controller} --reassignment-json-file {plan}", plan((1, [2, 1])))
+    step(
+        "cancel the rest with a controller",
+        "--cancel --preserve-throttles --bootstrap-controller {controller} --reassignment-json-file {plan}",
+        plan((1, [2, 1])),
+    )
     step("nothing is in progress", "--verify " + WITH_PLAN, apart)
     suite.step(f"{TOOL}, two brokers: no throttles", moves.settings)
     step("another number of replicas", "--execute --disallow-replication-factor-change " + WITH_PLAN, plan((0, [2, 1])))
@@ -208,8 +257,12 @@ def between_brokers(suite, moves):
 
 def second(first, home):
     """A broker that joins the cluster of another."""
-    more = {"process.roles": "broker", "node.id": "2", "broker.rack": "b",
-            "controller.quorum.voters": f"1@127.0.0.1:{first.controller_port}"}
+    more = {
+        "process.roles": "broker",
+        "node.id": "2",
+        "broker.rack": "b",
+        "controller.quorum.voters": f"1@127.0.0.1:{first.controller_port}",
+    }
     broker = Broker(home, first.kind, more)
     broker.extra["listeners"] = f"PLAINTEXT://127.0.0.1:{broker.port}"
     return broker

@@ -35,13 +35,23 @@ INVALID = [
     case(CONSOLE, "a flag of console-consumer", "--topic t --from-beginning"),
     case(PERF, "no number", "--topic t", says=True),
     case(PERF, "no threads", "--topic t --messages 1 --threads 0"),
-    case(PERF, "a setting of consumer groups", "--topic t --num-records 1 --command-property group.protocol=consumer", says=True),
+    case(
+        PERF,
+        "a setting of consumer groups",
+        "--topic t --num-records 1 --command-property group.protocol=consumer",
+        says=True,
+    ),
 ]
 
 
 def of_group(tool, title, group, arguments, topic=TOPIC, **more):
     """A case in which each tool has its own group."""
-    return case(tool, title, f"--topic {topic} {'--group-id' if tool == VERIFIABLE else '--group'} {group}-{{me}} {arguments}", **more)
+    return case(
+        tool,
+        title,
+        f"--topic {topic} {'--group-id' if tool == VERIFIABLE else '--group'} {group}-{{me}} {arguments}",
+        **more,
+    )
 
 
 DELIVERIES = "--formatter-property print.offset=true --formatter-property print.delivery=true"
@@ -49,26 +59,54 @@ INTEGERS = "--value-deserializer org.apache.kafka.common.serialization.IntegerDe
 PRINTED = [
     of_group(CONSOLE, "all fields", "fields", f"--max-messages 4 {ALL_FIELDS}"),
     of_group(CONSOLE, "the group continues and rejects", "fields", f"--max-messages 3 --reject {DELIVERIES}"),
-    of_group(CONSOLE, "the rest, with old flags", "fields",
-             "--max-messages 5 --property print.delivery=true --consumer-property client.id=x --enable-systest-events"),
+    of_group(
+        CONSOLE,
+        "the rest, with old flags",
+        "fields",
+        "--max-messages 5 --property print.delivery=true --consumer-property client.id=x --enable-systest-events",
+    ),
     of_group(CONSOLE, "nothing remains", "fields", "--timeout-ms 1000"),
-    of_group(CONSOLE, "release until the delivery limit", "released", f"--max-messages {5 * RECORDS} --release {DELIVERIES}", shuffled=True),
+    of_group(
+        CONSOLE,
+        "release until the delivery limit",
+        "released",
+        f"--max-messages {5 * RECORDS} --release {DELIVERIES}",
+        shuffled=True,
+    ),
     of_group(CONSOLE, "an invalid value", "invalid", INTEGERS),
-    of_group(CONSOLE, "an invalid value is rejected", "invalid", f"--max-messages {RECORDS - 5} {INTEGERS} --reject-message-on-error"),
+    of_group(
+        CONSOLE,
+        "an invalid value is rejected",
+        "invalid",
+        f"--max-messages {RECORDS - 5} {INTEGERS} --reject-message-on-error",
+    ),
     of_group(CONSOLE, "transactions", "markers", f"--max-messages 6 {DELIVERIES}", TRANSACTIONAL),
 ]
 EARLIEST = "--offset-reset-strategy EARLIEST --max-messages"
 EVENTS = [
     of_group(VERIFIABLE, "automatic acknowledgements", "auto", f"{EARLIEST} {RECORDS} --verbose"),
     of_group(VERIFIABLE, "asynchronous commits", "async", f"{EARLIEST} {RECORDS} --acknowledgement-mode async"),
-    of_group(VERIFIABLE, "a pattern", "pattern", f"{EARLIEST} 20 --acknowledgement-mode SYNC --ack-pattern renew,accept,release,reject"),
-    of_group(VERIFIABLE, "transactions", "gaps", f"{EARLIEST} 6 --acknowledgement-mode sync --ack-pattern accept", TRANSACTIONAL),
+    of_group(
+        VERIFIABLE,
+        "a pattern",
+        "pattern",
+        f"{EARLIEST} 20 --acknowledgement-mode SYNC --ack-pattern renew,accept,release,reject",
+    ),
+    of_group(
+        VERIFIABLE,
+        "transactions",
+        "gaps",
+        f"{EARLIEST} 6 --acknowledgement-mode sync --ack-pattern accept",
+        TRANSACTIONAL,
+    ),
     of_group(VERIFIABLE, "an unknown strategy", "unknown", "--offset-reset-strategy never"),
 ]
 ALL = f"--num-records {RECORDS} --timeout 30000"
 MEASURED = [
     of_group(PERF, "all", "measured", ALL),
-    of_group(PERF, "two consumers", "threads", f"{ALL} --threads 2 --show-consumer-stats --hide-header --date-format HH.mm"),
+    of_group(
+        PERF, "two consumers", "threads", f"{ALL} --threads 2 --show-consumer-stats --hide-header --date-format HH.mm"
+    ),
     of_group(PERF, "intermediate results", "detailed", f"{ALL} --show-detailed-stats --reporting-interval 1"),
     of_group(PERF, "no records", "measured", "--messages 0"),
 ]
@@ -92,7 +130,10 @@ def call(commands, tool, *words):
     """Returns the lines of a Yeoul command, which must succeed without a warning."""
     command = commands.yeoul(tool, "--bootstrap-server", commands.broker.bootstrap, *map(str, words))
     done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=SECONDS_MAX)
-    check(done.returncode == 0 and "WARN" not in done.stderr, f"{words} exited with {done.returncode}: {done.stderr[-500:]}")
+    check(
+        done.returncode == 0 and "WARN" not in done.stderr,
+        f"{words} exited with {done.returncode}: {done.stderr[-500:]}",
+    )
     return done.stdout.splitlines()
 
 
@@ -114,16 +155,28 @@ def unprinted_records_return(commands):
     first = deliveries(commands, group, "--max-messages", 4)
     second = deliveries(commands, group, "--max-messages", 3, "--reject")
     third = deliveries(commands, group, "--max-messages", RECORDS - 7)
-    check([offset for offset, _ in first + second + third] == list(range(RECORDS)), f"it printed {first}, {second} and {third}")
+    check(
+        [offset for offset, _ in first + second + third] == list(range(RECORDS)),
+        f"it printed {first}, {second} and {third}",
+    )
 
 
 def released_records_return(commands):
     group = from_earliest(commands, "releasing")
-    found = deliveries(commands, group, "--max-messages", RECORDS + 1, "--release", "--command-property", "share.acquire.mode=record_limit",
-                       "--command-property", "max.poll.records=1")
+    found = deliveries(
+        commands,
+        group,
+        "--max-messages",
+        RECORDS + 1,
+        "--release",
+        "--command-property",
+        "share.acquire.mode=record_limit",
+        "--command-property",
+        "max.poll.records=1",
+    )
     # A release takes effect when it is durable, so later offsets can overtake a released record.
     offsets = [offset for offset, _ in found]
-    expected = [(offset, offsets[:at + 1].count(offset)) for at, offset in enumerate(offsets)]
+    expected = [(offset, offsets[: at + 1].count(offset)) for at, offset in enumerate(offsets)]
     check(len(found) == RECORDS + 1 and found == expected, f"it printed {found}")
 
 
@@ -134,8 +187,20 @@ def aborted_records_are_hidden(commands):
 
 
 def renewed_records_return(commands):
-    lines = call(commands, VERIFIABLE, "--topic", TOPIC, "--group-id", "renewing", *EARLIEST.split(), RECORDS + 6,
-                 "--acknowledgement-mode", "sync", "--ack-pattern", "renew,reject")
+    lines = call(
+        commands,
+        VERIFIABLE,
+        "--topic",
+        TOPIC,
+        "--group-id",
+        "renewing",
+        *EARLIEST.split(),
+        RECORDS + 6,
+        "--acknowledgement-mode",
+        "sync",
+        "--ack-pattern",
+        "renew,reject",
+    )
     found = events.events("\n".join(lines))
     counts = [event.get("ackTypeCounts") for event in found if event["name"] == "offsets_acknowledged"]
     check(counts == [{"RENEW": 6, "REJECT": 6}, {"REJECT": 6}], f"it printed {found}")
@@ -145,23 +210,50 @@ def members_share_a_partition(commands):
     commands.create("crowded", 1)
     commands.produce("crowded", range(5000), "--batch-size", "1000")
     group = from_earliest(commands, "crowd")
-    [line] = call(commands, PERF, "--topic", "crowded", "--group", group, "--num-records", 5000, "--threads", 3, "--timeout", 30000,
-                  "--output", "json")
+    [line] = call(
+        commands,
+        PERF,
+        "--topic",
+        "crowded",
+        "--group",
+        group,
+        "--num-records",
+        5000,
+        "--threads",
+        3,
+        "--timeout",
+        30000,
+        "--output",
+        "json",
+    )
     check(json.loads(line)[0]["records"] == 5000, f"it printed {line}")
 
 
 def a_signal_ends_the_membership(commands):
-    command = commands.yeoul(VERIFIABLE, "--bootstrap-server", commands.broker.bootstrap, "--topic", TOPIC, "--group-id", "stopping",
-                             *EARLIEST.split(), "-1")
+    command = commands.yeoul(
+        VERIFIABLE,
+        "--bootstrap-server",
+        commands.broker.bootstrap,
+        "--topic",
+        TOPIC,
+        "--group-id",
+        "stopping",
+        *EARLIEST.split(),
+        "-1",
+    )
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
         next(line for line in process.stdout if "offsets_acknowledged" in line)
         process.send_signal(signal.SIGTERM)
         names = [event["name"] for event in events.events(process.stdout.read())]
-    check((process.returncode, names) == (143, ["shutdown_requested", "shutdown_complete"]), f"{process.returncode} after {names}")
+    check(
+        (process.returncode, names) == (143, ["shutdown_requested", "shutdown_complete"]),
+        f"{process.returncode} after {names}",
+    )
 
     def state():
         [line] = call(commands, "groups", "--list", "--share", "--output", "json")
         return next(row["state"] for row in json.loads(line) if row["group"] == "stopping")
+
     # The session of a member that does not leave lasts 45 s.
     wait_until(lambda: state() == "Empty", 20, "the group is empty")
 
@@ -181,7 +273,9 @@ def run(commands, suite):
     for topic in (TOPIC, TRANSACTIONAL):
         commands.create(topic, 1)
     commands.produce(TOPIC, [f"k:{value}" for value in VALUES], *KEYED_LINES, "--timeout", "60000")
-    subprocess.run([sys.executable, "-c", TRANSACTIONS, commands.broker.bootstrap, TRANSACTIONAL], check=True, timeout=SECONDS_MAX)
+    subprocess.run(
+        [sys.executable, "-c", TRANSACTIONS, commands.broker.bootstrap, TRANSACTIONAL], check=True, timeout=SECONDS_MAX
+    )
     for invalid in INVALID:
         suite.step(invalid.title, commands.compare, invalid)
     for title, action in CHECKS.items():
@@ -190,6 +284,7 @@ def run(commands, suite):
 
 def compare_events(commands, compared):
     """Both tools must print the same events, with their fields in the same order. Kafka's tool shuffles the acknowledged offsets."""
+
     def events_of(me):
         words = compared.words(me, commands.broker, commands.home)
         command = java([CLASSES[VERIFIABLE], *words]) if me == "kafka" else commands.yeoul(VERIFIABLE, *words)
@@ -198,6 +293,7 @@ def compare_events(commands, compared):
         for partition in [partition for event in found for partition in event.get("partitions", [])]:
             partition["offsets"].sort()
         return done.returncode, [json.dumps({**event, "timestamp": 0}) for event in found]
+
     with ThreadPoolExecutor() as pool:
         kafka, yeoul = pool.map(events_of, ("kafka", "yeoul"))
     check(kafka == yeoul, f"Kafka: {kafka}, Yeoul: {yeoul}")
@@ -209,6 +305,11 @@ def compare(commands, suite):
         groups = {one.words(me, commands.broker, commands.home)[5] for one in [*PRINTED, *MEASURED, METRICS]}
         for group in groups:
             from_earliest(commands, group)
-    for compare_one, cases in ((type(commands).compare, PRINTED), (compare_events, EVENTS), (perf.compare, MEASURED), (perf.counted, [METRICS])):
+    for compare_one, cases in (
+        (type(commands).compare, PRINTED),
+        (compare_events, EVENTS),
+        (perf.compare, MEASURED),
+        (perf.counted, [METRICS]),
+    ):
         for one in cases:
             suite.step(one.title, compare_one, commands, one)

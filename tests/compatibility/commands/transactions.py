@@ -50,7 +50,9 @@ LOOKING = [
     transactions("describe nothing", "describe"),
     transactions("producers of a partition", "describe-producers --topic spread --partition 0"),
     transactions("producers of a partition without records", "describe-producers --topic quiet --partition 0"),
-    transactions("producers of a partition on a broker", "describe-producers --topic spread --partition 0 --broker-id 1"),
+    transactions(
+        "producers of a partition on a broker", "describe-producers --topic spread --partition 0 --broker-id 1"
+    ),
     transactions("producers without a partition", "describe-producers --topic spread"),
     transactions("hanging in a topic", "find-hanging --topic hanging-{me}"),
     transactions("hanging in a partition", "find-hanging --topic hanging-{me} --partition 1"),
@@ -62,21 +64,33 @@ LOOKING = [
     transactions("hanging in a partition without a topic", "find-hanging --partition 0 --broker-id 1", says=True),
     transactions("abort without an offset or a producer", "abort --topic hanging-{me} --partition 1", says=True),
     transactions("abort without an epoch", "abort --topic hanging-{me} --partition 1 --producer-id 1", says=True),
-    transactions("abort without the coordinator's epoch",
-                 "abort --topic hanging-{me} --partition 1 --producer-id 1 --producer-epoch 1", says=True),
-    transactions("abort at an offset without a transaction", "abort --topic hanging-{me} --partition 1 --start-offset 77", says=True),
+    transactions(
+        "abort without the coordinator's epoch",
+        "abort --topic hanging-{me} --partition 1 --producer-id 1 --producer-epoch 1",
+        says=True,
+    ),
+    transactions(
+        "abort at an offset without a transaction",
+        "abort --topic hanging-{me} --partition 1 --start-offset 77",
+        says=True,
+    ),
     transactions("no command", ""),
     transactions("an unknown command", "nope"),
     Case("transactions: no broker address", "transactions", "list"),
 ]
 
 ENDING = [
-    transactions("abort with an old epoch",
-                 "abort --topic hanging-{me} --partition 1 --producer-id 5001 --producer-epoch 1 --coordinator-epoch 0", says=True),
+    transactions(
+        "abort with an old epoch",
+        "abort --topic hanging-{me} --partition 1 --producer-id 5001 --producer-epoch 1 --coordinator-epoch 0",
+        says=True,
+    ),
     transactions("abort a hanging transaction", "abort --topic hanging-{me} --partition 1 --start-offset 0"),
     transactions("it no longer hangs", "find-hanging --topic hanging-{me}"),
-    transactions("abort by producer",
-                 "abort --topic hanging-{me} --partition 0 --producer-id 5002 --producer-epoch 0 --coordinator-epoch -1"),
+    transactions(
+        "abort by producer",
+        "abort --topic hanging-{me} --partition 0 --producer-id 5002 --producer-epoch 0 --coordinator-epoch -1",
+    ),
     transactions("it is no longer open", "describe-producers --topic hanging-{me} --partition 0"),
     transactions("terminate an open transaction", "forceTerminateTransaction --transactionalId ends-{me}"),
     transactions("its state is Empty", "describe --transactional-id ends-{me}"),
@@ -92,19 +106,37 @@ BEFORE_THE_FIRST = [
 ]
 
 SENDERS = [
-    perf.sender("in transactions", "--num-records 30 --record-size 10 --throughput 200 --transactional-id perf-{me} "
-                                   "--transaction-duration-ms 50"),
-    perf.sender("in transactions with a generated id", "--num-records 20 --record-size 10 --throughput -1 --transaction-duration-ms 50"),
-    perf.sender("in transactions with an id", "--num-records 20 --record-size 10 --throughput -1 --transactional-id perf-{me}"),
-    perf.sender("in transactions with an id from a setting",
-                "--num-records 20 --record-size 10 --throughput -1 --warmup-records 5 --command-property transactional.id=set-{me}"),
-    perf.sender("in transactions, with a record that is too large",
-                "--num-records 2 --record-size 2000000 --throughput -1 --transactional-id perf-{me}"),
-    perf.sender("in transactions without idempotence",
-                "--num-records 2 --record-size 2 --throughput -1 --transactional-id perf-{me} --command-property acks=1"),
-    perf.sender("in transactions with a timeout that is too long",
-                "--num-records 2 --record-size 2 --throughput -1 --transactional-id perf-{me} --command-property transaction.timeout.ms=99999999"),
-    perf.sender("in transactions without a duration", "--num-records 2 --record-size 2 --throughput -1 --transaction-duration-ms 0"),
+    perf.sender(
+        "in transactions",
+        "--num-records 30 --record-size 10 --throughput 200 --transactional-id perf-{me} --transaction-duration-ms 50",
+    ),
+    perf.sender(
+        "in transactions with a generated id",
+        "--num-records 20 --record-size 10 --throughput -1 --transaction-duration-ms 50",
+    ),
+    perf.sender(
+        "in transactions with an id", "--num-records 20 --record-size 10 --throughput -1 --transactional-id perf-{me}"
+    ),
+    perf.sender(
+        "in transactions with an id from a setting",
+        "--num-records 20 --record-size 10 --throughput -1 --warmup-records 5 --command-property transactional.id=set-{me}",
+    ),
+    perf.sender(
+        "in transactions, with a record that is too large",
+        "--num-records 2 --record-size 2000000 --throughput -1 --transactional-id perf-{me}",
+    ),
+    perf.sender(
+        "in transactions without idempotence",
+        "--num-records 2 --record-size 2 --throughput -1 --transactional-id perf-{me} --command-property acks=1",
+    ),
+    perf.sender(
+        "in transactions with a timeout that is too long",
+        "--num-records 2 --record-size 2 --throughput -1 --transactional-id perf-{me} --command-property transaction.timeout.ms=99999999",
+    ),
+    perf.sender(
+        "in transactions without a duration",
+        "--num-records 2 --record-size 2 --throughput -1 --transaction-duration-ms 0",
+    ),
 ]
 
 
@@ -112,14 +144,22 @@ def run(commands, suite):
     """Runs all checks of this file."""
     for case in BEFORE_THE_FIRST:
         suite.step(case.title, compare, commands, case)
-    for kind in sorted({default_kind(), "apache-kafka"}) if suite.nightly("transactions: on Apache Kafka, and with transaction.version 1") else [default_kind()]:
+    for kind in (
+        sorted({default_kind(), "apache-kafka"})
+        if suite.nightly("transactions: on Apache Kafka, and with transaction.version 1")
+        else [default_kind()]
+    ):
         run_on(kind, commands, suite)
         commands.kafka.restart()  # kafka-transactions never closes its client
 
 
 def run_on(kind, commands, suite):
     # A transaction hangs because of partitions that no coordinator knows.
-    settings = {"transaction.partition.verification.enable": "false", "num.partitions": "1", "transaction.state.log.num.partitions": "1"}
+    settings = {
+        "transaction.partition.verification.enable": "false",
+        "num.partitions": "1",
+        "transaction.state.log.num.partitions": "1",
+    }
     with Broker(commands.home / f"transactions-{kind}", kind, settings) as broker:
         there = Transactions(commands, broker)
         for case in LOOKING:
@@ -131,7 +171,9 @@ def run_on(kind, commands, suite):
             suite.step(case.title, perf.compare, there.commands, case)
         for version in (2, 1) if NIGHTLY else (2,):
             suite.step(f"committed records, with transaction.version {version}", there.committed, version)
-            suite.step(f"a producer that is killed in a transaction, with transaction.version {version}", there.killed, version)
+            suite.step(
+                f"a producer that is killed in a transaction, with transaction.version {version}", there.killed, version
+            )
             suite.step(f"two producers with one id, with transaction.version {version}", there.fenced, version)
             suite.step(f"a copy that is killed, with transaction.version {version}", there.copied, version)
         suite.step("lines without a transaction", there.outside)
@@ -175,11 +217,17 @@ class Transactions:
         self.broker = broker
         self.commands = type(commands)(broker, commands.home, commands.kafka)
         admin = AdminClient({"bootstrap.servers": broker.bootstrap})
-        topics = [NewTopic("spread", 3, 1), NewTopic("quiet", 1, 1), *(NewTopic(f"paced-{me}", 1, 1) for me in ("kafka", "yeoul")),
-                  *(NewTopic(f"hanging-{me}", 2, 1) for me in ("kafka", "yeoul"))]
+        topics = [
+            NewTopic("spread", 3, 1),
+            NewTopic("quiet", 1, 1),
+            *(NewTopic(f"paced-{me}", 1, 1) for me in ("kafka", "yeoul")),
+            *(NewTopic(f"hanging-{me}", 2, 1) for me in ("kafka", "yeoul")),
+        ]
         for future in admin.create_topics(topics).values():
             future.result(SECONDS_MAX)
-        self.producers = [self.transaction(name) for name in ("committed", "aborted", "open", "ends-kafka", "ends-yeoul")]
+        self.producers = [
+            self.transaction(name) for name in ("committed", "aborted", "open", "ends-kafka", "ends-yeoul")
+        ]
         self.producers[0].commit_transaction(SECONDS_MAX)
         self.producers[1].abort_transaction(SECONDS_MAX)
         self.producers.append(self.producer("idle"))
@@ -189,8 +237,15 @@ class Transactions:
             self.hang(f"hanging-{me}", 0, 5002, 0, hours_ago)
 
     def producer(self, name):
-        producer = Producer({"bootstrap.servers": self.broker.bootstrap, "transactional.id": name, "linger.ms": 1, "log_level": 0,
-                             "transaction.timeout.ms": 900_000})
+        producer = Producer(
+            {
+                "bootstrap.servers": self.broker.bootstrap,
+                "transactional.id": name,
+                "linger.ms": 1,
+                "log_level": 0,
+                "transaction.timeout.ms": 900_000,
+            }
+        )
         producer.init_transactions(SECONDS_MAX)
         return producer
 
@@ -205,13 +260,25 @@ class Transactions:
 
     def hang(self, topic, partition, producer_id, epoch, timestamp):
         """Writes a record in a transaction that no coordinator knows."""
-        builder = DefaultRecordBatchBuilder(magic=2, compression_type=0, is_transactional=1, producer_id=producer_id, producer_epoch=epoch,
-                                            base_sequence=0, batch_size=10_000)
+        builder = DefaultRecordBatchBuilder(
+            magic=2,
+            compression_type=0,
+            is_transactional=1,
+            producer_id=producer_id,
+            producer_epoch=epoch,
+            base_sequence=0,
+            batch_size=10_000,
+        )
         builder.append(0, timestamp, None, b"hangs", [])
         batch = bytes(builder.build())
         text = lambda name: struct.pack(">h", len(name)) + name.encode()
-        body = (text("nobody") + struct.pack(">hii", -1, 5_000, 1) + text(topic)
-                + struct.pack(">iii", 1, partition, len(batch)) + batch)
+        body = (
+            text("nobody")
+            + struct.pack(">hii", -1, 5_000, 1)
+            + text(topic)
+            + struct.pack(">iii", 1, partition, len(batch))
+            + batch
+        )
         answer = ask(self.broker.port, frame(PRODUCE, PRODUCE_VERSION, body))
         (code,) = struct.unpack_from(">h", answer, 4 + 2 + len(topic) + 4 + 4)
         check(code == 0, f"writing to {topic} failed with error {code}")
@@ -219,22 +286,38 @@ class Transactions:
     def as_json(self):
         """Compares the JSON output with the fields on the page."""
         told = conventions.rows()
+
         def rows(command, *words):
-            code, out, error = run_yeoul(["--bootstrap-server", self.broker.bootstrap, command, *words, "--output", "json"])
+            code, out, error = run_yeoul(
+                ["--bootstrap-server", self.broker.bootstrap, command, *words, "--output", "json"]
+            )
             check(code == 0, f"{command} exited with {code}: {error}")
             found, wanted = conventions.names(json.loads(out)), conventions.fields(f"transactions {command}", told)
             check(found == wanted, f"fields of {command} only on the page or only in the JSON: {found ^ wanted}")
             return json.loads(out)
+
         [listed] = rows("list", "--transactional-id-pattern", "open")
-        check((listed["transactionalId"], listed["coordinator"], listed["transactionState"]) == ("open", 1, "Ongoing"), f"it printed {listed}")
+        check(
+            (listed["transactionalId"], listed["coordinator"], listed["transactionState"]) == ("open", 1, "Ongoing"),
+            f"it printed {listed}",
+        )
         [described] = rows("describe", "--transactional-id", "open")
-        check(sorted(described["topicPartitions"]) == [f"spread-{number}" for number in range(3)], f"it printed {described}")
+        check(
+            sorted(described["topicPartitions"]) == [f"spread-{number}" for number in range(3)],
+            f"it printed {described}",
+        )
         [idle] = rows("describe", "--transactional-id", "idle")
         check(idle["topicPartitions"] == [] and idle["transactionState"] == "Empty", f"it printed {idle}")
-        begins = {row["currentTransactionStartOffset"] for row in rows("describe-producers", "--topic", "spread", "--partition", "0")}
+        begins = {
+            row["currentTransactionStartOffset"]
+            for row in rows("describe-producers", "--topic", "spread", "--partition", "0")
+        }
         check(None in begins and len(begins) > 1, f"transactions begin at {begins}")
         hanging = rows("find-hanging", "--topic", "hanging-yeoul", "--max-transaction-timeout", "100")
-        check([(row["partition"], row["producerId"]) for row in hanging] == [(1, 5001), (0, 5002)], f"it printed {hanging}")
+        check(
+            [(row["partition"], row["producerId"]) for row in hanging] == [(1, 5001), (0, 5002)],
+            f"it printed {hanging}",
+        )
 
     def committed(self, version):
         """Consumers of committed records must read every record of Yeoul's producer once, and none of an aborted transaction."""
@@ -244,12 +327,30 @@ class Transactions:
         check(done.returncode == 0, f"it exited with {done.returncode}: {done.stderr}")
         check(self.read(topic) == sorted(map(str, range(100))), f"{len(self.read(topic))} records are committed")
         (self.commands.home / "one-too-long").write_text("a\n" * 20 + "x" * 2_000_000)
-        done = run_tool("producer-perf-test", "--bootstrap-server", self.broker.bootstrap, "--topic", topic, "--num-records", "200",
-                        "--throughput", "-1", "--payload-file", str(self.commands.home / "one-too-long"),
-                        "--transactional-id", f"sends-{version}")
-        check(done.returncode == 1 and "error state" in done.stderr, f"it exited with {done.returncode}: {done.stderr[-500:]}")
+        done = run_tool(
+            "producer-perf-test",
+            "--bootstrap-server",
+            self.broker.bootstrap,
+            "--topic",
+            topic,
+            "--num-records",
+            "200",
+            "--throughput",
+            "-1",
+            "--payload-file",
+            str(self.commands.home / "one-too-long"),
+            "--transactional-id",
+            f"sends-{version}",
+        )
+        check(
+            done.returncode == 1 and "error state" in done.stderr,
+            f"it exited with {done.returncode}: {done.stderr[-500:]}",
+        )
         check(self.read(topic) == sorted(map(str, range(100))), "records of an aborted transaction were read")
-        check(self.state(f"sends-{version}") in ("Empty", "CompleteAbort", "PrepareAbort"), f"it is {self.state(f'sends-{version}')}")
+        check(
+            self.state(f"sends-{version}") in ("Empty", "CompleteAbort", "PrepareAbort"),
+            f"it is {self.state(f'sends-{version}')}",
+        )
 
     def killed(self, version):
         """A producer that is killed in a transaction must leave no committed records, and the next producer with its id must end the
@@ -273,7 +374,10 @@ class Transactions:
             check(done.returncode == 0, f"the second one exited with {done.returncode}: {done.stderr}")
             out, error = process.communicate(timeout=SECONDS_MAX)
         words = "attempted to produce with an old epoch|There is a newer producer with the same transactionalId which fences the current one."
-        check(process.returncode == 1 and not out and re.search(words, error.splitlines()[-1]), f"it exited with {process.returncode}: {error}")
+        check(
+            process.returncode == 1 and not out and re.search(words, error.splitlines()[-1]),
+            f"it exited with {process.returncode}: {error}",
+        )
         check(self.read(topic) == ["0", "1"], f"the committed records are {self.read(topic)}")
 
     def copied(self, version):
@@ -290,15 +394,36 @@ class Transactions:
         done = subprocess.run([*command, "100"], capture_output=True, text=True, timeout=SECONDS_MAX)
         check(done.returncode == 0, f"it exited with {done.returncode}: {done.stderr}")
         check(self.read(target, sort=False) == numbers, "the copy differs")
-        groups = json.loads(run_tool("consumer-groups", "--bootstrap-server", self.broker.bootstrap, "--describe", "--group", name,
-                                     "--output", "json").stdout)
+        groups = json.loads(
+            run_tool(
+                "consumer-groups",
+                "--bootstrap-server",
+                self.broker.bootstrap,
+                "--describe",
+                "--group",
+                name,
+                "--output",
+                "json",
+            ).stdout
+        )
         check([group["currentOffset"] for group in groups] == [RECORDS], f"its offsets are {groups}")
 
     def outside(self):
         """console-producer with a transactional id must fail, because it never starts a transaction. Without lines it must exit with 0."""
-        words = ("console-producer", "--bootstrap-server", self.broker.bootstrap, "--topic", "quiet", "--command-property", "transactional.id=x")
+        words = (
+            "console-producer",
+            "--bootstrap-server",
+            self.broker.bootstrap,
+            "--topic",
+            "quiet",
+            "--command-property",
+            "transactional.id=x",
+        )
         done = run_tool(*words, stdin="line\n")
-        check(done.returncode == 1 and "before completing a call to initTransactions" in done.stderr, f"it exited with {done.returncode}: {done}")
+        check(
+            done.returncode == 1 and "before completing a call to initTransactions" in done.stderr,
+            f"it exited with {done.returncode}: {done}",
+        )
         check(self.end("quiet") == 0, "the line was written")
         from_kafka = self.commands.kafka.call("console-producer", words[1:], "")
         done = run_tool(*words)
@@ -314,18 +439,42 @@ class Transactions:
 
     def sending(self, topic, name, records=100_000):
         """Starts a Yeoul producer, and returns while it is in a transaction."""
-        words = ("--topic", topic, "--num-records", str(records), "--payload-monotonic", "--throughput", "20",
-                 "--transactional-id", name, "--transaction-duration-ms", "600000")
-        process = subprocess.Popen([yeoul_binary(), "producer-perf-test", "--bootstrap-server", self.broker.bootstrap, *words],
-                                   stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
+        words = (
+            "--topic",
+            topic,
+            "--num-records",
+            str(records),
+            "--payload-monotonic",
+            "--throughput",
+            "20",
+            "--transactional-id",
+            name,
+            "--transaction-duration-ms",
+            "600000",
+        )
+        process = subprocess.Popen(
+            [yeoul_binary(), "producer-perf-test", "--bootstrap-server", self.broker.bootstrap, *words],
+            stdout=subprocess.PIPE,
+            stderr=subprocess.PIPE,
+            text=True,
+        )
         wait_until(lambda: self.end(topic) > 2, SECONDS_MAX, "the log contains records of an open transaction")
         return process
 
     def set_version(self, version):
         """Sets transaction.version to the behavior up to Kafka 3.9, or to the current one."""
         direction = "upgrade" if version == 2 else "downgrade"
-        run_tool("features", "--bootstrap-server", self.broker.bootstrap, direction, "--feature", f"transaction.version={version}")
-        features = json.loads(run_tool("features", "--bootstrap-server", self.broker.bootstrap, "describe", "--output", "json").stdout)
+        run_tool(
+            "features",
+            "--bootstrap-server",
+            self.broker.bootstrap,
+            direction,
+            "--feature",
+            f"transaction.version={version}",
+        )
+        features = json.loads(
+            run_tool("features", "--bootstrap-server", self.broker.bootstrap, "describe", "--output", "json").stdout
+        )
         levels = {row["feature"]: row["finalizedVersionLevel"] for row in features}
         check(levels["transaction.version"] == str(version), f"the levels are {levels}")
 
@@ -335,11 +484,24 @@ class Transactions:
 
     def send(self, topic, name, records, *more):
         """Writes the numbers from 0 on in transactions with Yeoul's producer."""
-        return run_tool("producer-perf-test", "--bootstrap-server", self.broker.bootstrap, "--topic", topic, "--num-records", str(records),
-                        "--payload-monotonic", "--transactional-id", name, *more)
+        return run_tool(
+            "producer-perf-test",
+            "--bootstrap-server",
+            self.broker.bootstrap,
+            "--topic",
+            topic,
+            "--num-records",
+            str(records),
+            "--payload-monotonic",
+            "--transactional-id",
+            name,
+            *more,
+        )
 
     def state(self, name):
-        _, out, _ = run_yeoul(["--bootstrap-server", self.broker.bootstrap, "describe", "--transactional-id", name, "--output", "json"])
+        _, out, _ = run_yeoul(
+            ["--bootstrap-server", self.broker.bootstrap, "describe", "--transactional-id", name, "--output", "json"]
+        )
         return json.loads(out)[0]["transactionState"]
 
     def end(self, topic):
@@ -349,12 +511,31 @@ class Transactions:
 
     def read(self, topic, sort=True):
         """The committed records, read with librdkafka."""
-        done = subprocess.run(["kcat", "-C", "-e", "-q", "-b", self.broker.bootstrap, "-t", topic, "-o", "beginning",
-                               "-X", "isolation.level=read_committed"], capture_output=True, text=True, timeout=SECONDS_MAX)
+        done = subprocess.run(
+            [
+                "kcat",
+                "-C",
+                "-e",
+                "-q",
+                "-b",
+                self.broker.bootstrap,
+                "-t",
+                topic,
+                "-o",
+                "beginning",
+                "-X",
+                "isolation.level=read_committed",
+            ],
+            capture_output=True,
+            text=True,
+            timeout=SECONDS_MAX,
+        )
         check(done.returncode == 0, f"kcat exited with {done.returncode}: {done.stderr}")
         return sorted(done.stdout.split()) if sort else done.stdout.split()
 
 
 def run_tool(tool, *words, stdin=""):
     """Runs Yeoul's command and returns the finished process."""
-    return subprocess.run([yeoul_binary(), tool, *words], input=stdin, capture_output=True, text=True, timeout=SECONDS_MAX)
+    return subprocess.run(
+        [yeoul_binary(), tool, *words], input=stdin, capture_output=True, text=True, timeout=SECONDS_MAX
+    )

@@ -38,20 +38,40 @@ def api_versions(correlation, count=1):
     while claimed > 127:
         varint, claimed = varint + bytes([claimed & 127 | 128]), claimed >> 7
     varint += bytes([claimed])
-    return struct.pack(">ih", correlation, 0) + varint + struct.pack(">hhhB", API_VERSIONS, 0, 3, 0) + struct.pack(">iB", 0, 0)
+    return (
+        struct.pack(">ih", correlation, 0)
+        + varint
+        + struct.pack(">hhhB", API_VERSIONS, 0, 3, 0)
+        + struct.pack(">iB", 0, 0)
+    )
 
 
 # The responses of other servers to a request with this correlation id. Empty bytes mean no response; None closes the connection.
 SAYS = {
-    "HTTP": (lambda it: b"HTTP/1.1 400 Bad Request\r\nContent-Length: 0\r\n\r\n", "does not speak Kafka's protocol: it responds with HTTP"),
+    "HTTP": (
+        lambda it: b"HTTP/1.1 400 Bad Request\r\nContent-Length: 0\r\n\r\n",
+        "does not speak Kafka's protocol: it responds with HTTP",
+    ),
     "TLS": (lambda it: b"\x15\x03\x03\x00\x02\x02\x46", "responds with TLS. Set security.protocol=SSL or SASL_SSL"),
-    "random bytes": (lambda it: b"\xff" + random.Random(it).randbytes(99), "does not speak Kafka's protocol: its response begins with"),
-    "a length of 2 GiB": (lambda it: struct.pack(">i", 2**31 - 1) + bytes(99), "its response begins with the bytes [7f, ff, ff, ff]"),
+    "random bytes": (
+        lambda it: b"\xff" + random.Random(it).randbytes(99),
+        "does not speak Kafka's protocol: its response begins with",
+    ),
+    "a length of 2 GiB": (
+        lambda it: struct.pack(">i", 2**31 - 1) + bytes(99),
+        "its response begins with the bytes [7f, ff, ff, ff]",
+    ),
     "a response to another request": (lambda it: frame(api_versions(it + 7)), "it sent a response without a request"),
-    "an array that is longer than the response": (lambda it: frame(api_versions(it, 2**31 - 2)), "cannot decode the broker's response"),
+    "an array that is longer than the response": (
+        lambda it: frame(api_versions(it, 2**31 - 2)),
+        "cannot decode the broker's response",
+    ),
     "an incomplete response": (lambda it: frame(api_versions(it)[:-5]), "cannot decode the broker's response"),
     "no response": (lambda it: b"", "no response to ApiVersions within 600 ms"),
-    "an announced size of 100 MiB without data": (lambda it: struct.pack(">i", 100 << 20), "no response to ApiVersions within 600 ms"),
+    "an announced size of 100 MiB without data": (
+        lambda it: struct.pack(">i", 100 << 20),
+        "no response to ApiVersions within 600 ms",
+    ),
     "a connection that closes during the response": (lambda it: frame(api_versions(it))[:9] + b"HANG UP", "was lost"),
     "a connection that closes without a response": (lambda it: b"HANG UP", "was lost"),
 }
@@ -93,7 +113,7 @@ class OtherServer:
         if not self.pause:
             connection.sendall(said)
         for at in range(len(said) if self.pause else 0):
-            connection.sendall(said[at:at + 1])
+            connection.sendall(said[at : at + 1])
             time.sleep(self.pause)
         return not hangs_up
 
@@ -187,9 +207,18 @@ def no_broker(commands):
 
 def nobody(commands):
     """Without a server, tools that write or query must fail in time."""
-    patient = ("console-consumer", "consumer-perf-test", "verifiable-consumer", "verifiable-producer",
-               "console-share-consumer", "share-consumer-perf-test", "verifiable-share-consumer")
-    of_all(commands, "cannot connect", f"127.0.0.1:{reserve_port()}", [tool for tool in TOOLS if tool[0] not in patient])
+    patient = (
+        "console-consumer",
+        "consumer-perf-test",
+        "verifiable-consumer",
+        "verifiable-producer",
+        "console-share-consumer",
+        "share-consumer-perf-test",
+        "verifiable-share-consumer",
+    )
+    of_all(
+        commands, "cannot connect", f"127.0.0.1:{reserve_port()}", [tool for tool in TOOLS if tool[0] not in patient]
+    )
 
 
 def nobody_to_read_from(commands):
@@ -205,7 +234,15 @@ def older(commands):
     with OtherServer(old_broker) as it:
         code, out, error, *_ = ended(commands, "topics", it.address, "--list")
         check((code, out) == (0, "old\nolder\n"), f"it exited with {code}: {out} {error[-500:]}")
-        told(commands, "The node does not support DESCRIBE_CONFIGS", "configs", it.address, "--describe", "--topic", "old")
+        told(
+            commands,
+            "The node does not support DESCRIBE_CONFIGS",
+            "configs",
+            it.address,
+            "--describe",
+            "--topic",
+            "old",
+        )
 
 
 def one_of_the_list(commands):
@@ -214,7 +251,10 @@ def one_of_the_list(commands):
         for other in (f"127.0.0.1:{reserve_port()}", it.address, "nobody.invalid:9092"):
             for servers in (f"{other},{commands.broker.bootstrap}", f"{commands.broker.bootstrap},{other}"):
                 code, out, error, seconds, _ = ended(commands, "topics", servers, "--list")
-                check(code == 0 and out and seconds < GIVES_UP_IN, f"{servers} exited with {code} in {seconds:.1f} s: {error}")
+                check(
+                    code == 0 and out and seconds < GIVES_UP_IN,
+                    f"{servers} exited with {code} in {seconds:.1f} s: {error}",
+                )
 
 
 # Invalid addresses, which must fail at once. Kafka's tools try to connect to the last two for a minute.
@@ -223,7 +263,11 @@ ADDRESSES = ["nobody.invalid:9092", "nowhere", "127.0.0.1:99999", " ", ":9092", 
 
 def no_address(commands, address):
     """Yeoul's tool must explain the error, and exit with the same code as Kafka's."""
-    sentence = "No resolvable bootstrap urls" if address in (" ", ADDRESSES[0]) else f"`{address}` is not of the form host:port"
+    sentence = (
+        "No resolvable bootstrap urls"
+        if address in (" ", ADDRESSES[0])
+        else f"`{address}` is not of the form host:port"
+    )
     told(commands, sentence, "topics", address, "--list")
     if address not in ADDRESSES[-2:]:
         case = Case("", "cluster", "cluster-id --bootstrap-server " + address.replace(" ", "~"))
@@ -236,8 +280,14 @@ def run(commands, suite):
     (commands.home / "gives-up.properties").write_text(SETTINGS)
     for title, (says, sentence) in SAYS.items():
         suite.step(f"instead of a broker: {title}", other_server, commands, says, sentence)
-    suite.step("instead of a broker: one byte per second", other_server, commands, lambda it: frame(api_versions(it)),
-               "no response to ApiVersions within 600 ms", 1)
+    suite.step(
+        "instead of a broker: one byte per second",
+        other_server,
+        commands,
+        lambda it: frame(api_versions(it)),
+        "no response to ApiVersions within 600 ms",
+        1,
+    )
     suite.step("every tool, with another server", no_broker, commands)
     suite.step("every tool, without a server", nobody, commands)
     suite.step("a consumer, without a server", nobody_to_read_from, commands)

@@ -51,7 +51,9 @@ def advertised(broker):
 
 def shared(kafka, yeoul):
     """The versions that both brokers support, by API key."""
-    both = {key: (max(kafka[key][0], yeoul[key][0]), min(kafka[key][1], yeoul[key][1])) for key in kafka if key in yeoul}
+    both = {
+        key: (max(kafka[key][0], yeoul[key][0]), min(kafka[key][1], yeoul[key][1])) for key in kafka if key in yeoul
+    }
     # Produce is advertised from version 0 on, but supported only from version 3 on.
     both[0] = (3, both[0][1])
     both |= dict.fromkeys(page.NOT_ADVERTISED, (0, 0))
@@ -78,7 +80,10 @@ class Judge:
             return [{}]
         ranges = {api: self.chosen(case, self.ranges[api]) for api in case.apis}
         count = max(len(versions) for versions in ranges.values())
-        return [{api: versions[max(0, len(versions) - 1 - turn)] for api, versions in ranges.items()} for turn in range(count)]
+        return [
+            {api: versions[max(0, len(versions) - 1 - turn)] for api, versions in ranges.items()}
+            for turn in range(count)
+        ]
 
     def chosen(self, case, versions):
         return [version for version in versions if case.versions is None or version in case.versions]
@@ -92,12 +97,19 @@ class Judge:
             for line in self.compared(case, [future.result() for future in futures]):
                 told.setdefault(line.replace(f"-{number}-{turn}", "@"), []).append(named(versions))
         lines = [f"\n      {line} ({', '.join(where)})" for line, where in told.items()]
-        check(not told, "".join(lines[:LINES_MAX]) + (f"\n      and {len(lines) - LINES_MAX} more" if len(lines) > LINES_MAX else ""))
+        check(
+            not told,
+            "".join(lines[:LINES_MAX])
+            + (f"\n      and {len(lines) - LINES_MAX} more" if len(lines) > LINES_MAX else ""),
+        )
         return f"{len(turns)} versions" if len(turns) > 1 else None
 
     def compared(self, case, played):
         """One line for each difference that is not permitted."""
-        read = [[reader.outcome(outcome, variables) for outcome in outcomes] for reader, (outcomes, variables) in zip(self.readers, played)]
+        read = [
+            [reader.outcome(outcome, variables) for outcome in outcomes]
+            for reader, (outcomes, variables) in zip(self.readers, played)
+        ]
         steps = [step for step in case.steps if gives_an_outcome(step)]
         for at, (kafka, yeoul) in enumerate(zip(*read)):
             api = getattr(steps[at], "api", case.apis[0])
@@ -130,7 +142,10 @@ def nothing_is_stale(judge):
     """Checks that every permitted difference still exists, and that docs/reference/reports/apis.md is up to date."""
     unused = [f"{meant.api}: {meant.title}" for meant in [*MEANT, *MISSING] if not meant.used]
     check(not unused, f"permitted differences that do not exist: {unused}")
-    check(page.is_fresh(*judge.advertised), "docs/reference/reports/apis.md is out of date. Update it with: tests/run differential --page")
+    check(
+        page.is_fresh(*judge.advertised),
+        "docs/reference/reports/apis.md is out of date. Update it with: tests/run differential --page",
+    )
 
 
 def main(words):

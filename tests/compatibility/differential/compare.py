@@ -12,8 +12,20 @@ UUID = re.compile(r"[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}
 NO_UUID = "00000000-0000-0000-0000-000000000000"
 
 # The fields that identify the elements of an array.
-IDENTITIES = ["name", "topic", "topic_id", "partition_index", "partition", "index", "group_id", "key", "resource_type", "resource_name",
-              "api_key", "base_offset"]
+IDENTITIES = [
+    "name",
+    "topic",
+    "topic_id",
+    "partition_index",
+    "partition",
+    "index",
+    "group_id",
+    "key",
+    "resource_type",
+    "resource_name",
+    "api_key",
+    "base_offset",
+]
 
 # Fields whose values belong to one broker. With None, the value is compared if the mask does not apply.
 MASKS = {
@@ -43,7 +55,9 @@ class Allowed:
 
     def covers(self, api, title, difference):
         """Whether this entry permits a difference."""
-        matches = all(re.fullmatch(*pair) for pair in ((self.api, api), (self.title, title), (self.path, difference.path)))
+        matches = all(
+            re.fullmatch(*pair) for pair in ((self.api, api), (self.title, title), (self.path, difference.path))
+        )
         covers = matches and self.values(difference.kafka, difference.yeoul)
         self.used = self.used or covers
         return covers
@@ -100,9 +114,15 @@ class Reader:
 
     def advertised(self, keys):
         """The versions that both brokers support. docs/reference/reports/apis.md shows all versions."""
+
         def shared(one):
             both = self.common[one["api_key"]]
-            return {**one, "min_version": max(one["min_version"], both[0]), "max_version": min(one["max_version"], both[1])}
+            return {
+                **one,
+                "min_version": max(one["min_version"], both[0]),
+                "max_version": min(one["max_version"], both[1]),
+            }
+
         return in_order([shared(one) for one in keys if one["api_key"] in self.common])
 
     def text(self, text, variables):
@@ -131,8 +151,11 @@ def differences(kafka, yeoul, path=""):
     """Every difference between two outcomes."""
     if isinstance(kafka, dict) and isinstance(yeoul, dict):
         names = dict.fromkeys([*kafka, *yeoul])
-        return [found for name in names
-                for found in differences(kafka.get(name, "absent"), yeoul.get(name, "absent"), f"{path}.{name}".lstrip("."))]
+        return [
+            found
+            for name in names
+            for found in differences(kafka.get(name, "absent"), yeoul.get(name, "absent"), f"{path}.{name}".lstrip("."))
+        ]
     if isinstance(kafka, list) and isinstance(yeoul, list):
         if [identity(one) for one in kafka] == [identity(one) for one in yeoul]:
             return [found for at, pair in enumerate(zip(kafka, yeoul)) for found in differences(*pair, f"{path}.{at}")]

@@ -169,8 +169,10 @@ def run(broker, advertised, seconds):
     count = sum(worker.count for worker in workers)
     refused = {api for api, _ in workers[0].served} - set().union(*(worker.granted for worker in workers))
     read_again = sum(len(records) for (kind, *_), records in before.items() if kind == "records")
-    return (f"{count} requests, {len(workers[0].served)} versions of APIs, {len(kept)} batches and {read_again / 1e6:.1f} MB compared, "
-            f"{grown / 1e6:.0f} MB more memory; only errors from: {', '.join(sorted(refused)) or 'none'}")
+    return (
+        f"{count} requests, {len(workers[0].served)} versions of APIs, {len(kept)} batches and {read_again / 1e6:.1f} MB compared, "
+        f"{grown / 1e6:.0f} MB more memory; only errors from: {', '.join(sorted(refused)) or 'none'}"
+    )
 
 
 def contents(port):
@@ -183,7 +185,9 @@ def contents(port):
             found["records", *place] = records_of(connection, *place)
     for group in GROUPS:
         wanted = [{"group_id": group, "topics": None}]
-        (told,) = wait_until(lambda: settled(connection.ask("OffsetFetch", 8, {"groups": wanted})["groups"]), 30, f"{group} is loaded")
+        (told,) = wait_until(
+            lambda: settled(connection.ask("OffsetFetch", 8, {"groups": wanted})["groups"]), 30, f"{group} is loaded"
+        )
         for topic in told["topics"]:
             for partition in topic["partitions"]:
                 found["offset", group, topic["name"], partition["partition_index"]] = partition["committed_offset"]
@@ -201,8 +205,11 @@ def records_of(connection, topic, partition):
     found, offset = b"", start_of(connection, topic, partition)
     while True:
         wanted = {"partition": partition, "fetch_offset": offset, "partition_max_bytes": 10_000_000}
-        answer = connection.ask("Fetch", 12, {"max_bytes": 10_000_000, "session_epoch": -1,
-            "topics": [{"topic": topic, "partitions": [wanted]}]})
+        answer = connection.ask(
+            "Fetch",
+            12,
+            {"max_bytes": 10_000_000, "session_epoch": -1, "topics": [{"topic": topic, "partitions": [wanted]}]},
+        )
         told = answer["responses"][0]["partitions"][0]
         check(told["error_code"] == 0, f"{topic}-{partition} cannot be read: {told['error_code']}")
         if not told["records"]:
@@ -244,9 +251,15 @@ def check_kept(port, kept):
     connection = Connection(port)
     for offset, content in kept:
         wanted = {"partition": 0, "fetch_offset": offset, "partition_max_bytes": 1}
-        answer = connection.ask("Fetch", 12, {"max_bytes": 1_000_000, "session_epoch": -1,
-            "topics": [{"topic": KEPT, "partitions": [wanted]}]})
+        answer = connection.ask(
+            "Fetch",
+            12,
+            {"max_bytes": 1_000_000, "session_epoch": -1, "topics": [{"topic": KEPT, "partitions": [wanted]}]},
+        )
         found = answer["responses"][0]["partitions"][0]["records"]
         (base,) = HEADER.unpack_from(found)[:1]
-        check((base, found[HEADER.size:HEADER.size + len(content)]) == (offset, content), f"another batch at offset {offset}")
+        check(
+            (base, found[HEADER.size : HEADER.size + len(content)]) == (offset, content),
+            f"another batch at offset {offset}",
+        )
     connection.close()

@@ -1,6 +1,5 @@
 """Writes docs/reference/reports/apis.md: the APIs and versions of Apache Kafka and Yeoul, their test cases, and all differences."""
 
-
 from tests.compatibility.differential.cases import AREAS
 from tests.compatibility.differential.meant import MEANT, MISSING
 from tests.harness.broker import KAFKA_VERSION, REPOSITORY
@@ -10,25 +9,51 @@ PAGE = REPOSITORY / "docs/reference/reports/apis.md"
 CLIENTS = PAGE.parent / "clients.md"
 # The suites, except `differential` and `clients`, in which Kafka's own programs use an API.
 SUITES = {
-    "Produce": "commands, flights, crash, hostile, systems", "Fetch": "commands, flights, crash, files, systems",
-    "ListOffsets": "commands, systems", "Metadata": "commands, flights, systems", "OffsetCommit": "commands, flights, systems",
-    "OffsetFetch": "commands, flights, systems", "FindCoordinator": "flights, systems", "JoinGroup": "commands, flights, systems",
-    "Heartbeat": "commands, flights, systems", "LeaveGroup": "commands", "SyncGroup": "commands, flights, systems",
-    "CreateTopics": "commands, flights, systems", "DeleteTopics": "commands", "DeleteRecords": "retention, files",
-    "InitProducerId": "crash", "DescribeConfigs": "commands, settings", "AlterConfigs": "settings",
-    "IncrementalAlterConfigs": "settings", "DescribeQuorum": "settings", "UpdateFeatures": "settings",
-    "UnregisterBroker": "commands", "ListConfigResources": "settings", "CreatePartitions": "commands", "DescribeLogDirs": "commands, directories",
-    "AlterReplicaLogDirs": "commands, directories", "AlterPartitionReassignments": "commands, directories",
-    "AddRaftVoter": "cluster", "RemoveRaftVoter": "cluster", "UnregisterController": "cluster, commands",
-    "ListPartitionReassignments": "commands", "GetTelemetrySubscriptions": "settings",
-    **dict.fromkeys(("AddPartitionsToTxn", "EndTxn", "WriteTxnMarkers", "DescribeTransactions", "ListTransactions"), "commands"),
-    **dict.fromkeys(("AlterClientQuotas", "DescribeClientQuotas", "AlterUserScramCredentials", "DescribeUserScramCredentials"), "commands"),
+    "Produce": "commands, flights, crash, hostile, systems",
+    "Fetch": "commands, flights, crash, files, systems",
+    "ListOffsets": "commands, systems",
+    "Metadata": "commands, flights, systems",
+    "OffsetCommit": "commands, flights, systems",
+    "OffsetFetch": "commands, flights, systems",
+    "FindCoordinator": "flights, systems",
+    "JoinGroup": "commands, flights, systems",
+    "Heartbeat": "commands, flights, systems",
+    "LeaveGroup": "commands",
+    "SyncGroup": "commands, flights, systems",
+    "CreateTopics": "commands, flights, systems",
+    "DeleteTopics": "commands",
+    "DeleteRecords": "retention, files",
+    "InitProducerId": "crash",
+    "DescribeConfigs": "commands, settings",
+    "AlterConfigs": "settings",
+    "IncrementalAlterConfigs": "settings",
+    "DescribeQuorum": "settings",
+    "UpdateFeatures": "settings",
+    "UnregisterBroker": "commands",
+    "ListConfigResources": "settings",
+    "CreatePartitions": "commands",
+    "DescribeLogDirs": "commands, directories",
+    "AlterReplicaLogDirs": "commands, directories",
+    "AlterPartitionReassignments": "commands, directories",
+    "AddRaftVoter": "cluster",
+    "RemoveRaftVoter": "cluster",
+    "UnregisterController": "cluster, commands",
+    "ListPartitionReassignments": "commands",
+    "GetTelemetrySubscriptions": "settings",
+    **dict.fromkeys(
+        ("AddPartitionsToTxn", "EndTxn", "WriteTxnMarkers", "DescribeTransactions", "ListTransactions"), "commands"
+    ),
+    **dict.fromkeys(
+        ("AlterClientQuotas", "DescribeClientQuotas", "AlterUserScramCredentials", "DescribeUserScramCredentials"),
+        "commands",
+    ),
     **dict.fromkeys(("SaslHandshake", "SaslAuthenticate", "DescribeAcls", "CreateAcls", "DeleteAcls"), "security"),
     **{f"{verb}DelegationToken": "security" for verb in ("Create", "Renew", "Expire", "Describe")},
 }
 # The missing feature of each unsupported API.
 MISSING_FEATURES = {
-    "share groups": {76, 77, 78, 79, 83, 84, 85, 86, 87, 90, 91, 92}, "streams groups": {88, 89, 93},
+    "share groups": {76, 77, 78, 79, 83, 84, 85, 86, 87, 90, 91, 92},
+    "streams groups": {88, 89, 93},
 }
 # Yeoul refuses these APIs, and neither broker advertises them without a metrics receiver.
 NOT_ADVERTISED = {71, 72}
@@ -89,7 +114,11 @@ def row(key, kafka, yeoul):
     """The table row of an API."""
     name = broker_apis()[key]
     is_served = key in yeoul or key in NOT_ADVERTISED
-    proofs = [proving(name), users(name), SUITES.get(name, "")] if is_served else ["", "", f"*missing: {missing_feature(key)}*"]
+    proofs = (
+        [proving(name), users(name), SUITES.get(name, "")]
+        if is_served
+        else ["", "", f"*missing: {missing_feature(key)}*"]
+    )
     cells = [key, name, versions(kafka.get(key)), versions(yeoul.get(key)), *proofs]
     return "| " + " | ".join(map(str, cells)) + " |\n"
 
@@ -97,13 +126,19 @@ def row(key, kafka, yeoul):
 def proving(name):
     """The number of cases for an API, with links to their files."""
     counts = {area: sum(name in case.apis for case in found) for area, found in AREAS.items()}
-    files = ", ".join(f"[{area}](../../../tests/compatibility/differential/cases/{area}.py)" for area, count in counts.items() if count)
+    files = ", ".join(
+        f"[{area}](../../../tests/compatibility/differential/cases/{area}.py)"
+        for area, count in counts.items()
+        if count
+    )
     return f"{sum(counts.values())}: {files}" if files else ""
 
 
 def users(name):
     """The number of clients that use an API, from docs/reference/reports/clients.md. The last column there is Apache Kafka's command lines."""
-    cells = next((line.split(" | ")[1:] for line in CLIENTS.read_text().splitlines() if line.startswith(f"| {name} | ")), [])
+    cells = next(
+        (line.split(" | ")[1:] for line in CLIENTS.read_text().splitlines() if line.startswith(f"| {name} | ")), []
+    )
     used = [bool(cell.strip(" |")) for cell in cells]
     return " + ".join([f"{sum(used[:-1])}"] * any(used[:-1]) + ["command lines"] * any(used[-1:]))
 
@@ -128,8 +163,20 @@ def page(kafka, yeoul):
     """The whole page, from the versions that both brokers advertise."""
     rows = "".join(row(key, kafka, yeoul) for key in sorted(broker_apis()))
     kept = listed("Differences from Apache Kafka", ABOUT_DIFFERENCES, MEANT)
-    missing = listed("Missing features", "These differences will disappear when Yeoul supports the features.", MISSING) if MISSING else ""
-    return HEAD.format(kafka=KAFKA_VERSION, count=len(broker_apis())) + rows + kept + ISOLATED + STORAGE_ERRORS + missing + COMPACTION
+    missing = (
+        listed("Missing features", "These differences will disappear when Yeoul supports the features.", MISSING)
+        if MISSING
+        else ""
+    )
+    return (
+        HEAD.format(kafka=KAFKA_VERSION, count=len(broker_apis()))
+        + rows
+        + kept
+        + ISOLATED
+        + STORAGE_ERRORS
+        + missing
+        + COMPACTION
+    )
 
 
 def is_fresh(kafka, yeoul):

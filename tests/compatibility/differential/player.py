@@ -2,7 +2,19 @@
 
 import time
 
-from tests.compatibility.differential.script import RAW_ID, Answer, Ask, Case, Hangup, NoTopic, Raw, Topic, Variables, at_path, on_topic
+from tests.compatibility.differential.script import (
+    RAW_ID,
+    Answer,
+    Ask,
+    Case,
+    Hangup,
+    NoTopic,
+    Raw,
+    Topic,
+    Variables,
+    at_path,
+    on_topic,
+)
 from tests.harness.checks import Failure
 from tests.harness.codec import Malformed
 from tests.harness.schema import request
@@ -11,12 +23,14 @@ from tests.harness.wire import Closed, Connection, read_answer
 READY_SECONDS = 20
 # Coordinators create their topics and producer ids for the first request, and then load.
 AWAKE = Case(
-    "FindCoordinator", "coordinators are loaded",
+    "FindCoordinator",
+    "coordinators are loaded",
     Ask("FindCoordinator", {"coordinator_keys": ["g"]}, until={"coordinators.0.error_code": 0}),
     Ask("FindCoordinator", {"key_type": 1, "coordinator_keys": ["x"]}, until={"coordinators.0.error_code": 0}),
     Ask("DescribeTransactions", {"transactional_ids": ["x"]}, until={"transaction_states.0.error_code": 105}),
     Ask("Heartbeat", {"group_id": "g", "member_id": "nobody"}, until={"error_code": 25}),
-    Ask("InitProducerId", {"transactional_id": None, "transaction_timeout_ms": 60_000}, until={"error_code": 0}))
+    Ask("InitProducerId", {"transactional_id": None, "transaction_timeout_ms": 60_000}, until={"error_code": 0}),
+)
 PAUSE_SECONDS = 0.01
 CLOSED, SILENT, HANGS = "closed", "no answer", "hangs"
 
@@ -149,9 +163,17 @@ class Run:
         if name in self.player.shared:
             self.variables.saved[f"{name}.id"] = self.player.shared[name]
             return
-        made = self.asked("CreateTopics", topics=[{
-            "name": name, "num_partitions": step.partitions, "replication_factor": 1,
-            "configs": [{"name": key, "value": value} for key, value in step.configs.items()]}])
+        made = self.asked(
+            "CreateTopics",
+            topics=[
+                {
+                    "name": name,
+                    "num_partitions": step.partitions,
+                    "replication_factor": 1,
+                    "configs": [{"name": key, "value": value} for key, value in step.configs.items()],
+                }
+            ],
+        )
         if made["topics"][0]["error_code"]:
             raise Failure(f"creating topic {name} failed: {made}")
         topic_id = made["topics"][0]["topic_id"]
@@ -202,8 +224,12 @@ def has(answer, wanted):
 def unknown_fields(case):
     """Names that no version of the request has: mistakes in the case."""
     known = {"name", "topic", "topic_id", "_tags"}
-    return {name for step in case.steps if isinstance(step, Ask)
-            for name in names_in(step.fields) - known - request(step.api).names()}
+    return {
+        name
+        for step in case.steps
+        if isinstance(step, Ask)
+        for name in names_in(step.fields) - known - request(step.api).names()
+    }
 
 
 def names_in(value):

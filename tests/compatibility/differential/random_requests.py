@@ -9,27 +9,57 @@ from tests.harness.schema import request
 INTEGERS = {"i8": 8, "i16": 16, "i32": 32, "i64": 64, "u16": 16, "u32": 32}
 TOPICS = [f"random-{number}" for number in range(8)]
 GROUPS = [f"group-{number}" for number in range(6)]
-SETTINGS = ["retention.ms", "cleanup.policy", "max.message.bytes", "min.insync.replicas", "compression.type", "no.such.thing"]
+SETTINGS = [
+    "retention.ms",
+    "cleanup.policy",
+    "max.message.bytes",
+    "min.insync.replicas",
+    "compression.type",
+    "no.such.thing",
+]
 NULL_SHARE = 0.1
 
 # Limits for waiting times and for the number of created objects. All other fields depend only on their type.
 CHOICES = {
-    "max_wait_ms": [-1, 0, 1, 20], "timeout_ms": [-2**31, -1, 0, 1, 1_000], "session_timeout_ms": [-1, 0, 99, 100, 200, 2**31 - 1],
-    "rebalance_timeout_ms": [-1, 0, 1, 50, 200], "num_partitions": [-2**31, -2, -1, 0, 1, 3, 10_001, 2**31 - 1],
-    "replication_factor": [-1, 0, 1, 2, 32767], "count": [-1, 0, 1, 2, 4, 20_001, 2**31 - 1], "broker_ids": [-1, 1, 1, 2],
-    "partition": [0, 0, 1, 2, 3, -1, 2**31 - 1], "partition_index": [0, 0, 1, 2, -1], "index": [0, 0, 1, -1],
-    "partitions": [0, 1, 2, -1], "partition_indexes": [0, 1, 2, -1], "acks": [-1, -1, 0, 1, 1, 2, -32768],
-    "resource_type": [0, 2, 2, 4, 8, 16, 32, -1], "name": [*TOPICS, "", "a b", "x" * 250, "ü", *SETTINGS],
-    "topic": [*TOPICS, "", "nobody"], "topic_names": [*TOPICS, ""], "group_id": [*GROUPS, ""], "groups": GROUPS, "groups_names": GROUPS,
-    "protocol_type": ["consumer", "", "sr"], "generation_id": [-1, 0, 1, 2, 3], "key_type": [-1, 0, 1, 2, 3],
-    "resource_name": [*TOPICS, "1", "", "group-1"], "transactional_id": [None, None, "", "t"], "producer_epoch": [-1, 0, 0, 1, 32767],
-    "configuration_keys": SETTINGS, "timestamp": [-1, -2, -3, -4, -5, -6, -7, 0, 1_700_000_000_000, 2**63 - 1],
-    "committed_metadata": ["", "m", None, "x" * 5_000], "config_operation": [0, 1, 2, 3, 4, -1],
+    "max_wait_ms": [-1, 0, 1, 20],
+    "timeout_ms": [-(2**31), -1, 0, 1, 1_000],
+    "session_timeout_ms": [-1, 0, 99, 100, 200, 2**31 - 1],
+    "rebalance_timeout_ms": [-1, 0, 1, 50, 200],
+    "num_partitions": [-(2**31), -2, -1, 0, 1, 3, 10_001, 2**31 - 1],
+    "replication_factor": [-1, 0, 1, 2, 32767],
+    "count": [-1, 0, 1, 2, 4, 20_001, 2**31 - 1],
+    "broker_ids": [-1, 1, 1, 2],
+    "partition": [0, 0, 1, 2, 3, -1, 2**31 - 1],
+    "partition_index": [0, 0, 1, 2, -1],
+    "index": [0, 0, 1, -1],
+    "partitions": [0, 1, 2, -1],
+    "partition_indexes": [0, 1, 2, -1],
+    "acks": [-1, -1, 0, 1, 1, 2, -32768],
+    "resource_type": [0, 2, 2, 4, 8, 16, 32, -1],
+    "name": [*TOPICS, "", "a b", "x" * 250, "ü", *SETTINGS],
+    "topic": [*TOPICS, "", "nobody"],
+    "topic_names": [*TOPICS, ""],
+    "group_id": [*GROUPS, ""],
+    "groups": GROUPS,
+    "groups_names": GROUPS,
+    "protocol_type": ["consumer", "", "sr"],
+    "generation_id": [-1, 0, 1, 2, 3],
+    "key_type": [-1, 0, 1, 2, 3],
+    "resource_name": [*TOPICS, "1", "", "group-1"],
+    "transactional_id": [None, None, "", "t"],
+    "producer_epoch": [-1, 0, 0, 1, 32767],
+    "configuration_keys": SETTINGS,
+    "timestamp": [-1, -2, -3, -4, -5, -6, -7, 0, 1_700_000_000_000, 2**63 - 1],
+    "committed_metadata": ["", "m", None, "x" * 5_000],
+    "config_operation": [0, 1, 2, 3, 4, -1],
 }
 # Complete requests for these APIs are sometimes generated from earlier responses, because random fields never match each other.
 COHERENT_SHARE = 0.3
 # Changes that would delete the checked content, or affect more than topics.
-FIXED = {(api, "validate_only"): True for api in ("AlterClientQuotas", "AlterConfigs", "IncrementalAlterConfigs", "UpdateFeatures")}
+FIXED = {
+    (api, "validate_only"): True
+    for api in ("AlterClientQuotas", "AlterConfigs", "IncrementalAlterConfigs", "UpdateFeatures")
+}
 
 
 class Known:
@@ -47,7 +77,11 @@ class Known:
         elif api == "JoinGroup" and answer["member_id"]:
             self.member_ids = [*self.member_ids[-20:], answer["member_id"]]
             if answer["error_code"] == 0:
-                self.joined = {"group_id": asked["group_id"], "member_id": answer["member_id"], "generation_id": answer["generation_id"]}
+                self.joined = {
+                    "group_id": asked["group_id"],
+                    "member_id": answer["member_id"],
+                    "generation_id": answer["generation_id"],
+                }
         elif api == "DescribeLogDirs":
             self.log_dirs = [one["log_dir"] for one in answer["results"]]
         elif api == "Fetch" and answer.get("session_id"):
@@ -57,24 +91,40 @@ class Known:
 
     def choices(self, name):
         """Known values for a field, if there are any."""
-        return {"topic_id": self.topic_ids, "member_id": self.member_ids, "session_id": self.sessions,
-                "producer_id": self.producers}.get(name, [])
-
+        return {
+            "topic_id": self.topic_ids,
+            "member_id": self.member_ids,
+            "session_id": self.sessions,
+            "producer_id": self.producers,
+        }.get(name, [])
 
     def coherent(self, api):
         """Matching fields for an API, if there are any."""
         match api:
             case "Heartbeat" | "SyncGroup":
-                return {**self.joined, "group_instance_id": None, "protocol_type": None, "protocol_name": None} if self.joined else {}
+                return (
+                    {**self.joined, "group_instance_id": None, "protocol_type": None, "protocol_name": None}
+                    if self.joined
+                    else {}
+                )
             case "AlterReplicaLogDirs":
                 topic = {"name": TOPICS[0], "partitions": [0]}
                 return {"dirs": [{"path": path, "topics": [topic]} for path in self.log_dirs[:1]]}
             case "CreateTopics":
                 self.made += 1
-                topic = {"name": f"made-{self.made % 3}", "num_partitions": 1, "replication_factor": 1, "assignments": [], "configs": []}
+                topic = {
+                    "name": f"made-{self.made % 3}",
+                    "num_partitions": 1,
+                    "replication_factor": 1,
+                    "assignments": [],
+                    "configs": [],
+                }
                 return {"topics": [topic], "validate_only": False}
             case "CreatePartitions":
-                return {"topics": [{"name": TOPICS[1], "count": 3 + self.made % 5, "assignments": None}], "validate_only": False}
+                return {
+                    "topics": [{"name": TOPICS[1], "count": 3 + self.made % 5, "assignments": None}],
+                    "validate_only": False,
+                }
             case _:
                 return {}
 
@@ -101,8 +151,11 @@ class Generator:
         """Generates the fields of the request or of a nested struct."""
         struct = struct or self.message
         present = [field for field in struct.fields if self.version in field.versions]
-        return {field.name: self.field(field) for field in present
-                if self.version not in field.tagged or self.draw.random() < 0.5}
+        return {
+            field.name: self.field(field)
+            for field in present
+            if self.version not in field.tagged or self.draw.random() < 0.5
+        }
 
     def field(self, field):
         if (self.api, field.name) in FIXED:
@@ -135,7 +188,9 @@ class Generator:
         if choice is None:
             return self.version in field.nullable and not field.is_array
         if field.kind in INTEGERS:
-            return isinstance(choice, int) and -2**(INTEGERS[field.kind] - 1) <= choice < 2**(INTEGERS[field.kind] - 1)
+            return isinstance(choice, int) and -(2 ** (INTEGERS[field.kind] - 1)) <= choice < 2 ** (
+                INTEGERS[field.kind] - 1
+            )
         return isinstance(choice, str) and field.kind in ("string", "uuid")
 
     def anything(self, field):
@@ -160,7 +215,11 @@ class Generator:
         """A boundary value. Fields with usual values get only those, because they may limit times or amounts."""
         if usual and self.fits_all(usual):
             return self.draw.choice(usual)
-        low, high = (0, 2**INTEGERS[kind] - 1) if kind[0] == "u" else (-2**(INTEGERS[kind] - 1), 2**(INTEGERS[kind] - 1) - 1)
+        low, high = (
+            (0, 2 ** INTEGERS[kind] - 1)
+            if kind[0] == "u"
+            else (-(2 ** (INTEGERS[kind] - 1)), 2 ** (INTEGERS[kind] - 1) - 1)
+        )
         return self.draw.choice([0, 0, 1, 2, high, *([-1, low] if low else [])])
 
     def fits_all(self, usual):
@@ -170,7 +229,9 @@ class Generator:
         """A batch, sometimes with a wrong byte."""
         count = self.draw.choice([1, 1, 2, 5])
         content = b"".join(record(self.draw.randbytes(5), at, key=b"k") for at in range(count))
-        producer = self.draw.choice([(-1, -1, -1), (self.draw.choice(self.known.producers), 0, self.draw.choice([0, 1, 5]))])
+        producer = self.draw.choice(
+            [(-1, -1, -1), (self.draw.choice(self.known.producers), 0, self.draw.choice([0, 1, 5]))]
+        )
         data = bytearray(batch(content, count, producer=producer, attributes=self.draw.choice([0, 0, 0, 1, 8, 16, 32])))
         if self.draw.random() < 0.3:
             data[self.draw.randrange(len(data))] ^= 1 << self.draw.randrange(8)

@@ -22,10 +22,20 @@ def described(data):
 
 def batch_in(data):
     """One batch, without the time at which the broker appended it."""
-    base, _, epoch, magic, checksum, attributes, delta, first_ms, last_ms, producer, its_epoch, sequence, count = HEADER.unpack_from(data)
+    base, _, epoch, magic, checksum, attributes, delta, first_ms, last_ms, producer, its_epoch, sequence, count = (
+        HEADER.unpack_from(data)
+    )
     return {
-        "base_offset": base, "leader_epoch": epoch, "magic": magic, "attributes": attributes, "last_offset_delta": delta,
+        "base_offset": base,
+        "leader_epoch": epoch,
+        "magic": magic,
+        "attributes": attributes,
+        "last_offset_delta": delta,
         "times": "NOW" if attributes & CONTROL else [first_ms, "NOW" if attributes & LOG_APPEND_TIME else last_ms],
-        "producer_id": "ID" if attributes & TRANSACTIONAL else producer, "producer_epoch": its_epoch,
-        "sequence": sequence, "count": count,
-        "crc": "right" if checksum == crc32c(data[21:]) else "wrong", "records": data[HEADER.size:].hex()}
+        "producer_id": "ID" if attributes & TRANSACTIONAL else producer,
+        "producer_epoch": its_epoch,
+        "sequence": sequence,
+        "count": count,
+        "crc": "right" if checksum == crc32c(data[21:]) else "wrong",
+        "records": data[HEADER.size :].hex(),
+    }

@@ -10,8 +10,14 @@ from tests.harness.ports import reserve_port
 
 ROWS = 500
 JSON = "org.apache.kafka.connect.json.JsonConverter"
-SETTINGS = {"topic.prefix": "shop", "exactly.once.support": "required", "key.converter": JSON, "value.converter": JSON,
-            "topic.creation.default.partitions": 2, "topic.creation.default.replication.factor": -1}
+SETTINGS = {
+    "topic.prefix": "shop",
+    "exactly.once.support": "required",
+    "key.converter": JSON,
+    "value.converter": JSON,
+    "topic.creation.default.partitions": 2,
+    "topic.creation.default.replication.factor": -1,
+}
 
 
 def event_of(message):
@@ -49,7 +55,9 @@ class Table:
         def events():
             return list(map(event_of, self.topic.messages()))
 
-        wait_for(self.worker, lambda: self.topic.exists() and set(events()) >= set(self.expected), "the topic has all events")
+        wait_for(
+            self.worker, lambda: self.topic.exists() and set(events()) >= set(self.expected), "the topic has all events"
+        )
         same(by_row(events()), by_row(self.expected))
         return f"{len(self.expected):,} events once"
 

@@ -14,8 +14,17 @@ class Job(Program):
     """FlinkCopy.java with its topics."""
 
     def __init__(self, broker):
-        super().__init__(broker.home, "flink", [str(Path(__file__).with_name("FlinkCopy.java")), broker.bootstrap, broker.home], "flink")
-        self.broker, self.events, self.copies = broker, Topic(broker, "events").create(), Topic(broker, "copies").create()
+        super().__init__(
+            broker.home,
+            "flink",
+            [str(Path(__file__).with_name("FlinkCopy.java")), broker.bootstrap, broker.home],
+            "flink",
+        )
+        self.broker, self.events, self.copies = (
+            broker,
+            Topic(broker, "events").create(),
+            Topic(broker, "copies").create(),
+        )
 
     def copy(self):
         self.events.write(RECORDS_A_STEP)
@@ -43,7 +52,10 @@ class Job(Program):
         """The restored sink commits the checkpoint's transaction with the stored producer id and epoch, without InitProducerId."""
         with self.held_at("checkpointed-fails"):
             crash(self.broker)
-            check("checkpointed-fails" not in self.copies.values(), "the sink has committed the transaction before the faults")
+            check(
+                "checkpointed-fails" not in self.copies.values(),
+                "the sink has committed the transaction before the faults",
+            )
         return self.copy()
 
 

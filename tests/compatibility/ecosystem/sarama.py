@@ -101,8 +101,14 @@ def too_old(broker):
     old, advised = Sarama(broker, TOO_OLD), Sarama(broker, ADVISED)
     old.topic.create().write(10)
     with old.running("consume"):
-        line = until(lambda: [line for line in broker.log.read_text().splitlines() if "closing a connection" in line], "a refusal in the log")[0]
-    check(all(part in line for part in ("'meter-reader'", "kafka_version", "Config.Version", ADVISED)), f"the log has {line}")
+        line = until(
+            lambda: [line for line in broker.log.read_text().splitlines() if "closing a connection" in line],
+            "a refusal in the log",
+        )[0]
+    check(
+        all(part in line for part in ("'meter-reader'", "kafka_version", "Config.Version", ADVISED)),
+        f"the log has {line}",
+    )
     advised.topic.create()
     advised.consume()
     return line.partition("reason=")[2]
@@ -112,7 +118,9 @@ def run(suite, broker):
     for version in VERSIONS:
         sarama, name = Sarama(broker, version), f"sarama, version {version}"
         if suite.step(f"{name}: the admin client creates, configures and grows a topic", sarama.create):
-            suite.step(f"{name}: the idempotent producer writes each record once across kill -9 of the broker", sarama.produce)
+            suite.step(
+                f"{name}: the idempotent producer writes each record once across kill -9 of the broker", sarama.produce
+            )
             suite.step(f"{name}: transactions commit and abort", sarama.transact)
             suite.step(f"{name}: a group reads each committed record once while members join and leave", sarama.consume)
             suite.step(f"{name}: the admin client deletes the group and the topic", sarama.remove)

@@ -12,7 +12,11 @@ TRANSACTIONS = ["producer.transaction-id-prefix=shop-", "consumer.isolation-leve
 
 def application(broker, profile, *settings):
     settings = [f"bootstrap-servers={broker.bootstrap}", "consumer.auto-offset-reset=earliest", *settings]
-    flags = [f"--spring.profiles.active={profile}", "--logging.level.root=WARN", *(f"--spring.kafka.{setting}" for setting in settings)]
+    flags = [
+        f"--spring.profiles.active={profile}",
+        "--logging.level.root=WARN",
+        *(f"--spring.kafka.{setting}" for setting in settings),
+    ]
     return Program(broker.home, profile, [str(Path(__file__).with_name("SpringShop.java")), *flags], "spring")
 
 
@@ -48,7 +52,16 @@ def retries(broker):
 def run(suite, broker):
     orders, invoices = Topic(broker, "orders").create(), Topic(broker, "invoices", 5)
     with application(broker, "transactions", *TRANSACTIONS) as shop:
-        if suite.step("spring: a NewTopic bean creates its topic", wait_for, shop, invoices.exists, "invoices has 5 partitions"):
+        if suite.step(
+            "spring: a NewTopic bean creates its topic", wait_for, shop, invoices.exists, "invoices has 5 partitions"
+        ):
             suite.step("spring: an exception in a listener aborts its transaction", rollback, shop, orders, invoices)
-            suite.step("spring: transactions continue after kill -9 of the broker", through_crash, shop, orders, invoices, broker)
+            suite.step(
+                "spring: transactions continue after kill -9 of the broker",
+                through_crash,
+                shop,
+                orders,
+                invoices,
+                broker,
+            )
     suite.step("spring: a failing record passes the retry topic and ends in the dead-letter topic", retries, broker)

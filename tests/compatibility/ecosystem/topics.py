@@ -59,17 +59,24 @@ class Topic:
     def is_consumed_by(self, group):
         """Whether the group has committed an offset after each record."""
         with closing(Consumer(self.settings | {"group.id": group})) as consumer:
-            committed = consumer.committed([TopicPartition(self.name, index) for index in range(self.partitions)], SECONDS_MAX)
+            committed = consumer.committed(
+                [TopicPartition(self.name, index) for index in range(self.partitions)], SECONDS_MAX
+            )
         return all(message.offset() < committed[message.partition()].offset for message in self.messages())
 
     def check_once(self, expected):
         """The committed values must be the expected ones, in any order."""
         found, wanted = Counter(self.values()), Counter(expected)
-        check(found == wanted, f"{self.name} lacks {list(wanted - found)[:10]}, and has too many of {list(found - wanted)[:10]}")
+        check(
+            found == wanted,
+            f"{self.name} lacks {list(wanted - found)[:10]}, and has too many of {list(found - wanted)[:10]}",
+        )
         return f"{found.total():,} records once, {len(self.values('read_uncommitted')) - found.total():,} aborted"
 
     def wait_for_copy(self, program, source, group):
         """The program must copy each value of `source` to this topic exactly once, and commit the offsets of its group."""
         wait_for(program, lambda: source.is_consumed_by(group), f"{group} commits the end of {source.name}")
-        wait_for(program, lambda: set(self.values()) >= set(source.written), f"{self.name} has all values of {source.name}")
+        wait_for(
+            program, lambda: set(self.values()) >= set(source.written), f"{self.name} has all values of {source.name}"
+        )
         return self.check_once(source.written)

@@ -12,10 +12,17 @@ from tests.harness.clusters import Cluster
 SEED = int(os.environ.get("SEED", "7"))
 ROUNDS = int(os.environ.get("ROUNDS", "20"))
 PROPERTIES = consumer_protocol.PROPERTIES | {
-    "offsets.topic.num.partitions": "1", "group.consumer.min.session.timeout.ms": "15000", "group.consumer.session.timeout.ms": "15000"}
+    "offsets.topic.num.partitions": "1",
+    "group.consumer.min.session.timeout.ms": "15000",
+    "group.consumer.session.timeout.ms": "15000",
+}
 # A member that waits for a paused coordinator must look for the next coordinator before its session ends.
-CLASSIC = {"partition.assignment.strategy": "cooperative-sticky", "heartbeat.interval.ms": 300, "session.timeout.ms": 15_000,
-           "socket.timeout.ms": 5_000}
+CLASSIC = {
+    "partition.assignment.strategy": "cooperative-sticky",
+    "heartbeat.interval.ms": 300,
+    "session.timeout.ms": 15_000,
+    "socket.timeout.ms": 5_000,
+}
 CONSUMER = {"group.protocol": "consumer", "socket.timeout.ms": 5_000}
 
 
@@ -32,7 +39,9 @@ class ClusterGroup(Group):
             self.former.append(self.members.pop(name))
             self.former[-1].close()
         else:
-            self.members[name] = Java(self.cluster) if name == "java" else Librdkafka(self.cluster, name, TOPIC, CONSUMER)
+            self.members[name] = (
+                Java(self.cluster) if name == "java" else Librdkafka(self.cluster, name, TOPIC, CONSUMER)
+            )
 
     def settle_evenly(self):
         self.settle([PARTITIONS // len(self.members)] * len(self.members))
@@ -41,7 +50,14 @@ class ClusterGroup(Group):
         return self.cluster[self.cluster.partition("__consumer_offsets").leader]
 
     def group_type(self):
-        return next((group["group_type"] for group in self.coordinator().ask("ListGroups", 5, {})["groups"] if group["group_id"] == GROUP), None)
+        return next(
+            (
+                group["group_type"]
+                for group in self.coordinator().ask("ListGroups", 5, {})["groups"]
+                if group["group_id"] == GROUP
+            ),
+            None,
+        )
 
     def play_round(self):
         """The fault hits the coordinator while the rebalance runs."""
@@ -70,8 +86,13 @@ class ClusterGroup(Group):
 def run(suite):
     if not suite.nightly("a converting group survives faults of its coordinator"):
         return
-    with tempfile.TemporaryDirectory(prefix="yeoul-converting-") as home, Cluster(home, properties=PROPERTIES) as cluster:
+    with (
+        tempfile.TemporaryDirectory(prefix="yeoul-converting-") as home,
+        Cluster(home, properties=PROPERTIES) as cluster,
+    ):
         group = ClusterGroup(cluster)
-        if not suite.step(f"a converting group reads all records through {ROUNDS} faults of its coordinator, SEED={SEED}", group.play):
+        if not suite.step(
+            f"a converting group reads all records through {ROUNDS} faults of its coordinator, SEED={SEED}", group.play
+        ):
             cluster.report_failure()
         group.close()

@@ -18,9 +18,14 @@ SECONDS = 60
 REJECTED, EXCEEDED = "Offset rejected by client.", "Offset delivery count exceeded the threshold."
 ENABLED = {"errors.deadletterqueue.group.enable": "true"}
 PROPERTIES = {
-    "errors.deadletterqueue.auto.create.topics.enable": "true", "log.retention.ms": "-1",
-    "group.share.assignment.interval.ms": "0", "share.coordinator.state.topic.num.partitions": "1", "offsets.topic.num.partitions": "1",
-    "share.coordinator.state.topic.prune.interval.ms": "200", "share.coordinator.cold.partition.snapshot.interval.ms": "200"}
+    "errors.deadletterqueue.auto.create.topics.enable": "true",
+    "log.retention.ms": "-1",
+    "group.share.assignment.interval.ms": "0",
+    "share.coordinator.state.topic.num.partitions": "1",
+    "offsets.topic.num.partitions": "1",
+    "share.coordinator.state.topic.prune.interval.ms": "200",
+    "share.coordinator.cold.partition.snapshot.interval.ms": "200",
+}
 
 
 def configure_group(node, group, settings):
@@ -34,11 +39,17 @@ def letters_in(cluster, topic, index=0):
     """(key, value, headers) of each record in a partition."""
     leader, letters = cluster[cluster.partition(topic, index).leader], []
     while True:
-        wanted = {"topic": topic, "partitions": [{"partition": index, "fetch_offset": len(letters), "partition_max_bytes": 2**20}]}
+        wanted = {
+            "topic": topic,
+            "partitions": [{"partition": index, "fetch_offset": len(letters), "partition_max_bytes": 2**20}],
+        }
         (row,) = leader.ask("Fetch", 12, {"topics": [wanted]})["responses"][0]["partitions"]
         check(row["error_code"] == 0, f"the fetch of {topic} failed with {error_of(row)}")
-        letters += [(letter.key, letter.value, [(name, value.decode()) for name, value in letter.headers])
-                    for found in MemoryRecords(row["records"] or b"") for letter in found]
+        letters += [
+            (letter.key, letter.value, [(name, value.decode()) for name, value in letter.headers])
+            for found in MemoryRecords(row["records"] or b"")
+            for letter in found
+        ]
         if len(letters) == row["high_watermark"]:
             return letters
 
@@ -50,9 +61,16 @@ class Source:
         self.cluster, self.name, self.letters, self.index = cluster, name, letters, len(assignment) - 1
         self.member = {"group_id": name, "member_id": uuid.uuid4().hex[:21] + "A"}
         self.session_epochs = {}
-        configure_group(cluster[1], name, {
-            "share.auto.offset.reset": "earliest", "share.delivery.count.limit": 2, "errors.deadletterqueue.topic.name": letters,
-            **{f"errors.deadletterqueue.{key.replace('_', '.')}": value for key, value in settings.items()}})
+        configure_group(
+            cluster[1],
+            name,
+            {
+                "share.auto.offset.reset": "earliest",
+                "share.delivery.count.limit": 2,
+                "errors.deadletterqueue.topic.name": letters,
+                **{f"errors.deadletterqueue.{key.replace('_', '.')}": value for key, value in settings.items()},
+            },
+        )
         cluster.create_topic(name, assignment)
         self.topic_id = cluster[1].ask("Metadata", 12, {"topics": [{"name": name}]})["topics"][0]["topic_id"]
         self.member_epoch = 0
@@ -66,12 +84,20 @@ class Source:
         return self.cluster[max(1, found["node_id"])]
 
     def is_assigned(self):
-        response = self.coordinator().ask("ShareGroupHeartbeat", 1, {**self.member, "member_epoch": self.member_epoch, "subscribed_topic_names": [self.name]})
+        response = self.coordinator().ask(
+            "ShareGroupHeartbeat",
+            1,
+            {**self.member, "member_epoch": self.member_epoch, "subscribed_topic_names": [self.name]},
+        )
         self.member_epoch = max(self.member_epoch, response["member_epoch"])
-        return any(self.index in topic["partitions"] for topic in (response["assignment"] or {}).get("topic_partitions", []))
+        return any(
+            self.index in topic["partitions"] for topic in (response["assignment"] or {}).get("topic_partitions", [])
+        )
 
     def produce(self, values, is_compressed=False):
-        records = b"".join(record(value, at, key=b"k%d" % at, headers=[(b"own", b"x")]) for at, value in enumerate(values))
+        records = b"".join(
+            record(value, at, key=b"k%d" % at, headers=[(b"own", b"x")]) for at, value in enumerate(values)
+        )
         data = batch(gzip.compress(records) if is_compressed else records, len(values), attributes=int(is_compressed))
         topic = {"name": self.name, "partition_data": [{"index": self.index, "records": data}]}
         response = self.leader().ask("Produce", 9, {"acks": -1, "timeout_ms": 30_000, "topic_data": [topic]})
@@ -89,13 +115,25 @@ class Source:
 
     def fetch(self):
         rows = self.exchange("ShareFetch", {"max_wait_ms": 100, "min_bytes": 1, "max_records": 500, "batch_size": 500})
-        return [offset for row in rows for found in row["acquired_records"] for offset in range(found["first_offset"], found["last_offset"] + 1)]
+        return [
+            offset
+            for row in rows
+            for found in row["acquired_records"]
+            for offset in range(found["first_offset"], found["last_offset"] + 1)
+        ]
 
     def settle(self, outcomes):
         """Acquires the offsets of {offset: type of acknowledgement}, and acknowledges them."""
         acquired = set()
-        wait_until(lambda: acquired.update(self.fetch()) or acquired >= set(outcomes), SECONDS, f"the member acquires {list(outcomes)}")
-        batches = [{"first_offset": offset, "last_offset": offset, "acknowledge_types": [kind]} for offset, kind in outcomes.items()]
+        wait_until(
+            lambda: acquired.update(self.fetch()) or acquired >= set(outcomes),
+            SECONDS,
+            f"the member acquires {list(outcomes)}",
+        )
+        batches = [
+            {"first_offset": offset, "last_offset": offset, "acknowledge_types": [kind]}
+            for offset, kind in outcomes.items()
+        ]
         (row,) = self.exchange("ShareAcknowledge", {}, acknowledgement_batches=batches)
         check(row["error_code"] == 0, f"the acknowledgement failed with {error_of(row)}")
 
@@ -113,17 +151,28 @@ class Source:
         def is_reached():
             check(not self.fetch(), "a finished record was delivered again")
             return self.finished_count() == count
+
         wait_until(is_reached, SECONDS, f"the stored state of {self.name} has {count} finished records")
 
     def letter(self, offset, count=1, message=REJECTED, key=None, value=None):
-        headers = {"topic": self.name, "partition": self.index, "offset": offset, "group": self.name, "delivery.count": count, "message": message}
+        headers = {
+            "topic": self.name,
+            "partition": self.index,
+            "offset": offset,
+            "group": self.name,
+            "delivery.count": count,
+            "message": message,
+        }
         return key, value, [(f"__dlq.errors.{name}", str(text)) for name, text in headers.items()]
 
     def expect(self, letters, finished_count):
         """A record is finished only after its letter is written."""
         self.await_finished(finished_count)
         found = letters_in(self.cluster, self.letters)
-        check(sorted(found, key=lambda letter: int(letter[2][2][1])) == letters, f"{self.letters} contains {found}, expected {letters}")
+        check(
+            sorted(found, key=lambda letter: int(letter[2][2][1])) == letters,
+            f"{self.letters} contains {found}, expected {letters}",
+        )
 
 
 def describes_both_causes(cluster):
@@ -150,7 +199,9 @@ def copies_records(cluster):
 def give_up_letters(source):
     """Unlike Apache Kafka, Yeoul keeps the record and reports that, until the group has no dead letter topic."""
     node = source.leader()
-    source.cluster.until(lambda: f"partition 0 of {source.name}" in status(node).stdout, "yeoul status reports the failing letters")
+    source.cluster.until(
+        lambda: f"partition 0 of {source.name}" in status(node).stdout, "yeoul status reports the failing letters"
+    )
     check(source.finished_count() == 0, "the group has finished a record without its letter")
     configure_group(node, source.name, {"errors.deadletterqueue.topic.name": ""})
 
@@ -196,10 +247,14 @@ def survives_a_new_leader(cluster):
 
 def prunes_the_state(cluster):
     """A restart of all brokers must find each state in the rest of the log."""
+
     def offset(timestamp):
         wanted = {"name": "__share_group_state", "partitions": [{"timestamp": timestamp}]}
         leader = cluster[cluster.partition("__share_group_state").leader]
-        return leader.ask("ListOffsets", 7, {"replica_id": -1, "topics": [wanted]})["topics"][0]["partitions"][0]["offset"]
+        return leader.ask("ListOffsets", 7, {"replica_id": -1, "topics": [wanted]})["topics"][0]["partitions"][0][
+            "offset"
+        ]
+
     end_offset = offset(-1)
     source = Source(cluster, "pruned", "")
     source.produce([b"a", b"b", b"c"])
@@ -213,14 +268,24 @@ def prunes_the_state(cluster):
 
 
 def run(suite):
-    with tempfile.TemporaryDirectory(prefix="yeoul-dead-letters-") as home, Cluster(home, (COMBINED,) * 3, properties=PROPERTIES) as cluster:
+    with (
+        tempfile.TemporaryDirectory(prefix="yeoul-dead-letters-") as home,
+        Cluster(home, (COMBINED,) * 3, properties=PROPERTIES) as cluster,
+    ):
         steps = [
-            suite.step("letters name their record and its cause, in a topic that the broker creates", describes_both_causes, cluster),
+            suite.step(
+                "letters name their record and its cause, in a topic that the broker creates",
+                describes_both_causes,
+                cluster,
+            ),
             suite.step("letters contain the records that fit", copies_records, cluster),
             suite.step("a topic without the setting or the prefix receives no letters", needs_consent, cluster),
-            default_kind() != "yeoul" or suite.step("a topic that validates schemas also validates letters", obeys_validation, cluster),
+            default_kind() != "yeoul"
+            or suite.step("a topic that validates schemas also validates letters", obeys_validation, cluster),
             # Apache Kafka gives up at once if the dead letter topic has no leader.
-            default_kind() != "yeoul" or suite.step("the next leader writes the outstanding letters", survives_a_new_leader, cluster),
-            suite.step("the pruned share state survives kill -9", prunes_the_state, cluster)]
+            default_kind() != "yeoul"
+            or suite.step("the next leader writes the outstanding letters", survives_a_new_leader, cluster),
+            suite.step("the pruned share state survives kill -9", prunes_the_state, cluster),
+        ]
         if not all(steps):
             cluster.report_failure()

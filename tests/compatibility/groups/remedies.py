@@ -40,8 +40,14 @@ def explains_the_missing_state_topic(broker):
 
 
 def counts_what_a_share_group_receives(broker):
-    subprocess.run(command(broker, "produce jobs"), input=b"1\n2\n3\n", capture_output=True, timeout=SECONDS_MAX, check=True)
-    expect(broker, "share-groups --reset-offsets --group others --topic jobs --to-earliest --dry-run", "finished or not: 3.")
+    subprocess.run(
+        command(broker, "produce jobs"), input=b"1\n2\n3\n", capture_output=True, timeout=SECONDS_MAX, check=True
+    )
+    expect(
+        broker,
+        "share-groups --reset-offsets --group others --topic jobs --to-earliest --dry-run",
+        "finished or not: 3.",
+    )
 
 
 def explains_disabled_features(broker):
@@ -55,9 +61,22 @@ def run(suite):
     if default_kind() != "yeoul":
         return
     with tempfile.TemporaryDirectory(prefix="yeoul-remedies-") as home, Broker(home, properties=PROPERTIES) as broker:
-        suite.step("a share consumer without partitions names the topic of the share state", explains_the_missing_state_topic, broker)
-        suite.step("a consumer that uses the id of a share group names the right tool", expect, broker,
-                   "console-consumer --topic jobs --group workers", "console-share-consumer")
-        suite.step("the reset of a share group counts all records after the new offsets", counts_what_a_share_group_receives, broker)
+        suite.step(
+            "a share consumer without partitions names the topic of the share state",
+            explains_the_missing_state_topic,
+            broker,
+        )
+        suite.step(
+            "a consumer that uses the id of a share group names the right tool",
+            expect,
+            broker,
+            "console-consumer --topic jobs --group workers",
+            "console-share-consumer",
+        )
+        suite.step(
+            "the reset of a share group counts all records after the new offsets",
+            counts_what_a_share_group_receives,
+            broker,
+        )
         suite.step("the tools and the log name the command that enables a feature", explains_disabled_features, broker)
         suite.last_words_of(broker)

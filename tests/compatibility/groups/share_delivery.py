@@ -16,9 +16,13 @@ from tests.harness.ports import reserve_port
 from tests.harness.wire import Closed, Connection
 
 PROPERTIES = {
-    "offsets.topic.num.partitions": "1", "transaction.state.log.num.partitions": "1", "share.coordinator.state.topic.num.partitions": "1",
-    "group.share.min.record.lock.duration.ms": "1000", "group.share.min.heartbeat.interval.ms": "200",
-    "group.share.heartbeat.interval.ms": "200", "group.share.assignment.interval.ms": "0",
+    "offsets.topic.num.partitions": "1",
+    "transaction.state.log.num.partitions": "1",
+    "share.coordinator.state.topic.num.partitions": "1",
+    "group.share.min.record.lock.duration.ms": "1000",
+    "group.share.min.heartbeat.interval.ms": "200",
+    "group.share.heartbeat.interval.ms": "200",
+    "group.share.assignment.interval.ms": "0",
 }
 ACCEPT, RELEASE = 1, 2
 GROUP_RESOURCE = 32
@@ -49,21 +53,38 @@ class Queue:
             connection.close()
 
     def described(self):
-        topic = self.ask("Metadata", 12, {"topics": [{"name": self.name}], "allow_auto_topic_creation": False})["topics"][0]
+        topic = self.ask("Metadata", 12, {"topics": [{"name": self.name}], "allow_auto_topic_creation": False})[
+            "topics"
+        ][0]
         return None if topic["error_code"] else topic
 
     def initialize(self, start_offset=0, state_epoch=1):
         """Writes the state as the group coordinator does, for members without heartbeats."""
         self.ask("FindCoordinator", 6, {"key_type": 2, "coordinator_keys": ["g:AAAAAAAAAAAAAAAAAAAAAg:0"]})
-        partitions = [{"partition": number, "state_epoch": state_epoch, "start_offset": start_offset} for number in self.partitions]
+        partitions = [
+            {"partition": number, "state_epoch": state_epoch, "start_offset": start_offset}
+            for number in self.partitions
+        ]
         fields = {"group_id": self.name, "topics": [{"topic_id": self.id, "partitions": partitions}]}
-        wait_until(lambda: not any(one["error_code"] for one in self.ask("InitializeShareGroupState", 0, fields)["results"][0]["partitions"]),
-                   30, "the share state is initialized")
+        wait_until(
+            lambda: (
+                not any(
+                    one["error_code"]
+                    for one in self.ask("InitializeShareGroupState", 0, fields)["results"][0]["partitions"]
+                )
+            ),
+            30,
+            "the share state is initialized",
+        )
         return self
 
     def configure(self, name, value):
         configs = [{"name": name, "config_operation": 0, "value": value}]
-        self.ask("IncrementalAlterConfigs", 1, {"resources": [{"resource_type": GROUP_RESOURCE, "resource_name": self.name, "configs": configs}]})
+        self.ask(
+            "IncrementalAlterConfigs",
+            1,
+            {"resources": [{"resource_type": GROUP_RESOURCE, "resource_name": self.name, "configs": configs}]},
+        )
 
     def produce(self, values, partition=0, batch_records=10):
         producer = Producer(self.settings | {"batch.num.messages": batch_records, "linger.ms": 1_000})
@@ -82,11 +103,29 @@ class Member:
 
     def send(self, acknowledged=(), records=100, wait_ms=20_000):
         """`acknowledged` contains (first offset, last offset, type) for partition 0."""
-        batches = [{"first_offset": first, "last_offset": last, "acknowledge_types": [kind]} for first, last, kind in acknowledged]
-        partitions = [{"partition_index": number, "acknowledgement_batches": [] if number else batches} for number in self.queue.partitions]
-        self.connection.send("ShareFetch", 2, {
-            "group_id": self.queue.name, "member_id": self.name, "share_session_epoch": self.epoch, "max_wait_ms": wait_ms, "min_bytes": 1,
-            "max_records": records, "batch_size": 500, "topics": [{"topic_id": self.queue.id, "partitions": partitions}]}, client_id=self.name)
+        batches = [
+            {"first_offset": first, "last_offset": last, "acknowledge_types": [kind]}
+            for first, last, kind in acknowledged
+        ]
+        partitions = [
+            {"partition_index": number, "acknowledgement_batches": [] if number else batches}
+            for number in self.queue.partitions
+        ]
+        self.connection.send(
+            "ShareFetch",
+            2,
+            {
+                "group_id": self.queue.name,
+                "member_id": self.name,
+                "share_session_epoch": self.epoch,
+                "max_wait_ms": wait_ms,
+                "min_bytes": 1,
+                "max_records": records,
+                "batch_size": 500,
+                "topics": [{"topic_id": self.queue.id, "partitions": partitions}],
+            },
+            client_id=self.name,
+        )
         self.epoch += 1
 
     def receive(self):
@@ -98,12 +137,21 @@ class Member:
         """Returns (first offset, last offset, delivery count) of the acquired records."""
         self.send(acknowledged, **limits)
         self.partitions = self.receive()
-        same([(one["error_code"], one["acknowledge_error_code"]) for one in self.partitions], [(0, 0)] * len(self.partitions))
-        return [(one["first_offset"], one["last_offset"], one["delivery_count"]) for part in self.partitions for one in part["acquired_records"]]
+        same(
+            [(one["error_code"], one["acknowledge_error_code"]) for one in self.partitions],
+            [(0, 0)] * len(self.partitions),
+        )
+        return [
+            (one["first_offset"], one["last_offset"], one["delivery_count"])
+            for part in self.partitions
+            for one in part["acquired_records"]
+        ]
 
 
 def run_java(broker):
-    command = java([str(Path(__file__).with_name("ShareConsumers.java")), f"127.0.0.1:{broker.port}"], log_level="ERROR")
+    command = java(
+        [str(Path(__file__).with_name("ShareConsumers.java")), f"127.0.0.1:{broker.port}"], log_level="ERROR"
+    )
     done = subprocess.run(command, capture_output=True, text=True, timeout=180)
     return dict(line.partition(" ")[::2] for line in done.stdout.splitlines()), done.stderr[-2000:]
 
@@ -122,10 +170,20 @@ def librdkafka(broker):
                 received.append((message.value(), message.delivery_count()))
                 consumer.acknowledge(message, kinds[message.value()])
             return len(received) >= count
+
         wait_until(lambda: has_received(7), 40, "the released record reaches the delivery limit")
         queue.produce([b"accept"])
         wait_until(lambda: has_received(8), 20, "the next record arrives")
-    same(received, [(b"accept", 1), (b"release", 1), (b"reject", 1), *[(b"release", count) for count in range(2, 6)], (b"accept", 1)])
+    same(
+        received,
+        [
+            (b"accept", 1),
+            (b"release", 1),
+            (b"reject", 1),
+            *[(b"release", count) for count in range(2, 6)],
+            (b"accept", 1),
+        ],
+    )
 
 
 def locks_wake_a_fetch(broker):
@@ -148,7 +206,10 @@ def changes_wake_a_fetch(broker):
     for change, offset, count in ((first.connection.close, 0, 2), (lambda: queue.produce([b"x"]), 1, 1)):
         second.send(wait_ms=600_000)
         change()
-        same(second.receive()[0]["acquired_records"], [{"first_offset": offset, "last_offset": offset, "delivery_count": count}])
+        same(
+            second.receive()[0]["acquired_records"],
+            [{"first_offset": offset, "last_offset": offset, "delivery_count": count}],
+        )
 
 
 def no_partition_starves(broker):
@@ -200,8 +261,11 @@ def idle_start(broker):
     former = Member(queue, "former")
     same(former.fetch(wait_ms=0), [])
     fields = {"group_id": queue.name, "topics": [{"topic_id": queue.id, "partitions": [{"partition": 0}]}]}
-    wait_until(lambda: queue.ask("ReadShareGroupStateSummary", 0, fields)["results"][0]["partitions"][0]["start_offset"] == 3,
-               20, "the start offset is stored")
+    wait_until(
+        lambda: queue.ask("ReadShareGroupStateSummary", 0, fields)["results"][0]["partitions"][0]["start_offset"] == 3,
+        20,
+        "the start offset is stored",
+    )
     former.connection.close()
     queue.produce([b"job"] * 10)
     same(Member(queue, "new").fetch(), [(3, 12, 1)])
@@ -211,7 +275,9 @@ def many_forgotten_partitions(broker):
     queue = Queue(broker, "forgotten")
     forgotten = [{"topic_id": queue.id, "partitions": [0] * 1_100_000}]
     try:
-        response = queue.ask("ShareFetch", 2, {"group_id": queue.name, "member_id": "member", "forgotten_topics_data": forgotten})
+        response = queue.ask(
+            "ShareFetch", 2, {"group_id": queue.name, "member_id": "member", "forgotten_topics_data": forgotten}
+        )
     except Closed:
         return
     check(False, f"the broker has handled the request: {response}")
@@ -221,14 +287,20 @@ def sparse_records(broker):
     """Only the small records between large ones are available. After the restart, each of them needs a large read from a file."""
     queue, offsets = Queue(broker, "sparse").initialize(), range(0, 300, 2)
     queue.produce([b"x", b"x" * 900_000] * len(offsets), batch_records=1)
-    accepted = [{"first_offset": small + 1, "last_offset": small + 1, "delivery_state": 2, "delivery_count": 1} for small in offsets]
+    accepted = [
+        {"first_offset": small + 1, "last_offset": small + 1, "delivery_state": 2, "delivery_count": 1}
+        for small in offsets
+    ]
     state = {"partition": 0, "state_epoch": 1, "state_batches": accepted}
-    queue.ask("WriteShareGroupState", 1, {"group_id": queue.name, "topics": [{"topic_id": queue.id, "partitions": [state]}]})
+    queue.ask(
+        "WriteShareGroupState", 1, {"group_id": queue.name, "topics": [{"topic_id": queue.id, "partitions": [state]}]}
+    )
     broker.stop()
     broker.start()
 
     def peak_kb():
         return int(re.search(r"VmHWM:\s*(\d+)", Path(f"/proc/{broker.pid()}/status").read_text())[1])
+
     before = peak_kb()
     same(Member(queue, "member").fetch(records=500), [(offset, offset, 1) for offset in offsets])
     check(peak_kb() - before < 40_000, f"the fetch has used {peak_kb() - before} kB")
@@ -237,7 +309,10 @@ def sparse_records(broker):
 def quota_keeps_the_records(broker):
     queue = Queue(broker, "quota").initialize()
     queue.produce([b"x" * 20_000])
-    entity, operation = {"entity_type": "client-id", "entity_name": "limited"}, {"key": "consumer_byte_rate", "value": 1_000.0}
+    entity, operation = (
+        {"entity_type": "client-id", "entity_name": "limited"},
+        {"key": "consumer_byte_rate", "value": 1_000.0},
+    )
     queue.ask("AlterClientQuotas", 1, {"entries": [{"entity": [entity], "ops": [operation]}]})
     member = Member(queue, "limited")
     same(member.fetch(), [(0, 0, 1)])
@@ -251,10 +326,16 @@ def metrics(broker, port):
     member = Member(queue.initialize(), "member")
     member.fetch()
     lines = urllib.request.urlopen(f"http://127.0.0.1:{port}/metrics", timeout=20).read().decode().splitlines()
-    values = {name: float(value) for name, _, value in (line.rpartition(" ") for line in lines if line.startswith("kafka_server_share"))}
+    values = {
+        name: float(value)
+        for name, _, value in (line.rpartition(" ") for line in lines if line.startswith("kafka_server_share"))
+    }
     labels = r'{group="a \"quoted\" group",topic="metrics",partition="0"}'
     same(values.get(f"kafka_server_sharepartitionmetrics_inflightmessagecount{labels}"), 10)
-    check(values['kafka_server_sharegroupmetrics_recordacknowledgements_total{ackType="Reject"}'] >= 1, f"no rejection is counted: {values}")
+    check(
+        values['kafka_server_sharegroupmetrics_recordacknowledgements_total{ackType="Reject"}'] >= 1,
+        f"no rejection is counted: {values}",
+    )
 
 
 def crash(broker):
@@ -274,7 +355,10 @@ def crash(broker):
         for partition in after.receive():
             for one in partition["acquired_records"]:
                 offsets = range(one["first_offset"], one["last_offset"] + 1)
-                check(all(values[offset] in partition["records"] and offset not in counts for offset in offsets), f"{one} is wrong")
+                check(
+                    all(values[offset] in partition["records"] and offset not in counts for offset in offsets),
+                    f"{one} is wrong",
+                )
                 counts |= dict.fromkeys(offsets, one["delivery_count"])
     same(counts, {10: 1, 11: 1, 12: 2, 13: 2, 14: 1} | dict.fromkeys(range(30, 600), 1))
 
@@ -283,7 +367,10 @@ def run(suite):
     # The broker takes the first two ports.
     is_yeoul, http_port = default_kind() == "yeoul", reserve_port()
     properties = PROPERTIES | ({"yeoul.http.listener": f"127.0.0.1:{http_port}"} if is_yeoul else {})
-    with tempfile.TemporaryDirectory(prefix="yeoul-share-delivery-") as home, Broker(home, properties=properties) as broker:
+    with (
+        tempfile.TemporaryDirectory(prefix="yeoul-share-delivery-") as home,
+        Broker(home, properties=properties) as broker,
+    ):
         results, errors = run_java(broker)
         for name, title in JAVA_SCENARIOS.items():
             suite.step(title, check, results.get(name) == "ok", results.get(name, errors))
@@ -293,13 +380,19 @@ def run(suite):
         if is_yeoul:
             suite.step("a closed connection and a new record wake a fetch", changes_wake_a_fetch, broker)
             suite.step("the deletion of a topic ends a waiting fetch", deletion_ends_a_fetch, broker)
-            suite.step("a new member sees a reset although an old session exists", reset_with_a_lingering_session, broker)
+            suite.step(
+                "a new member sees a reset although an old session exists", reset_with_a_lingering_session, broker
+            )
             suite.step("a new member sees a reset that keeps the state epoch", reset_with_the_same_epoch, broker)
             suite.step("records wait for a group that has only fetched from an idle partition", idle_start, broker)
             suite.step("a throttled response keeps its records", quota_keeps_the_records, broker)
             suite.step("the metrics show locks and acknowledgements", metrics, broker, http_port)
         if is_yeoul:
-            suite.nightly_step("the limit for the entries of a request includes forgotten partitions", many_forgotten_partitions, broker)
+            suite.nightly_step(
+                "the limit for the entries of a request includes forgotten partitions",
+                many_forgotten_partitions,
+                broker,
+            )
             suite.nightly_step("a small response does not keep large reads in memory", sparse_records, broker)
         suite.step("acknowledgements and delivery counts survive kill -9", crash, broker)
         suite.step("the broker stops cleanly with open sessions", broker.stop)

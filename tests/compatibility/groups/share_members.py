@@ -21,39 +21,64 @@ class Group:
 
     def succeed(self, api, version, fields, result=lambda response: response):
         """Repeats a request, because coordinators may still load."""
+
         def attempt():
             found = result(self.ask(api, version, fields))
             return found["error_code"] == 0 and found
+
         return wait_until(attempt, 60, f"{api} succeeds", pause=0.1)
 
     def heartbeat(self, member, epoch=None):
         epoch = self.epochs.get(member, 0) if epoch is None else epoch
-        response = self.succeed("ShareGroupHeartbeat", 1, {
-            "group_id": self.name, "member_id": member, "member_epoch": epoch, "subscribed_topic_names": [TOPIC]})
+        response = self.succeed(
+            "ShareGroupHeartbeat",
+            1,
+            {"group_id": self.name, "member_id": member, "member_epoch": epoch, "subscribed_topic_names": [TOPIC]},
+        )
         self.epochs[member] = max(response["member_epoch"], 0)
         topics = (response["assignment"] or {}).get("topic_partitions", [])
         self.partitions[member] = [number for topic in topics for number in topic["partitions"]]
 
     def settle(self, members, partitions):
         """Waits until each member reads, and until the members together read this sorted list of partitions."""
+
         def is_settled():
             for member in members:
                 self.heartbeat(member)
-            return all(self.partitions[member] for member in members) and sorted(sum((self.partitions[member] for member in members), [])) == partitions
+            return (
+                all(self.partitions[member] for member in members)
+                and sorted(sum((self.partitions[member] for member in members), [])) == partitions
+            )
+
         wait_until(is_settled, 60, f"the members read {partitions}", pause=0.1)
 
     def alter(self, offsets):
         partitions = [{"partition_index": number, "start_offset": offset} for number, offset in enumerate(offsets)]
-        response = self.succeed("AlterShareGroupOffsets", 0, {"group_id": self.name, "topics": [{"topic_name": TOPIC, "partitions": partitions}]})
-        check(not any(result["error_code"] for result in response["responses"][0]["partitions"]), f"the reset failed: {response}")
+        response = self.succeed(
+            "AlterShareGroupOffsets",
+            0,
+            {"group_id": self.name, "topics": [{"topic_name": TOPIC, "partitions": partitions}]},
+        )
+        check(
+            not any(result["error_code"] for result in response["responses"][0]["partitions"]),
+            f"the reset failed: {response}",
+        )
 
     def expect_offsets(self, expected, partitions=None):
         """Waits for these pairs of start offset and lag."""
+
         def offsets():
             topics = partitions and [{"topic_name": TOPIC, "partitions": partitions}]
-            (group,) = self.ask("DescribeShareGroupOffsets", 1, {"groups": [{"group_id": self.name, "topics": topics}]})["groups"]
-            found = sorted((row["partition_index"], row["start_offset"], row["lag"]) for topic in group["topics"] for row in topic["partitions"])
+            (group,) = self.ask(
+                "DescribeShareGroupOffsets", 1, {"groups": [{"group_id": self.name, "topics": topics}]}
+            )["groups"]
+            found = sorted(
+                (row["partition_index"], row["start_offset"], row["lag"])
+                for topic in group["topics"]
+                for row in topic["partitions"]
+            )
             return [row[1:] for row in found]
+
         wait_until(lambda: offsets() == expected, 60, f"the start offsets and lags are {expected}", pause=0.1)
 
     def describe(self):
@@ -65,7 +90,11 @@ class Group:
 
 def produce(ask, partition, count):
     records = batch(b"".join(record(b"job", number) for number in range(count)), count)
-    fields = {"acks": -1, "timeout_ms": 10_000, "topic_data": [{"name": TOPIC, "partition_data": [{"index": partition, "records": records}]}]}
+    fields = {
+        "acks": -1,
+        "timeout_ms": 10_000,
+        "topic_data": [{"name": TOPIC, "partition_data": [{"index": partition, "records": records}]}],
+    }
     Group(ask).succeed("Produce", 11, fields, lambda response: response["responses"][0]["partition_responses"][0])
 
 
@@ -83,7 +112,9 @@ def lose_the_coordinator(cluster):
     epochs = dict(group.epochs)
 
     first.kill()
-    cluster.until(lambda: cluster.partition("__consumer_offsets").leader not in (first.id, -1), "another broker coordinates")
+    cluster.until(
+        lambda: cluster.partition("__consumer_offsets").leader not in (first.id, -1), "another broker coordinates"
+    )
     group.ask = cluster[cluster.partition("__consumer_offsets").leader].ask
     group.settle("abcd", [0, 0, 1, 1, 2, 2])
     check(group.epochs == epochs, f"the epochs changed from {epochs} to {group.epochs}")
@@ -102,14 +133,18 @@ def take_over(broker, kind, groups):
     with closing(Connection(broker.port)) as connection:
         kept.ask = deleted.ask = connection.ask
         if not kept.epochs:
-            connection.ask("CreateTopics", 7, {"topics": [{"name": TOPIC, "num_partitions": 2, "replication_factor": 1}]})
+            connection.ask(
+                "CreateTopics", 7, {"topics": [{"name": TOPIC, "num_partitions": 2, "replication_factor": 1}]}
+            )
             produce(connection.ask, 0, 5)
             kept.succeed("FindCoordinator", 3, {"key": GROUP})
             kept.alter([3, 0])
             kept.settle("ab", [0, 1])
         before = dict(kept.epochs), dict(kept.partitions)
         kept.settle("ab", [0, 1])
-        check((kept.epochs, kept.partitions) == before, f"{kind} changed {before} to {kept.epochs} and {kept.partitions}")
+        check(
+            (kept.epochs, kept.partitions) == before, f"{kind} changed {before} to {kept.epochs} and {kept.partitions}"
+        )
         kept.expect_offsets([(3, 2), (0, 0)])
         check(deleted.describe()["error_code"] == 69, f"{kind} knows a deleted group")
         deleted.settle("x", [0, 1])
@@ -132,8 +167,13 @@ def change_the_broker(home):
 
 
 def run(suite):
-    with tempfile.TemporaryDirectory(prefix="yeoul-share-members-") as home, Cluster(home, properties=PROPERTIES) as cluster:
-        if not suite.step("a share group keeps its members and offsets when its coordinator is killed", lose_the_coordinator, cluster):
+    with (
+        tempfile.TemporaryDirectory(prefix="yeoul-share-members-") as home,
+        Cluster(home, properties=PROPERTIES) as cluster,
+    ):
+        if not suite.step(
+            "a share group keeps its members and offsets when its coordinator is killed", lose_the_coordinator, cluster
+        ):
             cluster.report_failure()
     if default_kind() == "yeoul" and suite.nightly("share groups move between Yeoul and Apache Kafka"):
         with tempfile.TemporaryDirectory(prefix="yeoul-share-members-") as home:

@@ -25,8 +25,12 @@ class Worker:
 
     def __init__(self, cluster, *words):
         words = ("--group-id", GROUP, "--offset-reset-strategy", "earliest", "--verbose", *words)
-        self.process = subprocess.Popen(command(cluster, "verifiable-share-consumer", *words), stdout=subprocess.PIPE,
-                                        stderr=subprocess.DEVNULL, text=True)
+        self.process = subprocess.Popen(
+            command(cluster, "verifiable-share-consumer", *words),
+            stdout=subprocess.PIPE,
+            stderr=subprocess.DEVNULL,
+            text=True,
+        )
         self.values, self.accepted = set(), []
         self.thread = threading.Thread(target=self.read, daemon=True)
         self.thread.start()
@@ -36,7 +40,9 @@ class Worker:
             if event["name"] == "record_data":
                 self.values.add(int(event["value"]))
             elif event["name"] == "offsets_acknowledged" and event["success"]:
-                self.accepted += [(part["partition"], offset) for part in event["partitions"] for offset in part["offsets"]]
+                self.accepted += [
+                    (part["partition"], offset) for part in event["partitions"] for offset in part["offsets"]
+                ]
 
     def stop(self):
         self.process.send_signal(signal.SIGTERM)
@@ -47,11 +53,16 @@ class Worker:
 def deliver_round(cluster, workers, number):
     """Writes records to all partitions, and waits until the group has received all records so far."""
     lines = "".join(f"{value}\n" for value in range(number * ROUND, (number + 1) * ROUND))
-    producer = command(cluster, "console-producer", "--partitioner", "round-robin", "--message-send-max-retries", "1000")
+    producer = command(
+        cluster, "console-producer", "--partitioner", "round-robin", "--message-send-max-retries", "1000"
+    )
     done = subprocess.run(producer, input=lines, capture_output=True, text=True, timeout=SECONDS_MAX)
     check(done.returncode == 0, f"the producer exited with {done.returncode}: {done.stderr[-500:]}")
-    cluster.until(lambda: len(set().union(*[worker.values for worker in workers])) == (number + 1) * ROUND,
-                  f"the group has received round {number}", SECONDS_MAX)
+    cluster.until(
+        lambda: len(set().union(*[worker.values for worker in workers])) == (number + 1) * ROUND,
+        f"the group has received round {number}",
+        SECONDS_MAX,
+    )
 
 
 def survives_failures(cluster, node_ids):
@@ -72,7 +83,10 @@ def survives_failures(cluster, node_ids):
             for worker in workers:
                 worker.process.kill()
     accepted = [record for worker in workers for record in worker.accepted]
-    check(accepted and len(accepted) == len(set(accepted)), f"{len(accepted)} acknowledgements succeeded for {len(set(accepted))} records")
+    check(
+        accepted and len(accepted) == len(set(accepted)),
+        f"{len(accepted)} acknowledgements succeeded for {len(set(accepted))} records",
+    )
 
 
 def is_replicated(cluster):
@@ -82,5 +96,9 @@ def is_replicated(cluster):
 
 def run(suite):
     with tempfile.TemporaryDirectory(prefix="share-tools-") as home, Cluster(home, properties=PROPERTIES) as cluster:
-        suite.step("two share consumers receive every record and accept none twice, while brokers are killed",
-                   survives_failures, cluster, (1, 2, 3) if NIGHTLY else (1,))
+        suite.step(
+            "two share consumers receive every record and accept none twice, while brokers are killed",
+            survives_failures,
+            cluster,
+            (1, 2, 3) if NIGHTLY else (1,),
+        )

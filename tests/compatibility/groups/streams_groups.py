@@ -15,10 +15,14 @@ PROPERTIES = {"group.streams.initial.rebalance.delay.ms": 0, "offsets.topic.num.
 
 def join_until(connection, group, changelog, condition):
     """Repeats the join of a member whose topology has this changelog, and returns the first response that meets the condition."""
+
     def is_met():
         connection.ask("FindCoordinator", 3, {"key": group})
-        response = connection.ask(HEARTBEAT, 1, joining(group, "m", [subtopology("0", ["lines"], changelogs=[changelog])]))
+        response = connection.ask(
+            HEARTBEAT, 1, joining(group, "m", [subtopology("0", ["lines"], changelogs=[changelog])])
+        )
         return condition(response) and response
+
     return wait_until(is_met, SECONDS_MAX, f"the member of {group} receives the expected response")
 
 
@@ -26,14 +30,21 @@ def creates_topics(connection):
     connection.ask("CreateTopics", 7, {"topics": [{"name": "lines", "num_partitions": 2, "replication_factor": 1}]})
     changelog = {"name": "counts", "topic_configs": [{"key": "cleanup.policy", "value": "compact"}]}
     response = join_until(connection, "created", changelog, lambda response: response["active_tasks"])
-    check(response["active_tasks"] == [{"subtopology_id": "0", "partitions": [0, 1]}], f"the member received {response}")
+    check(
+        response["active_tasks"] == [{"subtopology_id": "0", "partitions": [0, 1]}], f"the member received {response}"
+    )
     resource = {"resource_type": 2, "resource_name": "counts", "configuration_keys": ["cleanup.policy"]}
     (config,) = connection.ask("DescribeConfigs", 4, {"resources": [resource]})["results"][0]["configs"]
     check(config["value"] == "compact", f"the changelog has {config}")
 
 
 def reports_failures(connection):
-    response = join_until(connection, "failed", {"name": "wide", "replication_factor": 3}, lambda response: "failed" in missing_topics_detail(response))
+    response = join_until(
+        connection,
+        "failed",
+        {"name": "wide", "replication_factor": 3},
+        lambda response: "failed" in missing_topics_detail(response),
+    )
     expected = "Internal topics are missing: wide; Creation failed: wide (Unable to replicate the partition 3 time(s)"
     check(missing_topics_detail(response).startswith(expected), f"the member received {response}")
 
@@ -50,7 +61,11 @@ def obeys_the_feature(connection):
 def run(suite):
     with tempfile.TemporaryDirectory(prefix="yeoul-streams-") as home, Broker(home, properties=PROPERTIES) as broker:
         with closing(Connection(broker.port, seconds=SECONDS_MAX)) as connection:
-            suite.step("streams groups: the broker creates internal topics with their settings", creates_topics, connection)
-            suite.step("streams groups: the status contains the error of a failed creation", reports_failures, connection)
+            suite.step(
+                "streams groups: the broker creates internal topics with their settings", creates_topics, connection
+            )
+            suite.step(
+                "streams groups: the status contains the error of a failed creation", reports_failures, connection
+            )
             suite.step("streams groups: streams.version 0 disables them", obeys_the_feature, connection)
         suite.last_words_of(broker)

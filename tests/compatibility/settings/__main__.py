@@ -16,7 +16,17 @@ from pathlib import Path
 from confluent_kafka import KafkaError, KafkaException, Producer
 from confluent_kafka.admin import AdminClient, ConfigResource, NewTopic, ResourceType
 
-from tests.compatibility.settings.cases import BROKERS, CLASSES, CLIENT_METRICS, FEATURES, GROUPS, LOGGERS, QUORUM, TOPICS, Case
+from tests.compatibility.settings.cases import (
+    BROKERS,
+    CLASSES,
+    CLIENT_METRICS,
+    FEATURES,
+    GROUPS,
+    LOGGERS,
+    QUORUM,
+    TOPICS,
+    Case,
+)
 from tests.harness import tools_page
 from tests.harness.broker import Broker, default_kind, java, receive
 from tests.harness.checks import check, wait_until
@@ -28,7 +38,12 @@ warnings.filterwarnings("ignore", message="alter_configs")
 SECONDS_MAX = 60
 GET_TELEMETRY_SUBSCRIPTIONS = 71
 UNSUPPORTED_VERSION = 35
-CHANGED = {"log.retention.ms": "700000000", "ssl.keystore.password": "secret", "my.own.plugin": "x", "message.max.bytes": "2000000"}
+CHANGED = {
+    "log.retention.ms": "700000000",
+    "ssl.keystore.password": "secret",
+    "my.own.plugin": "x",
+    "message.max.bytes": "2000000",
+}
 DESCRIBED = "TOPIC:described,BROKER:1,BROKER:,GROUP:readers,CLIENT_METRICS:fast"
 # Settings that only Yeoul has, and addresses and directories, differ by design.
 OWN = re.compile(r"yeoul\.")
@@ -69,9 +84,20 @@ class Settings:
     def send(self, topic, size, **settings):
         """Sends a record. Returns the name of the error, or the record's timestamp."""
         told = []
-        producer = Producer({"bootstrap.servers": self.broker.bootstrap, "message.timeout.ms": 10000, "retries": 0, "log_level": 0,
-                             "message.max.bytes": 10_000_000, "enable.metrics.push": False, **settings})
-        producer.produce(topic, b"x" * size, timestamp=1_000_000, on_delivery=lambda error, message: told.append((error, message)))
+        producer = Producer(
+            {
+                "bootstrap.servers": self.broker.bootstrap,
+                "message.timeout.ms": 10000,
+                "retries": 0,
+                "log_level": 0,
+                "message.max.bytes": 10_000_000,
+                "enable.metrics.push": False,
+                **settings,
+            }
+        )
+        producer.produce(
+            topic, b"x" * size, timestamp=1_000_000, on_delivery=lambda error, message: told.append((error, message))
+        )
         producer.flush(30)
         check(told, "the producer reported no result for the record")
         error, message = told[0]
@@ -89,7 +115,11 @@ class Settings:
         self.all_brokers("--add-config message.max.bytes=1000")
         wait_until(lambda: self.send("sized", 5000) == "MSG_SIZE_TOO_LARGE", 20, "the limit of all brokers applies")
         self.set(ResourceType.BROKER, "1", {"message.max.bytes": "9000"})
-        wait_until(lambda: self.send("sized", 5000) != "MSG_SIZE_TOO_LARGE", 20, "the broker's limit overrides that of all brokers")
+        wait_until(
+            lambda: self.send("sized", 5000) != "MSG_SIZE_TOO_LARGE",
+            20,
+            "the broker's limit overrides that of all brokers",
+        )
         self.set(ResourceType.BROKER, "1", {})
         self.all_brokers("--delete-config message.max.bytes")
         wait_until(lambda: self.send("sized", 5000) != "MSG_SIZE_TOO_LARGE", 20, "no limit applies")
@@ -114,7 +144,9 @@ class Settings:
         """AlterConfigs removes settings that the request does not contain, and rejects settings that cannot change dynamically."""
         self.create("replaced", {"retention.ms": "5", "segment.ms": "6"})
         self.set(ResourceType.TOPIC, "replaced", {"retention.ms": "7"})
-        wait_until(lambda: self.own("replaced") == {"retention.ms": "7"}, 20, "the topic no longer has the other setting")
+        wait_until(
+            lambda: self.own("replaced") == {"retention.ms": "7"}, 20, "the topic no longer has the other setting"
+        )
         try:
             self.set(ResourceType.BROKER, "1", {"num.partitions": "5"})
         except KafkaException as refused:
@@ -133,15 +165,18 @@ class Settings:
         with socket.create_connection(("127.0.0.1", self.broker.port), timeout=10) as connection:
             error = subscriptions_error(connection)
         check(error == (UNSUPPORTED_VERSION if default_kind() == "yeoul" else 0), f"the response has error {error}")
-        versions = self.tools.call("org.apache.kafka.tools.BrokerApiVersionsCommand",
-                                   ["--bootstrap-server", self.broker.bootstrap], "")[1]
+        versions = self.tools.call(
+            "org.apache.kafka.tools.BrokerApiVersionsCommand", ["--bootstrap-server", self.broker.bootstrap], ""
+        )[1]
         for name in ("GetTelemetrySubscriptions(71)", "PushTelemetry(72)"):
             check(f"{name}: UNSUPPORTED" in versions, f"the broker advertises {name}")
 
     def levels(self):
         """A new log level takes effect at once."""
         for level, is_said in (("ERROR", False), ("DEBUG", True), ("ERROR", False)):
-            self.call(Case("", "configs", "--bootstrap-server {broker} --alter --broker-logger 1 --add-config root=" + level))
+            self.call(
+                Case("", "configs", "--bootstrap-server {broker} --alter --broker-logger 1 --add-config root=" + level)
+            )
             before = self.broker.log.stat().st_size
             self.break_off()
             said = lambda: b"DEBUG" in self.broker.log.read_bytes()[before:]  # noqa: E731 (called in this iteration only)
@@ -200,7 +235,9 @@ def compare(home, yeoul, tools):
         mine, reference = rows_of([yeoul, kafka])
         mine = {key: fields for key, fields in mine.items() if not OWN.match(key[1])}
         missing, more = sorted(reference.keys() - mine.keys()), sorted(mine.keys() - reference.keys())
-        check(not missing and not more, f"settings missing in Yeoul: {missing}; settings unknown to Apache Kafka: {more}")
+        check(
+            not missing and not more, f"settings missing in Yeoul: {missing}; settings unknown to Apache Kafka: {more}"
+        )
         other = [(key, mine[key], fields) for key, fields in sorted(reference.items()) if mine[key] != fields]
         check(not other, f"{len(other)} settings differ: {other[:5]}")
         return f"{len(reference)} equal settings"

@@ -12,15 +12,23 @@ from tests.data.schemas.registries import add_registry
 from tests.harness.broker import Broker
 from tests.harness.suite import Suite, selected
 
-SYSTEMS = {"standalone": connect.standalone, "distributed": connect.distributed, "streams": streams.streams, "mirror": mirror.mirror,
-           "streams-cluster": streams_cluster.streams_cluster}
+SYSTEMS = {
+    "standalone": connect.standalone,
+    "distributed": connect.distributed,
+    "streams": streams.streams,
+    "mirror": mirror.mirror,
+    "streams-cluster": streams_cluster.streams_cluster,
+}
 LONG = ("standalone", "mirror", "streams-cluster")
 
 
 def main():
     suite = Suite("systems")
     names = selected(suite, [name for name in SYSTEMS if name not in LONG], LONG)
-    with tempfile.TemporaryDirectory(prefix="yeoul-systems-") as home, add_registry(Broker(home, properties=streams.BROKER_PROPERTIES)) as broker:
+    with (
+        tempfile.TemporaryDirectory(prefix="yeoul-systems-") as home,
+        add_registry(Broker(home, properties=streams.BROKER_PROPERTIES)) as broker,
+    ):
         for name in names:
             SYSTEMS[name](suite, home, broker)
         suite.last_words_of(broker)

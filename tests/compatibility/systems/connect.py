@@ -31,7 +31,9 @@ class Pipe:
 
     def __init__(self, home, topic, broker):
         self.topic, self.bootstrap = topic, broker.bootstrap
-        self.reader = Consumer({"bootstrap.servers": broker.bootstrap, "group.id": "unused", "isolation.level": "read_uncommitted"})
+        self.reader = Consumer(
+            {"bootstrap.servers": broker.bootstrap, "group.id": "unused", "isolation.level": "read_uncommitted"}
+        )
         self.source, self.sink = Path(home) / f"{topic}.in", Path(home) / f"{topic}.out"
         self.source.touch()
         self.written = 0
@@ -42,16 +44,27 @@ class Pipe:
         package = "org.apache.kafka.connect.file.FileStream"
         return {
             f"{self.topic}-source": {
-                "connector.class": f"{package}SourceConnector", "file": str(self.source), "topic": self.topic, "tasks.max": "1",
-                "topic.creation.default.partitions": "1", "topic.creation.default.replication.factor": "1"},
+                "connector.class": f"{package}SourceConnector",
+                "file": str(self.source),
+                "topic": self.topic,
+                "tasks.max": "1",
+                "topic.creation.default.partitions": "1",
+                "topic.creation.default.replication.factor": "1",
+            },
             f"{self.topic}-sink": {
-                "connector.class": f"{package}SinkConnector", "file": str(self.sink), "topics": self.topic, "tasks.max": "1"},
+                "connector.class": f"{package}SinkConnector",
+                "file": str(self.sink),
+                "topics": self.topic,
+                "tasks.max": "1",
+            },
         }
 
     def write(self):
         """Appends lines to the source file."""
         with self.source.open("a") as lines:
-            lines.writelines(f"line {number} of {self.topic}\n" for number in range(self.written, self.written + LINES_A_STEP))
+            lines.writelines(
+                f"line {number} of {self.topic}\n" for number in range(self.written, self.written + LINES_A_STEP)
+            )
         self.written += LINES_A_STEP
 
     def arrived(self):
@@ -71,11 +84,14 @@ class Pipe:
 
     def check_arrival(self, worker):
         """Waits until all lines have arrived. They must be in order, and only uncommitted lines may arrive twice."""
+
         def all_there():
             worker.check_running()
             return len(set(self.arrived())) >= self.written
 
-        wait_until(all_there, ARRIVAL_SECONDS_MAX, f"the sink's file contains {self.written} lines of {self.topic}", pause=0.1)
+        wait_until(
+            all_there, ARRIVAL_SECONDS_MAX, f"the sink's file contains {self.written} lines of {self.topic}", pause=0.1
+        )
         self.wait_for_commits(worker)
         lines, sent = self.arrived(), self.source.read_text().splitlines()
         check(list(dict.fromkeys(lines)) == sent, f"the sink's file differs from the source's file: {lines[:3]}")
@@ -86,13 +102,16 @@ class Pipe:
 
     def wait_for_commits(self, worker):
         """Waits until the source has committed the end of its file, and the sink's group the end of the topic."""
+
         def committed():
             worker.check_running()
             topic_end = max(message.offset() for message in read_committed(self.bootstrap, self.topic)) + 1
             source, sink = map(worker.offset_of, self.connectors())
             return source == {"position": self.source.stat().st_size} and sink and sink["kafka_offset"] >= topic_end
 
-        wait_until(committed, COMMIT_SECONDS_MAX, "source and sink commit the ends of the file and of the topic", pause=0.1)
+        wait_until(
+            committed, COMMIT_SECONDS_MAX, "source and sink commit the ends of the file and of the topic", pause=0.1
+        )
 
 
 class ExactlyOncePipe(Pipe):
@@ -106,7 +125,10 @@ class ExactlyOncePipe(Pipe):
     def check_arrival(self, worker):
         super().check_arrival(worker)
         lines = [message.value().decode() for message in read_committed(self.bootstrap, self.topic)]
-        check(lines == self.source.read_text().splitlines(), f"the {len(lines)} lines of the topic differ from the {self.written} of the source")
+        check(
+            lines == self.source.read_text().splitlines(),
+            f"the {len(lines)} lines of the topic differ from the {self.written} of the source",
+        )
         return f"{len(lines):,} lines exactly once, {self.high_watermark() - len(lines)} markers and aborted lines"
 
 
@@ -116,14 +138,19 @@ class Worker(Program):
     def __init__(self, home, name, mode, properties, files=()):
         port = reserve_port()
         self.address = f"127.0.0.1:{port}"
-        path = write_properties(Path(home) / f"{name}.properties", {**properties, "listeners": f"http://{self.address}"})
+        path = write_properties(
+            Path(home) / f"{name}.properties", {**properties, "listeners": f"http://{self.address}"}
+        )
         super().__init__(home, name, [f"org.apache.kafka.connect.cli.Connect{mode}", path, *files])
 
     def ask(self, path, method="GET", body=None):
         """Sends a request, and returns the parsed response. An empty response returns None."""
         request = urllib.request.Request(
-            f"http://{self.address}{path}", method=method, data=body and json.dumps(body).encode(),
-            headers={"Content-Type": "application/json"})
+            f"http://{self.address}{path}",
+            method=method,
+            data=body and json.dumps(body).encode(),
+            headers={"Content-Type": "application/json"},
+        )
         with urllib.request.urlopen(request, timeout=30) as answer:
             return json.loads(answer.read() or "null")
 
@@ -148,12 +175,22 @@ class Worker(Program):
         def running():
             self.check_running()
             states = self.states()
-            return len(states) == 4 and {state for state, _ in states} == {"RUNNING"} and {at for _, at in states} == addresses
+            return (
+                len(states) == 4
+                and {state for state, _ in states} == {"RUNNING"}
+                and {at for _, at in states} == addresses
+            )
 
-        wait_until(running, START_SECONDS_MAX, f"source and sink run on {len(addresses)} workers; before: {self.states()}", pause=0.2)
+        wait_until(
+            running,
+            START_SECONDS_MAX,
+            f"source and sink run on {len(addresses)} workers; before: {self.states()}",
+            pause=0.2,
+        )
 
     def wait_for_answer(self):
         """Waits until the worker lists its connectors."""
+
         def answers():
             self.check_running()
             try:
@@ -168,12 +205,17 @@ def common_properties(broker):
     """Returns the properties of all workers. The session timeout is the shortest that brokers accept, so that a killed worker's task moves
     soon."""
     return {
-        "bootstrap.servers": broker.bootstrap, "plugin.discovery": "service_load", "offset.flush.interval.ms": "500",
+        "bootstrap.servers": broker.bootstrap,
+        "plugin.discovery": "service_load",
+        "offset.flush.interval.ms": "500",
         "key.converter": "org.apache.kafka.connect.storage.StringConverter",
         "value.converter": "org.apache.kafka.connect.storage.StringConverter",
         # Otherwise the sink can create the topic first, with more partitions.
-        "consumer.allow.auto.create.topics": "false", "consumer.metadata.max.age.ms": "1000",
-        "consumer.session.timeout.ms": "6000", "consumer.heartbeat.interval.ms": "1000"}
+        "consumer.allow.auto.create.topics": "false",
+        "consumer.metadata.max.age.ms": "1000",
+        "consumer.session.timeout.ms": "6000",
+        "consumer.heartbeat.interval.ms": "1000",
+    }
 
 
 def standalone(suite, home, broker):
@@ -182,7 +224,8 @@ def standalone(suite, home, broker):
     properties = {**common_properties(broker), "offset.storage.file.filename": Path(home) / "standalone.offsets"}
     files = [
         write_properties(Path(home) / f"{name}.properties", {"name": name, **connector})
-        for name, connector in pipe.connectors().items()]
+        for name, connector in pipe.connectors().items()
+    ]
 
     def start():
         pipe.write()
@@ -196,7 +239,9 @@ def standalone(suite, home, broker):
     worker = Worker(home, "standalone", "Standalone", properties, files)
     try:
         if suite.step("connect, standalone: copies a file", start):
-            suite.step("connect, standalone: continues after kill -9 of the broker", through_broker_kill, pipe, worker, broker)
+            suite.step(
+                "connect, standalone: continues after kill -9 of the broker", through_broker_kill, pipe, worker, broker
+            )
             suite.step("connect, standalone: continues after kill -9 of the worker", restart)
             suite.step("connect, standalone: stops cleanly", worker.stop)
     finally:
@@ -220,14 +265,22 @@ class Cluster:
 
     def properties(self):
         return {
-            **common_properties(self.broker), "group.id": "connect-cluster",
-            "exactly.once.source.support": "enabled", "consumer.isolation.level": "read_committed",
-            "config.storage.topic": "connect-configs", "config.storage.replication.factor": "1",
-            "offset.storage.topic": "connect-offsets", "offset.storage.replication.factor": "1",
+            **common_properties(self.broker),
+            "group.id": "connect-cluster",
+            "exactly.once.source.support": "enabled",
+            "consumer.isolation.level": "read_committed",
+            "config.storage.topic": "connect-configs",
+            "config.storage.replication.factor": "1",
+            "offset.storage.topic": "connect-offsets",
+            "offset.storage.replication.factor": "1",
             "offset.storage.partitions": INTERNAL_TOPICS["offsets"],
-            "status.storage.topic": "connect-status", "status.storage.replication.factor": "1",
+            "status.storage.topic": "connect-status",
+            "status.storage.replication.factor": "1",
             "status.storage.partitions": INTERNAL_TOPICS["status"],
-            "session.timeout.ms": "6000", "heartbeat.interval.ms": "1000", "scheduled.rebalance.max.delay.ms": "0"}
+            "session.timeout.ms": "6000",
+            "heartbeat.interval.ms": "1000",
+            "scheduled.rebalance.max.delay.ms": "0",
+        }
 
     def start(self, name):
         """Starts a worker of the cluster, and waits until it responds."""
@@ -301,7 +354,9 @@ def distributed(suite, home, broker):
             return
         suite.step("connect, distributed: the internal topics are compacted", cluster.check_internal_topics)
         suite.nightly_step("connect, distributed: a second worker takes over a part", cluster.share)
-        suite.nightly_step("connect, distributed: the second worker continues after kill -9 of the first", cluster.lose_the_first)
+        suite.nightly_step(
+            "connect, distributed: the second worker continues after kill -9 of the first", cluster.lose_the_first
+        )
         suite.step("connect, distributed: continues after kill -9 of the broker", cluster.lose_the_broker)
         suite.nightly_step("connect, distributed: a new worker restores everything from the topics", cluster.lose_all)
         suite.step("connect, distributed: deletes connectors", cluster.delete)

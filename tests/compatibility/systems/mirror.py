@@ -32,14 +32,37 @@ ARRIVAL_SECONDS_MAX = 90
 
 def settings(kafka, yeoul):
     """Returns MirrorMaker's properties. With short intervals and `offset.lag.max=0` it translates committed offsets exactly."""
-    one_replica = ["", "checkpoints.topic.", "heartbeats.topic.", "offset-syncs.topic.", "offset.storage.", "status.storage.", "config.storage."]
-    each_second = ["emit.heartbeats", "emit.checkpoints", "sync.group.offsets", "refresh.topics", "refresh.groups", "sync.topic.configs"]
+    one_replica = [
+        "",
+        "checkpoints.topic.",
+        "heartbeats.topic.",
+        "offset-syncs.topic.",
+        "offset.storage.",
+        "status.storage.",
+        "config.storage.",
+    ]
+    each_second = [
+        "emit.heartbeats",
+        "emit.checkpoints",
+        "sync.group.offsets",
+        "refresh.topics",
+        "refresh.groups",
+        "sync.topic.configs",
+    ]
     return {
-        "clusters": "kafka,yeoul", "kafka.bootstrap.servers": kafka.bootstrap, "yeoul.bootstrap.servers": yeoul.bootstrap,
-        "kafka->yeoul.enabled": "true", "yeoul->kafka.enabled": "true", "topics": f"{TOPIC},{VALIDATED}", "groups": GROUP,
-        "sync.group.offsets.enabled": "true", "offset.lag.max": "0", "offset.flush.interval.ms": "500",
+        "clusters": "kafka,yeoul",
+        "kafka.bootstrap.servers": kafka.bootstrap,
+        "yeoul.bootstrap.servers": yeoul.bootstrap,
+        "kafka->yeoul.enabled": "true",
+        "yeoul->kafka.enabled": "true",
+        "topics": f"{TOPIC},{VALIDATED}",
+        "groups": GROUP,
+        "sync.group.offsets.enabled": "true",
+        "offset.lag.max": "0",
+        "offset.flush.interval.ms": "500",
         **{f"{name}replication.factor": "1" for name in one_replica},
-        **{f"{name}.interval.seconds": "1" for name in each_second}}
+        **{f"{name}.interval.seconds": "1" for name in each_second},
+    }
 
 
 class Side:
@@ -58,7 +81,9 @@ class Side:
     def write(self):
         """Writes records with every codec, with keys, headers and timestamps. Some records have no value."""
         for codec in CODECS:
-            producer = Producer({"bootstrap.servers": self.broker.bootstrap, "compression.type": codec, "enable.idempotence": True})
+            producer = Producer(
+                {"bootstrap.servers": self.broker.bootstrap, "compression.type": codec, "enable.idempotence": True}
+            )
             for _ in range(RECORDS_A_CODEC):
                 self.send(producer, codec)
             check(producer.flush(60) == 0, "the producer did not send all records")
@@ -90,7 +115,9 @@ class Side:
         wait_until(copy.complete, ARRIVAL_SECONDS_MAX, f"{self.alias} has the records of {other.alias}", pause=0.1)
         for partition, records in copy.records.items():
             first_times = [record for at, record in enumerate(records) if record not in records[:at]]
-            check(first_times == other.written[partition], f"partition {partition} of {copy.topic} has different records")
+            check(
+                first_times == other.written[partition], f"partition {partition} of {copy.topic} has different records"
+            )
         return f"{sum(map(len, other.written.values()))} records, {copy.count() - sum(map(len, other.written.values()))} duplicates"
 
     def check_configs_of(self, other):
@@ -113,7 +140,12 @@ class Side:
         def translated():
             return [place.offset for place in reader.committed(places, 30)] == ends
 
-        wait_until(translated, ARRIVAL_SECONDS_MAX, f"the committed offsets of {other.alias} arrive at {self.alias} as {ends}", pause=0.2)
+        wait_until(
+            translated,
+            ARRIVAL_SECONDS_MAX,
+            f"the committed offsets of {other.alias} arrive at {self.alias} as {ends}",
+            pause=0.2,
+        )
         reader.close()
         return f"at {ends}"
 
@@ -152,7 +184,9 @@ def check_own_topics(kafka, yeoul):
         said = formatted(here, f"{there.alias}.checkpoints.internal", "Checkpoint")
         check(f"consumerGroupId={GROUP}" in said and f"{there.alias}.{TOPIC}" in said, f"checkpoints: {said[:300]}")
         beats = formatted(here, f"{there.alias}.heartbeats", "Heartbeat")
-        check(f"sourceClusterAlias={here.alias}, targetClusterAlias={there.alias}" in beats, f"heartbeats: {beats[:300]}")
+        check(
+            f"sourceClusterAlias={here.alias}, targetClusterAlias={there.alias}" in beats, f"heartbeats: {beats[:300]}"
+        )
         topics = here.admin.list_topics(timeout=30).topics
         circles = [name for name in topics if name.startswith(f"{there.alias}.{here.alias}.")]
         check(not circles, f"topics copied back to their source: {circles}")
@@ -160,21 +194,37 @@ def check_own_topics(kafka, yeoul):
 
 def copy_validated(kafka, yeoul):
     """Apache Kafka would refuse Yeoul's own settings. In the other direction, the copy must keep the settings that its source lacks."""
-    for side, name, configs in [(yeoul, VALIDATED, OWN_CONFIGS), (yeoul, f"kafka.{VALIDATED}", OWN_CONFIGS), (kafka, VALIDATED, {})]:
+    for side, name, configs in [
+        (yeoul, VALIDATED, OWN_CONFIGS),
+        (yeoul, f"kafka.{VALIDATED}", OWN_CONFIGS),
+        (kafka, VALIDATED, {}),
+    ]:
         side.admin.create_topics([NewTopic(name, 1, 1, config=configs)])[name].result(30)
-    command = [yeoul_binary(), "produce", VALIDATED, "--bootstrap-server", yeoul.broker.bootstrap, "--value-schema", "long"]
+    command = [
+        yeoul_binary(),
+        "produce",
+        VALIDATED,
+        "--bootstrap-server",
+        yeoul.broker.bootstrap,
+        "--value-schema",
+        "long",
+    ]
     subprocess.run(command, input=b"5\n", check=True, timeout=ARRIVAL_SECONDS_MAX)
     value = first_value(yeoul, VALIDATED)
     producer = Producer({"bootstrap.servers": kafka.broker.bootstrap})
     producer.produce(VALIDATED, value)
     producer.flush(60)
     same([first_value(here, f"{there.alias}.{VALIDATED}") for here, there in both_ways(kafka, yeoul)], [value, value])
-    (configs,) = yeoul.admin.describe_configs([ConfigResource(ConfigResource.Type.TOPIC, f"kafka.{VALIDATED}")]).values()
+    (configs,) = yeoul.admin.describe_configs(
+        [ConfigResource(ConfigResource.Type.TOPIC, f"kafka.{VALIDATED}")]
+    ).values()
     same({name: configs.result(30)[name].value for name in OWN_CONFIGS}, OWN_CONFIGS)
 
 
 def first_value(side, topic):
-    wait_until(lambda: topic in side.admin.list_topics(timeout=30).topics, ARRIVAL_SECONDS_MAX, f"{topic} exists", pause=0.2)
+    wait_until(
+        lambda: topic in side.admin.list_topics(timeout=30).topics, ARRIVAL_SECONDS_MAX, f"{topic} exists", pause=0.2
+    )
     reader = Consumer({"bootstrap.servers": side.broker.bootstrap, "group.id": "unused"})
     reader.assign([TopicPartition(topic, 0, OFFSET_BEGINNING)])
     message = reader.poll(ARRIVAL_SECONDS_MAX)
@@ -186,8 +236,18 @@ def first_value(side, topic):
 def formatted(side, topic, formatter):
     """Returns the first record of one of MirrorMaker's topics."""
     words = [
-        "--bootstrap-server", side.broker.bootstrap, "--topic", topic, "--from-beginning", "--max-messages", "1", "--timeout-ms", "30000",
-        "--formatter", f"org.apache.kafka.connect.mirror.formatters.{formatter}Formatter"]
+        "--bootstrap-server",
+        side.broker.bootstrap,
+        "--topic",
+        topic,
+        "--from-beginning",
+        "--max-messages",
+        "1",
+        "--timeout-ms",
+        "30000",
+        "--formatter",
+        f"org.apache.kafka.connect.mirror.formatters.{formatter}Formatter",
+    ]
     command = java(["org.apache.kafka.tools.consumer.ConsoleConsumer", *words], log_level="ERROR", jars="connect")
     done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=START_SECONDS_MAX)
     check(done.returncode == 0, f"kafka-console-consumer exited with {done.returncode}: {done.stderr[-300:]}")
@@ -213,9 +273,14 @@ def lose_the_broker(kafka, yeoul):
 def mirror(suite, home, broker):
     with Broker(Path(home) / "kafka", "apache-kafka") as other:
         kafka, yeoul = Side("kafka", other), Side("yeoul", broker)
-        maker = Program(home, "mirror", [
-            "org.apache.kafka.connect.mirror.MirrorMaker",
-            write_properties(Path(home) / "mirror.properties", settings(other, broker))])
+        maker = Program(
+            home,
+            "mirror",
+            [
+                "org.apache.kafka.connect.mirror.MirrorMaker",
+                write_properties(Path(home) / "mirror.properties", settings(other, broker)),
+            ],
+        )
         for side in (kafka, yeoul):
             side.create()
         with maker:
@@ -229,7 +294,8 @@ def steps(suite, maker, kafka, yeoul):
         return all(f"{a.alias}.{TOPIC}" in b.admin.list_topics(timeout=30).topics for a, b in both_ways(kafka, yeoul))
 
     if not suite.step(
-            "mirror: copies both topics", wait_until, copied, START_SECONDS_MAX, "both clusters have the copy", 0.2):
+        "mirror: copies both topics", wait_until, copied, START_SECONDS_MAX, "both clusters have the copy", 0.2
+    ):
         return
     for here, there in both_ways(kafka, yeoul):
         suite.step(f"mirror: copies the records of {there.alias}", here.check_copy_of, there)

@@ -29,7 +29,9 @@ class Program:
     def start(self):
         """Starts the program without waiting for it."""
         with open(self.log, "ab") as log:
-            self.process = subprocess.Popen(java(self.arguments, jars=self.jars), stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+            self.process = subprocess.Popen(
+                java(self.arguments, jars=self.jars), stdin=subprocess.DEVNULL, stdout=log, stderr=log
+            )
         return self
 
     def check_running(self):

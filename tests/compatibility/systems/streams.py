@@ -26,12 +26,21 @@ PARTITIONS = 3
 LINES_A_STEP = 1_000
 WORDS = [f"word{number}" for number in range(50)]
 PATIENCE_SECONDS = 90
-BROKER_PROPERTIES = {"log.cleaner.backoff.ms": 500, "transaction.abort.timed.out.transaction.cleanup.interval.ms": 500,
-                     "group.streams.initial.rebalance.delay.ms": 0, "group.streams.min.session.timeout.ms": 6_000}
+BROKER_PROPERTIES = {
+    "log.cleaner.backoff.ms": 500,
+    "transaction.abort.timed.out.transaction.cleanup.interval.ms": 500,
+    "group.streams.initial.rebalance.delay.ms": 0,
+    "group.streams.min.session.timeout.ms": 6_000,
+}
 # The broker decides the session timeout of a streams group.
 STREAMS_PROTOCOL = ["group.protocol=streams", "session.timeout.ms="]
 # Without a cache, each word writes to the changelog at once. A kill then leaves uncommitted counts there.
-SETTINGS = ["processing.guarantee=exactly_once_v2", "statestore.cache.max.bytes=0", "topic.segment.ms=500", "topic.min.cleanable.dirty.ratio=0.01"]
+SETTINGS = [
+    "processing.guarantee=exactly_once_v2",
+    "statestore.cache.max.bytes=0",
+    "topic.segment.ms=500",
+    "topic.min.cleanable.dirty.ratio=0.01",
+]
 
 
 class WordCount:
@@ -42,14 +51,21 @@ class WordCount:
         self.state = self.home / "word-count-state"
         self.application = self.instance("word-count")
         self.admin = AdminClient({"bootstrap.servers": broker.bootstrap})
-        self.consumer = Consumer({"bootstrap.servers": broker.bootstrap, "group.id": "unused", "isolation.level": "read_uncommitted"})
+        self.consumer = Consumer(
+            {"bootstrap.servers": broker.bootstrap, "group.id": "unused", "isolation.level": "read_uncommitted"}
+        )
         self.dice = random.Random(5)
         self.expected = Counter()
 
     def instance(self, name, *settings):
         """Returns a process of the application. Its name selects its state directory."""
         places = [self.broker.bootstrap, str(self.home / f"{name}-state"), LINES, COUNTS]
-        return Program(self.home, name, [str(SOURCE), *places, *SETTINGS, f"replication.factor={self.replicas}", *settings], "kafka")
+        return Program(
+            self.home,
+            name,
+            [str(SOURCE), *places, *SETTINGS, f"replication.factor={self.replicas}", *settings],
+            "kafka",
+        )
 
     def write(self):
         """Writes lines of words. Some words are more frequent than others. The producer is idempotent, so that no line is duplicated."""
@@ -61,7 +77,9 @@ class WordCount:
         check(producer.flush(60) == 0, "the producer did not send all lines")
 
     def create(self):
-        for future in self.admin.create_topics([NewTopic(name, PARTITIONS, self.replicas) for name in (LINES, COUNTS)]).values():
+        for future in self.admin.create_topics(
+            [NewTopic(name, PARTITIONS, self.replicas) for name in (LINES, COUNTS)]
+        ).values():
             future.result(30)
         return self.start()
 
@@ -91,10 +109,15 @@ class WordCount:
 
     def end_of(self, topic):
         """A request of librdkafka waits for the old leader after a failover, so each attempt reads the metadata first."""
+
         def ends():
             with suppress(KafkaException):
                 self.consumer.list_topics(topic, 5)
-                return [self.consumer.get_watermark_offsets(TopicPartition(topic, index), 5)[1] for index in range(PARTITIONS)]
+                return [
+                    self.consumer.get_watermark_offsets(TopicPartition(topic, index), 5)[1]
+                    for index in range(PARTITIONS)
+                ]
+
         return sum(wait_until(ends, PATIENCE_SECONDS, f"the end offsets of {topic} are known"))
 
     def kill_while_counting(self, process):
@@ -117,7 +140,11 @@ class WordCount:
             found = configs.result(30)["cleanup.policy"].value
             check(found == policy, f"the cleanup policy of {topic} is {found}")
         counted = TopicPartition(REPARTITION, 0)
-        wait_until(lambda: self.consumer.get_watermark_offsets(counted, 10)[0] > 0, PATIENCE_SECONDS, "Streams deletes counted words")
+        wait_until(
+            lambda: self.consumer.get_watermark_offsets(counted, 10)[0] > 0,
+            PATIENCE_SECONDS,
+            "Streams deletes counted words",
+        )
 
     def lose_the_broker(self):
         self.kill_while_counting(self.broker)
@@ -150,7 +177,12 @@ class WordCount:
         wait_until(lambda: self.group()[1] == "Empty", PATIENCE_SECONDS, "the group is empty", pause=0.2)
         self.application = self.instance("word-count", *settings)
         counted = self.start()
-        wait_until(lambda: self.group() == (protocol, "Stable"), PATIENCE_SECONDS, f"the group is a stable {protocol} group", pause=0.2)
+        wait_until(
+            lambda: self.group() == (protocol, "Stable"),
+            PATIENCE_SECONDS,
+            f"the group is a stable {protocol} group",
+            pause=0.2,
+        )
         self.stop()
         return counted
 

@@ -108,7 +108,14 @@ def ordered_growth(cluster):
         stock.write(dict.fromkeys(KEYS, "11"))
         stock.grow(6, "--keep-key-order")
         if has_lookups:
-            stock.run("configs", "--alter", "--topic", stock.name, "--add-config", "cleanup.policy=compact,yeoul.get.enable=true")
+            stock.run(
+                "configs",
+                "--alter",
+                "--topic",
+                stock.name,
+                "--add-config",
+                "cleanup.policy=compact,yeoul.get.enable=true",
+            )
         same(correct(stock, "sku-1")[0], 4)
 
 
@@ -129,14 +136,19 @@ def permissions(cluster):
 
     def log_in(user):
         file = Path(cluster.home, f"{user}.properties")
-        file.write_text("security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.jaas.config="
-                        f'org.apache.kafka.common.security.plain.PlainLoginModule required username="{user}" password="{user}-secret";')
+        file.write_text(
+            "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.jaas.config="
+            f'org.apache.kafka.common.security.plain.PlainLoginModule required username="{user}" password="{user}-secret";'
+        )
         stock.flags = ["--bootstrap-server", f"127.0.0.1:{node.login_port}", "--command-config", file]
+
     with Client(node.port) as admin:
         admin.set_acls(acl("alice", "READ", "TOPIC", "stock"), acl("bob", "WRITE", "TOPIC", "stock"))
         same(stock.ask("sku-1")[0], 401)
         log_in("bob")
-        said = stock.expect_failure("sku-1", 403, "--add --allow-principal User:bob --operation Read --topic stock", user="bob")
+        said = stock.expect_failure(
+            "sku-1", 403, "--add --allow-principal User:bob --operation Read --topic stock", user="bob"
+        )
         check(f":{node.login_port} --command-config ADMIN.properties --add" in said, said)
         said = stock.run("produce", "stock", "--key", "sku-1", lines="0").stderr
         check("may not read" in said and "--partitioner crc32" in said and "--key-format" in said, said)

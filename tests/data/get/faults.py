@@ -73,7 +73,16 @@ def memory_limit(cluster):
     large, small = Stock(cluster, "large", partitions=1), Stock(cluster, "small", partitions=1)
 
     def limit(size):
-        cluster.yeoul("configs", "--alter", "--entity-type", "brokers", "--entity-default", "--add-config", f"yeoul.get.bytes.max={size}")
+        cluster.yeoul(
+            "configs",
+            "--alter",
+            "--entity-type",
+            "brokers",
+            "--entity-default",
+            "--add-config",
+            f"yeoul.get.bytes.max={size}",
+        )
+
     limit(500_000)
     small.write({"pen": "1"})
     large.write({str(number): "1" for number in range(60_000)})

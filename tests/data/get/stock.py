@@ -53,7 +53,9 @@ class Stock:
         producer = self.producer if producer is None else producer
         reports = {}
         for key, value in values.items():
-            producer.produce(self.name, value, key, on_delivery=lambda _, message, key=key: reports.update({key: message}), **fields)
+            producer.produce(
+                self.name, value, key, on_delivery=lambda _, message, key=key: reports.update({key: message}), **fields
+            )
         producer.list_topics(self.name, SECONDS_MAX)
         same((producer.flush(SECONDS_MAX), [it.error() for it in reports.values() if it.error()]), (0, []))
         return {key: message.partition() for key, message in reports.items()}
@@ -69,7 +71,9 @@ class Stock:
 
     def first_answer(self, key, node=None):
         """Retries only while the broker says that it does not know."""
-        status, answer = self.cluster.until(lambda: (result := self.ask(key, node))[0] != 503 and result, "a lookup succeeds")
+        status, answer = self.cluster.until(
+            lambda: (result := self.ask(key, node))[0] != 503 and result, "a lookup succeeds"
+        )
         check(status == 200, f"{key}: {status} {answer}")
         return answer
 
@@ -77,7 +81,13 @@ class Stock:
         same({key: text_of(self.answer(key, node)) for key in values}, values)
 
     def run(self, *words, code=0, lines="", program=None):
-        done = subprocess.run([program or yeoul_binary(), *words, *self.flags], input=lines, capture_output=True, text=True, timeout=SECONDS_MAX)
+        done = subprocess.run(
+            [program or yeoul_binary(), *words, *self.flags],
+            input=lines,
+            capture_output=True,
+            text=True,
+            timeout=SECONDS_MAX,
+        )
         check(done.returncode == code, f"{words} exited with {done.returncode}: {done.stdout}{done.stderr}")
         return done
 
@@ -98,7 +108,12 @@ class Stock:
         return done.stderr
 
     def records(self):
-        return [json.loads(it) for it in self.run("consume", self.name, "--from-beginning", "--exit-at-end", "--output", "json").stdout.splitlines()]
+        return [
+            json.loads(it)
+            for it in self.run(
+                "consume", self.name, "--from-beginning", "--exit-at-end", "--output", "json"
+            ).stdout.splitlines()
+        ]
 
     def grow(self, count, *flags):
         """Returns the warnings."""

@@ -48,7 +48,10 @@ def missing_setting(cluster):
         subprocess.run(command, shell=True, check=True, capture_output=True, env=os.environ | {"PATH": path})
         cluster.until(lambda stock=stock: stock.ask("pen")[0] != 409, "the broker knows the setting")
         stock.expect({"pen": "1"})
-        same(re.search(r"cleanup.policy=(\S+)", stock.run("configs", "--describe", "--topic", stock.name).stdout)[1], result)
+        same(
+            re.search(r"cleanup.policy=(\S+)", stock.run("configs", "--describe", "--topic", stock.name).stdout)[1],
+            result,
+        )
     grown = Stock(cluster, "policy-grown", {}, partitions=1)
     grown.grow(2, "--keep-key-order")
     for stock in (grown, Stock(cluster, "policy-tiered", {"remote.storage.enable": "true"}, partitions=1)):
@@ -66,7 +69,14 @@ def unusual_bytes(cluster):
     same(stock.compare("-7")["value"]["base64"], "AAAAAAAAACo=")
     same(stock.get("--key-hex", "fffffffffffffff9", "--value-format", "long").stdout, "42\n")
     stock.expect_failure("k" * 4097, 400, "key")
-    for words in ([], [""], ["--key-hex", ""], ["pen", "--key-hex", "00"], ["--key-hex", "0"], ["pen", "--wait-ms", "5001"]):
+    for words in (
+        [],
+        [""],
+        ["--key-hex", ""],
+        ["pen", "--key-hex", "00"],
+        ["--key-hex", "0"],
+        ["pen", "--wait-ms", "5001"],
+    ):
         stock.get(*words, code=2)
 
 
@@ -91,6 +101,7 @@ def quota(cluster):
     def is_limited():
         answers = map(receive, [send_lookup(cluster[1], stock.name, key="pen") for _ in range(20)])
         return sum(status == 503 and "consumer_byte_rate" in text for status, text in answers) >= 15
+
     cluster.until(is_limited, "the broker refuses most lookups")
     stock.run(*alter, "--delete-config", "consumer_byte_rate")
     stock.first_answer("pen")
@@ -105,7 +116,9 @@ def lookalikes(cluster):
     stock.expect({"10.1": "a", "10.0": "b"})
     stock = Stock(cluster, "lookalikes", partitions=1)
     texts = {r"dir\x64": "a", "dird": "b", "10": "c"}
-    total = struct.pack(">q", cluster[1].registry.register("other-value", record("Other", units="long")) << 24 | 0x818101)
+    total = struct.pack(
+        ">q", cluster[1].registry.register("other-value", record("Other", units="long")) << 24 | 0x818101
+    )
     stock.write(texts | {b"\xff" * 12: "d", "": "e", "total": total})
     stock.expect(texts | {"/" * 16: "d", '""': "e", str(int.from_bytes(b"10")): None})
     same(base64.b64decode(stock.compare("total")["value"]["base64"]), total)
@@ -127,7 +140,13 @@ def conflicts(cluster):
     """the offset decides within a partition, and the timestamp and then the number between partitions"""
     stock = Stock(cluster, "conflicts")
     now = int(time.time() * 1000)
-    steps = [(3, 9, "a", "a", []), (3, 2, "b", "b", []), (5, 1, "c", "b", [5]), (4, 2, "d", "d", [3, 5]), (0, 3, None, None, [3, 4, 5])]
+    steps = [
+        (3, 9, "a", "a", []),
+        (3, 2, "b", "b", []),
+        (5, 1, "c", "b", [5]),
+        (4, 2, "d", "d", [3, 5]),
+        (0, 3, None, None, [3, 4, 5]),
+    ]
     for partition, later_ms, value, *expected in steps:
         stock.write({"pen": value}, partition=partition, timestamp=now + later_ms)
         answer = stock.compare("pen")
@@ -144,6 +163,7 @@ def transactions(cluster):
     def state(key, wait_ms=5000):
         answer = stock.answer(key, wait_ms=wait_ms)
         return text_of(answer), answer["pending"]
+
     for number in map(str, range(10)):
         till.begin_transaction()
         stock.write({"pen": number}, till)
@@ -172,7 +192,9 @@ def retention(cluster):
 
 def uncovered_value(cluster):
     """neither DeleteRecords nor a longer retention uncovers the older value of a deleted key"""
-    stock = Stock(cluster, "uncovered", LOOKUPS | {"cleanup.policy": "compact,delete", "retention.ms": 3_600_000}, partitions=2)
+    stock = Stock(
+        cluster, "uncovered", LOOKUPS | {"cleanup.policy": "compact,delete", "retention.ms": 3_600_000}, partitions=2
+    )
     stock.write({"young": "1", "pen": "1"}, partition=0)
     stock.write({"expired": "1"}, partition=0, timestamp=int(time.time() - 7200) * 1000)
     stock.write({"pen": None}, partition=1)
@@ -205,6 +227,7 @@ def compaction(cluster):
             stock.write(values, partition=1)
             stock.expect(values | {"cold": "1", "deleted": None})
         return all(it["value"] != "replaced" for it in stock.records())
+
     # Without lookups, the second cleaning would remove the tombstone.
     for _ in range(2):
         stock.write({KEYS[0]: "replaced"}, partition=1)
@@ -245,13 +268,22 @@ def serializers(cluster):
     registry = SchemaRegistryClient({"url": cluster[1].registry.url})
     order = message_class("shop")
     for place, settings in {"prefix": {}, "header": {"schema.id.serializer": header_schema_id_serializer}}.items():
-        kinds = {"avro": (dict, lambda conf: AvroSerializer(registry, json.dumps(record("Order", item="string", units="int")), conf=conf)),
-                 "protobuf": (order, lambda conf: ProtobufSerializer(order, registry, conf))}
+        kinds = {
+            "avro": (
+                dict,
+                lambda conf: AvroSerializer(
+                    registry, json.dumps(record("Order", item="string", units="int")), conf=conf
+                ),
+            ),
+            "protobuf": (order, lambda conf: ProtobufSerializer(order, registry, conf)),
+        }
         for kind, (make, serializer) in kinds.items():
             stock = Stock(cluster, f"{kind}-{place}")
             headers = []
-            key, value = (serializer(settings)(make(item="pen", units=units), SerializationContext(stock.name, part, headers))
-                          for part, units in [(MessageField.KEY, 1), (MessageField.VALUE, 11)])
+            key, value = (
+                serializer(settings)(make(item="pen", units=units), SerializationContext(stock.name, part, headers))
+                for part, units in [(MessageField.KEY, 1), (MessageField.VALUE, 11)]
+            )
             stock.write({key: value}, headers=headers)
             text = '{"units": 1, "item": "pen"}'
             same(json.loads(text_of(stock.compare(text))), {"item": "pen", "units": 11})
@@ -269,8 +301,15 @@ def encodings(cluster):
     stock = Stock(cluster, "encodings", partitions=1)
     schemas = [record("Key", id="int"), record("Key", id="long")]
     keys = [avro(cluster[1].registry.register("encodings-key", it), it, {"id": 7}) for it in schemas]
-    keys += [json.dumps({"schema": {"type": "struct", "name": name, "fields": [{"field": "id", "type": "int32"}]}, "payload": {"id": 7}})
-             for name in ("Key", "Renamed")]
+    keys += [
+        json.dumps(
+            {
+                "schema": {"type": "struct", "name": name, "fields": [{"field": "id", "type": "int32"}]},
+                "payload": {"id": 7},
+            }
+        )
+        for name in ("Key", "Renamed")
+    ]
     for number, key in enumerate(keys):
         stock.write({key: json.dumps({"schema": {"type": "int32"}, "payload": number})})
         same(text_of(stock.compare('{"id": 7}')), str(number))
@@ -286,7 +325,9 @@ def hostile_keys(cluster):
     stock.connect(**{"linger.ms": 1000})
     schema = {"type": "array", "items": {"type": "enum", "name": "Long", "symbols": ["a" * 400]}}
     number = cluster[1].registry.register("hostile-key", schema)
-    stock.write({avro(number, schema, ["a" * 400] * count): "1" for count in [*range(900, 1100), 400_000]} | {"pen": "11"})
+    stock.write(
+        {avro(number, schema, ["a" * 400] * count): "1" for count in [*range(900, 1100), 400_000]} | {"pen": "11"}
+    )
     same(text_of(stock.first_answer("pen")), "11")
 
 
@@ -304,6 +345,7 @@ def deleted_schema(cluster):
         status, answer = stock.ask('{"name": "pencil"}')
         check("lacks the schemas" in answer if status == 503 else text_of(answer) == value, f"{value}: {answer}")
         return status == 503
+
     check(not is_refused(), "the schema is unknown")
     for query in ("", "?permanent=true"):
         registry.ok("DELETE", f"/subjects/deleted-key{query}")
@@ -325,6 +367,7 @@ def deleted_subject(cluster):
         found = text_of(stock.first_answer('{"name": "pencil"}'))
         check(found in (value, None), f"{found} is older than {value}")
         return found is None
+
     check(not counts_as_bytes(), "the schema is unknown")
     for query in ("", "?permanent=true"):
         registry.ok("DELETE", f"/subjects/disowned-key{query}")
@@ -392,7 +435,11 @@ def expect_late_text(cluster, topic, subject, number, units, before=(), after=()
     stock = Stock(cluster, topic, partitions=1)
     text = json.dumps({"units": units})
     readable = [text, *(f"pen-{it}" for it in range(200))]
-    stock.write(dict.fromkeys([*readable, *before], "old") | {avro(number, schema, {"units": units}): "new"} | dict.fromkeys(after, "old"))
+    stock.write(
+        dict.fromkeys([*readable, *before], "old")
+        | {avro(number, schema, {"units": units}): "new"}
+        | dict.fromkeys(after, "old")
+    )
     same(text_of(stock.first_answer(text)), "old")
     import_schema(cluster, subject, schema, number)
     same(text_of(stock.first_answer(text)), "new")
@@ -401,7 +448,9 @@ def expect_late_text(cluster, topic, subject, number, units, before=(), after=()
 def late_among_many(cluster):
     """a late schema counts although many lower ids are missing"""
     expect_late_text(cluster, "many", "shop.Many", 20_200, 1, before=[framed(20_000 + it, b"x") for it in range(150)])
-    expect_late_text(cluster, "east.many", "many-key", 20_201, 10_000, before=[framed(20_000 + it, b"xyz") for it in range(150)])
+    expect_late_text(
+        cluster, "east.many", "many-key", 20_201, 10_000, before=[framed(20_000 + it, b"xyz") for it in range(150)]
+    )
 
 
 def late_beside_invalid(cluster):

@@ -34,7 +34,13 @@ def started(*words, example=EXAMPLE, **variables):
     with tempfile.TemporaryDirectory(prefix="yeoul-inventory-test-") as folder:
         os.chmod(folder, 0o755)
         environment = {**os.environ, "YEOUL": yeoul_binary(), "TMPDIR": folder, **variables}
-        with subprocess.Popen([example / "run", *map(str, words)], env=environment, text=True, stdout=subprocess.PIPE, stderr=subprocess.PIPE) as run:
+        with subprocess.Popen(
+            [example / "run", *map(str, words)],
+            env=environment,
+            text=True,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.PIPE,
+        ) as run:
             try:
                 yield run
             finally:
@@ -64,7 +70,9 @@ def ends_with(code, *words, **options):
 
 def prints_the_reference(count, *words):
     answer, progress = ends_with(0, *words, "--events", count)
-    expected = subprocess.check_output(f"{sys.executable} -B events.py {count} | {sys.executable} -B reference.py", shell=True, cwd=EXAMPLE, text=True)
+    expected = subprocess.check_output(
+        f"{sys.executable} -B events.py {count} | {sys.executable} -B reference.py", shell=True, cwd=EXAMPLE, text=True
+    )
     check(answer == expected, f"the run printed {answer}")
     return f"{progress.count('] ok ')} comparisons"
 
@@ -81,14 +89,26 @@ def notices(file, correct, wrong, message, *words):
 
 
 def rejects_nonsense():
-    for words in ([], ["delta"], ["lake", "--events", "-1"], ["lake", "--events", "many"], ["lake", "--bootstrap-server", "host"],
-                  ["lake", "--command-config", __file__], ["kappa", "--without-service"], ["lake", "--update-pages"], ["serve", "--tiered"]):
+    for words in (
+        [],
+        ["delta"],
+        ["lake", "--events", "-1"],
+        ["lake", "--events", "many"],
+        ["lake", "--bootstrap-server", "host"],
+        ["lake", "--command-config", __file__],
+        ["kappa", "--without-service"],
+        ["lake", "--update-pages"],
+        ["serve", "--tiered"],
+    ):
         check("error: " in ends_with(2, *words)[1], f"no message for {words}")
 
 
 def spares_the_cluster(broker):
     def yeoul(command, *words):
-        return subprocess.check_output([yeoul_binary(), command, "--bootstrap-server", broker.bootstrap, *words], text=True)
+        return subprocess.check_output(
+            [yeoul_binary(), command, "--bootstrap-server", broker.bootstrap, *words], text=True
+        )
+
     yeoul("topics", "--create", "--topic", "inventory")
     with started(*LAKE, "--bootstrap-server", broker.bootstrap) as run:
         next(line for line in run.stderr if "] ok " in line)
@@ -110,7 +130,10 @@ def serves(cache, count):
         run.send_signal(signal.SIGINT)
         run.communicate()
     same(run.returncode, 128 + signal.SIGINT)
-    same([path for path in Path(cache, "inventory").rglob("*") if re.match("postgres|spark|flink|python-", path.name)], [])
+    same(
+        [path for path in Path(cache, "inventory").rglob("*") if re.match("postgres|spark|flink|python-", path.name)],
+        [],
+    )
 
 
 def sells_in_a_browser(greeting):
@@ -119,11 +142,25 @@ def sells_in_a_browser(greeting):
 
     def output(command):
         return subprocess.run(command, shell=True, check=True, capture_output=True).stdout
+
     before = json.loads(output(get))["quantity"]
     with chromium(address) as browser:
-        perform(browser, "openStock /", f"stockShows sku-07 found {before}", "examine", "sell sku-07", f"stockShows sku-07 found {before - 1}")
+        perform(
+            browser,
+            "openStock /",
+            f"stockShows sku-07 found {before}",
+            "examine",
+            "sell sku-07",
+            f"stockShows sku-07 found {before - 1}",
+        )
         output(sale)
-        perform(browser, f"stockShows sku-07 found {before - 2}", "stockShows sku-21 absent –", "receive sku-21", "stockShows sku-21 found 10")
+        perform(
+            browser,
+            f"stockShows sku-07 found {before - 2}",
+            "stockShows sku-21 absent –",
+            "receive sku-21",
+            "stockShows sku-21 found 10",
+        )
     same(json.loads(json.loads(output(curl))["value"]["text"])["quantity"], before - 2)
 
 
@@ -131,28 +168,59 @@ def main():
     suite = Suite("inventory")
     areas = selected(suite, AREAS, LONG_AREAS)
     if "lake" in areas:
-        suite.step("the lake prints the reference's lines for 20,000 events, also after kills", prints_the_reference, 20_000, *LAKE)
+        suite.step(
+            "the lake prints the reference's lines for 20,000 events, also after kills",
+            prints_the_reference,
+            20_000,
+            *LAKE,
+        )
     if "mistakes" in areas:
         suite.step("invalid arguments get a message", rejects_nonsense)
-        suite.step("a query that adds late events to a count exits with 1", notices,
-                   "lake/answers.sql", "if(happened < counted_at, 0, moved)", "moved", "differs from the reference", *LAKE)
+        suite.step(
+            "a query that adds late events to a count exits with 1",
+            notices,
+            "lake/answers.sql",
+            "if(happened < counted_at, 0, moved)",
+            "moved",
+            "differs from the reference",
+            *LAKE,
+        )
     if "cluster" in areas:
         with tempfile.TemporaryDirectory(prefix="yeoul-inventory-broker-") as home, Broker(home) as broker:
             suite.step("after SIGTERM, an existing cluster has only its earlier topics", spares_the_cluster, broker)
     if "serve" in areas:
         with tempfile.TemporaryDirectory(prefix="yeoul-inventory-cache-") as cache:
-            suite.step("serve installs no database, a sale changes its page, and Ctrl-C leaves nothing", serves, cache, 20_000)
+            suite.step(
+                "serve installs no database, a sale changes its page, and Ctrl-C leaves nothing", serves, cache, 20_000
+            )
             suite.step("serve runs a second time, without a history", serves, cache, 0)
     if "tiered" in areas:
-        suite.step("kappa replays a history that is only in the tier", prints_the_reference, 20_000, "kappa", "--tiered")
+        suite.step(
+            "kappa replays a history that is only in the tier", prints_the_reference, 20_000, "kappa", "--tiered"
+        )
     if "all" in areas:
         count = int(os.environ.get("INVENTORY_EVENTS", 2_000_000))
-        suite.step(f"all three print the reference's lines for {count:,} events, also after kills", prints_the_reference, count, "all")
+        suite.step(
+            f"all three print the reference's lines for {count:,} events, also after kills",
+            prints_the_reference,
+            count,
+            "all",
+        )
         suite.step("a single event works", prints_the_reference, 1, *LAKE)
-        suite.step("a service that sells one item too many exits with 1", notices,
-                   "reservations/Reservations.java", "<= stock.available()", "<= stock.available() + 1", "differs from the reference", "lake")
+        suite.step(
+            "a service that sells one item too many exits with 1",
+            notices,
+            "reservations/Reservations.java",
+            "<= stock.available()",
+            "<= stock.available() + 1",
+            "differs from the reference",
+            "lake",
+        )
     if "restore" in areas:
-        suite.step("kappa loses all nodes under load, and has the exact stock of the restored orders without a replay", total_loss)
+        suite.step(
+            "kappa loses all nodes under load, and has the exact stock of the restored orders without a replay",
+            total_loss,
+        )
     return suite.end()
 
 

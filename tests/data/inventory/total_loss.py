@@ -43,9 +43,10 @@ def lose_under_load(nodes, shop):
     producer = shop.producer()
 
     def send_and_check():
-        producer.send(shop.requests[shop.sent:shop.sent + PORTION])
+        producer.send(shop.requests[shop.sent : shop.sent + PORTION])
         shop.sent += PORTION
         return shop.architectures[0].progress(1) > 5 * HISTORY
+
     wait_until(send_and_check, 300, "kappa follows the load", pause=0.2)
     nodes.kill()
     for process in (producer.process, shop.service, shop.architectures[0].job):
@@ -58,7 +59,9 @@ def total_loss():
         home = Path(cleanup.enter_context(tempfile.TemporaryDirectory(prefix="yeoul-inventory-")))
         os.chmod(home, 0o755)
         properties = PROPERTIES | {"yeoul.tier.backup.interval.ms": 5_000}
-        nodes = cleanup.enter_context(TieredCluster(home / "nodes", [COMBINED] * 3, Directory(home, "store"), properties))
+        nodes = cleanup.enter_context(
+            TieredCluster(home / "nodes", [COMBINED] * 3, Directory(home, "store"), properties)
+        )
         shop = start_shop(nodes, home, cleanup)
         lose_under_load(nodes, shop)
         check_needs_no_reset(restore(nodes, nodes.store))
@@ -70,7 +73,10 @@ def total_loss():
         shop.service.start()
         kappa.job.start()
         parse = example("runner.cluster").parse
-        restored = sorted(parse(it.value()) for it in read_committed(nodes.bootstrap, shop.site.requests_topic, shop.cluster.partitions))
+        restored = sorted(
+            parse(it.value())
+            for it in read_committed(nodes.bootstrap, shop.site.requests_topic, shop.cluster.partitions)
+        )
         check(len(restored) > HISTORY, f"only {len(restored)} requests have returned")
         same(restored, [shop.requests[number] for number in sorted({it.id for it in restored})])
         result = f"{len(restored):,} of {shop.sent:,} requests have returned"

@@ -9,7 +9,21 @@ import sys
 import tempfile
 from pathlib import Path
 
-from tests.data.lake import access, azurite, bucket, erasure, failover, logins, page, partitions, restored, sharing, spark, values, widening
+from tests.data.lake import (
+    access,
+    azurite,
+    bucket,
+    erasure,
+    failover,
+    logins,
+    page,
+    partitions,
+    restored,
+    sharing,
+    spark,
+    values,
+    widening,
+)
 from tests.data.lake.crashes import Crashes
 from tests.data.lake.lakes import Lake
 from tests.data.lake.servlet import commits, handover
@@ -20,7 +34,11 @@ from tests.harness.suite import NIGHTLY, Suite, selected
 
 AREAS = ["crashes", "tables", "values", "widening", "erasure", "partitions", "external", "logins", "access"]
 LONG_AREAS = ["engines", "failover", "sharing", "handover", "page", "spark", "bucket", "azure", "standalone"]
-PROPERTIES = {"log.retention.ms": "-1", "auto.create.topics.enable": "false", "transaction.state.log.num.partitions": "1"}
+PROPERTIES = {
+    "log.retention.ms": "-1",
+    "auto.create.topics.enable": "false",
+    "transaction.state.log.num.partitions": "1",
+}
 
 
 def check_crashes(suite, broker):
@@ -76,7 +94,10 @@ def main():
         if "azure" in areas:
             azurite.run(suite, broker)
         if suite.failed:
-            print(f"-- last lines of the lake's log:\n{Path(home, 'lake.log').read_text(errors='replace')[-4000:]}", flush=True)
+            print(
+                f"-- last lines of the lake's log:\n{Path(home, 'lake.log').read_text(errors='replace')[-4000:]}",
+                flush=True,
+            )
     if "values" in areas:
         values.run(suite)
     if "erasure" in areas:

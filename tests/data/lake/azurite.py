@@ -16,6 +16,7 @@ ACCOUNT, KEY = Azurite.ACCOUNT, Azurite.SECRET
 def old_versions_are_deleted(server, broker, lake):
     """Azure has its own request for deletions."""
     from pyarrow.fs import FileType
+
     create_topic(broker, "azure-busy")
     producer = producer_for(broker)
     lake.complete("azure-busy")
@@ -23,14 +24,23 @@ def old_versions_are_deleted(server, broker, lake):
     def is_deleted():
         send(producer, "azure-busy", {"n": 1})
         lake.complete("azure-busy")
-        return server.files().get_file_info("tables/lake/topics/azure-busy/metadata/v1.metadata.json").type == FileType.NotFound
+        return (
+            server.files().get_file_info("tables/lake/topics/azure-busy/metadata/v1.metadata.json").type
+            == FileType.NotFound
+        )
+
     wait_until(is_deleted, 3 * PATIENCE_SECONDS, "the first version is deleted")
 
 
 def run(suite, broker):
     with Azurite(broker.home / "azurite", "tables") as server:
         endpoint = f"http://{server.address}/{ACCOUNT}"
-        environment = {"AZURE_STORAGE_ACCOUNT_NAME": ACCOUNT, "AZURE_STORAGE_ACCOUNT_KEY": KEY, "AZURE_STORAGE_ENDPOINT": endpoint, "AZURE_ALLOW_HTTP": "true"}
+        environment = {
+            "AZURE_STORAGE_ACCOUNT_NAME": ACCOUNT,
+            "AZURE_STORAGE_ACCOUNT_KEY": KEY,
+            "AZURE_STORAGE_ENDPOINT": endpoint,
+            "AZURE_ALLOW_HTTP": "true",
+        }
         login = f"DefaultEndpointsProtocol=http;AccountName={ACCOUNT};AccountKey={KEY};BlobEndpoint={endpoint}"
         secret = f"{load_extension('azure')}; create secret (type azure, connection_string '{login}')"
         flags = ["--topics", "azure.*", "--commit-interval-ms", "100", "--log-level", "info,yeoul_lake=debug"]
@@ -41,6 +51,13 @@ def run(suite, broker):
             suite.step("Azure: large files are merged", merge_large_files, broker, lake, secret, "azure-large")
             suite.step("Azure: old versions are deleted", old_versions_are_deleted, server, broker, lake)
         if broker.kind == "yeoul":
-            with Broker(tempfile.mkdtemp(dir=broker.home)) as own, Lake(own, *NO_GRACE, location="az://tables/erasure", environment=environment) as lake:
+            with (
+                Broker(tempfile.mkdtemp(dir=broker.home)) as own,
+                Lake(own, *NO_GRACE, location="az://tables/erasure", environment=environment) as lake,
+            ):
                 erasures = Erasures(own, lake, server.files(), secret)
-                suite.step("Azure: a drop completes an erasure, although PyArrow leaves folder markers", erasures.dropping, "t-dropped")
+                suite.step(
+                    "Azure: a drop completes an erasure, although PyArrow leaves folder markers",
+                    erasures.dropping,
+                    "t-dropped",
+                )

@@ -10,8 +10,10 @@ from tests.harness.suite import NIGHTLY
 from tests.storage.flights.flights import FLIGHTS, PARTITIONS, flights
 
 KILLS, COUNT = (20, FLIGHTS) if NIGHTLY else (3, 24_000)
-NAMES = "year month day dep_time sched_dep_time dep_delay arr_time sched_arr_time arr_delay carrier flight tailnum origin dest " \
-        "air_time distance hour minute time_hour".split()
+NAMES = (
+    "year month day dep_time sched_dep_time dep_delay arr_time sched_arr_time arr_delay carrier flight tailnum origin dest "
+    "air_time distance hour minute time_hour".split()
+)
 TEXTS = {"carrier", "tailnum", "origin", "dest", "time_hour"}
 # After this many flights, the producer sends a value for the error table.
 BROKEN_EVERY = 500
@@ -20,10 +22,14 @@ TOTALS = "select count(*), count(distinct id), sum(id), sum(dep_delay), count(ta
 
 def flight_objects(count):
     """The first flights as dictionaries, with their number as `id`."""
+
     def value(name, text):
         return None if text in ("NA", "") else text if name in TEXTS else int(float(text))
-    return [{"id": number, **{name: value(name, text) for name, text in zip(NAMES, line.split(","))}}
-            for number, (_, line) in enumerate(flights()[:count])]
+
+    return [
+        {"id": number, **{name: value(name, text) for name, text in zip(NAMES, line.split(","))}}
+        for number, (_, line) in enumerate(flights()[:count])
+    ]
 
 
 class Crashes:
@@ -32,7 +38,9 @@ class Crashes:
     def __init__(self, broker, lake, topic="flights", kills=KILLS, count=COUNT):
         self.broker, self.lake, self.topic, self.kills = broker, lake, topic, kills
         self.flights = flight_objects(count)
-        delays, planes = ([flight[name] for flight in self.flights if flight[name] is not None] for name in ("dep_delay", "tailnum"))
+        delays, planes = (
+            [flight[name] for flight in self.flights if flight[name] is not None] for name in ("dep_delay", "tailnum")
+        )
         self.totals = (count, count, sum(range(count)), sum(delays), len(planes), count)
         self.broken = len(range(0, count, BROKEN_EVERY))
 
@@ -43,7 +51,7 @@ class Crashes:
         size = len(self.flights) // (self.kills + 1) + 1
         for part in range(self.kills + 1):
             before = self.progress()
-            for flight in self.flights[part * size:(part + 1) * size]:
+            for flight in self.flights[part * size : (part + 1) * size]:
                 producer.produce(self.topic, json.dumps(flight), flight["carrier"])
                 if flight["id"] % BROKEN_EVERY == 0:
                     producer.produce(self.topic, f"flight {flight['id']}", flight["carrier"])
@@ -80,5 +88,9 @@ class Crashes:
         same(len(rows), len(self.flights))
         same([(row, flight) for row, flight in zip(rows, self.flights) if row != flight][:1], [])
         # A filter makes the engine skip files by their bounds.
-        found = table.scan(row_filter="id >= 20000 and dep_delay < -5 and dest > 'M'", selected_fields=("id",)).to_arrow().num_rows
+        found = (
+            table.scan(row_filter="id >= 20000 and dep_delay < -5 and dest > 'M'", selected_fields=("id",))
+            .to_arrow()
+            .num_rows
+        )
         same(found, sum((flight["dep_delay"] or 0) < -5 and flight["dest"] > "M" for flight in self.flights[20000:]))

@@ -22,14 +22,27 @@ DISABLE = ("configs", "--alter", "--delete-config", "yeoul.table.enable", "--top
 
 
 def yeoul(*words, codes=(0,), environment=None):
-    done = subprocess.run([yeoul_binary(), *words], capture_output=True, text=True, timeout=PATIENCE_SECONDS, env=environment)
+    done = subprocess.run(
+        [yeoul_binary(), *words], capture_output=True, text=True, timeout=PATIENCE_SECONDS, env=environment
+    )
     check(done.returncode in codes, f"{words} exited with {done.returncode}: {done.stderr}")
     return done.stdout
 
 
 def erase(broker, topic, *selection, code=0):
     """Returns the id of the new erasure, which follows the earlier ones."""
-    printed = yeoul("erase", "--bootstrap-server", broker.bootstrap, "--topic", topic, *selection, "--execute", "--output", "json", codes=(code,))
+    printed = yeoul(
+        "erase",
+        "--bootstrap-server",
+        broker.bootstrap,
+        "--topic",
+        topic,
+        *selection,
+        "--execute",
+        "--output",
+        "json",
+        codes=(code,),
+    )
     return json.loads(printed)["erasures"][-1]["id"]
 
 
@@ -41,6 +54,7 @@ def receipt_of(broker, erasure):
 
 def wait_for_table(broker, lake, erasure, obstacle=None):
     """Waits until the receipt has this obstacle for the table, or else until the table is erased and the erasure is complete."""
+
     def reached():
         # A listing makes the lake read the erasures at once.
         lake.get("namespaces/topics/tables")
@@ -48,6 +62,7 @@ def wait_for_table(broker, lake, erasure, obstacle=None):
         if obstacle:
             return receipt["state"] == "pending" and obstacle in (table.get("obstacle") or "")
         return receipt["state"] == "complete" and table.get("state") == "erased"
+
     wait_until(reached, PATIENCE_SECONDS, f"the receipt says of the table: {obstacle or 'erased'}", pause=0.2)
 
 
@@ -74,7 +89,10 @@ class Erasures:
 
     def files(self, topic):
         folders = (f"{self.lake.location.rpartition('://')[2]}/{kind}/{topic}" for kind in ("topics", "errors"))
-        listings = (self.storage.get_file_info(fs.FileSelector(folder, allow_not_found=True, recursive=True)) for folder in folders)
+        listings = (
+            self.storage.get_file_info(fs.FileSelector(folder, allow_not_found=True, recursive=True))
+            for folder in folders
+        )
         return [info.path for listing in listings for info in listing if info.is_file]
 
     def copies(self, topic):
@@ -84,11 +102,15 @@ class Erasures:
         except FileNotFoundError:
             # The lake renamed or deleted a listed file. Skipping it could hide a copy under the new name.
             return self.copies(topic)
-        return {path.rpartition(".")[2] for path, content in contents if SECRET.encode() in content + decoded(path, content)}
+        return {
+            path.rpartition(".")[2] for path, content in contents if SECRET.encode() in content + decoded(path, content)
+        }
 
     def rows(self, topic):
         query = 'select to_json(t) from lake.topics."{}" t'
-        return sorted(row for table in (topic, f"{topic}.errors") for (row,) in self.duckdb.sql(query.format(table)).fetchall())
+        return sorted(
+            row for table in (topic, f"{topic}.errors") for (row,) in self.duckdb.sql(query.format(table)).fetchall()
+        )
 
     def fill(self, topic, erased="erased", **settings):
         """Returns the rows that must stay."""
@@ -206,8 +228,12 @@ class Erasures:
         erasure = self.erase(topic)
         with Lake(self.broker, "--topics", topic, *NO_GRACE, location=f"{self.lake.location} stray") as stray:
             stray.complete(topic)
-            wait_until(lambda: stray.get("namespaces/topics/tables") and f"records of erasure {erasure}" in stray.last_words(),
-                       PATIENCE_SECONDS, "the stray lake confirms", pause=0.2)
+            wait_until(
+                lambda: stray.get("namespaces/topics/tables") and f"records of erasure {erasure}" in stray.last_words(),
+                PATIENCE_SECONDS,
+                "the stray lake confirms",
+                pause=0.2,
+            )
             table = receipt_of(self.broker, erasure)[1]
         self.lake.start()
         check(table["state"] == "pending" and f"for `{self.lake.location}`." in table["obstacle"], table)
@@ -246,7 +272,17 @@ class Erasures:
         self.verify(topic, erasure, kept)
 
     def drop(self, topic, *flags, code=0):
-        return yeoul("lake", "drop", "--location", self.lake.location, "--topic", topic, *flags, codes=(code,), environment=self.lake.environment)
+        return yeoul(
+            "lake",
+            "drop",
+            "--location",
+            self.lake.location,
+            "--topic",
+            topic,
+            *flags,
+            codes=(code,),
+            environment=self.lake.environment,
+        )
 
     def dropping(self, topic):
         self.fill(topic)
@@ -256,7 +292,11 @@ class Erasures:
             self.drop(name, "--execute", code=1)
         preview = json.loads(self.drop(topic, "--output", "json"))
         same((preview["files"], preview["dropped"], self.files(topic)), (len(files), False, files))
-        (row,) = (line for line in (REPOSITORY / "docs/reference/commands.md").read_text().splitlines() if line.startswith("| `lake drop`"))
+        (row,) = (
+            line
+            for line in (REPOSITORY / "docs/reference/commands.md").read_text().splitlines()
+            if line.startswith("| `lake drop`")
+        )
         check(all(f"`{field}`" in row for field in preview), f"docs/reference/commands.md lacks a field of {preview}")
 
         check("yeoul.table.enable" in self.drop(topic, "--execute"), "the command does not say that the table returns")
@@ -274,16 +314,33 @@ class Erasures:
 
 
 def run(suite):
-    with tempfile.TemporaryDirectory(prefix="yeoul-lake-") as home, Broker(home, "yeoul") as broker, Lake(broker) as lake:
+    with (
+        tempfile.TemporaryDirectory(prefix="yeoul-lake-") as home,
+        Broker(home, "yeoul") as broker,
+        Lake(broker) as lake,
+    ):
         erasures = Erasures(broker, lake)
-        if suite.step("an erasure spares a running query, survives a kill, and leaves no copy", erasures.grace, "t-erased"):
+        if suite.step(
+            "an erasure spares a running query, survives a kill, and leaves no copy", erasures.grace, "t-erased"
+        ):
             suite.step("a key is erased in rows that only the table has", erasures.only_in_table)
-            suite.step("a lake that was down erases for new, disabled, deleted and recreated topics", erasures.lake_was_down)
+            suite.step(
+                "a lake that was down erases for new, disabled, deleted and recreated topics", erasures.lake_was_down
+            )
             suite.step("an erasure waits for a stopped lake whose table has no setting", erasures.without_setting)
             suite.step("an erasure waits for each location of a table, unless it is forgotten", erasures.other_location)
-            suite.nightly_step("a lake without its volume neither fills a table nor confirms an erasure", erasures.unmounted)
-            suite.nightly_step("a lake fills a deleted directory again, and confirms erasures after the operator's word", erasures.deleted_directory)
-            suite.step("a drop beside the lake deletes one table, and completes its erasure", erasures.dropping, "t-dropped")
-            suite.nightly_step("a disabled table loses the rows that a start from old files has lost", erasures.lost_rows)
+            suite.nightly_step(
+                "a lake without its volume neither fills a table nor confirms an erasure", erasures.unmounted
+            )
+            suite.nightly_step(
+                "a lake fills a deleted directory again, and confirms erasures after the operator's word",
+                erasures.deleted_directory,
+            )
+            suite.step(
+                "a drop beside the lake deletes one table, and completes its erasure", erasures.dropping, "t-dropped"
+            )
+            suite.nightly_step(
+                "a disabled table loses the rows that a start from old files has lost", erasures.lost_rows
+            )
         if suite.failed:
             print(f"-- last lines of the lake's log:\n{lake.last_words()}", flush=True)

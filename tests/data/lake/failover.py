@@ -18,13 +18,17 @@ def leaders_change(cluster):
     cluster.create_topic("t-failover", partitions=6, configs=TABLE if cluster[1].kind == "yeoul" else {})
     producer, sent = producer_for(cluster), 0
     with Lake(cluster[1], "--commit-interval-ms", "100", bootstrap=cluster.bootstrap) as lake:
+
         def send_and_query():
             nonlocal sent
             for key in "abcdefghij":
                 send(producer, "t-failover", *({"n": n} for n in range(sent, sent + RECORDS)), key=key)
                 sent += RECORDS
             lake.complete("t-failover")
-            same(lake.duckdb().execute('select count(*), count(distinct n) from lake.topics."t-failover"').fetchone(), (sent, sent))
+            same(
+                lake.duckdb().execute('select count(*), count(distinct n) from lake.topics."t-failover"').fetchone(),
+                (sent, sent),
+            )
 
         send_and_query()
         for node, end in zip(cluster.nodes, ["kill", "stop", "pause"], strict=True):
@@ -54,7 +58,12 @@ def former_leader_survives(cluster):
             extend(lake, cluster[1], topic, range(10))
         cluster[1].pause()
         cluster.partition("t-elected", leader=2)
-        same(cluster[2].ask("DeleteTopics", 5, {"topic_names": ["t-recreated"], "timeout_ms": 30_000})["responses"][0]["error_code"], 0)
+        same(
+            cluster[2].ask("DeleteTopics", 5, {"topic_names": ["t-recreated"], "timeout_ms": 30_000})["responses"][0][
+                "error_code"
+            ],
+            0,
+        )
         cluster.create_topic("t-recreated", [[2, 3]], TABLE)
         for topic in topics:
             extend(lake, cluster[2], topic, range(10, 30))
@@ -98,9 +107,19 @@ def epochs_go_back(cluster):
 
 def run(suite):
     with tempfile.TemporaryDirectory(prefix="yeoul-lake-") as home, Cluster(home, properties=SETTINGS) as cluster:
-        suite.step("a table has each record once after a kill, a stop and a pause of its leaders", leaders_change, cluster)
+        suite.step(
+            "a table has each record once after a kill, a stop and a pause of its leaders", leaders_change, cluster
+        )
         if cluster[1].kind != "yeoul":
             return
-        suite.step("the lake and `yeoul sql` believe no former leader, even if no other node runs", former_leader_survives, cluster)
+        suite.step(
+            "the lake and `yeoul sql` believe no former leader, even if no other node runs",
+            former_leader_survives,
+            cluster,
+        )
     with tempfile.TemporaryDirectory(prefix="yeoul-lake-") as home, Cluster(home, (COMBINED,)) as cluster:
-        suite.step("a running lake follows a node that returns from a snapshot with older leader epochs", epochs_go_back, cluster)
+        suite.step(
+            "a running lake follows a node that returns from a snapshot with older leader epochs",
+            epochs_go_back,
+            cluster,
+        )

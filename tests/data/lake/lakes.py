@@ -21,12 +21,31 @@ PATIENCE_SECONDS = 120
 class Lake(Runner):
     """A lake process. Its tables are in `home/lake` unless a location is given."""
 
-    def __init__(self, broker, *flags, location=None, environment=None, bootstrap=None, port=None, bind="127.0.0.1", scheme="http"):
+    def __init__(
+        self,
+        broker,
+        *flags,
+        location=None,
+        environment=None,
+        bootstrap=None,
+        port=None,
+        bind="127.0.0.1",
+        scheme="http",
+    ):
         self.location = location or str(broker.home.resolve() / "lake")
         port = port or reserve_port()
         self.url, self.log = f"{scheme}://127.0.0.1:{port}", broker.home / "lake.log"
-        self.command = [yeoul_binary(), "lake", "--bootstrap-server", bootstrap or broker.bootstrap, "--location", self.location,
-                        "--listen", f"{bind}:{port}", *flags]
+        self.command = [
+            yeoul_binary(),
+            "lake",
+            "--bootstrap-server",
+            bootstrap or broker.bootstrap,
+            "--location",
+            self.location,
+            "--listen",
+            f"{bind}:{port}",
+            *flags,
+        ]
         if default_kind() != "yeoul" and "--topics" not in flags:
             self.command += ["--topics", "(?:t-|flights).*"]
         self.environment = {**os.environ, **(environment or {})}
@@ -34,7 +53,9 @@ class Lake(Runner):
 
     def start(self):
         with open(self.log, "ab") as log:
-            self.process = subprocess.Popen(self.command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=self.environment)
+            self.process = subprocess.Popen(
+                self.command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=self.environment
+            )
         wait_until(self.answers, PATIENCE_SECONDS, "the catalog responds")
 
     def answers(self):
@@ -57,7 +78,9 @@ class Lake(Runner):
 
     def get(self, path, **options):
         request = urllib.request.Request(f"{self.url}/v1/{path}", **options)
-        with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=PATIENCE_SECONDS) as response:
+        with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(
+            request, timeout=PATIENCE_SECONDS
+        ) as response:
             return json.load(response)
 
     def metadata(self, table):
@@ -66,9 +89,15 @@ class Lake(Runner):
 
     def complete(self, table):
         """Waits until the catalog calls the table complete and no column widens, and returns its metadata."""
+
         def loaded():
             metadata = self.metadata(table)
-            return metadata["properties"]["yeoul.complete"] == "true" and "yeoul.widening" not in metadata["properties"] and metadata
+            return (
+                metadata["properties"]["yeoul.complete"] == "true"
+                and "yeoul.widening" not in metadata["properties"]
+                and metadata
+            )
+
         return wait_until(loaded, PATIENCE_SECONDS, f"{table} is complete", pause=0.1)
 
     def duckdb(self):
@@ -79,6 +108,7 @@ class Lake(Runner):
 
     def pyiceberg(self, table, **properties):
         from pyiceberg.catalog.rest import RestCatalog
+
         return RestCatalog("lake", uri=self.url, **properties).load_table(("topics", table))
 
 
@@ -100,31 +130,57 @@ def create_topic(broker, name, partitions=1, **settings):
     """Creates a topic with a table. Apache Kafka has no such settings, so there the lake selects topics by name."""
     settings = {f"yeoul.table.{key.replace('_', '.')}": value for key, value in {"enable": "true", **settings}.items()}
     admin = AdminClient({"bootstrap.servers": broker.bootstrap, "log_level": 0})
-    admin.create_topics([NewTopic(name, partitions, 1, config=settings if broker.kind == "yeoul" else {})])[name].result(30)
+    admin.create_topics([NewTopic(name, partitions, 1, config=settings if broker.kind == "yeoul" else {})])[
+        name
+    ].result(30)
 
 
 def declare(broker, lake, topic, columns):
     """Changes `yeoul.table.columns`, and returns the table's properties when the lake has applied it."""
-    change = ["--add-config", f"yeoul.table.columns=[{columns}]"] if columns else ["--delete-config", "yeoul.table.columns"]
-    subprocess.run([yeoul_binary(), "configs", "--bootstrap-server", broker.bootstrap, "--alter", "--topic", topic, *change],
-                   check=True, capture_output=True)
+    change = (
+        ["--add-config", f"yeoul.table.columns=[{columns}]"] if columns else ["--delete-config", "yeoul.table.columns"]
+    )
+    subprocess.run(
+        [yeoul_binary(), "configs", "--bootstrap-server", broker.bootstrap, "--alter", "--topic", topic, *change],
+        check=True,
+        capture_output=True,
+    )
     # A listing makes the lake read the settings at once.
-    wait_until(lambda: lake.get("namespaces/topics/tables") and lake.metadata(topic)["properties"].get("yeoul.declarations", "") == columns,
-               PATIENCE_SECONDS, "the table has the declarations")
+    wait_until(
+        lambda: (
+            lake.get("namespaces/topics/tables")
+            and lake.metadata(topic)["properties"].get("yeoul.declarations", "") == columns
+        ),
+        PATIENCE_SECONDS,
+        "the table has the declarations",
+    )
     return lake.complete(topic)["properties"]
 
 
 def producer_for(broker, **settings):
-    return Producer({"bootstrap.servers": broker.bootstrap, "enable.idempotence": True, "linger.ms": 5, "log_level": 0,
-                     "reconnect.backoff.max.ms": 200, "queue.buffering.max.messages": 1_000_000, **settings})
+    return Producer(
+        {
+            "bootstrap.servers": broker.bootstrap,
+            "enable.idempotence": True,
+            "linger.ms": 5,
+            "log_level": 0,
+            "reconnect.backoff.max.ms": 200,
+            "queue.buffering.max.messages": 1_000_000,
+            **settings,
+        }
+    )
 
 
 def send(producer, topic, *values, **fields):
     """Returns when the broker has acknowledged the values. A dictionary is sent as JSON."""
     errors = []
     for value in values:
-        producer.produce(topic, json.dumps(value) if isinstance(value, dict) else value,
-                         on_delivery=lambda error, _: errors.append(error), **fields)
+        producer.produce(
+            topic,
+            json.dumps(value) if isinstance(value, dict) else value,
+            on_delivery=lambda error, _: errors.append(error),
+            **fields,
+        )
     check(producer.flush(PATIENCE_SECONDS) == 0 and not any(errors), f"records were not acknowledged: {errors[:3]}")
 
 

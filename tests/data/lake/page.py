@@ -30,9 +30,13 @@ def notebook(broker):
         cells = {}
         exec(chart, cells)
         same(cells["delays"].values.tolist(), [["UA", -1], ["AA", 11]])
-        subprocess.run(["bash", "-c", function + """echo '{"carrier": "KE", "dep_delay": 20}' | yeoul produce --topic flights"""], check=True)
+        subprocess.run(
+            ["bash", "-c", function + """echo '{"carrier": "KE", "dep_delay": 20}' | yeoul produce --topic flights"""],
+            check=True,
+        )
         exec(chart, cells)
         from matplotlib import pyplot
+
         same([bar.get_width() for bar in pyplot.gca().patches], [-1, 11, 20])
         exec(scan, cells)
         same(sorted(cells["late"]["carrier"]), ["AA", "KE"])

@@ -42,7 +42,12 @@ class Table:
         # librdkafka replaces the timestamp 0.
         producer = KafkaProducer(bootstrap_servers=self.broker.bootstrap, batch_size=900_000, linger_ms=5000)
         for n, timestamp in enumerate(timestamps, self.count):
-            value = {"n": n, "price": price, "tags": [str(n)] * (n % 3), "_timestamp_day": random.randbytes(padding).hex()}
+            value = {
+                "n": n,
+                "price": price,
+                "tags": [str(n)] * (n % 3),
+                "_timestamp_day": random.randbytes(padding).hex(),
+            }
             producer.send(self.topic, json.dumps(value).encode(), str(n).encode(), timestamp_ms=timestamp)
             self.times[n] = timestamp if timestamp in VALID and timestamp != -1 else None
         self.count += len(timestamps)
@@ -67,8 +72,12 @@ class Table:
         rows = duckdb.sql(f"select n, epoch_ms(_timestamp), tags from lake.topics.{self.topic} order by n").fetchall()
         same(rows, [(n, time, [str(n)] * (n % 3)) for n, time in self.times.items()])
         ranges = [range(-DAY, 0), range(0, HOUR), range(START + 1, START + DAY)]
-        filters = {f"_timestamp >= '{text(it.start)}' and _timestamp < '{text(it.stop)}'":
-                   [n for n, time in self.times.items() if time is not None and time in it] for it in ranges}
+        filters = {
+            f"_timestamp >= '{text(it.start)}' and _timestamp < '{text(it.stop)}'": [
+                n for n, time in self.times.items() if time is not None and time in it
+            ]
+            for it in ranges
+        }
         filters["_timestamp is null"] = [n for n, time in self.times.items() if time is None]
         for condition, expected in filters.items():
             found = duckdb.sql(f"select n from lake.topics.{self.topic} where {condition} order by n").fetchall()
@@ -82,7 +91,12 @@ def changes(broker, lake):
     table.send([0, -1, -2, -DAY, -DAY - 1, VALID[0], VALID[-1], VALID.stop, START + DAY - 1, START + DAY])
     for number in range(7):
         table.send([START + number, START + DAY + number])
-    wait_until(lambda: summary(lake.metadata("changes"))["total-data-files"] == "8", PATIENCE_SECONDS, "each day has one file", 0.1)
+    wait_until(
+        lambda: summary(lake.metadata("changes"))["total-data-files"] == "8",
+        PATIENCE_SECONDS,
+        "each day has one file",
+        0.1,
+    )
     alter = ["configs", "--bootstrap-server", broker.bootstrap, "--alter", "--topic", "changes", "--add-config"]
     yeoul(*alter, "yeoul.table.mode=upsert", codes=(1,))
     for setting in ("none", "hour(_timestamp)"):
@@ -107,14 +121,20 @@ def scattered(broker, lake):
 
 def one_day_of_thirty(broker, lake):
     """The days alternate, so the bounds of files and row groups would not help without partitions."""
-    Table(broker, lake, "month", "day").send([START + number % 30 * DAY + number for number in range(6000)], padding=1000)
+    Table(broker, lake, "month", "day").send(
+        [START + number % 30 * DAY + number for number in range(6000)], padding=1000
+    )
 
     def cost(days):
         duckdb = lake.duckdb()
         before = bytes_read()
         condition = f"_timestamp >= '{text(START)}' and _timestamp < '{text(START + days * DAY)}'"
-        same(duckdb.sql(f"select count(distinct to_json(t)) from lake.topics.month t where {condition}").fetchone(), (200 * days,))
+        same(
+            duckdb.sql(f"select count(distinct to_json(t)) from lake.topics.month t where {condition}").fetchone(),
+            (200 * days,),
+        )
         return bytes_read() - before
+
     # The first query also loads libraries.
     _, day, month = cost(1), cost(1), cost(30)
     check(0 < 20 * day <= month, f"{day} of {month} bytes")
@@ -122,7 +142,15 @@ def one_day_of_thirty(broker, lake):
 
 
 def run(suite):
-    with tempfile.TemporaryDirectory(prefix="yeoul-lake-") as home, Broker(home, "yeoul", PROPERTIES) as broker, Lake(broker, *NO_GRACE) as lake:
-        suite.step("rows keep their partitions through merges, new settings, a widening and an erasure", changes, broker, lake)
-        suite.nightly_step("DuckDB reads at most a twentieth of the bytes for one day of 30", one_day_of_thirty, broker, lake)
+    with (
+        tempfile.TemporaryDirectory(prefix="yeoul-lake-") as home,
+        Broker(home, "yeoul", PROPERTIES) as broker,
+        Lake(broker, *NO_GRACE) as lake,
+    ):
+        suite.step(
+            "rows keep their partitions through merges, new settings, a widening and an erasure", changes, broker, lake
+        )
+        suite.nightly_step(
+            "DuckDB reads at most a twentieth of the bytes for one day of 30", one_day_of_thirty, broker, lake
+        )
         suite.nightly_step("scattered timestamps cause a limited number of files", scattered, broker, lake)

@@ -10,8 +10,14 @@ from tests.harness.broker import Broker, yeoul_binary
 from tests.harness.checks import check, same, wait_until
 
 TOPIC = "t-restored"
-BACKUP = {"remote.log.storage.system.enable": "true", "yeoul.backup.enable": "true", "auto.create.topics.enable": "false",
-          "remote.log.manager.task.interval.ms": 200, "yeoul.tier.backup.interval.ms": 500, "yeoul.tier.heartbeat.interval.ms": 400}
+BACKUP = {
+    "remote.log.storage.system.enable": "true",
+    "yeoul.backup.enable": "true",
+    "auto.create.topics.enable": "false",
+    "remote.log.manager.task.interval.ms": 200,
+    "yeoul.tier.backup.interval.ms": 500,
+    "yeoul.tier.heartbeat.interval.ms": 400,
+}
 
 
 def storage(broker, *words):
@@ -26,8 +32,12 @@ def stored_ends(broker, store):
 
 def continues():
     """The same copy returns three times: at once, after its restored topic, and after another topic with its name."""
-    with (tempfile.TemporaryDirectory(prefix="yeoul-lake-") as home, tempfile.TemporaryDirectory(prefix="yeoul-store-") as store,
-          Broker(home, "yeoul", BACKUP | {"rsm.config.url": f"file://{store}"}) as broker, Lake(broker) as lake):
+    with (
+        tempfile.TemporaryDirectory(prefix="yeoul-lake-") as home,
+        tempfile.TemporaryDirectory(prefix="yeoul-store-") as store,
+        Broker(home, "yeoul", BACKUP | {"rsm.config.url": f"file://{store}"}) as broker,
+        Lake(broker) as lake,
+    ):
         tables = Tables(broker, lake)
 
         def add(number):

@@ -43,13 +43,16 @@ class Sharing:
 
     def peers_share(self, lake):
         """The topics that the last such line of the log gives to the only peer of this process."""
-        lines = [line for line in lake.log.read_text().splitlines() if f'sharing the topics with ["{lake.url}"]' in line]
+        lines = [
+            line for line in lake.log.read_text().splitlines() if f'sharing the topics with ["{lake.url}"]' in line
+        ]
         return [topic for topic in self.topics if lines and f'"{topic}"' in lines[-1]]
 
     def wait_for_shares(self, first, second):
         def are_even():
             shares = self.peers_share(first), self.peers_share(second)
             return len(shares[0]) == len(shares[1]) and sorted(shares[0] + shares[1]) == self.topics
+
         wait_until(are_even, PATIENCE_SECONDS, "each process has half of the topics")
 
     def send(self):
@@ -62,6 +65,7 @@ class Sharing:
         def produce():
             while not done.wait(0.1):
                 self.send()
+
         done, thread = threading.Event(), threading.Thread(target=produce)
         thread.start()
         try:
@@ -72,14 +76,21 @@ class Sharing:
 
     def wait_for_growth(self, lake, topics=None):
         """Returns the seconds until each table has the next record. It reads the files, because a query causes commits."""
+
         def rows(topic):
             folder = Path(lake.location, "topics", topic, "metadata")
             if not (folder / "version-hint.text").exists():
                 return 0
             metadata = json.loads((folder / f"v{(folder / 'version-hint.text').read_text()}.metadata.json").read_text())
             return int(summary(metadata)["total-records"]) if metadata.get("snapshots") else 0
+
         began, wanted = time.monotonic(), self.sent + 2
-        wait_until(lambda: all(rows(topic) >= wanted for topic in topics or self.topics), PATIENCE_SECONDS, "the tables grow", pause=0.1)
+        wait_until(
+            lambda: all(rows(topic) >= wanted for topic in topics or self.topics),
+            PATIENCE_SECONDS,
+            "the tables grow",
+            pause=0.1,
+        )
         return time.monotonic() - began
 
     def count(self, lake):
@@ -109,7 +120,10 @@ def stopped(broker):
         case.count(first)
         case.count(second)
         for topic in case.topics:
-            check("yeoul.incomplete-reason" not in first.metadata(f"{topic}?commit=false")["properties"], first.last_words())
+            check(
+                "yeoul.incomplete-reason" not in first.metadata(f"{topic}?commit=false")["properties"],
+                first.last_words(),
+            )
         first.stop()
         case.count(second)
 
@@ -160,6 +174,7 @@ def strangers(broker):
     def has_settled():
         conflicts = sum(lake.log.read_text().count("the same --group") for lake in lakes)
         return conflicts and time.monotonic() - first_seen.setdefault(conflicts, time.monotonic()) > 12
+
     first_seen = {}
     with sharing(broker, "strangers", 2) as case:
         lakes = case.start(*OFTEN), case.start(*OFTEN, "--group", "other"), case.start(*OFTEN, folder="-elsewhere")
@@ -177,7 +192,9 @@ def wrong_address(broker):
         second = case.start("--advertised-url", url)
         (topic,) = wait_until(lambda: case.peers_share(first), PATIENCE_SECONDS, "the second process has a topic")
         case.verify(second)
-        wait_until(lambda: f"{url} does not answer" in first.last_words(), PATIENCE_SECONDS, "the lake warns without a query")
+        wait_until(
+            lambda: f"{url} does not answer" in first.last_words(), PATIENCE_SECONDS, "the lake warns without a query"
+        )
         for lake, count in (first, 1), (second, 0):
             metrics = requests.get(f"{lake.url}/metrics", timeout=PATIENCE_SECONDS).text
             check(f"yeoul_lake_discovery_problems {count}" in metrics, metrics)
@@ -209,7 +226,9 @@ def erasures(broker):
         same({path.parts[-3] for path in late}, set(kept))
         for path, content in late.items():
             path.write_bytes(content)
-        wait_until(lambda: not any(path.exists() for path in late), PATIENCE_SECONDS, "the owners delete the late files")
+        wait_until(
+            lambda: not any(path.exists() for path in late), PATIENCE_SECONDS, "the owners delete the late files"
+        )
         same({topic: case.rows(topic) for topic in kept}, kept)
         lag = yeoul("lag", "--bootstrap-server", broker.bootstrap)
         same([line.split()[1:] for line in lag.splitlines() if line.startswith("yeoul-lake-")], [["2", *"-----"]])

@@ -40,20 +40,48 @@ class Tables:
             same(self.rows("t-fresh", "n"), [(n,) for n in range(number + 1)])
             if number == 5:
                 running = self.lake.pyiceberg("t-fresh").scan()
-        wait_until(lambda: int(summary(self.lake.metadata("t-fresh"))["total-data-files"]) < 8, PATIENCE_SECONDS, "the files are merged")
+        wait_until(
+            lambda: int(summary(self.lake.metadata("t-fresh"))["total-data-files"]) < 8,
+            PATIENCE_SECONDS,
+            "the files are merged",
+        )
         same(self.rows("t-fresh", "n"), [(n,) for n in range(20)])
         same(sorted(running.to_arrow()["n"].to_pylist()), list(range(6)))
 
     def columns(self):
         create_topic(self.broker, "t-columns")
-        send(self.producer, "t-columns", {"n": 1, "legs": [{"to": "ICN"}]}, key="여울", headers=[("a", b"\xff\\"), ("a", None)], timestamp=1234)
-        same(self.rows("t-columns", "_key, _headers, epoch_ms(_timestamp)"),
-             [("여울", [{"key": "a", "value": "\\xFF\\x5C"}, {"key": "a", "value": None}], 1234)])
-        send(self.producer, "t-columns", {"n": "two", "legs": [{"to": "JFK", "km": 1.5}], "plane": {"is new": True}}, None, b"{broken")
-        expected = [({"text": "1"}, [{"to": "ICN", "km": None}], None, None), ({"text": "two"}, [{"to": "JFK", "km": 1.5}], {"is new": True}, None),
-                    (None, None, None, None)]
+        send(
+            self.producer,
+            "t-columns",
+            {"n": 1, "legs": [{"to": "ICN"}]},
+            key="여울",
+            headers=[("a", b"\xff\\"), ("a", None)],
+            timestamp=1234,
+        )
+        same(
+            self.rows("t-columns", "_key, _headers, epoch_ms(_timestamp)"),
+            [("여울", [{"key": "a", "value": "\\xFF\\x5C"}, {"key": "a", "value": None}], 1234)],
+        )
+        send(
+            self.producer,
+            "t-columns",
+            {"n": "two", "legs": [{"to": "JFK", "km": 1.5}], "plane": {"is new": True}},
+            None,
+            b"{broken",
+        )
+        expected = [
+            ({"text": "1"}, [{"to": "ICN", "km": None}], None, None),
+            ({"text": "two"}, [{"to": "JFK", "km": 1.5}], {"is new": True}, None),
+            (None, None, None, None),
+        ]
         same(self.rows("t-columns", "n, legs, plane, _rest"), expected)
-        found = self.lake.pyiceberg("t-columns").scan().to_arrow().sort_by("_offset").select(["n", "legs", "plane", "_rest"])
+        found = (
+            self.lake.pyiceberg("t-columns")
+            .scan()
+            .to_arrow()
+            .sort_by("_offset")
+            .select(["n", "legs", "plane", "_rest"])
+        )
         # PyIceberg turns a null list of structs into an empty list.
         same([tuple(row.values()) for row in found.to_pylist()][:2], expected[:2])
         same(self.rows("t-columns.errors", "_offset, _value, _error"), [(3, b"{broken", "the value is not valid JSON")])
@@ -67,18 +95,25 @@ class Tables:
         same(self.rows("t-raw", "_value"), [(b"1,UA",), (b"\x00\xff",)])
 
     def settings(self):
-        create_topic(self.broker, "t-settings", columns="price:double,at:timestamptz", format="json", retention_ms="86400000")
+        create_topic(
+            self.broker, "t-settings", columns="price:double,at:timestamptz", format="json", retention_ms="86400000"
+        )
         send(self.producer, "t-settings", {"price": 1}, timestamp=1000)
         self.lake.complete("t-settings")
         send(self.producer, "t-settings", {"price": 2, "at": "1970-01-01T09:00:01+09:00"})
-        wait_until(lambda: self.rows("t-settings", 'price, typeof(price), epoch_ms("at")') == [(2, "DOUBLE", 1000)],
-                   PATIENCE_SECONDS, "retention deletes the old row")
+        wait_until(
+            lambda: self.rows("t-settings", 'price, typeof(price), epoch_ms("at")') == [(2, "DOUBLE", 1000)],
+            PATIENCE_SECONDS,
+            "retention deletes the old row",
+        )
 
     def transactions(self):
         create_topic(self.broker, "t-transactions")
         producer = producer_for(self.broker, **{"transactional.id": "lake"})
         producer.init_transactions(PATIENCE_SECONDS)
-        for number, end in enumerate([producer.commit_transaction, producer.abort_transaction, producer.commit_transaction, None]):
+        for number, end in enumerate(
+            [producer.commit_transaction, producer.abort_transaction, producer.commit_transaction, None]
+        ):
             producer.begin_transaction()
             send(producer, "t-transactions", {"n": number})
             end and end(PATIENCE_SECONDS)
@@ -103,7 +138,10 @@ class Tables:
         create_topic(self.broker, "t-refill")
         send(self.producer, "t-refill", {"n": 0}, {"n": 1})
         self.lake.complete("t-refill")
-        deletion = {"topics": [{"name": "t-refill", "partitions": [{"partition_index": 0, "offset": 1}]}], "timeout_ms": 30_000}
+        deletion = {
+            "topics": [{"name": "t-refill", "partitions": [{"partition_index": 0, "offset": 1}]}],
+            "timeout_ms": 30_000,
+        }
         with closing(Connection(self.broker.port)) as connection:
             same(connection.ask("DeleteRecords", 2, deletion)["topics"][0]["partitions"][0]["low_watermark"], 1)
         shutil.rmtree(Path(self.lake.location, "topics", "t-refill"))
@@ -121,8 +159,11 @@ class Tables:
 
     def other_cluster(self):
         before = self.lake.complete("t-raw")
-        with (patch("tests.harness.broker.CLUSTER_ID", "YW5vdGhlci1jbHVzdGVyIQ"), tempfile.TemporaryDirectory(prefix="yeoul-lake-") as home,
-              Broker(home, "yeoul") as broker):
+        with (
+            patch("tests.harness.broker.CLUSTER_ID", "YW5vdGhlci1jbHVzdGVyIQ"),
+            tempfile.TemporaryDirectory(prefix="yeoul-lake-") as home,
+            Broker(home, "yeoul") as broker,
+        ):
             create_topic(broker, "t-raw")
             send(producer_for(broker), "t-raw", b"foreign")
             with Lake(broker, location=self.lake.location) as other:
@@ -134,8 +175,14 @@ class Tables:
                 shell = Shell(broker)
                 shell.fails("from lake.topics.t-raw", f"--catalog={other.url}", says="Set another --location")
                 if NIGHTLY:
-                    wait_until(lambda: b"t-raw" in shell.yeoul("consumer-groups", "--describe", "--group", "yeoul-lake").stdout,
-                               PATIENCE_SECONDS, "the group shows the lag of the failed table", pause=1)
+                    wait_until(
+                        lambda: (
+                            b"t-raw" in shell.yeoul("consumer-groups", "--describe", "--group", "yeoul-lake").stdout
+                        ),
+                        PATIENCE_SECONDS,
+                        "the group shows the lag of the failed table",
+                        pause=1,
+                    )
         same(self.lake.complete("t-raw")["snapshots"], before["snapshots"])
 
     def damaged_file(self):
@@ -147,7 +194,11 @@ class Tables:
                 (file,) = Path(self.lake.location, "topics", "t-damaged", "data").iterdir()
                 check(file.stat().st_mode & 0o007 == 0, "other users can read the file")
                 file.write_bytes(file.read_bytes().replace(b"PAR1", b"PAR2", 1))
-        wait_until(lambda: summary(self.lake.metadata("t-damaged"))["total-data-files"] == "2", PATIENCE_SECONDS, "the other files are merged")
+        wait_until(
+            lambda: summary(self.lake.metadata("t-damaged"))["total-data-files"] == "2",
+            PATIENCE_SECONDS,
+            "the other files are merged",
+        )
         check(file.name in self.lake.log.read_text(), self.lake.last_words())
 
     def silent_connections(self):
@@ -161,6 +212,7 @@ class Tables:
         def committed():
             request = [ConsumerGroupTopicPartitions("yeoul-lake", [TopicPartition("t-fresh", 0)])]
             return self.admin.list_consumer_group_offsets(request)["yeoul-lake"].result(30).topic_partitions[0].offset
+
         wait_until(lambda: committed() == 20, PATIENCE_SECONDS, "the group has the table's offset", pause=0.3)
         late = ConsumerGroupTopicPartitions("yeoul-lake", [TopicPartition("t-fresh", 0, 5)])
         same(self.admin.alter_consumer_group_offsets([late])["yeoul-lake"].result(30).topic_partitions[0].error, None)
@@ -169,10 +221,15 @@ class Tables:
     def refusals(self):
         self.admin.create_topics([NewTopic("plain", 1, 1)])["plain"].result(30)
         tables = "namespaces/topics/tables"
-        for status, path, options in [(404, f"{tables}/plain", {}), (404, f"{tables}/..", {}), (404, "namespaces/other", {}),
-                                      (403, f"{tables}/t-raw", {"method": "DELETE"}), (403, tables, {"headers": {"Host": "evil.test"}}),
-                                      (403, tables, {"headers": {"Origin": "http://evil.test"}}),
-                                      (403, tables, {"headers": {"Sec-Fetch-Site": "cross-site"}})]:
+        for status, path, options in [
+            (404, f"{tables}/plain", {}),
+            (404, f"{tables}/..", {}),
+            (404, "namespaces/other", {}),
+            (403, f"{tables}/t-raw", {"method": "DELETE"}),
+            (403, tables, {"headers": {"Host": "evil.test"}}),
+            (403, tables, {"headers": {"Origin": "http://evil.test"}}),
+            (403, tables, {"headers": {"Sec-Fetch-Site": "cross-site"}}),
+        ]:
             try:
                 self.lake.get(path, **options)
                 raise Failure(f"the catalog accepted {path} with {options}")
@@ -190,4 +247,9 @@ class Tables:
         send(self.producer, "t-fresh", {"n": 20})
         same(summary(self.lake.complete("t-fresh"))["total-records"], "21")
         self.lake.stop()
-        same(duckdb_with_iceberg().sql(f"select count(*) from iceberg_scan('{self.lake.location}/topics/t-fresh')").fetchone(), (21,))
+        same(
+            duckdb_with_iceberg()
+            .sql(f"select count(*) from iceberg_scan('{self.lake.location}/topics/t-fresh')")
+            .fetchone(),
+            (21,),
+        )

@@ -30,10 +30,14 @@ def engines_of(lake):
     def pyiceberg(topic, column):
         values = lake.pyiceberg(topic).scan(selected_fields=(column,)).to_arrow()[column].to_pylist()
         return len(values), exact_sum(value or 0 for value in values)
+
     return {
         "DuckDB": lambda topic, column: attached.execute(TOTALS.format(column, f'lake.topics."{topic}"')).fetchone(),
-        "files": lambda topic, column: plain.execute(TOTALS.format(column, f"iceberg_scan('{lake.location}/topics/{topic}')")).fetchone(),
-        "PyIceberg": pyiceberg}
+        "files": lambda topic, column: plain.execute(
+            TOTALS.format(column, f"iceberg_scan('{lake.location}/topics/{topic}')")
+        ).fetchone(),
+        "PyIceberg": pyiceberg,
+    }
 
 
 def exact_sum(values):
@@ -50,7 +54,11 @@ class Prices:
 
     def send(self, *prices):
         self.sent += prices
-        send(self.producer, self.topic, *(f'{{"one":1,"price":{price},"items":[{{"price":{price}}}]}}' for price in prices))
+        send(
+            self.producer,
+            self.topic,
+            *(f'{{"one":1,"price":{price},"items":[{{"price":{price}}}]}}' for price in prices),
+        )
 
     def read(self, name):
         """Returns the number of rows that an engine sees, or its error. The sum must be right for these rows."""
@@ -122,6 +130,7 @@ def killed(prices, rows=50):
         while not is_done:
             answers.append(prices.read(name))
             time.sleep(0.05)
+
     with ThreadPoolExecutor(len(prices.engines)) as pool:
         readers = [pool.submit(read_on, name) for name in prices.engines]
         try:
@@ -174,10 +183,13 @@ def run(suite, broker):
 
 def clickhouse_session(lake):
     from chdb.session import Session
+
     session = Session()
     session.query("set allow_experimental_database_iceberg = 1")
-    session.query(f"create database lake engine = DataLakeCatalog('{lake.url}/v1') "
-                  "settings catalog_type = 'rest', warehouse = 'yeoul', vended_credentials = false")
+    session.query(
+        f"create database lake engine = DataLakeCatalog('{lake.url}/v1') "
+        "settings catalog_type = 'rest', warehouse = 'yeoul', vended_credentials = false"
+    )
     return session
 
 
@@ -187,6 +199,7 @@ def clickhouse_of(lake):
     def totals(topic, column):
         count, total = str(session.query(TOTALS.format(column, f"lake.`topics.{topic}`"), "TSV")).split()
         return int(count), 0 if total == "\\N" else total
+
     return totals
 
 
@@ -194,7 +207,18 @@ def run_at_night(suite, broker):
     """Adds Spark, ClickHouse, row groups that a rewrite copies, and the checks that must wait."""
     # The embedded ClickHouse reads only files below its working directory.
     with Lake(broker, "--topics", "t-engines-.*") as lake, spark.session(broker, lake) as session, chdir(broker.home):
-        engines = {**engines_of(lake), "ClickHouse": clickhouse_of(lake),
-                   "Spark": lambda topic, column: session.sql(TOTALS.format(column, f"lake.topics.`{topic}`")).first()}
-        for step, options in [(held, {}), (killed, {"rows": 70_000}), (open_transaction, {"age_seconds": BACKDATE_SECONDS + 2})]:
-            suite.step(f"with all engines, {step.__doc__}", partial(step, **options), Prices(broker, lake, f"t-engines-{step.__name__}", engines))
+        engines = {
+            **engines_of(lake),
+            "ClickHouse": clickhouse_of(lake),
+            "Spark": lambda topic, column: session.sql(TOTALS.format(column, f"lake.topics.`{topic}`")).first(),
+        }
+        for step, options in [
+            (held, {}),
+            (killed, {"rows": 70_000}),
+            (open_transaction, {"age_seconds": BACKDATE_SECONDS + 2}),
+        ]:
+            suite.step(
+                f"with all engines, {step.__doc__}",
+                partial(step, **options),
+                Prices(broker, lake, f"t-engines-{step.__name__}", engines),
+            )

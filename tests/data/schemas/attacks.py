@@ -43,14 +43,25 @@ def repeated_ids(shell, registry):
     number = registry.register("sizes-value", record("Size", width="int", height="int"))
     registry.ok("PUT", "/mode/:.y:", {"mode": "IMPORT"})
     registry.register(":.y:points-value", record("Point", x="int", y="int"), id=number)
-    same([consumed(shell, topic, [framed(number, ONE_TWO)]) for topic in ("sizes", "points")], [[{"width": 1, "height": 2}], [{"x": 1, "y": 2}]])
+    same(
+        [consumed(shell, topic, [framed(number, ONE_TWO)]) for topic in ("sizes", "points")],
+        [[{"width": 1, "height": 2}], [{"x": 1, "y": 2}]],
+    )
 
 
 def validation(shell, registry):
     """a context takes no incompatible schema past the validation"""
     shell.create("strict", **{"yeoul.value.schema.validation": "true"})
     records = batch.batch(batch.record(framed(registry.register(":.z:strict-value", '"string"'), b"\0")))
-    request = "Produce", 11, {"acks": -1, "timeout_ms": 30_000, "topic_data": [{"name": "strict", "partition_data": [{"records": records}]}]}
+    request = (
+        "Produce",
+        11,
+        {
+            "acks": -1,
+            "timeout_ms": 30_000,
+            "topic_data": [{"name": "strict", "partition_data": [{"records": records}]}],
+        },
+    )
     with Client(shell.broker.port) as client:
         client.retry(*request)
         registry.get(f"""/schemas/ids/{registry.register("strict-value", '"int"')}""")
@@ -61,13 +72,17 @@ def padding(shell, registry):
     """padding hides no deletion from the audit trail"""
     registry.register("hidden", '"int"')
     same([registry.call("DELETE", "/" * count + "subjects/hidden")[0] for count in (5000, 4000)], [414, 200])
-    wait_until(lambda: '//subjects/hidden"' in (shell.home / "audit").read_text(), SECONDS_MAX, "the trail names the subject")
+    wait_until(
+        lambda: '//subjects/hidden"' in (shell.home / "audit").read_text(), SECONDS_MAX, "the trail names the subject"
+    )
 
 
 def private_keys(shell, registry):
     """the private key of serde_json neither loses an id nor overflows the stack"""
     key, deep = "$serde_json::private::RawValue", "1"
-    status, response = registry.call("POST", "/subjects/raw/versions", {"schema": '"int"', "metadata": {"unset": None, key: "{"}})
+    status, response = registry.call(
+        "POST", "/subjects/raw/versions", {"schema": '"int"', "metadata": {"unset": None, key: "{"}}
+    )
     check(status == 400 or registry.get(f"/schemas/ids/{response['id']}"), response)
     for _ in range(150):
         text = deep.replace("\\", "\\u005c").replace('"', "\\u0022")
@@ -75,9 +90,21 @@ def private_keys(shell, registry):
     body = f'{{"x":{deep}}}'.encode()
     registry.register("first", '"int"')
     with Client(shell.broker.port) as client:
-        check(client.ask("CallRegistry", 0, {"method": "POST", "path": "/subjects/deep/versions", "body": body})["status"] in (400, 422), "accepted")
+        check(
+            client.ask("CallRegistry", 0, {"method": "POST", "path": "/subjects/deep/versions", "body": body})["status"]
+            in (400, 422),
+            "accepted",
+        )
         records = batch.batch(batch.record(body, key=b'{"keytype":"CONFIG","subject":"deep"}'))
-        client.succeed("Produce", 7, {"acks": -1, "timeout_ms": 30_000, "topic_data": [{"name": "_schemas", "partition_data": [{"records": records}]}]})
+        client.succeed(
+            "Produce",
+            7,
+            {
+                "acks": -1,
+                "timeout_ms": 30_000,
+                "topic_data": [{"name": "_schemas", "partition_data": [{"records": records}]}],
+            },
+        )
     registry.get("/subjects")
 
 
@@ -87,13 +114,18 @@ def growth_mib(broker, method, path, body, responses):
 
     def peak():
         return int(re.search(r"VmHWM:\s*(\d+)", (process / "status").read_text())[1]) >> 10
+
     (process / "clear_refs").write_text("5")
     before = peak()
     with contextlib.ExitStack() as stack:
         clients = [stack.enter_context(Client(broker.port)) for _ in range(100)]
         for client in clients:
             client.send("CallRegistry", 0, {"method": method, "path": path, "body": json.dumps(body).encode()})
-        wait_until(lambda: len(select.select([it.socket for it in clients], [], [], 0)[0]) >= responses, SECONDS_MAX, "responses")
+        wait_until(
+            lambda: len(select.select([it.socket for it in clients], [], [], 0)[0]) >= responses,
+            SECONDS_MAX,
+            "responses",
+        )
         return peak() - before
 
 

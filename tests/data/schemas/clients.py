@@ -32,15 +32,22 @@ def schema(kind, topic):
     return {
         "AVRO": json.dumps({**record("Order", item="string", units="int"), "namespace": topic}),
         "PROTOBUF": f'syntax = "proto3"; package {topic}; message Order {{ string item = 1; int32 units = 2; }}',
-        "JSON": json.dumps({"title": topic, "type": "object", "properties": properties})}[kind]
+        "JSON": json.dumps({"title": topic, "type": "object", "properties": properties}),
+    }[kind]
 
 
 def message_class(topic):
     """The class that `protoc` would generate."""
-    fields = [{"name": name, "number": number, "type": kind, "label": "LABEL_OPTIONAL"}
-              for name, number, kind in [("item", 1, "TYPE_STRING"), ("units", 2, "TYPE_INT32")]]
-    file = descriptor_pb2.FileDescriptorProto(name="order.proto", package=topic, syntax="proto3", message_type=[{"name": "Order", "field": fields}])
-    return message_factory.GetMessageClass(descriptor_pool.DescriptorPool().AddSerializedFile(file.SerializeToString()).message_types_by_name["Order"])
+    fields = [
+        {"name": name, "number": number, "type": kind, "label": "LABEL_OPTIONAL"}
+        for name, number, kind in [("item", 1, "TYPE_STRING"), ("units", 2, "TYPE_INT32")]
+    ]
+    file = descriptor_pb2.FileDescriptorProto(
+        name="order.proto", package=topic, syntax="proto3", message_type=[{"name": "Order", "field": fields}]
+    )
+    return message_factory.GetMessageClass(
+        descriptor_pool.DescriptorPool().AddSerializedFile(file.SerializeToString()).message_types_by_name["Order"]
+    )
 
 
 class Python:
@@ -64,13 +71,17 @@ class Python:
         same(self.producer.flush(SECONDS_MAX), 0)
 
     def read(self, topic, kind, count):
-        consumer = Consumer({"bootstrap.servers": self.shell.broker.bootstrap, "group.id": "unused", "enable.auto.commit": False})
+        consumer = Consumer(
+            {"bootstrap.servers": self.shell.broker.bootstrap, "group.id": "unused", "enable.auto.commit": False}
+        )
         consumer.assign([TopicPartition(topic, 0, 0)])
         records = consumer.consume(count, SECONDS_MAX)
         consumer.close()
         decode = {
-            "AVRO": AvroDeserializer(self.reading), "JSON": JSONDeserializer(None, schema_registry_client=self.reading),
-            "PROTOBUF": ProtobufDeserializer(message_class(topic), schema_registry_client=self.reading)}[kind]
+            "AVRO": AvroDeserializer(self.reading),
+            "JSON": JSONDeserializer(None, schema_registry_client=self.reading),
+            "PROTOBUF": ProtobufDeserializer(message_class(topic), schema_registry_client=self.reading),
+        }[kind]
         values = [decode(it.value(), SerializationContext(topic, MessageField.VALUE, it.headers())) for it in records]
         return [json_format.MessageToDict(value) for value in values] if kind == "PROTOBUF" else values
 
@@ -109,9 +120,12 @@ class Program:
 def programs(shell):
     def build(path):
         subprocess.run(["go", "build", "-o", path], cwd=FOLDER / "go", check=True, timeout=1200)
+
     javascript_client.install(FOLDER / "javascript", HOME / "schemas")
-    return [Program(shell, "franz", built("schemas", list((FOLDER / "go").iterdir()), build)),
-            Program(shell, "kafkajs", "node", HOME / "schemas" / "main.mjs")]
+    return [
+        Program(shell, "franz", built("schemas", list((FOLDER / "go").iterdir()), build)),
+        Program(shell, "kafkajs", "node", HOME / "schemas" / "main.mjs"),
+    ]
 
 
 def exchange(shell, kind, writers, readers):
@@ -128,9 +142,19 @@ def exchange(shell, kind, writers, readers):
 def run(suite):
     with registry_broker(suite) as broker:
         shell = Shell(broker)
-        clients, headers = [Python(shell), Commands(shell)], Python(shell, "headers", {"schema.id.serializer": header_schema_id_serializer})
+        clients, headers = (
+            [Python(shell), Commands(shell)],
+            Python(shell, "headers", {"schema.id.serializer": header_schema_id_serializer}),
+        )
         for kind in KINDS:
-            suite.step(f"{kind}: Python and the commands share a schema, also with a GUID in a header", exchange, shell, kind, [*clients, headers], clients)
+            suite.step(
+                f"{kind}: Python and the commands share a schema, also with a GUID in a header",
+                exchange,
+                shell,
+                kind,
+                [*clients, headers],
+                clients,
+            )
         if not suite.nightly("franz-go and KafkaJS"):
             return
         clients += programs(shell)
@@ -139,8 +163,22 @@ def run(suite):
             for first, client in enumerate(clients):
                 writers = clients[first:] + clients[:first]
                 if kind == "PROTOBUF" and client is kafkajs:
-                    suite.step(f"{kind}: KafkaJS and the commands read the records of all four", exchange, shell, kind, writers, [kafkajs, clients[1]])
+                    suite.step(
+                        f"{kind}: KafkaJS and the commands read the records of all four",
+                        exchange,
+                        shell,
+                        kind,
+                        writers,
+                        [kafkajs, clients[1]],
+                    )
                     continue
                 # KafkaJS omits Protobuf's message indexes, so Python and franz-go cannot read its records with any registry.
                 writers = [writer for writer in writers if kind != "PROTOBUF" or writer is not kafkajs]
-                suite.step(f"{kind}: four clients read the records of {len(writers)} after {client.name} registers", exchange, shell, kind, writers, clients)
+                suite.step(
+                    f"{kind}: four clients read the records of {len(writers)} after {client.name} registers",
+                    exchange,
+                    shell,
+                    kind,
+                    writers,
+                    clients,
+                )

@@ -21,12 +21,24 @@ from tests.operations.security.guarded import Client, acl, add_logins
 from tests.operations.security.secured import jaas, openssl
 
 SALE = record(
-    "Sale", price={"type": "bytes", "logicalType": "decimal", "precision": 22, "scale": 2}, day={"type": "int", "logicalType": "date"},
-    sold={"type": "long", "logicalType": "timestamp-micros"}, code="bytes", rate="double", note=["null", "string"],
-    tags={"type": "map", "values": "int"})
+    "Sale",
+    price={"type": "bytes", "logicalType": "decimal", "precision": 22, "scale": 2},
+    day={"type": "int", "logicalType": "date"},
+    sold={"type": "long", "logicalType": "timestamp-micros"},
+    code="bytes",
+    rate="double",
+    note=["null", "string"],
+    tags={"type": "map", "values": "int"},
+)
 VALUE = {
-    "price": Decimal("12345678901234567890.10"), "day": date(2026, 12, 1), "sold": datetime(2026, 12, 1, 2, 3, 4, 5, UTC), "code": b"\xff",
-    "rate": float("inf"), "note": None, "tags": {"a": 1}}
+    "price": Decimal("12345678901234567890.10"),
+    "day": date(2026, 12, 1),
+    "sold": datetime(2026, 12, 1, 2, 3, 4, 5, UTC),
+    "code": b"\xff",
+    "rate": float("inf"),
+    "note": None,
+    "tags": {"a": 1},
+}
 TEXT = '{"price":12345678901234567890.10,"day":"2026-12-01","sold":"2026-12-01T02:03:04.000005Z","code":"/w==","rate":"Infinity","note":null,"tags":{"a":1}}'
 UNITS = record("Units", units="int")
 KEYS = "--formatter-property=print.key=true"
@@ -36,22 +48,30 @@ PASSWORD = "s3,c@r/et"
 def output(done, code=0, says=None):
     """The output of a command that ends with this code, and has this message or none."""
     messages = "\n".join(line for line in done.stderr.decode().splitlines() if not line.startswith("Processed a total"))
-    check(done.returncode == code and (says in messages if says else not messages), f"expected {code} and {says!r}: {done}")
+    check(
+        done.returncode == code and (says in messages if says else not messages),
+        f"expected {code} and {says!r}: {done}",
+    )
     check(PASSWORD not in messages and "\x1b" not in messages, messages)
     return done.stdout
 
 
 def consume(shell, topic, count, *flags, name="consume", **expected):
-    return output(shell.yeoul(name, "--topic", topic, "--from-beginning", f"--max-messages={count}", *flags), **expected)
+    return output(
+        shell.yeoul(name, "--topic", topic, "--from-beginning", f"--max-messages={count}", *flags), **expected
+    )
 
 
 def produce(shell, topic, lines, *flags, **expected):
-    output(shell.yeoul("produce", "--topic", topic, "--request-timeout-ms=30000", *flags, stdin=lines.encode()), **expected)
+    output(
+        shell.yeoul("produce", "--topic", topic, "--request-timeout-ms=30000", *flags, stdin=lines.encode()), **expected
+    )
 
 
 @contextlib.contextmanager
 def other_registry(answer, tls=None):
     """Serves `answer(request)`, which returns a status and JSON. Gives the flag for this registry."""
+
     class Handler(BaseHTTPRequestHandler):
         def do_GET(self):
             status, body = answer(self)
@@ -72,7 +92,13 @@ def honest(request):
     if request.headers["Authorization"] != "Basic " + base64.b64encode(f"alice:{PASSWORD}".encode()).decode():
         return 401, {}
     return {
-        "/base/schemas/ids/900": (200, {"schema": json.dumps(record("Box", box="Units")), "references": [{"name": "Units", "subject": "a/b", "version": 2}]}),
+        "/base/schemas/ids/900": (
+            200,
+            {
+                "schema": json.dumps(record("Box", box="Units")),
+                "references": [{"name": "Units", "subject": "a/b", "version": 2}],
+            },
+        ),
         "/base/subjects/a%2Fb/versions/2?deleted=true": (200, {"schema": json.dumps(UNITS)}),
     }.get(request.path, (404, {"error_code": 404}))
 
@@ -83,9 +109,22 @@ def types(shell):
     key, value = avro(1, "string", "ab"), avro(2, SALE, VALUE)
     shell.fill("sales", [{"key": key, "value": value}], configs={"yeoul.table.enable": "true"})
     same(consume(shell, "sales", 1, KEYS).decode(), f'"ab"\t{TEXT}\n')
-    check(f'"key":"ab","value":{TEXT}' in consume(shell, "sales", 1, "--output=json").decode(), "JSON output has the exact value")
-    produce(shell, "sales", f'ab\t{TEXT}\n"ab"\t-', "--key-schema=1", "--value-schema=latest", "--reader-property=null.marker=-")
-    same(consume(shell, "sales", 3, KEYS, "--schema-registry=none"), b"".join(key + b"\t" + it + b"\n" for it in [value, value, b"null"]))
+    check(
+        f'"key":"ab","value":{TEXT}' in consume(shell, "sales", 1, "--output=json").decode(),
+        "JSON output has the exact value",
+    )
+    produce(
+        shell,
+        "sales",
+        f'ab\t{TEXT}\n"ab"\t-',
+        "--key-schema=1",
+        "--value-schema=latest",
+        "--reader-property=null.marker=-",
+    )
+    same(
+        consume(shell, "sales", 3, KEYS, "--schema-registry=none"),
+        b"".join(key + b"\t" + it + b"\n" for it in [value, value, b"null"]),
+    )
     query = "select sum(price)::text, max(day + 1)::text, epoch_us(max(sold)) % 10, hex(max(code)), isinf(max(rate)), count(note), max(_key) from sales"
     same(shell.values(query), [["24691357802469135780.20", "2026-12-02", 5, "FF", True, 0, "ab"]])
 
@@ -118,10 +157,24 @@ def invalid(shell):
     shell.fill("mixed", [framed(number, b"\2\2"), framed(999, b"\2"), '{"units": 4}'])
     (shell.home / "units.avsc").write_text(json.dumps(UNITS))
     produce(shell, "mixed", '{"units": 1}\n{"units": "x"}', "--value-schema=units.avsc", code=1, says="line number 2")
-    produce(shell, "mixed", "", "--value-schema", json.dumps(record("Units", units="int", color="string")), code=1, says="color")
+    produce(
+        shell,
+        "mixed",
+        "",
+        "--value-schema",
+        json.dumps(record("Units", units="int", color="string")),
+        code=1,
+        says="color",
+    )
     produce(shell, "mixed", "", "--key-schema=latest", code=1, says="--key-schema FILE")
-    same(shell.values("select sum(units)::int, count(_value) from mixed", notice="2 of the values cannot be decoded"), [[5, 2]])
-    same(consume(shell, "mixed", 4, says="offset 1 of mixed-0").splitlines()[1:], [framed(999, b"\2"), b'{"units": 4}', b'{"units":1}'])
+    same(
+        shell.values("select sum(units)::int, count(_value) from mixed", notice="2 of the values cannot be decoded"),
+        [[5, 2]],
+    )
+    same(
+        consume(shell, "mixed", 4, says="offset 1 of mixed-0").splitlines()[1:],
+        [framed(999, b"\2"), b'{"units": 4}', b'{"units":1}'],
+    )
     same(consume(shell, "mixed", 4, "--value-format=schema", code=1, says="offset 0 of mixed-0"), b"")
 
 
@@ -169,24 +222,42 @@ def interrupted(shell):
 
 def permissions(shell):
     """the permission to read a topic suffices, also if its keys resemble a forbidden id"""
-    login = shell.settings({
-        "security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "PLAIN", "sasl.jaas.config": jaas("PLAIN", username="bob", password="bob-secret")})
+    login = shell.settings(
+        {
+            "security.protocol": "SASL_PLAINTEXT",
+            "sasl.mechanism": "PLAIN",
+            "sasl.jaas.config": jaas("PLAIN", username="bob", password="bob-secret"),
+        }
+    )
     with Client(shell.broker.port) as client:
         client.set_acls(acl("bob", "READ", "TOPIC", "mixed"), acl("bob", "READ", "TOPIC", "numbers"))
-    query, address = "select sum(units)::int, (select count(_key) from numbers) from mixed", f"127.0.0.1:{shell.broker.login_port}"
+    query, address = (
+        "select sum(units)::int, (select count(_key) from numbers) from mixed",
+        f"127.0.0.1:{shell.broker.login_port}",
+    )
     same(shell.values(query, login, address=address, notice="2 of the values"), [[5, 513]])
-    output(shell.yeoul("produce", "--topic=sales", "--value-schema=long", login, address=address), 1, "--operation Write --topic sales")
+    output(
+        shell.yeoul("produce", "--topic=sales", "--value-schema=long", login, address=address),
+        1,
+        "--operation Write --topic sales",
+    )
 
 
 def hostile(shell):
     """a registry that is absent, silent, huge or endless gives an error in time"""
+
     def endless(_):
         version = next(versions)
         return 200, {"schema": '"int"', "references": [{"name": str(version), "subject": "s", "version": version}]}
+
     versions, ended = itertools.count(), threading.Event()
     for answer, says in [
-            (lambda _: ended.wait() and (500, {}), "no response"), (lambda _: (200, {"schema": " " * 2**24}), "limit"), (endless, "100 levels"),
-            (lambda _: (200, {"schema": "[" * 500_000}), "is invalid"), (lambda _: (200, "<html>"), "not from Confluent's API")]:
+        (lambda _: ended.wait() and (500, {}), "no response"),
+        (lambda _: (200, {"schema": " " * 2**24}), "limit"),
+        (endless, "100 levels"),
+        (lambda _: (200, {"schema": "[" * 500_000}), "is invalid"),
+        (lambda _: (200, "<html>"), "not from Confluent's API"),
+    ]:
         with other_registry(answer) as flag:
             words = ["--topic=boxes", "--partition=0", "--offset=1", "--max-messages=1", "--value-format=schema", flag]
             output(shell.yeoul("consume", *words), 1, says)
@@ -196,15 +267,39 @@ def hostile(shell):
 
 def encrypted(shell):
     """HTTPS needs a trusted certificate, and a file can hold the settings"""
-    key, certificate, tls = shell.home / "key.pem", shell.home / "certificate.pem", ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    openssl("req", "-x509", "-newkey", "rsa:2048", "-nodes", "-keyout", key, "-out", certificate, "-subj", "/CN=registry",
-            "-addext", "subjectAltName=IP:127.0.0.1", "-addext", "basicConstraints=CA:FALSE")
+    key, certificate, tls = (
+        shell.home / "key.pem",
+        shell.home / "certificate.pem",
+        ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER),
+    )
+    openssl(
+        "req",
+        "-x509",
+        "-newkey",
+        "rsa:2048",
+        "-nodes",
+        "-keyout",
+        key,
+        "-out",
+        certificate,
+        "-subj",
+        "/CN=registry",
+        "-addext",
+        "subjectAltName=IP:127.0.0.1",
+        "-addext",
+        "basicConstraints=CA:FALSE",
+    )
     tls.load_cert_chain(certificate, key)
     with other_registry(honest, tls) as flag:
         shell.fails("from boxes", flag, says="`schema.registry.ssl.truststore.location`")
-        settings = shell.settings({
-            "schema.registry.url": "https://" + flag.rpartition("@")[2], "basic.auth.user.info": f"alice:{PASSWORD}",
-            "schema.registry.ssl.truststore.type": "PEM", "schema.registry.ssl.truststore.location": certificate})
+        settings = shell.settings(
+            {
+                "schema.registry.url": "https://" + flag.rpartition("@")[2],
+                "basic.auth.user.info": f"alice:{PASSWORD}",
+                "schema.registry.ssl.truststore.type": "PEM",
+                "schema.registry.ssl.truststore.location": certificate,
+            }
+        )
         same(shell.values("select max(box.units) from boxes", settings), [[3]])
 
 
@@ -213,7 +308,8 @@ def lenient_names(shell):
     line, query = '{"id":1,"_id":2,"이름":"여울"}\n', 'select id, _id, "이름" from %s'
     schemas = {
         "named_avro": "// a row\n" + json.dumps(record("shop-db.Row", id="int", _id="int", 이름="string")),
-        "named_proto": 'syntax = "proto3"; package shop-db; message Row { int32 id = 1; int32 _id = 2; string 이름 = 3; }'}
+        "named_proto": 'syntax = "proto3"; package shop-db; message Row { int32 id = 1; int32 _id = 2; string 이름 = 3; }',
+    }
     with Lake(shell.broker) as lake:
         for topic, schema in schemas.items():
             shell.yeoul("topics", "--create", "--topic", topic, "--config", "yeoul.table.enable=true")
@@ -229,7 +325,10 @@ def lake_columns(shell):
     query = f"select typeof(it), it::text from (select {', '.join(VALUE)}, _key from %s order by _offset limit 2) it"
     with Lake(shell.broker) as lake:
         lake.complete("sales")
-        same([list(row) for row in lake.duckdb().sql(query % "lake.topics.sales").fetchall()], shell.values(query % "sales"))
+        same(
+            [list(row) for row in lake.duckdb().sql(query % "lake.topics.sales").fetchall()],
+            shell.values(query % "sales"),
+        )
 
 
 def apache_kafka(shell):

@@ -23,15 +23,28 @@ from tests.operations.console.browsers import RUN_SECONDS_MAX, node
 from tests.operations.console.web import Browser, add_console, basic, console_broker, wait_for_console
 from tests.operations.security.guarded import Client, acl, add_logins
 
-ORDER = record("Order", number="long", city="string", total={"type": "bytes", "logicalType": "decimal", "precision": 9, "scale": 2},
-               paid={"type": "long", "logicalType": "timestamp-millis"})
-NEW_ORDER = {**ORDER, "fields": [*ORDER["fields"], {"name": "points", "type": ["null", "long"], "default": None, "doc": "<b>"}]}
+ORDER = record(
+    "Order",
+    number="long",
+    city="string",
+    total={"type": "bytes", "logicalType": "decimal", "precision": 9, "scale": 2},
+    paid={"type": "long", "logicalType": "timestamp-millis"},
+)
+NEW_ORDER = {
+    **ORDER,
+    "fields": [*ORDER["fields"], {"name": "points", "type": ["null", "long"], "default": None, "doc": "<b>"}],
+}
 ODD_SUBJECT = "shop/돈 <i>" + "x" * 300 + ".proto"
 COUNT = 600
 
 
 def order(number):
-    return {"number": number, "city": "울산", "total": decimal.Decimal("12.50"), "paid": datetime.datetime(2026, 1, 2, tzinfo=datetime.UTC)}
+    return {
+        "number": number,
+        "city": "울산",
+        "total": decimal.Decimal("12.50"),
+        "paid": datetime.datetime(2026, 1, 2, tzinfo=datetime.UTC),
+    }
 
 
 def write(broker, topic, *messages):
@@ -46,15 +59,34 @@ def write(broker, topic, *messages):
 def fill(broker):
     """Registers the ids 1 to 6, and writes their messages."""
     register = broker.registry.register
-    same([register("orders-value", ORDER), register("orders-value", NEW_ORDER), register("orders-key", '"string"')], [1, 2, 3])
+    same(
+        [register("orders-value", ORDER), register("orders-value", NEW_ORDER), register("orders-key", '"string"')],
+        [1, 2, 3],
+    )
     register(ODD_SUBJECT, 'syntax = "proto3"; message Money { int64 won = 1; }', "PROTOBUF")
-    register("mixed-value", 'syntax = "proto3"; import "money.proto"; message Payment { Money sum = 1; }', "PROTOBUF",
-             references=[{"name": "money.proto", "subject": ODD_SUBJECT, "version": 1}])
+    register(
+        "mixed-value",
+        'syntax = "proto3"; import "money.proto"; message Payment { Money sum = 1; }',
+        "PROTOBUF",
+        references=[{"name": "money.proto", "subject": ODD_SUBJECT, "version": 1}],
+    )
     register("mixed-Note", {"type": "object", "properties": {"text": {"type": "string"}}}, "JSON")
-    write(broker, "orders", *((avro(3, "string", f"c-{n}"), avro(1 + n % 2, [ORDER, NEW_ORDER][n % 2], order(n))) for n in range(COUNT)))
+    write(
+        broker,
+        "orders",
+        *((avro(3, "string", f"c-{n}"), avro(1 + n % 2, [ORDER, NEW_ORDER][n % 2], order(n))) for n in range(COUNT)),
+    )
     header = ("__value_schema_id", b"\1" + uuid.UUID(broker.registry.get("/schemas/ids/1")["guid"]).bytes)
-    write(broker, "mixed", (struct.pack(">q", 1 << 24), framed(5, b"\0\x0a\x02\x08\x07")), (None, framed(5, b"\0\x0a\x7f\x08")), (None, framed(99, b"abcd")),
-          (None, framed(6, b'{"text":"hi"}')), (None, avro(1, ORDER, order(7))[5:], header), (None, b"plain"))
+    write(
+        broker,
+        "mixed",
+        (struct.pack(">q", 1 << 24), framed(5, b"\0\x0a\x02\x08\x07")),
+        (None, framed(5, b"\0\x0a\x7f\x08")),
+        (None, framed(99, b"abcd")),
+        (None, framed(6, b'{"text":"hi"}')),
+        (None, avro(1, ORDER, order(7))[5:], header),
+        (None, b"plain"),
+    )
 
 
 def messages(browser, topic, query=""):
@@ -64,8 +96,15 @@ def messages(browser, topic, query=""):
 def lists(broker):
     browser = Browser(broker)
     found = messages(browser, "orders", "limit=500")
-    same([(it["key"]["text"], json.loads(it["value"]["text"])["number"]) for it in found], [(f"c-{n}", n) for n in range(500)])
-    page = browser.get("/topics/orders?follow=yes").says('"total": 12.50', '"paid": "2026-01-02T00:00:00Z"', f"key c-{COUNT - 1}").page
+    same(
+        [(it["key"]["text"], json.loads(it["value"]["text"])["number"]) for it in found],
+        [(f"c-{n}", n) for n in range(500)],
+    )
+    page = (
+        browser.get("/topics/orders?follow=yes")
+        .says('"total": 12.50', '"paid": "2026-01-02T00:00:00Z"', f"key c-{COUNT - 1}")
+        .page
+    )
     browser.get(page.one("a", href="/schemas/ids/2")["href"]).says("orders-value, version 2", '"points"')
     browser.get("/topics/orders/erase?partition=0&offset=5").says('"number": 5')
     same(browser.get("/topics/orders?partition=0&offset=0&raw=value").body, avro(1, ORDER, order(0)))
@@ -75,8 +114,14 @@ def lists(broker):
 def formats(broker):
     found = messages(browser := Browser(broker), "mixed")
     protobuf, broken, unknown, note, with_header, plain = (it["value"] for it in found)
-    same([protobuf["text"], note["text"], json.loads(with_header["text"])["number"], plain["text"]], ['{"sum":{"won":7}}', '{"text":"hi"}', 7, "plain"])
-    check("does not match schema 5" in broken["decoding_error"] and "schema 99 is unknown" in unknown["decoding_error"], found)
+    same(
+        [protobuf["text"], note["text"], json.loads(with_header["text"])["number"], plain["text"]],
+        ['{"sum":{"won":7}}', '{"text":"hi"}', 7, "plain"],
+    )
+    check(
+        "does not match schema 5" in broken["decoding_error"] and "schema 99 is unknown" in unknown["decoding_error"],
+        found,
+    )
     check("schema_id" not in found[0]["key"], "a number counts as a schema id")
     browser.get(f"/schemas/ids/{with_header['schema_id']}").says("orders-value, version 1")
 
@@ -87,20 +132,36 @@ def searches(broker):
 
 
 def queries(broker):
-    result = Browser(broker).api("/sql?q=" + quote("select sum(total), max(paid), max(points), min(_key), count(distinct number) from orders"))
-    same([column["type"] for column in result["columns"]], ["DECIMAL(38,2)", "TIMESTAMP WITH TIME ZONE", "BIGINT", "VARCHAR", "BIGINT"])
+    result = Browser(broker).api(
+        "/sql?q=" + quote("select sum(total), max(paid), max(points), min(_key), count(distinct number) from orders")
+    )
+    same(
+        [column["type"] for column in result["columns"]],
+        ["DECIMAL(38,2)", "TIMESTAMP WITH TIME ZONE", "BIGINT", "VARCHAR", "BIGINT"],
+    )
     same(result["rows"], [["7500.00", "2026-01-02 00:00:00+00", None, "c-0", str(COUNT)]])
     Browser(broker).get("/sql?q=from+mixed").says("are not decoded", "6 rows")
 
 
 def pages(broker):
     browser = Browser(broker)
-    same(browser.get("/topics/orders/schemas").page.one("table").rows(), [["orders-key", "Avro", "1", "3"], ["orders-value", "Avro", "2", "2"]])
-    same(browser.submit(browser.get("/schemas"), "Filter subjects", q="note").page.one("table").rows(), [["mixed-Note", "JSON Schema", "1", "6"]])
-    latest = browser.get("/schemas/orders-value").says("Avro, 2 versions, compatibility BACKWARD, topic orders", "Changes from version 1 to 2")
+    same(
+        browser.get("/topics/orders/schemas").page.one("table").rows(),
+        [["orders-key", "Avro", "1", "3"], ["orders-value", "Avro", "2", "2"]],
+    )
+    same(
+        browser.submit(browser.get("/schemas"), "Filter subjects", q="note").page.one("table").rows(),
+        [["mixed-Note", "JSON Schema", "1", "6"]],
+    )
+    latest = browser.get("/schemas/orders-value").says(
+        "Avro, 2 versions, compatibility BACKWARD, topic orders", "Changes from version 1 to 2"
+    )
     (added,) = latest.page.all("ins")
     check('"points"' in added.text and "<b>" in added.text and not latest.page.all("del"), latest.text)
-    check('"points"' in browser.submit(latest, "Show version", version=1, compare=2).page.one("del").text, "the reverse removes nothing")
+    check(
+        '"points"' in browser.submit(latest, "Show version", version=1, compare=2).page.one("del").text,
+        "the reverse removes nothing",
+    )
     same([lines["change"] for lines in browser.api("/schemas/orders-value")["difference"]], ["same", "added", "same"])
     browser.get(browser.get("/schemas/mixed-value").page.one("li").one("a")["href"]).says("message Money")
     broker.registry.ok("DELETE", "/subjects/orders-value/versions/1")
@@ -119,15 +180,35 @@ def produces(broker):
     browser.submit(browser.get("/topics/stock/produce"), "Produce message", key="b", value='{"n": 3}', partition=0)
     browser.submit(browser.get("/topics/stock/produce?partition=0&offset=1"), "Produce message", value='{"n": 4}')
     browser.api("/topics/stock/messages", "POST", {"copy_of": {"partition": 0, "offset": 0}}, 201)
-    check("does not fit" in str(browser.api("/topics/stock/messages", "POST", {"value": '{"n": "x"}'}, 400)), "the error has no reason")
+    check(
+        "does not fit" in str(browser.api("/topics/stock/messages", "POST", {"value": '{"n": "x"}'}, 400)),
+        "the error has no reason",
+    )
     browser.api("/topics/stock/messages", "POST", {"value": {"base64": "eA=="}}, 400)
     browser.api("/topics/stock/messages", "POST", {"value": "x", "value_schema": "none", "partition": 0}, 201)
     same(stored(browser, "stock", 2, "key"), avro(key_id, "string", "b"))
-    same([stored(browser, "stock", offset) for offset in range(2, 6)], [*(avro(value_id, item, {"n": n}) for n in (3, 4, 1)), b"x"])
+    same(
+        [stored(browser, "stock", offset) for offset in range(2, 6)],
+        [*(avro(value_id, item, {"n": n}) for n in (3, 4, 1)), b"x"],
+    )
     found = messages(browser, "stock")
     same(([it["offset"] for it in found if it["value"].get("lacks_schema")], found[3]["headers"]), ([0, 5], []))
-    done = subprocess.run([yeoul_binary(), "consume", "stock", "--bootstrap-server", broker.bootstrap, "--partition=0", "--offset=0", "--max-messages=6", "--output=json"],
-                          capture_output=True, text=True, timeout=SECONDS_MAX)
+    done = subprocess.run(
+        [
+            yeoul_binary(),
+            "consume",
+            "stock",
+            "--bootstrap-server",
+            broker.bootstrap,
+            "--partition=0",
+            "--offset=0",
+            "--max-messages=6",
+            "--output=json",
+        ],
+        capture_output=True,
+        text=True,
+        timeout=SECONDS_MAX,
+    )
     same([it["offset"] for it in map(json.loads, done.stdout.splitlines()) if it.get("valueLacksSchema")], [0, 5])
     check("value at offset 0 of stock-0: it has no schema id" in done.stderr, done.stderr)
 
@@ -135,28 +216,45 @@ def produces(broker):
 def other_schemas(broker):
     """Schema 1 belongs to `orders`."""
     browser, register = Browser(broker), broker.registry.register
-    old, _, _ = register("bins-key", record("Bin", n="int")), register("bins-key", record("Bin", n="long")), register("bins-value", '"long"')
+    old, _, _ = (
+        register("bins-key", record("Bin", n="int")),
+        register("bins-key", record("Bin", n="long")),
+        register("bins-value", '"long"'),
+    )
     write(broker, "bins", (framed(old, b"\x02"), avro(1, ORDER, order(1))))
     check(messages(browser, "bins")[0]["value"]["lacks_schema"], "the value has no mark")
-    check("another topic" in str(browser.api("/topics/bins/messages", "POST", {"value": "{}", "value_schema": "1"}, 400)), "the error has no reason")
+    check(
+        "another topic" in str(browser.api("/topics/bins/messages", "POST", {"value": "{}", "value_schema": "1"}, 400)),
+        "the error has no reason",
+    )
     browser.api("/topics/bins/messages", "POST", {"key": '{"n": 1}', "partition": 0}, 201)
     same(stored(browser, "bins", 1, "key"), framed(old, b"\x02"))
 
 
 def produces_without_subject(broker):
     browser, message = Browser(broker), {"value": '{"n": 1}', "partition": 0}
-    deposit, withdrawal = (broker.registry.register(f"bank-{name}", record(name, n="long")) for name in ("Deposit", "Withdrawal"))
+    deposit, withdrawal = (
+        broker.registry.register(f"bank-{name}", record(name, n="long")) for name in ("Deposit", "Withdrawal")
+    )
     for topic, value in [("bank", None), ("east.bank", framed(deposit, b"\x04")), ("elsewhere", framed(99, b"abcd"))]:
         write(broker, topic, (b"k", value))
     for topic, reason in [("bank", "several schemas"), ("elsewhere", "schema 99 is unknown")]:
-        check(reason in str(browser.api(f"/topics/{topic}/messages", "POST", message, 400)), f"the error lacks `{reason}`")
+        check(
+            reason in str(browser.api(f"/topics/{topic}/messages", "POST", message, 400)), f"the error lacks `{reason}`"
+        )
     browser.api("/topics/bank/messages", "POST", {**message, "value_schema": str(withdrawal)}, 201)
     browser.api("/topics/east.bank/messages", "POST", message, 201)
-    same([stored(browser, topic, 1) for topic in ("bank", "east.bank")], [framed(withdrawal, b"\x02"), framed(deposit, b"\x02")])
+    same(
+        [stored(browser, topic, 1) for topic in ("bank", "east.bank")],
+        [framed(withdrawal, b"\x02"), framed(deposit, b"\x02")],
+    )
     write(broker, "bank", (None, b"plain"))
     same(browser.api("/topics/bank/messages?partition=0&offset=2")["messages"][0]["value"].get("lacks_schema"), True)
     write(broker, "elsewhere", (framed(98, b"abcd"), framed(99, b"abcd")))
-    check("schema 98 is unknown" in str(browser.api("/topics/elsewhere/messages", "POST", {"key": "k"}, 400)), "the tombstone has another error")
+    check(
+        "schema 98 is unknown" in str(browser.api("/topics/elsewhere/messages", "POST", {"key": "k"}, 400)),
+        "the tombstone has another error",
+    )
 
 
 def stored(browser, topic, offset, part="value"):
@@ -164,7 +262,13 @@ def stored(browser, topic, offset, part="value"):
 
 
 def in_chromium(broker):
-    paths = ["/schemas/orders-value?compare=1", "/schemas/mixed-value", f"/schemas/{quote(ODD_SUBJECT, safe='')}", "/schemas/ids/1", "/topics/mixed"]
+    paths = [
+        "/schemas/orders-value?compare=1",
+        "/schemas/mixed-value",
+        f"/schemas/{quote(ODD_SUBJECT, safe='')}",
+        "/schemas/ids/1",
+        "/topics/mixed",
+    ]
     done = subprocess.run(node("check.mjs", broker, *paths), capture_output=True, text=True, timeout=RUN_SECONDS_MAX)
     check(done.returncode == 0, done.stdout + done.stderr)
 
@@ -174,7 +278,10 @@ def alice_sees_only_orders(broker):
     with Client(broker.login_port, "admin") as admin:
         admin.set_acls(acl("alice", "READ", "TOPIC", "orders"))
     write(broker, "orders", (None, avro(1, ORDER, order(1))), (None, framed(5, b"\0\x0a\x02\x08\x07")))
-    check("won" in messages(Browser(broker, basic("admin")), "orders")[-1]["value"]["text"], "the administrator sees bytes")
+    check(
+        "won" in messages(Browser(broker, basic("admin")), "orders")[-1]["value"]["text"],
+        "the administrator sees bytes",
+    )
     alice = Browser(broker, basic("alice"))
     own, forged = (it["value"] for it in messages(alice, "orders"))
     check("울산" in own["text"] and "text" not in forged and "Describe" in forged["decoding_error"], (own, forged))
@@ -189,7 +296,9 @@ def own_permissions(suite):
         registry.register("orders-value", ORDER)
         for number in range(3):
             registry.register(f"filler-{number}", record(f"Filler{number}"))
-        registry.register("mixed-value", 'syntax = "proto3"; message P { M sum = 1; } message M { int64 won = 1; }', "PROTOBUF")
+        registry.register(
+            "mixed-value", 'syntax = "proto3"; message P { M sum = 1; } message M { int64 won = 1; }', "PROTOBUF"
+        )
         alice_sees_only_orders(broker)
 
 
@@ -202,7 +311,11 @@ def restart(broker, url):
     broker.stop()
     broker.spawn("--schema-registry", url)
     wait_until(broker.answers, SECONDS_MAX, "the broker answers")
-    wait_until(lambda: Browser(broker).request("GET", "/topics/orders?partition=0&offset=0&raw=value").status == 200, SECONDS_MAX, "the topic is readable")
+    wait_until(
+        lambda: Browser(broker).request("GET", "/topics/orders?partition=0&offset=0&raw=value").status == 200,
+        SECONDS_MAX,
+        "the topic is readable",
+    )
 
 
 def without_own_registry(other):
@@ -217,7 +330,10 @@ def without_own_registry(other):
         closed.bind(("127.0.0.1", 0))
         restart(broker, f"http://user:hush@127.0.0.1:{closed.getsockname()[1]}")
         for path, status in [("/topics/orders", 200), ("/schemas", 503), ("/sql?q=from+orders", 503)]:
-            check(b"hush" not in browser.get(path, status).says("is unavailable").body + broker.log.read_bytes(), "the password appears")
+            check(
+                b"hush" not in browser.get(path, status).says("is unavailable").body + broker.log.read_bytes(),
+                "the password appears",
+            )
         write(broker, "notes", (None, b"plain"))
         for topic, status in [("notes", 201), ("orders", 503)]:
             browser.api(f"/topics/{topic}/messages", "POST", {"key": "k", "value": "{}"}, status)
@@ -234,9 +350,17 @@ def run(suite):
         suite.step("console: SQL has the types of the schema", queries, broker)
         suite.step("console: pages show subjects, versions and differences", pages, broker)
         suite.step("console: a new message gets the topic's schema, and one without it gets a mark", produces, broker)
-        suite.step("console: another topic's schema gets a mark or a refusal, and a key keeps its producers' version", other_schemas, broker)
+        suite.step(
+            "console: another topic's schema gets a mark or a refusal, and a key keeps its producers' version",
+            other_schemas,
+            broker,
+        )
         suite.step("console: record types and earlier messages also name the schema", produces_without_subject, broker)
         suite.step("console: a viewer sees only the schemas of permitted topics", own_permissions, suite)
         suite.step("console: the same holds with another registry", external_permissions, broker)
-        suite.step("console: it explains a missing and an unreachable registry, and the flag helps", without_own_registry, broker)
+        suite.step(
+            "console: it explains a missing and an unreachable registry, and the flag helps",
+            without_own_registry,
+            broker,
+        )
         suite.nightly_step("console: the pages are accessible, and fit the window", in_chromium, broker)

@@ -19,11 +19,29 @@ DELETES = "transforms.flat.delete.tombstone.handling.mode"
 # With the value of `yeoul.table.envelope`.
 TRANSFORMS = {
     "events": ("debezium", {"tombstones.on.delete": "false"}),
-    "flat": ("debezium", {**FLAT, "transforms": "flat,key", DELETES: "tombstone", "transforms.key.field": "id",
-                          "transforms.key.type": "org.apache.kafka.connect.transforms.ExtractField$Key"}),
-    "marked": ("auto", {**FLAT, "transforms": "route,flat", DELETES: "rewrite", "transforms.flat.add.fields": "op,table,source.ts_ms",
-                        "transforms.route.type": "io.debezium.transforms.ByLogicalTableRouter",
-                        "transforms.route.topic.regex": "(.*)", "transforms.route.topic.replacement": "$1"})}
+    "flat": (
+        "debezium",
+        {
+            **FLAT,
+            "transforms": "flat,key",
+            DELETES: "tombstone",
+            "transforms.key.field": "id",
+            "transforms.key.type": "org.apache.kafka.connect.transforms.ExtractField$Key",
+        },
+    ),
+    "marked": (
+        "auto",
+        {
+            **FLAT,
+            "transforms": "route,flat",
+            DELETES: "rewrite",
+            "transforms.flat.add.fields": "op,table,source.ts_ms",
+            "transforms.route.type": "io.debezium.transforms.ByLogicalTableRouter",
+            "transforms.route.topic.regex": "(.*)",
+            "transforms.route.topic.replacement": "$1",
+        },
+    ),
+}
 COLUMNS = "id,op,price,ratio,day,seen,body"
 # PostgreSQL stores `body` out of line in each even row.
 CREATE = """create table goods (id int primary key, op text, price numeric(12, 2), ratio numeric, day date, seen timestamp(3), body text);
@@ -43,22 +61,37 @@ def variants(registry, apicurio):
         "cloud": (plain, {"value.converter": "io.debezium.converters.CloudEventsConverter"}),
         "avro": ({"": "io.confluent.connect.avro.AvroConverter", **confluent}, {}),
         # This converter drops the names of Debezium's own types. Without wrappers, it also writes null as 0.
-        "protobuf": ({"": "io.confluent.connect.protobuf.ProtobufConverter", ".wrapper.for.nullables": "true", **confluent},
-                     {"time.precision.mode": "connect"}),
-        "apicurio": ({"": "io.apicurio.registry.utils.converter.AvroConverter", ".apicurio.registry.url": apicurio,
-                      ".apicurio.registry.auto-register": "true"}, {})}
+        "protobuf": (
+            {"": "io.confluent.connect.protobuf.ProtobufConverter", ".wrapper.for.nullables": "true", **confluent},
+            {"time.precision.mode": "connect"},
+        ),
+        "apicurio": (
+            {
+                "": "io.apicurio.registry.utils.converter.AvroConverter",
+                ".apicurio.registry.url": apicurio,
+                ".apicurio.registry.auto-register": "true",
+            },
+            {},
+        ),
+    }
 
 
 @contextlib.contextmanager
 def apicurio_api(registry):
     """Yields a URL that passes the registrations of Apicurio's converter on to Confluent's API, as Apicurio's registry offers both."""
+
     class Handler(http.server.BaseHTTPRequestHandler):
         def do_POST(self):
             request = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
             subject, content = request["artifactId"], request["firstVersion"]["content"]
-            references = [{"name": it["name"], "subject": it["artifactId"], "version": int(it["version"])} for it in content.get("references", [])]
+            references = [
+                {"name": it["name"], "subject": it["artifactId"], "version": int(it["version"])}
+                for it in content.get("references", [])
+            ]
             number = registry.register(subject, content["content"], references=references)
-            body = json.dumps({"version": {"artifactId": subject, "version": "1", "globalId": number, "contentId": number}}).encode()
+            body = json.dumps(
+                {"version": {"artifactId": subject, "version": "1", "globalId": number, "contentId": number}}
+            ).encode()
             self.send_response_only(200)
             self.send_header("Content-Type", "application/json")
             self.send_header("Content-Length", str(len(body)))
@@ -74,17 +107,31 @@ def apicurio_api(registry):
 def prepare(broker, port, apicurio):
     """Creates the topics. Returns them, and the worker."""
     files = {}
-    for (kind, (converter, own)), (shape, (envelope, transforms)) in itertools.product(variants(broker.registry.url, apicurio).items(), TRANSFORMS.items()):
+    for (kind, (converter, own)), (shape, (envelope, transforms)) in itertools.product(
+        variants(broker.registry.url, apicurio).items(), TRANSFORMS.items()
+    ):
         if kind == "cloud" and shape != "events":
             continue
         name = f"{kind}_{shape}"
         settings = {f"{part}.converter{key}": value for part in ("key", "value") for key, value in converter.items()}
-        settings |= {**connector(port), "name": name, "topic.prefix": name, "slot.name": name, "topic.delimiter": "_", **own, **transforms}
+        settings |= {
+            **connector(port),
+            "name": name,
+            "topic.prefix": name,
+            "slot.name": name,
+            "topic.delimiter": "_",
+            **own,
+            **transforms,
+        }
         create_topic(broker, f"{name}_public_goods", 2, mode="upsert", envelope=envelope)
         files[f"{name}_public_goods"] = write_properties(broker.home / f"{name}.properties", settings)
     properties = {f"{part}.converter": "org.apache.kafka.connect.json.JsonConverter" for part in ("key", "value")}
-    properties |= {"bootstrap.servers": broker.bootstrap, "plugin.path": f"{plugins()},{converters()}", "plugin.discovery": "only_scan",
-                   "offset.storage.file.filename": broker.home / "converter-offsets"}
+    properties |= {
+        "bootstrap.servers": broker.bootstrap,
+        "plugin.path": f"{plugins()},{converters()}",
+        "plugin.discovery": "only_scan",
+        "offset.storage.file.filename": broker.home / "converter-offsets",
+    }
     return list(files), Worker(broker.home, "converters", "Standalone", properties, files.values())
 
 
@@ -111,5 +158,12 @@ def follow(broker):
                 source = sorted(sql(f"{change} select {COLUMNS} from goods").splitlines())
                 for table in tables:
                     wait_until(lambda: is_equal(table), SECONDS_MAX, f"{table} has the rows of PostgreSQL", pause=1)
-        same([table for table in tables if lake.complete(table)["properties"].keys() & {"yeoul.warnings", "yeoul.error-rows"}], [])
+        same(
+            [
+                table
+                for table in tables
+                if lake.complete(table)["properties"].keys() & {"yeoul.warnings", "yeoul.error-rows"}
+            ],
+            [],
+        )
     return f"{len(tables)} tables"

@@ -22,7 +22,8 @@ INVALID = [
     ("JSON", '{"not":' * DEEP + "{}" + "}" * DEEP),
     ("PROTOBUF", "message A {" * DEEP + "}" * DEEP),
     ("PROTOBUF", "option (a) = " + "{a" * 10 * DEEP + "}" * 10 * DEEP + ";"),
-    ("PROTOBUF", 'import "/etc/passwd";')]
+    ("PROTOBUF", 'import "/etc/passwd";'),
+]
 # The library stores the whole path of each number three times. If it becomes thriftier, these checks need another schema.
 GREEDY = ("PROTOBUF", "message M {" * 30 + "reserved " + "1," * 490_000 + "1;" + "}" * 30)
 
@@ -50,7 +51,11 @@ def as_script(broker):
 
 def shared_child(broker):
     """On a busy machine, a question can end the shared child."""
-    return wait_until(lambda: broker.registry.call("POST", "/subjects/x/versions", {"schema": "?"}) and children(broker), SECONDS_MAX, "a child waits")[-1]
+    return wait_until(
+        lambda: broker.registry.call("POST", "/subjects/x/versions", {"schema": "?"}) and children(broker),
+        SECONDS_MAX,
+        "a child waits",
+    )[-1]
 
 
 def starts_on_demand(broker):
@@ -66,8 +71,13 @@ def starts_on_demand(broker):
 
 
 def rejection(broker, kind, schema):
-    status, response = broker.registry.call("POST", "/subjects/hostile/versions", {"schema": schema, "schemaType": kind})
-    check((status, response.get("error_code")) == (422, 42201) and "root:" not in response["message"], f"{schema[:40]}: {status} {response}")
+    status, response = broker.registry.call(
+        "POST", "/subjects/hostile/versions", {"schema": schema, "schemaType": kind}
+    )
+    check(
+        (status, response.get("error_code")) == (422, 42201) and "root:" not in response["message"],
+        f"{schema[:40]}: {status} {response}",
+    )
     return response["message"]
 
 
@@ -98,7 +108,11 @@ def values_spare_their_neighbours(broker):
     number = broker.registry.register("bombs-value", schema)
     # Another registry can have stored any schema.
     stored = {"subject": "stored", "version": 1, "id": 900, "schemaType": GREEDY[0], "schema": GREEDY[1]}
-    write(broker, "_schemas", (json.dumps({"keytype": "SCHEMA", "subject": "stored", "version": 1, "magic": 1}), json.dumps(stored)))
+    write(
+        broker,
+        "_schemas",
+        (json.dumps({"keytype": "SCHEMA", "subject": "stored", "version": 1, "magic": 1}), json.dumps(stored)),
+    )
     good = avro(number, schema, {"nulls": [], "next": None})
     bombs = [framed(number, b"\xfe" * 8 + b"\1\0\0"), framed(number, b"\0\2" * 100_000 + b"\0\0"), framed(900, b"\0")]
     write(broker, "bombs", *((None, value) for bomb in bombs for value in (bomb, good)))
@@ -130,9 +144,19 @@ def ends_with_the_broker(broker):
 def run(suite):
     suite.nightly_step("hostile: a broker with 256 MB has small parsers, and still decodes", small_broker)
     with registry_broker(suite, prepare=as_script) as broker:
-        suite.step("hostile: the parser starts on demand, also from a replaced file, and after its death", starts_on_demand, broker)
+        suite.step(
+            "hostile: the parser starts on demand, also from a replaced file, and after its death",
+            starts_on_demand,
+            broker,
+        )
         suite.step("hostile: deep schemas and imports of files get status 422", schemas_are_rejected, broker)
-        suite.step("hostile: the console decodes the neighbours of hostile values", values_spare_their_neighbours, broker)
-        suite.nightly_step("hostile: schemas that end the parser get status 422, and an ordinary schema passes them", others_pass, broker)
+        suite.step(
+            "hostile: the console decodes the neighbours of hostile values", values_spare_their_neighbours, broker
+        )
+        suite.nightly_step(
+            "hostile: schemas that end the parser get status 422, and an ordinary schema passes them",
+            others_pass,
+            broker,
+        )
         suite.nightly_step("hostile: an idle parser ends", ends_when_idle, broker)
         suite.step("hostile: the parser ends with a killed broker", ends_with_the_broker, broker)

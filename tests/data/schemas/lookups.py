@@ -21,7 +21,14 @@ ITEM = record("Item", id="long")
 def create(broker, topic):
     configs = [{"name": "cleanup.policy", "value": "compact"}, {"name": "yeoul.get.enable", "value": "true"}]
     with Client(broker.port) as admin:
-        admin.succeed("CreateTopics", 7, {"topics": [{"name": topic, "num_partitions": 1, "replication_factor": 1, "configs": configs}], "timeout_ms": 30_000})
+        admin.succeed(
+            "CreateTopics",
+            7,
+            {
+                "topics": [{"name": topic, "num_partitions": 1, "replication_factor": 1, "configs": configs}],
+                "timeout_ms": 30_000,
+            },
+        )
 
 
 def register(broker, *arguments):
@@ -43,16 +50,37 @@ def status_on(connection, headers):
 
 def statuses(broker):
     create(broker, "stock")
-    write(broker, "stock", ("pen", "11", ("by", "mina")), (b"\xff", b"\xfe"), ("울" * 1365, "x" * 900_000), ("ink", "1"), ("ink", None))
+    write(
+        broker,
+        "stock",
+        ("pen", "11", ("by", "mina")),
+        (b"\xff", b"\xfe"),
+        ("울" * 1365, "x" * 900_000),
+        ("ink", "1"),
+        ("ink", None),
+    )
     write(broker, "events", ("pen", "1"))
     browser = Browser(broker, basic("admin"))
     absent = {"found": False, "pending": False, "conflicts": []}
-    same(look_up(broker, "stock", "key=pen&wait_ms=5000"), {**absent, "found": True, **browser.api("/topics/stock/messages?key=pen")["messages"][0]})
+    same(
+        look_up(broker, "stock", "key=pen&wait_ms=5000"),
+        {**absent, "found": True, **browser.api("/topics/stock/messages?key=pen")["messages"][0]},
+    )
     same([look_up(broker, "stock", f"key={key}") for key in ("ink", "cap")], [absent] * 2)
     same(look_up(broker, "stock", "key_hex=fF")["value"]["base64"], "/g==")
     same(len(look_up(broker, "stock", "key=" + quote("울" * 1365))["value"]["text"]), 900_000)
-    for query in ["", "key=", "key=a&key=b", "key=AT&T", "key=a&key_hex=61", "key=%FF", "key_hex=6", "key=a&wait_ms=-1", "key=a&wait_ms=5001",
-                  "key=" + "x" * 4097]:
+    for query in [
+        "",
+        "key=",
+        "key=a&key=b",
+        "key=AT&T",
+        "key=a&key_hex=61",
+        "key=%FF",
+        "key_hex=6",
+        "key=a&wait_ms=-1",
+        "key=a&wait_ms=5001",
+        "key=" + "x" * 4097,
+    ]:
         look_up(broker, "stock", query, 400)
     look_up(broker, "stok", "key=pen", 404)
     look_up(broker, "stok", "key=pen", 403, "bob")
@@ -70,7 +98,10 @@ def logins(broker):
         admin.set_acls(may_read)
         same(status_on(connection, mina), 200)
         kept = connection.sock
-        same([status_on(connection, it) for it in ({}, basic("mina", "wrong"), mina, basic("bob"), mina)], [401, 401, 200, 403, 200])
+        same(
+            [status_on(connection, it) for it in ({}, basic("mina", "wrong"), mina, basic("bob"), mina)],
+            [401, 401, 200, 403, 200],
+        )
         admin.set_acls(acl("mina", "DESCRIBE", "TOPIC", "stock"))
         same(status_on(connection, mina), 403)
         set_password(admin, "mina", "second")
@@ -86,8 +117,11 @@ def many_connections(broker):
 
 
 def formats(broker):
-    kinds = {"AVRO": (ITEM, b"\x0e"), "PROTOBUF": ('syntax = "proto3"; message Item { int32 id = 1; }', b"\0\x08\x07"),
-             "JSON": ({"type": "object"}, b'{"id": 7}')}
+    kinds = {
+        "AVRO": (ITEM, b"\x0e"),
+        "PROTOBUF": ('syntax = "proto3"; message Item { int32 id = 1; }', b"\0\x08\x07"),
+        "JSON": ({"type": "object"}, b'{"id": 7}'),
+    }
     for kind, (schema, payload) in kinds.items():
         create(broker, kind)
         prefix, _ = (framed(register(broker, f"{kind}-{part}", schema, kind), b"") for part in ("key", "value"))
@@ -96,7 +130,10 @@ def formats(broker):
         for offset, message in enumerate([(envelope, envelope), in_headers, (prefix + payload,) * 2]):
             write(broker, kind, message)
             found = look_up(broker, kind, "key=" + quote('{"id":7}'))
-            same([found["offset"], *(json.loads(found[part]["text"]) for part in ("key", "value"))], [offset, {"id": 7}, {"id": 7}])
+            same(
+                [found["offset"], *(json.loads(found[part]["text"]) for part in ("key", "value"))],
+                [offset, {"id": 7}, {"id": 7}],
+            )
 
 
 def contexts(broker):
@@ -118,6 +155,7 @@ def contexts(broker):
 def foreign_schemas(broker):
     def value(user):
         return look_up(broker, "stock", "key=forged", user=user)["value"]
+
     secret = record("Secret", salary="long")
     write(broker, "stock", ("forged", avro(register(broker, "staff-value", secret), secret, {"salary": 7})))
     readers = [acl(user, "READ", "TOPIC", "stock") for user in ("alice", "bob")]
@@ -147,8 +185,11 @@ def unreachable_registry(broker):
         reason = look_up(broker, topic, f"key={key}", 503)["message"]
         check("is unavailable" in reason, reason)
     command = [yeoul_binary(), "status", "--bootstrap-server", broker.bootstrap]
-    wait_until(lambda: b"cannot update the index" in subprocess.run(command, capture_output=True, timeout=SECONDS_MAX).stdout,
-               SECONDS_MAX, "yeoul status reports the stuck index")
+    wait_until(
+        lambda: b"cannot update the index" in subprocess.run(command, capture_output=True, timeout=SECONDS_MAX).stdout,
+        SECONDS_MAX,
+        "yeoul status reports the stuck index",
+    )
 
 
 def run(suite):
@@ -159,6 +200,8 @@ def run(suite):
         suite.step("lookups: a hundred connections stay open", many_connections, broker)
         suite.step("lookups: all formats work as keys and values, also with the id in a header", formats, broker)
         suite.step("lookups: a kept decoder tells two schemas with one id apart", contexts, broker)
-        suite.step("lookups: a kept decoder shows a schema only while the viewer may describe it", foreign_schemas, broker)
+        suite.step(
+            "lookups: a kept decoder shows a schema only while the viewer may describe it", foreign_schemas, broker
+        )
         suite.step("lookups: a broker without an HTTP listener decodes keys", without_listener, broker)
         suite.step("lookups: an unreachable registry gives 503", unreachable_registry, broker)

@@ -19,8 +19,17 @@ SECONDS_MAX = 300
 # Only a topic with one partition orders a truncate event exactly.
 CONNECTORS = {
     "typed": (3, {}),
-    "plain": (1, {"key.converter.schemas.enable": "false", "value.converter.schemas.enable": "false", "decimal.handling.mode": "string",
-                  "tombstones.on.delete": "false", "skipped.operations": "none"})}
+    "plain": (
+        1,
+        {
+            "key.converter.schemas.enable": "false",
+            "value.converter.schemas.enable": "false",
+            "decimal.handling.mode": "string",
+            "tombstones.on.delete": "false",
+            "skipped.operations": "none",
+        },
+    ),
+}
 COLUMNS = "id,turn,price,body"
 # Every tenth row has a value that PostgreSQL stores out of line.
 INSERT = """insert into items (id, turn, price, body) select n, 0, random() * 1000, repeat(md5(random()::text), 1 + 200 * (n % 10 = 0)::int)
@@ -30,25 +39,39 @@ INSERT = """insert into items (id, turn, price, body) select n, 0, random() * 10
 def worker_for(broker, port):
     converters = {f"{part}.converter": "org.apache.kafka.connect.json.JsonConverter" for part in ("key", "value")}
     source = {**connector(port), "topic.delimiter": "_", **converters}
-    files = [write_properties(broker.home / f"{name}.properties", {**source, "name": name, "topic.prefix": name, "slot.name": name, **own})
-             for name, (_, own) in CONNECTORS.items()]
-    properties = {"bootstrap.servers": broker.bootstrap, "plugin.path": plugins(), "plugin.discovery": "service_load", **converters,
-                  "offset.storage.file.filename": broker.home / "offsets", "offset.flush.interval.ms": 2000}
+    files = [
+        write_properties(
+            broker.home / f"{name}.properties", {**source, "name": name, "topic.prefix": name, "slot.name": name, **own}
+        )
+        for name, (_, own) in CONNECTORS.items()
+    ]
+    properties = {
+        "bootstrap.servers": broker.bootstrap,
+        "plugin.path": plugins(),
+        "plugin.discovery": "service_load",
+        **converters,
+        "offset.storage.file.filename": broker.home / "offsets",
+        "offset.flush.interval.ms": 2000,
+    }
     return Worker(broker.home, "debezium", "Standalone", properties, files)
 
 
 def change(sql, turn, dice):
     """Only rows without a large value change their key, because Debezium would not send that value."""
     start = dice.randrange(1, 6000)
-    sql(INSERT.format(start, start + 200) + f"""
+    sql(
+        INSERT.format(start, start + 200)
+        + f"""
         update items set turn = {turn}, price = price + 0.01 where id % 23 = {dice.randrange(23)};
         update items set body = null where id % 211 = {dice.randrange(211)};
         delete from items where id > 0 and id % 67 = {dice.randrange(67)};
-        update items set id = -id - {turn}0000 where id > 0 and id % 10 > 0 and id % 101 = {dice.randrange(101)}""")
+        update items set id = -id - {turn}0000 where id > 0 and id % 10 > 0 and id % 101 = {dice.randrange(101)}"""
+    )
 
 
 def pause_with_offsets(worker, file):
     """Without the offsets of its snapshot, Debezium would take another one after a kill, and skip the deletes in between."""
+
     def has_committed_snapshot(name):
         offset = worker.offset_of(name)
         return offset and (offset.get("snapshot_completed") or not offset.get("snapshot"))
@@ -61,7 +84,13 @@ def pause_with_offsets(worker, file):
         if not is_whole:
             worker.process.send_signal(signal.SIGCONT)
         return is_whole
-    wait_until(lambda: all(map(has_committed_snapshot, CONNECTORS)), SECONDS_MAX, "Connect commits the offsets of the snapshots", pause=0.5)
+
+    wait_until(
+        lambda: all(map(has_committed_snapshot, CONNECTORS)),
+        SECONDS_MAX,
+        "Connect commits the offsets of the snapshots",
+        pause=0.5,
+    )
     wait_until(pause, SECONDS_MAX, "the file of offsets is whole")
 
 
@@ -70,12 +99,18 @@ def lines(rows):
 
 
 def follow(broker):
-    port, dice, tables = reserve_port(), random.Random(os.environ.get("SEED", "1")), [f"{name}_public_items" for name in CONNECTORS]
+    port, dice, tables = (
+        reserve_port(),
+        random.Random(os.environ.get("SEED", "1")),
+        [f"{name}_public_items" for name in CONNECTORS],
+    )
     for table, (partitions, _) in zip(tables, CONNECTORS.values(), strict=True):
         create_topic(broker, table, partitions, mode="upsert", envelope="debezium")
     with database(port) as sql, Lake(broker, "--topics", ".*_items", "--commit-interval-ms", "200") as lake:
-        sql("create table items (id int primary key, turn int, price numeric(12, 2), body text); create publication dbz_publication for all tables;"
-            "alter table items alter body set storage external;" + INSERT.format(0, 5000))
+        sql(
+            "create table items (id int primary key, turn int, price numeric(12, 2), body text); create publication dbz_publication for all tables;"
+            "alter table items alter body set storage external;" + INSERT.format(0, 5000)
+        )
         duckdb = lake.duckdb()
 
         def source():
@@ -83,8 +118,12 @@ def follow(broker):
 
         def wait_for(names):
             def is_equal(name):
-                return (worker.check_running() and '"price"' in json.dumps(lake.complete(name)["schemas"])
-                        and lines(duckdb.sql(f"select {COLUMNS} from lake.topics.{name}").fetchall()) == source())
+                return (
+                    worker.check_running()
+                    and '"price"' in json.dumps(lake.complete(name)["schemas"])
+                    and lines(duckdb.sql(f"select {COLUMNS} from lake.topics.{name}").fetchall()) == source()
+                )
+
             wait_until(lambda: all(map(is_equal, names)), SECONDS_MAX, "DuckDB reads the rows of PostgreSQL", pause=0.5)
 
         with worker_for(broker, port) as worker:
@@ -115,9 +154,18 @@ def compare_engines(broker, lake, tables, expected):
     with spark.session(broker, lake) as session, contextlib.chdir(broker.home):
         clickhouse = clickhouse_session(lake)
         for table in tables:
-            same(lines(row.values() for row in lake.pyiceberg(table).scan().to_arrow().select(COLUMNS.split(",")).to_pylist()), expected)
+            same(
+                lines(
+                    row.values()
+                    for row in lake.pyiceberg(table).scan().to_arrow().select(COLUMNS.split(",")).to_pylist()
+                ),
+                expected,
+            )
             same(lines(session.sql(f"select {COLUMNS} from lake.topics.{table}").collect()), expected)
             same(session.sql(f"select count(*) from lake.topics.{table}").first()[0], len(expected))
-            for total, value in (("count()", len(expected)), ("sum(turn)", sum(int(line.split("|")[1]) for line in expected))):
+            for total, value in (
+                ("count()", len(expected)),
+                ("sum(turn)", sum(int(line.split("|")[1]) for line in expected)),
+            ):
                 same(int(str(clickhouse.query(f"select {total} from lake.`topics.{table}`", "TSV"))), value)
     return f"{len(expected):,} rows, {deletes:,} position deletes"

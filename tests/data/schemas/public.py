@@ -24,7 +24,13 @@ def from_npm(package, version, path, **options):
     """Returns a JSON file of a package."""
     archive = cache() / f"{package.lstrip('@').replace('/', '-')}-{version}.tgz"
     if not archive.exists():
-        subprocess.run(["npm", "pack", "--silent", f"{package}@{version}"], cwd=cache(), check=True, capture_output=True, timeout=600)
+        subprocess.run(
+            ["npm", "pack", "--silent", f"{package}@{version}"],
+            cwd=cache(),
+            check=True,
+            capture_output=True,
+            timeout=600,
+        )
     with tarfile.open(archive) as files:
         return json.load(files.extractfile(f"package/{path}"), **options)
 
@@ -49,7 +55,9 @@ class Public(Tables):
         for imported in file.dependencies:
             self.register_file(imported.name, imported)
         references = [{"name": it.name, "subject": it.name, "version": 1} for it in file.dependencies]
-        return self.broker.registry.register(subject, base64.b64encode(file.serialized_pb).decode(), "PROTOBUF", references=references)
+        return self.broker.registry.register(
+            subject, base64.b64encode(file.serialized_pb).decode(), "PROTOBUF", references=references
+        )
 
     def expect_message(self, topic, message, columns, row):
         number = self.register_file(f"{topic}-value", message.DESCRIPTOR.file)
@@ -60,8 +68,15 @@ class Public(Tables):
         self.expect(topic, [framed(number, json.dumps(it).encode()) for it in objects], columns, rows)
 
     def traces(self):
-        message = ParseDict({"resource_spans": [{"scope_spans": [{"spans": [{"events": [{"attributes": ATTRIBUTES}]}]}]}]}, TracesData())
-        self.expect_message("traces", message, "resource_spans[1].scope_spans[1].spans[1].events[1].attributes[1].value.int_value", [200])
+        message = ParseDict(
+            {"resource_spans": [{"scope_spans": [{"spans": [{"events": [{"attributes": ATTRIBUTES}]}]}]}]}, TracesData()
+        )
+        self.expect_message(
+            "traces",
+            message,
+            "resource_spans[1].scope_spans[1].spans[1].events[1].attributes[1].value.int_value",
+            [200],
+        )
 
     def metrics(self):
         metric = {"sum": {"data_points": [{"as_double": 1.5, "attributes": ATTRIBUTES}]}}
@@ -71,20 +86,35 @@ class Public(Tables):
 
     def webhooks(self):
         schema = from_npm("@octokit/webhooks-schemas", "7.6.1", "schema.json")
-        events = [it for kind in from_npm("@octokit/webhooks-examples", "7.6.1", "api.github.com/index.json") for it in kind["examples"][:2]]
-        rows = [[it.get("pull_request", {}).get("user", {}).get("id"), it.get("workflow_run", {}).get("id")] for it in events]
+        events = [
+            it
+            for kind in from_npm("@octokit/webhooks-examples", "7.6.1", "api.github.com/index.json")
+            for it in kind["examples"][:2]
+        ]
+        rows = [
+            [it.get("pull_request", {}).get("user", {}).get("id"), it.get("workflow_run", {}).get("id")]
+            for it in events
+        ]
         self.expect_objects("webhooks", schema, events, "pull_request.user.id + 0, workflow_run.id + 0", rows)
 
     def fhir(self):
         """With its descriptions, the schema exceeds the limit of 1 MiB."""
-        schema = from_npm("@medplum/definitions", "4.5.2", "dist/fhir/r4/fhir.schema.json", object_hook=without_description)
+        schema = from_npm(
+            "@medplum/definitions", "4.5.2", "dist/fhir/r4/fhir.schema.json", object_hook=without_description
+        )
         # The package's own additions refer to types that it lacks.
         for name in re.findall(r'"#/definitions/(\w+)"', json.dumps(schema)):
             schema["definitions"].setdefault(name, {})
-        observation = {"resourceType": "Observation", "code": {"coding": [{"code": "8867-4"}]}, "valueQuantity": {"value": 72.5}}
+        observation = {
+            "resourceType": "Observation",
+            "code": {"coding": [{"code": "8867-4"}]},
+            "valueQuantity": {"value": 72.5},
+        }
         patient = {"resourceType": "Patient", "name": [{"family": "Kim"}]}
         columns = "code.coding[1].code, valueQuantity.value, name[1].family"
-        self.expect_objects("fhir", schema, [observation, patient], columns, [["8867-4", 72.5, None], [None, None, "Kim"]])
+        self.expect_objects(
+            "fhir", schema, [observation, patient], columns, [["8867-4", 72.5, None], [None, None, "Kim"]]
+        )
 
 
 def run(suite):

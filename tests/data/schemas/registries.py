@@ -24,20 +24,26 @@ class Registry:
 
     def __init__(self, url, login=None, tls=None):
         self.url, self.login = url, login
-        self.opener = urllib.request.build_opener(urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=tls))
+        self.opener = urllib.request.build_opener(
+            urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=tls)
+        )
 
     def call(self, method, path, body=None):
         """Returns the status and the JSON of the response. The registry starts to serve a moment after the Kafka listener."""
+
         def served():
             status, response = self.call_once(method, path, body)
             return None if status == 503 and "does not serve clients" in response["message"] else (status, response)
+
         return wait_until(served, SECONDS_MAX, "the registry serves")
 
     def call_once(self, method, path, body):
         headers = {"Content-Type": "application/vnd.schemaregistry.v1+json"}
         if self.login:
             headers["Authorization"] = "Basic " + base64.b64encode(self.login.encode()).decode()
-        request = urllib.request.Request(self.url + path, None if body is None else json.dumps(body).encode(), headers, method=method)
+        request = urllib.request.Request(
+            self.url + path, None if body is None else json.dumps(body).encode(), headers, method=method
+        )
         try:
             response = self.opener.open(request, timeout=SECONDS_MAX)
         except urllib.error.HTTPError as error:
@@ -70,7 +76,10 @@ def add_registry(node):
 @contextlib.contextmanager
 def registry_broker(suite, properties=None, prepare=lambda broker: broker):
     """A running broker with `registry`, in a temporary directory. `prepare` can be `add_logins`."""
-    with tempfile.TemporaryDirectory(prefix="yeoul-schemas-") as home, prepare(add_registry(Broker(home, "yeoul", properties))) as broker:
+    with (
+        tempfile.TemporaryDirectory(prefix="yeoul-schemas-") as home,
+        prepare(add_registry(Broker(home, "yeoul", properties))) as broker,
+    ):
         yield broker
         suite.last_words_of(broker)
 

@@ -30,12 +30,21 @@ def write_order(cluster):
 
 
 def check_order(cluster):
-    same(json.loads(cluster.yeoul("consume", "--topic", "orders", "--from-beginning", "--max-messages", 1).stdout), {"n": 42})
+    same(
+        json.loads(cluster.yeoul("consume", "--topic", "orders", "--from-beginning", "--max-messages", 1).stdout),
+        {"n": 42},
+    )
 
 
 def wait_for_schema(cluster, name):
-    cluster.until(lambda: any(f"{name}-value".encode() in cluster.store.read(key) for key in cluster.store.keys()
-                              if "/schemas." in key and "#" not in key), "the backup has the schema")
+    cluster.until(
+        lambda: any(
+            f"{name}-value".encode() in cluster.store.read(key)
+            for key in cluster.store.keys()
+            if "/schemas." in key and "#" not in key
+        ),
+        "the backup has the schema",
+    )
 
 
 def total_loss(cluster):
@@ -55,7 +64,10 @@ def total_loss(cluster):
     report = restore(cluster, cluster.store)
     same((report["schemas"], report["topics"], report["empty_topics"]), (1, 2, []))
     check_order(cluster)
-    same((registry.get("/subjects?deleted=true"), registry.get("/config/orders-value")["compatibilityLevel"]), (["orders-value"], "FULL"))
+    same(
+        (registry.get("/subjects?deleted=true"), registry.get("/config/orders-value")["compatibilityLevel"]),
+        (["orders-value"], "FULL"),
+    )
     check(register(cluster, "new") > lost, "an id was reused")
 
 
@@ -74,6 +86,7 @@ def late_backup(cluster):
         topic.add(1, key=key)
         cluster.until(lambda: any(key in cluster.store.read(it) for it in topic.objects()), "the store has the record")
         return time.monotonic() - begun
+
     check(seconds_until_stored(b"first order") >= 5, "the record has not waited for its schema")
     obstacle.rmdir()
     cluster.until(lambda: seconds_until_stored(b"order %d" % topic.count) < 5, "the records no longer wait")
@@ -93,15 +106,26 @@ def without_listener(cluster):
     shutil.copytree(copy, cluster[1].data)
     del cluster[1].extra["yeoul.registry.listener"]
     cluster.start().lift_bar().until(lambda: "_schemas" in cluster.yeoul("topics", "--list").stdout, "the topic exists")
-    check("cleanup.policy=compact" in cluster.yeoul("topics", "--describe", "--topic", "_schemas").stdout, "the topic is not compacted")
-    cluster.until(lambda: number in [json.loads(it.value())["id"] for it in read_committed(cluster.bootstrap, "_schemas")], "the schema returns")
+    check(
+        "cleanup.policy=compact" in cluster.yeoul("topics", "--describe", "--topic", "_schemas").stdout,
+        "the topic is not compacted",
+    )
+    cluster.until(
+        lambda: number in [json.loads(it.value())["id"] for it in read_committed(cluster.bootstrap, "_schemas")],
+        "the schema returns",
+    )
 
 
 def foreign_registry(cluster):
     """the records of another registry return with their bytes, also after its topic was created again"""
+
     def schema(number):
         fields = {"subject": f"s{number}", "version": 1}
-        return tuple(json.dumps(fields | it).encode() for it in ({"magic": 1, "keytype": "SCHEMA"}, {"id": number, "schema": "?", "other": 1}))
+        return tuple(
+            json.dumps(fields | it).encode()
+            for it in ({"magic": 1, "keytype": "SCHEMA"}, {"id": number, "schema": "?", "other": 1})
+        )
+
     del cluster[1].extra["yeoul.registry.listener"]
     cluster.restart()
     History(cluster, "orders")
@@ -129,7 +153,11 @@ def occupied(cluster):
             register(target, name)
             if name == "different":
                 said = target.yeoul("storage", "restore", "--from", cluster.store.url, code=1).stderr
-                check('id 1 is version 1 of subject "shared-value"' in said and "orders" not in target.yeoul("topics", "--list").stdout, said)
+                check(
+                    'id 1 is version 1 of subject "shared-value"' in said
+                    and "orders" not in target.yeoul("topics", "--list").stdout,
+                    said,
+                )
                 target.yeoul("topics", "--delete", "--topic", "_schemas")
             restore(target, cluster.store)
             check_order(target)
@@ -154,7 +182,10 @@ def old_directories(cluster):
             shutil.rmtree(data)
             shutil.copytree(copy, data)
         cluster.start().lift_bar()
-        cluster.until(lambda: cluster[1].registry.call("GET", f"/subjects/{name}-value/versions/1")[0] == 200, "the schema returns")
+        cluster.until(
+            lambda: cluster[1].registry.call("GET", f"/subjects/{name}-value/versions/1")[0] == 200,
+            "the schema returns",
+        )
         check(register(cluster, f"after_{name}") > max(ids.values()), "an id was reused")
         same({it: cluster[1].registry.get(f"/subjects/{it}-value/versions/1")["id"] for it in ids}, ids)
         check_order(cluster)
@@ -169,7 +200,9 @@ def lost_log(cluster):
     shutil.rmtree(cluster[1].data / "_schemas-0")
     for checkpoint in cluster[1].data.glob("*-offset-checkpoint"):
         checkpoint.unlink()
-    cluster.start().until(lambda: cluster[1].registry.call("GET", f"/schemas/ids/{known}")[0] == 200, "the schema returns")
+    cluster.start().until(
+        lambda: cluster[1].registry.call("GET", f"/schemas/ids/{known}")[0] == 200, "the schema returns"
+    )
 
 
 def unclean_election(cluster):
@@ -194,7 +227,9 @@ def unclean_election(cluster):
         registry.ok("DELETE", f"/subjects/early-value{query}")
     store.unlink()
     hidden.rename(store)
-    cluster.until(lambda: registry.call("GET", "/subjects/orders-value/versions/1")[1].get("id") == known, "the schema returns")
+    cluster.until(
+        lambda: registry.call("GET", "/subjects/orders-value/versions/1")[1].get("id") == known, "the schema returns"
+    )
     same(registry.get("/subjects?deleted=true"), ["orders-value"])
 
 
@@ -219,6 +254,16 @@ def play(scenario, nodes):
 
 def run(suite):
     suite.step(total_loss.__doc__, play, total_loss, 1)
-    for scenario, nodes in [(total_loss, 3), (late_backup, 3), (without_listener, 1), (foreign_registry, 1), (occupied, 1),
-                            (old_directories, 1), (old_directories, 3), (lost_log, 1), (unclean_election, 1), (deleted_topic, 1)]:
+    for scenario, nodes in [
+        (total_loss, 3),
+        (late_backup, 3),
+        (without_listener, 1),
+        (foreign_registry, 1),
+        (occupied, 1),
+        (old_directories, 1),
+        (old_directories, 3),
+        (lost_log, 1),
+        (unclean_election, 1),
+        (deleted_topic, 1),
+    ]:
         suite.nightly_step(f"{'three nodes: ' if nodes == 3 else ''}{scenario.__doc__}", play, scenario, nodes)

@@ -43,19 +43,28 @@ def new_id(registry):
 
 
 def fails(result, code, words=""):
-    check(result[1].get("error_code") == code and words in result[1]["message"], f"expected {code} with {words!r}: {result}")
+    check(
+        result[1].get("error_code") == code and words in result[1]["message"],
+        f"expected {code} with {words!r}: {result}",
+    )
 
 
 def alter(admin, settings):
     configs = [{"name": name, "value": value} for name, value in settings.items()]
-    return admin.ask("IncrementalAlterConfigs", 1, {"resources": [{"resource_type": 2, "resource_name": TOPIC, "configs": configs}]})
+    return admin.ask(
+        "IncrementalAlterConfigs", 1, {"resources": [{"resource_type": 2, "resource_name": TOPIC, "configs": configs}]}
+    )
 
 
 def write_as_other_registry(admin, name, number, acks=-1):
     key = {"keytype": "SCHEMA", "subject": name, "version": 1, "magic": 1}
     value = {"subject": name, "version": 1, "id": number, "schema": text(name), "deleted": False}
     records = batch.batch(batch.record(json.dumps(value).encode(), key=json.dumps(key).encode()))
-    admin.retry("Produce", 7, {"acks": acks, "timeout_ms": 30_000, "topic_data": [{"name": TOPIC, "partition_data": [{"records": records}]}]})
+    admin.retry(
+        "Produce",
+        7,
+        {"acks": acks, "timeout_ms": 30_000, "topic_data": [{"name": TOPIC, "partition_data": [{"records": records}]}]},
+    )
 
 
 @contextlib.contextmanager
@@ -63,16 +72,26 @@ def other_registry(admin):
     """A member of the group in which Confluent's registry elects its writer."""
     with Client(admin.retry("FindCoordinator", 3, {"key": GROUP})["port"]) as coordinator:
         timeouts = {"session_timeout_ms": 120_000, "rebalance_timeout_ms": 120_000}
-        joined = coordinator.retry("JoinGroup", 3, {"group_id": GROUP, "protocol_type": "sr", "protocols": [{"name": "v0"}], **timeouts})
+        joined = coordinator.retry(
+            "JoinGroup", 3, {"group_id": GROUP, "protocol_type": "sr", "protocols": [{"name": "v0"}], **timeouts}
+        )
         yield
         coordinator.succeed("LeaveGroup", 2, {"group_id": GROUP, "member_id": joined["member_id"]})
 
 
 def a_web_page_cannot_write(registry, admin):
-    refusals = [({"Origin": "https://evil.example"}, 403), ({"Origin": "null"}, 403), ({"Sec-Fetch-Site": "same-site"}, 403),
-                ({"Host": "rebound.example"}, 403), ({"Content-Type": "text/plain"}, 415), ({"Accept": "text/html"}, 406)]
+    refusals = [
+        ({"Origin": "https://evil.example"}, 403),
+        ({"Origin": "null"}, 403),
+        ({"Sec-Fetch-Site": "same-site"}, 403),
+        ({"Host": "rebound.example"}, 403),
+        ({"Content-Type": "text/plain"}, 415),
+        ({"Accept": "text/html"}, 406),
+    ]
     for headers, status in refusals:
-        with contextlib.closing(http.client.HTTPConnection(registry.url.removeprefix("http://"), timeout=SECONDS_MAX)) as connection:
+        with contextlib.closing(
+            http.client.HTTPConnection(registry.url.removeprefix("http://"), timeout=SECONDS_MAX)
+        ) as connection:
             connection.request("PUT", "/config", '{"compatibility":"NONE"}', headers)
             same((headers, connection.getresponse().status), (headers, status))
     same((registry.get("/subjects"), admin.succeed("Metadata", 12, {"topics": None})["topics"]), ([], []))
@@ -98,7 +117,9 @@ def it_takes_over(registry, admin):
 def truncate(broker, admin):
     expect(alter(admin, {"cleanup.policy": "delete"}))
     fails(broker.registry.call("GET", "/subjects/missing/versions"), 50001, "cleanup.policy=compact")
-    admin.succeed("DeleteRecords", 2, {"topics": [{"name": TOPIC, "partitions": [{"offset": -1}]}], "timeout_ms": 30_000})
+    admin.succeed(
+        "DeleteRecords", 2, {"topics": [{"name": TOPIC, "partitions": [{"offset": -1}]}], "timeout_ms": 30_000}
+    )
     expect(alter(admin, {"cleanup.policy": "compact"}))
 
 
@@ -118,12 +139,21 @@ def lost_records_free_no_id(broker):
         last = new_id(registry)
         check(last > highest + 1, f"the id {last} was in use")
         # The older API removes the settings that a request omits.
-        only_policy = {"resource_type": 2, "resource_name": TOPIC, "configs": [{"name": "cleanup.policy", "value": "compact"}]}
+        only_policy = {
+            "resource_type": 2,
+            "resource_name": TOPIC,
+            "configs": [{"name": "cleanup.policy", "value": "compact"}],
+        }
         admin.succeed("AlterConfigs", 2, {"resources": [only_policy]})
         deletion = {"topics": [{"name": TOPIC}], "timeout_ms": 30_000}
         admin.succeed("DeleteTopics", 6, deletion)
         same(registry.get("/subjects"), [])
-        topic = {"name": TOPIC, "num_partitions": 2, "replication_factor": 1, "configs": [{"name": "yeoul.registry.highest.id", "value": "1"}]}
+        topic = {
+            "name": TOPIC,
+            "num_partitions": 2,
+            "replication_factor": 1,
+            "configs": [{"name": "yeoul.registry.highest.id", "value": "1"}],
+        }
         admin.succeed("CreateTopics", 7, {"topics": [topic], "timeout_ms": 30_000})
         fails(attempt(registry, "refused"), 50001, "2 partitions")
         admin.succeed("DeleteTopics", 6, deletion)
@@ -142,7 +172,9 @@ def a_taken_port_only_warns(home):
             same(Registry("http://localhost:8081").get("/subjects"), [])
     with socket.create_server(("127.0.0.1", 0)) as taken:
         with server(*words, "--override", f"yeoul.registry.listener=127.0.0.1:{taken.getsockname()[1]}") as said:
-            check("Set yeoul.registry.listener" in said and "Schema registry:" not in said and lists_a_broker(port), said)
+            check(
+                "Set yeoul.registry.listener" in said and "Schema registry:" not in said and lists_a_broker(port), said
+            )
 
 
 def other_machines_need_a_login(home):
@@ -160,7 +192,12 @@ def other_machines_need_a_login(home):
 
 def only_programs_use_any_host(address, path):
     browser, foreign = {"User-Agent": "Mozilla/5.0"}, {"Host": "rebound.example"}
-    for headers, status in ((browser, 200), (foreign, 200), (foreign | browser, 403), (foreign | {"Accept-Language": "ko"}, 403)):
+    for headers, status in (
+        (browser, 200),
+        (foreign, 200),
+        (foreign | browser, 403),
+        (foreign | {"Accept-Language": "ko"}, 403),
+    ):
         with contextlib.closing(http.client.HTTPConnection(address, timeout=SECONDS_MAX)) as connection:
             connection.request("GET", path, headers=headers)
             same((path, headers, connection.getresponse().status), (path, headers, status))
@@ -168,17 +205,31 @@ def only_programs_use_any_host(address, path):
 
 def a_tenant_blocks_nobody(home):
     with add_logins(add_registry(Broker(home / "tenant", "yeoul", {}))) as broker, Client(broker.port) as admin:
-        admin.set_acls(acl("alice", "CREATE", "TOPIC", "*"), acl("alice", "ALTER_CONFIGS", "TOPIC", "*"), acl("alice", "READ", "GROUP", "*"))
-        root, setting = Registry(broker.registry.url, "admin:admin-secret"), {"name": "yeoul.registry.highest.id", "value": "2147483646"}
+        admin.set_acls(
+            acl("alice", "CREATE", "TOPIC", "*"),
+            acl("alice", "ALTER_CONFIGS", "TOPIC", "*"),
+            acl("alice", "READ", "GROUP", "*"),
+        )
+        root, setting = (
+            Registry(broker.registry.url, "admin:admin-secret"),
+            {"name": "yeoul.registry.highest.id", "value": "2147483646"},
+        )
         with Client(broker.login_port, "alice") as alice:
             topic = {"name": TOPIC, "num_partitions": 1, "replication_factor": 1, "configs": [setting]}
-            expect(alice.ask("CreateTopics", 7, {"topics": [topic], "timeout_ms": 30_000}), "TOPIC_AUTHORIZATION_FAILED")
+            expect(
+                alice.ask("CreateTopics", 7, {"topics": [topic], "timeout_ms": 30_000}), "TOPIC_AUTHORIZATION_FAILED"
+            )
             same(new_id(root), 1)
             for api in ("AlterConfigs", "IncrementalAlterConfigs"):
                 resource = {"resource_type": 2, "resource_name": TOPIC, "configs": [setting]}
                 expect(alice.ask(api, 1, {"resources": [resource]}), "CLUSTER_AUTHORIZATION_FAILED")
             alice.retry("FindCoordinator", 3, {"key": GROUP})
-            member = {"group_id": GROUP, "protocols": [{"name": "v0"}], "session_timeout_ms": 120_000, "rebalance_timeout_ms": 120_000}
+            member = {
+                "group_id": GROUP,
+                "protocols": [{"name": "v0"}],
+                "session_timeout_ms": 120_000,
+                "rebalance_timeout_ms": 120_000,
+            }
             expect(alice.ask("JoinGroup", 3, {**member, "protocol_type": "sr"}), "GROUP_AUTHORIZATION_FAILED")
             alice.retry("JoinGroup", 3, {**member, "protocol_type": "connect"})
             with slow_requests(root, b"alice:alice-secret"):
@@ -188,10 +239,15 @@ def a_tenant_blocks_nobody(home):
 @contextlib.contextmanager
 def slow_requests(registry, login):
     """Requests without their bodies, until the registry refuses one."""
-    head = b"PUT /config HTTP/1.1\r\nContent-Length: 9\r\nExpect: 100-continue\r\nAuthorization: Basic %s\r\n\r\n" % base64.b64encode(login)
+    head = (
+        b"PUT /config HTTP/1.1\r\nContent-Length: 9\r\nExpect: 100-continue\r\nAuthorization: Basic %s\r\n\r\n"
+        % base64.b64encode(login)
+    )
     with contextlib.ExitStack() as connections:
         for _ in range(500):
-            connection = connections.enter_context(socket.create_connection(("127.0.0.1", registry.url.rsplit(":", 1)[1]), SECONDS_MAX))
+            connection = connections.enter_context(
+                socket.create_connection(("127.0.0.1", registry.url.rsplit(":", 1)[1]), SECONDS_MAX)
+            )
             connection.sendall(head)
             if (status := connection.recv(100).split()[1]) != b"100":
                 break
@@ -209,7 +265,11 @@ def an_erased_schema_is_gone(broker):
         latest = {"replica_id": -1, "topics": [{"name": TOPIC, "partitions": [{"timestamp": MAX_TIMESTAMP}]}]}
         last = admin.succeed("ListOffsets", 7, latest)["topics"][0]["partitions"][0]
         entry = {name: last[name] for name in ("offset", "leader_epoch", "timestamp")}
-        admin.succeed("EraseRecords", 0, {"erasure_id": str(uuid.uuid4()), "topic_id": topic_id, "topic_name": TOPIC, "entries": [entry]})
+        admin.succeed(
+            "EraseRecords",
+            0,
+            {"erasure_id": str(uuid.uuid4()), "topic_id": topic_id, "topic_name": TOPIC, "entries": [entry]},
+        )
     fails(registry.call("GET", f"/schemas/ids/{erased}"), 40403)
     registry.get(f"/schemas/ids/{kept}")
     same(new_id(registry), erased + 1)
@@ -219,8 +279,14 @@ def a_certificate_is_a_login(home):
     authority = Authority(home, "authority")
     settings = {
         "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,USERS:SSL,OPERATORS:PLAINTEXT",
-        "super.users": "User:ANONYMOUS;User:CN=admin", "ssl.client.auth": "required", "ssl.keystore.type": "PEM", "ssl.truststore.type": "PEM",
-        "ssl.keystore.location": authority.issue("node"), "ssl.truststore.location": authority.certificate, "yeoul.registry.ssl.enable": "true"}
+        "super.users": "User:ANONYMOUS;User:CN=admin",
+        "ssl.client.auth": "required",
+        "ssl.keystore.type": "PEM",
+        "ssl.truststore.type": "PEM",
+        "ssl.keystore.location": authority.issue("node"),
+        "ssl.truststore.location": authority.certificate,
+        "yeoul.registry.ssl.enable": "true",
+    }
     with add_logins(add_registry(Broker(home / "https", "yeoul", settings))) as broker:
         for user, status in (("admin", 200), ("ann", 403)):
             tls = ssl.create_default_context(cafile=authority.certificate)
@@ -258,15 +324,28 @@ def every_broker_checks_and_audits(home):
         admin.set_acls(acl("alice", "WRITE", "TOPIC", "orders"))
         fails(Registry(cluster[1].registry.url, "alice:wrong").call("GET", "/subjects"), 401)
         for node in cluster.nodes:
-            alice, bob, root = (Registry(node.registry.url, f"{user}:{user}-secret") for user in ("alice", "bob", "admin"))
+            alice, bob, root = (
+                Registry(node.registry.url, f"{user}:{user}-secret") for user in ("alice", "bob", "admin")
+            )
             fails(node.registry.call("GET", "/subjects"), 401)
             number = alice.register("orders-value", text(next(NAMES)))
             same([alice.get("/subjects"), bob.get("/subjects")], [["orders-value"], []])
-            denied = [bob.call("GET", f"/schemas/ids/{number}"), attempt(alice, "other"), alice.call("DELETE", "/subjects/orders-value")]
+            denied = [
+                bob.call("GET", f"/schemas/ids/{number}"),
+                attempt(alice, "other"),
+                alice.call("DELETE", "/subjects/orders-value"),
+            ]
             same([status for status, _ in denied], [403] * 3)
             root.ok("DELETE", "/subjects/orders-value")
-            expected = ["User:alice POST succeeded", "User:alice POST denied", "User:alice DELETE denied", "User:admin DELETE succeeded"]
-            wait_until(lambda node=node, expected=expected: audited(node) == expected, SECONDS_MAX, f"the trail has {expected}")
+            expected = [
+                "User:alice POST succeeded",
+                "User:alice POST denied",
+                "User:alice DELETE denied",
+                "User:admin DELETE succeeded",
+            ]
+            wait_until(
+                lambda node=node, expected=expected: audited(node) == expected, SECONDS_MAX, f"the trail has {expected}"
+            )
         it_takes_over_in(cluster, root)
 
 
@@ -277,7 +356,11 @@ def it_takes_over_in(cluster, registry):
 
 def audited(node):
     lines = map(json.loads, node.extra["yeoul.audit.file"].read_text().split("\n")[:-1])
-    return [f"{line['principal']} {line['change']['method']} {line['outcome']}" for line in lines if line["api"] == "CallRegistry"]
+    return [
+        f"{line['principal']} {line['change']['method']} {line['outcome']}"
+        for line in lines
+        if line["api"] == "CallRegistry"
+    ]
 
 
 def keep_registering(writer, reader, acknowledged, stop):
@@ -295,11 +378,17 @@ def keep_registering(writer, reader, acknowledged, stop):
 def killed_leaders_lose_no_id(home, roles, kills):
     acknowledged, stop = [], threading.Event()
     with cluster_of(home / f"kills-{kills}", roles) as cluster, ThreadPoolExecutor(6) as pool:
+
         def progress():
             goal = len(acknowledged) + 20
-            cluster.until(lambda: len(acknowledged) >= goal or any(writer.done() for writer in writers), "registrations succeed")
+            cluster.until(
+                lambda: len(acknowledged) >= goal or any(writer.done() for writer in writers), "registrations succeed"
+            )
+
         registries = [node.registry for node in cluster.brokers]
-        writers = [pool.submit(keep_registering, *pair, acknowledged, stop) for pair in itertools.permutations(registries, 2)]
+        writers = [
+            pool.submit(keep_registering, *pair, acknowledged, stop) for pair in itertools.permutations(registries, 2)
+        ]
         try:
             for _ in range(kills):
                 progress()
@@ -340,7 +429,9 @@ def known_ids_outlast_an_outage(home):
     with cluster_of(home / "outage", ["controller", "broker", "broker"]) as cluster:
         cluster.create_topic(TOPIC, [[2]], {"cleanup.policy": "compact"})
         survivor = cluster[3].registry
-        number = cluster.until(lambda: id_learned_in_the_background(cluster), "the other broker has learned an id without a request")
+        number = cluster.until(
+            lambda: id_learned_in_the_background(cluster), "the other broker has learned an id without a request"
+        )
         for _ in ("without a leader", "without a controller"):
             survivor.get(f"/schemas/ids/{number}")
             fails(survivor.call("GET", f"/schemas/ids/{number + 1}"), 50001, "yeoul status")
@@ -350,7 +441,10 @@ def known_ids_outlast_an_outage(home):
 def unknown_voters_name_their_setting(home):
     cluster = Cluster(home / "voters", ["controller", "broker"])
     controller, broker = cluster.nodes
-    broker.extra = {"controller.quorum.voters": "", "controller.quorum.bootstrap.servers": f"{controller.host}:{controller.controller_port}"}
+    broker.extra = {
+        "controller.quorum.voters": "",
+        "controller.quorum.bootstrap.servers": f"{controller.host}:{controller.controller_port}",
+    }
     add_registry(broker)
     with cluster:
         fails(broker.registry.call("GET", "/subjects"), 50001, "Set its controller.quorum.voters")
@@ -362,21 +456,52 @@ def unknown_voters_name_their_setting(home):
 
 def run(suite):
     with registry_broker(suite) as broker, Client(broker.port) as admin:
-        suite.step("serving: a web page cannot write, and a read creates no topic", a_web_page_cannot_write, broker.registry, admin)
-        suite.step("serving: concurrent registrations get consecutive ids", concurrent_writes_get_consecutive_ids, broker.registry, admin)
-        suite.step("serving: it only reads while another registry runs, and then takes over", it_takes_over, broker.registry, admin)
+        suite.step(
+            "serving: a web page cannot write, and a read creates no topic",
+            a_web_page_cannot_write,
+            broker.registry,
+            admin,
+        )
+        suite.step(
+            "serving: concurrent registrations get consecutive ids",
+            concurrent_writes_get_consecutive_ids,
+            broker.registry,
+            admin,
+        )
+        suite.step(
+            "serving: it only reads while another registry runs, and then takes over",
+            it_takes_over,
+            broker.registry,
+            admin,
+        )
         suite.step("serving: a truncated, deleted or wrong topic frees no id", lost_records_free_no_id, broker)
         suite.step("serving: an erased schema is gone, and its id stays used", an_erased_schema_is_gone, broker)
     with tempfile.TemporaryDirectory(prefix="yeoul-schemas-") as name:
         home = Path(name)
-        suite.step("serving: the greeting names the default port, and a taken port only warns", a_taken_port_only_warns, home)
+        suite.step(
+            "serving: the greeting names the default port, and a taken port only warns", a_taken_port_only_warns, home
+        )
         suite.step("serving: other machines need a login, or the operator's consent", other_machines_need_a_login, home)
         suite.step("serving: a tenant cannot take the ids, the group or the connections", a_tenant_blocks_nobody, home)
         suite.step("serving: with HTTPS, a certificate is a login", a_certificate_is_a_login, home)
-        suite.step("serving: every broker checks logins and ACLs, and audits changes", every_broker_checks_and_audits, home)
-        suite.nightly_step("serving: a broker without known voters names the missing setting", unknown_voters_name_their_setting, home)
-        suite.nightly_step("serving: a controller without a majority confirms no state", a_lone_controller_confirms_nothing, home)
-        suite.nightly_step("serving: the uncommitted record of another writer keeps its id", an_uncommitted_record_keeps_its_id, home)
-        suite.nightly_step("serving: killed leaders lose and reuse no id", killed_leaders_lose_no_id, home, [COMBINED] * 3, 5)
+        suite.step(
+            "serving: every broker checks logins and ACLs, and audits changes", every_broker_checks_and_audits, home
+        )
+        suite.nightly_step(
+            "serving: a broker without known voters names the missing setting", unknown_voters_name_their_setting, home
+        )
+        suite.nightly_step(
+            "serving: a controller without a majority confirms no state", a_lone_controller_confirms_nothing, home
+        )
+        suite.nightly_step(
+            "serving: the uncommitted record of another writer keeps its id", an_uncommitted_record_keeps_its_id, home
+        )
+        suite.nightly_step(
+            "serving: killed leaders lose and reuse no id", killed_leaders_lose_no_id, home, [COMBINED] * 3, 5
+        )
         suite.nightly_step("serving: the same with a witness", killed_leaders_lose_no_id, home, WITH_WITNESS, 3)
-        suite.nightly_step("serving: in an outage, a known id is readable, and an unknown id is no 404", known_ids_outlast_an_outage, home)
+        suite.nightly_step(
+            "serving: in an outage, a known id is readable, and an unknown id is no 404",
+            known_ids_outlast_an_outage,
+            home,
+        )

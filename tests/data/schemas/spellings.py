@@ -28,6 +28,7 @@ class Typed(NamedTuple):
 
 class Row(NamedTuple):
     """Each text selects the `old` and the `new` spelling, and not the `other` key."""
+
     texts: list
     old: object
     new: object
@@ -52,16 +53,22 @@ def json_schema(text):
 ID = '{"id":7}'
 GROWN = "int32 id = 1; string at = 2;"
 ROWS = {
-    "protobuf_field": Row([ID, '{"id":7,"at":""}'], protobuf("int32 id = 1;"), protobuf(GROWN), protobuf(GROWN, b"\x12\1x")),
+    "protobuf_field": Row(
+        [ID, '{"id":7,"at":""}'], protobuf("int32 id = 1;"), protobuf(GROWN), protobuf(GROWN, b"\x12\1x")
+    ),
     "integer": Row(["200"], struct.pack(">i", 200), struct.pack(">q", 200), struct.pack(">q", 201)),
     "text": Row(["pen"], b"pen", b'"pen"', b"Pen"),
-    "json": Row(['{"id":7,"at":"울"}'], '{"id":7,"at":"울"}'.encode(), rb'{"at": "\uc6b8", "id": 7, "new": null}', ID.encode()),
+    "json": Row(
+        ['{"id":7,"at":"울"}'], '{"id":7,"at":"울"}'.encode(), rb'{"at": "\uc6b8", "id": 7, "new": null}', ID.encode()
+    ),
     "envelope": Row([ID], b'{"id": 7}', b'{"schema":null,"payload":{"id":7}}', b'{"id":"7"}'),
     "printable_double": Row(["10.1"], struct.pack(">d", 10.1), struct.pack(">d", 10.1), struct.pack(">d", 10)),
     "avro_id": Row([ID], avro(b"\x0e"), avro(b"\x0e", number="long"), avro(b"\x10")),
     "avro_field": Row([ID, '{"id":7,"at":"eu"}'], avro(b"\x0e\4eu", "eu"), avro(b"\x0e"), avro(b"\x0e\4us", "eu")),
     "avro_header": Row([ID], avro(b"\x0e"), avro(b"\x0e", has_header=True), avro(b"\x10", has_header=True)),
-    "protobuf_name": Row([ID, '{"sku":7}'], protobuf("int32 id = 1;"), protobuf("int32 sku = 1;"), protobuf(GROWN, b"\x12\1x")),
+    "protobuf_name": Row(
+        [ID, '{"sku":7}'], protobuf("int32 id = 1;"), protobuf("int32 sku = 1;"), protobuf(GROWN, b"\x12\1x")
+    ),
     "json_schema": Row([ID], json_schema(ID), json_schema('{"id": 7}'), json_schema('{"id": 8}')),
 }
 DAILY_ROWS = 2
@@ -81,7 +88,11 @@ class Spellings:
         if not isinstance(key, Typed):
             return {"key": key}
         prefix = framed(self.broker.registry.register(f"{topic}-key", key.schema, key.kind), b"")
-        return {"key": key.payload, "headers": [("__key_schema_id", prefix)]} if key.has_header else {"key": prefix + key.payload}
+        return (
+            {"key": key.payload, "headers": [("__key_schema_id", prefix)]}
+            if key.has_header
+            else {"key": prefix + key.payload}
+        )
 
     def fill(self, topic, keys, settings=FEATURES):
         """The values count from 1."""
@@ -103,7 +114,9 @@ class Spellings:
     def is_correction_safe(self, topic, text):
         """The console must write the newest bytes of the key, or warn."""
         newest = self.stored(topic)[1]
-        answer = self.browser.request("POST", f"/api/v1/topics/{topic}/messages", json.dumps({"key": text}), {"Content-Type": "application/json"})
+        answer = self.browser.request(
+            "POST", f"/api/v1/topics/{topic}/messages", json.dumps({"key": text}), {"Content-Type": "application/json"}
+        )
         if answer.status == 400:
             return "schema" in answer.json()["message"]
         return self.stored(topic)[-1][0] == newest[0] or "other bytes" in (answer.json()["warning"] or "")
@@ -116,7 +129,9 @@ class Spellings:
         for text in row.texts:
             holds[f"get {text}"] = self.shell.yeoul("get", name, text).stdout == b'{"n": 2}\n'
             holds[f"search {text}"] = self.search(name, text) == [1, 0]
-            holds[f"erase {text}"] = b"Selected 2 records" in self.shell.yeoul("erase", "--topic", name, "--key", text).stdout
+            holds[f"erase {text}"] = (
+                b"Selected 2 records" in self.shell.yeoul("erase", "--topic", name, "--key", text).stdout
+            )
         for topic in (name, unindexed):
             self.run("produce", "--topic", topic, "--key", row.texts[0])
             _, new, _, produced = self.stored(topic)
@@ -142,7 +157,11 @@ class Spellings:
         self.fill("shorts", [struct.pack(">h", 12592), struct.pack(">h", 10)])
         same(self.table("shorts"), [1, 2])
         for topic, text in [("lookalike", "10.1"), ("shorts", "10"), ("defaults", ID)]:
-            for words, flag in [(("get", topic), "--key-hex"), (("erase", "--topic", topic), "--key-hex"), (("produce", "--topic", topic), "--key-format")]:
+            for words, flag in [
+                (("get", topic), "--key-hex"),
+                (("erase", "--topic", topic), "--key-hex"),
+                (("produce", "--topic", topic), "--key-format"),
+            ]:
                 check(flag in self.run(*words, "--key", text, code=1), f"{words} does not name {flag}")
         check("Selected 2" not in self.run("erase", "--topic=shorts", "--key=10", code=1), "another number is selected")
         self.fill("longs", [struct.pack(">q", 1)])
@@ -191,6 +210,11 @@ def run(suite):
             step(f"spellings: all features agree on the row {name}", spellings.row, name)
         suite.step("spellings: yeoul produce encodes with the topic's schemas", spellings.encoded_lines)
         suite.step("spellings: yeoul produce warns if the keys of its lines get other bytes", spellings.keys_in_lines)
-        suite.nightly_step("spellings: a version counts before its first record, and after a restart of the lake", spellings.unwritten_version)
+        suite.nightly_step(
+            "spellings: a version counts before its first record, and after a restart of the lake",
+            spellings.unwritten_version,
+        )
         suite.nightly_step("spellings: a command that cannot tell names a flag", spellings.doubts)
-        suite.nightly_step("spellings: an erasure finds the row of a removed record in another version", spellings.removed_record)
+        suite.nightly_step(
+            "spellings: an erasure finds the row of a removed record in another version", spellings.removed_record
+        )

@@ -14,10 +14,24 @@ from tests.harness.checks import check, same, wait_until
 from tests.harness.erasures import contains
 
 MONEY = {"type": "bytes", "logicalType": "decimal", "precision": 38, "scale": 2}
-FIELDS = {"id": "long", "price": MONEY, "at": {"type": "long", "logicalType": "timestamp-micros"}, "ratio": "double", "blob": "bytes",
-          "day": ["null", {"type": "int", "logicalType": "date"}], "tags": {"type": "array", "items": "string"}}
-ORDER = {"id": 2**63 - 1, "price": Decimal("-12345678901234567890.05"), "at": datetime(1969, 3, 1, 1, 2, 3, 4, UTC), "ratio": 0.1 + 0.2,
-         "blob": b"\0\xff", "day": None, "tags": []}
+FIELDS = {
+    "id": "long",
+    "price": MONEY,
+    "at": {"type": "long", "logicalType": "timestamp-micros"},
+    "ratio": "double",
+    "blob": "bytes",
+    "day": ["null", {"type": "int", "logicalType": "date"}],
+    "tags": {"type": "array", "items": "string"},
+}
+ORDER = {
+    "id": 2**63 - 1,
+    "price": Decimal("-12345678901234567890.05"),
+    "at": datetime(1969, 3, 1, 1, 2, 3, 4, UTC),
+    "ratio": 0.1 + 0.2,
+    "blob": b"\0\xff",
+    "day": None,
+    "tags": [],
+}
 SMALL = record("Small", n="long")
 
 
@@ -30,17 +44,26 @@ class Tables:
 
     def select(self, columns, table, condition="true"):
         self.lake.complete(table.removesuffix(".errors"))
-        return self.duckdb.sql(f'select {columns} from lake.topics."{table}" where {condition} order by _offset').fetchall()
+        return self.duckdb.sql(
+            f'select {columns} from lake.topics."{table}" where {condition} order by _offset'
+        ).fetchall()
 
     def types_and_versions(self):
         create_topic(self.broker, "orders")
         send(self.producer, "orders", self.encode("orders-value", record("Order", **FIELDS), ORDER))
-        same(self.select("typeof(price), typeof(day), typeof(tags), _rest", "orders"), [("DECIMAL(38,2)", "DATE", "VARCHAR[]", None)])
+        same(
+            self.select("typeof(price), typeof(day), typeof(tags), _rest", "orders"),
+            [("DECIMAL(38,2)", "DATE", "VARCHAR[]", None)],
+        )
         same(self.lake.pyiceberg("orders").scan(selected_fields=tuple(FIELDS)).to_arrow().to_pylist(), [ORDER])
         newer = record("Order", **{**FIELDS, "price": {**MONEY, "scale": 3}}, note="string")
         newer["fields"][-1]["default"] = ""
         later = {**ORDER, "price": Decimal("0.001"), "day": date(2026, 3, 1), "note": "new"}
-        send(self.producer, "orders", *(self.encode("orders-value", newer, {**later, "ratio": it}) for it in (math.nan, 1.0)))
+        send(
+            self.producer,
+            "orders",
+            *(self.encode("orders-value", newer, {**later, "ratio": it}) for it in (math.nan, 1.0)),
+        )
         rows = [(it["price"], it["day"], it.get("note", ""), None) for it in (ORDER, later, later)]
         same(self.select("price, day, note, _rest", "orders"), rows)
         for condition in ("isnan(ratio)", "ratio > 2", "ratio = 'NaN'::double"):
@@ -51,11 +74,23 @@ class Tables:
         register, good = self.broker.registry.register, self.encode("mixed-value", SMALL, {"n": 1})
         protobuf = register("proto", 'syntax = "proto3"; message M { int64 n = 1; }', "PROTOBUF")
         described = register("json", {"type": "object", "properties": {"n": {"type": "integer"}}}, "JSON")
-        send(self.producer, "mixed", good + b"x", good, framed(protobuf, b"\0\x08\x02"), framed(described, b'{"n":3}'), {"n": 4},
-             framed(9999, b"\0"), good[:5])
+        send(
+            self.producer,
+            "mixed",
+            good + b"x",
+            good,
+            framed(protobuf, b"\0\x08\x02"),
+            framed(described, b'{"n":3}'),
+            {"n": 4},
+            framed(9999, b"\0"),
+            good[:5],
+        )
         send(self.producer, "mixed", b"\x0a", headers={"__value_schema_id": good[:5]})
         same(self.select("n", "mixed"), [(1,), (2,), (3,), (4,), (5,)])
-        same(self.select("_value", "mixed.errors", "_error like '%schema%'"), [(good + b"x",), (framed(9999, b"\0"),), (good[:5],)])
+        same(
+            self.select("_value", "mixed.errors", "_error like '%schema%'"),
+            [(good + b"x",), (framed(9999, b"\0"),), (good[:5],)],
+        )
 
     def numbers(self):
         create_topic(self.broker, "numbers")
@@ -84,14 +119,26 @@ class Tables:
 
     def erasure_by_text(self):
         create_topic(self.broker, "users")
-        keys = [self.encode("users-key", {**SMALL, "version": version}, {"n": n}) for version, n in enumerate((7, 7, 7, 8))]
-        for key, value in [(keys[0], {"v": 0}), (keys[0], b"bad"), *((key, {"v": 1}) for key in (*keys[1:], keys[3] + b"x"))]:
+        keys = [
+            self.encode("users-key", {**SMALL, "version": version}, {"n": n}) for version, n in enumerate((7, 7, 7, 8))
+        ]
+        for key, value in [
+            (keys[0], {"v": 0}),
+            (keys[0], b"bad"),
+            *((key, {"v": 1}) for key in (*keys[1:], keys[3] + b"x")),
+        ]:
             send(self.producer, "users", value, key=key)
         same(self.select("_offset", "users.errors"), [(1,), (5,)])
         self.delete_records("users", 2)
-        command, by_text = ("erase", "--bootstrap-server", self.broker.bootstrap, "--topic", "users"), ("--key", '{"n":7}')
-        for flags, count, warning in [(by_text, 2, "no schema decodes them"), (("--key-hex", keys[1].hex()), 1, "under other ids stay"),
-                                      ((*by_text, "--schema-registry", "none"), 0, "no schema decodes them")]:
+        command, by_text = (
+            ("erase", "--bootstrap-server", self.broker.bootstrap, "--topic", "users"),
+            ("--key", '{"n":7}'),
+        )
+        for flags, count, warning in [
+            (by_text, 2, "no schema decodes them"),
+            (("--key-hex", keys[1].hex()), 1, "under other ids stay"),
+            ((*by_text, "--schema-registry", "none"), 0, "no schema decodes them"),
+        ]:
             preview = yeoul(*command, *flags, codes=(0 if count else 1,))
             check(f"Selected {count} record" in preview and warning in preview, preview)
         yeoul(*command, *by_text, "--schema-registry", self.broker.registry.url + "/wrong", codes=(1,))
@@ -109,14 +156,21 @@ class Tables:
         for each in (key, self.encode("numbered-key", {"type": "long"}, number)):
             send(self.producer, "numbered", {"v": 0}, key=each)
         same(self.select("_key", "numbered"), [("10000",), (str(number),)])
-        preview = yeoul("erase", "--bootstrap-server", self.broker.bootstrap, "--topic", "numbered", "--key", str(number))
+        preview = yeoul(
+            "erase", "--bootstrap-server", self.broker.bootstrap, "--topic", "numbered", "--key", str(number)
+        )
         check("Selected 1 record" in preview, preview)
 
     def erasure_with_defaults(self):
         """The text of either version of a key's schema selects both versions, also in rows whose records are gone."""
         create_topic(self.broker, "members")
         grown = {**SMALL, "fields": [*SMALL["fields"], {"name": "at", "type": "string", "default": "eu"}]}
-        for schema, key in [(SMALL, {"n": 7}), (SMALL, {"n": 7}), (grown, {"n": 7, "at": "eu"}), (grown, {"n": 7, "at": "us"})]:
+        for schema, key in [
+            (SMALL, {"n": 7}),
+            (SMALL, {"n": 7}),
+            (grown, {"n": 7, "at": "eu"}),
+            (grown, {"n": 7, "at": "us"}),
+        ]:
             send(self.producer, "members", {"v": 0}, key=self.encode("members-key", schema, key))
         same(len(self.select("_offset", "members")), 4)
         self.delete_records("members", 1)
@@ -131,19 +185,29 @@ class Tables:
 
         def is_gone():
             with contextlib.suppress(FileNotFoundError):
-                return not any(contains(path.read_bytes(), bytes([2 * len(old)]) + old) for path in folder.glob("*.log"))
+                return not any(
+                    contains(path.read_bytes(), bytes([2 * len(old)]) + old) for path in folder.glob("*.log")
+                )
+
         wait_until(is_gone, PATIENCE_SECONDS, "the segments lack the key with the first schema")
 
     def other_lake(self, folder, registry):
-        return Lake(self.broker, "--topics", "paused", "--schema-registry", registry, location=str(self.broker.home / folder))
+        return Lake(
+            self.broker, "--topics", "paused", "--schema-registry", registry, location=str(self.broker.home / folder)
+        )
 
     def pause(self):
         create_topic(self.broker, "paused", enable="false")
         send(self.producer, "paused", {"n": 1}, self.encode("paused-value", SMALL, {"n": 2}), {"n": 3})
         with self.other_lake("paused", "http://127.0.0.1:1") as lake:
-            wait_until(lambda: "the table is paused" in lake.last_words(), PATIENCE_SECONDS, "the lake explains the pause")
+            wait_until(
+                lambda: "the table is paused" in lake.last_words(), PATIENCE_SECONDS, "the lake explains the pause"
+            )
             properties = lake.metadata("paused")["properties"]
-            check("127.0.0.1:1" in properties["yeoul.incomplete-reason"] and "yeoul.error-rows" not in properties, str(properties))
+            check(
+                "127.0.0.1:1" in properties["yeoul.incomplete-reason"] and "yeoul.error-rows" not in properties,
+                str(properties),
+            )
             lake.stop()
         with self.other_lake("paused", self.broker.registry.url) as lake:
             same(Tables(self.broker, lake).select("n", "paused"), [(1,), (2,), (3,)])
@@ -156,7 +220,9 @@ class Tables:
 def run(suite):
     with registry_broker(suite) as broker, Lake(broker, *NO_GRACE) as lake:
         tables = Tables(broker, lake)
-        suite.step("columns have the schema's types and exact values, and follow new versions", tables.types_and_versions)
+        suite.step(
+            "columns have the schema's types and exact values, and follow new versions", tables.types_and_versions
+        )
         suite.step("all formats become rows, and undecodable values go to the error table", tables.formats_and_errors)
         suite.step("numbers that resemble a schema id stay binary", tables.numbers)
         suite.step("an erasure finds a decoded key that the topic no longer has", tables.erasure)

@@ -21,7 +21,12 @@ from tests.harness.isolation import read_committed
 PROPERTIES = {"log.cleaner.backoff.ms": "50", "transaction.state.log.num.partitions": "1"}
 UPSERT = {"yeoul.table.enable": "true", "yeoul.table.mode": "upsert"}
 DEBEZIUM = {**UPSERT, "yeoul.table.envelope": "debezium"}
-COMPACTED = {"cleanup.policy": "compact", "delete.retention.ms": "0", "segment.ms": "1", "min.cleanable.dirty.ratio": "0"}
+COMPACTED = {
+    "cleanup.policy": "compact",
+    "delete.retention.ms": "0",
+    "segment.ms": "1",
+    "min.cleanable.dirty.ratio": "0",
+}
 
 
 class Upserts:
@@ -57,8 +62,13 @@ class Upserts:
             deletes += int(summary(metadata)["total-delete-files"])
         check(deletes > 0, "the engines have read no delete file")
         total = sum(filter(None, stock.values()))
-        same(self.duckdb.sql(f"select sum(n) from iceberg_scan('{self.lake.location}/topics/stock')").fetchone(), (total,))
-        installs = ";".join(load_extension(name).replace("load", "install", 1) for name in ("httpfs", "avro", "iceberg"))
+        same(
+            self.duckdb.sql(f"select sum(n) from iceberg_scan('{self.lake.location}/topics/stock')").fetchone(),
+            (total,),
+        )
+        installs = ";".join(
+            load_extension(name).replace("load", "install", 1) for name in ("httpfs", "avro", "iceberg")
+        )
         subprocess.run([DUCKDB, "-c", installs], env=self.shell.environment, check=True)
         done = self.shell.yeoul("sql", f"--catalog={self.lake.url}", "select sum(n) from lake.topics.stock")
         check(str(total).encode() in done.stdout, f"the sum is {total}: {done}")
@@ -68,7 +78,12 @@ class Upserts:
     def odd_records(self):
         self.create("odd", UPSERT)
         for version in (1, 2):
-            send(self.producer, "odd", {"n": version}, key=json.dumps({"schema": {"type": "string", "version": version}, "payload": "a"}))
+            send(
+                self.producer,
+                "odd",
+                {"n": version},
+                key=json.dumps({"schema": {"type": "string", "version": version}, "payload": "a"}),
+            )
         send(self.producer, "odd", {"n": 3}, "broken", key="b")
         send(self.producer, "odd", {"n": 4})
         aborting = producer_for(self.broker, **{"transactional.id": "aborting"})
@@ -78,15 +93,27 @@ class Upserts:
         send(aborting, "odd", {"n": 5}, None, key="a")
         aborting.abort_transaction(PATIENCE_SECONDS)
         send(self.producer, "odd", {"n": 6}, key="c")
-        wait_until(lambda: self.duckdb.sql("from lake.topics.odd where _key = 'c'").fetchall(), PATIENCE_SECONDS, "the last row")
+        wait_until(
+            lambda: self.duckdb.sql("from lake.topics.odd where _key = 'c'").fetchall(),
+            PATIENCE_SECONDS,
+            "the last row",
+        )
         same(self.expect("odd", "_key,n", [("a", 2), ("c", 6)])["properties"]["yeoul.error-rows"], "2")
 
     def debezium_in_avro(self):
         self.create("events", DEBEZIUM)
-        row = record("Value", id="int", price={"type": "bytes", "logicalType": "decimal", "precision": 9, "scale": 2}, note=["null", "string"])
+        row = record(
+            "Value",
+            id="int",
+            price={"type": "bytes", "logicalType": "decimal", "precision": 9, "scale": 2},
+            note=["null", "string"],
+        )
         schema = record("Envelope", before=["null", row], after=["null", "Value"], op="string")
         number = self.broker.registry.register("events-value", schema)
-        keys = [(self.broker.registry.register("events-key", key), key) for key in (record("Key", id="int"), record("Key", id="long"))]
+        keys = [
+            (self.broker.registry.register("events-key", key), key)
+            for key in (record("Key", id="int"), record("Key", id="long"))
+        ]
         for price, (op, key, version) in enumerate([("r", 1, 0), ("c", 2, 0), ("c", 3, 0), ("u", 1, 1), ("d", 2, 1)]):
             event = {"op": op, "before" if op == "d" else "after": {"id": key, "price": Decimal(price) / 100}}
             send(self.producer, "events", avro(number, schema, event), key=avro(*keys[version], {"id": key}))
@@ -100,7 +127,9 @@ class Upserts:
             self.lake.complete("people")
         erasure.wait_for_table(self.broker, self.lake, erasure.erase(self.broker, "people", "--key", erasure.SECRET))
         self.expect("people", "_key,n", [("a", 2), *((key, 9) for key in "bcdefgh")])
-        files = [path for path in Path(self.lake.location, "topics/people").rglob("*.*") if ".deletes." not in path.name]
+        files = [
+            path for path in Path(self.lake.location, "topics/people").rglob("*.*") if ".deletes." not in path.name
+        ]
         same([path for path in files if erasure.SECRET.encode() in erasure.decoded(path.name, path.read_bytes())], [])
 
     def missed_tombstones(self):
@@ -116,6 +145,7 @@ class Upserts:
         def is_compacted():
             send(self.producer, "compacted", {"n": 2}, key="c")
             return all(message.key() != b"a" for message in read_committed(self.broker.bootstrap, "compacted"))
+
         wait_until(is_compacted, PATIENCE_SECONDS, "compaction removes the tombstone")
         for deleted in self.shell.admin.delete_records([TopicPartition("expired", 0, 3)]).values():
             deleted.result(PATIENCE_SECONDS)
@@ -125,7 +155,10 @@ class Upserts:
 
     def old_copy(self):
         """The broker repeats its leader epoch, and passes the old offsets while the lake is down."""
-        topics = {"copied": {**UPSERT, **COMPACTED, "delete.retention.ms": "3600000"}, "appended": {"yeoul.table.enable": "true"}}
+        topics = {
+            "copied": {**UPSERT, **COMPACTED, "delete.retention.ms": "3600000"},
+            "appended": {"yeoul.table.enable": "true"},
+        }
         topics["erased_early"] = topics["appended"]
 
         def write(keys, number):
@@ -148,13 +181,20 @@ class Upserts:
         copy.rename(self.broker.data)
         self.broker.start()
         write("effffffg", 2)
-        wait_until(lambda: len(list(read_committed(self.broker.bootstrap, "copied"))) < 9, PATIENCE_SECONDS, "compaction leaves gaps")
+        wait_until(
+            lambda: len(list(read_committed(self.broker.bootstrap, "copied"))) < 9,
+            PATIENCE_SECONDS,
+            "compaction leaves gaps",
+        )
         send(producer_for(self.broker), "erased_early", {"n": 3}, key="d")
         early = erasure.erase(self.broker, "erased_early", "--key", "d")
         self.lake.start()
         rows = [("a", 0), *((key, 1) for key in "bcd"), *((key, 2) for key in "effffffg")]
         self.expect("appended", "_key,n", rows)
-        check("only copy" in self.expect("copied", "_key,n", set(rows))["properties"]["yeoul.warnings"], "the table does not warn")
+        check(
+            "only copy" in self.expect("copied", "_key,n", set(rows))["properties"]["yeoul.warnings"],
+            "the table does not warn",
+        )
         send(producer_for(self.broker), "appended", {"n": 3}, key="d")
         erasure.wait_for_table(self.broker, self.lake, erasure.erase(self.broker, "appended", "--key", "d"))
         erasure.wait_for_table(self.broker, self.lake, early)
@@ -194,12 +234,16 @@ class Upserts:
         def is_compacted():
             write("traceless", "e", next(times))
             return not any(0 < message.offset() < 5 for message in read_committed(self.broker.bootstrap, "traceless"))
+
         wait_until(is_compacted, PATIENCE_SECONDS, "compaction removes the reused offsets")
         self.lake.start()
         for topic, keys in (("followed", "abcdefgh"), ("shorter", "abcde")):
             same(self.expect(topic, "_key", zip(keys))["properties"]["yeoul.error-rows"], "2")
-        wait_until(lambda: "cannot tell" in self.lake.metadata("traceless")["properties"].get("yeoul.incomplete-reason", ""),
-                   PATIENCE_SECONDS, "the table doubts its rows")
+        wait_until(
+            lambda: "cannot tell" in self.lake.metadata("traceless")["properties"].get("yeoul.incomplete-reason", ""),
+            PATIENCE_SECONDS,
+            "the table doubts its rows",
+        )
         same(sorted(self.duckdb.sql("select _key from lake.topics.traceless").fetchall()), list(zip("abcde")))
         write("traceless", "bcd")
         self.expect("traceless", "_key", zip("abcde"))
@@ -213,6 +257,7 @@ def wait_for_reason(lake, topic, reason):
         except OSError:
             return False
         return reason in properties.get("yeoul.incomplete-reason", "")
+
     wait_until(has_reason, PATIENCE_SECONDS, f"{topic} is incomplete: {reason}")
 
 
@@ -227,13 +272,22 @@ def run(suite):
             upserts = Upserts(broker, lake)
             suite.step("an upsert table has the newest rows under merges, a widening and a kill", upserts.updates)
             suite.step("it handles null keys, broken values, aborted records and a new key schema", upserts.odd_records)
-            suite.step("it follows Debezium's events in Avro, also when the key's schema id changes", upserts.debezium_in_avro)
+            suite.step(
+                "it follows Debezium's events in Avro, also when the key's schema id changes", upserts.debezium_in_avro
+            )
             suite.step("an erasure also removes the replaced rows from its files", upserts.erased_key)
-            suite.nightly_step("it repairs a tombstone lost to compaction, and reports one lost to retention", upserts.missed_tombstones)
-            suite.nightly_step("tables keep lost rows and get all new ones after a start from old files", upserts.old_copy)
+            suite.nightly_step(
+                "it repairs a tombstone lost to compaction, and reports one lost to retention",
+                upserts.missed_tombstones,
+            )
+            suite.nightly_step(
+                "tables keep lost rows and get all new ones after a start from old files", upserts.old_copy
+            )
             suite.nightly_step("they also do if the new records have old timestamps", upserts.backdated)
         suite.step("it pauses with too many keys, and names the flag", too_many_keys, broker)
-        suite.nightly_step("PostgreSQL with Debezium equals its tables in four engines after kills", postgres.follow, broker)
+        suite.nightly_step(
+            "PostgreSQL with Debezium equals its tables in four engines after kills", postgres.follow, broker
+        )
         suite.nightly_step("it also equals them with each converter and usual transform", converters.follow, broker)
         if suite.failed:
             print(f"-- last lines of the lake's log:\n{lake.last_words()}", flush=True)

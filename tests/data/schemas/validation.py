@@ -29,7 +29,11 @@ class Validated(Topic):
     def request(self, *values, producer=(-1, -1, -1), **fields):
         records = b"".join(batch.record(value, delta, **fields) for delta, value in enumerate(values))
         partition = {"records": batch.batch(records, len(values), producer=producer)}
-        return "Produce", 11, {"acks": -1, "timeout_ms": 60_000, "topic_data": [{"name": self.name, "partition_data": [partition]}]}
+        return (
+            "Produce",
+            11,
+            {"acks": -1, "timeout_ms": 60_000, "topic_data": [{"name": self.name, "partition_data": [partition]}]},
+        )
 
     def pipeline(self, requests):
         with contextlib.closing(self.cluster[1].connect(BROKER, SECONDS_MAX)) as connection:
@@ -55,17 +59,31 @@ def rejections(cluster):
     own, foreign = (framed(topic.register(subject), b"") for subject in ("strict-value", "strict-key"))
     result = expect(topic.send(own, framed(999, b""), None, b"{}", foreign), INVALID)
     same([it["batch_index"] for it in result["record_errors"]], [1, 3, 4])
-    for text in ("value of record 1", "id 999", "subject strict-value", "--topic strict --add-config yeoul.value.schema.validation=false"):
+    for text in (
+        "value of record 1",
+        "id 999",
+        "subject strict-value",
+        "--topic strict --add-config yeoul.value.schema.validation=false",
+    ):
         check(text in result["error_message"], result["error_message"])
     guid = uuid.UUID(cluster[2].registry.get("/subjects/strict-value/versions/1")["guid"])
-    same(expect(topic.send(b"bare", key=b"any", headers=[(b"__value_schema_id", b"\1" + guid.bytes)]))["base_offset"], 1)
-    same([error_of(topic.send(value, producer=(7, 0, sequence))) for sequence, value in enumerate([b"{}", own])], [INVALID, "NONE"])
+    same(
+        expect(topic.send(b"bare", key=b"any", headers=[(b"__value_schema_id", b"\1" + guid.bytes)]))["base_offset"], 1
+    )
+    same(
+        [error_of(topic.send(value, producer=(7, 0, sequence))) for sequence, value in enumerate([b"{}", own])],
+        [INVALID, "NONE"],
+    )
     same({error_of(it) for it in topic.pipeline([topic.request(framed(1000 + n, b"")) for n in range(20)])}, {INVALID})
     for flag in ("", "?permanent=true"):
         expect(topic.send(own))
         cluster[2].registry.ok("DELETE", f"/subjects/strict-value{flag}")
     cluster.until(lambda: error_of(topic.send(own)) == INVALID, "a permanent deletion ends the id")
-    change = {"resource_type": 2, "resource_name": "strict", "configs": [{"name": "yeoul.value.schema.validation", "value": "false"}]}
+    change = {
+        "resource_type": 2,
+        "resource_name": "strict",
+        "configs": [{"name": "yeoul.value.schema.validation", "value": "false"}],
+    }
     cluster[1].ask("IncrementalAlterConfigs", 1, {"resources": [change]})
     cluster.until(lambda: error_of(topic.send(b"{}")) == "NONE", "the remedy works")
 
@@ -74,9 +92,14 @@ def strategies(cluster):
     """Confluent's settings select the keys and their subjects"""
     for name, accepted in [("Topic", 1), ("TopicRecord", 2), ("Record", 3)]:
         strategy = f"io.confluent.kafka.serializers.subject.{name}NameStrategy"
-        topic = Validated(cluster, name, {"confluent.key.schema.validation": "true", "confluent.key.subject.name.strategy": strategy})
+        topic = Validated(
+            cluster, name, {"confluent.key.schema.validation": "true", "confluent.key.subject.name.strategy": strategy}
+        )
         ids = [*map(topic.register, [f"{name}-key", f"{name}-shop.Order", "shop.Order"]), 999]
-        same([error_of(topic.send(b"any", key=framed(it, b""))) for it in ids], ["NONE"] * accepted + [INVALID] * (4 - accepted))
+        same(
+            [error_of(topic.send(b"any", key=framed(it, b""))) for it in ids],
+            ["NONE"] * accepted + [INVALID] * (4 - accepted),
+        )
 
 
 def mirrored(cluster):
@@ -91,7 +114,9 @@ def mirrored(cluster):
 def librdkafka(cluster):
     """an idempotent producer with compression continues after a rejection"""
     valid, errors = framed(Validated(cluster, "client").register("client-value"), bytes(50_000)), []
-    producer = Producer({"bootstrap.servers": cluster.bootstrap, "enable.idempotence": True, "compression.type": "zstd", "log_level": 0})
+    producer = Producer(
+        {"bootstrap.servers": cluster.bootstrap, "enable.idempotence": True, "compression.type": "zstd", "log_level": 0}
+    )
     for value in (valid, b"x" * 1000, valid):
         producer.produce("client", value, on_delivery=lambda error, _: errors.append(error and error.name()))
         producer.flush(SECONDS_MAX)
@@ -105,7 +130,10 @@ def outage(cluster):
     expect(topic.send(framed(known, b"")))
     cluster[2].stop()
     same([error_of(topic.send(value)) for value in (framed(known, b""), b"{}")], ["NONE", INVALID])
-    requests = [topic.request(framed(number, b""), producer=(8, 0, sequence)) for sequence, number in enumerate([known + 1, known])]
+    requests = [
+        topic.request(framed(number, b""), producer=(8, 0, sequence))
+        for sequence, number in enumerate([known + 1, known])
+    ]
     same(list(map(error_of, topic.pipeline(requests))), [RETRY, "NOT_LEADER_OR_FOLLOWER"])
     cluster.start().wait_until_in_sync()
     same(cluster[2].registry.register("outage-value", record("outage_value", n="long")), known + 1)

@@ -37,45 +37,79 @@ class Dice(random.Random):
         return "".join(self.choices('a"\\\n\0\x7f é여😀\u2028', k=self.choice([0, 1, 5, 70])))
 
     def moment(self, unit_us):
-        return datetime(1, 1, 2, tzinfo=UTC) + timedelta(days=self.randrange(3_650_000), microseconds=self.randrange(0, 86_400 * 10**6, unit_us))
+        return datetime(1, 1, 2, tzinfo=UTC) + timedelta(
+            days=self.randrange(3_650_000), microseconds=self.randrange(0, 86_400 * 10**6, unit_us)
+        )
 
     def scalar(self):
-        size, scale, (unit, unit_us) = self.randint(1, 9), self.randrange(20), self.choice([("millis", 1000), ("micros", 1)])
+        size, scale, (unit, unit_us) = (
+            self.randint(1, 9),
+            self.randrange(20),
+            self.choice([("millis", 1000), ("micros", 1)]),
+        )
         fixed = {"type": "fixed", "name": next(self.names), "size": size}
-        decimal = {**self.choice([{"type": "bytes"}, {**fixed, "size": 21}]), "logicalType": "decimal", "precision": 50, "scale": scale}
-        return self.choice([
-            ("null", lambda: None), ("boolean", lambda: self.random() < 0.5), ("string", self.text),
-            ("int", lambda: self.integer(32)), ("long", lambda: self.integer(64)),
-            ("float", lambda: self.integer(12) / 8),
-            ("double", lambda: self.choice([*struct.unpack("d", self.randbytes(8)), self.random(), float("-inf"), 5e-324])),
-            ("bytes", lambda: self.randbytes(self.randrange(9))), (fixed, lambda: self.randbytes(size)),
-            ({"type": "enum", "name": next(self.names), "symbols": list("ABC")}, lambda: self.choice("ABC")),
-            (decimal, lambda: Decimal(f"{self.integer(160)}e-{scale}")),
-            ({"type": "string", "logicalType": "uuid"}, lambda: uuid.UUID(bytes=self.randbytes(16))),
-            ({"type": "int", "logicalType": "date"}, lambda: self.moment(1).date()),
-            ({"type": "int" if unit == "millis" else "long", "logicalType": f"time-{unit}"}, lambda: self.moment(unit_us).time()),
-            ({"type": "long", "logicalType": f"timestamp-{unit}"}, lambda: self.moment(unit_us)),
-            ({"type": "long", "logicalType": f"local-timestamp-{unit}"}, lambda: self.moment(unit_us).replace(tzinfo=None))])
+        decimal = {
+            **self.choice([{"type": "bytes"}, {**fixed, "size": 21}]),
+            "logicalType": "decimal",
+            "precision": 50,
+            "scale": scale,
+        }
+        return self.choice(
+            [
+                ("null", lambda: None),
+                ("boolean", lambda: self.random() < 0.5),
+                ("string", self.text),
+                ("int", lambda: self.integer(32)),
+                ("long", lambda: self.integer(64)),
+                ("float", lambda: self.integer(12) / 8),
+                (
+                    "double",
+                    lambda: self.choice([*struct.unpack("d", self.randbytes(8)), self.random(), float("-inf"), 5e-324]),
+                ),
+                ("bytes", lambda: self.randbytes(self.randrange(9))),
+                (fixed, lambda: self.randbytes(size)),
+                ({"type": "enum", "name": next(self.names), "symbols": list("ABC")}, lambda: self.choice("ABC")),
+                (decimal, lambda: Decimal(f"{self.integer(160)}e-{scale}")),
+                ({"type": "string", "logicalType": "uuid"}, lambda: uuid.UUID(bytes=self.randbytes(16))),
+                ({"type": "int", "logicalType": "date"}, lambda: self.moment(1).date()),
+                (
+                    {"type": "int" if unit == "millis" else "long", "logicalType": f"time-{unit}"},
+                    lambda: self.moment(unit_us).time(),
+                ),
+                ({"type": "long", "logicalType": f"timestamp-{unit}"}, lambda: self.moment(unit_us)),
+                (
+                    {"type": "long", "logicalType": f"local-timestamp-{unit}"},
+                    lambda: self.moment(unit_us).replace(tzinfo=None),
+                ),
+            ]
+        )
 
     def record(self, depth, count):
         name = next(self.names)
         fields = {f"{name.split('.')[-1]}_{number}": self.any(depth) for number in range(count)}
-        return record(name, **{key: it[0] for key, it in fields.items()}), lambda: {key: it[1]() for key, it in fields.items()}
+        return record(name, **{key: it[0] for key, it in fields.items()}), lambda: {
+            key: it[1]() for key, it in fields.items()
+        }
 
     def branch(self, depth):
         if depth == 0 or self.random() < 0.6:
             return self.scalar()
         schema, value = self.any(depth - 1)
-        return self.choice([
-            self.record(depth - 1, self.randint(1, 3)),
-            ({"type": "array", "items": schema}, lambda: [value() for _ in range(self.randrange(3))]),
-            ({"type": "map", "values": schema}, lambda: {self.text(): value() for _ in range(self.randrange(3))})])
+        return self.choice(
+            [
+                self.record(depth - 1, self.randint(1, 3)),
+                ({"type": "array", "items": schema}, lambda: [value() for _ in range(self.randrange(3))]),
+                ({"type": "map", "values": schema}, lambda: {self.text(): value() for _ in range(self.randrange(3))}),
+            ]
+        )
 
     def any(self, depth):
         if self.random() < 0.6:
             return self.branch(depth)
         # fastavro would parse each string of a union as a UUID.
-        drawn = [it for it in (self.branch(depth) for _ in range(3)) if "uuid" not in str(it[0])] or [("null", lambda: None)]
+        drawn = [it for it in (self.branch(depth) for _ in range(3)) if "uuid" not in str(it[0])] or [
+            ("null", lambda: None)
+        ]
         branches = {it[0] if isinstance(it[0], str) else it[0].get("name", it[0]["type"]): it for it in drawn}
         return [it[0] for it in branches.values()], lambda: (name := self.choice(list(branches)), branches[name][1]())
 
@@ -111,7 +145,10 @@ def compare(shell, seeds):
         for offset, (line, data) in enumerate(zip(2 * lines.splitlines(), stored, strict=True)):
             printed, data = json.loads(line, parse_float=Decimal), io.BytesIO(base64.b64decode(data)[5:])
             for field in schema["fields"]:
-                ours, place = printed[field["name"]], f"seed {seed}, {'decoding' if offset < RECORDS else 'encoding'} {field['type']}"
+                ours, place = (
+                    printed[field["name"]],
+                    f"seed {seed}, {'decoding' if offset < RECORDS else 'encoding'} {field['type']}",
+                )
                 try:
                     theirs = fastavro.schemaless_reader(data, field["type"])
                 except (ValueError, OverflowError) as error:
@@ -124,5 +161,7 @@ def run(suite):
     first = int(os.environ.get("SEED", "0"))
     with registry_broker(suite) as broker:
         shell = Shell(broker)
-        suite.step("random Avro values mean the same to fastavro, when decoded and when encoded", compare, shell, [first])
+        suite.step(
+            "random Avro values mean the same to fastavro, when decoded and when encoded", compare, shell, [first]
+        )
         suite.nightly_step("so do those of ten further schemas", compare, shell, range(first + 1, first + 11))

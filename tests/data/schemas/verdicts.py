@@ -10,13 +10,27 @@ from pathlib import Path
 from tests.data.schemas.registries import registry_broker
 from tests.harness.checks import check, same
 
-ARTIFACTS = ["org.apache.avro:avro:1.12.2", "org.slf4j:slf4j-api:2.0.17",
-             *(f"com.fasterxml.jackson.core:jackson-{part}:2.19.2" for part in ("core", "databind", "annotations"))]
+ARTIFACTS = [
+    "org.apache.avro:avro:1.12.2",
+    "org.slf4j:slf4j-api:2.0.17",
+    *(f"com.fasterxml.jackson.core:jackson-{part}:2.19.2" for part in ("core", "databind", "annotations")),
+]
 WRITERS, READERS = 600, 10
 # Types with a valid default.
-LEAVES = [("null", None), ("boolean", True), ("int", 1), ("long", 2**40), ("float", 1.5), ("double", 0.5), ("bytes", ""), ("string", "x"),
-          ({"type": "int"}, 0), ({"logicalType": "date", "type": "int"}, 0), ({"type": "long", "logicalType": "timestamp-micros"}, 0),
-          *(({"type": "bytes", "scale": scale, "logicalType": "decimal", "precision": 9}, "a") for scale in (0, 2))]
+LEAVES = [
+    ("null", None),
+    ("boolean", True),
+    ("int", 1),
+    ("long", 2**40),
+    ("float", 1.5),
+    ("double", 0.5),
+    ("bytes", ""),
+    ("string", "x"),
+    ({"type": "int"}, 0),
+    ({"logicalType": "date", "type": "int"}, 0),
+    ({"type": "long", "logicalType": "timestamp-micros"}, 0),
+    *(({"type": "bytes", "scale": scale, "logicalType": "decimal", "precision": 9}, "a") for scale in (0, 2)),
+]
 
 
 class Generator:
@@ -34,7 +48,9 @@ class Generator:
         return {key: value for key, value in picked.items() if value is not None}
 
     def union(self, place):
-        branches = [self.kind(place + branch) for branch in self.pick(place + "union", ["u", "u", "u", "uv", "vu", "uvw"])]
+        branches = [
+            self.kind(place + branch) for branch in self.pick(place + "union", ["u", "u", "u", "uv", "vu", "uvw"])
+        ]
         kinds, default = [kind for kind, _ in branches], branches[-1][1]
         # Java rejects a valid `{}` after the name of an unfinished record. The registry accepts it.
         default = ... if default == {} and any(kind in self.names for kind in kinds) else default
@@ -49,27 +65,45 @@ class Generator:
         if kind in ("leaf", "name"):
             return self.pick(place + "leaf", LEAVES)
         if kind in ("array", "map"):
-            return {"type": kind, "items" if kind == "array" else "values": self.union(place + "i")[0]}, [] if kind == "array" else {}
+            return {
+                "type": kind,
+                "items" if kind == "array" else "values": self.union(place + "i")[0],
+            }, [] if kind == "array" else {}
         return self.named(place, kind)
 
     def named(self, place, kind):
         name = self.pick(place + "name", ["p.A", "p.B", "q.A", "A"]) + place
         # Inside a namespace, Java cannot find an unfinished record that has none. The registry can.
         self.names += [name] if "." in name or kind != "record" else []
-        schema = {**self.some(place, aliases=[["A" + place], ["p.B" + place, "q.A" + place]], doc=["d"], own=[{"b": 1, "a": [2]}]),
-                  "name": name, "type": kind}
+        schema = {
+            **self.some(
+                place, aliases=[["A" + place], ["p.B" + place, "q.A" + place]], doc=["d"], own=[{"b": 1, "a": [2]}]
+            ),
+            "name": name,
+            "type": kind,
+        }
         if kind == "fixed":
             return {**schema, "size": self.pick(place + "size", [1, 2])}, "a"
         if kind == "enum":
-            return {**schema, **self.some(place, default=["X"]), "symbols": list(self.pick(place + "symbols", ["X", "YX", "XYZ"]))}, "X"
-        return {**schema, "fields": [self.field(place + field) for field in "abc" if self.pick(place + field + "has", [0, 1, 1])]}, ...
+            return {
+                **schema,
+                **self.some(place, default=["X"]),
+                "symbols": list(self.pick(place + "symbols", ["X", "YX", "XYZ"])),
+            }, "X"
+        return {
+            **schema,
+            "fields": [self.field(place + field) for field in "abc" if self.pick(place + field + "has", [0, 1, 1])],
+        }, ...
 
     def field(self, place):
         kind, default = self.union(place)
         default = self.pick(place + "default", [default, ...] * 20 + [None, 1])
-        return {"type": kind, "name": self.pick(place + "name", [place[-1]] * 8 + ["old" + place]),
-                **self.some(place, aliases=[["old" + place]], order=["ascending", "ignore"], own=[1]),
-                **({} if default is ... else {"default": default})}
+        return {
+            "type": kind,
+            "name": self.pick(place + "name", [place[-1]] * 8 + ["old" + place]),
+            **self.some(place, aliases=[["old" + place]], order=["ascending", "ignore"], own=[1]),
+            **({} if default is ... else {"default": default}),
+        }
 
 
 def java_verdicts(pairs):
@@ -77,16 +111,26 @@ def java_verdicts(pairs):
     folder.mkdir(exist_ok=True)
     for artifact in ARTIFACTS:
         if not (folder / f"{'-'.join(artifact.split(':')[1:])}.jar").exists():
-            subprocess.run(["mvn", "-q", "-B", "dependency:copy", f"-Dartifact={artifact}", f"-DoutputDirectory={folder}"],
-                           check=True, cwd=folder)
-    done = subprocess.run(["java", "-XX:TieredStopAtLevel=1", "-cp", f"{folder}/*", Path(__file__).with_name("AvroVerdicts.java")],
-                          input="".join(f"{reader}\t{writer}\n" for reader, writer in pairs), capture_output=True, text=True)
+            subprocess.run(
+                ["mvn", "-q", "-B", "dependency:copy", f"-Dartifact={artifact}", f"-DoutputDirectory={folder}"],
+                check=True,
+                cwd=folder,
+            )
+    done = subprocess.run(
+        ["java", "-XX:TieredStopAtLevel=1", "-cp", f"{folder}/*", Path(__file__).with_name("AvroVerdicts.java")],
+        input="".join(f"{reader}\t{writer}\n" for reader, writer in pairs),
+        capture_output=True,
+        text=True,
+    )
     check(done.returncode == 0, done.stderr)
     return [line.split("\t") for line in done.stdout.splitlines()]
 
 
 def random_pairs(seed):
-    schemas = ([json.dumps(Generator(f"{seed} {number}", change).union("")[0]) for change in range(READERS + 1)] for number in range(WRITERS))
+    schemas = (
+        [json.dumps(Generator(f"{seed} {number}", change).union("")[0]) for change in range(READERS + 1)]
+        for number in range(WRITERS)
+    )
     return list(dict.fromkeys((reader, writer) for writer, *readers in schemas for reader in readers))
 
 
@@ -112,4 +156,6 @@ def run(suite):
     if suite.nightly("random pairs of Avro schemas get Java's verdicts"):
         seed = os.environ.get("SEED", "1")
         with registry_broker(suite) as broker:
-            suite.step(f"random pairs of Avro schemas get Java's verdicts (SEED={seed})", compare, broker.registry, seed)
+            suite.step(
+                f"random pairs of Avro schemas get Java's verdicts (SEED={seed})", compare, broker.registry, seed
+            )

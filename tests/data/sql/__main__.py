@@ -13,7 +13,10 @@ from tests.operations.security.secured import SecuredBroker
 
 def run(suite, kind):
     properties = {"transaction.state.log.num.partitions": 1}
-    with tempfile.TemporaryDirectory(prefix="yeoul-sql-suite-") as home, add_logins(Broker(home, kind, properties)) as broker:
+    with (
+        tempfile.TemporaryDirectory(prefix="yeoul-sql-suite-") as home,
+        add_logins(Broker(home, kind, properties)) as broker,
+    ):
         shell = Shell(broker)
         for action in [*tables.CHECKS, *command.CHECKS, *access.CHECKS]:
             suite.step(f"{kind}: {action.__doc__}", action, shell)

@@ -15,13 +15,20 @@ RECORDS = 400
 
 def permissions(shell):
     """a user needs the permission to read only for the topics of the query"""
-    login = shell.settings({
-        "security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "PLAIN",
-        "sasl.jaas.config": jaas("PLAIN", username="alice", password="alice-secret")})
+    login = shell.settings(
+        {
+            "security.protocol": "SASL_PLAINTEXT",
+            "sasl.mechanism": "PLAIN",
+            "sasl.jaas.config": jaas("PLAIN", username="alice", password="alice-secret"),
+        }
+    )
     address = f"127.0.0.1:{shell.broker.login_port}"
     with Client(shell.broker.port) as client:
         client.set_acls(acl("alice", "READ", "TOPIC", "parts"), acl("alice", "DESCRIBE", "TOPIC", "flights"))
-    same(shell.rows("select count(*) as flights from parts order by flights -- from flights", login, address=address), [{"flights": 2}])
+    same(
+        shell.rows("select count(*) as flights from parts order by flights -- from flights", login, address=address),
+        [{"flights": 2}],
+    )
     shell.fails("from flights", login, address=address, says="Cannot read the topic `flights`")
     shell.fails("from clicks", login, address=address, says="you may not describe it")
 
@@ -36,7 +43,9 @@ def slow_read(shell, topic, timeout_ms=60_000):
     shell.fill(topic, ["x" * 5_000] * RECORDS, **{"batch.num.messages": 1})
     # With a shared client id, the debt of an earlier read could delay the first records beyond the timeout.
     set_quota(shell, topic, "--add-config=consumer_byte_rate=10000")
-    settings = shell.settings({"client.id": topic, "max.partition.fetch.bytes": 1, "default.api.timeout.ms": timeout_ms})
+    settings = shell.settings(
+        {"client.id": topic, "max.partition.fetch.bytes": 1, "default.api.timeout.ms": timeout_ms}
+    )
     running = Running(shell, f"select count(*) from {topic}", "--output=csv", settings)
     wait_until(lambda: any(running.files().values()), SECONDS_MAX, "the command receives records")
     return running
@@ -90,9 +99,14 @@ def dead_broker(shell):
 def encrypted(shell):
     """the command logs in with SCRAM over TLS"""
     shell.fill("secret", ['{"a": 1}'])
-    login = shell.settings({
-        "security.protocol": "SASL_SSL", "sasl.mechanism": "SCRAM-SHA-512", **trust_store(shell.broker.authority.certificate),
-        "sasl.jaas.config": jaas("SCRAM-SHA-512", username=USER, password=PASSWORD)})
+    login = shell.settings(
+        {
+            "security.protocol": "SASL_SSL",
+            "sasl.mechanism": "SCRAM-SHA-512",
+            **trust_store(shell.broker.authority.certificate),
+            "sasl.jaas.config": jaas("SCRAM-SHA-512", username=USER, password=PASSWORD),
+        }
+    )
     same(shell.values("select a from secret", login, address=shell.broker.address["BOTH"]), [[1]])
 
 

@@ -82,7 +82,10 @@ def formats(shell):
     (shell.home / "result.parquet").write_bytes(shell.output("--output=parquet", query))
     same(shell.rows("from 'result.parquet'"), rows)
     table = shell.output("select range, repeat('x', 300) from range(100); describe parts").decode()
-    check(table.count("x" * 300) == 100 and "│" in table and "\x1b" not in table, f"the table is shortened or has colors: {table}")
+    check(
+        table.count("x" * 300) == 100 and "│" in table and "\x1b" not in table,
+        f"the table is shortened or has colors: {table}",
+    )
     (shell.home / ".duckdbrc").unlink()
 
 
@@ -130,7 +133,10 @@ def privacy(shell):
         running.wait_for_query()
         (directory,) = shell.temporary.iterdir()
         same((directory.stat().st_mode & 0o777, list(directory.iterdir())), (0o700, []))
-        check(not any(b"carrier" in (process / "cmdline").read_bytes() for process in running.processes()), "a field is in an argument")
+        check(
+            not any(b"carrier" in (process / "cmdline").read_bytes() for process in running.processes()),
+            "a field is in an argument",
+        )
         path, _ = max(running.files().items(), key=lambda entry: entry[1])
         check(b"carrier" in path.read_bytes(), "the file has the records")
         if os.geteuid() == 0:
@@ -151,13 +157,17 @@ class Terminal:
 
     def streams(self):
         """Returns the arguments of Popen that make this the controlling terminal."""
-        return {**dict.fromkeys(["stdin", "stdout", "stderr"], self.program), "preexec_fn": lambda: fcntl.ioctl(0, termios.TIOCSCTTY, 0)}
+        return {
+            **dict.fromkeys(["stdin", "stdout", "stderr"], self.program),
+            "preexec_fn": lambda: fcntl.ioctl(0, termios.TIOCSCTTY, 0),
+        }
 
     def type(self, text):
         os.write(self.user, text.encode())
 
     def expect(self, pattern):
         """Waits for text, and consumes the screen up to its end."""
+
         def appears():
             while select.select([self.user], [], [], 0)[0]:
                 new = os.read(self.user, 1 << 16)
@@ -165,11 +175,12 @@ class Terminal:
                     self.type("\x1b[?1;2c")
                 self.screen += new
             return re.search(pattern.encode(), self.screen)
+
         try:
             found = wait_until(appears, 30, pattern)
         except Exception as error:
             raise AssertionError(f"{error}; the screen has {self.screen[-2000:]}") from None
-        self.screen = self.screen[found.end():]
+        self.screen = self.screen[found.end() :]
 
 
 def prompt(shell):

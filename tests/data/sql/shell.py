@@ -25,7 +25,12 @@ class Shell:
         self.broker, self.home = broker, broker.home
         self.temporary = self.home / "temporary"
         self.temporary.mkdir()
-        self.environment = {**os.environ, "PATH": str(DUCKDB.parent), "TMPDIR": str(self.temporary), "HOME": str(self.home)}
+        self.environment = {
+            **os.environ,
+            "PATH": str(DUCKDB.parent),
+            "TMPDIR": str(self.temporary),
+            "HOME": str(self.home),
+        }
         self.admin = AdminClient({"bootstrap.servers": broker.bootstrap, "log_level": 0})
 
     def producer(self, **settings):
@@ -33,13 +38,22 @@ class Shell:
 
     def create(self, topic, partitions=1, **configs):
         """Creates a topic, and waits for its leaders."""
-        self.admin.create_topics([NewTopic(topic, partitions, 1, config={"retention.ms": "-1", **configs})])[topic].result(SECONDS_MAX)
-        wait_until(lambda: self.yeoul("get-offsets", "--topic", topic).stdout.count(b"\n") == partitions, SECONDS_MAX, "leaders")
+        self.admin.create_topics([NewTopic(topic, partitions, 1, config={"retention.ms": "-1", **configs})])[
+            topic
+        ].result(SECONDS_MAX)
+        wait_until(
+            lambda: self.yeoul("get-offsets", "--topic", topic).stdout.count(b"\n") == partitions,
+            SECONDS_MAX,
+            "leaders",
+        )
 
     def fill(self, topic, records, partitions=1, configs=None, **settings):
         """Creates a topic with these records. A record is a value, or a dictionary with the arguments of `produce`."""
         self.create(topic, partitions, **(configs or {}))
-        producer, errors = self.producer(**{"queue.buffering.max.messages": 0, "queue.buffering.max.kbytes": 2**21, **settings}), []
+        producer, errors = (
+            self.producer(**{"queue.buffering.max.messages": 0, "queue.buffering.max.kbytes": 2**21, **settings}),
+            [],
+        )
         producer.list_topics(topic, SECONDS_MAX)
         for record in records:
             arguments = record if isinstance(record, dict) else {"value": record}
@@ -58,13 +72,17 @@ class Shell:
     def yeoul(self, name, *words, stdin=b"", address=None, **variables):
         """Runs a command until it ends."""
         command, environment = self.command(name, *words, address=address), {**self.environment, **variables}
-        return subprocess.run(command, input=stdin, capture_output=True, timeout=SECONDS_MAX, env=environment, cwd=self.home)
+        return subprocess.run(
+            command, input=stdin, capture_output=True, timeout=SECONDS_MAX, env=environment, cwd=self.home
+        )
 
     def start(self, *words, **streams):
         """Starts `yeoul sql` in its own session, with DuckDB from the script in PACKAGES."""
         streams = {"stdin": subprocess.DEVNULL, "stdout": subprocess.PIPE, "stderr": subprocess.PIPE, **streams}
         environment = {**self.environment, "PATH": str(PACKAGES), "TERM": "xterm"}
-        return subprocess.Popen(self.command("sql", *words), env=environment, cwd=self.home, start_new_session=True, **streams)
+        return subprocess.Popen(
+            self.command("sql", *words), env=environment, cwd=self.home, start_new_session=True, **streams
+        )
 
     def output(self, *words, notice=None, **options):
         """Returns the output of `yeoul sql`. It must succeed, and print this notice or none."""
@@ -89,4 +107,7 @@ class Shell:
     def fails(self, *words, code=1, says, **options):
         """Checks that `yeoul sql` fails with this message, and without output."""
         done = self.yeoul("sql", *words, **options)
-        check((done.returncode, done.stdout) == (code, b"") and says in done.stderr.decode(), f"expected {code} and {says!r}: {done}")
+        check(
+            (done.returncode, done.stdout) == (code, b"") and says in done.stderr.decode(),
+            f"expected {code} and {says!r}: {done}",
+        )

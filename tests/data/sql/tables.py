@@ -10,8 +10,12 @@ from tests.storage.flights.flights import FLIGHTS, PARTITIONS, json_flights
 
 MIXED = 'STRUCT("text" VARCHAR)'
 PARTS = {
-    "_partition": "INTEGER", "_offset": "BIGINT", "_timestamp": "TIMESTAMP WITH TIME ZONE", "_key": "VARCHAR",
-    "_headers": 'STRUCT("key" VARCHAR, "value" VARCHAR)[]'}
+    "_partition": "INTEGER",
+    "_offset": "BIGINT",
+    "_timestamp": "TIMESTAMP WITH TIME ZONE",
+    "_key": "VARCHAR",
+    "_headers": 'STRUCT("key" VARCHAR, "value" VARCHAR)[]',
+}
 
 
 def flights_by_carrier(shell):
@@ -29,44 +33,100 @@ def flights_by_carrier(shell):
 def parts_of_records(shell):
     """a row has the partition, offset, timestamp, key and headers of its record"""
     headers = [("trace", b"a"), ("trace", b"b"), ("none", None)]
-    shell.fill("parts", [
-        {"partition": 1, "timestamp": 1_700_000_000_123, "key": "여울", "value": '{"header": {"key": 1}}', "headers": headers},
-        {"partition": 1, "timestamp": 5, "key": "", "value": None}], 2)
+    shell.fill(
+        "parts",
+        [
+            {
+                "partition": 1,
+                "timestamp": 1_700_000_000_123,
+                "key": "여울",
+                "value": '{"header": {"key": 1}}',
+                "headers": headers,
+            },
+            {"partition": 1, "timestamp": 5, "key": "", "value": None},
+        ],
+        2,
+    )
     same(shell.types("parts"), {"header": 'STRUCT("key" BIGINT)', **PARTS})
-    same(shell.values("select * replace (epoch_ms(_timestamp) as _timestamp) from parts"), [
-        [{"key": 1}, 1, 0, 1_700_000_000_123, "여울", [{"key": key, "value": value and value.decode()} for key, value in headers]],
-        [None, 1, 1, 5, "", []]])
+    same(
+        shell.values("select * replace (epoch_ms(_timestamp) as _timestamp) from parts"),
+        [
+            [
+                {"key": 1},
+                1,
+                0,
+                1_700_000_000_123,
+                "여울",
+                [{"key": key, "value": value and value.decode()} for key, value in headers],
+            ],
+            [None, 1, 1, 5, "", []],
+        ],
+    )
 
 
 def other_values(shell):
     """values that are not JSON objects are unchanged in _value"""
     values = ["text\nlines", "42", "[1]", "null", "", '{"a": 1', '{"a": 1}\n{"a": 2}', '{"b": 1, "c": NaN}', "\0"]
     shell.fill("text", [*values, '{\n  "a": 7\r\n}\n', "{}", None])
-    same(shell.values("select * exclude (_partition, _offset, _timestamp, _key, _headers) from text", notice="not valid JSON"),
-         [*([None, value] for value in values), [7, None], [None, None], [None, None]])
+    same(
+        shell.values(
+            "select * exclude (_partition, _offset, _timestamp, _key, _headers) from text", notice="not valid JSON"
+        ),
+        [*([None, value] for value in values), [7, None], [None, None], [None, None]],
+    )
 
 
 def binary_parts(shell):
     """binary keys, values and headers keep their bytes"""
     parts = [b"\xff\0\\x41", "é\\x41".encode()]
     shell.fill("binary", [{"key": part, "value": part, "headers": [("h", part)]} for part in parts])
-    same(shell.values("select hex(_key), hex(_value), hex(_headers[1].value) from binary"), [[part.hex().upper()] * 3 for part in parts])
+    same(
+        shell.values("select hex(_key), hex(_value), hex(_headers[1].value) from binary"),
+        [[part.hex().upper()] * 3 for part in parts],
+    )
 
 
 def widened_types(shell):
     """types fit all records, also the oldest and the newest of many"""
     usual = {"number": 1, "huge": 1, "mixed": 1, "any": [1], "nested": {"a": [1]}, "cases": {"a": 1}}
     first = {"number": 0.5, "huge": 2**100, "early": True}
-    last = {"mixed": "one", "any": "two", "nested": {"b": "c"}, "cases": {"A": 2}, "late": "2026-01-01", "filename": "x"}
+    last = {
+        "mixed": "one",
+        "any": "two",
+        "nested": {"b": "c"},
+        "cases": {"A": 2},
+        "late": "2026-01-01",
+        "filename": "x",
+    }
     shell.fill("types", map(json.dumps, [first, *[usual] * 2_500, last]))
-    same(shell.types("types"), {
-        "number": "DOUBLE", "huge": "DECIMAL(38,0)", "mixed": MIXED, "any": MIXED, "nested": "STRUCT(a BIGINT[], b VARCHAR)",
-        "cases": "STRUCT(a_cd20 BIGINT, A_32c7 BIGINT)", "early": "BOOLEAN", "late": "VARCHAR", "filename": "VARCHAR", **PARTS})
+    same(
+        shell.types("types"),
+        {
+            "number": "DOUBLE",
+            "huge": "DECIMAL(38,0)",
+            "mixed": MIXED,
+            "any": MIXED,
+            "nested": "STRUCT(a BIGINT[], b VARCHAR)",
+            "cases": "STRUCT(a_cd20 BIGINT, A_32c7 BIGINT)",
+            "early": "BOOLEAN",
+            "late": "VARCHAR",
+            "filename": "VARCHAR",
+            **PARTS,
+        },
+    )
     shell.rows("select max(mixed) from types", notice="compare them as text")
     rows = shell.rows("from types")
     same([row["_offset"] for row in rows], list(range(2_502)))
-    expected = [first, {"number": 1, "huge": 1, "mixed": {"text": "1"}, "any": {"text": "[1]"}, "nested": {"a": [1], "b": None}},
-                {"mixed": {"text": "one"}, "nested": {"a": None, "b": "c"}, "cases": {"a_cd20": None, "A_32c7": 2}, "filename": "x"}]
+    expected = [
+        first,
+        {"number": 1, "huge": 1, "mixed": {"text": "1"}, "any": {"text": "[1]"}, "nested": {"a": [1], "b": None}},
+        {
+            "mixed": {"text": "one"},
+            "nested": {"a": None, "b": "c"},
+            "cases": {"a_cd20": None, "A_32c7": 2},
+            "filename": "x",
+        },
+    ]
     same([{name: row[name] for name in fields} for row, fields in zip([*rows[:2], rows[-1]], expected)], expected)
 
 
@@ -76,8 +136,19 @@ def names_of_fields(shell):
     fields = {"id": 1, "ID": 2, "_offset": 3, "_Key": 4, "": 5, "a\n.exit\0": 6, hostile: {hostile: 7}}
     shell.fill("names", [json.dumps(fields), json.dumps(fields), '{"id": 8, "id": 9}'])
     rows = shell.rows("select * exclude (_partition, _timestamp, _key, _headers) from names")
-    renamed = {"id_5dd8": 1, "ID_bd88": 2, "_offset_6da8": 3, "_Key_69d4": 4, "_1cd9": 5, "a_.exit__c65b": 6, hostile: {hostile: 7}}
-    same(rows, [{**renamed, "_offset": 0}, {**renamed, "_offset": 1}, {**dict.fromkeys(renamed), "id_5dd8": 9, "_offset": 2}])
+    renamed = {
+        "id_5dd8": 1,
+        "ID_bd88": 2,
+        "_offset_6da8": 3,
+        "_Key_69d4": 4,
+        "_1cd9": 5,
+        "a_.exit__c65b": 6,
+        hostile: {hostile: 7},
+    }
+    same(
+        rows,
+        [{**renamed, "_offset": 0}, {**renamed, "_offset": 1}, {**dict.fromkeys(renamed), "id_5dd8": 9, "_offset": 2}],
+    )
     shell.fill("wide", [json.dumps({f"f{number}": number for number in range(502)})])
     same(shell.values("select f499, _rest from wide", notice="have no column"), [[499, '{"f500":500,"f501":501}']])
 
@@ -92,8 +163,12 @@ def empty_topics(shell):
 def large_records(shell):
     """a record can exceed DuckDB's default size of a line"""
     size = 40 << 20
-    shell.fill("large", [json.dumps({"text": "x" * size})], configs={"max.message.bytes": str(2 * size)},
-               **{"message.max.bytes": 2 * size, "compression.type": "zstd"})
+    shell.fill(
+        "large",
+        [json.dumps({"text": "x" * size})],
+        configs={"max.message.bytes": str(2 * size)},
+        **{"message.max.bytes": 2 * size, "compression.type": "zstd"},
+    )
     same(shell.values("select length(text) from large"), [[size]])
 
 
@@ -107,6 +182,7 @@ def transactions(shell):
         producer.begin_transaction()
         producer.produce("payments", json.dumps({"amount": amount}))
         producer.flush(SECONDS_MAX)
+
     for amount, end in [(1, producer.commit_transaction), (2, producer.abort_transaction)]:
         send(amount)
         end(SECONDS_MAX)
@@ -121,11 +197,23 @@ def transactions(shell):
 def newest_records(shell):
     """above the limit, the table has the newest records of each partition without gaps, and a notice"""
     lengths = [3_000, 1_000]
-    shell.fill("clicks", ({"partition": partition, "value": json.dumps({"text": "x" * (20 if offset > length * 0.9 else 200)})}
-                          for partition, length in enumerate(lengths) for offset in range(length)), 2)
+    shell.fill(
+        "clicks",
+        (
+            {"partition": partition, "value": json.dumps({"text": "x" * (20 if offset > length * 0.9 else 200)})}
+            for partition, length in enumerate(lengths)
+            for offset in range(length)
+        ),
+        2,
+    )
     query = "select min(_offset), max(_offset) + 1, count(*) from clicks group by _partition order by _partition"
-    for (start, end, count), length in zip(shell.values(query, "--newest=300K", notice="--all reads all"), lengths, strict=True):
-        check(end == length and count == end - start and 0.25 < count / length < 0.4, f"{count} records from {start} to {end}")
+    for (start, end, count), length in zip(
+        shell.values(query, "--newest=300K", notice="--all reads all"), lengths, strict=True
+    ):
+        check(
+            end == length and count == end - start and 0.25 < count / length < 0.4,
+            f"{count} records from {start} to {end}",
+        )
     same(shell.values(query, "--all"), [[0, length, length] for length in lengths])
 
 
@@ -141,12 +229,17 @@ def names_of_topics(shell):
     """names with dots and hyphens need no quotes, and a wrong name gets a suggestion"""
     for topic in ("shop.new-orders", "Users", "users"):
         shell.fill(topic, [json.dumps({"name": topic})])
-    same(shell.values('select a.name, b.name as b, c.name as c from shop.new-orders a, "shop.new-orders" b, Users c'),
-         [["shop.new-orders", "shop.new-orders", "Users"]])
+    same(
+        shell.values('select a.name, b.name as b, c.name as c from shop.new-orders a, "shop.new-orders" b, Users c'),
+        [["shop.new-orders", "shop.new-orders", "Users"]],
+    )
     same(shell.values("select name from query_table('users')", "--topic=users"), [["users"]])
     check(["shop.new-orders"] in shell.values("show tables"), "SHOW TABLES lists the topics")
     check(["users"] in shell.values("select lower(name) from (show all tables)"), "SHOW ALL TABLES lists the topics")
-    check(["users"] in shell.values("select lower(table_name) from information_schema.tables"), "the schema lists the topics")
+    check(
+        ["users"] in shell.values("select lower(table_name) from information_schema.tables"),
+        "the schema lists the topics",
+    )
     shell.fails("from users, Users", says="ignores case")
     shell.fails("from flihgts", says="There is no topic `flihgts`. Did you mean `flights`?")
     shell.fails("from shop.new-order", says="Did you mean `shop.new-orders`?")
@@ -156,5 +249,15 @@ def names_of_topics(shell):
 
 
 CHECKS = [
-    flights_by_carrier, parts_of_records, other_values, binary_parts, widened_types, names_of_fields, empty_topics, transactions,
-    newest_records, names_of_topics, *([large_records, default_limit] if NIGHTLY else [])]
+    flights_by_carrier,
+    parts_of_records,
+    other_values,
+    binary_parts,
+    widened_types,
+    names_of_fields,
+    empty_topics,
+    transactions,
+    newest_records,
+    names_of_topics,
+    *([large_records, default_limit] if NIGHTLY else []),
+]

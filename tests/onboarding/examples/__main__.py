@@ -1,9 +1,9 @@
 """What a new user copies works: the commands in README.md, in other documents, and in the examples of `yeoul COMMAND --help`.
 
-    tests/run alone examples README.md     one document
-    tests/run alone examples help          the examples of the commands
-    tests/run alone examples symptoms      the messages that the troubleshooting guide quotes, with NIGHTLY=1
-    tests/run alone examples --page docs/questions.md      writes the printed output into the document and its translation
+tests/run alone examples README.md     one document
+tests/run alone examples help          the examples of the commands
+tests/run alone examples symptoms      the messages that the troubleshooting guide quotes, with NIGHTLY=1
+tests/run alone examples --page docs/questions.md      writes the printed output into the document and its translation
 """
 
 import itertools
@@ -20,12 +20,26 @@ from tests.onboarding.examples.help_texts import every_help
 from tests.onboarding.examples.replacements import GIVEN, REJECTED
 from tests.onboarding.examples.terminal import Terminal
 
-GUIDE = ["docs/concepts/concepts.md", "docs/concepts/topics.md", "docs/tutorials/production.md", "docs/how-to/troubleshooting.md"]
+GUIDE = [
+    "docs/concepts/concepts.md",
+    "docs/concepts/topics.md",
+    "docs/tutorials/production.md",
+    "docs/how-to/troubleshooting.md",
+]
 DOCUMENTS = [
-    "README.md", "docs/start.md", "docs/start.ko.md", "docs/questions.md", "docs/tutorials/demo.md", "docs/tutorials/local-cluster.md",
+    "README.md",
+    "docs/start.md",
+    "docs/start.ko.md",
+    "docs/questions.md",
+    "docs/tutorials/demo.md",
+    "docs/tutorials/local-cluster.md",
     *[f"docs/how-to/operate/{page}.md" for page in ["scaling", "two-brokers", "erasure", "tiering"]],
     *[f"docs/how-to/analyze/{page}.md" for page in ["sql", "upsert", "get"]],
-    "docs/how-to/develop/schemas.md", *GUIDE, "examples/README.md", "tests/onboarding/examples/kafka-quickstart.md"]
+    "docs/how-to/develop/schemas.md",
+    *GUIDE,
+    "examples/README.md",
+    "tests/onboarding/examples/kafka-quickstart.md",
+]
 # The commands of the second page need the cluster of the first.
 SEQUELS = {"docs/tutorials/local-cluster.md": ["docs/how-to/operate/cluster.md"]}
 # A translation has the same blocks, so they run only once.
@@ -113,15 +127,22 @@ def provoke(section, messages):
         printed = "".join(terminal.run(block.commands) for block in blocks(SYMPTOMS) if block.section == section)
     for source, message in messages:
         lines = "\n".join(re.findall(f"^{source}: (.*)", printed, re.MULTILINE))
-        check(re.search(re.escape(message).replace("…", ".*"), lines), f"{source} did not print {message!r}, but:\n{lines}")
+        check(
+            re.search(re.escape(message).replace("…", ".*"), lines),
+            f"{source} did not print {message!r}, but:\n{lines}",
+        )
     return f"{len(messages)} messages"
 
 
 def reject_payment():
     """The guide shows only acknowledged payments, but a reader also copies the code for a failure."""
-    (program,) = [block.commands for block in blocks("docs/tutorials/production.md") if "cat > pay.py" in block.commands]
+    (program,) = [
+        block.commands for block in blocks("docs/tutorials/production.md") if "cat > pay.py" in block.commands
+    ]
     with new_terminal() as terminal:
-        terminal.run("yeoul server\nyeoul topics create payments --config max.message.bytes=20\npython3 -m venv .venv\n")
+        terminal.run(
+            "yeoul server\nyeoul topics create payments --config max.message.bytes=20\npython3 -m venv .venv\n"
+        )
         printed = terminal.run(f"export BROKERS=$BOOTSTRAP_SERVERS\n{program.rstrip()} || echo exit code $?\n")
     same(printed.splitlines(), ["not acknowledged: Broker: Message size too large", "exit code 1"])
 
@@ -129,7 +150,12 @@ def reject_payment():
 def follow_symptoms(suite):
     """Checks the messages of the troubleshooting guide. The Java client needs a JVM, so they appear only at night."""
     quoted, translation = quoted_messages(TROUBLESHOOTING), TRANSLATIONS[TROUBLESHOOTING]
-    suite.step(f"{translation} quotes the same messages", same, list(quoted_messages(translation).values()), list(quoted.values()))
+    suite.step(
+        f"{translation} quotes the same messages",
+        same,
+        list(quoted_messages(translation).values()),
+        list(quoted.values()),
+    )
     suite.step("the guide's producer reports a rejected record", reject_payment)
     for section, messages in quoted.items():
         suite.nightly_step(f"the messages of: {section}", provoke, section, messages)

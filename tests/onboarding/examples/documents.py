@@ -1,9 +1,9 @@
 """The commands in documents, and the output that the documents show for them.
 
-    ```sh               commands. `sh nightly` runs only with NIGHTLY=1
-    ```text output      directly after commands: they must print these lines, apart from the parts in `VARYING`
-    ```text unordered   the same, in any order
-    ```text measured    the same, with any numbers
+```sh               commands. `sh nightly` runs only with NIGHTLY=1
+```text output      directly after commands: they must print these lines, apart from the parts in `VARYING`
+```text unordered   the same, in any order
+```text measured    the same, with any numbers
 """
 
 import difflib
@@ -16,7 +16,8 @@ from tests.onboarding.examples.replacements import VARYING
 
 BLOCK = re.compile(
     r"^```sh(?P<nightly> nightly)?\n(?P<commands>.*?)^```$(?:\n\n```text (?P<kind>output|unordered|measured)\n(?P<output>.*?)^```$)?",
-    re.MULTILINE | re.DOTALL)
+    re.MULTILINE | re.DOTALL,
+)
 MESSAGE = re.compile(r"^\| (Java|librdkafka|yeoul|broker) \| `+ ?(.+?) ?`+ \|$", re.MULTILINE)
 NUMBER = re.compile(r"-?\d[\d.,]* ?([kKMG]i?B|B|[KMG]|ms|s)?\b")
 # A client that starts between the kill of a leader and the next election warns about its retries.
@@ -38,7 +39,9 @@ class Block(NamedTuple):
     def check_output(self, printed):
         """Fails with the difference if the document shows other lines."""
         if self.kind:
-            difference = list(difflib.unified_diff(self.stable(self.output), self.stable(printed), "shown", "printed", lineterm=""))
+            difference = list(
+                difflib.unified_diff(self.stable(self.output), self.stable(printed), "shown", "printed", lineterm="")
+            )
             check(not difference, "\n".join(["the document shows another output", *difference]))
 
     def stable(self, text):
@@ -59,8 +62,10 @@ def blocks(name):
     text = (REPOSITORY / name).read_text()
     for found in BLOCK.finditer(text):
         line = text.count("\n", 0, found.start()) + 2
-        section = ["", *re.findall(r"^## (.*)", text[:found.start()], re.MULTILINE)][-1]
-        yield Block(f"{name}:{line}", section, found["commands"], bool(found["nightly"]), found["kind"], found["output"])
+        section = ["", *re.findall(r"^## (.*)", text[: found.start()], re.MULTILINE)][-1]
+        yield Block(
+            f"{name}:{line}", section, found["commands"], bool(found["nightly"]), found["kind"], found["output"]
+        )
 
 
 def quoted_messages(name):
@@ -73,7 +78,10 @@ def check_translation(name, translation):
     """Fails unless both documents have the same commands and show the same output."""
     originals, copies = list(blocks(name)), list(blocks(translation))
     for original, copy in zip(originals, copies):
-        check(copy._replace(place=original.place, section=original.section) == original, f"{copy.place} differs from {original.place}")
+        check(
+            copy._replace(place=original.place, section=original.section) == original,
+            f"{copy.place} differs from {original.place}",
+        )
     check(len(copies) == len(originals), f"{translation} has {len(copies)} blocks, and {name} has {len(originals)}")
 
 
@@ -86,7 +94,7 @@ def write_outputs(name, outputs):
         if printed is None or not found["kind"]:
             return found[0]
         lines = "".join(f"{line.rstrip()}\n" for line in printed.strip("\n").splitlines())
-        return f"{found.string[found.start():found.start('output')]}{lines}```"
+        return f"{found.string[found.start() : found.start('output')]}{lines}```"
 
     path = REPOSITORY / name
     path.write_text(BLOCK.sub(rewritten, path.read_text()))

@@ -24,7 +24,9 @@ class Help:
         if self.words:
             return names
         # The program's help has sections, but the completion script has the original order.
-        script = subprocess.run([yeoul_binary(), "completion", "bash"], check=True, capture_output=True, text=True).stdout
+        script = subprocess.run(
+            [yeoul_binary(), "completion", "bash"], check=True, capture_output=True, text=True
+        ).stdout
         return sorted(names, key=re.search(r'opts="(-.*)"', script)[1].split().index)
 
     def files(self):

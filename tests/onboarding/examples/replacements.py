@@ -10,10 +10,18 @@ REPLACEMENTS = [
     (r"^cargo run --", "yeoul", "the program is built already"),
     (r"^python3 -m venv \.venv$", "ln -sfn {venv} .venv", "the suites have an environment with the same packages"),
     (r"^\.venv/bin/pip install -q .*", "true", "the same"),
-    (r"\byeoul (topics|configs(?= --alter)|produce|consume|consumer-groups|lag|cache|delete-records|acls|sql|status|backup|scrub|erase|users|schemas|storage (?:deleted|purge|restore(?= --topic))|get-offsets|get)\b(?!.*--(bootstrap-server|http|profile))", r"yeoul \1 --bootstrap-server 127.0.0.1:9092", "the next row"),
+    (
+        r"\byeoul (topics|configs(?= --alter)|produce|consume|consumer-groups|lag|cache|delete-records|acls|sql|status|backup|scrub|erase|users|schemas|storage (?:deleted|purge|restore(?= --topic))|get-offsets|get)\b(?!.*--(bootstrap-server|http|profile))",
+        r"yeoul \1 --bootstrap-server 127.0.0.1:9092",
+        "the next row",
+    ),
     (r"127\.0\.0\.1:9092,127\.0\.0\.1:9094,127\.0\.0\.1:9096", "{brokers}", "other suites run at the same time"),
     (r"^(yeoul sql .*--topic flights)$", r"echo 'from flights;' | \1", "the suite has no terminal for the prompt"),
-    (r"^yeoul local-cluster start( --nodes 2.*| --data .*)?$", r"another_terminal yeoul local-cluster start\1 --port {port}", "it serves until Ctrl-C"),
+    (
+        r"^yeoul local-cluster start( --nodes 2.*| --data .*)?$",
+        r"another_terminal yeoul local-cluster start\1 --port {port}",
+        "it serves until Ctrl-C",
+    ),
     (r"^yeoul demo( --port \d+)?$", "another_terminal yeoul demo --port {port}", "it serves until Ctrl-C"),
     (r"one:9092,two:9092", "127.0.0.1:{port}", "the suite has one broker"),
     (r":9092\b", ":{port}", "other suites run at the same time"),
@@ -22,12 +30,16 @@ REPLACEMENTS = [
     (r":8081\b", ":{registry_port}", "other suites run at the same time"),
     (r":9095\b", ":{http_port}", "other suites run at the same time"),
     (r' --(data|location) "\$\(mktemp -d\)"$', r" --\1 {home}/temporary", "the suite leaves nothing behind"),
-    (r"^yeoul server(?=$| --override (?:log|remote)\.| --data \S+/(?:temporary|yeoul-proof))",
-     "yeoul server --port {port} --override yeoul.http.listener=127.0.0.1:{http_port} --override yeoul.registry.listener=127.0.0.1:{registry_port}",
-     "other suites run at the same time"),
-    (r"^(yeoul lake --location \S+/(?:temporary|yeoul-proof/lake))$",
-     r"PROGRAM=lake BOOTSTRAP_SERVERS=127.0.0.1:{lake_port} another_terminal \1 --listen 127.0.0.1:{lake_port} --bootstrap-server 127.0.0.1:{port}",
-     "later commands query it"),
+    (
+        r"^yeoul server(?=$| --override (?:log|remote)\.| --data \S+/(?:temporary|yeoul-proof))",
+        "yeoul server --port {port} --override yeoul.http.listener=127.0.0.1:{http_port} --override yeoul.registry.listener=127.0.0.1:{registry_port}",
+        "other suites run at the same time",
+    ),
+    (
+        r"^(yeoul lake --location \S+/(?:temporary|yeoul-proof/lake))$",
+        r"PROGRAM=lake BOOTSTRAP_SERVERS=127.0.0.1:{lake_port} another_terminal \1 --listen 127.0.0.1:{lake_port} --bootstrap-server 127.0.0.1:{port}",
+        "later commands query it",
+    ),
     (r":8181\b", ":{lake_port}", "other suites run at the same time"),
     (r"^yeoul server --port 9192", "yeoul server --port {port}", "other suites run at the same time"),
     (r"^yeoul stop\b.*", "stop_broker", "it would stop the brokers of other suites"),
@@ -45,23 +57,36 @@ REPLACEMENTS = [
     (r"--watch 10", "--watch 1", "it takes less time"),
     (r"--warmup-records \d+", "--warmup-records 100", "it takes less time"),
     (r"^((yeoul server|bin/kafka-server-start\.sh)\b.*)", r"another_terminal \1", "it serves until Ctrl-C"),
-    (r"^((yeoul |bin/kafka-)(consume|(console|verifiable)(-share)?-consumer)\b(?!.*--(max-messages|exit-at-end)).*)", r"until_ctrl_c \1", "it reads until Ctrl-C"),
+    (
+        r"^((yeoul |bin/kafka-)(consume|(console|verifiable)(-share)?-consumer)\b(?!.*--(max-messages|exit-at-end)).*)",
+        r"until_ctrl_c \1",
+        "it reads until Ctrl-C",
+    ),
     (r"^(yeoul verifiable-producer (?!.*--max-messages).*)", r"until_ctrl_c \1", "it writes until Ctrl-C"),
     (r"^(yeoul (consumer-groups|lag) .*--watch.*)", r"until_ctrl_c \1", "it prints until Ctrl-C"),
-    (r"^(yeoul lake\b(?! drop).*)", r"""until_ctrl_c bash -c 'exec "$@" 2>&1' - \1 --listen 127.0.0.1:0 --bootstrap-server 127.0.0.1:{port}""",
-     "it serves until Ctrl-C"),
+    (
+        r"^(yeoul lake\b(?! drop).*)",
+        r"""until_ctrl_c bash -c 'exec "$@" 2>&1' - \1 --listen 127.0.0.1:0 --bootstrap-server 127.0.0.1:{port}""",
+        "it serves until Ctrl-C",
+    ),
 ]
 
 # These run before the matching examples of `--help`.
 SERVER = "another_terminal yeoul server --port {port} --override yeoul.http.listener=127.0.0.1:{http_port}"
-AUTHORIZER = SERVER + " --override super.users=User:ANONYMOUS \
+AUTHORIZER = (
+    SERVER
+    + " --override super.users=User:ANONYMOUS \
 --override authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer"
-LOGIN = SERVER + """ --override delegation.token.secret.key=key --override sasl.enabled.mechanisms=PLAIN \
+)
+LOGIN = (
+    SERVER
+    + """ --override delegation.token.secret.key=key --override sasl.enabled.mechanisms=PLAIN \
 --override listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT \
 --override 'listener.name.plaintext.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required user_alice="a";'
 printf '%s\\n' security.protocol=SASL_PLAINTEXT sasl.mechanism=PLAIN \
 'sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required username="alice" password="a";' > client.properties
 """
+)
 TOKEN = """
 yeoul delegation-tokens --bootstrap-server 127.0.0.1:{port} --command-config client.properties --create --max-life-time-period -1 \
 | grep -oE '[A-Za-z0-9+/]{{86}}==' > hmac
@@ -87,14 +112,19 @@ done
 """
 GROUP = "yeoul consumer-groups --bootstrap-server 127.0.0.1:{port} --reset-offsets --group invoices --topic measured --to-earliest --execute"
 ORDERS = "yeoul topics --bootstrap-server 127.0.0.1:{port} --create --if-not-exists --topic orders"
-CUSTOMERS = ORDERS + """
+CUSTOMERS = (
+    ORDERS
+    + """
 seq -f 'customer-7|{{"customer": %g}}' 50 | kcat -P -b 127.0.0.1:{port} -t orders -p 0 -K '|'
 """
+)
 STOCK = """
 yeoul topics --bootstrap-server 127.0.0.1:{port} --create --topic stock --config cleanup.policy=compact --config yeoul.get.enable=true
 echo 11 | kcat -P -b 127.0.0.1:{port} -t stock -k pen
 """
-TRANSACTIONAL_ID = "yeoul transactions --bootstrap-server 127.0.0.1:{port} forceTerminateTransaction --transactionalId orders-1"
+TRANSACTIONAL_ID = (
+    "yeoul transactions --bootstrap-server 127.0.0.1:{port} forceTerminateTransaction --transactionalId orders-1"
+)
 NO_FLIGHTS = "yeoul topics --bootstrap-server 127.0.0.1:{port} --delete --if-exists --topic flights"
 FORMATTED = "rm -rf {home}/kraft-combined-logs; yeoul storage format --standalone -t $(yeoul storage random-uuid) -c server.properties"
 WRITING = """
@@ -109,7 +139,9 @@ for group in gates inspectors perf-share-consumer workers; do
 done
 """
 SHELLS = "mkdir -p ~/.config/fish/completions {home}/usr/share/bash-completion/completions {home}/usr/local/share/zsh/site-functions"
-KILLED = "rm -rf {home}/var/lib/kafka; mkdir -p {home}/var/lib/kafka; cp -r ~/.local/share/yeoul {home}/var/lib/kafka/data"
+KILLED = (
+    "rm -rf {home}/var/lib/kafka; mkdir -p {home}/var/lib/kafka; cp -r ~/.local/share/yeoul {home}/var/lib/kafka/data"
+)
 SURVIVOR = "rm -rf {home}/kraft-combined-logs; cp -r ~/.local/share/yeoul {home}/kraft-combined-logs"
 FILES = """
 stop_broker
@@ -121,12 +153,20 @@ cd ~/.local/share/yeoul/flights-0
 GIVEN = [
     (r"^yeoul server server\.properties", FORMATTED, "formatted log directories"),
     (r"^yeoul rebalance --bootstrap-server \S+$", SERVER + TOPICS, "a broker, with an HTTP listener for `yeoul cache`"),
-    (r"^yeoul users add shop", SERVER + " --override yeoul.registry.listener=127.0.0.1:{registry_port}", "a broker, also for `yeoul schemas`"),
+    (
+        r"^yeoul users add shop",
+        SERVER + " --override yeoul.registry.listener=127.0.0.1:{registry_port}",
+        "a broker, also for `yeoul schemas`",
+    ),
     (r"secret\.txt", "echo secret > secret.txt", "the file"),
     (r"order\.avsc", """echo '"string"' > order.avsc""", "the file"),
     (r"^yeoul profile add", "touch client.properties", "the file"),
     (r"^yeoul lag .*invoices", GROUP, "the group"),
-    (r"^yeoul consumer-groups .*--skip --group airports", GROUP.replace("invoices", "airports").replace("measured", "flights"), "offsets"),
+    (
+        r"^yeoul consumer-groups .*--skip --group airports",
+        GROUP.replace("invoices", "airports").replace("measured", "flights"),
+        "offsets",
+    ),
     (r"^yeoul get stock pen$", STOCK, "a topic with lookups"),
     (r"^yeoul sql 'select carrier", JSON_TOPICS, "topics with JSON"),
     (r"^yeoul erase .*(--offset 42|--key customer-7)|where customer = 7", CUSTOMERS, "records to erase"),
@@ -154,7 +194,11 @@ GIVEN = [
     (r"^yeoul transactions .*--topic orders", ORDERS, "the topic"),
     (r"^yeoul transactions .* describe ", TRANSACTIONAL_ID, "the transactional id"),
     (r"^yeoul verifiable-(share-)?consumer .*--max-messages", NUMBERS, "as many new records"),
-    (r"^yeoul (verifiable-share-consumer|share-consumer-perf-test)", SHARE_VERSION, "the feature that an earlier example disables"),
+    (
+        r"^yeoul (verifiable-share-consumer|share-consumer-perf-test)",
+        SHARE_VERSION,
+        "the feature that an earlier example disables",
+    ),
     (r"^yeoul (console-share-consumer|share-consumer-perf-test)", EARLIEST, "a group that reads the existing records"),
     (r"^yeoul dump-log", FILES, "the files of a stopped broker"),
     (r"^yeoul producer-perf-test .*acks=all", SERVER, "a broker"),

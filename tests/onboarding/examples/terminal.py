@@ -28,12 +28,22 @@ class Terminal:
         self.folder = self.home / "yeoul"
         port = reserve_local_cluster_port()
         self.values = {
-            "home": self.home, "port": port, "controller_port": port + 1, "http_port": reserve_port(), "lake_port": reserve_port(),
-            "second_port": port + 2, "registry_port": reserve_port(),
+            "home": self.home,
+            "port": port,
+            "controller_port": port + 1,
+            "http_port": reserve_port(),
+            "lake_port": reserve_port(),
+            "second_port": port + 2,
+            "registry_port": reserve_port(),
             "brokers": ",".join(f"127.0.0.1:{port + offset}" for offset in (0, 2, 4)),
-            "venv": Path(os.environ["YEOUL_CACHE"]) / "venv"}
+            "venv": Path(os.environ["YEOUL_CACHE"]) / "venv",
+        }
         self.link_package_managers()
-        shutil.copytree(REPOSITORY / "examples", self.folder / "examples", ignore=shutil.ignore_patterns("node_modules", "target", ".venv"))
+        shutil.copytree(
+            REPOSITORY / "examples",
+            self.folder / "examples",
+            ignore=shutil.ignore_patterns("node_modules", "target", ".venv"),
+        )
         properties = (Path(__file__).parent / "server.properties").read_text()
         self.write([("server.properties", self.replaced(properties))])
         programs = self.home / "bin"
@@ -41,11 +51,17 @@ class Terminal:
         (programs / "yeoul").symlink_to(Path(yeoul_binary()).resolve())
         (programs / "duckdb").symlink_to(self.values["venv"] / "bin" / "duckdb")
         self.environment = {
-            **os.environ, "HOME": str(home), "XDG_DATA_HOME": "", "LC_ALL": "C.UTF-8", "JAVA_TOOL_OPTIONS": " ".join(TEST_JVM),
+            **os.environ,
+            "HOME": str(home),
+            "XDG_DATA_HOME": "",
+            "LC_ALL": "C.UTF-8",
+            "JAVA_TOOL_OPTIONS": " ".join(TEST_JVM),
             "YEOUL_CONFIG_DIR": str(self.home / "config"),
             # Go compiles a package again if its path is another one.
-            "GOPATH": os.environ.get("GOPATH", str(Path.home() / "go")), "BOOTSTRAP_SERVERS": f"127.0.0.1:{port}",
-            "PATH": f"{programs}:{Path(__file__).parent / 'bin'}:{os.environ['PATH']}"}
+            "GOPATH": os.environ.get("GOPATH", str(Path.home() / "go")),
+            "BOOTSTRAP_SERVERS": f"127.0.0.1:{port}",
+            "PATH": f"{programs}:{Path(__file__).parent / 'bin'}:{os.environ['PATH']}",
+        }
 
     def link_package_managers(self):
         """So that nothing is downloaded twice."""
@@ -71,14 +87,25 @@ class Terminal:
         text = self.replaced(commands)
         self.environment.update(EXPORT.findall(text))
         process = subprocess.Popen(
-            ["bash", "-e", "-o", "pipefail", "-c", text], cwd=self.folder, env=self.environment, stdin=subprocess.DEVNULL,
-            stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, errors="replace", start_new_session=True)
+            ["bash", "-e", "-o", "pipefail", "-c", text],
+            cwd=self.folder,
+            env=self.environment,
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            text=True,
+            errors="replace",
+            start_new_session=True,
+        )
         try:
             printed, _ = process.communicate(timeout=SECONDS_MAX)
         except subprocess.TimeoutExpired:
             os.killpg(process.pid, signal.SIGKILL)
             printed = f"{process.communicate()[0]}\nit did not end within {SECONDS_MAX} s"
-        check(process.returncode == 0, f"exit code {process.returncode}\n{indented(text)}\nprinted\n{indented(shortened(printed, PRINTED_MAX))}")
+        check(
+            process.returncode == 0,
+            f"exit code {process.returncode}\n{indented(text)}\nprinted\n{indented(shortened(printed, PRINTED_MAX))}",
+        )
         return re.sub(rf":{self.values['port']}\b", ":9092", printed).replace(str(self.home), "/home/you")
 
     def stop_servers(self):

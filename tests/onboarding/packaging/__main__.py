@@ -9,7 +9,14 @@ import tarfile
 import tempfile
 from pathlib import Path
 
-from tests.harness.broker import REPOSITORY, START_SECONDS_MAX, STOP_SECONDS_MAX, default_kind, lists_a_broker, yeoul_binary
+from tests.harness.broker import (
+    REPOSITORY,
+    START_SECONDS_MAX,
+    STOP_SECONDS_MAX,
+    default_kind,
+    lists_a_broker,
+    yeoul_binary,
+)
 from tests.harness.checks import check, wait_until
 from tests.harness.ports import reserve_server_port
 from tests.harness.suite import Suite, selected
@@ -34,7 +41,9 @@ class Packages:
         for source in UNITS:
             unit = self.home / source.name
             unit.write_text(source.read_text().replace("/usr/local/bin/yeoul", str(Path(yeoul_binary()).resolve())))
-            done = subprocess.run(["systemd-analyze", "verify", "--man=no", unit], capture_output=True, text=True, timeout=60)
+            done = subprocess.run(
+                ["systemd-analyze", "verify", "--man=no", unit], capture_output=True, text=True, timeout=60
+            )
             check(done.returncode == 0 and not done.stderr, f"systemd-analyze verify printed {done.stderr}")
             run("systemd-analyze", "security", "--offline=yes", f"--threshold={EXPOSURE_MAX}", "--no-pager", unit)
 
@@ -46,15 +55,24 @@ class Packages:
             systemd.settimeout(START_SECONDS_MAX)
             command = [yeoul_binary(), "server", "--port", str(port), "--data", self.home / f"data-{port}"]
             environment = {**os.environ, "NOTIFY_SOCKET": address, "WATCHDOG_USEC": "200000"}
-            with subprocess.Popen(command, env=environment, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as broker:
+            with subprocess.Popen(
+                command, env=environment, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL
+            ) as broker:
                 try:
                     check(systemd.recv(100).split() == [b"READY=1"], "the first message is not READY=1")
                     check(lists_a_broker(port), "the broker reported that it is ready, but does not respond")
                     # systemd kills the broker after 0.2 s without such a message.
-                    check([systemd.recv(100).strip() for _ in range(3)] == [b"WATCHDOG=1"] * 3, "the broker sends no keep-alive messages")
+                    check(
+                        [systemd.recv(100).strip() for _ in range(3)] == [b"WATCHDOG=1"] * 3,
+                        "the broker sends no keep-alive messages",
+                    )
                 finally:
                     broker.terminate()
-                wait_until(lambda: systemd.recv(100).strip() == b"STOPPING=1", STOP_SECONDS_MAX, "the broker reports that it stops")
+                wait_until(
+                    lambda: systemd.recv(100).strip() == b"STOPPING=1",
+                    STOP_SECONDS_MAX,
+                    "the broker reports that it stops",
+                )
 
     def archive(self, folder):
         """Builds an archive with packaging/archive, and returns its path."""
@@ -70,11 +88,23 @@ class Packages:
             archive.extractall(self.home)
         (program,) = self.home.glob("yeoul-*/yeoul")
         there = sorted(file.name for file in program.parent.iterdir())
-        expected = ["LICENSE", "README.md", "docs", "examples", "yeoul", "yeoul-lake", "yeoul-lake.service", "yeoul.service"]
+        expected = [
+            "LICENSE",
+            "README.md",
+            "docs",
+            "examples",
+            "yeoul",
+            "yeoul-lake",
+            "yeoul-lake.service",
+            "yeoul.service",
+        ]
         check(there == expected, f"the archive contains {there}")
         for page in program.parent.rglob("*.md"):
             for target in re.findall(r"\]\(([^)#:\s]+)[^):\s]*\)", page.read_text()):
-                check((page.parent / target).exists(), f"{page.relative_to(program.parent)} links to {target}, which the archive lacks")
+                check(
+                    (page.parent / target).exists(),
+                    f"{page.relative_to(program.parent)} links to {target}, which the archive lacks",
+                )
         check(run(program, "--version").startswith("yeoul "), "the program in the archive does not run")
         return f"{path.stat().st_size / 1e6:.0f} MB"
 
@@ -106,8 +136,10 @@ def main():
         if areas != ["packages"]:
             check_images(suite, areas)  # last, because it leaves the network
     except NoDocker as reason:
-        print(f"NOT RUN: all checks of the image, because this machine cannot run Docker: {reason}\n"
-              "They need root, namespaces, cgroups and a loop device. For the other checks: tests/run packaging --only=packages")
+        print(
+            f"NOT RUN: all checks of the image, because this machine cannot run Docker: {reason}\n"
+            "They need root, namespaces, cgroups and a loop device. For the other checks: tests/run packaging --only=packages"
+        )
         return suite.end() or 3
     return suite.end()
 

@@ -26,7 +26,9 @@ def check_release(suite, home):
 
 def refuses_another_tag():
     done = subprocess.run([RELEASE], env={**os.environ, "TAG": "v0.0.0"}, capture_output=True, text=True, timeout=60)
-    check(done.returncode == 1 and "the tag is v0.0.0" in done.stderr, f"it exited with {done.returncode}: {done.stderr}")
+    check(
+        done.returncode == 1 and "the tag is v0.0.0" in done.stderr, f"it exited with {done.returncode}: {done.stderr}"
+    )
 
 
 def installs_without_micromamba():
@@ -36,7 +38,13 @@ def installs_without_micromamba():
         for installed in [CACHE / "venv", CACHE / "helm", *CACHE.glob("apache-kafka-*")]:
             Path(cache, installed.name).symlink_to(installed)
         Path(cache, "micromamba").symlink_to("/bin/false")
-        run("sh", "-c", line, cwd=REPOSITORY, env={**os.environ, "YEOUL_CACHE": cache, "PATH": f"{cache}:{path}", "NIGHTLY": "0"})
+        run(
+            "sh",
+            "-c",
+            line,
+            cwd=REPOSITORY,
+            env={**os.environ, "YEOUL_CACHE": cache, "PATH": f"{cache}:{path}", "NIGHTLY": "0"},
+        )
 
 
 def environment(home, **more):
@@ -48,6 +56,7 @@ def environment(home, **more):
 
 def base_image(home):
     """Turns Debian into an image, and returns its name for a build context."""
+
     def buildah(*words):
         return run("buildah", *words, env=environment(home)).strip()
 
@@ -104,6 +113,13 @@ def images_of_chart(folder):
 
 def pushes_images(home):
     loop = re.search(r"^( *)for suffix .*?^\1done$", WORKFLOW.read_text(), re.MULTILINE | re.DOTALL)[0]
-    run("bash", "-e", "-c", re.sub(r'docker://[^"]*', f"dir:{home}/pushed$suffix", loop), cwd=home / "files", env=environment(home, RUNNER_TEMP=str(home)))
+    run(
+        "bash",
+        "-e",
+        "-c",
+        re.sub(r'docker://[^"]*', f"dir:{home}/pushed$suffix", loop),
+        cwd=home / "files",
+        env=environment(home, RUNNER_TEMP=str(home)),
+    )
     for name in ("pushed", "pushed-minimal"):
         run("grep", "-rqF", '"Healthcheck":{"Test"', home / name)

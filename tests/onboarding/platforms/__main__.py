@@ -63,8 +63,14 @@ def shop(home):
     """The topic `products` has a schema, which a child of the broker parses."""
     with demo.running_demo(home) as running:
         same(demo.first_record(running.bootstrap, "products").value()[:5], b"\0\0\0\0\1")
-        check('"sku"' in yeoul(running, "consume", "products", "--from-beginning", "--max-messages", "1"), "no decoded product")
-        same(yeoul(running, "sql", "--output", "csv", "select count(distinct sku) as n from products").split(), ["n", "12"])
+        check(
+            '"sku"' in yeoul(running, "consume", "products", "--from-beginning", "--max-messages", "1"),
+            "no decoded product",
+        )
+        same(
+            yeoul(running, "sql", "--output", "csv", "select count(distinct sku) as n from products").split(),
+            ["n", "12"],
+        )
         wait_until(lambda: running.situation("warehouse")[0], 120, "the console has a forecast for a group", 1)
         running.process.terminate()
         running.ends_cleanly()

@@ -37,7 +37,13 @@ class Quickstart:
     def start(self):
         with open(self.home / "said", "wb") as said:
             self.process = subprocess.Popen(
-                [yeoul_binary(), "server"], cwd=self.home, env=self.environment, stdin=subprocess.DEVNULL, stdout=said, stderr=said)
+                [yeoul_binary(), "server"],
+                cwd=self.home,
+                env=self.environment,
+                stdin=subprocess.DEVNULL,
+                stdout=said,
+                stderr=said,
+            )
         wait_until(self.answers, START_SECONDS_MAX, "the server prints an address and responds there")
         self.address = f"127.0.0.1:{self.port()}"
         return self.address
@@ -68,8 +74,13 @@ class Quickstart:
     def yeoul(self, *arguments, stdin=""):
         """Runs one of Yeoul's tools, which must succeed, and returns its standard output."""
         command = [yeoul_binary(), *arguments, "--bootstrap-server", self.address]
-        done = subprocess.run(command, input=stdin, capture_output=True, text=True, timeout=60, cwd=self.home, env=self.environment)
-        check(done.returncode == 0, f"{' '.join(arguments)} exited with {done.returncode}: {done.stdout[-300:]}{done.stderr[-500:]}")
+        done = subprocess.run(
+            command, input=stdin, capture_output=True, text=True, timeout=60, cwd=self.home, env=self.environment
+        )
+        check(
+            done.returncode == 0,
+            f"{' '.join(arguments)} exited with {done.returncode}: {done.stdout[-300:]}{done.stderr[-500:]}",
+        )
         return done.stdout
 
     def create(self):

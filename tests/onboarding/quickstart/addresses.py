@@ -5,7 +5,15 @@ import re
 import socket
 import subprocess
 
-from tests.harness.broker import REPOSITORY, START_SECONDS_MAX, STOP_SECONDS_MAX, Broker, Runner, lists_a_broker, yeoul_binary
+from tests.harness.broker import (
+    REPOSITORY,
+    START_SECONDS_MAX,
+    STOP_SECONDS_MAX,
+    Broker,
+    Runner,
+    lists_a_broker,
+    yeoul_binary,
+)
 from tests.harness.checks import check, wait_until
 from tests.harness.ports import reserve_ports
 
@@ -19,11 +27,24 @@ class Server(Runner):
         home.mkdir(exist_ok=True)
         self.port, self.controller_port, self.other_port = reserve_ports(3)
         self.log = home / "server.log"
-        words = [yeoul_binary(), "server", "--port", str(self.port), "--data", str(home / "data"), *map(self.local, words)]
+        words = [
+            yeoul_binary(),
+            "server",
+            "--port",
+            str(self.port),
+            "--data",
+            str(home / "data"),
+            *map(self.local, words),
+        ]
         variables = {name: self.local(value) for name, value in variables.items()}
         with open(self.log, "wb") as log:
             self.process = subprocess.Popen(
-                words, env={**os.environ, "NO_COLOR": "1", **variables}, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+                words,
+                env={**os.environ, "NO_COLOR": "1", **variables},
+                stdin=subprocess.DEVNULL,
+                stdout=log,
+                stderr=log,
+            )
 
     def local(self, text):
         """Replaces the usual ports by free ones."""
@@ -54,7 +75,12 @@ def advertised(home):
 def both_families(home, wildcard):
     """A listener on all interfaces must accept IPv4 and IPv6, because the pods of some Kubernetes clusters have only IPv6."""
     listeners = f"listeners=PLAINTEXT://{wildcard}:9092,CONTROLLER://127.0.0.1:9093"
-    others = ["--override", f"yeoul.http.listener={wildcard}:29092", "--override", "advertised.listeners=PLAINTEXT://:9092"]
+    others = [
+        "--override",
+        f"yeoul.http.listener={wildcard}:29092",
+        "--override",
+        "advertised.listeners=PLAINTEXT://:9092",
+    ]
     with Server(home / f"families{wildcard}", "--override", listeners, *others) as server:
         server.said("client can connect to")
         for host in ("127.0.0.1", "::1"):
@@ -69,7 +95,10 @@ def unreachable(home):
             server.said("can connect to")
             command = [yeoul_binary(), "status", "--bootstrap-server", f"127.0.0.1:{server.port}"]
             said = subprocess.run(command, capture_output=True, text=True, timeout=SECONDS_MAX).stderr
-            check((f"{host}:{server.port}, which this machine cannot reach" in said) == is_wrong, f"for {host}, it printed {said!r}")
+            check(
+                (f"{host}:{server.port}, which this machine cannot reach" in said) == is_wrong,
+                f"for {host}, it printed {said!r}",
+            )
 
 
 def variables(home):
@@ -91,7 +120,11 @@ def two_listeners(home):
         server.said("can connect to")
         for port, address in ((9092, "localhost:9092"), (29092, "broker:29092")):
             listed = subprocess.run(
-                ["kcat", "-L", "-b", server.local(f"127.0.0.1:{port}")], capture_output=True, text=True, timeout=SECONDS_MAX).stdout
+                ["kcat", "-L", "-b", server.local(f"127.0.0.1:{port}")],
+                capture_output=True,
+                text=True,
+                timeout=SECONDS_MAX,
+            ).stdout
             check(f"broker 1 at {server.local(address)} " in listed, f"kcat printed {listed}")
 
 
@@ -102,7 +135,9 @@ def same_directory(home):
         words = [[yeoul_binary(), "server", "--port", str(port), "--data", data] for port in reserve_ports(4)[::2]]
         both = [subprocess.Popen(line, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) for line in words]
         try:
-            wait_until(lambda: any(one.poll() is not None for one in both), START_SECONDS_MAX, "one of the brokers ends")
+            wait_until(
+                lambda: any(one.poll() is not None for one in both), START_SECONDS_MAX, "one of the brokers ends"
+            )
             ended, running = sorted(both, key=lambda one: one.poll() is None)
             said = ended.stdout.read()
             check("another broker uses this log directory" in said, f"it said {said}")
@@ -116,7 +151,11 @@ def same_directory(home):
 def after_a_kill(home):
     """The log must contain the result of a recovery once."""
     with Broker(home / "killed") as broker:
-        done = subprocess.run([yeoul_binary(), "produce", "--bootstrap-server", broker.bootstrap, "--topic", "t"], input=b"one\n", timeout=SECONDS_MAX)
+        done = subprocess.run(
+            [yeoul_binary(), "produce", "--bootstrap-server", broker.bootstrap, "--topic", "t"],
+            input=b"one\n",
+            timeout=SECONDS_MAX,
+        )
         check(done.returncode == 0 and lists_a_broker(broker.port), "the broker does not accept records")
         broker.kill()
         broker.log.write_text("")

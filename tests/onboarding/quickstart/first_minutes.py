@@ -35,7 +35,9 @@ SECURED = {
 def run(*words, environment=None, **more):
     """Runs a command and returns it with its output as text."""
     environment = {**os.environ, "NO_COLOR": "1", **(environment or {})}
-    return subprocess.run([str(word) for word in words], capture_output=True, text=True, timeout=SECONDS_MAX, env=environment, **more)
+    return subprocess.run(
+        [str(word) for word in words], capture_output=True, text=True, timeout=SECONDS_MAX, env=environment, **more
+    )
 
 
 def yeoul(*words, **more):
@@ -54,7 +56,10 @@ def secured(home):
     # The two edits after which such a file used to start an open broker.
     broker.extra = {key: broker.extra[key] for key in ("create.topic.policy.class.name", "ssl.engine.factory.class")}
     done = yeoul("server", broker.write_properties())
-    check(done.returncode == 1 and "create.topic.policy.class.name" in done.stderr, f"it exited with {done.returncode}: {done.stderr}")
+    check(
+        done.returncode == 1 and "create.topic.policy.class.name" in done.stderr,
+        f"it exited with {done.returncode}: {done.stderr}",
+    )
 
 
 def open_to_others(home):
@@ -63,7 +68,9 @@ def open_to_others(home):
     with broker:
         check("no encryption" not in broker.log.read_text(), "a broker on the loopback warns")
         broker.stop()
-        broker.extra = {"listeners": f"PLAINTEXT://0.0.0.0:{broker.port},CONTROLLER://127.0.0.1:{broker.controller_port}"}
+        broker.extra = {
+            "listeners": f"PLAINTEXT://0.0.0.0:{broker.port},CONTROLLER://127.0.0.1:{broker.controller_port}"
+        }
         broker.start()
         wait_until(lambda: "no encryption" in broker.log.read_text(), SECONDS_MAX, "the broker warns")
         lines = [line for line in broker.log.read_text().splitlines() if "no encryption, no authentication" in line]
@@ -72,15 +79,36 @@ def open_to_others(home):
 
 def waiting_groups(home):
     """Groups that wait for more brokers: the log must name the setting at the start, and when a group waits."""
-    broker = Broker(home / "groups", properties={"offsets.topic.replication.factor": "3", "default.replication.factor": "3"})
+    broker = Broker(
+        home / "groups", properties={"offsets.topic.replication.factor": "3", "default.replication.factor": "3"}
+    )
     with broker:
-        wait_until(lambda: "consumer groups will wait" in broker.log.read_text(), SECONDS_MAX, "the log says that groups will wait")
-        consume = [yeoul_binary(), "console-consumer", "--bootstrap-server", broker.bootstrap, "--topic", "t", "--group", "g"]
+        wait_until(
+            lambda: "consumer groups will wait" in broker.log.read_text(),
+            SECONDS_MAX,
+            "the log says that groups will wait",
+        )
+        consume = [
+            yeoul_binary(),
+            "console-consumer",
+            "--bootstrap-server",
+            broker.bootstrap,
+            "--topic",
+            "t",
+            "--group",
+            "g",
+        ]
         with subprocess.Popen(consume, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as consumer:
-            wait_until(lambda: "a consumer group waits" in broker.log.read_text(), SECONDS_MAX, "the log says why the group waits")
+            wait_until(
+                lambda: "a consumer group waits" in broker.log.read_text(),
+                SECONDS_MAX,
+                "the log says why the group waits",
+            )
             consumer.kill()
         check("offsets.topic.replication.factor=1" in broker.log.read_text(), "the log does not say which value to set")
-        yeoul("produce", "--bootstrap-server", broker.bootstrap, "--topic", "t", "--max-block-ms", "1000", input="one\n")
+        yeoul(
+            "produce", "--bootstrap-server", broker.bootstrap, "--topic", "t", "--max-block-ms", "1000", input="one\n"
+        )
         check(broker.log.read_text().count("default.replication.factor=1") == 1, f"it logged {broker.last_words()}")
 
 
@@ -90,10 +118,16 @@ def unreplicable(home):
         produce = ("--bootstrap-server", broker.bootstrap, "--topic", "new")
         # Kafka's tool waits for the topic.
         command = ["kafka-console-producer.sh", *produce]
-        with subprocess.Popen(command, executable=yeoul_binary(), stdin=subprocess.PIPE, stderr=subprocess.DEVNULL) as producer:
+        with subprocess.Popen(
+            command, executable=yeoul_binary(), stdin=subprocess.PIPE, stderr=subprocess.DEVNULL
+        ) as producer:
             producer.stdin.write(b"one\n")
             producer.stdin.flush()
-            wait_until(lambda: "cannot create a topic" in broker.log.read_text(), SECONDS_MAX, "the producer waits for the topic")
+            wait_until(
+                lambda: "cannot create a topic" in broker.log.read_text(),
+                SECONDS_MAX,
+                "the producer waits for the topic",
+            )
             begin = time.monotonic()
             producer.send_signal(signal.SIGINT)
             code, took = producer.wait(SECONDS_MAX), time.monotonic() - begin
@@ -101,25 +135,40 @@ def unreplicable(home):
         begin = time.monotonic()
         done = yeoul("produce", *produce, input="one\n")
         took = time.monotonic() - begin
-        check(done.returncode == 1 and took < WRONG_ADDRESS_SECONDS_MAX, f"it exited with {done.returncode} after {took:.0f} s")
-        check("default.replication.factor=1" in done.stderr and len(done.stderr.splitlines()) == 1, f"it said {done.stderr}")
+        check(
+            done.returncode == 1 and took < WRONG_ADDRESS_SECONDS_MAX,
+            f"it exited with {done.returncode} after {took:.0f} s",
+        )
+        check(
+            "default.replication.factor=1" in done.stderr and len(done.stderr.splitlines()) == 1,
+            f"it said {done.stderr}",
+        )
 
 
 def mistyped_topics(home):
     """A topic that the broker creates by chance must be named on standard error. Errors must be printed once."""
     with Broker(home / "mistyped") as broker:
         at = ("--bootstrap-server", broker.bootstrap)
-        for words in (("produce", "--topic", "greetigns"), ("console-consumer", "--topic", "greetnigs", "--timeout-ms", "3000")):
+        for words in (
+            ("produce", "--topic", "greetigns"),
+            ("console-consumer", "--topic", "greetnigs", "--timeout-ms", "3000"),
+        ):
             first, second = (yeoul(*words, *at, input="one\n") for _ in range(2))
             check(f"topic `{words[2]}` did not exist" in first.stderr and not first.stdout, f"{words} said {first}")
             check("did not exist" not in second.stderr, f"{words} said it again: {second.stderr}")
         done = yeoul("topics", "--describe", "--topic", "nope", *at)
-        check(done.returncode == 1 and not done.stdout and done.stderr.count("'nope' does not exist") == 1, f"it said {done}")
+        check(
+            done.returncode == 1 and not done.stdout and done.stderr.count("'nope' does not exist") == 1,
+            f"it said {done}",
+        )
         broker.stop()
         broker.extra = {"auto.create.topics.enable": "false"}
         broker.start()
         done = yeoul("produce", "--topic", "other", *at, "--max-block-ms", "1000", input="one\n")
-        check(done.returncode == 1 and "yeoul topics --bootstrap-server BROKER --create --topic other" in done.stderr, f"it said {done}")
+        check(
+            done.returncode == 1 and "yeoul topics --bootstrap-server BROKER --create --topic other" in done.stderr,
+            f"it said {done}",
+        )
 
 
 def consumer_protocol(home):
@@ -130,11 +179,35 @@ def consumer_protocol(home):
         consumer = Consumer(settings)
         consumer.subscribe(["t"])
         message = consumer.poll(WRONG_ADDRESS_SECONDS_MAX)
-        check(message and message.error() and message.error().code() == KafkaError._FATAL, f"librdkafka returned {message and message.error()}")
-        done = yeoul("consume", "--bootstrap-server", broker.bootstrap, "--topic", "t", "--group", "g", "--command-property", "group.protocol=consumer")
+        check(
+            message and message.error() and message.error().code() == KafkaError._FATAL,
+            f"librdkafka returned {message and message.error()}",
+        )
+        done = yeoul(
+            "consume",
+            "--bootstrap-server",
+            broker.bootstrap,
+            "--topic",
+            "t",
+            "--group",
+            "g",
+            "--command-property",
+            "group.protocol=consumer",
+        )
         check("group.protocol=classic" in done.stderr, f"consume said {done.stderr}")
         check(broker.log.read_text().count("group.protocol=classic") == 1, f"it logged {broker.last_words()}")
-        yeoul("consume", "--bootstrap-server", broker.bootstrap, "--topic", "t", "--group", "g", "--from-beginning", "--max-messages", "1")
+        yeoul(
+            "consume",
+            "--bootstrap-server",
+            broker.bootstrap,
+            "--topic",
+            "t",
+            "--group",
+            "g",
+            "--from-beginning",
+            "--max-messages",
+            "1",
+        )
         done = yeoul("consumer-groups", "--bootstrap-server", broker.bootstrap, "--describe", "--group", "g", "--state")
         check("Empty" in done.stdout, f"consumer-groups said {done}")
 
@@ -148,6 +221,7 @@ def transactions(home):
             with suppress(KafkaException):
                 producer.init_transactions(0.5)
             return "transaction.state.log.replication.factor=1" in broker.log.read_text()
+
         wait_until(is_explained, SECONDS_MAX, "the log says which value to set")
 
 
@@ -158,7 +232,10 @@ def wrong_address():
         begin = time.monotonic()
         done = yeoul(*words, "--bootstrap-server", address, stdin=subprocess.DEVNULL)
         took, lines = time.monotonic() - begin, done.stderr.splitlines()
-        check(done.returncode == 1 and took < WRONG_ADDRESS_SECONDS_MAX, f"{words} exited with {done.returncode} after {took:.0f} s")
+        check(
+            done.returncode == 1 and took < WRONG_ADDRESS_SECONDS_MAX,
+            f"{words} exited with {done.returncode} after {took:.0f} s",
+        )
         check(len(lines) == 1 and address in lines[0] and "yeoul server" in lines[0], f"{words} printed {lines}")
     done = yeoul("consume", "--bootstrap-server", address, "--topic", "t", "--timeout-ms", "5000")
     check(done.stderr.count("cannot connect") == 1, f"the consumer printed {done.stderr}")
@@ -167,7 +244,10 @@ def wrong_address():
 def other_protocols(home):
     """Clients with TLS and browsers must be named in the log, once."""
     with Broker(home / "protocols") as broker:
-        for first_bytes, advice in ((b"\x16\x03\x01\x02\x00\x01", "security.protocol=PLAINTEXT"), (b"GET / HTTP/1.1\r\n", "yeoul.http.listener")):
+        for first_bytes, advice in (
+            (b"\x16\x03\x01\x02\x00\x01", "security.protocol=PLAINTEXT"),
+            (b"GET / HTTP/1.1\r\n", "yeoul.http.listener"),
+        ):
             for _ in range(3):
                 with socket.create_connection(("127.0.0.1", broker.port), timeout=SECONDS_MAX) as connection:
                     connection.sendall(first_bytes)
@@ -190,7 +270,9 @@ def second_server(home):
         listed = all(f"process {each.pid()}, {each.bootstrap}, {each.home}" in done.stderr for each in (broker, other))
         check(done.returncode == 1 and listed and "--all" in done.stderr, f"it said {done.stdout}{done.stderr}")
         done = yeoul(*advice[1].split())
-        check(done.returncode == 0 and f"process {broker.pid()}, " in done.stdout, f"it said {done.stdout}{done.stderr}")
+        check(
+            done.returncode == 0 and f"process {broker.pid()}, " in done.stdout, f"it said {done.stdout}{done.stderr}"
+        )
         check(not lists_a_broker(broker.port), "the broker still runs")
         check(lists_a_broker(other.port), "another broker was stopped")
         done = yeoul("stop", "--data", other.home / "data")
@@ -201,18 +283,29 @@ def mistakes(home):
     """Common mistakes must be explained: the controller's port, a second format, a closed directory, and a used port for HTTP."""
     with Broker(home / "mistakes") as broker:
         done = yeoul("topics", "--list", "--bootstrap-server", f"127.0.0.1:{broker.controller_port}")
-        check(done.returncode == 1 and "is a port for controllers" in done.stderr, f"topics said {done.stdout}{done.stderr}")
+        check(
+            done.returncode == 1 and "is a port for controllers" in done.stderr,
+            f"topics said {done.stdout}{done.stderr}",
+        )
         path = broker.write_properties()
         done = yeoul("storage", "format", "-t", yeoul("storage", "random-uuid").stdout.strip(), "-c", path)
-        check(done.returncode == 1 and f"Start the broker: yeoul server {path}" in done.stderr, f"format said {done.stdout}{done.stderr}")
+        check(
+            done.returncode == 1 and f"Start the broker: yeoul server {path}" in done.stderr,
+            f"format said {done.stdout}{done.stderr}",
+        )
         port = str(reserve_server_port())
         closed = home / "closed"
         closed.mkdir(mode=0o500)
         # Without these capabilities, root also needs permission.
         limited = ["setpriv", "--bounding-set=-dac_override,-dac_read_search"] if os.geteuid() == 0 else []
         done = run(*limited, yeoul_binary(), "server", "--port", port, "--data", closed)
-        check(done.returncode == 1 and f"{closed} belongs to user" in done.stderr and "--data" in done.stderr, f"it said {done.stderr}")
-        done = yeoul("server", "--port", port, "--data", home / "unused", "--override", "yeoul.http.listener=192.0.2.1:80")
+        check(
+            done.returncode == 1 and f"{closed} belongs to user" in done.stderr and "--data" in done.stderr,
+            f"it said {done.stderr}",
+        )
+        done = yeoul(
+            "server", "--port", port, "--data", home / "unused", "--override", "yeoul.http.listener=192.0.2.1:80"
+        )
         check(done.returncode == 1 and "yeoul.http.listener" in done.stderr, f"it said {done.stderr}")
 
 
@@ -223,9 +316,14 @@ def scripts(home):
     check(done.returncode == 0 and len(list(place.glob("*.sh"))) == 44, f"it said {done.stdout}{done.stderr}")
     for name in ("kafka-jmx.sh", "connect-standalone.sh", "trogdor.sh"):
         done = run(place / name, "--list")
-        check(done.returncode == 1 and done.stderr.startswith(f"Yeoul does not support {name} yet: "), f"{name} said {done.stderr}")
+        check(
+            done.returncode == 1 and done.stderr.startswith(f"Yeoul does not support {name} yet: "),
+            f"{name} said {done.stderr}",
+        )
     done = run(place / "kafka-topics.sh", "--list")
-    check(done.returncode == 1 and "--bootstrap-server must be specified" in done.stdout + done.stderr, f"it said {done}")
+    check(
+        done.returncode == 1 and "--bootstrap-server must be specified" in done.stdout + done.stderr, f"it said {done}"
+    )
     taken = home / "taken"
     taken.mkdir()
     (taken / "kafka-topics.sh").write_text("a script of Apache Kafka")
@@ -234,7 +332,10 @@ def scripts(home):
     (taken / "kafka-topics.sh").unlink()
     (taken / "kafka-topics.sh").symlink_to("/opt/kafka/bin/kafka-topics.sh")
     done = yeoul("install-tools", taken)
-    check(done.returncode == 1 and "kafka-topics.sh" in done.stderr, f"it replaced a link to Apache Kafka: {done.stdout}{done.stderr}")
+    check(
+        done.returncode == 1 and "kafka-topics.sh" in done.stderr,
+        f"it replaced a link to Apache Kafka: {done.stdout}{done.stderr}",
+    )
     check(yeoul("install-tools", place).returncode == 0, "it does not replace its own links")
 
 
@@ -242,8 +343,16 @@ def daemon(home):
     """kafka-server-start.sh -daemon returns when the broker is ready or has failed, and kafka-server-stop.sh stops the broker with this ID."""
     start, stop = home / "bin" / "kafka-server-start.sh", home / "bin" / "kafka-server-stop.sh"
     broker = Broker(home / "daemon")
-    broker.extra = {"node.id": str(NODE_ID), "controller.quorum.voters": f"{NODE_ID}@127.0.0.1:{broker.controller_port}"}
-    environment = {"LOG_DIR": str(home / "logs"), "KAFKA_OPTS": "-Dx=y", "JMX_PORT": "9999", "TMPDIR": str(home / "absent")}
+    broker.extra = {
+        "node.id": str(NODE_ID),
+        "controller.quorum.voters": f"{NODE_ID}@127.0.0.1:{broker.controller_port}",
+    }
+    environment = {
+        "LOG_DIR": str(home / "logs"),
+        "KAFKA_OPTS": "-Dx=y",
+        "JMX_PORT": "9999",
+        "TMPDIR": str(home / "absent"),
+    }
     broker.write_properties()
     done = run(start, "-daemon", "server.properties", cwd=broker.home, environment=environment)
     check(done.returncode == 1 and done.stderr.count("storage format") == 1, f"it said {done.stdout}{done.stderr}")
@@ -254,7 +363,9 @@ def daemon(home):
     check(done.returncode == 0 and found, f"it said {done.stdout}{done.stderr}")
     check(lists_a_broker(broker.port), "it returned before the broker was ready")
     check(f":{broker.port}" in done.stdout, f"it printed no address: {done.stdout}")
-    check(b"MALLOC_ARENA_MAX=" in Path(f"/proc/{found[1]}/environ").read_bytes(), "the broker has not limited its arenas")
+    check(
+        b"MALLOC_ARENA_MAX=" in Path(f"/proc/{found[1]}/environ").read_bytes(), "the broker has not limited its arenas"
+    )
     log = (home / "logs" / "kafkaServer.out").read_text()
     check(log.count("JMX_PORT, KAFKA_OPTS") == 1, f"the variables are not in the log once: {log}")
     done = run(stop, f"--node-id={NODE_ID + 1}")
@@ -282,7 +393,11 @@ def json_lines(home):
         server.terminate()
     started = [json.loads(line) for line in log.read_text().splitlines()]
     check(any(port in line.get("address", "") for line in started), f"no line has the address: {started}")
-    for more in (("server", "missing.properties"), ("server", "--no-such-flag"), ("topics", "--list", "--bootstrap-server", "nowhere")):
+    for more in (
+        ("server", "missing.properties"),
+        ("server", "--no-such-flag"),
+        ("topics", "--list", "--bootstrap-server", "nowhere"),
+    ):
         done = yeoul(*more, "--log-format=json")
         # The tools print results, also those of Kafka's tools that name an error, on standard output.
         lines = [json.loads(line) for line in done.stderr.splitlines()]

@@ -21,7 +21,9 @@ OVERRIDES = ["broker.session.timeout.ms=3000", "broker.heartbeat.interval.ms=300
 
 def yeoul(*words, stdin="", code=0):
     """Runs a command. Returns its standard output, or its standard error if it must fail."""
-    done = subprocess.run([yeoul_binary(), *map(str, words)], input=stdin, capture_output=True, text=True, timeout=SECONDS_MAX)
+    done = subprocess.run(
+        [yeoul_binary(), *map(str, words)], input=stdin, capture_output=True, text=True, timeout=SECONDS_MAX
+    )
     check(done.returncode == code, f"{words} exited with {done.returncode}: {done.stdout[-500:]}{done.stderr[-1000:]}")
     return done.stderr if code else done.stdout
 
@@ -50,9 +52,16 @@ class LocalCluster:
         self.process, self.mark = None, 0
 
     def start(self):
-        flags = [f"--data={self.data}", f"--port={self.port}", f"--nodes={len(self.nodes)}", *(f"--override={pair}" for pair in OVERRIDES)]
+        flags = [
+            f"--data={self.data}",
+            f"--port={self.port}",
+            f"--nodes={len(self.nodes)}",
+            *(f"--override={pair}" for pair in OVERRIDES),
+        ]
         with open(self.output, "wb") as output:
-            self.process = subprocess.Popen([yeoul_binary(), "local-cluster", "start", *flags], stdout=output, stderr=output)
+            self.process = subprocess.Popen(
+                [yeoul_binary(), "local-cluster", "start", *flags], stdout=output, stderr=output
+            )
         self.mark = 0
         self.wait_for_line("is the active controller")
         contains(self.output.read_text(), f"can connect to {self.brokers}")
@@ -60,9 +69,11 @@ class LocalCluster:
 
     def wait_for_line(self, pattern):
         """Waits for a line of the `start` command since the last change."""
+
         def is_printed():
             check(self.process.poll() is None, f"the cluster exited with {self.process.returncode}")
-            return re.search(pattern, self.output.read_text()[self.mark:])
+            return re.search(pattern, self.output.read_text()[self.mark :])
+
         wait_until(is_printed, SECONDS_MAX, f"the cluster prints {pattern!r}")
 
     def command(self, *words, code=0):
@@ -76,7 +87,12 @@ class LocalCluster:
         return json.loads(self.command("status", "--output=json"))
 
     def wait_until_in_sync(self):
-        wait_until(lambda: all(node["inSync"] == node["replicas"] for node in self.status()), SECONDS_MAX, "all replicas are in sync", 0.1)
+        wait_until(
+            lambda: all(node["inSync"] == node["replicas"] for node in self.status()),
+            SECONDS_MAX,
+            "all replicas are in sync",
+            0.1,
+        )
 
     def words(self, line):
         """The arguments of a tool with the addresses of all brokers."""
@@ -91,7 +107,9 @@ class LocalCluster:
 
     @contextlib.contextmanager
     def background(self, line):
-        with subprocess.Popen([yeoul_binary(), *self.words(line)], stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True) as process:
+        with subprocess.Popen(
+            [yeoul_binary(), *self.words(line)], stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True
+        ) as process:
             try:
                 yield process
             finally:
@@ -106,7 +124,9 @@ class LocalCluster:
         return [row[field] for topic in self.json(f"topics --describe {flags}") for row in topic["partitions"]]
 
     def wait_for_described(self, flags, field, expected):
-        wait_until(lambda: self.described(flags, field) == expected, SECONDS_MAX, f"{field} is {expected} for {flags}", 0.1)
+        wait_until(
+            lambda: self.described(flags, field) == expected, SECONDS_MAX, f"{field} is {expected} for {flags}", 0.1
+        )
 
     def consume(self, topic, count, flags=""):
         return sorted(self.tool(f"consume --topic {topic} --from-beginning --max-messages {count} {flags}").split())
@@ -114,7 +134,9 @@ class LocalCluster:
 
 def rejects_mistakes_before_it_writes_files(cluster):
     with socket.create_server(("127.0.0.1", cluster.port + 3)):
-        contains(cluster.command("start", "--port", cluster.port, code=1), f"another program uses port {cluster.port + 3}")
+        contains(
+            cluster.command("start", "--port", cluster.port, code=1), f"another program uses port {cluster.port + 3}"
+        )
     contains(cluster.command("start", "--override=num.partitions=many", code=1), "num.partitions")
     same(list(cluster.data.iterdir()), [])
     contains(cluster.command("kill", 1, code=1), "no cluster runs")
@@ -125,7 +147,10 @@ def rejects_mistakes_before_it_writes_files(cluster):
 def starts_and_prints_commands_that_work(cluster):
     cluster.start()
     commands = "\n".join(line for line in cluster.output.read_text().splitlines() if line.startswith("  "))
-    contains(subprocess.check_output(["bash", "-ec", commands], text=True, stderr=subprocess.STDOUT, timeout=SECONDS_MAX), "\nhello\n")
+    contains(
+        subprocess.check_output(["bash", "-ec", commands], text=True, stderr=subprocess.STDOUT, timeout=SECONDS_MAX),
+        "\nhello\n",
+    )
     contains(cluster.command("start", code=1), "a cluster already runs")
     contains(cluster.command("kill", 7, code=1), "there is no node 7")
     cluster.wait_until_in_sync()
@@ -138,7 +163,10 @@ def tools_describe_all_nodes(cluster):
     described = cluster.json("log-dirs --describe --topic-list placed")
     same(sorted(node["broker"] for node in described), NODES)
     same({directory["logDir"][0] for node in described for directory in node["logDirs"]}, {"/"})
-    same([node["status"] for node in cluster.json("metadata-quorum describe --replication")], ["Leader", "Follower", "Follower", "Observer"])
+    same(
+        [node["status"] for node in cluster.json("metadata-quorum describe --replication")],
+        ["Leader", "Follower", "Follower", "Observer"],
+    )
 
 
 def tools_find_the_active_controller_from_each_controller(cluster):
@@ -151,27 +179,50 @@ def tools_find_the_active_controller_from_each_controller(cluster):
 
 def add_controller_finds_the_relative_log_directory_of_a_node(cluster):
     file = cluster.data / "node-3" / "server.properties"
-    contains(yeoul(*cluster.words("metadata-quorum"), f"--command-config={file}", "add-controller", "--dry-run"), "adding controller 3")
+    contains(
+        yeoul(*cluster.words("metadata-quorum"), f"--command-config={file}", "add-controller", "--dry-run"),
+        "adding controller 3",
+    )
 
 
 def tools_continue_after_a_kill_of_the_first_broker(cluster):
     def written():
         return sum(row["offset"] for row in cluster.json("get-offsets --topic placed"))
-    with (cluster.background("consumer-perf-test --topic placed --num-records 1000 --group perf --timeout 60000 --output=json") as consumer,
-          cluster.background("producer-perf-test --topic placed --num-records 999 --record-size 1000 --throughput 500") as producer):
+
+    with (
+        cluster.background(
+            "consumer-perf-test --topic placed --num-records 1000 --group perf --timeout 60000 --output=json"
+        ) as consumer,
+        cluster.background(
+            "producer-perf-test --topic placed --num-records 999 --record-size 1000 --throughput 500"
+        ) as producer,
+    ):
         wait_until(written, SECONDS_MAX, "the producer has started")
         contains(cluster.change("kill", 1), "node 1 was killed")
         # The metadata still names the dead broker.
-        with cluster.background("consumer-groups --list --output=json") as groups, cluster.background("get-offsets") as offsets:
+        with (
+            cluster.background("consumer-groups --list --output=json") as groups,
+            cluster.background("get-offsets") as offsets,
+        ):
             cluster.tool("produce --topic placed --partitioner 0 --request-timeout-ms 30000", "late\n")
             same([groups.wait(SECONDS_MAX), offsets.wait(SECONDS_MAX)], [0, 0])
         same(producer.wait(SECONDS_MAX), 0)
         same(json.loads(consumer.communicate(timeout=SECONDS_MAX)[0])[0]["records"], 1000)
     same(written(), 1000)
     same(sum(row["logEndOffset"] for row in cluster.json("consumer-groups --describe --group perf")), 1000)
-    for line in ("node 1 was killed", "node 1 is fenced", "node 1 left the in-sync replicas", "node 2 replaces node 1 as leader of .*placed-0"):
+    for line in (
+        "node 1 was killed",
+        "node 1 is fenced",
+        "node 1 left the in-sync replicas",
+        "node 2 replaces node 1 as leader of .*placed-0",
+    ):
         cluster.wait_for_line(line)
-    for selection, expected in (("under-replicated", [0, 2]), ("at-min-isr", [0, 2]), ("under-min-isr", []), ("unavailable", [])):
+    for selection, expected in (
+        ("under-replicated", [0, 2]),
+        ("at-min-isr", [0, 2]),
+        ("under-min-isr", []),
+        ("unavailable", []),
+    ):
         cluster.wait_for_described(f"--topic placed --{selection}-partitions", "partition", expected)
 
 
@@ -204,7 +255,9 @@ def a_broker_joins_and_leaves_only_without_replicas(cluster):
     yeoul(*cluster.words("rebalance --drain 5 --execute --sample-seconds 0"), "--state-dir", cluster.data.parent)
     cluster.command("remove", 5)
     same(([node["node"] for node in cluster.status()], (cluster.data / "node-5").exists()), (NODES, False))
-    cluster.tool("topics --delete --topic added")  # Its only replica would appear in the lines that later checks expect.
+    cluster.tool(
+        "topics --delete --topic added"
+    )  # Its only replica would appear in the lines that later checks expect.
 
 
 def tools_use_the_other_partitions_while_a_partition_has_no_leader(cluster):
@@ -219,6 +272,7 @@ def tools_use_the_other_partitions_while_a_partition_has_no_leader(cluster):
 def a_stopped_broker_can_be_unregistered(cluster):
     def states():
         return [node["state"] for node in cluster.json("cluster list-endpoints --include-fenced-brokers")]
+
     same(states(), ["unfenced"] * 3 + ["fenced"])
     cluster.tool("cluster unregister --id 4")
     wait_until(lambda: states() == ["unfenced"] * 3, SECONDS_MAX, "the cluster no longer lists broker 4", 0.1)
@@ -297,7 +351,11 @@ STEPS = [
 
 def run_all(suite, home):
     run_steps(suite, LocalCluster(home), STEPS)
-    further = [all_subcommands_work_with_a_witness] if suite.nightly("all subcommands of local-cluster with a witness") else []
+    further = (
+        [all_subcommands_work_with_a_witness]
+        if suite.nightly("all subcommands of local-cluster with a witness")
+        else []
+    )
     run_steps(suite, LocalCluster(home, [1, 2]), [narrates_the_work_of_the_witness, *further])
 
 

@@ -24,6 +24,7 @@ MISTAKES = [
 
 def plain_words(broker):
     """The short forms must create, write, read and list."""
+
     def output(line, **more):
         done = yeoul(*line.split(), "--bootstrap-server", broker.bootstrap, **more)
         check(done.returncode == 0, f"{line}: {done}")
@@ -32,7 +33,12 @@ def plain_words(broker):
     output("topics create greetings --partitions 2")
     output("produce greetings", input="hello\n")
     same(output("consume greetings --group readers --from-beginning --max-messages 1"), "hello\n")
-    for line, name in (("topics", "greetings"), ("topics list", "greetings"), ("groups", "readers"), ("consumer-groups", "readers")):
+    for line, name in (
+        ("topics", "greetings"),
+        ("topics list", "greetings"),
+        ("groups", "readers"),
+        ("consumer-groups", "readers"),
+    ):
         check(name in output(line).split(), f"{line} does not list {name}")
 
 
@@ -41,9 +47,15 @@ def mistakes(broker):
     at = ("--bootstrap-server", broker.bootstrap)
     for line, hint in MISTAKES:
         done = yeoul(*line.split(), *at)
-        check(done.returncode == 1 and hint in done.stderr and "org.apache" not in done.stderr and not done.stdout, f"{line}: {done}")
+        check(
+            done.returncode == 1 and hint in done.stderr and "org.apache" not in done.stderr and not done.stdout,
+            f"{line}: {done}",
+        )
     done = run("kafka-consumer-groups.sh", "--describe", "--group", "reader", *at, executable=yeoul_binary())
-    check(done.returncode == 0 and "GroupIdNotFoundException" in done.stdout and "mean" not in done.stdout, f"the script: {done}")
+    check(
+        done.returncode == 0 and "GroupIdNotFoundException" in done.stdout and "mean" not in done.stdout,
+        f"the script: {done}",
+    )
 
 
 def printed(broker, line, code=0, **more):
@@ -64,8 +76,12 @@ def last_records(broker):
         producer.produce("ends", value, partition=0)
         producer.flush(SECONDS_MAX)
         end(SECONDS_MAX)
-    for flags, expected in (("-e", "abcd"), ("--last 1 --max-messages 1", "d"), ("--last 2 -e --isolation-level read_committed", "bc"),
-                            ("--partition 1 --offset -1 -e --formatter-property print.key=true", "bk")):
+    for flags, expected in (
+        ("-e", "abcd"),
+        ("--last 1 --max-messages 1", "d"),
+        ("--last 2 -e --isolation-level read_committed", "bc"),
+        ("--partition 1 --offset -1 -e --formatter-property print.key=true", "bk"),
+    ):
         same(sorted(printed(broker, f"consume ends {flags}").split()), list(expected))
 
 
@@ -75,8 +91,18 @@ def profiles(broker):
     file = broker.home / "config/profiles/own.properties"
     printed(broker, "profile add own --use", environment=environment)
     same(file.stat().st_mode & 0o777, 0o600)
-    same(json.loads(yeoul("profile", "list", "--output", "json", environment=environment).stdout),
-         [{"profile": "own", "current": True, "bootstrapServers": broker.bootstrap, "protocol": "PLAINTEXT", "problem": None}])
+    same(
+        json.loads(yeoul("profile", "list", "--output", "json", environment=environment).stdout),
+        [
+            {
+                "profile": "own",
+                "current": True,
+                "bootstrapServers": broker.bootstrap,
+                "protocol": "PLAINTEXT",
+                "problem": None,
+            }
+        ],
+    )
     same(yeoul("topics", "create", "victim", environment=environment).returncode, 0)
     same(run("kafka-topics.sh", "--list", executable=yeoul_binary(), environment=environment).returncode, 1)
     done = yeoul("topics", "delete", "victim", "--command-config", file)
@@ -85,6 +111,7 @@ def profiles(broker):
 
 def users_and_schemas(broker):
     """Each command must have its effect, and a preview must have none."""
+
     def result(line, code=0, **more):
         return json.loads(printed(broker, f"{line} --output json", code, **more))
 
@@ -126,7 +153,9 @@ def encodings(broker):
         done = yeoul("topics", "--command-config", file, "--bootstrap-server", broker.bootstrap)
         check("ISO 8859-1" in done.stderr, f"{encoding}: {done}")
     for encoding in ("utf-8-sig", "utf-16"):
-        file.write_text(json.dumps({"version": 1, "partitions": [{"topic": "greetings", "partition": 0, "offset": 0}]}), encoding)
+        file.write_text(
+            json.dumps({"version": 1, "partitions": [{"topic": "greetings", "partition": 0, "offset": 0}]}), encoding
+        )
         printed(broker, f"delete-records --offset-json-file {file}")
 
 
@@ -137,11 +166,17 @@ def outage(broker):
     with errors.open("w") as file, subprocess.Popen(command, stdin=subprocess.PIPE, stderr=file, bufsize=0) as producer:
         try:
             producer.stdin.write(b"one\n")
-            wait_until(lambda: "outage:0:1" in yeoul("get-offsets", "--topic", "outage", *at).stdout, SECONDS_MAX, "the record is stored")
+            wait_until(
+                lambda: "outage:0:1" in yeoul("get-offsets", "--topic", "outage", *at).stdout,
+                SECONDS_MAX,
+                "the record is stored",
+            )
             os.kill(broker.pid(), signal.SIGSTOP)
             os.waitid(os.P_PID, broker.pid(), os.WSTOPPED | os.WNOWAIT)
             producer.stdin.write(b"two\n")
-            wait_until(lambda: "Waiting for the cluster" in errors.read_text(), SECONDS_MAX, "the producer says that it waits")
+            wait_until(
+                lambda: "Waiting for the cluster" in errors.read_text(), SECONDS_MAX, "the producer says that it waits"
+            )
             producer.send_signal(signal.SIGINT)
             same(producer.wait(WRONG_ADDRESS_SECONDS_MAX), 130)
         finally:
@@ -152,13 +187,17 @@ def outage(broker):
 
 def unreachable_broker(home):
     """A health check inside a container must pass, although the advertised port exists only on the host."""
-    with Broker(home / "published", properties={"advertised.listeners": f"PLAINTEXT://127.0.0.1:{reserve_port()}"}) as broker:
+    with Broker(
+        home / "published", properties={"advertised.listeners": f"PLAINTEXT://127.0.0.1:{reserve_port()}"}
+    ) as broker:
         check(") -> ERROR: " in printed(broker, "broker-api-versions"), "the broker has no line with its error")
 
 
 def run_all(suite, home):
     """Runs the checks."""
-    with Broker(home / "short", properties={"num.partitions": "1", "yeoul.registry.listener": f"127.0.0.1:{reserve_port()}"}) as broker:
+    with Broker(
+        home / "short", properties={"num.partitions": "1", "yeoul.registry.listener": f"127.0.0.1:{reserve_port()}"}
+    ) as broker:
         suite.step("words in the place of flags", plain_words, broker)
         suite.step("hints for mistyped names and values", mistakes, broker)
         suite.step("the last records, and the end of a topic", last_records, broker)

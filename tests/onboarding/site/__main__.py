@@ -30,14 +30,21 @@ def links_work(site):
 
 
 def finds_dead_links(folder):
-    (folder / "a.html").write_text('<a id="여울" href="a.html#여울"><a href="#gone"><a href="b.html"><img src="//example.com/c.png">')
+    (folder / "a.html").write_text(
+        '<a id="여울" href="a.html#여울"><a href="#gone"><a href="b.html"><img src="//example.com/c.png">'
+    )
     same(dead_links(folder), ["a.html: #gone", "a.html: //example.com/c.png", "a.html: b.html"])
 
 
 def keeps_other_files(folder):
     (folder / "toc.html").write_text("Another book")
     done = run(REPOSITORY / "packaging/site", folder)
-    check(done.returncode == 1 and (folder / "toc.html").read_text() == "Another book" and "Choose an empty folder" in done.stdout, done.stdout)
+    check(
+        done.returncode == 1
+        and (folder / "toc.html").read_text() == "Another book"
+        and "Choose an empty folder" in done.stdout,
+        done.stdout,
+    )
 
 
 def works_in_chromium(site):
@@ -49,11 +56,15 @@ def main():
     suite = Suite("site")
     with tempfile.TemporaryDirectory(prefix="yeoul-site-") as home:
         site = Path(home) / "site"
-        suite.step("the check finds a dead link, a dead anchor and an image from another host", finds_dead_links, Path(home))
+        suite.step(
+            "the check finds a dead link, a dead anchor and an image from another host", finds_dead_links, Path(home)
+        )
         suite.step("the build refuses a folder with other files", keeps_other_files, Path(home))
         if suite.step("all pages build without a warning", builds, site):
             suite.step("all links and anchors exist", links_work, site)
-            suite.nightly_step("Chromium draws all diagrams, and finds English and Korean words", works_in_chromium, site)
+            suite.nightly_step(
+                "Chromium draws all diagrams, and finds English and Korean words", works_in_chromium, site
+            )
     return suite.end()
 
 

@@ -30,5 +30,9 @@ def dead_links(folder):
         target = Path(os.path.normpath(path.parent / unquote(url.path))) if url.path else path
         return unquote(url.fragment) in pages[target].anchors if target in pages else target in files
 
-    return sorted(f"{path.relative_to(folder)}: {unquote(url)}"
-                  for path, page in pages.items() for tag, url in page.links if not works(path, tag, urlsplit(url)))
+    return sorted(
+        f"{path.relative_to(folder)}: {unquote(url)}"
+        for path, page in pages.items()
+        for tag, url in page.links
+        if not works(path, tag, urlsplit(url))
+    )

@@ -4,7 +4,11 @@ from tests.onboarding.wrappers.project import SUGGESTION, WRONG_SETTING, command
 
 
 def rejects_a_setting(project):
-    project.prints(f"sed -i s/{SUGGESTION}/{WRONG_SETTING}/ examples/go/orders_test.go\n{commands_of('Go')}", SUGGESTION, exit_code=1)
+    project.prints(
+        f"sed -i s/{SUGGESTION}/{WRONG_SETTING}/ examples/go/orders_test.go\n{commands_of('Go')}",
+        SUGGESTION,
+        exit_code=1,
+    )
 
 
 def run(suite, project):

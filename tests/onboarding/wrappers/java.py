@@ -46,7 +46,12 @@ class EarlyTest {
 def shares_a_broker(project):
     project.write(SETTINGS, "num.partitions=3")
     project.write("examples/spring/src/test/java/shop/EarlyTest.java", EARLY_TEST)
-    project.prints(f"{MAVEN} -Dsurefire.runOrder=alphabetical", "Tests run: 3, Failures: 1, Errors: 0", "The end of Yeoul's log", exit_code=1)
+    project.prints(
+        f"{MAVEN} -Dsurefire.runOrder=alphabetical",
+        "Tests run: 3, Failures: 1, Errors: 0",
+        "The end of Yeoul's log",
+        exit_code=1,
+    )
 
 
 def rejects_a_setting(project):
@@ -55,11 +60,20 @@ def rejects_a_setting(project):
 
 
 def run(suite, project):
-    if not suite.step("Java: the commands of the page", project.prints, commands_of("Java and Spring Boot"), "Tests run: 1, Failures: 0"):
+    if not suite.step(
+        "Java: the commands of the page",
+        project.prints,
+        commands_of("Java and Spring Boot"),
+        "Tests run: 1, Failures: 0",
+    ):
         return
-    suite.step("Java: two classes share a broker with settings, and a failed test shows the log", shares_a_broker, project)
+    suite.step(
+        "Java: two classes share a broker with settings, and a failed test shows the log", shares_a_broker, project
+    )
     suite.step("Java: JUnit shows the message about a wrong setting", rejects_a_setting, project)
     project.write("Holder.java", HOLDER)
     project.environment["CLASSPATH"] = "packaging/java/target/classes:."
-    suite.step("Java: close() ends the broker", project.prints, "javac Holder.java; java Holder num.partitions", "children: 0")
+    suite.step(
+        "Java: close() ends the broker", project.prints, "javac Holder.java; java Holder num.partitions", "children: 0"
+    )
     project.check_wrapper(suite, "Java", "java Holder")

@@ -8,8 +8,11 @@ from tests.harness.checks import check, same
 from tests.onboarding.wrappers.project import PAGE
 
 EXAMPLES = {
-    "python": "python/test_orders.py", "java": "spring/src/test/java/shop/OrdersTest.java",
-    "js": "javascript/orders.test.mjs", "go": "go/orders_test.go"}
+    "python": "python/test_orders.py",
+    "java": "spring/src/test/java/shop/OrdersTest.java",
+    "js": "javascript/orders.test.mjs",
+    "go": "go/orders_test.go",
+}
 
 
 def code_of(page):
@@ -20,7 +23,9 @@ def quotes_examples():
     same(code_of(PAGE.replace(".md", ".ko.md")), code_of(PAGE))
     for language, name in EXAMPLES.items():
         example = (REPOSITORY / "examples" / name).read_text()
-        same([line for line in dict(code_of(PAGE))[language].splitlines() if line not in example and "…" not in line], [])
+        same(
+            [line for line in dict(code_of(PAGE))[language].splitlines() if line not in example and "…" not in line], []
+        )
 
 
 def versions_agree():

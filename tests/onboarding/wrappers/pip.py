@@ -15,4 +15,9 @@ def run(suite, project):
     (project.folder / "bin" / "yeoul").unlink()
     project.environment["PYTEST_ADDOPTS"] = "-p no:cacheprovider"
     if suite.step("pip: the commands of the page", installs, project):
-        suite.step("pip: the fixture finds its program without the PATH", project.prints, "PATH= venv/bin/pytest examples/python", "1 passed")
+        suite.step(
+            "pip: the fixture finds its program without the PATH",
+            project.prints,
+            "PATH= venv/bin/pytest examples/python",
+            "1 passed",
+        )

@@ -39,12 +39,18 @@ class Project:
         self.temporary = folder / "tmp"
         self.temporary.mkdir()
         for name in ["examples", "packaging"]:
-            shutil.copytree(REPOSITORY / name, folder / name, ignore=shutil.ignore_patterns("node_modules", "target", ".venv"))
+            shutil.copytree(
+                REPOSITORY / name, folder / name, ignore=shutil.ignore_patterns("node_modules", "target", ".venv")
+            )
         (folder / "bin").mkdir()
         (folder / "bin" / "yeoul").symlink_to(yeoul_binary())
         self.environment = {
-            **os.environ, "YEOUL": "", "PATH": f"{folder}/bin:{os.environ['PATH']}", "TMPDIR": str(self.temporary),
-            "JAVA_TOOL_OPTIONS": " ".join([*TEST_JVM, f"-Djava.io.tmpdir={self.temporary}"])}
+            **os.environ,
+            "YEOUL": "",
+            "PATH": f"{folder}/bin:{os.environ['PATH']}",
+            "TMPDIR": str(self.temporary),
+            "JAVA_TOOL_OPTIONS": " ".join([*TEST_JVM, f"-Djava.io.tmpdir={self.temporary}"]),
+        }
 
     def write(self, name, text):
         path = self.folder / name
@@ -55,10 +61,20 @@ class Project:
     def prints(self, commands, *texts, exit_code=0, seconds_max=900):
         """The commands must print all texts, and leave no file of a broker."""
         done = subprocess.run(
-            ["bash", "-e", "-c", commands], cwd=self.folder, env=self.environment, stdin=subprocess.DEVNULL,
-            stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=seconds_max)
+            ["bash", "-e", "-c", commands],
+            cwd=self.folder,
+            env=self.environment,
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            text=True,
+            timeout=seconds_max,
+        )
         missing = [text for text in texts if text not in done.stdout]
-        check(done.returncode == exit_code and not missing, f"{commands}\nexited with {done.returncode}, and lacks {missing}:\n{done.stdout}")
+        check(
+            done.returncode == exit_code and not missing,
+            f"{commands}\nexited with {done.returncode}, and lacks {missing}:\n{done.stdout}",
+        )
         wait_until(lambda: not self.leftovers(), STOP_SECONDS_MAX, "the broker removes its files")
 
     def leftovers(self):
@@ -68,8 +84,19 @@ class Project:
         """The command `holder SETTING` starts a broker with SETTING=3, prints its pid, and stops it at the end of the input."""
         suite.step(f"{language}: a killed test leaves no process and no file", self.leaves_nothing, holder, os.kill)
         suite.nightly_step(f"{language}: nor does a killed process group", self.leaves_nothing, holder, os.killpg)
-        suite.step(f"{language}: a wrong setting fails with the broker's message", self.fails_at_once, f"{holder} {WRONG_SETTING}", SUGGESTION)
-        suite.step(f"{language}: a missing program fails with the remedy", self.fails_at_once, f"YEOUL=/absent {holder} x", "/absent", "Set YEOUL")
+        suite.step(
+            f"{language}: a wrong setting fails with the broker's message",
+            self.fails_at_once,
+            f"{holder} {WRONG_SETTING}",
+            SUGGESTION,
+        )
+        suite.step(
+            f"{language}: a missing program fails with the remedy",
+            self.fails_at_once,
+            f"YEOUL=/absent {holder} x",
+            "/absent",
+            "Set YEOUL",
+        )
 
     def fails_at_once(self, commands, *texts):
         self.prints(commands, *texts, exit_code=1, seconds_max=30)  # half of the wrappers' own time limit
@@ -83,8 +110,13 @@ class Project:
     def leaves_nothing(self, holder, kill):
         before = set(self.temporary.iterdir())
         with subprocess.Popen(
-                ["bash", "-c", f"exec {holder} num.partitions"], cwd=self.folder, env=self.environment,
-                stdin=subprocess.PIPE, stdout=subprocess.PIPE, start_new_session=True) as test:
+            ["bash", "-c", f"exec {holder} num.partitions"],
+            cwd=self.folder,
+            env=self.environment,
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            start_new_session=True,
+        ) as test:
             try:
                 check(select.select([test.stdout], [], [], START_SECONDS_MAX)[0], "the test printed nothing")
                 broker = os.pidfd_open(int(test.stdout.readline()))

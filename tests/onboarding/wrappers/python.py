@@ -44,7 +44,9 @@ def test_has_an_error(yeoul_broker):
 
 def reports_failures(project):
     project.write("test_fixture.py", TESTS)
-    project.prints(f"{PYTEST} test_fixture.py", "1 failed, 2 passed, 1 error", "Captured yeoul log", SUGGESTION, exit_code=1)
+    project.prints(
+        f"{PYTEST} test_fixture.py", "1 failed, 2 passed, 1 error", "Captured yeoul log", SUGGESTION, exit_code=1
+    )
 
 
 def run(suite, project):
@@ -52,6 +54,10 @@ def run(suite, project):
     project.write("holder.py", HOLDER)
     suite.step("Python: the example", project.prints, f"{PYTEST} examples/python", "1 passed")
     project.check_wrapper(suite, "Python", f"{sys.executable} holder.py")
-    suite.nightly_step("Python: the fixture applies settings, and shows the log of a failed test", reports_failures, project)
+    suite.nightly_step(
+        "Python: the fixture applies settings, and shows the log of a failed test", reports_failures, project
+    )
     impatient = f"YEOUL={project.silent_program()} {sys.executable} -c 'import yeoul; yeoul.Broker(timeout=3)'"
-    suite.nightly_step("Python: a timeout shows the log", project.fails_at_once, impatient, "not ready within 3 s", "still loading")
+    suite.nightly_step(
+        "Python: a timeout shows the log", project.fails_at_once, impatient, "not ready within 3 s", "still loading"
+    )

@@ -18,18 +18,32 @@ from tests.operations.security.guarded import ALL_ACLS, AUTHORIZER, DENY, PREFIX
 
 MECHANISMS = ["SCRAM-SHA-256", "SCRAM-SHA-512"]
 SETTINGS = {
-    "allow.everyone.if.no.acl.found": "true", "listener.name.users.sasl.enabled.mechanisms": ",".join(["PLAIN", *MECHANISMS]),
-    **{f"listener.name.users.{name.lower()}.sasl.jaas.config": "org.apache.kafka.common.security.scram.ScramLoginModule required;" for name in MECHANISMS}}
+    "allow.everyone.if.no.acl.found": "true",
+    "listener.name.users.sasl.enabled.mechanisms": ",".join(["PLAIN", *MECHANISMS]),
+    **{
+        f"listener.name.users.{name.lower()}.sasl.jaas.config": "org.apache.kafka.common.security.scram.ScramLoginModule required;"
+        for name in MECHANISMS
+    },
+}
 ODD = "<b>'주문\" $(id)/+&"
 RULE = {"principal": "User:shop", "operation": "READ", "resource_type": "TOPIC", "name": "orders"}
 FORMS = {
-    "/users/new": {"name": "eve", "password": "x", "repeated": "x"}, "/users/shop/password": {"password": "x", "repeated": "x"}, "/users/shop/delete": {},
-    f"/acls/new?{urlencode(RULE)}": {}, f"/acls/delete?{urlencode(RULE)}": {},
-    "/quotas/change?user=shop": {"producer_byte_rate": 1}, "/quotas/delete?user=shop": {"producer_byte_rate": ""}}
+    "/users/new": {"name": "eve", "password": "x", "repeated": "x"},
+    "/users/shop/password": {"password": "x", "repeated": "x"},
+    "/users/shop/delete": {},
+    f"/acls/new?{urlencode(RULE)}": {},
+    f"/acls/delete?{urlencode(RULE)}": {},
+    "/quotas/change?user=shop": {"producer_byte_rate": 1},
+    "/quotas/delete?user=shop": {"producer_byte_rate": ""},
+}
 CALLS = [
-    ("/users", "POST", {"name": "eve", "password": "x"}), ("/users/shop/password", "PUT", {"password": "x"}), ("/users/shop", "DELETE", None),
-    ("/acls", "POST", RULE), (f"/acls?{urlencode(RULE)}", "DELETE", None),
-    ("/quotas", "POST", {"entity": {"user": "shop"}, "values": {"producer_byte_rate": 1}})]
+    ("/users", "POST", {"name": "eve", "password": "x"}),
+    ("/users/shop/password", "PUT", {"password": "x"}),
+    ("/users/shop", "DELETE", None),
+    ("/acls", "POST", RULE),
+    (f"/acls?{urlencode(RULE)}", "DELETE", None),
+    ("/quotas", "POST", {"entity": {"user": "shop"}, "values": {"producer_byte_rate": 1}}),
+]
 
 
 def open_link(browser, path, text):
@@ -40,23 +54,46 @@ def run_command(broker, page, **variables):
     """Runs the command of a page in a shell, as the user admin."""
     (broker.home / "client.properties").write_text(
         "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\n"
-        'sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required username="admin" password="admin-secret";\n')
-    script = f'yeoul() {{ {shlex.quote(str(yeoul_binary()))} "$@"; }}\n' + page.page.one("div", **{"class": "code"}).one("code").characters()
-    done = subprocess.run(["bash", "-ec", script], cwd=broker.home, env=os.environ | variables, input="y\n", capture_output=True, text=True, timeout=SECONDS_MAX)
+        'sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required username="admin" password="admin-secret";\n'
+    )
+    script = (
+        f'yeoul() {{ {shlex.quote(str(yeoul_binary()))} "$@"; }}\n'
+        + page.page.one("div", **{"class": "code"}).one("code").characters()
+    )
+    done = subprocess.run(
+        ["bash", "-ec", script],
+        cwd=broker.home,
+        env=os.environ | variables,
+        input="y\n",
+        capture_output=True,
+        text=True,
+        timeout=SECONDS_MAX,
+    )
     check(done.returncode == 0, script + done.stdout + done.stderr)
 
 
 def users(broker, admin, client):
     form = open_link(admin, "/users", "Create user")
-    failed = admin.submit(form, "Create user", 400, name="shop", password="hush-1", repeated="hush-2").says("passwords differ")
+    failed = admin.submit(form, "Create user", 400, name="shop", password="hush-1", repeated="hush-2").says(
+        "passwords differ"
+    )
     admin.submit(failed, "Create user", password="hush-1", repeated="hush-1").says("shop SCRAM-SHA-256 SCRAM-SHA-512")
-    taken = admin.submit(form, "Create user", 409, name="shop", password="hush-2", repeated="hush-2").says("exists already")
+    taken = admin.submit(form, "Create user", 409, name="shop", password="hush-2", repeated="hush-2").says(
+        "exists already"
+    )
     change = open_link(admin, "/users", "Change password")
-    changed = admin.submit(change, "Change password", password="hush,비밀] ", repeated="hush,비밀] ").says("was changed")
+    changed = admin.submit(change, "Change password", password="hush,비밀] ", repeated="hush,비밀] ").says(
+        "was changed"
+    )
     check(all(b"hush" not in page.body for page in (failed, taken, changed)), "a page has a password")
     Browser(broker, basic("shop", "hush-1")).api("/users", status=401)
     for mechanism in MECHANISMS:
-        login = {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": mechanism, "sasl.username": "shop", "sasl.password": "hush,비밀] "}
+        login = {
+            "security.protocol": "SASL_PLAINTEXT",
+            "sasl.mechanism": mechanism,
+            "sasl.username": "shop",
+            "sasl.password": "hush,비밀] ",
+        }
         AdminClient({"bootstrap.servers": f"127.0.0.1:{broker.login_port}", **login}).list_topics(timeout=SECONDS_MAX)
     run_command(broker, change, PASSWORD="hush-3")
     Browser(broker, basic("shop", "hush-3")).api("/users")
@@ -65,24 +102,45 @@ def users(broker, admin, client):
     preview = open_link(own, "/users", "Delete user").says(ODD, "You lock yourself out")
     own.submit(preview, "Delete user", 409)
     own.submit(preview, "Delete user", accept_lockout="true").says("Sign in")
-    same([found["user"] for found in client.succeed("DescribeUserScramCredentials", 0, {"users": None})["results"]], ["shop"])
+    same(
+        [found["user"] for found in client.succeed("DescribeUserScramCredentials", 0, {"users": None})["results"]],
+        ["shop"],
+    )
 
 
 def acls(broker, admin, client):
     form = open_link(admin, "/acls", "Create ACL")
-    for field, wrong in {"principal": "shop", "name": "orders*", "host": "localhost", "operation": "CLUSTER_ACTION", "resource_type": "ANY"}.items():
+    for field, wrong in {
+        "principal": "shop",
+        "name": "orders*",
+        "host": "localhost",
+        "operation": "CLUSTER_ACTION",
+        "resource_type": "ANY",
+    }.items():
         same(admin.api("/acls", "POST", RULE | {field: wrong}, 400)["field"], field)
-    odd = RULE | {"name": ODD, "resource_type": "GROUP", "pattern_type": "PREFIXED", "permission": "DENY", "host": "10.0.0.7"}
+    odd = RULE | {
+        "name": ODD,
+        "resource_type": "GROUP",
+        "pattern_type": "PREFIXED",
+        "permission": "DENY",
+        "host": "10.0.0.7",
+    }
     preview = admin.submit(form, "Preview change", **odd).says("The first ACL closes a resource")
     same((admin.api("/acls", "POST", odd | {"dry_run": True})["applied"], client.acl_count()), (False, 0))
     admin.submit(preview, "Create ACL").says(f"User:shop from host 10.0.0.7 Deny Read Group {ODD} prefix")
     run_command(broker, preview)
     (found,) = client.succeed("DescribeAcls", 3, ALL_ACLS)["resources"]
-    same((found["resource_name"], found["pattern_type"], [(it["host"], it["permission_type"]) for it in found["acls"]]), (ODD, PREFIXED, [("10.0.0.7", DENY)]))
+    same(
+        (found["resource_name"], found["pattern_type"], [(it["host"], it["permission_type"]) for it in found["acls"]]),
+        (ODD, PREFIXED, [("10.0.0.7", DENY)]),
+    )
     run_command(broker, open_link(admin, "/acls", "Delete ACL").says("open to each client"))
     for rule in (RULE, RULE | {"name": "*", "principal": "User:*", "operation": "ALL"}):
         admin.api("/acls", "POST", rule)
-    same([admin.api(f"/acls?q={text}")["paging"]["total"] for text in ("User:shop", "User:eve", "orders", "stock")], [2, 1, 2, 1])
+    same(
+        [admin.api(f"/acls?q={text}")["paging"]["total"] for text in ("User:shop", "User:eve", "orders", "stock")],
+        [2, 1, 2, 1],
+    )
     deletion = open_link(admin, "/acls", "Delete ACL").says("User:*")
     admin.submit(deletion, "Delete ACL")
     admin.submit(deletion, "Delete ACL", 404)
@@ -92,17 +150,31 @@ def acls(broker, admin, client):
 def quotas(broker, admin, client):
     def stored():
         entries = client.succeed("DescribeClientQuotas", 1, {"components": []})["entries"]
-        return [({it["entity_type"]: it["entity_name"] for it in entry["entity"]}, {it["key"]: it["value"] for it in entry["values"]}) for entry in entries]
+        return [
+            (
+                {it["entity_type"]: it["entity_name"] for it in entry["entity"]},
+                {it["key"]: it["value"] for it in entry["values"]},
+            )
+            for entry in entries
+        ]
+
     start, entity = open_link(admin, "/quotas", "Set quotas"), {"user": ODD, "client-id": None}
     admin.submit(start, "Choose limits", 400, user="shop", ip="10.0.0.7")
     form = admin.submit(start, "Choose limits", user=ODD, **{"default-client-id": "true"})
     for wrong in ("0", "NaN", "1 MB", "1.5"):
         admin.submit(form, "Preview change", 400, producer_byte_rate=wrong).says("producer_byte_rate")
-    preview = admin.submit(form, "Preview change", producer_byte_rate=1048577, consumer_byte_rate=1000).says("cannot pass a batch")
+    preview = admin.submit(form, "Preview change", producer_byte_rate=1048577, consumer_byte_rate=1000).says(
+        "cannot pass a batch"
+    )
     same(stored(), [])
     admin.api("/quotas", "POST", {"entity": entity, "values": {"request_percentage": 12.5}})
     admin.submit(preview, "Set quotas").says(ODD, "12.5 %")
-    run_command(broker, admin.submit(open_link(admin, "/quotas", "Change quotas"), "Preview change", consumer_byte_rate="", request_percentage=20))
+    run_command(
+        broker,
+        admin.submit(
+            open_link(admin, "/quotas", "Change quotas"), "Preview change", consumer_byte_rate="", request_percentage=20
+        ),
+    )
     same(stored(), [(entity, {"producer_byte_rate": 1048577, "request_percentage": 20})])
     admin.submit(open_link(admin, "/quotas", "Delete quotas"), "Delete quotas").says("no quotas yet")
     form = admin.submit(start, "Choose limits", ip="10.0.0.7")
@@ -112,27 +184,45 @@ def quotas(broker, admin, client):
 
 def kafkas_tools(broker):
     for tool, words, expected in [
-            ("org.apache.kafka.tools.ConfigCommand", "--describe --entity-type users", "SCRAM-SHA-512=iterations=4096"),
-            ("org.apache.kafka.tools.ConfigCommand", "--describe --entity-type ips", "connection_creation_rate=5.0"),
-            ("org.apache.kafka.tools.AclCommand", "--list --topic orders", "principal=User:shop, host=*, operation=READ, permissionType=ALLOW")]:
+        ("org.apache.kafka.tools.ConfigCommand", "--describe --entity-type users", "SCRAM-SHA-512=iterations=4096"),
+        ("org.apache.kafka.tools.ConfigCommand", "--describe --entity-type ips", "connection_creation_rate=5.0"),
+        (
+            "org.apache.kafka.tools.AclCommand",
+            "--list --topic orders",
+            "principal=User:shop, host=*, operation=READ, permissionType=ALLOW",
+        ),
+    ]:
         _, output, errors = shared_tools().call(tool, ["--bootstrap-server", broker.bootstrap, *words.split()], "")
         check(expected in output, output + errors)
 
 
 def traces(broker, admin, audit):
     expected = [
-        "SCRAM-SHA-512 password of shop set", "ACL of User:* deleted: ALLOW ALL TOPIC:LITERAL:* host=*",
-        "Quota connection_creation_rate of ip=10.0.0.7 changed to 5"]
-    wait_until(lambda: all(f"{text} admin" in admin.get("/changes").text for text in expected), SECONDS_MAX, f"Changes has {expected}", 0.2)
+        "SCRAM-SHA-512 password of shop set",
+        "ACL of User:* deleted: ALLOW ALL TOPIC:LITERAL:* host=*",
+        "Quota connection_creation_rate of ip=10.0.0.7 changed to 5",
+    ]
+    wait_until(
+        lambda: all(f"{text} admin" in admin.get("/changes").text for text in expected),
+        SECONDS_MAX,
+        f"Changes has {expected}",
+        0.2,
+    )
     entries = [json.loads(line) for line in audit.read_text().splitlines()]
-    actions = {entry["change"]["action"] for entry in entries if (entry["principal"], entry["client_id"]) == ("User:admin", "yeoul-console")}
+    actions = {
+        entry["change"]["action"]
+        for entry in entries
+        if (entry["principal"], entry["client_id"]) == ("User:admin", "yeoul-console")
+    }
     same(actions, {"set_credential", "create_acl", "delete_acl", "alter_quotas"})
     check("hush" not in audit.read_text() + broker.log.read_text(), "a log has a password")
 
 
 def lockout(broker, client):
     alice = Browser(broker).sign_in("alice")
-    alice.get("/acls/new?principal=User:bob&operation=ALTER&resource_type=CLUSTER").says("closes a resource", "You lock yourself out")
+    alice.get("/acls/new?principal=User:bob&operation=ALTER&resource_type=CLUSTER").says(
+        "closes a resource", "You lock yourself out"
+    )
     client.set_acls(acl("alice", "ALL", "CLUSTER"), acl("alice", "ALTER", "CLUSTER"))
     harmless = open_link(alice, "/acls", "Delete ACL")
     check("lock yourself" not in harmless.text, harmless.text)
@@ -178,7 +268,15 @@ def changes_nothing(browser, token):
 def permissions(broker, admin, client):
     client.set_acls(acl("bob", "DESCRIBE", "CLUSTER"), acl("shop", "READ", "TOPIC", "orders"))
     alice, bob = (Browser(broker).sign_in(user) for user in ("alice", "bob"))
-    for path in ("/users", "/acls", "/quotas", "/users/shop/delete", "/users/absent/delete", "/quotas/change?ip=10.0.0.7", "/quotas/delete?ip=10.0.0.7"):
+    for path in (
+        "/users",
+        "/acls",
+        "/quotas",
+        "/users/shop/delete",
+        "/users/absent/delete",
+        "/quotas/change?ip=10.0.0.7",
+        "/quotas/delete?ip=10.0.0.7",
+    ):
         alice.get(path, 403).says("You need the permission")
     for path in ("/users", "/acls"):
         alice.api(path, status=403)
@@ -210,17 +308,36 @@ def anonymous_viewer():
 def run(suite):
     with tempfile.TemporaryDirectory(prefix="yeoul-console-") as home:
         audit = Path(home, "audit.jsonl")
-        with console_broker({**SETTINGS, "yeoul.audit.file": audit}, has_logins=True) as broker, Client(broker.port) as client:
+        with (
+            console_broker({**SETTINGS, "yeoul.audit.file": audit}, has_logins=True) as broker,
+            Client(broker.port) as client,
+        ):
             admin = Browser(broker).sign_in("admin")
-            suite.step("a new user can sign in with its newest password, until it is deleted", users, broker, admin, client)
-            suite.step("a page and its command create and delete exactly the previewed ACL", acls, broker, admin, client)
+            suite.step(
+                "a new user can sign in with its newest password, until it is deleted", users, broker, admin, client
+            )
+            suite.step(
+                "a page and its command create and delete exactly the previewed ACL", acls, broker, admin, client
+            )
             suite.step("a page and its command change only the previewed quotas", quotas, broker, admin, client)
             suite.nightly_step("Kafka's tools see the users, ACLs and quotas of the pages", kafkas_tools, broker)
-            suite.step("Changes and the audit trail name the author, and no log has a password", traces, broker, admin, audit)
-            suite.step("neither a page nor its command deletes the ACL of a similar name", similar_names, broker, admin, client)
-            suite.step("a name that would match too much or nothing gets an error or a warning", misleading_names, admin)
+            suite.step(
+                "Changes and the audit trail name the author, and no log has a password", traces, broker, admin, audit
+            )
+            suite.step(
+                "neither a page nor its command deletes the ACL of a similar name", similar_names, broker, admin, client
+            )
+            suite.step(
+                "a name that would match too much or nothing gets an error or a warning", misleading_names, admin
+            )
             suite.step("the filter for a user keeps the default quotas that can apply to it", default_quotas, admin)
             suite.step("a lockout needs consent, also if it arises after the preview", lockout, broker, client)
-            suite.step("users, ACLs and quotas need the viewer's permissions and the form's token", permissions, broker, admin, client)
+            suite.step(
+                "users, ACLs and quotas need the viewer's permissions and the form's token",
+                permissions,
+                broker,
+                admin,
+                client,
+            )
     suite.step("a console without a login has only the permissions of User:ANONYMOUS", anonymous_viewer)
     suite.step("a read-only console without security explains the settings, and changes nothing", without_security)

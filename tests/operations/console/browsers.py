@@ -28,14 +28,46 @@ RUN_SECONDS_MAX = 1800
 MATRIX = ["--all"] if NIGHTLY else []
 # check.mjs finds a page of each kind by its links. These pages have no link, or they have content that strains the layout.
 PATHS = [
-    "/groups/invoice-export", "/groups/order-mails/reset?to=offset&offset=450", "/groups/order-mails/delete", "/groups/checkout/members",
-    "/topics/orders/settings/retention.ms?value=8&unit=hours", "/search?q=order", "/topics/absent", "/connect", f"/topics/{LONG_TOPIC}",
-    f"/groups/{quote(ODD_GROUP, safe='')}", "/sql?q=from+orders+limit+5",
-    "/topics/orders/settings/cleanup.policy", "/topics/orders/settings/unclean.leader.election.enable",
-    "/topics/orders", "/topics/orders?q=teapot", "/topics/orders?partition=99", "/topics/returns", "/topics/__consumer_offsets", "/groups/shipping",
-    "/groups/fraud-model", "/groups/connect-cluster", "/groups/shipping/reset?to=oldest", "/groups/order-mails/reset?to=shift", "/groups?q=nothing",
-    f"/groups/{quote(ODD_GROUP, safe='')}/reset?to=newest", f"/groups/{quote(ODD_GROUP, safe='')}/delete",
-    *(f"/topics/{LONG_TOPIC}/{tab}" for tab in ("groups", "partitions", "table", "settings?all=yes", "produce", "delete", "delete-messages", "add-partitions"))]
+    "/groups/invoice-export",
+    "/groups/order-mails/reset?to=offset&offset=450",
+    "/groups/order-mails/delete",
+    "/groups/checkout/members",
+    "/topics/orders/settings/retention.ms?value=8&unit=hours",
+    "/search?q=order",
+    "/topics/absent",
+    "/connect",
+    f"/topics/{LONG_TOPIC}",
+    f"/groups/{quote(ODD_GROUP, safe='')}",
+    "/sql?q=from+orders+limit+5",
+    "/topics/orders/settings/cleanup.policy",
+    "/topics/orders/settings/unclean.leader.election.enable",
+    "/topics/orders",
+    "/topics/orders?q=teapot",
+    "/topics/orders?partition=99",
+    "/topics/returns",
+    "/topics/__consumer_offsets",
+    "/groups/shipping",
+    "/groups/fraud-model",
+    "/groups/connect-cluster",
+    "/groups/shipping/reset?to=oldest",
+    "/groups/order-mails/reset?to=shift",
+    "/groups?q=nothing",
+    f"/groups/{quote(ODD_GROUP, safe='')}/reset?to=newest",
+    f"/groups/{quote(ODD_GROUP, safe='')}/delete",
+    *(
+        f"/topics/{LONG_TOPIC}/{tab}"
+        for tab in (
+            "groups",
+            "partitions",
+            "table",
+            "settings?all=yes",
+            "produce",
+            "delete",
+            "delete-messages",
+            "add-partitions",
+        )
+    ),
+]
 LETTER = ("고객-1".encode(), '{"text": "안녕 <b>"}'.encode(), [("trace-id", b"7")])
 
 
@@ -61,6 +93,7 @@ def address_of(broker):
 def wait_for_rates(broker):
     def has_forecast():
         return Browser(broker).api("/groups/invoice-export")["forecast"]["kind"] == "loses_messages"
+
     wait_until(has_forecast, SECONDS_MAX, "the console predicts the loss of messages", 0.25)
 
 
@@ -76,7 +109,12 @@ def pages(broker):
 
 def chromium(address):
     """The process of actions.mjs."""
-    return subprocess.Popen(["node", installed_program("actions.mjs"), address, *MATRIX], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+    return subprocess.Popen(
+        ["node", installed_program("actions.mjs"), address, *MATRIX],
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+        text=True,
+    )
 
 
 def perform(process, *actions):
@@ -94,7 +132,10 @@ def stock_page(broker):
     def listens():
         with socket.socket() as probe:
             return probe.connect_ex(("127.0.0.1", port)) == 0
-    with subprocess.Popen([sys.executable, REPOSITORY / "examples/inventory/page/server.py", str(port), address_of(broker)]) as server:
+
+    with subprocess.Popen(
+        [sys.executable, REPOSITORY / "examples/inventory/page/server.py", str(port), address_of(broker)]
+    ) as server:
         try:
             wait_until(listens, SECONDS_MAX, "the stock page listens")
             yield f"http://127.0.0.1:{port}"
@@ -105,7 +146,9 @@ def stock_page(broker):
 def refuses_other_sites(address):
     for headers in ({"Host": "localhost.evil.example"}, {"Origin": "http://evil.example"}):
         for method, path in (("GET", "/stock"), ("POST", "/ordered/sku-01")):
-            with contextlib.closing(http.client.HTTPConnection(address.removeprefix("http://"), timeout=SECONDS_MAX)) as connection:
+            with contextlib.closing(
+                http.client.HTTPConnection(address.removeprefix("http://"), timeout=SECONDS_MAX)
+            ) as connection:
                 connection.request(method, path, headers=headers)
                 same(connection.getresponse().status, 403)
 
@@ -116,7 +159,9 @@ class Person:
     def __init__(self, broker, process):
         self.broker, self.process = broker, process
         self.admin, self.producer = (kind({"bootstrap.servers": broker.bootstrap}) for kind in (AdminClient, Producer))
-        self.consumer = Consumer({"bootstrap.servers": broker.bootstrap, "group.id": "unused", "enable.auto.commit": False})
+        self.consumer = Consumer(
+            {"bootstrap.servers": broker.bootstrap, "group.id": "unused", "enable.auto.commit": False}
+        )
 
     def do(self, *actions):
         perform(self.process, *actions)
@@ -180,13 +225,19 @@ class Person:
 
     def delete(self):
         self.do("deleteGroup", "eraseMessage", "deleteMessages")
-        same((self.offsets(), self.consumer.get_watermark_offsets(TopicPartition("letters", 1), SECONDS_MAX)), ({}, (4, 4)))
+        same(
+            (self.offsets(), self.consumer.get_watermark_offsets(TopicPartition("letters", 1), SECONDS_MAX)),
+            ({}, (4, 4)),
+        )
         self.do("deleteTopic")
         check("letters" not in self.topics(), "the topic still exists")
 
     def sell(self):
         """The test writes the stock itself, to save two JVMs. The suite `inventory` runs the real jobs at night."""
-        topics = [NewTopic("requests", 1), NewTopic("stock", 1, config={"cleanup.policy": "compact", "yeoul.get.enable": "true"})]
+        topics = [
+            NewTopic("requests", 1),
+            NewTopic("stock", 1, config={"cleanup.policy": "compact", "yeoul.get.enable": "true"}),
+        ]
         for creation in self.admin.create_topics(topics).values():
             creation.result(SECONDS_MAX)
         job = Producer({"bootstrap.servers": self.broker.bootstrap, "transactional.id": "kappa"})
@@ -196,6 +247,7 @@ class Person:
             job.begin_transaction()
             job.produce("stock", json.dumps({"quantity": quantity, "events": 1}), "available seoul/sku-07")
             same(job.flush(SECONDS_MAX), 0)
+
         begin(1)
         job.commit_transaction(SECONDS_MAX)
         with stock_page(self.broker) as address:
@@ -222,16 +274,19 @@ def run(suite):
             person = Person(broker, process)
             with contextlib.closing(person.consumer):
                 for title, action in [
-                        ("a new user sees the first message", person.first_message),
-                        ("create a topic, then produce, download, repeat and search a message", person.create_and_produce),
-                        ("change a setting", person.change_setting),
-                        ("skip a message with the keyboard", person.skip_message),
-                        ("reset offsets with the keyboard, and copy the command", person.reset_offsets),
-                        ("pages update themselves, report a lost broker, pause, and follow messages", person.watch_updates),
-                        ("erase a message, and delete a group, messages and a topic", person.delete),
-                        ("the stock page sends a sale, and tells absent, pending and unavailable apart", person.sell),
-                        ("find the current value of a key, and correct it in its partition", person.correct_value),
-                        ("save preferences, sign in and out, and give a new user an ACL and a quota", person.sign_in)]:
+                    ("a new user sees the first message", person.first_message),
+                    ("create a topic, then produce, download, repeat and search a message", person.create_and_produce),
+                    ("change a setting", person.change_setting),
+                    ("skip a message with the keyboard", person.skip_message),
+                    ("reset offsets with the keyboard, and copy the command", person.reset_offsets),
+                    ("pages update themselves, report a lost broker, pause, and follow messages", person.watch_updates),
+                    ("erase a message, and delete a group, messages and a topic", person.delete),
+                    ("the stock page sends a sale, and tells absent, pending and unavailable apart", person.sell),
+                    ("find the current value of a key, and correct it in its partition", person.correct_value),
+                    ("save preferences, sign in and out, and give a new user an ACL and a quota", person.sign_in),
+                ]:
                     suite.step(f"browsers: {title}", action)
-        suite.nightly_step("browsers: each page is accessible, fits the window, and can be read without JavaScript", pages, broker)
+        suite.nightly_step(
+            "browsers: each page is accessible, fits the window, and can be read without JavaScript", pages, broker
+        )
         suite.last_words_of(broker)

@@ -32,7 +32,11 @@ def expect_once(node, **fields):
 
 def alter(client, kind, resource, name, value):
     setting = {"name": name, "config_operation": int(value is None), "value": value}
-    client.succeed("IncrementalAlterConfigs", 1, {"resources": [{"resource_type": kind, "resource_name": resource, "configs": [setting]}]})
+    client.succeed(
+        "IncrementalAlterConfigs",
+        1,
+        {"resources": [{"resource_type": kind, "resource_name": resource, "configs": [setting]}]},
+    )
 
 
 def commit(group, offset, **fields):
@@ -44,7 +48,9 @@ def fetch_metadata_log(port):
     with Client(port) as observer:
         epoch = observer.succeed("DescribeQuorum", 0, METADATA_LOG)["topics"][0]["partitions"][0]["leader_epoch"]
         partition = {"current_leader_epoch": epoch, "last_fetched_epoch": 0, "partition_max_bytes": 1 << 20}
-        return observer.ask("Fetch", 17, {"topics": [{"topic_id": f"{1:032}", "partitions": [partition]}]})["responses"][0]["partitions"][0]
+        return observer.ask("Fetch", 17, {"topics": [{"topic_id": f"{1:032}", "partitions": [partition]}]})[
+            "responses"
+        ][0]["partitions"][0]
 
 
 def topics_and_settings_have_their_authors(broker, admin):
@@ -71,7 +77,10 @@ def secrets_and_failures_do_not_appear(broker, admin):
         bob.ask("DeleteRecords", 2, {"topics": [{"name": "orders", "partitions": [{"offset": 0}]}], **WAIT})
     alter(admin, NODE, "1", "listener.name.users.ssl.key.password", SECRET)
     expect_once(broker, type="setting_changed", is_sensitive=True, to=None, by="User:admin")
-    check(SECRET not in json.dumps(listed(broker)) and not matching(broker, by="User:bob"), f"the list is {listed(broker)}")
+    check(
+        SECRET not in json.dumps(listed(broker)) and not matching(broker, by="User:bob"),
+        f"the list is {listed(broker)}",
+    )
 
 
 def groups_and_records_have_their_authors(broker, admin):
@@ -81,9 +90,20 @@ def groups_and_records_have_their_authors(broker, admin):
     admin.succeed("OffsetCommit", 8, commit("billing", 15))
     admin.succeed("OffsetDelete", 0, commit("billing", 0))
     admin.succeed("DeleteGroups", 2, {"groups_names": ["billing"]})
-    admin.succeed("Produce", 9, {"acks": -1, **WAIT, "topic_data": [{"name": "orders", "partition_data": [{"records": batch(record(b"v"))}]}]})
-    admin.succeed("DeleteRecords", 2, {"topics": [{"name": "orders", "partitions": [{"offset": 1}, {"partition_index": 1, "offset": 0}]}], **WAIT})
-    resets = [(change["skipped"], change["repeated"], change["by"]) for change in matching(broker, type="offsets_reset", group="billing")]
+    admin.succeed(
+        "Produce",
+        9,
+        {"acks": -1, **WAIT, "topic_data": [{"name": "orders", "partition_data": [{"records": batch(record(b"v"))}]}]},
+    )
+    admin.succeed(
+        "DeleteRecords",
+        2,
+        {"topics": [{"name": "orders", "partitions": [{"offset": 1}, {"partition_index": 1, "offset": 0}]}], **WAIT},
+    )
+    resets = [
+        (change["skipped"], change["repeated"], change["by"])
+        for change in matching(broker, type="offsets_reset", group="billing")
+    ]
     check(resets == [(5, 0, "User:admin"), (0, 20, "User:admin")], f"the resets are {resets}")
     expect_once(broker, type="offsets_deleted", group="billing", topic="orders", partitions=1, by="User:admin")
     expect_once(broker, type="group_deleted", group="billing", by="User:admin")
@@ -91,7 +111,12 @@ def groups_and_records_have_their_authors(broker, admin):
 
 
 def consumers_add_only_their_application(broker, _):
-    join = {"group_id": "export", "session_timeout_ms": 10_000, "protocol_type": "consumer", "protocols": [{"name": "range"}]}
+    join = {
+        "group_id": "export",
+        "session_timeout_ms": 10_000,
+        "protocol_type": "consumer",
+        "protocols": [{"name": "range"}],
+    }
     with Client(broker.port) as consumer:
         consumer.retry("OffsetFetch", 7, {"group_id": "export", "topics": None})
         for instance in range(3):
@@ -105,7 +130,10 @@ def consumers_add_only_their_application(broker, _):
 
 def a_viewer_sees_only_permitted_resources(broker, _):
     shown = {(change["type"], change.get("topic")) for change in listed(broker, "bob")["changes"]}
-    expected = {("broker_added", None), *((kind, "orders") for kind in ("topic_created", "partitions_added", "records_deleted"))}
+    expected = {
+        ("broker_added", None),
+        *((kind, "orders") for kind in ("topic_created", "partitions_added", "records_deleted")),
+    }
     check(shown == expected, f"bob sees {shown}")
 
 
@@ -120,14 +148,29 @@ def a_restart_keeps_the_changes_of_the_metadata(broker):
 def kafkas_tool_resets_offsets(broker):
     with KafkaTools() as tools:
         for offset in ("--to-latest", "--shift-by=-1"):
-            words = ["--bootstrap-server", broker.bootstrap, "--group=tool", "--topic=tool:0", "--reset-offsets", offset, "--execute"]
+            words = [
+                "--bootstrap-server",
+                broker.bootstrap,
+                "--group=tool",
+                "--topic=tool:0",
+                "--reset-offsets",
+                offset,
+                "--execute",
+            ]
             code, out, error = tools.call("org.apache.kafka.tools.consumer.group.ConsumerGroupCommand", words, "")
             check(code == 0, out + error)
-    check([change["repeated"] for change in matching(broker, type="offsets_reset", group="tool")] == [1, 0], f"the list is {listed(broker)}")
+    check(
+        [change["repeated"] for change in matching(broker, type="offsets_reset", group="tool")] == [1, 0],
+        f"the list is {listed(broker)}",
+    )
 
 
 def a_shortened_log_starts_from_a_snapshot():
-    small = {"metadata.log.max.record.bytes.between.snapshots": 1000, "metadata.log.segment.ms": 100, "metadata.max.retention.bytes": 1}
+    small = {
+        "metadata.log.max.record.bytes.between.snapshots": 1000,
+        "metadata.log.segment.ms": 100,
+        "metadata.max.retention.bytes": 1,
+    }
     with console_broker(small) as broker, Client(broker.port) as admin:
         admin.create_topic("orders")
         created = admin.succeed("DescribeQuorum", 0, METADATA_LOG)["topics"][0]["partitions"][0]["high_watermark"]
@@ -136,6 +179,7 @@ def a_shortened_log_starts_from_a_snapshot():
         def is_shortened():
             alter(admin, TOPIC, "orders", "retention.ms", str(next(values)))
             return fetch_metadata_log(broker.controller_port)["log_start_offset"] > created
+
         wait_until(is_shortened, 3 * SECONDS_MAX, "retention deletes the creation of the topic", 0.1)
         last = next(values)
         alter(admin, TOPIC, "orders", "retention.ms", str(last))
@@ -144,15 +188,30 @@ def a_shortened_log_starts_from_a_snapshot():
 
 
 def run(suite):
-    checks = [topics_and_settings_have_their_authors, secrets_and_failures_do_not_appear, groups_and_records_have_their_authors,
-              consumers_add_only_their_application, a_viewer_sees_only_permitted_resources]
+    checks = [
+        topics_and_settings_have_their_authors,
+        secrets_and_failures_do_not_appear,
+        groups_and_records_have_their_authors,
+        consumers_add_only_their_application,
+        a_viewer_sees_only_permitted_resources,
+    ]
     with console_broker(has_logins=True) as broker:
         with Client(broker.login_port, "admin") as admin:
             for action in checks:
                 suite.step(f"changes: {action.__name__.replace('_', ' ')}", action, broker, admin)
             if suite.nightly("changes: Kafka's tool resets offsets"):
                 admin.create_topic("tool")
-                admin.succeed("Produce", 9, {"acks": -1, **WAIT, "topic_data": [{"name": "tool", "partition_data": [{"records": batch(record(b"v"))}]}]})
+                admin.succeed(
+                    "Produce",
+                    9,
+                    {
+                        "acks": -1,
+                        **WAIT,
+                        "topic_data": [{"name": "tool", "partition_data": [{"records": batch(record(b"v"))}]}],
+                    },
+                )
                 suite.step("changes: Kafka's tool resets offsets", kafkas_tool_resets_offsets, broker)
-        suite.step("changes: a restart keeps the changes of the metadata", a_restart_keeps_the_changes_of_the_metadata, broker)
+        suite.step(
+            "changes: a restart keeps the changes of the metadata", a_restart_keeps_the_changes_of_the_metadata, broker
+        )
     suite.nightly_step("changes: a shortened log starts from a snapshot", a_shortened_log_starts_from_a_snapshot)

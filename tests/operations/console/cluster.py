@@ -30,7 +30,13 @@ def inspect(connection, incarnation, kind, payload, client_id=CLIENT_ID):
 
 def envelope(user, api, version, fields):
     principal = b"\0\0\x05User" + uvarint(len(user) + 1) + user.encode() + b"\0\0"
-    return b"".join(uvarint(len(part) + 1) + part for part in (whole_request(api, version, fields, 1)[4:], principal, bytes([10, 1, 2, 3]))) + b"\0"
+    return (
+        b"".join(
+            uvarint(len(part) + 1) + part
+            for part in (whole_request(api, version, fields, 1)[4:], principal, bytes([10, 1, 2, 3]))
+        )
+        + b"\0"
+    )
 
 
 def incarnation_of_broker_2(cluster):
@@ -67,7 +73,10 @@ def only_a_broker_can_name_a_viewer(cluster):
         keys = [api["api_key"] for api in super_user.ask("ApiVersions", 0, {})["api_keys"]]
         check(INSPECT not in keys, "clients see the private request")
         check(inspect(super_user, bytes(16), REQUEST, deletion)[0] == DENIED, "ClusterAction suffices to name a viewer")
-        codes = [inspect(super_user, secret, kind, payload)[0] for kind, payload in ((REQUEST, deletion[:-9]), (REQUEST, b"\xff" * 9), (99, b""))]
+        codes = [
+            inspect(super_user, secret, kind, payload)[0]
+            for kind, payload in ((REQUEST, deletion[:-9]), (REQUEST, b"\xff" * 9), (99, b""))
+        ]
         check(codes == [INVALID, INVALID, UNSUPPORTED], f"invalid payloads have the errors {codes}")
     for port, user, client_id in ((node.login_port, "admin", CLIENT_ID), (node.port, None, b"other")):
         with Client(port, user) as client, contextlib.suppress(Closed):
@@ -76,7 +85,11 @@ def only_a_broker_can_name_a_viewer(cluster):
 
 def a_remote_request_has_the_permissions_of_its_viewer(cluster):
     node, secret, data = cluster[3], incarnation_of_broker_2(cluster), batch(record(b"remote"))
-    produce = ("Produce", 9, {"acks": -1, "timeout_ms": 30_000, "topic_data": [{"name": "orders", "partition_data": [{"records": data}]}]})
+    produce = (
+        "Produce",
+        9,
+        {"acks": -1, "timeout_ms": 30_000, "topic_data": [{"name": "orders", "partition_data": [{"records": data}]}]},
+    )
     fetch = ("Fetch", 12, {"topics": [{"topic": "orders", "partitions": [{"partition_max_bytes": 1 << 20}]}]})
 
     def ask(user, api, version, fields):
@@ -84,6 +97,7 @@ def a_remote_request_has_the_permissions_of_its_viewer(cluster):
             code, frame = inspect(broker, secret, REQUEST, envelope(user, api, version, fields))
         check(code == 0, f"Inspect failed with {code}")
         return read_answer(api, version, 1, frame)
+
     for request in (produce, fetch):
         expect(ask("bob", *request), "TOPIC_AUTHORIZATION_FAILED")
     expect(ask("alice", *produce))
@@ -91,9 +105,15 @@ def a_remote_request_has_the_permissions_of_its_viewer(cluster):
     # After a restart, the record is in a file.
     node.stop()
     cluster.start(3)
-    response = cluster.until(lambda: (found := ask("alice", *fetch)) and not errors_in(found) and found, "the broker leads again")
+    response = cluster.until(
+        lambda: (found := ask("alice", *fetch)) and not errors_in(found) and found, "the broker leads again"
+    )
     check(response["responses"][0]["partitions"][0]["records"][16:] == data[16:], f"the response is {response}")
-    entry = next(entry for entry in map(json.loads, (node.home / "audit.log").read_text().splitlines()) if entry["api"] == "DeleteTopics")
+    entry = next(
+        entry
+        for entry in map(json.loads, (node.home / "audit.log").read_text().splitlines())
+        if entry["api"] == "DeleteTopics"
+    )
     found = (entry["principal"], entry["address"], entry["forwarded_by"]["principal"])
     check(found == ("User:bob", "10.1.2.3", "User:ANONYMOUS"), f"the audit trail has {entry}")
 
@@ -123,18 +143,30 @@ def a_new_leader_does_not_receive_a_message_again(home):
     def bytes_on_broker_2():
         (result,) = cluster[2].ask("DescribeLogDirs", 4, {"topics": topics})["results"]
         return sum(partition["partition_size"] for topic in result["topics"] for partition in topic["partitions"])
+
     with cluster, ThreadPoolExecutor() as pool:
         wait_for_console(node)
         cluster.create_topic("once", [[1, 2, 3]])
         cluster.reassign("once", {0: [2, 1, 3]})
         cluster.partition("once", leader=1, isr={1, 2, 3})
         cluster[3].pause()
-        answer = pool.submit(Browser(node).request, "POST", "/api/v1/topics/once/messages", '{"value": "paid"}', {"Content-Type": "application/json"})
+        answer = pool.submit(
+            Browser(node).request,
+            "POST",
+            "/api/v1/topics/once/messages",
+            '{"value": "paid"}',
+            {"Content-Type": "application/json"},
+        )
         cluster.until(bytes_on_broker_2, "broker 2 has the message")
         node.ask("ElectLeaders", 2, {"topic_partitions": topics, "timeout_ms": 30_000})
         cluster[3].resume()
-        check("the topic can have it" in json.dumps(answer.result().json()), f"the console answers {answer.result().json()}")
-        count = cluster.until(lambda: json.dumps(Browser(node).api("/topics/once/messages")).count('"paid"'), "the message is committed")
+        check(
+            "the topic can have it" in json.dumps(answer.result().json()),
+            f"the console answers {answer.result().json()}",
+        )
+        count = cluster.until(
+            lambda: json.dumps(Browser(node).api("/topics/once/messages")).count('"paid"'), "the message is committed"
+        )
         check(count == 1, f"the topic has the message {count} times")
 
 
@@ -154,10 +186,21 @@ def apache_kafka_receives_no_private_request(home):
 
 
 def run(suite):
-    checks = [a_controller_has_only_a_note, each_broker_shows_all_changes_once, only_a_broker_can_name_a_viewer,
-              a_remote_request_has_the_permissions_of_its_viewer, the_console_reaches_the_leader_on_another_broker, a_silent_broker_is_named]
+    checks = [
+        a_controller_has_only_a_note,
+        each_broker_shows_all_changes_once,
+        only_a_broker_can_name_a_viewer,
+        a_remote_request_has_the_permissions_of_its_viewer,
+        the_console_reaches_the_leader_on_another_broker,
+        a_silent_broker_is_named,
+    ]
     with tempfile.TemporaryDirectory(prefix="yeoul-console-cluster-") as home:
-        cluster = Cluster(f"{home}/own", (CONTROLLER, BROKER, BROKER), ["yeoul"] * 3, {"broker.heartbeat.interval.ms": 100, "broker.session.timeout.ms": 9_000})
+        cluster = Cluster(
+            f"{home}/own",
+            (CONTROLLER, BROKER, BROKER),
+            ["yeoul"] * 3,
+            {"broker.heartbeat.interval.ms": 100, "broker.session.timeout.ms": 9_000},
+        )
         for node in cluster.nodes:
             add_console(add_logins(node, node.roles)).extra["yeoul.audit.file"] = node.home / "audit.log"
         with cluster:
@@ -165,5 +208,13 @@ def run(suite):
                 wait_for_console(node)
             for action in checks:
                 suite.step(f"cluster: {action.__name__.replace('_', ' ')}", action, cluster)
-        suite.step("cluster: a new leader does not receive a message again", a_new_leader_does_not_receive_a_message_again, f"{home}/once")
-        suite.nightly_step("cluster: Apache Kafka receives no private request", apache_kafka_receives_no_private_request, f"{home}/mixed")
+        suite.step(
+            "cluster: a new leader does not receive a message again",
+            a_new_leader_does_not_receive_a_message_again,
+            f"{home}/once",
+        )
+        suite.nightly_step(
+            "cluster: Apache Kafka receives no private request",
+            apache_kafka_receives_no_private_request,
+            f"{home}/mixed",
+        )

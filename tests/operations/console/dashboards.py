@@ -44,22 +44,34 @@ def without_variables(expression):
 def panel_queries():
     """(expression, labels in its legend) of each query of the dashboard."""
     panels = json.loads((FOLDER / "grafana-dashboard.json").read_text())["panels"]
-    return [(without_variables(target["expr"]), re.findall(r"{{(\w+)}}", target.get("legendFormat", "")))
-            for panel in panels for target in panel.get("targets", [])]
+    return [
+        (without_variables(target["expr"]), re.findall(r"{{(\w+)}}", target.get("legendFormat", "")))
+        for panel in panels
+        for target in panel.get("targets", [])
+    ]
 
 
 def variable_queries():
     """(selector, [label]) of each variable of the dashboard."""
     variables = json.loads((FOLDER / "grafana-dashboard.json").read_text())["templating"]["list"]
-    found = [re.fullmatch(r"label_values\((.*), (\w+)\)", variable["query"]) for variable in variables if variable["type"] == "query"]
+    found = [
+        re.fullmatch(r"label_values\((.*), (\w+)\)", variable["query"])
+        for variable in variables
+        if variable["type"] == "query"
+    ]
     return [(without_variables(match[1]), [match[2]]) for match in found]
 
 
 def alerts():
     """{name: (expression, labels in its texts)}"""
     rules = (FOLDER / "alerts.yml").read_text().split("- alert: ")[1:]
-    return {rule.split()[0]: (re.search(r"expr: \|?(.*?)\n *(for|labels):", rule, re.DOTALL)[1], re.findall(r"\$labels\.(\w+)", rule))
-            for rule in rules}
+    return {
+        rule.split()[0]: (
+            re.search(r"expr: \|?(.*?)\n *(for|labels):", rule, re.DOTALL)[1],
+            re.findall(r"\$labels\.(\w+)", rule),
+        )
+        for rule in rules
+    }
 
 
 def rules_pass_their_tests():
@@ -71,7 +83,10 @@ def rules_pass_their_tests():
 
 
 def queries_parse(home):
-    rules = [{"record": f"query:{index}", "expr": query} for index, (query, _) in enumerate(panel_queries() + variable_queries())]
+    rules = [
+        {"record": f"query:{index}", "expr": query}
+        for index, (query, _) in enumerate(panel_queries() + variable_queries())
+    ]
     path = home / "queries.yml"
     path.write_text(json.dumps({"groups": [{"name": "dashboard", "rules": rules}]}))
     promtool("check", "rules", path)
@@ -81,17 +96,42 @@ def queries_parse(home):
 def monitored_broker(home):
     """A broker with a TLS listener and an audit trail, because both have their own metrics."""
     store = home / "store.pem"
-    store.write_bytes(subprocess.run(
-        ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days", "2", "-subj", "/CN=node", "-keyout", "-"],
-        check=True, capture_output=True).stdout)
+    store.write_bytes(
+        subprocess.run(
+            [
+                "openssl",
+                "req",
+                "-x509",
+                "-newkey",
+                "ec",
+                "-pkeyopt",
+                "ec_paramgen_curve:P-256",
+                "-nodes",
+                "-days",
+                "2",
+                "-subj",
+                "/CN=node",
+                "-keyout",
+                "-",
+            ],
+            check=True,
+            capture_output=True,
+        ).stdout
+    )
     broker = Broker(home, "yeoul")
     tls_port, broker.http_port = reserve_ports(2)
     listeners = f"PLAINTEXT://{broker.bootstrap},SSL://127.0.0.1:{tls_port}"
     broker.extra = {
-        "listeners": f"{listeners},CONTROLLER://127.0.0.1:{broker.controller_port}", "advertised.listeners": listeners,
-        "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,SSL:SSL,CONTROLLER:PLAINTEXT", "ssl.keystore.type": "PEM",
-        "ssl.keystore.location": store, "remote.log.storage.system.enable": "true", "rsm.config.url": f"file://{home}/tier",
-        "yeoul.audit.file": home / "audit.log", "yeoul.http.listener": f"127.0.0.1:{broker.http_port}"}
+        "listeners": f"{listeners},CONTROLLER://127.0.0.1:{broker.controller_port}",
+        "advertised.listeners": listeners,
+        "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,SSL:SSL,CONTROLLER:PLAINTEXT",
+        "ssl.keystore.type": "PEM",
+        "ssl.keystore.location": store,
+        "remote.log.storage.system.enable": "true",
+        "rsm.config.url": f"file://{home}/tier",
+        "yeoul.audit.file": home / "audit.log",
+        "yeoul.http.listener": f"127.0.0.1:{broker.http_port}",
+    }
     return broker
 
 
@@ -99,7 +139,9 @@ def produce_and_consume(broker):
     producer = Producer({"bootstrap.servers": broker.bootstrap})
     producer.produce("orders", b"order")
     check(producer.flush(SECONDS_MAX) == 0, "the broker did not acknowledge the message")
-    with closing(Consumer({"bootstrap.servers": broker.bootstrap, "group.id": "billing", "auto.offset.reset": "earliest"})) as consumer:
+    with closing(
+        Consumer({"bootstrap.servers": broker.bootstrap, "group.id": "billing", "auto.offset.reset": "earliest"})
+    ) as consumer:
         consumer.subscribe(["orders"])
         wait_until(lambda: consumer.poll(0.1) is not None, SECONDS_MAX, "the consumer reads the message")
 
@@ -118,7 +160,10 @@ def scrape(broker):
 
 def unknown_names(expression, shown_labels, metrics):
     """The metrics, labels and label values of an expression that the broker does not have."""
-    used_labels, known_labels = set(shown_labels) | set(re.findall(r"\w+", " ".join(GROUPING.findall(expression)))), set(TARGET_LABELS)
+    used_labels, known_labels = (
+        set(shown_labels) | set(re.findall(r"\w+", " ".join(GROUPING.findall(expression)))),
+        set(TARGET_LABELS),
+    )
     for metric, matchers in SELECTOR.findall(GROUPING.sub("", expression)):
         if metric not in metrics:
             yield from {metric} - KEYWORDS
@@ -134,7 +179,9 @@ def unknown_names(expression, shown_labels, metrics):
 def scrape_with_collision(broker):
     """Only a group with two applications has `yeoul_group_id_collision`. The group is empty afterwards, so that its alert ends."""
     (member,) = form_group(broker, "mixed", [("billing", {})])
-    member.connection.ask("JoinGroup", 5, {"group_id": "mixed", "session_timeout_ms": 60_000, "protocol_type": "connect"})
+    member.connection.ask(
+        "JoinGroup", 5, {"group_id": "mixed", "session_timeout_ms": 60_000, "protocol_type": "connect"}
+    )
     wait_until(lambda: "yeoul_group_id_collision" in scrape(broker), SECONDS_MAX, "the rejected join is reported", 0.2)
     metrics = scrape(broker)
     member.connection.ask("LeaveGroup", 3, {"group_id": "mixed", "members": [{"member_id": member.id}]})
@@ -142,7 +189,16 @@ def scrape_with_collision(broker):
 
 
 def names_exist(broker):
-    yeoul("topics", "--bootstrap-server", broker.bootstrap, "--create", "--topic", "history", "--config", "remote.storage.enable=true")
+    yeoul(
+        "topics",
+        "--bootstrap-server",
+        broker.bootstrap,
+        "--create",
+        "--topic",
+        "history",
+        "--config",
+        "remote.storage.enable=true",
+    )
     wait_until(lambda: "yeoul_tier_failing" in scrape(broker), SECONDS_MAX, "the tier has metrics", 0.2)
     produce_and_consume(broker)
     metrics = scrape_with_collision(broker)
@@ -151,7 +207,11 @@ def names_exist(broker):
     for expression, labels in [*panel_queries(), *variable_queries(), *alerts().values()]:
         # Only a cluster with a witness has these metrics: `witness.py` checks them. `loads.py` and `points.py` check those of the backup.
         # The suite `lake` checks those of the lake.
-        unknown = [name for name in unknown_names(expression, labels, metrics) if not name.startswith(("yeoul_witness_", "yeoul_backup_", "yeoul_lake_"))]
+        unknown = [
+            name
+            for name in unknown_names(expression, labels, metrics)
+            if not name.startswith(("yeoul_witness_", "yeoul_backup_", "yeoul_lake_"))
+        ]
         check(not unknown, f"the broker does not have {unknown}, in {expression}")
 
 
@@ -166,7 +226,9 @@ def strimzi_names_exist(broker):
 def ask_prometheus(port, path, **query):
     """The data of a response of Prometheus' API, or None while it starts."""
     try:
-        with urllib.request.urlopen(f"http://127.0.0.1:{port}/api/v1/{path}?{urllib.parse.urlencode(query)}", timeout=SECONDS_MAX) as response:
+        with urllib.request.urlopen(
+            f"http://127.0.0.1:{port}/api/v1/{path}?{urllib.parse.urlencode(query)}", timeout=SECONDS_MAX
+        ) as response:
             return json.load(response)["data"]
     except OSError:
         return None
@@ -178,14 +240,20 @@ def check_results(broker, port):
 
     def rules():
         return ask_prometheus(port, "rules")["groups"][0]["rules"]
+
     wait_until(lambda: result("up == 1"), SECONDS_MAX, "Prometheus scrapes the broker", 0.5)
     produce_and_consume(broker)
     for query, labels in panel_queries() + variable_queries():
         series = wait_until(lambda query=query: result(query), SECONDS_MAX, f"a result of {query}", 0.5)
         check(all(label in series[0]["metric"] for label in labels), f"the result of {query} lacks a label of {labels}")
-    wait_until(lambda: all(rule["health"] == "ok" for rule in rules()), SECONDS_MAX, "Prometheus evaluates all rules", 0.5)
+    wait_until(
+        lambda: all(rule["health"] == "ok" for rule in rules()), SECONDS_MAX, "Prometheus evaluates all rules", 0.5
+    )
     active = [rule["name"] for rule in rules() if rule["state"] != "inactive"]
-    check(active == ["YeoulCertificateExpires"], f"the certificate is valid for 2 days, and the active alerts are {active}")
+    check(
+        active == ["YeoulCertificateExpires"],
+        f"the certificate is valid for 2 days, and the active alerts are {active}",
+    )
 
 
 @contextmanager
@@ -194,7 +262,12 @@ def running_prometheus(home, settings):
     port = reserve_port()
     path = home / "prometheus.yml"
     path.write_text(settings)
-    command = ["prometheus", f"--config.file={path}", f"--storage.tsdb.path={home}/series", f"--web.listen-address=127.0.0.1:{port}"]
+    command = [
+        "prometheus",
+        f"--config.file={path}",
+        f"--storage.tsdb.path={home}/series",
+        f"--web.listen-address=127.0.0.1:{port}",
+    ]
     with subprocess.Popen([*command, "--log.level=warn"]) as prometheus:
         try:
             yield port
@@ -203,7 +276,12 @@ def running_prometheus(home, settings):
 
 
 def prometheus_evaluates(broker):
-    settings = (FOLDER / "prometheus.yml").read_text().replace("9095", str(broker.http_port)).replace("[alerts.yml]", f"[{FOLDER}/alerts.yml]")
+    settings = (
+        (FOLDER / "prometheus.yml")
+        .read_text()
+        .replace("9095", str(broker.http_port))
+        .replace("[alerts.yml]", f"[{FOLDER}/alerts.yml]")
+    )
     with running_prometheus(broker.home, settings.replace("15s", "1s\n  evaluation_interval: 1s")) as port:
         check_results(broker, port)
 
@@ -214,12 +292,24 @@ def prometheus_logs_in(home):
     commands, job = re.search(r"To let Prometheus log in.*?```\n(.*?)```.*?```yaml\n(.*?)```", page, re.DOTALL).groups()
     yeoul("security", "init", folder, "--port", port)
     (folder / "yeoul.password").write_text("CHOOSE-ONE\n")
-    settings = "global: {scrape_interval: 1s}\n" + job.replace("9095", str(port + 3)).replace("/etc/prometheus", str(folder))
-    with server(folder / "log", "serving the console", folder / "server.properties"), running_prometheus(folder, settings) as api:
-        for command in [*re.findall(r"^yeoul (.*)", commands, re.MULTILINE), "topics --command-config secure/client.properties --create --topic orders"]:
+    settings = "global: {scrape_interval: 1s}\n" + job.replace("9095", str(port + 3)).replace(
+        "/etc/prometheus", str(folder)
+    )
+    with (
+        server(folder / "log", "serving the console", folder / "server.properties"),
+        running_prometheus(folder, settings) as api,
+    ):
+        for command in [
+            *re.findall(r"^yeoul (.*)", commands, re.MULTILINE),
+            "topics --command-config secure/client.properties --create --topic orders",
+        ]:
             yeoul(*shlex.split(command.replace("secure/", f"{folder}/")), "--bootstrap-server", f"localhost:{port}")
-        wait_until(lambda: (ask_prometheus(api, "query", query='kafka_log_log_size{topic="orders"}') or {}).get("result"), SECONDS_MAX,
-                   "Prometheus has a series with the name of the topic", 0.5)
+        wait_until(
+            lambda: (ask_prometheus(api, "query", query='kafka_log_log_size{topic="orders"}') or {}).get("result"),
+            SECONDS_MAX,
+            "Prometheus has a series with the name of the topic",
+            0.5,
+        )
 
 
 def run(suite):
@@ -229,4 +319,6 @@ def run(suite):
         suite.step("the broker has each metric and label of the dashboard and the alerts", names_exist, broker)
         suite.step("the broker has each metric of Strimzi's dashboards and alerts", strimzi_names_exist, broker)
         suite.step("Prometheus logs in to a secured broker as the documents say", prometheus_logs_in, broker.home)
-        suite.nightly_step("Prometheus finds data for each query, and evaluates each alert", prometheus_evaluates, broker)
+        suite.nightly_step(
+            "Prometheus finds data for each query, and evaluates each alert", prometheus_evaluates, broker
+        )

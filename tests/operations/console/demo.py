@@ -27,7 +27,8 @@ SITUATIONS = {
     "warehouse": ("keeps_up", None, None),
     "fraud-check": ("loses_messages", "too_slow", "loses_messages"),
     "invoices": ("loses_messages", "stuck_partition", "loses_messages"),
-    "shipping": ("keeps_up", None, "shared_group")}
+    "shipping": ("keeps_up", None, "shared_group"),
+}
 
 
 class Demo:
@@ -57,8 +58,14 @@ class Demo:
 
 
 def start_demo(home, port, path="", stderr=None):
-    return subprocess.Popen([yeoul_binary(), "demo", "--port", str(port)], env={"TMPDIR": str(home), "PATH": path},
-                            stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=stderr, text=True)
+    return subprocess.Popen(
+        [yeoul_binary(), "demo", "--port", str(port)],
+        env={"TMPDIR": str(home), "PATH": path},
+        stdin=subprocess.DEVNULL,
+        stdout=subprocess.PIPE,
+        stderr=stderr,
+        text=True,
+    )
 
 
 @contextmanager
@@ -72,7 +79,16 @@ def running_demo(home, path=""):
 
 
 def first_record(bootstrap, topic):
-    with closing(Consumer({"bootstrap.servers": bootstrap, "group.id": "reader", "enable.auto.commit": False, "queued.min.messages": 1})) as consumer:
+    with closing(
+        Consumer(
+            {
+                "bootstrap.servers": bootstrap,
+                "group.id": "reader",
+                "enable.auto.commit": False,
+                "queued.min.messages": 1,
+            }
+        )
+    ) as consumer:
         consumer.assign([TopicPartition(topic, 0, 0)])
         return consumer.poll(SECONDS_MAX)
 
@@ -80,12 +96,19 @@ def first_record(bootstrap, topic):
 def current_stock(demo):
     first = Browser(demo).api(STOCK_VALUE)
     same(json.loads(first["value"]["text"])["product"], "green tea")
-    check(time.time() - first["timestamp_ms"] / 1000 < 120, f"the value is from the end of the earlier records: {first}")
+    check(
+        time.time() - first["timestamp_ms"] / 1000 < 120, f"the value is from the end of the earlier records: {first}"
+    )
     demo.first_stock_offset = first["offset"]
 
 
 def changed_stock(demo):
-    wait_until(lambda: Browser(demo).api(STOCK_VALUE)["offset"] > demo.first_stock_offset, SECONDS_MAX, "a sale changes the stock", 0.2)
+    wait_until(
+        lambda: Browser(demo).api(STOCK_VALUE)["offset"] > demo.first_stock_offset,
+        SECONDS_MAX,
+        "a sale changes the stock",
+        0.2,
+    )
 
 
 def earlier_records(demo):
@@ -96,7 +119,9 @@ def earlier_records(demo):
         check(3590 < age < 3720, f"the first record of {topic} is {age} s old")
     product = first_record(demo.bootstrap, "products")
     same(product.value()[:5], b"\0\0\0\0\1")
-    decoded = shell(f"yeoul consume products --bootstrap-server {demo.bootstrap} --partition 0 --offset 0 --max-messages 1")
+    decoded = shell(
+        f"yeoul consume products --bootstrap-server {demo.bootstrap} --partition 0 --offset 0 --max-messages 1"
+    )
     same(json.loads(decoded.stdout)["sku"], product.key().decode())
 
 
@@ -111,8 +136,17 @@ def commands(demo):
 
 def taken_port(demo, home):
     before = set(home.iterdir())
-    done = subprocess.run([yeoul_binary(), "demo", "--port", str(demo.port)], env={"TMPDIR": str(home)}, capture_output=True, text=True, timeout=SECONDS_MAX)
-    check(done.returncode == 1 and f"port {demo.port} is in use by Yeoul's process {demo.process.pid}" in done.stderr, done.stderr)
+    done = subprocess.run(
+        [yeoul_binary(), "demo", "--port", str(demo.port)],
+        env={"TMPDIR": str(home)},
+        capture_output=True,
+        text=True,
+        timeout=SECONDS_MAX,
+    )
+    check(
+        done.returncode == 1 and f"port {demo.port} is in use by Yeoul's process {demo.process.pid}" in done.stderr,
+        done.stderr,
+    )
     same(set(home.iterdir()), before)
 
 
@@ -120,7 +154,12 @@ def growth(demo):
     """The demo's controller has no valid address, but the broker must still release the new partition."""
     flags = f"--bootstrap-server {demo.bootstrap} --topic payments"
     same(shell(f"yeoul topics {flags} --alter --partitions 12 --keep-key-order --key-order-delay 0s").returncode, 0)
-    wait_until(lambda: "TOPIC_CONFIG:yeoul.growth.ends" in shell(f"yeoul configs {flags} --describe --all").stdout, SECONDS_MAX, "the ends are stored", 0.2)
+    wait_until(
+        lambda: "TOPIC_CONFIG:yeoul.growth.ends" in shell(f"yeoul configs {flags} --describe --all").stdout,
+        SECONDS_MAX,
+        "the ends are stored",
+        0.2,
+    )
 
 
 def vandalism(demo):
@@ -134,9 +173,15 @@ def vandalism(demo):
     def is_read_again():
         partitions = Browser(demo).api("/groups/shipping")["partitions"]
         return len(partitions) == 3 and all(0 < (row["committed_offset"] or 0) < 1000 for row in partitions)
+
     wait_until(is_read_again, SECONDS_MAX, "shipping reads the new topic", 0.5)
     check(first_record(demo.bootstrap, "orders").timestamp()[1] / 1000 > deleted - 10, "the topic has only new orders")
-    wait_until(lambda: Browser(demo).request("GET", f"/api/v1{STOCK_VALUE}").status == 200, SECONDS_MAX, "the new topic stock has lookups", 0.2)
+    wait_until(
+        lambda: Browser(demo).request("GET", f"/api/v1{STOCK_VALUE}").status == 200,
+        SECONDS_MAX,
+        "the new topic stock has lookups",
+        0.2,
+    )
 
 
 def other_demos(first, home):
@@ -155,23 +200,34 @@ def other_demos(first, home):
 def charts(demo):
     def has_charts():
         return len(Browser(demo).get("/").page.one("dl", id="figures").all("polyline")) == 2
+
     wait_until(has_charts, demo.ready + CHART_SECONDS_MAX - time.monotonic(), "the overview has two charts", 0.5)
     points = Browser(demo).api("/overview")["produced_history"]
-    check(points[0]["at_ms"] / 1000 > time.time() - (time.monotonic() - demo.ready) - 1, f"no point is older than the demo: {points}")
-    check(all(0 < point["value"] < 20_000 for point in points), f"the earlier records are no peak in the chart: {points}")
+    check(
+        points[0]["at_ms"] / 1000 > time.time() - (time.monotonic() - demo.ready) - 1,
+        f"no point is older than the demo: {points}",
+    )
+    check(
+        all(0 < point["value"] < 20_000 for point in points), f"the earlier records are no peak in the chart: {points}"
+    )
 
 
 def groups(demo):
     demo.wait_for_situations()
     browser = Browser(demo)
-    browser.get("/").says("invoices is stuck at offset", "fraud-check is too slow", "shipping and newsletter each get a part")
-    heights = [float(point.split(",")[1]) for point in browser.get("/groups/invoices").page.one("polyline")["points"].split()]
+    browser.get("/").says(
+        "invoices is stuck at offset", "fraud-check is too slow", "shipping and newsletter each get a part"
+    )
+    heights = [
+        float(point.split(",")[1]) for point in browser.get("/groups/invoices").page.one("polyline")["points"].split()
+    ]
     check(min(heights) < 20, f"a lag of minutes fills its chart: {heights}")
 
 
 def cure(demo):
     def report():
         return json.loads(lag(demo.bootstrap, "invoices", "--output", "json").stdout)["groups"][0]
+
     (skip,) = [step["command"] for step in report()["steps"] if "--skip" in (step["command"] or "")]
     same(shell(f"{skip} --execute").returncode, 0)
     try:
@@ -206,7 +262,12 @@ def run(suite):
         suite.step("demo: the printed commands work", commands, demo)
         suite.step("demo: a taken port gives a clear error", taken_port, demo, home)
         suite.step("demo: the overview has charts of the measured traffic within 30 seconds", charts, demo)
-        suite.step("demo: kill -9 leaves no directory; a second demo survives a deleted topic, and ends with its pipe", other_demos, demo, home)
+        suite.step(
+            "demo: kill -9 leaves no directory; a second demo survives a deleted topic, and ends with its pipe",
+            other_demos,
+            demo,
+            home,
+        )
         suite.step("demo: the console recognizes the four groups", groups, demo)
         suite.step("demo: lookups follow the sales", changed_stock, demo)
         suite.step("demo: the advice cures the stuck group", cure, demo)

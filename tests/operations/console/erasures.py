@@ -39,22 +39,36 @@ def erasing(topics, audit):
     fill(topics, "notes", f"hello {SECRET} bye")
     topics.commit("mailer", "notes", 2)
     topics.commit("slow", "notes", 1)
-    page = browser.get(link(browser.get("/topics/notes?partition=0&offset=1"), BUTTON)).says(SECRET, "copies: mailer.", "Raises the feature")
+    page = browser.get(link(browser.get("/topics/notes?partition=0&offset=1"), BUTTON)).says(
+        SECRET, "copies: mailer.", "Raises the feature"
+    )
     browser.submit(page, BUTTON, 403, token="")
     browser.get("/erasures").says("There are no erasures.")
     path = browser.submit(page, BUTTON, reason="ticket <7>").path
     same(consumed(topics, "notes"), ["hello", "bye"])
     wait_until(lambda: browser.api(path)["state"] == "complete", SECONDS_MAX, "the erasure is complete")
-    receipt = browser.get(path).says("User:admin", "ticket <7>", "Partition 0, offset 1", "State: complete", "Broker 1 erased", "mailer", "Backups")
+    receipt = browser.get(path).says(
+        "User:admin", "ticket <7>", "Partition 0, offset 1", "State: complete", "Broker 1 erased", "mailer", "Backups"
+    )
     same(browser.submit(page, BUTTON).path, path)
     browser.submit(page, BUTTON, 404, fingerprint="other").says("deleted or erased")
     table = browser.get(link(browser.get("/changes"), "Erasures")).page.one("table")
-    same(([row[1:] for row in table.rows()], table.one("a")["href"]), ([["notes", "1", "complete", "User:admin", "ticket <7>"]], path))
-    Browser(topics.broker, {"Accept-Language": "ko"} | {"Cookie": "; ".join(map("=".join, browser.cookies.items()))}).get(path).says("삭제 증빙", "백업")
-    entries = lambda: [line for line in audit.read_text().splitlines() if "ticket <7>" in line and "yeoul-console" in line]  # noqa: E731
+    same(
+        ([row[1:] for row in table.rows()], table.one("a")["href"]),
+        ([["notes", "1", "complete", "User:admin", "ticket <7>"]], path),
+    )
+    Browser(
+        topics.broker, {"Accept-Language": "ko"} | {"Cookie": "; ".join(map("=".join, browser.cookies.items()))}
+    ).get(path).says("삭제 증빙", "백업")
+    entries = lambda: [
+        line for line in audit.read_text().splitlines() if "ticket <7>" in line and "yeoul-console" in line
+    ]  # noqa: E731
     wait_until(entries, SECONDS_MAX, "the audit trail has the request")
     same(json.loads(entries()[0])["principal"], "User:admin")
-    check(SECRET not in receipt.text + json.dumps(browser.api(path)) + audit.read_text(), "the receipt or the audit trail has the value")
+    check(
+        SECRET not in receipt.text + json.dumps(browser.api(path)) + audit.read_text(),
+        "the receipt or the audit trail has the value",
+    )
     for unknown in ("nothing", "A" * 22, "B" * 21 + "A"):
         browser.get(f"/erasures/{unknown}", 404)
 
@@ -80,7 +94,9 @@ def stale_previews(topics):
 def compacted(topics):
     browser = topics.browser
     fill(topics, "latest", "a1 b1 a2 a3", cleanup_policy="compact", segment_ms=1 << 60)
-    browser.submit(browser.get(preview("latest", 2)).says("Also erases all earlier messages"), BUTTON).says("one key up to offset 2")
+    browser.submit(browser.get(preview("latest", 2)).says("Also erases all earlier messages"), BUTTON).says(
+        "one key up to offset 2"
+    )
     producer = Producer({**topics.settings, "transactional.id": "till", "retry.backoff.ms": 10})
     producer.list_topics("latest", SECONDS_MAX)
     producer.init_transactions(SECONDS_MAX)
@@ -89,7 +105,9 @@ def compacted(topics):
     producer.flush(SECONDS_MAX)
     browser.get(preview("latest", 4), 409).says("open transaction")
     producer.abort_transaction(SECONDS_MAX)
-    wait_until(lambda: topics.messages("latest")[0]["transaction"] == "aborted", SECONDS_MAX, "the transaction is aborted")
+    wait_until(
+        lambda: topics.messages("latest")[0]["transaction"] == "aborted", SECONDS_MAX, "the transaction is aborted"
+    )
     erase(browser, "latest", 4)
     same((consumed(topics, "latest"), topics.values("latest")), (["b1", "a3"], ["a3", "b1"]))
     topics.append("latest", [(1000, b"b", None), (1000, b"k" * 9000, b"long")])
@@ -105,7 +123,10 @@ def empty_batches(topics):
         erase(browser, "gaps", offset)
     run_command(command_of(browser.get(preview("gaps", 6))) + " --wait")
     for limit in (1, 50):
-        same((topics.values("gaps", limit=limit), topics.values("gaps", start="oldest", limit=limit)), (["4", "1"], ["1", "4"]))
+        same(
+            (topics.values("gaps", limit=limit), topics.values("gaps", start="oldest", limit=limit)),
+            (["4", "1"], ["1", "4"]),
+        )
     for offset in (0, 2, 6):
         browser.get(preview("gaps", offset), 404)
     same(browser.api("/sql?q=select+_offset+from+gaps+order+by+1")["rows"], [["1"], ["4"]])
@@ -126,7 +147,9 @@ def permissions(topics):
             alice.get(preview("inbox", 0)).says(f"You need the permission {missing}")
             script.api("/topics/inbox/erase", "POST", fields, 403)
         admin.set_acls(read, delete)
-        alice.get(f"/erasures/{erase(script, 'inbox', 0)}").says("User:alice", "State: pending", "Table pending:", "--bootstrap-server 127.")
+        alice.get(f"/erasures/{erase(script, 'inbox', 0)}").says(
+            "User:alice", "State: pending", "Table pending:", "--bootstrap-server 127."
+        )
     same([receipt["topic"] for receipt in script.api("/erasures")["erasures"]], ["inbox"])
     alice.get(f"/erasures/{topics.browser.api('/erasures?from=2&limit=1')['erasures'][0]['id']}", 404)
 
@@ -136,9 +159,16 @@ def run(suite):
         audit = Path(home, "audit.log")
         with console_broker({**SETTINGS, "yeoul.audit.file": audit}, has_logins=True) as broker:
             topics = Topics(broker, Browser(broker).sign_in("admin"))
-            suite.step("erasures: a confirmation erases the shown message, with a receipt and an audit entry", erasing, topics, audit)
+            suite.step(
+                "erasures: a confirmation erases the shown message, with a receipt and an audit entry",
+                erasing,
+                topics,
+                audit,
+            )
             suite.step("erasures: a stale preview and bad input erase nothing", stale_previews, topics)
-            suite.step("erasures: older values of a compacted key vanish too, unless the message is aborted", compacted, topics)
+            suite.step(
+                "erasures: older values of a compacted key vanish too, unless the message is aborted", compacted, topics
+            )
             suite.step("erasures: pages and queries pass empty batches", empty_batches, topics)
             suite.step("erasures: a request needs Read and Delete, and a receipt needs Describe", permissions, topics)
             del topics

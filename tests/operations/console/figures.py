@@ -27,16 +27,25 @@ def now_ms():
 
 def messages(*timestamps):
     """A batch with a message for each timestamp."""
-    records = [record(b"x" * 80, index, timestamp_delta=timestamp - timestamps[0]) for index, timestamp in enumerate(timestamps)]
+    records = [
+        record(b"x" * 80, index, timestamp_delta=timestamp - timestamps[0])
+        for index, timestamp in enumerate(timestamps)
+    ]
     return batch(b"".join(records), len(records), times=(timestamps[0], max(timestamps)))
 
 
 def produce(node, topic, index, records):
     """Repeats the request until the node leads the partition."""
-    request = {"acks": -1, "timeout_ms": 30_000, "topic_data": [{"name": topic, "partition_data": [{"index": index, "records": records}]}]}
+    request = {
+        "acks": -1,
+        "timeout_ms": 30_000,
+        "topic_data": [{"name": topic, "partition_data": [{"index": index, "records": records}]}],
+    }
     with closing(Connection(node.port, seconds=SECONDS_MAX)) as connection:
+
         def is_acknowledged():
             return connection.ask("Produce", 9, request)["responses"][0]["partition_responses"][0]["error_code"] == 0
+
         wait_until(is_acknowledged, SECONDS_MAX, f"{topic}-{index} accepts a batch")
 
 
@@ -52,7 +61,12 @@ def ask(node, api, version, fields):
 
 def create(broker, name, partitions=1, configs=None):
     settings = [{"name": key, "value": str(value)} for key, value in (configs or {}).items()]
-    ask(broker, "CreateTopics", 7, {"topics": [{"name": name, "num_partitions": partitions, "replication_factor": 1, "configs": settings}]})
+    ask(
+        broker,
+        "CreateTopics",
+        7,
+        {"topics": [{"name": name, "num_partitions": partitions, "replication_factor": 1, "configs": settings}]},
+    )
 
 
 def until(browser, path, holds, sentence):
@@ -98,15 +112,21 @@ def rates_match_the_traffic(browser, leaders, commit_offsets):
         if rounds[-1] - rounds[0] < WINDOW_SECONDS or not traffic:
             return False
         pace = sum(at > rounds[-1] - WINDOW_SECONDS for at in rounds) / WINDOW_SECONDS
-        return (is_near(traffic["messages_per_second"], 10 * pace, 0.25)
-                and is_near(traffic["produced_bytes_per_second"], traffic["messages_per_second"] * round_bytes / 10, 0.02)
-                and is_near(traffic["consumed_bytes_per_second"], 2 * traffic["produced_bytes_per_second"], 0.02)
-                and is_near(browser.api("/groups/reader")["consumed_per_second"], 10 * pace, 0.25))
+        return (
+            is_near(traffic["messages_per_second"], 10 * pace, 0.25)
+            and is_near(traffic["produced_bytes_per_second"], traffic["messages_per_second"] * round_bytes / 10, 0.02)
+            and is_near(traffic["consumed_bytes_per_second"], 2 * traffic["produced_bytes_per_second"], 0.02)
+            and is_near(browser.api("/groups/reader")["consumed_per_second"], 10 * pace, 0.25)
+        )
+
     commit_offsets({("busy", index): 0 for index in range(2)})
     overview = until(browser, "/overview", matches, "the rates match the traffic")
     check(overview["totals"]["produce_latency_ms"] > 0, f"the latency is missing: {overview}")
     topic = browser.api("/topics/busy/partitions")
-    check(topic["hot_partition"]["partition"] == 0 and is_near(topic["hot_partition"]["share"], 0.9, 0.02), f"wrong share: {topic}")
+    check(
+        topic["hot_partition"]["partition"] == 0 and is_near(topic["hot_partition"]["share"], 0.9, 0.02),
+        f"wrong share: {topic}",
+    )
 
 
 def rates_of_a_single_broker(cluster):
@@ -125,8 +145,13 @@ def a_new_topic_appears_at_once_and_counts_its_first_message(broker):
     check([topic["name"] for topic in browser.api("/topics")["topics"]] == ["first"], "the new topic is missing")
     before_ms = now_ms()
     produce(broker, "first", 0, records)
-    log = until(browser, "/topics/first/partitions", lambda found: found["topic"]["messages"], "the message counts")["partitions"][0]["log"]
-    check((log["first_offset"], log["next_offset"], log["size_bytes"]) == (0, 1, len(records)), f"wrong offsets or size: {log}")
+    log = until(browser, "/topics/first/partitions", lambda found: found["topic"]["messages"], "the message counts")[
+        "partitions"
+    ][0]["log"]
+    check(
+        (log["first_offset"], log["next_offset"], log["size_bytes"]) == (0, 1, len(records)),
+        f"wrong offsets or size: {log}",
+    )
     check(before_ms <= log["last_append_ms"] <= now_ms(), f"wrong time of the last message: {log}")
 
 
@@ -136,13 +161,28 @@ def the_lag_is_the_age_of_the_next_message(broker):
     create(broker, "payments", 1, {"retention.ms": 24 * HOUR_MS})
     produce(broker, "payments", 0, messages(*times))
     commit(broker, "export", {("payments", 0): 1})
-    group = until(browser, "/groups/export", lambda group: lags_since(group, times[1]), "the lag is that of the second message")
+    group = until(
+        browser, "/groups/export", lambda group: lags_since(group, times[1]), "the lag is that of the second message"
+    )
     loss = {"kind": "loses_messages", "in_ms": 24 * HOUR_MS - group["lag"]["ms"]}
     check(group["messages_behind"] == 2 and group["forecast"] == loss, f"wrong forecast: {group}")
 
-    ask(broker, "DeleteRecords", 2, {"topics": [{"name": "payments", "partitions": [{"partition_index": 0, "offset": 2}]}], "timeout_ms": 30_000})
-    until(browser, "/groups/export", lambda group: lags_since(group, times[2]), "the lag is that of the oldest remaining message")
-    check([(lost["kind"], lost["messages"]) for lost in problems(browser)] == [("lost_messages", 1)], f"wrong loss: {problems(browser)}")
+    ask(
+        broker,
+        "DeleteRecords",
+        2,
+        {"topics": [{"name": "payments", "partitions": [{"partition_index": 0, "offset": 2}]}], "timeout_ms": 30_000},
+    )
+    until(
+        browser,
+        "/groups/export",
+        lambda group: lags_since(group, times[2]),
+        "the lag is that of the oldest remaining message",
+    )
+    check(
+        [(lost["kind"], lost["messages"]) for lost in problems(browser)] == [("lost_messages", 1)],
+        f"wrong loss: {problems(browser)}",
+    )
 
 
 def the_lag_uses_the_timestamp_that_consumers_get(broker):
@@ -154,7 +194,10 @@ def the_lag_uses_the_timestamp_that_consumers_get(broker):
     until(browser, "/groups", lambda groups: groups["counts"]["all"] == 3, "both groups exist")
     stamped, timeless = (browser.api(f"/groups/{name}") for name in ("stamped", "timeless"))
     check(stamped["lag"]["ms"] <= stamped["sampled_ms"] - start_ms, f"the lag uses the producer's timestamp: {stamped}")
-    check(timeless["lag"] == {"kind": "unknown", "reason": "no_timestamp"} and timeless["messages_behind"] == 1, f"wrong lag: {timeless}")
+    check(
+        timeless["lag"] == {"kind": "unknown", "reason": "no_timestamp"} and timeless["messages_behind"] == 1,
+        f"wrong lag: {timeless}",
+    )
 
 
 def a_lag_from_disk_leaves_no_segment_open(broker):
@@ -164,11 +207,16 @@ def a_lag_from_disk_leaves_no_segment_open(broker):
         produce(broker, "quiet", index, messages(start_ms - index))
     (member,) = form_group(broker, "sleeper", [("sleeper-1", {"quiet": range(8)})])
     member.commit({("quiet", index): 0 for index in range(8)})
+
     def is_current(group):
         return lags_since(group, start_ms - 7)
+
     until(browser, "/groups?q=sleeper", lambda groups: groups["groups"], "the group exists")
     (shown,) = until(browser, "/groups/sleeper", is_current, "the lag is known")["members"]["members"]
-    check(shown["software"] == "apache-kafka-java 4.1.0" and start_ms <= shown["joined_ms"] <= now_ms(), f"wrong member: {shown}")
+    check(
+        shown["software"] == "apache-kafka-java 4.1.0" and start_ms <= shown["joined_ms"] <= now_ms(),
+        f"wrong member: {shown}",
+    )
 
     broker.stop()
     broker.start()
@@ -176,7 +224,10 @@ def a_lag_from_disk_leaves_no_segment_open(broker):
     until(browser, "/groups?q=sleeper", lambda groups: groups["groups"], "the coordinator has loaded the group")
     group = until(browser, "/groups/sleeper", is_current, "the lag is known again")
     (shown,) = group["members"]["members"]
-    check(shown["joined_ms"] is None and all(row["reads_from_disk"] for row in group["partitions"]), f"wrong group: {group}")
+    check(
+        shown["joined_ms"] is None and all(row["reads_from_disk"] for row in group["partitions"]),
+        f"wrong group: {group}",
+    )
     log = browser.api("/topics/quiet/partitions?sort=partition")["partitions"][0]["log"]
     check(log["last_append_ms"] == start_ms and log["in_memory_since_ms"] is None, f"wrong times: {log}")
     with os.scandir(f"/proc/{broker.pid()}/fd") as descriptors:
@@ -189,6 +240,7 @@ def coordinator_of(cluster, group):
     def find():
         (found,) = cluster[1].ask("FindCoordinator", 4, {"coordinator_keys": [group]})["coordinators"]
         return found["error_code"] == 0 and cluster[found["node_id"]]
+
     return cluster.until(find, f"{group} has a coordinator")
 
 
@@ -196,7 +248,10 @@ def three_brokers(cluster):
     with cluster:
         # The console, the coordinator and the leader of `old` are three different brokers.
         coordinator = coordinator_of(cluster, "reader")
-        viewer, leader = sorted((node for node in cluster.nodes if node is not coordinator), key=lambda node: node is not cluster.active_controller())
+        viewer, leader = sorted(
+            (node for node in cluster.nodes if node is not coordinator),
+            key=lambda node: node is not cluster.active_controller(),
+        )
         browser, old_ms = Browser(viewer), now_ms() - HOUR_MS
         cluster.create_topic("busy", [[leader.id, coordinator.id, viewer.id], [coordinator.id, viewer.id, leader.id]])
         cluster.create_topic("old", [[leader.id]])
@@ -213,28 +268,48 @@ def a_paused_broker_is_named(cluster, browser, paused, old_ms):
     led = sum(partition.leader == paused.id for partition in paused.partitions().values())
     paused.pause()
     group = until(browser, "/groups/reader", lambda group: group["silent_brokers"], "the paused broker is named")
-    check(group["silent_brokers"] == [{"broker": paused.id, "partitions": led, "groups": 0}], f"wrong missing figures: {group}")
-    check(group["lag"] == {"kind": "unknown", "reason": "leader_unavailable"}, f"the lag is known without its leader: {group}")
+    check(
+        group["silent_brokers"] == [{"broker": paused.id, "partitions": led, "groups": 0}],
+        f"wrong missing figures: {group}",
+    )
+    check(
+        group["lag"] == {"kind": "unknown", "reason": "leader_unavailable"},
+        f"the lag is known without its leader: {group}",
+    )
     check(browser.api("/topics/old/partitions")["topic"]["size_bytes"] is None, "the size is known without its leader")
     browser.get("/topics").says(f"Broker {paused.id} does not answer")
     paused.resume()
     # A new topic causes a sample at once.
     cluster.create_topic("later", [[paused.id]])
-    until(browser, "/groups/reader", lambda group: not group["silent_brokers"] and lags_since(group, old_ms), "the lag is known again")
+    until(
+        browser,
+        "/groups/reader",
+        lambda group: not group["silent_brokers"] and lags_since(group, old_ms),
+        "the lag is known again",
+    )
 
 
 def a_stopped_broker_is_a_problem(browser, stopped):
     stopped.stop()
+
     def are_found(answer):
         return [problem["facts"]["kind"] for problem in answer["problems"]] == ["no_leader", "broker_down"]
-    offline, down = (problem["facts"] for problem in until(browser, "/problems", are_found, "both problems appear")["problems"])
-    check((offline["partitions"], offline["more_topics"], offline["brokers"]) == (2, 1, [stopped.id]), f"wrong problem: {offline}")
+
+    offline, down = (
+        problem["facts"] for problem in until(browser, "/problems", are_found, "both problems appear")["problems"]
+    )
+    check(
+        (offline["partitions"], offline["more_topics"], offline["brokers"]) == (2, 1, [stopped.id]),
+        f"wrong problem: {offline}",
+    )
     check(down["broker"] == stopped.id and down["since_ms"] and not down["clients_work"], f"wrong problem: {down}")
 
 
 def with_consoles(home, size):
     """A cluster that is not started. It does not fence a paused broker."""
-    cluster = Cluster(home, (COMBINED,) * size, ["yeoul"] * size, {"broker.session.timeout.ms": 10 * SECONDS_MAX * 1000})
+    cluster = Cluster(
+        home, (COMBINED,) * size, ["yeoul"] * size, {"broker.session.timeout.ms": 10 * SECONDS_MAX * 1000}
+    )
     for node in cluster.nodes:
         add_console(node)
     return cluster
@@ -242,13 +317,19 @@ def with_consoles(home, size):
 
 def run(suite):
     with tempfile.TemporaryDirectory(prefix="yeoul-console-") as home, ThreadPoolExecutor() as pool:
-        quiet, busy, large = (with_consoles(f"{home}/{name}", size) for name, size in (("quiet", 1), ("busy", 1), ("large", 3)))
+        quiet, busy, large = (
+            with_consoles(f"{home}/{name}", size) for name, size in (("quiet", 1), ("busy", 1), ("large", 3))
+        )
         # A rate needs seconds of traffic but little CPU time, so these two checks run beside the others.
         single, three = pool.submit(rates_of_a_single_broker, busy), pool.submit(three_brokers, large)
         with quiet:
             wait_for_console(quiet[1])
-            for step in (a_new_topic_appears_at_once_and_counts_its_first_message, the_lag_is_the_age_of_the_next_message,
-                         the_lag_uses_the_timestamp_that_consumers_get, a_lag_from_disk_leaves_no_segment_open):
+            for step in (
+                a_new_topic_appears_at_once_and_counts_its_first_message,
+                the_lag_is_the_age_of_the_next_message,
+                the_lag_uses_the_timestamp_that_consumers_get,
+                a_lag_from_disk_leaves_no_segment_open,
+            ):
                 suite.step(step.__name__.replace("_", " "), step, quiet[1])
         suite.step("the rates of a single broker match the traffic", single.result)
         suite.step("three brokers merge their figures, and name a paused and a stopped broker", three.result)

@@ -12,7 +12,11 @@ from tests.operations.console.web import SECONDS_MAX, Browser, add_console, cons
 def lag_metrics(browser, group):
     """The values of kafka_consumergroup_lag for a group and the topic orders, sorted."""
     lines = browser.request("GET", "/metrics").expect(200).body.decode().splitlines()
-    return sorted(float(line.split()[-1]) for line in lines if line.startswith(f'kafka_consumergroup_lag{{consumergroup="{group}",topic="orders"'))
+    return sorted(
+        float(line.split()[-1])
+        for line in lines
+        if line.startswith(f'kafka_consumergroup_lag{{consumergroup="{group}",topic="orders"')
+    )
 
 
 def share_group(setup, raw):
@@ -21,7 +25,10 @@ def share_group(setup, raw):
     for member in ("first", "second", "third"):
         raw.share_member("packers", member, ["orders"])
     group = browser.api("/groups/packers")
-    same((group["group_type"], group["state"], group["messages_behind"], group["idle_members"]), ("share", "Stable", 7, 0))
+    same(
+        (group["group_type"], group["state"], group["messages_behind"], group["idle_members"]),
+        ("share", "Stable", 7, 0),
+    )
     same([(row["partition"], row["start_offset"]) for row in group["partitions"]], [(0, 4), (1, 9)])
     members = group["members"]["members"]
     check(len(members) == 3 and all(member["assignment"] for member in members), f"the members are {members}")
@@ -61,7 +68,9 @@ def streams_group(setup, raw):
 def deletions(setup, raw):
     for group in ("by-form", "by-command"):
         raw.start_offsets(group, "orders", [4, 9])
-    preview = setup.browser.get("/groups/by-form/delete").says("start offsets and acknowledgements", "has not read 7 messages")
+    preview = setup.browser.get("/groups/by-form/delete").says(
+        "start offsets and acknowledgements", "has not read 7 messages"
+    )
     setup.browser.submit(preview, "Delete group")
     for group, tool in (("by-command", "share-groups"), ("counter", "streams-groups")):
         command = command_of(setup.browser.get(f"/groups/{group}/delete"))
@@ -92,10 +101,11 @@ def run(suite):
     with console_broker(PROPERTIES) as broker:
         setup, raw = Setup(broker), RawGroups(broker)
         for title, action in [
-                ("a share group shows its start offsets, its lag and all members, and offers no reset", share_group),
-                ("a share group without start offsets has an unknown lag", new_share_group),
-                ("a streams group shows its tasks' partitions and its lag, and can be reset", streams_group),
-                ("both types are deleted by the form and by their own tools", deletions)]:
+            ("a share group shows its start offsets, its lag and all members, and offers no reset", share_group),
+            ("a share group without start offsets has an unknown lag", new_share_group),
+            ("a streams group shows its tasks' partitions and its lag, and can be reset", streams_group),
+            ("both types are deleted by the form and by their own tools", deletions),
+        ]:
             suite.step(f"group kinds: {title}", action, setup, raw)
         suite.last_words_of(broker)
     suite.nightly_step("group kinds: a silent share coordinator makes the lag unknown", silent_share_coordinator)

@@ -23,7 +23,16 @@ MINUTE_MS, HOUR_MS = 60_000, 3_600_000
 # Each partition of these topics has 10 messages. The first is an hour old, and they are a minute apart.
 OLD_TOPICS = {"orders": 2, "refunds": 1, "busy": 4, "skewed": 2, "trimmed": 1, "short-lived": 1}
 BEGIN_MS = int(time.time()) * 1000 - HOUR_MS
-ODD_IDS = ["a/b c?d#e%2F", "<script>alert(1)</script>", "--all-groups", "it's $(id)", "주문 처리", "..", "line\nbreak", "long-" * 1000]
+ODD_IDS = [
+    "a/b c?d#e%2F",
+    "<script>alert(1)</script>",
+    "--all-groups",
+    "it's $(id)",
+    "주문 처리",
+    "..",
+    "line\nbreak",
+    "long-" * 1000,
+]
 GROUP_AUTHORIZATION_FAILED = 30
 GROUP_TOOL = "org.apache.kafka.tools.consumer.group.ConsumerGroupCommand"
 
@@ -41,7 +50,11 @@ class PatientBrowser(Browser):
     def await_sample(self):
         send = super().request
         now_ms = int(time.time() * 1000)
-        wait_until(lambda: send("GET", "/api/v1/groups?limit=1").expect(200).json()["sampled_ms"] > now_ms, SECONDS_MAX, "a new sample")
+        wait_until(
+            lambda: send("GET", "/api/v1/groups?limit=1").expect(200).json()["sampled_ms"] > now_ms,
+            SECONDS_MAX,
+            "a new sample",
+        )
 
 
 class Setup:
@@ -51,11 +64,17 @@ class Setup:
         self.broker, self.browser = broker, PatientBrowser(broker)
         self.admin, self.producer = (kind({"bootstrap.servers": broker.bootstrap}) for kind in (AdminClient, Producer))
         retention = {"short-lived": {"retention.ms": 3 * HOUR_MS}}
-        topics = [NewTopic(name, count, 1, config=retention.get(name, {"retention.ms": -1})) for name, count in {**OLD_TOPICS, "wide": 120}.items()]
+        topics = [
+            NewTopic(name, count, 1, config=retention.get(name, {"retention.ms": -1}))
+            for name, count in {**OLD_TOPICS, "wide": 120}.items()
+        ]
         for created in self.admin.create_topics(topics).values():
             created.result(SECONDS_MAX)
         for number in range(10):
-            self.produce({(topic, index): 1 for topic, count in OLD_TOPICS.items() for index in range(count)}, BEGIN_MS + number * MINUTE_MS)
+            self.produce(
+                {(topic, index): 1 for topic, count in OLD_TOPICS.items() for index in range(count)},
+                BEGIN_MS + number * MINUTE_MS,
+            )
 
     def produce(self, counts, timestamp_ms=0):
         for (topic, index), count in counts.items():
@@ -82,7 +101,12 @@ def orders(first, second):
 
 def run_command(line):
     """Runs a command of a page in a shell."""
-    done = subprocess.run(["bash", "-c", f'yeoul() {{ "$0" "$@"; }}; {line}', yeoul_binary()], capture_output=True, text=True, timeout=SECONDS_MAX)
+    done = subprocess.run(
+        ["bash", "-c", f'yeoul() {{ "$0" "$@"; }}; {line}', yeoul_binary()],
+        capture_output=True,
+        text=True,
+        timeout=SECONDS_MAX,
+    )
     check(done.returncode == 0, f"{line} failed: {done.stdout}{done.stderr}")
 
 
@@ -106,36 +130,64 @@ class Causes:
 
         def form(group, *clients):
             return form_group(setup.broker, group, clients)
+
         commit(setup.broker, "unassigned", {("refunds", 0): 0})
         # Each member commits the number of the round times its speed, plus its start.
         self.speeds = [
             *zip(form("stalled", ("worker-1", {"orders": [0]}), ("worker-2", {"orders": [1]})), [(0, 10), (0, 3)]),
             *zip(form("shared", ("export-1", {"orders": [0]}), ("report-job-a", {"orders": [1]})), [(0, 10), (0, 0)]),
-            (*form("slow", ("slow-1", busy)), (1, 0)), (*form("hot", ("hot-1", {"skewed": [1]})), (1, 0)),
-            (*form("unassigned", ("reader-1", {"orders": [0]})), (0, 10)), (*form("late", ("late-1", {"short-lived": [0]})), (0, 0))]
+            (*form("slow", ("slow-1", busy)), (1, 0)),
+            (*form("hot", ("hot-1", {"skewed": [1]})), (1, 0)),
+            (*form("unassigned", ("reader-1", {"orders": [0]})), (0, 10)),
+            (*form("late", ("late-1", {"short-lived": [0]})), (0, 0)),
+        ]
         self.advance()
 
     def advance(self):
         """Commits only old messages, so that the lag stays above a minute."""
         self.setup.produce({**{("busy", index): 3 for index in range(4)}, ("skewed", 1): 30}, BEGIN_MS + 10 * MINUTE_MS)
         for member, (speed, start) in self.speeds:
-            member.commit({(topic, index): start + speed * self.round for topic, indexes in member.partitions.items() for index in indexes})
+            member.commit(
+                {
+                    (topic, index): start + speed * self.round
+                    for topic, indexes in member.partitions.items()
+                    for index in indexes
+                }
+            )
         self.round += 1
         self.setup.browser.api("/groups")
 
     def check(self):
-        expected = {"stalled": "stalled_member", "shared": "other_application", "slow": "too_slow", "hot": "hot_partition", "unassigned": "unassigned"}
+        expected = {
+            "stalled": "stalled_member",
+            "shared": "other_application",
+            "slow": "too_slow",
+            "hot": "hot_partition",
+            "unassigned": "unassigned",
+        }
 
         def are_found():
             self.advance()
-            return all((self.setup.browser.api(f"/groups/{group}")["diagnosis"] or {}).get("kind") == kind for group, kind in expected.items())
+            return all(
+                (self.setup.browser.api(f"/groups/{group}")["diagnosis"] or {}).get("kind") == kind
+                for group, kind in expected.items()
+            )
+
         wait_until(are_found, SECONDS_MAX, f"the causes are {expected}", 0.25)
         get = self.setup.browser.get
-        get("/groups/stalled").says("Member worker-2 (127.0.0.1) has committed no progress in 1 of 2 partitions", "Restart the member")
-        get("/groups/shared").says("Two applications share group shared", "contain different names", "report-job-a, 127.0.0.1")
+        get("/groups/stalled").says(
+            "Member worker-2 (127.0.0.1) has committed no progress in 1 of 2 partitions", "Restart the member"
+        )
+        get("/groups/shared").says(
+            "Two applications share group shared", "contain different names", "report-job-a, 127.0.0.1"
+        )
         get("/groups/slow").says("slow is too slow", "A busy member reads", "What to do")
         get("/groups/hot").says("Partition 1 gets 100 % of the messages of skewed")
-        get("/groups/late").says("will lose unread messages of short-lived in 1 h 5", "deletes messages after 3 h", "3 h: messages are deleted")
+        get("/groups/late").says(
+            "will lose unread messages of short-lived in 1 h 5",
+            "deletes messages after 3 h",
+            "3 h: messages are deleted",
+        )
         run_command(command_of(get("/groups/unassigned").says("offsets for refunds, but no member reads them")))
         same(self.setup.offsets("unassigned"), {("orders", 0): 10})
 
@@ -164,7 +216,11 @@ def reserve_by_button(setup):
     browser.submit(preview, "Reserve group").says("The group is reserved")
     with closing(connect(setup.broker, "shared")) as stranger:
         join = {"group_id": "shared", "session_timeout_ms": MINUTE_MS, "protocol_type": "consumer"}
-        wait_until(lambda: stranger.ask("JoinGroup", 5, join)["error_code"] == GROUP_AUTHORIZATION_FAILED, SECONDS_MAX, "a stranger is rejected")
+        wait_until(
+            lambda: stranger.ask("JoinGroup", 5, join)["error_code"] == GROUP_AUTHORIZATION_FAILED,
+            SECONDS_MAX,
+            "a stranger is rejected",
+        )
 
 
 def traffic_charts(setup):
@@ -179,12 +235,23 @@ def traffic_charts(setup):
 def figures(setup):
     commit(setup.broker, "billing", {**orders(4, 10), ("refunds", 0): 9})
     before_ms, group, after_ms = time.time() * 1000, setup.browser.api("/groups/billing"), time.time() * 1000
-    same([(row["topic"], row["partition"], row["committed_offset"], row["messages_behind"]) for row in group["partitions"]],
-          [("orders", 0, 4, 6), ("refunds", 0, 9, 1), ("orders", 1, 10, 0)])
+    same(
+        [
+            (row["topic"], row["partition"], row["committed_offset"], row["messages_behind"])
+            for row in group["partitions"]
+        ],
+        [("orders", 0, 4, 6), ("refunds", 0, 9, 1), ("orders", 1, 10, 0)],
+    )
     written_ms = BEGIN_MS + 4 * MINUTE_MS
-    check(before_ms - 10_000 <= written_ms + group["lag"]["ms"] <= after_ms, f"the lag is not the age of the next message: {group['lag']}")
+    check(
+        before_ms - 10_000 <= written_ms + group["lag"]["ms"] <= after_ms,
+        f"the lag is not the age of the next message: {group['lag']}",
+    )
     setup.browser.get("/groups/billing").says("billing has no running consumer", "7 messages", "Partitions of 2 topics")
-    same([row[:1] + row[3:] for row in setup.browser.get("/groups?q=BILL").page.one(id="groups").rows()], [["billing", "no members", "7", "0"]])
+    same(
+        [row[:1] + row[3:] for row in setup.browser.get("/groups?q=BILL").page.one(id="groups").rows()],
+        [["billing", "no members", "7", "0"]],
+    )
     in_topic = {row["id"]: row["messages_behind"] for row in setup.browser.api("/topics/refunds/groups")["groups"]}
     same(in_topic, {"billing": 1, "unassigned": 10})
     Browser(setup.broker, {"Accept-Language": "ko"}).get("/groups/billing").says("랙", "메시지 7개", "조치 방법")
@@ -193,6 +260,7 @@ def figures(setup):
 def lists(setup):
     def ids(query):
         return [row["id"] for row in setup.browser.api(f"/groups?{query}")["groups"]]
+
     everything = sorted(setup.group_ids())
     same(ids("sort=name"), everything)
     same(ids("sort=name&order=descending&from=2&limit=2"), everything[::-1][1:3])
@@ -201,14 +269,23 @@ def lists(setup):
 
 
 def real_consumer(setup):
-    settings = {"bootstrap.servers": setup.broker.bootstrap, "group.id": "real", "client.id": "real-1", "auto.offset.reset": "earliest"}
+    settings = {
+        "bootstrap.servers": setup.broker.bootstrap,
+        "group.id": "real",
+        "client.id": "real-1",
+        "auto.offset.reset": "earliest",
+    }
     with closing(Consumer({**settings, "enable.auto.commit": False})) as consumer:
         consumer.subscribe(["refunds"])
-        consumer.commit(wait_until(lambda: consumer.poll(0.1), SECONDS_MAX, "the consumer reads a message"), asynchronous=False)
+        consumer.commit(
+            wait_until(lambda: consumer.poll(0.1), SECONDS_MAX, "the consumer reads a message"), asynchronous=False
+        )
         (member,) = setup.browser.api("/groups/real")["members"]["members"]
         same((member["client_id"], member["host"], member["assignment"]), ("real-1", "127.0.0.1", {"refunds": [0]}))
         check(member["software"].startswith("confluent-kafka-python"), f"{member}")
-        preview = setup.browser.get("/groups/real/reset?to=newest").says("Skips 9 unread messages", "The group has 1 member. Stop it")
+        preview = setup.browser.get("/groups/real/reset?to=newest").says(
+            "Skips 9 unread messages", "The group has 1 member. Stop it"
+        )
         check(not preview.page.all("form", method="post"), "the page offers to reset a group with members")
         setup.browser.api("/groups/real/reset", "POST", {"to": "newest"}, 409)
         setup.browser.api("/groups/real", "DELETE", status=409)
@@ -220,10 +297,17 @@ def real_consumer(setup):
 
 
 def consumer_protocol(setup):
-    settings = {"bootstrap.servers": setup.broker.bootstrap, "group.id": "modern", "client.id": "modern-1", "group.protocol": "consumer"}
+    settings = {
+        "bootstrap.servers": setup.broker.bootstrap,
+        "group.id": "modern",
+        "client.id": "modern-1",
+        "group.protocol": "consumer",
+    }
     with closing(Consumer({**settings, "auto.offset.reset": "earliest"})) as consumer:
         consumer.subscribe(["refunds"])
-        consumer.commit(wait_until(lambda: consumer.poll(0.1), SECONDS_MAX, "the consumer reads a message"), asynchronous=False)
+        consumer.commit(
+            wait_until(lambda: consumer.poll(0.1), SECONDS_MAX, "the consumer reads a message"), asynchronous=False
+        )
         (member,) = setup.browser.api("/groups/modern")["members"]["members"]
         same((member["client_id"], member["assignment"]), ("modern-1", {"refunds": [0]}))
         check(member["software"].startswith("confluent-kafka-python"), f"{member}")
@@ -237,18 +321,36 @@ def consumer_protocol(setup):
 def other_states(setup):
     broker, get = setup.broker, setup.browser.get
     form_group(broker, "workers", [("connect-1", {"orders": [0]})], "connect")
-    check("Lag" not in get("/groups/workers").says("is not a group of consumers", "connect-1").text, "workers of Connect have a lag")
-    form_group(broker, "crowd", [(f"reader-{number:02}", {"refunds": [0] if number == 0 else []}) for number in range(52)])
-    get("/groups/crowd").says("has not committed an offset in a topic that you may describe", "51 members have no partition", "Show all 52 members")
-    same([row[0] for row in get("/groups/crowd/members?from=51").page.one(id="members").rows()], ["reader-50", "reader-51"])
+    check(
+        "Lag" not in get("/groups/workers").says("is not a group of consumers", "connect-1").text,
+        "workers of Connect have a lag",
+    )
+    form_group(
+        broker, "crowd", [(f"reader-{number:02}", {"refunds": [0] if number == 0 else []}) for number in range(52)]
+    )
+    get("/groups/crowd").says(
+        "has not committed an offset in a topic that you may describe",
+        "51 members have no partition",
+        "Show all 52 members",
+    )
+    same(
+        [row[0] for row in get("/groups/crowd/members?from=51").page.one(id="members").rows()],
+        ["reader-50", "reader-51"],
+    )
     form_group(broker, "moving", [("mover-1", {"orders": [0]})])[0].commit({("orders", 0): 0})
     newcomer = Member(broker, "moving", "mover-2", {"orders": []})
     newcomer.start_join()
-    wait_until(lambda: "The members wait for a new assignment" in get("/groups/moving").text, SECONDS_MAX, "the group rebalances")
+    wait_until(
+        lambda: "The members wait for a new assignment" in get("/groups/moving").text,
+        SECONDS_MAX,
+        "the group rebalances",
+    )
     commit(broker, "loser", {("trimmed", 0): 2})
     (deleted,) = setup.admin.delete_records([TopicPartition("trimmed", 0, 7)]).values()
     deleted.result(SECONDS_MAX)
-    loser = get("/groups/loser").says("loser lost 5 unread messages", "Topic trimmed deleted messages", "Start the application.")
+    loser = get("/groups/loser").says(
+        "loser lost 5 unread messages", "Topic trimmed deleted messages", "Start the application."
+    )
     check("continues at the committed offsets" not in loser.text, "the advice promises deleted offsets")
     get("/groups/loser/reset?to=newest").says("Skips 3 unread messages")
 
@@ -259,11 +361,24 @@ def resets(setup):
     return [
         ({"to": "oldest"}, ["Reads 10 messages again. This affects partitions 0, 1."], orders(0, 0)),
         ({"to": "newest", "topic": ""}, ["Skips 10 unread messages"], orders(10, 10)),
-        ({"to": "time", "time": moment}, ["Skips 3 unread messages. This affects partition 0.", "Reads 3 messages again"], orders(5, 5)),
+        (
+            {"to": "time", "time": moment},
+            ["Skips 3 unread messages. This affects partition 0.", "Reads 3 messages again"],
+            orders(5, 5),
+        ),
         ({"to": "time", "time": "2100-01-01T00:00"}, ["Skips 10 unread messages"], orders(10, 10)),
-        ({"to": "offset", "offset": "99", "partitions": "1"}, ["Skips 2 unread messages", "outside the log"], orders(2, 10)),
+        (
+            {"to": "offset", "offset": "99", "partitions": "1"},
+            ["Skips 2 unread messages", "outside the log"],
+            orders(2, 10),
+        ),
         ({"to": "shift", "shift": "-3"}, ["Reads 5 messages again"], orders(0, 5)),
-        ({"to": "oldest", "topic": "refunds"}, ["where the group has none yet", "10 to read"], {**orders(2, 8), ("refunds", 0): 0})]
+        (
+            {"to": "oldest", "topic": "refunds"},
+            ["where the group has none yet", "10 to read"],
+            {**orders(2, 8), ("refunds", 0): 0},
+        ),
+    ]
 
 
 def check_resets(setup, group, apply):
@@ -276,7 +391,11 @@ def check_resets(setup, group, apply):
 
 
 def reset_by_form(setup):
-    check_resets(setup, "by-form", lambda preview: setup.browser.submit(preview, "Reset offsets").says("You can start the consumers now"))
+    check_resets(
+        setup,
+        "by-form",
+        lambda preview: setup.browser.submit(preview, "Reset offsets").says("You can start the consumers now"),
+    )
 
 
 def reset_by_command(setup):
@@ -285,13 +404,26 @@ def reset_by_command(setup):
 
 def kafka_tools_agree(setup):
     with KafkaTools() as tools:
+
         def call(answer):
             code, output, errors = tools.call(GROUP_TOOL, shlex.split(command_of(answer))[2:], "")
             check(code == 0, f"{command_of(answer)} failed: {output}{errors}")
+
         check_resets(setup, "by-kafka", call)
-        described = tools.call(GROUP_TOOL, ["--bootstrap-server", setup.broker.bootstrap, "--describe", "--group", "by-kafka"], "")[1]
-        lags = {(topic, int(index)): int(lag) for topic, index, lag in re.findall(r"^by-kafka +(\S+) +(\d+) +\d+ +\d+ +(\d+)", described, re.MULTILINE)}
-        same({(row["topic"], row["partition"]): row["messages_behind"] for row in setup.browser.api("/groups/by-kafka")["partitions"]}, lags)
+        described = tools.call(
+            GROUP_TOOL, ["--bootstrap-server", setup.broker.bootstrap, "--describe", "--group", "by-kafka"], ""
+        )[1]
+        lags = {
+            (topic, int(index)): int(lag)
+            for topic, index, lag in re.findall(r"^by-kafka +(\S+) +(\d+) +\d+ +\d+ +(\d+)", described, re.MULTILINE)
+        }
+        same(
+            {
+                (row["topic"], row["partition"]): row["messages_behind"]
+                for row in setup.browser.api("/groups/by-kafka")["partitions"]
+            },
+            lags,
+        )
         call(setup.browser.get("/groups/by-kafka/delete"))
         check("by-kafka" not in setup.group_ids(), "the group still exists")
 
@@ -315,15 +447,23 @@ def reset_is_exact(setup):
 def reset_by_json(setup):
     def reset(body, status=200):
         return setup.browser.api("/groups/script/reset", "POST", body, status)
+
     commit(setup.broker, "script", orders(2, 8))
     result = reset({"to": "offset", "offset": 4, "dry_run": True})
     same((result["applied"], result["plan"]["skipped"], result["plan"]["repeated"]), (False, 2, 4))
     valid = {"topic": "orders", "partition": 0, "current_offset": 2, "new_offset": 1}
     for body, status in [
-            ({}, 400), ({"to": "oldest", "dryrun": True}, 400), ({"to": "offset", "offset": -1}, 400), ({"to": "time", "time": "1969-12-31T23:59:59.999Z"}, 400),
-            ({"to": "oldest", "topic": "absent"}, 404), ({"to": "oldest", "topic": "orders", "partitions": [2]}, 400),
-            ({"to": "oldest", "topic": "orders", "partitions": []}, 400), ({"to": "shift", "shift": 1, "topic": "refunds"}, 400),
-            ({"offsets": [valid, {**valid, "partition": 7}]}, 400), ({"offsets": [{**valid, "new_offset": -1}]}, 400)]:
+        ({}, 400),
+        ({"to": "oldest", "dryrun": True}, 400),
+        ({"to": "offset", "offset": -1}, 400),
+        ({"to": "time", "time": "1969-12-31T23:59:59.999Z"}, 400),
+        ({"to": "oldest", "topic": "absent"}, 404),
+        ({"to": "oldest", "topic": "orders", "partitions": [2]}, 400),
+        ({"to": "oldest", "topic": "orders", "partitions": []}, 400),
+        ({"to": "shift", "shift": 1, "topic": "refunds"}, 400),
+        ({"offsets": [valid, {**valid, "partition": 7}]}, 400),
+        ({"offsets": [{**valid, "new_offset": -1}]}, 400),
+    ]:
         reset(body, status)
     setup.browser.get("/groups/script/reset?to=offset&offset=x", 400).says("Enter an offset of 0 or more")
     setup.browser.api("/groups/absent/reset", "POST", {"to": "oldest", "topic": "orders"}, 404)
@@ -372,21 +512,44 @@ def permissions(broker):
 
     def allow(*more):
         with Client(broker.port) as admin:
-            rules = [("DESCRIBE", "GROUP", "billing"), ("DESCRIBE", "TOPIC", "orders"), ("DESCRIBE", "TOPIC", "busy"), *more]
+            rules = [
+                ("DESCRIBE", "GROUP", "billing"),
+                ("DESCRIBE", "TOPIC", "orders"),
+                ("DESCRIBE", "TOPIC", "busy"),
+                *more,
+            ]
             admin.set_acls(*(acl("alice", *rule) for rule in rules))
+
     allow()
     same([(row["id"], row["messages_behind"]) for row in alice.api("/groups")["groups"]], [("billing", 1)])
-    for path in ("/groups", "/groups/billing", "/groups/billing/reset?to=oldest", "/groups/billing/delete", "/topics/orders/groups"):
+    for path in (
+        "/groups",
+        "/groups/billing",
+        "/groups/billing/reset?to=oldest",
+        "/groups/billing/delete",
+        "/topics/orders/groups",
+    ):
         for body in (alice.get(path).body, alice.get("/api/v1" + path).body):
             check(b"refunds" not in body and b"secret" not in body, f"{path} names a hidden topic or group")
-    for path in ("/groups/secret", "/groups/absent", "/groups/secret/members", "/groups/secret/reset", "/groups/billing/reset?to=oldest&topic=refunds"):
+    for path in (
+        "/groups/secret",
+        "/groups/absent",
+        "/groups/secret/members",
+        "/groups/secret/reset",
+        "/groups/billing/reset?to=oldest&topic=refunds",
+    ):
         alice.api(path, status=403)
     alice.get("/groups/billing/reset?to=oldest").says("--operation Read --group billing")
     alice.api("/groups/billing", "DELETE", status=403)
     allow(("READ", "GROUP", "billing"), ("READ", "TOPIC", "busy"))
     same(alice.api("/groups/billing/reset", "POST", {"to": "oldest"}, 403)["error"], "TOPIC_AUTHORIZATION_FAILED")
     same(setup.offsets("billing"), offsets)
-    allow(("READ", "GROUP", "billing"), ("READ", "TOPIC", "busy"), ("READ", "TOPIC", "orders"), ("DELETE", "GROUP", "billing"))
+    allow(
+        ("READ", "GROUP", "billing"),
+        ("READ", "TOPIC", "busy"),
+        ("READ", "TOPIC", "orders"),
+        ("DELETE", "GROUP", "billing"),
+    )
     alice.api("/groups/billing/reset", "POST", {"to": "oldest"})
     same(setup.offsets("billing"), dict.fromkeys(offsets, 0))
     alice.api("/groups/billing", "DELETE")
@@ -403,7 +566,12 @@ def readonly():
         setup = Setup(broker)
         commit(broker, "billing", orders(2, 8))
         for path in ("reset?to=oldest", "delete"):
-            check(not setup.browser.get(f"/groups/billing/{path}").says("Changes are switched off").page.all("form", method="post"), "a form remains")
+            check(
+                not setup.browser.get(f"/groups/billing/{path}")
+                .says("Changes are switched off")
+                .page.all("form", method="post"),
+                "a form remains",
+            )
         setup.browser.api("/groups/billing/reset", "POST", {"to": "oldest"}, 403)
         setup.browser.api("/groups/billing", "DELETE", status=403)
         same(setup.offsets("billing"), orders(2, 8))
@@ -441,17 +609,18 @@ def run(suite):
         suite.step("groups: pages without groups say so, and create nothing", no_groups_yet, setup)
         causes = Causes(setup)
         for title, action in [
-                ("lag and offsets equal those of the partitions", figures),
-                ("the list is filtered, sorted and cut", lists),
-                ("a real consumer appears, prevents changes, and continues at a reset offset", real_consumer),
-                ("a group with the consumer protocol appears, and can be reset and deleted", consumer_protocol),
-                ("Connect workers, idle members, a rebalance and lost messages are explained", other_states),
-                ("each kind of reset applies its preview", reset_by_form),
-                ("the command of each preview makes the same change", reset_by_command),
-                ("a reset applies exactly the previewed offsets, or nothing", reset_is_exact),
-                ("a reset in JSON has a dry run, and rejects invalid input completely", reset_by_json),
-                ("a deletion has a preview and a dry run", deletions),
-                ("any id works in addresses, pages and commands", odd_ids)]:
+            ("lag and offsets equal those of the partitions", figures),
+            ("the list is filtered, sorted and cut", lists),
+            ("a real consumer appears, prevents changes, and continues at a reset offset", real_consumer),
+            ("a group with the consumer protocol appears, and can be reset and deleted", consumer_protocol),
+            ("Connect workers, idle members, a rebalance and lost messages are explained", other_states),
+            ("each kind of reset applies its preview", reset_by_form),
+            ("the command of each preview makes the same change", reset_by_command),
+            ("a reset applies exactly the previewed offsets, or nothing", reset_is_exact),
+            ("a reset in JSON has a dry run, and rejects invalid input completely", reset_by_json),
+            ("a deletion has a preview and a dry run", deletions),
+            ("any id works in addresses, pages and commands", odd_ids),
+        ]:
             suite.step(f"groups: {title}", action, setup)
         suite.step("groups: pages and actions need Kafka's permissions", check_permissions)
         suite.step("groups: a read-only console shows previews, and changes nothing", readonly)

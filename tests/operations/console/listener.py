@@ -33,9 +33,16 @@ def yeoul(*words):
 def server(log, last_line, *words, **variables):
     """Runs `yeoul server`, and returns its output up to a text."""
     command = [yeoul_binary(), "server", *map(str, words)]
-    with open(log, "wb") as out, subprocess.Popen(command, env=os.environ | variables, stdout=out, stderr=out) as process:
+    with (
+        open(log, "wb") as out,
+        subprocess.Popen(command, env=os.environ | variables, stdout=out, stderr=out) as process,
+    ):
         try:
-            wait_until(lambda: last_line in log.read_text() or process.poll() is not None, START_SECONDS_MAX, f"the broker prints {last_line!r}")
+            wait_until(
+                lambda: last_line in log.read_text() or process.poll() is not None,
+                START_SECONDS_MAX,
+                f"the broker prints {last_line!r}",
+            )
             check(process.poll() is None, f"the broker exited: {log.read_text()}")
             yield log.read_text()
         finally:
@@ -63,19 +70,38 @@ def a_taken_port_does_not_stop_the_broker(home):
 
 
 def metrics_work_without_a_console(home):
-    for name, host, settings, status in (("exposed", "0.0.0.0", {}, 403), ("disabled", "127.0.0.1", {"yeoul.console.enable": "false"}, 404)):
+    for name, host, settings, status in (
+        ("exposed", "0.0.0.0", {}, 403),
+        ("disabled", "127.0.0.1", {"yeoul.console.enable": "false"}, 404),
+    ):
         broker = add_console(Broker(home / name, "yeoul", settings))
         broker.extra["yeoul.http.listener"] = f"{host}:{broker.http_port}"
         with broker:
-            statuses = [Browser(broker).request("GET", path).status for path in ("/", "/api/v1/changes", "/metrics", "/health/live")]
+            statuses = [
+                Browser(broker).request("GET", path).status
+                for path in ("/", "/api/v1/changes", "/metrics", "/health/live")
+            ]
             check(statuses == [status, status, 200, 200], f"{name}: the statuses are {statuses}")
 
 
 def the_compose_example_has_a_login(home):
     port = reserve_server_port()
-    page = re.sub(r":(909\d)", lambda found: f":{int(found[1]) - 9092 + port}", (REPOSITORY / "docs/how-to/operate/console.md").read_text())
+    page = re.sub(
+        r":(909\d)",
+        lambda found: f":{int(found[1]) - 9092 + port}",
+        (REPOSITORY / "docs/how-to/operate/console.md").read_text(),
+    )
     variables = dict(re.findall(r'^ +(KAFKA_\w+): "?(.+?)"?$', page, re.MULTILINE))
-    with server(home / "compose.log", f"Console: http://localhost:{port + 3}", "--port", port, "--data", home / "compose", "--environment", **variables):
+    with server(
+        home / "compose.log",
+        f"Console: http://localhost:{port + 3}",
+        "--port",
+        port,
+        "--data",
+        home / "compose",
+        "--environment",
+        **variables,
+    ):
         Browser(SimpleNamespace(http_port=port + 3)).sign_in("admin", "CHOOSE-ONE").api("/changes")
 
 
@@ -128,6 +154,7 @@ def failed_logins_look_alike_and_are_counted(broker):
     def failures():
         metrics = Browser(broker, basic("admin")).get("/metrics").body.decode()
         return int(re.search(r'failed_authentication_total{listener="USERS"} (\d+)', metrics)[1])
+
     before = failures()
     answers = [Browser(broker, basic(user, "guess-1234")).api("/changes", status=401) for user in ("alice", "nobody")]
     check(answers[0] == answers[1] and failures() == before + 2, f"{failures() - before} failures: {answers}")
@@ -137,7 +164,10 @@ def failed_logins_look_alike_and_are_counted(broker):
 
 def security_init_gives_a_login_over_https(home):
     port, folder = reserve_server_port(), home / "secured"
-    check(f"http://127.0.0.1:{port + 3}" in yeoul("security", "init", folder, "--port", port), "the instructions lack the console")
+    check(
+        f"http://127.0.0.1:{port + 3}" in yeoul("security", "init", folder, "--port", port),
+        "the instructions lack the console",
+    )
     password = re.search(r"sasl.password=(.*)", (folder / "librdkafka.properties").read_text())[1]
     node, tls = SimpleNamespace(http_port=port + 3), ssl.create_default_context(cafile=folder / "ca.crt")
     url = f"https://127.0.0.1:{node.http_port}"
@@ -150,7 +180,9 @@ def security_init_gives_a_login_over_https(home):
 
 
 def an_old_connection_gets_its_whole_response(broker):
-    with contextlib.closing(http.client.HTTPConnection("127.0.0.1", broker.http_port, timeout=SECONDS_MAX)) as connection:
+    with contextlib.closing(
+        http.client.HTTPConnection("127.0.0.1", broker.http_port, timeout=SECONDS_MAX)
+    ) as connection:
         opened = time.monotonic()
         while time.monotonic() - opened < 56:
             connection.request("GET", "/health/live")
@@ -169,10 +201,22 @@ def run(suite):
     def steps(argument, *actions):
         for action in actions:
             suite.step(f"listener: {action.__name__.replace('_', ' ')}", action, argument)
+
     with tempfile.TemporaryDirectory(prefix="yeoul-listener-") as home:
-        steps(Path(home), the_default_port_is_used_unless_it_is_taken, a_taken_port_does_not_stop_the_broker, metrics_work_without_a_console,
-              the_compose_example_has_a_login, security_init_gives_a_login_over_https)
+        steps(
+            Path(home),
+            the_default_port_is_used_unless_it_is_taken,
+            a_taken_port_does_not_stop_the_broker,
+            metrics_work_without_a_console,
+            the_compose_example_has_a_login,
+            security_init_gives_a_login_over_https,
+        )
     with console_broker(SCRAM, has_logins=True) as broker:
-        steps(broker, failed_logins_look_alike_and_are_counted, a_new_password_ends_sessions, a_flood_leaves_room_for_metrics)
+        steps(
+            broker,
+            failed_logins_look_alike_and_are_counted,
+            a_new_password_ends_sessions,
+            a_flood_leaves_room_for_metrics,
+        )
         if suite.nightly("listener: an old connection gets its whole response"):
             steps(broker, an_old_connection_gets_its_whole_response)

@@ -12,7 +12,8 @@ from tests.operations.security.guarded import Client, acl
 
 SETTINGS = {
     "listener.name.users.sasl.enabled.mechanisms": "PLAIN,SCRAM-SHA-256",
-    "listener.name.users.scram-sha-256.sasl.jaas.config": "org.apache.kafka.common.security.scram.ScramLoginModule required;"}
+    "listener.name.users.scram-sha-256.sasl.jaas.config": "org.apache.kafka.common.security.scram.ScramLoginModule required;",
+}
 VIEWS = ["/overview", "/problems", "/brokers", "/changes", "/search?q=or"]
 
 
@@ -21,10 +22,15 @@ def nothing_shows_without_a_login(broker):
     for path in [*PAGES, "/topics", "/topics/orders", "/nothing"]:
         check(browser.request("GET", path).expect(303).headers["Location"].startswith("/login"), path)
     for path in ["", *VIEWS, "/nothing"]:
-        check(browser.request("GET", "/api/v1" + path).expect(401).headers["WWW-Authenticate"].startswith("Basic"), path)
+        check(
+            browser.request("GET", "/api/v1" + path).expect(401).headers["WWW-Authenticate"].startswith("Basic"), path
+        )
     browser.post("/topics/new", {"name": "orders", "token": ""}).expect(303)
     Browser(broker, basic("admin", "wrong")).api("/brokers", status=401)
-    check(Browser(broker, basic("admin")).api("/search?q=orders")["topics"]["total"] == 0, "a form without a login created a topic")
+    check(
+        Browser(broker, basic("admin")).api("/search?q=orders")["topics"]["total"] == 0,
+        "a form without a login created a topic",
+    )
 
 
 def a_session_lasts_until_its_logout(broker):
@@ -71,6 +77,7 @@ def a_new_password_ends_the_session(broker):
 def wrong_passwords_block_only_their_address(broker):
     def guess(password, address="127.0.0.2"):
         return Browser(broker, basic("bob", password), address).request("GET", "/api/v1").status
+
     with ThreadPoolExecutor(2) as pool:
         check(list(pool.map(guess, "0123456789")) == [401] * 10, "the first ten guesses are checked")
     # On a slow machine, the limit can forget a guess meanwhile.
@@ -84,26 +91,60 @@ def hidden_resources_appear_nowhere(broker):
         for topic in ["orders", "hidden-orders"]:
             client.create_topic(topic)
             produce(client, topic, 5, admin.api("/overview")["sampled_ms"])
-        client.succeed("DeleteRecords", 2, {"topics": [{"name": "hidden-orders", "partitions": [{"partition_index": 0, "offset": 3}]}], "timeout_ms": 30_000})
+        client.succeed(
+            "DeleteRecords",
+            2,
+            {
+                "topics": [{"name": "hidden-orders", "partitions": [{"partition_index": 0, "offset": 3}]}],
+                "timeout_ms": 30_000,
+            },
+        )
         commit(broker, "order-mails", {("orders", 0): 5, ("hidden-orders", 0): 0})
         commit(broker, "hidden-report", {("orders", 0): 0, ("hidden-orders", 0): 0})
         client.set_acls(acl("alice", "DESCRIBE", "TOPIC", "orders"), acl("alice", "DESCRIBE", "GROUP", "order-mails"))
     page_with(admin, "/", "2 critical problems").says("hidden-orders", "hidden-report", str(broker.data))
     for path in PAGES + ["/api/v1" + view for view in VIEWS] + ["/changes?as=csv"]:
         body = alice.get(path).body.decode()
-        check("hidden-" not in body and str(broker.data) not in body and urllib.parse.quote(str(broker.data), "") not in body, f"{path}: {body}")
+        check(
+            "hidden-" not in body
+            and str(broker.data) not in body
+            and urllib.parse.quote(str(broker.data), "") not in body,
+            f"{path}: {body}",
+        )
     overview = alice.api("/overview")
     counts, totals = overview["counts"], overview["totals"]
-    check([counts["topics"], counts["groups"], counts["critical_problems"], totals["health"]["partitions"], totals["connections"]] == [1, 1, 0, 1, None], overview)
-    alice.get("/brokers").says("--command-config client.properties --add --allow-principal User:alice --operation Describe --cluster")
+    check(
+        [
+            counts["topics"],
+            counts["groups"],
+            counts["critical_problems"],
+            totals["health"]["partitions"],
+            totals["connections"],
+        ]
+        == [1, 1, 0, 1, None],
+        overview,
+    )
+    alice.get("/brokers").says(
+        "--command-config client.properties --add --allow-principal User:alice --operation Describe --cluster"
+    )
     Browser(broker).sign_in("bob").get("/").says("There is no topic that you may describe")
 
 
 def run(suite):
     with console_broker(SETTINGS, has_logins=True) as broker:
         suite.step("without a login, the console shows and changes nothing", nothing_shows_without_a_login, broker)
-        suite.step("a login returns to the requested page, and a logout ends the session", a_session_lasts_until_its_logout, broker)
-        suite.step("other sites can neither start a login nor receive its redirect", a_login_is_safe_from_other_sites, broker)
+        suite.step(
+            "a login returns to the requested page, and a logout ends the session",
+            a_session_lasts_until_its_logout,
+            broker,
+        )
+        suite.step(
+            "other sites can neither start a login nor receive its redirect", a_login_is_safe_from_other_sites, broker
+        )
         suite.step("a new password ends sessions and scripts", a_new_password_ends_the_session, broker)
-        suite.step("ten wrong passwords block their address, but not the user", wrong_passwords_block_only_their_address, broker)
+        suite.step(
+            "ten wrong passwords block their address, but not the user",
+            wrong_passwords_block_only_their_address,
+            broker,
+        )
         suite.step("topics and groups without Describe appear nowhere", hidden_resources_appear_nowhere, broker)

@@ -26,13 +26,19 @@ def versioned(items):
 
 def assignment(partitions):
     """Encodes {topic: indexes}."""
-    return versioned([text(topic) + array([struct.pack(">i", index) for index in indexes]) for topic, indexes in partitions.items()])
+    return versioned(
+        [text(topic) + array([struct.pack(">i", index) for index in indexes]) for topic, indexes in partitions.items()]
+    )
 
 
 def offsets_of(connection, group):
     """The committed offsets {(topic, index): offset}, or None if the coordinator is not ready."""
     (found,) = connection.ask("OffsetFetch", 8, {"groups": [{"group_id": group, "topics": None}]})["groups"]
-    offsets = {(topic["name"], row["partition_index"]): row["committed_offset"] for topic in found["topics"] for row in topic["partitions"]}
+    offsets = {
+        (topic["name"], row["partition_index"]): row["committed_offset"]
+        for topic in found["topics"]
+        for row in topic["partitions"]
+    }
     return None if found["error_code"] else offsets
 
 
@@ -45,12 +51,18 @@ def connect(broker, group):
 
 
 def commit_request(group, offsets):
-    topics = [{"name": topic, "partitions": [{"partition_index": index, "committed_offset": offset}]} for (topic, index), offset in offsets.items()]
+    topics = [
+        {"name": topic, "partitions": [{"partition_index": index, "committed_offset": offset}]}
+        for (topic, index), offset in offsets.items()
+    ]
     return {"group_id": group, "topics": topics}
 
 
 def check_commit(response):
-    check(not any(row["error_code"] for topic in response["topics"] for row in topic["partitions"]), f"OffsetCommit failed: {response}")
+    check(
+        not any(row["error_code"] for topic in response["topics"] for row in topic["partitions"]),
+        f"OffsetCommit failed: {response}",
+    )
 
 
 def commit(broker, group, offsets):
@@ -63,9 +75,16 @@ class Member:
     """A member with its own connection. `partitions` is {topic: indexes}."""
 
     def __init__(self, broker, group, client_id, partitions, protocol_type="consumer"):
-        self.connection, self.group, self.client_id, self.partitions = connect(broker, group), group, client_id, partitions
+        self.connection, self.group, self.client_id, self.partitions = (
+            connect(broker, group),
+            group,
+            client_id,
+            partitions,
+        )
         self.protocol_type, self.id, self.generation = protocol_type, "", -1
-        self.connection.ask("ApiVersions", 3, {"client_software_name": "apache-kafka-java", "client_software_version": "4.1.0"})
+        self.connection.ask(
+            "ApiVersions", 3, {"client_software_name": "apache-kafka-java", "client_software_version": "4.1.0"}
+        )
         self.start_join()
         response = self.connection.receive()
         check(response["error_code"] == MEMBER_ID_REQUIRED, f"JoinGroup failed: {response}")
@@ -73,12 +92,26 @@ class Member:
 
     def start_join(self):
         protocols = [{"name": "range", "metadata": versioned([text(topic) for topic in self.partitions])}]
-        self.connection.send("JoinGroup", 5, {
-            "group_id": self.group, "session_timeout_ms": SESSION_MS, "rebalance_timeout_ms": SESSION_MS, "member_id": self.id,
-            "protocol_type": self.protocol_type, "protocols": protocols}, self.client_id)
+        self.connection.send(
+            "JoinGroup",
+            5,
+            {
+                "group_id": self.group,
+                "session_timeout_ms": SESSION_MS,
+                "rebalance_timeout_ms": SESSION_MS,
+                "member_id": self.id,
+                "protocol_type": self.protocol_type,
+                "protocols": protocols,
+            },
+            self.client_id,
+        )
 
     def commit(self, offsets):
-        request = {**commit_request(self.group, offsets), "member_id": self.id, "generation_id_or_member_epoch": self.generation}
+        request = {
+            **commit_request(self.group, offsets),
+            "member_id": self.id,
+            "generation_id_or_member_epoch": self.generation,
+        }
         check_commit(self.connection.ask("OffsetCommit", 8, request))
 
     def must_rejoin(self):
@@ -88,7 +121,9 @@ class Member:
 
 def form_group(broker, group, clients, protocol_type="consumer"):
     """Makes a stable group from [(client id, {topic: indexes})], and returns its members."""
-    first, *others = members = [Member(broker, group, client_id, partitions, protocol_type) for client_id, partitions in clients]
+    first, *others = members = [
+        Member(broker, group, client_id, partitions, protocol_type) for client_id, partitions in clients
+    ]
     first.start_join()
     if others:
         # The first rebalance waits for nobody. The second waits for each member that has received an id.
@@ -104,7 +139,12 @@ def form_group(broker, group, clients, protocol_type="consumer"):
     leader = next(member for member in members if member.id == joined["leader"])
     assignments = [{"member_id": member.id, "assignment": assignment(member.partitions)} for member in members]
     for member in sorted(members, key=lambda member: member is not leader):
-        request = {"group_id": group, "generation_id": member.generation, "member_id": member.id, "assignments": assignments}
+        request = {
+            "group_id": group,
+            "generation_id": member.generation,
+            "member_id": member.id,
+            "assignments": assignments,
+        }
         synced = member.connection.ask("SyncGroup", 3, request)
         check(synced["error_code"] == 0, f"SyncGroup failed: {synced}")
     return members

@@ -17,31 +17,55 @@ from tests.operations.console.members import commit
 from tests.operations.console.web import SECONDS_MAX, Browser, add_console, console_broker, wait_for_console
 from tests.operations.security.guarded import Client
 
-PAGES = ["/", "/brokers", "/changes", "/erasures", "/problems", "/search?q=or", "/preferences", "/connect", "/schemas", "/sql", "/plan"]
+PAGES = [
+    "/",
+    "/brokers",
+    "/changes",
+    "/erasures",
+    "/problems",
+    "/search?q=or",
+    "/preferences",
+    "/connect",
+    "/schemas",
+    "/sql",
+    "/plan",
+]
 HANGUL = re.compile("[가-힣]")
 
 
 def produce(client, topic, count, at_ms):
     records = b"".join(record(b"value", index) for index in range(count))
     partition = {"index": 0, "records": batch(records, count, times=(at_ms, at_ms))}
-    client.retry("Produce", 9, {"acks": -1, "timeout_ms": 30_000, "topic_data": [{"name": topic, "partition_data": [partition]}]})
+    client.retry(
+        "Produce", 9, {"acks": -1, "timeout_ms": 30_000, "topic_data": [{"name": topic, "partition_data": [partition]}]}
+    )
 
 
 def set_topic(client, topic, name, value):
-    resource = {"resource_type": 2, "resource_name": topic, "configs": [{"name": name, "config_operation": 0, "value": value}]}
+    resource = {
+        "resource_type": 2,
+        "resource_name": topic,
+        "configs": [{"name": name, "config_operation": 0, "value": value}],
+    }
     client.succeed("IncrementalAlterConfigs", 1, {"resources": [resource]})
 
 
 def page_with(browser, path, text):
     """Waits until a page shows a text, because a sample can be older than a request of a Kafka client."""
-    return wait_until(lambda: text in (answer := browser.get(path)).text and answer, SECONDS_MAX, f"{path} shows {text}", 0.1)
+    return wait_until(
+        lambda: text in (answer := browser.get(path)).text and answer, SECONDS_MAX, f"{path} shows {text}", 0.1
+    )
 
 
 def first_run(broker):
     browser = Browser(broker)
-    welcome = browser.get("/").says("The broker is ready", f"connect to {broker.bootstrap}", f'"bootstrap.servers": "{broker.bootstrap}"')
+    welcome = browser.get("/").says(
+        "The broker is ready", f"connect to {broker.bootstrap}", f'"bootstrap.servers": "{broker.bootstrap}"'
+    )
     check("127.0.0.1:9092" not in welcome.text, "a program has the default address")
-    browser.submit(welcome, "Produce message", 400, topic="no good").says("was not created", "Produce your first message")
+    browser.submit(welcome, "Produce message", 400, topic="no good").says(
+        "was not created", "Produce your first message"
+    )
     browser.submit(welcome, "Produce message", value="안녕 <b>").says("greetings", "안녕 <b>")
     overview = browser.get("/").says("No problems", "Connect a program", "Topic greetings created")
     check(b"No active controller" not in overview.body, "the markup of a healthy broker has a false alarm")
@@ -56,8 +80,13 @@ def copied_programs_work():
         for producer in (["sh", "-c", shell[0]], [sys.executable, "-c", python[1]]):
             subprocess.run(producer, env=environment, check=True, stderr=subprocess.DEVNULL, timeout=SECONDS_MAX)
         for consumer in (["sh", "-c", "exec " + shell[1]], [sys.executable, "-u", "-c", python[2]]):
-            with subprocess.Popen(["timeout", str(SECONDS_MAX), *consumer], env=environment, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL,
-                                  text=True) as process:
+            with subprocess.Popen(
+                ["timeout", str(SECONDS_MAX), *consumer],
+                env=environment,
+                stdout=subprocess.PIPE,
+                stderr=subprocess.DEVNULL,
+                text=True,
+            ) as process:
                 lines = [process.stdout.readline(), process.stdout.readline()]
                 process.terminate()
             check(lines == ["hello\n"] * 2, f"{consumer} printed {lines}")
@@ -71,13 +100,23 @@ def problems_lead_to_their_pages(broker):
         set_topic(client, "orders", "retention.ms", "86400000")
         produce(client, "orders", 10, now_ms - 20 * 3_600_000)
         commit(broker, "order-mails", {("orders", 0): 2})
-        behind = page_with(browser, "/", "order-mails will lose unread messages in 3 h").says("It is 20 h", "deletes messages after 1 day")
+        behind = page_with(browser, "/", "order-mails will lose unread messages in 3 h").says(
+            "It is 20 h", "deletes messages after 1 day"
+        )
         check(behind.page.one("table", id="behind").one("tbody").text.startswith("order-mails 20 h"), behind.text)
-        client.succeed("DeleteRecords", 2, {"topics": [{"name": "orders", "partitions": [{"partition_index": 0, "offset": 7}]}], "timeout_ms": 30_000})
+        client.succeed(
+            "DeleteRecords",
+            2,
+            {"topics": [{"name": "orders", "partitions": [{"partition_index": 0, "offset": 7}]}], "timeout_ms": 30_000},
+        )
     page = page_with(browser, "/", "order-mails lost 5 unread messages").says("raise the retention").page
     check(page.one("h1").text == "1 critical problem" and "Groups 1 critical" in page.one("nav").text, page.text)
     (problem,) = browser.api("/problems")["problems"]
-    check(problem["page"] == page.one(id="problems").one("a")["href"] == "/groups/order-mails" and problem["facts"]["messages"] == 5, problem)
+    check(
+        problem["page"] == page.one(id="problems").one("a")["href"] == "/groups/order-mails"
+        and problem["facts"]["messages"] == 5,
+        problem,
+    )
 
 
 def a_broker_and_its_disk(broker):
@@ -87,30 +126,48 @@ def a_broker_and_its_disk(broker):
     (disk,) = page.one("table", id="disk-table").rows()
     check(disk[0] == f"1 {broker.data}" and disk[3:] == ["unknown", "unknown"], disk)
     view = browser.api("/brokers")
-    check(view["controllers"] == [{"id": 1, "is_leader": True, "is_up_to_date": True}] and view["brokers"][0]["disks"][0]["free_bytes"] > 0, view)
+    check(
+        view["controllers"] == [{"id": 1, "is_leader": True, "is_up_to_date": True}]
+        and view["brokers"][0]["disks"][0]["free_bytes"] > 0,
+        view,
+    )
 
 
 def changes_are_filtered_and_downloaded(broker):
     browser, change = Browser(broker), "retention.ms of topic orders changed from the default to 1 day"
     page = page_with(browser, "/changes", change)
-    check([row[1:] for row in browser.submit(page, "Filter changes", q="RETENTION").page.one("table").rows()] == [[change, "–"]], "the filter")
+    check(
+        [row[1:] for row in browser.submit(page, "Filter changes", q="RETENTION").page.one("table").rows()]
+        == [[change, "–"]],
+        "the filter",
+    )
     browser.submit(page, "Filter changes", q="nothing").says("No change contains “nothing”")
     rows = list(csv.DictReader(io.StringIO(browser.get("/changes?q=retention&as=csv").body.decode())))
     check([(row["change"], row["topic"]) for row in rows] == [(change, "orders")], rows)
     everything, second = browser.api("/changes"), browser.api("/changes?from=2&limit=1")
-    check(second["changes"] == everything["changes"][1:2] and second["paging"]["total"] == len(everything["changes"]), second)
+    check(
+        second["changes"] == everything["changes"][1:2] and second["paging"]["total"] == len(everything["changes"]),
+        second,
+    )
 
 
 def search_finds_each_kind(broker):
     browser = Browser(broker)
     found = browser.get("/search?q=ORDER").page.one("main")
-    check([link["href"] for link in found.all("a")] == ["/topics/orders", "/groups/order-mails"] and found.one("mark").text == "order", found.text)
+    check(
+        [link["href"] for link in found.all("a")] == ["/topics/orders", "/groups/order-mails"]
+        and found.one("mark").text == "order",
+        found.text,
+    )
     browser.get(f"/search?q={broker.port}").says(f"Broker 1 {broker.bootstrap}")
     for path in ("/search?q=cleanup.policy", "/topics/orders/settings/cleanup.policy"):
         described = browser.get(path).page.one("main")
         check("`" not in described.text and "compact" in [code.text for code in described.all("code")], described.text)
     browser.get("/search?q=ordres").says("0 results")
-    check(browser.api("/search?q=retention.ms")["settings"]["best"][0]["name"] == "retention.ms", "the exact name is first")
+    check(
+        browser.api("/search?q=retention.ms")["settings"]["best"][0]["name"] == "retention.ms",
+        "the exact name is first",
+    )
 
 
 def preferences_apply_to_each_page(broker):
@@ -118,12 +175,22 @@ def preferences_apply_to_each_page(broker):
     browser.cookies["offset"] = "540"
     for path in PAGES:
         page = browser.get(path).page
-        check(page.one("html")["lang"] == "ko" and HANGUL.search(page.one("h1").text) and "시간대 UTC+9" in page.text, f"{path}: {page.text}")
+        check(
+            page.one("html")["lang"] == "ko" and HANGUL.search(page.one("h1").text) and "시간대 UTC+9" in page.text,
+            f"{path}: {page.text}",
+        )
     time = browser.get("/changes").page.one("table").one("time")
-    check(int(time.text[-5:-3]) == (int(time["datetime"][11:13]) + 9) % 24, f"{time.text} is not {time['datetime']} in Seoul")
+    check(
+        int(time.text[-5:-3]) == (int(time["datetime"][11:13]) + 9) % 24,
+        f"{time.text} is not {time['datetime']} in Seoul",
+    )
     browser.submit(browser.get("/preferences"), "환경 설정 저장", language="en", theme="dark", zone="utc")
     page = browser.get("/").page
-    check((page.one("html")["lang"], page.one("html")["data-theme"], page.one("footer").all("p")[1].text) == ("en", "dark", "Times in UTC"), page.text)
+    check(
+        (page.one("html")["lang"], page.one("html")["data-theme"], page.one("footer").all("p")[1].text)
+        == ("en", "dark", "Times in UTC"),
+        page.text,
+    )
 
 
 def errors_have_the_form_of_their_request(broker):
@@ -162,8 +229,16 @@ def throttles_are_behind_a_link(broker):
 def the_description_lists_working_operations(broker):
     browser = Browser(broker)
     paths, index = browser.api("/openapi.json")["paths"], browser.api("")["operations"]
-    check({path: set(methods) for path, methods in paths.items()} == {path: {m.lower() for m in methods} for path, methods in index.items()}, index)
-    needs_nothing = [path for path, methods in paths.items() if "get" in methods and not any(p["required"] for p in methods["get"]["parameters"])]
+    check(
+        {path: set(methods) for path, methods in paths.items()}
+        == {path: {m.lower() for m in methods} for path, methods in index.items()},
+        index,
+    )
+    needs_nothing = [
+        path
+        for path, methods in paths.items()
+        if "get" in methods and not any(p["required"] for p in methods["get"]["parameters"])
+    ]
     check("/api/v1/overview" in needs_nothing, needs_nothing)
     for path in needs_nothing:
         browser.get(path).json()
@@ -174,7 +249,11 @@ def assets_are_cached_by_their_revision(broker):
     head = browser.get("/").page.one("head")
     for url in [link["href"] for link in head.all("link")] + [head.one("script")["src"]]:
         asset = browser.get(url)
-        check("immutable" in asset.headers["Cache-Control"] and browser.get(url + "0").headers["Cache-Control"] == "no-cache", url)
+        check(
+            "immutable" in asset.headers["Cache-Control"]
+            and browser.get(url + "0").headers["Cache-Control"] == "no-cache",
+            url,
+        )
         browser.request("GET", url, headers={"If-None-Match": asset.headers["ETag"]}).expect(304)
 
 
@@ -185,7 +264,11 @@ def a_cluster_names_missing_brokers():
         first.format()
         first.spawn()
         try:
-            wait_until(lambda: "This page updates itself" in starting_page(first), SECONDS_MAX, "the page says that the broker starts")
+            wait_until(
+                lambda: "This page updates itself" in starting_page(first),
+                SECONDS_MAX,
+                "the page says that the broker starts",
+            )
             cluster.start()
             cluster.create_topic("orders", [[1, 2, 3], [2, 3, 1], [3, 1, 2]])
             leader = cluster.active_controller()
@@ -193,7 +276,9 @@ def a_cluster_names_missing_brokers():
             wait_for_console(leader)
             page_with(browser, "/brokers", "3 of 3 controllers are up to date").says("3 brokers, all running")
             lost.kill()
-            page_with(browser, "/", f"Broker {lost.id} is down").says("1 warning", "2 of 3 replicas in sync", "Producers and consumers work", f"Start broker {lost.id}")
+            page_with(browser, "/", f"Broker {lost.id} is down").says(
+                "1 warning", "2 of 3 replicas in sync", "Producers and consumers work", f"Start broker {lost.id}"
+            )
             rows = browser.get("/brokers").says("3 brokers, 2 running").page.one("table", id="brokers").rows()
             check(rows[lost.id - 1][1:4] == ["down", "unknown", "unknown"], rows)
         finally:
@@ -210,15 +295,21 @@ def failures_that_the_metadata_hides():
             browser = Browser(broker)
             page_with(browser, "/", "One lost disk can lose messages").says("1 warning")
             other.pause()
-            page_with(browser, "/", "Broker 3 does not answer. Figures of 2 partitions").says("1 critical problem", "Broker 3 accepts no connection")
+            page_with(browser, "/", "Broker 3 does not answer. Figures of 2 partitions").says(
+                "1 critical problem", "Broker 3 accepts no connection"
+            )
             check(browser.api("/brokers")["silent_brokers"][0]["broker"] == 3, "the API names the broker")
             other.resume()
             page_with(browser, "/", "One lost disk can lose messages").says("1 warning")
             controller.kill()
-            page_with(browser, "/", "No active controller answers").says("1 critical problem", "Running producers and consumers work")
+            page_with(browser, "/", "No active controller answers").says(
+                "1 critical problem", "Running producers and consumers work"
+            )
             # No controller can fence this broker, as when two of three combined nodes die.
             other.kill()
-            page_with(browser, "/", "Broker 3 does not answer").says("No active controller answers, and 2 partitions do not work")
+            page_with(browser, "/", "Broker 3 does not answer").says(
+                "No active controller answers, and 2 partitions do not work"
+            )
 
 
 def starting_page(node):

@@ -21,24 +21,35 @@ MIB = 1 << 20
 
 def plan(*words, status=0):
     """Returns the standard output, or the standard error of a failure."""
-    done = subprocess.run([yeoul_binary(), "plan", *map(str, words)], capture_output=True, text=True, timeout=SECONDS_MAX)
-    check(done.returncode == status and not (status and done.stdout), f"{words} exited with {done.returncode}: {done.stdout} {done.stderr}")
+    done = subprocess.run(
+        [yeoul_binary(), "plan", *map(str, words)], capture_output=True, text=True, timeout=SECONDS_MAX
+    )
+    check(
+        done.returncode == status and not (status and done.stdout),
+        f"{words} exited with {done.returncode}: {done.stdout} {done.stderr}",
+    )
     return done.stderr if status else done.stdout
 
 
 def totals(*words):
-    return [choice["total"] and round(choice["total"]) for choice in json.loads(plan(*words, "--output", "json"))["choices"]]
+    return [
+        choice["total"] and round(choice["total"]) for choice in json.loads(plan(*words, "--output", "json"))["choices"]
+    ]
 
 
 def the_document_has_real_output():
-    command, shown = re.search(r"^\$ yeoul plan (.*?)\n(.*?)^…", (REPOSITORY / "docs/how-to/operate/planning.md").read_text(), re.M | re.S).groups()
+    command, shown = re.search(
+        r"^\$ yeoul plan (.*?)\n(.*?)^…", (REPOSITORY / "docs/how-to/operate/planning.md").read_text(), re.M | re.S
+    ).groups()
     output = plan(*command.split())
     check(output.startswith(shown), output)
 
 
 def own_prices_replace_the_built_in_prices(home):
     file, words = home / "prices.tsv", ["--write", "10MiB/s", "--retention", "72h", "--prices"]
-    file.write_text(re.sub(r"(?m)^network.between-zones.*\n", "", plan("--print-prices")).replace("hour\t75\t", "hour\t0\t"))
+    file.write_text(
+        re.sub(r"(?m)^network.between-zones.*\n", "", plan("--print-prices")).replace("hour\t75\t", "hour\t0\t")
+    )
     check(totals(*words, file) == [None, None, 1047, None, None, 1447], plan(*words, file))
     output = plan(*words, file)
     check("The lowest known total" in output and "missing for us-east-1: network.between-zones" in output, output)
@@ -47,7 +58,15 @@ def own_prices_replace_the_built_in_prices(home):
 
 
 def nonsense_names_its_flag():
-    for flag, value in [("--read", "10"), ("--read", "-1M"), ("--retention", "0h"), ("--zones", 0), ("--replicas", -1), ("--peak", "nan"), ("--local-retention", "8d")]:
+    for flag, value in [
+        ("--read", "10"),
+        ("--read", "-1M"),
+        ("--retention", "0h"),
+        ("--zones", 0),
+        ("--replicas", -1),
+        ("--peak", "nan"),
+        ("--local-retention", "8d"),
+    ]:
         check(flag in plan("--write", "1M", flag, value, status=2), f"{flag} {value}")
     check("ap-northeast-2" in plan("--write", "1M", "--region", "mars", status=2), "the error lists the regions")
     check("--write" in plan(status=2), "the error names the missing flag")
@@ -89,19 +108,30 @@ def a_cluster_is_measured(broker):
 
 def the_page_agrees_with_its_command(broker):
     browser = Browser(broker)
-    answer = browser.submit(browser.get("/plan"), "Compare costs", retention="72").says("3 zones (tiered)", "assumption")
+    answer = browser.submit(browser.get("/plan"), "Compare costs", retention="72").says(
+        "3 zones (tiered)", "assumption"
+    )
     browser.submit(answer, "Compare costs", write="100", read="200").says("A managed service is cheaper, by $2,539")
     command = shlex.split(answer.page.one("div", **{"class": "code"}).one("code").text)
     shown = [row[-1] for row in answer.page.one("table", id="choices").rows()]
     check(shown == [f"${total:,}" for total in totals(*command[2:])], shown)
     check(len(answer.page.one("svg", role="img").all("polyline")) == 6, "each choice has a curve")
-    daily = browser.submit(answer, "Compare costs", **{"events-per-day": "86400000", "event-size": "2048", "local-retention": "2"})
-    expected = totals("--events-per-day", 86_400_000, "--event-size", "2KiB", "--retention", "72h", "--local-retention", "2h")
+    daily = browser.submit(
+        answer, "Compare costs", **{"events-per-day": "86400000", "event-size": "2048", "local-retention": "2"}
+    )
+    expected = totals(
+        "--events-per-day", 86_400_000, "--event-size", "2KiB", "--retention", "72h", "--local-retention", "2h"
+    )
     check(expected == totals("--write", "2000KiB/s", "--retention", "72h", "--local-retention", "2h"), expected)
-    check([row[-1] for row in daily.page.one("table", id="choices").rows()] == [f"${total:,}" for total in expected], daily.text)
+    check(
+        [row[-1] for row in daily.page.one("table", id="choices").rows()] == [f"${total:,}" for total in expected],
+        daily.text,
+    )
     seoul = browser.submit(answer, "Compare costs", region="ap-northeast-2").says("Amazon MSK Express has no total")
     check(len(seoul.page.one("svg", role="img").all("polyline")) == 5, "a choice without a total has no curve")
-    browser.submit(answer, "Compare costs", replicas="1").says("fewer than 3 replicas", "survives the loss of a zone: Amazon MSK Express")
+    browser.submit(answer, "Compare costs", replicas="1").says(
+        "fewer than 3 replicas", "survives the loss of a zone: Amazon MSK Express"
+    )
     wrong = browser.submit(answer, "Compare costs", 400, zones="0").says("from 1 to 6")
     check(wrong.page.one("input", name="zones")["aria-invalid"] == "true", "the field is marked")
 

@@ -39,18 +39,32 @@ def fails(browser, query, status=400):
 
 def fill(broker, topic, values, partitions=1, **settings):
     Browser(broker, basic("admin")).request(
-        "POST", "/api/v1/topics", json.dumps({"name": topic, "partitions": partitions}), {"Content-Type": "application/json"})
-    producer = Producer({"bootstrap.servers": broker.bootstrap, "log_level": 0, "queue.buffering.max.messages": 0, **settings})
+        "POST",
+        "/api/v1/topics",
+        json.dumps({"name": topic, "partitions": partitions}),
+        {"Content-Type": "application/json"},
+    )
+    producer = Producer(
+        {"bootstrap.servers": broker.bootstrap, "log_level": 0, "queue.buffering.max.messages": 0, **settings}
+    )
     for number, value in enumerate(values):
         producer.produce(topic, json.dumps(value), f"k{number}", headers=[("h", "v")])
     same(producer.flush(SECONDS_MAX), 0)
 
 
 def results(broker, admin):
-    fill(broker, "shop.new-orders", [{"city": ["서울", "<b>"][n % 2], "total": n, "note": None if n else ""} for n in range(3000)], 3, **{"compression.type": "zstd"})
+    fill(
+        broker,
+        "shop.new-orders",
+        [{"city": ["서울", "<b>"][n % 2], "total": n, "note": None if n else ""} for n in range(3000)],
+        3,
+        **{"compression.type": "zstd"},
+    )
     query = "select city, count(*) as orders, sum(total), any_value(nullif(note, '')) as note from shop.new-orders group by all order by 1; -- all"
     browser = Browser(broker).sign_in("admin")
-    page = browser.submit(browser.get("/sql"), "Run query", q=query).says("2 rows from 3,000 messages", "city VARCHAR total BIGINT note VARCHAR _partition INTEGER")
+    page = browser.submit(browser.get("/sql"), "Run query", q=query).says(
+        "2 rows from 3,000 messages", "city VARCHAR total BIGINT note VARCHAR _partition INTEGER"
+    )
     same([heading["data-type"] for heading in page.page.all("th")], ["VARCHAR", "BIGINT", "HUGEINT", "VARCHAR"])
     same(page.page.one("table").rows(), [["<b>", "1500", "2250000", "NULL"], ["서울", "1500", "2248500", "NULL"]])
     csv, parquet = (browser.get(link["href"]).body for link in page.page.all("a") if link.text.startswith("Download"))
@@ -64,12 +78,26 @@ def results(broker, admin):
 
 
 def typed_columns(broker, admin):
-    fill(broker, "select", [{"n": 1, "price": 1.5, "paid": True, "at": "2026-01-02T03:04:05Z", "tags": ["a"], "buyer": {"id": 7}}, "no object"])
+    fill(
+        broker,
+        "select",
+        [
+            {"n": 1, "price": 1.5, "paid": True, "at": "2026-01-02T03:04:05Z", "tags": ["a"], "buyer": {"id": 7}},
+            "no object",
+        ],
+    )
     browser = Browser(broker).sign_in("admin")
-    browser.get(next(link["href"] for link in browser.get("/topics/select").page.all("a") if link.text == "Query with SQL")).says("2 rows")
+    browser.get(
+        next(link["href"] for link in browser.get("/topics/select").page.all("a") if link.text == "Query with SQL")
+    ).says("2 rows")
     answer = admin.api(path('from "select"'))
     # DuckDB quotes only some names of fields.
-    same(*([(it["name"], it["type"].replace('"', "")) for it in part["columns"]] for part in (answer["tables"][0], answer)))
+    same(
+        *(
+            [(it["name"], it["type"].replace('"', "")) for it in part["columns"]]
+            for part in (answer["tables"][0], answer)
+        )
+    )
 
 
 def transactions(broker, admin):
@@ -77,7 +105,9 @@ def transactions(broker, admin):
     same(admin.api(path("from payments"))["rows"], [])
     producer = Producer({"bootstrap.servers": broker.bootstrap, "log_level": 0, "transactional.id": "payments"})
     producer.init_transactions(SECONDS_MAX)
-    for number, end in enumerate([producer.commit_transaction, producer.abort_transaction, producer.commit_transaction, None]):
+    for number, end in enumerate(
+        [producer.commit_transaction, producer.abort_transaction, producer.commit_transaction, None]
+    ):
         producer.begin_transaction()
         producer.produce("payments", json.dumps({"n": number}))
         producer.flush(SECONDS_MAX)
@@ -92,7 +122,10 @@ def permissions(broker, admin):
     alice = Browser(broker, basic("alice"))
     same(alice.api(path("select count(*) from payments"))["rows"], [["2"]])
     same(alice.api(path("show tables"))["rows"], [["payments"], ["shop.new-orders"]])
-    check("permission Read" in fails(alice, "from payments, shop.new-orders", 403), "the error does not name the permission")
+    check(
+        "permission Read" in fails(alice, "from payments, shop.new-orders", 403),
+        "the error does not name the permission",
+    )
     same(fails(alice, "from hidden").replace("hidden", "absent"), fails(alice, "from absent"))
     Browser(broker).api(path("select 1"), status=401)
 
@@ -131,13 +164,21 @@ def foreign_sites(broker, admin):
         for route in ("/api/v1/sql", "/api/v1/sql/download"):
             admin.request("GET", path(query, route), headers=headers).expect(403)
     browser.submit(page, "Run query", q=query).says("42000042")
-    for headers in ({**plain, "Sec-Fetch-Site": "none"}, {**plain, "Referer": f"http://127.0.0.1:{broker.http_port}/sql"}):
+    for headers in (
+        {**plain, "Sec-Fetch-Site": "none"},
+        {**plain, "Referer": f"http://127.0.0.1:{broker.http_port}/sql"},
+    ):
         browser.request("GET", path(query), headers=headers).says("42000042")
     browser.get("/login?" + urlencode({"next": path(query)})).says("comes from a link")
 
 
 def large_message(broker, admin):
-    fill(broker, "uneven", [{"a": "x" * (5 << 20)}, {"a": "y"}], **{"compression.type": "zstd", "message.max.bytes": 10 << 20})
+    fill(
+        broker,
+        "uneven",
+        [{"a": "x" * (5 << 20)}, {"a": "y"}],
+        **{"compression.type": "zstd", "message.max.bytes": 10 << 20},
+    )
     same(admin.api(path("select _offset, a from uneven order by 1"))["rows"], [["0", None], ["1", "y"]])
     Browser(broker).sign_in("admin").get(path("from uneven")).says("in topic uneven: 1.")
 
@@ -146,23 +187,30 @@ def sizes(broker, admin):
     check("Out of Memory" in fails(admin, "select length(repeat('x', 2000000000))"), "the memory has no limit")
     wide = "select repeat('x', 2000), " + ", ".join(["repeat('y', 1000)"] * 20) + " from range(1000)"
     answer = admin.api(path(wide))
-    check(answer["truncated"] and 0 < len(answer["rows"]) < 100 and answer["rows"][0][0] == "x" * 1000 + "…", len(answer["rows"]))
+    check(
+        answer["truncated"] and 0 < len(answer["rows"]) < 100 and answer["rows"][0][0] == "x" * 1000 + "…",
+        len(answer["rows"]),
+    )
     check("larger than" in admin.api(path(wide, "/sql/download"), status=400)["message"], "the download has no limit")
     fails(admin, "select 1" + " " * 10_000)
 
 
 def processes(temporary):
     """The folders in /proc of the processes that run a query."""
+
     def runs_query(folder):
         with contextlib.suppress(OSError):
             line = (folder / "cmdline").read_bytes()
             return f"{temporary}/yeoul-console-sql-".encode() in line and b"-batch" in line
+
     return list(filter(runs_query, Path("/proc").glob("[0-9]*")))
 
 
 def start_endless(broker, user, query=ENDLESS):
     connection = socket.create_connection(("127.0.0.1", broker.http_port))
-    connection.sendall(f"GET /api/v1{path(query)} HTTP/1.1\r\nHost: localhost\r\nAuthorization: {basic(user)['Authorization']}\r\n\r\n".encode())
+    connection.sendall(
+        f"GET /api/v1{path(query)} HTTP/1.1\r\nHost: localhost\r\nAuthorization: {basic(user)['Authorization']}\r\n\r\n".encode()
+    )
     return connection
 
 
@@ -174,8 +222,15 @@ def concurrency(broker, admin, temporary):
         for folder in processes(temporary):
             files = [os.readlink(file) for file in (folder / "fd").iterdir()]
             check(SECRET.encode() not in (folder / "environ").read_bytes(), "DuckDB has the broker's environment")
-            check(not [file for file in files if "socket" in file or str(broker.data) in file], f"DuckDB has the broker's files: {files}")
-    wait_until(lambda: not processes(temporary) and not os.listdir(temporary), 20, "leaving ends the queries and removes their files")
+            check(
+                not [file for file in files if "socket" in file or str(broker.data) in file],
+                f"DuckDB has the broker's files: {files}",
+            )
+    wait_until(
+        lambda: not processes(temporary) and not os.listdir(temporary),
+        20,
+        "leaving ends the queries and removes their files",
+    )
 
 
 def killed_broker(broker, temporary):
@@ -196,11 +251,19 @@ def time_limit(broker, admin, temporary):
 
 
 def newest_messages(broker, admin):
-    fill(broker, "large", ({"n": number, "text": "x" * 10_000} for number in range(6_000)), 2, **{"compression.type": "lz4"})
+    fill(
+        broker,
+        "large",
+        ({"n": number, "text": "x" * 10_000} for number in range(6_000)),
+        2,
+        **{"compression.type": "lz4"},
+    )
     others = [f"empty{number}" for number in range(7)]
     for topic in others:
         fill(broker, topic, [])
-    query = "select count(*), count(distinct n), max(n) from large " + " ".join(f"left join {topic} on true" for topic in others)
+    query = "select count(*), count(distinct n), max(n) from large " + " ".join(
+        f"left join {topic} on true" for topic in others
+    )
     answer = admin.api(path(query))
     (table,) = [table for table in answer["tables"] if not table["complete"]]
     check(3000 < table["messages"] < 3200 and answer["rows"] == [[str(table["messages"])] * 2 + ["5999"]], answer)
@@ -222,7 +285,9 @@ def intruder(home):
     folder.mkdir()
     (folder / "secret").write_text(SECRET)
     macros = [f'-DSECRET="{folder}/secret"', f"-DINHERITED={INHERITED}"]
-    subprocess.run(["cc", "-pthread", *macros, "-o", folder / "duckdb", Path(__file__).with_name("intruder.c")], check=True)
+    subprocess.run(
+        ["cc", "-pthread", *macros, "-o", folder / "duckdb", Path(__file__).with_name("intruder.c")], check=True
+    )
     (folder / "leaking").write_text(f'#!/bin/sh\nexec {yeoul_binary()} "$@" {INHERITED}<{folder}/secret\n')
     (folder / "leaking").chmod(0o755)
     with patch.dict(os.environ, PATH=f"{folder}:{os.environ['PATH']}", YEOUL=f"{folder}/leaking"):
@@ -234,14 +299,21 @@ def intruder(home):
             (folder / "duckdb").chmod(0o755)
             check("not a native program" in fails(Browser(broker), "select 1", 503), "the broker runs a script")
         with patch.dict(os.environ, YEOUL_SQL_UNCONFINED="true"), console_broker() as broker:
-            same(fails(Browser(broker), "select 1").split()[1:],
-                 "script result read list environment write truncate chmod create link tcp udp unix signal owner limits fork shared addresses thread".split())
+            same(
+                fails(Browser(broker), "select 1").split()[1:],
+                "script result read list environment write truncate chmod create link tcp udp unix signal owner limits fork shared addresses thread".split(),
+            )
 
 
 def hide_landlock():
     """Makes the system call landlock_create_ruleset fail for this thread and its children, as on an old kernel."""
     load_number, jump_if_equal, answer = 0x20, 0x15, 0x06
-    steps = [(load_number, 0, 0, 0), (jump_if_equal, 0, 1, 444), (answer, 0, 0, 0x50000 | errno.ENOSYS), (answer, 0, 0, 0x7FFF0000)]
+    steps = [
+        (load_number, 0, 0, 0),
+        (jump_if_equal, 0, 1, 444),
+        (answer, 0, 0, 0x50000 | errno.ENOSYS),
+        (answer, 0, 0, 0x7FFF0000),
+    ]
     code = ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *step) for step in steps))
     prctl, set_no_new_privs, set_seccomp = ctypes.CDLL(None).prctl, 38, 22
     same(prctl(set_no_new_privs, *map(ctypes.c_ulong, (1, 0, 0, 0))), 0)
@@ -253,6 +325,7 @@ def without_landlock():
         with console_broker() as broker:
             message = fails(Browser(broker), "select 1", 503)
             check("Landlock" in message and "YEOUL_SQL_UNCONFINED=true" in message, message)
+
     with ThreadPoolExecutor(1, initializer=hide_landlock) as thread:
         thread.submit(refuses).result()
 
@@ -273,10 +346,21 @@ def run(suite):
         suite.step("another site cannot run a query", foreign_sites, broker, admin)
         suite.step("a large message has a row without its value, and the page says so", large_message, broker, admin)
         suite.step("memory, results and the text of a query have limits", sizes, broker, admin)
-        suite.step("the broker runs two queries, and ends those whose viewer has left", concurrency, broker, admin, temporary)
+        suite.step(
+            "the broker runs two queries, and ends those whose viewer has left", concurrency, broker, admin, temporary
+        )
         suite.nightly_step("a query ends after 30 seconds", time_limit, broker, admin, temporary)
-        suite.nightly_step("a large topic contributes its newest messages, and the page says so", newest_messages, broker, admin)
-        suite.step("kill -9 of the broker ends its queries, and its next start removes their files", killed_broker, broker, temporary)
+        suite.nightly_step(
+            "a large topic contributes its newest messages, and the page says so", newest_messages, broker, admin
+        )
+        suite.step(
+            "kill -9 of the broker ends its queries, and its next start removes their files",
+            killed_broker,
+            broker,
+            temporary,
+        )
         suite.step("native code in DuckDB reaches no other file, no network and no other process", intruder, home)
         suite.step("without Landlock, the broker runs no query", without_landlock)
-        suite.step("the page names the command that installs DuckDB, and works in a read-only console", without_duckdb, home)
+        suite.step(
+            "the page names the command that installs DuckDB, and works in a read-only console", without_duckdb, home
+        )

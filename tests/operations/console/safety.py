@@ -15,17 +15,45 @@ from tests.operations.security.guarded import Client
 
 POLICY = (
     "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; form-action 'self'; base-uri 'none'; "
-    "frame-ancestors 'none'")
-GROUPS = ['odd"><script>alert(1)</script>', "odd/../a?b#c%2F", "odd\u202eright\x00\n", "odd 주문", "odd" + "g" * 30_000, ".", "..", "new"]
+    "frame-ancestors 'none'"
+)
+GROUPS = [
+    'odd"><script>alert(1)</script>',
+    "odd/../a?b#c%2F",
+    "odd\u202eright\x00\n",
+    "odd 주문",
+    "odd" + "g" * 30_000,
+    ".",
+    "..",
+    "new",
+]
 JSON = {"Content-Type": "application/json"}
 
 
 def each_response_has_the_policy(broker):
     browser = Browser(broker)
-    for path in [*PAGES, "/users", "/users/new", "/acls", "/quotas", "/nothing", "/login", "/api/v1", "/api/v1/nothing", "/changes?as=csv", "/icon.svg"]:
+    for path in [
+        *PAGES,
+        "/users",
+        "/users/new",
+        "/acls",
+        "/quotas",
+        "/nothing",
+        "/login",
+        "/api/v1",
+        "/api/v1/nothing",
+        "/changes?as=csv",
+        "/icon.svg",
+    ]:
         headers = browser.request("GET", path).headers
-        found = [headers[name] for name in ("Content-Security-Policy", "X-Content-Type-Options", "Referrer-Policy", "Cache-Control")]
-        check(found == [POLICY, "nosniff", "same-origin", "no-cache" if path == "/icon.svg" else "no-store"], f"{path}: {found}")
+        found = [
+            headers[name]
+            for name in ("Content-Security-Policy", "X-Content-Type-Options", "Referrer-Policy", "Cache-Control")
+        ]
+        check(
+            found == [POLICY, "nosniff", "same-origin", "no-cache" if path == "/icon.svg" else "no-store"],
+            f"{path}: {found}",
+        )
 
 
 def a_foreign_host_name_sees_nothing(broker):
@@ -44,7 +72,12 @@ def other_sites_change_nothing(broker):
     browser = Browser(broker)
     token = browser.get("/topics/new").page.one("input", name="token")["value"]
     form, body = {"name": "made-by-form", "token": token}, json.dumps({"name": "made-by-script"})
-    foreign = [{"Origin": "https://evil.example"}, {"Origin": "null"}, {"Origin": "http://127.0.0.1:1"}, {"Sec-Fetch-Site": "same-site"}]
+    foreign = [
+        {"Origin": "https://evil.example"},
+        {"Origin": "null"},
+        {"Origin": "http://127.0.0.1:1"},
+        {"Sec-Fetch-Site": "same-site"},
+    ]
     for headers in foreign:
         browser.post("/topics/new", form, headers).expect(403).says("another web site")
         browser.request("POST", "/api/v1/topics", body, {**JSON, **headers}).expect(403)
@@ -52,11 +85,21 @@ def other_sites_change_nothing(broker):
         browser.post("/topics/new", fields).expect(403).says("The form has expired")
     for media_type in ["text/plain", "application/x-www-form-urlencoded", "text/plain; application/json"]:
         browser.request("POST", "/api/v1/topics", body, {"Content-Type": media_type}).expect(415)
-    preflight = browser.request("OPTIONS", "/api/v1/topics", headers={**foreign[0], "Access-Control-Request-Method": "POST"})
-    check(not preflight.headers["Access-Control-Allow-Origin"] and not topics_of(browser), "a foreign request had an effect")
+    preflight = browser.request(
+        "OPTIONS", "/api/v1/topics", headers={**foreign[0], "Access-Control-Request-Method": "POST"}
+    )
+    check(
+        not preflight.headers["Access-Control-Allow-Origin"] and not topics_of(browser),
+        "a foreign request had an effect",
+    )
     for target, status in [("image", 403), ("iframe", 403), ("empty", 403), ("document", 200)]:
         Browser(broker, {"Sec-Fetch-Site": "cross-site", "Sec-Fetch-Dest": target}).get("/topics", status)
-    proxy = {"Host": "localhost", "X-Forwarded-Host": "kafka.example", "Origin": "https://kafka.example", "Sec-Fetch-Site": "same-origin"}
+    proxy = {
+        "Host": "localhost",
+        "X-Forwarded-Host": "kafka.example",
+        "Origin": "https://kafka.example",
+        "Sec-Fetch-Site": "same-origin",
+    }
     browser.post("/topics/new", form, proxy).expect(303)
     browser.request("POST", "/api/v1/topics", body, JSON).expect(201)
     check(topics_of(browser) == {"made-by-form", "made-by-script"}, "the console's own requests work")
@@ -70,13 +113,19 @@ def hostile_names_stay_text(broker):
         commit(broker, group, {("orders", 0): 0})
     page_with(browser, "/search?q=new", "without members")
     answer = browser.get("/search?q=odd").says('odd"><script>alert(1)</script>', r"odd\u{202e}right\u{0}\n", "ggg…")
-    check(not answer.page.one("body").all("script") and not re.search("[\u202e\x00]", answer.body.decode()), "a name became markup")
+    check(
+        not answer.page.one("body").all("script") and not re.search("[\u202e\x00]", answer.body.decode()),
+        "a name became markup",
+    )
     for group in GROUPS:
         (found, *_) = browser.api("/search?q=" + urllib.parse.quote(group[:100]))["groups"]["best"]
-        check(found["name"] == group and urllib.parse.urljoin("http://a/", found["page"]) == "http://a" + found["page"], found["page"])
+        check(
+            found["name"] == group and urllib.parse.urljoin("http://a/", found["page"]) == "http://a" + found["page"],
+            found["page"],
+        )
         check(not browser.get(found["page"]).page.one("body").all("script"), "a name became markup")
         check(group in browser.api(found["page"]).values(), f"{found['page']} shows another group")
-    browser.get("/search?q=" + urllib.parse.quote('"><script>')).says("1 result for “\"><script>”")
+    browser.get("/search?q=" + urllib.parse.quote('"><script>')).says('1 result for “"><script>”')
     for path in ["/groups/%FF", "/groups/," + "0" * 64, "//evil.example", "/topics/../../etc/passwd"]:
         browser.get(path, 404)
 
@@ -104,18 +153,27 @@ def small_requests_need_little_memory(broker):
         client.retry("Produce", 9, {"acks": -1, "timeout_ms": 30_000, "topic_data": data})
     Path(f"/proc/{broker.process.pid}/clear_refs").write_text("5")
     before = peak_mib(broker)
-    check(browser.get("/api/v1/topics/headers/download?partition=0&offset=0").body == b"v" * (2 << 20), "the download differs")
+    check(
+        browser.get("/api/v1/topics/headers/download?partition=0&offset=0").body == b"v" * (2 << 20),
+        "the download differs",
+    )
     check(peak_mib(broker) - before < 40, f"the download needed {peak_mib(broker) - before} MiB")
     (member,) = form_group(broker, "long", [("한" * 10_000, {"headers": [0]})])
     page_with(browser, "/groups/long", "한한한")
     (row,) = browser.api("/groups/long")["partitions"]
-    check(len(json.dumps(row)) < 4000 and row["member_id"].endswith(member.id[-36:]), "each partition repeats the whole client id")
+    check(
+        len(json.dumps(row)) < 4000 and row["member_id"].endswith(member.id[-36:]),
+        "each partition repeats the whole client id",
+    )
 
 
 def a_read_only_console_rejects_each_change():
     with console_broker({"yeoul.console.readonly": "true"}) as broker, Client(broker.port) as client:
         browser = Browser(broker)
-        check(not browser.get("/").says("The broker is ready").page.all("form", method="post"), "the first page has a form")
+        check(
+            not browser.get("/").says("The broker is ready").page.all("form", method="post"),
+            "the first page has a form",
+        )
         client.create_topic("orders")
         commit(broker, "orders", {("orders", 0): 0})
         operations = browser.api("")["operations"]
@@ -125,9 +183,22 @@ def a_read_only_console_rejects_each_change():
             answer = browser.request(method, re.sub("{.*?}", "orders", path), "{}", JSON).expect(403)
             check("yeoul.console.readonly" in answer.json()["message"], answer.body)
         preferences = browser.get("/preferences")
-        fields = {"name": "orders", "topic": "orders", "value": "a", "token": preferences.page.one("input", name="token")["value"]}
-        for path in ["/first-message", "/topics/new", "/topics/orders/produce", "/topics/orders/delete", "/topics/orders/erase", "/groups/orders/reset",
-                     "/groups/orders/skip", "/groups/orders/reserve"]:
+        fields = {
+            "name": "orders",
+            "topic": "orders",
+            "value": "a",
+            "token": preferences.page.one("input", name="token")["value"],
+        }
+        for path in [
+            "/first-message",
+            "/topics/new",
+            "/topics/orders/produce",
+            "/topics/orders/delete",
+            "/topics/orders/erase",
+            "/groups/orders/reset",
+            "/groups/orders/skip",
+            "/groups/orders/reserve",
+        ]:
             browser.post(path, fields).expect(403).says("yeoul.console.readonly=true")
         browser.submit(preferences, "Save preferences", theme="dark")
 

@@ -15,12 +15,21 @@ FOLDER = REPOSITORY / "docs" / "images"
 # The demo measures every 5 seconds. These points show two waves of its traffic.
 DEMO_POINTS = 20
 ACLS = [
-    acl("checkout", "WRITE", "TOPIC", "orders"), acl("billing", "READ", "TOPIC", "orders"), acl("billing", "READ", "GROUP", "invoice-", PREFIXED),
-    acl("reports", "READ", "TOPIC", "*", host="10.1.0.7"), acl("reports", "READ", "TOPIC", "payments", permission=DENY)]
+    acl("checkout", "WRITE", "TOPIC", "orders"),
+    acl("billing", "READ", "TOPIC", "orders"),
+    acl("billing", "READ", "GROUP", "invoice-", PREFIXED),
+    acl("reports", "READ", "TOPIC", "*", host="10.1.0.7"),
+    acl("reports", "READ", "TOPIC", "payments", permission=DENY),
+]
 
 
 def save_pictures(broker, kind, points):
-    wait_until(lambda: len(Browser(broker).api("/overview")["produced_history"]) >= points, RUN_SECONDS_MAX, "the charts are full", 5)
+    wait_until(
+        lambda: len(Browser(broker).api("/overview")["produced_history"]) >= points,
+        RUN_SECONDS_MAX,
+        "the charts are full",
+        5,
+    )
     FOLDER.mkdir(exist_ok=True)
     subprocess.run(node("screenshots.mjs", broker, FOLDER, kind), check=True, timeout=RUN_SECONDS_MAX)
     return str(FOLDER)

@@ -28,11 +28,18 @@ class Shop:
 
     def __init__(self, broker):
         self.broker, self.random, self.ends = broker, random.Random(1), Counter()
-        self.producer = Producer({"bootstrap.servers": broker.bootstrap, "client.id": "shop", "compression.type": "zstd"})
+        self.producer = Producer(
+            {"bootstrap.servers": broker.bootstrap, "client.id": "shop", "compression.type": "zstd"}
+        )
         self.is_closed, self.thread = threading.Event(), threading.Thread(target=self.trade)
 
     def __enter__(self):
-        self.create_topics([NewTopic(name, count, 1, config={"retention.ms": hours * HOUR_MS}) for name, (count, hours, _) in TOPICS.items()])
+        self.create_topics(
+            [
+                NewTopic(name, count, 1, config={"retention.ms": hours * HOUR_MS})
+                for name, (count, hours, _) in TOPICS.items()
+            ]
+        )
         self.produce_history()
         self.form_groups()
         self.thread.start()
@@ -60,9 +67,16 @@ class Shop:
         for topic, (partition_count, _, message_count) in TOPICS.items():
             for number in range(message_count):
                 customer, index = f"c-{self.random.randrange(10_000, 99_999)}", number % partition_count
-                value = {"id": f"{topic[0]}-{8_840_000 + self.ends.total()}", "customer": customer, "city": pick(["서울", "부산", "울산", "대전"]),
-                         "items": [pick(["teapot", "notebook", "lamp"])], "total": self.random.randrange(50, 900) * 100}
-                self.producer.produce(topic, json.dumps(value, ensure_ascii=False), customer, index, timestamp=timestamp_ms)
+                value = {
+                    "id": f"{topic[0]}-{8_840_000 + self.ends.total()}",
+                    "customer": customer,
+                    "city": pick(["서울", "부산", "울산", "대전"]),
+                    "items": [pick(["teapot", "notebook", "lamp"])],
+                    "total": self.random.randrange(50, 900) * 100,
+                }
+                self.producer.produce(
+                    topic, json.dumps(value, ensure_ascii=False), customer, index, timestamp=timestamp_ms
+                )
                 self.ends[topic, index] += 1
 
     def flush(self):
@@ -71,13 +85,18 @@ class Shop:
     def form_groups(self):
         def form(group, *clients):
             return form_group(self.broker, group, clients)
-        invoices = form("invoice-export", ("invoice-export-1", {"payments": [0, 1]}), ("report-job-a", {"payments": [2, 3]}))
+
+        invoices = form(
+            "invoice-export", ("invoice-export-1", {"payments": [0, 1]}), ("report-job-a", {"payments": [2, 3]})
+        )
         self.stalled = invoices[1]
         (self.slow,) = form("fraud-model", ("fraud-model-1", {"orders": range(6)}))
         self.slow_offset = self.ends["orders", 0]
         self.current = [
-            invoices[0], *form("checkout", ("checkout-1", {"orders": [0, 1, 2]}), ("checkout-2", {"orders": [3, 4, 5]})),
-            *form("shipping", ("shipping-1", {"orders": range(6), "shipments": range(3)}))]
+            invoices[0],
+            *form("checkout", ("checkout-1", {"orders": [0, 1, 2]}), ("checkout-2", {"orders": [3, 4, 5]})),
+            *form("shipping", ("shipping-1", {"orders": range(6), "shipments": range(3)})),
+        ]
         self.commit_round()
         commit(self.broker, "order-mails", {("orders", index): 400 for index in range(6)})
 
@@ -91,14 +110,22 @@ class Shop:
 
     def commit_round(self):
         for member in self.current:
-            member.commit({(topic, index): self.ends[topic, index] for topic, indexes in member.partitions.items() for index in indexes})
+            member.commit(
+                {
+                    (topic, index): self.ends[topic, index]
+                    for topic, indexes in member.partitions.items()
+                    for index in indexes
+                }
+            )
         self.stalled.commit({("payments", 2): 0, ("payments", 3): 0})
         self.slow_offset += 1
         self.slow.commit({("orders", index): self.slow_offset for index in range(6)})
 
     def trade(self):
         # The members only commit. This consumer causes the traffic of their fetches.
-        with closing(Consumer({"bootstrap.servers": self.broker.bootstrap, "group.id": "checkout", "enable.auto.commit": False})) as consumer:
+        with closing(
+            Consumer({"bootstrap.servers": self.broker.bootstrap, "group.id": "checkout", "enable.auto.commit": False})
+        ) as consumer:
             consumer.assign([TopicPartition(topic, index, end) for (topic, index), end in self.ends.items()])
             while not self.is_closed.wait(ROUND_SECONDS):
                 self.produce_round(int(time.time() * 1000))

@@ -33,8 +33,14 @@ sasl.mechanism=PLAIN
 sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required username="admin" password="admin-secret";
 """
 # Retention must not delete the old messages that the previews count.
-SETTINGS = {"auto.create.topics.enable": "false", "log.cleaner.backoff.ms": 50, "offsets.topic.num.partitions": 1,
-            "transaction.state.log.num.partitions": 1, "log.initial.task.delay.ms": HOUR_MS, "log.retention.check.interval.ms": HOUR_MS}
+SETTINGS = {
+    "auto.create.topics.enable": "false",
+    "log.cleaner.backoff.ms": 50,
+    "offsets.topic.num.partitions": 1,
+    "transaction.state.log.num.partitions": 1,
+    "log.initial.task.delay.ms": HOUR_MS,
+    "log.retention.check.interval.ms": HOUR_MS,
+}
 
 
 def partition_for(key, count):
@@ -45,7 +51,11 @@ class Topics:
     """A broker with a browser and Kafka clients."""
 
     def __init__(self, broker, browser):
-        self.broker, self.browser, self.settings = broker, browser, {"bootstrap.servers": broker.bootstrap, "log_level": 2}
+        self.broker, self.browser, self.settings = (
+            broker,
+            browser,
+            {"bootstrap.servers": broker.bootstrap, "log_level": 2},
+        )
         self.admin = AdminClient(self.settings)
 
     def create(self, name, partitions=1, **configs):
@@ -69,11 +79,23 @@ class Topics:
         batch = bytes(builder.build())
         data = [{"index": index, "records": batch} for index in partitions]
         with Client(self.broker.port) as client:
-            client.succeed("Produce", 9, {"acks": -1, "timeout_ms": 30_000, "topic_data": [{"name": topic, "partition_data": data}]})
+            client.succeed(
+                "Produce",
+                9,
+                {"acks": -1, "timeout_ms": 30_000, "topic_data": [{"name": topic, "partition_data": data}]},
+            )
 
     def consume(self, topic, partition=0):
         """Returns (key, value, headers) of all messages of a partition."""
-        consumer = Consumer({**self.settings, "group.id": "checks", "enable.auto.commit": False, "enable.partition.eof": True, "fetch.wait.max.ms": 5})
+        consumer = Consumer(
+            {
+                **self.settings,
+                "group.id": "checks",
+                "enable.auto.commit": False,
+                "enable.partition.eof": True,
+                "fetch.wait.max.ms": 5,
+            }
+        )
         consumer.assign([TopicPartition(topic, partition, 0)])
         messages = []
         while (message := consumer.poll(SECONDS_MAX)) is not None and not message.error():
@@ -83,8 +105,11 @@ class Topics:
         return messages
 
     def commit(self, group, topic, offset):
-        fields = {"group_id": group, "generation_id_or_member_epoch": -1,
-                  "topics": [{"name": topic, "partitions": [{"partition_index": 0, "committed_offset": offset}]}]}
+        fields = {
+            "group_id": group,
+            "generation_id_or_member_epoch": -1,
+            "topics": [{"name": topic, "partitions": [{"partition_index": 0, "committed_offset": offset}]}],
+        }
         with Client(self.broker.port) as client:
             client.retry("FindCoordinator", 3, {"key": group})
             client.retry("OffsetCommit", 8, fields)
@@ -94,7 +119,9 @@ class Topics:
         return self.admin.describe_configs([resource])[resource].result(SECONDS_MAX)[name].value
 
     def starts(self, topic, count):
-        listed = self.admin.list_offsets({TopicPartition(topic, index): OffsetSpec.earliest() for index in range(count)})
+        listed = self.admin.list_offsets(
+            {TopicPartition(topic, index): OffsetSpec.earliest() for index in range(count)}
+        )
         return [listed[TopicPartition(topic, index)].result(SECONDS_MAX).offset for index in range(count)]
 
     def names(self):
@@ -124,7 +151,15 @@ def run_command(command):
     with tempfile.TemporaryDirectory() as folder:
         Path(folder, "yeoul").symlink_to(yeoul_binary())
         Path(folder, "client.properties").write_text(LOGIN)
-        done = subprocess.run(command, shell=True, cwd=folder, env={**os.environ, "PATH": f"{folder}:{os.environ['PATH']}"}, capture_output=True, text=True, timeout=SECONDS_MAX)
+        done = subprocess.run(
+            command,
+            shell=True,
+            cwd=folder,
+            env={**os.environ, "PATH": f"{folder}:{os.environ['PATH']}"},
+            capture_output=True,
+            text=True,
+            timeout=SECONDS_MAX,
+        )
     check(done.returncode == 0, f"{command} failed: {done.stdout}{done.stderr}")
 
 
@@ -137,10 +172,20 @@ def link(answer, text):
 def creating(topics):
     browser = topics.browser
     form = browser.get("/topics/new")
-    browser.submit(form, "Create topic", name="new", partitions="3", keep="86400000").says("Topic new has no messages.", "retention 1 day")
-    same((len(topics.admin.list_topics("new", SECONDS_MAX).topics["new"].partitions), topics.config("new", "retention.ms")), (3, "86400000"))
+    browser.submit(form, "Create topic", name="new", partitions="3", keep="86400000").says(
+        "Topic new has no messages.", "retention 1 day"
+    )
+    same(
+        (
+            len(topics.admin.list_topics("new", SECONDS_MAX).topics["new"].partitions),
+            topics.config("new", "retention.ms"),
+        ),
+        (3, "86400000"),
+    )
     browser.submit(form, "Create topic", 409, name="new").says("Topic new was not created.", "already exists")
-    browser.submit(form, "Create topic", 400, name="wide", replicas="4").says("The cluster has 1 broker, and 4 replicas were requested.")
+    browser.submit(form, "Create topic", 400, name="wide", replicas="4").says(
+        "The cluster has 1 broker, and 4 replicas were requested."
+    )
     browser.submit(form, "Create topic", 400, name="a b").page.one("input", name="name", **{"aria-invalid": "true"})
     request = {"name": "scripted", "partitions": 2, "settings": {"cleanup.policy": "compact"}}
     same(browser.api("/topics", "POST", {**request, "dry_run": True}, 201)["id"], None)
@@ -156,7 +201,10 @@ def creating(topics):
 def paging(topics):
     topics.create("orders", 4, retention_ms=-1)
     start_ms, count = 1_700_000_000_000, 130
-    messages = [{"key": f"c-{number % 40}", "value": f"order {number}.", "timestamp": start_ms + 1000 * number} for number in range(count)]
+    messages = [
+        {"key": f"c-{number % 40}", "value": f"order {number}.", "timestamp": start_ms + 1000 * number}
+        for number in range(count)
+    ]
     topics.produce("orders", messages, **{"compression.type": "zstd", "batch.num.messages": 7})
     oldest_first = [message["value"] for message in messages]
     same(topics.values("orders"), oldest_first[::-1])
@@ -172,7 +220,10 @@ def paging(topics):
     topics.browser.submit(first, "Show messages", 400, partition="12").says("Topic orders has partitions 0 to 3.")
     topics.browser.get("/topics/orders?partition=2&offset=999", 404).says("Partition 2 has no message at offset 999.")
     topics.browser.get("/topics/orders?before=AAAA", 400).says("This link is damaged")
-    same(topics.browser.get("/topics/orders/partitions").page.one("table").rows()[2][3:], ["0", str(len(of_partition)), "1", "1 of 1"])
+    same(
+        topics.browser.get("/topics/orders/partitions").page.one("table").rows()[2][3:],
+        ["0", str(len(of_partition)), "1", "1 of 1"],
+    )
 
 
 def searching(topics):
@@ -181,7 +232,9 @@ def searching(topics):
     same(len(topics.values("orders", q="order")), 130)
     by_key = browser.api("/topics/orders/messages?key=c-1")
     same((by_key["partition"], len(by_key["messages"])), (None, 4))
-    topics.produce("orders", [{"key": "stray", "value": "elsewhere", "partition": (partition_for(b"stray", 4) + 1) % 4}])
+    topics.produce(
+        "orders", [{"key": "stray", "value": "elsewhere", "partition": (partition_for(b"stray", 4) + 1) % 4}]
+    )
     browser.get("/topics/orders?key=stray").says("elsewhere", "1 found")
     same(browser.get("/topics/orders?q=r+77").page.one("mark").text, "r 77")
     browser.get("/topics/orders?q=c-99999").says("No message of orders contains “c-99999”. Searched all 131 messages.")
@@ -191,19 +244,40 @@ def contents(topics):
     browser = topics.browser
     topics.create("mixed", retention_ms=-1)
     binary, large = bytes(range(256)), SECRET.encode() + b"x" * 300_000
-    topics.produce("mixed", [
-        {"key": b"\xff\n", "value": binary, "headers": [("a", None), ("a", b"\0")]},
-        {"key": "k", "value": f'\n{{"z":1.10,"a":"<script>{SECRET}"}}\r\n', "headers": [("trace-id", "7")]},
-        {"key": "k", "value": None}, {"key": "", "value": ""}, {"value": large}])
+    topics.produce(
+        "mixed",
+        [
+            {"key": b"\xff\n", "value": binary, "headers": [("a", None), ("a", b"\0")]},
+            {"key": "k", "value": f'\n{{"z":1.10,"a":"<script>{SECRET}"}}\r\n', "headers": [("trace-id", "7")]},
+            {"key": "k", "value": None},
+            {"key": "", "value": ""},
+            {"value": large},
+        ],
+    )
     topics.append("mixed", [(-1, None, b"timeless")])
     page = browser.get("/topics/mixed").says(
-        "00 01 02", '{ "z": 1.10, "a": "<script>', "header trace-id: 7", "tombstone", "no timestamp", "The download has all bytes.")
-    check(not page.page.one("main").all("script") and len(page.body) < 100_000, "the page has a script or the whole large value")
+        "00 01 02",
+        '{ "z": 1.10, "a": "<script>',
+        "header trace-id: 7",
+        "tombstone",
+        "no timestamp",
+        "The download has all bytes.",
+    )
+    check(
+        not page.page.one("main").all("script") and len(page.body) < 100_000,
+        "the page has a script or the whole large value",
+    )
     listed = topics.messages("mixed", start="oldest")
-    same((base64.b64decode(listed[0]["value"]["base64"]), listed[2]["value"], listed[4]["value"]["truncated"]), (binary, None, True))
+    same(
+        (base64.b64decode(listed[0]["value"]["base64"]), listed[2]["value"], listed[4]["value"]["truncated"]),
+        (binary, None, True),
+    )
     for offset, part, expected in ((0, "value", binary), (0, "key", b"\xff\n"), (4, "value", large)):
         download = browser.get(f"/topics/mixed?partition=0&offset={offset}&raw={part}")
-        check(download.body == expected and download.headers["Content-Disposition"].startswith("attachment"), f"the {part} at {offset} differs")
+        check(
+            download.body == expected and download.headers["Content-Disposition"].startswith("attachment"),
+            f"the {part} at {offset} differs",
+        )
     browser.api("/topics/mixed/download?partition=0&offset=2", status=404)
     for offset in range(5):
         form = browser.get(f"/topics/mixed/produce?partition=0&offset={offset}")
@@ -232,10 +306,19 @@ def lag_behind_transactions(topics):
         producer.flush(SECONDS_MAX)
         end(SECONDS_MAX)
     topics.commit("payer", "payments", 1)
-    wait_until(lambda: topics.browser.api("/groups/payer")["messages_behind"] == 3, SECONDS_MAX, "both transactions have ended")
+    wait_until(
+        lambda: topics.browser.api("/groups/payer")["messages_behind"] == 3, SECONDS_MAX, "both transactions have ended"
+    )
     same(topics.browser.api("/groups/payer")["lag"], {"kind": "exact", "ms": 0})
     with Client(topics.broker.port) as client:
-        client.succeed("DeleteRecords", 2, {"topics": [{"name": "payments", "partitions": [{"partition_index": 0, "offset": 4}]}], "timeout_ms": 30_000})
+        client.succeed(
+            "DeleteRecords",
+            2,
+            {
+                "topics": [{"name": "payments", "partitions": [{"partition_index": 0, "offset": 4}]}],
+                "timeout_ms": 30_000,
+            },
+        )
     wait_until(lambda: topics.browser.api("/topics/payments")["messages"] == 0, SECONDS_MAX, "the messages are deleted")
     same(topics.browser.api("/groups/payer")["forecast"]["kind"], "no_members")
 
@@ -244,13 +327,18 @@ def producing(topics):
     browser = topics.browser
     topics.create("inbox", 5, max_message_bytes=2000)
     form, index = browser.get("/topics/inbox/produce"), partition_for("울산".encode(), 5)
-    done = browser.submit(form, "Produce message", key="울산", value="a\r\nb", headers="h: 1\r\nh: 2:3").says(f"Produced to partition {index}, offset 0.")
+    done = browser.submit(form, "Produce message", key="울산", value="a\r\nb", headers="h: 1\r\nh: 2:3").says(
+        f"Produced to partition {index}, offset 0."
+    )
     browser.submit(done, "Produce message", tombstone="yes", headers="")
     request = {"key": "울산", "value": {"base64": "AP8="}, "headers": [{"key": "n", "value": None}]}
     same(browser.api("/topics/inbox/messages", "POST", {**request, "dry_run": True}, 201)["partition"], index)
     same(browser.api("/topics/inbox/messages", "POST", request, 201)["offset"], 2)
     key = "울산".encode()
-    same(topics.consume("inbox", index), [(key, b"a\nb", [("h", b"1"), ("h", b"2:3")]), (key, None, []), (key, b"\0\xff", [("n", None)])])
+    same(
+        topics.consume("inbox", index),
+        [(key, b"a\nb", [("h", b"1"), ("h", b"2:3")]), (key, None, []), (key, b"\0\xff", [("n", None)])],
+    )
     browser.submit(form, "Produce message", 400, value=SECRET, headers="no colon").says("Line 1 of the headers", SECRET)
     browser.submit(form, "Produce message", 400, partition="5").says("partitions 0 to 4")
     browser.submit(form, "Produce message", 413, value=SECRET * 500).says("The message was not produced.")
@@ -262,12 +350,16 @@ def corrections(topics):
     topics.create("shelf", 6, cleanup_policy="compact")
     # Only a search finds this key, because 600 messages follow it in its partition.
     topics.append("shelf", [(1000, b"old", b"1"), *[(2000, b"sku-1", b"11")] * 600], [4])
-    topics.produce("shelf", [{"key": f"sku-{number}", "value": "11"} for number in range(20)], partitioner="consistent_random")
+    topics.produce(
+        "shelf", [{"key": f"sku-{number}", "value": "11"} for number in range(20)], partitioner="consistent_random"
+    )
     for key, index in [("sku-1", 4), ("old", 4), ("new", zlib.crc32(b"new") % 6)]:
         planned = browser.api(f"{path}/messages", "POST", {"key": key, "dry_run": True}, 201)
         same((planned["partition"], planned["warning"]), (index, None))
     form = browser.get(f"{path}/produce")
-    warned = browser.submit(form, "Produce message", 409, key="sku-1", value="0", partition="1").says("is in partition 4")
+    warned = browser.submit(form, "Produce message", 409, key="sku-1", value="0", partition="1").says(
+        "is in partition 4"
+    )
     browser.submit(warned, "Produce anyway").says("Produced to partition 1")
     browser.submit(form, "Produce message", 409, key="new").says("cannot tell which partition")
     browser.submit(browser.get(link(browser.get(f"{path}?key=sku-1"), "enable yeoul.get.enable")), "Change setting")
@@ -276,13 +368,18 @@ def corrections(topics):
     browser.get(f"{path}?key={'k' * 4097}").says("The current value is unknown.")
     browser.submit(form, "Produce message", 409, key='{"schema":null,"payload":"old"}').says("with other bytes")
     deleted = browser.api(f"{path}/messages", "POST", {"key": "sku-1"}, 201)
-    check(deleted["partition"] == 1 and "in other partitions: 4." in deleted["warning"], f"the tombstone has the answer {deleted}")
+    check(
+        deleted["partition"] == 1 and "in other partitions: 4." in deleted["warning"],
+        f"the tombstone has the answer {deleted}",
+    )
     browser.get(f"{path}?key=sku-1").says("A tombstone has deleted it.", "in other partitions: 4.")
     browser.get(f"{path}/add-partitions?partitions=12&keys=move").says("keeps its old value", "yeoul.get.enable")
     topics.create("moved")
     topics.append("moved", [(1000, b"sku-1", b"11")])
     browser.api("/topics/moved/add-partitions", "POST", {"partitions": 6, "keep_key_order": True})
-    browser.submit(browser.get("/topics/moved/produce?partition=0&offset=0"), "Produce message", 409).says("goes to partition 1")
+    browser.submit(browser.get("/topics/moved/produce?partition=0&offset=0"), "Produce message", 409).says(
+        "goes to partition 1"
+    )
 
 
 def transactions(topics):
@@ -290,7 +387,11 @@ def transactions(topics):
     producer = Producer({**topics.settings, "transactional.id": "till", "retry.backoff.ms": 10})
     producer.list_topics("ledger", SECONDS_MAX)
     producer.init_transactions(SECONDS_MAX)
-    for value, end in (("kept", producer.commit_transaction), ("dropped", producer.abort_transaction), ("open", producer.flush)):
+    for value, end in (
+        ("kept", producer.commit_transaction),
+        ("dropped", producer.abort_transaction),
+        ("open", producer.flush),
+    ):
         producer.begin_transaction()
         producer.produce("ledger", value)
         producer.flush(SECONDS_MAX)
@@ -301,16 +402,27 @@ def transactions(topics):
     topics.browser.get("/topics/ledger?partition=0&offset=1", 404)
     topics.browser.get("/topics/__transaction_state").says('{"transactionalId":"till"}', "CompleteAbort")
     topics.commit("auditors", "ledger", 1)
-    same(topics.messages("__consumer_offsets", q="auditors")[0]["key"]["text"], '{"group":"auditors","topic":"ledger","partition":0}')
+    same(
+        topics.messages("__consumer_offsets", q="auditors")[0]["key"]["text"],
+        '{"group":"auditors","topic":"ledger","partition":0}',
+    )
     topics.browser.api("/topics/__consumer_offsets/messages", "POST", {"value": "x"}, 400)
 
 
 def compaction(topics):
     topics.create("latest", cleanup_policy="compact", segment_ms=1, min_cleanable_dirty_ratio=0.01)
     now_ms = int(time.time() * 1000)
-    topics.append("latest", [(now_ms - 9000, b"first", b"stays"), *((now_ms - 9000, b"k", b"%d" % number) for number in range(2000))])
+    topics.append(
+        "latest",
+        [(now_ms - 9000, b"first", b"stays"), *((now_ms - 9000, b"k", b"%d" % number) for number in range(2000))],
+    )
     topics.append("latest", [(now_ms, b"last", b"rolls the segment")])
-    wait_until(lambda: topics.values("latest", pages_max=1) == ["rolls the segment", "1999", "stays"], SECONDS_MAX, "the page shows the compacted topic", 0.1)
+    wait_until(
+        lambda: topics.values("latest", pages_max=1) == ["rolls the segment", "1999", "stays"],
+        SECONDS_MAX,
+        "the page shows the compacted topic",
+        0.1,
+    )
     same(topics.values("latest", start="offset", offset=5, limit=1), ["1999", "rolls the segment"])
 
 
@@ -319,8 +431,12 @@ def settings(topics):
     topics.create("events")
     topics.append("events", [(now_ms - hours * HOUR_MS, None, b"event") for hours in (30, 20, 10, 9, 1)])
     topics.commit("replay", "events", 1)
-    form = browser.get(link(browser.get("/topics/events/settings").says("retention.ms 604800000 7 days default"), "Change"))
-    preview = browser.submit(form, "Preview", value="8", unit="hours").says("Deletes 3 messages that replay has not read.", "Deletes 4 of 5 messages.")
+    form = browser.get(
+        link(browser.get("/topics/events/settings").says("retention.ms 604800000 7 days default"), "Change")
+    )
+    preview = browser.submit(form, "Preview", value="8", unit="hours").says(
+        "Deletes 3 messages that replay has not read.", "Deletes 4 of 5 messages."
+    )
     same(topics.config("events", "retention.ms"), "604800000")
     browser.submit(preview, "Delete messages after 8 h").says("retention.ms 28800000 8 h topic")
     same(topics.config("events", "retention.ms"), "28800000")
@@ -330,7 +446,13 @@ def settings(topics):
     run_command(command_of(preview))
     same(topics.config("events", "retention.ms"), "28800000")
     browser.submit(form, "Preview", 400, value="soon").says("The setting was not changed.")
-    run_command(command_of(browser.get("/topics/events/settings/cleanup.policy?value=compact,delete").says("Deletes each message that a newer message")))
+    run_command(
+        command_of(
+            browser.get("/topics/events/settings/cleanup.policy?value=compact,delete").says(
+                "Deletes each message that a newer message"
+            )
+        )
+    )
     same(topics.config("events", "cleanup.policy"), "compact,delete")
     path = "/topics/events/settings/retention.bytes"
     same(browser.api(path, "PUT", {"value": "0", "dry_run": True})["loss"]["messages"], 5)
@@ -347,7 +469,13 @@ def deleting_messages(topics):
     topics.append("logs", [(1000 * second, None, b"%d" % second) for second in range(10)], (0, 1))
     topics.commit("shipper", "logs", 1)
     form = browser.get("/topics/logs/delete-messages")
-    run_command(command_of(browser.submit(form, "Preview", before="time", time="1970-01-01T00:00:03").says("Deletes 2 messages that shipper has not read.")))
+    run_command(
+        command_of(
+            browser.submit(form, "Preview", before="time", time="1970-01-01T00:00:03").says(
+                "Deletes 2 messages that shipper has not read."
+            )
+        )
+    )
     same(topics.starts("logs", 2), [3, 3])
     run_command(command_of(browser.submit(form, "Preview", before="offset", offset="8", partition="1")))
     same(topics.values("logs", partition=1), ["9", "8"])
@@ -383,27 +511,40 @@ def deleting(topics):
 def permissions(topics):
     alice, script = Browser(topics.broker).sign_in("alice"), Browser(topics.broker, basic("alice"))
     calls = {
-        "READ": ("/topics/inbox/messages", "GET", None, 200), "WRITE": ("/topics/inbox/messages", "POST", {"value": "x"}, 201),
-        "DESCRIBE_CONFIGS": ("/topics/inbox/settings", "GET", None, 200), "ALTER_CONFIGS": ("/topics/inbox/settings/segment.ms", "DELETE", None, 200),
-        "CREATE": ("/topics", "POST", {"name": "inbox-2"}, 201), "DELETE": ("/topics/inbox/delete-messages", "POST", {"offsets": {"0": 0}}, 200)}
+        "READ": ("/topics/inbox/messages", "GET", None, 200),
+        "WRITE": ("/topics/inbox/messages", "POST", {"value": "x"}, 201),
+        "DESCRIBE_CONFIGS": ("/topics/inbox/settings", "GET", None, 200),
+        "ALTER_CONFIGS": ("/topics/inbox/settings/segment.ms", "DELETE", None, 200),
+        "CREATE": ("/topics", "POST", {"name": "inbox-2"}, 201),
+        "DELETE": ("/topics/inbox/delete-messages", "POST", {"offsets": {"0": 0}}, 200),
+    }
     describe = acl("alice", "DESCRIBE", "TOPIC", "inbox")
     with Client(topics.broker.port) as admin:
         admin.set_acls(describe)
         same([(row["name"], row["retention"]) for row in script.api("/topics")["topics"]], [("inbox", None)])
         alice.get("/topics").says("needs the permission Create")
-        alice.get("/topics/inbox").says("You need the permission Read for topic inbox.", "--operation Read --topic inbox", "needs the permission Write")
+        alice.get("/topics/inbox").says(
+            "You need the permission Read for topic inbox.",
+            "--operation Read --topic inbox",
+            "needs the permission Write",
+        )
         for path in ("/topics/orders", "/topics/ordres", "/topics/inbox?partition=0&offset=0&raw=value"):
             check("Open orders" not in alice.get(path, 403).text, "the page reveals a topic")
         script.api("/topics/inbox", "DELETE", status=403)
         for operation, (path, method, body, status) in calls.items():
             admin.set_acls(describe)
-            check(f"--operation {operation.title().replace('_', '')} " in script.api(path, method, body, 403)["command"], f"no hint for {operation}")
+            check(
+                f"--operation {operation.title().replace('_', '')} " in script.api(path, method, body, 403)["command"],
+                f"no hint for {operation}",
+            )
             admin.set_acls(describe, acl("alice", operation, "TOPIC", "inbox", PREFIXED))
             script.api(path, method, body, status)
         admin.set_acls(acl("alice", "WRITE", "TOPIC", "inbox"), acl("alice", "CREATE", "TOPIC", "team-", PREFIXED))
         alice.submit(alice.get("/topics/inbox/produce"), "Produce message", value="x").says("Produced to partition")
         script.api("/topics/inbox/messages", "POST", {"copy_of": {"partition": 0, "offset": 0}}, 403)
-        alice.submit(alice.get(link(alice.get("/topics"), "Create topic")), "Create topic", name="team-a").says("Topic team-a was created.")
+        alice.submit(alice.get(link(alice.get("/topics"), "Create topic")), "Create topic", name="team-a").says(
+            "Topic team-a was created."
+        )
 
 
 def limits_of_searches(topics):
@@ -415,7 +556,10 @@ def limits_of_searches(topics):
     with Client(topics.broker.port) as admin:
         admin.set_acls(*(acl(user, "READ", "TOPIC", "haystack") for user in ("alice", "bob")))
         for user in ("alice", "bob"):
-            entity, operation = {"entity_type": "user", "entity_name": user}, {"key": "consumer_byte_rate", "value": 10_000.0}
+            entity, operation = (
+                {"entity_type": "user", "entity_name": user},
+                {"key": "consumer_byte_rate", "value": 10_000.0},
+            )
             admin.succeed("AlterClientQuotas", 1, {"entries": [{"entity": [entity], "ops": [operation]}]})
     alice, bob = (Browser(topics.broker).sign_in(user) for user in ("alice", "bob"))
 
@@ -427,6 +571,7 @@ def limits_of_searches(topics):
             received += (part := connection.recv(1 << 16))
             check(part, f"the search did not start: {received[-300:]}")
         return connection, received
+
     first, received = start(bob)
     while b"<mark>needle</mark>" not in received:
         received += first.recv(1 << 16)
@@ -436,7 +581,9 @@ def limits_of_searches(topics):
         topics.browser.get(search, 429).says("already runs 2 searches")
         topics.browser.get("/topics/haystack")
     # Without the cancellation, both searches would run for 10 s.
-    wait_until(lambda: topics.browser.request("GET", search).status == 200, 7, "the searches end when their browsers leave")
+    wait_until(
+        lambda: topics.browser.request("GET", search).status == 200, 7, "the searches end when their browsers leave"
+    )
     if NIGHTLY:
         page = script.api("/topics/haystack/messages?q=needle")
         check(page["timed_out"] and page["next"], f"the search has no continuation: {page}")
@@ -459,7 +606,10 @@ def many_partitions(topics):
     topics.append("wide", [(2000, None, b"later")], range(7))
     expected = [(index, 1) for index in range(6, -1, -1)] + [(index, 0) for index in range(2499, -1, -1)]
     for start, order in (("newest", expected), ("oldest", expected[::-1])):
-        same([(message["partition"], message["offset"]) for message in topics.messages("wide", start=start, limit=500)], order)
+        same(
+            [(message["partition"], message["offset"]) for message in topics.messages("wide", start=start, limit=500)],
+            order,
+        )
     topics.browser.get("/topics/wide/partitions").says("1 to 50 of 2,500.")
 
 
@@ -475,12 +625,17 @@ def kafka_tools(topics):
     """Kafka's tools accept the words of the shown commands."""
     topics.create("jvm.tools", retention_ms=-1)
     topics.append("jvm.tools", [(1000, None, b"old")])
-    calls = [("org.apache.kafka.tools.ConfigCommand", "/settings/cleanup.policy?value=compact,delete"), ("org.apache.kafka.tools.TopicCommand", "/delete")]
+    calls = [
+        ("org.apache.kafka.tools.ConfigCommand", "/settings/cleanup.policy?value=compact,delete"),
+        ("org.apache.kafka.tools.TopicCommand", "/delete"),
+    ]
     properties = topics.broker.home / "client.properties"
     properties.write_text(LOGIN)
     with KafkaTools() as tools:
         for tool, path in calls:
-            words = shlex.split(command_of(topics.browser.get(f"/topics/jvm.tools{path}")).replace(properties.name, str(properties)))
+            words = shlex.split(
+                command_of(topics.browser.get(f"/topics/jvm.tools{path}")).replace(properties.name, str(properties))
+            )
             code, output, errors = tools.call(tool, words[2:], "")
             check(code == 0, f"{tool} failed: {output}{errors}")
             if tool == calls[0][0]:
@@ -499,7 +654,13 @@ def other_leaders():
             for index in (0, 1, 1):
                 browser.api("/topics/spread/messages", "POST", {"value": f"on {index}", "partition": index}, 201)
             browser.api("/topics/spread/delete-messages", "POST", {"offsets": {"1": 1}})
-            same(sorted((message["partition"], message["offset"]) for message in browser.api("/topics/spread/messages")["messages"]), [(0, 0), (1, 1)])
+            same(
+                sorted(
+                    (message["partition"], message["offset"])
+                    for message in browser.api("/topics/spread/messages")["messages"]
+                ),
+                [(0, 0), (1, 1)],
+            )
             if NIGHTLY:
                 cluster[2].pause()
                 browser.get("/topics/spread").says("on 0", "Broker 2 does not answer. It leads these partitions: 1.")
@@ -507,10 +668,15 @@ def other_leaders():
             cluster[2].stop()
             cluster.partition("spread", 1, leader=-1)
             browser.get("/topics/spread").says("on 0", "These partitions have no leader: 1.")
-            same(browser.api("/topics/spread/messages", "POST", {"value": "x", "partition": 1}, 503)["error"], "LEADER_NOT_AVAILABLE")
+            same(
+                browser.api("/topics/spread/messages", "POST", {"value": "x", "partition": 1}, 503)["error"],
+                "LEADER_NOT_AVAILABLE",
+            )
             browser.api("/topics/spread/delete-messages", "POST", {"offsets": {"0": 1, "1": 2}}, 503)
             same(len(browser.api("/topics/spread/messages")["messages"]), 1)
-            browser.submit(browser.get("/topics/spread/erase?partition=0&offset=0"), "Erase message").says("Broker 2 pending: Node 2 is down.")
+            browser.submit(browser.get("/topics/spread/erase?partition=0&offset=0"), "Erase message").says(
+                "Broker 2 pending: Node 2 is down."
+            )
             same(browser.api("/topics/spread/messages")["messages"], [])
 
 

@@ -78,11 +78,15 @@ class Element:
 
     def rows(self):
         """The texts of the cells in the body of a table."""
-        return [[cell.text for cell in row.children if isinstance(cell, Element)] for row in self.one("tbody").all("tr")]
+        return [
+            [cell.text for cell in row.children if isinstance(cell, Element)] for row in self.one("tbody").all("tr")
+        ]
 
     def fields(self):
         """The values that a form would send."""
-        is_sent = lambda field: field["name"] and (field["type"] not in ("checkbox", "radio") or "checked" in field.attributes)  # noqa: E731
+        is_sent = lambda field: (
+            field["name"] and (field["type"] not in ("checkbox", "radio") or "checked" in field.attributes)
+        )  # noqa: E731
         values = {field["name"]: field["value"] or "" for field in self.all("input") if is_sent(field)}
         values |= {field["name"]: "".join(field.children).removeprefix("\n") for field in self.all("textarea")}
         for field in self.all("select"):
@@ -118,7 +122,10 @@ class Answer:
         self.path, self.status, self.headers, self.body = path, response.status, response.headers, response.read()
 
     def expect(self, status):
-        check(self.status == status, f"{self.path} has status {self.status}, not {status}: {self.body[-1500:].decode(errors='replace')}")
+        check(
+            self.status == status,
+            f"{self.path} has status {self.status}, not {status}: {self.body[-1500:].decode(errors='replace')}",
+        )
         return self
 
     def json(self):
@@ -139,7 +146,10 @@ class Answer:
     def says(self, *texts):
         """Fails unless the page shows all texts."""
         shown = self.text
-        check(all(text in shown for text in texts), f"{self.path} lacks {[text for text in texts if text not in shown]}: {shown}")
+        check(
+            all(text in shown for text in texts),
+            f"{self.path} lacks {[text for text in texts if text not in shown]}: {shown}",
+        )
         return self
 
 
@@ -151,9 +161,15 @@ class Browser:
 
     def request(self, method, path, body=None, headers=None):
         """Sends one request, and follows no redirect."""
-        cookies = {"Cookie": "; ".join(f"{name}={value}" for name, value in self.cookies.items())} if self.cookies else {}
-        kind, options = (http.client.HTTPSConnection, {"context": self.tls}) if self.tls else (http.client.HTTPConnection, {})
-        with contextlib.closing(kind("127.0.0.1", self.port, timeout=SECONDS_MAX, source_address=(self.address, 0), **options)) as connection:
+        cookies = (
+            {"Cookie": "; ".join(f"{name}={value}" for name, value in self.cookies.items())} if self.cookies else {}
+        )
+        kind, options = (
+            (http.client.HTTPSConnection, {"context": self.tls}) if self.tls else (http.client.HTTPConnection, {})
+        )
+        with contextlib.closing(
+            kind("127.0.0.1", self.port, timeout=SECONDS_MAX, source_address=(self.address, 0), **options)
+        ) as connection:
             connection.request(method, path, body, {**cookies, **self.headers, **(headers or {})})
             answer = Answer(path, connection.getresponse())
         for line in answer.headers.get_all("Set-Cookie", []):
@@ -162,7 +178,11 @@ class Browser:
         return answer
 
     def follow(self, answer):
-        return self.follow(self.request("GET", answer.headers["Location"].partition("#")[0])) if answer.status == 303 else answer
+        return (
+            self.follow(self.request("GET", answer.headers["Location"].partition("#")[0]))
+            if answer.status == 303
+            else answer
+        )
 
     def get(self, path, status=200):
         """Opens a page, and checks the status after all redirects."""
@@ -170,11 +190,18 @@ class Browser:
 
     def post(self, path, fields, headers=None):
         """Sends exactly these fields, and follows no redirect."""
-        return self.request("POST", path, urllib.parse.urlencode(fields), {"Content-Type": "application/x-www-form-urlencoded", **(headers or {})})
+        return self.request(
+            "POST",
+            path,
+            urllib.parse.urlencode(fields),
+            {"Content-Type": "application/x-www-form-urlencoded", **(headers or {})},
+        )
 
     def submit(self, answer, button, status=200, **values):
         """Fills in the form with this button, and sends it. Returns the resulting page."""
-        forms = [(form, found) for form in answer.page.all("form") for found in form.all("button") if found.text == button]
+        forms = [
+            (form, found) for form in answer.page.all("form") for found in form.all("button") if found.text == button
+        ]
         check(forms, f"{answer.path} has no button {button}: {answer.text}")
         form, pressed = forms[0]
         fields = {**form.fields(), **({pressed["name"]: pressed["value"]} if pressed["name"] else {}), **values}

@@ -15,9 +15,15 @@ REPLICAS = "kafka_server_replicamanager_"
 
 def shows(node, state, clients_work, *problems):
     """Waits for a state of the witness and for the kinds of problems."""
+
     def matches():
         report = report_with(node, *problems)
-        return (report["witness"]["state"], report["clientsWork"], report["canStopNode"]) == (state, clients_work, not problems)
+        return (report["witness"]["state"], report["clientsWork"], report["canStopNode"]) == (
+            state,
+            clients_work,
+            not problems,
+        )
+
     node.cluster.until(matches, f"the witness is {state}")
     node.cluster.until(lambda: metric(node, f'yeoul_witness_state{{state="{state}"}}'), f"the metrics show {state}")
 
@@ -29,11 +35,23 @@ def replica_counts(node):
 def check_idle(cluster):
     first, _, witness = cluster.nodes
     cluster.until(lambda: writes(first) and report_with(first)["witness"]["lastsMs"], "the write rate is known")
-    same([name for rule in alerts().values() if "yeoul_witness_" in rule[0] for name in unknown_names(*rule, scrape(first))], [])
+    same(
+        [
+            name
+            for rule in alerts().values()
+            if "yeoul_witness_" in rule[0]
+            for name in unknown_names(*rule, scrape(first))
+        ],
+        [],
+    )
     shows(first, "idle", True)
     same((replica_counts(first), metric(witness, "yeoul_witness_partitions")), ([0, 0, 0], 0))
     check((done := status(first, "--wait")).returncode == 0 and "Warning" not in done.stderr, done)
-    for path, text in (("/brokers", "2 brokers, all running"), ("/", "Witness 3 is idle"), ("/changes", "Witness 3 started")):
+    for path, text in (
+        ("/brokers", "2 brokers, all running"),
+        ("/", "Witness 3 is idle"),
+        ("/changes", "Witness 3 started"),
+    ):
         check(text in Browser(first).get(path).body.decode(), f"{path} lacks {text}")
     check(b"This node is the witness" in Browser(witness).get("/", status=503).body, "the witness has a console")
     same(Browser(witness).get("/health/ready").status, 200)
@@ -58,7 +76,9 @@ def each_state_is_shown(home):
         shutil.rmtree(Path(second.data) / "orders-0")
         cluster.start(2)
         shows(second, "storing", False, "no_leader", "broker_down")
-        same([metric(second, name) for name in ("yeoul_witness_led", "kafka_controller_kafkacontroller_offline")], [1, 1])
+        same(
+            [metric(second, name) for name in ("yeoul_witness_led", "kafka_controller_kafkacontroller_offline")], [1, 1]
+        )
         cluster.start(1)
         shows(first, "idle", True)
         cluster.wait_until_in_sync()

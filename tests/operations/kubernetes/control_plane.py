@@ -33,21 +33,36 @@ CONTROLLERS = [
 ]
 FILES = {
     "tokens": f"{TOKEN},admin,1,system:masters",
-    "config": json.dumps({
-        "apiVersion": "v1", "kind": "Config", "current-context": "test", "users": [{"name": "test", "user": {"token": TOKEN}}],
-        "clusters": [{"name": "test", "cluster": {"server": SERVER, "insecure-skip-tls-verify": True}}],
-        "contexts": [{"name": "test", "context": {"cluster": "test", "user": "test"}}]}),
+    "config": json.dumps(
+        {
+            "apiVersion": "v1",
+            "kind": "Config",
+            "current-context": "test",
+            "users": [{"name": "test", "user": {"token": TOKEN}}],
+            "clusters": [{"name": "test", "cluster": {"server": SERVER, "insecure-skip-tls-verify": True}}],
+            "contexts": [{"name": "test", "context": {"cluster": "test", "user": "test"}}],
+        }
+    ),
     # A claim is a directory here, and no driver binds it.
-    "scheduler": json.dumps({
-        "apiVersion": "kubescheduler.config.k8s.io/v1", "kind": "KubeSchedulerConfiguration",
-        "clientConnection": {"kubeconfig": "config"}, "leaderElection": {"leaderElect": False},
-        "profiles": [{"plugins": {"multiPoint": {"disabled": [{"name": "VolumeBinding"}, {"name": "VolumeZone"}]}}}]}),
+    "scheduler": json.dumps(
+        {
+            "apiVersion": "kubescheduler.config.k8s.io/v1",
+            "kind": "KubeSchedulerConfiguration",
+            "clientConnection": {"kubeconfig": "config"},
+            "leaderElection": {"leaderElect": False},
+            "profiles": [
+                {"plugins": {"multiPoint": {"disabled": [{"name": "VolumeBinding"}, {"name": "VolumeZone"}]}}}
+            ],
+        }
+    ),
 }
 
 
 def http(url, seconds=30, **request):
     """Returns (status, text). The status is 0 without a response. Like a kubelet, it does not verify certificates."""
-    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=UNVERIFIED))
+    opener = urllib.request.build_opener(
+        urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=UNVERIFIED)
+    )
     try:
         with opener.open(urllib.request.Request(url, **request), timeout=seconds) as answer:
             return answer.status, answer.read().decode()
@@ -59,7 +74,10 @@ def http(url, seconds=30, **request):
 
 def api(path, method="GET", body=None):
     """Returns the object with which the API server answers."""
-    headers = {"Authorization": f"Bearer {TOKEN}", "Content-Type": f"application/{'strategic-merge-patch+' if method == 'PATCH' else ''}json"}
+    headers = {
+        "Authorization": f"Bearer {TOKEN}",
+        "Content-Type": f"application/{'strategic-merge-patch+' if method == 'PATCH' else ''}json",
+    }
     status, text = http(SERVER + path, method=method, headers=headers, data=body and json.dumps(body).encode())
     check(200 <= status < 300, f"{method} {path} has status {status}: {text}")
     return json.loads(text)
@@ -70,13 +88,23 @@ def control_plane():
     """Yields a temporary folder. Meanwhile, `helm` and `kubectl` use this control plane."""
     with ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="yeoul-kubernetes-")))
-        output("ip", "-batch", "-", text=f"link set lo up\nlink add name {BRIDGE} address 02:00:00:00:00:01 up type bridge\naddr add {MACHINE}/24 dev {BRIDGE}\n")
+        output(
+            "ip",
+            "-batch",
+            "-",
+            text=f"link set lo up\nlink add name {BRIDGE} address 02:00:00:00:00:01 up type bridge\naddr add {MACHINE}/24 dev {BRIDGE}\n",
+        )
         output("openssl", "genrsa", "-out", folder / "key")
         for name, text in FILES.items():
             (folder / name).write_text(text)
         os.environ.update(KUBECONFIG=str(folder / "config"), KUBECACHEDIR=str(folder / "cache"))
         start(stack, folder, SERVERS)
-        wait_until(lambda: http(f"{SERVER}/readyz", headers={"Authorization": f"Bearer {TOKEN}"})[0] == 200, SECONDS_MAX, "the API server is ready", 0.5)
+        wait_until(
+            lambda: http(f"{SERVER}/readyz", headers={"Authorization": f"Bearer {TOKEN}"})[0] == 200,
+            SECONDS_MAX,
+            "the API server is ready",
+            0.5,
+        )
         start(stack, folder, CONTROLLERS)
         add_machines()
         yield folder
@@ -96,5 +124,12 @@ def add_machines():
 
 
 def add_machine(name, labels, taints):
-    api("/api/v1/nodes", "POST", {"metadata": {"name": name, "labels": labels | {"kubernetes.io/hostname": name}}, "spec": {"taints": taints},
-                                  "status": {"capacity": {"cpu": "64", "memory": "64Gi", "pods": "99"}}})
+    api(
+        "/api/v1/nodes",
+        "POST",
+        {
+            "metadata": {"name": name, "labels": labels | {"kubernetes.io/hostname": name}},
+            "spec": {"taints": taints},
+            "status": {"capacity": {"cpu": "64", "memory": "64Gi", "pods": "99"}},
+        },
+    )

@@ -53,10 +53,14 @@ class Machines:
         """A pod gets its name only after its start, when the controller has listed it as an endpoint."""
         slices = api(f"/apis/discovery.k8s.io/v1/namespaces/{self.namespace}/endpointslices")["items"]
         lines, endpoints = ["127.0.0.1 localhost"], {}
-        for part, endpoint in [(part, one) for part in slices for one in part["endpoints"] or [] if one["conditions"]["ready"]]:
+        for part, endpoint in [
+            (part, one) for part in slices for one in part["endpoints"] or [] if one["conditions"]["ready"]
+        ]:
             service, ip = part["metadata"]["labels"]["kubernetes.io/service-name"], endpoint["addresses"][0]
             endpoints.setdefault(service, []).append((ip, part["ports"][0]["port"]))
-            lines.append(f"{ip} {endpoint['hostname'] + '.' if 'hostname' in endpoint else ''}{service}.{self.namespace}.svc.cluster.local")
+            lines.append(
+                f"{ip} {endpoint['hostname'] + '.' if 'hostname' in endpoint else ''}{service}.{self.namespace}.svc.cluster.local"
+            )
         with open(self.folder / "hosts", "r+") as hosts:  # the pods have mounted this very file
             hosts.write(("\n".join(lines) + "\n").ljust(4000))
         self.endpoints = endpoints
@@ -66,7 +70,9 @@ class Machines:
         for service in api(f"{self.path}/services")["items"]:
             if (address := outside_address(service)) and address not in self.listeners:
                 self.listeners[address] = socket.create_server(address)
-                threading.Thread(target=self.accept, args=(self.listeners[address], service["metadata"]["name"]), daemon=True).start()
+                threading.Thread(
+                    target=self.accept, args=(self.listeners[address], service["metadata"]["name"]), daemon=True
+                ).start()
         return ",".join(f"{host}:{port}" for host, port in self.listeners)
 
     def accept(self, listener, service):

@@ -35,10 +35,15 @@ class Pod:
         self.process = self.started_at = self.stopped_at = None
         self.stop_signal = signal.SIGTERM
         self.is_ready, self.crashes, self.failures, self.probed_at = False, 0, {}, {}
-        self.sandbox = subprocess.Popen(["unshare", "--net", "--mount", "sh", "-ec", f"{self.mounts()}\necho; exec cat"],
-                                        stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+        self.sandbox = subprocess.Popen(
+            ["unshare", "--net", "--mount", "sh", "-ec", f"{self.mounts()}\necho; exec cat"],
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+        )
         check(self.sandbox.stdout.readline(), "the mounts failed")
-        output(*f"ip link add name pod{self.number} up master {BRIDGE} type veth peer name eth0 netns {self.sandbox.pid}".split())
+        output(
+            *f"ip link add name pod{self.number} up master {BRIDGE} type veth peer name eth0 netns {self.sandbox.pid}".split()
+        )
         self.configure_network(f"link set lo up\nlink set eth0 up\naddr add {self.ip}/24 dev eth0")
         self.variables = self.environment()
 
@@ -48,15 +53,23 @@ class Pod:
     def mounts(self):
         """The shell commands that build the root."""
         root, volumes = self.folder / "root", self.volumes()
-        binds = [(path, path, True) for path in ("/usr", "/bin", "/lib", "/lib64", "/dev", "/proc") if os.path.exists(path)]
+        binds = [
+            (path, path, True) for path in ("/usr", "/bin", "/lib", "/lib64", "/dev", "/proc") if os.path.exists(path)
+        ]
         binds += [(yeoul_binary(), "/program/yeoul", True), (self.shared / "hosts", "/etc/hosts", True)]
-        binds += [(volumes[mount["name"]], mount["mountPath"], mount.get("readOnly")) for mount in self.container["volumeMounts"]]
+        binds += [
+            (volumes[mount["name"]], mount["mountPath"], mount.get("readOnly"))
+            for mount in self.container["volumeMounts"]
+        ]
         for source, path, _ in binds:
             target = root / path[1:]
             target.parent.mkdir(parents=True, exist_ok=True)
             target.mkdir() if os.path.isdir(source) else target.touch()
         binds.insert(0, (root, "", self.container["securityContext"]["readOnlyRootFilesystem"]))
-        return "\n".join(f"mount --bind -o {'ro' if is_read_only else 'rw'} '{source}' '{root}{path}'" for source, path, is_read_only in binds)
+        return "\n".join(
+            f"mount --bind -o {'ro' if is_read_only else 'rw'} '{source}' '{root}{path}'"
+            for source, path, is_read_only in binds
+        )
 
     def volumes(self):
         """Creates or refreshes the volumes. Returns their folders by name."""
@@ -76,7 +89,10 @@ class Pod:
 
     def files(self, volume):
         if secret := volume.get("secret"):
-            return {name: base64.b64decode(value).decode() for name, value in api(f"{self.path}/secrets/{secret['secretName']}")["data"].items()}
+            return {
+                name: base64.b64decode(value).decode()
+                for name, value in api(f"{self.path}/secrets/{secret['secretName']}")["data"].items()
+            }
         return api(f"{self.path}/configmaps/{volume['configMap']['name']}")["data"] if "configMap" in volume else {}
 
     def environment(self):
@@ -85,21 +101,41 @@ class Pod:
         variables = {"PATH": PATH} | IMAGE_VARIABLES
         for source in self.container["envFrom"]:
             variables |= self.files({"configMap": source["configMapRef"]})
-        return variables | {one["name"]: one.get("value") or fields.get(one["valueFrom"]["fieldRef"]["fieldPath"], "") for one in self.container["env"]}
+        return variables | {
+            one["name"]: one.get("value") or fields.get(one["valueFrom"]["fieldRef"]["fieldPath"], "")
+            for one in self.container["env"]
+        }
 
     def inside(self):
         user = self.spec["securityContext"]
-        return ["nsenter", "-t", str(self.sandbox.pid), "--net", "--mount", "chroot", self.folder / "root", "setpriv", "--no-new-privs",
-                f"--reuid={user['runAsUser']}", f"--regid={user['runAsGroup']}", f"--groups={user['fsGroup']}"]
+        return [
+            "nsenter",
+            "-t",
+            str(self.sandbox.pid),
+            "--net",
+            "--mount",
+            "chroot",
+            self.folder / "root",
+            "setpriv",
+            "--no-new-privs",
+            f"--reuid={user['runAsUser']}",
+            f"--regid={user['runAsGroup']}",
+            f"--groups={user['fsGroup']}",
+        ]
 
     def execute(self, *command, text=""):
         """Like `kubectl exec`."""
         return output(*self.inside(), *command, text=text, env=self.variables)
 
     def start(self):
-        words = [re.sub(r"\$\((\w+)\)", lambda found: self.variables[found[1]], word) for word in self.container["command"] + self.container.get("args", [])]
+        words = [
+            re.sub(r"\$\((\w+)\)", lambda found: self.variables[found[1]], word)
+            for word in self.container["command"] + self.container.get("args", [])
+        ]
         with open(self.log, "a") as log:
-            self.process = subprocess.Popen([*self.inside(), *words], env=self.variables, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+            self.process = subprocess.Popen(
+                [*self.inside(), *words], env=self.variables, stdin=subprocess.DEVNULL, stdout=log, stderr=log
+            )
         self.started_at = time.monotonic()
         self.failures.clear()
         self.report(False)
@@ -118,12 +154,17 @@ class Pod:
         """The new result, or None if the previous result still applies."""
         if not (probe := self.container.get(kind)):
             return True
-        if time.monotonic() < max(self.started_at + probe.get("initialDelaySeconds", 0), self.probed_at.get(kind, 0) + probe["periodSeconds"]):
+        if time.monotonic() < max(
+            self.started_at + probe.get("initialDelaySeconds", 0), self.probed_at.get(kind, 0) + probe["periodSeconds"]
+        ):
             return None
         request = probe["httpGet"]
         (port,) = [port["containerPort"] for port in self.container["ports"] if port["name"] == request["port"]]
         status, _ = http(f"{request['scheme']}://{self.ip}:{port}{request['path']}", probe["timeoutSeconds"])
-        self.probed_at[kind], self.failures[kind] = time.monotonic(), 0 if status == 200 else self.failures.get(kind, 0) + 1
+        self.probed_at[kind], self.failures[kind] = (
+            time.monotonic(),
+            0 if status == 200 else self.failures.get(kind, 0) + 1,
+        )
         return None if 0 < self.failures[kind] < probe["failureThreshold"] else status == 200
 
     def report(self, is_ready):
@@ -139,7 +180,10 @@ class Pod:
             self.process.send_signal(self.stop_signal)
         if self.process.poll() is not None:
             return True
-        check(time.monotonic() < self.stopped_at + self.spec["terminationGracePeriodSeconds"], f"{self.name} has exceeded its grace period")
+        check(
+            time.monotonic() < self.stopped_at + self.spec["terminationGracePeriodSeconds"],
+            f"{self.name} has exceeded its grace period",
+        )
         return False
 
     def remove(self):

@@ -12,7 +12,9 @@ SECONDS_MAX = 180
 
 def output(*command, text="", **options):
     """The standard output of a command that reads `text`. Fails with both outputs."""
-    done = subprocess.run([str(word) for word in command], input=text, capture_output=True, text=True, timeout=SECONDS_MAX, **options)
+    done = subprocess.run(
+        [str(word) for word in command], input=text, capture_output=True, text=True, timeout=SECONDS_MAX, **options
+    )
     check(done.returncode == 0, f"{command[0]} exited with {done.returncode}: {done.stdout}{done.stderr}")
     return done.stdout
 

@@ -27,7 +27,11 @@ class Release:
         self.domain = f"{namespace}.svc.cluster.local"
         self.acknowledged, self.numbers = set(), itertools.count()
         self.folder.mkdir()
-        api("/api/v1/namespaces", "POST", {"metadata": {"name": namespace, "labels": {"pod-security.kubernetes.io/enforce": "restricted"}}})
+        api(
+            "/api/v1/namespaces",
+            "POST",
+            {"metadata": {"name": namespace, "labels": {"pod-security.kubernetes.io/enforce": "restricted"}}},
+        )
         self.machines = Machines(namespace, self.folder)
         self.issue("ca")
         for name, files in {"logins": PASSWORDS, "tls": self.new_certificate()}.items():
@@ -39,8 +43,24 @@ class Release:
 
     def new_certificate(self):
         """The files of a TLS secret."""
-        names = ",".join([f"DNS:yeoul.{self.domain}", f"DNS:*.yeoul-nodes.{self.domain}", *(f"IP:{ip}" for ip in [MACHINE, *BALANCERS])])
-        self.issue("tls", "-CA", "ca.crt", "-CAkey", "ca.key", "-addext", "basicConstraints=CA:FALSE", "-addext", f"subjectAltName={names}")
+        names = ",".join(
+            [
+                f"DNS:yeoul.{self.domain}",
+                f"DNS:*.yeoul-nodes.{self.domain}",
+                *(f"IP:{ip}" for ip in [MACHINE, *BALANCERS]),
+            ]
+        )
+        self.issue(
+            "tls",
+            "-CA",
+            "ca.crt",
+            "-CAkey",
+            "ca.key",
+            "-addext",
+            "basicConstraints=CA:FALSE",
+            "-addext",
+            f"subjectAltName={names}",
+        )
         return {name: (self.folder / name).read_text() for name in ("tls.key", "tls.crt", "ca.crt")}
 
     def upgrade(self, **values):
@@ -70,8 +90,13 @@ class Release:
     def is_rolled_out(self):
         found = api(f"/apis/apps/v1/namespaces/{self.namespace}/statefulsets/yeoul")
         counts = {found["status"].get(name) for name in ("replicas", "updatedReplicas", "readyReplicas")}
-        counts |= {sum(pod.is_ready for pod in self.machines.pods.values()), len(self.machines.endpoints.get("yeoul", []))}
-        return found["status"].get("observedGeneration") == found["metadata"]["generation"] and counts == {found["spec"]["replicas"]}
+        counts |= {
+            sum(pod.is_ready for pod in self.machines.pods.values()),
+            len(self.machines.endpoints.get("yeoul", [])),
+        }
+        return found["status"].get("observedGeneration") == found["metadata"]["generation"] and counts == {
+            found["spec"]["replicas"]
+        }
 
     def wait(self):
         self.until(self.is_rolled_out, "all pods are up to date and ready")
@@ -82,8 +107,16 @@ class Release:
     def client(self):
         """The settings of librdkafka. It cannot resolve the names of the pods."""
         protocol = ("SASL_" if self.needs_login() else "") + ("SSL" if "tls" in self.values else "PLAINTEXT")
-        return {"bootstrap.servers": self.machines.expose(), "security.protocol": protocol, "ssl.ca.location": str(self.folder / "ca.crt"),
-                "sasl.mechanism": "PLAIN", "sasl.username": "shop", "sasl.password": PASSWORDS["shop"], "log_level": 0, "reconnect.backoff.max.ms": 500}
+        return {
+            "bootstrap.servers": self.machines.expose(),
+            "security.protocol": protocol,
+            "ssl.ca.location": str(self.folder / "ca.crt"),
+            "sasl.mechanism": "PLAIN",
+            "sasl.username": "shop",
+            "sasl.password": PASSWORDS["shop"],
+            "log_level": 0,
+            "reconnect.backoff.max.ms": 500,
+        }
 
     @contextmanager
     def load(self):

@@ -34,14 +34,21 @@ def versions():
     helm("lint", "--strict", values={})
     version = tomllib.loads((REPOSITORY / "Cargo.toml").read_text())["workspace"]["package"]["version"]
     chart = yaml.safe_load((CHART / "Chart.yaml").read_text())
-    same([chart["version"], chart["appVersion"], pod()["spec"]["containers"][0]["image"]], [version, version, f"yeoul:{version}"])
+    same(
+        [chart["version"], chart["appVersion"], pod()["spec"]["containers"][0]["image"]],
+        [version, version, f"yeoul:{version}"],
+    )
 
 
 def shapes():
     """the number of brokers decides the roles, the voters and the replicas"""
     both = "broker,controller"
-    for values, roles, replicas in [({"brokers": 1}, [both], ("1", "1")), ({"brokers": 2}, [both, both, "witness"], ("2", "2")),
-                                    ({"brokers": 4}, [both] * 3 + ["broker"], ("3", "2")), ({"brokers": 5, "controllers": 5}, [both] * 5, ("3", "2"))]:
+    for values, roles, replicas in [
+        ({"brokers": 1}, [both], ("1", "1")),
+        ({"brokers": 2}, [both, both, "witness"], ("2", "2")),
+        ({"brokers": 4}, [both] * 3 + ["broker"], ("3", "2")),
+        ({"brokers": 5, "controllers": 5}, [both] * 5, ("3", "2")),
+    ]:
         objects = rendered(**values)
         same([node["process.roles"] for node in nodes(objects)], roles)
         same({(node["default.replication.factor"], node["min.insync.replicas"]) for node in nodes(objects)}, {replicas})
@@ -67,12 +74,15 @@ def restarts():
 def settings():
     """settings keep large numbers, quotes and backslashes, and replace the defaults"""
     node = nodes(rendered(settings={"log.retention.bytes": 10**12, "min.insync.replicas": 3, "a": 'b\\c="d"'}))[0]
-    same([node["log.retention.bytes"], node["min.insync.replicas"], node["a"]], ["1000000000000", "3", r'b\\c=\"d\"'])
+    same([node["log.retention.bytes"], node["min.insync.replicas"], node["a"]], ["1000000000000", "3", r"b\\c=\"d\""])
 
 
 def super_users():
     """further super users do not lock out the nodes"""
-    same(nodes(rendered(**SECURED, settings={"super.users": "User:shop"}))[0]["super.users"], "User:admin;User:node;User:shop")
+    same(
+        nodes(rendered(**SECURED, settings={"super.users": "User:shop"}))[0]["super.users"],
+        "User:admin;User:node;User:shop",
+    )
 
 
 def ports():
@@ -82,7 +92,12 @@ def ports():
     same({port["port"] for rule in rules if "from" not in rule for port in rule["ports"]}, {9092, 9094, 9095, 8081})
     (endpoint,) = objects["ServiceMonitor/yeoul"]["spec"]["endpoints"]
     same((endpoint["scheme"], endpoint["basicAuth"]["password"]["name"]), ("https", "prometheus"))
-    scraped = [name for name, found in objects.items() for port in found.get("spec", {}).get("ports", []) if port["name"] == endpoint["port"]]
+    scraped = [
+        name
+        for name, found in objects.items()
+        for port in found.get("spec", {}).get("ports", [])
+        if port["name"] == endpoint["port"]
+    ]
     same(scraped, ["Service/yeoul-nodes"])
 
 
@@ -91,10 +106,14 @@ def lake():
     values = {"enabled": True, "location": "s3://bucket/lake", "user": "shop"}
     charts = rendered(lake=values), rendered(lake=values | {"tlsSecretName": "own"}, **SECURED)
     plain, secured = (chart["StatefulSet/yeoul-lake"]["spec"]["template"] for chart in charts)
-    same([it["secret"] for it in secured["spec"]["volumes"][2:-1]],
-         [{"secretName": "tls", "items": [{"key": "ca.crt", "path": "ca.crt"}]}, {"secretName": "own"}])
+    same(
+        [it["secret"] for it in secured["spec"]["volumes"][2:-1]],
+        [{"secretName": "tls", "items": [{"key": "ca.crt", "path": "ca.crt"}]}, {"secretName": "own"}],
+    )
     mounts = {it["name"]: it["mountPath"] for it in secured["spec"]["containers"][0]["volumeMounts"]}
-    check(f"location={mounts['lake-tls']}\n" in charts[1]["ConfigMap/yeoul-lake"]["data"]["listener.properties"], mounts)
+    check(
+        f"location={mounts['lake-tls']}\n" in charts[1]["ConfigMap/yeoul-lake"]["data"]["listener.properties"], mounts
+    )
     for name, more in ("", SECURED), ("tls", SECURED), ("own", {}):
         refused("lake.tlsSecretName", rendered, lake=values | {"tlsSecretName": name}, **more)
     same(["--listen=0.0.0.0:8181" in it["spec"]["containers"][0]["args"] for it in (plain, secured)], [False, True])
@@ -105,12 +124,18 @@ def lake():
 
 def mistakes():
     """the chart refuses values that cannot work, and names the remedy"""
-    for reason, values in [("replicas", {"replicas": 3}), ("Raise brokers", {"controllers": 5}), ("Complete zones.racks", {"zones": {"racks": ["a"]}}),
-                           ("Remove it from settings", {"settings": {"log.dirs": "/tmp"}}), ("Set auth.secretName", {"external": {"type": "NodePort"}}),
-                           ("in quotes", {"settings": {"log.flush.interval.messages": 2**63 - 1}}),
-                           ("brokers", {"brokers": None}), ("Remove it from extraEnv", {"extraEnv": [{"name": "KAFKA_CFG_NODE_ID", "value": "1"}]}),
-                           ("image.tag", {"image": {"repository": "example.com:5000/yeoul:1"}}),
-                           ("external.hosts", SECURED | {"external": {"type": "LoadBalancer", "hosts": ["a", "a", "b"]}})]:
+    for reason, values in [
+        ("replicas", {"replicas": 3}),
+        ("Raise brokers", {"controllers": 5}),
+        ("Complete zones.racks", {"zones": {"racks": ["a"]}}),
+        ("Remove it from settings", {"settings": {"log.dirs": "/tmp"}}),
+        ("Set auth.secretName", {"external": {"type": "NodePort"}}),
+        ("in quotes", {"settings": {"log.flush.interval.messages": 2**63 - 1}}),
+        ("brokers", {"brokers": None}),
+        ("Remove it from extraEnv", {"extraEnv": [{"name": "KAFKA_CFG_NODE_ID", "value": "1"}]}),
+        ("image.tag", {"image": {"repository": "example.com:5000/yeoul:1"}}),
+        ("external.hosts", SECURED | {"external": {"type": "LoadBalancer", "hosts": ["a", "a", "b"]}}),
+    ]:
         refused(reason, rendered, **values)
 
 

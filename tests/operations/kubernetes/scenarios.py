@@ -35,7 +35,10 @@ def bootstrap(release):
     for name in release.machines.pods:
         host = f"{name}.yeoul-nodes"
         release.yeoul("produce --topic greetings", host, text=name)
-        same(release.yeoul("consume --topic greetings --group readers --from-beginning --max-messages 1", host).strip(), name)
+        same(
+            release.yeoul("consume --topic greetings --group readers --from-beginning --max-messages 1", host).strip(),
+            name,
+        )
         release.yeoul("status --wait", host)
 
 
@@ -75,7 +78,10 @@ def rollback(release):
 def racks(release):
     """each broker has another zone as its rack"""
     admin = AdminClient(release.client())
-    same(sorted(node.rack for node in admin.describe_cluster().result(SECONDS_MAX).nodes), ZONES[:release.values["brokers"]])
+    same(
+        sorted(node.rack for node in admin.describe_cluster().result(SECONDS_MAX).nodes),
+        ZONES[: release.values["brokers"]],
+    )
 
 
 def restart(release):
@@ -93,7 +99,10 @@ def rolling(release):
         machines.ready_counts.clear()
         machines.before_start = lambda pod: pod.name == old.name and pod.configure_network(f"rule add {rule}")
         release.upgrade(settings={"log.retention.hours": 99})
-        release.until(lambda: release.pod(1) is not old and release.get(1, "/health/ready")[0] == 200, "the new broker 1 serves clients")
+        release.until(
+            lambda: release.pod(1) is not old and release.get(1, "/health/ready")[0] == 200,
+            "the new broker 1 serves clients",
+        )
         check_waits(release, release.pod(1))
         check(last.stopped_at is None, "the rolling restart has stopped the next pod")
         machines.before_start = lambda pod: None
@@ -105,7 +114,9 @@ def rolling(release):
 
 def check_waits(release, pod):
     failures = pod.failures.get("readinessProbe", 0)
-    release.until(lambda: pod.is_ready or pod.failures.get("readinessProbe", 0) > failures + 1, "two further probes end")
+    release.until(
+        lambda: pod.is_ready or pod.failures.get("readinessProbe", 0) > failures + 1, "two further probes end"
+    )
     check(not pod.is_ready, "a broker is ready before its replicas are in sync")
     same(len(release.machines.endpoints["yeoul"]), 2)
     eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": "yeoul-0"}}
@@ -136,7 +147,9 @@ def lost_while_away(release):
     """a broker loses its volume while another broker is away, and the third pod has the newest records"""
     rules = [f"ipproto tcp {side} 9091-9093 prohibit" for side in ("sport", "dport")]
     with release.load():
-        release.machines.before_start = lambda pod: pod.configure_network("\n".join(f"rule add {rule}" for rule in rules))
+        release.machines.before_start = lambda pod: pod.configure_network(
+            "\n".join(f"rule add {rule}" for rule in rules)
+        )
         release.kubectl("delete", "pod", "yeoul-1")
         away = release.pod(1)
         release.machines.before_start = lambda pod: None
@@ -151,7 +164,10 @@ def lost_majority(release):
     """two pods with empty volumes start no second cluster, and stay live"""
     lose_volumes(release, 0, 1)
     pods = [release.pod(0), release.pod(1)]
-    release.until(lambda: all(pod.is_ready or pod.failures.get("readinessProbe", 0) > 6 for pod in pods), "several elections could have ended")
+    release.until(
+        lambda: all(pod.is_ready or pod.failures.get("readinessProbe", 0) > 6 for pod in pods),
+        "several elections could have ended",
+    )
     same([(pod.is_ready, pod.crashes, pod.failures["livenessProbe"]) for pod in pods], [(False, 0, 0)] * 2)
 
 
@@ -159,7 +175,9 @@ def recovery(release):
     """the steps of the page recover all records from the last volume"""
     release.upgrade(maintenance=True)
     release.wait()
-    release.pod(2).execute(*"yeoul storage recover-quorum --config /etc/yeoul/settings/yeoul-2.properties --execute".split())
+    release.pod(2).execute(
+        *"yeoul storage recover-quorum --config /etc/yeoul/settings/yeoul-2.properties --execute".split()
+    )
     restart_together(release, maintenance=False, settings={"controller.quorum.auto.join.enable": True})
 
 
@@ -209,7 +227,9 @@ def fixed_voters(release):
     output("helm", "uninstall", "yeoul", "-n", release.namespace)
     release.until(lambda: not release.machines.pods, "the pods end")
     refused("a change can lose records", release.upgrade, brokers=3)
-    identity = helm("template", "yeoul", "-n", release.namespace, "-s", "templates/identity.yaml", values={"brokers": 3})
+    identity = helm(
+        "template", "yeoul", "-n", release.namespace, "-s", "templates/identity.yaml", values={"brokers": 3}
+    )
     refused("immutable", release.kubectl, "apply", "-f", "-", text=identity)
     release.upgrade()
     release.wait()
@@ -218,7 +238,13 @@ def fixed_voters(release):
 
 def foreign_variables(release):
     """the variables of another chart do not move the logs off the volume"""
-    release.kubectl("create", "configmap", "old", "--from-literal=KAFKA_LOG_DIRS=/tmp/logs", "--from-literal=KAFKA_METADATA_LOG_DIR=/tmp/metadata")
+    release.kubectl(
+        "create",
+        "configmap",
+        "old",
+        "--from-literal=KAFKA_LOG_DIRS=/tmp/logs",
+        "--from-literal=KAFKA_METADATA_LOG_DIR=/tmp/metadata",
+    )
     release.upgrade(extraEnvFrom=[{"configMapRef": {"name": "old"}}])
     release.wait()
     release.verify()
@@ -226,8 +252,21 @@ def foreign_variables(release):
 
 def full_volume(release):
     """a node with a full volume stays in the service, so that a client can delete a topic"""
+
     def shrink(pod):
-        output("nsenter", "-t", pod.sandbox.pid, "--mount", "mount", "-t", "tmpfs", "-o", "size=200m", "small", pod.folder / "root/data")
+        output(
+            "nsenter",
+            "-t",
+            pod.sandbox.pid,
+            "--mount",
+            "mount",
+            "-t",
+            "tmpfs",
+            "-o",
+            "size=200m",
+            "small",
+            pod.folder / "root/data",
+        )
 
     release.machines.before_start = shrink
     release.kubectl("delete", "pod", "yeoul-0")
@@ -235,7 +274,10 @@ def full_volume(release):
     release.yeoul("topics --create --topic large")
     refused("No space left", release.pod(0).execute, "dd", "if=/dev/zero", "of=/data/filler", "bs=1M")
     producer = Producer(release.client() | {"message.timeout.ms": 5000})
-    release.until(lambda: producer.produce("large", bytes(900_000)) or release.get(0, "/health/ready")[0] == 503, "the node rejects records")
+    release.until(
+        lambda: producer.produce("large", bytes(900_000)) or release.get(0, "/health/ready")[0] == 503,
+        "the node rejects records",
+    )
     same(release.get(0, "/health/caught-up")[0], 200)
     release.yeoul("topics --delete --topic large")
 
@@ -243,7 +285,11 @@ def full_volume(release):
 def wrong_passwords(release):
     """Helm refuses a password that is missing, or that a node would misread"""
     for password in (None, "", "from-echo\n", 'a"b', "a\\b"):
-        api(f"{release.machines.path}/secrets/logins", "PATCH", {"data": {"new": password and base64.b64encode(password.encode()).decode()}})
+        api(
+            f"{release.machines.path}/secrets/logins",
+            "PATCH",
+            {"data": {"new": password and base64.b64encode(password.encode()).decode()}},
+        )
         refused("needs a password for new", release.upgrade, auth={"secretName": "logins", "users": ["new"]})
 
 
@@ -265,20 +311,32 @@ def renewal(release):
     api(f"{release.machines.path}/secrets/tls", "PATCH", {"stringData": files})
     for pod in pods:
         pod.volumes()
-    release.until(lambda: all(ssl.get_server_certificate((pod.ip, 9092)) == files["tls.crt"] for pod in pods), "each node has the new certificate")
+    release.until(
+        lambda: all(ssl.get_server_certificate((pod.ip, 9092)) == files["tls.crt"] for pod in pods),
+        "each node has the new certificate",
+    )
 
 
 OPEN = {"auth": {"allowAnonymous": True}, "external": {"type": "NodePort"}}
 ENCRYPTED = OPEN | {"tls": SECURED["tls"], "external": {"type": "NodePort", "hosts": [MACHINE] * 3}}
 BALANCED = SECURED | {"external": {"type": "LoadBalancer", "hosts": BALANCERS}}
-LAPTOP = {"nodeSelector": {"kubernetes.io/hostname": "laptop"}, "tolerations": [{"key": "laptop", "operator": "Exists"}]}
+LAPTOP = {
+    "nodeSelector": {"kubernetes.io/hostname": "laptop"},
+    "tolerations": [{"key": "laptop", "operator": "Exists"}],
+}
 AREAS = {
     "laptop": (OPEN | LAPTOP, [page, rollback]),
     "single": (OPEN | {"brokers": 1}, [restart, fixed_voters, foreign_variables, only_volume, full_volume]),
     "secured-single": (BALANCED | {"brokers": 1}, [restart, forgotten_values, wrong_passwords]),
-    "three": (OPEN | {"brokers": 3}, [racks, rolling, lost_volume, lost_while_away, scaling, console_later, lost_majority, recovery, lost_volume]),
+    "three": (
+        OPEN | {"brokers": 3},
+        [racks, rolling, lost_volume, lost_while_away, scaling, console_later, lost_majority, recovery, lost_volume],
+    ),
     "secured-three": (BALANCED | {"brokers": 3}, [renewal, rolling, lost_volume, restart]),
-    "witness": (ENCRYPTED | {"brokers": 2, "zones": {"racks": ZONES}}, [racks, rolling, lost_volume, lost_while_away, restart, third_broker]),
+    "witness": (
+        ENCRYPTED | {"brokers": 2, "zones": {"racks": ZONES}},
+        [racks, rolling, lost_volume, lost_while_away, restart, third_broker],
+    ),
     "secured-witness": (BALANCED | {"brokers": 2}, [rolling, lost_volume, lost_majority]),
 }
 
@@ -286,7 +344,9 @@ AREAS = {
 def run(suite, folder, area):
     values, steps = AREAS[area]
     with closing(Release(area, folder, values)) as release:
-        if not all(suite.step(f"{area}: {step.__doc__}", step, release) for step in [start, bootstrap, http_ports, *steps]):
+        if not all(
+            suite.step(f"{area}: {step.__doc__}", step, release) for step in [start, bootstrap, http_ports, *steps]
+        ):
             print(release.kubectl("get", "pods,pvc"), release.kubectl("events", "--types=Warning"))
             for log in sorted(release.folder.glob("*.log")):
                 print(f"-- last lines of {log.name}:", *log.read_text().splitlines()[-20:], sep="\n", flush=True)

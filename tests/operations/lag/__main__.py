@@ -7,7 +7,9 @@ from pathlib import Path
 from tests.harness.suite import run_areas
 
 # An area is a file whose name starts with `check_`. The other files are the programs and fixtures of the areas.
-AREAS = [module.name for module in pkgutil.iter_modules([str(Path(__file__).parent)]) if module.name.startswith("check_")]
+AREAS = [
+    module.name for module in pkgutil.iter_modules([str(Path(__file__).parent)]) if module.name.startswith("check_")
+]
 
 if __name__ == "__main__":
     sys.exit(run_areas(__package__, AREAS))

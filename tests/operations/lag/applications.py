@@ -20,11 +20,21 @@ AGE_MS = 5 * 60_000
 
 def shell(line):
     """Runs a line as a user who has pasted it."""
-    return subprocess.run(["bash", "-c", f'yeoul() {{ "$0" "$@"; }}; {line}', yeoul_binary()], capture_output=True, text=True, timeout=SECONDS_MAX)
+    return subprocess.run(
+        ["bash", "-c", f'yeoul() {{ "$0" "$@"; }}; {line}', yeoul_binary()],
+        capture_output=True,
+        text=True,
+        timeout=SECONDS_MAX,
+    )
 
 
 def lag(bootstrap, *words):
-    return subprocess.run([yeoul_binary(), "lag", "--bootstrap-server", bootstrap, *words], capture_output=True, text=True, timeout=SECONDS_MAX)
+    return subprocess.run(
+        [yeoul_binary(), "lag", "--bootstrap-server", bootstrap, *words],
+        capture_output=True,
+        text=True,
+        timeout=SECONDS_MAX,
+    )
 
 
 class Retry(Exception):
@@ -62,7 +72,11 @@ class Case(ExitStack):
 
     def __init__(self, broker, name):
         super().__init__()
-        self.name, self.bootstrap, self.servers = name, broker.bootstrap, {"bootstrap.servers": broker.bootstrap, "log_level": 2}
+        self.name, self.bootstrap, self.servers = (
+            name,
+            broker.bootstrap,
+            {"bootstrap.servers": broker.bootstrap, "log_level": 2},
+        )
         self.admin, self.producer, self.found = AdminClient(self.servers), Producer(self.servers), None
 
     def create(self, partitions, topic=None):
@@ -71,7 +85,9 @@ class Case(ExitStack):
 
     def write(self, count, topic=None, value=b"job", **fields):
         for _ in range(count):
-            self.producer.produce(topic or self.name, value, **{"timestamp": int(time.time() * 1000) - AGE_MS, **fields})
+            self.producer.produce(
+                topic or self.name, value, **{"timestamp": int(time.time() * 1000) - AGE_MS, **fields}
+            )
         check(self.producer.flush(SECONDS_MAX) == 0, "the broker did not acknowledge all records")
 
     def keep_writing(self, per_second, fields):
@@ -81,8 +97,11 @@ class Case(ExitStack):
         def write(stopping):
             number = next(numbers)
             stopping.wait(begin + number / per_second - time.monotonic())
-            self.producer.produce(self.name, **{"timestamp": int(time.time() * 1000) - AGE_MS, "value": b"job", **fields(number)})
+            self.producer.produce(
+                self.name, **{"timestamp": int(time.time() * 1000) - AGE_MS, "value": b"job", **fields(number)}
+            )
             self.producer.poll(0)
+
         return self.background(write)
 
     def background(self, action):
@@ -91,8 +110,16 @@ class Case(ExitStack):
     def member(self, work=None, settings=None, batch=1, topic=None):
         """Starts a member that polls this many records at once, and commits each record after its work."""
         settings = {
-            **self.servers, "group.id": self.name, "client.id": f"{self.name}-1", "auto.offset.reset": "earliest", "enable.auto.offset.store": False,
-            "auto.commit.interval.ms": 500, "heartbeat.interval.ms": 300, "fetch.wait.max.ms": 200, **(settings or {})}
+            **self.servers,
+            "group.id": self.name,
+            "client.id": f"{self.name}-1",
+            "auto.offset.reset": "earliest",
+            "enable.auto.offset.store": False,
+            "auto.commit.interval.ms": 500,
+            "heartbeat.interval.ms": 300,
+            "fetch.wait.max.ms": 200,
+            **(settings or {}),
+        }
         if settings.get("group.protocol") == "consumer":
             del settings["heartbeat.interval.ms"]
 
@@ -114,6 +141,7 @@ class Case(ExitStack):
                     for record in consumer.consume(batch, 0.1):
                         if not record.error() and not stopping.is_set():
                             process(consumer, record, stopping)
+
         return self.background(consume)
 
     def yeoul(self, tool, words):
@@ -126,10 +154,12 @@ class Case(ExitStack):
 
     def until(self, condition, sentence, group=None):
         """Waits until the report of the group meets a condition, and returns it."""
+
         def report():
             done = lag(self.bootstrap, group or self.name, "--output", "json", "--no-wait")
             self.found = json.loads(done.stdout)["groups"][0] if done.returncode == 0 else done.stderr
             return done.returncode == 0 and condition(self.found) and self.found
+
         try:
             return wait_until(report, SECONDS_MAX, sentence, 1)
         except Failure as failure:
@@ -140,11 +170,17 @@ class Case(ExitStack):
 
     def follow(self, report, word):
         """Runs the printed command with this word. After a preview, it runs the command again as the note says."""
-        (step,) = [step for step in itertools.chain(report["steps"], *report["alternatives"]) if word in (step["command"] or "").split()]
+        (step,) = [
+            step
+            for step in itertools.chain(report["steps"], *report["alternatives"])
+            if word in (step["command"] or "").split()
+        ]
         printed = self.run(step["command"])
         if step["command"].endswith(" --dry-run"):
             return self.run(step["command"].removesuffix(" --dry-run"))
         return self.run(step["command"] + " --execute") if step["note"] else printed
 
     def falls_to(self, records, group=None):
-        return self.until(lambda found: found["lag"] is not None and found["lag"] <= records, f"the lag falls to {records}", group)
+        return self.until(
+            lambda found: found["lag"] is not None and found["lag"] <= records, f"the lag falls to {records}", group
+        )

@@ -15,7 +15,11 @@ from tests.harness.checks import check, same
 from tests.harness.slow_disk import slow_disk
 from tests.operations.lag.applications import AGE_MS, SECONDS_MAX, Case, Crash, Retry, needs, shell
 
-SETTINGS = {"group.min.session.timeout.ms": 1000, "group.share.min.heartbeat.interval.ms": 300, "group.share.heartbeat.interval.ms": 300}
+SETTINGS = {
+    "group.min.session.timeout.ms": 1000,
+    "group.share.min.heartbeat.interval.ms": 300,
+    "group.share.heartbeat.interval.ms": 300,
+}
 
 
 def commit(case, offset, topic=None, metadata=""):
@@ -65,7 +69,9 @@ def rewound(case):
     for partition in (0, 1):
         case.write(500, partition=partition)
     member = case.member()
-    case.until(lambda group: [row["offset"] for row in group["partitions"]] == [500, 500], "the group has read all records")
+    case.until(
+        lambda group: [row["offset"] for row in group["partitions"]] == [500, 500], "the group has read all records"
+    )
     member.close()
     case.yeoul("consumer-groups", "--reset-offsets --group rewound --topic rewound --to-earliest --execute")
     member = case.member(needs(0.2))
@@ -97,11 +103,16 @@ def billing(case):
     first = case.member()
     case.until(lambda group: [row["offset"] for row in group["partitions"]] == [1, 1], "the first application reads")
     other = case.member(settings={"client.id": "audit-1", "enable.auto.commit": False})
-    case.until(lambda group: {row["clientId"] for row in group["partitions"]} == {"billing-1", "audit-1"}, "both hold a partition")
+    case.until(
+        lambda group: {row["clientId"] for row in group["partitions"]} == {"billing-1", "audit-1"},
+        "both hold a partition",
+    )
     # Like the backlog of a lagging group, these records are older than the second application.
     for partition in (0, 1):
         case.write(20, partition=partition)
-    report = case.until(lambda group: group["cause"] == "second application" and group["lag"] == 20, "the second application causes lag")
+    report = case.until(
+        lambda group: group["cause"] == "second application" and group["lag"] == 20, "the second application causes lag"
+    )
     other.close()
     first.close()
     copy, _, _, _, arrival, earliest = (step["command"] for step in report["steps"])
@@ -131,6 +142,7 @@ def forgetful(case):
 
 def invoice(case):
     """failing record: the command skips and saves it, and a second call skips nothing"""
+
     def work(record, _):
         if record.value() == b"poison":
             raise Retry
@@ -151,6 +163,7 @@ def invoice(case):
 
 def crashing(case, protocol="classic"):
     """failing record: each member crashes on it, until the command skips it"""
+
     def work(record, _):
         if record.value() == b"poison":
             raise Crash
@@ -172,6 +185,7 @@ def modern(case):
 
 def early(case):
     """rebalance loop: members that crash before their first commit in a topic make the lag unknown"""
+
     def work(*_):
         raise Crash
 
@@ -217,7 +231,10 @@ def limited(case):
     case.yeoul("configs", "--alter --entity-type clients --entity-name limited-1 --add-config consumer_byte_rate=10000")
     case.keep_writing(40, lambda _: {"value": bytes(1000)})
     case.member(settings={"max.partition.fetch.bytes": 10_000})
-    report = case.until(lambda group: group["cause"] == "quota" and group["lag"] > 100 and group["trend"] == "growing", "a quota causes lag")
+    report = case.until(
+        lambda group: group["cause"] == "quota" and group["lag"] > 100 and group["trend"] == "growing",
+        "a quota causes lag",
+    )
     case.follow(report, "configs")
     case.falls_to(report["lag"] // 2)
 
@@ -241,7 +258,10 @@ def understaffed(case):
     case.keep_writing(24, lambda number: {"partition": number % 6})
     case.member(needs(0.15))
     causes = set()
-    report = case.until(lambda group: causes.add(group["cause"]) or (group["cause"] == "too slow" and group["lag"]), "the group is too slow")
+    report = case.until(
+        lambda group: causes.add(group["cause"]) or (group["cause"] == "too slow" and group["lag"]),
+        "the group is too slow",
+    )
     check(not causes & {"stalled member", "failing record"}, f"a busy member was blamed: {causes}")
     same(report["remedy"], "run 6 members")
     for number in range(2, 7):
@@ -258,19 +278,26 @@ def slow_on_a_partition(case):
 
 def keep_dead_letters(case, report):
     case.follow(report, "--create")
-    case.follow(report, f"errors.deadletterqueue.topic.name=dlq.{case.name},errors.deadletterqueue.copy.record.enable=true")
+    case.follow(
+        report, f"errors.deadletterqueue.topic.name=dlq.{case.name},errors.deadletterqueue.copy.record.enable=true"
+    )
 
 
 def dropping(case):
     """dropped messages: the report outlasts the members, and its commands keep the next failed job"""
+
     def release(count, value):
         case.write(count, value=value)
         case.yeoul("console-share-consumer", f"--topic dropping --group dropping --release --max-messages {2 * count}")
 
     case.create(1)
-    case.yeoul("configs", "--alter --group dropping --add-config share.auto.offset.reset=earliest,share.delivery.count.limit=2")
+    case.yeoul(
+        "configs", "--alter --group dropping --add-config share.auto.offset.reset=earliest,share.delivery.count.limit=2"
+    )
     release(3, b"lost")
-    report = case.until(lambda group: group["headline"] == "dropping dropped 3 messages of dropping", "the drops are reported")
+    report = case.until(
+        lambda group: group["headline"] == "dropping dropped 3 messages of dropping", "the drops are reported"
+    )
     keep_dead_letters(case, report)
     release(1, b"kept")
     same(case.yeoul("consume", "--topic dlq.dropping --partition 0 --offset 0 --max-messages 1"), "kept\n")
@@ -293,6 +320,7 @@ def narrow(case):
             consumer.subscribe([case.name])
             while not stopping.is_set():
                 stopping.wait(0.05 * len(consumer.poll(0.1)))
+
     before = case.until(lambda group: group["lag"], "the share group has the backlog", "narrow-shared")["lag"]
     for _ in range(6):
         case.background(consume)
@@ -311,13 +339,16 @@ def overtaken(case):
 
 def ordered(case, members, seconds):
     """Starts a share group with key order, whose members need this time for each record."""
-    case.yeoul("configs", f"--alter --group {case.name} --add-config yeoul.share.order=key,share.auto.offset.reset=earliest")
+    case.yeoul(
+        "configs", f"--alter --group {case.name} --add-config yeoul.share.order=key,share.auto.offset.reset=earliest"
+    )
 
     def consume(stopping):
         with closing(ShareConsumer({**case.servers, "group.id": case.name, "max.poll.records": 5})) as consumer:
             consumer.subscribe([case.name])
             while not stopping.is_set():
                 stopping.wait(seconds * len(consumer.poll(0.1)))
+
     for _ in range(members):
         case.background(consume)
 
@@ -359,12 +390,36 @@ def parallel(case):
     for metadata in ("done: 4-9", ""):
         commit(case, 3, metadata=metadata)
         for action in ("--skip --save-to parallel.skipped", "--reset-offsets --dry-run"):
-            done = shell(f"yeoul consumer-groups --bootstrap-server {case.bootstrap} {action} --group parallel --topic parallel:0 --to-offset 4")
+            done = shell(
+                f"yeoul consumer-groups --bootstrap-server {case.bootstrap} {action} --group parallel --topic parallel:0 --to-offset 4"
+            )
             same((done.returncode, "has metadata" in done.stderr), (0, bool(metadata)))
 
 
-CASES = [stopped, transaction, rewound, looping, billing, forgetful, invoice, crashing, modern, held, hanging, limited, skewed,
-         understaffed, narrow, overtaken, serial, waiting, ahead, parallel, early, dropping]
+CASES = [
+    stopped,
+    transaction,
+    rewound,
+    looping,
+    billing,
+    forgetful,
+    invoice,
+    crashing,
+    modern,
+    held,
+    hanging,
+    limited,
+    skewed,
+    understaffed,
+    narrow,
+    overtaken,
+    serial,
+    waiting,
+    ahead,
+    parallel,
+    early,
+    dropping,
+]
 
 
 def play(broker, action):
@@ -386,7 +441,10 @@ def cold():
             case.write(1000, archive, bytes(100_000))
         case.write(800, value=bytes(100_000))
         evict_segments(broker.data)
-        others = [case.member(topic=archive, settings={"group.id": f"export-{archive}", "client.id": "export"}) for archive in archives]
+        others = [
+            case.member(topic=archive, settings={"group.id": f"export-{archive}", "client.id": "export"})
+            for archive in archives
+        ]
         case.keep_writing(15, lambda _: {"value": bytes(100_000)})
         case.member()
         report = case.diagnosed("slow disk")
@@ -398,7 +456,11 @@ def cold():
 
 def run(suite):
     """The broker has no HTTP listener. All cases run at the same time."""
-    with tempfile.TemporaryDirectory(prefix="yeoul-lag-") as home, Broker(home, properties=SETTINGS) as broker, ThreadPoolExecutor(len(CASES)) as pool:
+    with (
+        tempfile.TemporaryDirectory(prefix="yeoul-lag-") as home,
+        Broker(home, properties=SETTINGS) as broker,
+        ThreadPoolExecutor(len(CASES)) as pool,
+    ):
         for action, result in [(action, pool.submit(play, broker, action)) for action in CASES]:
             suite.step(f"advice: {action.__doc__}", result.result)
         suite.last_words_of(broker)

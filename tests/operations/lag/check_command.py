@@ -42,7 +42,10 @@ def listing(broker, case):
     check(re.fullmatch(r"invoices +0 +16 +5 min +\S+ +no members +start the application", lines[1]), lines)
     check(case.run(lines[-1].split(": ")[1]).startswith("invoices has no running consumer\n"), lines)
     with closing(Connection(broker.port)) as connection:
-        check(REPORT not in [api["api_key"] for api in connection.ask("ApiVersions", 0, {})["api_keys"]], "clients see the private request")
+        check(
+            REPORT not in [api["api_key"] for api in connection.ask("ApiVersions", 0, {})["api_keys"]],
+            "clients see the private request",
+        )
 
 
 def unknown_group(broker):
@@ -69,13 +72,27 @@ def permissions(broker, case):
     denied, absent = (lag(*alice, group) for group in ("invoices", "absent"))
     same((denied.returncode, denied.stderr.replace("invoices", "absent")), (1, absent.stderr))
     case.yeoul("acls", "--add --allow-principal User:alice --operation Describe --group invoices --topic orders")
-    (listed,), (report,) = wait_until(lambda: groups(lag(*alice)), SECONDS_MAX, "the ACLs apply"), groups(lag(*alice, "invoices"))
+    (listed,), (report,) = (
+        wait_until(lambda: groups(lag(*alice)), SECONDS_MAX, "the ACLs apply"),
+        groups(lag(*alice, "invoices")),
+    )
     same((listed["lag"], "salaries" in str(report)), (6, False))
     check(f"--command-config '{settings}'" in report["alternatives"][0][0]["command"], report)
 
 
 def watching(broker):
-    words = [yeoul_binary(), "lag", "--bootstrap-server", broker.bootstrap, "invoices", "--watch", "--interval", "1", "--output", "json"]
+    words = [
+        yeoul_binary(),
+        "lag",
+        "--bootstrap-server",
+        broker.bootstrap,
+        "invoices",
+        "--watch",
+        "--interval",
+        "1",
+        "--output",
+        "json",
+    ]
     with subprocess.Popen(words, stdout=subprocess.PIPE, text=True) as process:
         try:
             lags = (json.loads(line)["groups"][0]["lag"] for line in process.stdout)
@@ -89,7 +106,9 @@ def watching(broker):
 
 def dead_coordinator(home):
     """The only replica of the offsets dies. The other brokers have never seen the group."""
-    with Cluster(home, properties={"offsets.topic.num.partitions": 1, "offsets.topic.replication.factor": 1}) as cluster:
+    with Cluster(
+        home, properties={"offsets.topic.num.partitions": 1, "offsets.topic.replication.factor": 1}
+    ) as cluster:
         cluster.create_topic("orders")
         cluster[1].ask("FindCoordinator", 4, {"coordinator_keys": ["invoices"]})
         coordinator = cluster[cluster.partition("__consumer_offsets").leader]
@@ -113,10 +132,14 @@ def run(suite):
     with tempfile.TemporaryDirectory(prefix="yeoul-lag-") as home:
         home = Path(home)
         with add_logins(Broker(home / "single")) as broker, Case(broker, "unused") as case:
-            suite.step("lag: the list starts with the worst group, and ends with the next command", listing, broker, case)
+            suite.step(
+                "lag: the list starts with the worst group, and ends with the next command", listing, broker, case
+            )
             suite.step("lag: an unknown group fails with a suggestion", unknown_group, broker)
             suite.step("lag: hostile names reach neither the terminal nor the shell", hostile_names, broker, case)
             suite.step("lag: a user sees only the groups and topics that the ACLs allow", permissions, broker, case)
             suite.step("lag: --watch shows a new commit, and ends with Ctrl-C", watching, broker)
-        suite.step("lag: without a coordinator, the lag is unknown, and the command fails", dead_coordinator, home / "cluster")
+        suite.step(
+            "lag: without a coordinator, the lag is unknown, and the command fails", dead_coordinator, home / "cluster"
+        )
         suite.nightly_step("lag: with Apache Kafka, the command says that it needs Yeoul", apache_kafka, home / "kafka")

@@ -17,10 +17,19 @@ from tests.operations.console.web import Browser, console_broker
 
 SECONDS_MAX = 40
 KEYS = [f"key-{number}" for number in range(24)]
-PROPERTIES = {"group.consumer.heartbeat.interval.ms": 200, "group.consumer.min.heartbeat.interval.ms": 200, "group.consumer.assignment.interval.ms": 0,
-              "offsets.topic.num.partitions": 1, "transaction.state.log.num.partitions": 1}
+PROPERTIES = {
+    "group.consumer.heartbeat.interval.ms": 200,
+    "group.consumer.min.heartbeat.interval.ms": 200,
+    "group.consumer.assignment.interval.ms": 0,
+    "offsets.topic.num.partitions": 1,
+    "transaction.state.log.num.partitions": 1,
+}
 CLASSIC = {"heartbeat.interval.ms": 200}
-PROTOCOLS = {"eager": CLASSIC, "cooperative": CLASSIC | {"partition.assignment.strategy": "cooperative-sticky"}, "kip848": {"group.protocol": "consumer"}}
+PROTOCOLS = {
+    "eager": CLASSIC,
+    "cooperative": CLASSIC | {"partition.assignment.strategy": "cooperative-sticky"},
+    "kip848": {"group.protocol": "consumer"},
+}
 
 
 class Topic:
@@ -34,17 +43,37 @@ class Topic:
 
     def produce(self, count, rounds=2):
         """Writes each key as a producer does that knows `count` partitions."""
-        wait_until(lambda: len(self.producer.list_topics(self.name, 5).topics[self.name].partitions) >= count, SECONDS_MAX, "the partitions exist")
+        wait_until(
+            lambda: len(self.producer.list_topics(self.name, 5).topics[self.name].partitions) >= count,
+            SECONDS_MAX,
+            "the partitions exist",
+        )
         errors = []
         for number in range(self.rounds, self.rounds + rounds):
             for key in KEYS:
-                self.producer.produce(self.name, str(number), key, zlib.crc32(key.encode()) % count, on_delivery=lambda error, _: errors.append(error))
+                self.producer.produce(
+                    self.name,
+                    str(number),
+                    key,
+                    zlib.crc32(key.encode()) % count,
+                    on_delivery=lambda error, _: errors.append(error),
+                )
         self.rounds += rounds
         check(self.producer.flush(SECONDS_MAX) == 0 and not any(errors), f"producing failed: {set(errors)}")
 
     def alter(self, flags, code=0, program="yeoul"):
-        command = [program, *(["topics"] if program == "yeoul" else []), "--bootstrap-server", self.bootstrap, "--alter", "--topic", self.name]
-        done = subprocess.run([*command, *flags.split()], executable=yeoul_binary(), capture_output=True, text=True, timeout=SECONDS_MAX)
+        command = [
+            program,
+            *(["topics"] if program == "yeoul" else []),
+            "--bootstrap-server",
+            self.bootstrap,
+            "--alter",
+            "--topic",
+            self.name,
+        ]
+        done = subprocess.run(
+            [*command, *flags.split()], executable=yeoul_binary(), capture_output=True, text=True, timeout=SECONDS_MAX
+        )
         check(done.returncode == code, f"{flags} exited with {done.returncode}: {done.stdout}{done.stderr}")
         return done
 
@@ -56,7 +85,11 @@ class Topic:
         return set(filter(None, (future.result(SECONDS_MAX)["yeoul.growth.ends"].value or "").split(",")))
 
     def await_ends(self, count):
-        wait_until(lambda: len({end.rpartition(":")[0] for end in self.ends()}) == count, SECONDS_MAX, f"{self.name} has {count} ends")
+        wait_until(
+            lambda: len({end.rpartition(":")[0] for end in self.ends()}) == count,
+            SECONDS_MAX,
+            f"{self.name} has {count} ends",
+        )
 
     def count(self):
         return len(self.admin.list_topics(self.name, 5).topics[self.name].partitions)
@@ -67,8 +100,13 @@ class Group:
 
     def __init__(self, topic, name, settings, is_stuck=True, pattern=None):
         self.topic, self.name, self.is_stuck, self.records = topic, name, is_stuck, defaultdict(list)
-        defaults = {"group.id": name, "auto.offset.reset": "earliest", "auto.commit.interval.ms": 100, "fetch.wait.max.ms": 50,
-                    "topic.metadata.refresh.interval.ms": 200}
+        defaults = {
+            "group.id": name,
+            "auto.offset.reset": "earliest",
+            "auto.commit.interval.ms": 100,
+            "fetch.wait.max.ms": 50,
+            "topic.metadata.refresh.interval.ms": 200,
+        }
         self.members = [Consumer(topic.settings | defaults | settings) for _ in range(2)]
         self.is_incremental = settings.keys() & {"group.protocol", "partition.assignment.strategy"}
         for member in self.members:
@@ -86,7 +124,9 @@ class Group:
             member.resume(member.assignment())
 
     def poll(self):
-        for message in (message for member in self.members for message in member.consume(500, 0.005) if not message.error()):
+        for message in (
+            message for member in self.members for message in member.consume(500, 0.005) if not message.error()
+        ):
             self.records[message.key().decode()].append(int(message.value()))
 
     def has_all(self):
@@ -103,7 +143,10 @@ def poll_until(groups, condition, sentence, seconds=SECONDS_MAX):
 
 def check_order(name, records, rounds):
     """A rebalance can repeat records, so only the first delivery counts."""
-    same((name, {key: list(dict.fromkeys(records[key])) for key in KEYS}), (name, {key: list(range(rounds)) for key in KEYS}))
+    same(
+        (name, {key: list(dict.fromkeys(records[key])) for key in KEYS}),
+        (name, {key: list(range(rounds)) for key in KEYS}),
+    )
 
 
 def drain(groups):
@@ -117,7 +160,9 @@ def drain(groups):
 
 def is_withheld(nodes, group, count):
     lines = (line for node in nodes for line in node.log.read_text().splitlines())
-    return any("withholds partitions" in line and group.name in line and f"partitions={count}" in line for line in lines)
+    return any(
+        "withholds partitions" in line and group.name in line and f"partitions={count}" in line for line in lines
+    )
 
 
 def lagging_groups_keep_the_order(broker, nodes, fail, replicas=1):
@@ -126,7 +171,11 @@ def lagging_groups_keep_the_order(broker, nodes, fail, replicas=1):
     groups = [Group(topic, f"lagging-{name}", settings) for name, settings in PROTOCOLS.items()]
     groups += [Group(topic, f"pattern-{name}", PROTOCOLS[name], pattern="^ord.*") for name in ("eager", "kip848")]
     # A growth during a cooperative revocation makes librdkafka ignore later rebalances: see docs/how-to/develop/clients.md.
-    poll_until(groups, lambda group: all(len(member.assignment()) == 1 for member in group.members), "each member has one partition")
+    poll_until(
+        groups,
+        lambda group: all(len(member.assignment()) == 1 for member in group.members),
+        "each member has one partition",
+    )
     same(topic.grow(4, "1s").stderr, "")
     topic.produce(2)
     topic.produce(4)
@@ -136,7 +185,9 @@ def lagging_groups_keep_the_order(broker, nodes, fail, replicas=1):
     poll_until(groups, lambda group: is_withheld(nodes, group, 6), "the coordinator withholds six partitions")
     fail()
     groups.append(Group(topic, "created-later", CLASSIC))
-    poll_until(groups, lambda group: is_withheld(nodes, group, 6), "the coordinator withholds six partitions of the new group")
+    poll_until(
+        groups, lambda group: is_withheld(nodes, group, 6), "the coordinator withholds six partitions of the new group"
+    )
     same([group.records for group in groups if group.records], [])
     drain(groups)
 
@@ -164,7 +215,11 @@ def an_end_follows_the_last_committed_record(broker):
     topic = Topic(broker, "payments")
     producer = Producer(topic.settings | {"transactional.id": topic.name})
     producer.init_transactions(SECONDS_MAX)
-    for partitions, end in [([0, 0], producer.commit_transaction), ([0] * 9 + [1], producer.abort_transaction), ([1], None)]:
+    for partitions, end in [
+        ([0, 0], producer.commit_transaction),
+        ([0] * 9 + [1], producer.abort_transaction),
+        ([1], None),
+    ]:
         producer.begin_transaction()
         for partition in partitions:
             producer.produce(topic.name, "x", partition=partition, timestamp=4_000)
@@ -173,20 +228,37 @@ def an_end_follows_the_last_committed_record(broker):
     topic.grow(4)
     topic.await_ends(1)
     same(topic.ends(), {"2:0:2"})
-    check("still in progress" in topic.alter("--partitions 8", 1).stderr, "a further growth does not wait for the open transaction")
+    check(
+        "still in progress" in topic.alter("--partitions 8", 1).stderr,
+        "a further growth does not wait for the open transaction",
+    )
     producer.commit_transaction(SECONDS_MAX)
     next(iter(topic.admin.delete_records([TopicPartition(topic.name, 0, 2)]).values())).result(SECONDS_MAX)
-    wait_until(lambda: topic.ends() == {"2:0:2", "2:0:0", "2:1:3"}, SECONDS_MAX, "the open transaction counts, and deleted records do not")
+    wait_until(
+        lambda: topic.ends() == {"2:0:2", "2:0:0", "2:1:3"},
+        SECONDS_MAX,
+        "the open transaction counts, and deleted records do not",
+    )
 
 
 def the_command_refuses_and_warns(broker):
-    plain, compacted, source = Topic(broker, "plain"), Topic(broker, "compacted", **{"cleanup.policy": "compact"}), Topic(broker, "source")
+    plain, compacted, source = (
+        Topic(broker, "plain"),
+        Topic(broker, "compacted", **{"cleanup.policy": "compact"}),
+        Topic(broker, "source"),
+    )
     Topic(broker, "totals-store-changelog")
     application = Consumer(source.settings | {"group.id": "totals"})
     application.commit(offsets=[TopicPartition(source.name, 0, 0)], asynchronous=False)
     application.close()
-    for topic, count, words in [(plain, 5, "multiple of 2"), (compacted, 4, "compacted topic"), (source, 4, "application totals reads")]:
-        check(words in topic.alter(f"--partitions {count} --keep-key-order", 1).stderr, f"the error does not say: {words}")
+    for topic, count, words in [
+        (plain, 5, "multiple of 2"),
+        (compacted, 4, "compacted topic"),
+        (source, 4, "application totals reads"),
+    ]:
+        check(
+            words in topic.alter(f"--partitions {count} --keep-key-order", 1).stderr, f"the error does not say: {words}"
+        )
         same((topic.count(), topic.ends()), (2, set()))
     done = plain.alter("--partitions 3")
     check(done.stdout == "" and "keys move" in done.stderr, f"{done}")
@@ -208,7 +280,10 @@ def the_console_has_the_same_rules(broker):
     body = {"partitions": 4, "keep_key_order": True, "delay_ms": 0, "dry_run": True}
     browser.api("/topics/compacted/add-partitions", "POST", body, 409)
     wait_until(lambda: "totals" in json.dumps(browser.api("/groups")), SECONDS_MAX, "the sample has the application")
-    check("Kafka Streams" in json.dumps(browser.api("/topics/source/add-partitions", "POST", body, 409)), "the error has another reason")
+    check(
+        "Kafka Streams" in json.dumps(browser.api("/topics/source/add-partitions", "POST", body, 409)),
+        "the error has another reason",
+    )
     other = Topic(broker, "web.views")
     command = shlex.split(browser.api(f"/topics/{other.name}/add-partitions", "POST", body)["command"])
     subprocess.run(command, executable=yeoul_binary(), capture_output=True, check=True, timeout=SECONDS_MAX)
@@ -220,11 +295,15 @@ def java_keeps_the_order(broker, protocol):
     topic.produce(2, rounds=200)
     topic.grow(4)
     topic.produce(4)
-    flags = (f"--bootstrap-server {broker.bootstrap} --topic {topic.name} --group {topic.name} --from-beginning --formatter-property print.key=true "
-             f"--max-messages {topic.rounds * len(KEYS)} --command-property group.protocol={protocol}")
+    flags = (
+        f"--bootstrap-server {broker.bootstrap} --topic {topic.name} --group {topic.name} --from-beginning --formatter-property print.key=true "
+        f"--max-messages {topic.rounds * len(KEYS)} --command-property group.protocol={protocol}"
+    )
     command = java(["org.apache.kafka.tools.consumer.ConsoleConsumer", *flags.split()])
     records = defaultdict(list)
-    for line in subprocess.run(command, capture_output=True, text=True, check=True, timeout=3 * SECONDS_MAX).stdout.splitlines():
+    for line in subprocess.run(
+        command, capture_output=True, text=True, check=True, timeout=3 * SECONDS_MAX
+    ).stdout.splitlines():
         key, _, value = line.partition("\t")
         records[key].append(int(value) if key in KEYS else value)
     check_order(topic.name, records, topic.rounds)
@@ -232,7 +311,11 @@ def java_keeps_the_order(broker, protocol):
 
 def a_cluster_keeps_the_order():
     properties = PROPERTIES | {"offsets.topic.replication.factor": 3}
-    with tempfile.TemporaryDirectory() as home, Cluster(home, (CONTROLLER, BROKER, BROKER, BROKER), properties=properties) as cluster:
+    with (
+        tempfile.TemporaryDirectory() as home,
+        Cluster(home, (CONTROLLER, BROKER, BROKER, BROKER), properties=properties) as cluster,
+    ):
+
         def kill_coordinator():
             cluster[cluster.partition("__consumer_offsets").leader].kill()
 
@@ -241,15 +324,38 @@ def a_cluster_keeps_the_order():
 
 def run(suite):
     with console_broker(PROPERTIES) as broker:
-        suite.step("growth: the command refuses what breaks the order, and warns without the flag", the_command_refuses_and_warns, broker)
+        suite.step(
+            "growth: the command refuses what breaks the order, and warns without the flag",
+            the_command_refuses_and_warns,
+            broker,
+        )
         suite.step("growth: an end follows the last committed record", an_end_follows_the_last_committed_record, broker)
         suite.step("growth: the console adds partitions with the same rules", the_console_has_the_same_rules, broker)
-        suite.step("growth: a group that starts at the end loses nothing", a_group_that_starts_at_the_end_loses_nothing, broker, {})
-        suite.step("growth: lagging groups keep the order through two growths and a crash", lagging_groups_keep_the_order, broker, [broker],
-                   lambda: (broker.kill(), broker.start()))
-        suite.nightly_step("growth: a group that never commits gets the new partitions", a_group_that_starts_at_the_end_loses_nothing, broker,
-                           {"enable.auto.commit": False}, 120)
+        suite.step(
+            "growth: a group that starts at the end loses nothing",
+            a_group_that_starts_at_the_end_loses_nothing,
+            broker,
+            {},
+        )
+        suite.step(
+            "growth: lagging groups keep the order through two growths and a crash",
+            lagging_groups_keep_the_order,
+            broker,
+            [broker],
+            lambda: (broker.kill(), broker.start()),
+        )
+        suite.nightly_step(
+            "growth: a group that never commits gets the new partitions",
+            a_group_that_starts_at_the_end_loses_nothing,
+            broker,
+            {"enable.auto.commit": False},
+            120,
+        )
         for protocol in ("classic", "consumer"):
-            suite.nightly_step(f"growth: Java keeps the order with the {protocol} protocol", java_keeps_the_order, broker, protocol)
+            suite.nightly_step(
+                f"growth: Java keeps the order with the {protocol} protocol", java_keeps_the_order, broker, protocol
+            )
         suite.last_words_of(broker)
-    suite.nightly_step("growth: groups keep the order when their coordinator in a cluster fails", a_cluster_keeps_the_order)
+    suite.nightly_step(
+        "growth: groups keep the order when their coordinator in a cluster fails", a_cluster_keeps_the_order
+    )

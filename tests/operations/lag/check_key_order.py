@@ -20,11 +20,16 @@ def members_share_a_backlog(broker):
     with KeyedJobs(broker.bootstrap, "backlog") as jobs:
         for codec in ("none", "gzip", "snappy", "lz4", "zstd"):
             jobs.produce(200, 50, {"compression.type": codec})
-        jobs.start_members(4, 0.002, releases=lambda message: message.offset() % 10 == 3 and message.delivery_count() == 1)
+        jobs.start_members(
+            4, 0.002, releases=lambda message: message.offset() % 10 == 3 and message.delivery_count() == 1
+        )
         jobs.await_numbers(range(1_000))
     jobs.check_order()
     same({count for number, count in Counter(job.number for job in jobs.done).items() if number % 10 != 3}, {1})
-    check(len(jobs.done) > 1_050 and len({job.member for job in jobs.done}) > 1, f"deliveries: {Counter(job.member for job in jobs.done)}")
+    check(
+        len(jobs.done) > 1_050 and len({job.member for job in jobs.done}) > 1,
+        f"deliveries: {Counter(job.member for job in jobs.done)}",
+    )
 
 
 def ordered_queue(broker, name):
@@ -74,7 +79,9 @@ def aborted_records_block_no_key(broker):
 def continues_a_consumer_group(broker):
     def reset(tool, flags):
         done = yeoul(broker.bootstrap, f"{tool} --reset-offsets --from-group slow --output json {flags}")
-        return [row["newOffset"] for row in sorted(json.loads(done.stdout), key=lambda row: row["partition"])], done.stderr
+        return [
+            row["newOffset"] for row in sorted(json.loads(done.stdout), key=lambda row: row["partition"])
+        ], done.stderr
 
     with KeyedJobs(broker.bootstrap, "continued", group_settings=(), partitions=2) as jobs:
         producer = Producer(jobs.settings)
@@ -87,7 +94,10 @@ def continues_a_consumer_group(broker):
         wait_until(lambda: (consumer.poll(0.05), consumer.assignment())[1], 20, "the consumer joins")
         previewed, warning = reset("share-groups", "--group continued")
         check(previewed == [6, 0] and "still has members" in warning, f"{previewed} {warning}")
-        check("continued" not in yeoul(broker.bootstrap, "share-groups --list").stdout, "the preview has created the group")
+        check(
+            "continued" not in yeoul(broker.bootstrap, "share-groups --list").stdout,
+            "the preview has created the group",
+        )
         consumer.close()
         same(reset("consumer-groups", "--group copy --all-topics --execute")[0], [6, 0])
         executed, warning = reset("share-groups", "--group continued --execute")
@@ -114,6 +124,7 @@ def java_members():
 def franz_members():
     def build(path):
         subprocess.run(["go", "build", "-o", path, "./keymembers"], cwd=FOLDER, check=True, timeout=600)
+
     return [built("keymembers", [*FOLDER.glob("go.*"), FOLDER / "keymembers/main.go"], build)]
 
 
@@ -125,7 +136,11 @@ def program_keeps_the_order(broker, name, command):
         jobs.produce(200, 2)
         with subprocess.Popen([*command(), broker.bootstrap, name, "16"], stdout=subprocess.PIPE, text=True) as program:
             try:
-                jobs.start(lambda: [jobs.done.append(Job(key, *map(int, rest))) for key, *rest in map(str.split, program.stdout)])
+                jobs.start(
+                    lambda: [
+                        jobs.done.append(Job(key, *map(int, rest))) for key, *rest in map(str.split, program.stdout)
+                    ]
+                )
                 jobs.await_numbers(range(4_200), seconds=60)
             finally:
                 program.kill()
@@ -139,11 +154,31 @@ def program_keeps_the_order(broker, name, command):
 
 def run(suite):
     with tempfile.TemporaryDirectory(prefix="yeoul-key-order-") as home, Broker(home, properties=PROPERTIES) as broker:
-        suite.step("librdkafka's members share a backlog, and keep the order of each key through releases", members_share_a_backlog, broker)
+        suite.step(
+            "librdkafka's members share a backlog, and keep the order of each key through releases",
+            members_share_a_backlog,
+            broker,
+        )
         suite.step("aborted records and markers block no key", aborted_records_block_no_key, broker)
-        suite.step("--from-group continues at the commits, and at the start of a partition without one", continues_a_consumer_group, broker)
-        suite.step("a partition that --keep-key-order has added waits for the old partition", new_partitions_wait_for_old_ones, broker)
-        suite.nightly_step("Java's members keep the order of each key", program_keeps_the_order, broker, "java", java_members)
-        suite.nightly_step("franz-go's members keep the order of each key", program_keeps_the_order, broker, "franz", franz_members)
-        suite.step("a free key wakes a fetch, and the other keys stay blocked through a crash", keys_stay_blocked_through_a_crash, broker)
+        suite.step(
+            "--from-group continues at the commits, and at the start of a partition without one",
+            continues_a_consumer_group,
+            broker,
+        )
+        suite.step(
+            "a partition that --keep-key-order has added waits for the old partition",
+            new_partitions_wait_for_old_ones,
+            broker,
+        )
+        suite.nightly_step(
+            "Java's members keep the order of each key", program_keeps_the_order, broker, "java", java_members
+        )
+        suite.nightly_step(
+            "franz-go's members keep the order of each key", program_keeps_the_order, broker, "franz", franz_members
+        )
+        suite.step(
+            "a free key wakes a fetch, and the other keys stay blocked through a crash",
+            keys_stay_blocked_through_a_crash,
+            broker,
+        )
         suite.last_words_of(broker)

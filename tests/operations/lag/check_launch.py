@@ -23,14 +23,26 @@ class Operator:
         self.cluster = cluster
         self.status = f"yeoul status --production --bootstrap-server {cluster.bootstrap}"
         self.node_ports = reserve_ports(len(cluster.nodes))
-        self.values = {"DIR": f"{cluster.home}/secure", "HOST": "127.0.0.1", "NAME": "shop", "TOPIC": "orders", "GROUP": "billing",
-                       "s3://BUCKET/PREFIX": f"file://{cluster.home}/store"}
+        self.values = {
+            "DIR": f"{cluster.home}/secure",
+            "HOST": "127.0.0.1",
+            "NAME": "shop",
+            "TOPIC": "orders",
+            "GROUP": "billing",
+            "s3://BUCKET/PREFIX": f"file://{cluster.home}/store",
+        }
 
     def checks(self):
         """Waits until the cluster is healthy, and returns the checks by name."""
+
         def healthy():
             report = json.loads(shell(f"{self.status} --output json").stdout or "{}")
-            return report.get("canStopNode") and all(node["state"] == "running" for node in report["nodes"]) and report["checks"]
+            return (
+                report.get("canStopNode")
+                and all(node["state"] == "running" for node in report["nodes"])
+                and report["checks"]
+            )
+
         return {found["name"]: found for found in self.cluster.until(healthy, "the cluster is healthy")}
 
     def filled(self, line, more=None):
@@ -59,7 +71,12 @@ class Operator:
 
     def restart(self, nodes, lines):
         for node in nodes:
-            own = {"9092": node.port, "9093": node.controller_port, "9094": self.node_ports[node.id - 1], "ZONE": f"zone-{node.id}"}
+            own = {
+                "9092": node.port,
+                "9093": node.controller_port,
+                "9094": self.node_ports[node.id - 1],
+                "ZONE": f"zone-{node.id}",
+            }
             for line in lines:
                 key, value = self.filled(line, own).split("=", 1)
                 node.extra[key] = value if node in self.cluster.brokers else re.sub("CLIENTS://.*?,", "", value)
@@ -88,7 +105,14 @@ def follow_fixes(cluster):
         operator.check_korean(found)
         operator.follow(found["fix"])
     cluster.until(lambda: shell(operator.status).returncode == 0, "all checks pass")
-    same(succeed(operator.filled("yeoul consume orders --from-beginning --exit-at-end --command-config DIR/client.properties")), "first\n")
+    same(
+        succeed(
+            operator.filled(
+                "yeoul consume orders --from-beginning --exit-at-end --command-config DIR/client.properties"
+            )
+        ),
+        "first\n",
+    )
 
 
 def separate_controller(cluster):
@@ -106,5 +130,9 @@ def in_cluster(case, roles):
 
 def run(suite):
     suite.nightly_step("launch: three brokers pass after the printed fixes", in_cluster, follow_fixes, [COMBINED] * 3)
-    suite.nightly_step("launch: two brokers and a witness pass after the printed fixes", in_cluster, follow_fixes, WITH_WITNESS)
-    suite.nightly_step("launch: a separate controller makes a check unknown", in_cluster, separate_controller, [CONTROLLER, BROKER])
+    suite.nightly_step(
+        "launch: two brokers and a witness pass after the printed fixes", in_cluster, follow_fixes, WITH_WITNESS
+    )
+    suite.nightly_step(
+        "launch: a separate controller makes a check unknown", in_cluster, separate_controller, [CONTROLLER, BROKER]
+    )

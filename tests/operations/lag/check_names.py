@@ -20,13 +20,24 @@ SECONDS_MAX = 60
 # A warning must appear this soon after both applications run.
 REPORT_SECONDS_MAX = 10
 DENIED = KafkaError.GROUP_AUTHORIZATION_FAILED
-PROPERTIES = {"yeoul.group.sharing.grace.ms": 2000, "group.consumer.heartbeat.interval.ms": 500, "group.consumer.min.heartbeat.interval.ms": 500,
-              "offsets.topic.num.partitions": 1, "transaction.state.log.num.partitions": 1, "share.coordinator.state.topic.num.partitions": 1}
+PROPERTIES = {
+    "yeoul.group.sharing.grace.ms": 2000,
+    "group.consumer.heartbeat.interval.ms": 500,
+    "group.consumer.min.heartbeat.interval.ms": 500,
+    "offsets.topic.num.partitions": 1,
+    "transaction.state.log.num.partitions": 1,
+    "share.coordinator.state.topic.num.partitions": 1,
+}
 
 
 def shell(line):
     """Runs a line as a user who has pasted it."""
-    return subprocess.run(["bash", "-c", f'yeoul() {{ "$0" "$@"; }}; {line}', yeoul_binary()], capture_output=True, text=True, timeout=SECONDS_MAX)
+    return subprocess.run(
+        ["bash", "-c", f'yeoul() {{ "$0" "$@"; }}; {line}', yeoul_binary()],
+        capture_output=True,
+        text=True,
+        timeout=SECONDS_MAX,
+    )
 
 
 class Case(ExitStack):
@@ -39,9 +50,23 @@ class Case(ExitStack):
     def client(self, client_id, **settings):
         """Returns a consumer without a subscription."""
         timing = {"heartbeat.interval.ms": 300} if self.protocol == "classic" else {}
-        return self.enter_context(closing(Consumer({
-            "bootstrap.servers": self.broker.bootstrap, "group.id": self.group, "group.protocol": self.protocol, "client.id": client_id,
-            "auto.offset.reset": "earliest", "auto.commit.interval.ms": 200, "log_level": 0, **timing, **settings})))
+        return self.enter_context(
+            closing(
+                Consumer(
+                    {
+                        "bootstrap.servers": self.broker.bootstrap,
+                        "group.id": self.group,
+                        "group.protocol": self.protocol,
+                        "client.id": client_id,
+                        "auto.offset.reset": "earliest",
+                        "auto.commit.interval.ms": 200,
+                        "log_level": 0,
+                        **timing,
+                        **settings,
+                    }
+                )
+            )
+        )
 
     def start(self, client_id, topic="orders", **settings):
         self.consumers.append(self.client(client_id, **settings))
@@ -56,10 +81,12 @@ class Case(ExitStack):
 
     def wait(self, condition, sentence, seconds=SECONDS_MAX):
         """Polls the consumers until the condition holds."""
+
         def poll_and_test():
             polled = [consumer.poll(0) for consumer in self.consumers]
             self.errors += [message.error().str() for message in polled if message is not None and message.error()]
             return condition()
+
         return wait_until(poll_and_test, seconds, f"{self.group}: {sentence}", 0.1)
 
     def is_rejected(self):
@@ -68,10 +95,16 @@ class Case(ExitStack):
 
     def metric(self):
         lines = Browser(self.broker, basic("admin")).request("GET", "/metrics").expect(200).body.decode().splitlines()
-        return next((line for line in lines if line.startswith(f'yeoul_group_id_collision{{consumergroup="{self.group}"')), "")
+        return next(
+            (line for line in lines if line.startswith(f'yeoul_group_id_collision{{consumergroup="{self.group}"')), ""
+        )
 
     def log(self):
-        return "\n".join(line for line in self.broker.log.read_text().splitlines() if f'group="{self.group}"' in line or f"group={self.group} " in f"{line} ")
+        return "\n".join(
+            line
+            for line in self.broker.log.read_text().splitlines()
+            if f'group="{self.group}"' in line or f"group={self.group} " in f"{line} "
+        )
 
     def expect_warning(self, rule, first, second):
         """The log and the metric must name both sides in time."""
@@ -79,10 +112,15 @@ class Case(ExitStack):
         metric = self.metric()
         # Connections that take turns have no order.
         orders = [(first, second), (second, first)] if rule == "C" else [(first, second)]
-        check(f'rule="{rule}"' in metric and any(f'first="{one}",second="{other}"' in metric for one, other in orders), f"the metric is {metric!r}")
+        check(
+            f'rule="{rule}"' in metric and any(f'first="{one}",second="{other}"' in metric for one, other in orders),
+            f"the metric is {metric!r}",
+        )
 
     def tool(self, words, code=0, name="consumer-groups"):
-        done = shell(f"yeoul {name} --bootstrap-server {self.broker.bootstrap} --group {shlex.quote(self.group)} {words}")
+        done = shell(
+            f"yeoul {name} --bootstrap-server {self.broker.bootstrap} --group {shlex.quote(self.group)} {words}"
+        )
         check(done.returncode == code, f"{words} exited with {done.returncode}: {done.stdout}{done.stderr}")
         return done
 
@@ -110,13 +148,24 @@ def the_remedy_separates_two_names(case):
     audit = case.join("shop-audit-1")
     case.expect_warning("E", "shop-billing", "shop-audit")
     described = case.tool("--describe")
-    says(described.stderr, "two applications share", "client shop-billing-1 on 127.0.0.1", "client shop-audit-1", "different names")
+    says(
+        described.stderr,
+        "two applications share",
+        "client shop-billing-1 on 127.0.0.1",
+        "client shop-audit-1",
+        "different names",
+    )
     check("applications" not in described.stdout, f"the table has changed: {described.stdout}")
     browser = Browser(case.broker).sign_in("admin")
-    case.wait(lambda: browser.request("GET", f"/api/v1/groups/{case.group}").json().get("sharing"), "the console has the finding")
+    case.wait(
+        lambda: browser.request("GET", f"/api/v1/groups/{case.group}").json().get("sharing"),
+        "the console has the finding",
+    )
     browser.get(f"/groups/{case.group}").says("at least 2 applications", "shop-audit-1", "different names")
 
-    copy, reserve, arrival, rewind = (line for line in described.stderr.splitlines() if line.lstrip().startswith("yeoul "))
+    copy, reserve, arrival, rewind = (
+        line for line in described.stderr.splitlines() if line.lstrip().startswith("yeoul ")
+    )
     says(arrival, "--to-datetime")
     says(rewind, "--to-earliest")
     same(shell(copy).returncode, 0)
@@ -152,7 +201,13 @@ def a_rejected_assignor_is_reported(case):
 def commits_from_outside_are_reported(case):
     case.join("main")
     retry = case.client("retry")
-    case.wait(lambda: error_of(lambda: retry.commit(offsets=[TopicPartition("orders", 0, 0)], asynchronous=False)) and case.metric(), "rule B holds")
+    case.wait(
+        lambda: (
+            error_of(lambda: retry.commit(offsets=[TopicPartition("orders", 0, 0)], asynchronous=False))
+            and case.metric()
+        ),
+        "rule B holds",
+    )
     case.expect_warning("B", "main", "retry")
 
 
@@ -170,18 +225,33 @@ def two_copies_of_a_connect_task_are_reported(case):
 
 def two_principals_are_reported(case):
     case.join("rdkafka")
-    case.join("rdkafka", **{"bootstrap.servers": f"127.0.0.1:{case.broker.login_port}", "security.protocol": "SASL_PLAINTEXT",
-                            "sasl.mechanism": "PLAIN", "sasl.username": "admin", "sasl.password": "admin-secret"})
+    case.join(
+        "rdkafka",
+        **{
+            "bootstrap.servers": f"127.0.0.1:{case.broker.login_port}",
+            "security.protocol": "SASL_PLAINTEXT",
+            "sasl.mechanism": "PLAIN",
+            "sasl.username": "admin",
+            "sasl.password": "admin-secret",
+        },
+    )
     case.expect_warning("E", "rdkafka", "rdkafka")
     says(case.tool("--describe").stderr, "User:admin", "--principal User:ANONYMOUS")
     preview = json.loads(case.tool("--reserve --adopt --owner a --principal User:ANONYMOUS --output json").stdout)
     same((preview["executed"], [member["principal"] for member in preview["rejectedMembers"]]), (False, ["User:admin"]))
     settings = case.broker.home / "bob.properties"
-    settings.write_text("security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.jaas.config="
-                        'org.apache.kafka.common.security.plain.PlainLoginModule required username="bob" password="bob-secret";')
-    denied = shell(f"yeoul consumer-groups --bootstrap-server 127.0.0.1:{case.broker.login_port} --command-config {settings} --describe "
-                   f"--group {case.group} --group other --output json")
-    check("authoriz" in denied.stderr.lower() and "User:admin" not in denied.stderr, f"a user without permissions got: {denied.stderr}")
+    settings.write_text(
+        "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.jaas.config="
+        'org.apache.kafka.common.security.plain.PlainLoginModule required username="bob" password="bob-secret";'
+    )
+    denied = shell(
+        f"yeoul consumer-groups --bootstrap-server 127.0.0.1:{case.broker.login_port} --command-config {settings} --describe "
+        f"--group {case.group} --group other --output json"
+    )
+    check(
+        "authoriz" in denied.stderr.lower() and "User:admin" not in denied.stderr,
+        f"a user without permissions got: {denied.stderr}",
+    )
 
 
 def instances_are_not_reported(case):
@@ -194,14 +264,27 @@ def instances_are_not_reported(case):
         control.join("audit")
         control.expect_warning("E", "billing", "audit")
     check("applications" not in case.log() + case.tool("--describe").stderr, f"a false alarm: {case.log()}")
-    check("application" not in Browser(case.broker).sign_in("admin").get(f"/groups/{case.group}").page.one("dl").text, "the console counts applications")
+    check(
+        "application" not in Browser(case.broker).sign_in("admin").get(f"/groups/{case.group}").page.one("dl").text,
+        "the console counts applications",
+    )
 
 
 def a_reservation_rejects_others(case):
-    says(case.tool("--reserve --owner payments --client-id 'billing-*' --host 127.0.0.0/8").stdout, "is reserved for payments")
-    says(case.tool("--describe").stderr, "neither members nor offsets", "reserved for payments", "client id billing-* and host 127.0.0.0/8")
+    says(
+        case.tool("--reserve --owner payments --client-id 'billing-*' --host 127.0.0.0/8").stdout,
+        "is reserved for payments",
+    )
+    says(
+        case.tool("--describe").stderr,
+        "neither members nor offsets",
+        "reserved for payments",
+        "client id billing-* and host 127.0.0.0/8",
+    )
     says(case.tool("--reserve --owner audit --output json", 1).stderr, "reserved for payments", "--release")
-    overwrite = shell(f"yeoul configs --bootstrap-server {case.broker.bootstrap} --alter --group {case.group} --add-config yeoul.group.owner=audit")
+    overwrite = shell(
+        f"yeoul configs --bootstrap-server {case.broker.bootstrap} --alter --group {case.group} --add-config yeoul.group.owner=audit"
+    )
     says(overwrite.stderr, "reserved for payments")
 
     offsets = [TopicPartition("orders", 0, 1)]
@@ -210,12 +293,19 @@ def a_reservation_rejects_others(case):
     producer = Producer({"bootstrap.servers": case.broker.bootstrap, "transactional.id": case.group, "log_level": 0})
     producer.init_transactions(SECONDS_MAX)
     producer.begin_transaction()
-    same(error_of(lambda: producer.send_offsets_to_transaction(offsets, stranger.consumer_group_metadata(), SECONDS_MAX)), DENIED)
+    same(
+        error_of(
+            lambda: producer.send_offsets_to_transaction(offsets, stranger.consumer_group_metadata(), SECONDS_MAX)
+        ),
+        DENIED,
+    )
     producer.abort_transaction(SECONDS_MAX)
     admin = AdminClient({"bootstrap.servers": case.broker.bootstrap})
     # As a tool does, it first checks that the group has no members. A new client could otherwise look like a consumer.
     same(admin.describe_consumer_groups([case.group])[case.group].result(SECONDS_MAX).members, [])
-    reset = admin.alter_consumer_group_offsets([ConsumerGroupTopicPartitions(case.group, offsets)])[case.group].result(SECONDS_MAX)
+    reset = admin.alter_consumer_group_offsets([ConsumerGroupTopicPartitions(case.group, offsets)])[case.group].result(
+        SECONDS_MAX
+    )
     check(all(row.error is None for row in reset.topic_partitions), f"the reset failed: {reset.topic_partitions}")
     case.tool("--reset-offsets --topic orders --to-earliest --execute")
     same(case.offsets(), {0: 0, 1: 0})
@@ -226,8 +316,16 @@ def a_reservation_rejects_others(case):
     producer.commit_transaction(SECONDS_MAX)
     case.start("audit-2")
     case.wait(case.is_rejected, "the stranger is rejected")
-    check("audit" not in "".join(line for line in case.log().splitlines() if "rebalances" in line), "the stranger caused a rebalance")
-    says(case.tool("--reserve --owner payments --client-id other --output json", 1).stderr, "member billing-1", "offsets for topic orders", "--adopt")
+    check(
+        "audit" not in "".join(line for line in case.log().splitlines() if "rebalances" in line),
+        "the stranger caused a rebalance",
+    )
+    says(
+        case.tool("--reserve --owner payments --client-id other --output json", 1).stderr,
+        "member billing-1",
+        "offsets for topic orders",
+        "--adopt",
+    )
     case.tool("--release")
     says(case.tool("--release", 1).stderr, "has no reservation")
     case.consumers.pop().close()
@@ -241,16 +339,30 @@ def share_and_streams_groups_are_covered(case):
     def join(name):
         groups.connection.send("ShareGroupHeartbeat", 1, {**fields, "member_id": name}, name)
         return groups.connection.receive()
+
     case.wait(lambda: join("mailer")["error_code"] == 0, "the coordinator is ready")
     case.wait(lambda: join("printer") and join("mailer") and case.metric(), "both are reported")
     says(case.tool("--describe", name="share-groups").stderr, "two applications share", "mailer", "printer")
     case.tool("--reserve --adopt --owner mail --client-id mailer --execute")
     says(join("printer")["error_message"], "reserved for mail")
     same(join("mailer")["error_code"], 0)
-    case.wait(lambda: "rejected printer (client printer on 127.0.0.1" in case.log(), "the log names the rejected client")
-    streams = groups.connection.ask("StreamsGroupHeartbeat", 0, {
-        "group_id": case.group, "member_id": "m", "rebalance_timeout_ms": 1000, "process_id": "p", "active_tasks": [], "standby_tasks": [],
-        "warmup_tasks": [], "topology": {"subtopologies": [{"subtopology_id": "0", "source_topics": ["orders"]}]}})
+    case.wait(
+        lambda: "rejected printer (client printer on 127.0.0.1" in case.log(), "the log names the rejected client"
+    )
+    streams = groups.connection.ask(
+        "StreamsGroupHeartbeat",
+        0,
+        {
+            "group_id": case.group,
+            "member_id": "m",
+            "rebalance_timeout_ms": 1000,
+            "process_id": "p",
+            "active_tasks": [],
+            "standby_tasks": [],
+            "warmup_tasks": [],
+            "topology": {"subtopologies": [{"subtopology_id": "0", "source_topics": ["orders"]}]},
+        },
+    )
     same(streams["error_code"], DENIED)
 
 
@@ -263,14 +375,33 @@ def only_known_groups_are_admitted(broker):
         case.consumers.pop().close()
         case.tool("--reserve --owner payments")
         case.join("billing")
-    same(shell(f"yeoul console-consumer --bootstrap-server {broker.bootstrap} --topic orders --from-beginning --max-messages 1").stdout, "order\n")
-    says(shell(f"yeoul migrate check --bootstrap-server {broker.bootstrap} --to apache-kafka").stdout, "has a reservation", "--release")
+    same(
+        shell(
+            f"yeoul console-consumer --bootstrap-server {broker.bootstrap} --topic orders --from-beginning --max-messages 1"
+        ).stdout,
+        "order\n",
+    )
+    says(
+        shell(f"yeoul migrate check --bootstrap-server {broker.bootstrap} --to apache-kafka").stdout,
+        "has a reservation",
+        "--release",
+    )
 
 
-BOTH_PROTOCOLS = [the_remedy_separates_two_names, default_ids_get_a_note, two_copies_of_a_connect_task_are_reported, instances_are_not_reported,
-                  a_reservation_rejects_others]
-CLASSIC = [a_rejected_assignor_is_reported, commits_from_outside_are_reported, alternating_commits_are_reported, two_principals_are_reported,
-           share_and_streams_groups_are_covered]
+BOTH_PROTOCOLS = [
+    the_remedy_separates_two_names,
+    default_ids_get_a_note,
+    two_copies_of_a_connect_task_are_reported,
+    instances_are_not_reported,
+    a_reservation_rejects_others,
+]
+CLASSIC = [
+    a_rejected_assignor_is_reported,
+    commits_from_outside_are_reported,
+    alternating_commits_are_reported,
+    two_principals_are_reported,
+    share_and_streams_groups_are_covered,
+]
 
 
 def create_topics(broker):
@@ -291,7 +422,9 @@ def run_case(broker, number, action, protocol):
 
 
 def run(suite):
-    cases = [(action, protocol) for action in BOTH_PROTOCOLS for protocol in ("classic", "consumer")] + [(action, "classic") for action in CLASSIC]
+    cases = [(action, protocol) for action in BOTH_PROTOCOLS for protocol in ("classic", "consumer")] + [
+        (action, "classic") for action in CLASSIC
+    ]
     with console_broker(PROPERTIES, has_logins=True) as broker, ThreadPoolExecutor(len(cases)) as pool:
         create_topics(broker)
         running = [pool.submit(run_case, broker, number, *case) for number, case in enumerate(cases)]

@@ -22,17 +22,27 @@ ACLS = [acl("bob", "DESCRIBE", "CLUSTER"), acl("alice", "DESCRIBE", "TOPIC", "or
 # The name, the fault, its nodes, and the topics that still work.
 SHORT_OUTAGES = [("no outage", None, [], {"orders", "single"}), ("two killed nodes", Node.kill, [2, 3], set())]
 LONG_OUTAGES = [
-    ("a killed node", Node.kill, [2], {"orders", "single"}), ("a killed only replica", Node.kill, [3], {"orders"}),
-    ("a stopped only replica", Node.stop, [3], {"orders"}), ("a paused node", Node.pause, [2], {"orders", "single"}),
-    ("two paused nodes", Node.pause, [2, 3], set())]
+    ("a killed node", Node.kill, [2], {"orders", "single"}),
+    ("a killed only replica", Node.kill, [3], {"orders"}),
+    ("a stopped only replica", Node.stop, [3], {"orders"}),
+    ("a paused node", Node.pause, [2], {"orders", "single"}),
+    ("two paused nodes", Node.pause, [2, 3], set()),
+]
 
 
 def yeoul(node, user, *words, locale="C"):
     login = node.home / f"{user}.properties"
-    login.write_text("security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.jaas.config=org.apache.kafka.common.security.plain."
-                     f'PlainLoginModule required username="{user}" password="{user}-secret";\n')
-    return subprocess.run([yeoul_binary(), *words, "--bootstrap-server", f"127.0.0.1:{node.login_port}", "--command-config", login],
-                          capture_output=True, text=True, timeout=SECONDS_MAX, env={**os.environ, "LC_ALL": locale})
+    login.write_text(
+        "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.jaas.config=org.apache.kafka.common.security.plain."
+        f'PlainLoginModule required username="{user}" password="{user}-secret";\n'
+    )
+    return subprocess.run(
+        [yeoul_binary(), *words, "--bootstrap-server", f"127.0.0.1:{node.login_port}", "--command-config", login],
+        capture_output=True,
+        text=True,
+        timeout=SECONDS_MAX,
+        env={**os.environ, "LC_ALL": locale},
+    )
 
 
 def works(node, topic, seconds):
@@ -70,7 +80,10 @@ def outage(cluster, fault, ids, working):
     same({topic for topic in TOPICS["admin"] if works(cluster[1], topic, 60 if topic in working else 1)}, working)
     for user, topics in TOPICS.items():
         truth = working >= set(topics) if topics else None
-        cluster.until(lambda user=user, truth=truth: verdicts(cluster[1], user) == (truth, truth), f"{user} gets the verdict {truth}")
+        cluster.until(
+            lambda user=user, truth=truth: verdicts(cluster[1], user) == (truth, truth),
+            f"{user} gets the verdict {truth}",
+        )
     if not working:
         same(yeoul(cluster[1], "admin", "lag").returncode, 1)
 
@@ -80,14 +93,25 @@ def checklist(cluster):
         done = yeoul(cluster[1], user, "status", "--production", "--output", "json")
         same(done.returncode, 1)
         return {found["name"]: found for found in json.loads(done.stdout)["checks"]}
-    failing = {name for name, found in checks().items() if found["passes"] is False and any(line.startswith("  ") for line in found["fix"])}
+
+    failing = {
+        name
+        for name, found in checks().items()
+        if found["passes"] is False and any(line.startswith("  ") for line in found["fix"])
+    }
     same(failing - {"disk space"}, {"replicas", "racks", "logins", "topic creation", "store", "backup"})
     backup = yeoul(cluster[1], "admin", "backup", "--output", "json")
-    same((backup.returncode, {it["name"]: it["passes"] for it in json.loads(backup.stdout)["checks"]}), (1, {"store": False, "backup": False}))
+    same(
+        (backup.returncode, {it["name"]: it["passes"] for it in json.loads(backup.stdout)["checks"]}),
+        (1, {"store": False, "backup": False}),
+    )
     same(yeoul(cluster[1], "alice", "backup").returncode, 1)
     check(not checks("alice") and "orders" not in str(checks("bob")), "the checklist shows too much")
     korean = yeoul(cluster[1], "admin", "status", locale="ko_KR.UTF-8").stdout
-    check("클라이언트가" in korean and "동기화된 파티션" in korean and "problems." not in korean, f"the summary is not Korean: {korean}")
+    check(
+        "클라이언트가" in korean and "동기화된 파티션" in korean and "problems." not in korean,
+        f"the summary is not Korean: {korean}",
+    )
 
 
 def outages(suite, home):
@@ -109,10 +133,12 @@ def outages(suite, home):
 
 def start_groups(case, waits):
     """Starts a consumer for each group. `waits` gets the seconds for which its last record has waited."""
+
     def note(group, seconds=0):
         def work(record, stopping):
             waits[group] = time.monotonic() - float(record.value())
             needs(seconds)(record, stopping)
+
         return work
 
     def checkpoints(stopping):
@@ -127,10 +153,15 @@ def start_groups(case, waits):
     def write(stopping):
         case.write(1, "replay", str(time.monotonic()))
         stopping.wait(0.5)
+
     case.keep_writing(10, lambda _: {"timestamp": 0, "value": str(time.monotonic())})
     case.background(write)
     case.background(checkpoints)
-    for group, topic, seconds, commit_ms in [("rare", case.name, 0, 30_000), ("old-times", "replay", 0, 5000), ("slow", case.name, 0.35, 500)]:
+    for group, topic, seconds, commit_ms in [
+        ("rare", case.name, 0, 30_000),
+        ("old-times", "replay", 0, 5000),
+        ("slow", case.name, 0.35, 500),
+    ]:
         case.member(note(group, seconds), {"group.id": group, "auto.commit.interval.ms": commit_ms}, topic=topic)
 
 
@@ -144,18 +175,33 @@ def groups():
         wait_until(lambda: len(waits) == 4, SECONDS_MAX, "all consumers read")
 
         def compare(user):
-            forecasts = {row["id"]: row["forecast"]["kind"] for row in Browser(broker, basic(user)).api("/groups")["groups"]}
+            forecasts = {
+                row["id"]: row["forecast"]["kind"] for row in Browser(broker, basic(user)).api("/groups")["groups"]
+            }
             for group in json.loads(yeoul(broker, user, "lag", "--no-wait", "--output", "json").stdout)["groups"]:
                 name = group["group"]
                 if waits[name] < 3:
-                    check(group["cause"] in (None, "measuring") and forecasts.get(name) in (None, "keeps_up", "unknown"), (group, forecasts))
+                    check(
+                        group["cause"] in (None, "measuring") and forecasts.get(name) in (None, "keeps_up", "unknown"),
+                        (group, forecasts),
+                    )
                 if waits[name] > 20:
-                    check(group["headline"].startswith(("slow falls behind", "slow is too slow")) and forecasts[name] != "keeps_up", group)
+                    check(
+                        group["headline"].startswith(("slow falls behind", "slow is too slow"))
+                        and forecasts[name] != "keeps_up",
+                        group,
+                    )
             return waits["slow"] > 65
-        wait_until(lambda: all([compare("admin"), compare("alice")]), 3 * SECONDS_MAX, "the slow group is a minute behind", 2)
+
+        wait_until(
+            lambda: all([compare("admin"), compare("alice")]), 3 * SECONDS_MAX, "the slow group is a minute behind", 2
+        )
         problems = json.loads(yeoul(broker, "admin", "status", "--output", "json").stdout)["problems"]
         same({problem["facts"].get("group") for problem in problems} - {None}, {"slow"})
-        check("slow 그룹이 너무 느립니다" in yeoul(broker, "alice", "lag", "slow", locale="ko_KR.UTF-8").stdout, "the advice is not Korean")
+        check(
+            "slow 그룹이 너무 느립니다" in yeoul(broker, "alice", "lag", "slow", locale="ko_KR.UTF-8").stdout,
+            "the advice is not Korean",
+        )
         report = case.until(lambda group: "--keep-key-order" in str(group["steps"]), "the backlog has lasted", "slow")
         check("has grown from 1 to" in case.follow(report, "--keep-key-order"), "the preview or the growth is wrong")
 

@@ -21,7 +21,10 @@ from tests.harness.clusters import Cluster
 
 SECONDS_MAX = 60
 PROPERTIES = {
-    "group.consumer.heartbeat.interval.ms": "500", "group.consumer.min.heartbeat.interval.ms": "500", "transaction.state.log.num.partitions": "1"}
+    "group.consumer.heartbeat.interval.ms": "500",
+    "group.consumer.min.heartbeat.interval.ms": "500",
+    "transaction.state.log.num.partitions": "1",
+}
 CLASSIC = {"heartbeat.interval.ms": 200}
 PROTOCOLS = {
     "eager": CLASSIC,
@@ -96,7 +99,15 @@ class Case(ExitStack):
         return self.outsider.committed([TopicPartition(self.name, 0)], SECONDS_MAX)[0].offset
 
     def command(self, words):
-        return [yeoul_binary(), "consumer-groups", "--bootstrap-server", self.broker.bootstrap, "--group", self.name, *words.split()]
+        return [
+            yeoul_binary(),
+            "consumer-groups",
+            "--bootstrap-server",
+            self.broker.bootstrap,
+            "--group",
+            self.name,
+            *words.split(),
+        ]
 
     def run(self, words):
         return subprocess.run(self.command(words), capture_output=True, text=True, timeout=SECONDS_MAX)
@@ -112,13 +123,20 @@ class Case(ExitStack):
 
     def refused(self, words, reason):
         done = self.run(f"--skip --execute {words}")
-        check(done.returncode == 1 and reason in done.stderr and "Nothing was skipped" in done.stderr, f"{words}: {done}")
+        check(
+            done.returncode == 1 and reason in done.stderr and "Nothing was skipped" in done.stderr, f"{words}: {done}"
+        )
         return done.stderr
 
     def paste(self, text):
         """Runs the command in a message."""
         line = next(line for line in text.splitlines() if line.startswith("  yeoul "))
-        subprocess.run(["bash", "-c", f'yeoul() {{ "$0" "$@"; }}; {line}', yeoul_binary()], capture_output=True, timeout=SECONDS_MAX, check=True)
+        subprocess.run(
+            ["bash", "-c", f'yeoul() {{ "$0" "$@"; }}; {line}', yeoul_binary()],
+            capture_output=True,
+            timeout=SECONDS_MAX,
+            check=True,
+        )
 
     def saved_records(self):
         partitions = self.admin.list_topics(self.saved, SECONDS_MAX).topics[self.saved].partitions
@@ -134,7 +152,9 @@ class Case(ExitStack):
 
     def is_stable(self, member_count):
         done = self.run("--describe --state --output json")
-        return done.returncode == 0 and [(row["state"], row["members"]) for row in json.loads(done.stdout)] == [("Stable", member_count)]
+        return done.returncode == 0 and [(row["state"], row["members"]) for row in json.loads(done.stdout)] == [
+            ("Stable", member_count)
+        ]
 
 
 def until(condition, sentence):
@@ -146,14 +166,22 @@ def failing_record(broker, protocol, is_static=False):
         case.write(b"first")
         case.write(BAD, key=b"k", headers=[("h", b"v")], timestamp=1_000)
         case.write(b"last")
-        members = [case.member({**PROTOCOLS[protocol], **({"group.instance.id": name} if is_static else {})}) for name in "ab"]
+        members = [
+            case.member({**PROTOCOLS[protocol], **({"group.instance.id": name} if is_static else {})}) for name in "ab"
+        ]
         until(lambda: case.is_stable(2) and case.committed() == 1, "the group stops at the bad record")
         preview = case.run(f"--skip --topic {case.name}:0 --records 1 --save-to {case.saved}").stdout
-        check(case.committed() == 1 and case.saved not in case.admin.list_topics(timeout=SECONDS_MAX).topics, "the preview changes nothing")
+        check(
+            case.committed() == 1 and case.saved not in case.admin.list_topics(timeout=SECONDS_MAX).topics,
+            "the preview changes nothing",
+        )
         case.paste(preview)
         until(lambda: any(b"last" in member.values for member in members), "the group continues behind the bad record")
         case.paste(preview)
-        same([(it.key(), it.value(), it.headers(), it.timestamp()[1]) for it in case.saved_records()], [(b"k", BAD, [("h", b"v")], 1_000)])
+        same(
+            [(it.key(), it.value(), it.headers(), it.timestamp()[1]) for it in case.saved_records()],
+            [(b"k", BAD, [("h", b"v")], 1_000)],
+        )
 
 
 def backlog(broker):
@@ -179,7 +207,11 @@ def transactions(broker):
     with Case(broker, "transactions") as case:
         producer = Producer({**case.servers, "transactional.id": case.name})
         producer.init_transactions(SECONDS_MAX)
-        for value, end in [(b"aborted", producer.abort_transaction), (b"committed", producer.commit_transaction), (b"open", None)]:
+        for value, end in [
+            (b"aborted", producer.abort_transaction),
+            (b"committed", producer.commit_transaction),
+            (b"open", None),
+        ]:
             producer.begin_transaction()
             producer.produce(case.name, value)
             producer.flush(SECONDS_MAX)
@@ -228,7 +260,9 @@ def hanging_member(broker, protocol):
         hanging = case.member({**PROTOCOLS[protocol], "client.id": "hangs"}, hangs=True)
         until(lambda: hanging.has_failed, "the member hangs")
         words = f"--to-offset 1 --save-to {case.saved}"
-        with subprocess.Popen(case.command(f"--skip --execute {words}"), stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True) as skip:
+        with subprocess.Popen(
+            case.command(f"--skip --execute {words}"), stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True
+        ) as skip:
             message = next((line for line in skip.stderr if "waits" in line), "")
             skip.kill()
         check("client hangs" in message and "restart it" in message, message)
@@ -250,8 +284,12 @@ def restart_while_withheld(broker, protocol):
         producer = Producer({**case.servers, "transactional.id": case.name})
         producer.init_transactions(SECONDS_MAX)
         producer.begin_transaction()
-        producer.send_offsets_to_transaction([TopicPartition(case.name, 0, 0)], case.outsider.consumer_group_metadata(), SECONDS_MAX)
-        with subprocess.Popen(case.command(f"--skip --to-latest --save-to {case.saved} --execute"), stderr=subprocess.DEVNULL) as skip:
+        producer.send_offsets_to_transaction(
+            [TopicPartition(case.name, 0, 0)], case.outsider.consumer_group_metadata(), SECONDS_MAX
+        )
+        with subprocess.Popen(
+            case.command(f"--skip --to-latest --save-to {case.saved} --execute"), stderr=subprocess.DEVNULL
+        ) as skip:
             until(lambda: case.is_stable(1) and not member.partitions, "the coordinator withholds the partition")
             skip.kill()
         broker.kill()
@@ -266,7 +304,9 @@ def other_client(broker, client, protocol):
         program = java([str(Path(__file__).with_name("SlowMember.java"))]) if client == "java" else [franz_member()]
         output = broker.home / case.name
         for _ in range(2):
-            member = subprocess.Popen([*program, broker.bootstrap, case.name, protocol], stdout=case.enter_context(output.open("a")))
+            member = subprocess.Popen(
+                [*program, broker.bootstrap, case.name, protocol], stdout=case.enter_context(output.open("a"))
+            )
             case.callback(member.wait)
             case.callback(member.kill)
         until(lambda: case.is_stable(2) and "old" in output.read_text(), "both members read")
@@ -282,6 +322,7 @@ def other_client(broker, client, protocol):
 def franz_member():
     def build(path):
         subprocess.run(["go", "build", "-o", path, "./slowmember"], cwd=GO_FOLDER, check=True, timeout=600)
+
     return built("slowmember", [*GO_FOLDER.glob("go.*"), GO_FOLDER / "slowmember/main.go"], build)
 
 
@@ -325,8 +366,22 @@ def durable_copy(broker):
     with Case(broker, "durable") as case:
         case.write(b"job")
         case.commit(0)
-        subprocess.run([yeoul_binary(), "configs", "--bootstrap-server", broker.bootstrap, "--alter", "--topic", case.name,
-                        "--add-config", "min.insync.replicas=2"], capture_output=True, timeout=SECONDS_MAX, check=True)
+        subprocess.run(
+            [
+                yeoul_binary(),
+                "configs",
+                "--bootstrap-server",
+                broker.bootstrap,
+                "--alter",
+                "--topic",
+                case.name,
+                "--add-config",
+                "min.insync.replicas=2",
+            ],
+            capture_output=True,
+            timeout=SECONDS_MAX,
+            check=True,
+        )
         case.skip("--to-latest --execute")
         (settings,) = case.admin.describe_configs([ConfigResource("topic", case.saved)]).values()
         same(settings.result(SECONDS_MAX)["min.insync.replicas"].value, "2")
@@ -353,17 +408,36 @@ def run(suite):
         ("the copy of a backlog keeps the order of each key", backlog),
         ("a skip of a reserved group saves only committed records, and stops at an open transaction", transactions),
         ("a failed copy skips nothing, and its message has the remedy", failed_copies),
-        *((f"a running group reads new partitions from offset 0: {protocol}", new_partitions, protocol) for protocol in ["eager", "consumer"]),
+        *(
+            (f"a running group reads new partitions from offset 0: {protocol}", new_partitions, protocol)
+            for protocol in ["eager", "consumer"]
+        ),
     ]
     if suite.nightly("skips with a hanging member"):
-        cases += [(f"a skip names a hanging member, and outlives its command: {protocol}", hanging_member, protocol) for protocol in PROTOCOLS]
+        cases += [
+            (f"a skip names a hanging member, and outlives its command: {protocol}", hanging_member, protocol)
+            for protocol in PROTOCOLS
+        ]
     with tempfile.TemporaryDirectory() as home, Broker(home, properties=PROPERTIES) as broker:
         with ThreadPoolExecutor(len(cases)) as pool:
-            for title, future in [(title, pool.submit(action, broker, *arguments)) for title, action, *arguments in cases]:
+            for title, future in [
+                (title, pool.submit(action, broker, *arguments)) for title, action, *arguments in cases
+            ]:
                 suite.step(title, future.result)
-        for protocol in PROTOCOLS if suite.nightly("withheld partitions with a restart of the broker, with Java and with franz-go") else []:
-            suite.step(f"a restart of the broker releases a withheld partition: {protocol}", restart_while_withheld, broker, protocol)
+        for protocol in (
+            PROTOCOLS
+            if suite.nightly("withheld partitions with a restart of the broker, with Java and with franz-go")
+            else []
+        ):
+            suite.step(
+                f"a restart of the broker releases a withheld partition: {protocol}",
+                restart_while_withheld,
+                broker,
+                protocol,
+            )
             for client in ["java", "franz"]:
-                suite.step(f"running members skip their backlog: {client}, {protocol}", other_client, broker, client, protocol)
+                suite.step(
+                    f"running members skip their backlog: {client}, {protocol}", other_client, broker, client, protocol
+                )
         suite.last_words_of(broker)
     suite.nightly_step("the topic for the copy gets the replication factor of the source", replicated_copy)

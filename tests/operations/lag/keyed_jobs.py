@@ -19,7 +19,9 @@ Job = namedtuple("Job", "key number begin end member")
 def yeoul(bootstrap, command):
     """Runs a command that must succeed."""
     tool, *words = command.split()
-    done = subprocess.run([yeoul_binary(), tool, "--bootstrap-server", bootstrap, *words], capture_output=True, text=True, timeout=60)
+    done = subprocess.run(
+        [yeoul_binary(), tool, "--bootstrap-server", bootstrap, *words], capture_output=True, text=True, timeout=60
+    )
     check(done.returncode == 0, f"`{command}` exited with {done.returncode}: {done.stdout}{done.stderr}")
     return done
 
@@ -56,11 +58,13 @@ class KeyedJobs:
                 action(*arguments)
             except Exception as error:
                 self.errors.append(error)
+
         self.threads.append(threading.Thread(target=run, daemon=True))
         self.threads[-1].start()
 
     def start_members(self, count, seconds, releases=None):
         """Starts librdkafka's share consumers. They release a message if `releases` returns true. Without it, they have default settings."""
+
         def consume(member):
             mode = {"share.acknowledgement.mode": "explicit"} if releases else {}
             with ShareConsumer(self.settings | {"group.id": self.name} | mode) as consumer:
@@ -69,15 +73,20 @@ class KeyedJobs:
                     for message in consumer.poll(0.2):
                         self.process(message, member, seconds)
                         if releases:
-                            consumer.acknowledge(message, AcknowledgeType.RELEASE if releases(message) else AcknowledgeType.ACCEPT)
+                            consumer.acknowledge(
+                                message, AcknowledgeType.RELEASE if releases(message) else AcknowledgeType.ACCEPT
+                            )
+
         for member in range(count):
             self.start(consume, member)
 
     def await_numbers(self, numbers, seconds=40):
         """Waits until the members have processed these records."""
+
         def is_done():
             check(not self.errors, f"a member failed: {self.errors}")
             return set(numbers) <= {job.number for job in list(self.done)}
+
         wait_until(is_done, seconds, f"the members process the records {numbers}", pause=0.1)
 
     def check_order(self):

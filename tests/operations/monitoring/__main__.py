@@ -93,16 +93,26 @@ def metrics_count(broker):
     name = "kafka_server_brokertopicmetrics_messagesin_total"
     grown = value(after, name, topic=TOPIC) - value(before, name, topic=TOPIC)
     check(grown == RECORDS, f"the metric counted {grown} records")
-    requests = sum(count for (name, labels), count in after.items()
-                   if name == "kafka_network_requestmetrics_requests_total" and ("request", "Produce") in labels)
+    requests = sum(
+        count
+        for (name, labels), count in after.items()
+        if name == "kafka_network_requestmetrics_requests_total" and ("request", "Produce") in labels
+    )
     for phase in (*PHASES, "throttle", "total"):
         count = value(after, f"kafka_network_requestmetrics_{phase}timems_count", request="Produce")
         check(count == requests, f"{count} of {requests} requests have a {phase} time")
-    spent = {phase: value(after, f"kafka_network_requestmetrics_{phase}timems_sum", request="Produce")
-             for phase in (*PHASES, "throttle", "total")}
-    check(abs(sum(spent[phase] for phase in PHASES) - spent["total"]) < 0.001 * requests, f"the phases do not add up to the total: {spent}")
+    spent = {
+        phase: value(after, f"kafka_network_requestmetrics_{phase}timems_sum", request="Produce")
+        for phase in (*PHASES, "throttle", "total")
+    }
+    check(
+        abs(sum(spent[phase] for phase in PHASES) - spent["total"]) < 0.001 * requests,
+        f"the phases do not add up to the total: {spent}",
+    )
     check(spent["throttle"] == 0, f"{spent['throttle']} ms of throttling without a quota")
-    check(value(after, "kafka_log_log_logendoffset", topic=TOPIC, partition="0") == RECORDS, "the log end offset is wrong")
+    check(
+        value(after, "kafka_log_log_logendoffset", topic=TOPIC, partition="0") == RECORDS, "the log end offset is wrong"
+    )
     check(value(after, "kafka_network_requestmetrics_errors_total", request="Produce", error="NONE") >= 1, "no success")
     for (name, labels), count in before.items():
         is_histogram_count = name.endswith("_count") and (name.removesuffix("count") + "sum", labels) in before
@@ -112,9 +122,15 @@ def metrics_count(broker):
 
 
 def consumer_of(broker):
-    return Consumer({
-        "bootstrap.servers": broker.bootstrap, "group.id": GROUP, "client.id": CLIENT,
-        "auto.offset.reset": "earliest", "enable.auto.commit": False})
+    return Consumer(
+        {
+            "bootstrap.servers": broker.bootstrap,
+            "group.id": GROUP,
+            "client.id": CLIENT,
+            "auto.offset.reset": "earliest",
+            "enable.auto.commit": False,
+        }
+    )
 
 
 def lag(broker):
@@ -123,12 +139,22 @@ def lag(broker):
     consumer.commit(offsets=[TopicPartition(TOPIC, 0, 100), TopicPartition(TOPIC, 1, 0)], asynchronous=False)
     labels = {"consumergroup": GROUP, "topic": TOPIC}
     found = samples(broker)
-    check(value(found, "kafka_consumergroup_lag", partition="0", **labels) == RECORDS - 100, "the lag of partition 0 is wrong")
+    check(
+        value(found, "kafka_consumergroup_lag", partition="0", **labels) == RECORDS - 100,
+        "the lag of partition 0 is wrong",
+    )
     check(value(found, "kafka_consumergroup_lag", partition="1", **labels) == 0, "an empty partition has a lag")
     age = value(found, "yeoul_consumergroup_lag_seconds", partition="0", **labels)
     check(0 < age < 600, f"the next record is {age} s old")
-    check(value(found, "yeoul_consumergroup_lag_seconds", partition="1", **labels) == 0, "an empty partition has a lag in seconds")
-    wait_until(lambda: value(samples(broker), "yeoul_consumergroup_lag_seconds", partition="0", **labels) > age, 10, "the age grows")
+    check(
+        value(found, "yeoul_consumergroup_lag_seconds", partition="1", **labels) == 0,
+        "an empty partition has a lag in seconds",
+    )
+    wait_until(
+        lambda: value(samples(broker), "yeoul_consumergroup_lag_seconds", partition="0", **labels) > age,
+        10,
+        "the age grows",
+    )
     consumer.close()
 
 
@@ -139,7 +165,10 @@ def caches(broker):
     wait_until(lambda: consumer.poll(1.0) is not None, ANSWER_SECONDS, "the consumer reads a record")
     told = json.loads(yeoul_cache(broker, "--topic", TOPIC, "--output", "json"))
     partition = next(found for found in told["partitions"] if found["partition"] == 0)
-    check(partition["bytes"] == partition["segment_bytes"] + partition["unwritten_bytes"], f"the bytes do not add up: {partition}")
+    check(
+        partition["bytes"] == partition["segment_bytes"] + partition["unwritten_bytes"],
+        f"the bytes do not add up: {partition}",
+    )
     check(partition["tail_bytes"] > 0 and partition["page_cache_bytes"] is not None, f"{partition}")
     reader = next(found for found in told["readers"] if found["client_id"] == CLIENT)
     check(reader["groups"] == [GROUP] and reader["recent"]["tail_bytes"] > 0, f"{reader}")
@@ -161,7 +190,11 @@ def late_groups():
         """Returns the bytes that the process has read from disk, and the totals of `yeoul cache`."""
         before = disk_read_bytes(broker)
         for number in range(4):
-            with closing(Consumer({"bootstrap.servers": broker.bootstrap, "group.id": f"late-{number}", "enable.auto.commit": False})) as consumer:
+            with closing(
+                Consumer(
+                    {"bootstrap.servers": broker.bootstrap, "group.id": f"late-{number}", "enable.auto.commit": False}
+                )
+            ) as consumer:
                 consumer.assign([TopicPartition("late", 0, 0)])
                 check(len(consumer.consume(count, ANSWER_SECONDS)) == count, "records are missing")
         read = disk_read_bytes(broker) - before
@@ -176,10 +209,16 @@ def late_groups():
         broker.stop()
         broker.start()
         read, total = read_four_times()
-        check(read < size / 2 and total["page_cache_bytes"] > 3.5 * size, f"{read} bytes from disk after a restart: {total}")
+        check(
+            read < size / 2 and total["page_cache_bytes"] > 3.5 * size,
+            f"{read} bytes from disk after a restart: {total}",
+        )
         evict_segments(broker.data)
         read, total = read_four_times()
-        check(read < 1.5 * size and size / 2 < total["disk_bytes"] < 1.5 * size, f"{read} bytes from disk after an eviction: {total}")
+        check(
+            read < 1.5 * size and size / 2 < total["disk_bytes"] < 1.5 * size,
+            f"{read} bytes from disk after an eviction: {total}",
+        )
         broker.stop()
         evict_segments(broker.data)
         broker.start()
@@ -217,7 +256,11 @@ def periodic_jobs(broker):
     """A job shows its last success, or 0 without one. The page explains each job."""
     name = "yeoul_job_last_success_timestamp_seconds"
     begin = time.time()
-    wait_until(lambda: value(samples(broker), name, job_name="health-check") > begin - 2, ANSWER_SECONDS, "no recent health check")
+    wait_until(
+        lambda: value(samples(broker), name, job_name="health-check") > begin - 2,
+        ANSWER_SECONDS,
+        "no recent health check",
+    )
     jobs = {dict(labels)["job_name"]: at for (metric, labels), at in samples(broker).items() if metric == name}
     check(max(jobs.values()) <= time.time(), f"a success is in the future: {jobs}")
     check(jobs["metadata-backup"] == 0, "a backup has succeeded without tiered topics")
@@ -241,12 +284,20 @@ def slow_requests(broker):
 def waiting_metadata_fetch(broker):
     """An observer waits at the end of the metadata log for longer than `yeoul.slow.request.ms`."""
     with closing(Connection(broker.controller_port)) as observer:
+
         def waits_in_vain():
             (log,) = observer.ask("DescribeQuorum", 0, METADATA_LOG)["topics"][0]["partitions"]
-            end = {"fetch_offset": log["high_watermark"], "current_leader_epoch": log["leader_epoch"], "last_fetched_epoch": log["leader_epoch"]}
-            response = observer.ask("Fetch", 13, {"max_wait_ms": 1_200, "topics": [{"topic_id": METADATA_TOPIC_ID, "partitions": [end]}]})
+            end = {
+                "fetch_offset": log["high_watermark"],
+                "current_leader_epoch": log["leader_epoch"],
+                "last_fetched_epoch": log["leader_epoch"],
+            }
+            response = observer.ask(
+                "Fetch", 13, {"max_wait_ms": 1_200, "topics": [{"topic_id": METADATA_TOPIC_ID, "partitions": [end]}]}
+            )
             (fetched,) = response["responses"][0]["partitions"]
             return fetched["error_code"] == 0 and not fetched["records"]
+
         wait_until(waits_in_vain, ANSWER_SECONDS, "a fetch gets no new record")
     broker.stop()
     check(not re.search("slow request.*Fetch", broker.log.read_text()), "the broker logs the fetch as slow")
@@ -301,7 +352,9 @@ def idle_connections(broker):
     try:
         for _ in range(IDLE_CONNECTIONS):
             idle.append(connect(broker))
-        wait_until(lambda: connections(broker) >= IDLE_CONNECTIONS, ANSWER_SECONDS, "the broker accepts all connections")
+        wait_until(
+            lambda: connections(broker) >= IDLE_CONNECTIONS, ANSWER_SECONDS, "the broker accepts all connections"
+        )
         check(lists_a_broker(broker.port), "the broker does not respond to another client")
         each = (resident(broker.pid()) - before) / IDLE_CONNECTIONS
         check(each < IDLE_BYTES_MAX, f"each connection uses {each:.0f} bytes")
@@ -338,7 +391,7 @@ def byte_by_byte(broker):
     request = frame(3, 1, struct.pack(">i", 0))
     with connect(broker) as connection:
         for place in range(len(request)):
-            connection.sendall(request[place:place + 1])
+            connection.sendall(request[place : place + 1])
             check(lists_a_broker(broker.port), "the broker does not respond to another client")
         (size,) = struct.unpack(">i", receive(connection, 4))
         receive(connection, size)
@@ -388,7 +441,9 @@ class SeenBroker(Broker):
 
 
 def open_transaction(broker, name, timeout_ms=900_000):
-    producer = Producer({"bootstrap.servers": broker.bootstrap, "transactional.id": name, "transaction.timeout.ms": timeout_ms})
+    producer = Producer(
+        {"bootstrap.servers": broker.bootstrap, "transactional.id": name, "transaction.timeout.ms": timeout_ms}
+    )
     producer.init_transactions(ANSWER_SECONDS)
     producer.begin_transaction()
     producer.produce(TOPIC, name.encode(), partition=1)
@@ -400,7 +455,11 @@ def transaction_incidents(broker):
     open_transaction(broker, "slow", 8000)
     with suppress(KafkaException):
         open_transaction(broker, "patient", 900_001)
-    for cause in ("another producer started with the same id", "its timeout is out of range", "it exceeded its timeout"):
+    for cause in (
+        "another producer started with the same id",
+        "its timeout is out of range",
+        "it exceeded its timeout",
+    ):
         wait_until(lambda: cause in broker.log.read_text(), ANSWER_SECONDS, f"the log says: {cause}")
 
 
@@ -409,9 +468,13 @@ def pending_offsets(broker):
     member = Consumer({"bootstrap.servers": broker.bootstrap, "group.id": GROUP, "isolation.level": "read_uncommitted"})
     _, end = member.get_watermark_offsets(TopicPartition(TOPIC, 1), ANSWER_SECONDS)
     producer = open_transaction(broker, "pending")
-    producer.send_offsets_to_transaction([TopicPartition(TOPIC, 0, 1), TopicPartition(TOPIC, 1, end)], member.consumer_group_metadata())
+    producer.send_offsets_to_transaction(
+        [TopicPartition(TOPIC, 0, 1), TopicPartition(TOPIC, 1, end)], member.consumer_group_metadata()
+    )
     flags = f"--bootstrap-server {broker.bootstrap} --topic {TOPIC} --group {GROUP} --from-beginning --max-messages 1 --timeout-ms 60000"
-    with subprocess.Popen([yeoul_binary(), "consume", *flags.split()], stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as consumer:
+    with subprocess.Popen(
+        [yeoul_binary(), "consume", *flags.split()], stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True
+    ) as consumer:
         check(any("Retrying" in line for line in consumer.stderr), "the consumer did not wait for the transaction")
         producer.commit_transaction(ANSWER_SECONDS)
         read, _ = consumer.communicate(timeout=ANSWER_SECONDS)
@@ -424,7 +487,11 @@ def hanging_transaction(broker):
     open_transaction(broker, "slow")
     data = [{"index": 0, "records": batch(record(b"hangs"), attributes=TRANSACTIONAL, producer=(5001, 0, 0))}]
     with closing(Connection(broker.port)) as connection:
-        connection.ask("Produce", 11, {"transactional_id": "nobody", "acks": -1, "topic_data": [{"name": TOPIC, "partition_data": data}]})
+        connection.ask(
+            "Produce",
+            11,
+            {"transactional_id": "nobody", "acks": -1, "topic_data": [{"name": TOPIC, "partition_data": data}]},
+        )
     wait_until(lambda: ABORT_COMMAND.search(broker.log.read_text()), ANSWER_SECONDS, "the log names the transaction")
     check_transactions(broker, hanging=1)
     [command] = ABORT_COMMAND.findall(broker.log.read_text())
@@ -434,10 +501,15 @@ def hanging_transaction(broker):
 
 def check_transactions(broker, hanging):
     found = samples(broker)
-    lags = [value(found, "kafka_cluster_partition_laststableoffsetlag", topic=TOPIC, partition=number) for number in "01"]
+    lags = [
+        value(found, "kafka_cluster_partition_laststableoffsetlag", topic=TOPIC, partition=number) for number in "01"
+    ]
     check(lags == [hanging, 1], f"the last stable offsets lag by {lags}")
     check(value(found, "yeoul_transactions", state="Ongoing") == 1, "the coordinator does not count its transaction")
-    for name in ("kafka_server_replicamanager_partitionswithlatetransactionscount", "yeoul_partitions_with_hanging_transactions"):
+    for name in (
+        "kafka_server_replicamanager_partitionswithlatetransactionscount",
+        "yeoul_partitions_with_hanging_transactions",
+    ):
         check(value(found, name) == hanging, f"{name} is {value(found, name)}")
 
 
@@ -449,10 +521,15 @@ def main():
         with SeenBroker(Path(home) / "one", {"socket.listen.backlog.size": "4096"}) as broker:
             if suite.step("create the topic", create_topic, broker):
                 for title, action in [
-                    ("metrics match what a client did", metrics_count), ("a group's lag in records and in seconds", lag),
-                    ("`yeoul cache` shows partitions and consumers", caches), ("curl receives the metrics", curl),
-                    ("health", health), ("incomplete headers over HTTP", slow_scrapers), ("10,000 idle connections", idle_connections),
-                    ("a client that never reads", never_reads), ("a request that arrives byte by byte", byte_by_byte),
+                    ("metrics match what a client did", metrics_count),
+                    ("a group's lag in records and in seconds", lag),
+                    ("`yeoul cache` shows partitions and consumers", caches),
+                    ("curl receives the metrics", curl),
+                    ("health", health),
+                    ("incomplete headers over HTTP", slow_scrapers),
+                    ("10,000 idle connections", idle_connections),
+                    ("a client that never reads", never_reads),
+                    ("a request that arrives byte by byte", byte_by_byte),
                     ("2,000 short connections", open_and_close),
                 ]:
                     suite.step(title, action, broker)
@@ -470,7 +547,10 @@ def main():
             suite.step("the limit of new connections per second", too_fast, broker)
             suite.step("a fetch that waits for new metadata is not slow", waiting_metadata_fetch, broker)
             suite.last_words_of(broker)
-        properties = {"transaction.partition.verification.enable": "false", "transaction.abort.timed.out.transaction.cleanup.interval.ms": "500"}
+        properties = {
+            "transaction.partition.verification.enable": "false",
+            "transaction.abort.timed.out.transaction.cleanup.interval.ms": "500",
+        }
         with SeenBroker(Path(home) / "four", properties) as broker:
             suite.step("a hanging transaction", hanging_transaction, broker)
             suite.step("the log explains the errors of transactional producers", transaction_incidents, broker)
@@ -482,5 +562,6 @@ def main():
 
 if __name__ == "__main__":
     import resource
+
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
     sys.exit(main())

@@ -35,9 +35,11 @@ class Trail:
 
     def take(self, count=1):
         """Waits for the next lines. Lines arrive in order, so an unexpected line makes the next check fail."""
+
         def new_lines():
-            lines = self.path.read_text().split("\n")[self.position:-1] if self.path.exists() else []
+            lines = self.path.read_text().split("\n")[self.position : -1] if self.path.exists() else []
             return len(lines) >= count and lines[:count]
+
         lines = wait_until(new_lines, 20, f"{count} more lines in {self.path}")
         self.position += count
         return [json.loads(line) for line in lines]
@@ -47,7 +49,9 @@ class Trail:
         expected = {"resource": resource, "change": change, "outcome": outcome, **fields}
         check({key: entry.get(key) for key in expected} == expected, f"expected {expected}, found {entry}")
         page = (REPOSITORY / "docs/how-to/secure/audit.md").read_text()
-        undocumented = [word for word in (*entry, *resource, *change, resource["type"], change["action"]) if f"`{word}`" not in page]
+        undocumented = [
+            word for word in (*entry, *resource, *change, resource["type"], change["action"]) if f"`{word}`" not in page
+        ]
         check(not undocumented, f"docs/how-to/secure/audit.md lacks {undocumented}")
         return entry
 
@@ -78,43 +82,95 @@ def alter(kind, name, *configs):
 
 def topics_and_records(broker, trail, admin):
     admin.succeed("CreateTopics", 7, {**new_topic("validated"), "validate_only": True})
-    admin.succeed("CreateTopics", 7, new_topic("orders", num_partitions=-1, configs=[{"name": "retention.ms", "value": "1000"}]))
-    entry = trail.expect(named("topic", "orders"), creation(3, [setting("retention.ms", "1000")]), node=1, principal="User:admin",
-                         address="127.0.0.9", client_id="differential", api="CreateTopics", forwarded_by=None, error=None)
-    check(abs(datetime.fromisoformat(entry["time"]).timestamp() - time.time()) < SECONDS_MAX, f"the time is {entry['time']}")
+    admin.succeed(
+        "CreateTopics", 7, new_topic("orders", num_partitions=-1, configs=[{"name": "retention.ms", "value": "1000"}])
+    )
+    entry = trail.expect(
+        named("topic", "orders"),
+        creation(3, [setting("retention.ms", "1000")]),
+        node=1,
+        principal="User:admin",
+        address="127.0.0.9",
+        client_id="differential",
+        api="CreateTopics",
+        forwarded_by=None,
+        error=None,
+    )
+    check(
+        abs(datetime.fromisoformat(entry["time"]).timestamp() - time.time()) < SECONDS_MAX,
+        f"the time is {entry['time']}",
+    )
     admin.ask("CreateTopics", 2, new_topic("orders"))
     trail.expect(named("topic", "orders"), creation(), "failed", error="TOPIC_ALREADY_EXISTS")
     admin.succeed("CreatePartitions", 3, {"topics": [{"name": "orders", "count": 4, "assignments": None}], **WAIT})
     trail.expect(named("topic", "orders"), {"action": "add_partitions", "total": 4})
-    admin.ask("DeleteRecords", 2, {"topics": [{"name": "orders", "partitions": [{"offset": 0}, {"partition_index": 1, "offset": 9}]}], **WAIT})
+    admin.ask(
+        "DeleteRecords",
+        2,
+        {"topics": [{"name": "orders", "partitions": [{"offset": 0}, {"partition_index": 1, "offset": 9}]}], **WAIT},
+    )
     trail.expect(partition(), {"action": "delete_records", "before_offset": 0})
     trail.expect(partition(1), {"action": "delete_records", "before_offset": 9}, "failed", error="OFFSET_OUT_OF_RANGE")
-    [topic] = admin.retry("Metadata", 12, {"topics": [{"name": "automatic"}], "allow_auto_topic_creation": True})["topics"]
+    [topic] = admin.retry("Metadata", 12, {"topics": [{"name": "automatic"}], "allow_auto_topic_creation": True})[
+        "topics"
+    ]
     trail.expect(named("topic", "automatic"), creation(3), api="Metadata", principal="User:admin")
     admin.succeed("DeleteTopics", 6, {"topics": [{"name": None, "topic_id": topic["topic_id"]}], **WAIT})
     trail.expect(named("topic", "automatic"), {"action": "delete_topic"})
 
 
 def settings_without_secrets(broker, trail, admin):
-    admin.succeed("IncrementalAlterConfigs", 1, alter(TOPIC, "orders", {"name": "retention.ms", "config_operation": 1, "value": None}))
-    trail.expect(named("topic", "orders"), {"action": "alter_settings", "settings": [setting("retention.ms", None, "delete", previous="1000")]})
+    admin.succeed(
+        "IncrementalAlterConfigs",
+        1,
+        alter(TOPIC, "orders", {"name": "retention.ms", "config_operation": 1, "value": None}),
+    )
+    trail.expect(
+        named("topic", "orders"),
+        {"action": "alter_settings", "settings": [setting("retention.ms", None, "delete", previous="1000")]},
+    )
     admin.succeed("AlterConfigs", 2, alter(TOPIC, "orders", {"name": "cleanup.policy", "value": "delete"}))
-    trail.expect(named("topic", "orders"), {"action": "replace_settings", "settings": [setting("cleanup.policy", "delete")]})
+    trail.expect(
+        named("topic", "orders"), {"action": "replace_settings", "settings": [setting("cleanup.policy", "delete")]}
+    )
     admin.succeed("IncrementalAlterConfigs", 1, alter(LOGGER, "1", {"name": "server", "value": "INFO"}))
     trail.expect(named("broker_logger", "1"), {"action": "alter_settings", "settings": [setting("server", "INFO")]})
-    keys = ["listener.name.users.ssl.key.password", "listener.name.users.plain.sasl.jaas.config", "delegation.token.secret.key", "pasword"]
+    keys = [
+        "listener.name.users.ssl.key.password",
+        "listener.name.users.plain.sasl.jaas.config",
+        "delegation.token.secret.key",
+        "pasword",
+    ]
     admin.ask("IncrementalAlterConfigs", 1, alter(NODE, "1", *[{"name": key, "value": SECRET} for key in keys]))
-    trail.expect(named("broker", "1"), {"action": "alter_settings", "settings": [setting(key, "[hidden]") for key in keys]}, "failed")
+    trail.expect(
+        named("broker", "1"),
+        {"action": "alter_settings", "settings": [setting(key, "[hidden]") for key in keys]},
+        "failed",
+    )
 
 
 def acls_credentials_tokens_and_quotas(broker, trail, admin):
-    resource = {"type": "acl", "resource_type": "TOPIC", "name": "orders", "pattern_type": "LITERAL", "principal": "User:bob", "host": "*",
-                "operation": "READ", "permission": "ALLOW"}
+    resource = {
+        "type": "acl",
+        "resource_type": "TOPIC",
+        "name": "orders",
+        "pattern_type": "LITERAL",
+        "principal": "User:bob",
+        "host": "*",
+        "operation": "READ",
+        "permission": "ALLOW",
+    }
     admin.succeed("CreateAcls", 3, {"creations": [acl("bob", "READ", "TOPIC", "orders")]})
     trail.expect(resource, {"action": "create_acl"})
     admin.succeed("DeleteAcls", 3, {"filters": [ALL_ACLS]})
     trail.expect(resource, {"action": "delete_acl"})
-    credential = {"name": "carol", "mechanism": 2, "iterations": 4096, "salt": SECRET.encode(), "salted_password": SECRET.encode()}
+    credential = {
+        "name": "carol",
+        "mechanism": 2,
+        "iterations": 4096,
+        "salt": SECRET.encode(),
+        "salted_password": SECRET.encode(),
+    }
     admin.succeed("AlterUserScramCredentials", 0, {"upsertions": [credential]})
     trail.expect(named("user", "carol"), {"action": "set_credential", "mechanism": "SCRAM-SHA-512", "iterations": 4096})
     admin.succeed("AlterUserScramCredentials", 0, {"deletions": [{"name": "carol", "mechanism": 2}]})
@@ -129,8 +185,10 @@ def acls_credentials_tokens_and_quotas(broker, trail, admin):
     entity = [{"entity_type": "user", "entity_name": "carol"}, {"entity_type": "client-id", "entity_name": None}]
     ops = [{"key": "producer_byte_rate", "value": 1024.0}, {"key": "consumer_byte_rate", "remove": True}]
     admin.succeed("AlterClientQuotas", 1, {"entries": [{"entity": entity, "ops": ops}]})
-    trail.expect({"type": "quota_entity", "entity": {"user": "carol", "client-id": None}},
-                 {"action": "alter_quotas", "quotas": {"producer_byte_rate": 1024, "consumer_byte_rate": None}})
+    trail.expect(
+        {"type": "quota_entity", "entity": {"user": "carol", "client-id": None}},
+        {"action": "alter_quotas", "quotas": {"producer_byte_rate": 1024, "consumer_byte_rate": None}},
+    )
     text = trail.path.read_text()
     check(SECRET not in text and base64.b64encode(token["hmac"]).decode() not in text, "the trail contains a secret")
 
@@ -165,11 +223,21 @@ def replicas_features_and_nodes(broker, trail, admin):
     admin.ask("AlterPartitionReassignments", 0, {"topics": [{"name": "orders", "partitions": targets}], **WAIT})
     trail.expect(partition(), {"action": "reassign", "replicas": [1]})
     trail.expect(partition(1), {"action": "cancel_reassignment"}, "failed", error="NO_REASSIGNMENT_IN_PROGRESS")
-    admin.succeed("AlterReplicaLogDirs", 2, {"dirs": [{"path": str(broker.data), "topics": [{"name": "orders", "partitions": [0]}]}]})
+    admin.succeed(
+        "AlterReplicaLogDirs",
+        2,
+        {"dirs": [{"path": str(broker.data), "topics": [{"name": "orders", "partitions": [0]}]}]},
+    )
     trail.expect(partition(), {"action": "move_replica", "log_dir": str(broker.data)})
-    admin.ask("ElectLeaders", 2, {"election_type": 1, "topic_partitions": [{"topic": "orders", "partitions": [0, 9]}], **WAIT})
+    admin.ask(
+        "ElectLeaders", 2, {"election_type": 1, "topic_partitions": [{"topic": "orders", "partitions": [0, 9]}], **WAIT}
+    )
     trail.expect(partition(9), {"action": "elect_leader", "unclean": True}, "failed")
-    admin.succeed("UpdateFeatures", 2, {"feature_updates": [{"feature": "transaction.version", "max_version_level": 1, "upgrade_type": 2}]})
+    admin.succeed(
+        "UpdateFeatures",
+        2,
+        {"feature_updates": [{"feature": "transaction.version", "max_version_level": 1, "upgrade_type": 2}]},
+    )
     trail.expect(named("feature", "transaction.version"), {"action": "set_feature", "level": 1})
     directory_id = base64.urlsafe_b64encode(DIRECTORY.bytes).decode().rstrip("=")
     for api, action in (("AddRaftVoter", "add_voter"), ("RemoveRaftVoter", "remove_voter")):
@@ -183,15 +251,37 @@ def replicas_features_and_nodes(broker, trail, admin):
 def denied_attempts(broker, trail, _):
     with Client(broker.login_port, "alice") as alice:
         alice.ask("DeleteTopics", 5, {"topic_names": ["orders"], **WAIT})
-        trail.expect(named("topic", "orders"), {"action": "delete_topic"}, "denied", principal="User:alice", error="TOPIC_AUTHORIZATION_FAILED")
+        trail.expect(
+            named("topic", "orders"),
+            {"action": "delete_topic"},
+            "denied",
+            principal="User:alice",
+            error="TOPIC_AUTHORIZATION_FAILED",
+        )
         alice.ask("ElectLeaders", 2, {"topic_partitions": None, **WAIT})
-        trail.expect({"type": "cluster"}, {"action": "elect_leader", "unclean": False}, "denied", error="CLUSTER_AUTHORIZATION_FAILED")
+        trail.expect(
+            {"type": "cluster"},
+            {"action": "elect_leader", "unclean": False},
+            "denied",
+            error="CLUSTER_AUTHORIZATION_FAILED",
+        )
         alice.ask("DeleteGroups", 2, {"groups_names": [f"{number}{'x' * 5_000}" for number in range(500)]})
     *denied, gap = trail.take(101)
-    check(all(len(entry["resource"]["name"]) < 1_100 for entry in denied) and gap.get("lost_requests") == 1, f"the last line is {gap}")
+    check(
+        all(len(entry["resource"]["name"]) < 1_100 for entry in denied) and gap.get("lost_requests") == 1,
+        f"the last line is {gap}",
+    )
     login = {"Authorization": "Basic " + base64.b64encode(b"admin:admin-secret").decode()}
-    metrics = urllib.request.urlopen(urllib.request.Request(f"http://{broker.extra['yeoul.http.listener']}/metrics", headers=login)).read().decode()
-    check(re.search(r"^yeoul_audit_lost_requests_total 1$", metrics, re.MULTILINE), "the metrics do not report the loss")
+    metrics = (
+        urllib.request.urlopen(
+            urllib.request.Request(f"http://{broker.extra['yeoul.http.listener']}/metrics", headers=login)
+        )
+        .read()
+        .decode()
+    )
+    check(
+        re.search(r"^yeoul_audit_lost_requests_total 1$", metrics, re.MULTILINE), "the metrics do not report the loss"
+    )
 
 
 def flood_of_denials_hides_no_change(broker, trail, admin):
@@ -199,7 +289,9 @@ def flood_of_denials_hides_no_change(broker, trail, admin):
     admin.succeed("CreateAcls", 3, {"creations": [acl("alice", "CREATE", "TOPIC", "covert")]})
     partitions = [{"partition_index": index, "committed_metadata": "x" * 4_000} for index in range(5_000)]
     with Client(broker.login_port, "alice") as alice:
-        alice.send("OffsetCommit", 8, {"group_id": "flood", "topics": [{"name": "x" * 30_000, "partitions": partitions}]})
+        alice.send(
+            "OffsetCommit", 8, {"group_id": "flood", "topics": [{"name": "x" * 30_000, "partitions": partitions}]}
+        )
         alice.send("CreateTopics", 7, new_topic("covert"))
         alice.receive_frame(), alice.receive_frame()
     # The ACL, 100 denials, the gap for the other denials, and the topic.
@@ -213,7 +305,10 @@ def rotation_and_shutdown(broker, trail, admin):
     admin.succeed("CreateTopics", 7, new_topic("last"))
     broker.stop()
     trail.expect(named("topic", "last"), creation())
-    check(rotated.stat().st_size == size and trail.path.stat().st_mode & 0o007 == 0, "the old file grew, or others can read the new file")
+    check(
+        rotated.stat().st_size == size and trail.path.stat().st_mode & 0o007 == 0,
+        "the old file grew, or others can read the new file",
+    )
 
 
 def forwarded_change_is_on_both_nodes(cluster, trails):
@@ -221,7 +316,14 @@ def forwarded_change_is_on_both_nodes(cluster, trails):
         admin.succeed("CreateTopics", 7, new_topic("forwarded"))
     forwarders = ({"principal": "User:ANONYMOUS", "address": "127.0.0.1"}, None)
     for node, trail, forwarder in zip(cluster.nodes, trails, forwarders):
-        trail.expect(named("topic", "forwarded"), creation(), node=node.id, principal="User:admin", address="127.0.0.9", forwarded_by=forwarder)
+        trail.expect(
+            named("topic", "forwarded"),
+            creation(),
+            node=node.id,
+            principal="User:admin",
+            address="127.0.0.9",
+            forwarded_by=forwarder,
+        )
 
 
 def broken_connection_hides_no_change(cluster, trails):
@@ -229,16 +331,30 @@ def broken_connection_hides_no_change(cluster, trails):
     cluster.controllers[0].pause()
     try:
         with Client(cluster.brokers[0].login_port, "admin") as admin:
-            admin.send_bytes(whole_request("ApiVersions", 0, {}, 1) + whole_request("DeleteTopics", 5, {"topic_names": ["forwarded"], **WAIT}, 2))
+            admin.send_bytes(
+                whole_request("ApiVersions", 0, {}, 1)
+                + whole_request("DeleteTopics", 5, {"topic_names": ["forwarded"], **WAIT}, 2)
+            )
             admin.receive_frame()
             admin.socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
-        trails[1].expect(named("topic", "forwarded"), {"action": "delete_topic"}, "unknown", principal="User:admin", error=None)
+        trails[1].expect(
+            named("topic", "forwarded"), {"action": "delete_topic"}, "unknown", principal="User:admin", error=None
+        )
     finally:
         cluster.controllers[0].resume()
 
 
-CHECKS = [topics_and_records, settings_without_secrets, acls_credentials_tokens_and_quotas, offsets_but_no_commits_of_members,
-          offsets_of_share_groups, replicas_features_and_nodes, denied_attempts, flood_of_denials_hides_no_change, rotation_and_shutdown]
+CHECKS = [
+    topics_and_records,
+    settings_without_secrets,
+    acls_credentials_tokens_and_quotas,
+    offsets_but_no_commits_of_members,
+    offsets_of_share_groups,
+    replicas_features_and_nodes,
+    denied_attempts,
+    flood_of_denials_hides_no_change,
+    rotation_and_shutdown,
+]
 
 
 def run(suite):

@@ -63,18 +63,32 @@ def names_need_a_password_and_a_permission(broker):
 
 
 def only_health_checks_accept_a_foreign_host(broker):
-    expect(broker.http, [*PATHS, "/api/v1/topics", "/login"], (403, False), user="admin:admin-secret", host="rebound.example")
+    expect(
+        broker.http,
+        [*PATHS, "/api/v1/topics", "/login"],
+        (403, False),
+        user="admin:admin-secret",
+        host="rebound.example",
+    )
     expect(broker.http, ["/health/live", "/health/ready"], (200, False), host="rebound.example")
 
 
 def metrics_and_the_console_share_the_limit_for_wrong_passwords(broker):
-    wait_until(lambda: get(broker.http, "/metrics", "bob:wrong")[0] == 429, SECONDS_MAX, "the broker limits the guesses", 0)
-    check(429 in (get(broker.http, "/api/v1/topics", "bob:wrong")[0] for _ in range(2)), "the console accepts further guesses")
+    wait_until(
+        lambda: get(broker.http, "/metrics", "bob:wrong")[0] == 429, SECONDS_MAX, "the broker limits the guesses", 0
+    )
+    check(
+        429 in (get(broker.http, "/api/v1/topics", "bob:wrong")[0] for _ in range(2)),
+        "the console accepts further guesses",
+    )
 
 
 def other_users_cannot_read_the_files(broker):
     modes = {path: path.stat().st_mode & 0o777 for path in broker.data.rglob("*")}
-    check(set(modes.values()) == {0o640, 0o750}, f"the modes are {[(path.name, oct(mode)) for path, mode in modes.items()]}")
+    check(
+        set(modes.values()) == {0o640, 0o750},
+        f"the modes are {[(path.name, oct(mode)) for path, mode in modes.items()]}",
+    )
 
 
 def the_log_names_a_forged_epoch(broker):
@@ -86,12 +100,21 @@ def the_log_names_a_forged_epoch(broker):
     with Client(broker.port) as forger:
         (state,) = forger.succeed("DescribeTransactions", 0, {"transactional_ids": ["victim"]})["transaction_states"]
         producer = {"producer_id": state["producer_id"], "producer_epoch": state["producer_epoch"]}
-        batch = DefaultRecordBatchBuilder(magic=2, compression_type=0, is_transactional=0, producer_id=state["producer_id"], producer_epoch=32_767,
-                                          base_sequence=0, batch_size=1000)
+        batch = DefaultRecordBatchBuilder(
+            magic=2,
+            compression_type=0,
+            is_transactional=0,
+            producer_id=state["producer_id"],
+            producer_epoch=32_767,
+            base_sequence=0,
+            batch_size=1000,
+        )
         batch.append(0, int(time.time() * 1000), None, b"forged", [])
         topics = [{"name": TOPIC, "partition_data": [{"index": 0, "records": bytes(batch.build())}]}]
         forger.retry("Produce", 7, {"transactional_id": None, "acks": -1, "timeout_ms": 5000, "topic_data": topics})
-        partitions = {f"v3_and_below_{key}": value for key, value in producer.items()} | {"v3_and_below_topics": [{"name": TOPIC, "partitions": [0]}]}
+        partitions = {f"v3_and_below_{key}": value for key, value in producer.items()} | {
+            "v3_and_below_topics": [{"name": TOPIC, "partitions": [0]}]
+        }
         forger.retry("AddPartitionsToTxn", 3, {"v3_and_below_transactional_id": "victim", **partitions})
         forger.retry("EndTxn", 3, {"transactional_id": "victim", **producer, "committed": False})
     wait_until(lambda: "has probably forged it" in broker.log.read_text(), SECONDS_MAX, "the log names the cause")
@@ -101,14 +124,27 @@ def a_certificate_is_a_login_and_totals_need_none(home):
     authority, broker = Authority(home, "authority"), add_http(guarded_broker(home / "certificates"))
     broker.extra |= {
         "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,USERS:SSL,OPERATORS:PLAINTEXT",
-        "super.users": "User:ANONYMOUS;User:CN=admin", "ssl.client.auth": "required", "ssl.keystore.type": "PEM", "ssl.truststore.type": "PEM",
-        "ssl.keystore.location": authority.issue("node"), "ssl.truststore.location": authority.certificate}
+        "super.users": "User:ANONYMOUS;User:CN=admin",
+        "ssl.client.auth": "required",
+        "ssl.keystore.type": "PEM",
+        "ssl.truststore.type": "PEM",
+        "ssl.keystore.location": authority.issue("node"),
+        "ssl.truststore.location": authority.certificate,
+    }
     with broker:
         fill(broker)
         expect(broker.http, ["/metrics"], (200, False))
         expect(broker.http, ["/cache"], (403, False))
-    broker = add_http(guarded_broker(home / "https", **{
-        key: value for key, value in broker.extra.items() if key.startswith(("ssl.", "super.", "listener.security"))}))
+    broker = add_http(
+        guarded_broker(
+            home / "https",
+            **{
+                key: value
+                for key, value in broker.extra.items()
+                if key.startswith(("ssl.", "super.", "listener.security"))
+            },
+        )
+    )
     broker.extra["yeoul.http.ssl.enable"] = "true"
     with broker:
         fill(broker)
@@ -120,16 +156,37 @@ def a_certificate_is_a_login_and_totals_need_none(home):
 
 def the_image_opens_no_listener_that_the_user_replaced(home):
     port, controller_port = reserve_ports(2)
-    image = dict(re.findall(r"(\w+_LISTENERS)=(\S+)", (REPOSITORY / "Dockerfile").read_text().replace("9092", str(port)).replace("9093", str(controller_port))))
-    user = {"KAFKA_CFG_LISTENERS": f"USERS://127.0.0.1:{port},CONTROLLER://127.0.0.1:{controller_port}", "KAFKA_CFG_INTER_BROKER_LISTENER_NAME": "USERS",
-            "KAFKA_CFG_LISTENER_SECURITY_PROTOCOL_MAP": "USERS:SASL_PLAINTEXT,PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT",
-            "KAFKA_CFG_SASL_ENABLED_MECHANISMS": "PLAIN", "KAFKA_CFG_SASL_MECHANISM_INTER_BROKER_PROTOCOL": "PLAIN", "KAFKA_YEOUL_HTTP_LISTENER": "",
-            "KAFKA_CFG_LISTENER_NAME_USERS_PLAIN_SASL_JAAS_CONFIG": JAAS.replace(";", ' username="admin" password="admin-secret";')}
+    image = dict(
+        re.findall(
+            r"(\w+_LISTENERS)=(\S+)",
+            (REPOSITORY / "Dockerfile").read_text().replace("9092", str(port)).replace("9093", str(controller_port)),
+        )
+    )
+    user = {
+        "KAFKA_CFG_LISTENERS": f"USERS://127.0.0.1:{port},CONTROLLER://127.0.0.1:{controller_port}",
+        "KAFKA_CFG_INTER_BROKER_LISTENER_NAME": "USERS",
+        "KAFKA_CFG_LISTENER_SECURITY_PROTOCOL_MAP": "USERS:SASL_PLAINTEXT,PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT",
+        "KAFKA_CFG_SASL_ENABLED_MECHANISMS": "PLAIN",
+        "KAFKA_CFG_SASL_MECHANISM_INTER_BROKER_PROTOCOL": "PLAIN",
+        "KAFKA_YEOUL_HTTP_LISTENER": "",
+        "KAFKA_CFG_LISTENER_NAME_USERS_PLAIN_SASL_JAAS_CONFIG": JAAS.replace(
+            ";", ' username="admin" password="admin-secret";'
+        ),
+    }
     words, log = [yeoul_binary(), "server", "--data", home / "image", "--environment"], home / "image.log"
-    with open(log, "w") as file, subprocess.Popen(words, env={**os.environ, **user, **image}, stdout=file, stderr=file) as server:
+    with (
+        open(log, "w") as file,
+        subprocess.Popen(words, env={**os.environ, **user, **image}, stdout=file, stderr=file) as server,
+    ):
         try:
-            wait_until(lambda: server.poll() is not None or "can connect" in log.read_text(), START_SECONDS_MAX, "the broker starts")
-            check("security.protocol=SASL_PLAINTEXT can connect" in log.read_text(), f"the broker said {log.read_text()}")
+            wait_until(
+                lambda: server.poll() is not None or "can connect" in log.read_text(),
+                START_SECONDS_MAX,
+                "the broker starts",
+            )
+            check(
+                "security.protocol=SASL_PLAINTEXT can connect" in log.read_text(), f"the broker said {log.read_text()}"
+            )
         finally:
             server.kill()
 
@@ -147,11 +204,22 @@ def run(suite):
     def steps(argument, *actions):
         for action in actions:
             suite.step(f"exposure: {action.__name__.replace('_', ' ')}", action, argument)
+
     if default_kind() != "yeoul":
         return
     with tempfile.TemporaryDirectory(prefix="yeoul-exposure-") as home, usual_umask():
         with add_http(guarded_broker(Path(home) / "passwords")) as broker:
             fill(broker)
-            steps(broker, names_need_a_password_and_a_permission, only_health_checks_accept_a_foreign_host,
-                  metrics_and_the_console_share_the_limit_for_wrong_passwords, other_users_cannot_read_the_files, the_log_names_a_forged_epoch)
-        steps(Path(home), a_certificate_is_a_login_and_totals_need_none, the_image_opens_no_listener_that_the_user_replaced)
+            steps(
+                broker,
+                names_need_a_password_and_a_permission,
+                only_health_checks_accept_a_foreign_host,
+                metrics_and_the_console_share_the_limit_for_wrong_passwords,
+                other_users_cannot_read_the_files,
+                the_log_names_a_forged_epoch,
+            )
+        steps(
+            Path(home),
+            a_certificate_is_a_login_and_totals_need_none,
+            the_image_opens_no_listener_that_the_user_replaced,
+        )

@@ -12,35 +12,65 @@ from tests.harness.schema import errors
 SECONDS_MAX = 60
 USERS = ("admin", "alice", "bob")
 RESOURCES = {"TOPIC": 2, "GROUP": 3, "CLUSTER": 4, "TRANSACTIONAL_ID": 5, "DELEGATION_TOKEN": 6, "USER": 7}
-OPERATIONS = {name: code for code, name in enumerate(
-    "ALL READ WRITE CREATE DELETE ALTER DESCRIBE CLUSTER_ACTION DESCRIBE_CONFIGS ALTER_CONFIGS IDEMPOTENT_WRITE CREATE_TOKENS "
-    "DESCRIBE_TOKENS TWO_PHASE_COMMIT".split(), 2)}
+OPERATIONS = {
+    name: code
+    for code, name in enumerate(
+        "ALL READ WRITE CREATE DELETE ALTER DESCRIBE CLUSTER_ACTION DESCRIBE_CONFIGS ALTER_CONFIGS IDEMPOTENT_WRITE CREATE_TOKENS "
+        "DESCRIBE_TOKENS TWO_PHASE_COMMIT".split(),
+        2,
+    )
+}
 ANY, MATCH, LITERAL, PREFIXED = 1, 2, 3, 4
 DENY, ALLOW = 2, 3
-ALL_ACLS = {"resource_type_filter": ANY, "resource_name_filter": None, "pattern_type_filter": ANY, "principal_filter": None,
-            "host_filter": None, "operation": ANY, "permission_type": ANY}
-AUTHORIZER = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users": "User:ANONYMOUS;User:admin"}
-JAAS = "org.apache.kafka.common.security.plain.PlainLoginModule required " + " ".join(f'user_{user}="{user}-secret"' for user in USERS) + ";"
+ALL_ACLS = {
+    "resource_type_filter": ANY,
+    "resource_name_filter": None,
+    "pattern_type_filter": ANY,
+    "principal_filter": None,
+    "host_filter": None,
+    "operation": ANY,
+    "permission_type": ANY,
+}
+AUTHORIZER = {
+    "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+    "super.users": "User:ANONYMOUS;User:admin",
+}
+JAAS = (
+    "org.apache.kafka.common.security.plain.PlainLoginModule required "
+    + " ".join(f'user_{user}="{user}-secret"' for user in USERS)
+    + ";"
+)
 
 
 def add_logins(node, roles="broker,controller"):
     """Adds the authorizer to a node, and a listener with PLAIN for each role."""
     node.login_port, node.controller_login_port = reserve_ports(2)
-    ports = {"broker": {"PLAINTEXT": node.port, "USERS": node.login_port},
-             "controller": {"CONTROLLER": node.controller_port, "OPERATORS": node.controller_login_port}}
-    listeners = ",".join(f"{name}://127.0.0.1:{port}" for role in roles.split(",") for name, port in ports[role].items())
+    ports = {
+        "broker": {"PLAINTEXT": node.port, "USERS": node.login_port},
+        "controller": {"CONTROLLER": node.controller_port, "OPERATORS": node.controller_login_port},
+    }
+    listeners = ",".join(
+        f"{name}://127.0.0.1:{port}" for role in roles.split(",") for name, port in ports[role].items()
+    )
     node.extra = {
-        **AUTHORIZER, "listeners": listeners, "advertised.listeners": listeners,
+        **AUTHORIZER,
+        "listeners": listeners,
+        "advertised.listeners": listeners,
         "controller.listener.names": "CONTROLLER,OPERATORS" if "controller" in roles else "CONTROLLER",
         "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,USERS:SASL_PLAINTEXT,OPERATORS:SASL_PLAINTEXT",
-        "sasl.enabled.mechanisms": "PLAIN", "listener.name.users.plain.sasl.jaas.config": JAAS,
-        "listener.name.operators.plain.sasl.jaas.config": JAAS, **node.extra}
+        "sasl.enabled.mechanisms": "PLAIN",
+        "listener.name.users.plain.sasl.jaas.config": JAAS,
+        "listener.name.operators.plain.sasl.jaas.config": JAAS,
+        **node.extra,
+    }
     return node
 
 
 def guarded_broker(home, **properties):
     """A combined node with logins."""
-    return add_logins(Broker(home, properties={"transaction.state.log.num.partitions": 1, "num.partitions": 1, **properties}))
+    return add_logins(
+        Broker(home, properties={"transaction.state.log.num.partitions": 1, "num.partitions": 1, **properties})
+    )
 
 
 class Client(wire.Connection):
@@ -72,6 +102,7 @@ class Client(wire.Connection):
         def succeeds():
             responses.append(self.ask(api, version, fields))
             return not errors_in(responses[-1])
+
         with contextlib.suppress(Failure):
             wait_until(succeeds, SECONDS_MAX, "")
         check(responses and not errors_in(responses[-1]), f"{api} keeps failing: {responses[-1:]}")
@@ -79,23 +110,39 @@ class Client(wire.Connection):
 
     def create_topic(self, name, replicas=1):
         """Creates a topic with one partition, and returns its id when this broker knows the topic."""
-        self.succeed("CreateTopics", 7, {"topics": [{"name": name, "num_partitions": 1, "replication_factor": replicas}], "timeout_ms": 30_000})
-        return self.retry("Metadata", 12, {"topics": [{"name": name}], "allow_auto_topic_creation": False})["topics"][0]["topic_id"]
+        self.succeed(
+            "CreateTopics",
+            7,
+            {"topics": [{"name": name, "num_partitions": 1, "replication_factor": replicas}], "timeout_ms": 30_000},
+        )
+        return self.retry("Metadata", 12, {"topics": [{"name": name}], "allow_auto_topic_creation": False})["topics"][
+            0
+        ]["topic_id"]
 
     def acl_count(self):
         return sum(len(resource["acls"]) for resource in self.succeed("DescribeAcls", 3, ALL_ACLS)["resources"])
 
     def set_acls(self, *acls):
         """Replaces all ACLs, and waits until this node has applied the change."""
-        for api, fields, count in (("DeleteAcls", {"filters": [ALL_ACLS]}, 0), ("CreateAcls", {"creations": list(acls)}, len(acls))):
+        for api, fields, count in (
+            ("DeleteAcls", {"filters": [ALL_ACLS]}, 0),
+            ("CreateAcls", {"creations": list(acls)}, len(acls)),
+        ):
             self.succeed(api, 3, fields)
             wait_until(lambda count=count: self.acl_count() == count, SECONDS_MAX, f"the node has {count} ACLs")
 
 
 def acl(user, operation, resource, name="kafka-cluster", pattern=LITERAL, host="*", permission=ALLOW):
     """An entry of CreateAcls."""
-    return {"resource_type": RESOURCES[resource], "resource_name": name, "resource_pattern_type": pattern, "principal": f"User:{user}",
-            "host": host, "operation": OPERATIONS[operation], "permission_type": permission}
+    return {
+        "resource_type": RESOURCES[resource],
+        "resource_name": name,
+        "resource_pattern_type": pattern,
+        "principal": f"User:{user}",
+        "host": host,
+        "operation": OPERATIONS[operation],
+        "permission_type": permission,
+    }
 
 
 def errors_in(value):

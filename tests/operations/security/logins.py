@@ -111,7 +111,9 @@ class SaslBroker(Broker):
         self.key, self.jwks = SigningKey(self.home, "first"), self.home / "jwks.json"
         self.jwks.write_text(self.key.jwks)
         self.jvm = [*self.jvm, f"-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls=file:{self.jwks}"]
-        self.format_flags = [word for name in WITH_PASSWORD[1:] for word in ("--add-scram", f"{name}=[name=ann,password={PASSWORD}]")]
+        self.format_flags = [
+            word for name in WITH_PASSWORD[1:] for word in ("--add-scram", f"{name}=[name=ann,password={PASSWORD}]")
+        ]
 
     def properties(self):
         plain = super().properties()
@@ -124,8 +126,11 @@ class SaslBroker(Broker):
             "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,OUT:SASL_PLAINTEXT,BRIEF:SASL_PLAINTEXT",
             "sasl.enabled.mechanisms": ",".join(WITH_PASSWORD),
             "listener.name.out.sasl.enabled.mechanisms": ",".join(MECHANISMS),
-            **{f"listener.name.{listener}.{name.lower()}.sasl.jaas.config": module
-               for listener in ("out", "brief") for name, module in modules.items()},
+            **{
+                f"listener.name.{listener}.{name.lower()}.sasl.jaas.config": module
+                for listener in ("out", "brief")
+                for name, module in modules.items()
+            },
             **{f"listener.name.brief.{name.lower()}.connections.max.reauth.ms": SESSION_MS for name in WITH_PASSWORD},
             **oauth_settings("out", f"file:{self.jwks}"),
             "delegation.token.secret.key": TOKEN_KEY,
@@ -139,8 +144,16 @@ class SaslBroker(Broker):
 
     def metric(self, name, listener="OUT"):
         login = {"Authorization": "Basic " + base64.b64encode(f"ann:{PASSWORD}".encode()).decode()}
-        text = urllib.request.urlopen(urllib.request.Request(f"http://127.0.0.1:{self.http}/metrics", headers=login)).read().decode()
-        return int(re.search(rf'^kafka_server_socket_server_metrics_{name}_total{{listener="{listener}"}} (\d+)', text, re.M)[1])
+        text = (
+            urllib.request.urlopen(urllib.request.Request(f"http://127.0.0.1:{self.http}/metrics", headers=login))
+            .read()
+            .decode()
+        )
+        return int(
+            re.search(rf'^kafka_server_socket_server_metrics_{name}_total{{listener="{listener}"}} (\d+)', text, re.M)[
+                1
+            ]
+        )
 
     def memory_bytes(self):
         return int(re.search(r"RssAnon:\s*(\d+)", Path(f"/proc/{self.pid()}/status").read_text())[1]) * 1024
@@ -167,7 +180,10 @@ def rejection(connection, action):
     try:
         action(connection)
     except LoginFailed as failed:
-        check(failed.args[0] == SASL_AUTHENTICATION_FAILED and is_closed(connection), f"{failed}, or the connection stays open")
+        check(
+            failed.args[0] == SASL_AUTHENTICATION_FAILED and is_closed(connection),
+            f"{failed}, or the connection stays open",
+        )
         return failed.args[1]
     raise Failure("the broker accepted the login")
 
@@ -183,7 +199,9 @@ def accepts(port, *login):
 
 def after_handshake(port, mechanism, version=1):
     connection = Connection(port)
-    check(connection.ask("SaslHandshake", version, {"mechanism": mechanism})["error_code"] == 0, f"{mechanism} is enabled")
+    check(
+        connection.ask("SaslHandshake", version, {"mechanism": mechanism})["error_code"] == 0, f"{mechanism} is enabled"
+    )
     return connection
 
 
@@ -196,8 +214,11 @@ def invalid_credentials(mechanism):
 def each_mechanism(broker):
     for mechanism in MECHANISMS:
         check(accepts(broker.out, "ann", broker.secret(mechanism), mechanism), f"{mechanism} failed")
-    created = Connection(broker.out).log_in("ann", PASSWORD).ask(
-        "CreateTopics", 7, {"topics": [{"name": "logins", "num_partitions": 3, "replication_factor": 1}]})
+    created = (
+        Connection(broker.out)
+        .log_in("ann", PASSWORD)
+        .ask("CreateTopics", 7, {"topics": [{"name": "logins", "num_partitions": 3, "replication_factor": 1}]})
+    )
     check(created["topics"][0]["error_code"] == 0, created)
 
 
@@ -211,7 +232,9 @@ def wrong_passwords(broker):
 
 def other_authorization_id(broker):
     for mechanism, token in [("PLAIN", f"bob\0ann\0{PASSWORD}"), ("SCRAM-SHA-256", "n,a=bob,n=ann,r=abc")]:
-        message = rejection(after_handshake(broker.out, mechanism), lambda connection: connection.authenticate(token.encode()))
+        message = rejection(
+            after_handshake(broker.out, mechanism), lambda connection: connection.authenticate(token.encode())
+        )
         check("authorization id that is different" in message, message)
 
 
@@ -221,7 +244,9 @@ def replayed_scram(broker):
     recorded.append(messages.send(first.authenticate(recorded[0])))
     first.authenticate(recorded[1])
     check(is_served(first), "the original login failed")
-    rejection(after_handshake(broker.out, "SCRAM-SHA-256"), lambda second: [second.authenticate(token) for token in recorded])
+    rejection(
+        after_handshake(broker.out, "SCRAM-SHA-256"), lambda second: [second.authenticate(token) for token in recorded]
+    )
 
 
 def unknown_scram_user(broker):
@@ -235,7 +260,14 @@ def invalid_tokens(broker):
     key, now = broker.key, int(time.time())
     unsigned = key.token({"alg": "none"}).rsplit(".", 1)[0] + "."
     forged = SigningKey(broker.home, "forger").token({"kid": key.name})
-    changes = [{"iss": "other"}, {"aud": "elsewhere"}, {"exp": now - 60}, {"exp": str(now + 600)}, {"nbf": now + 600}, {"sub": ""}]
+    changes = [
+        {"iss": "other"},
+        {"aud": "elsewhere"},
+        {"exp": now - 60},
+        {"exp": str(now + 600)},
+        {"nbf": now + 600},
+        {"sub": ""},
+    ]
     for token in [unsigned, forged, *(key.token(**change) for change in changes)]:
         message = rejected_login(broker.out, "", token, "OAUTHBEARER")
         check(message == INVALID_TOKEN, message)
@@ -258,8 +290,15 @@ def requests_before_login(broker):
 
 
 def outside_a_login(broker):
-    for connection in (Connection(broker.port), Connection(broker.controller_port), Connection(broker.out).log_in("ann", PASSWORD)):
-        answers = [connection.ask("SaslHandshake", 1, {"mechanism": "PLAIN"}), connection.ask("SaslAuthenticate", 2, {})]
+    for connection in (
+        Connection(broker.port),
+        Connection(broker.controller_port),
+        Connection(broker.out).log_in("ann", PASSWORD),
+    ):
+        answers = [
+            connection.ask("SaslHandshake", 1, {"mechanism": "PLAIN"}),
+            connection.ask("SaslAuthenticate", 2, {}),
+        ]
         check([answer["error_code"] for answer in answers] == [ILLEGAL_SASL_STATE] * 2, answers)
 
 
@@ -274,7 +313,11 @@ def raw_tokens(broker):
 
 def pipelined(broker, connect=Connection):
     for password, answers in ((PASSWORD, 3), ("wrong", 2)):
-        requests = [("SaslHandshake", 1, {"mechanism": "PLAIN"}), ("SaslAuthenticate", 2, {"auth_bytes": f"\0ann\0{password}".encode()}), METADATA]
+        requests = [
+            ("SaslHandshake", 1, {"mechanism": "PLAIN"}),
+            ("SaslAuthenticate", 2, {"auth_bytes": f"\0ann\0{password}".encode()}),
+            METADATA,
+        ]
         connection, received = connect(broker.out), []
         connection.send_bytes(b"".join(whole_request(*request, 1) for request in requests))
         with contextlib.suppress(Closed):
@@ -313,7 +356,12 @@ def with_java(broker):
     (broker.home / "token").write_text(broker.key.token())
     times = 10 if NIGHTLY else 3
     words = [f"127.0.0.1:{broker.out}", f"127.0.0.1:{broker.brief}", str(broker.home / "token"), PASSWORD, str(times)]
-    done = subprocess.run(java([str(Path(__file__).with_name("Logins.java")), *words], log_level="OFF"), capture_output=True, text=True, timeout=180)
+    done = subprocess.run(
+        java([str(Path(__file__).with_name("Logins.java")), *words], log_level="OFF"),
+        capture_output=True,
+        text=True,
+        timeout=180,
+    )
     outcomes = lambda name: [f"{name} delivered", f"{name} SaslAuthenticationException: {invalid_credentials(name)}"]
     expected = [line for name in WITH_PASSWORD for line in outcomes(name)] + ["OAUTHBEARER delivered"]
     check(done.stdout.splitlines()[:-1] == expected, done.stdout + done.stderr)
@@ -324,7 +372,11 @@ def with_java(broker):
 
 
 def librdkafka_settings(port, mechanism, secret):
-    common = {"bootstrap.servers": f"127.0.0.1:{port}", "security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": mechanism}
+    common = {
+        "bootstrap.servers": f"127.0.0.1:{port}",
+        "security.protocol": "SASL_PLAINTEXT",
+        "sasl.mechanism": mechanism,
+    }
     if mechanism == "OAUTHBEARER":
         return {**common, "oauth_cb": lambda _: (secret, time.time() + 600)}
     return {**common, "sasl.username": "ann", "sasl.password": secret}
@@ -342,15 +394,26 @@ def with_librdkafka(broker):
         deliver(confluent_kafka.Producer(librdkafka_settings(broker.out, mechanism, broker.secret(mechanism))))
     # Debian's kcat has a version of librdkafka that repeats its nonce.
     for mechanism in WITH_PASSWORD:
-        options = [word for pair in librdkafka_settings(broker.out, mechanism, PASSWORD).items() for word in ("-X", "=".join(pair))]
+        options = [
+            word
+            for pair in librdkafka_settings(broker.out, mechanism, PASSWORD).items()
+            for word in ("-X", "=".join(pair))
+        ]
         done = subprocess.run(["kcat", "-L", "-m", "20", *options], capture_output=True, text=True, timeout=60)
         check('topic "logins"' in done.stdout, f"{mechanism}: {done.stderr}")
 
 
 def librdkafka_renews(broker):
     before, errors = broker.metric("successful_reauthentication", "BRIEF"), []
-    producer = confluent_kafka.Producer({**librdkafka_settings(broker.brief, "PLAIN", PASSWORD), "error_cb": errors.append})
-    wait_until(lambda: deliver(producer) or broker.metric("successful_reauthentication", "BRIEF") > before, 30, "a re-authentication", 0.1)
+    producer = confluent_kafka.Producer(
+        {**librdkafka_settings(broker.brief, "PLAIN", PASSWORD), "error_cb": errors.append}
+    )
+    wait_until(
+        lambda: deliver(producer) or broker.metric("successful_reauthentication", "BRIEF") > before,
+        30,
+        "a re-authentication",
+        0.1,
+    )
     deliver(producer)
     check(all(error.name() != "_AUTHENTICATION" for error in errors), errors)
 
@@ -362,8 +425,13 @@ def with_kafka_python(broker):
 
     for mechanism in MECHANISMS:
         producer = kafka.KafkaProducer(
-            bootstrap_servers=f"127.0.0.1:{broker.out}", security_protocol="SASL_PLAINTEXT", sasl_mechanism=mechanism,
-            sasl_plain_username="ann", sasl_plain_password=PASSWORD, sasl_oauth_token_provider=Tokens())
+            bootstrap_servers=f"127.0.0.1:{broker.out}",
+            security_protocol="SASL_PLAINTEXT",
+            sasl_mechanism=mechanism,
+            sasl_plain_username="ann",
+            sasl_plain_password=PASSWORD,
+            sasl_oauth_token_provider=Tokens(),
+        )
         producer.send("logins", b"value").get(30)
         producer.close()
 
@@ -429,11 +497,21 @@ def reports(broker):
     line = next(line for line in log.splitlines() if "failed authentication" in line)
     check(all(part in line for part in ("ann", "PLAIN", "127.0.0.1", "wrong password")), line)
     check("TRACE" in log and "Zq7" not in log and "eyJ" not in log, "the log at trace level contains a secret")
-    for name, listener in [("successful_authentication", "OUT"), ("failed_authentication", "OUT"),
-                           ("failed_reauthentication", "BRIEF"), ("expired_connections_killed_count", "BRIEF")]:
+    for name, listener in [
+        ("successful_authentication", "OUT"),
+        ("failed_authentication", "OUT"),
+        ("failed_reauthentication", "BRIEF"),
+        ("expired_connections_killed_count", "BRIEF"),
+    ]:
         check(broker.metric(name, listener) > 0, f"{name} is 0")
-    described = Connection(broker.port).ask("DescribeConfigs", 4, {
-        "resources": [{"resource_type": 4, "resource_name": "1", "configuration_keys": None}], "include_synonyms": True})
+    described = Connection(broker.port).ask(
+        "DescribeConfigs",
+        4,
+        {
+            "resources": [{"resource_type": 4, "resource_name": "1", "configuration_keys": None}],
+            "include_synonyms": True,
+        },
+    )
     check("sasl.jaas.config" in str(described) and "Zq7" not in str(described), "DescribeConfigs reveals a secret")
     limits = Path(f"/proc/{broker.pid()}/limits").read_text()
     check(re.search(r"Max core file size\s+[01]\s", limits), limits)
@@ -441,13 +519,20 @@ def reports(broker):
 
 def dynamic_settings(broker):
     def alter(name, operation, value=None):
-        resource = {"resource_type": 4, "resource_name": "1", "configs": [{"name": name, "config_operation": operation, "value": value}]}
+        resource = {
+            "resource_type": 4,
+            "resource_name": "1",
+            "configs": [{"name": name, "config_operation": operation, "value": value}],
+        }
         return Connection(broker.port).ask("IncrementalAlterConfigs", 1, {"resources": [resource]})["responses"][0]
 
     users = f'{PACKAGE}.plain.PlainLoginModule required user_ann="{PASSWORD}";'
     for name, value in (("listener.name.out.plain.sasl.jaas.config", users), ("sasl.enabled.mechanisms", "PLAIN")):
         result = alter(name, 0, value)
-        check(result["error_code"] == 42 and "properties file" in result["error_message"], f"setting {name} gives {result}")
+        check(
+            result["error_code"] == 42 and "properties file" in result["error_message"],
+            f"setting {name} gives {result}",
+        )
         check(alter(name, 1)["error_code"] == 0, f"{name} cannot be deleted")
 
 
@@ -459,9 +544,25 @@ def changed_key_file(broker):
 
 
 def self_signed(home, name):
-    openssl("req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-subj", f"/CN={name}",
-            "-addext", "subjectAltName=IP:127.0.0.1", "-addext", "basicConstraints=CA:FALSE",
-            "-keyout", home / f"{name}.key", "-out", home / f"{name}.crt")
+    openssl(
+        "req",
+        "-x509",
+        "-newkey",
+        "ec",
+        "-pkeyopt",
+        "ec_paramgen_curve:P-256",
+        "-nodes",
+        "-subj",
+        f"/CN={name}",
+        "-addext",
+        "subjectAltName=IP:127.0.0.1",
+        "-addext",
+        "basicConstraints=CA:FALSE",
+        "-keyout",
+        home / f"{name}.key",
+        "-out",
+        home / f"{name}.crt",
+    )
 
 
 def over_tls(home):
@@ -469,8 +570,10 @@ def over_tls(home):
     (home / "node.pem").write_text((home / "node.key").read_text() + (home / "node.crt").read_text())
     settings = {
         "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,OUT:SASL_SSL,BRIEF:SASL_PLAINTEXT",
-        "ssl.keystore.type": "PEM", "ssl.keystore.location": home / "node.pem",
-        "ssl.truststore.type": "PEM", "ssl.truststore.location": home / "node.crt",
+        "ssl.keystore.type": "PEM",
+        "ssl.keystore.location": home / "node.pem",
+        "ssl.truststore.type": "PEM",
+        "ssl.truststore.location": home / "node.crt",
         "listener.name.out.ssl.client.auth": "required",
     }
     context = ssl.create_default_context(cafile=home / "node.crt")
@@ -494,6 +597,7 @@ def over_tls(home):
 @contextlib.contextmanager
 def provider(home):
     """Serves `server.jwks` over HTTPS with the certificate `home/provider.crt`, and counts the requests."""
+
     class Handler(BaseHTTPRequestHandler):
         def do_GET(self):
             server.requests += 1
@@ -518,22 +622,32 @@ def provider(home):
 def keys_over_https(home):
     trust = f'{PACKAGE}.oauthbearer.OAuthBearerLoginModule required ssl.truststore.type="PEM" ssl.truststore.location="{home}/provider.crt";'
     with provider(home) as server:
-        settings = {**oauth_settings("out", f"https://127.0.0.1:{server.server_port}/keys"), "listener.name.out.oauthbearer.sasl.jaas.config": trust}
+        settings = {
+            **oauth_settings("out", f"https://127.0.0.1:{server.server_port}/keys"),
+            "listener.name.out.oauthbearer.sasl.jaas.config": trust,
+        }
         with SaslBroker(home / "https", {**settings, "connection.failed.authentication.delay.ms": 0}) as broker:
             second = CurveKey(home, "second")
             tokens = {key: key.token() for key in (broker.key, second)}
             check(not accepts(broker.out, "", tokens[broker.key], "OAUTHBEARER"), "a login succeeded without keys")
             for key, token in tokens.items():
                 server.jwks = key.jwks
-                wait_until(lambda: accepts(broker.out, "", token, "OAUTHBEARER"), 30, f"the broker fetches the {key.name} key")
+                wait_until(
+                    lambda: accepts(broker.out, "", token, "OAUTHBEARER"), 30, f"the broker fetches the {key.name} key"
+                )
             server.jwks, before = "", server.requests
-            check(not any(accepts(broker.out, "", tokens[broker.key], "OAUTHBEARER") for _ in range(100)), "the removed key works")
+            check(
+                not any(accepts(broker.out, "", tokens[broker.key], "OAUTHBEARER") for _ in range(100)),
+                "the removed key works",
+            )
             check(server.requests - before < 10, f"100 unknown keys caused {server.requests - before} requests")
             check(accepts(broker.out, "", tokens[second], "OAUTHBEARER"), "the outage of the provider removed the keys")
 
 
 def passwords_from_other_files(home):
-    (home / "jaas.conf").write_text(f'KafkaServer {{\n {PACKAGE}.plain.PlainLoginModule required\n user_carl="from-jaas";\n}};\n')
+    (home / "jaas.conf").write_text(
+        f'KafkaServer {{\n {PACKAGE}.plain.PlainLoginModule required\n user_carl="from-jaas";\n}};\n'
+    )
     (home / "secrets").write_text("dora=from-provider\n")
     reference = f"${{file:{home}/secrets:dora}}"
     settings = {
@@ -542,13 +656,21 @@ def passwords_from_other_files(home):
         "listener.name.out.plain.sasl.jaas.config": None,
         "listener.name.brief.plain.sasl.jaas.config": f'{PACKAGE}.plain.PlainLoginModule required user_dora="{reference}";',
     }
-    with mock.patch.dict(os.environ, KAFKA_OPTS=f"-Djava.security.auth.login.config={home}/jaas.conf"), SaslBroker(home / "files", settings) as broker:
-        check(accepts(broker.out, "carl", "from-jaas") and accepts(broker.brief, "dora", "from-provider"), broker.last_words())
+    with (
+        mock.patch.dict(os.environ, KAFKA_OPTS=f"-Djava.security.auth.login.config={home}/jaas.conf"),
+        SaslBroker(home / "files", settings) as broker,
+    ):
+        check(
+            accepts(broker.out, "carl", "from-jaas") and accepts(broker.brief, "dora", "from-provider"),
+            broker.last_words(),
+        )
         check("KAFKA_OPTS" not in broker.log.read_text(), "the broker claims to ignore KAFKA_OPTS")
         # CVE-2026-112375: a dynamic setting must not read a file.
         resource_id, admin = {"resource_type": 4, "resource_name": "1"}, Connection(broker.port)
         change = {"name": "log.retention.bytes", "config_operation": 0, "value": reference}
-        answer = admin.ask("IncrementalAlterConfigs", 1, {"resources": [{**resource_id, "configs": [change]}]})["responses"][0]
+        answer = admin.ask("IncrementalAlterConfigs", 1, {"resources": [{**resource_id, "configs": [change]}]})[
+            "responses"
+        ][0]
         check(answer["error_code"] != 0 and "from-provider" not in answer["error_message"], answer)
 
 

@@ -35,14 +35,19 @@ def each_way(broker, name):
     tls = {"ca": broker.authority.certificate}
     ways = {"mutual": ("MUTUAL", {**tls, "certificate": broker.client_store, "key": broker.client_store})}
     for mechanism in CLIENTS[name]:
-        credentials = {"token": broker.issuer.token()} if mechanism == "OAUTHBEARER" else {"username": USER, "password": PASSWORD}
+        credentials = (
+            {"token": broker.issuer.token()} if mechanism == "OAUTHBEARER" else {"username": USER, "password": PASSWORD}
+        )
         ways[mechanism] = ("BOTH", {**tls, "mechanism": mechanism, **credentials})
     with new_client(broker.address["TLS"], CLUSTER_ID, tls) as admin:
         for way in ways:
             admin.create(f"{name}-{way}", 1, {"retention.ms": "-1"})
     for way, (listener, security) in ways.items():
         round_trip(new_client, f"{name}-{way}", broker.address[listener], security)
-    check(is_rejected(new_client, broker.address["BOTH"], {**ways["PLAIN"][1], "password": "wrong"}), "a wrong password was accepted")
+    check(
+        is_rejected(new_client, broker.address["BOTH"], {**ways["PLAIN"][1], "password": "wrong"}),
+        "a wrong password was accepted",
+    )
 
 
 def run(suite):
@@ -50,7 +55,11 @@ def run(suite):
         for name in names:
             suite.step(f"{name}: TLS, a client certificate, {', '.join(CLIENTS[name])}", each_way, broker, name)
 
-    with tempfile.TemporaryDirectory(prefix="yeoul-security-") as home, SecuredBroker(home) as broker, ThreadPoolExecutor() as pool:
+    with (
+        tempfile.TemporaryDirectory(prefix="yeoul-security-") as home,
+        SecuredBroker(home) as broker,
+        ThreadPoolExecutor() as pool,
+    ):
         # The clients in JavaScript share one installation.
         list(pool.map(each_client, [["franz"], ["kafka_go"], ["kafkajs", "platformatic"]]))
         suite.last_words_of(broker)

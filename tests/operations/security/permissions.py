@@ -16,7 +16,19 @@ from tests.harness.checks import check, wait_until
 from tests.harness.clusters import BROKER, COMBINED, CONTROLLER, Cluster
 from tests.harness.kafka_tools import KafkaTools
 from tests.operations.security import acls_tool, permission_table
-from tests.operations.security.guarded import ALL_ACLS, DENY, MATCH, PREFIXED, SECONDS_MAX, Client, acl, add_logins, errors_in, expect, guarded_broker
+from tests.operations.security.guarded import (
+    ALL_ACLS,
+    DENY,
+    MATCH,
+    PREFIXED,
+    SECONDS_MAX,
+    Client,
+    acl,
+    add_logins,
+    errors_in,
+    expect,
+    guarded_broker,
+)
 
 TOPIC_DENIED, CLUSTER_DENIED = "TOPIC_AUTHORIZATION_FAILED", "CLUSTER_AUTHORIZATION_FAILED"
 NO_ID = str(uuid.UUID(int=0))
@@ -45,21 +57,45 @@ def end_offset(client, topic, replica_id=-1):
 
 def only_denied_items_fail(broker, admin):
     ids = {name: admin.create_topic(name) for name in ("mine", "theirs", "visible")}
-    admin.set_acls(acl("alice", "ALL", "TOPIC", "mine", PREFIXED), acl("alice", "DESCRIBE", "TOPIC", "visible", PREFIXED))
+    admin.set_acls(
+        acl("alice", "ALL", "TOPIC", "mine", PREFIXED), acl("alice", "DESCRIBE", "TOPIC", "visible", PREFIXED)
+    )
     with Client(broker.login_port, "alice") as alice:
         results = by_name(alice.ask("Produce", 9, produce("mine", "theirs", "missing"))["responses"])
         check(results == {"mine": set(), "theirs": {TOPIC_DENIED}, "missing": {TOPIC_DENIED}}, f"Produce: {results}")
         check(end_offset(admin, "theirs") == 0, "the denied batch is in the log")
-        creation = [{"name": name, "num_partitions": 1, "replication_factor": 1} for name in ("mine-too", "theirs", "new")]
+        creation = [
+            {"name": name, "num_partitions": 1, "replication_factor": 1} for name in ("mine-too", "theirs", "new")
+        ]
         results = by_name(alice.ask("CreateTopics", 7, {"topics": creation, "timeout_ms": 30_000})["topics"])
-        check(results == {"mine-too": set(), "theirs": {TOPIC_DENIED}, "new": {TOPIC_DENIED}}, f"CreateTopics: {results}")
-        deletion = [{"name": "mine-too"}, {"name": "missing"}, {"name": "visible-missing"},
-                    *[{"name": None, "topic_id": ids[name]} for name in ("theirs", "visible")]]
+        check(
+            results == {"mine-too": set(), "theirs": {TOPIC_DENIED}, "new": {TOPIC_DENIED}}, f"CreateTopics: {results}"
+        )
+        deletion = [
+            {"name": "mine-too"},
+            {"name": "missing"},
+            {"name": "visible-missing"},
+            *[{"name": None, "topic_id": ids[name]} for name in ("theirs", "visible")],
+        ]
         results = by_name(alice.ask("DeleteTopics", 6, {"topics": deletion, "timeout_ms": 30_000})["responses"])
-        check(results == {"mine-too": set(), "missing": {TOPIC_DENIED}, "visible-missing": {"UNKNOWN_TOPIC_OR_PARTITION"},
-                          None: {TOPIC_DENIED}, "visible": {TOPIC_DENIED}}, f"DeleteTopics: {results}")
-        admin.succeed("Metadata", 12, {"topics": [{"name": "theirs"}, {"name": "visible"}], "allow_auto_topic_creation": False})
-        expect(admin.ask("Metadata", 12, {"topics": [{"name": "new"}], "allow_auto_topic_creation": False}), "UNKNOWN_TOPIC_OR_PARTITION")
+        check(
+            results
+            == {
+                "mine-too": set(),
+                "missing": {TOPIC_DENIED},
+                "visible-missing": {"UNKNOWN_TOPIC_OR_PARTITION"},
+                None: {TOPIC_DENIED},
+                "visible": {TOPIC_DENIED},
+            },
+            f"DeleteTopics: {results}",
+        )
+        admin.succeed(
+            "Metadata", 12, {"topics": [{"name": "theirs"}, {"name": "visible"}], "allow_auto_topic_creation": False}
+        )
+        expect(
+            admin.ask("Metadata", 12, {"topics": [{"name": "new"}], "allow_auto_topic_creation": False}),
+            "UNKNOWN_TOPIC_OR_PARTITION",
+        )
         responses_hide_denied_topics(alice, ids["theirs"])
         alice.send("Produce", 9, produce("theirs", acks=0))
         check(is_closed(alice.receive_frame), "the connection is open after a denied batch with acks=0")
@@ -67,12 +103,22 @@ def only_denied_items_fail(broker, admin):
 
 def responses_hide_denied_topics(alice, topic_id):
     [named] = expect(alice.ask("Metadata", 12, {"topics": [{"name": "theirs"}]}), TOPIC_DENIED)["topics"]
-    [identified] = expect(alice.ask("Metadata", 12, {"topics": [{"name": None, "topic_id": topic_id}]}), TOPIC_DENIED)["topics"]
-    check(named["topic_id"] == NO_ID and identified["name"] is None and not named["partitions"], f"{named} {identified}")
-    expect(alice.ask("Metadata", 12, {"topics": [{"name": None, "topic_id": str(uuid.UUID(int=77))}]}), "UNKNOWN_TOPIC_ID")
-    cursor = alice.succeed("DescribeTopicPartitions", 0, {"response_partition_limit": 1, "cursor": {"topic_name": "mine-z"}})
+    [identified] = expect(alice.ask("Metadata", 12, {"topics": [{"name": None, "topic_id": topic_id}]}), TOPIC_DENIED)[
+        "topics"
+    ]
+    check(
+        named["topic_id"] == NO_ID and identified["name"] is None and not named["partitions"], f"{named} {identified}"
+    )
+    expect(
+        alice.ask("Metadata", 12, {"topics": [{"name": None, "topic_id": str(uuid.UUID(int=77))}]}), "UNKNOWN_TOPIC_ID"
+    )
+    cursor = alice.succeed(
+        "DescribeTopicPartitions", 0, {"response_partition_limit": 1, "cursor": {"topic_name": "mine-z"}}
+    )
     check([topic["name"] for topic in cursor["topics"]] == ["visible"] and not cursor["next_cursor"], f"{cursor}")
-    described = alice.succeed("Metadata", 12, {"topics": [{"name": "mine"}, {"name": "visible"}], "include_topic_authorized_operations": True})
+    described = alice.succeed(
+        "Metadata", 12, {"topics": [{"name": "mine"}, {"name": "visible"}], "include_topic_authorized_operations": True}
+    )
     bits = {topic["name"]: topic["topic_authorized_operations"] for topic in described["topics"]}
     check(bits == {"mine": 3576, "visible": 1 << 8}, f"authorized operations: {bits}")
 
@@ -91,7 +137,10 @@ def transactional_batch_needs_its_id(broker, admin):
     request = produce("theirs", attributes=permission_table.TRANSACTIONAL_BATCH, producer=(5, 0, 0))
     with Client(broker.login_port, "alice") as alice:
         for transactional_id in (None, "his"):
-            expect(alice.ask("Produce", 9, {**request, "transactional_id": transactional_id}), "TRANSACTIONAL_ID_AUTHORIZATION_FAILED")
+            expect(
+                alice.ask("Produce", 9, {**request, "transactional_id": transactional_id}),
+                "TRANSACTIONAL_ID_AUTHORIZATION_FAILED",
+            )
     check(end_offset(admin, "theirs") == 0, "the denied batch is in the log")
 
 
@@ -99,18 +148,31 @@ def denied_setting_opens_no_file(broker, admin):
     """CVE-2026-112375. A broker that opened the pipe would never respond."""
     admin.set_acls()
     os.mkfifo(pipe := broker.home / "pipe")
-    configs = [{"name": "config.providers", "value": "file"}, {"name": "listener.name.users.ssl.keystore.location", "value": str(pipe)},
-               {"name": "config.providers.file.class", "value": "org.apache.kafka.common.config.provider.FileConfigProvider"},
-               {"name": "num.io.threads", "value": f"${{file:{pipe}:key}}"}]
+    configs = [
+        {"name": "config.providers", "value": "file"},
+        {"name": "listener.name.users.ssl.keystore.location", "value": str(pipe)},
+        {"name": "config.providers.file.class", "value": "org.apache.kafka.common.config.provider.FileConfigProvider"},
+        {"name": "num.io.threads", "value": f"${{file:{pipe}:key}}"},
+    ]
     with Client(broker.login_port, "alice") as alice:
         for api in ("AlterConfigs", "IncrementalAlterConfigs"):
-            expect(alice.ask(api, 1, {"resources": [{"resource_type": 4, "resource_name": "1", "configs": configs}]}), CLUSTER_DENIED)
+            expect(
+                alice.ask(api, 1, {"resources": [{"resource_type": 4, "resource_name": "1", "configs": configs}]}),
+                CLUSTER_DENIED,
+            )
 
 
 def hosts_are_ranges(broker, admin):
-    admin.set_acls(acl("*", "DESCRIBE", "TOPIC", "*", host="127.2.0.0/16"), acl("bob", "ALL", "TOPIC", "mi", PREFIXED, "127.2.3.0/24", DENY))
-    for user, address, errors in (("alice", "127.2.3.4", ()), ("bob", "127.2.255.255", ()), ("bob", "127.2.3.4", (TOPIC_DENIED,)),
-                                  ("alice", "127.3.0.1", (TOPIC_DENIED,))):
+    admin.set_acls(
+        acl("*", "DESCRIBE", "TOPIC", "*", host="127.2.0.0/16"),
+        acl("bob", "ALL", "TOPIC", "mi", PREFIXED, "127.2.3.0/24", DENY),
+    )
+    for user, address, errors in (
+        ("alice", "127.2.3.4", ()),
+        ("bob", "127.2.255.255", ()),
+        ("bob", "127.2.3.4", (TOPIC_DENIED,)),
+        ("alice", "127.3.0.1", (TOPIC_DENIED,)),
+    ):
         with Client(broker.login_port, user, address) as client:
             expect(client.ask("Metadata", 12, {"topics": [{"name": "mine"}]}), *errors)
 
@@ -118,9 +180,20 @@ def hosts_are_ranges(broker, admin):
 def acl_apis_validate(_, admin):
     valid = acl("alice", "READ", "TOPIC", "a", PREFIXED)
     admin.set_acls(valid, acl("alice", "READ", "TOPIC", "*"), acl("alice", "READ", "TOPIC", "b"))
-    faults = [{}, {"resource_name": ""}, {"resource_type": 4}, {"principal": "alice"}, {"host": ""}, {"host": "a/8"}, {}]
+    faults = [
+        {},
+        {"resource_name": ""},
+        {"resource_type": 4},
+        {"principal": "alice"},
+        {"host": ""},
+        {"host": "a/8"},
+        {},
+    ]
     results = admin.ask("CreateAcls", 3, {"creations": [{**valid, **fault} for fault in faults]})["results"]
-    check([errors_in(result) for result in results] == [{"INVALID_REQUEST"} if fault else set() for fault in faults], f"{results}")
+    check(
+        [errors_in(result) for result in results] == [{"INVALID_REQUEST"} if fault else set() for fault in faults],
+        f"{results}",
+    )
     too_many = [acl(f"user-{number}", "READ", "TOPIC", "a") for number in range(10_001)]
     expect(admin.ask("CreateAcls", 3, {"creations": too_many}), "POLICY_VIOLATION")
     check(admin.acl_count() == 3, "a duplicate or an invalid ACL was stored")
@@ -145,14 +218,23 @@ def parked_partition_is_checked_again(broker, admin):
 
 def session_keeps_few_denied_partitions(broker, _):
     def denied(numbers, **fields):
-        return {**fetch(**fields), "topics": [{"topic": "denied", "partitions": [{"partition": number} for number in numbers]}]}
+        return {
+            **fetch(**fields),
+            "topics": [{"topic": "denied", "partitions": [{"partition": number} for number in numbers]}],
+        }
 
     with Client(broker.login_port, "bob") as bob:
         response = bob.ask("Fetch", 12, denied(range(1_000), session_epoch=0))
-        check(response["session_id"] == 0 and len(response["responses"][0]["partitions"]) == 1_000, "1,000 denied partitions got a session")
+        check(
+            response["session_id"] == 0 and len(response["responses"][0]["partitions"]) == 1_000,
+            "1,000 denied partitions got a session",
+        )
         session_id = bob.ask("Fetch", 12, denied(range(200), session_epoch=0))["session_id"]
         check(session_id != 0, "200 denied partitions got no session")
-        expect(bob.ask("Fetch", 12, denied(range(200, 400), session_id=session_id, session_epoch=1)), "FETCH_SESSION_ID_NOT_FOUND")
+        expect(
+            bob.ask("Fetch", 12, denied(range(200, 400), session_id=session_id, session_epoch=1)),
+            "FETCH_SESSION_ID_NOT_FOUND",
+        )
 
 
 def session_has_an_owner(broker, admin):
@@ -167,10 +249,20 @@ def session_has_an_owner(broker, admin):
 def regular_expression_omits_denied_topics(broker, admin):
     visible, _ = admin.create_topic("matched-visible"), admin.create_topic("matched-hidden")
     admin.set_acls(acl("alice", "READ", "GROUP", "matching"), acl("alice", "DESCRIBE", "TOPIC", "matched-visible"))
-    join = {"group_id": "matching", "member_id": "m", "rebalance_timeout_ms": 1, "subscribed_topic_regex": "matched-.*", "topic_partitions": []}
+    join = {
+        "group_id": "matching",
+        "member_id": "m",
+        "rebalance_timeout_ms": 1,
+        "subscribed_topic_regex": "matched-.*",
+        "topic_partitions": [],
+    }
     with Client(broker.login_port, "alice") as alice:
         alice.retry("FindCoordinator", 3, {"key": "matching"})
-        topics = wait_until(lambda: alice.retry("ConsumerGroupHeartbeat", 1, join)["assignment"]["topic_partitions"], SECONDS_MAX, "an assignment")
+        topics = wait_until(
+            lambda: alice.retry("ConsumerGroupHeartbeat", 1, join)["assignment"]["topic_partitions"],
+            SECONDS_MAX,
+            "an assignment",
+        )
         check([topic["topic_id"] for topic in topics] == [visible], f"the member received {topics}")
 
 
@@ -191,7 +283,11 @@ def hint_allows_the_request(broker, admin):
         admin.retry("FindCoordinator", 3, {"key": "a group"})
         for _ in range(100):
             expect(bob.ask("DescribeGroups", 5, request), "GROUP_AUTHORIZATION_FAILED")
-        hints = wait_until(lambda: re.findall(r"run: yeoul acls (.*--group 'a group')", broker.log.read_text()), SECONDS_MAX, "a hint in the log")
+        hints = wait_until(
+            lambda: re.findall(r"run: yeoul acls (.*--group 'a group')", broker.log.read_text()),
+            SECONDS_MAX,
+            "a hint in the log",
+        )
         check(broker.log.read_text().count("denied a request") < 100, "the log contains every denial")
         code, *texts = acls_tool.yeoul_acls(shlex.split(hints[0].replace("HOST:PORT", broker.bootstrap)))
         check(code == 0, f"{hints[0]}: {texts}")
@@ -212,13 +308,22 @@ def clients_work_with_their_roles(cluster):
     """The coordinators' topics do not exist yet, and the clients have no permission to create them."""
     node = cluster.brokers[0]
     for role in ("alice --producer --transactional-id shop", "bob --consumer --group billing"):
-        done = acls_tool.yeoul_acls(f"--bootstrap-server {node.bootstrap} --add --topic orders --allow-principal User:{role}".split())
+        done = acls_tool.yeoul_acls(
+            f"--bootstrap-server {node.bootstrap} --add --topic orders --allow-principal User:{role}".split()
+        )
         check(done[0] == 0, f"{done}")
     wait_for_acls(cluster, 8)
 
     def settings(user):
-        return {"bootstrap.servers": f"127.0.0.1:{node.login_port}", "security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "PLAIN",
-                "sasl.username": user, "sasl.password": f"{user}-secret", "log_level": 0}
+        return {
+            "bootstrap.servers": f"127.0.0.1:{node.login_port}",
+            "security.protocol": "SASL_PLAINTEXT",
+            "sasl.mechanism": "PLAIN",
+            "sasl.username": user,
+            "sasl.password": f"{user}-secret",
+            "log_level": 0,
+        }
+
     with Client(node.login_port, "alice") as alice:
         alice.retry("Metadata", 12, {"topics": [{"name": "orders"}]})
     producer = Producer({**settings("alice"), "transactional.id": "shop"})
@@ -249,12 +354,20 @@ def envelope_carries_principal_and_address(cluster):
     with Client(cluster.controllers[0].controller_port) as broker:
         for user, address in (("bob", (127, 4, 0, 1)), ("alice", (127, 0, 0, 1))):
             principal = b"\0\0\x05User" + bytes([len(user) + 1]) + user.encode() + b"\0\0"
-            envelope = {"request_data": wire.whole_request("CreateTopics", 7, request, 1)[4:], "request_principal": principal,
-                        "client_host_address": bytes(address)}
-            expect(wire.read_answer("CreateTopics", 7, 1, broker.succeed("Envelope", 0, envelope)["response_data"]), TOPIC_DENIED)
+            envelope = {
+                "request_data": wire.whole_request("CreateTopics", 7, request, 1)[4:],
+                "request_principal": principal,
+                "client_host_address": bytes(address),
+            }
+            expect(
+                wire.read_answer("CreateTopics", 7, 1, broker.succeed("Envelope", 0, envelope)["response_data"]),
+                TOPIC_DENIED,
+            )
     with Client(node.login_port, "alice", "127.4.0.1") as alice:
         [topic] = alice.succeed("CreateTopics", 7, request)["topics"]
-        check(topic["topic_config_error_code"] == 29 and not topic["configs"], f"the response shows the settings: {topic}")
+        check(
+            topic["topic_config_error_code"] == 29 and not topic["configs"], f"the response shows the settings: {topic}"
+        )
 
 
 def reader_cannot_act_as_follower(cluster):
@@ -262,7 +375,11 @@ def reader_cannot_act_as_follower(cluster):
     leader, follower = cluster.brokers
     cluster.create_topic("replicated", [[leader.id, follower.id]])
     partition = cluster.partition("replicated", isr={leader.id, follower.id})
-    with Client(leader.port) as admin, Client(leader.login_port, "alice") as alice, Client(follower.login_port, "bob") as bob:
+    with (
+        Client(leader.port) as admin,
+        Client(leader.login_port, "alice") as alice,
+        Client(follower.login_port, "bob") as bob,
+    ):
         admin.set_acls(acl("alice", "READ", "TOPIC", "replicated"))
         topic_id = admin.succeed("Metadata", 12, {"topics": [{"name": "replicated"}]})["topics"][0]["topic_id"]
         response = expect(bob.ask("Produce", 12, produce("replicated")), TOPIC_DENIED)
@@ -270,7 +387,13 @@ def reader_cannot_act_as_follower(cluster):
         follower.pause()
         try:
             admin.retry("Produce", 9, produce("replicated", acks=1))
-            request = fetch("replicated", offset=1, epoch=partition.epoch, replica_id=follower.id, replica_state={"replica_id": follower.id})
+            request = fetch(
+                "replicated",
+                offset=1,
+                epoch=partition.epoch,
+                replica_id=follower.id,
+                replica_state={"replica_id": follower.id},
+            )
             request["topics"][0]["topic_id"] = topic_id
             for version in (12, 17):
                 expect(alice.ask("Fetch", version, request), TOPIC_DENIED)
@@ -286,6 +409,7 @@ def controller_serves_only_super_users_before_its_acls(home):
     def is_refused(user):
         with Client(first.controller_login_port, user) as client:
             return is_closed(lambda: client.succeed("DescribeAcls", 3, ALL_ACLS))
+
     try:
         cluster.start(first.id)
         check(is_refused("alice") and not is_refused("admin"), "only super users are served without a quorum")
@@ -297,10 +421,16 @@ def controller_serves_only_super_users_before_its_acls(home):
 
 def long_name_is_not_copied_for_each_partition(broker, admin):
     """Each request has at most 100 kB. A copy of the name for each partition would need 150 MB."""
+
     def peak_mb():
         return int(re.search(r"VmHWM:\s+(\d+)", Path(f"/proc/{broker.pid()}/status").read_text())[1]) // 1024
+
     admin.set_acls()
-    topic = {"name": "x" * 30_000, "partition_indexes": list(range(5_000)), "partitions": [{"partition_index": index} for index in range(5_000)]}
+    topic = {
+        "name": "x" * 30_000,
+        "partition_indexes": list(range(5_000)),
+        "partitions": [{"partition_index": index} for index in range(5_000)],
+    }
     with Client(broker.login_port, "bob") as bob:
         for api, field in (("DeleteRecords", "partitions"), ("DescribeProducers", "partition_indexes")):
             before = peak_mb()
@@ -312,12 +442,19 @@ def long_name_is_not_copied_for_each_partition(broker, admin):
 def denied_request_of_nodes_is_throttled(broker, admin):
     def set_quota(**change):
         entity = [{"entity_type": "user", "entity_name": "bob"}]
-        admin.succeed("AlterClientQuotas", 1, {"entries": [{"entity": entity, "ops": [{"key": "request_percentage", **change}]}]})
+        admin.succeed(
+            "AlterClientQuotas", 1, {"entries": [{"entity": entity, "ops": [{"key": "request_percentage", **change}]}]}
+        )
+
     admin.set_acls()
     set_quota(value=0.000001)
     try:
         with Client(broker.login_port, "bob") as bob:
-            wait_until(lambda: expect(bob.ask("AddPartitionsToTxn", 4, {}), CLUSTER_DENIED)["throttle_time_ms"], 10, "bob is throttled")
+            wait_until(
+                lambda: expect(bob.ask("AddPartitionsToTxn", 4, {}), CLUSTER_DENIED)["throttle_time_ms"],
+                10,
+                "bob is throttled",
+            )
     finally:
         set_quota(remove=True)
 
@@ -326,12 +463,23 @@ def run_on_a_broker(suite, home):
     is_yeoul = default_kind() == "yeoul"
     with guarded_broker(home, **permission_table.PROPERTIES) as broker:
         with Client(broker.port) as admin:
-            steps = [only_denied_items_fail, transactional_batch_needs_its_id, hosts_are_ranges, acl_apis_validate,
-                     parked_partition_is_checked_again, regular_expression_omits_denied_topics]
+            steps = [
+                only_denied_items_fail,
+                transactional_batch_needs_its_id,
+                hosts_are_ranges,
+                acl_apis_validate,
+                parked_partition_is_checked_again,
+                regular_expression_omits_denied_topics,
+            ]
             # Kafka 4.4.0 does not have these properties.
-            own = [denied_setting_opens_no_file, session_has_an_owner, session_keeps_few_denied_partitions,
-                   waiting_fetch_is_checked_again,
-                   long_name_is_not_copied_for_each_partition, denied_request_of_nodes_is_throttled]
+            own = [
+                denied_setting_opens_no_file,
+                session_has_an_owner,
+                session_keeps_few_denied_partitions,
+                waiting_fetch_is_checked_again,
+                long_name_is_not_copied_for_each_partition,
+                denied_request_of_nodes_is_throttled,
+            ]
             for step in [hint_allows_the_request, *steps, *own] if is_yeoul else steps:
                 suite.step(f"permissions: {step.__name__.replace('_', ' ')}", step, broker, admin)
         table = permission_table.Table(broker)
@@ -343,20 +491,38 @@ def run_on_a_broker(suite, home):
         suite.step("yeoul acls: asks before it removes, and writes JSON", acls_tool.asks_and_writes_json, broker)
         if not is_yeoul or suite.nightly("kafka-acls.sh: prints the same lines"):
             with KafkaTools() as tools:
-                suite.step("kafka-acls.sh: prints the same lines", acls_tool.manages_acls, broker, lambda words: tools.call(acls_tool.KAFKA_TOOL, words, ""))
-        suite.step("permissions: ACLs survive a restart, and allow.everyone.if.no.acl.found yields to them", acls_survive_a_restart, broker)
+                suite.step(
+                    "kafka-acls.sh: prints the same lines",
+                    acls_tool.manages_acls,
+                    broker,
+                    lambda words: tools.call(acls_tool.KAFKA_TOOL, words, ""),
+                )
+        suite.step(
+            "permissions: ACLs survive a restart, and allow.everyone.if.no.acl.found yields to them",
+            acls_survive_a_restart,
+            broker,
+        )
         suite.last_words_of(broker)
 
 
 def run(suite):
     with tempfile.TemporaryDirectory() as home:
         run_on_a_broker(suite, Path(home) / "single")
-        cluster = Cluster(Path(home) / "cluster", (CONTROLLER, BROKER, BROKER), properties={"broker.session.timeout.ms": 9_000})
+        cluster = Cluster(
+            Path(home) / "cluster", (CONTROLLER, BROKER, BROKER), properties={"broker.session.timeout.ms": 9_000}
+        )
         for node in cluster.nodes:
             add_logins(node, node.roles)
         with cluster:
-            for step in (clients_work_with_their_roles, envelope_carries_principal_and_address, reader_cannot_act_as_follower):
+            for step in (
+                clients_work_with_their_roles,
+                envelope_carries_principal_and_address,
+                reader_cannot_act_as_follower,
+            ):
                 suite.step(f"permissions in a cluster: {step.__name__.replace('_', ' ')}", step, cluster)
         if default_kind() == "yeoul":
-            suite.step("permissions: a controller serves only super users before it has its ACLs",
-                       controller_serves_only_super_users_before_its_acls, Path(home) / "early")
+            suite.step(
+                "permissions: a controller serves only super users before it has its ACLs",
+                controller_serves_only_super_users_before_its_acls,
+                Path(home) / "early",
+            )

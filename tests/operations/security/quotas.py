@@ -42,13 +42,29 @@ class Client:
     def fetch(self, topic, offset, session=(0, -1), replica_id=-1):
         """Fetches a single batch."""
         partitions = [{"partition": 0, "fetch_offset": offset, "partition_max_bytes": 1}]
-        return self.ask("Fetch", 11, {"replica_id": replica_id, "max_bytes": 1 << 20, "session_id": session[0], "session_epoch": session[1],
-                                      "topics": [{"topic": topic, "partitions": partitions}]})
+        return self.ask(
+            "Fetch",
+            11,
+            {
+                "replica_id": replica_id,
+                "max_bytes": 1 << 20,
+                "session_id": session[0],
+                "session_epoch": session[1],
+                "topics": [{"topic": topic, "partitions": partitions}],
+            },
+        )
 
     def create(self, counts, version=7):
         """Creates topics with these numbers of partitions. Returns their error codes and the throttle time."""
-        topics = [{"name": name, "num_partitions": count, "replication_factor": 1, "configs": [{"name": "retention.ms", "value": "-1"}]}
-                  for name, count in counts.items()]
+        topics = [
+            {
+                "name": name,
+                "num_partitions": count,
+                "replication_factor": 1,
+                "configs": [{"name": "retention.ms", "value": "-1"}],
+            }
+            for name, count in counts.items()
+        ]
         response = self.ask("CreateTopics", version, {"topics": topics, "timeout_ms": 10_000})
         return sorted(topic["error_code"] for topic in response["topics"]), response["throttle_time_ms"]
 
@@ -60,14 +76,20 @@ class Client:
 
 
 def produce_request(topic, acks):
-    return {"acks": acks, "timeout_ms": 10_000, "topic_data": [{"name": topic, "partition_data": [{"index": 0, "records": BATCH}]}]}
+    return {
+        "acks": acks,
+        "timeout_ms": 10_000,
+        "topic_data": [{"name": topic, "partition_data": [{"index": 0, "records": BATCH}]}],
+    }
 
 
 def set_quota(broker, entity, key, value, client=None):
     """Sets a quota, or removes it if the value is None. The name None stands for the default."""
     client = client or Client(broker, "admin")
-    entry = {"entity": [{"entity_type": kind, "entity_name": name} for kind, name in entity.items()],
-             "ops": [{"key": key, "value": float(value or 0), "remove": value is None}]}
+    entry = {
+        "entity": [{"entity_type": kind, "entity_name": name} for kind, name in entity.items()],
+        "ops": [{"key": key, "value": float(value or 0), "remove": value is None}],
+    }
     response = client.ask("AlterClientQuotas", 1, {"entries": [entry]})
     check(response["entries"][0]["error_code"] == 0, f"AlterClientQuotas failed: {response}")
     if broker.kind == "apache-kafka":
@@ -90,7 +112,11 @@ def create_topic(broker, name, batches=0, client=None):
     client = client or Client(broker, "admin")
     check(client.create({name: 1})[0] == [0], f"cannot create {name}")
     request = {"replica_id": -1, "topics": [{"name": name, "partitions": [{"partition_index": 0, "timestamp": -1}]}]}
-    wait_until(lambda: client.ask("ListOffsets", 2, request)["topics"][0]["partitions"][0]["error_code"] == 0, 10, f"{name} has a leader")
+    wait_until(
+        lambda: client.ask("ListOffsets", 2, request)["topics"][0]["partitions"][0]["error_code"] == 0,
+        10,
+        f"{name} has a leader",
+    )
     for _ in range(batches):
         client.produce(name)
 
@@ -120,6 +146,7 @@ def requests_without_acks_are_muted(broker):
 
     def end_offset():
         return reader.fetch("unanswered", 0)["responses"][0]["partitions"][0]["high_watermark"]
+
     wait_until(end_offset, 10, "the first batch is stored")
     reader.produce("unanswered")
     check(end_offset() == 2, f"the broker stored {end_offset() - 1} batches of a muted connection")
@@ -130,6 +157,7 @@ def quotas_are_shared_and_change_at_once(broker):
 
     def throttled(*client_ids):
         return [Client(broker, client_id).produce("shared") > 0 for client_id in client_ids]
+
     with quota(broker, {"client-id": None}, "producer_byte_rate", 5_100):
         check(throttled("a", "b") == [False, False], "the client ids share the default quota")
         with quota(broker, {"user": "ANONYMOUS"}, "producer_byte_rate", 1_000):
@@ -146,12 +174,22 @@ def throttled_fetch_keeps_its_session(broker):
     client = Client(broker, "session")
     session_id = client.fetch("session", 0, (0, 0))["session_id"]
     response = client.fetch("session", 1, (session_id, 1))
-    check(response["throttle_time_ms"] > 0 and not response["responses"] and response["session_id"] == session_id, f"not empty: {response}")
+    check(
+        response["throttle_time_ms"] > 0 and not response["responses"] and response["session_id"] == session_id,
+        f"not empty: {response}",
+    )
     response = Client(broker, "session").fetch("session", 0, (0, 0))
-    check(response["throttle_time_ms"] > 0 and response["session_id"] == 0, f"a throttled full fetch has a session: {response}")
-    check(Client(broker, "session").fetch("session", 0, replica_id=2)["throttle_time_ms"] == 0, "a follower is throttled")
+    check(
+        response["throttle_time_ms"] > 0 and response["session_id"] == 0,
+        f"a throttled full fetch has a session: {response}",
+    )
+    check(
+        Client(broker, "session").fetch("session", 0, replica_id=2)["throttle_time_ms"] == 0, "a follower is throttled"
+    )
     set_quota(broker, {"client-id": "session"}, "consumer_byte_rate", None)
-    response = client.ask("Fetch", 11, {"replica_id": -1, "max_bytes": 1 << 20, "session_id": session_id, "session_epoch": 2})
+    response = client.ask(
+        "Fetch", 11, {"replica_id": -1, "max_bytes": 1 << 20, "session_id": session_id, "session_epoch": 2}
+    )
     records = response["responses"][0]["partitions"][0]["records"]
     check(struct.unpack_from(">q", records) == (1,), "the session did not continue with the withheld batch")
 
@@ -159,7 +197,9 @@ def throttled_fetch_keeps_its_session(broker):
 def request_time_is_limited(broker):
     set_quota(broker, {"client-id": "busy"}, "request_percentage", 0.000001)
     client = Client(broker, "busy")
-    throttle_ms = wait_until(lambda: client.ask("Metadata", 12, {"topics": None})["throttle_time_ms"], 10, "Metadata is throttled")
+    throttle_ms = wait_until(
+        lambda: client.ask("Metadata", 12, {"topics": None})["throttle_time_ms"], 10, "Metadata is throttled"
+    )
     check(throttle_ms == 1_000, f"the throttle time is {throttle_ms} ms instead of a sample")
     check(client.muted_seconds() > 0.2, "the connection is not muted")
 
@@ -169,7 +209,10 @@ def waiting_is_not_request_time(broker):
     set_quota(broker, {"client-id": "waiting"}, "request_percentage", 15)
     topics = [{"topic": "empty", "partitions": [{"partition": 0, "partition_max_bytes": 1}]}]
     request = {"replica_id": -1, "max_wait_ms": 600, "min_bytes": 1, "max_bytes": 1, "topics": topics}
-    check(Client(broker, "waiting").ask("Fetch", 11, request)["throttle_time_ms"] == 0, "the wait for records counts as processing time")
+    check(
+        Client(broker, "waiting").ask("Fetch", 11, request)["throttle_time_ms"] == 0,
+        "the wait for records counts as processing time",
+    )
 
 
 def mutations_are_limited(broker):
@@ -177,14 +220,20 @@ def mutations_are_limited(broker):
 
     def client():
         return Client(broker, "creator")
+
     errors, throttle_ms = client().create({"burst-a": 3, "burst-b": 3})
     check(errors == [0, THROTTLING_QUOTA_EXCEEDED], f"the errors are {errors}")
     check_near(throttle_ms, 26_000, "the throttle time")
     errors, throttle_ms = client().create({"old": 1}, version=5)
     check(errors == [0] and throttle_ms > 30_000, f"an old version got {errors} and {throttle_ms} ms")
-    grown = client().ask("CreatePartitions", 3, {"topics": [{"name": "old", "count": 2, "assignments": None}], "timeout_ms": 10_000})
+    grown = client().ask(
+        "CreatePartitions", 3, {"topics": [{"name": "old", "count": 2, "assignments": None}], "timeout_ms": 10_000}
+    )
     deleted = client().ask("DeleteTopics", 5, {"topic_names": ["old"], "timeout_ms": 10_000})
-    check(grown["results"][0]["error_code"] == deleted["responses"][0]["error_code"] == THROTTLING_QUOTA_EXCEEDED, f"{grown}, {deleted}")
+    check(
+        grown["results"][0]["error_code"] == deleted["responses"][0]["error_code"] == THROTTLING_QUOTA_EXCEEDED,
+        f"{grown}, {deleted}",
+    )
     topics = Client(broker, "admin").ask("Metadata", 12, {"topics": None})["topics"]
     counts = sorted(len(topic["partitions"]) for topic in topics if topic["name"].startswith(("burst", "old")))
     check(counts == [1, 3], f"a rejected change took effect: {counts}")
@@ -218,9 +267,11 @@ def connections_are_limited(broker):
 
 def metrics_show_the_quotas(port):
     text = urllib.request.urlopen(f"http://127.0.0.1:{port}/metrics").read().decode()
-    for line in ('yeoul_quota_limit{user="",client_id="muted",quota="producer_byte_rate"} 3000.0',
-                 'kafka_server_controllermutation_tokens{user="",client_id="creator"} -',
-                 'yeoul_quota_throttle_time_ms_total{user="",client_id="busy",quota="request_percentage"} '):
+    for line in (
+        'yeoul_quota_limit{user="",client_id="muted",quota="producer_byte_rate"} 3000.0',
+        'kafka_server_controllermutation_tokens{user="",client_id="creator"} -',
+        'yeoul_quota_throttle_time_ms_total{user="",client_id="busy",quota="request_percentage"} ',
+    ):
         check(line in text, f"no metric {line}")
 
 
@@ -240,7 +291,9 @@ def librdkafka_is_slowed(broker):
         producer.produce("librdkafka", b"x" * 1_000)
     check(producer.flush(30) == 0, "records are left")
     produced = check_slowed(time.monotonic() - begin, "producing")
-    consumer = Consumer({**settings, "group.id": "unused", "enable.auto.commit": False, "max.partition.fetch.bytes": 20_000})
+    consumer = Consumer(
+        {**settings, "group.id": "unused", "enable.auto.commit": False, "max.partition.fetch.bytes": 20_000}
+    )
     consumer.assign([TopicPartition("librdkafka", 0, 0)])
     begin = time.monotonic()
     offsets = [message.offset() for message in consumer.consume(500, 30)]
@@ -253,9 +306,24 @@ def librdkafka_is_slowed(broker):
 def java_is_slowed(broker):
     create_topic(broker, "java")
     set_quota(broker, {"client-id": "java"}, "producer_byte_rate", 100_000)
-    words = ["--topic", "java", "--num-records", "500", "--record-size", "1000", "--throughput", "-1", "--print-metrics",
-             "--bootstrap-server", broker.bootstrap, "--command-property", "client.id=java"]
-    done = subprocess.run(java(["org.apache.kafka.tools.ProducerPerformance", *words]), capture_output=True, text=True, timeout=60)
+    words = [
+        "--topic",
+        "java",
+        "--num-records",
+        "500",
+        "--record-size",
+        "1000",
+        "--throughput",
+        "-1",
+        "--print-metrics",
+        "--bootstrap-server",
+        broker.bootstrap,
+        "--command-property",
+        "client.id=java",
+    ]
+    done = subprocess.run(
+        java(["org.apache.kafka.tools.ProducerPerformance", *words]), capture_output=True, text=True, timeout=60
+    )
     lines = done.stdout.splitlines()
     summary = next((line for line in lines if line.startswith("500 records sent")), None)
     check(summary, f"the producer failed: {done.stdout[-500:]}{done.stderr[-500:]}")
@@ -267,9 +335,22 @@ def java_is_slowed(broker):
 def java_consumer_is_slowed(broker):
     """Reads the records of the Java producer."""
     set_quota(broker, {"client-id": "java"}, "consumer_byte_rate", 100_000)
-    words = ["--topic", "java", "--num-records", "500", "--fetch-size", "20000", "--bootstrap-server", broker.bootstrap, "--hide-header",
-             "--command-property", "client.id=java"]
-    done = subprocess.run(java(["org.apache.kafka.tools.ConsumerPerformance", *words]), capture_output=True, text=True, timeout=60)
+    words = [
+        "--topic",
+        "java",
+        "--num-records",
+        "500",
+        "--fetch-size",
+        "20000",
+        "--bootstrap-server",
+        broker.bootstrap,
+        "--hide-header",
+        "--command-property",
+        "client.id=java",
+    ]
+    done = subprocess.run(
+        java(["org.apache.kafka.tools.ConsumerPerformance", *words]), capture_output=True, text=True, timeout=60
+    )
     figures = done.stdout.strip().split(", ")
     check(len(figures) == 10 and figures[4] == "500", f"the consumer failed: {done.stdout[-500:]}{done.stderr[-500:]}")
     return check_slowed(int(figures[7]) / 1000, "consuming")
@@ -284,9 +365,17 @@ def throttle_times(broker):
 
     def client():
         return Client(broker, "compared")
-    return [client().produce("compared"), client().produce("compared"), client().fetch("compared", 0)["throttle_time_ms"],
-            client().fetch("compared", 0)["throttle_time_ms"], client().create({"a": 8})[1], client().create({"b": 8})[1],
-            client().create({"c": 8}, version=5)[1], Client(broker, "busy").ask("Metadata", 12, {"topics": None})["throttle_time_ms"]]
+
+    return [
+        client().produce("compared"),
+        client().produce("compared"),
+        client().fetch("compared", 0)["throttle_time_ms"],
+        client().fetch("compared", 0)["throttle_time_ms"],
+        client().create({"a": 8})[1],
+        client().create({"b": 8})[1],
+        client().create({"c": 8}, version=5)[1],
+        Client(broker, "busy").ask("Metadata", 12, {"topics": None})["throttle_time_ms"],
+    ]
 
 
 def throttle_times_equal_kafkas(home):
@@ -314,7 +403,9 @@ CHECKS = [
 def run(suite):
     with tempfile.TemporaryDirectory(prefix="yeoul-quotas-") as home:
         http_port = reserve_port()
-        with Broker(f"{home}/single", properties={**SHORT_WINDOWS, "yeoul.http.listener": f"127.0.0.1:{http_port}"}) as broker:
+        with Broker(
+            f"{home}/single", properties={**SHORT_WINDOWS, "yeoul.http.listener": f"127.0.0.1:{http_port}"}
+        ) as broker:
             for title, action in CHECKS:
                 suite.step(f"quotas: {title}", action, broker)
             suite.nightly_step("quotas: the Java producer is slowed to its quota", java_is_slowed, broker)
@@ -322,6 +413,12 @@ def run(suite):
             if default_kind() == "yeoul":
                 suite.step("quotas: metrics show limits, rates and throttle times", metrics_show_the_quotas, http_port)
             suite.step("quotas: muted connections do not delay the shutdown", broker.stop)
-        suite.step("quotas: a broker applies the throttle time of the controller", forwarded_mutations_are_limited, f"{home}/cluster")
+        suite.step(
+            "quotas: a broker applies the throttle time of the controller",
+            forwarded_mutations_are_limited,
+            f"{home}/cluster",
+        )
         if default_kind() == "yeoul":
-            suite.nightly_step("quotas: throttle times are within 10% of Apache Kafka's", throttle_times_equal_kafkas, home)
+            suite.nightly_step(
+                "quotas: throttle times are within 10% of Apache Kafka's", throttle_times_equal_kafkas, home
+            )

@@ -30,8 +30,11 @@ class Container(Broker):
     def properties(self):
         plain, more = super().properties(), f",MUTUAL://127.0.0.1:{self.mutual},SASL_PLAINTEXT://127.0.0.1:{self.login}"
         return {
-            **plain, **{key: plain[key] + more for key in ("listeners", "advertised.listeners")},
-            "listener.security.protocol.map": plain["listener.security.protocol.map"] + ",MUTUAL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT"}
+            **plain,
+            **{key: plain[key] + more for key in ("listeners", "advertised.listeners")},
+            "listener.security.protocol.map": plain["listener.security.protocol.map"]
+            + ",MUTUAL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT",
+        }
 
     def spawn(self):
         super().spawn("--environment")
@@ -69,27 +72,59 @@ def container_variables(home):
         "KAFKA_CONFIG_PROVIDERS": "env",
         "KAFKA_CONFIG_PROVIDERS_ENV_CLASS": "org.apache.kafka.common.config.provider.EnvVarConfigProvider",
         "KAFKA_CFG_LISTENER_NAME_SASL_PLAINTEXT_SASL_ENABLED_MECHANISMS": "PLAIN",
-        "KAFKA_LISTENER_NAME_SASL__PLAINTEXT_PLAIN_SASL_JAAS_CONFIG":
-            jaas("PLAIN", user_admin="${env:OF_ADMIN}", user_ann="secret").replace(" ", " \\\n  "),
+        "KAFKA_LISTENER_NAME_SASL__PLAINTEXT_PLAIN_SASL_JAAS_CONFIG": jaas(
+            "PLAIN", user_admin="${env:OF_ADMIN}", user_ann="secret"
+        ).replace(" ", " \\\n  "),
         "OF_ADMIN": "other-secret",
     }
     with mock.patch.dict(os.environ, variables), Container(home / "container") as broker:
-        rights = [is_super_user(broker.mutual, authority, store) for store in (None, authority.issue("ann"), authority.issue("admin"))]
+        rights = [
+            is_super_user(broker.mutual, authority, store)
+            for store in (None, authority.issue("ann"), authority.issue("admin"))
+        ]
         check(rights == [None, False, True], f"the rights without a certificate, of ann and of admin are {rights}")
-        rights = [may_read_acls(Connection(broker.login).log_in(*login)) for login in (("ann", "secret"), ("admin", "other-secret"))]
+        rights = [
+            may_read_acls(Connection(broker.login).log_in(*login))
+            for login in (("ann", "secret"), ("admin", "other-secret"))
+        ]
         check(rights == [False, True], f"the rights of ann and of admin are {rights}")
 
 
 def odd_credentials(broker):
     connection = Connection(broker.port)
-    connection.ask("CreateTopics", 7, {"topics": [{"name": "logins", "num_partitions": 1, "replication_factor": 1}], "timeout_ms": 30_000})
+    connection.ask(
+        "CreateTopics",
+        7,
+        {"topics": [{"name": "logins", "num_partitions": 1, "replication_factor": 1}], "timeout_ms": 30_000},
+    )
     for user, password in ODD_USERS.items():
-        done = yeoul("configs", "--bootstrap-server", broker.bootstrap, "--alter", "--user", user, "--add-config-file", password_file(broker, password))
+        done = yeoul(
+            "configs",
+            "--bootstrap-server",
+            broker.bootstrap,
+            "--alter",
+            "--user",
+            user,
+            "--add-config-file",
+            password_file(broker, password),
+        )
         check(done.returncode == 0, done.stderr)
-        wait_until(lambda login=(user, password): accepts(broker.out, *login, "SCRAM-SHA-512"), SECONDS_MAX, f"{user} can log in")
-        deliver(confluent_kafka.Producer({
-            "bootstrap.servers": f"127.0.0.1:{broker.out}", "security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "SCRAM-SHA-512",
-            "sasl.username": user, "sasl.password": password}))
+        wait_until(
+            lambda login=(user, password): accepts(broker.out, *login, "SCRAM-SHA-512"),
+            SECONDS_MAX,
+            f"{user} can log in",
+        )
+        deliver(
+            confluent_kafka.Producer(
+                {
+                    "bootstrap.servers": f"127.0.0.1:{broker.out}",
+                    "security.protocol": "SASL_PLAINTEXT",
+                    "sasl.mechanism": "SCRAM-SHA-512",
+                    "sasl.username": user,
+                    "sasl.password": password,
+                }
+            )
+        )
 
 
 def password_file(broker, password):
@@ -111,6 +146,9 @@ def run(suite):
         suite.step("the variables of container images secure the broker", container_variables, home)
         (home / "jaas.conf").write_text(f"KafkaServer {{ {jaas('PLAIN', user_carl='${of.carl}')} }};")
         options = f"-Djava.security.auth.login.config={home}/jaas.conf -Dof.carl=from-options"
-        with mock.patch.dict(os.environ, KAFKA_OPTS=options), SaslBroker(home / "sasl", {"listener.name.out.plain.sasl.jaas.config": None}) as broker:
+        with (
+            mock.patch.dict(os.environ, KAFKA_OPTS=options),
+            SaslBroker(home / "sasl", {"listener.name.out.plain.sasl.jaas.config": None}) as broker,
+        ):
             suite.step("a JAAS file can refer to a system property", system_property_as_password, broker)
             suite.step("SCRAM users and passwords can contain any character", odd_credentials, broker)

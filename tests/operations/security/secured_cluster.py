@@ -12,7 +12,18 @@ from tests.harness.broker import Runner, default_kind, yeoul_binary
 from tests.harness.checks import check
 from tests.harness.clusters import BROKER, COMBINED, CONTROLLER, Cluster, Node, error_of
 from tests.operations.security.secured import (
-    PASSWORD, SECONDS_MAX, SESSION_MS, USER, Authority, jaas, key_store, of_listener, trust_store, write_settings, yeoul)
+    PASSWORD,
+    SECONDS_MAX,
+    SESSION_MS,
+    USER,
+    Authority,
+    jaas,
+    key_store,
+    of_listener,
+    trust_store,
+    write_settings,
+    yeoul,
+)
 
 NODE_PASSWORD = "between nodes"
 PLAIN = jaas("PLAIN", username="node", password=NODE_PASSWORD, user_node=NODE_PASSWORD)
@@ -26,10 +37,18 @@ SETTINGS = {
     "connections.max.reauth.ms": SESSION_MS,
     "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
     "super.users": "User:node;User:CN=node",
-    **of_listener("BROKER", {
-        "ssl.client.auth": "required", "plain.sasl.jaas.config": PLAIN,
-        "scram-sha-512.sasl.jaas.config": jaas("SCRAM-SHA-512", username="node", password=NODE_PASSWORD)}),
-    **of_listener("CONTROLLER", {"ssl.client.auth": "required", "sasl.enabled.mechanisms": "PLAIN", "plain.sasl.jaas.config": PLAIN}),
+    **of_listener(
+        "BROKER",
+        {
+            "ssl.client.auth": "required",
+            "plain.sasl.jaas.config": PLAIN,
+            "scram-sha-512.sasl.jaas.config": jaas("SCRAM-SHA-512", username="node", password=NODE_PASSWORD),
+        },
+    ),
+    **of_listener(
+        "CONTROLLER",
+        {"ssl.client.auth": "required", "sasl.enabled.mechanisms": "PLAIN", "plain.sasl.jaas.config": PLAIN},
+    ),
 }
 
 
@@ -42,7 +61,12 @@ class SecuredNode(Node):
     def properties(self):
         usual = super().properties()
         protocols = f"BROKER:SASL_SSL,CONTROLLER:{self.cluster.controller_protocol}"
-        return {**usual, "listeners": usual["listeners"].replace("PLAINTEXT", "BROKER"), "listener.security.protocol.map": protocols, **self.stores()}
+        return {
+            **usual,
+            "listeners": usual["listeners"].replace("PLAINTEXT", "BROKER"),
+            "listener.security.protocol.map": protocols,
+            **self.stores(),
+        }
 
     def connect(self, role=BROKER, seconds=SECONDS_MAX):
         connection = super().connect(role, seconds)
@@ -60,7 +84,9 @@ class SecuredNode(Node):
         configs = [{"name": key, "value": str(value)} for key, value in settings.items() if key.endswith("location")]
         resource = {"resource_type": 4, "resource_name": str(self.id), "configs": configs}
         (result,) = self.ask("IncrementalAlterConfigs", 1, {"resources": [resource]})["responses"]
-        check(result["error_code"] == 0, f"node {self.id} did not reload: {error_of(result)}: {result['error_message']}")
+        check(
+            result["error_code"] == 0, f"node {self.id} did not reload: {error_of(result)}: {result['error_message']}"
+        )
 
 
 class SecuredCluster(Cluster):
@@ -71,11 +97,17 @@ class SecuredCluster(Cluster):
         self.controller_protocol = controller_protocol
         self.authority = Authority(home, "old")
         # The stores of the test and of the tools.
-        self.trusted, self.identity = shutil.copy(self.authority.certificate, f"{home}/trusted.pem"), self.authority.issue("node")
+        self.trusted, self.identity = (
+            shutil.copy(self.authority.certificate, f"{home}/trusted.pem"),
+            self.authority.issue("node"),
+        )
         users = {"node": NODE_PASSWORD, USER: PASSWORD}
         for node in self.nodes:
             node.home.mkdir()
-            node.format_flags = [*node.format_flags, *(f'--add-scram=SCRAM-SHA-512=[name={name},password="{word}"]' for name, word in users.items())]
+            node.format_flags = [
+                *node.format_flags,
+                *(f'--add-scram=SCRAM-SHA-512=[name={name},password="{word}"]' for name, word in users.items()),
+            ]
         self.distribute({"node.pem": self.identity, "trusted.pem": self.trusted})
 
     def distribute(self, files):
@@ -88,9 +120,19 @@ class SecuredCluster(Cluster):
     def flags(self, user=USER, password=PASSWORD):
         """The connection flags of a tool."""
         settings = {
-            "security.protocol": "SASL_SSL", **key_store(self.identity), **trust_store(self.trusted), "sasl.mechanism": "SCRAM-SHA-512",
-            "sasl.jaas.config": jaas("SCRAM-SHA-512", username=user, password=password), "retries": 1000}
-        return ["--bootstrap-server", self.bootstrap, "--command-config", write_settings(f"{self.home}/{user}.properties", settings)]
+            "security.protocol": "SASL_SSL",
+            **key_store(self.identity),
+            **trust_store(self.trusted),
+            "sasl.mechanism": "SCRAM-SHA-512",
+            "sasl.jaas.config": jaas("SCRAM-SHA-512", username=user, password=password),
+            "retries": 1000,
+        }
+        return [
+            "--bootstrap-server",
+            self.bootstrap,
+            "--command-config",
+            write_settings(f"{self.home}/{user}.properties", settings),
+        ]
 
     def tool(self, line, *login):
         command, *words = line.split()
@@ -110,7 +152,17 @@ class Load(Runner):
 
     def __init__(self, cluster, topic):
         self.cluster, self.topic, self.path = cluster, topic, Path(cluster.home) / f"{topic}.lines"
-        command = [yeoul_binary(), "verifiable-producer", *cluster.flags(), "--topic", topic, "--throughput", "200", "--repeating-keys", "20"]
+        command = [
+            yeoul_binary(),
+            "verifiable-producer",
+            *cluster.flags(),
+            "--topic",
+            topic,
+            "--throughput",
+            "200",
+            "--repeating-keys",
+            "20",
+        ]
         with open(self.path, "w") as output, open(self.path.with_suffix(".log"), "w") as log:
             self.process = subprocess.Popen(command, stdout=output, stderr=log)
 
@@ -119,7 +171,10 @@ class Load(Runner):
 
     def advance(self, count=40):
         goal = len(self.events("producer_send_success")) + count
-        self.cluster.until(lambda: len(self.events("producer_send_success")) >= goal or self.events("producer_send_error"), "more records")
+        self.cluster.until(
+            lambda: len(self.events("producer_send_success")) >= goal or self.events("producer_send_error"),
+            "more records",
+        )
 
     def finish(self):
         """Checks that no write failed, and that the topic has each acknowledged record once."""
@@ -128,7 +183,9 @@ class Load(Runner):
         self.process.wait(SECONDS_MAX)
         check(not self.events("producer_send_error"), f"writes failed: {self.events('producer_send_error')[:3]}")
         written = sorted(event["value"] for event in self.events("producer_send_success"))
-        read = self.cluster.tool(f"consume --topic {self.topic} --group readers --from-beginning --max-messages {len(written)}")
+        read = self.cluster.tool(
+            f"consume --topic {self.topic} --group readers --from-beginning --max-messages {len(written)}"
+        )
         check(sorted(read.split()) == written, f"{len(written)} records were written, but the consumer read others")
         return f"{len(written)} records"
 
@@ -137,10 +194,24 @@ def permit(cluster):
     cluster.create_topic("orders", partitions=6)
     denied = yeoul("topics", *cluster.flags(), "--create", "--topic", "other")
     check(denied.returncode == 1 and "uthoriz" in denied.stdout + denied.stderr, f"{denied.stdout}{denied.stderr}")
-    cluster.tool(f"acls --add --allow-principal User:{USER} --operation All --topic orders --group readers --transactional-id *", "node", NODE_PASSWORD)
-    acls = {"resource_type_filter": 1, "pattern_type_filter": 1, "operation": 1, "permission_type": 1,
-            "resource_name_filter": None, "principal_filter": None, "host_filter": None}
-    cluster.until(lambda: all(len(node.ask("DescribeAcls", 2, acls)["resources"]) == 3 for node in cluster.brokers), "each broker has the ACLs")
+    cluster.tool(
+        f"acls --add --allow-principal User:{USER} --operation All --topic orders --group readers --transactional-id *",
+        "node",
+        NODE_PASSWORD,
+    )
+    acls = {
+        "resource_type_filter": 1,
+        "pattern_type_filter": 1,
+        "operation": 1,
+        "permission_type": 1,
+        "resource_name_filter": None,
+        "principal_filter": None,
+        "host_filter": None,
+    }
+    cluster.until(
+        lambda: all(len(node.ask("DescribeAcls", 2, acls)["resources"]) == 3 for node in cluster.brokers),
+        "each broker has the ACLs",
+    )
 
 
 def sessions(cluster, load):
@@ -161,7 +232,9 @@ def renew(cluster, load, authority):
     shutil.copy(authority.certificate, node.home / "trusted.pem")
     cluster.start(node.id)
     cluster.wait_until_in_sync()
-    cluster.create_topic("renewed", assignment=[[node.id, *(other.id for other in cluster.brokers if other is not node)]])
+    cluster.create_topic(
+        "renewed", assignment=[[node.id, *(other.id for other in cluster.brokers if other is not node)]]
+    )
     done = yeoul("produce", *cluster.flags("node", NODE_PASSWORD), "--topic", "renewed", stdin="a\n")
     check(done.returncode == 0, f"the followers do not fetch with their new certificates: {done.stderr}")
 
@@ -173,7 +246,9 @@ def issuer_of(node):
 
 def transactions(cluster):
     """Verification and markers travel between brokers."""
-    cluster.tool("producer-perf-test --topic orders --num-records 300 --record-size 10000 --throughput -1 --transactional-id a")
+    cluster.tool(
+        "producer-perf-test --topic orders --num-records 300 --record-size 10000 --throughput -1 --transactional-id a"
+    )
     cluster.until(lambda: "CompleteCommit" in cluster.tool("transactions list"), "the markers are written")
 
 
@@ -209,9 +284,15 @@ def rejected_node(home):
         broker.spawn()
         cluster.until(lambda: "waiting for a majority" in broker.log.read_text(), "the broker has retried for a second")
         warnings = [line for line in broker.log.read_text().splitlines() if "WARN" in line and "login" in line]
-        check(len(warnings) == 1 and CONTROLLER_LOGIN in warnings[0] and "another secret" not in broker.log.read_text(), broker.last_words())
+        check(
+            len(warnings) == 1 and CONTROLLER_LOGIN in warnings[0] and "another secret" not in broker.log.read_text(),
+            broker.last_words(),
+        )
         controller.stop()
-        controller.extra = {CONTROLLER_LOGIN: PLAIN.replace(";", ' user_second="another secret";'), "super.users": "User:node;User:second"}
+        controller.extra = {
+            CONTROLLER_LOGIN: PLAIN.replace(";", ' user_second="another secret";'),
+            "super.users": "User:node;User:second",
+        }
         cluster.start(controller.id)
     finally:
         cluster.kill()
@@ -220,7 +301,10 @@ def rejected_node(home):
 def run(suite):
     clusters = [("SASL_SSL", [default_kind()] * 3)]
     if suite.nightly("clusters whose controllers use SSL, and secured clusters with a node of Apache Kafka"):
-        clusters += [("SSL", [default_kind()] * 3), *((protocol, ["apache-kafka", "yeoul", "yeoul"]) for protocol in ("SSL", "SASL_SSL"))]
+        clusters += [
+            ("SSL", [default_kind()] * 3),
+            *((protocol, ["apache-kafka", "yeoul", "yeoul"]) for protocol in ("SSL", "SASL_SSL")),
+        ]
     for protocol, kinds in clusters:
         with tempfile.TemporaryDirectory(prefix="yeoul-security-") as home:
             title = f"cluster of {' and '.join(sorted(set(kinds)))}, controllers with {protocol}"

@@ -37,7 +37,9 @@ ODD_NAME = r"1.2.840.113549.1.9.1=#1603614062,CN=ann,OU=여울+UID=7,O=Shop\, In
 
 
 def call(*words, cwd=None):
-    done = subprocess.run(list(map(str, words)), cwd=cwd, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=SECONDS_MAX)
+    done = subprocess.run(
+        list(map(str, words)), cwd=cwd, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=SECONDS_MAX
+    )
     return done.returncode, done.stdout + done.stderr
 
 
@@ -49,7 +51,13 @@ class Files:
         for authority in ("ca", "foreign-ca"):
             self.issue(authority, f"/CN={authority}", issuer=None)
         self.issue("middle", "/CN=middle", "basicConstraints=critical,CA:TRUE")
-        for name, issuer in {"node": "ca", "renewed": "ca", "third": "ca", "chained": "middle", "foreign": "foreign-ca"}.items():
+        for name, issuer in {
+            "node": "ca",
+            "renewed": "ca",
+            "third": "ca",
+            "chained": "middle",
+            "foreign": "foreign-ca",
+        }.items():
             self.issue(name, "/CN=node", LOCAL, issuer)
         self.issue("other", "/CN=other", LOCAL)
         self.issue("expired", "/CN=node", LOCAL, days=-1)
@@ -61,7 +69,18 @@ class Files:
         self.export("openssl.jks", "chained", "-certfile", "middle.crt")
         self.export("legacy.p12", "v1", "-legacy")
         for name, scheme in {"aes": ["-v2", "aes256"], "3des": ["-v1", "PBE-SHA1-3DES"]}.items():
-            self.run("openssl", "pkcs8", "-topk8", *scheme, "-in", "node.key", "-out", f"{name}.key", "-passout", f"pass:{PASSWORD}")
+            self.run(
+                "openssl",
+                "pkcs8",
+                "-topk8",
+                *scheme,
+                "-in",
+                "node.key",
+                "-out",
+                f"{name}.key",
+                "-passout",
+                f"pass:{PASSWORD}",
+            )
         # Java 17 cannot decrypt this PBES2 key.
         self.join("encrypted.pem", "node.crt", "aes.key" if default_kind() == "yeoul" else "3des.key")
         self.keytool("-genkeypair", "keytool.jks", "self", "-keyalg", "RSA", "-dname", "CN=localhost, OU=Self")
@@ -78,21 +97,62 @@ class Files:
         check(code == 0, f"{words} failed: {said}")
 
     def keytool(self, command, store, alias, *words):
-        self.run("keytool", "-J-XX:TieredStopAtLevel=1", command, "-noprompt", "-keystore", store, "-storepass", PASSWORD, "-alias", alias, *words)
+        self.run(
+            "keytool",
+            "-J-XX:TieredStopAtLevel=1",
+            command,
+            "-noprompt",
+            "-keystore",
+            store,
+            "-storepass",
+            PASSWORD,
+            "-alias",
+            alias,
+            *words,
+        )
 
-    def issue(self, name, subject, extensions=None, issuer="ca", days=2, key=("ec", "-pkeyopt", "ec_paramgen_curve:P-256")):
+    def issue(
+        self, name, subject, extensions=None, issuer="ca", days=2, key=("ec", "-pkeyopt", "ec_paramgen_curve:P-256")
+    ):
         request = ["openssl", "req", "-utf8", "-newkey", *key, "-nodes", "-subj", subject, "-keyout", f"{name}.key"]
         if issuer:
             self.run(*request, "-out", "request")
             (self.home / "extensions").write_text(extensions or "")
-            self.run("openssl", "x509", "-req", "-in", "request", "-CA", f"{issuer}.crt", "-CAkey", f"{issuer}.key", "-days", days,
-                     "-out", f"{name}.crt", *(["-extfile", "extensions"] if extensions else []))
+            self.run(
+                "openssl",
+                "x509",
+                "-req",
+                "-in",
+                "request",
+                "-CA",
+                f"{issuer}.crt",
+                "-CAkey",
+                f"{issuer}.key",
+                "-days",
+                days,
+                "-out",
+                f"{name}.crt",
+                *(["-extfile", "extensions"] if extensions else []),
+            )
         else:
             self.run(*request, "-x509", "-days", days, "-out", f"{name}.crt")
         self.join(f"{name}.pem", f"{name}.key", f"{name}.crt", *(["middle.crt"] if issuer == "middle" else []))
 
     def export(self, store, name, *words):
-        self.run("openssl", "pkcs12", "-export", "-inkey", f"{name}.key", "-in", f"{name}.crt", "-out", store, "-passout", f"pass:{PASSWORD}", *words)
+        self.run(
+            "openssl",
+            "pkcs12",
+            "-export",
+            "-inkey",
+            f"{name}.key",
+            "-in",
+            f"{name}.crt",
+            "-out",
+            store,
+            "-passout",
+            f"pass:{PASSWORD}",
+            *words,
+        )
 
     def join(self, name, *parts):
         (self.home / name).write_text("".join((self.home / part).read_text() for part in parts))
@@ -133,18 +193,25 @@ class TlsBroker(Broker):
         self.ports = dict(zip(listeners, ports, strict=True))
 
     def properties(self):
-        served = ",".join([f"PLAINTEXT://{self.bootstrap}", *(f"{name}://localhost:{port}" for name, port in self.ports.items())])
+        served = ",".join(
+            [f"PLAINTEXT://{self.bootstrap}", *(f"{name}://localhost:{port}" for name, port in self.ports.items())]
+        )
         return {
             **super().properties(),
             "listeners": f"{served.replace('localhost', '127.0.0.1')},CONTROLLER://127.0.0.1:{self.controller_port}",
             "advertised.listeners": served,
-            "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT," + ",".join(f"{name}:SSL" for name in self.ports),
+            "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,"
+            + ",".join(f"{name}:SSL" for name in self.ports),
             "yeoul.http.listener": f"127.0.0.1:{self.http_port}",
             "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
             "allow.everyone.if.no.acl.found": "true",
             "super.users": "User:ANONYMOUS",
             "log.retention.ms": "-1",
-            **{f"listener.name.{name.lower()}.{key}": value for name, settings in self.listeners.items() for key, value in settings.items()},
+            **{
+                f"listener.name.{name.lower()}.{key}": value
+                for name, settings in self.listeners.items()
+                for key, value in settings.items()
+            },
         }
 
     def connect(self, listener, context, session=None):
@@ -174,15 +241,30 @@ def listeners_of(files):
     return {
         "PEM": node,
         "ENCRYPTED": {**pem(files("encrypted.pem")), "ssl.key.password": PASSWORD},
-        "INLINE": {"ssl.keystore.type": "PEM", "ssl.keystore.key": files.inline("3des.key"), "ssl.key.password": PASSWORD,
-                   "ssl.keystore.certificate.chain": files.inline("node.crt"), "ssl.client.auth": "requested",
-                   "ssl.truststore.type": "PEM", "ssl.truststore.certificates": files.inline("ca.crt")},
+        "INLINE": {
+            "ssl.keystore.type": "PEM",
+            "ssl.keystore.key": files.inline("3des.key"),
+            "ssl.key.password": PASSWORD,
+            "ssl.keystore.certificate.chain": files.inline("node.crt"),
+            "ssl.client.auth": "requested",
+            "ssl.truststore.type": "PEM",
+            "ssl.truststore.certificates": files.inline("ca.crt"),
+        },
         "OPENSSL": pkcs12(files("openssl.jks")),
         "LEGACY": pkcs12(files("legacy.p12")),
         "KEYTOOL": {**pkcs12(files("keytool.jks")), "ssl.key.password": PASSWORD},
         "MUTUAL": {**node, **required, **pem(files("trust.pem"), "truststore")},
-        "MAPPED": {**node, **required, **pkcs12(files("trust.jks"), "truststore"), "ssl.principal.mapping.rules": "RULE:^CN=(.*?),OU=Apps$/$1/L"},
-        "NARROW": {**node, "ssl.enabled.protocols": "TLSv1.2", "ssl.cipher.suites": "TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384"},
+        "MAPPED": {
+            **node,
+            **required,
+            **pkcs12(files("trust.jks"), "truststore"),
+            "ssl.principal.mapping.rules": "RULE:^CN=(.*?),OU=Apps$/$1/L",
+        },
+        "NARROW": {
+            **node,
+            "ssl.enabled.protocols": "TLSv1.2",
+            "ssl.cipher.suites": "TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384",
+        },
         "RENEWED": pem(files("current.pem")),
     }
 
@@ -193,7 +275,15 @@ def stores(broker, files):
             broker.connect(listener, files.context(version=version)).close()
         if broker.kind == "yeoul":
             settings = write_settings(files, {"security.protocol": "SSL", **pem(files("trust.pem"), "truststore")})
-            code, said = call(yeoul_binary(), "topics", "--bootstrap-server", f"localhost:{broker.ports[listener]}", "--command-config", settings, "--list")
+            code, said = call(
+                yeoul_binary(),
+                "topics",
+                "--bootstrap-server",
+                f"localhost:{broker.ports[listener]}",
+                "--command-config",
+                settings,
+                "--list",
+            )
             check(code == 0, f"Yeoul's client rejects {listener}: {said}")
 
 
@@ -204,31 +294,67 @@ def write_settings(files, settings):
 
 def principals(broker, files):
     """Each topic has an ACL for one principal, so the topics that a client sees show its principal."""
-    names = {"odd": ODD_NAME, "v1": "CN=localhost,OU=Apps", "ca-true": "CN=Billing,OU=Apps", "self": "CN=localhost,OU=Self", "chained": "CN=node"}
-    expected = {("MUTUAL", client): name for client, name in names.items()} | {("MAPPED", "ca-true"): "billing", ("INLINE", "other"): "CN=other"}
+    names = {
+        "odd": ODD_NAME,
+        "v1": "CN=localhost,OU=Apps",
+        "ca-true": "CN=Billing,OU=Apps",
+        "self": "CN=localhost,OU=Self",
+        "chained": "CN=node",
+    }
+    expected = {("MUTUAL", client): name for client, name in names.items()} | {
+        ("MAPPED", "ca-true"): "billing",
+        ("INLINE", "other"): "CN=other",
+    }
     topics = {name: f"of-{index}" for index, name in enumerate(expected.values())}
     admin = Connection(broker.port)
-    creations = [{"resource_type": 2, "resource_name": topic, "resource_pattern_type": 3, "principal": f"User:{name}", "host": "*", "operation": 8,
-                  "permission_type": 3} for name, topic in topics.items()]
-    check(not any(result["error_code"] for result in admin.ask("CreateAcls", 2, {"creations": creations})["results"]), "CreateAcls failed")
+    creations = [
+        {
+            "resource_type": 2,
+            "resource_name": topic,
+            "resource_pattern_type": 3,
+            "principal": f"User:{name}",
+            "host": "*",
+            "operation": 8,
+            "permission_type": 3,
+        }
+        for name, topic in topics.items()
+    ]
+    check(
+        not any(result["error_code"] for result in admin.ask("CreateAcls", 2, {"creations": creations})["results"]),
+        "CreateAcls failed",
+    )
     create_topics(admin, topics.values())
     for (listener, client), name in expected.items():
         for version in (ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3):
-            listed = broker.connect(listener, files.context(client, version)).ask("Metadata", 9, {"topics": None})["topics"]
+            listed = broker.connect(listener, files.context(client, version)).ask("Metadata", 9, {"topics": None})[
+                "topics"
+            ]
             seen = [topic["name"] for topic in listed if topic["name"].startswith("of-")]
             check(seen == [topics[name]], f"{client} on {listener} is not {name}: it sees {seen} of {topics}")
 
 
 def create_topics(admin, names):
-    admin.ask("CreateTopics", 7, {"topics": [{"name": name, "num_partitions": 1, "replication_factor": 1} for name in names], "timeout_ms": 10_000})
-    is_served = lambda name: any(topic["name"] == name for topic in admin.ask("Metadata", 9, {"topics": None})["topics"])  # noqa: E731
+    admin.ask(
+        "CreateTopics",
+        7,
+        {
+            "topics": [{"name": name, "num_partitions": 1, "replication_factor": 1} for name in names],
+            "timeout_ms": 10_000,
+        },
+    )
+    is_served = lambda name: any(
+        topic["name"] == name for topic in admin.ask("Metadata", 9, {"topics": None})["topics"]
+    )  # noqa: E731
     wait_until(lambda: all(map(is_served, names)), SECONDS_MAX, "the topics exist")
 
 
 def rejected_clients(broker, files):
     for version in (ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3):
         for client in (None, "expired", "foreign", "foreign-v1"):
-            check(not broker.accepts("MUTUAL", files.context(client, version)), f"{version.name} accepts the client {client}")
+            check(
+                not broker.accepts("MUTUAL", files.context(client, version)),
+                f"{version.name} accepts the client {client}",
+            )
     check(not broker.accepts("MAPPED", files.context("other")), "a name that matches no rule is accepted")
     check(not broker.accepts("INLINE", files.context("foreign")), "`requested` accepts a foreign certificate")
 
@@ -242,9 +368,17 @@ def downgrades(broker, files):
 
     for version in (ssl.TLSVersion.TLSv1, ssl.TLSVersion.TLSv1_1):
         check(not broker.accepts("LEGACY", limited(version, "ALL")), f"{version.name} is accepted")
-    check(not broker.accepts("LEGACY", limited(ssl.TLSVersion.TLSv1_2, "eNULL:aNULL")), "a suite without encryption or certificate is accepted")
-    check(broker.connect("NARROW", files.context()).socket.cipher()[:2] == ("ECDHE-ECDSA-AES256-GCM-SHA384", "TLSv1.2"), "NARROW has other algorithms")
-    check(not broker.accepts("NARROW", files.context(version=ssl.TLSVersion.TLSv1_3)), "ssl.enabled.protocols is ignored")
+    check(
+        not broker.accepts("LEGACY", limited(ssl.TLSVersion.TLSv1_2, "eNULL:aNULL")),
+        "a suite without encryption or certificate is accepted",
+    )
+    check(
+        broker.connect("NARROW", files.context()).socket.cipher()[:2] == ("ECDHE-ECDSA-AES256-GCM-SHA384", "TLSv1.2"),
+        "NARROW has other algorithms",
+    )
+    check(
+        not broker.accepts("NARROW", files.context(version=ssl.TLSVersion.TLSv1_3)), "ssl.enabled.protocols is ignored"
+    )
     check(not broker.accepts("NARROW", limited(ssl.TLSVersion.TLSv1_2, "AES128")), "ssl.cipher.suites is ignored")
 
 
@@ -252,7 +386,9 @@ def tickets(broker, files):
     """CVE-2025-23419 of nginx: the ticket of an open listener must not skip the client certificate of another."""
     for version in (ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3):
         context = files.context("node", version)
-        resumes = lambda first, second: broker.connect(second, context, broker.connect(first, context).socket.session).socket.session_reused  # noqa: E731, B023
+        resumes = lambda first, second: (
+            broker.connect(second, context, broker.connect(first, context).socket.session).socket.session_reused
+        )  # noqa: E731, B023
         check(resumes("PEM", "PEM"), f"{version.name} does not resume a session")
         for first, second in (("PEM", "ENCRYPTED"), ("PEM", "MUTUAL"), ("MUTUAL", "MUTUAL")):
             check(not resumes(first, second), f"{version.name} resumes a session of {first} on {second}")
@@ -274,7 +410,10 @@ def byte_by_byte(broker, files):
             check(data, "the broker closed the connection")
             received.write(data)
 
-    complete(session.do_handshake, lambda data: b"".join(data[:3] + b"\0\1" + bytes([byte]) for byte in data[5:]) if data[:1] == b"\x16" else data)
+    complete(
+        session.do_handshake,
+        lambda data: b"".join(data[:3] + b"\0\1" + bytes([byte]) for byte in data[5:]) if data[:1] == b"\x16" else data,
+    )
     session.write(frame(18, 0, b"", correlation=77))
     check(complete(lambda: session.read(8))[4:] == (77).to_bytes(4), "the response is wrong")
 
@@ -296,8 +435,14 @@ def wrong_protocols(broker, files):
 def clients(broker, files):
     values = [os.urandom(size) for size in (1, 16_384, 900_000, 5) * 3]
     address = f"localhost:{broker.ports['MUTUAL']}"
-    settings = {"bootstrap.servers": address, "security.protocol": "SSL", "ssl.ca.location": files("ca.crt"), "log_level": 2,
-                "ssl.key.location": files("node.key"), "ssl.certificate.location": files("node.crt")}
+    settings = {
+        "bootstrap.servers": address,
+        "security.protocol": "SSL",
+        "ssl.ca.location": files("ca.crt"),
+        "log_level": 2,
+        "ssl.key.location": files("node.key"),
+        "ssl.certificate.location": files("node.crt"),
+    }
     create_topics(Connection(broker.port), ["records"])
     producer = Producer(settings)
     for value in values[:6]:
@@ -307,20 +452,37 @@ def clients(broker, files):
     for value in values[6:]:
         producer.send("records", value).get(SECONDS_MAX)
     producer.close()
-    consumer = Consumer({**settings, "group.id": "readers", "check.crcs": True, "fetch.wait.max.ms": 10, "enable.auto.commit": False})
+    consumer = Consumer(
+        {**settings, "group.id": "readers", "check.crcs": True, "fetch.wait.max.ms": 10, "enable.auto.commit": False}
+    )
     consumer.assign([TopicPartition("records", 0, 0)])
-    check([message.value() for message in consumer.consume(len(values), SECONDS_MAX)] == values, "librdkafka read other records")
+    check(
+        [message.value() for message in consumer.consume(len(values), SECONDS_MAX)] == values,
+        "librdkafka read other records",
+    )
     consumer.close()
 
 
 def java_client(broker, files, tools):
     def listed(listener, settings):
-        path = write_settings(files, {"security.protocol": "SSL", "default.api.timeout.ms": 20_000, "request.timeout.ms": 20_000, **settings})
-        code, out, error = tools.call(TOPICS, ["--bootstrap-server", f"localhost:{broker.ports[listener]}", "--command-config", path, "--list"], "")
+        path = write_settings(
+            files,
+            {"security.protocol": "SSL", "default.api.timeout.ms": 20_000, "request.timeout.ms": 20_000, **settings},
+        )
+        code, out, error = tools.call(
+            TOPICS,
+            ["--bootstrap-server", f"localhost:{broker.ports[listener]}", "--command-config", path, "--list"],
+            "",
+        )
         return code == 0 and "records" in out, out + error
 
     trust = pkcs12(files("trust.jks"), "truststore")
-    for listener, settings in {"MUTUAL": pkcs12(files("keytool.jks")), "OPENSSL": {}, "NARROW": {}, "MAPPED": pkcs12(files("legacy.p12"))}.items():
+    for listener, settings in {
+        "MUTUAL": pkcs12(files("keytool.jks")),
+        "OPENSSL": {},
+        "NARROW": {},
+        "MAPPED": pkcs12(files("legacy.p12")),
+    }.items():
         works, said = listed(listener, {**trust, **settings})
         check(works, f"Java fails on {listener}: {said}")
     works, said = listed("MUTUAL", trust)
@@ -333,7 +495,15 @@ def slow_reader(broker, files):
     admin = Connection(broker.port)
     create_topics(admin, ["large"])
     for _ in range(7):
-        admin.ask("Produce", 9, {"acks": -1, "timeout_ms": 10_000, "topic_data": [{"name": "large", "partition_data": [{"index": 0, "records": data}]}]})
+        admin.ask(
+            "Produce",
+            9,
+            {
+                "acks": -1,
+                "timeout_ms": 10_000,
+                "topic_data": [{"name": "large", "partition_data": [{"index": 0, "records": data}]}],
+            },
+        )
     partitions = [{"partition": 0, "fetch_offset": 0, "partition_max_bytes": 1 << 25}]
     fetch = {"replica_id": -1, "max_bytes": 1 << 25, "topics": [{"topic": "large", "partitions": partitions}]}
     expected = admin.ask("Fetch", 11, fetch)
@@ -358,11 +528,19 @@ def slow_reader(broker, files):
 
 def handshake_threads(broker):
     """On a shared thread, a flood of clients blocks the election of a controller. A thread ends unless a listener holds it."""
+
     def count():
         with contextlib.suppress(FileNotFoundError, ProcessLookupError):  # Another thread has just ended.
-            return sum(path.read_text() == "tls-handshakes\n" for path in Path(f"/proc/{broker.process.pid}/task").glob("*/comm"))
+            return sum(
+                path.read_text() == "tls-handshakes\n"
+                for path in Path(f"/proc/{broker.process.pid}/task").glob("*/comm")
+            )
 
-    wait_until(lambda: count() == len(broker.listeners), SECONDS_MAX, f"{len(broker.listeners)} threads perform handshakes, not {count()}")
+    wait_until(
+        lambda: count() == len(broker.listeners),
+        SECONDS_MAX,
+        f"{len(broker.listeners)} threads perform handshakes, not {count()}",
+    )
 
 
 def renewal(broker, files):
@@ -372,18 +550,34 @@ def renewal(broker, files):
     def alter(path, validate_only=False, more=()):
         configs = [{"name": name, "config_operation": 0, "value": value} for name, value in [(key, path), *more]]
         resource = {"resource_type": BROKER_RESOURCE, "resource_name": "1", "configs": configs}
-        return before.ask("IncrementalAlterConfigs", 1, {"resources": [resource], "validate_only": validate_only})["responses"][0]
+        return before.ask("IncrementalAlterConfigs", 1, {"resources": [resource], "validate_only": validate_only})[
+            "responses"
+        ][0]
 
     def serves(name):
         return broker.connect("RENEWED", files.context()).socket.getpeercert(binary_form=True) == files.der(name)
 
-    for name, words in {"missing.pem": "cannot read", "other.pem": "instead of", "expired.pem": "valid only", "node.key": "matching certificate"}.items():
+    for name, words in {
+        "missing.pem": "cannot read",
+        "other.pem": "instead of",
+        "expired.pem": "valid only",
+        "node.key": "matching certificate",
+    }.items():
         result = alter(files(name))
-        check(result["error_code"] == INVALID_REQUEST and words in result["error_message"], f"{name} was not rejected: {result}")
-    check(alter(files("renewed.pem"), validate_only=True)["error_code"] == 0 and serves("node"), "a validation changed the certificate")
+        check(
+            result["error_code"] == INVALID_REQUEST and words in result["error_message"],
+            f"{name} was not rejected: {result}",
+        )
+    check(
+        alter(files("renewed.pem"), validate_only=True)["error_code"] == 0 and serves("node"),
+        "a validation changed the certificate",
+    )
     check(alter(files("current.pem"))["error_code"] == 0, "the same path was rejected")
     shutil.copy(files("renewed.pem"), files("current.pem"))
-    check(alter(files("current.pem"))["error_code"] == 0 and serves("renewed"), "a new file under the same path is not in use")
+    check(
+        alter(files("current.pem"))["error_code"] == 0 and serves("renewed"),
+        "a new file under the same path is not in use",
+    )
     if NIGHTLY:
         Path(files("current.pem")).write_text("half a file")
         broker.logged("the previous ones stay in use")
@@ -394,9 +588,14 @@ def renewal(broker, files):
     check(result["error_code"] == 0 and serves("chained"), f"the new store is not in use: {result}")
     resources = [{"resource_type": BROKER_RESOURCE, "resource_name": "1", "configuration_keys": None}]
     described = str(before.ask("DescribeConfigs", 4, {"resources": resources, "include_synonyms": True}))
-    check("openssl.jks" in described and PASSWORD not in described and "BEGIN" not in described, "DescribeConfigs shows a secret")
+    check(
+        "openssl.jks" in described and PASSWORD not in described and "BEGIN" not in described,
+        "DescribeConfigs shows a secret",
+    )
     expiry = ssl.cert_time_to_seconds(broker.connect("RENEWED", files.context()).socket.getpeercert()["notAfter"])
-    check(f'expiry_timestamp_seconds{{listener="RENEWED"}} {expiry}' in broker.metrics(), "the metric has another expiry")
+    check(
+        f'expiry_timestamp_seconds{{listener="RENEWED"}} {expiry}' in broker.metrics(), "the metric has another expiry"
+    )
     handshake_threads(broker)
     broker.stop()
     files.export("openssl.jks", "other")
@@ -409,8 +608,23 @@ def scanner(broker, _):
     check(shutil.which("testssl"), "install the package testssl.sh")
     report = broker.home / "scan.json"
     checks = ["--protocols", "--std", "--vulnerable", "--fs" if "--fs" in call("testssl", "--help")[1] else "--pfs"]
-    subprocess.run(["testssl", "--quiet", "--warnings", "off", "--nodns", "none", *checks, "--jsonfile", report, f"127.0.0.1:{broker.ports['PEM']}"],
-                   stdin=subprocess.DEVNULL, capture_output=True, timeout=600)
+    subprocess.run(
+        [
+            "testssl",
+            "--quiet",
+            "--warnings",
+            "off",
+            "--nodns",
+            "none",
+            *checks,
+            "--jsonfile",
+            report,
+            f"127.0.0.1:{broker.ports['PEM']}",
+        ],
+        stdin=subprocess.DEVNULL,
+        capture_output=True,
+        timeout=600,
+    )
     findings = json.loads(report.read_text())
     serious = [finding for finding in findings if finding["severity"] in ("LOW", "MEDIUM", "HIGH", "CRITICAL", "FATAL")]
     check(len(findings) > 20 and not serious, f"testssl reports: {serious or findings}")
@@ -429,9 +643,12 @@ def start_errors(home, files):
         return said
 
     for settings, words in [
-            ({}, "yeoul security init"), (pem(files("absent")), files("absent")), (pem(files("encrypted.pem")), "`ssl.key.password`"),
-            ({**pem(files("encrypted.pem")), "ssl.key.password": "wrong-one"}, "does not decrypt"),
-            ({**pkcs12(files("keytool.jks")), "ssl.keystore.password": "wrong-one"}, "`ssl.keystore.password`")]:
+        ({}, "yeoul security init"),
+        (pem(files("absent")), files("absent")),
+        (pem(files("encrypted.pem")), "`ssl.key.password`"),
+        ({**pem(files("encrypted.pem")), "ssl.key.password": "wrong-one"}, "does not decrypt"),
+        ({**pkcs12(files("keytool.jks")), "ssl.keystore.password": "wrong-one"}, "`ssl.keystore.password`"),
+    ]:
         said = error(settings)
         check(words in said, f"the error lacks {words}: {said}")
     command = re.search("`(keytool .*?)`", error(old))[1]
@@ -444,11 +661,32 @@ def key_store_as_trust_store(home, files):
     """The authority in the chain of a key can be a public authority, whose other customers must stay outside."""
     files.issue("sibling", "/CN=sibling", LOCAL, "middle")
     files.export("both.p12", "chained", "-certfile", "middle.crt", "-name", "node")
-    files.keytool("-importkeystore", "both.jks", "node", "-srckeystore", "both.p12", "-srcstorepass", PASSWORD, "-deststoretype", "JKS")
-    listeners = {name.upper(): {**pem(files("node.pem")), "ssl.client.auth": "required", **pkcs12(files(f"both.{name}"), "truststore")}
-                 for name in ("p12", "jks")}
+    files.keytool(
+        "-importkeystore",
+        "both.jks",
+        "node",
+        "-srckeystore",
+        "both.p12",
+        "-srcstorepass",
+        PASSWORD,
+        "-deststoretype",
+        "JKS",
+    )
+    listeners = {
+        name.upper(): {
+            **pem(files("node.pem")),
+            "ssl.client.auth": "required",
+            **pkcs12(files(f"both.{name}"), "truststore"),
+        }
+        for name in ("p12", "jks")
+    }
     with TlsBroker(home / "both", listeners) as broker:
-        served = {(listener, client) for listener in listeners for client in ("chained", "sibling") if broker.accepts(listener, files.context(client))}
+        served = {
+            (listener, client)
+            for listener in listeners
+            for client in ("chained", "sibling")
+            if broker.accepts(listener, files.context(client))
+        }
     check(served == {("P12", "chained"), ("JKS", "chained")}, f"the broker serves {served}")
 
 
@@ -464,15 +702,29 @@ def initialized(home, tools, brokers, witnesses=0):
     """Runs the commands that `yeoul security init` prints, and then other clients with its files."""
     nodes = brokers + witnesses
     home, port = home / f"init {brokers}", reserve_ports(10 * nodes)[0]
-    words = [yeoul_binary(), "security", "init", home, "--port", port, *(["--nodes", ",".join(["127.0.0.1"] * brokers)] if brokers > 1 else [])]
+    words = [
+        yeoul_binary(),
+        "security",
+        "init",
+        home,
+        "--port",
+        port,
+        *(["--nodes", ",".join(["127.0.0.1"] * brokers)] if brokers > 1 else []),
+    ]
     words += ["--witness", "127.0.0.1"] * witnesses
     code, said = call(*words)
     check(code == 0, f"init exited with {code}: {said}")
-    contents = lambda: {path: path.read_bytes() for path in home.rglob("*") if path.is_file() and "data" not in path.relative_to(home).parts}  # noqa: E731
+    contents = lambda: {
+        path: path.read_bytes()
+        for path in home.rglob("*")
+        if path.is_file() and "data" not in path.relative_to(home).parts
+    }  # noqa: E731
     created = contents()
     check(all(path.stat().st_mode & 0o777 == 0o600 for path in created), "others may read a file")
     check(call(*words)[0] == 1 and contents() == created, "a second call changed the files")
-    commands = [shlex.split(line, comments=True) for line in said.splitlines() if line.startswith(f"  {yeoul_binary()} ")]
+    commands = [
+        shlex.split(line, comments=True) for line in said.splitlines() if line.startswith(f"  {yeoul_binary()} ")
+    ]
     with contextlib.ExitStack() as stack:
         log = stack.enter_context(open(home / "log", "ab"))
         servers = []
@@ -480,25 +732,51 @@ def initialized(home, tools, brokers, witnesses=0):
             server = stack.enter_context(subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log))
             stack.callback(server.kill)
             servers.append(server)
-        wait_until(lambda: (home / "log").read_text().count("serving clients listener=CLIENTS") == brokers, SECONDS_MAX, "all brokers serve clients")
-        wait_until(lambda: (home / "log").read_text().count("the witness is ready") == witnesses, SECONDS_MAX, "the witness is ready")
+        wait_until(
+            lambda: (home / "log").read_text().count("serving clients listener=CLIENTS") == brokers,
+            SECONDS_MAX,
+            "all brokers serve clients",
+        )
+        wait_until(
+            lambda: (home / "log").read_text().count("the witness is ready") == witnesses,
+            SECONDS_MAX,
+            "the witness is ready",
+        )
         for command in commands[nodes:]:
             code, said = call(*command)
             check(code == 0, f"{command} failed: {said}")
             if "users" in command:
                 password = said.splitlines()[0].split()[-1]
         for name, offset in (("client", 0), ("certificate", 2)):
-            code, out, error = tools.call(TOPICS, ["--bootstrap-server", f"localhost:{port + offset}", "--command-config", f"{home}/{name}.properties", "--list"], "")
+            code, out, error = tools.call(
+                TOPICS,
+                [
+                    "--bootstrap-server",
+                    f"localhost:{port + offset}",
+                    "--command-config",
+                    f"{home}/{name}.properties",
+                    "--list",
+                ],
+                "",
+            )
             check(code == 0 and "orders" in out, f"Kafka's tool fails with {name}.properties: {out}{error}")
         if witnesses:
             servers[1].kill()
         (home / "record").write_text("hello")
         kcat = ["kcat", "-F", home / "librdkafka.properties", "-q"]
         as_shop = ["-X", "sasl.username=shop", "-X", f"sasl.password={password}"]
-        wait_until(lambda: call(*kcat, *as_shop, "-P", "-t", "orders", home / "record")[0] == 0, SECONDS_MAX, "the new user produces")
+        wait_until(
+            lambda: call(*kcat, *as_shop, "-P", "-t", "orders", home / "record")[0] == 0,
+            SECONDS_MAX,
+            "the new user produces",
+        )
         check(call(*kcat, *as_shop, "-C", "-e", "-t", "orders")[0] != 0, "the new user reads without a permission")
         check("hello" in call(*kcat, "-C", "-c", 1, "-t", "orders")[1], "the first user does not read the record")
-        warnings_about_settings = [line for line in (home / "log").read_text().splitlines() if "not supported" in line or "unknown setting" in line]
+        warnings_about_settings = [
+            line
+            for line in (home / "log").read_text().splitlines()
+            if "not supported" in line or "unknown setting" in line
+        ]
         check(not warnings_about_settings, f"the broker warns: {warnings_about_settings}")
 
 
@@ -529,4 +807,6 @@ def run(suite):
         suite.step("each authority of security init has its own name", authority_names, home)
         suite.step("security init gives a working broker", initialized, home, tools, 1)
         suite.step("security init gives a working cluster", initialized, home, tools, 3)
-        suite.nightly_step("security init gives two brokers and a witness that survive a kill", initialized, home, tools, 2, 1)
+        suite.nightly_step(
+            "security init gives two brokers and a witness that survive a kill", initialized, home, tools, 2, 1
+        )

@@ -16,8 +16,12 @@ from tests.operations.security.guarded import DENY, SECONDS_MAX, Client, acl, ad
 
 KEY = "key-of-the-tokens"
 HOUR_MS = 3_600_000
-SETTINGS = {"delegation.token.secret.key": KEY, "delegation.token.expiry.time.ms": HOUR_MS, "delegation.token.max.lifetime.ms": 5 * HOUR_MS,
-            "delegation.token.expiry.check.interval.ms": 200}
+SETTINGS = {
+    "delegation.token.secret.key": KEY,
+    "delegation.token.expiry.time.ms": HOUR_MS,
+    "delegation.token.max.lifetime.ms": 5 * HOUR_MS,
+    "delegation.token.expiry.check.interval.ms": 200,
+}
 KAFKA_TOOL = "org.apache.kafka.tools.DelegationTokenCommand"
 
 
@@ -27,13 +31,17 @@ def principals(*names, kind="User"):
 
 def create(client, version=3, **fields):
     """Creates a token, and waits until the broker knows it."""
-    token = client.succeed("CreateDelegationToken", version, {"owner_principal_type": None, "owner_principal_name": None, **fields})
+    token = client.succeed(
+        "CreateDelegationToken", version, {"owner_principal_type": None, "owner_principal_name": None, **fields}
+    )
     wait_until(lambda: token["token_id"] in described(client), SECONDS_MAX, "the broker knows the token")
     return token
 
 
 def described(client, owners=None):
-    return {token["token_id"]: token for token in client.succeed("DescribeDelegationToken", 3, {"owners": owners})["tokens"]}
+    return {
+        token["token_id"]: token for token in client.succeed("DescribeDelegationToken", 3, {"owners": owners})["tokens"]
+    }
 
 
 def renew(client, token, period_ms):
@@ -50,25 +58,46 @@ def hours_left(response):
 
 def settings_limit_the_times(node):
     with Client(node.login_port, "alice") as alice:
-        for version, lifetime_ms, hours in ((1, -1, (1, 5)), (2, 9 * HOUR_MS, (1, 5)), (3, HOUR_MS // 2, (0.5, 0.5)), (3, 2**63 - 1, (1, 5))):
+        for version, lifetime_ms, hours in (
+            (1, -1, (1, 5)),
+            (2, 9 * HOUR_MS, (1, 5)),
+            (3, HOUR_MS // 2, (0.5, 0.5)),
+            (3, 2**63 - 1, (1, 5)),
+        ):
             token = create(alice, version, max_lifetime_ms=lifetime_ms)
-            found = tuple((token[f"{name}_timestamp_ms"] - token["issue_timestamp_ms"]) / HOUR_MS for name in ("expiry", "max"))
+            found = tuple(
+                (token[f"{name}_timestamp_ms"] - token["issue_timestamp_ms"]) / HOUR_MS for name in ("expiry", "max")
+            )
             check(found == hours, f"a lifetime of {lifetime_ms} ms gives {found} hours")
-        check(token["hmac"] == hmac.digest(KEY.encode(), token["token_id"].encode(), "sha512"), "the HMAC is not that of the id")
+        check(
+            token["hmac"] == hmac.digest(KEY.encode(), token["token_id"].encode(), "sha512"),
+            "the HMAC is not that of the id",
+        )
         found = [hours_left(renew(alice, token, period_ms)) for period_ms in (HOUR_MS // 2, 3 * HOUR_MS, -1)]
         found += [hours_left(expire(alice, token, period_ms)) for period_ms in (2 * HOUR_MS, 2**63 - 1, -1)]
         check(found == [0.5, 1, 1, 2, 5, 0], f"the token expires after {found} hours")
-        wait_until(lambda: errors_in(renew(alice, token, -1)) == {"DELEGATION_TOKEN_NOT_FOUND"}, SECONDS_MAX, "the token is removed")
+        wait_until(
+            lambda: errors_in(renew(alice, token, -1)) == {"DELEGATION_TOKEN_NOT_FOUND"},
+            SECONDS_MAX,
+            "the token is removed",
+        )
 
 
 def only_owner_and_renewers_change_a_token(node):
-    with Client(node.login_port, "alice") as alice, Client(node.login_port, "bob") as bob, Client(node.login_port, "admin") as admin:
+    with (
+        Client(node.login_port, "alice") as alice,
+        Client(node.login_port, "bob") as bob,
+        Client(node.login_port, "admin") as admin,
+    ):
         token = create(alice, renewers=principals("bob"))
         expect(renew(bob, token, -1))
         for change in (renew, expire):
             expect(change(admin, token, -1), "DELEGATION_TOKEN_OWNER_MISMATCH")
             expect(change(alice, {"hmac": token["hmac"][:-1]}, -1), "DELEGATION_TOKEN_NOT_FOUND")
-        expect(alice.ask("CreateDelegationToken", 2, {"renewers": principals("bob", kind="Group")}), "INVALID_PRINCIPAL_TYPE")
+        expect(
+            alice.ask("CreateDelegationToken", 2, {"renewers": principals("bob", kind="Group")}),
+            "INVALID_PRINCIPAL_TYPE",
+        )
         expect(expire(bob, token, -1))
 
 
@@ -79,7 +108,11 @@ def anonymous_clients_have_no_tokens(node):
 
 
 def tokens_of_others_need_acls(node):
-    with Client(node.login_port, "alice") as alice, Client(node.login_port, "bob") as bob, Client(node.login_port, "admin") as admin:
+    with (
+        Client(node.login_port, "alice") as alice,
+        Client(node.login_port, "bob") as bob,
+        Client(node.login_port, "admin") as admin,
+    ):
         for_carol = {"owner_principal_type": "User", "owner_principal_name": "carol"}
         expect(alice.ask("CreateDelegationToken", 3, for_carol), "DELEGATION_TOKEN_AUTHORIZATION_FAILED")
         admin.set_acls(acl("alice", "CREATE_TOKENS", "USER", "User:carol"))
@@ -95,9 +128,19 @@ def tokens_of_others_need_acls(node):
 def another_owner_type_evades_no_denial(node):
     """A login uses only the name of the owner, so a token of `Group:admin` would log in as `User:admin`."""
     with Client(node.login_port, "alice") as alice, Client(node.login_port, "admin") as admin:
-        admin.set_acls(acl("alice", "CREATE_TOKENS", "USER", "*"), acl("alice", "CREATE_TOKENS", "USER", "User:admin", permission=DENY))
-        for kind, error in (("User", "DELEGATION_TOKEN_AUTHORIZATION_FAILED"), ("Group", "INVALID_PRINCIPAL_TYPE"), (None, "INVALID_PRINCIPAL_TYPE")):
-            expect(alice.ask("CreateDelegationToken", 3, {"owner_principal_type": kind, "owner_principal_name": "admin"}), error)
+        admin.set_acls(
+            acl("alice", "CREATE_TOKENS", "USER", "*"),
+            acl("alice", "CREATE_TOKENS", "USER", "User:admin", permission=DENY),
+        )
+        for kind, error in (
+            ("User", "DELEGATION_TOKEN_AUTHORIZATION_FAILED"),
+            ("Group", "INVALID_PRINCIPAL_TYPE"),
+            (None, "INVALID_PRINCIPAL_TYPE"),
+        ):
+            expect(
+                alice.ask("CreateDelegationToken", 3, {"owner_principal_type": kind, "owner_principal_name": "admin"}),
+                error,
+            )
 
 
 def renewers_cannot_fill_the_metadata(node):
@@ -114,7 +157,9 @@ def controller_removes_expired_tokens(node):
 
 
 def yeoul_tool(words):
-    done = subprocess.run([yeoul_binary(), "delegation-tokens", *words], capture_output=True, text=True, timeout=SECONDS_MAX)
+    done = subprocess.run(
+        [yeoul_binary(), "delegation-tokens", *words], capture_output=True, text=True, timeout=SECONDS_MAX
+    )
     return done.returncode, done.stdout, done.stderr
 
 
@@ -130,37 +175,61 @@ def tool_prints_kafkas_text(node, tool):
         code, out, error = tool([*tool_flags(node), *line.split()])
         check(code == 0, f"{line} exited with {code}: {error[:500]}")
         return re.sub(r"\d{4}-\d\d-\d\dT\d\d:\d\d", "DATE", out).rstrip("\n")
+
     created = output("--create --max-life-time-period -1 --renewer-principal User:dora")
     token_id, secret = created.splitlines()[-1].split()[:2]
-    table = ("\nTOKENID         HMAC                           OWNER           REQUESTER       RENEWERS                  ISSUEDATE       "
-             f"EXPIRYDATE      MAXDATE        \n\n{token_id} {secret} User:bob        User:bob        [User:dora]               DATE DATE DATE")
-    wait_until(lambda: token_id in output("--describe --owner-principal User:bob"), SECONDS_MAX, "the broker knows the token")
+    table = (
+        "\nTOKENID         HMAC                           OWNER           REQUESTER       RENEWERS                  ISSUEDATE       "
+        f"EXPIRYDATE      MAXDATE        \n\n{token_id} {secret} User:bob        User:bob        [User:dora]               DATE DATE DATE"
+    )
+    wait_until(
+        lambda: token_id in output("--describe --owner-principal User:bob"), SECONDS_MAX, "the broker knows the token"
+    )
     texts = {
         created: "Calling create token operation with renewers :[User:dora] , max-life-time-period :-1\n"
-                 f"Created delegation token with tokenId : {token_id}\n{table}",
-        output("--describe --owner-principal User:dora"):
-            f"Calling describe token operation for owners: [User:dora]\nTotal number of tokens : 1{table}",
-        **{output(f"--{action} --{flag}-time-period -1 --hmac {secret}"):
-           f"Calling {action} token operation with hmac :{secret} , {action}-time-period :-1\nCompleted {action} operation. New expiry date : DATE"
-           for action, flag in (("renew", "renew"), ("expire", "expiry"))},
+        f"Created delegation token with tokenId : {token_id}\n{table}",
+        output(
+            "--describe --owner-principal User:dora"
+        ): f"Calling describe token operation for owners: [User:dora]\nTotal number of tokens : 1{table}",
+        **{
+            output(
+                f"--{action} --{flag}-time-period -1 --hmac {secret}"
+            ): f"Calling {action} token operation with hmac :{secret} , {action}-time-period :-1\nCompleted {action} operation. New expiry date : DATE"
+            for action, flag in (("renew", "renew"), ("expire", "expiry"))
+        },
     }
     for found, expected in texts.items():
         check(found == expected, f"the tool printed\n{found}\ninstead of\n{expected}")
-    for line, message in (("--create", 'Missing required argument "[max-life-time-period]"'), ("--renew --describe", "exactly one action"),
-                          ("--describe --hmac a", 'Option "[describe]" can\'t be used with option "[hmac]"'),
-                          ("--expire --expiry-time-period -1 --hmac AAAA", "")):
+    for line, message in (
+        ("--create", 'Missing required argument "[max-life-time-period]"'),
+        ("--renew --describe", "exactly one action"),
+        ("--describe --hmac a", 'Option "[describe]" can\'t be used with option "[hmac]"'),
+        ("--expire --expiry-time-period -1 --hmac AAAA", ""),
+    ):
         code, _, error = tool([*tool_flags(node), *line.split()])
         check(code == 1 and message in error, f"{line} exited with {code}: {error[:500]}")
 
 
 def tool_prints_json(node):
-    [token] = json.loads(yeoul_tool([*tool_flags(node), "--create", "--max-life-time-period", "60000", "--output", "json"])[1])
-    check(set(token) == set("tokenId hmac owner requester renewers issueTimestamp expiryTimestamp maxTimestamp".split()), f"{token}")
+    [token] = json.loads(
+        yeoul_tool([*tool_flags(node), "--create", "--max-life-time-period", "60000", "--output", "json"])[1]
+    )
+    check(
+        set(token) == set("tokenId hmac owner requester renewers issueTimestamp expiryTimestamp maxTimestamp".split()),
+        f"{token}",
+    )
     check(base64.b64decode(token["hmac"]) == hmac.digest(KEY.encode(), token["tokenId"].encode(), "sha512"), f"{token}")
-    wait_until(lambda: token["tokenId"] in yeoul_tool([*tool_flags(node), "--describe", "--output", "json"])[1], SECONDS_MAX,
-               "without an owner, the tool lists all visible tokens")
-    _, out, error = yeoul_tool([*tool_flags(node), "--renew", "--renew-time-period", "-1", "--hmac", token["hmac"], "--output", "json"])
-    check(json.loads(out) == [{"expiryTimestamp": token["maxTimestamp"]}] and token["hmac"] not in error, f"{out} {error}")
+    wait_until(
+        lambda: token["tokenId"] in yeoul_tool([*tool_flags(node), "--describe", "--output", "json"])[1],
+        SECONDS_MAX,
+        "without an owner, the tool lists all visible tokens",
+    )
+    _, out, error = yeoul_tool(
+        [*tool_flags(node), "--renew", "--renew-time-period", "-1", "--hmac", token["hmac"], "--output", "json"]
+    )
+    check(
+        json.loads(out) == [{"expiryTimestamp": token["maxTimestamp"]}] and token["hmac"] not in error, f"{out} {error}"
+    )
 
 
 def tokens_need_a_secret_key(home):
@@ -170,12 +239,24 @@ def tokens_need_a_secret_key(home):
 
 
 def an_owner_fills_only_its_share_of_the_memory(home):
-    settings = {**SETTINGS, "yeoul.state.delegation.tokens.bytes.max": 10_000, "delegation.token.expiry.check.interval.ms": HOUR_MS}
-    with add_logins(Broker(home, properties=settings)) as broker, Client(broker.login_port, "alice") as alice, Client(broker.login_port, "bob") as bob:
+    settings = {
+        **SETTINGS,
+        "yeoul.state.delegation.tokens.bytes.max": 10_000,
+        "delegation.token.expiry.check.interval.ms": HOUR_MS,
+    }
+    with (
+        add_logins(Broker(home, properties=settings)) as broker,
+        Client(broker.login_port, "alice") as alice,
+        Client(broker.login_port, "bob") as bob,
+    ):
         # Alice's share is 7,440 bytes, and each of her tokens needs 500.
         tokens = [create(alice) for _ in range(14)]
         expect(alice.ask("CreateDelegationToken", 2, {}), "POLICY_VIOLATION")
-        wait_until(lambda: "principal_bytes=7000" in broker.log.read_text(), SECONDS_MAX, "the log names the size of her tokens")
+        wait_until(
+            lambda: "principal_bytes=7000" in broker.log.read_text(),
+            SECONDS_MAX,
+            "the log names the size of her tokens",
+        )
         for token in tokens:
             expect(renew(alice, token, -1))
         # A deleted token and an expired token both make room.
@@ -186,8 +267,15 @@ def an_owner_fills_only_its_share_of_the_memory(home):
         create(bob)
 
 
-CHECKS = [settings_limit_the_times, only_owner_and_renewers_change_a_token, anonymous_clients_have_no_tokens, tokens_of_others_need_acls,
-          another_owner_type_evades_no_denial, renewers_cannot_fill_the_metadata, controller_removes_expired_tokens]
+CHECKS = [
+    settings_limit_the_times,
+    only_owner_and_renewers_change_a_token,
+    anonymous_clients_have_no_tokens,
+    tokens_of_others_need_acls,
+    another_owner_type_evades_no_denial,
+    renewers_cannot_fill_the_metadata,
+    controller_removes_expired_tokens,
+]
 
 
 def run(suite):
@@ -205,8 +293,16 @@ def run(suite):
             suite.step("yeoul delegation-tokens: prints JSON", tool_prints_json, broker)
             if default_kind() != "yeoul" or suite.nightly("kafka-delegation-tokens.sh: prints the same text"):
                 with KafkaTools() as tools:
-                    suite.step("kafka-delegation-tokens.sh: prints the same text", tool_prints_kafkas_text, broker,
-                               lambda words: tools.call(KAFKA_TOOL, words, ""))
+                    suite.step(
+                        "kafka-delegation-tokens.sh: prints the same text",
+                        tool_prints_kafkas_text,
+                        broker,
+                        lambda words: tools.call(KAFKA_TOOL, words, ""),
+                    )
         suite.step("tokens: without a secret key, tokens are disabled", tokens_need_a_secret_key, f"{home}/disabled")
         if default_kind() == "yeoul":
-            suite.step("tokens: an owner fills only its share of the memory", an_owner_fills_only_its_share_of_the_memory, f"{home}/limited")
+            suite.step(
+                "tokens: an owner fills only its share of the memory",
+                an_owner_fills_only_its_share_of_the_memory,
+                f"{home}/limited",
+            )

@@ -12,7 +12,20 @@ import threading
 from tests.harness.broker import Broker, default_kind
 from tests.harness.checks import check, wait_until
 from tests.operations.security.secured import (
-    MECHANISMS, PASSWORD, SECONDS_MAX, SESSION_MS, USER, Authority, SecuredBroker, jaas, key_store, of_listener, trust_store, write_settings, yeoul)
+    MECHANISMS,
+    PASSWORD,
+    SECONDS_MAX,
+    SESSION_MS,
+    USER,
+    Authority,
+    SecuredBroker,
+    jaas,
+    key_store,
+    of_listener,
+    trust_store,
+    write_settings,
+    yeoul,
+)
 
 TOKEN_URL = "sasl.oauthbearer.token.endpoint.url"
 # Each command with `--command-config`, in an order in which each succeeds.
@@ -84,7 +97,11 @@ class Tools:
     def login(self, mechanism, protocol="SASL_SSL", password=PASSWORD, **claims):
         settings = {**self.tls, "security.protocol": protocol, "sasl.mechanism": mechanism}
         if mechanism == "OAUTHBEARER":
-            return {**settings, "sasl.jaas.config": jaas(mechanism), TOKEN_URL: f"file:{self.file(self.broker.issuer.token(**claims))}"}
+            return {
+                **settings,
+                "sasl.jaas.config": jaas(mechanism),
+                TOKEN_URL: f"file:{self.file(self.broker.issuer.token(**claims))}",
+            }
         return {**settings, "sasl.jaas.config": jaas(mechanism, username=USER, password=password)}
 
     def run(self, line, listener, settings, flag="--command-config", **how):
@@ -95,21 +112,29 @@ class Tools:
 
     def succeeds(self, *arguments, **how):
         done = self.run(*arguments, **how)
-        check(done.returncode == 0 and not any(word in done.stderr for word in ("ignored", "was lost", "ERROR")), f"{arguments[:2]}: {done.stdout}{done.stderr}")
+        check(
+            done.returncode == 0 and not any(word in done.stderr for word in ("ignored", "was lost", "ERROR")),
+            f"{arguments[:2]}: {done.stdout}{done.stderr}",
+        )
         return done.stdout
 
     def fails(self, listener, settings, *phrases, line="topics --list"):
         """A retry would last ten minutes, so the command ends only if it does not retry."""
         patient = {"default.api.timeout.ms": 600_000, "max.block.ms": 600_000}
         done = self.run(line, listener, {**settings, **patient}, stdin="record\n")
-        check(done.returncode == 1 and all(phrase in done.stderr for phrase in phrases), f"{line} exited with {done.returncode}: {done.stderr}")
+        check(
+            done.returncode == 1 and all(phrase in done.stderr for phrase in phrases),
+            f"{line} exited with {done.returncode}: {done.stderr}",
+        )
         check(PASSWORD not in done.stderr and "Retrying" not in done.stderr, done.stderr)
 
     def round_trip(self, listener, settings):
         topic = f"topic-{next(self.numbers)}"
         self.succeeds(f"topics --create --topic {topic} --partitions 1", listener, settings)
         self.succeeds(f"produce --topic {topic}", listener, settings, stdin="a\nb\n")
-        read = self.succeeds(f"consume --topic {topic} --partition 0 --from-beginning --max-messages 2", listener, settings)
+        read = self.succeeds(
+            f"consume --topic {topic} --partition 0 --from-beginning --max-messages 2", listener, settings
+        )
         check(read == "a\nb\n", f"the consumer printed {read!r}")
 
     def protocols(self):
@@ -129,24 +154,41 @@ class Tools:
     def other_sources(self):
         settings = self.login("SCRAM-SHA-256")
         pairs = [word for key, value in settings.items() for word in ("--producer-property", f"{key}={value}")]
-        done = yeoul("produce", "--bootstrap-server", self.broker.address["BOTH"], "--topic", "sources", *pairs, stdin="a\n")
+        done = yeoul(
+            "produce", "--bootstrap-server", self.broker.address["BOTH"], "--topic", "sources", *pairs, stdin="a\n"
+        )
         check(done.returncode == 0, done.stderr)
-        read = self.run("consume --topic sources --from-beginning --max-messages 1", "BOTH", settings, "--consumer.config")
+        read = self.run(
+            "consume --topic sources --from-beginning --max-messages 1", "BOTH", settings, "--consumer.config"
+        )
         check(read.stdout.endswith("a\n"), f"{read.stdout}{read.stderr}")
-        provider = {"config.providers": "env", "config.providers.env.class": "org.apache.kafka.common.config.provider.EnvVarConfigProvider"}
+        provider = {
+            "config.providers": "env",
+            "config.providers.env.class": "org.apache.kafka.common.config.provider.EnvVarConfigProvider",
+        }
         referring = {**self.login("PLAIN", password="${env:SECRET}"), **provider}
         self.succeeds("topics --list", "BOTH", referring, environment={**os.environ, "SECRET": PASSWORD})
         file = self.file(f"KafkaClient {{ {settings.pop('sasl.jaas.config')} }};")
-        self.succeeds("topics --list", "BOTH", settings, environment={**os.environ, "KAFKA_OPTS": f"-Djava.security.auth.login.config={file}"})
+        self.succeeds(
+            "topics --list",
+            "BOTH",
+            settings,
+            environment={**os.environ, "KAFKA_OPTS": f"-Djava.security.auth.login.config={file}"},
+        )
 
     def token_endpoint(self):
         with Provider(self.broker) as provider:
+
             def settings(secret, **options):
                 line = jaas("OAUTHBEARER", clientId="tool", clientSecret=secret, scope="read all", **options)
                 return {**self.login("OAUTHBEARER"), TOKEN_URL: provider.url, "sasl.jaas.config": line}
+
             trust = trust_store(self.broker.authority.certificate)
             self.succeeds("consume --topic all --from-beginning --max-messages 1", "BOTH", settings("open", **trust))
-            check(provider.forms == ["grant_type=client_credentials&scope=read+all"] * 2, f"one token serves all connections: {provider.forms}")
+            check(
+                provider.forms == ["grant_type=client_credentials&scope=read+all"] * 2,
+                f"one token serves all connections: {provider.forms}",
+            )
             self.fails("BOTH", settings("wrong", **trust), "rejected the client", "401")
             self.fails("BOTH", settings("open"), "TLS with the token endpoint")
 
@@ -154,12 +196,19 @@ class Tools:
         """Without retries, a closed connection would fail a record."""
         settings = {**self.login("SCRAM-SHA-256"), "retries": 0, "enable.idempotence": "false"}
         count = 3 * SESSION_MS // 10
-        output = self.succeeds(f"verifiable-producer --topic all --throughput 100 --max-messages {count}", "EXPIRING", settings)
+        output = self.succeeds(
+            f"verifiable-producer --topic all --throughput 100 --max-messages {count}", "EXPIRING", settings
+        )
         check(output.count("producer_send_success") == count, output[-1000:])
 
     def wrong_credentials(self):
         for mechanism in MECHANISMS[:3]:
-            self.fails("BOTH", self.login(mechanism, password="wrong"), f"the {mechanism} login", "Check the username and the password")
+            self.fails(
+                "BOTH",
+                self.login(mechanism, password="wrong"),
+                f"the {mechanism} login",
+                "Check the username and the password",
+            )
         self.fails("BOTH", self.login("OAUTHBEARER", aud="others"), "invalid_token", "audience")
         wrong = self.login("PLAIN", password="wrong")
         for line in ("produce --topic all", "consume --topic all", "verifiable-consumer --topic all --group-id g"):
@@ -177,7 +226,10 @@ class Tools:
 
     def wrong_protocols(self):
         self.fails("TLS", {}, "security.protocol=SSL or SASL_SSL")
-        check("does not speak TLS" not in self.broker.log.read_text(), "the broker logs the probe of the tool as a failed handshake")
+        check(
+            "does not speak TLS" not in self.broker.log.read_text(),
+            "the broker logs the probe of the tool as a failed handshake",
+        )
         self.fails("LOGIN", {}, "security.protocol=SASL_PLAINTEXT", "SCRAM-SHA-512")
         self.fails("LOGIN", {}, "security.protocol=SASL_PLAINTEXT", line="consume --topic all")
         self.fails("BOTH", self.tls, "security.protocol=SASL_SSL")
@@ -194,13 +246,20 @@ def only_secured_listeners(tools):
     broker.format_flags = [*tools.broker.format_flags, f'--add-scram=SCRAM-SHA-512=[name=guest,password="{PASSWORD}"]']
     broker.extra = {
         "listeners": f"SASL_SSL://0.0.0.0:{broker.port},CONTROLLER://0.0.0.0:{broker.controller_port}",
-        "advertised.listeners": f"SASL_SSL://{broker.bootstrap}", "inter.broker.listener.name": "SASL_SSL",
-        "listener.security.protocol.map": "SASL_SSL:SASL_SSL,CONTROLLER:SSL", "sasl.enabled.mechanisms": "SCRAM-SHA-512",
-        "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users": f"User:{USER}",
-        **key_store(tools.broker.stores["node"]), **trust_store(tools.broker.authority.certificate),
+        "advertised.listeners": f"SASL_SSL://{broker.bootstrap}",
+        "inter.broker.listener.name": "SASL_SSL",
+        "listener.security.protocol.map": "SASL_SSL:SASL_SSL,CONTROLLER:SSL",
+        "sasl.enabled.mechanisms": "SCRAM-SHA-512",
+        "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "super.users": f"User:{USER}",
+        **key_store(tools.broker.stores["node"]),
+        **trust_store(tools.broker.authority.certificate),
         **of_listener("SASL_SSL", {"scram-sha-512.sasl.jaas.config": jaas("SCRAM-SHA-512")}),
-        **of_listener("CONTROLLER", {"ssl.client.auth": "required"})}
-    broker.answers = lambda: "serving clients" in broker.log.read_text() or check(broker.process.poll() is None, broker.last_words())
+        **of_listener("CONTROLLER", {"ssl.client.auth": "required"}),
+    }
+    broker.answers = lambda: (
+        "serving clients" in broker.log.read_text() or check(broker.process.poll() is None, broker.last_words())
+    )
     with broker:
         for line in COMMANDS:
             tools.succeeds(line, broker.bootstrap, tools.login("SCRAM-SHA-512"))
@@ -213,7 +272,10 @@ def only_secured_listeners(tools):
 def without_permission(tools, broker):
     allow = "acls --add --allow-principal User:guest --operation Describe --topic all --topic missing"
     tools.succeeds(allow, broker.bootstrap, tools.login("SCRAM-SHA-512"))
-    guest = {**tools.login("SCRAM-SHA-512"), "sasl.jaas.config": jaas("SCRAM-SHA-512", username="guest", password=PASSWORD)}
+    guest = {
+        **tools.login("SCRAM-SHA-512"),
+        "sasl.jaas.config": jaas("SCRAM-SHA-512", username="guest", password=PASSWORD),
+    }
     tools.fails(broker.bootstrap, guest, "Not authorized to access topics: [hidden]", line="produce --topic hidden")
     tools.fails(broker.bootstrap, guest, "not authorized to create it", line="produce --topic missing")
     tools.fails(broker.bootstrap, guest, "Not authorized to access group: g", line="consume --topic all --group g")
@@ -223,7 +285,11 @@ def run(suite):
     for kind in ["yeoul", "apache-kafka"] if suite.nightly("tools: all checks on Apache Kafka") else [default_kind()]:
         with tempfile.TemporaryDirectory(prefix="yeoul-security-") as home, SecuredBroker(home, kind) as broker:
             tools = Tools(broker)
-            wait_until(lambda: tools.run("topics --list", "BOTH", tools.login("SCRAM-SHA-256")).returncode == 0, SECONDS_MAX, "a login")
+            wait_until(
+                lambda: tools.run("topics --list", "BOTH", tools.login("SCRAM-SHA-256")).returncode == 0,
+                SECONDS_MAX,
+                "a login",
+            )
             for title, action in [
                 ("produce and consume over each protocol and mechanism", tools.protocols),
                 ("each command works over SASL_SSL", tools.all_commands),
@@ -237,4 +303,8 @@ def run(suite):
                 suite.step(f"tools, {kind}: {title}", action)
             suite.last_words_of(broker)
             if kind == "yeoul":
-                suite.step("tools: a single node with only secured listeners serves each command", only_secured_listeners, tools)
+                suite.step(
+                    "tools: a single node with only secured listeners serves each command",
+                    only_secured_listeners,
+                    tools,
+                )

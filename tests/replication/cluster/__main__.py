@@ -1,6 +1,6 @@
 """Scenarios on clusters of real processes. The scenarios of a layout share a cluster, whose replicas must be equal at the end.
 
-    tests/run cluster --only=TEXT    only the scenarios whose line contains the text
+tests/run cluster --only=TEXT    only the scenarios whose line contains the text
 """
 
 import argparse
@@ -14,19 +14,46 @@ from tests.harness.clusters import BROKER, COMBINED, CONTROLLER, WITH_WITNESS, C
 from tests.harness.replica_logs import check_equal_logs
 from tests.harness.suite import NIGHTLY, Suite
 from tests.replication.cluster import (
-    admin, bad_machines, consumer_groups, damage, elections, failover, lagging, lost_quorum, mixed, nearest, outages, reassignments, rebalancing,
-    replication, reports, shapes, takeover, transactions, voters, witness)
+    admin,
+    bad_machines,
+    consumer_groups,
+    damage,
+    elections,
+    failover,
+    lagging,
+    lost_quorum,
+    mixed,
+    nearest,
+    outages,
+    reassignments,
+    rebalancing,
+    replication,
+    reports,
+    shapes,
+    takeover,
+    transactions,
+    voters,
+    witness,
+)
 
 KAFKA, TESTED = "apache-kafka", default_kind()
 # The scenarios of Yeoul mostly wait, but JVMs need the CPU.
 CLUSTERS_AT_ONCE = 1 if TESTED == KAFKA or NIGHTLY else 4
 SEPARATE = [BROKER, BROKER, BROKER, CONTROLLER]
-PROPERTIES = {"broker.heartbeat.interval.ms": 500, "broker.session.timeout.ms": 6_000, "leader.imbalance.check.interval.seconds": 86_400}
+PROPERTIES = {
+    "broker.heartbeat.interval.ms": 500,
+    "broker.session.timeout.ms": 6_000,
+    "leader.imbalance.check.interval.seconds": 86_400,
+}
 
 Layout = namedtuple("Layout", "scenarios roles properties kinds configure", defaults=[{}, None, lambda node: None])
 LAYOUTS = {
-    "mixed, Kafka controls": Layout(mixed.SCENARIOS + admin.MIXED_SCENARIOS, [COMBINED, BROKER, BROKER], kinds=[KAFKA, TESTED, TESTED]),
-    "rebalancing": Layout(rebalancing.SCENARIOS, [COMBINED] * 3, rebalancing.PROPERTIES, configure=rebalancing.configure),
+    "mixed, Kafka controls": Layout(
+        mixed.SCENARIOS + admin.MIXED_SCENARIOS, [COMBINED, BROKER, BROKER], kinds=[KAFKA, TESTED, TESTED]
+    ),
+    "rebalancing": Layout(
+        rebalancing.SCENARIOS, [COMBINED] * 3, rebalancing.PROPERTIES, configure=rebalancing.configure
+    ),
     "witness": Layout(witness.SCENARIOS, WITH_WITNESS, witness.PROPERTIES, ["yeoul"] * 3),
     "shapes, defaults": Layout([shapes.defaults], WITH_WITNESS, {}, ["yeoul"] * 3, shapes.use_defaults),
     "damage": Layout(damage.SCENARIOS, SEPARATE, damage.PROPERTIES, ["yeoul"] * 4),
@@ -46,35 +73,67 @@ LAYOUTS = {
     "voters, growth": Layout([voters.grow_and_shrink], [COMBINED], voters.PROPERTIES, ["yeoul"]),
     "takeover": Layout([takeover.take_over], [COMBINED] * 2, takeover.PROPERTIES, ["yeoul"] * 2),
     "voters, unfit": Layout([voters.unfit_voters], [COMBINED], kinds=["yeoul"]),
-    "voters, replaced": Layout([voters.static_voter, voters.dynamic_voter], [COMBINED] * 3, voters.PROPERTIES, ["yeoul"] * 3),
-    "voters, separate roles": Layout([voters.refusals, voters.separate_controller], [BROKER] * 2 + [CONTROLLER] * 3, {}, ["yeoul"] * 5, voters.format_dynamic),
+    "voters, replaced": Layout(
+        [voters.static_voter, voters.dynamic_voter], [COMBINED] * 3, voters.PROPERTIES, ["yeoul"] * 3
+    ),
+    "voters, separate roles": Layout(
+        [voters.refusals, voters.separate_controller],
+        [BROKER] * 2 + [CONTROLLER] * 3,
+        {},
+        ["yeoul"] * 5,
+        voters.format_dynamic,
+    ),
 }
 LONG_LAYOUTS = {
-    "mixed, Yeoul controls": Layout(mixed.SCENARIOS + admin.MIXED_SCENARIOS, [BROKER, BROKER, COMBINED], kinds=[KAFKA, TESTED, TESTED]),
-    "lost quorum, static": Layout([lost_quorum.empty_voter, lost_quorum.lost_majority], [COMBINED] * 3, kinds=["yeoul"] * 3),
-    "lost quorum, dynamic": Layout([lost_quorum.empty_voter, lost_quorum.lost_majority], [COMBINED] * 3, voters.PROPERTIES, ["yeoul"] * 3, voters.format_dynamic),
-    "lost quorum, files": Layout([lost_quorum.damaged_log, lost_quorum.deleted_log], [COMBINED] * 3, {}, ["yeoul"] * 3, voters.format_dynamic),
+    "mixed, Yeoul controls": Layout(
+        mixed.SCENARIOS + admin.MIXED_SCENARIOS, [BROKER, BROKER, COMBINED], kinds=[KAFKA, TESTED, TESTED]
+    ),
+    "lost quorum, static": Layout(
+        [lost_quorum.empty_voter, lost_quorum.lost_majority], [COMBINED] * 3, kinds=["yeoul"] * 3
+    ),
+    "lost quorum, dynamic": Layout(
+        [lost_quorum.empty_voter, lost_quorum.lost_majority],
+        [COMBINED] * 3,
+        voters.PROPERTIES,
+        ["yeoul"] * 3,
+        voters.format_dynamic,
+    ),
+    "lost quorum, files": Layout(
+        [lost_quorum.damaged_log, lost_quorum.deleted_log], [COMBINED] * 3, {}, ["yeoul"] * 3, voters.format_dynamic
+    ),
     "lost quorum, outdated": Layout([lost_quorum.outdated_survivor], [COMBINED] * 3, kinds=["yeoul"] * 3),
-    "lost quorum, only brokers": Layout([lost_quorum.broker_survives], [CONTROLLER, BROKER, BROKER], kinds=["yeoul"] * 3),
+    "lost quorum, only brokers": Layout(
+        [lost_quorum.broker_survives], [CONTROLLER, BROKER, BROKER], kinds=["yeoul"] * 3
+    ),
     "lost quorum, formatted": Layout([lost_quorum.foreign_snapshot], [CONTROLLER, BROKER], kinds=["yeoul"] * 2),
     "lost quorum, split": Layout([lost_quorum.second_quorum], [COMBINED], kinds=["yeoul"]),
-    "bad machines, separate roles": Layout(bad_machines.BROKER_SCENARIOS, SEPARATE, bad_machines.PROPERTIES, ["yeoul"] * 4),
+    "bad machines, separate roles": Layout(
+        bad_machines.BROKER_SCENARIOS, SEPARATE, bad_machines.PROPERTIES, ["yeoul"] * 4
+    ),
     "bad machines, combined roles": Layout(bad_machines.NODE_SCENARIOS, [COMBINED] * 3, kinds=["yeoul"] * 3),
-    "bad machines, lost replicas": Layout([bad_machines.lost_replicas], SEPARATE, {"offsets.topic.num.partitions": 1}, ["yeoul"] * 4),
+    "bad machines, lost replicas": Layout(
+        [bad_machines.lost_replicas], SEPARATE, {"offsets.topic.num.partitions": 1}, ["yeoul"] * 4
+    ),
     "witness, disks": LAYOUTS["witness"]._replace(scenarios=witness.DISK_SCENARIOS),
     "witness, setups": LAYOUTS["witness"]._replace(scenarios=witness.SETUP_SCENARIOS),
     "shapes, growth": Layout([shapes.growth], [COMBINED], kinds=["yeoul"]),
     "shapes, static": LAYOUTS["shapes, defaults"]._replace(scenarios=[shapes.replaced_nodes, shapes.promotion]),
-    "shapes, dynamic": Layout([shapes.replaced_nodes, shapes.new_id], WITH_WITNESS, {}, ["yeoul"] * 3, voters.format_dynamic),
+    "shapes, dynamic": Layout(
+        [shapes.replaced_nodes, shapes.new_id], WITH_WITNESS, {}, ["yeoul"] * 3, voters.format_dynamic
+    ),
     "shapes, demotion": Layout([shapes.demotion], [COMBINED] * 3, {}, ["yeoul"] * 3, shapes.use_defaults),
     "leaderless": Layout(replication.LEADERLESS_SCENARIOS, SEPARATE, replication.LEADERLESS_PROPERTIES, ["yeoul"] * 4),
     "racing aborts": Layout([transactions.racing_aborts], SEPARATE, transactions.PROPERTIES, ["yeoul"] * 4),
     "five voters": Layout(failover.QUORUM_SCENARIOS, [BROKER] + [CONTROLLER] * 5),
 }
 LONG_LAYOUTS |= {
-    f"{name}, {label}": LAYOUTS[name]._replace(kinds=kinds[:len(LAYOUTS[name].roles)])
+    f"{name}, {label}": LAYOUTS[name]._replace(kinds=kinds[: len(LAYOUTS[name].roles)])
     for name in ("elections", "failover", "replication", "lagging", "transactions")
-    for label, kinds in [("Kafka first", [KAFKA, TESTED, TESTED, TESTED]), ("Yeoul first", [TESTED, KAFKA, TESTED, KAFKA])]}
+    for label, kinds in [
+        ("Kafka first", [KAFKA, TESTED, TESTED, TESTED]),
+        ("Yeoul first", [TESTED, KAFKA, TESTED, KAFKA]),
+    ]
+}
 LONG_LAYOUTS["handover"] = Layout([transactions.handover], [COMBINED, BROKER, BROKER], kinds=[KAFKA, "yeoul", "yeoul"])
 LONG_LAYOUTS["voters, mixed"] = Layout([voters.kafka_joins_and_leaves], [COMBINED], voters.PROPERTIES, ["yeoul"])
 

@@ -39,8 +39,10 @@ def create(node, name, role=BROKER, replicas=1):
 
 def alter(node, *changes, api="IncrementalAlterConfigs", role=BROKER):
     """Sends changes (resource type, resource name, key, value), and returns the names of their errors."""
-    resources = [{"resource_type": kind, "resource_name": str(name), "configs": [{"name": key, "value": value}]}
-                 for kind, name, key, value in changes]
+    resources = [
+        {"resource_type": kind, "resource_name": str(name), "configs": [{"name": key, "value": value}]}
+        for kind, name, key, value in changes
+    ]
     return [error_of(result) for result in node.ask(api, 1, {"resources": resources}, role)["responses"]]
 
 
@@ -56,14 +58,23 @@ def check_equal(found, expected):
 
 def check_applied(node, condition, sentence):
     """Yeoul responds after it has applied a change. Apache Kafka may respond earlier."""
-    check(condition() if node.kind == "yeoul" else node.cluster.until(condition, sentence), f"node {node.id}: not true: {sentence}")
+    check(
+        condition() if node.kind == "yeoul" else node.cluster.until(condition, sentence),
+        f"node {node.id}: not true: {sentence}",
+    )
 
 
 def change_topic(node, name):
     expect(create(node, name))
     check_applied(node, lambda: node.partitions(name), "the topic exists")
     expect(create(node, name), "TOPIC_ALREADY_EXISTS")
-    expect(node.ask("CreatePartitions", 0, {"topics": [{"name": name, "count": 2, "assignments": None}], "timeout_ms": TIMEOUT_MS})["results"][0])
+    expect(
+        node.ask(
+            "CreatePartitions",
+            0,
+            {"topics": [{"name": name, "count": 2, "assignments": None}], "timeout_ms": TIMEOUT_MS},
+        )["results"][0]
+    )
     check_applied(node, lambda: len(node.partitions(name)) == 2, "the topic has a second partition")
     check_equal(alter(node, (TOPIC, name, "retention.ms", "77777"), api="AlterConfigs"), ["NONE"])
     check_applied(node, lambda: setting(node, TOPIC, name, "retention.ms") == "77777", "the topic has the setting")
@@ -79,16 +90,25 @@ def forwarding(cluster):
         check_equal(node.ask("DescribeQuorum", 2, METADATA_LOG)["topics"][0]["partitions"][0]["leader_id"], leader.id)
         expect(node.ask("ListPartitionReassignments", 0, {"topics": None}))
         expect(node.ask("UnregisterBroker", 0, {"broker_id": 77}), "BROKER_ID_NOT_REGISTERED")
-        expect(node.ask("UpdateFeatures", 1, {"feature_updates": [{"feature": "unknown", "max_version_level": 1}]}), "INVALID_UPDATE_VERSION")
+        expect(
+            node.ask("UpdateFeatures", 1, {"feature_updates": [{"feature": "unknown", "max_version_level": 1}]}),
+            "INVALID_UPDATE_VERSION",
+        )
 
 
 def producer_id(node):
-    result = retried(node.cluster, lambda: node.ask("InitProducerId", 4, {"transactional_id": None}), {"COORDINATOR_LOAD_IN_PROGRESS"})
+    result = retried(
+        node.cluster,
+        lambda: node.ask("InitProducerId", 4, {"transactional_id": None}),
+        {"COORDINATOR_LOAD_IN_PROGRESS"},
+    )
     return expect(result)["producer_id"]
 
 
 def coordinator(node, group):
-    return expect(retried(node.cluster, lambda: node.ask("FindCoordinator", 3, {"key": group}), {"COORDINATOR_NOT_AVAILABLE"}))["node_id"]
+    return expect(
+        retried(node.cluster, lambda: node.ask("FindCoordinator", 3, {"key": group}), {"COORDINATOR_NOT_AVAILABLE"})
+    )["node_id"]
 
 
 def own_requests(cluster):
@@ -102,11 +122,21 @@ def own_requests(cluster):
 def node_settings(cluster):
     """a broker checks its own settings, changes its own loggers, and forwards the rest of a request"""
     for node in cluster.brokers:
-        changes = [(NODE, node.id % 3 + 1, "log.retention.ms", "1"), (TOPIC, "missing", "retention.ms", "1"), (LOGGERS, node.id, "root", "ERROR"),
-                   (NODE, node.id, "log.retention.ms", "999999999")]
+        changes = [
+            (NODE, node.id % 3 + 1, "log.retention.ms", "1"),
+            (TOPIC, "missing", "retention.ms", "1"),
+            (LOGGERS, node.id, "root", "ERROR"),
+            (NODE, node.id, "log.retention.ms", "999999999"),
+        ]
         check_equal(alter(node, *changes), ["INVALID_REQUEST", "UNKNOWN_TOPIC_OR_PARTITION", "NONE", "NONE"])
-        check_applied(node, lambda node=node: setting(node, NODE, node.id, "log.retention.ms") == "999999999", "the broker has the setting")
-        check_equal([other.id for other in cluster.brokers if setting(other, LOGGERS, other.id, "root") == "ERROR"], [node.id])
+        check_applied(
+            node,
+            lambda node=node: setting(node, NODE, node.id, "log.retention.ms") == "999999999",
+            "the broker has the setting",
+        )
+        check_equal(
+            [other.id for other in cluster.brokers if setting(other, LOGGERS, other.id, "root") == "ERROR"], [node.id]
+        )
         alter(node, (LOGGERS, node.id, "root", "INFO"))
 
 
@@ -114,9 +144,11 @@ def controller_listeners(cluster):
     """every controller names the active controller, and only the active controller accepts changes"""
     leader = cluster.active_controller()
     for node in cluster.controllers:
+
         def is_described(node=node):
             found = node.ask("DescribeCluster", 2, {"endpoint_type": CONTROLLERS}, CONTROLLER)
             return (found["controller_id"], {row["broker_id"] for row in found["brokers"]}) == (leader.id, {1, 2, 4})
+
         cluster.until(is_described, f"node {node.id} describes the controllers")
         error = "NONE" if node is leader else "NOT_CONTROLLER"
         expect(create(node, "direct", CONTROLLER), error)
@@ -151,9 +183,19 @@ def kafka_tools(cluster):
         for target in targets:
             run_tool(tools, "MetadataQuorumCommand", f"{target} describe --status", r'CurrentObservers: +\[\{"id": 3,')
             run_tool(tools, "FeatureCommand", f"{target} describe", "metadata.version")
-            run_tool(tools, "FeatureCommand", f"{target} upgrade --feature eligible.leader.replicas.version=1", "was upgraded")
+            run_tool(
+                tools,
+                "FeatureCommand",
+                f"{target} upgrade --feature eligible.leader.replicas.version=1",
+                "was upgraded",
+            )
             run_tool(tools, "ClusterTool", f"list-endpoints {target}", r"(?m)^2 ")
-            run_tool(tools, "ConfigCommand", f"{target} --alter --topic tools --add-config retention.ms=88888888", "Completed")
+            run_tool(
+                tools,
+                "ConfigCommand",
+                f"{target} --alter --topic tools --add-config retention.ms=88888888",
+                "Completed",
+            )
         run_tool(tools, "ConfigCommand", f"{targets[3]} --describe --broker-logger 4", "root=")
         run_tool(tools, "FeatureCommand", f"{targets[2]} upgrade --feature kraft.version=1", "was upgraded")
         run_tool(tools, "LogDirsCommand", f"{targets[0]} --describe --topic-list tools", "(tools-0.*){3}")
@@ -161,11 +203,18 @@ def kafka_tools(cluster):
 
 def directories_of(node, topic):
     results = node.ask("DescribeLogDirs", 4, {"topics": [{"topic": topic, "partitions": [0]}]})["results"]
-    return [(result["log_dir"], row["is_future_key"]) for result in results for found in result["topics"] for row in found["partitions"]]
+    return [
+        (result["log_dir"], row["is_future_key"])
+        for result in results
+        for found in result["topics"]
+        for row in found["partitions"]
+    ]
 
 
 def move_to(node, topic, target):
-    response = node.ask("AlterReplicaLogDirs", 2, {"dirs": [{"path": target, "topics": [{"name": topic, "partitions": [0]}]}]})
+    response = node.ask(
+        "AlterReplicaLogDirs", 2, {"dirs": [{"path": target, "topics": [{"name": topic, "partitions": [0]}]}]}
+    )
     expect(response["results"][0]["partitions"][0])
 
 
@@ -183,10 +232,13 @@ def moves(cluster):
     def write():
         values.append(str(len(values)))
         return topic.write(values[-1])
+
     write()
     for node in cluster.brokers:
         has_arrived = move(node, topic.name)
-        cluster.until(lambda has_arrived=has_arrived: write() and has_arrived(), f"the replica of node {node.id} has moved")
+        cluster.until(
+            lambda has_arrived=has_arrived: write() and has_arrived(), f"the replica of node {node.id} has moved"
+        )
         write()
     topic.check_values(values)
 
@@ -216,7 +268,10 @@ def fenced_broker(cluster):
     cluster[3].stop()
     topic.wait_for(leader=NO_LEADER, isr=set(), elr={3})
     cluster.until(lambda: cluster[1].broker_ids() == {1, 2}, "Metadata omits the fenced broker")
-    rows = [cluster[1].ask("Metadata", version, {"topics": [{"name": topic.name}]})["topics"][0]["partitions"][0] for version in (0, 12)]
+    rows = [
+        cluster[1].ask("Metadata", version, {"topics": [{"name": topic.name}]})["topics"][0]["partitions"][0]
+        for version in (0, 12)
+    ]
     check_equal([expect(row, "LEADER_NOT_AVAILABLE")["replica_nodes"] for row in rows], [[], [3]])
     check_equal(rows[1]["offline_replicas"], [3])
     expect(topic.elect(PREFERRED), "PREFERRED_LEADER_NOT_AVAILABLE")
@@ -226,6 +281,7 @@ def fenced_broker(cluster):
     def fenced():
         brokers = cluster[1].ask("DescribeCluster", 2, {"include_fenced_brokers": True})["brokers"]
         return [(row["broker_id"], row["rack"]) for row in brokers if row["is_fenced"]]
+
     check_equal(fenced(), [(3, "west")])
     expect(cluster[1].ask("UnregisterBroker", 0, {"broker_id": 3}))
     check_applied(cluster[1], lambda: not fenced(), "the broker is unregistered")
@@ -241,7 +297,10 @@ def controller_failover(cluster):
         expect(create(cluster[3], next(names)))
         getattr(leader, fault)()
         with ThreadPoolExecutor(len(batch)) as pool:
-            check_equal([error_of(result) for result in pool.map(lambda name: create(cluster[3], name, replicas=3), batch)], ["NONE"] * len(batch))
+            check_equal(
+                [error_of(result) for result in pool.map(lambda name: create(cluster[3], name, replicas=3), batch)],
+                ["NONE"] * len(batch),
+            )
         if leader.is_paused:
             leader.resume()
         cluster.start().wait_until_in_sync()
@@ -257,8 +316,14 @@ def http_get(node, path):
 
 def wait_for_sum(nodes, pattern, expected):
     """Waits until the matching series of these nodes have a sum."""
+
     def total():
-        return sum(float(value) for node in nodes for value in re.findall(rf"(?m)^kafka_\w*{pattern} (\S+)$", http_get(node, "/metrics")[1]))
+        return sum(
+            float(value)
+            for node in nodes
+            for value in re.findall(rf"(?m)^kafka_\w*{pattern} (\S+)$", http_get(node, "/metrics")[1])
+        )
+
     nodes[0].cluster.until(lambda: total() == expected, f"{pattern} is {expected}")
 
 
@@ -270,11 +335,19 @@ def metrics(cluster):
     node = cluster[coordinator(cluster[3], "slow")]
     Topic(cluster, "remote", [other.id for other in cluster.brokers if other is not node]).write("a", "b", "c")
     commit = {"group_id": "slow", "topics": [{"name": "remote", "partitions": [{"committed_offset": 1}]}]}
-    expect(retried(cluster, lambda: node.ask("OffsetCommit", 8, commit)["topics"][0]["partitions"][0], {"COORDINATOR_LOAD_IN_PROGRESS"}))
+    expect(
+        retried(
+            cluster,
+            lambda: node.ask("OffsetCommit", 8, commit)["topics"][0]["partitions"][0],
+            {"COORDINATOR_LOAD_IN_PROGRESS"},
+        )
+    )
     wait_for_sum(cluster.nodes, r'lag\{consumergroup="slow".*', 2)
     wait_for_sum(cluster.nodes, r'logendoffset\{topic="remote".*', 6)
     cluster.create_topic("affected", [[1, 3]])
-    affected = [len(partition.replicas) for partition in cluster.wait_until_in_sync().values() if 3 in partition.replicas]
+    affected = [
+        len(partition.replicas) for partition in cluster.wait_until_in_sync().values() if 3 in partition.replicas
+    ]
     cluster[3].stop()
     wait_for_sum([cluster[4]], "fencedbrokercount", 1)
     wait_for_sum([cluster[4]], "offlinepartitionscount", affected.count(1))
@@ -313,7 +386,11 @@ def many_changes(cluster):
     leader.pause()
     for number, connection in enumerate(connections):
         configs = [{"name": "retention.ms", "value": str(10**9 + number)}]
-        connection.send("IncrementalAlterConfigs", 1, {"resources": [{"resource_type": TOPIC, "resource_name": topic.name, "configs": configs}]})
+        connection.send(
+            "IncrementalAlterConfigs",
+            1,
+            {"resources": [{"resource_type": TOPIC, "resource_name": topic.name, "configs": configs}]},
+        )
     leader.resume()
     for connection in connections:
         expect(connection.receive()["responses"][0])
@@ -321,7 +398,15 @@ def many_changes(cluster):
 
 
 MIXED_SCENARIOS = [forwarding, own_requests, node_settings]
-SCENARIOS = [*MIXED_SCENARIOS, controller_listeners, envelopes.invalid_envelopes,
-             python_clients, kafka_tools, moves, fenced_broker, controller_failover]
+SCENARIOS = [
+    *MIXED_SCENARIOS,
+    controller_listeners,
+    envelopes.invalid_envelopes,
+    python_clients,
+    kafka_tools,
+    moves,
+    fenced_broker,
+    controller_failover,
+]
 if default_kind() == "yeoul":
     SCENARIOS += [move_without_leader, metrics, many_changes, lost_quorum, envelopes.random_requests]

@@ -46,7 +46,10 @@ def outdate_snapshot(cluster, name):
     take_snapshot(cluster[1])
     for topic in topics:
         topic.write("b")
-    cluster.until(lambda: all(has_stored_high_watermark(node, topic, 2) for node in cluster.brokers for topic in topics), "b is committed")
+    cluster.until(
+        lambda: all(has_stored_high_watermark(node, topic, 2) for node in cluster.brokers for topic in topics),
+        "b is committed",
+    )
     cluster.wait_until_in_sync()
     return topics
 
@@ -101,7 +104,11 @@ def survive_hanging_disk(node, name):
     with frozen(node):
         # A node notices the fault only when it has something to write.
         expect(trigger.produce(others[0], "b", acks=1))
-        cluster.until(lambda: all(other.broker_ids() == {1, 2, 3} - {node.id} for other in others), f"node {node.id} is fenced", HANGING_SECONDS_MAX)
+        cluster.until(
+            lambda: all(other.broker_ids() == {1, 2, 3} - {node.id} for other in others),
+            f"node {node.id} is fenced",
+            HANGING_SECONDS_MAX,
+        )
         for topic in topics:
             offer(topic, others, "b")
     check_recovery(cluster, topics)
@@ -109,7 +116,9 @@ def survive_hanging_disk(node, name):
 
 def offer(topic, nodes, value):
     """Unlike `Topic.write`, this does not ask the other brokers, whose metadata may be outdated."""
-    topic.cluster.until(lambda: any(error_of(topic.produce(node, value)) == "NONE" for node in nodes), f"{topic.name} takes a write")
+    topic.cluster.until(
+        lambda: any(error_of(topic.produce(node, value)) == "NONE" for node in nodes), f"{topic.name} takes a write"
+    )
 
 
 def write_seconds(topic, leader):
@@ -128,6 +137,7 @@ def slow_follower(cluster):
         def isr_after_write():
             expect(topic.produce(leader, "b"))
             return leader.partitions(topic.name)[topic.name, 0].isr
+
         with degraded(disk):
             cluster.until(lambda: isr_after_write() == {1, 2}, "the slow follower leaves the ISR")
             same(leader.broker_ids(), {1, 2, 3})
@@ -141,7 +151,9 @@ def lose_disks(cluster, *nodes):
     for node in nodes:
         node.kill()
         node.replace_disk()
-    cluster.until(lambda: not cluster.running_brokers()[0].broker_ids() & {node.id for node in nodes}, "the brokers are fenced")
+    cluster.until(
+        lambda: not cluster.running_brokers()[0].broker_ids() & {node.id for node in nodes}, "the brokers are fenced"
+    )
     for node in nodes:
         node.spawn("--replace", "--accept-data-loss")
     cluster.start()

@@ -10,7 +10,9 @@ GROUP, TOPIC, PARTITIONS = "reconciling", "shared", {0, 1, 2, 3}
 
 def ask(cluster, api, version, fields, result_of=lambda response: response):
     """Returns the final result of a request to the group's coordinator."""
-    return retried(cluster, lambda: result_of(coordinator_of(cluster, GROUP).ask(api, version, fields)), COORDINATOR_MOVES)
+    return retried(
+        cluster, lambda: result_of(coordinator_of(cluster, GROUP).ask(api, version, fields)), COORDINATOR_MOVES
+    )
 
 
 class Consumer:
@@ -23,7 +25,9 @@ class Consumer:
 
     def heartbeat(self, **fields):
         """Returns the numbers of the assigned partitions."""
-        response = expect(ask(self.cluster, "ConsumerGroupHeartbeat", 1, {**self.identity, "member_epoch": self.epoch, **fields}))
+        response = expect(
+            ask(self.cluster, "ConsumerGroupHeartbeat", 1, {**self.identity, "member_epoch": self.epoch, **fields})
+        )
         self.epoch = response["member_epoch"]
         if response["assignment"]:
             self.assigned = response["assignment"]["topic_partitions"]
@@ -57,7 +61,10 @@ def interrupted_revocation(cluster):
     cluster.start().wait_until_in_sync()
     coordinator_of(cluster, GROUP).kill()
     check(new.wait_for(2) == moved, f"the new member has {new.assigned} instead of {moved}")
-    check(old.heartbeat() == kept and old.epoch == new.epoch == old_epoch + 1, f"the epochs are {old_epoch}, {old.epoch} and {new.epoch}")
+    check(
+        old.heartbeat() == kept and old.epoch == new.epoch == old_epoch + 1,
+        f"the epochs are {old_epoch}, {old.epoch} and {new.epoch}",
+    )
     expect(old.commit(min(kept), old_epoch))
     expect(old.commit(min(moved), old_epoch), "STALE_MEMBER_EPOCH")
 

@@ -83,7 +83,10 @@ def damage_everywhere(cluster):
     advice = scrub(topic, "--status")[1].splitlines()[-1]
     expect_exit(yeoul(*shlex.split(advice)[1:]), 0, "gave up 20")
     kcat = ["kcat", "-Ceq", "-b", cluster.bootstrap, "-t", topic.name, "-X", "check.crcs=true"]
-    same(subprocess.run(kcat, capture_output=True, text=True, timeout=SECONDS_MAX).stdout.split(), VALUES[:20] + VALUES[21:])
+    same(
+        subprocess.run(kcat, capture_output=True, text=True, timeout=SECONDS_MAX).stdout.split(),
+        VALUES[:20] + VALUES[21:],
+    )
 
 
 def compacted_leader(cluster):
@@ -103,7 +106,12 @@ def compacted_leader(cluster):
 
 def outdated_follower(cluster):
     """after a long absence, a follower gives its leader the last copy of a record before it copies the compacted log again"""
-    compacted = {"cleanup.policy": "compact", "delete.retention.ms": 1, "min.cleanable.dirty.ratio": 0, "min.insync.replicas": 1}
+    compacted = {
+        "cleanup.policy": "compact",
+        "delete.retention.ms": 1,
+        "min.cleanable.dirty.ratio": 0,
+        "min.insync.replicas": 1,
+    }
     topic = Topic(cluster, "absence", [1, 2], SMALL_SEGMENTS | compacted)
     for value in VALUES[:10]:
         topic.write(value, key=value)

@@ -74,7 +74,12 @@ def unclean_election(cluster):
     """an outdated replica leads only with unclean.leader.election.enable or after an unclean ElectLeaders"""
     topics = clean, by_request, by_setting = [
         Topic(cluster, name, [1, 2], {"min.insync.replicas": 1, **configs})
-        for name, configs in [("clean", {}), ("unclean-by-request", {}), ("unclean-by-setting", {"unclean.leader.election.enable": "true"})]]
+        for name, configs in [
+            ("clean", {}),
+            ("unclean-by-request", {}),
+            ("unclean-by-setting", {"unclean.leader.election.enable": "true"}),
+        ]
+    ]
     for value, node_id in [("a", 2), ("b", 1)]:
         for topic in topics:
             topic.write(value)
@@ -94,7 +99,10 @@ def unclean_election(cluster):
 
 def registrations(node):
     """Whether each registered broker is fenced."""
-    return {row["broker_id"]: row["is_fenced"] for row in node.ask("DescribeCluster", 2, {"include_fenced_brokers": True})["brokers"]}
+    return {
+        row["broker_id"]: row["is_fenced"]
+        for row in node.ask("DescribeCluster", 2, {"include_fenced_brokers": True})["brokers"]
+    }
 
 
 def unregistration(cluster):
@@ -103,7 +111,9 @@ def unregistration(cluster):
     cluster.until(lambda: registrations(cluster[1]) == {1: False, 2: False, 3: True}, "broker 3 is fenced")
     expect(cluster[2].ask("UnregisterBroker", 0, {"broker_id": 3}))
     cluster.until(lambda: registrations(cluster[1]) == {1: False, 2: False}, "broker 3 is not registered")
-    (result,) = cluster[1].ask("CreateTopics", 7, {"topics": [{"name": "wide", "num_partitions": 1, "replication_factor": 3}]})["topics"]
+    (result,) = cluster[1].ask(
+        "CreateTopics", 7, {"topics": [{"name": "wide", "num_partitions": 1, "replication_factor": 3}]}
+    )["topics"]
     expect(result, "INVALID_REPLICATION_FACTOR")
     cluster.start(3)
     cluster.create_topic("wide", partitions=1, replicas=3)
@@ -122,4 +132,12 @@ def without_controller(cluster):
     topic.check_values("abc")
 
 
-SCENARIOS = [racks, preferred_leader, paused_leader, eligible_replicas, unclean_election, unregistration, without_controller]
+SCENARIOS = [
+    racks,
+    preferred_leader,
+    paused_leader,
+    eligible_replicas,
+    unclean_election,
+    unregistration,
+    without_controller,
+]

@@ -35,7 +35,11 @@ def send(node, data, **parts):
 def invalid_envelopes(cluster):
     """the controller opens a valid envelope, and names the fault of an invalid envelope"""
     node = cluster.active_controller()
-    expect(wire.read_answer("DescribeQuorum", 2, 7, expect(send(node, DESCRIBE_QUORUM, address=bytes(16)))["response_data"]))
+    expect(
+        wire.read_answer(
+            "DescribeQuorum", 2, 7, expect(send(node, DESCRIBE_QUORUM, address=bytes(16)))["response_data"]
+        )
+    )
     for principal in (None, b"", ANONYMOUS[:9], b"\0\x09" + ANONYMOUS[2:]):
         expect(send(node, DESCRIBE_QUORUM, principal=principal), "PRINCIPAL_DESERIALIZATION_FAILURE")
     expect(send(node, DESCRIBE_QUORUM, address=bytes(5)), "INVALID_REQUEST")
@@ -47,7 +51,9 @@ def invalid_envelopes(cluster):
 
 def damaged(draw, data):
     position = draw.randrange(4, len(data))
-    return data[:position] + draw.choice([b"", b"\xff\xff\xff\xff\x07" + data[position:], draw.randbytes(1) + data[position + 1:]])
+    return data[:position] + draw.choice(
+        [b"", b"\xff\xff\xff\xff\x07" + data[position:], draw.randbytes(1) + data[position + 1 :]]
+    )
 
 
 def send_random(node, draw, api, version):

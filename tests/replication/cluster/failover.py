@@ -11,10 +11,12 @@ GROUP_KEY, TRANSACTION_KEY = 0, 1
 
 def coordinator_of(cluster, key, key_type=GROUP_KEY):
     """Waits until all running brokers name the same running coordinator, and returns it."""
+
     def agreed():
         brokers = cluster.running_brokers()
         named = {node.ask("FindCoordinator", 3, {"key": key, "key_type": key_type})["node_id"] for node in brokers}
         return next((node for node in brokers if named == {node.id}), None)
+
     return cluster.until(agreed, f"{key} has a coordinator")
 
 
@@ -25,7 +27,9 @@ class Member:
         self.cluster, self.name = topic.cluster, topic.name
         self.identity = {"group_id": self.name}
         protocols = {"protocol_type": "test", "protocols": [{"name": "test"}]}
-        joined = self.ask("JoinGroup", 3, {"session_timeout_ms": 1_800_000, "rebalance_timeout_ms": 60_000, **protocols})
+        joined = self.ask(
+            "JoinGroup", 3, {"session_timeout_ms": 1_800_000, "rebalance_timeout_ms": 60_000, **protocols}
+        )
         self.identity |= {"member_id": joined["member_id"], "generation_id": joined["generation_id"]}
         self.ask("SyncGroup", 3, {"assignments": [{"member_id": joined["member_id"], "assignment": b"assigned"}]})
 
@@ -34,8 +38,10 @@ class Member:
 
     def ask(self, api, version, fields, result_of=lambda response: response):
         """Sends a request that must succeed at the coordinator."""
+
         def request():
             return result_of(self.coordinator().ask(api, version, self.identity | fields))
+
         return expect(retried(self.cluster, request, COORDINATOR_MOVES))
 
     def commit(self, offset):
@@ -46,7 +52,10 @@ class Member:
     def check_state(self, offset):
         """Checks that the coordinator has the committed offset, and the member with its generation and assignment."""
         (topic,) = self.ask("OffsetFetch", 7, {"topics": [{"name": self.name, "partition_indexes": [0]}]})["topics"]
-        check(topic["partitions"][0]["committed_offset"] == offset, f"the group committed offset {offset}, but has {topic}")
+        check(
+            topic["partitions"][0]["committed_offset"] == offset,
+            f"the group committed offset {offset}, but has {topic}",
+        )
         self.ask("Heartbeat", 3, {})
         check(self.ask("SyncGroup", 3, {})["assignment"] == b"assigned", "the member has lost its assignment")
 
@@ -58,8 +67,13 @@ def described_quorum(cluster):
 
     def members(node):
         rows = [row for topic in node.ask("DescribeQuorum", 2, METADATA_LOG)["topics"] for row in topic["partitions"]]
-        return [{state["replica_id"] for row in rows for state in row[role]} for role in ("current_voters", "observers")]
-    cluster.until(lambda: all(members(node) == expected for node in cluster.brokers), f"the voters and observers are {expected}")
+        return [
+            {state["replica_id"] for row in rows for state in row[role]} for role in ("current_voters", "observers")
+        ]
+
+    cluster.until(
+        lambda: all(members(node) == expected for node in cluster.brokers), f"the voters and observers are {expected}"
+    )
 
 
 def controller_failover(cluster):
@@ -99,7 +113,9 @@ def coordinator_failover(cluster):
         cluster.start()
         cluster.wait_for_preferred_leaders()
         member.check_state(offset + 1)
-        expect(retried(cluster, lambda node=second: node.ask("Heartbeat", 3, member.identity), {"NONE"}), "NOT_COORDINATOR")
+        expect(
+            retried(cluster, lambda node=second: node.ask("Heartbeat", 3, member.identity), {"NONE"}), "NOT_COORDINATOR"
+        )
 
 
 def all_killed(cluster):
@@ -151,4 +167,11 @@ def without_majority(cluster):
 
 
 QUORUM_SCENARIOS = [described_quorum, controller_failover]
-SCENARIOS = [*QUORUM_SCENARIOS, automatic_preferred_leader, coordinator_failover, all_killed, replaced_node, without_majority]
+SCENARIOS = [
+    *QUORUM_SCENARIOS,
+    automatic_preferred_leader,
+    coordinator_failover,
+    all_killed,
+    replaced_node,
+    without_majority,
+]

@@ -52,7 +52,10 @@ def timeouts(cluster):
     expect(topic.produce(cluster[1], "d", timeout_ms=200), "REQUEST_TIMED_OUT")
     expect(topic.delete_records(2, timeout_ms=200), "REQUEST_TIMED_OUT")
     cluster[3].resume()
-    check(expect(topic.delete_records(2))["low_watermark"] == topic.offset(EARLIEST) == 2, "the log does not start at offset 2")
+    check(
+        expect(topic.delete_records(2))["low_watermark"] == topic.offset(EARLIEST) == 2,
+        "the log does not start at offset 2",
+    )
     topic.check_values("cd", start=2)
 
 
@@ -76,8 +79,10 @@ def gap_after_outage(cluster):
     topic = Topic(cluster, "gap", [1, 2, 3], {"min.insync.replicas": 3})
     topic.write("a", producer=(7, 0, 0))
     with closing(cluster[1].connect()) as connection:
+
         def send(sequence):
             return send_batch(connection, topic, 7, sequence)
+
         cluster[3].pause()
         topic.write("c", acks=1)
         topic.wait_for(isr={1, 2})
@@ -174,8 +179,20 @@ def with_new_leader(cluster, name):
 
 def send_batch(connection, topic, producer_id, sequence):
     """The value of the record is its sequence number."""
-    return connection.ask(*topic.produce_request(str(sequence), producer=(producer_id, 0, sequence)))["responses"][0]["partition_responses"][0]
+    return connection.ask(*topic.produce_request(str(sequence), producer=(producer_id, 0, sequence)))["responses"][0][
+        "partition_responses"
+    ][0]
 
 
-SCENARIOS = [shrink_and_grow, too_few_replicas, timeouts, overtaken_retry, gap_after_outage, forgotten_producer, unordered_connections,
-             first_leader, first_batch_of_transaction, first_batch]
+SCENARIOS = [
+    shrink_and_grow,
+    too_few_replicas,
+    timeouts,
+    overtaken_retry,
+    gap_after_outage,
+    forgotten_producer,
+    unordered_connections,
+    first_leader,
+    first_batch_of_transaction,
+    first_batch,
+]

@@ -8,7 +8,15 @@ from tests.harness.bad_disks import flip_middle_byte
 from tests.harness.checks import check
 from tests.harness.replica_logs import directory_of
 from tests.replication.cluster.topics import Topic
-from tests.replication.cluster.voters import PROPERTIES, controller_address, expect_exit, run_replacement, wait_for_line, wait_for_voters, yeoul
+from tests.replication.cluster.voters import (
+    PROPERTIES,
+    controller_address,
+    expect_exit,
+    run_replacement,
+    wait_for_line,
+    wait_for_voters,
+    yeoul,
+)
 
 
 def recover_quorum(node, *flags):
@@ -28,17 +36,21 @@ def start_without_waiting(*nodes):
 
 def empty_voter(cluster):
     """a voter that was formatted again and an outdated voter wait for the third, and no record is lost"""
+
     def lose_disk(node):
         node.kill()
         node.replace_disk()
+
     check_waits_for_third(cluster, lose_disk)
 
 
 def deleted_log(cluster):
     """a voter that has lost only its metadata log and an outdated voter wait for the third, and no record is lost"""
+
     def lose_log(node):
         node.stop()  # After a crash, the journal would restore the records.
         shutil.rmtree(directory_of(node, "__cluster_metadata", 0))
+
     check_waits_for_third(cluster, lose_log)
 
 
@@ -121,7 +133,10 @@ def broker_survives(cluster):
     broker.roles = "broker,controller"
     cluster.controllers.append(broker)
     for node in cluster.nodes:
-        node.extra |= {"controller.quorum.voters": "", "controller.quorum.bootstrap.servers": controller_address(broker)}
+        node.extra |= {
+            "controller.quorum.voters": "",
+            "controller.quorum.bootstrap.servers": controller_address(broker),
+        }
     expect_exit(recover_quorum(broker, "--execute"), 0, "only voter")
     cluster.start(2, 3)
     run_replacement(controller)
@@ -132,9 +147,24 @@ def broker_survives(cluster):
 
 def foreign_snapshot(cluster):
     """a paused broker keeps the files of its partitions when a controller that was formatted again sends a snapshot"""
+
     def grows_past(offset):
-        yeoul("configs", "--bootstrap-controller", controller_address(controller), "--alter", "--broker-defaults", "--add-config", f"log.roll.ms={next(values)}")
-        return min((int(file.stem) for file in directory_of(controller, "__cluster_metadata", 0).glob("0*.log")), default=0) > offset
+        yeoul(
+            "configs",
+            "--bootstrap-controller",
+            controller_address(controller),
+            "--alter",
+            "--broker-defaults",
+            "--add-config",
+            f"log.roll.ms={next(values)}",
+        )
+        return (
+            min(
+                (int(file.stem) for file in directory_of(controller, "__cluster_metadata", 0).glob("0*.log")), default=0
+            )
+            > offset
+        )
+
     values = itertools.count(10**9)
     controller, broker = cluster.nodes
     Topic(cluster, "forgotten", [2]).write("only copy")
@@ -148,14 +178,28 @@ def foreign_snapshot(cluster):
     broker.resume()
     wait_for_line(broker, "renamed a stray")
     broker.kill()
-    check(any(b"only copy" in file.read_bytes() for file in broker.data.glob("forgotten-0*-stray/*.log")), "the record is gone")
+    check(
+        any(b"only copy" in file.read_bytes() for file in broker.data.glob("forgotten-0*-stray/*.log")),
+        "the record is gone",
+    )
 
 
 def second_quorum(cluster):
     """--standalone beside other bootstrap servers warns, and so does the second quorum"""
     first, second = cluster[1], cluster.add(cluster[1].roles)
-    second.extra = {"controller.quorum.voters": "", "controller.quorum.bootstrap.servers": ",".join(map(controller_address, cluster.controllers))}
-    formatted = yeoul("storage", "format", "-t", first.ask("Metadata", 12, {"topics": []})["cluster_id"], "-c", second.write_properties(), "--standalone")
+    second.extra = {
+        "controller.quorum.voters": "",
+        "controller.quorum.bootstrap.servers": ",".join(map(controller_address, cluster.controllers)),
+    }
+    formatted = yeoul(
+        "storage",
+        "format",
+        "-t",
+        first.ask("Metadata", 12, {"topics": []})["cluster_id"],
+        "-c",
+        second.write_properties(),
+        "--standalone",
+    )
     expect_exit(formatted, 0, "starts a quorum of its own")
     second.spawn()
     wait_for_line(second, f"the controller at {controller_address(first)} follows node 1")

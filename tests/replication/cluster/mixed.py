@@ -20,11 +20,24 @@ def produce_with_all_codecs(cluster, label):
     values, errors = [], []
     for codec in CODECS:
         servers = ",".join(node.bootstrap for node in cluster.running_brokers())
-        producer = Producer({"bootstrap.servers": servers, "enable.idempotence": True, "compression.type": codec, "batch.num.messages": 20})
+        producer = Producer(
+            {
+                "bootstrap.servers": servers,
+                "enable.idempotence": True,
+                "compression.type": codec,
+                "batch.num.messages": 20,
+            }
+        )
         for number in range(RECORDS):
             values.append(f"{label} {codec} {number} " * 5)
             for name in REPLICAS:
-                producer.produce(name, values[-1], partition=0, headers={"codec": codec}, on_delivery=lambda error, _: errors.append(error))
+                producer.produce(
+                    name,
+                    values[-1],
+                    partition=0,
+                    headers={"codec": codec},
+                    on_delivery=lambda error, _: errors.append(error),
+                )
         check(producer.flush(SECONDS_MAX) == 0 and not any(errors), f"the producer with {codec} failed: {set(errors)}")
     return values
 
@@ -45,14 +58,21 @@ def both_lead(cluster):
 
 def check_dumps(cluster):
     """Checks that kafka-dump-log accepts the logs of `both_lead`, and prints the same batches and records for each replica."""
+
     def dump(node, name):
         text = dumper.dump(sorted((node.data / f"{name}-0").glob("*.log")), "--deep-iteration", "--print-data-log")
-        return [re.sub(r"position: \d+", "", line) for line in text.splitlines() if line.startswith(("baseOffset", "|"))]
+        return [
+            re.sub(r"position: \d+", "", line) for line in text.splitlines() if line.startswith(("baseOffset", "|"))
+        ]
+
     with KafkaTools() as tools:
         dumper = Dumper(tools)
         for name in REPLICAS:
             first, *others = [dump(node, name) for node in cluster.brokers]
-            check(len(first) > RECORDS and all(other == first for other in others), f"kafka-dump-log prints different replicas of {name}")
+            check(
+                len(first) > RECORDS and all(other == first for other in others),
+                f"kafka-dump-log prints different replicas of {name}",
+            )
 
 
 SCENARIOS = [both_lead]

@@ -13,7 +13,11 @@ from tests.replication.cluster.topics import NOT_LEADER_YET, Topic, expect, retr
 
 PROPERTIES = {"replica.selector.class": "org.apache.kafka.common.replica.RackAwareReplicaSelector"}
 # Longer than the tests wait, so that no timeout can deliver a new high watermark to a follower.
-LONG_FETCHES = {"replica.fetch.wait.max.ms": 200_000, "replica.socket.timeout.ms": 300_000, "replica.lag.time.max.ms": 300_000}
+LONG_FETCHES = {
+    "replica.fetch.wait.max.ms": 200_000,
+    "replica.socket.timeout.ms": 300_000,
+    "replica.lag.time.max.ms": 300_000,
+}
 NO_REPLICA = -1
 
 
@@ -33,12 +37,19 @@ def redirection(cluster):
     topic.write(*"ab")
     for offset in (0, 2):
         result = fetch(topic, cluster[1], offset, wait_ms=200_000)
-        check((result["preferred_read_replica"], result["high_watermark"], values_in(result)) == (3, 2, ""), f"no redirection: {result}")
+        check(
+            (result["preferred_read_replica"], result["high_watermark"], values_in(result)) == (3, 2, ""),
+            f"no redirection: {result}",
+        )
     expect(fetch(topic, cluster[1], 3), "OFFSET_OUT_OF_RANGE")
 
     def check_leader_serves(rack):
         result = fetch(topic, cluster[1], 0, rack)
-        check((result["preferred_read_replica"], values_in(result)) == (NO_REPLICA, "ab"), f"the rack {rack!r} receives {result}")
+        check(
+            (result["preferred_read_replica"], values_in(result)) == (NO_REPLICA, "ab"),
+            f"the rack {rack!r} receives {result}",
+        )
+
     for rack in ("east", "north", ""):
         check_leader_serves(rack)
     cluster[3].stop()
@@ -61,16 +72,34 @@ def follower_reads(cluster):
     expect(retried(cluster, lambda: fetch(topic, cluster[3], 3), {"OFFSET_OUT_OF_RANGE"}))
     check(values_in(fetch(topic, cluster[3], 0)) == "ab", "the follower serves an uncommitted record")
     cluster.start()
-    check(values_in(fetch(topic, cluster[3], 2, wait_ms=200_000)) == "c", "the follower does not serve the committed record")
+    check(
+        values_in(fetch(topic, cluster[3], 2, wait_ms=200_000)) == "c",
+        "the follower does not serve the committed record",
+    )
 
 
 def console_consumers(cluster):
     """the console consumers of Apache Kafka and Yeoul read from the follower"""
     topic = Topic(cluster, "console", [1, 2, 3])
     topic.write(*"ab")
-    words = ["--bootstrap-server", cluster.bootstrap, "--topic", topic.name, "--partition", "0", "--offset", "earliest", "--max-messages", "2",
-             "--command-property", "client.rack=west"]
-    for command in (java(["org.apache.kafka.tools.consumer.ConsoleConsumer"], log_level="ERROR"), [yeoul_binary(), "consume"]):
+    words = [
+        "--bootstrap-server",
+        cluster.bootstrap,
+        "--topic",
+        topic.name,
+        "--partition",
+        "0",
+        "--offset",
+        "earliest",
+        "--max-messages",
+        "2",
+        "--command-property",
+        "client.rack=west",
+    ]
+    for command in (
+        java(["org.apache.kafka.tools.consumer.ConsoleConsumer"], log_level="ERROR"),
+        [yeoul_binary(), "consume"],
+    ):
         done = subprocess.run([*command, *words], capture_output=True, text=True, timeout=120)
         check(done.stdout.split()[-2:] == ["a", "b"], f"{command[0]} printed {done.stdout!r} and {done.stderr!r}")
     wait_for_sum(cluster.brokers[:2], 'bytesout_total{topic="console"}', 0)
@@ -79,18 +108,34 @@ def console_consumers(cluster):
 
 def lost_follower(cluster):
     """librdkafka continues when its follower loses the replica, and when its follower dies"""
-    for name, remove_follower in [("removed", lambda: cluster.reassign("removed", {0: [1, 2]})), ("killed", cluster[3].kill)]:
+    for name, remove_follower in [
+        ("removed", lambda: cluster.reassign("removed", {0: [1, 2]})),
+        ("killed", cluster[3].kill),
+    ]:
         topic = Topic(cluster, name, [1, 2, 3])
-        settings = {"bootstrap.servers": cluster.bootstrap, "group.id": name, "client.rack": "west", "enable.auto.commit": False,
-                    "auto.offset.reset": "error", "topic.metadata.refresh.interval.ms": 1_000, "log_level": 0}
+        settings = {
+            "bootstrap.servers": cluster.bootstrap,
+            "group.id": name,
+            "client.rack": "west",
+            "enable.auto.commit": False,
+            "auto.offset.reset": "error",
+            "topic.metadata.refresh.interval.ms": 1_000,
+            "log_level": 0,
+        }
         with contextlib.closing(confluent_kafka.Consumer(settings)) as consumer:
             topic.write("a")
             consumer.assign([confluent_kafka.TopicPartition(name, 0, 0)])
-            check(cluster.until(lambda: consumer.poll(0.1), "the first record arrives").value() == b"a", "the first record differs")
+            check(
+                cluster.until(lambda: consumer.poll(0.1), "the first record arrives").value() == b"a",
+                "the first record differs",
+            )
             remove_follower()
             topic.wait_for(isr={1, 2})
             topic.write("b")
-            check(cluster.until(lambda: consumer.poll(0.1), "the second record arrives").value() == b"b", "the second record differs")
+            check(
+                cluster.until(lambda: consumer.poll(0.1), "the second record arrives").value() == b"b",
+                "the second record differs",
+            )
 
 
 def prompt_high_watermark(cluster):
@@ -99,7 +144,10 @@ def prompt_high_watermark(cluster):
     expect(retried(cluster, lambda: fetch(topic, cluster[3], 0), NOT_LEADER_YET))
     for offset, value in enumerate("abc"):
         topic.write(value)
-        check(values_in(fetch(topic, cluster[3], offset, wait_ms=60_000)) == value, f"the follower does not serve offset {offset}")
+        check(
+            values_in(fetch(topic, cluster[3], offset, wait_ms=60_000)) == value,
+            f"the follower does not serve offset {offset}",
+        )
 
 
 SCENARIOS = [redirection, follower_reads, lost_follower, *([console_consumers] if default_kind() == "yeoul" else [])]

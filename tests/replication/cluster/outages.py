@@ -55,7 +55,9 @@ def removed_directory(cluster):
     topic.write("a")
     kept, removed = node.extra["log.dirs"].split(",")
     move_to(node, topic.name, removed)
-    cluster.until(lambda: directories_of(node, topic.name) == [(removed, False)], "the replica is in the second directory")
+    cluster.until(
+        lambda: directories_of(node, topic.name) == [(removed, False)], "the replica is in the second directory"
+    )
     node.stop()
     topic.wait_for(leader=2, elr={1})
     node.extra["log.dirs"] = kept

@@ -31,8 +31,10 @@ def move(topic, replicas):
 
 def wait_for_holders(topic, node_ids):
     """Waits until exactly these brokers have a directory of the partition."""
+
     def holders():
         return {node.id for node in topic.cluster.brokers if any(node.home.glob(f"*/{topic.name}-0"))}
+
     topic.cluster.until(lambda: holders() == node_ids, f"only the brokers {node_ids} have a log of {topic.name}")
 
 
@@ -40,7 +42,9 @@ def set_rate(cluster, side, rate):
     key = f"{side}.replication.throttled.rate"
     for node in cluster.running_brokers():
         check_equal(alter(node, (NODE, node.id, key, str(rate))), ["NONE"])
-        cluster.until(lambda node=node: setting(node, NODE, node.id, key) == str(rate), f"node {node.id} has the new {key}")
+        cluster.until(
+            lambda node=node: setting(node, NODE, node.id, key) == str(rate), f"node {node.id} has the new {key}"
+        )
 
 
 @contextlib.contextmanager
@@ -51,7 +55,9 @@ def throttle(cluster, side, rate):
 
 
 def fill(cluster, name, partitions, batches, batch_bytes):
-    producer = confluent_kafka.Producer({"bootstrap.servers": cluster.bootstrap, "batch.num.messages": 1, "enable.idempotence": True})
+    producer = confluent_kafka.Producer(
+        {"bootstrap.servers": cluster.bootstrap, "batch.num.messages": 1, "enable.idempotence": True}
+    )
     for index in range(partitions * batches):
         producer.produce(name, bytes(batch_bytes), partition=index % partitions)
     check_equal(producer.flush(TIMEOUT_MS / 1000), 0)
@@ -113,7 +119,10 @@ def chosen_directory(cluster):
     for index in range(4):
         topic, directory = Topic(cluster, f"placed{index}", [1]), cluster[2].home / "other"
         dirs = [{"path": str(directory), "topics": [{"name": topic.name, "partitions": [0]}]}]
-        expect(cluster[2].ask("AlterReplicaLogDirs", 2, {"dirs": dirs})["results"][0]["partitions"][0], "REPLICA_NOT_AVAILABLE")
+        expect(
+            cluster[2].ask("AlterReplicaLogDirs", 2, {"dirs": dirs})["results"][0]["partitions"][0],
+            "REPLICA_NOT_AVAILABLE",
+        )
         move(topic, [2])
         check((directory / f"{topic.name}-0").exists(), f"{topic.name} is not in {directory}")
 
@@ -139,7 +148,13 @@ def stalled_moves(cluster):
 
 def sizes_at(node, name):
     results = node.ask("DescribeLogDirs", 4, {"topics": None})["results"]
-    return [row["partition_size"] for result in results for topic in result["topics"] if topic["name"] == name for row in topic["partitions"]]
+    return [
+        row["partition_size"]
+        for result in results
+        for topic in result["topics"]
+        if topic["name"] == name
+        for row in topic["partitions"]
+    ]
 
 
 def shared_rate(cluster):
@@ -152,7 +167,10 @@ def shared_rate(cluster):
         with throttle(cluster, side, rate):
             begin = time.monotonic()
             cluster.reassign(name, dict.fromkeys(range(partitions), [2]))
-            cluster.until(lambda name=name: max(sizes_at(cluster[2], name), default=0) >= batches * batch_bytes, "a partition is complete")
+            cluster.until(
+                lambda name=name: max(sizes_at(cluster[2], name), default=0) >= batches * batch_bytes,
+                "a partition is complete",
+            )
             sizes = sizes_at(cluster[2], name)
             check(min(sizes) > max(sizes) / 4, f"the {side} prefers some partitions: {sizes}")
             cluster.until(lambda: not cluster.reassignments(), "all partitions have moved")
@@ -187,7 +205,12 @@ def drain(old, new):
     """Moves all replicas of a broker to another broker, after the controller has begun to reject new replicas on it."""
     cluster = old.cluster
     check_equal(alter(old, (NODE, old.id, "cordoned.log.dirs", "*")), ["NONE"])
-    topic = {"name": "rejected", "num_partitions": -1, "replication_factor": -1, "assignments": [{"broker_ids": [old.id]}]}
+    topic = {
+        "name": "rejected",
+        "num_partitions": -1,
+        "replication_factor": -1,
+        "assignments": [{"broker_ids": [old.id]}],
+    }
     request = ("CreateTopics", 7, {"topics": [topic], "validate_only": True})
     cluster.until(lambda: "cordoned" in str(new.ask(*request)["topics"][0]["error_message"]), "the broker is cordoned")
     cluster.create_topic("spared", partitions=4)
@@ -196,7 +219,9 @@ def drain(old, new):
             check(name != "spared", "the cordoned broker has received a new partition")
             target = [new.id if node_id == old.id else node_id for node_id in partition.replicas]
             check_equal(cluster.reassign(name, {index: target}), {index: "NONE"})
-    cluster.wait_for_metadata(lambda partitions: all(old.id not in found.replicas for found in partitions.values()), "the broker is empty")
+    cluster.wait_for_metadata(
+        lambda partitions: all(old.id not in found.replicas for found in partitions.values()), "the broker is empty"
+    )
 
 
 def replaced_broker(cluster):
@@ -222,4 +247,12 @@ def replaced_broker(cluster):
 
 # Apache Kafka exceeds a throttle during its first seconds, and counts new replicas for min.insync.replicas.
 ONLY_YEOUL = [shared_rate, single_replica] if default_kind() == "yeoul" else []
-SCENARIOS = [replication_factors, absent_target, absent_source, chosen_directory, stalled_moves, *ONLY_YEOUL, replaced_broker]
+SCENARIOS = [
+    replication_factors,
+    absent_target,
+    absent_source,
+    chosen_directory,
+    stalled_moves,
+    *ONLY_YEOUL,
+    replaced_broker,
+]

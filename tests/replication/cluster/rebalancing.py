@@ -21,7 +21,10 @@ PROPERTIES = {"replica.fetch.max.bytes": 10_000}
 STALLED, FAST = "--throttle=1", "--throttle=1G"
 NEW = 4
 DYNAMIC_SOURCES = {1, 2}
-OPERATOR_THROTTLES = {(NODE, "1", "leader.replication.throttled.rate", "77000000"), (TOPIC, "stored", "follower.replication.throttled.replicas", "0:9")}
+OPERATOR_THROTTLES = {
+    (NODE, "1", "leader.replication.throttled.rate", "77000000"),
+    (TOPIC, "stored", "follower.replication.throttled.replicas", "0:9"),
+}
 
 
 def configure(node):
@@ -30,13 +33,23 @@ def configure(node):
 
 def command(cluster, *flags):
     sample = [] if any(flag.startswith("--sample") for flag in flags) else ["--sample-seconds=0"]
-    return [yeoul_binary(), "rebalance", f"--bootstrap-server={cluster.bootstrap}", f"--state-dir={cluster.home}", *sample, *flags]
+    return [
+        yeoul_binary(),
+        "rebalance",
+        f"--bootstrap-server={cluster.bootstrap}",
+        f"--state-dir={cluster.home}",
+        *sample,
+        *flags,
+    ]
 
 
 def rebalance(cluster, *flags, error=None):
     """Returns the standard output of the command. The command must succeed, or print this error."""
     done = subprocess.run(command(cluster, *flags), capture_output=True, text=True, timeout=2 * SECONDS_MAX)
-    check(done.returncode == bool(error) and (error or "") in done.stderr, f"{flags} exited with {done.returncode}: {done.stdout}{done.stderr}")
+    check(
+        done.returncode == bool(error) and (error or "") in done.stderr,
+        f"{flags} exited with {done.returncode}: {done.stdout}{done.stderr}",
+    )
     return done.stdout
 
 
@@ -55,7 +68,10 @@ def wait_for_output(cluster, text):
 @contextlib.contextmanager
 def stalled(cluster, *flags):
     """Starts an execution whose moves cannot finish, and kills it at the end."""
-    with open(output(cluster), "wb") as log, subprocess.Popen(command(cluster, "--execute", STALLED, *flags), stdout=log, stderr=log) as process:
+    with (
+        open(output(cluster), "wb") as log,
+        subprocess.Popen(command(cluster, "--execute", STALLED, *flags), stdout=log, stderr=log) as process,
+    ):
         try:
             wait_for_output(cluster, " left.")
             yield process
@@ -65,11 +81,20 @@ def stalled(cluster, *flags):
 
 def wait_for_throttles(cluster, expected):
     def throttles(node):
-        resources = [{"resource_type": kind, "resource_name": name, "configuration_keys": None} for kind, name in ((NODE, str(node.id)), (TOPIC, "stored"))]
-        return {(result["resource_type"], result["resource_name"], config["name"], config["value"])
-                for result in node.ask("DescribeConfigs", 4, {"resources": resources})["results"]
-                for config in expect(result)["configs"] if "throttled" in config["name"] and config["config_source"] in DYNAMIC_SOURCES}
-    cluster.until(lambda: set().union(*map(throttles, cluster.running_brokers())) == expected, f"the throttles are {expected}")
+        resources = [
+            {"resource_type": kind, "resource_name": name, "configuration_keys": None}
+            for kind, name in ((NODE, str(node.id)), (TOPIC, "stored"))
+        ]
+        return {
+            (result["resource_type"], result["resource_name"], config["name"], config["value"])
+            for result in node.ask("DescribeConfigs", 4, {"resources": resources})["results"]
+            for config in expect(result)["configs"]
+            if "throttled" in config["name"] and config["config_source"] in DYNAMIC_SOURCES
+        }
+
+    cluster.until(
+        lambda: set().union(*map(throttles, cluster.running_brokers())) == expected, f"the throttles are {expected}"
+    )
 
 
 def prepare(cluster):
@@ -86,7 +111,9 @@ def prepare(cluster):
 
 def check_balanced(cluster):
     partitions = cluster.wait_until_in_sync()
-    replicas = Counter(node_id for (topic, _), found in partitions.items() if topic == "stored" for node_id in found.replicas)
+    replicas = Counter(
+        node_id for (topic, _), found in partitions.items() if topic == "stored" for node_id in found.replicas
+    )
     check_equal(replicas, {node.id: 6 for node in cluster.brokers})
     cluster.wait_for_preferred_leaders()
     check_equal(plan(cluster)["moves"], [])
@@ -99,7 +126,9 @@ def preview(cluster):
     before, file = cluster.wait_until_in_sync(), f"{cluster.home}/plan.json"
     planned = plan(cluster, f"--export={file}")
     check_equal([(row["after"]["replicas"], row["after"]["leaders"]) for row in planned["brokers"]], [(6, 2)] * 4)
-    check_equal([node_id for move in planned["moves"] for node_id in move["to"] if node_id not in move["from"]], [NEW] * 6)
+    check_equal(
+        [node_id for move in planned["moves"] for node_id in move["to"] if node_id not in move["from"]], [NEW] * 6
+    )
     check_equal(planned["bytes"], planned["brokers"][-1]["after"]["bytes"])
     rebalance(cluster, "--drain=7", error="there is no broker 7")
     rebalance(cluster, "--drain=3,4", error="cannot drain stored-0 and 7 other partitions")
@@ -131,7 +160,9 @@ def continued(cluster):
         cluster[NEW].kill()
         wait_for_output(cluster, f"broker {NEW} is fenced")
     cluster.start()
-    cluster.wait_for_metadata(lambda partitions: all(found.isr >= {1, 2, 3} for found in partitions.values()), "the old replicas are in sync")
+    cluster.wait_for_metadata(
+        lambda partitions: all(found.isr >= {1, 2, 3} for found in partitions.values()), "the old replicas are in sync"
+    )
     check("(2 in progress)" in rebalance(cluster, "--execute", FAST), "the plan does not continue both moves")
     check_balanced(cluster)
 
@@ -152,7 +183,11 @@ def dead_broker(cluster):
 
 def check_removed(cluster):
     def registered():
-        return {row["broker_id"] for row in cluster[1].ask("DescribeCluster", 2, {"include_fenced_brokers": True})["brokers"]}
+        return {
+            row["broker_id"]
+            for row in cluster[1].ask("DescribeCluster", 2, {"include_fenced_brokers": True})["brokers"]
+        }
+
     cluster.until(lambda: registered() == {1, 2, 3}, "the broker is unregistered")
     check_equal({frozenset(found.replicas) for found in cluster.wait_until_in_sync().values()}, {frozenset({1, 2, 3})})
 
@@ -161,7 +196,9 @@ def cruise_control(cluster):
     """Kafka's admin client gets the results that the executor of Cruise Control expects"""
     prepare(cluster)
     source = Path(__file__).with_name("CruiseControlCalls.java")
-    done = subprocess.run(java([str(source), cluster.bootstrap, "stored"]), capture_output=True, text=True, timeout=3 * SECONDS_MAX)
+    done = subprocess.run(
+        java([str(source), cluster.bootstrap, "stored"]), capture_output=True, text=True, timeout=3 * SECONDS_MAX
+    )
     check_equal(alter(cluster[1], *OPERATOR_THROTTLES), ["NONE"] * 2)
     check(done.returncode == 0, done.stderr[-2000:])
 
@@ -173,14 +210,19 @@ def grown_and_shrunk(cluster):
     with ThreadPoolExecutor() as pool, contextlib.ExitStack() as at_end:
         at_end.callback(stop.set)
         written = pool.submit(write_until, topics, stop)
-        cluster.until(lambda: plan(cluster, "--sample-seconds=1")["brokers"][0]["before"]["leaderTraffic"], "the plan shows the traffic")
+        cluster.until(
+            lambda: plan(cluster, "--sample-seconds=1")["brokers"][0]["before"]["leaderTraffic"],
+            "the plan shows the traffic",
+        )
         rebalance(cluster, "--execute")
         check_balanced(cluster)
         check_equal(alter(cluster[NEW], (NODE, NEW, "cordoned.log.dirs", "*")), ["NONE"])
         cluster.until(lambda: plan(cluster)["brokers"][-1]["state"] == "cordoned", "the plan shows the cordoned broker")
         rebalance(cluster, f"--remove={NEW}", "--execute", error="it still runs")
         cluster[NEW].stop()
-        cluster.until(lambda: all(NEW not in node.broker_ids() for node in cluster.running_brokers()), "the broker is fenced")
+        cluster.until(
+            lambda: all(NEW not in node.broker_ids() for node in cluster.running_brokers()), "the broker is fenced"
+        )
         rebalance(cluster, f"--remove={NEW}", "--execute")
         check_removed(cluster)
     for topic in topics:

@@ -8,9 +8,18 @@ from tests.replication.cluster.admin import TOPIC, alter
 from tests.replication.cluster.topics import EARLIEST, NO_LEADER, PREFERRED, Topic, expect, retried
 
 PROPERTIES = {"log.cleaner.backoff.ms": 200, "log.cleaner.dedupe.buffer.size": 1 << 21}
-LEADERLESS_PROPERTIES = PROPERTIES | {"log.cleanup.policy": "compact", "log.initial.task.delay.ms": 0, "log.retention.check.interval.ms": 200}
+LEADERLESS_PROPERTIES = PROPERTIES | {
+    "log.cleanup.policy": "compact",
+    "log.initial.task.delay.ms": 0,
+    "log.retention.check.interval.ms": 200,
+}
 # A full index ends a segment after a few batches.
-UNCOMPACTED = {"cleanup.policy": "delete", "min.insync.replicas": 1, "segment.index.bytes": 60, "index.interval.bytes": 1}
+UNCOMPACTED = {
+    "cleanup.policy": "delete",
+    "min.insync.replicas": 1,
+    "segment.index.bytes": 60,
+    "index.interval.bytes": 1,
+}
 
 
 def diverged_leader(cluster):
@@ -72,7 +81,12 @@ def replaced_disk(cluster):
 
 def compacted(cluster):
     """a follower copies a compacted log with gaps in its offsets"""
-    topic = Topic(cluster, "compacted", [1, 2, 3], {"cleanup.policy": "compact", "segment.ms": 100, "min.cleanable.dirty.ratio": 0.01})
+    topic = Topic(
+        cluster,
+        "compacted",
+        [1, 2, 3],
+        {"cleanup.policy": "compact", "segment.ms": 100, "min.cleanable.dirty.ratio": 0.01},
+    )
     newest = {}
 
     def write(key):
@@ -81,6 +95,7 @@ def compacted(cluster):
     def is_compacted():
         write("rolls the segment")
         return sum(record.key == b"b" for record in topic.records()) == 1
+
     write("a")
     write("b")
     cluster[1].stop()
@@ -107,12 +122,17 @@ def recreated(cluster):
     new.write(*"abc")
     new.restore_preferred_leader()
     new.check_values("abc")
-    cluster.until(lambda: not any((node.data / "deleted-0").exists() for node in cluster.brokers), "no broker keeps the deleted topic")
+    cluster.until(
+        lambda: not any((node.data / "deleted-0").exists() for node in cluster.brokers),
+        "no broker keeps the deleted topic",
+    )
 
 
 def new_producer_id(node):
     fields = {"transactional_id": None}
-    return expect(retried(node.cluster, lambda: node.ask("InitProducerId", 4, fields), {"COORDINATOR_LOAD_IN_PROGRESS"}))["producer_id"]
+    return expect(
+        retried(node.cluster, lambda: node.ask("InitProducerId", 4, fields), {"COORDINATOR_LOAD_IN_PROGRESS"})
+    )["producer_id"]
 
 
 def idempotence(cluster):
@@ -121,7 +141,11 @@ def idempotence(cluster):
     topic = Topic(cluster, "idempotent", [1, 2, 3])
 
     def write(values, first_sequence=0):
-        return [topic.write(value, producer=(ids[0], 0, sequence))[0] for sequence, value in enumerate(values, first_sequence)]
+        return [
+            topic.write(value, producer=(ids[0], 0, sequence))[0]
+            for sequence, value in enumerate(values, first_sequence)
+        ]
+
     write("ab")
     cluster[1].kill()
     check(write("abc") == [0, 1, 2], "the new leader appended a retried batch")
@@ -148,12 +172,17 @@ def parked_consumer(cluster):
     topic = Topic(cluster, "parked", [1, 2])
     topic.write("a")
     # In version 10, a follower serves no consumer.
-    fields = {"topics": [{"topic": topic.name, "partitions": [{"fetch_offset": 1, "partition_max_bytes": 1 << 20}]}], "min_bytes": 1}
+    fields = {
+        "topics": [{"topic": topic.name, "partitions": [{"fetch_offset": 1, "partition_max_bytes": 1 << 20}]}],
+        "min_bytes": 1,
+    }
     with closing(cluster[1].connect()) as consumer:
         for _ in range(20):
             expect(consumer.ask("Fetch", 10, fields)["responses"][0]["partitions"][0])
         consumer.send("Fetch", 10, {**fields, "max_wait_ms": 600_000})
-        cluster[1].ask("AlterPartitionReassignments", 0, {"topics": [{"name": topic.name, "partitions": [{"replicas": [2, 1]}]}]})
+        cluster[1].ask(
+            "AlterPartitionReassignments", 0, {"topics": [{"name": topic.name, "partitions": [{"replicas": [2, 1]}]}]}
+        )
         expect(topic.elect(PREFERRED))
         expect(consumer.receive()["responses"][0]["partitions"][0], "NOT_LEADER_OR_FOLLOWER")
 
@@ -177,7 +206,9 @@ def default_compaction(cluster):
 
 def raised_retention(cluster):
     """a partition without a leader keeps its records after the operator has raised retention.ms"""
-    topic, control = (Topic(cluster, name, [1, 2], UNCOMPACTED | {"retention.ms": 45_000}) for name in ("raised", "expiring"))
+    topic, control = (
+        Topic(cluster, name, [1, 2], UNCOMPACTED | {"retention.ms": 45_000}) for name in ("raised", "expiring")
+    )
     values = "a" * 30
     topic.write(*values)
     control.write(*values)
@@ -200,7 +231,9 @@ def raised_retention(cluster):
 
 def missed_retention(cluster):
     """a broker keeps its records if the operator has raised retention.ms during its pause"""
-    topic, control = (Topic(cluster, name, [1, 2, 3], UNCOMPACTED | {"retention.ms": 30_000}) for name in ("missed", "unchanged"))
+    topic, control = (
+        Topic(cluster, name, [1, 2, 3], UNCOMPACTED | {"retention.ms": 30_000}) for name in ("missed", "unchanged")
+    )
     values = "a" * 30
     topic.write(*values)
     control.write(*values)
@@ -219,4 +252,14 @@ def missed_retention(cluster):
 
 
 LEADERLESS_SCENARIOS = [default_compaction, raised_retention, missed_retention]
-SCENARIOS = [idle_partition, parked_consumer, diverged_leader, behind_log_start, deleted_records, replaced_disk, compacted, recreated, idempotence]
+SCENARIOS = [
+    idle_partition,
+    parked_consumer,
+    diverged_leader,
+    behind_log_start,
+    deleted_records,
+    replaced_disk,
+    compacted,
+    recreated,
+    idempotence,
+]

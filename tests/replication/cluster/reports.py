@@ -11,9 +11,22 @@ from tests.harness.replica_logs import records_in
 from tests.replication.cluster.admin import TOPIC, alter, check_equal, move
 from tests.replication.cluster.failover import COORDINATOR_MOVES, Member
 from tests.replication.cluster.replication import new_producer_id
-from tests.replication.cluster.topics import EARLIEST, LATEST, NO_LEADER, NOT_LEADER_YET, PREFERRED, Topic, expect, retried
+from tests.replication.cluster.topics import (
+    EARLIEST,
+    LATEST,
+    NO_LEADER,
+    NOT_LEADER_YET,
+    PREFERRED,
+    Topic,
+    expect,
+    retried,
+)
 
-PROPERTIES = {"broker.session.timeout.ms": 600_000, "offsets.topic.num.partitions": 1, "log.retention.check.interval.ms": 200}
+PROPERTIES = {
+    "broker.session.timeout.ms": 600_000,
+    "offsets.topic.num.partitions": 1,
+    "log.retention.check.interval.ms": 200,
+}
 OFFSETS = "__consumer_offsets"
 
 
@@ -21,7 +34,9 @@ def write_batch(topic, values, acks=-1):
     """Writes all values in a single batch."""
     api, version, fields = topic.produce_request("", acks)
     records = b"".join(record(value.encode(), delta) for delta, value in enumerate(values))
-    fields["topic_data"][0]["partition_data"] = [{"records": batch(records, len(values), times=(int(time.time() * 1000),) * 2)}]
+    fields["topic_data"][0]["partition_data"] = [
+        {"records": batch(records, len(values), times=(int(time.time() * 1000),) * 2)}
+    ]
     expect(topic.at_leader(lambda node: node.ask(api, version, fields)["responses"][0]["partition_responses"][0]))
 
 
@@ -44,7 +59,11 @@ def reassign(cluster, name, replicas):
 def move_leader(cluster, name, leader):
     """Elects an in-sync replica without a restart."""
     reassign(cluster, name, sorted(cluster.partition(name).replicas, key=lambda node_id: node_id != leader))
-    expect(cluster[leader].ask("ElectLeaders", 2, {"election_type": PREFERRED, "topic_partitions": [{"topic": name, "partitions": [0]}]}))
+    expect(
+        cluster[leader].ask(
+            "ElectLeaders", 2, {"election_type": PREFERRED, "topic_partitions": [{"topic": name, "partitions": [0]}]}
+        )
+    )
     cluster.partition(name, leader=leader)
 
 
@@ -109,7 +128,12 @@ def stricter_settings(cluster):
     topic, value = Topic(cluster, "stricter", [1, 2, 3], {"max.message.bytes": 2_000_000}), "a" * 1_100_000
     cluster[1].stop()
     topic.write(value)
-    settings = {"max.message.bytes": 100, "segment.bytes": 1 << 20, "cleanup.policy": "compact", "message.timestamp.before.max.ms": 1}
+    settings = {
+        "max.message.bytes": 100,
+        "segment.bytes": 1 << 20,
+        "cleanup.policy": "compact",
+        "message.timestamp.before.max.ms": 1,
+    }
     for key, limit in settings.items():
         set_config(topic, key, limit)
     topic.restore_preferred_leader()
@@ -123,9 +147,15 @@ def uncommitted_retry(cluster):
     with paused(cluster[3]):
         for _ in range(2):
             expect(topic.produce(cluster[1], "b", producer=producer, timeout_ms=100), "REQUEST_TIMED_OUT")
-        cluster.until(lambda: size_of(cluster[2], topic.name) == size_of(cluster[1], topic.name), "the running follower has the record")
+        cluster.until(
+            lambda: size_of(cluster[2], topic.name) == size_of(cluster[1], topic.name),
+            "the running follower has the record",
+        )
         move_leader(cluster, topic.name, 2)
-        expect(topic.at_leader(lambda node: topic.produce(node, "b", producer=producer, timeout_ms=100)), "REQUEST_TIMED_OUT")
+        expect(
+            topic.at_leader(lambda node: topic.produce(node, "b", producer=producer, timeout_ms=100)),
+            "REQUEST_TIMED_OUT",
+        )
         expect(list_offset(topic, cluster[2], LATEST), "OFFSET_NOT_AVAILABLE")
         expect(list_offset(topic, cluster[2], LATEST, version=4), "LEADER_NOT_AVAILABLE")
         check_equal(records_in(expect(topic.fetch(cluster[2], 2))["records"]), [])
@@ -146,10 +176,14 @@ def epochs_without_records(cluster):
         move_leader(cluster, topic.name, leader)
     cluster.until(move(cluster[1], topic.name), "the leader has moved to its other log directory")
     check_equal(topic.offset(LATEST), 2)
-    check_equal([list_offset(topic, cluster[1], timestamp)["leader_epoch"] for timestamp in (EARLIEST, 0, LATEST)], [0, 0, 3])
+    check_equal(
+        [list_offset(topic, cluster[1], timestamp)["leader_epoch"] for timestamp in (EARLIEST, 0, LATEST)], [0, 0, 3]
+    )
     for epoch in range(4):
         fields = {"topics": [{"topic": topic.name, "partitions": [{"leader_epoch": epoch}]}]}
-        check_equal(expect(cluster[1].ask("OffsetForLeaderEpoch", 4, fields)["topics"][0]["partitions"][0])["end_offset"], 2)
+        check_equal(
+            expect(cluster[1].ask("OffsetForLeaderEpoch", 4, fields)["topics"][0]["partitions"][0])["end_offset"], 2
+        )
     topic.write("c")
 
 
@@ -185,15 +219,24 @@ def lowered_minimum(cluster):
 
 def waiting_requests(cluster):
     """waiting Produce and Fetch requests end when the leader moves, loses its replica, or the topic is deleted"""
-    changes = {"moves": lambda topic: move_leader(cluster, topic.name, 2), "leaves": lambda topic: reassign(cluster, topic.name, [2, 3]),
-               "ends": Topic.delete}
+    changes = {
+        "moves": lambda topic: move_leader(cluster, topic.name, 2),
+        "leaves": lambda topic: reassign(cluster, topic.name, [2, 3]),
+        "ends": Topic.delete,
+    }
     for name, change in changes.items():
         topic = Topic(cluster, name, [1, 2, 3])
         topic.write("a")
         topics = [{"topic": name, "partitions": [{"fetch_offset": 1, "partition_max_bytes": 1_000}]}]
-        with (paused(cluster[3]), pending(cluster[1], *topic.produce_request("b")) as produced,
-              pending(cluster[1], "Fetch", 12, {"max_wait_ms": 600_000, "min_bytes": 1, "topics": topics}) as fetched):
-            cluster.until(lambda topic=topic: list_offset(topic, cluster[1], LATEST, replica_id=2)["offset"] == 2, "the leader has the record")
+        with (
+            paused(cluster[3]),
+            pending(cluster[1], *topic.produce_request("b")) as produced,
+            pending(cluster[1], "Fetch", 12, {"max_wait_ms": 600_000, "min_bytes": 1, "topics": topics}) as fetched,
+        ):
+            cluster.until(
+                lambda topic=topic: list_offset(topic, cluster[1], LATEST, replica_id=2)["offset"] == 2,
+                "the leader has the record",
+            )
             change(topic)
             for result in produced()["responses"][0]["partition_responses"] + fetched()["responses"][0]["partitions"]:
                 check(error_of(result) in NOT_LEADER_YET, f"a waiting request for {name} received {result}")
@@ -256,5 +299,17 @@ def diverged_within_batch(cluster):
     check_from(topic, 4, "efg")
 
 
-SCENARIOS = [start_within_batch, diverged_within_batch, alternating_leaders, stricter_settings, uncommitted_retry, epochs_without_records,
-             expired_log, lowered_minimum, waiting_requests, new_address, uncommitted_offset, removed_coordinator]
+SCENARIOS = [
+    start_within_batch,
+    diverged_within_batch,
+    alternating_leaders,
+    stricter_settings,
+    uncommitted_retry,
+    epochs_without_records,
+    expired_log,
+    lowered_minimum,
+    waiting_requests,
+    new_address,
+    uncommitted_offset,
+    removed_coordinator,
+]

@@ -15,15 +15,19 @@ COORDINATOR_KEYS = ["group", "transaction", "group:AAAAAAAAAAAAAAAAAAAAAg:0"]
 
 def use_defaults(node):
     complete = node.properties
-    node.properties = lambda: {key: value for key, value in complete().items() if not key.endswith((".factor", ".min.isr", ".insync.replicas"))}
+    node.properties = lambda: {
+        key: value for key, value in complete().items() if not key.endswith((".factor", ".min.isr", ".insync.replicas"))
+    }
 
 
 def join_automatically(node):
     use_defaults(node)
     node.format_flags = ["--no-initial-controllers"]
     node.extra |= {
-        "controller.quorum.voters": "", "controller.quorum.auto.join.enable": "true",
-        "controller.quorum.bootstrap.servers": ",".join(map(voters.controller_address, node.cluster.controllers))}
+        "controller.quorum.voters": "",
+        "controller.quorum.auto.join.enable": "true",
+        "controller.quorum.bootstrap.servers": ",".join(map(voters.controller_address, node.cluster.controllers)),
+    }
 
 
 def run(cluster, line, text="", code=0):
@@ -39,19 +43,36 @@ def create_internal_topics(cluster):
         for key_type, key in enumerate(COORDINATOR_KEYS):
             cluster[1].ask("FindCoordinator", 6, {"key_type": key_type, "coordinator_keys": [key]})
         return {topic for topic, _ in cluster[1].partitions() or ()} >= set(INTERNAL)
+
     cluster.until(exist, "the internal topics exist")
 
 
 def check_replicas(cluster, count):
     """All topics have this number of replicas, and a minimum of 2."""
-    partitions = cluster.wait_for_metadata(lambda found: {len(it.replicas) for it in found.values()} == {count}, f"{count} replicas everywhere")
-    resources = [{"resource_type": 2, "resource_name": topic, "configuration_keys": ["min.insync.replicas"]} for topic, index in partitions if index == 0]
-    same({result["configs"][0]["value"] for result in cluster[1].ask("DescribeConfigs", 4, {"resources": resources})["results"]}, {"2"})
+    partitions = cluster.wait_for_metadata(
+        lambda found: {len(it.replicas) for it in found.values()} == {count}, f"{count} replicas everywhere"
+    )
+    resources = [
+        {"resource_type": 2, "resource_name": topic, "configuration_keys": ["min.insync.replicas"]}
+        for topic, index in partitions
+        if index == 0
+    ]
+    same(
+        {
+            result["configs"][0]["value"]
+            for result in cluster[1].ask("DescribeConfigs", 4, {"resources": resources})["results"]
+        },
+        {"2"},
+    )
 
 
 def add_replicas(topic, count):
     cluster = topic.cluster
-    run(cluster, f"rebalance --bootstrap-server $BROKERS --min-replicas {count} --execute --sample-seconds 0 --state-dir {cluster.home}", "Done")
+    run(
+        cluster,
+        f"rebalance --bootstrap-server $BROKERS --min-replicas {count} --execute --sample-seconds 0 --state-dir {cluster.home}",
+        "Done",
+    )
     check_replicas(cluster, count)
     topic.replicas = topic.wait_for().replicas
 
@@ -61,7 +82,9 @@ def write_without(node, name):
     wait_until_healthy(node.cluster)
     topic = Topic(node.cluster, name, [node.id, *(other.id for other in node.cluster.brokers if other != node)])
     node.kill()
-    node.cluster.until(lambda: topic.produce(topic.leader(), "second copy")["error_code"] == 0, "the topic accepts a record")
+    node.cluster.until(
+        lambda: topic.produce(topic.leader(), "second copy")["error_code"] == 0, "the topic accepts a record"
+    )
     return topic
 
 
@@ -93,7 +116,11 @@ def defaults(cluster):
     create_internal_topics(cluster)
     cluster.create_topic("ordinary")
     check_replicas(cluster, 2)
-    run(cluster, "consumer-groups --bootstrap-server $BROKERS --reset-offsets --group g --topic absent --to-earliest --execute", "absent")
+    run(
+        cluster,
+        "consumer-groups --bootstrap-server $BROKERS --reset-offsets --group g --topic absent --to-earliest --execute",
+        "absent",
+    )
 
 
 def growth(cluster):
@@ -153,7 +180,10 @@ def new_id(cluster):
         join_automatically(node)
         error = failed_start(node)
         check("Node 3 is already the witness" in error and "--replace" in error, f"the new witness said {error}")
-        run(cluster, f"metadata-quorum --bootstrap-server $BROKERS remove-controller --controller-id 3 --controller-directory-id {directory} --unregister")
+        run(
+            cluster,
+            f"metadata-quorum --bootstrap-server $BROKERS remove-controller --controller-id 3 --controller-directory-id {directory} --unregister",
+        )
         wait_for_voters(cluster, 1, 2)
         run(cluster, "cluster unregister --bootstrap-server $BROKERS --id 3")
         node.extra["controller.quorum.auto.join.enable"] = "false"

@@ -27,4 +27,7 @@ def take_over(cluster):
     single.check_values("a")
     shared.check_values("ab")
     failed.stop()
-    expect(retried(cluster, lambda: shared.produce(survivor, "c", timeout_ms=100), {"REQUEST_TIMED_OUT"}), "NOT_ENOUGH_REPLICAS")
+    expect(
+        retried(cluster, lambda: shared.produce(survivor, "c", timeout_ms=100), {"REQUEST_TIMED_OUT"}),
+        "NOT_ENOUGH_REPLICAS",
+    )

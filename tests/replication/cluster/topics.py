@@ -28,6 +28,7 @@ def retried(cluster, request, retriable):
     def is_final():
         results.append(request())
         return error_of(results[-1]) not in retriable
+
     try:
         cluster.until(is_final, "a response without a retriable error")
     except Failure as failure:
@@ -49,7 +50,10 @@ class Topic:
         """Waits until a running broker leads, and returns it."""
         running = {node.id for node in self.cluster.running_brokers()}
         partitions = self.cluster.wait_for_metadata(
-            lambda found: any(partition.leader in running for partition in found.values()), f"{self.name} has a leader", self.name)
+            lambda found: any(partition.leader in running for partition in found.values()),
+            f"{self.name} has a leader",
+            self.name,
+        )
         return self.cluster[partitions[self.name, 0].leader]
 
     def at_leader(self, request):
@@ -64,8 +68,21 @@ class Topic:
 
     def produce_request(self, value, acks=-1, key=None, producer=(-1, -1, -1), timeout_ms=TIMEOUT_MS, attributes=0):
         now_ms = int(time.time() * 1000)
-        records = batch(record(value.encode(), key=key and key.encode()), attributes=attributes, producer=producer, times=(now_ms, now_ms))
-        return "Produce", 11, {"acks": acks, "timeout_ms": timeout_ms, "topic_data": [{"name": self.name, "partition_data": [{"records": records}]}]}
+        records = batch(
+            record(value.encode(), key=key and key.encode()),
+            attributes=attributes,
+            producer=producer,
+            times=(now_ms, now_ms),
+        )
+        return (
+            "Produce",
+            11,
+            {
+                "acks": acks,
+                "timeout_ms": timeout_ms,
+                "topic_data": [{"name": self.name, "partition_data": [{"records": records}]}],
+            },
+        )
 
     def produce(self, node, value, **options):
         """Sends a record to a broker once, and returns the result."""
@@ -73,16 +90,23 @@ class Topic:
 
     def write(self, *values, **options):
         """Writes records that the leader must acknowledge. Returns their offsets."""
-        return [expect(self.at_leader(lambda node, value=value: self.produce(node, value, **options)))["base_offset"] for value in values]
+        return [
+            expect(self.at_leader(lambda node, value=value: self.produce(node, value, **options)))["base_offset"]
+            for value in values
+        ]
 
     def offset(self, timestamp):
         """The leader's response to ListOffsets."""
         fields = {"replica_id": -1, "topics": [{"name": self.name, "partitions": [{"timestamp": timestamp}]}]}
-        return expect(self.at_leader(lambda node: node.ask("ListOffsets", 7, fields)["topics"][0]["partitions"][0]))["offset"]
+        return expect(self.at_leader(lambda node: node.ask("ListOffsets", 7, fields)["topics"][0]["partitions"][0]))[
+            "offset"
+        ]
 
     def fetch(self, node, offset, **options):
         """Fetches as a consumer once, and returns the result."""
-        topics = [{"topic": self.name, "partitions": [{"fetch_offset": offset, "partition_max_bytes": 1 << 20, **options}]}]
+        topics = [
+            {"topic": self.name, "partitions": [{"fetch_offset": offset, "partition_max_bytes": 1 << 20, **options}]}
+        ]
         return node.ask("Fetch", 12, {"topics": topics})["responses"][0]["partitions"][0]
 
     def records(self):
@@ -98,12 +122,17 @@ class Topic:
         end = start + len(values)
         self.cluster.until(lambda: self.offset(LATEST) >= end, f"the high watermark of {self.name} reaches {end}")
         found = [(record.offset, record.value.decode()) for record in self.records()]
-        check(found == list(enumerate(values, start)), f"{self.name} contains {found}, expected {list(values)} from offset {start}")
+        check(
+            found == list(enumerate(values, start)),
+            f"{self.name} contains {found}, expected {list(values)} from offset {start}",
+        )
 
     def elect(self, election_type):
         """The result of ElectLeaders."""
         fields = {"election_type": election_type, "topic_partitions": [{"topic": self.name, "partitions": [0]}]}
-        return expect(self.cluster.running_brokers()[-1].ask("ElectLeaders", 2, fields))["replica_election_results"][0]["partition_result"][0]
+        return expect(self.cluster.running_brokers()[-1].ask("ElectLeaders", 2, fields))["replica_election_results"][0][
+            "partition_result"
+        ][0]
 
     def restore_preferred_leader(self):
         """Starts all nodes and elects the first replica, so that consumers read its copy of the log."""
@@ -119,5 +148,9 @@ class Topic:
 
     def delete(self):
         """Deletes the topic, and waits until no running broker describes it."""
-        expect(self.cluster.running_brokers()[-1].ask("DeleteTopics", 5, {"topic_names": [self.name], "timeout_ms": TIMEOUT_MS})["responses"][0])
+        expect(
+            self.cluster.running_brokers()[-1].ask(
+                "DeleteTopics", 5, {"topic_names": [self.name], "timeout_ms": TIMEOUT_MS}
+            )["responses"][0]
+        )
         self.cluster.wait_for_metadata(lambda partitions: not partitions, f"{self.name} is deleted", self.name)

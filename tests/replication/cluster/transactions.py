@@ -40,30 +40,47 @@ def write(producer, text, *topics):
 
 
 def ask_coordinator(cluster, name, api, version, fields, result_of=lambda response: response):
-    return retried(cluster, lambda: result_of(coordinator_of(cluster, name, TRANSACTION_KEY).ask(api, version, fields)), BUSY)
+    return retried(
+        cluster, lambda: result_of(coordinator_of(cluster, name, TRANSACTION_KEY).ask(api, version, fields)), BUSY
+    )
 
 
 def wait_for_state(cluster, name, state):
     def described():
-        return ask_coordinator(cluster, name, "DescribeTransactions", 0, {"transactional_ids": [name]}, lambda found: found["transaction_states"][0])
+        return ask_coordinator(
+            cluster,
+            name,
+            "DescribeTransactions",
+            0,
+            {"transactional_ids": [name]},
+            lambda found: found["transaction_states"][0],
+        )
+
     cluster.until(lambda: described()["transaction_state"] == state, f"the transaction {name} is in the state {state}")
 
 
 def check_committed(topic, *expected):
     """Each fetch returns a single batch, so it can start inside an aborted transaction. Small fetches hid records in Bufstream."""
+
     def is_complete():
         messages = read_committed(topic.leader().bootstrap, topic.name, settings={"max.partition.fetch.bytes": 1})
         found = tuple(message.value().decode() for message in messages)
-        check(found == expected[:len(found)], f"{topic.name} contains {found}, expected {expected}")
+        check(found == expected[: len(found)], f"{topic.name} contains {found}, expected {expected}")
         return found == expected
+
     topic.cluster.until(is_complete, f"a consumer of {topic.name} reads {expected}")
 
 
 def stable_offset(topic, retriable=COORDINATOR_MOVES):
     def request():
-        fields = {"group_id": topic.name, "topics": [{"name": topic.name, "partition_indexes": [0]}], "require_stable": True}
+        fields = {
+            "group_id": topic.name,
+            "topics": [{"name": topic.name, "partition_indexes": [0]}],
+            "require_stable": True,
+        }
         response = coordinator_of(topic.cluster, topic.name).ask("OffsetFetch", 7, fields)
         return response if response["error_code"] else response["topics"][0]["partitions"][0]
+
     return retried(topic.cluster, request, retriable)
 
 
@@ -93,6 +110,7 @@ class RawProducer:
     def produce(self, text, sequence=0, version=12):
         def request(node):
             return node.ask(*self.produce_request(text, sequence, version))["responses"][0]["partition_responses"][0]
+
         return retried(self.topic.cluster, lambda: self.topic.at_leader(request), BUSY | {"NOT_ENOUGH_REPLICAS"})
 
     def end(self, committed):
@@ -247,11 +265,14 @@ def race_with_abort(cluster, name, version, is_added):
     producer, leader = RawProducer(topic, timeout_ms=5_000), topic.leader()
     if is_added:
         fields = producer.identity | {"topics": [{"name": name, "partitions": [0]}]}
-        added = coordinator.ask("AddPartitionsToTxn", 3, {f"v3_and_below_{key}": value for key, value in fields.items()})
+        added = coordinator.ask(
+            "AddPartitionsToTxn", 3, {f"v3_and_below_{key}": value for key, value in fields.items()}
+        )
         same(added["results_by_topic_v3_and_below"][0]["results_by_partition"][0]["partition_error_code"], 0)
 
     def is_aborted():
         return error_of(coordinator.ask("EndTxn", version, producer.identity | {"committed": False})) == "NONE"
+
     with ThreadPoolExecutor() as pool:
         sending = pool.submit(leader.ask, *producer.produce_request("aborted"))
         wait_until(is_aborted, SECONDS_MAX, f"the coordinator aborts {name}", pause=0)
@@ -266,14 +287,28 @@ def moved_partition(cluster):
     producer.end(False)
     expect(producer.produce("a"))
     move(topic, [2, 3])
-    fields = {"isolation_level": 1, "topics": [{"topic": topic.name, "partitions": [{"partition": 0, "partition_max_bytes": 1000}]}]}
+    fields = {
+        "isolation_level": 1,
+        "topics": [{"topic": topic.name, "partitions": [{"partition": 0, "partition_max_bytes": 1000}]}],
+    }
 
     def offsets_at(node):
         found = node.ask("Fetch", 12, fields)["responses"][0]["partitions"][0]
-        return [aborted["first_offset"] for aborted in found["aborted_transactions"] or ()], found["last_stable_offset"], found["high_watermark"]
-    cluster.until(lambda: offsets_at(cluster[2]) == offsets_at(cluster[3]) == ([0], 2, 3), "both replicas stop at the open transaction")
+        return (
+            [aborted["first_offset"] for aborted in found["aborted_transactions"] or ()],
+            found["last_stable_offset"],
+            found["high_watermark"],
+        )
+
+    cluster.until(
+        lambda: offsets_at(cluster[2]) == offsets_at(cluster[3]) == ([0], 2, 3),
+        "both replicas stop at the open transaction",
+    )
     producer.end(True)
-    cluster.until(lambda: offsets_at(cluster[2]) == offsets_at(cluster[3]) == ([0], 4, 4), "both replicas show the committed transaction")
+    cluster.until(
+        lambda: offsets_at(cluster[2]) == offsets_at(cluster[3]) == ([0], 4, 4),
+        "both replicas show the committed transaction",
+    )
     check_committed(topic, "a")
 
 
@@ -322,5 +357,15 @@ def hand_over_to(cluster, kind):
 
 
 SCENARIOS = [
-    coordinator_before_commit, coordinator_between_markers, reelected_leader, group_coordinator, replaced_producer, timeout, retries,
-    delayed_requests, unverified_batch, moved_partition, none_hangs]
+    coordinator_before_commit,
+    coordinator_between_markers,
+    reelected_leader,
+    group_coordinator,
+    replaced_producer,
+    timeout,
+    retries,
+    delayed_requests,
+    unverified_batch,
+    moved_partition,
+    none_hangs,
+]

@@ -28,6 +28,7 @@ def producing(topic):
         while not has_ended.wait(0.05):
             values.append(str(len(values)))
             producer.produce(topic.name, values[-1], on_delivery=lambda error, _: errors.append(error))
+
     with ThreadPoolExecutor() as pool:
         writing = pool.submit(write)
         try:
@@ -43,7 +44,9 @@ def producing(topic):
 
 
 def yeoul(*words):
-    done = subprocess.run([yeoul_binary(), *words], stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=SECONDS_MAX)
+    done = subprocess.run(
+        [yeoul_binary(), *words], stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=SECONDS_MAX
+    )
     return done.returncode, done.stdout, done.stderr
 
 
@@ -60,7 +63,11 @@ def controller_address(node):
 
 
 def through(node, role):
-    return ["--bootstrap-server", node.bootstrap] if role == BROKER else ["--bootstrap-controller", controller_address(node)]
+    return (
+        ["--bootstrap-server", node.bootstrap]
+        if role == BROKER
+        else ["--bootstrap-controller", controller_address(node)]
+    )
 
 
 def directory_id(node):
@@ -68,25 +75,52 @@ def directory_id(node):
 
 
 def add(tool, bootstrap, node):
-    expect_exit(tool([*bootstrap, "--command-config", str(node.write_properties()), "add-controller"]), 0, f"Added controller {node.id}")
+    expect_exit(
+        tool([*bootstrap, "--command-config", str(node.write_properties()), "add-controller"]),
+        0,
+        f"Added controller {node.id}",
+    )
 
 
 def remove(tool, bootstrap, node, *flags):
-    expect_exit(tool([*bootstrap, "remove-controller", "-i", str(node.id), f"--controller-directory-id={directory_id(node)}", *flags]), 0, "Removed")
+    expect_exit(
+        tool(
+            [
+                *bootstrap,
+                "remove-controller",
+                "-i",
+                str(node.id),
+                f"--controller-directory-id={directory_id(node)}",
+                *flags,
+            ]
+        ),
+        0,
+        "Removed",
+    )
 
 
 def make_dynamic(cluster):
     """Raises kraft.version. The nodes keep their settings, which later controllers are not part of."""
-    expect_exit(yeoul("features", "--bootstrap-server", cluster.bootstrap, "upgrade", "--feature", "kraft.version=1"), 0, "upgraded")
+    expect_exit(
+        yeoul("features", "--bootstrap-server", cluster.bootstrap, "upgrade", "--feature", "kraft.version=1"),
+        0,
+        "upgraded",
+    )
     for node in cluster.nodes:
         node.extra = node.properties()
 
 
 def start_observer(cluster, roles, kind=None, joins=False, known_id=1):
     """Starts a node that knows only the address of a single controller."""
-    node = cluster.add(roles, kind, {
-        "controller.quorum.voters": "", "controller.quorum.bootstrap.servers": controller_address(cluster[known_id]),
-        "controller.quorum.auto.join.enable": str(joins).lower()})
+    node = cluster.add(
+        roles,
+        kind,
+        {
+            "controller.quorum.voters": "",
+            "controller.quorum.bootstrap.servers": controller_address(cluster[known_id]),
+            "controller.quorum.auto.join.enable": str(joins).lower(),
+        },
+    )
     node.format_flags = ["--no-initial-controllers"]
     cluster.start(node.id)
     return node
@@ -94,10 +128,15 @@ def start_observer(cluster, roles, kind=None, joins=False, known_id=1):
 
 def wait_for_voters(cluster, *ids):
     """Waits until these nodes are the voters, and have all committed records."""
+
     def is_reached():
         quorum = cluster.active_controller().quorum()
-        return quorum and sorted(voter["replica_id"] for voter in quorum["current_voters"]) == list(ids) and all(
-            voter["log_end_offset"] == quorum["high_watermark"] for voter in quorum["current_voters"])
+        return (
+            quorum
+            and sorted(voter["replica_id"] for voter in quorum["current_voters"]) == list(ids)
+            and all(voter["log_end_offset"] == quorum["high_watermark"] for voter in quorum["current_voters"])
+        )
+
     cluster.until(is_reached, f"the voters are {ids}")
 
 
@@ -109,8 +148,10 @@ def grow_and_shrink(cluster):
     """a single node grows to five voters and shrinks to another voter, with both tools and both kinds of bootstrap servers"""
     first, topic = cluster[1], Topic(cluster, "grown", [1])
     with KafkaTools() as tools, producing(topic):
+
         def kafka_quorum(words):
             return tools.call("org.apache.kafka.tools.MetadataQuorumCommand", words, "")
+
         make_dynamic(cluster)
         add(yeoul_quorum, through(first, BROKER), start_observer(cluster, COMBINED))
         add(yeoul_quorum, through(cluster[2], CONTROLLER), start_observer(cluster, COMBINED))
@@ -138,15 +179,26 @@ def unfit_voters(cluster):
     def addition(node, host):
         listeners = [{"name": "CONTROLLER", "host": host, "port": first.controller_port}]
         observer = cluster.until(lambda: observer_state(node), f"node {node.id} is an observer")
-        return first.ask("AddRaftVoter", 0, {
-            "cluster_id": None, "timeout_ms": 2_000, "voter_id": node.id, "voter_directory_id": observer["replica_directory_id"],
-            "listeners": listeners})
+        return first.ask(
+            "AddRaftVoter",
+            0,
+            {
+                "cluster_id": None,
+                "timeout_ms": 2_000,
+                "voter_id": node.id,
+                "voter_directory_id": observer["replica_directory_id"],
+                "listeners": listeners,
+            },
+        )
 
     def observer_state(node):
         return next((state for state in first.quorum()["observers"] if state["replica_id"] == node.id), None)
 
     def silence_ms(node):
-        return first.quorum()["current_voters"][0]["last_fetch_timestamp"] - observer_state(node)["last_fetch_timestamp"]
+        return (
+            first.quorum()["current_voters"][0]["last_fetch_timestamp"] - observer_state(node)["last_fetch_timestamp"]
+        )
+
     make_dynamic(cluster)
     broker, controller = start_observer(cluster, BROKER), start_observer(cluster, CONTROLLER)
     expect(addition(broker, "localhost"), "INVALID_REQUEST")
@@ -195,7 +247,9 @@ def replace(node):
 def expect_refusal(node, reason, *flags):
     """Tries a replacement in another directory, which must stay without metadata."""
     other = node.home / "refused"
-    expect_exit(yeoul("server", node.write_properties(), "--replace", "--override", f"log.dirs={other}", *flags), 1, reason)
+    expect_exit(
+        yeoul("server", node.write_properties(), "--replace", "--override", f"log.dirs={other}", *flags), 1, reason
+    )
     check(not list(other.glob("*meta*")), f"the refused replacement has left {list(other.glob('*'))}")
 
 
@@ -249,6 +303,12 @@ def separate_controller(cluster):
 
 def format_dynamic(node):
     controllers = node.cluster.controllers
-    node.extra |= {"controller.quorum.voters": "", "controller.quorum.bootstrap.servers": ",".join(map(controller_address, controllers))}
+    node.extra |= {
+        "controller.quorum.voters": "",
+        "controller.quorum.bootstrap.servers": ",".join(map(controller_address, controllers)),
+    }
     if node in controllers:
-        node.format_flags = ["--initial-controllers", ",".join(f"{it.id}@{controller_address(it)}:{it.id}{'A' * 21}" for it in controllers)]
+        node.format_flags = [
+            "--initial-controllers",
+            ",".join(f"{it.id}@{controller_address(it)}:{it.id}{'A' * 21}" for it in controllers),
+        ]

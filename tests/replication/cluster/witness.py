@@ -22,12 +22,27 @@ from tests.replication.cluster.damage import SMALL_SEGMENTS, VALUES, damage, scr
 from tests.replication.cluster.failover import Member
 from tests.replication.cluster.topics import EARLIEST, LATEST, NO_LEADER, PREFERRED, expect, retried
 from tests.replication.cluster.transactions import RawProducer, check_committed, write
-from tests.replication.cluster.voters import controller_address, directory_id, expect_exit, producing, wait_for_line, yeoul
+from tests.replication.cluster.voters import (
+    controller_address,
+    directory_id,
+    expect_exit,
+    producing,
+    wait_for_line,
+    yeoul,
+)
 
 PROPERTIES = {
-    "yeoul.journal.bytes.max": 4 << 20, "group.share.min.heartbeat.interval.ms": 200, "group.share.heartbeat.interval.ms": 200,
-    "group.share.assignment.interval.ms": 0, "group.share.min.record.lock.duration.ms": 2_000, "group.share.record.lock.duration.ms": 2_000,
-    **{f"{name}.num.partitions": 2 for name in ("offsets.topic", "transaction.state.log", "share.coordinator.state.topic")}}
+    "yeoul.journal.bytes.max": 4 << 20,
+    "group.share.min.heartbeat.interval.ms": 200,
+    "group.share.heartbeat.interval.ms": 200,
+    "group.share.assignment.interval.ms": 0,
+    "group.share.min.record.lock.duration.ms": 2_000,
+    "group.share.record.lock.duration.ms": 2_000,
+    **{
+        f"{name}.num.partitions": 2
+        for name in ("offsets.topic", "transaction.state.log", "share.coordinator.state.topic")
+    },
+}
 TOO_FEW = {"NOT_ENOUGH_REPLICAS", "NOT_ENOUGH_REPLICAS_AFTER_APPEND"}
 LARGE = "x" * 500_000
 PRODUCER_ID = 1_000_000
@@ -84,7 +99,12 @@ def share_consumer(topic):
     configs = [{"name": "share.auto.offset.reset", "config_operation": 0, "value": "earliest"}]
     resource = {"resource_type": GROUP_RESOURCE, "resource_name": topic.name, "configs": configs}
     expect(topic.leader().ask("IncrementalAlterConfigs", 1, {"resources": [resource]})["responses"][0])
-    settings = {"bootstrap.servers": topic.cluster.bootstrap, "group.id": topic.name, "log_level": 0, "reconnect.backoff.max.ms": 200}
+    settings = {
+        "bootstrap.servers": topic.cluster.bootstrap,
+        "group.id": topic.name,
+        "log_level": 0,
+        "reconnect.backoff.max.ms": 200,
+    }
     with ShareConsumer(settings) as consumer:
         consumer.subscribe([topic.name])
         yield consumer
@@ -96,8 +116,13 @@ def deliver(queue, consumer, value):
 
     def is_accepted():
         received.update(message.value() for message in consumer.poll(0.1))
-        groups = [node.ask("DescribeShareGroupOffsets", 1, fields)["groups"][0] for node in queue.cluster.running_brokers()]
-        return value.encode() in received and any(topic["partitions"][0]["lag"] == 0 for group in groups for topic in group["topics"])
+        groups = [
+            node.ask("DescribeShareGroupOffsets", 1, fields)["groups"][0] for node in queue.cluster.running_brokers()
+        ]
+        return value.encode() in received and any(
+            topic["partitions"][0]["lag"] == 0 for group in groups for topic in group["topics"]
+        )
+
     queue.write(value)
     queue.cluster.until(is_accepted, f"the share group accepts {value}")
 
@@ -117,7 +142,9 @@ def each_node_fails(cluster):
             member.commit(node.id)
             expect(producer.produce(f"without {node.id}", 1))
             producer.end(committed=True)
-            check_committed(atomic, *(f"{time} {number}" for number in range(1, node.id + 1) for time in ("before", "without")))
+            check_committed(
+                atomic, *(f"{time} {number}" for number in range(1, node.id + 1) for time in ("before", "without"))
+            )
             recover(cluster)
 
 
@@ -129,7 +156,9 @@ def lost_disk(cluster):
     cluster.start(2)
     topic.check_values("abcde")
     topic.write("f")
-    cluster.wait_for_metadata(lambda partitions: all(found.leader == 2 for found in partitions.values()), "broker 2 leads all partitions")
+    cluster.wait_for_metadata(
+        lambda partitions: all(found.leader == 2 for found in partitions.values()), "broker 2 leads all partitions"
+    )
     cluster[1].spawn("--replace")
     topic.restore_preferred_leader()
     topic.check_values("abcdef")
@@ -194,12 +223,17 @@ def fenced_brokers(cluster):
     cluster[2].stop()
     epoch = int(re.findall(r"registered broker=1 epoch=(\d+)", cluster[1].log.read_text())[-1])
     # This forged heartbeat fences the broker until its own next heartbeat.
-    heartbeat = {"broker_id": 1, "broker_epoch": epoch, "offline_log_dirs": [base64.urlsafe_b64decode(directory_id(cluster[1]) + "==").hex()]}
+    heartbeat = {
+        "broker_id": 1,
+        "broker_epoch": epoch,
+        "offline_log_dirs": [base64.urlsafe_b64decode(directory_id(cluster[1]) + "==").hex()],
+    }
 
     def while_fenced():
         cluster.active_controller().ask("BrokerHeartbeat", 1, heartbeat, CONTROLLER)
         answers = (cluster[1].ask("Metadata", 12, {"topics": []}) for _ in range(10))
         return next((answer for answer in answers if answer["controller_id"] == -1), None)
+
     same([row["node_id"] for row in cluster.until(while_fenced, "broker 1 is fenced")["brokers"]], [1])
 
 
@@ -242,11 +276,20 @@ def retry_of_history(cluster):
 def check_hidden(topic):
     """No node names the witness to a client, and the witness rejects the requests for records."""
     witness, brokers = topic.cluster.witness, topic.cluster.running_brokers()
-    topic.cluster.until(lambda: witness.partitions(topic.name) == brokers[0].partitions(topic.name), "the witness has the metadata")
+    topic.cluster.until(
+        lambda: witness.partitions(topic.name) == brokers[0].partitions(topic.name), "the witness has the metadata"
+    )
     for node in (*brokers, witness):
-        same({row["broker_id"] for row in node.ask("DescribeCluster", 2, {"include_fenced_brokers": True})["brokers"]}, {1, 2})
+        same(
+            {row["broker_id"] for row in node.ask("DescribeCluster", 2, {"include_fenced_brokers": True})["brokers"]},
+            {1, 2},
+        )
         metadata = node.ask("Metadata", 12, {"topics": None})
-        named = {metadata["controller_id"], *node.broker_ids(), node.ask("FindCoordinator", 3, {"key": "any"})["node_id"]}
+        named = {
+            metadata["controller_id"],
+            *node.broker_ids(),
+            node.ask("FindCoordinator", 3, {"key": "any"})["node_id"],
+        }
         for row in (row for described in metadata["topics"] for row in described["partitions"]):
             same(sorted(row["replica_nodes"]), [1, 2])
             named |= {row["leader_id"], *row["isr_nodes"], *row["offline_replicas"]}
@@ -333,7 +376,10 @@ def check_rejected(node, roles, reason):
     finally:
         node.kill()
         node.roles = original
-    check(code != 0 and reason in node.log.read_text(), f"node {node.id} exited with {code}, but without {reason!r}: {node.last_words()}")
+    check(
+        code != 0 and reason in node.log.read_text(),
+        f"node {node.id} exited with {code}, but without {reason!r}: {node.last_words()}",
+    )
 
 
 def wrong_roles(cluster):
@@ -351,7 +397,10 @@ def wrong_roles(cluster):
 def second_witness(cluster):
     """a second witness exits with the reason"""
     node = Node(cluster, 4, WITNESS, "yeoul")
-    node.extra = {"controller.quorum.voters": "", "controller.quorum.bootstrap.servers": ",".join(map(controller_address, cluster.nodes))}
+    node.extra = {
+        "controller.quorum.voters": "",
+        "controller.quorum.bootstrap.servers": ",".join(map(controller_address, cluster.nodes)),
+    }
     node.format_flags = ["--no-initial-controllers"]
     check_rejected(node, WITNESS, "Node 3 is already the witness")
 
@@ -361,7 +410,10 @@ def apache_kafka_node(cluster):
     node = Node(cluster, 5, BROKER, "apache-kafka")
     node.extra = {"initial.broker.registration.timeout.ms": 20_000}
     check_rejected(node, BROKER, "register")
-    check(any("Apache Kafka does not support" in other.log.read_text() for other in cluster.nodes), "no controller logs the reason")
+    check(
+        any("Apache Kafka does not support" in other.log.read_text() for other in cluster.nodes),
+        "no controller logs the reason",
+    )
     same(cluster[1].broker_ids(), {1, 2})
 
 
@@ -371,18 +423,30 @@ def kafka_tools(cluster):
     with KafkaTools() as tools:
         run_tool(tools, "TopicCommand", f"{target} --create --topic default", "Created topic")
         cluster.partition("default")
-        run_tool(tools, "TopicCommand", f"{target} --describe --topic default", r"Replicas: [12],[12]\s+Isr: [12],[12]\s")
-        run_tool(tools, "LogDirsCommand", f"{target} --describe --topic-list default", r'(?s)\A(?!.*"broker":3)(.*default-0){2}')
+        run_tool(
+            tools, "TopicCommand", f"{target} --describe --topic default", r"Replicas: [12],[12]\s+Isr: [12],[12]\s"
+        )
+        run_tool(
+            tools,
+            "LogDirsCommand",
+            f"{target} --describe --topic-list default",
+            r'(?s)\A(?!.*"broker":3)(.*default-0){2}',
+        )
         run_tool(tools, "FeatureCommand", f"{target} describe", "metadata.version")
         during_absence(cluster, "tools")
         run_tool(tools, "ClusterTool", f"list-endpoints {target} --include-fenced-brokers", r"\AID.*\n([12] .*\n){2}\Z")
-        run_tool(tools, "TopicCommand", f"{target} --describe --topic tools", r"Leader: 1\s+Replicas: 1,2\s+Isr: 1\s+Elr: \s")
+        run_tool(
+            tools, "TopicCommand", f"{target} --describe --topic tools", r"Leader: 1\s+Replicas: 1,2\s+Isr: 1\s+Elr: \s"
+        )
         run_tool(tools, "GetOffsetShell", f"{target} --topic tools", "tools:0:5")
 
 
 def clients(cluster):
     """Java, librdkafka and franz-go see two brokers, and their transactions and groups continue after kill -9 of each"""
-    with with_java.Client(cluster.bootstrap, CLUSTER_ID) as java, with_franz.Client(cluster.bootstrap, CLUSTER_ID) as franz:
+    with (
+        with_java.Client(cluster.bootstrap, CLUSTER_ID) as java,
+        with_franz.Client(cluster.bootstrap, CLUSTER_ID) as franz,
+    ):
         for client in (java, with_confluent.Client(cluster.bootstrap, CLUSTER_ID), franz):
             same(client.describe_cluster()[1], {node.id: node.bootstrap for node in cluster.brokers})
             continue_through_kills(client, Topic(cluster, client.name))

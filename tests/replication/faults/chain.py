@@ -41,7 +41,9 @@ class Chain:
     def join(self, stage, client=None, transactional_id=None):
         client = client or self.dice.choice(JOINING_CLIENTS)
         name = f"member-{len(self.started)}-{client}"
-        self.started.append(transactor(self.cluster, client, name, "relay", *TOPICS[stage:stage + 2], transactional_id or name))
+        self.started.append(
+            transactor(self.cluster, client, name, "relay", *TOPICS[stage : stage + 2], transactional_id or name)
+        )
         self.members[stage][self.started[-1]] = transactional_id or name
 
     def leave(self, stage, member):
@@ -67,7 +69,9 @@ class Chain:
         member.process.send_signal(signal.SIGCONT)
 
     def member_ids(self, stage):
-        groups = [node.ask("DescribeGroups", 5, {"groups": [TOPICS[stage]]})["groups"][0] for node in self.cluster.nodes]
+        groups = [
+            node.ask("DescribeGroups", 5, {"groups": [TOPICS[stage]]})["groups"][0] for node in self.cluster.nodes
+        ]
         return {member["member_id"] for group in groups for member in group["members"]}
 
     def kill_broker(self, *_):
@@ -78,13 +82,21 @@ class Chain:
         """Writes a part of the records before each fault, so that the fault meets a busy member."""
         faults = [self.leave, self.die, self.restart, self.pause, self.kill_broker] * ROUNDS
         self.dice.shuffle(faults)
-        producer = Producer({
-            "bootstrap.servers": self.cluster.bootstrap, "enable.idempotence": True, "partitioner": "murmur2", "queue.buffering.max.messages": RECORDS})
+        producer = Producer(
+            {
+                "bootstrap.servers": self.cluster.bootstrap,
+                "enable.idempotence": True,
+                "partitioner": "murmur2",
+                "queue.buffering.max.messages": RECORDS,
+            }
+        )
         for index, (fault, stage) in enumerate(zip(faults, itertools.cycle(STAGES))):
             self.busy_members(stage)
             for number in range(RECORDS * index // len(faults), RECORDS * (index + 1) // len(faults)):
                 producer.produce(TOPICS[0], str(number), str(number % KEYS))
-            busy = self.cluster.until(partial(self.busy_members, stage), f"a member of {TOPICS[stage]} commits", PROGRESS_SECONDS_MAX)
+            busy = self.cluster.until(
+                partial(self.busy_members, stage), f"a member of {TOPICS[stage]} commits", PROGRESS_SECONDS_MAX
+            )
             fault(stage, self.dice.choice(busy))
         check(producer.flush(PROGRESS_SECONDS_MAX) == 0, "the producer did not send all records")
         return f"{len(faults)} faults, {len(self.started)} members"
@@ -111,12 +123,21 @@ class Chain:
         """The time limit applies to each step of progress."""
         lag = sum(ends.values())
         while lag := min(lag, self.lag(topic, ends)):
-            self.cluster.until(lambda: self.lag(topic, ends) < lag, f"the group {topic} reduces its lag of {lag}", PROGRESS_SECONDS_MAX)
+            self.cluster.until(
+                lambda: self.lag(topic, ends) < lag, f"the group {topic} reduces its lag of {lag}", PROGRESS_SECONDS_MAX
+            )
 
     def lag(self, topic, ends):
         fields = {"group_id": topic, "topics": [{"name": topic, "partition_indexes": list(ends)}]}
-        rows = [row for node in self.cluster.nodes for found in node.ask("OffsetFetch", 7, fields)["topics"] for row in found["partitions"]]
-        offsets = Counter({row["partition_index"]: row["committed_offset"] for row in rows if row["committed_offset"] > 0})
+        rows = [
+            row
+            for node in self.cluster.nodes
+            for found in node.ask("OffsetFetch", 7, fields)["topics"]
+            for row in found["partitions"]
+        ]
+        offsets = Counter(
+            {row["partition_index"]: row["committed_offset"] for row in rows if row["committed_offset"] > 0}
+        )
         return (Counter(ends) - offsets).total()
 
     def check_topic(self, topic):
@@ -125,7 +146,9 @@ class Chain:
         for message in read_committed(self.cluster.bootstrap, topic, PARTITIONS):
             key, number = int(message.key()), int(message.value())
             if number != expected[key]:
-                raise Failure(f"{topic}-{message.partition()} has record {number} at offset {message.offset()}, expected {expected[key]}")
+                raise Failure(
+                    f"{topic}-{message.partition()} has record {number} at offset {message.offset()}, expected {expected[key]}"
+                )
             expected[key] += KEYS
             ends[message.partition()] = message.offset() + 1
         check(min(expected) >= RECORDS, f"{topic} lacks record {min(expected)}")

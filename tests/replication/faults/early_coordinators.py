@@ -35,20 +35,37 @@ class Restarts:
     def explain(self, consumer):
         """Counts an exit. Fails unless Apache Kafka has logged the race at least as often. An earlier race can excuse a later exit."""
         self.count += 1
-        self.cluster.until(lambda: traces(self.cluster) >= self.count, f"Apache Kafka logs the race that explains why {consumer} has lost its group")
+        self.cluster.until(
+            lambda: traces(self.cluster) >= self.count,
+            f"Apache Kafka logs the race that explains why {consumer} has lost its group",
+        )
         print(f"      {consumer} starts again, because a coordinator of Apache Kafka was active too early", flush=True)
 
 
 def elect(cluster, *replicas):
     check(cluster.reassign(OFFSETS, {0: list(replicas)}) == {0: "NONE"}, "the order of the replicas cannot change")
-    expect(cluster[1].ask("ElectLeaders", 2, {"election_type": PREFERRED, "topic_partitions": [{"topic": OFFSETS, "partitions": [0]}]}))
+    expect(
+        cluster[1].ask(
+            "ElectLeaders", 2, {"election_type": PREFERRED, "topic_partitions": [{"topic": OFFSETS, "partitions": [0]}]}
+        )
+    )
 
 
 def lengthen_the_log(cluster, member):
     cluster.create_topic("wide", [[1]] * PARTITIONS)
-    topics = [{"name": "wide", "partitions": [{"partition_index": index, "committed_offset": 1} for index in range(PARTITIONS)]}]
+    topics = [
+        {
+            "name": "wide",
+            "partitions": [{"partition_index": index, "committed_offset": 1} for index in range(PARTITIONS)],
+        }
+    ]
     for _ in range(COMMITS):
-        member.ask("OffsetCommit", 8, {"generation_id_or_member_epoch": 1, "topics": topics}, lambda response: response["topics"][0]["partitions"][0])
+        member.ask(
+            "OffsetCommit",
+            8,
+            {"generation_id_or_member_epoch": 1, "topics": topics},
+            lambda response: response["topics"][0]["partitions"][0],
+        )
 
 
 def reproduce(home):
@@ -63,6 +80,9 @@ def reproduce(home):
         for replicas in [(2, 1), (1, 2), (2, 1)]:
             elect(cluster, *replicas)
             cluster.partition(OFFSETS, leader=replicas[0])
-        cluster.until(lambda: error_of(cluster[2].ask("Heartbeat", 3, last.identity)) == "UNKNOWN_MEMBER_ID", "node 2 denies the member")
+        cluster.until(
+            lambda: error_of(cluster[2].ask("Heartbeat", 3, last.identity)) == "UNKNOWN_MEMBER_ID",
+            "node 2 denies the member",
+        )
         cluster.until(lambda: traces(cluster), "node 2 logs the race")
         last.ask("Heartbeat", 3, {})

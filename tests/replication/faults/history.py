@@ -59,11 +59,18 @@ def missed_records(history):
     polls = events(history, Polled)
     known = {event.value: event for event in [*events(history, Confirmed), *polls, *events(history, Sent)]}
     received = grouped((poll.group, poll.value) for poll in polls)
-    reached = {key: max(offsets) for key, offsets in grouped(((poll.group, poll.partition), poll.offset) for poll in polls).items()}
+    reached = {
+        key: max(offsets)
+        for key, offsets in grouped(((poll.group, poll.partition), poll.offset) for poll in polls).items()
+    }
     for group in sorted({event.group for event in events(history, Polled, Assigned)}) or [None]:
         for value in sorted(known.keys() - received[group]):
             event = known[value]
-            yield group, event, not isinstance(event, Confirmed) and event.offset <= reached.get((group, event.partition), -1)
+            yield (
+                group,
+                event,
+                not isinstance(event, Confirmed) and event.offset <= reached.get((group, event.partition), -1),
+            )
 
 
 def lost_writes(history):
@@ -96,6 +103,7 @@ def poll_skips(history):
 
     def rank(poll):
         return bisect_right(offsets[poll.partition], poll.offset)
+
     return [(earlier, later) for earlier, later in successive_polls(history) if rank(later) > rank(earlier) + 1]
 
 
@@ -124,13 +132,21 @@ def aborted_reads(history):
 
 def reads_before_commit(history):
     """A consumer received a record before its producer requested the commit."""
-    return [poll for poll, writer in polls_with_writers(history) if writer.outcome != ABORTED and poll.time < writer.commit_time]
+    return [
+        poll
+        for poll, writer in polls_with_writers(history)
+        if writer.outcome != ABORTED and poll.time < writer.commit_time
+    ]
 
 
 def torn_transactions(history):
     """Consumers received only a part of a transaction."""
     received = {poll.value for poll in events(history, Polled)}
-    return [found.writes for found in events(history, Transaction) if 0 < len(received.intersection(found.writes)) < len(found.writes)]
+    return [
+        found.writes
+        for found in events(history, Transaction)
+        if 0 < len(received.intersection(found.writes)) < len(found.writes)
+    ]
 
 
 def write_cycles(history):
@@ -141,7 +157,9 @@ def write_cycles(history):
     """
     transactions = {found.writes[0]: found for found in events(history, Transaction) if found.writes}
     writers = {value: name for name, found in transactions.items() for value in found.writes}
-    order = TopologicalSorter({name: {writers[value] for value in found.reads if value in writers} for name, found in transactions.items()})
+    order = TopologicalSorter(
+        {name: {writers[value] for value in found.reads if value in writers} for name, found in transactions.items()}
+    )
     for earlier, later in pairwise(sorted(transactions)):
         if earlier[0] == later[0]:
             order.add(later, earlier)

@@ -12,8 +12,11 @@ from tests.replication.faults.history import Polled, Sent, duplicates, events
 
 REJECTED_BATCH = re.compile(
     r"OutOfOrderSequenceException: Out of order sequence number for producer \d+ at offset (\d+) in partition (\S+): "
-    r"(\d+) \(incoming seq\. number\), (\d+) \(current end sequence number\)")
-FAILED_COMMIT = re.compile(r"EndTxnRequestData\(transactionalId='([^']+)'.*\n.*IllegalStateException: .* pending state PREPARE_EPOCH_FENCE")
+    r"(\d+) \(incoming seq\. number\), (\d+) \(current end sequence number\)"
+)
+FAILED_COMMIT = re.compile(
+    r"EndTxnRequestData\(transactionalId='([^']+)'.*\n.*IllegalStateException: .* pending state PREPARE_EPOCH_FENCE"
+)
 
 
 def logs_of(cluster):
@@ -27,12 +30,16 @@ def failed_commits(log, transactional_ids):
 
 def forgotten_positions(log, history, producer):
     """Yields the partition and offset of each record that the producer writes again, because Apache Kafka has rejected its retry."""
-    positions = sorted({(event.partition, event.offset) for event in events(history, Sent, Polled) if event.value[0] == producer})
+    positions = sorted(
+        {(event.partition, event.offset) for event in events(history, Sent, Polled) if event.value[0] == producer}
+    )
     for log_end, partition, retried_sequence, last_sequence in REJECTED_BATCH.findall(log):
         count = int(last_sequence) - int(retried_sequence) + 1
         # Apache Kafka must recognize the last batch, also from a snapshot that Yeoul has written.
         if count > 1:
-            yield from [(name, offset) for name, offset in positions if name == partition and offset < int(log_end)][-count:]
+            yield from [(name, offset) for name, offset in positions if name == partition and offset < int(log_end)][
+                -count:
+            ]
 
 
 def unexplained_duplicates(log, history, producer):

@@ -18,8 +18,14 @@ TOPIC, PARTITIONS = "changes", range(24)
 ROUNDS_PER_CHANGE = 100
 # The brokers must not need to recognize the client.
 SETTINGS = {
-    "client.software.name": "any", "client.software.version": "1", "enable.idempotence": True, "linger.ms": 1, "retry.backoff.ms": 10,
-    "queue.buffering.max.messages": 0, "delivery.report.only.error": True}
+    "client.software.name": "any",
+    "client.software.version": "1",
+    "enable.idempotence": True,
+    "linger.ms": 1,
+    "retry.backoff.ms": 10,
+    "queue.buffering.max.messages": 0,
+    "delivery.report.only.error": True,
+}
 
 
 def change_leaders(cluster, change):
@@ -30,7 +36,9 @@ def change_leaders(cluster, change):
 def produce(cluster, seconds):
     """Writes the numbers from 0 to each partition, and returns their count."""
     errors, changes, end = [], [], time.monotonic() + seconds
-    producer = Producer({**SETTINGS, "bootstrap.servers": cluster.bootstrap, "on_delivery": lambda error, _: errors.append(error)})
+    producer = Producer(
+        {**SETTINGS, "bootstrap.servers": cluster.bootstrap, "on_delivery": lambda error, _: errors.append(error)}
+    )
     with ThreadPoolExecutor(1) as operator:
         for number in itertools.takewhile(lambda _: time.monotonic() < end, itertools.count()):
             for index in PARTITIONS:
@@ -50,12 +58,15 @@ def lose_record(home):
     """librdkafka fails only if its oldest batch gets OUT_OF_ORDER_SEQUENCE_NUMBER. After any other batch, it continues silently."""
     with Cluster(home) as cluster:
         topic = Topic(cluster, TOPIC, [1, 2], {"min.insync.replicas": 1, "unclean.leader.election.enable": "true"})
-        producer = Producer({"bootstrap.servers": cluster.bootstrap, "enable.idempotence": True, "batch.num.messages": 1})
+        producer = Producer(
+            {"bootstrap.servers": cluster.bootstrap, "enable.idempotence": True, "batch.num.messages": 1}
+        )
 
         def write(*values):
             for value in values:
                 producer.produce(TOPIC, value)
             check(producer.flush(60) == 0, f"the brokers did not accept {values}")
+
         write("kept")
         cluster[2].stop()
         write("lost")
@@ -65,7 +76,9 @@ def lose_record(home):
         try:
             write("oldest", "next")
         except KafkaException as failure:
-            check(failure.args[0].code() == KafkaError.OUT_OF_ORDER_SEQUENCE_NUMBER, f"the producer failed with {failure}")
+            check(
+                failure.args[0].code() == KafkaError.OUT_OF_ORDER_SEQUENCE_NUMBER, f"the producer failed with {failure}"
+            )
         else:
             raise Failure("the producer did not learn of the loss")
 
@@ -80,6 +93,9 @@ def run(home, seconds):
     producer_epoch = max(int.from_bytes(batches[-1][51:53]) for batches in logs)
     for index, batches in enumerate(logs):
         numbers = [int(record.value) for record in records_in(b"".join(batches))]
-        check(numbers == list(range(count)), f"partition {index} has {len(numbers)} records, not {count} in order. Last epoch: {producer_epoch}")
+        check(
+            numbers == list(range(count)),
+            f"partition {index} has {len(numbers)} records, not {count} in order. Last epoch: {producer_epoch}",
+        )
     check(producer_epoch == 0, f"the producer has raised its epoch to {producer_epoch}")
     return f"{count * len(PARTITIONS):,} records, {count // ROUNDS_PER_CHANGE * len(PARTITIONS):,} changes"

@@ -8,10 +8,13 @@ from tests.replication.faults import nemesis
 from tests.stress.soak.load import TOPICS
 
 PROPERTIES = nemesis.PROPERTIES | {
-    "replica.selector.class": "org.apache.kafka.common.replica.RackAwareReplicaSelector", "log.segment.delete.delay.ms": 100}
+    "replica.selector.class": "org.apache.kafka.common.replica.RackAwareReplicaSelector",
+    "log.segment.delete.delay.ms": 100,
+}
 SETTINGS = nemesis.SETTINGS | {
     ("read", "java"): ["client.rack=rack-0", "metadata.max.age.ms=10000"],
-    ("read", "confluent"): ["client.rack=rack-1", "topic.metadata.refresh.interval.ms=1000"]}
+    ("read", "confluent"): ["client.rack=rack-1", "topic.metadata.refresh.interval.ms=1000"],
+}
 MOVED_TOPICS = [*TOPICS, "__consumer_offsets"]
 MOVES_AT_ONCE = 5
 # Bytes per second. The slow rate is below the rate of the producers, so a move lasts for the whole fault.
@@ -71,13 +74,20 @@ class MovingNemesis(nemesis.Nemesis):
         self.set_rate(FAST)
         self.cluster.until(lambda: not self.moving(), "all moves end")
         self.cluster.wait_for_metadata(
-            lambda found: all(key in found and found[key].replicas in lists for key, lists in self.outcomes.items()), f"the replicas are {self.outcomes}")
+            lambda found: all(key in found and found[key].replicas in lists for key, lists in self.outcomes.items()),
+            f"the replicas are {self.outcomes}",
+        )
         self.check_folders(self.cluster.wait_until_in_sync())
 
     def check_folders(self, partitions):
         def surplus():
-            return [(node.id, key) for key in self.outcomes for node in self.cluster.nodes
-                    if node.id not in partitions[key].replicas and (node.data / f"{key[0]}-{key[1]}").exists()]
+            return [
+                (node.id, key)
+                for key in self.outcomes
+                for node in self.cluster.nodes
+                if node.id not in partitions[key].replicas and (node.data / f"{key[0]}-{key[1]}").exists()
+            ]
+
         self.workload.wait_until_none(surplus, "the brokers delete the replicas that have moved")
 
     def move(self, key):
@@ -102,7 +112,9 @@ class MovingNemesis(nemesis.Nemesis):
             self.throttle(NODE, str(node.id), "rate", str(rate), node.id)
 
     def throttle(self, kind, name, setting, value, node_id=1):
-        configs = [{"name": f"{side}.replication.throttled.{setting}", "value": value} for side in ("leader", "follower")]
+        configs = [
+            {"name": f"{side}.replication.throttled.{setting}", "value": value} for side in ("leader", "follower")
+        ]
         fields = {"resources": [{"resource_type": kind, "resource_name": name, "configs": configs}]}
         self.ask("IncrementalAlterConfigs", fields, node_id, lambda response: response["responses"][0])
 

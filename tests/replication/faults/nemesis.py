@@ -15,14 +15,23 @@ PINGS = os.environ.get("PINGS") == "1"
 SESSIONS = {} if PINGS else {"broker.heartbeat.interval.ms": 500, "broker.session.timeout.ms": 3_000}
 # Short timeouts fit more elections into the time.
 PROPERTIES = {
-    **SESSIONS, "replica.lag.time.max.ms": 3_000,
-    "leader.imbalance.check.interval.seconds": 2, "yeoul.journal.bytes.max": 4 << 20, "metadata.log.max.record.bytes.between.snapshots": 10_000}
+    **SESSIONS,
+    "replica.lag.time.max.ms": 3_000,
+    "leader.imbalance.check.interval.seconds": 2,
+    "yeoul.journal.bytes.max": 4 << 20,
+    "metadata.log.max.record.bytes.between.snapshots": 10_000,
+}
 # The shared group rebalances during the faults. The other group reads each offset a second time.
 MEMBERS = [*((client, "shared") for client in CLIENTS), ("confluent", "alone")]
 # These producers soon leave a silent leader, and retry batches that it may have appended. kafka-python keeps waiting for that leader.
 SETTINGS = {
     ("write", "java"): ["request.timeout.ms=2000", "metadata.max.age.ms=1000"],
-    ("write", "confluent"): ["request.timeout.ms=2000", "socket.timeout.ms=3000", "topic.metadata.refresh.interval.ms=1000"]}
+    ("write", "confluent"): [
+        "request.timeout.ms=2000",
+        "socket.timeout.ms=3000",
+        "topic.metadata.refresh.interval.ms=1000",
+    ],
+}
 # From below to above the timeouts.
 FAULT_SECONDS = (1, 6)
 
@@ -56,8 +65,14 @@ class Nemesis:
         return ", ".join(f"{count} × {name}" for name, count in sorted(counts.items()))
 
     def inject(self, fault):
-        nodes, controller = self.dice.sample(self.cluster.nodes, len(self.cluster.nodes)), self.cluster.active_controller()
-        print(f"      {time.strftime('%T')} {fault.__name__}: nodes {[node.id for node in nodes]}, active controller {controller.id}", flush=True)
+        nodes, controller = (
+            self.dice.sample(self.cluster.nodes, len(self.cluster.nodes)),
+            self.cluster.active_controller(),
+        )
+        print(
+            f"      {time.strftime('%T')} {fault.__name__}: nodes {[node.id for node in nodes]}, active controller {controller.id}",
+            flush=True,
+        )
         fault(*nodes)
         self.recover()
         self.workload.wait_for_writes()
@@ -71,18 +86,22 @@ class Nemesis:
 
     def wait_for_failover(self, victim, observer, *topics):
         """The other nodes must take over the topics, by default all topics, and acknowledge records."""
+
         def is_replaced():
             partitions = observer.partitions(*topics)
             return partitions and not any(victim.id in partition.isr for partition in partitions.values())
+
         self.cluster.until(is_replaced, f"node {victim.id} leaves every ISR")
         self.workload.wait_for_writes()
 
     def elect_preferred_leaders(self, broker):
         """After a replica takes over from an unreachable leader, the periodic election skips the partition for an hour."""
+
         def are_elected():
             broker.probe("ElectLeaders", 2, {"election_type": PREFERRED, "topic_partitions": None})
             partitions = broker.partitions()
             return partitions and all(found.leader == found.replicas[0] for found in partitions.values())
+
         self.cluster.until(are_elected, "ElectLeaders restores the preferred leaders")
         self.cluster.wait_for_preferred_leaders()
 
@@ -156,8 +175,10 @@ class Nemesis:
 
     def cut_power_of_last_replica(self, victim, second, third):
         """The victim loses its followers, and then its power. Eligible leader replicas must take over."""
+
         def is_last_replica():
             return any(partition.isr == {victim.id} for partition in (second.partitions(*TOPICS) or {}).values())
+
         self.elect_preferred_leaders(second)
         for follower in (second, third):
             self.network.drop(follower, victim, victim.port)

@@ -14,7 +14,9 @@ CLONE_NEWNET = 0x40000000
 
 
 def ip(*commands, wrapper=()):
-    done = subprocess.run([*wrapper, "ip", "-batch", "-"], input="\n".join(commands) + "\n", capture_output=True, text=True)
+    done = subprocess.run(
+        [*wrapper, "ip", "-batch", "-"], input="\n".join(commands) + "\n", capture_output=True, text=True
+    )
     check(done.returncode == 0, f"ip {commands}: {done.stderr.strip()}")
 
 
@@ -43,11 +45,25 @@ class Network:
     @staticmethod
     def add_namespace(number, stack):
         """Returns the words that run a command in the new namespace. `cat` keeps the namespace alive while the node is down."""
-        holder = stack.enter_context(subprocess.Popen(["unshare", "--net", "sh", "-c", "echo; exec cat"], stdin=subprocess.PIPE, stdout=subprocess.PIPE))
+        holder = stack.enter_context(
+            subprocess.Popen(
+                ["unshare", "--net", "sh", "-c", "echo; exec cat"], stdin=subprocess.PIPE, stdout=subprocess.PIPE
+            )
+        )
         check(holder.stdout.readline(), "unshare --net failed")
         link, subnet, wrapper = f"node{number}", f"10.0.{number}", ["nsenter", f"--target={holder.pid}", "--net"]
-        ip(f"link add {link} type veth peer name uplink netns {holder.pid}", f"address add {subnet}.1/24 dev {link}", f"link set {link} up")
-        ip("link set lo up", f"address add {subnet}.2/24 dev uplink", "link set uplink up", f"route add default via {subnet}.1", wrapper=wrapper)
+        ip(
+            f"link add {link} type veth peer name uplink netns {holder.pid}",
+            f"address add {subnet}.1/24 dev {link}",
+            f"link set {link} up",
+        )
+        ip(
+            "link set lo up",
+            f"address add {subnet}.2/24 dev uplink",
+            "link set uplink up",
+            f"route add default via {subnet}.1",
+            wrapper=wrapper,
+        )
         return wrapper
 
     def drop(self, source, target, port=None):

@@ -20,8 +20,14 @@ BATCHES = 5
 
 def write_during_change(cluster, operator, change):
     errors = []
-    producer = Producer({
-        **SETTINGS, "bootstrap.servers": cluster.bootstrap, "batch.num.messages": 1, "on_delivery": lambda error, _: errors.append(error)})
+    producer = Producer(
+        {
+            **SETTINGS,
+            "bootstrap.servers": cluster.bootstrap,
+            "batch.num.messages": 1,
+            "on_delivery": lambda error, _: errors.append(error),
+        }
+    )
     # The producer gets its id and the old leaders first.
     producer.produce("other", "")
     producer.list_topics(TOPIC, 60)
@@ -46,7 +52,10 @@ def overtake(home, seconds):
         cluster.wait_until_in_sync()
         cluster.stop()
     for index in PARTITIONS:
-        numbers = [int(record.value) for record in records_in(b"".join(batches_in(directory_of(cluster[1], TOPIC, index)).values()))]
+        numbers = [
+            int(record.value)
+            for record in records_in(b"".join(batches_in(directory_of(cluster[1], TOPIC, index)).values()))
+        ]
         check(numbers == list(range((change + 1) * BATCHES)), f"partition {index} has {numbers}")
     return f"{(change + 1) * len(PARTITIONS):,} first batches"
 
@@ -70,7 +79,9 @@ async def write_twice(cluster):
 
 def recreate(home):
     """The first batch in each new log has the sequence number 2."""
-    with Cluster(home, [COMBINED], properties={"auto.create.topics.enable": "false", "min.insync.replicas": 1}) as cluster:
+    with Cluster(
+        home, [COMBINED], properties={"auto.create.topics.enable": "false", "min.insync.replicas": 1}
+    ) as cluster:
         asyncio.run(write_twice(cluster))
 
 
@@ -79,10 +90,18 @@ def retry_removed(home):
     with Cluster(home, properties={"log.cleaner.backoff.ms": 100, "auto.leader.rebalance.enable": "false"}) as cluster:
         deleted = Topic(cluster, "deleted", [1, 2, 3])
         passed = Topic(cluster, "passed", [1, 2, 3])
-        compacted = Topic(cluster, "compacted", [1, 2, 3], {"cleanup.policy": "compact", "segment.ms": 1, "min.cleanable.dirty.ratio": 0})
+        compacted = Topic(
+            cluster,
+            "compacted",
+            [1, 2, 3],
+            {"cleanup.policy": "compact", "segment.ms": 1, "min.cleanable.dirty.ratio": 0},
+        )
 
         def send(topic):
-            same([topic.write("old", key="k", producer=(7, 0, sequence))[0] for sequence in range(BATCHES)], list(range(BATCHES)))
+            same(
+                [topic.write("old", key="k", producer=(7, 0, sequence))[0] for sequence in range(BATCHES)],
+                list(range(BATCHES)),
+            )
 
         cluster[1].stop()
         for sequence in range(1, 3 * BATCHES):
@@ -100,7 +119,12 @@ def retry_removed(home):
             passed.restore_preferred_leader()
             # The partition never had the sequence number 0.
             for sequence, error in enumerate(["REQUEST_TIMED_OUT", *["DUPLICATE_SEQUENCE_NUMBER"] * 9, "NONE"]):
-                expect(passed.at_leader(lambda node, sequence=sequence: passed.produce(node, "old", producer=(7, 0, sequence))), error)
+                expect(
+                    passed.at_leader(
+                        lambda node, sequence=sequence: passed.produce(node, "old", producer=(7, 0, sequence))
+                    ),
+                    error,
+                )
             cluster[1].kill()
             for path in directory_of(cluster[1], "deleted", 0).iterdir():
                 if is_damaging and path.suffix in (".snapshot", ".seed"):

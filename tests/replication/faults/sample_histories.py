@@ -1,7 +1,19 @@
 """Histories with known anomalies. They prove that history.py finds each anomaly and accepts correct histories."""
 
 from tests.harness.checks import check
-from tests.replication.faults.history import ABORTED, CHECKS, COMMITTED, UNKNOWN, Assigned, Confirmed, Hanging, Polled, Sent, Transaction, anomalies
+from tests.replication.faults.history import (
+    ABORTED,
+    CHECKS,
+    COMMITTED,
+    UNKNOWN,
+    Assigned,
+    Confirmed,
+    Hanging,
+    Polled,
+    Sent,
+    Transaction,
+    anomalies,
+)
 
 
 def sent(text, partition=0, producer="p"):
@@ -11,12 +23,17 @@ def sent(text, partition=0, producer="p"):
 
 def polled(text, partition=0, producer="p", group="g", consumer="c"):
     """Like `sent`. `|` is a new assignment."""
-    return [Assigned(group, consumer) if word == "|" else Polled(group, consumer, *sent(word, partition, producer)[0]) for word in text.split()]
+    return [
+        Assigned(group, consumer) if word == "|" else Polled(group, consumer, *sent(word, partition, producer)[0])
+        for word in text.split()
+    ]
 
 
 def transaction(writes, outcome=COMMITTED, reads=""):
     """`pa qb` means the first value of producer p and the second value of producer q. The commit time is 10."""
-    return [Transaction(outcome, *(tuple((word[0], ord(word[1])) for word in text.split()) for text in (writes, reads)), 10)]
+    return [
+        Transaction(outcome, *(tuple((word[0], ord(word[1])) for word in text.split()) for text in (writes, reads)), 10)
+    ]
 
 
 def at(time, polls):
@@ -52,17 +69,32 @@ SAMPLES = {
     "no consumer runs": (sent("a0"), ["unseen record"]),
     "a record arrives after its commit": (transaction("pa") + sent("a0") + at(11, polled("a0")), []),
     "a consumer skips an aborted record": (transaction("pb", ABORTED) + polled("a0 c3"), []),
-    "failed commits have both outcomes": (transaction("pa pb", UNKNOWN) + transaction("pc pd", UNKNOWN) + polled("a0 b1"), []),
-    "transactions interleave": (transaction("pa pb") + transaction("qa") + polled("a0") + polled("a1", producer="q") + polled("b2"), []),
-    "producers read each other in turn": (transaction("pa") + transaction("qa", reads="pa") + transaction("pb", reads="qa"), []),
+    "failed commits have both outcomes": (
+        transaction("pa pb", UNKNOWN) + transaction("pc pd", UNKNOWN) + polled("a0 b1"),
+        [],
+    ),
+    "transactions interleave": (
+        transaction("pa pb") + transaction("qa") + polled("a0") + polled("a1", producer="q") + polled("b2"),
+        [],
+    ),
+    "producers read each other in turn": (
+        transaction("pa") + transaction("qa", reads="pa") + transaction("pb", reads="qa"),
+        [],
+    ),
     "an aborted record arrives": (transaction("pa", ABORTED) + polled("a0"), ["aborted read"]),
     "a record of an open transaction arrives": (transaction("pa") + at(9, polled("a0")), ["read before commit"]),
     "a failed commit reaches one partition": (transaction("pa pb", UNKNOWN) + polled("a0"), ["torn transaction"]),
-    "a late abort splits a transaction": (transaction("pa pb") + sent("a0 b2") + polled("b2"), ["lost write", "torn transaction"]),
+    "a late abort splits a transaction": (
+        transaction("pa pb") + sent("a0 b2") + polled("b2"),
+        ["lost write", "torn transaction"],
+    ),
     "a committed record never arrives": (transaction("pa") + sent("a0") + polled("|"), ["unseen record"]),
     "a transaction reads itself": (transaction("pa", reads="pa"), ["write cycle"]),
     "transactions read each other": (transaction("pa", reads="qa") + transaction("qa", reads="pa"), ["write cycle"]),
-    "a transaction depends on its successor": (transaction("pa", reads="qa") + transaction("pb") + transaction("qa", reads="pb"), ["write cycle"]),
+    "a transaction depends on its successor": (
+        transaction("pa", reads="qa") + transaction("pb") + transaction("qa", reads="pb"),
+        ["write cycle"],
+    ),
     "a marker is missing": ([Hanging("partition 0 from offset 5")], ["hanging transaction"]),
 }
 

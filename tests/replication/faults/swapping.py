@@ -23,10 +23,19 @@ from tests.stress.soak.load import PARTITIONS
 
 KINDS = ["yeoul", "apache-kafka", "apache-kafka-4.3.1"]
 # A starting JVM takes the processors from the other nodes, so the sessions are longer than in the other parts.
-PROPERTIES = transactional.PROPERTIES | applications.PROPERTIES | {
-    "broker.session.timeout.ms": 6_000, "replica.lag.time.max.ms": 6_000, "leader.imbalance.check.interval.seconds": 10,
-    "group.consumer.session.timeout.ms": 45_000, "group.share.session.timeout.ms": 45_000,
-    "group.share.record.lock.duration.ms": 15_000, "group.share.delivery.count.limit": 10}
+PROPERTIES = (
+    transactional.PROPERTIES
+    | applications.PROPERTIES
+    | {
+        "broker.session.timeout.ms": 6_000,
+        "replica.lag.time.max.ms": 6_000,
+        "leader.imbalance.check.interval.seconds": 10,
+        "group.consumer.session.timeout.ms": 45_000,
+        "group.share.session.timeout.ms": 45_000,
+        "group.share.record.lock.duration.ms": 15_000,
+        "group.share.delivery.count.limit": 10,
+    }
+)
 # With several batches in flight, Apache Kafka can answer OUT_OF_ORDER_SEQUENCE_NUMBER after a change of the leader. librdkafka then raises
 # its epoch and repeats batches that are already in the log (librdkafka#4953).
 WRITER = ["max.in.flight=1", "topic.metadata.refresh.interval.ms=1000"]
@@ -92,8 +101,15 @@ class Shared:
         configure_group(self.cluster[1], GROUP, {"share.auto.offset.reset": "earliest"})
         self.cluster.create_topic(TOPIC, partitions=PARTITIONS)
         # After a restart, Apache Kafka recognizes only the retry of the last batch.
-        self.producer = Producer({
-            "bootstrap.servers": self.cluster.bootstrap, "enable.idempotence": True, "max.in.flight": 1, "socket.timeout.ms": 3_000, "log_level": 0})
+        self.producer = Producer(
+            {
+                "bootstrap.servers": self.cluster.bootstrap,
+                "enable.idempotence": True,
+                "max.in.flight": 1,
+                "socket.timeout.ms": 3_000,
+                "log_level": 0,
+            }
+        )
         self.worker = Worker(self.cluster)
 
     def note(self, error, message):
@@ -187,7 +203,15 @@ class SwappingNemesis(nemesis.Nemesis):
         self.count = 0
 
     def faults(self):
-        return [self.kill_node, self.kill_controller, self.kill_in_succession, self.kill_all, self.pause_node, self.stop_and_swap, self.kill_and_swap]
+        return [
+            self.kill_node,
+            self.kill_controller,
+            self.kill_in_succession,
+            self.kill_all,
+            self.pause_node,
+            self.stop_and_swap,
+            self.kill_and_swap,
+        ]
 
     def inject(self, fault):
         super().inject(fault)
@@ -209,7 +233,9 @@ class SwappingNemesis(nemesis.Nemesis):
     def kill_and_swap(self, victim, *others):
         self.kill_node(victim, *others)
         if victim.kind == "yeoul":
-            done = subprocess.run([yeoul_binary(), "storage", "recover", "--log-dir", victim.data], capture_output=True, text=True)
+            done = subprocess.run(
+                [yeoul_binary(), "storage", "recover", "--log-dir", victim.data], capture_output=True, text=True
+            )
             check(done.returncode == 0, f"storage recover exited with {done.returncode}: {done.stdout}{done.stderr}")
         self.swap(victim, others)
 

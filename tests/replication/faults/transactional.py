@@ -14,15 +14,28 @@ from tests.replication.faults.workload import Workload
 from tests.stress.soak.actor import Actor
 from tests.stress.soak.load import PARTITIONS, settings_in
 
-PROPERTIES = nemesis.PROPERTIES | {"transaction.abort.timed.out.transaction.cleanup.interval.ms": 500, "group.min.session.timeout.ms": 3_000}
+PROPERTIES = nemesis.PROPERTIES | {
+    "transaction.abort.timed.out.transaction.cleanup.interval.ms": 500,
+    "group.min.session.timeout.ms": 3_000,
+}
 WORKERS = {"java": ["java-1", "java-2", "java-3"], "confluent": ["confluent-1"]}
 # No fault explains these errors. INVALID_TXN_STATE is allowed, because Kafka also returns it for a commit after a timeout.
 FORBIDDEN_ERRORS = {"InvalidPidMappingException", "UnknownServerException", "INVALID_PRODUCER_ID_MAPPING", "UNKNOWN"}
 
 
 def transactor(cluster, client, name, role, *words, settings=()):
-    command = java([str(Path(__file__).with_name("Transactor.java"))]) if client == "java" else python("tests.replication.faults.transactor")
-    return Actor(cluster.home, client, name, [role, cluster.bootstrap, *words], ["env", "CLIENT_SETTINGS=" + "\n".join(settings), *command])
+    command = (
+        java([str(Path(__file__).with_name("Transactor.java"))])
+        if client == "java"
+        else python("tests.replication.faults.transactor")
+    )
+    return Actor(
+        cluster.home,
+        client,
+        name,
+        [role, cluster.bootstrap, *words],
+        ["env", "CLIENT_SETTINGS=" + "\n".join(settings), *command],
+    )
 
 
 class Worker:
@@ -43,7 +56,9 @@ class Worker:
     def ended(self, outcome, first, end, commit_time):
         """Only a commit acknowledges the records."""
         numbers = range(int(first), int(end))
-        self.workload.history.append(Transaction(outcome, tuple((self.name, number) for number in numbers), tuple(self.reads), int(commit_time)))
+        self.workload.history.append(
+            Transaction(outcome, tuple((self.name, number) for number in numbers), tuple(self.reads), int(commit_time))
+        )
         for number in numbers if outcome == COMMITTED else ():
             check(number in self.sends, f"{self.name} committed record {number} without an acknowledgement")
             self.workload.add_producer_line(self.name, *self.sends[number])
@@ -67,7 +82,9 @@ class TransactionalWorkload(Workload):
     def start_clients(self):
         for client, names in self.names.items():
             words = [",".join(self.topics), self.stop_file, str(self.pause_ms), *names]
-            self.producers.append(transactor(self.cluster, client, client, "mix", *words, settings=self.settings.get(("mix", client), [])))
+            self.producers.append(
+                transactor(self.cluster, client, client, "mix", *words, settings=self.settings.get(("mix", client), []))
+            )
 
     def producer_names(self):
         return list(self.workers)
@@ -81,13 +98,22 @@ class TransactionalWorkload(Workload):
     def finish(self):
         """A new consumer also reads the whole logs, for which the brokers need their indexes of aborted transactions."""
         self.stop_file.touch()
-        self.wait_until_none(lambda: [name for name, worker in self.workers.items() if not worker.has_stopped], "the producers stop")
+        self.wait_until_none(
+            lambda: [name for name, worker in self.workers.items() if not worker.has_stopped], "the producers stop"
+        )
         self.history += [*map(Hanging, hanging_transactions(self.cluster)), Assigned("last", "last")]
         for topic in self.topics:
-            for message in read_committed(self.cluster.bootstrap, topic, PARTITIONS, settings_in(self.settings.get(("mix", "confluent"), []))):
+            for message in read_committed(
+                self.cluster.bootstrap, topic, PARTITIONS, settings_in(self.settings.get(("mix", "confluent"), []))
+            ):
                 producer, number = message.value().decode().split()
-                self.add("last", Polled("last", "last", f"{topic}-{message.partition()}", message.offset(), (producer, int(number))))
-        self.wait_for_offsets(self.groups, {partition: end for (name, partition), end in self.ends.items() if name == "last"})
+                self.add(
+                    "last",
+                    Polled("last", "last", f"{topic}-{message.partition()}", message.offset(), (producer, int(number))),
+                )
+        self.wait_for_offsets(
+            self.groups, {partition: end for (name, partition), end in self.ends.items() if name == "last"}
+        )
         self.kill()
         return self.check_outcomes()
 
@@ -107,7 +133,14 @@ class TransactionalWorkload(Workload):
 class TransactionalNemesis(nemesis.Nemesis):
     def faults(self):
         """Only the nightly run has faults of links and disks."""
-        return [*(super().faults() if NIGHTLY else [self.kill_node, self.kill_in_succession, self.kill_all, self.pause_node]), self.pause_clients]
+        return [
+            *(
+                super().faults()
+                if NIGHTLY
+                else [self.kill_node, self.kill_in_succession, self.kill_all, self.pause_node]
+            ),
+            self.pause_clients,
+        ]
 
     def pause_clients(self, *_):
         """The coordinators must abort the open transactions after their timeout. Then the producers try to continue them."""

@@ -31,31 +31,55 @@ from tests.stress.soak.load import PARTITIONS, UntilTerminated, settings_in
 
 RELAYED_RECORDS_MAX = 500
 SECONDS_MAX = 20
-CLIENT = {"socket.timeout.ms": 3_000, "topic.metadata.refresh.interval.ms": 1_000, "metadata.max.age.ms": 900_000, "reconnect.backoff.max.ms": 500}
+CLIENT = {
+    "socket.timeout.ms": 3_000,
+    "topic.metadata.refresh.interval.ms": 1_000,
+    "metadata.max.age.ms": 900_000,
+    "reconnect.backoff.max.ms": 500,
+}
 CLIENT |= settings_in(os.environ.get("CLIENT_SETTINGS", "").splitlines())
 
 
 def new_producer(bootstrap, transactional_id):
-    producer = Producer(CLIENT | {
-        "bootstrap.servers": bootstrap, "transactional.id": transactional_id, "transaction.timeout.ms": 8_000, "request.timeout.ms": 2_000,
-        "partitioner": "murmur2"})  # Java sends each key to the same partition.
+    producer = Producer(
+        CLIENT
+        | {
+            "bootstrap.servers": bootstrap,
+            "transactional.id": transactional_id,
+            "transaction.timeout.ms": 8_000,
+            "request.timeout.ms": 2_000,
+            "partitioner": "murmur2",
+        }
+    )  # Java sends each key to the same partition.
     producer.init_transactions(SECONDS_MAX)
     return producer
 
 
 def new_consumer(bootstrap, group):
-    return Consumer(CLIENT | {
-        "bootstrap.servers": bootstrap, "group.id": group, "isolation.level": "read_committed", "enable.auto.commit": False,
-        "auto.offset.reset": "earliest", "session.timeout.ms": 3_000, "heartbeat.interval.ms": 300, "fetch.queue.backoff.ms": 10})
+    return Consumer(
+        CLIENT
+        | {
+            "bootstrap.servers": bootstrap,
+            "group.id": group,
+            "isolation.level": "read_committed",
+            "enable.auto.commit": False,
+            "auto.offset.reset": "earliest",
+            "session.timeout.ms": 3_000,
+            "heartbeat.interval.ms": 300,
+            "fetch.queue.backoff.ms": 10,
+        }
+    )
 
 
 def send_offsets(producer, offsets, membership):
     """The call can hang after the group coordinator has left the metadata (librdkafka#5511), and ignores its timeout (librdkafka#5456)."""
+
     def call():
         try:
             outcome.set_result(producer.send_offsets_to_transaction(offsets, membership, SECONDS_MAX))
         except KafkaException as error:
             outcome.set_exception(error)
+
     outcome = Future()
     threading.Thread(target=call, daemon=True).start()
     outcome.result(SECONDS_MAX)
@@ -65,7 +89,9 @@ class Mix:
     def __init__(self, bootstrap, topics, stop_file, pause_ms, name):
         self.bootstrap, self.topics, self.stop_file, self.name = bootstrap, topics.split(","), Path(stop_file), name
         self.consumer = new_consumer(bootstrap, name)
-        self.consumer.assign([TopicPartition(topic, index, OFFSET_BEGINNING) for topic in self.topics for index in range(PARTITIONS)])
+        self.consumer.assign(
+            [TopicPartition(topic, index, OFFSET_BEGINNING) for topic in self.topics for index in range(PARTITIONS)]
+        )
         self.producer, self.number, self.pause = None, 0, int(pause_ms) / 1_000
 
     def say(self, *words):
@@ -111,14 +137,26 @@ class Mix:
         def delivered(error, message, number=self.number):
             if not error:
                 self.say("sent", f"{message.topic()}-{message.partition()}", message.offset(), number)
-        self.producer.produce(random.choice(self.topics), f"{self.name} {self.number}", partition=random.randrange(PARTITIONS), on_delivery=delivered)
+
+        self.producer.produce(
+            random.choice(self.topics),
+            f"{self.name} {self.number}",
+            partition=random.randrange(PARTITIONS),
+            on_delivery=delivered,
+        )
         self.number += 1
 
     def poll(self):
         end = time.monotonic() + 0.05
         while time.monotonic() < end and (message := self.consumer.poll(0.05)) is not None:
             if not message.error():
-                self.say("polled", f"{message.topic()}-{message.partition()}", message.offset(), message.value().decode(), time.monotonic_ns())
+                self.say(
+                    "polled",
+                    f"{message.topic()}-{message.partition()}",
+                    message.offset(),
+                    message.value().decode(),
+                    time.monotonic_ns(),
+                )
 
 
 class Relay:

@@ -40,6 +40,7 @@ class UpgradeWorkload(transactional.TransactionalWorkload):
         def local_segments():
             paths = [path for node in self.cluster.nodes for path in node.data.glob(f"{SHORT}-*/*.log")]
             return [path for path in paths if int(path.stem) < ends[path.parent.name]]
+
         self.wait_until_none(local_segments, "the replicas delete their tiered segments")
         self.wait_for_backup_of(ends)
 
@@ -48,6 +49,7 @@ class UpgradeWorkload(transactional.TransactionalWorkload):
             _, found = total_loss.rehearse(self.cluster, "--accept-data-loss")
             stored = {f"{topic}-{index}": end for (topic, index), end in found.items()}
             return all(stored.get(partition, 0) >= ends[partition] for partition in self.partitions)
+
         self.cluster.until(is_stored, f"the backup reaches {ends}")
 
     def finish(self):
@@ -62,10 +64,16 @@ class UpgradeWorkload(transactional.TransactionalWorkload):
         """Leaves out the tiered topic, because each replica deletes its segments at another time."""
         partitions = self.cluster.wait_until_in_sync()
         self.cluster.stop()
-        return check_equal_logs(self.cluster, {(topic, index): found for (topic, index), found in partitions.items() if topic != SHORT})
+        return check_equal_logs(
+            self.cluster, {(topic, index): found for (topic, index), found in partitions.items() if topic != SHORT}
+        )
 
     def records_of(self, cluster):
-        return sorted((topic, it.partition(), it.offset(), it.value()) for topic in self.topics for it in read_committed(cluster.bootstrap, topic, PARTITIONS))
+        return sorted(
+            (topic, it.partition(), it.offset(), it.value())
+            for topic in self.topics
+            for it in read_committed(cluster.bootstrap, topic, PARTITIONS)
+        )
 
     def check_restore(self):
         check(self.committed, "the workload has not finished")
@@ -95,6 +103,7 @@ def has_point(cluster):
 
 def check_first_point(home, program):
     """`program` is a version without restore points."""
+
     def upgrade(node):
         node.stop()
         node.program = None
@@ -104,6 +113,7 @@ def check_first_point(home, program):
         report = restore_new_topic(cluster, name)
         same((report["moment_ms"], has_point(cluster)), (None, False))
         check("has no restore point" in str(report["warnings"]), f"the warnings are {report['warnings']}")
+
     cluster = TieredCluster(home, [COMBINED] * 3, Directory(home, "store"), restores.PROPERTIES)
     for node in cluster.nodes:
         node.program = program

@@ -39,7 +39,9 @@ class Workload:
 
     def start_clients(self):
         for client in self.writers:
-            self.producers.append(self.spawn(client, f"producer-{client}", "write", f"producer-{client}", str(self.records_per_second)))
+            self.producers.append(
+                self.spawn(client, f"producer-{client}", "write", f"producer-{client}", str(self.records_per_second))
+            )
         for client, group in self.members:
             self.consumers[self.spawn(client, f"consumer-{client}-of-{group}", "read", f"group.id={group}")] = group
 
@@ -47,7 +49,12 @@ class Workload:
         return [producer.name for producer in self.producers]
 
     def spawn(self, client, name, role, *words):
-        return Actor(self.cluster.home, client, name, [role, self.cluster.bootstrap, *words, *self.settings.get((role, client), [])])
+        return Actor(
+            self.cluster.home,
+            client,
+            name,
+            [role, self.cluster.bootstrap, *words, *self.settings.get((role, client), [])],
+        )
 
     def follow(self):
         """Adds the new output of all clients to the history. Fails if a client has failed."""
@@ -84,13 +91,18 @@ class Workload:
     def acknowledged_ends(self):
         """The offset after the last acknowledged record of each partition."""
         self.follow()
-        return {partition: max(self.ends[name, partition] for name in self.producer_names()) for partition in self.partitions}
+        return {
+            partition: max(self.ends[name, partition] for name in self.producer_names())
+            for partition in self.partitions
+        }
 
     def wait_until_none(self, lagging, sentence):
         """Waits until lagging() is empty."""
+
         def is_empty():
             self.follow()
             return not lagging()
+
         try:
             self.cluster.until(is_empty, sentence, PROGRESS_SECONDS_MAX)
         except Failure as failure:
@@ -99,12 +111,21 @@ class Workload:
     def wait_for_writes(self):
         """Waits until each partition has acknowledged a new record of any producer."""
         before = self.acknowledged_ends()
-        self.wait_until_none(lambda: before.items() & self.acknowledged_ends().items(), "each partition acknowledges a new record")
+        self.wait_until_none(
+            lambda: before.items() & self.acknowledged_ends().items(), "each partition acknowledges a new record"
+        )
 
     def wait_for_offsets(self, names, ends):
         """Waits until producers or groups have reached an end offset in each partition."""
+
         def lagging():
-            return [(name, partition) for name in names for partition, end in ends.items() if self.ends[name, partition] < end]
+            return [
+                (name, partition)
+                for name in names
+                for partition, end in ends.items()
+                if self.ends[name, partition] < end
+            ]
+
         self.wait_until_none(lagging, f"the clients reach the offsets {ends}")
 
     def wait_for_all_clients(self):
@@ -134,7 +155,9 @@ class Workload:
         leaders = {f"{topic}-{index}": self.cluster[found.leader] for (topic, index), found in partitions.items()}
         for partition in self.partitions:
             records = records_in(b"".join(batches_in(leaders[partition].data / partition).values()))
-            self.history += [Polled("disk", "disk", partition, record.offset, name_of(record.value)) for record in records]
+            self.history += [
+                Polled("disk", "disk", partition, record.offset, name_of(record.value)) for record in records
+            ]
 
     def check_history(self, expected=()):
         """`expected` names the anomalies that do not count."""

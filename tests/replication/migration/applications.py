@@ -11,13 +11,28 @@ from tests.harness.checks import check
 from tests.harness.streams_messages import joining, owning, subtopology
 from tests.replication.cluster.failover import COORDINATOR_MOVES, Member, coordinator_of
 from tests.replication.cluster.topics import Topic, expect, retried
-from tests.replication.cluster.transactions import BUSY, RawProducer, ask_coordinator, check_committed, check_offset, stable_offset
+from tests.replication.cluster.transactions import (
+    BUSY,
+    RawProducer,
+    ask_coordinator,
+    check_committed,
+    check_offset,
+    stable_offset,
+)
 
 SESSION_MS = 3_600_000
 PROPERTIES = {
-    **{f"group.{kind}.{name}": value for kind in ("consumer", "share", "streams") for name, value in (
-        ("session.timeout.ms", SESSION_MS), ("max.session.timeout.ms", SESSION_MS), ("assignment.interval.ms", 0))},
-    "group.streams.initial.rebalance.delay.ms": 0}
+    **{
+        f"group.{kind}.{name}": value
+        for kind in ("consumer", "share", "streams")
+        for name, value in (
+            ("session.timeout.ms", SESSION_MS),
+            ("max.session.timeout.ms", SESSION_MS),
+            ("assignment.interval.ms", 0),
+        )
+    },
+    "group.streams.initial.rebalance.delay.ms": 0,
+}
 ACCEPT, RELEASE = 1, 2
 OPEN_SESSION, CLOSE_SESSION = 0, -1
 
@@ -37,7 +52,10 @@ class Application:
 
     def ask_group(self, api, version, fields, result_of=lambda response: response):
         def request():
-            return result_of(coordinator_of(self.cluster, self.name).ask(api, version, {"group_id": self.name, **fields}))
+            return result_of(
+                coordinator_of(self.cluster, self.name).ask(api, version, {"group_id": self.name, **fields})
+            )
+
         return expect(retried(self.cluster, request, BUSY))
 
     def offsets(self):
@@ -75,11 +93,18 @@ class HeartbeatGroup(Application):
         self.assigned = self.assigned if assigned is None else assigned
 
     def heartbeat(self):
-        self.adopt(self.ask_group(*self.heartbeat_api, {"member_id": self.member_id, "member_epoch": self.epoch, **self.owned()}))
+        self.adopt(
+            self.ask_group(
+                *self.heartbeat_api, {"member_id": self.member_id, "member_epoch": self.epoch, **self.owned()}
+            )
+        )
 
     def described(self):
         def request():
-            return coordinator_of(self.cluster, self.name).ask(*self.describe_api, {"group_ids": [self.name]})["groups"][0]
+            return coordinator_of(self.cluster, self.name).ask(*self.describe_api, {"group_ids": [self.name]})[
+                "groups"
+            ][0]
+
         return expect(retried(self.cluster, request, COORDINATOR_MOVES))
 
     def reconcile(self):
@@ -87,11 +112,15 @@ class HeartbeatGroup(Application):
             self.heartbeat()
             group = self.described()
             return self.assigned and group["group_state"] == "Stable" and group["group_epoch"] == self.epoch
+
         self.cluster.until(is_stable, f"the member of {self.name} has its assignment")
 
     def check_state(self):
         members = [(member["member_id"], member["member_epoch"]) for member in self.described()["members"]]
-        check(members == [(self.member_id, self.epoch)], f"{self.name} has the members {members}, expected {self.member_id} in epoch {self.epoch}")
+        check(
+            members == [(self.member_id, self.epoch)],
+            f"{self.name} has the members {members}, expected {self.member_id} in epoch {self.epoch}",
+        )
         self.check_progress()
 
     def advance(self):
@@ -109,14 +138,24 @@ class HeartbeatGroup(Application):
         check_offset(self.topic, self.count)
 
     def use_assignment(self):
-        self.ask_group("OffsetCommit", 9, {"member_id": self.member_id, "generation_id_or_member_epoch": self.epoch, **self.offsets()}, first_partition)
+        self.ask_group(
+            "OffsetCommit",
+            9,
+            {"member_id": self.member_id, "generation_id_or_member_epoch": self.epoch, **self.offsets()},
+            first_partition,
+        )
 
 
 class ConsumerGroup(HeartbeatGroup):
     heartbeat_api, describe_api = ("ConsumerGroupHeartbeat", 0), ("ConsumerGroupDescribe", 0)
 
     def joining(self, member_id):
-        return {"member_id": member_id, "rebalance_timeout_ms": SESSION_MS, "subscribed_topic_names": [self.name], "topic_partitions": []}
+        return {
+            "member_id": member_id,
+            "rebalance_timeout_ms": SESSION_MS,
+            "subscribed_topic_names": [self.name],
+            "topic_partitions": [],
+        }
 
     def owned(self):
         return {"topic_partitions": self.assigned}
@@ -126,7 +165,9 @@ class StreamsGroup(HeartbeatGroup):
     heartbeat_api, describe_api = ("StreamsGroupHeartbeat", 0), ("StreamsGroupDescribe", 0)
 
     def joining(self, member_id):
-        return joining(self.name, member_id, [subtopology("0", [self.name], changelogs=[f"{self.name}-store-changelog"])])
+        return joining(
+            self.name, member_id, [subtopology("0", [self.name], changelogs=[f"{self.name}-store-changelog"])]
+        )
 
     def assignment_in(self, response):
         return response["active_tasks"]
@@ -141,8 +182,16 @@ class ShareGroup(HeartbeatGroup):
     heartbeat_api, describe_api = ("ShareGroupHeartbeat", 1), ("ShareGroupDescribe", 1)
 
     def start(self):
-        setting = {"resource_type": 32, "resource_name": self.name, "configs": [{"name": "share.auto.offset.reset", "value": "earliest"}]}
-        expect(self.cluster.running_brokers()[0].ask("IncrementalAlterConfigs", 1, {"resources": [setting]})["responses"][0])
+        setting = {
+            "resource_type": 32,
+            "resource_name": self.name,
+            "configs": [{"name": "share.auto.offset.reset", "value": "earliest"}],
+        }
+        expect(
+            self.cluster.running_brokers()[0].ask("IncrementalAlterConfigs", 1, {"resources": [setting]})["responses"][
+                0
+            ]
+        )
         self.released = None
         super().start()
 
@@ -165,16 +214,38 @@ class ShareGroup(HeartbeatGroup):
 
     def run_session(self, expected):
         """Returns whether the leader had records."""
+
         def ask(api, epoch, partition, **fields):
             topics = [{"topic_id": self.assigned[0]["topic_id"], "partitions": [partition]}]
-            response = connection.ask(api, 1, {"group_id": self.name, "member_id": self.member_id, "share_session_epoch": epoch, "topics": topics, **fields})
+            response = connection.ask(
+                api,
+                1,
+                {
+                    "group_id": self.name,
+                    "member_id": self.member_id,
+                    "share_session_epoch": epoch,
+                    "topics": topics,
+                    **fields,
+                },
+            )
             return [row for topic in expect(response)["responses"] for row in topic["partitions"]]
+
         with closing(self.topic.leader().connect()) as connection:
             rows = ask("ShareFetch", OPEN_SESSION, {}, max_wait_ms=500, min_bytes=1, max_records=100, batch_size=100)
-            found = {offset: run["delivery_count"] for row in rows for run in row["acquired_records"]
-                     for offset in range(run["first_offset"], run["last_offset"] + 1)}
-            check(not found or found == {offset: count for offset, (count, _) in expected.items()}, f"{self.name} received {found}, expected {expected}")
-            batches = [{"first_offset": offset, "last_offset": offset, "acknowledge_types": [expected[offset][1]]} for offset in found]
+            found = {
+                offset: run["delivery_count"]
+                for row in rows
+                for run in row["acquired_records"]
+                for offset in range(run["first_offset"], run["last_offset"] + 1)
+            }
+            check(
+                not found or found == {offset: count for offset, (count, _) in expected.items()},
+                f"{self.name} received {found}, expected {expected}",
+            )
+            batches = [
+                {"first_offset": offset, "last_offset": offset, "acknowledge_types": [expected[offset][1]]}
+                for offset in found
+            ]
             for row in ask("ShareAcknowledge", CLOSE_SESSION, {"acknowledgement_batches": batches}) if found else ():
                 expect(row)
         return found
@@ -191,7 +262,9 @@ class Transactions(Application):
         expect(stable_offset(self.topic), "UNSTABLE_OFFSET_COMMIT")
         self.produce(f"{self.count} second")
         self.end(True)
-        check_committed(self.topic, *(f"{number} {part}" for number in range(self.count + 1) for part in ("first", "second")))
+        check_committed(
+            self.topic, *(f"{number} {part}" for number in range(self.count + 1) for part in ("first", "second"))
+        )
         check_offset(self.topic, self.count)
 
     def advance(self):
@@ -220,7 +293,12 @@ class OlderTransactions(Transactions):
         fields["v3_and_below_topics"] = [{"name": self.name, "partitions": [0]}]
 
         def result_of(response):
-            return {"error_code": response["results_by_topic_v3_and_below"][0]["results_by_partition"][0]["partition_error_code"]}
+            return {
+                "error_code": response["results_by_topic_v3_and_below"][0]["results_by_partition"][0][
+                    "partition_error_code"
+                ]
+            }
+
         expect(ask_coordinator(self.cluster, self.name, "AddPartitionsToTxn", 3, fields, result_of))
         expect(self.producer.produce(text, self.sequence, version=10))
         self.sequence += 1

@@ -18,12 +18,17 @@ def replicas_in(placement):
     def replicas_of(topic):
         bit = COORDINATOR_TOPICS.index(topic) if topic in COORDINATOR_TOPICS else len(COORDINATOR_TOPICS)
         return [GUEST, HOST] if placement >> bit & 1 else [HOST, GUEST]
+
     return replicas_of
 
 
 def leave(cluster, guest):
     def registered():
-        return [row["broker_id"] for row in cluster[HOST].ask("DescribeCluster", 2, {"include_fenced_brokers": True})["brokers"]]
+        return [
+            row["broker_id"]
+            for row in cluster[HOST].ask("DescribeCluster", 2, {"include_fenced_brokers": True})["brokers"]
+        ]
+
     place(cluster, lambda _: [HOST])
     cluster.until(lambda: not list(guest.data.glob("classic-0")), "the guest deletes its replicas")
     guest.stop()
@@ -55,4 +60,9 @@ def visit(host_kind, guest_kind):
 def run(suite):
     pairs = [(KAFKA, YEOUL), (YEOUL, KAFKA), (KAFKA_4_3, YEOUL), (YEOUL, KAFKA_4_3)]
     for host, guest in pairs:
-        suite.nightly_step(f"a broker of {guest} joins {host}, leads, coordinates all groups and transactions, and leaves", visit, host, guest)
+        suite.nightly_step(
+            f"a broker of {guest} joins {host}, leads, coordinates all groups and transactions, and leaves",
+            visit,
+            host,
+            guest,
+        )

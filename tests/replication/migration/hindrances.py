@@ -58,7 +58,11 @@ class PluginNode(Broker):
 
     def properties(self):
         settings, login = super().properties(), f",LOGIN://127.0.0.1:{self.login_port}"
-        more = {"listeners": login, "advertised.listeners": login, "listener.security.protocol.map": ",LOGIN:SASL_PLAINTEXT"}
+        more = {
+            "listeners": login,
+            "advertised.listeners": login,
+            "listener.security.protocol.map": ",LOGIN:SASL_PLAINTEXT",
+        }
         return {**settings, **{key: settings[key] + value for key, value in more.items()}}
 
     def commands(self):
@@ -104,14 +108,32 @@ def settled(bootstrap, *flags, blockers):
 def all_are_named(node):
     verdict = settled(node.bootstrap, blockers=9)
     verdict.has_only(
-        "blocker", r"Plugins\$Authorizer.*StandardAuthorizer", "create.topic.policy.class.name", r"Plugins\$Assignor", r"Plugins\$Handler",
-        "GSSAPI", "remote.log.storage.system.enable", r"tiered storage.*\[topic tiered\]", r"max.decompressed.*\[topic large\]",
-        f"dynamic value of `{JAAS}`")
-    verdict.has("warning", r"Plugins\$Reporter", "replica.selector.class", "config.providers.vault.class", "fewer than 3 voters", "factor is 1")
+        "blocker",
+        r"Plugins\$Authorizer.*StandardAuthorizer",
+        "create.topic.policy.class.name",
+        r"Plugins\$Assignor",
+        r"Plugins\$Handler",
+        "GSSAPI",
+        "remote.log.storage.system.enable",
+        r"tiered storage.*\[topic tiered\]",
+        r"max.decompressed.*\[topic large\]",
+        f"dynamic value of `{JAAS}`",
+    )
+    verdict.has(
+        "warning",
+        r"Plugins\$Reporter",
+        "replica.selector.class",
+        "config.providers.vault.class",
+        "fewer than 3 voters",
+        "factor is 1",
+    )
     verdict.has("note", r"format v0 or v1 \[old-0\]", "num.io.threads", r"warmup.replicas \[group app\]")
     check(verdict.programs == {1: "Apache Kafka"} and "-secret" not in verdict.text, verdict.text)
     text = call("migrate", "check", "--bootstrap-server", node.bootstrap)
-    check(text.returncode == 1 and text.stdout.endswith("\nThe cluster cannot move to Yeoul yet: 9 blockers.\n"), f"{text}")
+    check(
+        text.returncode == 1 and text.stdout.endswith("\nThe cluster cannot move to Yeoul yet: 9 blockers.\n"),
+        f"{text}",
+    )
 
 
 def yeoul_refuses_the_same_files(node):
@@ -120,9 +142,17 @@ def yeoul_refuses_the_same_files(node):
     for key, value in {**REFUSED, "broker.rack": "${vault:RACK}"}.items():
         settings = {**{name: text for name, text in node.properties().items() if name not in REFUSED}, key: value}
         file.write_text("".join(f"{name}={text}\n" for name, text in settings.items()))
-        (blocker,) = [line for line in Verdict(node.bootstrap, "--config", file).findings("blocker") if f"[{file}]" in line]
-        reason, server = blocker.removeprefix("Yeoul would not start: ").partition(f" [{file}]")[0], call("server", file)
-        check(server.returncode == 1 and reason in server.stderr, f"the check says `{reason}`, but the server says: {server.stderr}")
+        (blocker,) = [
+            line for line in Verdict(node.bootstrap, "--config", file).findings("blocker") if f"[{file}]" in line
+        ]
+        reason, server = (
+            blocker.removeprefix("Yeoul would not start: ").partition(f" [{file}]")[0],
+            call("server", file),
+        )
+        check(
+            server.returncode == 1 and reason in server.stderr,
+            f"the check says `{reason}`, but the server says: {server.stderr}",
+        )
 
 
 def remedies_suffice(node):
@@ -139,7 +169,9 @@ def way_back(node):
     flags = ("--to", "apache-kafka")
     node.tool("configs", "--alter", "--topic", "old", "--add-config", "yeoul.table.enable=true")
     node.tool("configs", "--alter", "--broker-defaults", "--add-config", "yeoul.slow.request.ms=5")
-    settled(node.bootstrap, *flags, blockers=1).has_only("blocker", r"yeoul.table.enable.*\[topic old\]").run_remedies("")
+    settled(node.bootstrap, *flags, blockers=1).has_only("blocker", r"yeoul.table.enable.*\[topic old\]").run_remedies(
+        ""
+    )
     Verdict(node.bootstrap, *flags).has("warning", r"yeoul.slow.request.ms.*\[all nodes\]")
     settled(node.bootstrap, *flags, blockers=0).has_only("blocker").has("note", "Apache Kafka 4.4 or newer")
 
@@ -150,11 +182,17 @@ def health(home):
         victim = next(node for node in cluster.nodes if node is not cluster.active_controller())
         cluster.create_topic("single", [[victim.id]])
         bootstrap = cluster.active_controller().bootstrap
-        settled(bootstrap, blockers=0).has_only("blocker").has_only("warning", r"min.insync.*\[topic strict\]", r"is 1.*\[topic single\]")
+        settled(bootstrap, blockers=0).has_only("blocker").has_only(
+            "warning", r"min.insync.*\[topic strict\]", r"is 1.*\[topic single\]"
+        )
         victim.stop()
         settled(bootstrap, blockers=4).has_only(
-            "blocker", rf"fenced \[node {victim.id}\]", rf"voter is down.*\[node {victim.id}\]", r"no leader \[single-0\]",
-            r"under-replicated \[strict-0\]")
+            "blocker",
+            rf"fenced \[node {victim.id}\]",
+            rf"voter is down.*\[node {victim.id}\]",
+            r"no leader \[single-0\]",
+            r"under-replicated \[strict-0\]",
+        )
 
 
 def wrong_servers():
@@ -182,16 +220,30 @@ def usual_mistakes(home):
     check(done.returncode == 2 and "use --command-config" in done.stderr, f"client settings in --config: {done}")
     for command in (["check"], ["wait", "--timeout-seconds=0"]):
         done = call("migrate", *command, *flags)
-        check(done.returncode == 1 and "--bootstrap-server" in done.stderr and "yeoul server" not in done.stderr, f"no broker: {done}")
-    with subprocess.Popen([yeoul_binary(), "migrate", "wait", *flags], stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as waiting:
+        check(
+            done.returncode == 1 and "--bootstrap-server" in done.stderr and "yeoul server" not in done.stderr,
+            f"no broker: {done}",
+        )
+    with subprocess.Popen(
+        [yeoul_binary(), "migrate", "wait", *flags], stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True
+    ) as waiting:
         try:
-            check((line := waiting.stderr.readline()).startswith("Waiting: cannot connect"), f"before the start of the only broker: {line}")
+            check(
+                (line := waiting.stderr.readline()).startswith("Waiting: cannot connect"),
+                f"before the start of the only broker: {line}",
+            )
             node.start()
             check(waiting.wait(SECONDS_MAX) == 0, "the wait fails after the start of the only broker")
-            check((report := yeoul("migrate", "check", *flags[:2])).splitlines()[-1].startswith("All nodes run Yeoul."), report)
+            check(
+                (report := yeoul("migrate", "check", *flags[:2])).splitlines()[-1].startswith("All nodes run Yeoul."),
+                report,
+            )
             node.process.send_signal(signal.SIGSTOP)
             done = call("migrate", "wait", *flags[:2], "--timeout-seconds=1")
-            check(done.returncode == 1 and "within 1000 ms" in done.stderr, f"a frozen broker gets more time than the command: {done}")
+            check(
+                done.returncode == 1 and "within 1000 ms" in done.stderr,
+                f"a frozen broker gets more time than the command: {done}",
+            )
         finally:
             waiting.kill()
             node.kill()
@@ -218,8 +270,16 @@ def old_release(home):
 def zookeeper(home):
     broker = Broker(home, "apache-kafka-3.9.1")
     port = broker.controller_port
-    broker.properties = lambda: {"zookeeper.connect": f"127.0.0.1:{port}", "listeners": f"PLAINTEXT://{broker.bootstrap}", "log.dirs": broker.data}
-    program = ["-Dzookeeper.admin.enableServer=false", "org.apache.zookeeper.server.ZooKeeperServerMain", f"{home}/zookeeper.cfg"]
+    broker.properties = lambda: {
+        "zookeeper.connect": f"127.0.0.1:{port}",
+        "listeners": f"PLAINTEXT://{broker.bootstrap}",
+        "log.dirs": broker.data,
+    }
+    program = [
+        "-Dzookeeper.admin.enableServer=false",
+        "org.apache.zookeeper.server.ZooKeeperServerMain",
+        f"{home}/zookeeper.cfg",
+    ]
     broker.write_properties()
     Path(program[-1]).write_text(f"dataDir={home}/zookeeper\nclientPortAddress=127.0.0.1\nclientPort={port}\n")
     server = subprocess.Popen(java(program, jars="kafka-3.9.1"), stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
@@ -236,7 +296,12 @@ def zookeeper(home):
 def mixed_cluster(home):
     with Cluster(home, [CONTROLLER, BROKER, BROKER], ["yeoul", "apache-kafka", "yeoul"]) as cluster:
         cluster.create_topic("table", partitions=2, configs={"yeoul.table.enable": "true", "min.insync.replicas": 1})
-        programs = settled(cluster.bootstrap, blockers=0).has_only("blocker").has_only("warning", "fewer than 3 voters").programs
+        programs = (
+            settled(cluster.bootstrap, blockers=0)
+            .has_only("blocker")
+            .has_only("warning", "fewer than 3 voters")
+            .programs
+        )
         check(programs == {1: "Yeoul", 2: "Apache Kafka", 3: "Yeoul"}, f"{programs}")
         Verdict(cluster[2].bootstrap, "--to", "apache-kafka").has_only("blocker", "yeoul.table.enable")
 
@@ -245,7 +310,9 @@ def run(suite):
     with tempfile.TemporaryDirectory(prefix="hindrances-") as home:
         node = PluginNode(f"{home}/plugins")
         try:
-            if suite.nightly_step("Apache Kafka starts with plugins, Kerberos and tiered storage", start_with_hindrances, node):
+            if suite.nightly_step(
+                "Apache Kafka starts with plugins, Kerberos and tiered storage", start_with_hindrances, node
+            ):
                 suite.step("the check names all hindrances at once", all_are_named, node)
                 suite.step("Yeoul refuses each file with the reason of the check", yeoul_refuses_the_same_files, node)
                 if suite.step("after the remedies, the check passes and Yeoul starts", remedies_suffice, node):
@@ -255,7 +322,15 @@ def run(suite):
         suite.step("a server with another protocol gets no verdict", wrong_servers)
         suite.step("a wrong flag and a stopped broker get the right advice", usual_mistakes, f"{home}/mistakes")
         suite.nightly_step("a stopped node blocks the move", health, f"{home}/health")
-        suite.nightly_step("the check reads separate controllers and free disk space", separate_controller_and_full_disk, f"{home}/separate")
+        suite.nightly_step(
+            "the check reads separate controllers and free disk space",
+            separate_controller_and_full_disk,
+            f"{home}/separate",
+        )
         suite.nightly_step("Apache Kafka 3.9 needs an upgrade", old_release, f"{home}/old")
         suite.nightly_step("a cluster with ZooKeeper needs a migration", zookeeper, f"{home}/zookeeper")
-        suite.nightly_step("a mixed cluster shows its programs, and the settings that Apache Kafka hides", mixed_cluster, f"{home}/mixed")
+        suite.nightly_step(
+            "a mixed cluster shows its programs, and the settings that Apache Kafka hides",
+            mixed_cluster,
+            f"{home}/mixed",
+        )

@@ -30,21 +30,28 @@ def commands_of(heading):
     """The commands in the `sh` blocks between a heading of the page and the next heading."""
     section = re.search(rf"^#+ {heading}\n(.*?)(?=^#|\Z)", PAGE.read_text(), re.MULTILINE | re.DOTALL)
     check(section and BLOCK.search(section[1]), f"{PAGE.name} has no commands under {heading!r}")
-    return [line for block in BLOCK.findall(section[1]) for line in textwrap.dedent(block).replace("\\\n", "").splitlines()]
+    return [
+        line for block in BLOCK.findall(section[1]) for line in textwrap.dedent(block).replace("\\\n", "").splitlines()
+    ]
 
 
 class Host(SecuredNode):
     def install_apache_kafka(self):
         """Creates the files that the page expects. Nothing writes `server.properties` afterwards."""
         self.release, self.variables = self.kind, []
-        self.settings, self.unit = self.home / "etc/kafka/server.properties", self.home / "etc/systemd/system/kafka.service"
+        self.settings, self.unit = (
+            self.home / "etc/kafka/server.properties",
+            self.home / "etc/systemd/system/kafka.service",
+        )
         for folder in (self.settings.parent, self.unit.parent, self.home / "usr/local/bin"):
             folder.mkdir(parents=True)
         self.settings.write_text(Path(self.write_properties()).read_text())
         self.settings.chmod(0o444)
         (self.settings.parent / "admin.properties").symlink_to(self.cluster.admin_settings())
         (self.settings.parent / "controller-admin.properties").symlink_to(self.cluster.admin_settings("PLAIN"))
-        self.unit.write_text(f"[Service]\nType=simple\nExecStart={shlex.join([*self.commands()[1], str(self.settings)])}\n")
+        self.unit.write_text(
+            f"[Service]\nType=simple\nExecStart={shlex.join([*self.commands()[1], str(self.settings)])}\n"
+        )
         self.reload_unit()
 
     def follow(self, heading, around=lambda command: contextlib.nullcontext()):
@@ -57,20 +64,38 @@ class Host(SecuredNode):
 
     def execute(self, command):
         if command.startswith("systemctl "):
-            return {"stop kafka": self.stop_unit, "start kafka": self.start_unit, "daemon-reload": self.reload_unit}[command.split(" ", 1)[1]]()
+            return {"stop kafka": self.stop_unit, "start kafka": self.start_unit, "daemon-reload": self.reload_unit}[
+                command.split(" ", 1)[1]
+            ]()
         if re.match(r"\w+=", command):
             return self.variables.append(self.adapted(command))
         script = "\n".join([*self.variables, self.adapted(command)])
         environment = {**os.environ, "PATH": f"{self.home}/usr/local/bin:{os.environ['PATH']}"}
         done = subprocess.run(
-            ["bash", "-euc", script], cwd=self.home, env=environment, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=COMMAND_SECONDS_MAX)
-        check(done.returncode == 0, f"node {self.id}: `{command}` exited with {done.returncode}: {done.stdout}{done.stderr}")
+            ["bash", "-euc", script],
+            cwd=self.home,
+            env=environment,
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            text=True,
+            timeout=COMMAND_SECONDS_MAX,
+        )
+        check(
+            done.returncode == 0,
+            f"node {self.id}: `{command}` exited with {done.returncode}: {done.stdout}{done.stderr}",
+        )
         return done.stdout
 
     def adapted(self, command):
         """The command with the addresses and paths of the test, for a user other than root."""
-        command = re.sub(r"^install yeoul (\S+)", rf"ln -s {Path(yeoul_binary()).resolve()} \1/yeoul", command.removeprefix("runuser -u kafka -- "))
-        return re.sub(r"(?<=[ =])/(etc|usr/local/bin)/", rf"{self.home}/\1/", command).replace("host1:9092,host2:9092,host3:9092", self.cluster.bootstrap)
+        command = re.sub(
+            r"^install yeoul (\S+)",
+            rf"ln -s {Path(yeoul_binary()).resolve()} \1/yeoul",
+            command.removeprefix("runuser -u kafka -- "),
+        )
+        return re.sub(r"(?<=[ =])/(etc|usr/local/bin)/", rf"{self.home}/\1/", command).replace(
+            "host1:9092,host2:9092,host3:9092", self.cluster.bootstrap
+        )
 
     def reload_unit(self):
         """As in systemd, a second `ExecStart=` is an error unless an empty value precedes it."""
@@ -91,8 +116,10 @@ class Host(SecuredNode):
             notifications.bind(str(path))
             self.spawn(NOTIFY_SOCKET=str(path))
             if self.service["Type"] == "notify":
+
                 def is_ready():
                     return select.select([notifications], [], [], 0)[0] and b"READY=1" in notifications.recv(4096)
+
                 self.cluster.until(is_ready, f"node {self.id} notifies systemd", START_SECONDS_MAX)
 
     def spawn(self, **variables):
@@ -102,13 +129,29 @@ class Host(SecuredNode):
         # Nodes on the same machine would compete for the default port.
         flags = ["--override", "yeoul.http.listener="] if self.kind == "yeoul" else []
         with open(self.log, "ab") as log:
-            self.process = subprocess.Popen([*command, *flags], env={**os.environ, **variables}, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+            self.process = subprocess.Popen(
+                [*command, *flags], env={**os.environ, **variables}, stdin=subprocess.DEVNULL, stdout=log, stderr=log
+            )
 
     def renew_certificate(self, name):
         """Sets a new key store whose password exists only in the metadata. Waits until the broker presents its certificate."""
         before, path, password = self.certificate(), self.home / f"{name}.p12", f"{name}-{self.id}-secret"
-        openssl("pkcs12", "-export", "-in", self.cluster.authority.issue("node"), "-out", path, "-passout", f"pass:{password}")
-        store = {"ssl.keystore.type": "PKCS12", "ssl.keystore.location": path, "ssl.keystore.password": password, "ssl.key.password": password}
+        openssl(
+            "pkcs12",
+            "-export",
+            "-in",
+            self.cluster.authority.issue("node"),
+            "-out",
+            path,
+            "-passout",
+            f"pass:{password}",
+        )
+        store = {
+            "ssl.keystore.type": "PKCS12",
+            "ssl.keystore.location": path,
+            "ssl.keystore.password": password,
+            "ssl.key.password": password,
+        }
         settings = ",".join(f"{key}={value}" for key, value in of_listener("BROKER", store).items())
         self.cluster.administer(f"configs --alter --broker {self.id} --add-config {settings}")
         self.cluster.until(lambda: self.certificate() != before, f"node {self.id} presents its new certificate")
@@ -128,17 +171,29 @@ class Hosts(SecuredCluster):
         # A renewal overwrites the file that the authority has issued.
         self.identity = shutil.copy(self.identity, f"{home}/client.pem")
         self.properties = {
-            **SETTINGS, "connections.max.reauth.ms": 0, "listener.name.broker.ssl.client.auth": "none",
-            "delegation.token.secret.key": "the key of all tokens", **(properties or {})}
+            **SETTINGS,
+            "connections.max.reauth.ms": 0,
+            "listener.name.broker.ssl.client.auth": "none",
+            "delegation.token.secret.key": "the key of all tokens",
+            **(properties or {}),
+        }
         for node in self.nodes:
             node.jvm = jvm
             node.install_apache_kafka()
 
     def admin_settings(self, mechanism="SCRAM-SHA-512"):
         """The path of a file with the client settings of a super user."""
-        return write_settings(f"{self.home}/admin-{mechanism}.properties", {
-            "bootstrap.servers": self.bootstrap, "security.protocol": "SASL_SSL", **key_store(self.identity), **trust_store(self.trusted),
-            "sasl.mechanism": mechanism, "sasl.jaas.config": jaas(mechanism, username="node", password=NODE_PASSWORD)})
+        return write_settings(
+            f"{self.home}/admin-{mechanism}.properties",
+            {
+                "bootstrap.servers": self.bootstrap,
+                "security.protocol": "SASL_SSL",
+                **key_store(self.identity),
+                **trust_store(self.trusted),
+                "sasl.mechanism": mechanism,
+                "sasl.jaas.config": jaas(mechanism, username="node", password=NODE_PASSWORD),
+            },
+        )
 
     def administer(self, line):
         return self.tool(line, "node", NODE_PASSWORD)

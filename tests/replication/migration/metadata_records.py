@@ -18,19 +18,30 @@ SINCE = {
     "BeginTransaction": (23, {0: 13}),
     "RegisterController": (27, {0: 15}),
     "ClearElr": (28, {0: 23}),
-    "UnregisterController": (29, {0: 33})}
+    "UnregisterController": (29, {0: 33}),
+}
 TYPES = {number: (name, levels) for name, (number, levels) in SINCE.items()}
 
 
 def values_in(paths):
     """The values of the metadata records in files. Their first bytes are the version of the frame, the type, and the version of the record."""
-    return [record.value for path in paths for batch in MemoryRecords(path.read_bytes()) if not batch.is_control_batch for record in batch]
+    return [
+        record.value
+        for path in paths
+        for batch in MemoryRecords(path.read_bytes())
+        if not batch.is_control_batch
+        for record in batch
+    ]
 
 
 def level_in(value):
     """The level if a record sets metadata.version, or else None."""
     name = b"\x11metadata.version"
-    return struct.unpack_from(">h", value, 3 + len(name))[0] if value[1] == FEATURE_LEVEL and value[3:].startswith(name) else None
+    return (
+        struct.unpack_from(">h", value, 3 + len(name))[0]
+        if value[1] == FEATURE_LEVEL and value[3:].startswith(name)
+        else None
+    )
 
 
 def check_values(source, values):
@@ -39,7 +50,10 @@ def check_values(source, values):
     for value in values if level else ():
         level = level_in(value) or level
         name, levels = TYPES.get(value[1], (f"type {value[1]}", {0: OLDEST_LEVEL}))
-        check(levels.get(value[2], level + 1) <= level, f"{source} contains {name} in version {value[2]}, which metadata.version {level} does not allow")
+        check(
+            levels.get(value[2], level + 1) <= level,
+            f"{source} contains {name} in version {value[2]}, which metadata.version {level} does not allow",
+        )
 
 
 def check_record_versions(node):

@@ -3,8 +3,25 @@
 from tests.harness.checks import check
 from tests.harness.clusters import BROKER, CONTROLLER
 from tests.replication.cluster.topics import Topic
-from tests.replication.cluster.voters import add, controller_address, producing, remove, through, wait_for_voters, yeoul, yeoul_quorum
-from tests.replication.migration.mixing import KAFKA, KAFKA_4_3, RELEASES, YEOUL, check_no_faults, cluster_of, make_active
+from tests.replication.cluster.voters import (
+    add,
+    controller_address,
+    producing,
+    remove,
+    through,
+    wait_for_voters,
+    yeoul,
+    yeoul_quorum,
+)
+from tests.replication.migration.mixing import (
+    KAFKA,
+    KAFKA_4_3,
+    RELEASES,
+    YEOUL,
+    check_no_faults,
+    cluster_of,
+    make_active,
+)
 
 PROPERTIES = {"metadata.log.max.record.bytes.between.snapshots": 1_000, "metadata.max.retention.bytes": 1}
 
@@ -33,7 +50,9 @@ def restore_from_snapshot(cluster, leader, follower):
     cluster.until(lambda: has_fetched_snapshot(follower), f"node {follower.id} has fetched a snapshot")
     make_active(cluster, follower)
     Topic(cluster, f"{name}-and-{follower.id}", [cluster.brokers[0].id]).delete()
-    response = cluster.brokers[0].ask("CreatePartitions", 3, {"topics": [{"name": name, "count": 2, "assignments": None}], "timeout_ms": 60_000})
+    response = cluster.brokers[0].ask(
+        "CreatePartitions", 3, {"topics": [{"name": name, "count": 2, "assignments": None}], "timeout_ms": 60_000}
+    )
     check(response["results"][0]["error_code"] == 0, f"node {follower.id} does not know {name}: {response}")
 
 
@@ -47,7 +66,10 @@ def remove_and_add(cluster, leader, voter):
     bootstrap = through(cluster.brokers[0], BROKER)
     remove(yeoul_quorum, bootstrap, voter)
     wait_for_voters(cluster, *(node.id for node in cluster.controllers if node is not voter))
-    cluster.until(lambda: voter.id in [row["replica_id"] for row in leader.quorum()["observers"]], f"node {voter.id} is an observer")
+    cluster.until(
+        lambda: voter.id in [row["replica_id"] for row in leader.quorum()["observers"]],
+        f"node {voter.id} is an observer",
+    )
     add(yeoul_quorum, bootstrap, voter)
     wait_for_voters(cluster, 1, 2, 3)
 
@@ -61,7 +83,10 @@ def vote_together(kind, upgrader_id):
             make_active(cluster, cluster[upgrader_id])
             cluster.until(lambda: raise_kraft_version(cluster), "the leader accepts kraft.version 1")
             for node in cluster.nodes:
-                node.extra = {"controller.quorum.voters": "", "controller.quorum.bootstrap.servers": ",".join(map(controller_address, cluster.controllers))}
+                node.extra = {
+                    "controller.quorum.voters": "",
+                    "controller.quorum.bootstrap.servers": ",".join(map(controller_address, cluster.controllers)),
+                }
             remove_and_add(cluster, of_kafka, of_yeoul)
             remove_and_add(cluster, of_yeoul, of_kafka)
         cluster.stop()
@@ -70,5 +95,9 @@ def vote_together(kind, upgrader_id):
 
 def run(suite):
     for kind, upgrader_id in [(KAFKA_4_3, 1), (KAFKA, 2)]:
-        suite.nightly_step(f"Yeoul and {kind} lead a quorum in turn, fetch each other's snapshots, and remove and add each other",
-                           vote_together, kind, upgrader_id)
+        suite.nightly_step(
+            f"Yeoul and {kind} lead a quorum in turn, fetch each other's snapshots, and remove and add each other",
+            vote_together,
+            kind,
+            upgrader_id,
+        )

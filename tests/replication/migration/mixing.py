@@ -16,9 +16,16 @@ from tests.replication.migration import applications
 YEOUL, KAFKA, KAFKA_4_3, KAFKA_3_9 = "yeoul", "apache-kafka", "apache-kafka-4.3.1", "apache-kafka-3.9.1"
 RELEASES = {KAFKA: "4.4", KAFKA_4_3: "4.3", KAFKA_3_9: "3.9"}
 PROPERTIES = applications.PROPERTIES | {
-    "broker.heartbeat.interval.ms": 500, "broker.session.timeout.ms": 6_000, "auto.leader.rebalance.enable": "false",
-    "metadata.log.max.record.bytes.between.snapshots": 5_000, "log.retention.ms": -1, "replica.fetch.backoff.ms": 100,
-    "offsets.topic.num.partitions": 1, "transaction.state.log.num.partitions": 1, "share.coordinator.state.topic.num.partitions": 1}
+    "broker.heartbeat.interval.ms": 500,
+    "broker.session.timeout.ms": 6_000,
+    "auto.leader.rebalance.enable": "false",
+    "metadata.log.max.record.bytes.between.snapshots": 5_000,
+    "log.retention.ms": -1,
+    "replica.fetch.backoff.ms": 100,
+    "offsets.topic.num.partitions": 1,
+    "transaction.state.log.num.partitions": 1,
+    "share.coordinator.state.topic.num.partitions": 1,
+}
 CLIENT = {"client_software_name": "test", "client_software_version": "1"}
 # Apache Kafka logs these faults and continues, for example without a snapshot.
 FAULT = re.compile(r".*(Encountered .* fault|UnwritableMetadataException).*")
@@ -44,8 +51,13 @@ def place(cluster, replicas_of):
     """Gives each partition the replicas `replicas_of(topic)`, and lets the first of them lead."""
     for (topic, index), found in cluster.wait_until_in_sync().items():
         if found.replicas != replicas_of(topic):
-            check(cluster.reassign(topic, {index: replicas_of(topic)}) == {index: "NONE"}, f"{topic}-{index} cannot move")
-    cluster.wait_for_metadata(lambda found: all(it.replicas == replicas_of(topic) for (topic, _), it in found.items()), "the replicas have moved")
+            check(
+                cluster.reassign(topic, {index: replicas_of(topic)}) == {index: "NONE"}, f"{topic}-{index} cannot move"
+            )
+    cluster.wait_for_metadata(
+        lambda found: all(it.replicas == replicas_of(topic) for (topic, _), it in found.items()),
+        "the replicas have moved",
+    )
     elect_preferred_leaders(cluster)
 
 
@@ -62,11 +74,17 @@ def set_config(cluster, topic, name, value):
 
 def upgrade_features(cluster, *words):
     """Raises features, and waits until all brokers know the new levels."""
+
     def levels(node):
-        return {row["name"]: row["max_version_level"] for row in node.ask("ApiVersions", 3, CLIENT)["finalized_features"]}
+        return {
+            row["name"]: row["max_version_level"] for row in node.ask("ApiVersions", 3, CLIENT)["finalized_features"]
+        }
+
     before = levels(cluster.running_brokers()[0])
     expect_exit(yeoul("features", "--bootstrap-server", cluster.bootstrap, "upgrade", *words), 0, "upgraded")
-    cluster.until(lambda: all(levels(node) != before for node in cluster.running_brokers()), "the brokers have the new features")
+    cluster.until(
+        lambda: all(levels(node) != before for node in cluster.running_brokers()), "the brokers have the new features"
+    )
 
 
 def make_active(cluster, node):

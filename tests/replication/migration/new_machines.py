@@ -4,7 +4,17 @@ from tests.harness.checks import check
 from tests.harness.clusters import BROKER, COMBINED, CONTROLLER
 from tests.replication.cluster.topics import Topic
 from tests.replication.cluster.voters import (
-    add, expect_exit, make_dynamic, producing, remove, start_observer, through, wait_for_voters, yeoul, yeoul_quorum)
+    add,
+    expect_exit,
+    make_dynamic,
+    producing,
+    remove,
+    start_observer,
+    through,
+    wait_for_voters,
+    yeoul,
+    yeoul_quorum,
+)
 from tests.replication.migration import applications
 from tests.replication.migration.mixing import KAFKA, RELEASES, YEOUL, cluster_of, compare_replicas
 
@@ -23,6 +33,7 @@ def replace_controller(cluster, old, broker):
     def has_caught_up():
         observers = (cluster.active_controller().quorum() or {}).get("observers", [])
         return any(row["replica_id"] == new.id and row["last_caught_up_timestamp"] > 0 for row in observers)
+
     new = start_observer(cluster, CONTROLLER, YEOUL, known_id=old.id)
     cluster.until(has_caught_up, f"node {new.id} has caught up")
     add(yeoul_quorum, through(broker, BROKER), new)
@@ -47,7 +58,10 @@ def move():
                 applications.step(running)
             topic.replicas = topic.wait_for().replicas
         wait_for_voters(cluster, 7, 8, 9)
-        registered = {row["broker_id"] for row in brokers[0].ask("DescribeCluster", 2, {"include_fenced_brokers": True})["brokers"]}
+        registered = {
+            row["broker_id"]
+            for row in brokers[0].ask("DescribeCluster", 2, {"include_fenced_brokers": True})["brokers"]
+        }
         check(registered == {node.id for node in brokers}, f"the registered brokers are {registered}")
         # The new brokers have only the old controllers in their files.
         cluster.replace(brokers[0].id, YEOUL)

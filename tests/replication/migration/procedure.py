@@ -14,16 +14,40 @@ from tests.replication.migration.hosts import Hosts
 from tests.replication.migration.shop import Shop
 
 PROPERTIES = {
-    "offsets.topic.num.partitions": 3, "transaction.state.log.num.partitions": 3, "share.coordinator.state.topic.num.partitions": 3,
-    "group.streams.initial.rebalance.delay.ms": 0, "log.cleaner.backoff.ms": 3000, "log.cleaner.dedupe.buffer.size": 2_000_000,
+    "offsets.topic.num.partitions": 3,
+    "transaction.state.log.num.partitions": 3,
+    "share.coordinator.state.topic.num.partitions": 3,
+    "group.streams.initial.rebalance.delay.ms": 0,
+    "log.cleaner.backoff.ms": 3000,
+    "log.cleaner.dedupe.buffer.size": 2_000_000,
     # Idle nodes then need less CPU time.
-    "metadata.max.idle.interval.ms": 0, "num.io.threads": 2, "num.network.threads": 1}
+    "metadata.max.idle.interval.ms": 0,
+    "num.io.threads": 2,
+    "num.network.threads": 1,
+}
 # The producers are fast while leaders change. At other times they are slow, which saves most of the CPU time.
 BUSY_PAUSE_MS, QUIET_PAUSE_MS = 400, 10_000
 # The first word of each name in an inventory.
 KINDS = {
-    "acl", "broker", "certificate", "cluster", "compacted", "credentials", "feature", "group", "offset", "producers", "quota", "record",
-    "search", "setting", "share-offset", "token", "topic", "transaction"}
+    "acl",
+    "broker",
+    "certificate",
+    "cluster",
+    "compacted",
+    "credentials",
+    "feature",
+    "group",
+    "offset",
+    "producers",
+    "quota",
+    "record",
+    "search",
+    "setting",
+    "share-offset",
+    "token",
+    "topic",
+    "transaction",
+}
 RESUMED = {
     "commit of the fenced producer": "ProducerFencedException",
     "payments": ["committed after"] * 3 + ["committed before"] * 3,
@@ -58,7 +82,9 @@ class Move:
     def start_load(self):
         self.shop.write(QUIET_PAUSE_MS)
         self.shop.call("read")
-        self.shop.wait_for(lambda records, _: [name for name in records if not records[name]], "each client has records")
+        self.shop.wait_for(
+            lambda records, _: [name for name in records if not records[name]], "each client has records"
+        )
 
     def fill(self, name, address):
         for node in self.cluster.brokers:
@@ -102,6 +128,7 @@ class Move:
                 if stops and crashes:
                     node.kill()
                 yield
+
         node.follow(heading, around)
         check(node.is_running() and node.process is not first_process, f"node {node.id} was not restarted")
 
@@ -113,20 +140,30 @@ class Move:
         self.shop.call(f"pace {QUIET_PAUSE_MS}")
 
     def check_programs(self, program):
-        output = self.cluster[1].follow("Check the result" if self.cluster[1].roles == COMBINED else "Separate controllers")
+        output = self.cluster[1].follow(
+            "Check the result" if self.cluster[1].roles == COMBINED else "Separate controllers"
+        )
         for node in self.cluster.nodes:
             check(node.is_apache_kafka() == (program != "Yeoul"), f"node {node.id} runs {node.kind}")
-            check(re.search(rf"^{node.id} .* {program} ", output, re.MULTILINE), f"the check does not show {program} for node {node.id}: {output}")
+            check(
+                re.search(rf"^{node.id} .* {program} ", output, re.MULTILINE),
+                f"the check does not show {program} for node {node.id}: {output}",
+            )
 
     def compare(self):
         after = self.inventory()
         changed = sorted(name for name in self.before.keys() | after.keys() if self.before.get(name) != after.get(name))
-        check(not changed, "".join(f"\n{name}\n  before: {self.before.get(name)}\n  after:  {after.get(name)}" for name in changed))
+        check(
+            not changed,
+            "".join(f"\n{name}\n  before: {self.before.get(name)}\n  after:  {after.get(name)}" for name in changed),
+        )
 
     def resume(self, name):
         seen = self.shop.java.call(f"resume {name}")
         new_id = seen.pop("new producer id")
-        old_ids = [int(re.match(r"\[(\d+)", text)[1]) for item, text in self.before.items() if item.startswith("transaction ")]
+        old_ids = [
+            int(re.match(r"\[(\d+)", text)[1]) for item, text in self.before.items() if item.startswith("transaction ")
+        ]
         check(new_id > max(old_ids), f"a new producer got the id {new_id}, after the ids {old_ids}")
         check(seen == RESUMED, f"expected {RESUMED}, but the clients saw {seen}")
 
@@ -134,7 +171,9 @@ class Move:
 def follow_the_page(suite, title, release, roles, kills_apache_kafka=False):
     with tempfile.TemporaryDirectory(prefix="yeoul-migration-") as home:
         with Hosts(home, release, TEST_JVM, roles, PROPERTIES) as cluster, Shop(cluster, TEST_JVM) as shop:
-            if not all(suite.step(f"{title}: {step}", *call) for step, *call in Move(cluster, shop, kills_apache_kafka).steps()):
+            if not all(
+                suite.step(f"{title}: {step}", *call) for step, *call in Move(cluster, shop, kills_apache_kafka).steps()
+            ):
                 cluster.report_failure()
 
 
@@ -144,6 +183,7 @@ def run(suite):
     variants = [
         ("combined nodes", "apache-kafka", [COMBINED] * 3),
         ("from 4.3.1", "apache-kafka-4.3.1", [COMBINED] * 3, True),
-        ("separate controllers", "apache-kafka", [BROKER] * 3 + [CONTROLLER] * 3)]
+        ("separate controllers", "apache-kafka", [BROKER] * 3 + [CONTROLLER] * 3),
+    ]
     for title, *variant in variants:
         suite.step(title, follow_the_page, suite, title, *variant)

@@ -31,7 +31,9 @@ class Program(Runner):
     def __init__(self, home, name, command, cwd=None):
         self.name, self.log = name, Path(home) / f"{name}.log"
         with open(self.log, "w") as log:
-            self.process = subprocess.Popen(command, cwd=cwd, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, text=True)
+            self.process = subprocess.Popen(
+                command, cwd=cwd, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, text=True
+            )
 
     def call(self, command):
         print(command, file=self.process.stdin, flush=True)
@@ -47,17 +49,32 @@ class Shop:
     def __init__(self, cluster, jvm):
         self.cluster, identity = cluster, str(cluster.identity)
         settings = {
-            "bootstrap.servers": cluster.bootstrap, "security.protocol": "SASL_SSL", "ssl.ca.location": str(cluster.trusted),
-            "ssl.certificate.location": identity, "ssl.key.location": identity,
-            "sasl.mechanism": "SCRAM-SHA-512", "sasl.username": USER, "sasl.password": PASSWORD}
-        self.java = Program(cluster.home, "java", java([str(Path(__file__).with_name("Shop.java")), cluster.admin_settings()], jvm), cwd=cluster.home)
-        self.librdkafka = Program(cluster.home, "librdkafka", python("tests.replication.migration.shop_librdkafka", json.dumps(settings)))
+            "bootstrap.servers": cluster.bootstrap,
+            "security.protocol": "SASL_SSL",
+            "ssl.ca.location": str(cluster.trusted),
+            "ssl.certificate.location": identity,
+            "ssl.key.location": identity,
+            "sasl.mechanism": "SCRAM-SHA-512",
+            "sasl.username": USER,
+            "sasl.password": PASSWORD,
+        }
+        self.java = Program(
+            cluster.home,
+            "java",
+            java([str(Path(__file__).with_name("Shop.java")), cluster.admin_settings()], jvm),
+            cwd=cluster.home,
+        )
+        self.librdkafka = Program(
+            cluster.home, "librdkafka", python("tests.replication.migration.shop_librdkafka", json.dumps(settings))
+        )
         # The longest wait of each producer. The caller clears it.
         self.longest_ms = {}
 
     def write(self, pause_ms):
-        self.cluster.administer(f"acls --add --allow-principal User:{USER} --operation All --resource-pattern-type prefixed "
-                                "--topic shop. --group shop. --transactional-id shop.")
+        self.cluster.administer(
+            f"acls --add --allow-principal User:{USER} --operation All --resource-pattern-type prefixed "
+            "--topic shop. --group shop. --transactional-id shop."
+        )
         self.call(f"pace {pause_ms}")
         self.call("write")
 
@@ -72,7 +89,9 @@ class Shop:
             check(not status["errors"], f"errors reached the applications: {status['errors'][:5]}")
             records |= status["records"]
             running.update(status["running"])
-            self.longest_ms |= {name: max(millis, self.longest_ms.get(name, 0)) for name, millis in status["longest_ms"].items()}
+            self.longest_ms |= {
+                name: max(millis, self.longest_ms.get(name, 0)) for name, millis in status["longest_ms"].items()
+            }
         return records, running
 
     def wait_for(self, lagging, sentence):
@@ -82,20 +101,28 @@ class Shop:
             records, running = self.status()
             if not (names := lagging(records, running)):
                 return records
-            check(time.monotonic() < deadline, f"timed out, expected: {sentence}. {names} lag, and the clients have these records: {records}")
+            check(
+                time.monotonic() < deadline,
+                f"timed out, expected: {sentence}. {names} lag, and the clients have these records: {records}",
+            )
             time.sleep(0.2)
 
     def advance(self):
         """Waits until each producer has completed two rounds, and each consumer has read further records."""
         before, _ = self.status()
-        self.wait_for(lambda records, _: [name for name in records if records[name] < before[name] + 6], "all clients continue")
+        self.wait_for(
+            lambda records, _: [name for name in records if records[name] < before[name] + 6], "all clients continue"
+        )
 
     def finish(self):
         """Ends the producers, and waits until each group has read exactly their records."""
         self.call("drain")
         records = self.wait_for(lambda _, running: running.intersection(WRITERS), "the producers end")
         total = sum(records[name] for name in WRITERS)
-        self.wait_for(lambda records, _: [name for name in records if name not in WRITERS and records[name] != total], f"each group reads {total} records")
+        self.wait_for(
+            lambda records, _: [name for name in records if name not in WRITERS and records[name] != total],
+            f"each group reads {total} records",
+        )
         return f"{total} records"
 
     def __enter__(self):

@@ -15,7 +15,11 @@ from collections import Counter
 from confluent_kafka import Consumer, KafkaError, KafkaException, Producer
 
 ORDERS, PARTITIONS = "shop.orders", 3
-COORDINATOR_MOVES = {KafkaError.COORDINATOR_LOAD_IN_PROGRESS, KafkaError.COORDINATOR_NOT_AVAILABLE, KafkaError.NOT_COORDINATOR}
+COORDINATOR_MOVES = {
+    KafkaError.COORDINATOR_LOAD_IN_PROGRESS,
+    KafkaError.COORDINATOR_NOT_AVAILABLE,
+    KafkaError.NOT_COORDINATOR,
+}
 
 
 class Load:
@@ -48,6 +52,7 @@ class Load:
                 client(name, *arguments)
             except Exception as error:  # the test reports each error
                 self.errors.append(f"{name}: {error!r}")
+
         self.records[name], self.threads[name] = 0, threading.Thread(target=run)
         self.threads[name].start()
 
@@ -61,6 +66,7 @@ class Load:
             else:
                 self.note_wait(name, message.latency())
                 self.records[name] += 1
+
         producer = Producer({**self.settings, "enable.idempotence": True, "on_delivery": delivered})
         for number in self.rounds(producer.poll):
             send_round(producer, name, str(number))
@@ -90,9 +96,17 @@ class Load:
                 wait(min(self.pause_seconds, 0.05))
 
     def read_in_group(self, name, protocol):
-        consumer = Consumer({
-            **self.settings, "group.id": f"shop.{name}", "group.protocol": protocol, "auto.offset.reset": "earliest", "enable.auto.commit": False,
-            "fetch.min.bytes": 10_000, "fetch.wait.max.ms": 1_500})
+        consumer = Consumer(
+            {
+                **self.settings,
+                "group.id": f"shop.{name}",
+                "group.protocol": protocol,
+                "auto.offset.reset": "earliest",
+                "enable.auto.commit": False,
+                "fetch.min.bytes": 10_000,
+                "fetch.wait.max.ms": 1_500,
+            }
+        )
         consumer.subscribe([ORDERS])
         counts = Counter()
         while True:
@@ -102,7 +116,9 @@ class Load:
                     raise KafkaException(message.error())
                 counts[message.key()] += 1
                 if message.value() != b"%d" % counts[message.key()]:
-                    raise ValueError(f"expected {counts[message.key()]} for {message.key()}, but read {message.value()} at {message.offset()}")
+                    raise ValueError(
+                        f"expected {counts[message.key()]} for {message.key()}, but read {message.value()} at {message.offset()}"
+                    )
             if messages:
                 commit(consumer)
             self.records[name] += len(messages)

@@ -34,12 +34,21 @@ class Installation(Broker):
     def __init__(self, home, name):
         super().__init__(home, "apache-kafka" if NIGHTLY else "yeoul")
         internal_port = reserve_port()
-        self.bootstrap, self.file, self.is_secured = f"localhost:{self.port}", self.home / "server.properties", name != "plain"
+        self.bootstrap, self.file, self.is_secured = (
+            f"localhost:{self.port}",
+            self.home / "server.properties",
+            name != "plain",
+        )
         self.home.mkdir()
         values = {"HOME": self.home, "CLIENT": self.port, "CONTROLLER": self.controller_port, "INTERNAL": internal_port}
-        self.file.write_text(re.sub("@([A-Z]+)@", lambda found: str(values[found[1]]), (FILES / f"{name}.properties").read_text()))
+        self.file.write_text(
+            re.sub("@([A-Z]+)@", lambda found: str(values[found[1]]), (FILES / f"{name}.properties").read_text())
+        )
         self.environment = {"HOST_NAME": "localhost", "STORE_PASSWORD": "store-secret"}
-        self.format_flags = ["--standalone", *(f"--add-scram=SCRAM-SHA-512=[name={user},password={user}-secret]" for user in ("admin", "ann"))]
+        self.format_flags = [
+            "--standalone",
+            *(f"--add-scram=SCRAM-SHA-512=[name={user},password={user}-secret]" for user in ("admin", "ann")),
+        ]
         self.write_secrets()
         if name == "chart":
             self.write_java_files()
@@ -50,13 +59,19 @@ class Installation(Broker):
     def write_secrets(self):
         (self.home / "rack.id").write_text("zone-a\n")
         (self.home / "secrets.properties").write_text("store=store-secret\n")
-        self.run("openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /O=example/CN=localhost -keyout node.key "
-                 "-out node.crt -addext subjectAltName=DNS:localhost")
-        self.run("openssl pkcs12 -export -name node -inkey node.key -in node.crt -out node.p12 -passout pass:store-secret")
+        self.run(
+            "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /O=example/CN=localhost -keyout node.key "
+            "-out node.crt -addext subjectAltName=DNS:localhost"
+        )
+        self.run(
+            "openssl pkcs12 -export -name node -inkey node.key -in node.crt -out node.p12 -passout pass:store-secret"
+        )
 
     def write_java_files(self):
-        self.run("keytool -J-XX:TieredStopAtLevel=1 -importkeystore -srckeystore node.p12 -srcstorepass store-secret -srcalias node "
-                 "-destkeystore node.jks -deststoretype JKS -deststorepass store-secret -destkeypass key-secret")
+        self.run(
+            "keytool -J-XX:TieredStopAtLevel=1 -importkeystore -srckeystore node.p12 -srcstorepass store-secret -srcalias node "
+            "-destkeystore node.jks -deststoretype JKS -deststorepass store-secret -destkeypass key-secret"
+        )
         (self.home / "jaas.conf").write_text(JAAS_FILE)
         self.environment["KAFKA_OPTS"] = f"-Djava.security.auth.login.config={self.home}/jaas.conf"
 
@@ -70,8 +85,10 @@ class Installation(Broker):
 
     def login(self, user="admin"):
         path = self.home / f"{user}.properties"
-        path.write_text(f'security.protocol=SASL_SSL\nssl.truststore.location={self.home}/node.crt\nsasl.mechanism=SCRAM-SHA-512\n'
-                        f'sasl.jaas.config={PACKAGE}.scram.ScramLoginModule required username="{user}" password="{user}-secret";\n')
+        path.write_text(
+            f"security.protocol=SASL_SSL\nssl.truststore.location={self.home}/node.crt\nsasl.mechanism=SCRAM-SHA-512\n"
+            f'sasl.jaas.config={PACKAGE}.scram.ScramLoginModule required username="{user}" password="{user}-secret";\n'
+        )
         return ["--command-config", path] if self.is_secured else []
 
     def tool(self, command, *words, **options):
@@ -79,7 +96,9 @@ class Installation(Broker):
 
     def answers(self):
         check(self.process.poll() is None, f"{self.kind} exited: {self.last_words()}")
-        return "unfenced" in call("cluster", "list-endpoints", "--bootstrap-server", self.bootstrap, *self.login()).stdout
+        return (
+            "unfenced" in call("cluster", "list-endpoints", "--bootstrap-server", self.bootstrap, *self.login()).stdout
+        )
 
     def verdict(self, *flags, user="admin"):
         return Verdict(self.bootstrap, *self.login(user), *flags, environment=self.environment)
@@ -87,7 +106,9 @@ class Installation(Broker):
 
 def missing_permissions(node):
     """Each round grants the ACLs that the report names. Only the last report may be complete."""
-    node.verdict(user="ann").has("blocker", "not checked: the settings of the broker", "not checked: the metadata quorum")
+    node.verdict(user="ann").has(
+        "blocker", "not checked: the settings of the broker", "not checked: the metadata quorum"
+    )
     granted = set()
 
     def grant():
@@ -97,6 +118,7 @@ def missing_permissions(node):
             node.tool("acls", "--add", "--allow-principal", "User:ann", *words.split())
             granted.add(words)
         return not gaps and verdict
+
     wait_until(grant, START_SECONDS_MAX, "the named ACLs suffice").has_only("blocker")
     check(len(granted) == 4, f"the reports name {granted}")
 
@@ -119,7 +141,10 @@ def moves(home, name):
         node.spawn()
         wait_until(node.answers, START_SECONDS_MAX, f"Yeoul starts; see {node.log}")
         read = node.tool("consume", "--topic", "orders", "--partition", 0, "--offset", "earliest", "--max-messages", 1)
-        check(read == "first\n" and node.verdict("--to", "apache-kafka").has_only("blocker").programs == {1: "Yeoul"}, read)
+        check(
+            read == "first\n" and node.verdict("--to", "apache-kafka").has_only("blocker").programs == {1: "Yeoul"},
+            read,
+        )
 
 
 def run(suite):

@@ -10,10 +10,24 @@ from tests.replication.cluster.topics import Topic
 from tests.replication.migration import applications
 from tests.replication.migration.metadata_records import check_record_versions, values_in
 from tests.replication.migration.mixing import (
-    KAFKA, KAFKA_3_9, KAFKA_4_3, RELEASES, YEOUL, cluster_of, compare_replicas, place, set_config, upgrade_features)
+    KAFKA,
+    KAFKA_3_9,
+    KAFKA_4_3,
+    RELEASES,
+    YEOUL,
+    cluster_of,
+    compare_replicas,
+    place,
+    set_config,
+    upgrade_features,
+)
 
 # Apache Kafka 4.0 has removed these settings. They remain in the metadata of an upgraded cluster.
-OLD_CONFIGS = {"message.format.version": "2.8", "message.timestamp.difference.max.ms": 86_400_000, "message.downconversion.enable": "false"}
+OLD_CONFIGS = {
+    "message.format.version": "2.8",
+    "message.timestamp.difference.max.ms": 86_400_000,
+    "message.downconversion.enable": "false",
+}
 REGISTER_BROKER = 0
 # `level` is the metadata.version at formatting, `via` the release before and after Yeoul, and `upgrader` the kind that raises the features.
 History = namedtuple("History", "level via upgrader is_dynamic", defaults=[False])
@@ -21,7 +35,8 @@ HISTORIES = [
     History("3.3-IV3", KAFKA_4_3, YEOUL),
     History("3.9-IV0", KAFKA, KAFKA, is_dynamic=True),
     History("3.6-IV2", KAFKA, None),
-    History("3.9-IV0", KAFKA_3_9, None)]
+    History("3.9-IV0", KAFKA_3_9, None),
+]
 
 
 class Filled:
@@ -58,7 +73,10 @@ class Filled:
     def has_directories(self):
         """Below 3.7-IV2, the registrations of brokers have no directory ids. Each broker must register again after the upgrade."""
         values = values_in(sorted(self.cluster[1].data.glob("__cluster_metadata-0/*.log")))
-        return all(any(value[1] == REGISTER_BROKER and directory_id(node) in value for value in values) for node in self.cluster.brokers)
+        return all(
+            any(value[1] == REGISTER_BROKER and directory_id(node) in value for value in values)
+            for node in self.cluster.brokers
+        )
 
 
 def directory_id(node):
@@ -111,7 +129,15 @@ def oldest_level(count):
 
 def run(suite):
     for count, step in [(1, suite.step), (3, suite.nightly_step)]:
-        step(f"a Yeoul cluster of {count} writes only the records of 3.3-IV3, and then raises its features", oldest_level, count)
+        step(
+            f"a Yeoul cluster of {count} writes only the records of 3.3-IV3, and then raises its features",
+            oldest_level,
+            count,
+        )
     for history in HISTORIES:
         upgrade = f"{history.upgrader} raises the features" if history.upgrader else "the features stay"
-        suite.nightly_step(f"a cluster of 3.9 at {history.level} moves from {history.via} to Yeoul and back; {upgrade}", there_and_back, history)
+        suite.nightly_step(
+            f"a cluster of 3.9 at {history.level} moves from {history.via} to Yeoul and back; {upgrade}",
+            there_and_back,
+            history,
+        )

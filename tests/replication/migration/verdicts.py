@@ -12,8 +12,14 @@ SECONDS_MAX = 120
 
 
 def call(*words, stdin="", environment=None):
-    return subprocess.run([yeoul_binary(), *map(str, words)], input=stdin, capture_output=True, text=True, timeout=SECONDS_MAX,
-                          env={**os.environ, **(environment or {})})
+    return subprocess.run(
+        [yeoul_binary(), *map(str, words)],
+        input=stdin,
+        capture_output=True,
+        text=True,
+        timeout=SECONDS_MAX,
+        env={**os.environ, **(environment or {})},
+    )
 
 
 def yeoul(*words, **options):
@@ -27,19 +33,28 @@ class Verdict:
     """The JSON report. Its exit code must agree with its findings, and docs/reference/commands.md must list its fields."""
 
     def __init__(self, bootstrap, *flags, environment=None):
-        done = call("migrate", "check", "--bootstrap-server", bootstrap, "--output", "json", *flags, environment=environment)
+        done = call(
+            "migrate", "check", "--bootstrap-server", bootstrap, "--output", "json", *flags, environment=environment
+        )
         check(done.stdout.startswith("{"), f"the check exited with {done.returncode}: {done.stderr}")
         self.text, self.report = done.stdout, json.loads(done.stdout)
         self.programs = {node["id"]: node["program"] for node in self.report["nodes"]}
         self.can_move = self.report["canMove"]
-        check(self.can_move == (not self.findings("blocker")) and done.returncode == int(not self.can_move), f"{done.returncode}: {self.text}")
+        check(
+            self.can_move == (not self.findings("blocker")) and done.returncode == int(not self.can_move),
+            f"{done.returncode}: {self.text}",
+        )
         (row,) = re.findall(r"^\| `migrate check` \|.*", (REPOSITORY / "docs/reference/commands.md").read_text(), re.M)
         fields = {field for part in [self.report, *self.report["nodes"], *self.report["findings"]] for field in part}
         check(all(f"`{field}`" in row for field in fields), f"docs/reference/commands.md lacks one of {fields}")
 
     def findings(self, severity):
         """Each finding as one line: problem, subjects and remedy."""
-        return [f"{it['problem']} [{', '.join(it['subjects'])}] {it['remedy']}" for it in self.report["findings"] if it["severity"] == severity]
+        return [
+            f"{it['problem']} [{', '.join(it['subjects'])}] {it['remedy']}"
+            for it in self.report["findings"]
+            if it["severity"] == severity
+        ]
 
     def has(self, severity, *patterns):
         found = self.findings(severity)

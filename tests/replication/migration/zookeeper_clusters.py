@@ -16,7 +16,16 @@ from tests.replication.cluster.topics import expect, retried
 from tests.replication.migration import applications
 from tests.replication.migration.metadata_records import check_record_versions, values_in
 from tests.replication.migration.mixing import (
-    KAFKA_3_9, KAFKA_4_3, RELEASES, YEOUL, cluster_of, compare_replicas, place, set_config, upgrade_features)
+    KAFKA_3_9,
+    KAFKA_4_3,
+    RELEASES,
+    YEOUL,
+    cluster_of,
+    compare_replicas,
+    place,
+    set_config,
+    upgrade_features,
+)
 
 JARS = KAFKA_3_9.removeprefix("apache-")
 # The message format of each topic, and its magic byte.
@@ -30,8 +39,11 @@ QUORUM_SETTINGS = ["controller.quorum.voters", "controller.listener.names"]
 MIGRATING = {"zookeeper.metadata.migration.enable": "true", "inter.broker.listener.name": "PLAINTEXT"}
 MIGRATION_STATE, MIGRATION, POST_MIGRATION = 21, 1, 3
 PROPERTIES = {
-    "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT", "offsets.topic.replication.factor": 1,
-    "min.insync.replicas": 1, "default.replication.factor": 1}
+    "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT",
+    "offsets.topic.replication.factor": 1,
+    "min.insync.replicas": 1,
+    "default.replication.factor": 1,
+}
 
 
 class ZooKeeper(Runner):
@@ -40,20 +52,30 @@ class ZooKeeper(Runner):
     def __init__(self, home):
         port = reserve_port()
         self.address, settings = f"127.0.0.1:{port}", Path(home) / "zookeeper.properties"
-        settings.write_text(f"dataDir={home}/zookeeper\nclientPortAddress=127.0.0.1\nclientPort={port}\nadmin.enableServer=false\n")
+        settings.write_text(
+            f"dataDir={home}/zookeeper\nclientPortAddress=127.0.0.1\nclientPort={port}\nadmin.enableServer=false\n"
+        )
         with open(f"{home}/zookeeper.log", "wb") as log:
-            self.process = subprocess.Popen(java(["org.apache.zookeeper.server.ZooKeeperServerMain", str(settings)], jars=JARS), stdout=log, stderr=log)
+            self.process = subprocess.Popen(
+                java(["org.apache.zookeeper.server.ZooKeeperServerMain", str(settings)], jars=JARS),
+                stdout=log,
+                stderr=log,
+            )
 
     def set_cluster_id(self):
         commands = f'create /cluster\ncreate /cluster/id {{"version":"1","id":"{CLUSTER_ID}"}}\nquit\n'
         shell = java(["org.apache.zookeeper.ZooKeeperMain", "-server", self.address, "-waitforconnection"], jars=JARS)
         done = subprocess.run(shell, input=commands, capture_output=True, text=True, timeout=SECONDS_MAX)
-        check("Created /cluster/id" in done.stdout + done.stderr, f"ZooKeeper's shell printed: {done.stdout}{done.stderr}")
+        check(
+            "Created /cluster/id" in done.stdout + done.stderr, f"ZooKeeper's shell printed: {done.stdout}{done.stderr}"
+        )
 
 
 def start_with_zookeeper(node, zookeeper, settings, omitted):
     """Starts a broker without the settings of KRaft. Its directory needs no formatting."""
-    kept = {key: value for key, value in Node.properties(node).items() if key not in ("process.roles", "node.id", *omitted)}
+    kept = {
+        key: value for key, value in Node.properties(node).items() if key not in ("process.roles", "node.id", *omitted)
+    }
     node.properties = lambda: kept | {"broker.id": node.id, "zookeeper.connect": zookeeper.address, **settings}
     node.spawn()
     del node.properties
@@ -64,12 +86,20 @@ def ask_group(cluster, api, version, fields):
     def request():
         response = coordinator_of(cluster, GROUP).ask(api, version, {"group_id": GROUP, **fields})
         return response if response.get("error_code") else response["topics"][0]["partitions"][0]
+
     return expect(retried(cluster, request, COORDINATOR_MOVES))
 
 
 def fill(cluster, broker):
-    topics = [{"name": name, "num_partitions": 1, "replication_factor": 1, "configs": [{"name": "message.format.version", "value": release}]}
-              for name, (release, _) in FORMATS.items()]
+    topics = [
+        {
+            "name": name,
+            "num_partitions": 1,
+            "replication_factor": 1,
+            "configs": [{"name": "message.format.version", "value": release}],
+        }
+        for name, (release, _) in FORMATS.items()
+    ]
     for result in broker.ask("CreateTopics", 5, {"topics": topics, "timeout_ms": 60_000})["topics"]:
         expect(result)
     for codec, values in VALUES.items():
@@ -77,7 +107,9 @@ def fill(cluster, broker):
         for name, value in ((name, value) for name in FORMATS for value in values):
             producer.produce(name, value, partition=0)
         check(producer.flush(SECONDS_MAX) == 0, f"the producer with {codec} has unsent records")
-    ask_group(cluster, "OffsetCommit", 6, {"topics": [{"name": "format-1", "partitions": [{"committed_offset": OFFSET}]}]})
+    ask_group(
+        cluster, "OffsetCommit", 6, {"topics": [{"name": "format-1", "partitions": [{"committed_offset": OFFSET}]}]}
+    )
     for name, (_, magic) in {**FORMATS, "__consumer_offsets": FORMATS["format-1"]}.items():
         found = {batch[MAGIC_AT] for batch in batches_in(broker.data / f"{name}-0").values()}
         check(found == {magic}, f"{name} has the message formats {found}")
@@ -93,7 +125,12 @@ def check_old_data(cluster, leader):
 
 def wait_for_migration_state(controller, state):
     def states():
-        return [value[3] for value in values_in(sorted(controller.data.glob("__cluster_metadata-0/*.log"))) if value[1] == MIGRATION_STATE]
+        return [
+            value[3]
+            for value in values_in(sorted(controller.data.glob("__cluster_metadata-0/*.log")))
+            if value[1] == MIGRATION_STATE
+        ]
+
     controller.cluster.until(lambda: state in states(), f"the migration is in the state {state}", seconds=180)
 
 
@@ -105,7 +142,10 @@ def migrate_to_kraft(cluster):
         fill(cluster, broker)
         broker.stop()
         start_with_zookeeper(broker, zookeeper, {}, omitted=QUORUM_SETTINGS)
-        cluster.until(lambda: len(list(broker.data.glob("*/partition.metadata"))) > len(FORMATS), "the current protocol gives each log a topic id")
+        cluster.until(
+            lambda: len(list(broker.data.glob("*/partition.metadata"))) > len(FORMATS),
+            "the current protocol gives each log a topic id",
+        )
         broker.stop()
         controller.extra = MIGRATING | {"zookeeper.connect": zookeeper.address}
         cluster.start(controller.id)
@@ -127,6 +167,7 @@ def there_and_back():
             place(cluster, lambda _: [node.id for node in nodes])
             check_old_data(cluster, nodes[0])
             applications.step(running)
+
         for node in cluster.nodes:
             cluster.replace(node.id, KAFKA_4_3)
         second = cluster.add(BROKER, YEOUL)
@@ -147,4 +188,7 @@ def there_and_back():
 
 
 def run(suite):
-    suite.nightly_step("a cluster from ZooKeeper moves to Yeoul and back, and each kind replicates its old message formats", there_and_back)
+    suite.nightly_step(
+        "a cluster from ZooKeeper moves to Yeoul and back, and each kind replicates its old message formats",
+        there_and_back,
+    )

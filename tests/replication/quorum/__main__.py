@@ -9,7 +9,12 @@ from tests.replication.quorum.observer import Observer
 from tests.replication.quorum.voters import Kills, Voters
 
 CLUSTERS = {
-    "observer": (Observer,), "static voters": (Voters, 0), "dynamic voters": (Voters, 1), "static kills": (Kills, 0), "dynamic kills": (Kills, 1)}
+    "observer": (Observer,),
+    "static voters": (Voters, 0),
+    "dynamic voters": (Voters, 1),
+    "static kills": (Kills, 0),
+    "dynamic kills": (Kills, 1),
+}
 
 
 def run(suite, name, cluster):

@@ -44,7 +44,9 @@ class Node(Broker):
     def last_words(self):
         """The last lines of the log, without the frequent lines about snapshots and registrations."""
         lines = self.log.read_text(errors="replace").splitlines()
-        return "\n".join([line[:300] for line in lines if not re.search("(?i)wrote a metadata snapshot|registration", line)][-30:])
+        return "\n".join(
+            [line[:300] for line in lines if not re.search("(?i)wrote a metadata snapshot|registration", line)][-30:]
+        )
 
     def ask(self, api, version, fields):
         """Sends a request to the controller listener."""
@@ -99,8 +101,12 @@ class Yeoul(Node):
         self.format()
         with open(self.log, "ab") as log:
             self.process = subprocess.Popen(
-                [built_example("quorum_node"), self.write_properties(), *flags], stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log,
-                text=True)
+                [built_example("quorum_node"), self.write_properties(), *flags],
+                stdin=subprocess.PIPE,
+                stdout=subprocess.PIPE,
+                stderr=log,
+                text=True,
+            )
         self.status()
 
     def stop(self):
@@ -141,11 +147,13 @@ def check_metadata(yeoul, kafka, names, repeat_change=lambda: None):
 
     Apache Kafka skips a snapshot while it starts or writes another snapshot. An idle Yeoul leader must then repeat its last change.
     """
+
     def is_equal():
         repeat_change()
         image, snapshots = yeoul.command("image"), kafka.snapshots()
         is_complete = all(f'"{name}"' in image for name in names)
         return is_complete and snapshots and image == yeoul.command(f"snapshot {snapshots[max(snapshots)]}")
+
     until(is_equal, f"nodes {yeoul.id} and {kafka.id} have the same metadata, with all acknowledged changes")
 
 

@@ -23,14 +23,22 @@ class Observer:
         self.tools, self.names = tools, []
         self.port, port = reserve_ports(2)
         quorum = {"controller.quorum.bootstrap.servers": f"127.0.0.1:{port}"}
-        self.kafka = Kafka(home, 1, port, quorum | {
-            "process.roles": "broker,controller",
-            "listeners": f"PLAINTEXT://127.0.0.1:{self.port},CONTROLLER://127.0.0.1:{port}",
-            "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-            "super.users": "User:ANONYMOUS",
-        })
+        self.kafka = Kafka(
+            home,
+            1,
+            port,
+            quorum
+            | {
+                "process.roles": "broker,controller",
+                "listeners": f"PLAINTEXT://127.0.0.1:{self.port},CONTROLLER://127.0.0.1:{port}",
+                "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+                "super.users": "User:ANONYMOUS",
+            },
+        )
         self.kafka.format_flags = ["--standalone"]
-        self.yeoul = Yeoul(home, 2, None, quorum | {"process.roles": "broker", "listeners": "PLAINTEXT://127.0.0.1:9092"})
+        self.yeoul = Yeoul(
+            home, 2, None, quorum | {"process.roles": "broker", "listeners": "PLAINTEXT://127.0.0.1:9092"}
+        )
         self.nodes = [self.kafka, self.yeoul]
 
     def steps(self):
@@ -43,7 +51,9 @@ class Observer:
         for tool, words in CHANGES:
             words = ["--bootstrap-server", f"127.0.0.1:{self.port}", *words.format(name=self.names[-1]).split()]
             # The tool fails until the broker knows the topic from the previous command.
-            until(lambda: self.tools.call(f"org.apache.kafka.tools.{tool}", words, "")[0] == 0, f"{tool} {words} succeeds")
+            until(
+                lambda: self.tools.call(f"org.apache.kafka.tools.{tool}", words, "")[0] == 0, f"{tool} {words} succeeds"
+            )
 
     def start_kafka(self):
         """Starts Apache Kafka, and waits for its broker."""

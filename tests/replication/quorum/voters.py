@@ -35,12 +35,22 @@ class Voters:
     def steps(self):
         """The checks, in order."""
         upgrade = [] if self.kraft_version else [self.upgrade]
-        return [self.yeoul_leads, self.kafka_leads, self.kafka_truncates, self.yeoul_truncates, self.kafka_votes, *upgrade, self.logs]
+        return [
+            self.yeoul_leads,
+            self.kafka_leads,
+            self.kafka_truncates,
+            self.yeoul_truncates,
+            self.kafka_votes,
+            *upgrade,
+            self.logs,
+        ]
 
     def leader(self, candidates=None):
         """Waits until a running candidate leads."""
         running = [node for node in candidates or self.nodes if node.process and node is not self.paused]
-        return until(lambda: next(filter(lambda node: node.described(), running), None), f"a leader in {[n.id for n in running]}")
+        return until(
+            lambda: next(filter(lambda node: node.described(), running), None), f"a leader in {[n.id for n in running]}"
+        )
 
     def yeoul_roles(self):
         """The Yeoul node that leads, and the other Yeoul node."""
@@ -77,8 +87,8 @@ class Voters:
         """Checks the output of kafka-metadata-quorum. A Yeoul node names the leader, because the controllers are not registered."""
         words = ["--bootstrap-controller", f"127.0.0.1:{self.yeouls[0].controller_port}", "describe"]
         status, replication = (
-            run_tool(self.tools, "MetadataQuorumCommand", [*words, flag])
-            for flag in ("--status", "--replication"))
+            run_tool(self.tools, "MetadataQuorumCommand", [*words, flag]) for flag in ("--status", "--replication")
+        )
         endpoints = [f"CONTROLLER://127.0.0.1:{node.controller_port}" for node in self.nodes]
         check(all(re.search(part, status) for part in [CLUSTER_ID, rf"LeaderId:\s+{leader.id}\n", *endpoints]), status)
         roles = {int(row[0]): row[-1] for row in map(str.split, replication.splitlines()[1:]) if int(row[2]) > 0}
@@ -127,8 +137,12 @@ class Voters:
         follower.kill()
         self.change()
         self.pause(self.kafka)
-        until(lambda: time.time() * 1000 - leader.described()["current_voters"][0]["last_fetch_timestamp"] > FETCH_ANSWERED_MS,
-              "the last fetch of Apache Kafka is answered")
+        until(
+            lambda: (
+                time.time() * 1000 - leader.described()["current_voters"][0]["last_fetch_timestamp"] > FETCH_ANSWERED_MS
+            ),
+            "the last fetch of Apache Kafka is answered",
+        )
         check(leader.command("submit uncommitted") == "", "the leader rejected the change")
         leader.stop()
         self.resume()
@@ -156,7 +170,10 @@ class Voters:
         self.settle()
         features = self.kafka.ask("ApiVersions", 4, {"client_software_name": "test", "client_software_version": "1"})
         levels = {feature["name"]: feature["max_version_level"] for feature in features["finalized_features"]}
-        check(levels.get("kraft.version") == 1 and all(node.status().kraft_version == 1 for node in self.yeouls), str(levels))
+        check(
+            levels.get("kraft.version") == 1 and all(node.status().kraft_version == 1 for node in self.yeouls),
+            str(levels),
+        )
 
     def logs(self):
         """the logs are equal"""

@@ -9,7 +9,9 @@ from pathlib import Path
 from tests.harness.broker import REPOSITORY
 from tests.harness.checks import check
 
-MANIFEST = '[package]\nname = "yeoul-server"\nversion = "0.1.0"\nedition = "2024"\n[profile.checked]\ninherits = "dev"\n'
+MANIFEST = (
+    '[package]\nname = "yeoul-server"\nversion = "0.1.0"\nedition = "2024"\n[profile.checked]\ninherits = "dev"\n'
+)
 
 
 class Clone:
@@ -35,13 +37,31 @@ class Clone:
 
     def commit(self):
         self.run("git", "add", ".")
-        self.run("git", "-c", "user.name=Test", "-c", "user.email=test@example.com", "-c", "commit.gpgsign=false", "commit", "-m", "Change")
+        self.run(
+            "git",
+            "-c",
+            "user.name=Test",
+            "-c",
+            "user.email=test@example.com",
+            "-c",
+            "commit.gpgsign=false",
+            "commit",
+            "-m",
+            "Change",
+        )
 
     def run(self, *command, code=0, **variables):
         """Checks the exit code, and returns all output."""
         inherited = {name: value for name, value in os.environ.items() if name not in ("SEED", "MINUTES", "YEOUL")}
-        done = subprocess.run(command, cwd=self.path, env={**inherited, "YEOUL_CACHE": str(self.cache), **variables},
-                              stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=900)
+        done = subprocess.run(
+            command,
+            cwd=self.path,
+            env={**inherited, "YEOUL_CACHE": str(self.cache), **variables},
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            text=True,
+            timeout=900,
+        )
         check(done.returncode == code, f"{command} exited with {done.returncode}: {done.stdout}")
         return done.stdout
 

@@ -53,15 +53,23 @@ def blockers(clone):
     """a failed part, a failed long run and an unexplained seed each block a release"""
     prepare(clone)
     clone.write("tests/nightly.tsv", "2020-01-01T00:00:00Z\tmacos\tabcdef12\t7\t100%\t1\tfailed\n")
-    clone.write("tests/failed-seeds.tsv", "date\tcommit\tvariables\tseed\tsymptom\tcause\n2020\tabcdef12\t-\t7\ta gap\t-\n")
+    clone.write(
+        "tests/failed-seeds.tsv", "date\tcommit\tvariables\tseed\tsymptom\tcause\n2020\tabcdef12\t-\t7\ta gap\t-\n"
+    )
     output = clone.run("tests/nightly", "gate", code=1, FAIL="sql")
     check("block the release: sql, nightly macos, seed 7." in output, output)
 
 
 def results():
     """Each run is a word: an old pass, a pass, a failure, a failure with a cause, or no result."""
-    runs = {"old": ("old", "passed", "-"), "pass": ("new", "passed", "-"), "fail": ("new", "failed", "-"),
-            "old-fail": ("old", "failed", "-"), "fixed": ("old", "failed", "A wrong page"), "none": ("new", "not run", "-")}
+    runs = {
+        "old": ("old", "passed", "-"),
+        "pass": ("new", "passed", "-"),
+        "fail": ("new", "failed", "-"),
+        "old-fail": ("old", "failed", "-"),
+        "fixed": ("old", "failed", "A wrong page"),
+        "none": ("new", "not run", "-"),
+    }
     listed = "| `tests/nightly gate sql` | Seen once, at `abcdef12` |"
     for history, unsteady, expected in [
         ("", "", "never ran"),
@@ -76,15 +84,31 @@ def results():
         ("fail pass pass pass", listed.replace("abcdef12", "12345678"), "unexplained"),
         ("fail pass pass pass", listed, "passed"),
     ]:
-        rows = [gate.Run("", "sql", "abcdef12", inputs, 1, 1, result, cause) for inputs, result, cause in map(runs.get, history.split())]
+        rows = [
+            gate.Run("", "sql", "abcdef12", inputs, 1, 1, result, cause)
+            for inputs, result, cause in map(runs.get, history.split())
+        ]
         same((history, gate.result_of(rows, "new", unsteady)), (history, expected))
 
 
 def inputs():
-    used = {"tests/a/sql/__main__.py": b"from tests.a.lake import tables", "tests/a/lake/tables.py": b"from tests.harness.broker import start",
-            "tests/a/lake/page.md": b"", "tests/harness/broker.py": b""}
-    others = dict.fromkeys(["tests/a/lake/__main__.py", "tests/harness/wire.py", "docs/images/demo.png", "tests/README.md", "tests/gate.tsv",
-                            "crates/a/lib.rs"], b"")
+    used = {
+        "tests/a/sql/__main__.py": b"from tests.a.lake import tables",
+        "tests/a/lake/tables.py": b"from tests.harness.broker import start",
+        "tests/a/lake/page.md": b"",
+        "tests/harness/broker.py": b"",
+    }
+    others = dict.fromkeys(
+        [
+            "tests/a/lake/__main__.py",
+            "tests/harness/wire.py",
+            "docs/images/demo.png",
+            "tests/README.md",
+            "tests/gate.tsv",
+            "crates/a/lib.rs",
+        ],
+        b"",
+    )
     files = {name: File(content, False) for name, content in (used | others).items()}
     same(gate.input_files("sql", files), set(used))
     same(gate.input_files("kraft", files), {"crates/a/lib.rs"})

@@ -14,8 +14,11 @@ from tests.runner.scripts.clones import run_in_clones
 def compilations(*command):
     """{(crate, hash of its features, settings and dependencies)} that a command of Cargo would compile in a new clone."""
     # Only the unstable unit graph shows this without a build.
-    graph = subprocess.check_output(["cargo", *command, "--locked", "--unit-graph", "-Zunstable-options"], cwd=REPOSITORY,
-                                    env=os.environ | {"RUSTC_BOOTSTRAP": "1"})
+    graph = subprocess.check_output(
+        ["cargo", *command, "--locked", "--unit-graph", "-Zunstable-options"],
+        cwd=REPOSITORY,
+        env=os.environ | {"RUSTC_BOOTSTRAP": "1"},
+    )
     units = json.loads(graph)["units"]
 
     @functools.cache
@@ -46,7 +49,10 @@ def installation(clone):
     clone.run("packaging/install", "--debug", "--root", "my tools", CARGO_TARGET_DIR="my builds")
     same(sorted(os.listdir(clone.path / "my tools/bin")), ["yeoul", "yeoul-lake"])
 
-    check("cargo build --release" in clone.run("bench/run", code=2, BEFORE="my tools/bin/yeoul"), "bench/run names no remedy")
+    check(
+        "cargo build --release" in clone.run("bench/run", code=2, BEFORE="my tools/bin/yeoul"),
+        "bench/run names no remedy",
+    )
 
 
 def run(suite):

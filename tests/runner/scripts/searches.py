@@ -20,11 +20,17 @@ def life_of_a_failure(clone):
     clone.commit()
     clone.run("tests/seeds", "status", code=3)
     clone.write("tests/simulation.rs", SIMULATION.replace("100002", "7"))
-    check("Seed 100002 fails: lost the record" in clone.run("tests/seeds", "search", "--count=5", code=1, WITNESS="1"), "the bug is not named")
+    check(
+        "Seed 100002 fails: lost the record" in clone.run("tests/seeds", "search", "--count=5", code=1, WITNESS="1"),
+        "the bug is not named",
+    )
     clone.commit()
     clone.run("tests/seeds", "search", "--count=3")
     clone.run("tests/seeds", "search", "--count=1", "--first=100002", WITNESS="1")
-    ranges = [(variables, int(first), int(last), int(failures)) for _, _, variables, first, last, _, failures in clone.rows("tests/seeds.tsv")]
+    ranges = [
+        (variables, int(first), int(last), int(failures))
+        for _, _, variables, first, last, _, failures in clone.rows("tests/seeds.tsv")
+    ]
     same(ranges, [("WITNESS", 100000, 100004, 1), ("-", 100005, 100007, 0), ("WITNESS", 100002, 100002, 0)])
     (advice,) = (line.split() for line in clone.run("tests/seeds", "status", code=1).splitlines() if "replay" in line)
     clone.run("rm", "-r", clone.cache / "seeds/programs")

@@ -7,7 +7,9 @@ from tests.harness.checks import check
 
 
 def are_valid():
-    done = subprocess.run(["actionlint", *REPOSITORY.glob(".github/workflows/*")], capture_output=True, text=True, timeout=120)
+    done = subprocess.run(
+        ["actionlint", *REPOSITORY.glob(".github/workflows/*")], capture_output=True, text=True, timeout=120
+    )
     check(done.returncode == 0, done.stdout + done.stderr)
 
 

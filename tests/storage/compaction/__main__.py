@@ -69,10 +69,20 @@ def tester(broker, codec, messages, deletes):
 def tested(broker, codec, messages, deletes, pause_s):
     """Runs the tester, which writes, waits, reads, and compares the last value of each key. Returns the reduction of the log and the
     output."""
-    arguments = ["--bootstrap-server", broker.bootstrap, "--messages", str(messages), "--duplicates", "25", "--sleep", str(pause_s)]
+    arguments = [
+        "--bootstrap-server",
+        broker.bootstrap,
+        "--messages",
+        str(messages),
+        "--duplicates",
+        "25",
+        "--sleep",
+        str(pause_s),
+    ]
     arguments += ["--compression-type", codec, "--percent-deletes", str(deletes)]
     done = subprocess.run(
-        java(["org.apache.kafka.tools.LogCompactionTester", *arguments]), capture_output=True, text=True, timeout=300)
+        java(["org.apache.kafka.tools.LogCompactionTester", *arguments]), capture_output=True, text=True, timeout=300
+    )
     said = done.stdout[-800:]
     check(done.returncode == 0, f"the tester exited with {done.returncode}: {said}{done.stderr[-800:]}")
     check("Data verification is completed" in said, said)
@@ -90,8 +100,14 @@ class Written:
 
     def produce(self, codec):
         """Writes many values of a few keys in small batches, and finally some tombstones."""
-        producer = Producer({
-            "bootstrap.servers": self.broker.bootstrap, "enable.idempotence": True, "compression.type": codec, "linger.ms": 1})
+        producer = Producer(
+            {
+                "bootstrap.servers": self.broker.bootstrap,
+                "enable.idempotence": True,
+                "compression.type": codec,
+                "linger.ms": 1,
+            }
+        )
         for index in range(ROUNDS * KEYS):
             key = f"{codec}-{index % KEYS}"
             deletes = index // KEYS == ROUNDS - 1 and index % 10 == 0
@@ -125,9 +141,17 @@ class Written:
 
 def read(broker, topic, isolation="read_uncommitted"):
     """Returns (offset, key, value) of every record."""
-    reader = Consumer({
-        "bootstrap.servers": broker.bootstrap, "group.id": "unused", "enable.partition.eof": True, "fetch.wait.max.ms": 10, "check.crcs": True,
-        "isolation.level": isolation, "enable.auto.commit": False})
+    reader = Consumer(
+        {
+            "bootstrap.servers": broker.bootstrap,
+            "group.id": "unused",
+            "enable.partition.eof": True,
+            "fetch.wait.max.ms": 10,
+            "check.crcs": True,
+            "isolation.level": isolation,
+            "enable.auto.commit": False,
+        }
+    )
     reader.assign([TopicPartition(topic, 0, OFFSET_BEGINNING)])
     rows = []
     while True:
@@ -157,9 +181,11 @@ def segments(broker, topic):
 
 def wait_cleaned(broker, topic):
     """Waits until all segments except the active one are compacted."""
+
     def is_clean():
         files = segments(broker, topic)
         return len(files) > 1 and cleaned_offset(broker, topic) >= int(files[-1].stem)
+
     wait_until(is_clean, 60, f"{topic} is compacted; see {broker.log}")
     return f"up to {cleaned_offset(broker, topic):,}"
 
@@ -168,7 +194,9 @@ def dump(broker, topic):
     """Runs the dump tool on every log and index."""
     files = [*segments(broker, topic), *(broker.data / f"{topic}-0").glob("*.index")]
     files += [*(broker.data / f"{topic}-0").glob("*.timeindex"), *(broker.data / f"{topic}-0").glob("*.txnindex")]
-    code, out, error = shared_tools().call("org.apache.kafka.tools.DumpLogSegments", ["--deep-iteration", "--files", ",".join(map(str, files))], "")
+    code, out, error = shared_tools().call(
+        "org.apache.kafka.tools.DumpLogSegments", ["--deep-iteration", "--files", ",".join(map(str, files))], ""
+    )
     check(code == 0, f"the dump tool exited with {code}: {error[-500:]}")
     complaints = [line for line in (out + error).splitlines() if TROUBLE.search(line)]
     check(not complaints, f"the dump tool printed: {complaints[:3]}")
@@ -260,7 +288,13 @@ class OpenTransaction:
         with Broker(self.home, kind=kind, properties=LAZY) as broker:
             create(broker, OPEN)
             write_keyed(broker, OPEN, 8_000)
-            unended = Producer({"bootstrap.servers": broker.bootstrap, "transactional.id": "unended", "transaction.timeout.ms": 900_000})
+            unended = Producer(
+                {
+                    "bootstrap.servers": broker.bootstrap,
+                    "transactional.id": "unended",
+                    "transaction.timeout.ms": 900_000,
+                }
+            )
             unended.init_transactions(30)
             unended.begin_transaction()
             unended.produce(OPEN, b"uncommitted", b"key-0", 0)
@@ -272,7 +306,10 @@ class OpenTransaction:
         (self.begins,) = [offset for offset, _, value in self.before if value == b"uncommitted"]
         bases = [int(path.stem) for path in segments(broker, OPEN)]
         self.limit = max(base for base in bases if base <= self.begins)
-        check(bases[0] < self.limit < self.begins and self.limit < bases[-1], f"the transaction starts at {self.begins}, the segments at {bases}")
+        check(
+            bases[0] < self.limit < self.begins and self.limit < bases[-1],
+            f"the transaction starts at {self.begins}, the segments at {bases}",
+        )
 
     def check_cleaned_by(self, kind, home):
         """The segments before the open transaction must be compacted, and the others must not change."""
@@ -283,11 +320,17 @@ class OpenTransaction:
             create(broker, TOPIC)
             write_keyed(broker, TOPIC, 8_000)
             wait_cleaned(broker, TOPIC)
-            check(cleaned_offset(broker, OPEN) == self.limit, f"compacted up to {cleaned_offset(broker, OPEN)}, expected {self.limit}")
+            check(
+                cleaned_offset(broker, OPEN) == self.limit,
+                f"compacted up to {cleaned_offset(broker, OPEN)}, expected {self.limit}",
+            )
             rows = read(broker, OPEN)
             committed = read(broker, OPEN, "read_committed")
             broker.stop()
-        check([row for row in rows if row[0] >= self.limit] == [row for row in self.before if row[0] >= self.limit], "the records after the limit differ")
+        check(
+            [row for row in rows if row[0] >= self.limit] == [row for row in self.before if row[0] >= self.limit],
+            "the records after the limit differ",
+        )
         kept = [row for row in rows if row[0] < self.limit]
         check(len(kept) == KEYS and kept[-1][0] == self.limit - 1, f"{len(kept)} records remain before the limit")
         check(committed == [row for row in rows if row[0] < self.begins], "committed records end at another offset")
@@ -343,11 +386,15 @@ def check_transactions(suite, folder, writer, cleaners):
     transactions = Transactions(folder / "transactions")
     suite.step(f"{writer} writes transactions", transactions.write, writer)
     for kind in cleaners:
-        suite.step(f"{kind} compacts transactions", transactions.check_cleaned_by, kind, folder / f"transactions-{kind}")
+        suite.step(
+            f"{kind} compacts transactions", transactions.check_cleaned_by, kind, folder / f"transactions-{kind}"
+        )
     unended = OpenTransaction(folder / "open")
     suite.step(f"{writer} writes an open transaction", unended.write, writer)
     for kind in cleaners:
-        suite.step(f"{kind} compacts up to the open transaction", unended.check_cleaned_by, kind, folder / f"open-{kind}")
+        suite.step(
+            f"{kind} compacts up to the open transaction", unended.check_cleaned_by, kind, folder / f"open-{kind}"
+        )
 
 
 def main():

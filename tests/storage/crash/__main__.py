@@ -49,7 +49,9 @@ class Writer:
     def request(self, number):
         """Encodes a Produce request, version 7, with acks=all."""
         data = batch(record(self.value(number)))
-        body = struct.pack(">hhi", -1, -1, 10_000) + topic_head(struct.pack(">iii", 1, self.partition, len(data)) + data)
+        body = struct.pack(">hhi", -1, -1, 10_000) + topic_head(
+            struct.pack(">iii", 1, self.partition, len(data)) + data
+        )
         return frame(PRODUCE, 7, body)
 
     def write(self, port, found):
@@ -82,7 +84,10 @@ class Writer:
             numbers = answer[0]
             if not numbers:
                 return offset
-            check(numbers == list(range(offset, offset + len(numbers))), f"partition {self.partition} contains {numbers[:5]} at offset {offset}")
+            check(
+                numbers == list(range(offset, offset + len(numbers))),
+                f"partition {self.partition} contains {numbers[:5]} at offset {offset}",
+            )
             offset += len(numbers)
 
 
@@ -139,7 +144,9 @@ def create_topic(broker):
 
 def write_until_killed(broker, writers, seconds):
     """Runs all writers and kills the broker meanwhile."""
-    threads = [threading.Thread(target=writer.write, args=(broker.port, writer.found(broker.port))) for writer in writers]
+    threads = [
+        threading.Thread(target=writer.write, args=(broker.port, writer.found(broker.port))) for writer in writers
+    ]
     for thread in threads:
         thread.start()
     time.sleep(seconds)
@@ -161,7 +168,10 @@ def round_of(broker, writers, seconds):
     for writer in writers:
         found = writer.found(broker.port)
         missing = writer.acknowledged - found
-        check(missing <= 0, f"partition {writer.partition}: {missing} of {writer.acknowledged} acknowledged records are missing")
+        check(
+            missing <= 0,
+            f"partition {writer.partition}: {missing} of {writer.acknowledged} acknowledged records are missing",
+        )
         check(missing >= -1, f"partition {writer.partition} has {-missing} more records than were acknowledged")
         total += found
     return f"killed after {seconds:.2f} s, started in {started:.2f} s, {total:,} records"
@@ -183,7 +193,10 @@ def start_leaves_no_segment_open(broker):
 def main():
     suite = Suite("crash")
     dice = random.Random(int(os.environ.get("SEED", "7")))
-    with tempfile.TemporaryDirectory(prefix="yeoul-crash-") as home, Broker(home, properties={"log.retention.ms": "-1"}) as broker:
+    with (
+        tempfile.TemporaryDirectory(prefix="yeoul-crash-") as home,
+        Broker(home, properties={"log.retention.ms": "-1"}) as broker,
+    ):
         rounds = int(os.environ.get("ROUNDS", "2" if broker.kind == "apache-kafka" else "12"))
         writers = [Writer(partition) for partition in range(WRITERS)]
         held = suite.step("create the topic", create_topic, broker)

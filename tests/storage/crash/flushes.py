@@ -26,7 +26,19 @@ Call = namedtuple("Call", "name file text start end")
 class TracedBroker(Broker):
     def commands(self):
         storage, server = super().commands()
-        return storage, ["strace", "-D", "-f", "-y", "-s", "8192", "-e", f"trace={CALLS}", "-o", self.home / "trace", *server]
+        return storage, [
+            "strace",
+            "-D",
+            "-f",
+            "-y",
+            "-s",
+            "8192",
+            "-e",
+            f"trace={CALLS}",
+            "-o",
+            self.home / "trace",
+            *server,
+        ]
 
 
 def successful_calls(trace):
@@ -46,7 +58,10 @@ def is_flushed_first(calls, synchronous_files, mark):
     earlier = [call for call in calls if call.end < answer.start]
     writes = [call for call in earlier if call.name.startswith("pwrite") and f"record {mark}" in call.text]
     flushes = [call for call in earlier if call.name in ("fsync", "fdatasync")]
-    return any(write.file in synchronous_files or any(it.file == write.file and it.start > write.end for it in flushes) for write in writes)
+    return any(
+        write.file in synchronous_files or any(it.file == write.file and it.start > write.end for it in flushes)
+        for write in writes
+    )
 
 
 def produce(broker, mark, size, acks):
@@ -59,9 +74,16 @@ def produce(broker, mark, size, acks):
 def early_acknowledgements(properties):
     """Returns the marks of the records whose acknowledgement began before the end of their flush."""
     marks = [f"M{number:03}" for number in range(len(SIZES))]
-    with tempfile.TemporaryDirectory(prefix="yeoul-flushes-") as home, TracedBroker(home, properties=properties) as broker:
-        subprocess.run([yeoul_binary(), "topics", "--bootstrap-server", broker.bootstrap, "--create", "--topic", TOPIC],
-                       check=True, capture_output=True, timeout=60)
+    with (
+        tempfile.TemporaryDirectory(prefix="yeoul-flushes-") as home,
+        TracedBroker(home, properties=properties) as broker,
+    ):
+        subprocess.run(
+            [yeoul_binary(), "topics", "--bootstrap-server", broker.bootstrap, "--create", "--topic", TOPIC],
+            check=True,
+            capture_output=True,
+            timeout=60,
+        )
         wait_until(lambda: produce(broker, "WAIT", 1, 1) == 0, 60, "the topic has a leader")
         for mark, size, acks in zip(marks, SIZES, itertools.cycle([1, -1])):
             same(produce(broker, mark, size, acks), 0)
@@ -69,8 +91,13 @@ def early_acknowledgements(properties):
         broker.stop()
         trace = wait_until(lambda: last_line.search((broker.home / "trace").read_text()), 60, "strace ends", 0.2).string
     calls = list(successful_calls(trace))
-    synchronous_files = {call.text.rpartition(" = ")[2] for call in calls if call.name == "openat" and "O_DSYNC" in call.text}
-    check(os.environ.get("PORTABLE") != "1" or "O_DSYNC" not in trace, "the broker uses O_DSYNC. Does it have the feature `portable`?")
+    synchronous_files = {
+        call.text.rpartition(" = ")[2] for call in calls if call.name == "openat" and "O_DSYNC" in call.text
+    }
+    check(
+        os.environ.get("PORTABLE") != "1" or "O_DSYNC" not in trace,
+        "the broker uses O_DSYNC. Does it have the feature `portable`?",
+    )
     return [mark for mark in marks if not is_flushed_first(calls, synchronous_files, mark)]
 
 

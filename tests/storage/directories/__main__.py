@@ -35,7 +35,9 @@ MOVES = int(os.environ.get("ROUNDS", "2"))
 
 def tool(broker, name, *arguments):
     """The standard output of one of Kafka's tools, which must succeed."""
-    code, out, error = shared_tools().call(f"org.apache.kafka.tools.{name}", ["--bootstrap-server", broker.bootstrap, *arguments], "")
+    code, out, error = shared_tools().call(
+        f"org.apache.kafka.tools.{name}", ["--bootstrap-server", broker.bootstrap, *arguments], ""
+    )
     check(code == 0, f"{name} exited with {code}: {out[-300:]}{error[-600:]}")
     return out
 
@@ -69,6 +71,7 @@ def produce(broker, topic, partition, value):
 
 def produced(broker, topic, partition, value):
     """Writes a record and returns its offset. Retries temporary errors, as clients do."""
+
     def taken():
         error, offset = produce(broker, topic, partition, value)
         check(error in (0, STORAGE_ERROR, NOT_LEADER, 5, 3), f"error {error}")
@@ -79,7 +82,9 @@ def produced(broker, topic, partition, value):
 
 def fetched(broker, topic, partition, offset):
     """Reads with Fetch version 4. Returns error code, high watermark and bytes."""
-    body = struct.pack(">iiiib", -1, 0, 0, 1 << 20, 0) + of_partition(topic, struct.pack(">iqi", partition, offset, 1 << 20))
+    body = struct.pack(">iiiib", -1, 0, 0, 1 << 20, 0) + of_partition(
+        topic, struct.pack(">iqi", partition, offset, 1 << 20)
+    )
     answer = ask(broker.port, frame(FETCH, 4, body), 30)
     at = 4 + 4 + 2 + len(topic) + 4 + 4
     error, high_watermark, _, aborted = struct.unpack_from(">hqqi", answer, at)
@@ -93,7 +98,8 @@ def count_records(broker, topic, partition):
     offset = 0
     while True:
         error, high_watermark, data = wait_until(
-            lambda at=offset: served(fetched(broker, topic, partition, at)), 30, f"{topic}-{partition} responds")
+            lambda at=offset: served(fetched(broker, topic, partition, at)), 30, f"{topic}-{partition} responds"
+        )
         check(error == 0, f"a fetch of {topic}-{partition} at offset {offset} fails with error {error}")
         while len(data) >= 61:
             base, length = struct.unpack_from(">qi", data)
@@ -142,7 +148,13 @@ def move(broker, partition, path):
 def verified(broker, plan):
     """The state of a move, from kafka-reassign-partitions."""
     return tool(
-        broker, "reassign.ReassignPartitionsCommand", "--reassignment-json-file", str(plan), "--verify", "--preserve-throttles")
+        broker,
+        "reassign.ReassignPartitionsCommand",
+        "--reassignment-json-file",
+        str(plan),
+        "--verify",
+        "--preserve-throttles",
+    )
 
 
 def other_of(broker, path):
@@ -199,7 +211,9 @@ def move_while_writing(broker):
     plan = move(broker, "t-0", to)
     wait_until(lambda: is_in(to, "t-0"), 60, "the replica has moved")
     acknowledged = writer.stop()
-    wait_until(lambda: (lambda out: out if "completed successfully" in out else None)(verified(broker, plan)), 30, "verified")
+    wait_until(
+        lambda: (lambda out: out if "completed successfully" in out else None)(verified(broker, plan)), 30, "verified"
+    )
     check(holder(broker, "t-0") == to, "the tool shows another directory")
     found = count_records(broker, "t", 0)
     check(found == before + acknowledged, f"{found} records, expected {before} and {acknowledged}")
@@ -219,7 +233,11 @@ def kill_while_moving(broker):
         writer.start()
         asking = threading.Thread(target=lambda target=to: quietly(move, broker, "t-1", target))
         asking.start()
-        wait_until(lambda: any(name.endswith("-future") for name in os.listdir(to)) or is_in(to, "t-1"), 60, "the move has started")
+        wait_until(
+            lambda: any(name.endswith("-future") for name in os.listdir(to)) or is_in(to, "t-1"),
+            60,
+            "the move has started",
+        )
         time.sleep(0.02 * number)
         broker.kill()
         kept += writer.stop()
@@ -243,7 +261,9 @@ def survives_a_restart(broker):
     """After a clean restart, every partition must be in its directory with all records."""
     counts = [count_records(broker, "t", number) for number in range(PARTITIONS)]
     broker.stop()
-    leftovers = [name for path in (broker.data, broker.home / "other") for name in os.listdir(path) if name.endswith("-future")]
+    leftovers = [
+        name for path in (broker.data, broker.home / "other") for name in os.listdir(path) if name.endswith("-future")
+    ]
     check(not leftovers, f"leftover directories: {leftovers}")
     broker.restart()
     check(counts == [count_records(broker, "t", number) for number in range(PARTITIONS)], "records are missing")
@@ -259,9 +279,19 @@ def check_refused(broker, path, error):
     plan = broker.home / "plan.json"
     entry = {"topic": "t", "partition": 0, "replicas": [1], "log_dirs": [str(path)]}
     plan.write_text(json.dumps({"version": 1, "partitions": [entry]}))
-    command = java([
-        "org.apache.kafka.tools.reassign.ReassignPartitionsCommand", "--bootstrap-server", broker.bootstrap,
-        "--reassignment-json-file", str(plan), "--execute", "--timeout", "3000"], log_level="ERROR")
+    command = java(
+        [
+            "org.apache.kafka.tools.reassign.ReassignPartitionsCommand",
+            "--bootstrap-server",
+            broker.bootstrap,
+            "--reassignment-json-file",
+            str(plan),
+            "--execute",
+            "--timeout",
+            "3000",
+        ],
+        log_level="ERROR",
+    )
     done = subprocess.run(command, capture_output=True, text=True, timeout=90)
     check(error in done.stdout + done.stderr, f"it printed {done.stdout[-400:]}{done.stderr[-400:]}")
 
@@ -282,7 +312,10 @@ def cordons(broker):
     to = other_of(broker, holder(broker, "t-0"))
     configure(broker, "--add-config", f"cordoned.log.dirs={to}")
     create(broker, "spared", PARTITIONS)
-    check(holders(broker, "spared") == {other_of(broker, to)}, f"the partitions are in {holders(broker, 'spared')}, but {to} is cordoned")
+    check(
+        holders(broker, "spared") == {other_of(broker, to)},
+        f"the partitions are in {holders(broker, 'spared')}, but {to} is cordoned",
+    )
     check_refused(broker, to, "InvalidReplicaAssignmentException")
     configure(broker, "--add-config", "cordoned.log.dirs=*")
     wait_until(lambda: not works(create, broker, "nowhere", 1), 30, "no directory accepts a partition")
@@ -304,7 +337,9 @@ def throttles(broker):
     move(broker, "t-2", to)
     wait_until(lambda: any(name.startswith("t-2.") for name in os.listdir(to)), 60, "the move has started")
     # Without the throttle, the move would complete while this JVM starts.
-    shared_tools().call_alone("org.apache.kafka.tools.LogDirsCommand", ["--bootstrap-server", broker.bootstrap, "--describe"], "")
+    shared_tools().call_alone(
+        "org.apache.kafka.tools.LogDirsCommand", ["--bootstrap-server", broker.bootstrap, "--describe"], ""
+    )
     check(holder(broker, "t-2") != to and not is_in(to, "t-2"), "the move exceeds its throttle")
     configure(broker, "--delete-config", rate)
     wait_until(lambda: is_in(to, "t-2"), 60, "the replica has moved")
@@ -328,7 +363,10 @@ def metadata_apart(home, second_kind):
             create(broker, f"of-{count}", 1)
             for number in range(count + 1):
                 produced(broker, f"of-{number}", 0, b"another")
-                check(count_records(broker, f"of-{number}", 0) == count - number + 1, f"records of of-{number} are missing")
+                check(
+                    count_records(broker, f"of-{number}", 0) == count - number + 1,
+                    f"records of of-{number} are missing",
+                )
             places, _ = described(broker)
             check(set(places) == {str(broker.data)}, f"the log directories are {set(places)}")
             if count == 0:
@@ -357,7 +395,10 @@ def unreadable_disk(home):
             wait_until(lambda: fetched(broker, "t", failing[0], 0)[0] in refusals, 30, "reads fail")
             wait_until(lambda: leaders(broker, "t", failing) == {-1}, 30, "the partitions have no leader")
             _, errors = described(broker)
-            check(errors[str(broker.data)] is None and "KafkaStorageException" in errors[str(broker.home / 'other')], f"{errors}")
+            check(
+                errors[str(broker.data)] is None and "KafkaStorageException" in errors[str(broker.home / "other")],
+                f"{errors}",
+            )
             check(count_records(broker, "t", healthy) == 1, "the other directory does not respond")
             broker.process.send_signal(15)
             broker.ended("SIGTERM")
@@ -377,11 +418,18 @@ def failing_disk(home):
             healthy = [number for number in range(PARTITIONS) if number not in failing]
             check(failing and healthy, f"the partitions are in {places}")
             disk.fail()
-            wait_until(lambda: all(produce(broker, "t", number, bytes(70_000))[0] == STORAGE_ERROR for number in failing), 60, "writes fail")
+            wait_until(
+                lambda: all(produce(broker, "t", number, bytes(70_000))[0] == STORAGE_ERROR for number in failing),
+                60,
+                "writes fail",
+            )
             for number in healthy:
                 produced(broker, "t", number, b"second")
             _, errors = described(broker)
-            check(errors[str(broker.data)] is None and "KafkaStorageException" in errors[str(broker.home / 'other')], f"{errors}")
+            check(
+                errors[str(broker.data)] is None and "KafkaStorageException" in errors[str(broker.home / "other")],
+                f"{errors}",
+            )
             wait_until(lambda: leaders(broker, "t", failing) == {-1}, 30, "the partitions have no leader")
             create(broker, "later", 2)
             produced(broker, "later", 0, b"first")
@@ -392,7 +440,10 @@ def failing_disk(home):
             count = count_records(broker, "t", number)
             if count < (1 if number in failing else 2):
                 answer = fetched(broker, "t", number, 0)[:2]
-                check(False, f"t-{number} has only {count} records. The failed disk had {failing}. Error and high watermark now: {answer}")
+                check(
+                    False,
+                    f"t-{number} has only {count} records. The failed disk had {failing}. Error and high watermark now: {answer}",
+                )
             produced(broker, "t", number, b"third")
         broker.stop()
 
@@ -500,7 +551,8 @@ def make_room(home):
         "topic": lambda admin: admin.delete_topics(["old"], operation_timeout=20),
         "records": lambda admin: admin.delete_records([TopicPartition("old", 0, -1)]),
         "retention": lambda admin: admin.incremental_alter_configs(
-            [ConfigResource(ResourceType.TOPIC, "old", incremental_configs=[shorter])]),
+            [ConfigResource(ResourceType.TOPIC, "old", incremental_configs=[shorter])]
+        ),
     }
     for title, way in ways.items():
         broker = Broker(home / title, properties={"log.segment.bytes": "2000000"})
@@ -518,11 +570,16 @@ def make_room(home):
             check(count_records(broker, "new", 0) == taken, f"{title}: records are missing on the full disk")
             broker.kill()
             broker.restart()
-            check(count_records(broker, "new", 0) == taken, f"{title}: records are missing after a restart on the full disk")
+            check(
+                count_records(broker, "new", 0) == taken,
+                f"{title}: records are missing after a restart on the full disk",
+            )
             admin = AdminClient({"bootstrap.servers": broker.bootstrap})
             for done in way(admin).values():
                 done.result(30)
-            wait_until(lambda: produce(broker, "new", 0, bytes(700_000))[0] == 0, 30, f"{title}: records are accepted again")
+            wait_until(
+                lambda: produce(broker, "new", 0, bytes(700_000))[0] == 0, 30, f"{title}: records are accepted again"
+            )
             check(count_records(broker, "new", 0) == taken + 1, f"{title}: records are missing")
             broker.stop()
 
@@ -574,11 +631,14 @@ def main():
         broker = TwoDirectories(home / "two")
         with broker:
             for title, action in [
-                    ("new partitions are distributed over both directories", spread), ("a replica moves while it is written to", move_while_writing),
-                    ("a move survives kill -9", kill_while_moving), ("a restart keeps everything", survives_a_restart),
-                    ("an unknown directory is rejected", refuses),
-                    ("a cordoned directory gets no partitions", cordons),
-                    ("a move is throttled", throttles)]:
+                ("new partitions are distributed over both directories", spread),
+                ("a replica moves while it is written to", move_while_writing),
+                ("a move survives kill -9", kill_while_moving),
+                ("a restart keeps everything", survives_a_restart),
+                ("an unknown directory is rejected", refuses),
+                ("a cordoned directory gets no partitions", cordons),
+                ("a move is throttled", throttles),
+            ]:
                 suite.step(title, action, broker)
             suite.last_words_of(broker)
         moves.run(suite, home / "moves")
@@ -586,11 +646,15 @@ def main():
         suite.step("an idle disk fails", unreadable_disk, home / "unreadable")
         suite.step("the metadata log in a separate directory", metadata_apart, home / "apart", default_kind())
         other_kind = "apache-kafka" if default_kind() == "yeoul" else "yeoul"
-        suite.nightly_step("the other broker continues with a separate metadata log", metadata_apart, home / "shared", other_kind)
+        suite.nightly_step(
+            "the other broker continues with a separate metadata log", metadata_apart, home / "shared", other_kind
+        )
         suite.step("the disk of the metadata log fails", metadata_disk_fails, home / "fatal")
         if default_kind() == "yeoul":
             suite.step("a full disk", full_disk, home / "full")
-            suite.step("metadata changes and offset commits on a full disk", full_metadata_and_offsets, home / "offsets")
+            suite.step(
+                "metadata changes and offset commits on a full disk", full_metadata_and_offsets, home / "offsets"
+            )
             suite.step("space is freed on a full disk", make_room, home / "room")
             suite.step("a start on a full disk", start_on_a_full_disk, home / "start")
     return suite.end()

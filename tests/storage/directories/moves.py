@@ -20,8 +20,11 @@ PARTITIONS = 3
 SLOWLY, FAST = (("--replica-alter-log-dirs-throttle", rate) for rate in ("1", "1000000000"))
 LINE_BYTES, LINES = 100_000, 30
 # Java's shutdown hook can close the producer before or during its last send, which then never reaches the broker.
-CLOSED = {"Cannot perform operation after producer has been closed", "Producer closed while send in progress",
-          "Producer closed while allocating memory"}
+CLOSED = {
+    "Cannot perform operation after producer has been closed",
+    "Producer closed while send in progress",
+    "Producer closed while allocating memory",
+}
 
 
 class Plan:
@@ -31,7 +34,10 @@ class Plan:
         self.broker, self.kafka, self.path = broker, kafka, str(path)
         self.names = [f"{topic}-{number}" for number in range(partitions)]
         self.file = broker.home / f"{topic}.json"
-        self.entries = [{"topic": topic, "partition": number, "replicas": [1], "log_dirs": [self.path]} for number in range(partitions)]
+        self.entries = [
+            {"topic": topic, "partition": number, "replicas": [1], "log_dirs": [self.path]}
+            for number in range(partitions)
+        ]
 
     def call(self, *words):
         """The output of the tool, which must succeed."""
@@ -59,8 +65,19 @@ class Producer(Runner):
     def __init__(self, broker, topic):
         settings = broker.home / "producer.properties"
         settings.write_text("enable.idempotence=true\nretries=1000000\nlinger.ms=0\n")
-        command = ["org.apache.kafka.tools.VerifiableProducer", "--bootstrap-server", broker.bootstrap, "--topic", topic,
-                   "--repeating-keys", "7", "--throughput", "1000", "--command-config", str(settings)]
+        command = [
+            "org.apache.kafka.tools.VerifiableProducer",
+            "--bootstrap-server",
+            broker.bootstrap,
+            "--topic",
+            topic,
+            "--repeating-keys",
+            "7",
+            "--throughput",
+            "1000",
+            "--command-config",
+            str(settings),
+        ]
         self.output = broker.home / f"{topic}.events"
         with open(self.output, "w") as output:
             self.process = subprocess.Popen(java(command, log_level="ERROR"), stdout=output, stderr=subprocess.DEVNULL)
@@ -77,10 +94,14 @@ class Producer(Runner):
 
     def wait_for(self, count):
         """Waits for this number of additional acknowledged records."""
+
         def acknowledged():
             return self.output.read_bytes().count(b"producer_send_success")
+
         before = acknowledged()
-        wait_until(lambda: acknowledged() >= before + count, SECONDS_MAX, f"{count} more records are acknowledged", pause=0.1)
+        wait_until(
+            lambda: acknowledged() >= before + count, SECONDS_MAX, f"{count} more records are acknowledged", pause=0.1
+        )
 
     def stop(self):
         """Stops the producer and returns its events."""
@@ -93,8 +114,13 @@ class Producer(Runner):
 
 def run_yeoul(broker, tool, *words, stdin=""):
     """The output of Yeoul's tool, which must succeed."""
-    done = subprocess.run([yeoul_binary(), tool, "--bootstrap-server", broker.bootstrap, *words],
-                          input=stdin, capture_output=True, text=True, timeout=SECONDS_MAX)
+    done = subprocess.run(
+        [yeoul_binary(), tool, "--bootstrap-server", broker.bootstrap, *words],
+        input=stdin,
+        capture_output=True,
+        text=True,
+        timeout=SECONDS_MAX,
+    )
     check(done.returncode == 0, f"{tool} exited with {done.returncode}: {done.stdout[-300:]}{done.stderr[-500:]}")
     return done.stdout
 
@@ -108,8 +134,22 @@ def create(broker, topic, *words):
 
 def read(broker, topic, partition, count):
     """(offset, value) of the first records of a partition."""
-    lines = run_yeoul(broker, "console-consumer", "--topic", topic, "--partition", str(partition), "--offset", "earliest",
-                      "--max-messages", str(count), "--timeout-ms", "20000", "--output", "json").splitlines()
+    lines = run_yeoul(
+        broker,
+        "console-consumer",
+        "--topic",
+        topic,
+        "--partition",
+        str(partition),
+        "--offset",
+        "earliest",
+        "--max-messages",
+        str(count),
+        "--timeout-ms",
+        "20000",
+        "--output",
+        "json",
+    ).splitlines()
     return [(record["offset"], record["value"]) for record in map(json.loads, lines)]
 
 
@@ -128,7 +168,9 @@ def check_all(broker, topic, sent):
 
 def copies(broker):
     """The directories of incomplete copies."""
-    return [name for path in (broker.data, broker.home / "other") for name in os.listdir(path) if name.endswith("-future")]
+    return [
+        name for path in (broker.data, broker.home / "other") for name in os.listdir(path) if name.endswith("-future")
+    ]
 
 
 def places(broker):
@@ -163,7 +205,10 @@ def given_up(broker, kafka):
         check(len(copies(broker)) == PARTITIONS, f"the copies are {copies(broker)}")
         producer.wait_for(100)
         told = plan.call("--cancel", "--preserve-throttles")
-        check(told.count(f"Successfully started moving log directory to {broker.data} ") == PARTITIONS, f"it printed {told}")
+        check(
+            told.count(f"Successfully started moving log directory to {broker.data} ") == PARTITIONS,
+            f"it printed {told}",
+        )
         wait_until(lambda: not copies(broker), SECONDS_MAX, "the copies are deleted")
         told = plan.call("--verify")
         check(told.count("is not being moved") == PARTITIONS, f"it printed {told}")
@@ -212,10 +257,22 @@ def cut_meanwhile(broker, kafka):
     move_at_once(broker, kafka, "cut", broker.data)
     Plan(broker, kafka, "cut", broker.home / "other").call("--execute", *SLOWLY)
     for partition in range(PARTITIONS):
-        run_yeoul(broker, "delete-records", "--topic", "cut", "--partition", str(partition), "--before-offset", str(LINES - partition))
+        run_yeoul(
+            broker,
+            "delete-records",
+            "--topic",
+            "cut",
+            "--partition",
+            str(partition),
+            "--before-offset",
+            str(LINES - partition),
+        )
     move_at_once(broker, kafka, "cut", broker.home / "other")
     told = run_yeoul(broker, "get-offsets", "--topic", "cut", "--time", "earliest").split()
-    check(told == [f"cut:{partition}:{LINES - partition}" for partition in range(PARTITIONS)], f"the log start offsets are {told}")
+    check(
+        told == [f"cut:{partition}:{LINES - partition}" for partition in range(PARTITIONS)],
+        f"the log start offsets are {told}",
+    )
 
 
 def deleted_meanwhile(broker, kafka):
@@ -232,11 +289,35 @@ def deleted_meanwhile(broker, kafka):
 
 def compacted(broker, kafka):
     """Moves a compacted topic. The gaps between its offsets must remain."""
-    run_yeoul(broker, "topics", "--create", "--topic", "compact", "--partitions", "1", "--config", "cleanup.policy=compact",
-              "--config", "segment.bytes=1048576", "--config", "min.cleanable.dirty.ratio=0.01", "--config", "segment.ms=1000")
+    run_yeoul(
+        broker,
+        "topics",
+        "--create",
+        "--topic",
+        "compact",
+        "--partitions",
+        "1",
+        "--config",
+        "cleanup.policy=compact",
+        "--config",
+        "segment.bytes=1048576",
+        "--config",
+        "min.cleanable.dirty.ratio=0.01",
+        "--config",
+        "segment.ms=1000",
+    )
     lines = "".join(f"{number % 3}:{number}-{'y' * 30_000}\n" for number in range(150))
-    run_yeoul(broker, "console-producer", "--topic", "compact", "--reader-property", "parse.key=true",
-              "--reader-property", "key.separator=:", stdin=lines)
+    run_yeoul(
+        broker,
+        "console-producer",
+        "--topic",
+        "compact",
+        "--reader-property",
+        "parse.key=true",
+        "--reader-property",
+        "key.separator=:",
+        stdin=lines,
+    )
     wait_until(lambda: len(read_all(broker, "compact")) < 150, SECONDS_MAX, "the topic is compacted", pause=0.5)
     before = read_all(broker, "compact")
     for path in places(broker):
@@ -244,13 +325,18 @@ def compacted(broker, kafka):
         plan.call("--execute", *FAST)
         plan.wait()
     after = read_all(broker, "compact")
-    check(after == [record for record in before if record in after] and after[-3:] == before[-3:], f"{len(before)} before, {len(after)} now")
+    check(
+        after == [record for record in before if record in after] and after[-3:] == before[-3:],
+        f"{len(before)} before, {len(after)} now",
+    )
     return f"{len(after)} of 150 records"
 
 
 def read_all(broker, topic):
     """(offset, key) of all records of a topic with one partition."""
-    lines = run_yeoul(broker, "console-consumer", "--topic", topic, "--from-beginning", "--timeout-ms", "1000", "--output", "json")
+    lines = run_yeoul(
+        broker, "console-consumer", "--topic", topic, "--from-beginning", "--timeout-ms", "1000", "--output", "json"
+    )
     return [(record["offset"], record["key"]) for record in map(json.loads, lines.splitlines())]
 
 
@@ -260,11 +346,12 @@ def run(suite, home):
     kafka = shared_tools()
     with broker:
         for title, action in (
-                ("an idempotent producer writes while replicas move", while_a_producer_writes),
-                ("a slow move is canceled", given_up),
-                ("kill -9 during slow moves", killed),
-                ("a topic is deleted while it moves", deleted_meanwhile),
-                ("a compacted topic moves", compacted)):
+            ("an idempotent producer writes while replicas move", while_a_producer_writes),
+            ("a slow move is canceled", given_up),
+            ("kill -9 during slow moves", killed),
+            ("a topic is deleted while it moves", deleted_meanwhile),
+            ("a compacted topic moves", compacted),
+        ):
             suite.step(title, action, broker, kafka)
         if broker.kind == "yeoul":
             suite.step("records are deleted while the replicas move", cut_meanwhile, broker, kafka)

@@ -14,12 +14,22 @@ from tests.storage.erasure import apache_kafka, command, customers, disks, limit
 CLUSTERS_AT_ONCE = 3
 SINGLE, SEPARATE = [COMBINED], [BROKER, BROKER, BROKER, CONTROLLER]
 PROPERTIES = {
-    "broker.heartbeat.interval.ms": 500, "broker.session.timeout.ms": 6_000, "leader.imbalance.check.interval.seconds": 86_400,
-    "log.retention.ms": -1, "log.cleaner.backoff.ms": 200, "yeoul.journal.bytes.max": 16 << 20,
+    "broker.heartbeat.interval.ms": 500,
+    "broker.session.timeout.ms": 6_000,
+    "leader.imbalance.check.interval.seconds": 86_400,
+    "log.retention.ms": -1,
+    "log.cleaner.backoff.ms": 200,
+    "yeoul.journal.bytes.max": 16 << 20,
     # An erasure must not depend on the usual removal of deleted files.
     "log.segment.delete.delay.ms": 3_600_000,
-    "group.share.assignment.interval.ms": 0, "group.share.min.record.lock.duration.ms": 2_000, "group.share.record.lock.duration.ms": 2_000,
-    **{f"{name}.num.partitions": 1 for name in ("offsets.topic", "transaction.state.log", "share.coordinator.state.topic")}}
+    "group.share.assignment.interval.ms": 0,
+    "group.share.min.record.lock.duration.ms": 2_000,
+    "group.share.record.lock.duration.ms": 2_000,
+    **{
+        f"{name}.num.partitions": 1
+        for name in ("offsets.topic", "transaction.state.log", "share.coordinator.state.topic")
+    },
+}
 
 Layout = namedtuple("Layout", "scenarios roles configure", defaults=[lambda node: None])
 LAYOUTS = {

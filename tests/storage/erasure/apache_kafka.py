@@ -20,14 +20,21 @@ def lower_feature(node):
 def register_table(node, topic):
     """Does what the lake does. Apache Kafka must ignore the record: in a snapshot if the feature is lowered later, and otherwise in the log."""
     with closing(node.connect()) as connection:
-        connection.send("ConfirmErasure", 0, {"node_id": -1, "new_table": topic.name, "location": "/lake"}, client_id="yeoul-report")
+        connection.send(
+            "ConfirmErasure", 0, {"node_id": -1, "new_table": topic.name, "location": "/lake"}, client_id="yeoul-report"
+        )
         expect(connection.receive())
 
 
 def register_copy(node, source, target):
     """Does what `--skip --save-to` does. Apache Kafka must ignore this record too."""
     with closing(node.connect()) as connection:
-        connection.send("ConfirmErasure", 0, {"node_id": -1, "copy_source": source.name, "copy_target": target.name}, client_id="yeoul-report")
+        connection.send(
+            "ConfirmErasure",
+            0,
+            {"node_id": -1, "copy_source": source.name, "copy_target": target.name},
+            client_id="yeoul-report",
+        )
         expect(connection.receive())
 
 
@@ -62,8 +69,10 @@ def way_back(cluster):
 
 def rolling_way_back(cluster):
     """Apache Kafka replaces one node after the other, also a node that was down while the feature was lowered"""
+
     def is_blocked():
         return FEATURE in str(yeoul("migrate", "check", "--bootstrap-server", cluster[1].bootstrap, "--to", KAFKA))
+
     topic = Leak(cluster, "rolling").add(".x.")
     topic.erase().check_erased()
     same(is_blocked(), True)

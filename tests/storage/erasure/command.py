@@ -26,7 +26,10 @@ def position(topic, offset, partition=0):
 
 def check_refused(broker, reason, *words):
     code, output, errors = run_erase(broker, *words, "--execute")
-    check(code in (1, 2) and reason in errors.lower(), f"expected a refusal of {words} with {reason!r}: {code}, {output}{errors}")
+    check(
+        code in (1, 2) and reason in errors.lower(),
+        f"expected a refusal of {words} with {reason!r}: {code}, {output}{errors}",
+    )
 
 
 def bad_input(cluster):
@@ -66,7 +69,9 @@ def first_use(cluster):
 def by_key(cluster):
     """--key erases all records of the key, but no later one"""
     topic = Leak(cluster, "keyed").add("x.", ".", ".xx", codec="lz4")
-    (erasure,) = erase_json(cluster, "--topic", topic.name, "--key", topic.secret.decode(), "--execute", "--wait")["erasures"]
+    (erasure,) = erase_json(cluster, "--topic", topic.name, "--key", topic.secret.decode(), "--execute", "--wait")[
+        "erasures"
+    ]
     same((erasure["state"], erasure["records"], topic.copies()), ("complete", len(topic.forget_secrets()), []))
     topic.add("x").check_records()
 
@@ -137,7 +142,11 @@ def permissions(cluster):
     def entries():
         lines = (node.home / "audit.jsonl").read_text().split("\n")[:-1]
         return [json.loads(line) for line in lines if f'"{topic.name}"' in line or erasure["id"] in line]
-    cluster.until(lambda: any("complete" in json.dumps(entry.get("change")) for entry in entries()), "the audit trail has the completion")
+
+    cluster.until(
+        lambda: any("complete" in json.dumps(entry.get("change")) for entry in entries()),
+        "the audit trail has the completion",
+    )
     requests = {(entry["principal"], entry["outcome"]) for entry in entries() if entry["api"] == "EraseRecords"}
     same((requests, topic.copies()), ({("User:alice", "denied"), ("User:alice", "succeeded")}, []))
 
@@ -149,7 +158,11 @@ def unchecked_timestamp(cluster):
     for error_ms in (1, 0):
         topic.check_stored(cluster[1])
         path.write_text(f"_partition,_offset,_timestamp\n0,1,{topic.expected[1][0] - error_ms}\n")
-        expect_exit(run_erase(cluster, "--topic", topic.name, "--offsets", path, "--execute", "--wait"), 0, "cannot check your timestamps")
+        expect_exit(
+            run_erase(cluster, "--topic", topic.name, "--offsets", path, "--execute", "--wait"),
+            0,
+            "cannot check your timestamps",
+        )
     same(topic.copies(), [])
 
 
@@ -167,4 +180,14 @@ def linked_partition(cluster):
     topic.erase().check_erased()
 
 
-SCENARIOS = [bad_input, first_use, by_key, by_query, contents_of_receipt, skipped_table, permissions, unchecked_timestamp, linked_partition]
+SCENARIOS = [
+    bad_input,
+    first_use,
+    by_key,
+    by_query,
+    contents_of_receipt,
+    skipped_table,
+    permissions,
+    unchecked_timestamp,
+    linked_partition,
+]

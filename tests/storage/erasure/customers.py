@@ -27,7 +27,12 @@ def spellings(cluster):
     schema = {"type": "struct", "fields": [{"type": "int32", "field": "id"}]}
     wrapped = [json.dumps({"schema": {**schema, "name": name}, "payload": {"id": 7}}) for name in "ab"]
     fill(cluster, "spelled", *wrapped, '{"id":7}', '{ "id": 7 }', '{"id":8}', (200).to_bytes(8))
-    for text, offsets in [('{"id":7}', [0, 1, 2, 3]), (wrapped[1], [0, 1, 2, 3]), ("200", [5]), (r"\x00" * 7 + r"\xC8", [5])]:
+    for text, offsets in [
+        ('{"id":7}', [0, 1, 2, 3]),
+        (wrapped[1], [0, 1, 2, 3]),
+        ("200", [5]),
+        (r"\x00" * 7 + r"\xC8", [5]),
+    ]:
         same([row["offset"] for row in erase_json(cluster, "--topic", "spelled", "--key", text)["selected"]], offsets)
     for code, words in [(0, "Selected 4 records"), (3, "Selected 0 records")]:
         expect_exit(run_erase(cluster, "--topic", "spelled", "--key", '{"id":7}', "--execute", "--wait"), code, words)
@@ -35,7 +40,12 @@ def spellings(cluster):
 
 def deleted_spellings(cluster):
     """--key erases deleted records with an envelope or a schema that no readable record has"""
-    topic = Leak(cluster, "respelled").add("x", key=b'{"schema":null,"payload":"lee"}').add("x", key=b"\0\0\0\0\x63\x06lee").add(".")
+    topic = (
+        Leak(cluster, "respelled")
+        .add("x", key=b'{"schema":null,"payload":"lee"}')
+        .add("x", key=b"\0\0\0\0\x63\x06lee")
+        .add(".")
+    )
     topic.delete_records(2)
     topic.check_stored(cluster[1])
     expect_exit(run_erase(cluster, "--topic", topic.name, "--key", "lee", "--execute", "--wait"), 3, "is complete")
@@ -55,7 +65,10 @@ def saved_copies(cluster):
     same(receipt(cluster, erasure["id"])["deadLetterTopics"], ["backlog", "parked"])
     expect_exit(run_erase(cluster, "--list"), 0, "copies in backlog, parked")
     erasures = erase_json(cluster, "--all-topics", "--key", "second-buyer", "--execute", "--wait")["erasures"]
-    same({it["topic"]: receipt(cluster, it["id"])["deadLetterTopics"] for it in erasures}, {"sales": [], "backlog": [], "parked": []})
+    same(
+        {it["topic"]: receipt(cluster, it["id"])["deadLetterTopics"] for it in erasures},
+        {"sales": [], "backlog": [], "parked": []},
+    )
     same(copies(b"second-buyer", cluster[1]), [])
     expect_exit(run_erase(cluster, "--all-topics", "--key", "second-buyer"), 3, "Selected 0 records")
 
@@ -68,7 +81,9 @@ def former_dead_letters(cluster):
     source.settle({0: REJECT})
     source.expect([source.letter(0, key=b"k0", value=b"job")], 1)
     configure_group(cluster[1], "jobs", {"errors.deadletterqueue.topic.name": ""})
-    (erasure,) = erase_json(cluster, "--topic", "jobs", "--partition", 0, "--offset", 0, "--execute", "--wait")["erasures"]
+    (erasure,) = erase_json(cluster, "--topic", "jobs", "--partition", 0, "--offset", 0, "--execute", "--wait")[
+        "erasures"
+    ]
     same(receipt(cluster, erasure["id"])["deadLetterTopics"], ["dlq.jobs"])
 
 
@@ -79,7 +94,9 @@ def partial_view(cluster):
         fill(cluster, topic, "tenant")
     with Client(cluster[1].port) as admin:
         admin.set_acls(acl("alice", "ALL", "TOPIC", "own"), acl("alice", "DESCRIBE", "TOPIC", "described"))
-    code, output, errors = run_erase(alice, *alice.flags, "--all-topics", "--key", "tenant", "--execute", "--wait", "--output", "json")
+    code, output, errors = run_erase(
+        alice, *alice.flags, "--all-topics", "--key", "tenant", "--execute", "--wait", "--output", "json"
+    )
     topics = [[it["topic"] for it in json.loads(output)[field]] for field in ("erasures", "unsearched")]
     same((code, topics), (1, [["own"], ["described", None]]))
     check("`described`" in errors and "concealed" not in output + errors, errors)

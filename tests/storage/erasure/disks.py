@@ -23,7 +23,10 @@ def add_directory(node):
 def codecs(cluster):
     """in each codec, the secret vanishes from closed segments, the active segment and the journal, with the cleaner switched off"""
     node = cluster[1]
-    topics = {codec: Leak(cluster, codec, configs=SMALL_SEGMENTS).add("x", "x..", ".x.", "..x", "xxx", ".", codec=codec) for codec in CODECS}
+    topics = {
+        codec: Leak(cluster, codec, configs=SMALL_SEGMENTS).add("x", "x..", ".x.", "..x", "xxx", ".", codec=codec)
+        for codec in CODECS
+    }
     node.stop()
     cluster.start()
     for codec, topic in topics.items():
@@ -69,7 +72,9 @@ def limit_moves(node, rate):
 def start_move(node, topic):
     """Returns the future path of the replica."""
     (target,) = {node.data, node.home / "other"} - {directory_of(node, topic.name, 0).parent}
-    response = node.ask("AlterReplicaLogDirs", 2, {"dirs": [{"path": str(target), "topics": [{"name": topic.name, "partitions": [0]}]}]})
+    response = node.ask(
+        "AlterReplicaLogDirs", 2, {"dirs": [{"path": str(target), "topics": [{"name": topic.name, "partitions": [0]}]}]}
+    )
     expect(response["results"][0]["partitions"][0])
     return target / f"{topic.name}-0"
 
@@ -107,7 +112,11 @@ def crash(cluster):
 def check_journal_forgets(topic, delete):
     topic.check_stored(topic.leader(), place=JOURNAL)
     delete()
-    topic.cluster.until(lambda: not any(JOURNAL in str(path) for path in topic.copies()), "the journal has no copy", DELETION_SECONDS_MAX)
+    topic.cluster.until(
+        lambda: not any(JOURNAL in str(path) for path in topic.copies()),
+        "the journal has no copy",
+        DELETION_SECONDS_MAX,
+    )
 
 
 def deleted_topic(cluster):

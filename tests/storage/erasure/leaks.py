@@ -19,7 +19,9 @@ FEATURE = "yeoul.erasure.version"
 
 
 def feature_level(node):
-    features = node.ask("ApiVersions", 3, {"client_software_name": "tests", "client_software_version": "1"})["finalized_features"]
+    features = node.ask("ApiVersions", 3, {"client_software_name": "tests", "client_software_version": "1"})[
+        "finalized_features"
+    ]
     return next((feature["max_version_level"] for feature in features if feature["name"] == FEATURE), 0)
 
 
@@ -43,18 +45,32 @@ class Leak(Topic):
             first, records = self.end, b""
             for delta, sign in enumerate(shape):
                 text = self.secret if sign == "x" else f"kept-{self.name}-{first + delta}.".encode()
-                self.expected[first + delta] = (WRITTEN_MS + first + delta, key or text, text + padding, [("note", text)])
-                records += record(text + padding, delta, key=key or text, timestamp_delta=delta, headers=[(b"note", text)])
+                self.expected[first + delta] = (
+                    WRITTEN_MS + first + delta,
+                    key or text,
+                    text + padding,
+                    [("note", text)],
+                )
+                records += record(
+                    text + padding, delta, key=key or text, timestamp_delta=delta, headers=[(b"note", text)]
+                )
             self.end += len(shape)
             times = (WRITTEN_MS + first, WRITTEN_MS + self.end - 1)
-            data = batch(compressed(codec, records), len(shape), attributes=CODECS.index(codec), producer=producer, times=times)
-            self.last_request = {"acks": -1, "timeout_ms": 60_000, "topic_data": [{"name": self.name, "partition_data": [{"records": data}]}]}
+            data = batch(
+                compressed(codec, records), len(shape), attributes=CODECS.index(codec), producer=producer, times=times
+            )
+            self.last_request = {
+                "acks": -1,
+                "timeout_ms": 60_000,
+                "topic_data": [{"name": self.name, "partition_data": [{"records": data}]}],
+            }
             same(self.send_last_batch(), first)
         return self
 
     def send_last_batch(self):
         def request(node):
             return node.ask("Produce", 11, self.last_request)["responses"][0]["partition_responses"][0]
+
         return expect(retried(self.cluster, lambda: self.at_leader(request), TOO_FEW))["base_offset"]
 
     def read(self, node=None):
@@ -63,14 +79,21 @@ class Leak(Topic):
         while offset < end:
             start, response = offset, self.at_leader(lambda leader: self.fetch(node or leader, offset))
             for one in MemoryRecords(expect(response)["records"] or b""):
-                check(one.size_in_bytes > CHECKSUM_BYTES_MAX or one.validate_crc(), f"the batch at {one.base_offset} has a wrong checksum")
-                found |= {it.offset: (it.timestamp, it.key, it.value, it.headers) for it in one if not one.is_control_batch}
+                check(
+                    one.size_in_bytes > CHECKSUM_BYTES_MAX or one.validate_crc(),
+                    f"the batch at {one.base_offset} has a wrong checksum",
+                )
+                found |= {
+                    it.offset: (it.timestamp, it.key, it.value, it.headers) for it in one if not one.is_control_batch
+                }
                 offset = one.base_offset + one.last_offset_delta + 1
             check(offset > start, f"a consumer of {self.name} stays at offset {start}, before the end {end}")
         return found
 
     def check_records(self):
-        self.cluster.until(lambda: self.offset(LATEST) >= self.end, f"the high watermark of {self.name} reaches {self.end}")
+        self.cluster.until(
+            lambda: self.offset(LATEST) >= self.end, f"the high watermark of {self.name} reaches {self.end}"
+        )
         same(self.read(), self.expected)
 
     def copies(self, *nodes):
@@ -79,7 +102,10 @@ class Leak(Topic):
     def check_stored(self, *nodes, place=""):
         """Proves that the search finds the secret on each node, in a path that contains `place`."""
         for node in nodes:
-            self.cluster.until(lambda node=node: any(place in str(path) for path in self.copies(node)), f"node {node.id} has the secret {place}")
+            self.cluster.until(
+                lambda node=node: any(place in str(path) for path in self.copies(node)),
+                f"node {node.id} has the secret {place}",
+            )
 
     def forget_secrets(self):
         """Removes the records with the secret from `expected`, and returns their offsets."""
@@ -96,7 +122,9 @@ class Leak(Topic):
         return self
 
     def receipt(self):
-        return self.cluster.until(lambda: receipt(self.cluster.running_brokers()[0], self.erasure_id), "the broker knows the erasure")
+        return self.cluster.until(
+            lambda: receipt(self.cluster.running_brokers()[0], self.erasure_id), "the broker knows the erasure"
+        )
 
     def wait_for_receipt(self, condition, sentence):
         try:
@@ -106,9 +134,13 @@ class Leak(Topic):
 
     def check_pending(self, *node_ids):
         """Waits until all other nodes have confirmed."""
+
         def pending(found):
             return [place["nodeId"] for place in found["places"] if place["state"] == "pending"]
-        self.wait_for_receipt(lambda found: set(pending(found)) <= set(node_ids), f"only the nodes {node_ids} are pending")
+
+        self.wait_for_receipt(
+            lambda found: set(pending(found)) <= set(node_ids), f"only the nodes {node_ids} are pending"
+        )
         found = self.receipt()
         same((found["state"], pending(found)), ("pending", list(node_ids)))
 

@@ -30,11 +30,22 @@ def future_offset(cluster):
 def invented_table(cluster):
     """the list has pages, it and the audit trail name who has registered a table, and only an administrator drops a topic's receipts"""
     node, topic, other = cluster[1], Leak(cluster, "crowded").add("."), Leak(cluster, "bystander").add("x").erase()
-    request = {"topic_id": topic.id(), "topic_name": topic.name, "entries": [{}], "reason": "r" * 1000, "passed_groups": ["g" * 4000]}
-    ids, login, drop = [str(uuid.uuid4()) for _ in range(160)], Login(node, "alice"), ("--topic", topic.name, "--drop-receipts")
+    request = {
+        "topic_id": topic.id(),
+        "topic_name": topic.name,
+        "entries": [{}],
+        "reason": "r" * 1000,
+        "passed_groups": ["g" * 4000],
+    }
+    ids, login, drop = (
+        [str(uuid.uuid4()) for _ in range(160)],
+        Login(node, "alice"),
+        ("--topic", topic.name, "--drop-receipts"),
+    )
 
     def listed(name=topic.name):
         return erase_json(node, "--list", "--topic", name)["erasures"]
+
     with Client(node.port) as admin, Client(node.login_port, "alice") as alice:
         admin.set_acls(acl("alice", "ALL", "TOPIC", topic.name))
         for _ in range(2):
@@ -46,13 +57,16 @@ def invented_table(cluster):
     check(page < whole == len(receipts) == len(ids), (page, whole, len(receipts)))
     check("registered by User:alice" in receipts[0]["places"][0]["obstacle"], receipts[0])
     expect_exit(run_erase(login, *login.flags, *drop, "--execute"), 1, "Alter on the cluster")
-    cluster.until(lambda: erase_json(node, *drop)["waitingForTable"] == len(ids), "the erasures wait only for the table")
+    cluster.until(
+        lambda: erase_json(node, *drop)["waitingForTable"] == len(ids), "the erasures wait only for the table"
+    )
     expect_exit(run_erase(node, *drop, "--forget-tables", "--execute"), 0, f"dropped: {len(ids)}")
     same((listed(), len(listed(other.name)), erase_json(node, *drop)["tables"]), ([], 1, []))
 
     def audited(change):
         lines = (node.home / "audit.jsonl").read_text().split("\n")[:-1]
         return [json.loads(line)["principal"] for line in lines if f'"{topic.name}"' in line and change in line]
+
     cluster.until(lambda: len(audited("drop_erasures")) == 2, "the audit trail has the denial and the drop")
     same(audited("register_table"), ["User:alice"])
 

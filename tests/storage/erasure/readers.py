@@ -67,13 +67,17 @@ def aborted_value(cluster):
 
 def timestamps(cluster):
     """ListOffsets finds the remaining records after the erasure of those with the largest timestamps"""
-    topics = [Leak(cluster, f"times-{number}").add("x", ".x.", *last).erase() for number, last in enumerate([[".x"], [".", "x"]])]
+    topics = [
+        Leak(cluster, f"times-{number}").add("x", ".x.", *last).erase()
+        for number, last in enumerate([[".x"], [".", "x"]])
+    ]
     expected = {EARLIEST: 0, LATEST: 6, MAX_TIMESTAMP: 4, WRITTEN_MS: 1, WRITTEN_MS + 2: 3, WRITTEN_MS + 5: -1}
 
     def check_lookups():
         for topic in topics:
             topic.check_erased()
             same((topic.name, {timestamp: topic.offset(timestamp) for timestamp in expected}), (topic.name, expected))
+
     check_lookups()
     restart(cluster)
     check_lookups()
@@ -89,18 +93,36 @@ class ShareMember:
         self.groups.share_member(topic.name, "member", [topic.name])
 
     def lag(self):
-        (group,) = self.groups.connection.ask("DescribeShareGroupOffsets", 1, {"groups": [{"group_id": self.name, "topics": None}]})["groups"]
+        (group,) = self.groups.connection.ask(
+            "DescribeShareGroupOffsets", 1, {"groups": [{"group_id": self.name, "topics": None}]}
+        )["groups"]
         return group["topics"][0]["partitions"][0]["lag"]
 
     def fetch(self, accepted=()):
         """Returns the acquired ranges and the received records."""
-        batches = [{"first_offset": it["first_offset"], "last_offset": it["last_offset"], "acknowledge_types": [ACCEPT]} for it in accepted]
-        response = self.groups.ask("ShareFetch", 2, {
-            "group_id": self.name, "member_id": "member", "share_session_epoch": self.epoch, "max_wait_ms": 100, "min_bytes": 1,
-            "max_records": 100, "batch_size": 100, "topics": [{"topic_id": self.topic_id, "partitions": [{"acknowledgement_batches": batches}]}]})
+        batches = [
+            {"first_offset": it["first_offset"], "last_offset": it["last_offset"], "acknowledge_types": [ACCEPT]}
+            for it in accepted
+        ]
+        response = self.groups.ask(
+            "ShareFetch",
+            2,
+            {
+                "group_id": self.name,
+                "member_id": "member",
+                "share_session_epoch": self.epoch,
+                "max_wait_ms": 100,
+                "min_bytes": 1,
+                "max_records": 100,
+                "batch_size": 100,
+                "topics": [{"topic_id": self.topic_id, "partitions": [{"acknowledgement_batches": batches}]}],
+            },
+        )
         self.epoch += 1
         rows = [row for topic in response["responses"] for row in topic["partitions"]]
-        return [it for row in rows for it in row["acquired_records"]], [it for row in rows for it in records_in(row["records"] or b"")]
+        return [it for row in rows for it in row["acquired_records"]], [
+            it for row in rows for it in records_in(row["records"] or b"")
+        ]
 
 
 def share_group(cluster):
@@ -115,6 +137,7 @@ def share_group(cluster):
         received.update(it.offset for it in records)
         check(received <= set(topic.expected), f"the member receives the offsets {received}")
         return member.lag() == 0
+
     cluster.until(is_finished, "the share group reaches the end")
     same(received, set(topic.expected))
     topic.add("x")

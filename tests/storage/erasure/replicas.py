@@ -42,11 +42,13 @@ def absent_replica(cluster):
 
 def check_first_response(topic, node):
     """Starts a node, and fetches without a pause until it serves records."""
+
     def served():
         try:
             return topic.fetch(node, 0)["records"]
         except (OSError, Closed):
             return None
+
     node.spawn()
     records = wait_until(served, SECONDS_MAX, f"node {node.id} serves {topic.name}", pause=0)
     check(not contains(records, topic.secret), f"node {node.id} serves the erased record")
@@ -91,7 +93,10 @@ def stray(cluster):
     topic.check_complete()
     (directory,) = cluster[3].data.glob(f"{topic.name}-0.*-stray")
     check(directory.name in str(topic.receipt()), f"the receipt lacks {directory.name}: {topic.receipt()}")
-    check(any(path.parent == directory for path in copies(topic.expected[2][2], cluster[3])), "the stray has lost its other records")
+    check(
+        any(path.parent == directory for path in copies(topic.expected[2][2], cluster[3])),
+        "the stray has lost its other records",
+    )
 
 
 def snapshot(cluster):
@@ -118,7 +123,9 @@ def pending_first(cluster):
     node.stop()
     shutil.copytree(node.data / "order-0", saved)
     cluster.start()
-    topic.erase(offsets=[1]).wait_for_receipt(lambda found: found["state"] == "complete", "the first erasure is complete")
+    topic.erase(offsets=[1]).wait_for_receipt(
+        lambda found: found["state"] == "complete", "the first erasure is complete"
+    )
     node.stop()
     shutil.copytree(saved, node.data / "order-0", dirs_exist_ok=True)
     topic.erase(offsets=[4]).check_pending(2)
@@ -127,13 +134,19 @@ def pending_first(cluster):
 
     def rewritten():
         return re.findall(r"without its erased records.*order-0.*segment=(\d+)", node.log.read_text())
-    cluster.until(lambda: rewritten()[-2:] == ["3", "0"], "the broker rewrites the segment of the pending erasure first")
+
+    cluster.until(
+        lambda: rewritten()[-2:] == ["3", "0"], "the broker rewrites the segment of the pending erasure first"
+    )
     topic.check_erased()
 
 
 def reused_offset(cluster):
     """a record with the same offset, timestamp and key after an unclean election stays"""
-    topics = [Leak(cluster, name, [1, 2], UNCLEAN | configs).add(".") for name, configs in [("reused", {}), ("reused-key", COMPACTED)]]
+    topics = [
+        Leak(cluster, name, [1, 2], UNCLEAN | configs).add(".")
+        for name, configs in [("reused", {}), ("reused-key", COMPACTED)]
+    ]
     cluster[2].stop()
     for topic in topics:
         topic.add("x", key=b"customer").erase()
@@ -171,7 +184,9 @@ def old_spelling(cluster):
     topic.end = topic.send_last_batch() + 1
     cluster.until(lambda: not {1, 2} & set(topic.add(".").read()), "the leader has removed the tombstone")
     topic.check_stored(cluster[2], place=topic.name)
-    expect_exit(run_erase(cluster[1], "--topic", topic.name, "--key", '{"id":7}', "--execute", "--wait"), 3, "is complete")
+    expect_exit(
+        run_erase(cluster[1], "--topic", topic.name, "--key", '{"id":7}', "--execute", "--wait"), 3, "is complete"
+    )
     topic.forget_secrets()
     same((topic.copies(), topic.read(cluster[2])), ([], topic.expected))
 
@@ -223,7 +238,12 @@ def late_metadata(cluster):
         cluster.start(2)
         topic.wait_for(isr={1, 2})
         entry = {"offset": 1, "leader_epoch": topic.wait_for().epoch, "timestamp": topic.expected.pop(1)[0]}
-        request = {"erasure_id": str(uuid.UUID(int=1)), "topic_id": topic.id(), "topic_name": topic.name, "entries": [entry]}
+        request = {
+            "erasure_id": str(uuid.UUID(int=1)),
+            "topic_id": topic.id(),
+            "topic_name": topic.name,
+            "entries": [entry],
+        }
         proxy.delay_seconds = 600
         damage(cluster[2], topic, 0)
         # The command could choose the late broker, which cannot forward the request.
@@ -235,7 +255,10 @@ def late_metadata(cluster):
             cluster.until(lambda node=node: copies(topic.expected[0][2], node), f"node {node.id} has copied the batch")
         same(topic.copies(cluster[3]), [])
         cluster.until(lambda: not topic.copies(cluster[2]), "the repaired replica has no copy")
-        check(topic.secret in topic.fetch(late, 0)["records"], "the leader knows the erasure, so this scenario proves nothing")
+        check(
+            topic.secret in topic.fetch(late, 0)["records"],
+            "the leader knows the erasure, so this scenario proves nothing",
+        )
         late.kill()
         # A stopped proxy would keep its connections open, and with them the long session.
         cluster.until(lambda: cluster[2].broker_ids() == {2, 3}, "the late broker is fenced")
@@ -286,7 +309,10 @@ def unreadable_key(cluster):
     check(1 not in topic.read(), "the command has not erased the readable record")
     cluster.start().wait_until_in_sync()
     cluster.until(lambda: 3 in topic.read(), "the late record is readable")
-    check("out of sync" not in str(erase_json(cluster, *words, "--wait")), "the command warns although all replicas are in sync")
+    check(
+        "out of sync" not in str(erase_json(cluster, *words, "--wait")),
+        "the command warns although all replicas are in sync",
+    )
     same(topic.copies(), [])
 
 
@@ -319,4 +345,12 @@ def takeover(cluster):
 
 
 SCENARIOS = [absent_replica, three_replicas, retry, former_replica, stray, snapshot, unreadable_key]
-LONG_SCENARIOS = [pending_first, reused_offset, old_value, old_spelling, damaged_batch, unregistered_broker, earlier_topic]
+LONG_SCENARIOS = [
+    pending_first,
+    reused_offset,
+    old_value,
+    old_spelling,
+    damaged_batch,
+    unregistered_broker,
+    earlier_topic,
+]

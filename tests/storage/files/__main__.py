@@ -52,7 +52,11 @@ def check_recovered(data):
 def recover(home):
     """Runs `yeoul storage recover`, after which Apache Kafka can use the directory."""
     done = subprocess.run(
-        [yeoul_binary(), "storage", "recover", "-c", home / "server.properties"], capture_output=True, text=True, timeout=60)
+        [yeoul_binary(), "storage", "recover", "-c", home / "server.properties"],
+        capture_output=True,
+        text=True,
+        timeout=60,
+    )
     check(done.returncode == 0, f"recover exited with {done.returncode}: {done.stdout}{done.stderr}")
     return done.stdout.strip().splitlines()[-1] if done.stdout.strip() else "silent"
 
@@ -60,9 +64,16 @@ def recover(home):
 def info(home, needs_recovery):
     """`yeoul storage info` must name the recovery if it is necessary."""
     done = subprocess.run(
-        [yeoul_binary(), "storage", "info", "-c", home / "server.properties"], capture_output=True, text=True, timeout=60)
+        [yeoul_binary(), "storage", "info", "-c", home / "server.properties"],
+        capture_output=True,
+        text=True,
+        timeout=60,
+    )
     is_named = f"yeoul storage recover --log-dir {home / 'data'}" in done.stdout
-    check(done.returncode == 0 and is_named == needs_recovery, f"it exited with {done.returncode}: {done.stdout}{done.stderr}")
+    check(
+        done.returncode == 0 and is_named == needs_recovery,
+        f"it exited with {done.returncode}: {done.stdout}{done.stderr}",
+    )
 
 
 def dump_newest(data):
@@ -176,7 +187,10 @@ def check_locked(broker):
     properties = broker.home / "server.properties"
     for words in (["storage", "recover", "-c", properties], ["server", properties, "--override", listeners]):
         done = subprocess.run([yeoul_binary(), *words], capture_output=True, text=True, timeout=60)
-        check(done.returncode == 1 and "another broker uses" in done.stderr, f"{words[0]} exited with {done.returncode}: {done.stderr}")
+        check(
+            done.returncode == 1 and "another broker uses" in done.stderr,
+            f"{words[0]} exited with {done.returncode}: {done.stderr}",
+        )
     check(broker.answers(), "Apache Kafka stopped")
 
 

@@ -8,8 +8,12 @@ from tests.harness.wire import Connection
 GROUP, DELETED = "files.consumers", "files.deleted-consumers"
 HOUR_MS = 3_600_000
 # No member expires during the suite. The racks of a topic's replicas are part of the hash that a group stores.
-PROPERTIES = {"group.consumer.session.timeout.ms": str(HOUR_MS), "group.consumer.max.session.timeout.ms": str(HOUR_MS),
-              "group.consumer.assignment.interval.ms": "0", "broker.rack": "west"}
+PROPERTIES = {
+    "group.consumer.session.timeout.ms": str(HOUR_MS),
+    "group.consumer.max.session.timeout.ms": str(HOUR_MS),
+    "group.consumer.assignment.interval.ms": "0",
+    "broker.rack": "west",
+}
 JOIN = {"member_epoch": 0, "rebalance_timeout_ms": HOUR_MS, "topic_partitions": []}
 
 
@@ -19,22 +23,38 @@ def write(broker, topic, other_topic):
         heartbeat(connection, "gone", **JOIN, subscribed_topic_names=[topic], group_id=DELETED)
         heartbeat(connection, "gone", member_epoch=-1, group_id=DELETED)
         connection.ask("DeleteGroups", 2, {"groups_names": [DELETED]})
-        first = heartbeat(connection, "static", **JOIN, subscribed_topic_names=[topic, other_topic], instance_id="i", rack_id="east")
+        first = heartbeat(
+            connection, "static", **JOIN, subscribed_topic_names=[topic, other_topic], instance_id="i", rack_id="east"
+        )
         subscription = b"\0\0\0\0\0\1" + len(topic).to_bytes(2) + topic.encode() + b"\xff" * 4
-        joined = connection.ask("JoinGroup", 3, {
-            "group_id": GROUP, "session_timeout_ms": 1_800_000, "rebalance_timeout_ms": HOUR_MS, "protocol_type": "consumer",
-            "protocols": [{"name": "range", "metadata": subscription}]})
+        joined = connection.ask(
+            "JoinGroup",
+            3,
+            {
+                "group_id": GROUP,
+                "session_timeout_ms": 1_800_000,
+                "rebalance_timeout_ms": HOUR_MS,
+                "protocol_type": "consumer",
+                "protocols": [{"name": "range", "metadata": subscription}],
+            },
+        )
         check(joined["error_code"] == 0, f"the classic member received {joined}")
         heartbeat(connection, "regex", **JOIN, subscribed_topic_regex=f"{topic}|none")
-        wait_until(lambda: describe(connection)["group_epoch"] == first["member_epoch"] + 2, 30, "the regular expression is resolved")
+        wait_until(
+            lambda: describe(connection)["group_epoch"] == first["member_epoch"] + 2,
+            30,
+            "the regular expression is resolved",
+        )
         heartbeat(connection, "static", member_epoch=first["member_epoch"])
 
 
 def heartbeat(connection, member, **fields):
     """Sends a heartbeat until it succeeds, because the coordinator may still load."""
+
     def succeeded():
         response = connection.ask("ConsumerGroupHeartbeat", 1, {"group_id": GROUP, "member_id": member, **fields})
         return response["error_code"] == 0 and response
+
     return wait_until(succeeded, 30, f"the heartbeat of {member} succeeds")
 
 

@@ -5,12 +5,15 @@ import re
 from tests.harness.checks import check
 
 FILES_AT_ONCE = 40
-TROUBLE = re.compile(r"mismatch|corrupt|Exception|Found timestamp|is followed by|invalid|unable|isvalid: false", re.IGNORECASE)
+TROUBLE = re.compile(
+    r"mismatch|corrupt|Exception|Found timestamp|is followed by|invalid|unable|isvalid: false", re.IGNORECASE
+)
 # The tool prints this for the first record of every segment except the first one of a partition, regardless of the writer.
 HARMLESS = "-1 is followed by"
 KAFKAS_NAMES = re.compile(
     r"\.lock|\.kafka_cleanshutdown|meta\.properties|bootstrap\.checkpoint|[a-z-]+-checkpoint|leader-epoch-checkpoint\.crc|"
-    r"quorum-state|partition\.metadata|\d{20}(-\d{10})?\.(log|index|timeindex|txnindex|txnproof|unflushed|snapshot|checkpoint)(\.deleted)?")
+    r"quorum-state|partition\.metadata|\d{20}(-\d{10})?\.(log|index|timeindex|txnindex|txnproof|unflushed|snapshot|checkpoint)(\.deleted)?"
+)
 
 
 class Dumper:
@@ -24,7 +27,9 @@ class Dumper:
         said = []
         for first in range(0, len(files), FILES_AT_ONCE):
             names = ",".join(map(str, files[first : first + FILES_AT_ONCE]))
-            code, out, errors = self.tools.call("org.apache.kafka.tools.DumpLogSegments", [*options, "--files", names], "")
+            code, out, errors = self.tools.call(
+                "org.apache.kafka.tools.DumpLogSegments", [*options, "--files", names], ""
+            )
             check(code == 0, f"the dump tool exited with {code}: {out[-500:]}{errors[-500:]}")
             said.append(out)
             complaints = complaints_in(out + errors)
@@ -34,10 +39,14 @@ class Dumper:
     def dump_all(self, data):
         """Dumps every log, index, snapshot and checkpoint in a directory. Returns the output for the logs of topics."""
         logs = kept(data, "log")
-        text = self.dump([log for log in logs if not log.parent.name.startswith("__")], "--deep-iteration", "--print-data-log")
+        text = self.dump(
+            [log for log in logs if not log.parent.name.startswith("__")], "--deep-iteration", "--print-data-log"
+        )
         check_epochs(data, text)
         self.dump([log for log in logs if log.parent.name.startswith("__consumer_offsets")], "--offsets-decoder")
-        self.dump([log for log in logs if log.parent.name.startswith("__transaction_state")], "--transaction-log-decoder")
+        self.dump(
+            [log for log in logs if log.parent.name.startswith("__transaction_state")], "--transaction-log-decoder"
+        )
         self.dump_metadata(data / "__cluster_metadata-0")
         indexes = [path for end in ("index", "timeindex") for path in kept(data, end)]
         self.dump([path for path in indexes if not is_preallocated(path)], "--index-sanity-check")
@@ -71,7 +80,10 @@ def kept(data, end):
 def epochs_of(partition):
     """[(epoch, start offset)] from a partition's leader-epoch-checkpoint."""
     version, count, *lines = (partition / "leader-epoch-checkpoint").read_text().splitlines()
-    check(version == "0" and int(count) == len(lines), f"the checkpoint of {partition.name}: version {version}, {count} lines")
+    check(
+        version == "0" and int(count) == len(lines),
+        f"the checkpoint of {partition.name}: version {version}, {count} lines",
+    )
     return [tuple(map(int, line.split())) for line in lines]
 
 
@@ -80,16 +92,31 @@ def check_epochs(data, text):
     for said in text.split("Dumping ")[1:]:
         partition = data / said.splitlines()[0].split("/")[-2]
         epochs = epochs_of(partition)
-        check(epochs == sorted(set(epochs)) and len(dict(epochs)) == len(epochs), f"the epochs of {partition.name} are {epochs}")
-        check([offset for _, offset in epochs] == sorted(offset for _, offset in epochs), f"the epochs of {partition.name} are {epochs}")
-        for last, epoch in re.findall(r"^baseOffset: \d+ lastOffset: (\d+) .*partitionLeaderEpoch: (\d+)", said, re.MULTILINE):
+        check(
+            epochs == sorted(set(epochs)) and len(dict(epochs)) == len(epochs),
+            f"the epochs of {partition.name} are {epochs}",
+        )
+        check(
+            [offset for _, offset in epochs] == sorted(offset for _, offset in epochs),
+            f"the epochs of {partition.name} are {epochs}",
+        )
+        for last, epoch in re.findall(
+            r"^baseOffset: \d+ lastOffset: (\d+) .*partitionLeaderEpoch: (\d+)", said, re.MULTILINE
+        ):
             if int(last) < epochs[0][1]:
                 continue  # the log starts after it
             at = [offset for known, offset in epochs if known == int(epoch)]
-            check(at and at[0] <= int(last), f"the batch of {partition.name} up to offset {last} has epoch {epoch}, which does not match {epochs}")
+            check(
+                at and at[0] <= int(last),
+                f"the batch of {partition.name} up to offset {last} has epoch {epoch}, which does not match {epochs}",
+            )
 
 
 def check_names(data):
     """Checks that the directory contains only files of Apache Kafka, and the checksums of its transaction indexes."""
-    strange = [str(path.relative_to(data)) for path in data.rglob("*") if path.is_file() and not KAFKAS_NAMES.fullmatch(path.name)]
+    strange = [
+        str(path.relative_to(data))
+        for path in data.rglob("*")
+        if path.is_file() and not KAFKAS_NAMES.fullmatch(path.name)
+    ]
     check(not strange, f"unknown files: {strange[:5]}")

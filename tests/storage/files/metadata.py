@@ -69,7 +69,9 @@ class Node(Broker):
 
 def tool(tools, node, name, words):
     """The output of a tool, which must succeed. Features are listed without their epoch, which increases with each change."""
-    code, out, error = tools.call(f"org.apache.kafka.tools.{name}", ["--bootstrap-server", node.bootstrap, *words.split()], "")
+    code, out, error = tools.call(
+        f"org.apache.kafka.tools.{name}", ["--bootstrap-server", node.bootstrap, *words.split()], ""
+    )
     check(code == 0, f"{name} {words} exited with {code}: {out}{error}")
     return re.sub(r"Epoch: \d+", "", out)
 
@@ -97,7 +99,10 @@ def take_turns(tools, node, upgrade):
     tool(tools, node, "TopicCommand", "--delete --topic payments")
     found = listed(tools, node)
     # This feature level says that the voters are in the log. The upgrade moves them there.
-    expected = {title: re.sub(r"(kraft.version .*VersionLevel:) 0", r"\1 1", out) if upgrade else out for title, out in written.items()}
+    expected = {
+        title: re.sub(r"(kraft.version .*VersionLevel:) 0", r"\1 1", out) if upgrade else out
+        for title, out in written.items()
+    }
     check(found == expected, f"Apache Kafka lists {found}, expected {expected}")
     node.stop()
 
@@ -113,7 +118,8 @@ def refuse_newer(home):
     node.extra.clear()
     before = contents(node.data)
     done = subprocess.run(
-        [yeoul_binary(), "server", node.write_properties()], capture_output=True, text=True, timeout=START_SECONDS_MAX)
+        [yeoul_binary(), "server", node.write_properties()], capture_output=True, text=True, timeout=START_SECONDS_MAX
+    )
     check(done.returncode == 1, f"it exited with {done.returncode}: {done.stdout}{done.stderr}")
     check("metadata.version has level 34" in done.stdout + done.stderr, f"it printed {done.stdout}{done.stderr}")
     after = contents(node.data)
@@ -130,10 +136,15 @@ def contents(folder):
 def run(suite, dumper):
     """Runs the checks for the newest release, and at night for the previous one and for voters in the log."""
     more = [("4.3", STATIC, False), ("4.4", STANDALONE, True), ("4.4", INITIAL, True)]
-    for release, voters, upgrade in [("4.4", STATIC, True), *(more if suite.nightly("metadata of 4.3, and with voters in the log") else [])]:
+    for release, voters, upgrade in [
+        ("4.4", STATIC, True),
+        *(more if suite.nightly("metadata of 4.3, and with voters in the log") else []),
+    ]:
         with tempfile.TemporaryDirectory(prefix="yeoul-files-") as home:
             node = Node(home, release, voters)
-            if not suite.step(f"metadata of {release}, {voters}: both brokers take turns", take_turns, dumper.tools, node, upgrade):
+            if not suite.step(
+                f"metadata of {release}, {voters}: both brokers take turns", take_turns, dumper.tools, node, upgrade
+            ):
                 suite.last_words_of(node)
             node.kill()
     with tempfile.TemporaryDirectory(prefix="yeoul-files-") as home:

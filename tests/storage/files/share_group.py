@@ -37,6 +37,9 @@ def take_turns(cluster):
 
 
 def run(suite):
-    with tempfile.TemporaryDirectory(prefix="yeoul-files-share-") as home, Cluster(home, (COMBINED,), properties=PROPERTIES) as cluster:
+    with (
+        tempfile.TemporaryDirectory(prefix="yeoul-files-share-") as home,
+        Cluster(home, (COMBINED,), properties=PROPERTIES) as cluster,
+    ):
         if not suite.step("share groups: each broker continues the other's group", take_turns, cluster):
             cluster.report_failure()

@@ -8,9 +8,13 @@ from tests.harness.wire import Connection
 from tests.storage.files.consumer_group import HOUR_MS, in_order
 
 GROUP, DELETED = "files.streams", "files.deleted-streams"
-PROPERTIES = {"group.streams.session.timeout.ms": str(HOUR_MS), "group.streams.max.session.timeout.ms": str(HOUR_MS),
-              "group.streams.assignment.interval.ms": "0", "group.streams.initial.rebalance.delay.ms": "0",
-              "group.streams.num.standby.replicas": "1"}
+PROPERTIES = {
+    "group.streams.session.timeout.ms": str(HOUR_MS),
+    "group.streams.max.session.timeout.ms": str(HOUR_MS),
+    "group.streams.assignment.interval.ms": "0",
+    "group.streams.initial.rebalance.delay.ms": "0",
+    "group.streams.num.standby.replicas": "1",
+}
 
 
 def write(broker, topic):
@@ -20,14 +24,24 @@ def write(broker, topic):
         heartbeat(connection, **joining(DELETED, "gone", topology))
         heartbeat(connection, group_id=DELETED, member_id="gone", member_epoch=-1)
         connection.ask("DeleteGroups", 2, {"groups_names": [DELETED]})
-        heartbeat(connection, **joining(GROUP, "static", topology), instance_id="i", rack_id="east", user_endpoint={"host": "h", "port": 1})
+        heartbeat(
+            connection,
+            **joining(GROUP, "static", topology),
+            instance_id="i",
+            rack_id="east",
+            user_endpoint={"host": "h", "port": 1},
+        )
         heartbeat(connection, **joining(GROUP, "waiting", topology), client_tags=[{"key": "zone", "value": "z"}])
         heartbeat(connection, group_id=GROUP, member_id="static", member_epoch=2)
 
 
 def heartbeat(connection, **fields):
     """Sends a heartbeat until it succeeds, because the coordinator may still load."""
-    wait_until(lambda: connection.ask(HEARTBEAT, 1, fields)["error_code"] == 0, 30, f"the heartbeat of {fields['member_id']} succeeds")
+    wait_until(
+        lambda: connection.ask(HEARTBEAT, 1, fields)["error_code"] == 0,
+        30,
+        f"the heartbeat of {fields['member_id']} succeeds",
+    )
 
 
 def served(broker):

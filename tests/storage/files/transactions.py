@@ -43,7 +43,10 @@ class Transactions:
     def write(self, broker):
         """Writes interleaved transactions, some of them aborted, and then one that remains open, with a record after it."""
         admin = AdminClient({"bootstrap.servers": broker.bootstrap})
-        topics = [NewTopic(TOPIC, PARTITIONS, 1, config={"segment.bytes": "1048576", "index.interval.bytes": "1024"}), NewTopic(HANGING, 1, 1)]
+        topics = [
+            NewTopic(TOPIC, PARTITIONS, 1, config={"segment.bytes": "1048576", "index.interval.bytes": "1024"}),
+            NewTopic(HANGING, 1, 1),
+        ]
         for future in admin.create_topics(topics).values():
             future.result(30)
         producers = [transactional(broker, number) for number in range(PRODUCERS)]
@@ -93,7 +96,9 @@ class Transactions:
 
     def check_served(self, broker):
         """Every client must read exactly the visible records at every isolation level, each once."""
-        places = [(topic, partitions, level) for level in LEVELS for topic, partitions in ((TOPIC, PARTITIONS), (HANGING, 1))]
+        places = [
+            (topic, partitions, level) for level in LEVELS for topic, partitions in ((TOPIC, PARTITIONS), (HANGING, 1))
+        ]
         with JavaClient(broker.bootstrap, None) as java:
             for place in places:
                 self.check_read("the Java client", place, read_by_java(java, *place))
@@ -115,7 +120,9 @@ class Transactions:
         place = TopicPartition(HANGING, 0)
         ends = []
         for level in (IsolationLevel.READ_COMMITTED, IsolationLevel.READ_UNCOMMITTED):
-            ends.append(admin.list_offsets({place: OffsetSpec.latest()}, isolation_level=level)[place].result(30).offset)
+            ends.append(
+                admin.list_offsets({place: OffsetSpec.latest()}, isolation_level=level)[place].result(30).offset
+            )
         check(ends == [self.hanging_at, 3], f"the ends of {HANGING} are {ends}")
 
 
@@ -124,24 +131,43 @@ def is_aborted(turn, number):
 
 
 def transactional(broker, number):
-    producer = Producer({
-        "bootstrap.servers": broker.bootstrap, "transactional.id": f"writer-{number}", "linger.ms": 1, "transaction.timeout.ms": 900_000,
-        "compression.type": CODECS[number % len(CODECS)]})
+    producer = Producer(
+        {
+            "bootstrap.servers": broker.bootstrap,
+            "transactional.id": f"writer-{number}",
+            "linger.ms": 1,
+            "transaction.timeout.ms": 900_000,
+            "compression.type": CODECS[number % len(CODECS)],
+        }
+    )
     producer.init_transactions(30)
     return producer
 
 
 def difference(wanted, found):
-    return f"{sorted(wanted - found)[:5]} are missing of {len(wanted)}, {sorted(found - wanted)[:5]} should not be visible"
+    return (
+        f"{sorted(wanted - found)[:5]} are missing of {len(wanted)}, {sorted(found - wanted)[:5]} should not be visible"
+    )
 
 
 def name_of(value):
-    return value.split(b" ", 2)[0].decode() if not value.startswith(b"more") else b" ".join(value.split(b" ", 2)[:2]).decode()
+    return (
+        value.split(b" ", 2)[0].decode()
+        if not value.startswith(b"more")
+        else b" ".join(value.split(b" ", 2)[:2]).decode()
+    )
 
 
 def read_by_confluent(broker, topic, partitions, level):
-    reader = Consumer({
-        "bootstrap.servers": broker.bootstrap, "group.id": "unused", "enable.partition.eof": True, "fetch.wait.max.ms": 10, "isolation.level": level})
+    reader = Consumer(
+        {
+            "bootstrap.servers": broker.bootstrap,
+            "group.id": "unused",
+            "enable.partition.eof": True,
+            "fetch.wait.max.ms": 10,
+            "isolation.level": level,
+        }
+    )
     reader.assign([TopicPartition(topic, partition, OFFSET_BEGINNING) for partition in range(partitions)])
     names, ended = [], 0
     while ended < partitions:

@@ -5,8 +5,24 @@ import os
 import struct
 import time
 
-from confluent_kafka import OFFSET_BEGINNING, Consumer, ConsumerGroupTopicPartitions, KafkaError, Producer, TopicPartition
-from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, ConfigSource, NewTopic, OffsetSpec, ResourceType
+from confluent_kafka import (
+    OFFSET_BEGINNING,
+    Consumer,
+    ConsumerGroupTopicPartitions,
+    KafkaError,
+    Producer,
+    TopicPartition,
+)
+from confluent_kafka.admin import (
+    AdminClient,
+    AlterConfigOpType,
+    ConfigEntry,
+    ConfigResource,
+    ConfigSource,
+    NewTopic,
+    OffsetSpec,
+    ResourceType,
+)
 
 from tests.harness.batch import batch, record
 from tests.harness.broker import ask, frame
@@ -26,8 +42,13 @@ FIRST_TIMESTAMP_MS = int(time.time() * 1_000) - 3_600_000
 MORE_RECORDS = 30
 # Settings for both brokers. Their checkpoints are written often enough for the test.
 PROPERTIES = {
-    "metadata.log.max.record.bytes.between.snapshots": "1500", "log.cleaner.backoff.ms": "200", "log.retention.check.interval.ms": "200",
-    "log.initial.task.delay.ms": "200", **consumer_group.PROPERTIES, **streams_group.PROPERTIES}
+    "metadata.log.max.record.bytes.between.snapshots": "1500",
+    "log.cleaner.backoff.ms": "200",
+    "log.retention.check.interval.ms": "200",
+    "log.initial.task.delay.ms": "200",
+    **consumer_group.PROPERTIES,
+    **streams_group.PROPERTIES,
+}
 TOPIC_CONFIGS = [(ROLLED, "retention.ms", "-1"), (TOPIC, "max.message.bytes", "654321")]
 # The retention of topics without their own setting.
 DEFAULT_OF_ALL_BROKERS = ("log.retention.ms", "987654321")
@@ -61,9 +82,17 @@ class Written:
     def create_topics(self):
         small_segments = {"segment.bytes": "1048576", "index.interval.bytes": "512"}
         topics = [
-            NewTopic(TOPIC, PARTITIONS[TOPIC], 1), NewTopic(ROLLED, 1, 1, config=small_segments),
-            NewTopic(COMPACTED, 1, 1, config={**small_segments, "cleanup.policy": "compact", "min.cleanable.dirty.ratio": "0.01"}),
-            NewTopic(NUMBERED, 1, 1), NewTopic(EMPTIED, 1, 1)]
+            NewTopic(TOPIC, PARTITIONS[TOPIC], 1),
+            NewTopic(ROLLED, 1, 1, config=small_segments),
+            NewTopic(
+                COMPACTED,
+                1,
+                1,
+                config={**small_segments, "cleanup.policy": "compact", "min.cleanable.dirty.ratio": "0.01"},
+            ),
+            NewTopic(NUMBERED, 1, 1),
+            NewTopic(EMPTIED, 1, 1),
+        ]
         for future in self.admin.create_topics(topics).values():
             future.result(30)
 
@@ -81,8 +110,13 @@ class Written:
         producer = self.producer(codec)
         for index in range(count):
             producer.produce(
-                TOPIC, f"{codec} {index} ".encode() * 20, f"{index}", index % PARTITIONS[TOPIC],
-                headers=[("codec", codec.encode())], timestamp=FIRST_TIMESTAMP_MS + 1_000 * index)
+                TOPIC,
+                f"{codec} {index} ".encode() * 20,
+                f"{index}",
+                index % PARTITIONS[TOPIC],
+                headers=[("codec", codec.encode())],
+                timestamp=FIRST_TIMESTAMP_MS + 1_000 * index,
+            )
             if index % 30 == 0:
                 producer.flush(30)
         check(producer.flush(30) == 0, "not all records were sent")
@@ -113,21 +147,39 @@ class Written:
                 producer.flush(30)
         check(producer.flush(30) == 0, "not all records were sent")
         wait_until(
-            lambda: len(read(self.broker, COMPACTED, 1)) < COMPACTED_KEYS * COMPACTED_ROUNDS / 2, 60, "the topic is compacted", pause=0.2)
+            lambda: len(read(self.broker, COMPACTED, 1)) < COMPACTED_KEYS * COMPACTED_ROUNDS / 2,
+            60,
+            "the topic is compacted",
+            pause=0.2,
+        )
 
     def producer(self, codec):
-        return Producer({
-            "bootstrap.servers": self.broker.bootstrap, "enable.idempotence": True, "compression.type": codec, "linger.ms": 2})
+        return Producer(
+            {
+                "bootstrap.servers": self.broker.bootstrap,
+                "enable.idempotence": True,
+                "compression.type": codec,
+                "linger.ms": 2,
+            }
+        )
 
     def commit(self):
         """Creates a group with only offsets, one that had a member, and one that is deleted again."""
         for group in (SINGLE, FORGOTTEN):
-            reader = Consumer({"bootstrap.servers": self.broker.bootstrap, "group.id": group, "enable.auto.commit": False})
+            reader = Consumer(
+                {"bootstrap.servers": self.broker.bootstrap, "group.id": group, "enable.auto.commit": False}
+            )
             reader.commit(offsets=commits(), asynchronous=False)
             reader.close()
-        member = Consumer({"bootstrap.servers": self.broker.bootstrap, "group.id": MEMBERS, "enable.auto.commit": False})
+        member = Consumer(
+            {"bootstrap.servers": self.broker.bootstrap, "group.id": MEMBERS, "enable.auto.commit": False}
+        )
         member.subscribe([TOPIC])
-        wait_until(lambda: member.poll(0.1) is None and len(member.assignment()) == PARTITIONS[TOPIC], 30, "the member has its partitions assigned")
+        wait_until(
+            lambda: member.poll(0.1) is None and len(member.assignment()) == PARTITIONS[TOPIC],
+            30,
+            "the member has its partitions assigned",
+        )
         member.commit(offsets=commits(), asynchronous=False)
         member.close()
         self.admin.delete_consumer_groups([FORGOTTEN])[FORGOTTEN].result(30)
@@ -149,7 +201,9 @@ class Written:
         """The other broker must serve the previous records and those that a third broker has written."""
         found = served(other)
         check(set(self.seen["records"]) <= set(found["records"]), "a previous record is missing")
-        check(len(found["records"]) == len(self.seen["records"]) + MORE_RECORDS + 1, f"{len(found['records']):,} records")
+        check(
+            len(found["records"]) == len(self.seen["records"]) + MORE_RECORDS + 1, f"{len(found['records']):,} records"
+        )
         for what in ("commits", "groups", "consumer groups", "configs", "compacted"):
             check(found[what] == self.seen[what], f"{what} differ: {difference(self.seen[what], found[what])}")
 
@@ -185,11 +239,16 @@ class Numbered:
 
     def check_answer(self, broker, sequence, wanted):
         found = wait_until(lambda: self.send(broker, sequence), 30, f"{NUMBERED} responds")
-        check(found == wanted, f"sequence {sequence} of producer {self.producer_id} returned (error, offset) {found}, expected {wanted}")
+        check(
+            found == wanted,
+            f"sequence {sequence} of producer {self.producer_id} returned (error, offset) {found}, expected {wanted}",
+        )
 
     def send(self, broker, sequence):
         """Writes one record with Produce version 7. Returns error and offset, or None while the partition has no leader."""
-        data = batch(record(f"number {sequence}".encode()), producer=(self.producer_id, self.epoch, sequence), times=self.times)
+        data = batch(
+            record(f"number {sequence}".encode()), producer=(self.producer_id, self.epoch, sequence), times=self.times
+        )
         name = NUMBERED.encode()
         topic = struct.pack(">ih", 1, len(name)) + name + struct.pack(">iii", 1, 0, len(data)) + data
         answer = ask(broker.port, frame(0, 7, struct.pack(">hhi", -1, -1, 10_000) + topic), 30)
@@ -206,7 +265,10 @@ def set_for_all_brokers(broker, key, value):
 
 
 def commits():
-    return [TopicPartition(TOPIC, partition, COMMITTED + partition, metadata="so far") for partition in range(PARTITIONS[TOPIC])]
+    return [
+        TopicPartition(TOPIC, partition, COMMITTED + partition, metadata="so far")
+        for partition in range(PARTITIONS[TOPIC])
+    ]
 
 
 def served(broker):
@@ -236,17 +298,37 @@ def read(broker, topic, partitions):
 
 def read_topics(broker, partitions):
     """All records of some topics as tuples. `partitions` contains the number of partitions of each topic."""
-    reader = Consumer({"bootstrap.servers": broker.bootstrap, "group.id": "unused", "enable.partition.eof": True, "fetch.wait.max.ms": 10, "check.crcs": True})
-    assigned = [TopicPartition(topic, partition, OFFSET_BEGINNING) for topic, count in partitions.items() for partition in range(count)]
+    reader = Consumer(
+        {
+            "bootstrap.servers": broker.bootstrap,
+            "group.id": "unused",
+            "enable.partition.eof": True,
+            "fetch.wait.max.ms": 10,
+            "check.crcs": True,
+        }
+    )
+    assigned = [
+        TopicPartition(topic, partition, OFFSET_BEGINNING)
+        for topic, count in partitions.items()
+        for partition in range(count)
+    ]
     reader.assign(assigned)
     rows, ended = [], 0
     while ended < len(assigned):
         message = reader.poll(30)
         check(message is not None, f"no record of {', '.join(partitions)} for 30 s")
         if message.error() is None:
-            rows.append((
-                message.topic(), message.partition(), message.offset(), message.timestamp(), message.key() or b"", message.value(),
-                repr(message.headers())))
+            rows.append(
+                (
+                    message.topic(),
+                    message.partition(),
+                    message.offset(),
+                    message.timestamp(),
+                    message.key() or b"",
+                    message.value(),
+                    repr(message.headers()),
+                )
+            )
         else:
             check(message.error().code() == KafkaError._PARTITION_EOF, str(message.error()))
             ended += 1

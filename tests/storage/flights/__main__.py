@@ -131,7 +131,15 @@ def ends(reader):
 
 def read_log(bootstrap):
     """[(partition, offset, carrier, value)] of the whole topic."""
-    reader = Consumer({"bootstrap.servers": bootstrap, "group.id": "unused", "enable.partition.eof": True, "fetch.wait.max.ms": 10, "check.crcs": True})
+    reader = Consumer(
+        {
+            "bootstrap.servers": bootstrap,
+            "group.id": "unused",
+            "enable.partition.eof": True,
+            "fetch.wait.max.ms": 10,
+            "check.crcs": True,
+        }
+    )
     reader.assign([TopicPartition(TOPIC, partition, OFFSET_BEGINNING) for partition in range(PARTITIONS)])
     rows, ended = [], 0
     while ended < PARTITIONS:
@@ -152,9 +160,15 @@ def check_log(bootstrap):
     next_offset, last_number, home = [0] * PARTITIONS, {}, {}
     for partition, offset, carrier, value in rows:
         number = number_of(value)
-        check(offset == next_offset[partition], f"offset {offset} of partition {partition}, expected {next_offset[partition]}")
+        check(
+            offset == next_offset[partition],
+            f"offset {offset} of partition {partition}, expected {next_offset[partition]}",
+        )
         next_offset[partition] += 1
-        check(last_number.get(carrier, -1) < number, f"flight {number} of {carrier} follows flight {last_number.get(carrier)}")
+        check(
+            last_number.get(carrier, -1) < number,
+            f"flight {number} of {carrier} follows flight {last_number.get(carrier)}",
+        )
         last_number[carrier] = number
         check(home.setdefault(carrier, partition) == partition, f"{carrier} is in two partitions")
         check(value.split(b",", 1)[1].decode() == expected[number][1], f"flight {number} was changed")

@@ -21,10 +21,19 @@ class Member:
     def __init__(self, bootstrap, path):
         self.rows = open(path, "ab")
         self.running = True
-        self.consumer = Consumer({
-            "bootstrap.servers": bootstrap, "group.id": GROUP, "auto.offset.reset": "earliest", "enable.auto.commit": False,
-            "session.timeout.ms": 6000, "heartbeat.interval.ms": 500, "reconnect.backoff.max.ms": 500,
-            "topic.metadata.refresh.interval.ms": 1000, "check.crcs": True})
+        self.consumer = Consumer(
+            {
+                "bootstrap.servers": bootstrap,
+                "group.id": GROUP,
+                "auto.offset.reset": "earliest",
+                "enable.auto.commit": False,
+                "session.timeout.ms": 6000,
+                "heartbeat.interval.ms": 500,
+                "reconnect.backoff.max.ms": 500,
+                "topic.metadata.refresh.interval.ms": 1000,
+                "check.crcs": True,
+            }
+        )
         self.consumer.subscribe([TOPIC])
 
     def stop(self, *_):

@@ -30,9 +30,11 @@ def flights():
 
 def json_flights(count=FLIGHTS):
     """(carrier, JSON object) of the first flights."""
+
     def typed(text):
         return int(text) if text.lstrip("-").isdigit() else None if text == "NA" else text
-    for row in csv.DictReader(table()[:count + 1]):
+
+    for row in csv.DictReader(table()[: count + 1]):
         yield row["carrier"], json.dumps({name: typed(text) for name, text in row.items()}, separators=(",", ":"))
 
 

@@ -26,7 +26,9 @@ class Progress:
 
 def sent_before(bootstrap):
     """The numbers of the flights in the topic. A producer that was killed has no other record of its progress."""
-    reader = Consumer({"bootstrap.servers": bootstrap, "group.id": "unused", "enable.partition.eof": True, "fetch.wait.max.ms": 10})
+    reader = Consumer(
+        {"bootstrap.servers": bootstrap, "group.id": "unused", "enable.partition.eof": True, "fetch.wait.max.ms": 10}
+    )
     reader.assign([TopicPartition(TOPIC, partition, OFFSET_BEGINNING) for partition in range(PARTITIONS)])
     numbers, ended = set(), 0
     while ended < PARTITIONS:
@@ -53,9 +55,17 @@ def send(producer, progress, number, carrier, line):
 def main(bootstrap):
     before = sent_before(bootstrap)
     progress = Progress(len(before))
-    producer = Producer({
-        "bootstrap.servers": bootstrap, "enable.idempotence": True, "partitioner": "murmur2_random", "linger.ms": 5,
-        "queue.buffering.max.messages": 20_000, "reconnect.backoff.max.ms": 500, "message.timeout.ms": 300_000})
+    producer = Producer(
+        {
+            "bootstrap.servers": bootstrap,
+            "enable.idempotence": True,
+            "partitioner": "murmur2_random",
+            "linger.ms": 5,
+            "queue.buffering.max.messages": 20_000,
+            "reconnect.backoff.max.ms": 500,
+            "message.timeout.ms": 300_000,
+        }
+    )
     for number, (carrier, line) in enumerate(flights()):
         if number not in before:
             send(producer, progress, number, carrier, line)

@@ -13,7 +13,16 @@ import time
 from pathlib import Path
 
 from confluent_kafka import (
-    OFFSET_BEGINNING, OFFSET_END, TIMESTAMP_CREATE_TIME, TIMESTAMP_LOG_APPEND_TIME, Consumer, KafkaError, KafkaException, Producer, TopicPartition)
+    OFFSET_BEGINNING,
+    OFFSET_END,
+    TIMESTAMP_CREATE_TIME,
+    TIMESTAMP_LOG_APPEND_TIME,
+    Consumer,
+    KafkaError,
+    KafkaException,
+    Producer,
+    TopicPartition,
+)
 from confluent_kafka.admin import AdminClient, NewTopic, OffsetSpec
 
 from tests.compatibility.clients.tools import Tools
@@ -33,7 +42,11 @@ SEGMENT_BYTES = 1 << 20
 HOUR_MS = 3_600_000
 PATIENCE = 30
 CODECS = ["gzip", "lz4", "zstd", "snappy", "uncompressed"]
-LEVELS = {"gzip": ("compression.gzip.level", "9"), "lz4": ("compression.lz4.level", "12"), "zstd": ("compression.zstd.level", "-5")}
+LEVELS = {
+    "gzip": ("compression.gzip.level", "9"),
+    "lz4": ("compression.lz4.level", "12"),
+    "zstd": ("compression.zstd.level", "-5"),
+}
 TROUBLE = re.compile(r"mismatch|corrupt|Exception|Found timestamp|invalid|unable|isvalid: false", re.IGNORECASE)
 
 
@@ -75,10 +88,14 @@ class Life:
 
     def produce(self, topic, values, timestamp=0, key=b"key", **settings):
         """Appends each record in its own batch, and returns the errors."""
-        producer = Producer({"bootstrap.servers": self.broker.bootstrap, "linger.ms": 0, "batch.num.messages": 1, **settings})
+        producer = Producer(
+            {"bootstrap.servers": self.broker.bootstrap, "linger.ms": 0, "batch.num.messages": 1, **settings}
+        )
         errors = []
         for value in values:
-            producer.produce(topic, value, key, 0, timestamp=timestamp, on_delivery=lambda error, _: errors.append(error))
+            producer.produce(
+                topic, value, key, 0, timestamp=timestamp, on_delivery=lambda error, _: errors.append(error)
+            )
         check(producer.flush(PATIENCE) == 0, "the producer did not send all records")
         return [error for error in errors if error]
 
@@ -102,7 +119,9 @@ class Life:
 
     def starts(self, topic, offset):
         """Waits for this log start offset."""
-        wait_until(lambda: self.bounds(topic)[0] == offset, PATIENCE, f"the log start offset of {topic} becomes {offset}", 0.1)
+        wait_until(
+            lambda: self.bounds(topic)[0] == offset, PATIENCE, f"the log start offset of {topic} becomes {offset}", 0.1
+        )
 
     def delete(self, topic, offset):
         """Calls DeleteRecords. Returns the low watermark or the error code."""
@@ -114,8 +133,15 @@ class Life:
 
     def read(self, topic):
         """Reads all messages of the partition."""
-        reader = Consumer({"bootstrap.servers": self.broker.bootstrap, "group.id": "unused", "enable.partition.eof": True,
-                           "fetch.wait.max.ms": 10, "check.crcs": True})
+        reader = Consumer(
+            {
+                "bootstrap.servers": self.broker.bootstrap,
+                "group.id": "unused",
+                "enable.partition.eof": True,
+                "fetch.wait.max.ms": 10,
+                "check.crcs": True,
+            }
+        )
         reader.assign([TopicPartition(topic, 0, OFFSET_BEGINNING)])
         messages = []
         while True:
@@ -137,7 +163,10 @@ def old_records_go(life):
     wait_until(lambda: life.files("old", ".log") == [f"{end:020}.log"], PATIENCE, "one empty segment remains")
     wait_until(lambda: not life.files("old", ".deleted"), PATIENCE, "the broker removes the files")
     check(not life.produce("old", [b"young"]), "the broker rejected a new record")
-    check(life.bounds("old") == (end, end + 1), f"the log has the offsets {life.bounds('old')}, expected: {(end, end + 1)}")
+    check(
+        life.bounds("old") == (end, end + 1),
+        f"the log has the offsets {life.bounds('old')}, expected: {(end, end + 1)}",
+    )
     said = life.tools.run("GetOffsetShell", "--topic", "old", "--time", "earliest").strip()
     check(said == f"old:0:{end}", f"kafka-get-offsets printed {said!r}")
     return f"the broker deleted {end} records"
@@ -148,7 +177,11 @@ def files_wait_for_their_time(life):
     life.create("slow", retention_ms=24 * HOUR_MS, segment_bytes=SEGMENT_BYTES, file_delete_delay_ms=HOUR_MS)
     life.fill("slow", 1, now_ms() - 48 * HOUR_MS)
     life.starts("slow", life.bounds("slow")[1])
-    wait_until(lambda: f"{0:020}.log.deleted" in life.files("slow", ".deleted"), PATIENCE, "the log file has the ending `.deleted`")
+    wait_until(
+        lambda: f"{0:020}.log.deleted" in life.files("slow", ".deleted"),
+        PATIENCE,
+        "the log file has the ending `.deleted`",
+    )
     check(f"{0:020}.log" not in life.files("slow", ".log"), "the log file also exists under its old name")
 
 
@@ -162,7 +195,11 @@ def young_and_future_records_stay(life):
     life.starts("past", life.bounds("past")[1])
     check(life.bounds("future")[0] == 0, f"the log has the offsets {life.bounds('future')}")
     said = re.compile("timestamp in the future|contains future timestamp")
-    wait_until(lambda: said.search(life.broker.log.read_text(errors="replace")), PATIENCE, "the broker logs the future timestamp")
+    wait_until(
+        lambda: said.search(life.broker.log.read_text(errors="replace")),
+        PATIENCE,
+        "the broker logs the future timestamp",
+    )
 
 
 def too_much_goes(life):
@@ -183,16 +220,32 @@ def clients_delete_records(life):
     check("partition: asked-0\tlow_watermark: 13" in said, f"kafka-delete-records printed {said!r}")
     check(life.bounds("asked") == (13, 22), f"the log has the offsets {life.bounds('asked')}")
     check(life.delete("asked", 5) == 13, "a deletion below the log start offset changed it")
-    check([message.offset() for message in life.read("asked")] == list(range(13, 22)), "a consumer read other offsets than 13 to 21")
-    wait_until(lambda: life.files("asked", ".log") == [f"{base:020}.log" for base in (10, 20)], PATIENCE, "the first segment is deleted")
+    check(
+        [message.offset() for message in life.read("asked")] == list(range(13, 22)),
+        "a consumer read other offsets than 13 to 21",
+    )
+    wait_until(
+        lambda: life.files("asked", ".log") == [f"{base:020}.log" for base in (10, 20)],
+        PATIENCE,
+        "the first segment is deleted",
+    )
     life.create("compacted", cleanup_policy="compact")
     life.create("both", cleanup_policy="compact,delete")
     check(not life.produce("compacted", [b"x"]) and not life.produce("both", [b"x"]), "the broker rejected a record")
-    check(life.delete("both", OFFSET_END) == 1, "the broker did not delete the record of a topic with the cleanup policy `compact,delete`")
+    check(
+        life.delete("both", OFFSET_END) == 1,
+        "the broker did not delete the record of a topic with the cleanup policy `compact,delete`",
+    )
     refusals = [("asked", 0, 23), ("asked", 0, -3), ("asked", 1, 0), ("none", 0, 0), ("compacted", 0, 0)]
     answers = [answer(life.broker.port, *refusal) for refusal in refusals]
     unknown = KafkaError.UNKNOWN_TOPIC_OR_PART
-    codes = [KafkaError.OFFSET_OUT_OF_RANGE, KafkaError.OFFSET_OUT_OF_RANGE, unknown, unknown, KafkaError.POLICY_VIOLATION]
+    codes = [
+        KafkaError.OFFSET_OUT_OF_RANGE,
+        KafkaError.OFFSET_OUT_OF_RANGE,
+        unknown,
+        unknown,
+        KafkaError.POLICY_VIOLATION,
+    ]
     check(answers == [(-1, code) for code in codes], f"the responses were {answers}")
     check(life.delete("asked", OFFSET_END) == 22, "the broker did not delete all records")
 
@@ -207,6 +260,7 @@ def answer(port, topic, partition, offset):
 
 def below_the_start(life):
     """A consumer at a deleted offset gets an error, or continues where `auto.offset.reset` says."""
+
     def first(reset):
         settings = {"bootstrap.servers": life.broker.bootstrap, "group.id": "lost", "auto.offset.reset": reset}
         reader = Consumer(settings)
@@ -214,6 +268,7 @@ def below_the_start(life):
         message = reader.poll(PATIENCE)
         reader.close()
         return message
+
     check(first("earliest").offset() == 20, "the consumer did not continue at the log start offset")
     check(first("error").error().code() == KafkaError._AUTO_OFFSET_RESET, "the consumer did not get an error")
 
@@ -233,7 +288,11 @@ def segments_end_by_time(life):
     start = now_ms() - 12 * HOUR_MS
     for hours in (0, 1, 1.1, 2, 2.2):
         check(not life.produce("timed", [b"x"], start + int(hours * HOUR_MS)), "the broker rejected a record")
-    wait_until(lambda: life.files("timed", ".log") == [f"{base:020}.log" for base in (0, 2, 4)], PATIENCE, "segments start at 0, 2 and 4")
+    wait_until(
+        lambda: life.files("timed", ".log") == [f"{base:020}.log" for base in (0, 2, 4)],
+        PATIENCE,
+        "segments start at 0, 2 and 4",
+    )
 
 
 def timestamps_are_checked(life):
@@ -247,9 +306,14 @@ def timestamps_are_checked(life):
     begin = now_ms()
     check(not life.produce("append-time", [b"x"], begin - 48 * HOUR_MS), "the broker checked the producer's timestamp")
     kind, timestamp = life.read("append-time")[0].timestamp()
-    check(kind == TIMESTAMP_LOG_APPEND_TIME and begin <= timestamp <= now_ms(), f"the record has the timestamp {timestamp} of type {kind}")
+    check(
+        kind == TIMESTAMP_LOG_APPEND_TIME and begin <= timestamp <= now_ms(),
+        f"the record has the timestamp {timestamp} of type {kind}",
+    )
     kind, timestamp = life.read("bounded")[0].timestamp()
-    check(kind == TIMESTAMP_CREATE_TIME and timestamp < begin, f"the record has the timestamp {timestamp} of type {kind}")
+    check(
+        kind == TIMESTAMP_CREATE_TIME and timestamp < begin, f"the record has the timestamp {timestamp} of type {kind}"
+    )
 
 
 def records_are_checked(life):
@@ -259,10 +323,16 @@ def records_are_checked(life):
     life.create("short", max_message_bytes=1000)
     check(not life.produce("short", [bytes(800)]), "the broker rejected a batch below `max.message.bytes`")
     errors = life.produce("short", [bytes(1100)])
-    check(errors and errors[0].code() == KafkaError.MSG_SIZE_TOO_LARGE, f"errors for a batch above `max.message.bytes`: {errors}")
+    check(
+        errors and errors[0].code() == KafkaError.MSG_SIZE_TOO_LARGE,
+        f"errors for a batch above `max.message.bytes`: {errors}",
+    )
     life.create("short-gzip", max_message_bytes=1000, compression_type="gzip")
     errors = life.produce("short-gzip", [bytes(1100)])
-    check(errors and errors[0].code() == KafkaError.MSG_SIZE_TOO_LARGE, f"errors for a large batch that compresses well: {errors}")
+    check(
+        errors and errors[0].code() == KafkaError.MSG_SIZE_TOO_LARGE,
+        f"errors for a large batch that compresses well: {errors}",
+    )
 
 
 def batches_are_compressed_again(life):
@@ -273,7 +343,10 @@ def batches_are_compressed_again(life):
         life.create(f"as-{codec}", compression_type=codec, message_timestamp_type="LogAppendTime", **level)
         for sent in ("none", "snappy", "zstd", "gzip"):
             errors = life.produce(
-                f"as-{codec}", values, **{"compression.type": sent, "enable.idempotence": True, "batch.num.messages": 50, "linger.ms": 50})
+                f"as-{codec}",
+                values,
+                **{"compression.type": sent, "enable.idempotence": True, "batch.num.messages": 50, "linger.ms": 50},
+            )
             check(not errors, f"errors for {sent} batches to a {codec} topic: {errors[:1]}")
         read = life.read(f"as-{codec}")
         check([message.value() for message in read] == values * 4, f"{codec}: the consumer read {len(read)} records")
@@ -286,7 +359,10 @@ def dump(life):
         name = "none" if codec == "uncompressed" else codec
         codecs = set(re.findall(r"compresscodec: (\w+)", said))
         check(codecs == {name}, f"{codec}: the codecs of the batches are {codecs}")
-        check(len(re.findall(r"\| offset: \d+ LogAppendTime: \d+", said)) == 800, f"{codec}: some records do not have LogAppendTime")
+        check(
+            len(re.findall(r"\| offset: \d+ LogAppendTime: \d+", said)) == 800,
+            f"{codec}: some records do not have LogAppendTime",
+        )
     for topic in ("asked", "large", "old", "timed", "bounded", "append-time"):
         dump_of(life, topic)
 
@@ -294,7 +370,9 @@ def dump(life):
 def dump_of(life, topic):
     """Returns the dump tool's output for a partition, which must not contain a complaint."""
     logs = sorted((life.broker.data / f"{topic}-0").glob("*.log"))
-    code, out, error = life.jvm.call("org.apache.kafka.tools.DumpLogSegments", ["--deep-iteration", "--files", ",".join(map(str, logs))], "")
+    code, out, error = life.jvm.call(
+        "org.apache.kafka.tools.DumpLogSegments", ["--deep-iteration", "--files", ",".join(map(str, logs))], ""
+    )
     # The tool always prints this about the first record of a segment that does not start at offset 0, also for Apache Kafka's files.
     said = [line for line in (out + error).splitlines() if "-1 is followed by" not in line]
     trouble = [line for line in said if TROUBLE.search(line)]
@@ -324,12 +402,19 @@ def killed_right_after_the_answer(life):
         check(life.delete("killed", offset) == offset, f"the broker did not delete the records below offset {offset}")
         life.broker.kill()
         life.restart()
-        check(life.bounds("killed") == (offset, 40), f"the log has the offsets {life.bounds('killed')}, expected: {(offset, 40)}")
+        check(
+            life.bounds("killed") == (offset, 40),
+            f"the log has the offsets {life.bounds('killed')}, expected: {(offset, 40)}",
+        )
 
 
 def main():
     suite = Suite("retention")
-    with tempfile.TemporaryDirectory(prefix="yeoul-retention-") as home, Broker(home, properties=SETTINGS) as broker, KafkaTools() as jvm:
+    with (
+        tempfile.TemporaryDirectory(prefix="yeoul-retention-") as home,
+        Broker(home, properties=SETTINGS) as broker,
+        KafkaTools() as jvm,
+    ):
         life = Life(broker, jvm)
         suite.step("retention.ms deletes old segments and the active segment", old_records_go, life)
         suite.step("file.delete.delay.ms delays the deletion of files", files_wait_for_their_time, life)

@@ -12,9 +12,28 @@ from tests.harness.clusters import BROKER, COMBINED, CONTROLLER, WITH_WITNESS, W
 from tests.harness.object_stores import Azurite, SeaweedFs
 from tests.harness.suite import Suite
 from tests.storage.tiering import (
-    backups, deletions, downloads, kept, last_copy, loads, lost_offsets, moments,
-    operation, owners, points, private_network, readers, recovery, replicas, reports, restores,
-    starts, stores, total_loss, uploads)
+    backups,
+    deletions,
+    downloads,
+    kept,
+    last_copy,
+    loads,
+    lost_offsets,
+    moments,
+    operation,
+    owners,
+    points,
+    private_network,
+    readers,
+    recovery,
+    replicas,
+    reports,
+    restores,
+    starts,
+    stores,
+    total_loss,
+    uploads,
+)
 from tests.storage.tiering.tiers import SHORT_INTERVALS, Directory, TieredCluster
 
 CLUSTERS_AT_ONCE = 4
@@ -22,7 +41,9 @@ SINGLE, THREE, SEPARATE = [COMBINED], [COMBINED] * 3, [BROKER, BROKER, BROKER, C
 
 Layout = namedtuple("Layout", "scenarios roles store properties", defaults=[Directory, SHORT_INTERVALS])
 LAYOUTS = {
-    "total loss": Layout([replicas.new_replica, total_loss.total_loss], THREE, properties=SHORT_INTERVALS | total_loss.AUTHORIZER),
+    "total loss": Layout(
+        [replicas.new_replica, total_loss.total_loss], THREE, properties=SHORT_INTERVALS | total_loss.AUTHORIZER
+    ),
     "readers": Layout(readers.SCENARIOS, SINGLE),
     "S3": Layout(stores.SCENARIOS, SINGLE, SeaweedFs),
     "erasure": Layout([backups.erasure, kept.mistaken_deletion], SINGLE),
@@ -44,9 +65,13 @@ LONG_LAYOUTS = {
     "restore, witness": Layout([restores.compacted], WITH_WITNESS, properties=restores.PROPERTIES),
     "restore, default timing": Layout([restores.under_load], THREE, properties=restores.BACKUP),
     "restore, slow store": Layout([restores.idle, restores.slow_load], SINGLE, SeaweedFs, restores.PROPERTIES),
-    "restore, running clients": Layout([restores.recreated], SINGLE, properties=restores.PROPERTIES | total_loss.AUTHORIZER),
+    "restore, running clients": Layout(
+        [restores.recreated], SINGLE, properties=restores.PROPERTIES | total_loss.AUTHORIZER
+    ),
     "restore, early offsets": Layout([restores.early_offsets], SINGLE, properties=restores.PROPERTIES),
-    "restore, changed source": Layout([restores.changed_source], SINGLE, properties=restores.PROPERTIES | total_loss.AUTHORIZER),
+    "restore, changed source": Layout(
+        [restores.changed_source], SINGLE, properties=restores.PROPERTIES | total_loss.AUTHORIZER
+    ),
     "restore, erased later": Layout([kept.erased_later], SINGLE, properties=restores.PROPERTIES),
     "restore, other keys": Layout([kept.other_keys], SINGLE, properties=restores.PROPERTIES),
     "restore, expired": Layout([kept.expired], SINGLE, properties=restores.PROPERTIES | total_loss.AUTHORIZER),
@@ -82,7 +107,9 @@ LONG_LAYOUTS = {
     "loads, override": Layout([loads.override], [BROKER, BROKER, CONTROLLER]),
     "loads, missed": Layout([loads.missed_load], [BROKER, BROKER, BROKER, CONTROLLER]),
     "loads, surviving producer": Layout([loads.surviving_producer], [BROKER, BROKER, CONTROLLER]),
-    "loads, unclean": Layout([loads.excluded, loads.unclean_leader, loads.damage, loads.age], [BROKER, BROKER, CONTROLLER]),
+    "loads, unclean": Layout(
+        [loads.excluded, loads.unclean_leader, loads.damage, loads.age], [BROKER, BROKER, CONTROLLER]
+    ),
     "last copy, damage": Layout([last_copy.damaged_records], SINGLE),
     "last copy, advice": Layout([last_copy.advised_restore], SINGLE),
     "last copy, tail": Layout([last_copy.tiered_tail], [BROKER, CONTROLLER]),
@@ -94,7 +121,9 @@ LONG_LAYOUTS = {
     "many starts": Layout([starts.many_replicas], [BROKER, BROKER, CONTROLLER]),
     "deletions": Layout(deletions.SCENARIOS, SINGLE),
     "further clients": Layout([*readers.LONG_SCENARIOS, stores.quotas], SINGLE),
-    "S3 cluster": Layout([replicas.former_leader, total_loss.total_loss], THREE, SeaweedFs, SHORT_INTERVALS | total_loss.AUTHORIZER),
+    "S3 cluster": Layout(
+        [replicas.former_leader, total_loss.total_loss], THREE, SeaweedFs, SHORT_INTERVALS | total_loss.AUTHORIZER
+    ),
     "Azure": Layout(stores.SCENARIOS, SINGLE, Azurite),
     "Azure restore": Layout([total_loss.total_loss], SINGLE, Azurite, SHORT_INTERVALS | total_loss.AUTHORIZER),
     "operation, feature": Layout([operation.feature], [BROKER, CONTROLLER]),
@@ -118,7 +147,9 @@ LONG_LAYOUTS = {
     "reports": Layout(reports.SCENARIOS, SINGLE),
     "reports, restore": Layout([reports.restored_shapes], SINGLE),
     "witness": Layout([replicas.witness, starts.idle_witness], WITH_WITNESS),
-    "witness, separate controllers": Layout([starts.outdated_witness], [BROKER, BROKER, CONTROLLER, CONTROLLER, WITNESS]),
+    "witness, separate controllers": Layout(
+        [starts.outdated_witness], [BROKER, BROKER, CONTROLLER, CONTROLLER, WITNESS]
+    ),
 }
 
 
@@ -131,7 +162,10 @@ def run(suite, name, layout, only):
     """Runs the scenarios of a layout. After a failure, the remaining scenarios get a new cluster and a new store."""
     pending = [scenario for scenario in layout.scenarios if any(text in f"{name}: {scenario.__doc__}" for text in only)]
     while pending:
-        with tempfile.TemporaryDirectory(prefix="yeoul-tiering-") as home, layout.store(Path(home, "store"), "tier") as store:
+        with (
+            tempfile.TemporaryDirectory(prefix="yeoul-tiering-") as home,
+            layout.store(Path(home, "store"), "tier") as store,
+        ):
             cluster = TieredCluster(home, layout.roles, store, layout.properties)
             try:
                 while pending:

@@ -36,7 +36,9 @@ def tier_of(node, erasure_id):
 
 def wait_until_erased(topic, erasure_id, *secrets):
     node = topic.cluster.running_brokers()[0]
-    topic.cluster.until(lambda: receipt(node, erasure_id).get("state") == "complete", f"the erasure in {topic.name} is complete")
+    topic.cluster.until(
+        lambda: receipt(node, erasure_id).get("state") == "complete", f"the erasure in {topic.name} is complete"
+    )
     same([holders(topic, it) + copies(it, *topic.cluster.nodes) for it in secrets], [[]] * len(secrets))
 
 
@@ -48,7 +50,11 @@ def erasure(cluster):
     new, in_tail_backup = add_secret(topic)
     cluster.until(lambda: holders(topic, in_tail_backup, ".piece"), "a tail backup has the record")
     topic.configure({"remote.log.copy.disable": "true"})
-    before, (affected,), (tail_backup,) = set(topic.objects(".log")), holders(topic, in_object, ".log"), holders(topic, in_tail_backup)
+    before, (affected,), (tail_backup,) = (
+        set(topic.objects(".log")),
+        holders(topic, in_object, ".log"),
+        holders(topic, in_tail_backup),
+    )
     unfiltered = cluster.store.read(tail_backup)
     # Failed writes leave such files. This object has the number of the next manifest.
     folder, _, manifest = topic.objects(".manifest")[-1].rpartition("/")
@@ -62,10 +68,15 @@ def erasure(cluster):
     late = cluster.store.path.with_name("late")
     late.write_bytes(unfiltered)
     late.rename(cluster.store.path / tail_backup)
-    cluster.until(lambda: not contains(cluster.store.read(tail_backup), in_tail_backup), "the leader has rewritten the late tail backup")
+    cluster.until(
+        lambda: not contains(cluster.store.read(tail_backup), in_tail_backup),
+        "the leader has rewritten the late tail backup",
+    )
     cluster.kill()
     (cluster.store.path / tail_backup).write_bytes(unfiltered)
-    with TieredCluster(f"{cluster.home}/new", [node.roles for node in cluster.nodes], cluster.store, cluster.properties) as topic.cluster:
+    with TieredCluster(
+        f"{cluster.home}/new", [node.roles for node in cluster.nodes], cluster.store, cluster.properties
+    ) as topic.cluster:
         # A restore point omits a paused tier.
         restore(topic.cluster, "--newest")
         same(holders(topic.check_records(), in_tail_backup), [tail_backup])
@@ -73,18 +84,24 @@ def erasure(cluster):
 
 def pending_erasures(cluster):
     """a pending erasure covers a topic that is deleted, or whose tiering is switched off or on"""
+
     def prepare(name):
         topic = History(cluster, name, [1, 2], {"remote.storage.enable": "false"} if name == "on" else {})
         offset, secret = add_secret(topic)
         check(name == "on" or holders(topic.wait_until_only_in_tier(), secret), "the tier lacks the record")
         return topic, offset, secret
+
     with ThreadPoolExecutor() as pool:
         topics, offsets, secrets = zip(*pool.map(prepare, ["deleted", "off", "on"]))
     cluster[3].kill()
     ids = [erase_offsets(cluster[1], topic.name, [offset])[0] for topic, offset in zip(topics, offsets)]
-    cluster.until(lambda: "brokers must confirm" in tier_of(cluster[1], ids[0]).get("obstacle", ""), "the tier waits for broker 3")
+    cluster.until(
+        lambda: "brokers must confirm" in tier_of(cluster[1], ids[0]).get("obstacle", ""), "the tier waits for broker 3"
+    )
     topics[0].delete()
-    topics[1].configure({"remote.storage.enable": "false", "remote.log.delete.on.disable": "true", "yeoul.backup.enable": "false"})
+    topics[1].configure(
+        {"remote.storage.enable": "false", "remote.log.delete.on.disable": "true", "yeoul.backup.enable": "false"}
+    )
     topics[2].configure({"remote.storage.enable": "true"})
     topics[2].wait_until_only_in_tier().check_records()
     cluster.start()
@@ -94,8 +111,10 @@ def pending_erasures(cluster):
 
 def throttled(cluster):
     """tail backups pass a throttled upload, an open transaction and a new leader, and an erasure does not wait for the quota"""
+
     def is_restorable():
         return restore(cluster, "--dry-run", "--newest")[1].get((topic.name, 0), 0) > max(topic.expected)
+
     cluster.yeoul("configs", "--alter", "--broker-defaults", "--add-config", f"{QUOTA}=1000")
     topic = History(cluster, "throttled")
     offset, secret = add_secret(topic)
@@ -104,7 +123,10 @@ def throttled(cluster):
     producer.begin_transaction()
     topic.send(producer, 1)
     topic.add(10)
-    cluster.until(lambda: any("/metadata." in key for key in cluster.store.keys()) and is_restorable(), "the tail backups have all records")
+    cluster.until(
+        lambda: any("/metadata." in key for key in cluster.store.keys()) and is_restorable(),
+        "the tail backups have all records",
+    )
     topic.leader().kill()
     topic.leader()
     topic.add(10)
@@ -130,7 +152,9 @@ def wrong_store(cluster):
     store.mkdir()
     cluster.start().wait_until_in_sync()
     (erasure_id,) = erase_offsets(cluster[1], topic.name, [offset])
-    cluster.until(lambda: "does not match" in (tier_of(cluster[1], erasure_id).get("obstacle") or ""), "the receipt has the error")
+    cluster.until(
+        lambda: "does not match" in (tier_of(cluster[1], erasure_id).get("obstacle") or ""), "the receipt has the error"
+    )
     cluster.kill()
     store.rename(store.with_name("wrong"))
     right.rename(store)
@@ -146,16 +170,21 @@ def outage(cluster):
         cluster.until(lambda: holders(topic, secret), "the store has the record")
         node.link.is_down = True
         (erasure_id,) = erase_offsets(node, topic.name, [offset])
-        cluster.until(lambda: "versioned-0: " in (tier_of(node, erasure_id).get("obstacle") or ""), "the receipt has the error")
+        cluster.until(
+            lambda: "versioned-0: " in (tier_of(node, erasure_id).get("obstacle") or ""), "the receipt has the error"
+        )
         node.link.is_down = False
         wait_until_erased(topic, erasure_id, secret)
         same("this bucket keeps" in str(receipt(node, erasure_id)["notCovered"]), has_versions)
         enabled = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"
-        cluster.store.request("PUT", "?versioning=", "-H", "Content-Type: text/xml", "--data", enabled).check_returncode()
+        cluster.store.request(
+            "PUT", "?versioning=", "-H", "Content-Type: text/xml", "--data", enabled
+        ).check_returncode()
 
 
 def compacted_copy(cluster):
     """the backup of a compacted topic follows cleanings and erasures, and a clean shutdown uploads its last records"""
+
     def values():
         return [it.value() for it in read_committed(topic.leader().bootstrap, topic.name)]
 
@@ -165,7 +194,13 @@ def compacted_copy(cluster):
         topic.send(producer, 1, key=key)
         cluster.until(lambda: topic.send(producer, 1) and old not in values(), "the cleaner removes the old value")
         return old
-    settings = {"remote.storage.enable": "false", "cleanup.policy": "compact", "min.cleanable.dirty.ratio": 0, "yeoul.backup.enable": "false"}
+
+    settings = {
+        "remote.storage.enable": "false",
+        "cleanup.policy": "compact",
+        "min.cleanable.dirty.ratio": 0,
+        "yeoul.backup.enable": "false",
+    }
     topic = History(cluster, "state", configs=settings).add(100)
     producer = cluster.producer()
     overwrite("before")

@@ -24,12 +24,16 @@ def switching_off(cluster):
     topic.configure({"remote.log.copy.disable": "true", "local.retention.ms": -2})
     cluster.restart()
     same(topic.add().check_records().offset(LATEST_TIERED), 199)
-    cluster.until(lambda: "copy.disable=false --topic switched" in status(cluster, "--production"), "the backup check fails")
+    cluster.until(
+        lambda: "copy.disable=false --topic switched" in status(cluster, "--production"), "the backup check fails"
+    )
     message = topic.configure({"remote.storage.enable": "false"}, "INVALID_CONFIG")
     check("remote.log.delete.on.disable" in message, f"the refusal says: {message}")
     topic.configure({"remote.storage.enable": "false", "remote.log.delete.on.disable": "true"})
     cluster.until(lambda: not topic.objects(), "the objects are deleted")
-    topic.check_records(200).configure({"remote.storage.enable": "true", "remote.log.copy.disable": "false", "local.retention.ms": 1})
+    topic.check_records(200).configure(
+        {"remote.storage.enable": "true", "remote.log.copy.disable": "false", "local.retention.ms": 1}
+    )
     topic.wait_until_only_in_tier().check_records(200)
 
 
@@ -43,7 +47,12 @@ def damaged_objects(cluster):
         result = topic.at_leader(lambda node: topic.fetch(node, 0))
         check(not result["records"], "the fetch returns records")
         return result["error_code"] and expect(result, "KAFKA_STORAGE_ERROR")
-    for damage in (path.unlink, lambda: path.write_bytes(content[:-1]), lambda: path.write_bytes(content.replace(b"k0", b"k9"))):
+
+    for damage in (
+        path.unlink,
+        lambda: path.write_bytes(content[:-1]),
+        lambda: path.write_bytes(content.replace(b"k0", b"k9")),
+    ):
         damage()
         cluster.restart()
         cluster.until(is_refused, "the fetch fails")

@@ -19,7 +19,9 @@ from tests.storage.tiering.tiers import History
 
 def offsets_from(topic, node, offset, **options):
     """Repeats a fetch until it has records. Each error fails."""
-    found = topic.cluster.until(lambda: expect(topic.fetch(node, offset, **options))["records"], f"offset {offset} arrives")
+    found = topic.cluster.until(
+        lambda: expect(topic.fetch(node, offset, **options))["records"], f"offset {offset} arrives"
+    )
     return [record.offset for record in records_in(found)]
 
 
@@ -33,8 +35,13 @@ def epochs(cluster):
     for node in (cluster[1], cluster[3]):
         same(offsets_from(topic, node, 100, last_fetched_epoch=0)[0], 100)
         for offset in (150, 300):
-            cluster.until(lambda: expect(topic.fetch(node, offset, last_fetched_epoch=0)).get("diverging_epoch") == {"epoch": 0, "end_offset": 100},
-                          f"epoch 0 diverges before offset {offset}")
+            cluster.until(
+                lambda: (
+                    expect(topic.fetch(node, offset, last_fetched_epoch=0)).get("diverging_epoch")
+                    == {"epoch": 0, "end_offset": 100}
+                ),
+                f"epoch 0 diverges before offset {offset}",
+            )
         same(expect(topic.fetch(node, 300, last_fetched_epoch=topic.wait_for().epoch))["log_start_offset"], 0)
     same(expect(topic.produce(cluster[1], "last"))["log_start_offset"], 0)
 
@@ -64,7 +71,9 @@ def removed(cluster):
     same([topic.offset(it) for it in (EARLIEST, 0, MAX_TIMESTAMP)], [5, 150, 198])
     cluster.restart()
     fields = {"topics": [{"topic": topic.name, "partitions": [{"fetch_offset": 20, "partition_max_bytes": 1 << 20}]}]}
-    found = cluster.until(lambda: expect(node.ask("Fetch", 10, fields)["responses"][0]["partitions"][0])["records"], "records arrive")
+    found = cluster.until(
+        lambda: expect(node.ask("Fetch", 10, fields)["responses"][0]["partitions"][0])["records"], "records arrive"
+    )
     same(records_in(found)[0].offset, 150)
 
 
@@ -77,7 +86,12 @@ def lag(cluster):
 
     def ages():
         lines = Browser(node).get("/metrics").body.decode().splitlines()
-        return [float(line.split()[-1]) for line in lines if line.startswith('yeoul_consumergroup_lag_seconds{consumergroup="late"')]
+        return [
+            float(line.split()[-1])
+            for line in lines
+            if line.startswith('yeoul_consumergroup_lag_seconds{consumergroup="late"')
+        ]
+
     check(cluster.until(ages, "the metric appears")[0] > 86_400, "the lag starts at the local log")
 
 
@@ -89,7 +103,11 @@ def crowd(cluster):
 
     def read(start):
         for offset in range(start, start + 80, 20):
-            check(offset in offsets_from(topic, cluster[1], offset, partition_max_bytes=1), f"the fetch lacks offset {offset}")
+            check(
+                offset in offsets_from(topic, cluster[1], offset, partition_max_bytes=1),
+                f"the fetch lacks offset {offset}",
+            )
+
     with ThreadPoolExecutor(150) as pool:
         list(pool.map(read, range(0, 12_000, 80)))
     topic.delete()
@@ -100,7 +118,10 @@ def slow_tools(cluster):
     shown, erased = (History(cluster, name).add(60).wait_until_only_in_tier() for name in ("shown", "erased"))
     node = cluster[1]
     node.link.delay_seconds = 0.7
-    same([it["offset"] for it in Browser(node).api(f"/topics/{shown.name}/messages?start=oldest&limit=3")["messages"]], [0, 1, 2])
+    same(
+        [it["offset"] for it in Browser(node).api(f"/topics/{shown.name}/messages?start=oldest&limit=3")["messages"]],
+        [0, 1, 2],
+    )
     erase_offsets(node, erased.name, [7])
     node.link.delay_seconds = 0
     del erased.expected[7]
@@ -114,13 +135,21 @@ def dead_letters(cluster):
     settings = "share.auto.offset.reset=by_duration:P9000D,errors.deadletterqueue.topic.name=dlq.jobs,errors.deadletterqueue.copy.record.enable=true"
     cluster.yeoul("configs", "--alter", "--entity-type", "groups", "--entity-name", "jobs", "--add-config", settings)
     node.link.delay_seconds = 0.7
-    with ShareConsumer({"bootstrap.servers": cluster.bootstrap, "group.id": "jobs", "share.acknowledgement.mode": "explicit", "log_level": 0}) as consumer:
+    with ShareConsumer(
+        {
+            "bootstrap.servers": cluster.bootstrap,
+            "group.id": "jobs",
+            "share.acknowledgement.mode": "explicit",
+            "log_level": 0,
+        }
+    ) as consumer:
         consumer.subscribe([topic.name])
 
         def has_rejected_all():
             for message in consumer.poll(0.1):
                 consumer.acknowledge(message, AcknowledgeType.REJECT)
             return len(letters.records()) >= topic.count
+
         cluster.until(has_rejected_all, "each record has a letter")
     node.link.delay_seconds = 0
     letters.check_values([value.decode() for value in topic.expected.values()])

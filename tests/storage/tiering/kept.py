@@ -16,12 +16,17 @@ BACKED_UP = {"remote.storage.enable": "false", "local.retention.ms": -2, "yeoul.
 
 def mistaken_deletion(cluster):
     """protection refuses a deletion, and a kept topic returns with its offsets and without its erased record"""
+
     def storage(*words):
         return json.loads(cluster.yeoul("storage", *words, "--output", "json").stdout)
+
     topic = History(cluster, "kept", configs=BACKED_UP | {PROTECTION: "true"}).add(50)
     offset, secret = add_secret(topic)
     node = topic.leader()
-    check(PROTECTION in cluster.yeoul("topics", "--delete", "--topic", "kept", code=1).stderr, "the refusal lacks the remedy")
+    check(
+        PROTECTION in cluster.yeoul("topics", "--delete", "--topic", "kept", code=1).stderr,
+        "the refusal lacks the remedy",
+    )
     expect(topic.delete_records(1), "POLICY_VIOLATION")
     topic.configure({"yeoul.backup.enable": "false"}, "POLICY_VIOLATION")
     cluster.until(lambda: holders(topic, secret), "the store has the last batch")
@@ -30,8 +35,14 @@ def mistaken_deletion(cluster):
     (erasure_id,) = erase_offsets(node, "kept", [offset])
     check("storage purge" in tier_of(node, erasure_id)["obstacle"], "the receipt does not name the kept copy")
     for flags in ([], ["--dry-run"]):
-        check("--as" in cluster.yeoul("storage", "restore", "--topic", "kept", *flags, code=1).stderr, "the refusal lacks the remedy")
-    check("storage purge" in cluster.yeoul("storage", "restore", "--topic", "kept", "--as", "back").stdout, "the command has no way to end the copy")
+        check(
+            "--as" in cluster.yeoul("storage", "restore", "--topic", "kept", *flags, code=1).stderr,
+            "the refusal lacks the remedy",
+        )
+    check(
+        "storage purge" in cluster.yeoul("storage", "restore", "--topic", "kept", "--as", "back").stdout,
+        "the command has no way to end the copy",
+    )
     same([it["state"] for it in storage("deleted")], ["kept"])
     storage("purge", "--topic", "kept", "--execute")
     topic.name = "back"
@@ -49,22 +60,29 @@ def mistaken_deletion(cluster):
 
 def expired(cluster):
     """a restore names expired records and differing ACLs, --config keeps the records, and erasures wait for the source"""
+
     def bring_back(*flags):
         return cluster.yeoul("storage", "restore", "--topic", "old", "--as", "new", *flags).stdout
+
     topic = History(cluster, "old", configs=BACKED_UP).add(10)
     wait_for_copy(cluster, topic)
     topic.delete()
     cluster.yeoul("acls", "--add", "--deny-principal", "User:guest", "--topic", "old")
     check("User:guest" in bring_back("--dry-run"), "the command hides the ACL of the old name")
     cluster.yeoul("configs", "--alter", "--broker-defaults", "--add-config", "log.retention.ms=1000")
-    cluster.until(lambda: "older than their retention" in bring_back("--dry-run"), "the dry run names the inherited retention")
+    cluster.until(
+        lambda: "older than their retention" in bring_back("--dry-run"), "the dry run names the inherited retention"
+    )
     check("retention" not in bring_back("--config", "retention.ms=-1"), "the records still expire")
     topic.name = "new"
     node = topic.check_records().leader()
     (erasure_id,) = erase_offsets(node, "new", [3])
     topic.delete()
     cluster.yeoul("storage", "purge", "--topic", "new", "--execute")
-    check("keeps a deleted topic" in tier_of(node, erasure_id)["obstacle"], "the erasure ignores the copy under the old name")
+    check(
+        "keeps a deleted topic" in tier_of(node, erasure_id)["obstacle"],
+        "the erasure ignores the copy under the old name",
+    )
 
 
 def erased_later(cluster):
@@ -82,7 +100,10 @@ def erased_later(cluster):
     with single_node(cluster, "new") as new:
         for target, flags in [(new, ["--from", cluster.store.url]), (cluster, [])]:
             check("--revive-erased" in target.yeoul(*again, *flags, code=1).stderr, "the refusal lacks the remedy")
-            check("Repeat each erasure" in target.yeoul(*again, *flags, "--revive-erased").stdout, "the warning is missing")
+            check(
+                "Repeat each erasure" in target.yeoul(*again, *flags, "--revive-erased").stdout,
+                "the warning is missing",
+            )
 
 
 def other_keys(cluster):
@@ -109,7 +130,10 @@ def lost_after_deletion(cluster):
         report = restore(new, cluster.store, "--config", "retention.ms=-1")
         same(len(commands_of(report)), 1)
         check("--config retention.ms=-1" in commands_of(report)[0], "the kept copy's records can expire")
-        check("--as" in new.yeoul("storage", "restore", "--from", cluster.store.url, "--topic", "orders", code=1).stderr, "the refusal lacks the remedy")
+        check(
+            "--as" in new.yeoul("storage", "restore", "--from", cluster.store.url, "--topic", "orders", code=1).stderr,
+            "the refusal lacks the remedy",
+        )
         for _ in range(2):
             follow_steps(report, new.home)
         topic.cluster = new

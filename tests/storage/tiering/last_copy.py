@@ -26,15 +26,21 @@ def fetch_offsets(cluster):
 
 def wait_for_offsets(cluster, *topics):
     """Lost offsets and kept copies use the coordinator's own file, which can follow the restore point."""
+
     def is_stored():
         files = [cluster.store.read(key) for key in cluster.store.keys() if "/groups-" in key and "#" not in key]
         return any(all(topic.encode() in file for topic in topics) for file in files)
+
     cluster.until(is_stored, f"the coordinator has stored the offsets in {topics}")
 
 
 def damaged_records(cluster):
     """a single node repairs records from objects and tail backups, and gives none up while the store is away"""
-    settings = {"closed": BACKED_UP, "compacted": BACKED_UP | ONLY_TAIL_BACKUPS | {"cleanup.policy": "compact"}, "tiered": ONLY_TAIL_BACKUPS}
+    settings = {
+        "closed": BACKED_UP,
+        "compacted": BACKED_UP | ONLY_TAIL_BACKUPS | {"cleanup.policy": "compact"},
+        "tiered": ONLY_TAIL_BACKUPS,
+    }
     topics = [History(cluster, name, configs=configs).add() for name, configs in settings.items()]
     wait_for_backup(cluster, ends=dict.fromkeys(settings, 200))
     cluster.until(lambda: len(topics[0].objects(".index")) > 1, "an object has the first segment")
@@ -114,7 +120,14 @@ def guarded_offsets(cluster):
     wait_for_backup(cluster, groups=1, ends={"orders": 5})
     wait_for_offsets(cluster, "orders")
     cluster.create_topic("idle", partitions=1, configs={"yeoul.backup.enable": "false"})
-    cluster.yeoul("configs", "--alter", "--group", "billing", "--add-config", "yeoul.group.owner=shop,yeoul.group.allowed.client.ids=rdkafka")
+    cluster.yeoul(
+        "configs",
+        "--alter",
+        "--group",
+        "billing",
+        "--add-config",
+        "yeoul.group.owner=shop,yeoul.group.allowed.client.ids=rdkafka",
+    )
     lose_disk(cluster)
     with closing(Consumer({"bootstrap.servers": cluster.bootstrap, "group.id": "billing"})) as member:
         with unusable(cluster.store):
@@ -139,7 +152,14 @@ def kept_offsets(cluster):
     for topic in topics:
         cluster.yeoul("topics", "--delete", "--topic", topic.name)
         cluster.until(lambda: topic.objects("/groups/0"), "the copy has the offsets")
-    cluster.yeoul("configs", "--alter", "--group", "billing", "--add-config", "yeoul.group.owner=shop,yeoul.group.allowed.client.ids=rdkafka")
+    cluster.yeoul(
+        "configs",
+        "--alter",
+        "--group",
+        "billing",
+        "--add-config",
+        "yeoul.group.owner=shop,yeoul.group.allowed.client.ids=rdkafka",
+    )
     refused = cluster.yeoul("storage", "restore", "--topic", "inside", code=1)
     check("storage purge" not in refused.stdout, "the command advises purging the only offsets")
     cluster.yeoul("configs", "--alter", "--group", "billing", "--delete-config", "yeoul.group.allowed.client.ids")
@@ -166,20 +186,29 @@ def schemas(cluster):
         elect_empty_replicas(cluster)
         status, response = registry.call("POST", "/subjects/orders-value/versions", {"schema": '"int"'})
         check(status == 500 and "backup" in response["message"], str(response))
-    cluster.until(lambda: registry.call("GET", "/subjects/orders-value/versions/1")[1].get("id") == known, "the schema returns")
+    cluster.until(
+        lambda: registry.call("GET", "/subjects/orders-value/versions/1")[1].get("id") == known, "the schema returns"
+    )
     check(registry.register("new-value", record("new", n="int")) > known, "an id was reused")
 
 
 def conflicting_schemas(cluster):
     """the backup of lost schemas stays in the store if another registry has reused an id"""
+
     def write(subject):
         fields = {"subject": subject, "version": 1}
         producer = cluster.producer()
-        producer.produce("_schemas", json.dumps(fields | {"id": 1, "schema": subject}), json.dumps(fields | {"keytype": "SCHEMA"}))
+        producer.produce(
+            "_schemas", json.dumps(fields | {"id": 1, "schema": subject}), json.dumps(fields | {"keytype": "SCHEMA"})
+        )
         same(producer.flush(30), 0)
 
     def is_stored(subject, prefix):
-        return any(subject.encode() in cluster.store.read(key) for key in cluster.store.keys() if f"/{prefix}." in key and "#" not in key)
+        return any(
+            subject.encode() in cluster.store.read(key)
+            for key in cluster.store.keys()
+            if f"/{prefix}." in key and "#" not in key
+        )
 
     History(cluster, "orders", configs=BACKED_UP)
     cluster.create_topic("_schemas", [[1]], {"cleanup.policy": "compact"})

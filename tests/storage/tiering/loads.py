@@ -30,7 +30,10 @@ def wait_for_status(cluster, *texts):
 
 
 def wait_for_backup(node):
-    node.cluster.until(lambda: "\nyeoul_backup_lag_seconds 0.0\n" in Browser(node).get("/metrics").body.decode(), "the backup is up to date")
+    node.cluster.until(
+        lambda: "\nyeoul_backup_lag_seconds 0.0\n" in Browser(node).get("/metrics").body.decode(),
+        "the backup is up to date",
+    )
 
 
 def lose_disk(node):
@@ -65,7 +68,9 @@ def lost_disk(cluster):
     producer.end(False)
     topic.add()
     expect(producer.produce("open"))
-    table = History(cluster, "table", [2], BACKED_UP | {"cleanup.policy": "compact", "min.cleanable.dirty.ratio": 0}).add(5)
+    table = History(
+        cluster, "table", [2], BACKED_UP | {"cleanup.policy": "compact", "min.cleanable.dirty.ratio": 0}
+    ).add(5)
     values = table.send(cluster.producer(**{"batch.num.messages": 10}), 900, key="same")
     cluster.until(lambda: "a full copy has replaced" in cluster[2].log.read_text(), "the backup is compacted")
     lose_disk(cluster[2])
@@ -75,14 +80,21 @@ def lost_disk(cluster):
     same(topic.add(1).check_records(5).offset(EARLIEST), 5)
     same(table.offset(LATEST), 905)
     found = {it.offset(): it.value() for it in read_committed(cluster.bootstrap, table.name)}
-    check(table.expected.items() <= found.items() < (table.expected | values).items() and 904 in found, f"the table has {sorted(found)}")
+    check(
+        table.expected.items() <= found.items() < (table.expected | values).items() and 904 in found,
+        f"the table has {sorted(found)}",
+    )
 
 
 def forgotten_abort(cluster):
     """an aborted record stays hidden if the cleaner removes it between two uploads within its transaction"""
-    topic = History(cluster, "forgotten", [2], BACKED_UP | {"cleanup.policy": "compact", "min.cleanable.dirty.ratio": 0})
+    topic = History(
+        cluster, "forgotten", [2], BACKED_UP | {"cleanup.policy": "compact", "min.cleanable.dirty.ratio": 0}
+    )
     # The later transactions hold the uploads back.
-    aborted, committed, _ = producers = [cluster.transactional_producer(name) for name in ("aborted", "committed", "open")]
+    aborted, committed, _ = producers = [
+        cluster.transactional_producer(name) for name in ("aborted", "committed", "open")
+    ]
     sent = []
     for producer in producers:
         producer.begin_transaction()
@@ -94,10 +106,13 @@ def forgotten_abort(cluster):
     def is_cleaned():
         with contextlib.suppress(FileNotFoundError):
             return sent[0][0] not in (cluster[2].data / "forgotten-0" / f"{0:020}.log").read_bytes()
+
     cluster.until(is_cleaned, "the cleaner removes the aborted record")
     committed.commit_transaction(SECONDS_MAX)
     topic.expected |= sent[1]
-    cluster.until(lambda: any(b'"n": 220,' in cluster.store.read(key) for key in topic.objects(".log")), "the uploads continue")
+    cluster.until(
+        lambda: any(b'"n": 220,' in cluster.store.read(key) for key in topic.objects(".log")), "the uploads continue"
+    )
     lose_disk(cluster[2])
     elect_empty_replicas(cluster)
     topic.add(1).check_records()
@@ -112,7 +127,10 @@ def unclean_leader(cluster):
     lose_disk(cluster[1])
     cluster.start(2)
     topic.add(1).check_records()
-    check(any(b'"n": 4' in path.read_bytes() for path in cluster[2].data.glob("unclean-0.*stray/*.saved")), "no records were saved")
+    check(
+        any(b'"n": 4' in path.read_bytes() for path in cluster[2].data.glob("unclean-0.*stray/*.saved")),
+        "no records were saved",
+    )
     with unusable(cluster.store):
         lead(topic, 1).add(1).check_records()
 
@@ -120,8 +138,15 @@ def unclean_leader(cluster):
 def check_share_fetch_waits(node, topic):
     """An immediate error would make a share consumer retry in a busy loop."""
     topic_id = node.ask("Metadata", 12, {"topics": [{"name": topic.name}]})["topics"][0]["topic_id"]
-    request = {"group_id": "queue", "member_id": "member", "max_wait_ms": 500, "min_bytes": 1, "max_records": 1, "batch_size": 1,
-               "topics": [{"topic_id": topic_id, "partitions": [{"partition_index": 0}]}]}
+    request = {
+        "group_id": "queue",
+        "member_id": "member",
+        "max_wait_ms": 500,
+        "min_bytes": 1,
+        "max_records": 1,
+        "batch_size": 1,
+        "topics": [{"topic_id": topic_id, "partitions": [{"partition_index": 0}]}],
+    }
     begin = time.monotonic()
     expect(node.ask("ShareFetch", 2, request)["responses"][0]["partitions"][0], "KAFKA_STORAGE_ERROR")
     check(time.monotonic() - begin >= 0.1, "the ShareFetch has not waited")
@@ -129,7 +154,9 @@ def check_share_fetch_waits(node, topic):
 
 def damage(cluster):
     """a half-loaded log never leads, also after a crash, and continues after a repair or the override"""
-    repaired, abandoned = topics = [History(cluster, name, [2], BACKED_UP).add(400) for name in ("repaired", "abandoned")]
+    repaired, abandoned = topics = [
+        History(cluster, name, [2], BACKED_UP).add(400) for name in ("repaired", "abandoned")
+    ]
     cluster.until(lambda: all(len(it.objects(".index")) > 3 for it in topics), "the copies have several objects")
     lose_disk(cluster[2])
     paths = [cluster.store.path / it.objects(".log")[2] for it in topics]
@@ -178,7 +205,10 @@ def missed_load(cluster):
     cluster[1].stop()
     cluster.start(2)
     cluster.start(3)
-    cluster.until(lambda: re.search(r"\tElr: 1?\t", cluster.yeoul("topics", "--describe", "--topic", topic.name).stdout), "both leave the ELR")
+    cluster.until(
+        lambda: re.search(r"\tElr: 1?\t", cluster.yeoul("topics", "--describe", "--topic", topic.name).stdout),
+        "both leave the ELR",
+    )
     lead(topic, 2).check_records()
 
 
@@ -202,10 +232,12 @@ def surviving_producer(cluster):
 
 def excluded(cluster):
     """`yeoul backup` accepts a topic that switches its own backup off"""
+
     def passes():
         command = [yeoul_binary(), "backup", "--bootstrap-server", cluster.bootstrap, "--output", "json"]
         report = json.loads(subprocess.run(command, capture_output=True, timeout=SECONDS_MAX).stdout)
         return report["backup"] and any(it["name"] == "backup" and it["passes"] for it in report["checks"])
+
     History(cluster, "scratch", [2], BACKED_UP | {"yeoul.backup.enable": "false"}).add(1)
     History(cluster, "valuable", [2], BACKED_UP).add(1)
     cluster.until(passes, "the check of the backup passes")
@@ -226,4 +258,6 @@ def age(cluster):
         same(json.loads(status(cluster, "--output", "json"))["backup"]["lagMs"], None)
         check(metric(node, "yeoul_backup_unknown_partitions") > 0, "the metrics know the age")
     wait_for_status(cluster, "The backup is up to date.")
-    cluster.until(lambda: "백업이 최신" in Browser(node, {"Accept-Language": "ko"}).get("/").text, "the console shows the age")
+    cluster.until(
+        lambda: "백업이 최신" in Browser(node, {"Accept-Language": "ko"}).get("/").text, "the console shows the age"
+    )

@@ -13,7 +13,10 @@ from tests.storage.tiering.tiers import Directory, History
 def early_records(cluster):
     """records that an old directory accepts without its store are saved when the newer objects replace them"""
     store = cluster.store.path
-    counts = {History(cluster, name).add(10).wait_until_only_in_tier(): count for name, count in [("short", 20), ("long", 50), ("deleted", 20)]}
+    counts = {
+        History(cluster, name).add(10).wait_until_only_in_tier(): count
+        for name, count in [("short", 20), ("long", 50), ("deleted", 20)]
+    }
     cluster.stop()
     copies = {node.data: shutil.copytree(node.data, Path(cluster.home, f"copy-{node.id}")) for node in cluster.nodes}
     cluster.start().wait_until_in_sync()
@@ -35,14 +38,21 @@ def early_records(cluster):
     hidden.rename(store)
     cluster.start().lift_bar()
     for topic, records in early.items():
+
         def is_saved():
             # The broker saves them in a directory that it renames afterwards.
-            saved = b"".join(path.read_bytes() for data in copies for path in data.glob(f"{topic.name}-0.*stray/*.saved"))
+            saved = b"".join(
+                path.read_bytes() for data in copies for path in data.glob(f"{topic.name}-0.*stray/*.saved")
+            )
             return all(value in saved for value in records.values())
+
         same(min(records), 10)
         cluster.until(is_saved, f"the early records of {topic.name} are saved")
     for line in ("for each .saved file", "the store was ahead"):
-        cluster.until(lambda: sum(node.log.read_text().count(line) for node in cluster.nodes) >= len(early), f"each leader logs: {line}")
+        cluster.until(
+            lambda: sum(node.log.read_text().count(line) for node in cluster.nodes) >= len(early),
+            f"each leader logs: {line}",
+        )
     for topic, records in early.items():
         topic.expected = records | topic.expected
         topic.add(10).wait_until_only_in_tier().check_records(55 if topic.name == "deleted" else 0)
@@ -54,8 +64,11 @@ def truncated_offsets(lake, topic):
 
 def table_ahead(cluster):
     """a table that is ahead of its restored topic gets each new record, and counts the lost offsets"""
-    counts = {History(cluster, f"{place}{count}", configs={"yeoul.table.enable": "true"}).add(20): count
-              for place in ("local", "tiered") for count in (10, 30, 50)}
+    counts = {
+        History(cluster, f"{place}{count}", configs={"yeoul.table.enable": "true"}).add(20): count
+        for place in ("local", "tiered")
+        for count in (10, 30, 50)
+    }
     for topic in counts:
         topic.wait_until_only_in_tier()
     wait_for_backup(cluster, ends={topic.name: 20 for topic in counts})

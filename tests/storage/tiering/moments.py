@@ -13,7 +13,16 @@ from pathlib import Path
 from confluent_kafka import TopicPartition
 
 from tests.compatibility.systems import connect
-from tests.compatibility.systems.streams import BROKER_PROPERTIES, COUNTS, LINES, PARTITIONS, REPARTITION, STREAMS_PROTOCOL, WORDS, WordCount
+from tests.compatibility.systems.streams import (
+    BROKER_PROPERTIES,
+    COUNTS,
+    LINES,
+    PARTITIONS,
+    REPARTITION,
+    STREAMS_PROTOCOL,
+    WORDS,
+    WordCount,
+)
 from tests.harness.broker import REPOSITORY, python
 from tests.harness.checks import check, same, wait_until
 from tests.harness.clusters import SECONDS_MAX
@@ -49,6 +58,7 @@ def writing(cluster, topic, value_of=str):
             producer.poll(0)
         # No record of the lost cluster may reach the new one.
         producer.purge()
+
     with ThreadPoolExecutor() as pool:
         writer = pool.submit(write)
         try:
@@ -72,10 +82,12 @@ def running(cluster, name, *arguments):
 
 def kill_under_load(cluster, is_ready, keep_busy):
     """Calls keep_busy() until is_ready(report, ends) accepts a dry run. Then kills all nodes."""
+
     def is_stored():
         keep_busy()
         report, ends = rehearse(cluster)
         return report and is_ready(report, ends)
+
     wait_until(is_stored, SECONDS_MAX, "a restore point has a part of the load", pause=0.3)
     cluster.kill()
 
@@ -114,14 +126,20 @@ def create_topics(cluster, *names, **configs):
     """In a cluster, the same partition of the next topic has another leader."""
     ids = [node.id for node in cluster.brokers]
     for shift, name in enumerate(names):
-        assignment = [[ids[(shift + index + rank) % len(ids)] for rank in range(len(ids))] for index in range(PARTITIONS)]
+        assignment = [
+            [ids[(shift + index + rank) % len(ids)] for rank in range(len(ids))] for index in range(PARTITIONS)
+        ]
         cluster.create_topic(name, assignment, configs.get(name))
 
 
 def lose_billing(cluster):
     """Returns the number of restored orders, and how many of them had their invoice."""
+
     def is_ready(report, ends):
-        return report["groups"] and all(ends.get(("invoices", int(index)), 0) > int(end) + 100 for _, index, end in before)
+        return report["groups"] and all(
+            ends.get(("invoices", int(index)), 0) > int(end) + 100 for _, index, end in before
+        )
+
     before = [line.split(":") for line in cluster.yeoul("get-offsets", "--topic", "invoices").stdout.split()]
     with running(cluster, "billing") as check_running, writing(cluster, "orders") as acknowledged:
         kill_under_load(cluster, is_ready, check_running)
@@ -130,7 +148,10 @@ def lose_billing(cluster):
     orders = values_of(cluster, "orders")
     check_acknowledged(acknowledged, orders, report)
     with billing(cluster) as consumer:
-        offsets = [it.offset for it in consumer.committed([TopicPartition("orders", index) for index in range(PARTITIONS)], SECONDS_MAX)]
+        offsets = [
+            it.offset
+            for it in consumer.committed([TopicPartition("orders", index) for index in range(PARTITIONS)], SECONDS_MAX)
+        ]
     check(min(offsets) > 0, f"the group has the offsets {offsets}")
     billed = [values[:offset] for values, offset in zip(orders, offsets)]
     same(values_of(cluster, "invoices"), billed)
@@ -151,9 +172,11 @@ def service(cluster, losses=1):
     orders = values_of(cluster, "orders")
     with running(cluster, "billing") as check_running:
         for topic in ("invoices", "ledger"):
+
             def has_last_orders():
                 check_running()
                 return {values[-1] for values in orders} <= set(flat(values_of(cluster, topic)))
+
             cluster.until(has_last_orders, f"the topic {topic} has the new orders")
             same(values_of(cluster, topic), orders)
     return ", ".join(f"{billed:,} of {restored:,} orders were billed" for restored, billed in counts)
@@ -166,8 +189,10 @@ def repeated_losses(cluster):
 
 def share_group(cluster):
     """a share group loses all disks with a backlog, and then skips no job"""
+
     def is_ready(report, ends):
         return report["share_groups"] and all(ends.get(("results", index), 0) > 20 for index in range(PARTITIONS))
+
     create_topics(cluster, "jobs", "results")
     # The worker is slower than the producer.
     with running(cluster, "worker", "0.02") as check_running, writing(cluster, "jobs") as acknowledged:
@@ -178,14 +203,16 @@ def share_group(cluster):
     check_acknowledged(acknowledged, jobs, report)
     same(set(flat(results)) - set(flat(jobs)), set())
     # The group has joined after the first jobs.
-    wanted = set(flat(values[values.index(done[0]):] for values, done in zip(jobs, results)))
+    wanted = set(flat(values[values.index(done[0]) :] for values, done in zip(jobs, results)))
     waiting = wanted - set(flat(results))
     check(waiting, "the group had no backlog")
 
     with running(cluster, "worker", "0") as check_running:
+
         def has_finished():
             check_running()
             return wanted <= set(flat(values_of(cluster, "results")))
+
         cluster.until(has_finished, f"the worker finishes the {len(waiting):,} waiting jobs")
     finished = flat(values_of(cluster, "results"))
     return f"{len(waiting):,} waiting jobs, {len(finished) - len(set(finished)):,} repetitions"
@@ -204,12 +231,14 @@ def word_count(cluster, settings):
 
 def streams(cluster, settings=()):
     """Kafka Streams with exactly-once loses all disks under load, and then counts each word once, with only an empty state.dir"""
+
     def line(number):
         return " ".join(WORDS[number * factor % len(WORDS)] for factor in (1, 3, 7))
 
     def is_ready(report, ends):
         has_purged = any(it["topic"] == REPARTITION and it["start_offset"] for it in report["partitions"])
         return has_purged and sum(ends.get((COUNTS, index), 0) for index in range(PARTITIONS)) > quiet_end + 3_000
+
     with word_count(cluster, settings) as job:
         job.create()
         quiet_end = job.end_of(COUNTS)
@@ -253,6 +282,7 @@ def connectors(cluster):
     def has_arrived():
         worker.check_running()
         return set(sent) <= set(pipe.arrived())
+
     try:
         workers.create()
         pipe.reader.close()
@@ -272,4 +302,6 @@ def connectors(cluster):
     # The sink's file has survived, so only the topic shows whether the source has repeated the lost lines.
     (copied,) = values_of(cluster, pipe.topic, 1)
     same([value.decode() for value in dict.fromkeys(copied)], sent)
-    return f"{report['ends'][pipe.topic]:,} of {len(sent):,} lines were restored, {len(copied) - len(sent):,} repetitions"
+    return (
+        f"{report['ends'][pipe.topic]:,} of {len(sent):,} lines were restored, {len(copied) - len(sent):,} repetitions"
+    )

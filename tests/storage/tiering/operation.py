@@ -13,7 +13,17 @@ NO_STORE = {"remote.log.storage.system.enable": "false"}
 
 
 def create(cluster, name, code=0):
-    done = cluster.yeoul("topics", "--create", "--topic", name, "--replica-assignment", 1, "--config", "remote.storage.enable=true", code=code)
+    done = cluster.yeoul(
+        "topics",
+        "--create",
+        "--topic",
+        name,
+        "--replica-assignment",
+        1,
+        "--config",
+        "remote.storage.enable=true",
+        code=code,
+    )
     return done.stdout + done.stderr
 
 
@@ -40,7 +50,10 @@ def feature(cluster):
     guest.stop()
     same([FEATURE in create(cluster, name) for name in ("first", "second")], [True, False])
     cluster.until(lambda: FEATURE in cluster[1].log.read_text(), "the log names the feature")
-    check(FEATURE in cluster.yeoul("migrate", "check", "--to", KAFKA, code=1).stdout, "migrate check does not name the feature")
+    check(
+        FEATURE in cluster.yeoul("migrate", "check", "--to", KAFKA, code=1).stdout,
+        "migrate check does not name the feature",
+    )
     topic = History(cluster, "gone", [1]).add().wait_until_only_in_tier()
     cluster.yeoul("topics", "--delete", "--topic", topic.name)
     cluster.until(lambda: not topic.objects(), "a broker deletes the objects")
@@ -50,17 +63,28 @@ def figures(cluster):
     """the console, the metrics and yeoul status show the tier, and a broker that has lost its settings"""
     node, topic = cluster[1], History(cluster, "shown").add().wait_until_only_in_tier()
     size = sum((cluster.store.path / key).stat().st_size for key in topic.objects(".log"))
+
     def shown(*keys):
         return tuple(map(Browser(node).get("/api/v1/topics/shown").json().get, keys))
-    cluster.until(lambda: shown("tier") == ({"local_bytes": 0, "tiered_bytes": size, "waiting_since_ms": None},), "the console shows the tier")
+
+    cluster.until(
+        lambda: shown("tier") == ({"local_bytes": 0, "tiered_bytes": size, "waiting_since_ms": None},),
+        "the console shows the tier",
+    )
     same(shown("size_bytes", "messages"), (size, topic.count))
-    names = ("kafka_server_brokertopicmetrics_remotelogsizebytes", 'kafka_log_log_logstartoffset{topic="shown"', "yeoul_tier_failing")
+    names = (
+        "kafka_server_brokertopicmetrics_remotelogsizebytes",
+        'kafka_log_log_logstartoffset{topic="shown"',
+        "yeoul_tier_failing",
+    )
     same([metric(node, name) for name in names], [size, 0, 0])
     settings, node.extra = node.extra, node.extra | NO_STORE
     cluster.restart()
     topic.add()
     same(metric(node, "yeoul_tier_failing"), 1)
-    status = subprocess.run([yeoul_binary(), "status", "--bootstrap-server", node.bootstrap], capture_output=True, text=True).stdout
+    status = subprocess.run(
+        [yeoul_binary(), "status", "--bootstrap-server", node.bootstrap], capture_output=True, text=True
+    ).stdout
     for text in (status, Browser(node).get("/").text, node.log.read_text()):
         check("rsm.config.url" in text, f"the missing setting is not named in: {text}")
     node.extra = settings
@@ -71,10 +95,16 @@ def figures(cluster):
 def default_store(cluster):
     """a single node without a properties file has a store, which is gone before Apache Kafka takes over"""
     node = cluster[1]
+
     def spawn():
-        overrides = [f"--override={key}={value}" for key, value in node.properties().items() if key not in STORE_SETTINGS]
+        overrides = [
+            f"--override={key}={value}" for key, value in node.properties().items() if key not in STORE_SETTINGS
+        ]
         with open(node.log, "ab") as log:
-            node.process = subprocess.Popen([yeoul_binary(), "server", "--data", node.data, *overrides], stdout=log, stderr=log)
+            node.process = subprocess.Popen(
+                [yeoul_binary(), "server", "--data", node.data, *overrides], stdout=log, stderr=log
+            )
+
     node.spawn, folder = spawn, node.data / "yeoul.tier"
     cluster.restart()
     same(folder.exists(), False)

@@ -15,7 +15,15 @@ from tests.storage.tiering.backups import add_secret, holders, tier_of, wait_unt
 from tests.storage.tiering.kept import BACKED_UP
 from tests.storage.tiering.operation import FEATURE, disables_feature
 from tests.storage.tiering.recovery import restore, single_node, wait_for_backup
-from tests.storage.tiering.tiers import EARLIEST_LOCAL, SHORT_INTERVALS, SMALL_SEGMENTS, TIERED, Directory, History, TieredCluster
+from tests.storage.tiering.tiers import (
+    EARLIEST_LOCAL,
+    SHORT_INTERVALS,
+    SMALL_SEGMENTS,
+    TIERED,
+    Directory,
+    History,
+    TieredCluster,
+)
 
 # A busy machine must not silence the owner.
 PROPERTIES = SHORT_INTERVALS | {"yeoul.tier.heartbeat.interval.ms": 3_000}
@@ -23,7 +31,10 @@ PROPERTIES = SHORT_INTERVALS | {"yeoul.tier.heartbeat.interval.ms": 3_000}
 
 def wait_for_status(cluster, text):
     command = [yeoul_binary(), "status", "--bootstrap-server", cluster.bootstrap]
-    cluster.until(lambda: text in " ".join(subprocess.run(command, capture_output=True, text=True).stdout.split()), f"the status says: {text}")
+    cluster.until(
+        lambda: text in " ".join(subprocess.run(command, capture_output=True, text=True).stdout.split()),
+        f"the status says: {text}",
+    )
 
 
 def unmounted(cluster):
@@ -41,7 +52,10 @@ def unmounted(cluster):
     (erasure_id,) = erase_offsets(cluster[1], old.name, [offset])
     old.delete()
     wait_for_status(cluster, "Mount its volume")
-    cluster.until(lambda: "lacks its identity" in (tier_of(cluster[1], erasure_id).get("obstacle") or ""), "the receipt has the error")
+    cluster.until(
+        lambda: "lacks its identity" in (tier_of(cluster[1], erasure_id).get("obstacle") or ""),
+        "the receipt has the error",
+    )
     same((cluster.store.keys(), new.offset(EARLIEST_LOCAL)), ([], 0))
     volume.rename(store)
     wait_until_erased(old, erasure_id, secret)

@@ -9,7 +9,14 @@ from tests.harness.checks import check, same
 from tests.harness.clusters import SECONDS_MAX
 from tests.operations.console.web import Browser
 from tests.storage.tiering.recovery import READ_ONLY, restore, single_node, wait_for_backup
-from tests.storage.tiering.restores import BACKUP, UNTIERED, check_needs_no_reset, commands_of, wait_for_copy, wait_for_omission
+from tests.storage.tiering.restores import (
+    BACKUP,
+    UNTIERED,
+    check_needs_no_reset,
+    commands_of,
+    wait_for_copy,
+    wait_for_omission,
+)
 from tests.storage.tiering.tiers import TIERED, History
 
 AGE = "yeoul_backup_point_age_seconds"
@@ -23,17 +30,21 @@ def backup(cluster, *flags):
 
 def wait_for_status(cluster, **expected):
     """Waits until `yeoul backup` knows the point's age, and has these fields."""
+
     def matches():
         report = json.loads(backup(cluster, "--output", "json") or "{}")
         point = report.get("point")
         return point and point["ageMs"] is not None and expected.items() <= point.items()
+
     cluster.until(matches, f"the restore point has an age and {expected}")
 
 
 def wait_for_texts(cluster, *texts):
     """Waits until `yeoul backup` and the console show each text."""
+
     def console():
         return " ".join(it.text for it in Browser(cluster[1]).get("/").page.all("p", id="restore-point"))
+
     cluster.until(lambda: all(map(backup(cluster).__contains__, texts)), f"yeoul backup says {texts}")
     cluster.until(lambda: all(map(console().__contains__, texts)), f"the console says {texts}")
 
@@ -93,7 +104,10 @@ def omitted(cluster):
 
     with single_node(cluster, "new") as new:
         done = new.yeoul("storage", "restore", "--from", cluster.store.url, code=1)
-        check("Z, except for paused-0\n" in done.stdout and "cannot return to one moment" in done.stderr, f"{done.stdout}{done.stderr}")
+        check(
+            "Z, except for paused-0\n" in done.stdout and "cannot return to one moment" in done.stderr,
+            f"{done.stdout}{done.stderr}",
+        )
         for topic in (orders, paused):
             topic.cluster = new
             topic.check_records()
@@ -120,6 +134,7 @@ def late_schemas(cluster):
 
     def ends():
         return restore(cluster, cluster.store, "--dry-run")["ends"]
+
     wait_for_backup(cluster, "--newest", ends={"orders": 20}, schemas=1)
     cluster.until(lambda: ends() != {"orders": 10} or cluster.metrics(AGE)[0] > 15, "a round ends")
     same(ends(), {"orders": 10})

@@ -32,7 +32,11 @@ def proxy_to(home, port):
             while self.rfile.readline().strip():
                 pass
             self.wfile.write(b"HTTP/1.1 200 OK\r\n\r\n")
-            with contextlib.suppress(OSError), tls.wrap_socket(self.request, True) as client, socket.create_connection(("127.0.0.1", port)) as server:
+            with (
+                contextlib.suppress(OSError),
+                tls.wrap_socket(self.request, True) as client,
+                socket.create_connection(("127.0.0.1", port)) as server,
+            ):
                 while data := (source := select.select([client, server], [], [])[0][0]).recv(1 << 20):
                     (server if source is client else client).sendall(data)
 
@@ -44,7 +48,12 @@ def proxy_to(home, port):
 
 
 def variables(store, proxy):
-    return {"AWS_ACCESS_KEY_ID": store.KEY, "AWS_SECRET_ACCESS_KEY": store.SECRET, "AWS_ENDPOINT": URL, "HTTPS_PROXY": proxy}
+    return {
+        "AWS_ACCESS_KEY_ID": store.KEY,
+        "AWS_SECRET_ACCESS_KEY": store.SECRET,
+        "AWS_ENDPOINT": URL,
+        "HTTPS_PROXY": proxy,
+    }
 
 
 def tier(cluster):
@@ -59,7 +68,9 @@ def tier(cluster):
         cluster.restart()
         topic.wait_until_only_in_tier().check_records()
         environment = os.environ | variables(cluster.store, proxy)
-        error = cluster.yeoul("storage", "restore", "--from", cluster.store.url, "--dry-run", code=1, env=environment).stderr
+        error = cluster.yeoul(
+            "storage", "restore", "--from", cluster.store.url, "--dry-run", code=1, env=environment
+        ).stderr
         check(remedy in error and "--from-config" in error, error)
         settings = node.home / "store.properties"
         settings.write_text("".join(f"{key}={value}\n" for key, value in node.extra.items()))
@@ -83,7 +94,10 @@ def lake(cluster):
 def console(cluster):
     """the console reaches a private registry"""
     node, remedy = cluster[1], "yeoul.console.registry.ssl.truststore.location"
-    with other_registry(lambda _: (200, [])) as flag, proxy_to(cluster.home, int(flag.rpartition(":")[2].split("/")[0])) as (proxy, authority):
+    with (
+        other_registry(lambda _: (200, [])) as flag,
+        proxy_to(cluster.home, int(flag.rpartition(":")[2].split("/")[0])) as (proxy, authority),
+    ):
         node.extra |= {"yeoul.console.registry.url": URL, "yeoul.console.registry.proxy.url": proxy}
         cluster.restart()
         cluster.until(lambda: remedy in Browser(node).request("GET", "/schemas").text, "the page names the setting")

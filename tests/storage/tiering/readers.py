@@ -30,7 +30,9 @@ def consumers(cluster):
     cluster.restart()
     topic.check_records(**{"max.partition.fetch.bytes": 1})
     partition = TopicPartition(topic.name, 0)
-    with closing(KafkaConsumer(bootstrap_servers=cluster.bootstrap, consumer_timeout_ms=SECONDS_MAX * 1000, fetch_max_wait_ms=10)) as consumer:
+    with closing(
+        KafkaConsumer(bootstrap_servers=cluster.bootstrap, consumer_timeout_ms=SECONDS_MAX * 1000, fetch_max_wait_ms=10)
+    ) as consumer:
         consumer.assign([partition])
         for start in (0, 137, 299):
             consumer.seek(partition, start)
@@ -40,7 +42,9 @@ def consumers(cluster):
 
 def add_transactions(topic):
     """The markers of the long transactions come several segments after their first records."""
-    aborting, committing = producers = [topic.cluster.transactional_producer(f"{topic.name}-{number}") for number in range(2)]
+    aborting, committing = producers = [
+        topic.cluster.transactional_producer(f"{topic.name}-{number}") for number in range(2)
+    ]
     for producer in producers:
         producer.begin_transaction()
     topic.send(aborting, 5)
@@ -56,8 +60,13 @@ def add_transactions(topic):
 
 def transactions(cluster):
     """read_committed hides a transaction that was aborted several segments later"""
-    topic = add_transactions(History(cluster, "atomic")).check_records().check_records(**{"max.partition.fetch.bytes": 1})
-    same(len(list(read_committed(cluster.bootstrap, topic.name, settings={"isolation.level": "read_uncommitted"}))), topic.count)
+    topic = (
+        add_transactions(History(cluster, "atomic")).check_records().check_records(**{"max.partition.fetch.bytes": 1})
+    )
+    same(
+        len(list(read_committed(cluster.bootstrap, topic.name, settings={"isolation.level": "read_uncommitted"}))),
+        topic.count,
+    )
 
 
 def share_group(cluster):
@@ -66,8 +75,14 @@ def share_group(cluster):
     RawGroups(topic.leader()).start_offsets(topic.name, topic.name, [0])
     with ShareConsumer({"bootstrap.servers": cluster.bootstrap, "group.id": topic.name, "log_level": 0}) as consumer:
         consumer.subscribe([topic.name])
-        cluster.until(lambda: received.extend(consumer.poll(0.1)) or len(received) >= topic.count, "the share group receives all records")
-    same(sorted((it.offset(), it.value(), it.delivery_count()) for it in received), [(*it, 1) for it in topic.expected.items()])
+        cluster.until(
+            lambda: received.extend(consumer.poll(0.1)) or len(received) >= topic.count,
+            "the share group receives all records",
+        )
+    same(
+        sorted((it.offset(), it.value(), it.delivery_count()) for it in received),
+        [(*it, 1) for it in topic.expected.items()],
+    )
 
 
 def timestamps(cluster):
@@ -75,7 +90,14 @@ def timestamps(cluster):
     topic = History(cluster, "times").add(100, codec="zstd").add(1, timestamp=WRITTEN_MS + 5000)
     cluster.restart()
     topic.add(99).wait_until_only_in_tier().keep_local().add(10)
-    expected = {0: 0, WRITTEN_MS + 7: 7, WRITTEN_MS + 99: 99, WRITTEN_MS + 205: 100, WRITTEN_MS + 5001: -1, MAX_TIMESTAMP: 100}
+    expected = {
+        0: 0,
+        WRITTEN_MS + 7: 7,
+        WRITTEN_MS + 99: 99,
+        WRITTEN_MS + 205: 100,
+        WRITTEN_MS + 5001: -1,
+        MAX_TIMESTAMP: 100,
+    }
     same({timestamp: topic.offset(timestamp) for timestamp in expected}, expected)
     fields = {"replica_id": -1, "topics": [{"topic": topic.name, "partitions": [{"leader_epoch": 0}]}]}
     (row,) = topic.leader().ask("OffsetForLeaderEpoch", 4, fields)["topics"][0]["partitions"]
@@ -97,11 +119,18 @@ def queries(cluster):
 
 def gaps(cluster):
     """a consumer reads across the gaps of a formerly compacted topic (KAFKA-15388)"""
-    topic = History(cluster, "gaps", configs={"remote.storage.enable": "false", "cleanup.policy": "compact", "min.cleanable.dirty.ratio": 0})
+    topic = History(
+        cluster,
+        "gaps",
+        configs={"remote.storage.enable": "false", "cleanup.policy": "compact", "min.cleanable.dirty.ratio": 0},
+    )
     topic.add(20).add(key="replaced").add(150)
     for offset in range(20, 219):
         del topic.expected[offset]
-    cluster.until(lambda: len(list(read_committed(cluster.bootstrap, topic.name))) == len(topic.expected), "the cleaner removes the replaced values")
+    cluster.until(
+        lambda: len(list(read_committed(cluster.bootstrap, topic.name))) == len(topic.expected),
+        "the cleaner removes the replaced values",
+    )
     topic.configure({"remote.storage.enable": "true"}, "INVALID_CONFIG")
     topic.configure({"cleanup.policy": "delete", "remote.storage.enable": "true"})
     topic.configure({"cleanup.policy": "compact"}, "INVALID_CONFIG")
@@ -113,13 +142,37 @@ def kafka_tools(cluster):
     topic = History(cluster, "java").add().wait_until_only_in_tier().keep_local().add(1)
     atomic = add_transactions(History(cluster, "java-atomic"))
     with KafkaTools() as tools:
+
         def output(tool, topic, *words):
-            code, printed, errors = tools.call(f"org.apache.kafka.tools.{tool}", ["--bootstrap-server", cluster.bootstrap, "--topic", topic.name, *words], "")
+            code, printed, errors = tools.call(
+                f"org.apache.kafka.tools.{tool}",
+                ["--bootstrap-server", cluster.bootstrap, "--topic", topic.name, *words],
+                "",
+            )
             check(code == 0, f"{tool} exited with {code}: {errors}")
             return printed
-        offsets = {"earliest": 0, "earliest-local": 200, "latest-tiered": 199, "earliest-pending-upload": 200, "latest": 201, str(WRITTEN_MS + 42): 42}
-        same({time: output("GetOffsetShell", topic, "--time", time) for time in offsets}, {time: f"java:0:{it}\n" for time, it in offsets.items()})
-        flags = ["--from-beginning", "--isolation-level", "read_committed", "--max-messages", str(len(atomic.expected)), "--timeout-ms", "60000"]
+
+        offsets = {
+            "earliest": 0,
+            "earliest-local": 200,
+            "latest-tiered": 199,
+            "earliest-pending-upload": 200,
+            "latest": 201,
+            str(WRITTEN_MS + 42): 42,
+        }
+        same(
+            {time: output("GetOffsetShell", topic, "--time", time) for time in offsets},
+            {time: f"java:0:{it}\n" for time, it in offsets.items()},
+        )
+        flags = [
+            "--from-beginning",
+            "--isolation-level",
+            "read_committed",
+            "--max-messages",
+            str(len(atomic.expected)),
+            "--timeout-ms",
+            "60000",
+        ]
         same(output("consumer.ConsoleConsumer", atomic, *flags).encode().splitlines(), list(atomic.expected.values()))
 
 

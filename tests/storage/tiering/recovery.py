@@ -19,12 +19,17 @@ from tests.storage.tiering.uploads import wait_for_adoption
 
 ONLY_TAIL_BACKUPS = {"local.retention.ms": -2, "segment.index.bytes": 1 << 20}
 READ_ONLY = {"remote.log.copy.disable": "true", "local.retention.ms": -2, "local.retention.bytes": -2}
-OPEN_WITHOUT_ACLS = {"authorizer.class.name": AUTHORIZER["authorizer.class.name"], "allow.everyone.if.no.acl.found": "true"}
+OPEN_WITHOUT_ACLS = {
+    "authorizer.class.name": AUTHORIZER["authorizer.class.name"],
+    "allow.everyone.if.no.acl.found": "true",
+}
 
 
 def restore(cluster, store, *flags, code=0):
     """Returns the report, with `ends` by topic."""
-    report = json.loads(cluster.yeoul("storage", "restore", "--from", store.url, "--output", "json", *flags, code=code).stdout)
+    report = json.loads(
+        cluster.yeoul("storage", "restore", "--from", store.url, "--output", "json", *flags, code=code).stdout
+    )
     return report | {"ends": {it["topic"]: it["end_offset"] for it in report["partitions"]}}
 
 
@@ -35,6 +40,7 @@ def wait_for_backup(cluster, *flags, **expected):
         except Failure as failure:
             return check_too_early(failure)
         return is_consistent(report) and all(report[key] == value for key, value in expected.items())
+
     cluster.until(is_stored, f"the backup has {expected}")
 
 
@@ -56,7 +62,10 @@ def committed(cluster, topic):
 
 def rehearsal(cluster):
     """a single node restores a live cluster, ends its open transaction, and repeats without undoing anything"""
-    old, recent = History(cluster, "old").add().wait_until_only_in_tier(), History(cluster, "recent", configs=ONLY_TAIL_BACKUPS)
+    old, recent = (
+        History(cluster, "old").add().wait_until_only_in_tier(),
+        History(cluster, "recent", configs=ONLY_TAIL_BACKUPS),
+    )
     cluster.create_topic("taken", partitions=1, configs={"yeoul.backup.enable": "false"})
     producer = cluster.transactional_producer("open")
     producer.begin_transaction()
@@ -83,7 +92,10 @@ def rehearsal(cluster):
         check("does not see the copy" in str(report["problems"]) and not report["topics"], str(report))
         report = restore(new, cluster.store, code=1)
         check(len(report["problems"]) == 1 and "`taken`" in report["problems"][0], str(report))
-        check("replicas of topic `old`" in str(report["missing"]) and "no authorizer" in str(report["missing"]), str(report))
+        check(
+            "replicas of topic `old`" in str(report["missing"]) and "no authorizer" in str(report["missing"]),
+            str(report),
+        )
         same((old.offset(EARLIEST), committed(new, "old")), (15, (50, "note")))
         old.expected |= old.send(early, 10)
         commit(new, "old", 215)
@@ -93,7 +105,10 @@ def rehearsal(cluster):
         recent.add(5).check_records()
         check_none_hangs(new, "recent")
         check("12345" in new.yeoul("configs", "--describe", "--client", "shop").stdout, "the quota is missing")
-        check("54321" in new.yeoul("configs", "--describe", "--broker-defaults").stdout, "the cluster's setting is missing")
+        check(
+            "54321" in new.yeoul("configs", "--describe", "--broker-defaults").stdout,
+            "the cluster's setting is missing",
+        )
 
 
 def damage(cluster):
@@ -104,22 +119,35 @@ def damage(cluster):
     cluster.yeoul("acls", "--add", "--allow-principal", "User:admin", "--cluster", "--operation", "Alter")
     wait_for_backup(cluster, ends={"history": 210}, acls=1)
     cluster.kill()
-    for key in (history.objects(".piece")[-1], history.objects(".manifest")[-1], history.objects(".index")[0], history.objects(".log")[0]):
+    for key in (
+        history.objects(".piece")[-1],
+        history.objects(".manifest")[-1],
+        history.objects(".index")[0],
+        history.objects(".log")[0],
+    ):
         path = cluster.store.path / key
         intact = path.read_bytes()
         # A manifest and an index have two copies of their content.
         for damaged in (intact[:-1], intact.replace(intact[:20], intact[:7] + bytes([intact[7] ^ 1]) + intact[8:20])):
             path.write_bytes(damaged)
-            check(key in str(restore(cluster, cluster.store, "--dry-run", code=1)["problems"]), f"the report does not name {key}")
+            check(
+                key in str(restore(cluster, cluster.store, "--dry-run", code=1)["problems"]),
+                f"the report does not name {key}",
+            )
         path.write_bytes(intact)
     path.unlink()
     with single_node(cluster, "new") as new:
         same(restore(new, cluster.store, code=1)["topics"], 0)
     # The restored ACL takes the permission for a restore away.
     with single_node(cluster, "secured", OPEN_WITHOUT_ACLS) as history.cluster:
-        check(key in str(restore(history.cluster, cluster.store, "--accept-loss")["missing"]), "the report hides the loss")
+        check(
+            key in str(restore(history.cluster, cluster.store, "--accept-loss")["missing"]), "the report hides the loss"
+        )
         history.check_records(int(Path(history.objects(".log")[0]).name[:20]))
-        check("Alter" in history.cluster.yeoul("storage", "restore", "--from", cluster.store.url, code=1).stderr, "no permission was checked")
+        check(
+            "Alter" in history.cluster.yeoul("storage", "restore", "--from", cluster.store.url, code=1).stderr,
+            "no permission was checked",
+        )
 
 
 def second_loss(cluster):
@@ -139,14 +167,26 @@ def second_loss(cluster):
     source = {path: path.read_bytes() for path in files_below(cluster.store.path)}
     cluster.lose_all_disks()
     first = restore(cluster, cluster.store)
-    same([key for key in cluster.store.keys() if cluster.store.path / key not in source and secret in cluster.store.read(key)], [])
+    same(
+        [
+            key
+            for key in cluster.store.keys()
+            if cluster.store.path / key not in source and secret in cluster.store.read(key)
+        ],
+        [],
+    )
     history.add()
     same(restore(cluster, cluster.store), first)
-    cluster.until(lambda: "complete" in cluster.yeoul("erase", "--list").stdout.lower().split(), "the imported erasure completes")
+    cluster.until(
+        lambda: "complete" in cluster.yeoul("erase", "--list").stdout.lower().split(), "the imported erasure completes"
+    )
     (second,) = {path.name for path in cluster.store.path.glob("*/backup/*")} - {first["backup_id"]}
     wait_for_backup(cluster, "--backup", second, ends={"history": 400})
     cluster.lose_all_disks()
-    check(f"--backup {second}" in cluster.yeoul("storage", "restore", "--from", cluster.store.url, code=1).stderr, "no choice is offered")
+    check(
+        f"--backup {second}" in cluster.yeoul("storage", "restore", "--from", cluster.store.url, code=1).stderr,
+        "no choice is offered",
+    )
     restore(cluster, cluster.store, "--backup", second)
     same(len(history.add().check_records().expected), 599)
     same([path for path, content in source.items() if path.read_bytes() != content], [])
@@ -185,7 +225,9 @@ def old_directory(cluster):
         cluster.start().wait_until_in_sync()
         if backups:
             cluster.lift_bar()
-        (backup,) = cluster.until(lambda: {path.name for path in cluster.store.path.glob("*/backup/*")} - backups, "a new backup begins")
+        (backup,) = cluster.until(
+            lambda: {path.name for path in cluster.store.path.glob("*/backup/*")} - backups, "a new backup begins"
+        )
         backups.add(backup)
         wait_for_adoption(cluster, tiered)
         # The tier remembers these two producers. After the next start, no record may pass for their duplicate.
@@ -198,7 +240,13 @@ def old_directory(cluster):
         recent.expected = dict(kept)
         commit(cluster, recent.add(count).name, count)
         History(cluster, f"new-{count}")
-        wait_for_backup(cluster, "--backup", backup, ends={"recent": 10 + count, "tiered": tiered.offset(LATEST), f"new-{count}": 0}, groups=1)
+        wait_for_backup(
+            cluster,
+            "--backup",
+            backup,
+            ends={"recent": 10 + count, "tiered": tiered.offset(LATEST), f"new-{count}": 0},
+            groups=1,
+        )
     cluster.restart()
     History(cluster, "last")
     wait_for_backup(cluster, "--backup", backup, topics=4)
@@ -257,16 +305,24 @@ def way_back(cluster):
     cluster[1].stop()
     check("still uploads" in download(cluster, cluster[1], code=1).stderr, "the download did not check the settings")
     cluster.start().wait_until_in_sync()
-    check("Continue only if" in cluster.yeoul("storage", "download", "--help").stdout, "the help lacks the steps that errors refer to")
+    check(
+        "Continue only if" in cluster.yeoul("storage", "download", "--help").stdout,
+        "the help lacks the steps that errors refer to",
+    )
     advice = cluster.yeoul("storage", "download", "--check", code=1).stderr
-    check(advice.count("yeoul configs --bootstrap-server ") == 2, f"each topic needs a command for this cluster: {advice}")
+    check(
+        advice.count("yeoul configs --bootstrap-server ") == 2, f"each topic needs a command for this cluster: {advice}"
+    )
     for topic in (idle, history):
         # Apache Kafka can fail on a tiny index that has overflowed.
         topic.configure(READ_ONLY | {"segment.index.bytes": 1 << 20})
         topic.keep_local()
     for node in cluster.brokers:
         history.add()
-        check("still need the tier" in cluster.yeoul("storage", "download", "--check", code=1).stderr, "the check has another reason")
+        check(
+            "still need the tier" in cluster.yeoul("storage", "download", "--check", code=1).stderr,
+            "the check has another reason",
+        )
         download(cluster, node, code=1)
         node.stop() if node.id == 1 else node.kill()
         interrupt_download(cluster, node, history)

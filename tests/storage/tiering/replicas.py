@@ -109,7 +109,9 @@ def unclean_leader(cluster):
 
 def counted_once(cluster):
     """a new leader at 90 % of retention.bytes keeps the start (KAFKA-20732)"""
-    topic = History(cluster, "counted", configs={"retention.bytes": 1_160_000, "local.retention.ms": -2}).add(1000, 1000)
+    topic = History(cluster, "counted", configs={"retention.bytes": 1_160_000, "local.retention.ms": -2}).add(
+        1000, 1000
+    )
     cluster.until(lambda: topic.offset(LATEST_TIERED) > 900, "the closed segments are in the tier, and still local")
     lead(topic, 2).add()
     cluster.until(lambda: topic.offset(LATEST_TIERED) > 1100, "the new leader uploads")
@@ -136,4 +138,12 @@ def witness(cluster):
     lead(topic.add().check_records(), 1).check_records()
 
 
-LONG_SCENARIOS = [node_is_down, replaced_disk, leader_changes, diverged_follower, uncommitted_records, unclean_leader, counted_once]
+LONG_SCENARIOS = [
+    node_is_down,
+    replaced_disk,
+    leader_changes,
+    diverged_follower,
+    uncommitted_records,
+    unclean_leader,
+    counted_once,
+]

@@ -19,7 +19,11 @@ def odd_timestamps(cluster):
     for name, timestamp in (("timeless", -1), ("future", int(time.time() * 1000) + 50 * MINUTE_MS)):
         topic = History(cluster, name, configs={"retention.ms": 10 * MINUTE_MS})
         data = [{"name": name, "partition_data": [{"records": batch(record(b"odd"), times=(timestamp, timestamp))}]}]
-        expect(topic.leader().ask("Produce", 11, {"acks": -1, "timeout_ms": MINUTE_MS, "topic_data": data})["responses"][0]["partition_responses"][0])
+        expect(
+            topic.leader().ask("Produce", 11, {"acks": -1, "timeout_ms": MINUTE_MS, "topic_data": data})["responses"][
+                0
+            ]["partition_responses"][0]
+        )
         topic.expected[0] = b"odd"
         topic.wait_until_only_in_tier().add().wait_until_only_in_tier().check_records()
 
@@ -38,9 +42,12 @@ def fetch_limits(cluster):
         sizes = [len(expect(it["partitions"][0])["records"] or b"") for it in responses]
         check(sum(sizes) <= max(max_bytes, 101_000), f"a fetch of {max_bytes} bytes returns {sizes}")
         return sum(size > 100_000 for size in sizes)
+
     for topics in ([*tiered, local], [local, *tiered]):
         for max_bytes, count in ((1 << 20, 4), (250_000, 2), (1, 1)):
-            cluster.until(lambda: served(topics, max_bytes) == count, f"a fetch of {max_bytes} bytes serves {count} partitions")
+            cluster.until(
+                lambda: served(topics, max_bytes) == count, f"a fetch of {max_bytes} bytes serves {count} partitions"
+            )
 
 
 def time_queries(cluster):
@@ -74,7 +81,9 @@ def expired_tier(cluster):
 
 def freed_space(cluster):
     """local.retention.bytes applies, and no deleted file stays open (Aiven #560, #736)"""
-    topic = History(cluster, "freed", configs={"local.retention.ms": -2, "local.retention.bytes": 200_000}).add(1000, 1000)
+    topic = History(cluster, "freed", configs={"local.retention.ms": -2, "local.retention.bytes": 200_000}).add(
+        1000, 1000
+    )
     cluster.until(lambda: 720 < topic.offset(EARLIEST_LOCAL) < 820, "about 200 records stay local")
     topic.check_records()
 
@@ -82,6 +91,7 @@ def freed_space(cluster):
         with contextlib.suppress(FileNotFoundError):
             targets = list(map(os.readlink, Path(f"/proc/{cluster[1].process.pid}/fd").iterdir()))
             return any(topic.name in it for it in targets) and not any(it.endswith("(deleted)") for it in targets)
+
     cluster.until(has_closed_all, "only existing files are open")
 
 

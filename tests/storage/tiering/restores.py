@@ -29,7 +29,12 @@ def wait_for_copy(cluster, *topics, **expected):
 
     def is_stored():
         report, found = total_loss.rehearse(cluster, "--accept-loss")
-        return report and all(found.get(key, -1) >= end for key, end in ends.items()) and all(report[key] == value for key, value in expected.items())
+        return (
+            report
+            and all(found.get(key, -1) >= end for key, end in ends.items())
+            and all(report[key] == value for key, value in expected.items())
+        )
+
     cluster.wait_for_point()
     wait_until(is_stored, SECONDS_MAX, f"the backup has {ends} and {expected}", pause=0.5)
 
@@ -37,7 +42,10 @@ def wait_for_copy(cluster, *topics, **expected):
 def wait_for_omission(cluster, partition):
     """Waits until the restore point lacks exactly this partition."""
     cluster.wait_for_point()
-    cluster.until(lambda: restore(cluster, cluster.store, "--dry-run", "--accept-loss")["off_moment"] == [partition], f"the point omits {partition}")
+    cluster.until(
+        lambda: restore(cluster, cluster.store, "--dry-run", "--accept-loss")["off_moment"] == [partition],
+        f"the point omits {partition}",
+    )
 
 
 def commands_of(report):
@@ -55,7 +63,9 @@ def follow_steps(report, folder):
     """Runs the printed commands of Yeoul in a shell."""
     environment = os.environ | {"PATH": f"{Path(yeoul_binary()).resolve().parent}:{os.environ['PATH']}"}
     for command in (command for command in commands_of(report) if command.startswith("yeoul ")):
-        done = subprocess.run(["bash", "-c", command], cwd=folder, env=environment, capture_output=True, text=True, timeout=SECONDS_MAX)
+        done = subprocess.run(
+            ["bash", "-c", command], cwd=folder, env=environment, capture_output=True, text=True, timeout=SECONDS_MAX
+        )
         check(done.returncode == 0, f"{command}: {done.stdout}{done.stderr}")
 
 
@@ -71,7 +81,10 @@ def contents(store):
 
 def compacted(cluster):
     """a compacted topic returns with its offsets, without deleted keys and without aborted or open transactions"""
-    stock, orders = History(cluster, "stock", configs=COMPACTED).add(100), History(cluster, "orders", configs=UNTIERED).add()
+    stock, orders = (
+        History(cluster, "stock", configs=COMPACTED).add(100),
+        History(cluster, "orders", configs=UNTIERED).add(),
+    )
     producer = cluster.transactional_producer("stock")
     for key, end in (("k0", producer.commit_transaction), ("k1", producer.abort_transaction)):
         producer.begin_transaction()
@@ -79,7 +92,9 @@ def compacted(cluster):
         stock.send(producer, 5, key="k2")
         end(SECONDS_MAX)
     stock.add(200, key="k3")
-    cluster.until(lambda: next(read_committed(cluster.bootstrap, "stock")).offset() > 0, "the cleaner removes the deleted key")
+    cluster.until(
+        lambda: next(read_committed(cluster.bootstrap, "stock")).offset() > 0, "the cleaner removes the deleted key"
+    )
     expected = state_of(stock)
     producer.begin_transaction()
     stock.send(producer, 5, key="k4")
@@ -95,7 +110,10 @@ def compacted(cluster):
         check_none_hangs(new, "stock")
         orders.add().check_records()
         (erasure_id,) = erase_offsets(orders.leader(), "orders", [0])
-        new.until(lambda: "restored from the backup" in str(receipt(orders.leader(), erasure_id)), "the receipt names the source")
+        new.until(
+            lambda: "restored from the backup" in str(receipt(orders.leader(), erasure_id)),
+            "the receipt names the source",
+        )
         if len(new.brokers) > 1:
             new.wait_until_in_sync()
             stock.leader().stop()
@@ -122,7 +140,10 @@ def recreated(cluster):
         report = restore(new, cluster.store)
         same(committed(new, orders.check_records().name)[0], 50)
         follow_steps(report, new.home)
-        check("SCRAM-SHA-512" in new.yeoul("configs", "--describe", "--user", "the shop").stdout, "the user has no password")
+        check(
+            "SCRAM-SHA-512" in new.yeoul("configs", "--describe", "--user", "the shop").stdout,
+            "the user has no password",
+        )
         commit(new, orders.name, 0)
         restore(new, cluster.store)
         same(committed(new, orders.name)[0], 0)
@@ -133,7 +154,17 @@ def early_offsets(cluster):
     """an early commit fails the restore until the printed command replaces it, a reservation comes last, and a repetition notices a newer backup"""
     orders = History(cluster, "orders", configs=UNTIERED).add()
     commit(cluster, "orders", 50)
-    cluster.yeoul("consumer-groups", "--reserve", "--adopt", "--group", "billing", "--owner", "payments", "--client-id", "invoicer")
+    cluster.yeoul(
+        "consumer-groups",
+        "--reserve",
+        "--adopt",
+        "--group",
+        "billing",
+        "--owner",
+        "payments",
+        "--client-id",
+        "invoicer",
+    )
     History(cluster, "after-the-reservation", configs=UNTIERED)
     wait_for_copy(cluster, orders, groups=1, topics=2)
     with single_node(cluster, "new") as new:
@@ -147,9 +178,14 @@ def early_offsets(cluster):
         follow_steps(restore(new, cluster.store, code=1), new.home)
         restore(new, cluster.store)
         same(committed(new, "orders"), (50, "note"))
-        check("invoicer" in new.yeoul("configs", "--describe", "--group", "billing").stdout, "the reservation is missing")
+        check(
+            "invoicer" in new.yeoul("configs", "--describe", "--group", "billing").stdout, "the reservation is missing"
+        )
         wait_for_copy(cluster, orders.add(1))
-        check("the restore point of topic `orders`" in str(restore(new, cluster.store, code=1)["problems"]), "the new record passes for restored")
+        check(
+            "the restore point of topic `orders`" in str(restore(new, cluster.store, code=1)["problems"]),
+            "the new record passes for restored",
+        )
 
 
 def changed_source(cluster):
@@ -173,10 +209,17 @@ def changed_source(cluster):
 
 def streams_protocol(cluster):
     """the offsets of a streams group return with its state, and a member can join without a reset"""
+
     def heartbeat(fields):
         cluster[1].ask("FindCoordinator", 3, {"key": "billing"})
-        cluster.until(lambda: not cluster[1].ask(HEARTBEAT, 0, fields)["error_code"], "the coordinator accepts the heartbeat")
-    orders, state = History(cluster, "orders", configs=UNTIERED).add(), History(cluster, "billing-sums-changelog", configs=COMPACTED).add()
+        cluster.until(
+            lambda: not cluster[1].ask(HEARTBEAT, 0, fields)["error_code"], "the coordinator accepts the heartbeat"
+        )
+
+    orders, state = (
+        History(cluster, "orders", configs=UNTIERED).add(),
+        History(cluster, "billing-sums-changelog", configs=COMPACTED).add(),
+    )
     join = joining("billing", "first", [subtopology("0", ["orders"], changelogs=[state.name])])
     heartbeat(join)
     heartbeat({"group_id": "billing", "member_id": "first", "member_epoch": -1})
@@ -210,7 +253,9 @@ def unfinished(cluster):
     """an unfinished first copy fails the restore"""
     stock = History(cluster, "stock", configs=COMPACTED).add(100, key="same").add(400, padding_bytes=50_000)
     cluster.until(lambda: next(read_committed(cluster.bootstrap, "stock")).offset() > 0, "the log has a gap")
-    cluster.yeoul("configs", "--alter", "--broker-defaults", "--add-config", "remote.log.manager.copy.max.bytes.per.second=1000")
+    cluster.yeoul(
+        "configs", "--alter", "--broker-defaults", "--add-config", "remote.log.manager.copy.max.bytes.per.second=1000"
+    )
     stock.configure(BACKUP)
     cluster.until(lambda: stock.objects(".manifest"), "the copy begins")
     wait_for_omission(cluster, "stock-0")
@@ -221,9 +266,11 @@ def unfinished(cluster):
 
 def refusals(cluster):
     """a wrong address, a missing permission, a small disk and damage each get an error, and the source stays unchanged"""
+
     def fails(new, text, url=cluster.store.url):
         said = new.yeoul("storage", "restore", "--from", url, code=1).stderr
         check(text in said and "stock" not in new.yeoul("topics", "--list").stdout, said)
+
     stock = History(cluster, "stock", configs=COMPACTED).add(1500, padding_bytes=50_000)
     wait_for_copy(cluster, stock)
     cluster.until(lambda: len(stock.objects(".index")) > 3, "the store has several objects")
@@ -241,7 +288,10 @@ def refusals(cluster):
     with single_node(cluster, "new") as new:
         fails(new, "/typo", f"{cluster.store.url}/typo")
         fails(new, key)
-        check("deleted keys" in str(restore(new, cluster.store, "--accept-loss")["missing"]), "the report hides the effect")
+        check(
+            "deleted keys" in str(restore(new, cluster.store, "--accept-loss")["missing"]),
+            "the report hides the effect",
+        )
         stock.cluster = new
         stock.check_records(int(Path(stock.objects(".log")[0]).name[:20]))
     check(contents(cluster.store) == source, "the source has changed")
@@ -249,12 +299,26 @@ def refusals(cluster):
 
 def interrupted(cluster):
     """a restore continues after kills of the command and of the broker"""
-    topics = [History(cluster, name, configs=configs).add(600, padding_bytes=50_000) for name, configs in (("stock", COMPACTED), ("orders", UNTIERED))]
+    topics = [
+        History(cluster, name, configs=configs).add(600, padding_bytes=50_000)
+        for name, configs in (("stock", COMPACTED), ("orders", UNTIERED))
+    ]
     wait_for_copy(cluster, *topics)
     cluster.kill()
     with single_node(cluster, "new") as new:
-        command = [yeoul_binary(), "storage", "restore", "--from", cluster.store.url, "--bootstrap-server", new.bootstrap]
-        for has_begun in (lambda: any(key.endswith(".log") for key in new.store.keys()), lambda: any(new[1].data.glob("stock-0*"))):
+        command = [
+            yeoul_binary(),
+            "storage",
+            "restore",
+            "--from",
+            cluster.store.url,
+            "--bootstrap-server",
+            new.bootstrap,
+        ]
+        for has_begun in (
+            lambda: any(key.endswith(".log") for key in new.store.keys()),
+            lambda: any(new[1].data.glob("stock-0*")),
+        ):
             with subprocess.Popen(command, stdout=subprocess.DEVNULL) as running:
                 new.until(has_begun, "the next phase begins")
                 running.kill()
@@ -295,6 +359,7 @@ def idle(cluster):
         for _ in range(intervals):
             wait_for_copy(cluster, busy.add(1))
         return [line for line in requests if line.startswith(("PUT", "POST")) and folder in line]
+
     before = uploads_after(5)
     check(before, f"no request names {folder}")
     same(uploads_after(15), before)
@@ -303,11 +368,17 @@ def idle(cluster):
 def under_load(cluster):
     """with the default intervals, the backup always has each record that is older than 70 s"""
     for name, partitions, policy in (("orders", 3, "compact"), ("payments", 1, "delete"), ("quiet", 1, "compact")):
-        cluster.create_topic(name, partitions=partitions, configs={"cleanup.policy": policy, "segment.bytes": 1 << (30 if name == "quiet" else 20)})
+        cluster.create_topic(
+            name,
+            partitions=partitions,
+            configs={"cleanup.policy": policy, "segment.bytes": 1 << (30 if name == "quiet" else 20)},
+        )
     commit(cluster, History(cluster, "idle", configs=UNTIERED).add().name, 7)
     load = total_loss.Load(cluster)
     lost_at, age = total_loss.lose_under_load(cluster, load, 2 * total_loss.LOST_SECONDS_MAX)
     with TieredCluster(f"{cluster.home}/new", [node.roles for node in cluster.nodes], cluster.store, BACKUP) as new:
         _, ends = total_loss.restore(new)
         total_loss.check_records(new, load, ends)
-    return f"{sum(ends.values()):,} offsets; the store was at most {max(age, load.check_ages(ends, lost_at)):.0f} s behind"
+    return (
+        f"{sum(ends.values()):,} offsets; the store was at most {max(age, load.check_ages(ends, lost_at)):.0f} s behind"
+    )

@@ -13,7 +13,10 @@ def billing(settings):
     """Copies each order to two topics, and commits its offset in the same transaction."""
     producer = Producer(settings | {"transactional.id": "billing"})
     producer.init_transactions(SECONDS_MAX)
-    consumer = Consumer(settings | {"group.id": "billing", "auto.offset.reset": "earliest", "enable.auto.commit": False, "fetch.wait.max.ms": 10})
+    consumer = Consumer(
+        settings
+        | {"group.id": "billing", "auto.offset.reset": "earliest", "enable.auto.commit": False, "fetch.wait.max.ms": 10}
+    )
     consumer.subscribe(["orders"])
     while True:
         orders = consumer.consume(50, 0.02)
@@ -39,7 +42,9 @@ def worker(settings, seconds_for_a_job):
         for job in consumer.poll(0.1):
             check(not job.error(), f"the consumer has failed: {job.error()}")
             time.sleep(float(seconds_for_a_job))
-            producer.produce("results", job.value(), partition=job.partition(), on_delivery=lambda error, _: errors.append(error))
+            producer.produce(
+                "results", job.value(), partition=job.partition(), on_delivery=lambda error, _: errors.append(error)
+            )
         same((producer.flush(SECONDS_MAX), list(filter(None, errors))), (0, []))
 
 

@@ -50,7 +50,9 @@ def running_transaction(cluster):
     expect(topic.add(5).delete_records(6))
     cluster.start().wait_until_in_sync()
     lead(topic, 2).add(5)
-    cluster.until(lambda: topic.offset(LATEST_TIERED) == 10, "a leader that does not know the transaction extends the tier")
+    cluster.until(
+        lambda: topic.offset(LATEST_TIERED) == 10, "a leader that does not know the transaction extends the tier"
+    )
     expect(producer.produce("aborted", sequence=1))
     lead(topic, 1).add(1)
     producer.end(False)
@@ -85,7 +87,9 @@ def other_store(cluster):
     right, node.extra = node.extra, node.extra | {"rsm.config.url": f"{cluster.store.url}-other"}
     cluster.start().wait_until_in_sync()
     topic.configure({"local.retention.ms": 1})
-    cluster.until(lambda: topic.offset(EARLIEST_LOCAL) == 405 and 405 in topic.segments(node), "both replicas apply the retention")
+    cluster.until(
+        lambda: topic.offset(EARLIEST_LOCAL) == 405 and 405 in topic.segments(node), "both replicas apply the retention"
+    )
     cluster.until(lambda: "keeps the local segments" in node.log.read_text(), "the follower reports its store", 120)
     same(topic.segments(node)[0], 200)
     node.stop()
@@ -137,7 +141,9 @@ def follower_ahead(cluster):
     node = cluster[1]
     node.stop()
     right, node.extra = node.extra, node.extra | {"log.initial.task.delay.ms": 3_600_000}
-    topic = History(cluster.start(), "uneven", [1, 2], {"remote.storage.enable": "false", "local.retention.ms": -2}).add(200, 1000)
+    topic = History(
+        cluster.start(), "uneven", [1, 2], {"remote.storage.enable": "false", "local.retention.ms": -2}
+    ).add(200, 1000)
     topic.configure({"retention.bytes": 50_000})
     cluster.until(lambda: min(topic.segments(cluster[2]), default=0) > 80, "only the follower deletes segments")
     topic.configure({"retention.bytes": -1, "remote.storage.enable": "true"})
@@ -147,7 +153,15 @@ def follower_ahead(cluster):
     node.extra = right
     cluster.start().wait_until_in_sync()
     lead(topic.wait_until_only_in_tier().keep_local().add(5), 1).check_records()
-    same([line for it in cluster.brokers for line in it.log.read_text().splitlines() if RESTARTED in line and topic.name in line], [])
+    same(
+        [
+            line
+            for it in cluster.brokers
+            for line in it.log.read_text().splitlines()
+            if RESTARTED in line and topic.name in line
+        ],
+        [],
+    )
 
 
 def many_replicas(cluster):
@@ -157,7 +171,11 @@ def many_replicas(cluster):
     for partition in range(count):
         producer.produce("many", b"old", partition=partition)
     same(producer.flush(SECONDS_MAX), 0)
-    cluster.until(lambda: [int(it.stem) for it in cluster[1].data.glob("many-*/*.log")] == [1] * count, "the records are only in the tier", 200)
+    cluster.until(
+        lambda: [int(it.stem) for it in cluster[1].data.glob("many-*/*.log")] == [1] * count,
+        "the records are only in the tier",
+        200,
+    )
     node.stop()
     node.replace_disk()
     began = time.monotonic()

@@ -23,7 +23,11 @@ def large_object(cluster):
 
 
 def has_logged(node, *words):
-    return any("tiered storage has failed" in line and word in line for line in node.log.read_text().splitlines() for word in words)
+    return any(
+        "tiered storage has failed" in line and word in line
+        for line in node.log.read_text().splitlines()
+        for word in words
+    )
 
 
 def check_harmless(cluster, name, setting, value, word):
@@ -36,11 +40,20 @@ def check_harmless(cluster, name, setting, value, word):
     cluster.until(lambda: has_logged(node, word), f"the log mentions the {word}")
     cluster.until(lambda: word in Browser(node).get("/").text, f"the console mentions the {word}")
     result = topic.fetch(node, 0)
-    check(error_of(result) in ("NONE", "KAFKA_STORAGE_ERROR") and not result["records"], f"a fetch of a tiered record returns {result}")
+    check(
+        error_of(result) in ("NONE", "KAFKA_STORAGE_ERROR") and not result["records"],
+        f"a fetch of a tiered record returns {result}",
+    )
     check(expect(topic.fetch(node, 200))["records"], "the local records are unreadable")
-    same(([topic.offset(it) for it in (EARLIEST, LATEST_TIERED, EARLIEST_LOCAL)], topic.objects(".log")), ([0, 199, 200], objects))
-    shown = [node.log.read_text(), cluster.yeoul("configs", "--describe", "--all", "--broker", 1).stdout,
-             *(Browser(node).get(path).body.decode() for path in ("/", "/metrics", f"/topics/{name}/partitions"))]
+    same(
+        ([topic.offset(it) for it in (EARLIEST, LATEST_TIERED, EARLIEST_LOCAL)], topic.objects(".log")),
+        ([0, 199, 200], objects),
+    )
+    shown = [
+        node.log.read_text(),
+        cluster.yeoul("configs", "--describe", "--all", "--broker", 1).stdout,
+        *(Browser(node).get(path).body.decode() for path in ("/", "/metrics", f"/topics/{name}/partitions")),
+    ]
     secrets = {cluster.store.SECRET, *(it for key, it in node.extra.items() if key.endswith(".key"))}
     same([line for text in shown for line in text.splitlines() if any(secret in line for secret in secrets)], [])
     node.extra = right
@@ -61,13 +74,22 @@ def wrong_address(cluster):
 
 def hanging(cluster):
     """while the store hangs, writes continue, and a fetch answers its local partition"""
-    topic, local, node = History(cluster, "hanging").add().wait_until_only_in_tier(), Topic(cluster, "local", [1]), cluster[1]
+    topic, local, node = (
+        History(cluster, "hanging").add().wait_until_only_in_tier(),
+        Topic(cluster, "local", [1]),
+        cluster[1],
+    )
     with node.link.hanging():
         local.write("fresh")
         topic.add()
         topics = [{"topic": it.name, "partitions": [{"partition_max_bytes": 1 << 20}]} for it in (topic, local)]
-        responses = node.ask("Fetch", 12, {"topics": topics, "min_bytes": 1, "max_wait_ms": 60_000}, seconds=10)["responses"]
-        same({it["topic"]: bool(expect(it["partitions"][0])["records"]) for it in responses}, {"hanging": False, "local": True})
+        responses = node.ask("Fetch", 12, {"topics": topics, "min_bytes": 1, "max_wait_ms": 60_000}, seconds=10)[
+            "responses"
+        ]
+        same(
+            {it["topic"]: bool(expect(it["partitions"][0])["records"]) for it in responses},
+            {"hanging": False, "local": True},
+        )
         same([topic.offset(it) for it in (EARLIEST, EARLIEST_LOCAL)], [0, 200])
     topic.wait_until_only_in_tier().check_records()
 
@@ -88,6 +110,7 @@ def timeout(cluster):
     def waiting_seconds():
         lines = Browser(node).get("/metrics").body.decode().splitlines()
         return max(float(line.split()[-1]) for line in lines if line.startswith("yeoul_tier_oldest_waiting"))
+
     with node.link.hanging(".log"):
         topic.add()
         cluster.until(lambda: has_logged(node, "timed out", "deadline"), "the upload times out", 300)
@@ -117,7 +140,10 @@ def one_index(cluster):
         same(cluster.store.request("DELETE", f"/{key}").returncode, 0)
     cluster.restart()
     fields = {"isolation_level": 1, "topics": [{"topic": topic.name, "partitions": [{"partition_max_bytes": 1}]}]}
-    aborted = cluster.until(lambda: node.ask("Fetch", 12, fields)["responses"][0]["partitions"][0]["aborted_transactions"], "the fetch names the abort")
+    aborted = cluster.until(
+        lambda: node.ask("Fetch", 12, fields)["responses"][0]["partitions"][0]["aborted_transactions"],
+        "the fetch names the abort",
+    )
     same([it["first_offset"] for it in aborted], [0])
     topic.delete()
 

@@ -27,13 +27,28 @@ TOPIC_RESOURCE = 2
 SMALL_SEGMENTS = {"segment.index.bytes": 60, "index.interval.bytes": 1}
 TIERED = {"remote.storage.enable": "true", "local.retention.ms": 1}
 PROPERTIES = {
-    "broker.heartbeat.interval.ms": 500, "broker.session.timeout.ms": 6_000, "leader.imbalance.check.interval.seconds": 86_400,
-    "log.retention.ms": -1, "yeoul.journal.bytes.max": 16 << 20, "auto.create.topics.enable": "false", "group.share.assignment.interval.ms": 0,
-    **{f"{name}.num.partitions": 1 for name in ("offsets.topic", "transaction.state.log", "share.coordinator.state.topic")}}
+    "broker.heartbeat.interval.ms": 500,
+    "broker.session.timeout.ms": 6_000,
+    "leader.imbalance.check.interval.seconds": 86_400,
+    "log.retention.ms": -1,
+    "yeoul.journal.bytes.max": 16 << 20,
+    "auto.create.topics.enable": "false",
+    "group.share.assignment.interval.ms": 0,
+    **{
+        f"{name}.num.partitions": 1
+        for name in ("offsets.topic", "transaction.state.log", "share.coordinator.state.topic")
+    },
+}
 SHORT_INTERVALS = {
-    "remote.log.manager.task.interval.ms": 200, "remote.log.manager.task.retry.backoff.max.ms": 1_000, "log.initial.task.delay.ms": 0,
-    "log.retention.check.interval.ms": 200, "log.segment.delete.delay.ms": 0, "log.cleaner.backoff.ms": 200,
-    "yeoul.tier.backup.interval.ms": 1_000, "yeoul.tier.heartbeat.interval.ms": 400}
+    "remote.log.manager.task.interval.ms": 200,
+    "remote.log.manager.task.retry.backoff.max.ms": 1_000,
+    "log.initial.task.delay.ms": 0,
+    "log.retention.check.interval.ms": 200,
+    "log.segment.delete.delay.ms": 0,
+    "log.cleaner.backoff.ms": 200,
+    "yeoul.tier.backup.interval.ms": 1_000,
+    "yeoul.tier.heartbeat.interval.ms": 400,
+}
 
 
 class Directory(contextlib.nullcontext):
@@ -58,7 +73,16 @@ class TieredCluster(Cluster):
     """Each node has a console. If the store is a server, each node reaches it through its own `link`."""
 
     def __init__(self, home, roles, store, properties=SHORT_INTERVALS):
-        super().__init__(home, roles, properties={**PROPERTIES, "remote.log.storage.system.enable": "true", "rsm.config.url": store.url, **properties})
+        super().__init__(
+            home,
+            roles,
+            properties={
+                **PROPERTIES,
+                "remote.log.storage.system.enable": "true",
+                "rsm.config.url": store.url,
+                **properties,
+            },
+        )
         self.store = store
         for node in map(add_console, self.nodes):
             if not isinstance(store, Directory):
@@ -82,7 +106,9 @@ class TieredCluster(Cluster):
 
     def metrics(self, name):
         """The values of a metric on the running brokers that have it."""
-        lines = [line for node in self.running_brokers() for line in Browser(node).get("/metrics").body.decode().splitlines()]
+        lines = [
+            line for node in self.running_brokers() for line in Browser(node).get("/metrics").body.decode().splitlines()
+        ]
         return [float(line.split()[-1]) for line in lines if line.startswith(name)]
 
     def wait_for_point(self):
@@ -92,6 +118,7 @@ class TieredCluster(Cluster):
         def is_younger():
             waited = time.monotonic() - begin
             return any(age < waited for age in self.metrics("yeoul_backup_point_age_seconds"))
+
         self.until(is_younger, "a new round for a restore point succeeds")
 
     def lose_all_disks(self):
@@ -104,12 +131,22 @@ class TieredCluster(Cluster):
     def yeoul(self, *words, code=0, **options):
         """Runs a command on this cluster, checks its exit code, and returns the finished process."""
         command = [yeoul_binary(), *map(str, words), "--bootstrap-server", self.bootstrap]
-        done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=SECONDS_MAX, **options)
+        done = subprocess.run(
+            command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=SECONDS_MAX, **options
+        )
         check(done.returncode == code, f"{words} exited with {done.returncode}: {done.stdout}{done.stderr}")
         return done
 
     def producer(self, **settings):
-        return Producer({"bootstrap.servers": self.bootstrap, "enable.idempotence": True, "log_level": 0, "reconnect.backoff.max.ms": 200, **settings})
+        return Producer(
+            {
+                "bootstrap.servers": self.bootstrap,
+                "enable.idempotence": True,
+                "log_level": 0,
+                "reconnect.backoff.max.ms": 200,
+                **settings,
+            }
+        )
 
     def transactional_producer(self, name):
         producer = self.producer(**{"transactional.id": name})
@@ -124,7 +161,9 @@ class History(Topic):
     """
 
     def __init__(self, cluster, name, replicas=None, configs=None):
-        super().__init__(cluster, name, replicas or [node.id for node in cluster.brokers], TIERED | SMALL_SEGMENTS | (configs or {}))
+        super().__init__(
+            cluster, name, replicas or [node.id for node in cluster.brokers], TIERED | SMALL_SEGMENTS | (configs or {})
+        )
         self.expected, self.count = {}, 0
         (topic,) = self.leader().ask("Metadata", 12, {"topics": [{"name": name}]})["topics"]
         self.topic_id = topic["topic_id"]
@@ -134,20 +173,31 @@ class History(Topic):
         reports = []
         producer.list_topics(self.name, SECONDS_MAX)
         for n in range(self.count, self.count + count):
-            producer.produce(self.name, f'{{"n": {n}, "padding": "{"." * padding_bytes}"}}', on_delivery=lambda *report: reports.append(report),
-                             **{"key": f"k{n}", "timestamp": WRITTEN_MS + n, **fields})
+            producer.produce(
+                self.name,
+                f'{{"n": {n}, "padding": "{"." * padding_bytes}"}}',
+                on_delivery=lambda *report: reports.append(report),
+                **{"key": f"k{n}", "timestamp": WRITTEN_MS + n, **fields},
+            )
         self.count += count
         same((producer.flush(SECONDS_MAX), [error for error, _ in reports if error]), (0, []))
         return {message.offset(): message.value() for _, message in reports}
 
     def add(self, count=200, padding_bytes=0, codec="none", **fields):
         """Writes records in batches of up to ten."""
-        self.expected |= self.send(self.cluster.producer(**{"batch.num.messages": 10, "compression.type": codec}), count, padding_bytes, **fields)
+        self.expected |= self.send(
+            self.cluster.producer(**{"batch.num.messages": 10, "compression.type": codec}),
+            count,
+            padding_bytes,
+            **fields,
+        )
         return self
 
     def offset(self, timestamp):
         fields = {"replica_id": -1, "topics": [{"name": self.name, "partitions": [{"timestamp": timestamp}]}]}
-        return expect(self.at_leader(lambda node: node.ask("ListOffsets", 9, fields)["topics"][0]["partitions"][0]))["offset"]
+        return expect(self.at_leader(lambda node: node.ask("ListOffsets", 9, fields)["topics"][0]["partitions"][0]))[
+            "offset"
+        ]
 
     def configure(self, configs, error="NONE"):
         """Changes settings, and returns the error message."""
@@ -158,9 +208,20 @@ class History(Topic):
     def keep_local(self):
         """Ends the local retention, so that new records stay on the brokers' disks."""
         self.configure({"local.retention.ms": -2})
-        fields = {"resources": [{"resource_type": TOPIC_RESOURCE, "resource_name": self.name, "configuration_keys": ["local.retention.ms"]}]}
+        fields = {
+            "resources": [
+                {
+                    "resource_type": TOPIC_RESOURCE,
+                    "resource_name": self.name,
+                    "configuration_keys": ["local.retention.ms"],
+                }
+            ]
+        }
         for node in self.cluster.running_brokers():
-            self.cluster.until(lambda: node.ask("DescribeConfigs", 4, fields)["results"][0]["configs"][0]["value"] == "-2", "the setting applies")
+            self.cluster.until(
+                lambda: node.ask("DescribeConfigs", 4, fields)["results"][0]["configs"][0]["value"] == "-2",
+                "the setting applies",
+            )
         return self
 
     def segments(self, node):
@@ -175,19 +236,29 @@ class History(Topic):
     def wait_until_only_in_tier(self):
         """Waits until no running broker has a segment with a record."""
         end = self.offset(LATEST)
-        self.cluster.until(lambda: self.offset(LATEST_TIERED) >= end - 1, f"the tier of {self.name} reaches offset {end}")
-        self.cluster.until(lambda: self.offset(EARLIEST_LOCAL) >= end, f"the local log of {self.name} starts at offset {end}")
-        self.cluster.until(lambda: all(base >= end for node in self.cluster.running_brokers() for base in self.segments(node)),
-                           f"all replicas of {self.name} delete their segments")
+        self.cluster.until(
+            lambda: self.offset(LATEST_TIERED) >= end - 1, f"the tier of {self.name} reaches offset {end}"
+        )
+        self.cluster.until(
+            lambda: self.offset(EARLIEST_LOCAL) >= end, f"the local log of {self.name} starts at offset {end}"
+        )
+        self.cluster.until(
+            lambda: all(base >= end for node in self.cluster.running_brokers() for base in self.segments(node)),
+            f"all replicas of {self.name} delete their segments",
+        )
         return self
 
     def wait_until_no_garbage(self):
         """Waits until the store has one manifest, and exactly the objects that it names."""
+
         def is_clean():
             keys = self.objects()
             manifest = max(key for key in keys if key.endswith(".manifest"))
             names = re.findall(rb"\d{20}\.\d+\.[0-9a-f]{16}", self.cluster.store.read(manifest))
-            return {Path(key).name for key in keys if key != manifest} == {f"{it.decode()}.{kind}" for it in names for kind in ("log", "index")}
+            return {Path(key).name for key in keys if key != manifest} == {
+                f"{it.decode()}.{kind}" for it in names for kind in ("log", "index")
+            }
+
         try:
             self.cluster.until(is_clean, "the listing equals the manifest")
         except Failure as failure:
@@ -197,6 +268,8 @@ class History(Topic):
     def check_records(self, start=0, **settings):
         """librdkafka reads exactly the expected records from `start` on, each once and in order."""
         settings = {"check.crcs": True, "auto.offset.reset": "error", **settings}
-        found = [(it.offset(), it.value()) for it in read_committed(self.leader().bootstrap, self.name, settings=settings)]
+        found = [
+            (it.offset(), it.value()) for it in read_committed(self.leader().bootstrap, self.name, settings=settings)
+        ]
         same(found, sorted(it for it in self.expected.items() if it[0] >= start))
         return self

@@ -17,7 +17,10 @@ from tests.harness.clusters import SECONDS_MAX
 from tests.harness.isolation import check_none_hangs, read_committed
 from tests.storage.tiering.tiers import LATEST_TIERED, TIERED, History, TieredCluster
 
-AUTHORIZER = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users": "User:ANONYMOUS"}
+AUTHORIZER = {
+    "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+    "super.users": "User:ANONYMOUS",
+}
 # The segment of `quiet` never closes, so only tail backups have its records.
 PARTITIONS = [("orders", 0), ("orders", 1), ("orders", 2), ("quiet", 0)]
 LOST_SECONDS_MAX = 70
@@ -25,7 +28,12 @@ LOST_SECONDS_MAX = 70
 
 def record_at(topic, index, offset):
     name = f"{topic}-{index}-{offset}".encode()
-    return {"key": name, "value": random.Random(name).randbytes(500), "timestamp": WRITTEN_MS + offset, "headers": [("name", name)]}
+    return {
+        "key": name,
+        "value": random.Random(name).randbytes(500),
+        "timestamp": WRITTEN_MS + offset,
+        "headers": [("name", name)],
+    }
 
 
 class Load:
@@ -42,8 +50,12 @@ class Load:
         producer = self.cluster.producer(**{"linger.ms": 50})
         for offset in itertools.takewhile(lambda _: not self.has_ended.wait(0.005), itertools.count()):
             for (topic, index), times in self.times.items():
-                producer.produce(topic, partition=index, **record_at(topic, index, offset),
-                                 on_delivery=lambda error, _, times=times: error or times.append(time.monotonic()))
+                producer.produce(
+                    topic,
+                    partition=index,
+                    **record_at(topic, index, offset),
+                    on_delivery=lambda error, _, times=times: error or times.append(time.monotonic()),
+                )
             producer.poll(0)
         producer.purge()
 
@@ -53,8 +65,13 @@ class Load:
             commits = number % 3 > 0
             producer.begin_transaction()
             for part in ("debit", "credit"):
-                producer.produce("payments", f"{part} {number}",
-                                 on_delivery=lambda error, it: commits and not error and self.payments.append((it.offset(), it.value())))
+                producer.produce(
+                    "payments",
+                    f"{part} {number}",
+                    on_delivery=lambda error, it: (
+                        commits and not error and self.payments.append((it.offset(), it.value()))
+                    ),
+                )
             self.repeat(producer.flush)
             self.repeat(producer.commit_transaction if commits else producer.abort_transaction)
 
@@ -69,7 +86,11 @@ class Load:
 
     def check_ages(self, ends, now):
         """Returns the age of the oldest acknowledged record that the store lacks."""
-        ages = [now - times[ends.get(it, 0)] for it, times in self.times.items() if ends.get(it, 0) < bisect.bisect(times, now)]
+        ages = [
+            now - times[ends.get(it, 0)]
+            for it, times in self.times.items()
+            if ends.get(it, 0) < bisect.bisect(times, now)
+        ]
         check(max(ages, default=0) <= LOST_SECONDS_MAX, f"the store lacks records of these ages in seconds: {ages}")
         return max(ages, default=0)
 
@@ -107,19 +128,33 @@ def billing(cluster):
 
 def described(cluster):
     commands = [("configs", "--describe", "--entity-type", "topics"), ("acls", "--list")]
-    return {line.partition("sensitive")[0] for words in commands for line in cluster.yeoul(*words).stdout.splitlines() if "__" not in line}
+    return {
+        line.partition("sensitive")[0]
+        for words in commands
+        for line in cluster.yeoul(*words).stdout.splitlines()
+        if "__" not in line
+    }
 
 
 def prepare(cluster):
     """Returns a topic without load."""
-    cluster.create_topic("untiered", partitions=2, configs={"cleanup.policy": "compact", "yeoul.backup.enable": "false"})
+    cluster.create_topic(
+        "untiered", partitions=2, configs={"cleanup.policy": "compact", "yeoul.backup.enable": "false"}
+    )
     cluster.yeoul("acls", "--add", "--allow-principal", "User:shop", "--producer", "--topic", "orders")
-    small = {"remote.storage.enable": "true", "local.retention.bytes": 1, "segment.index.bytes": 240, "index.interval.bytes": 1}
+    small = {
+        "remote.storage.enable": "true",
+        "local.retention.bytes": 1,
+        "segment.index.bytes": 240,
+        "index.interval.bytes": 1,
+    }
     cluster.create_topic("orders", partitions=3, configs=small)
     cluster.create_topic("payments", partitions=1, configs=small)
     cluster.create_topic("quiet", partitions=1, configs=TIERED | {"local.retention.ms": -2})
     with billing(cluster) as consumer:
-        consumer.commit(offsets=[TopicPartition("orders", 0, 7), TopicPartition("orders", 1, 10**9)], asynchronous=False)
+        consumer.commit(
+            offsets=[TopicPartition("orders", 0, 7), TopicPartition("orders", 1, 10**9)], asynchronous=False
+        )
     return History(cluster, "idle").add()
 
 
@@ -134,12 +169,19 @@ def lose_under_load(cluster, load, seconds):
         if not report:
             return False
         ages.append(load.check_ages(ends, now))
-        is_filled = all(ends.get(it, 0) > 500 for it in PARTITIONS) and ends.get(("payments", 0), 0) > 30 and ends.get(("idle", 0)) == 200
+        is_filled = (
+            all(ends.get(it, 0) > 500 for it in PARTITIONS)
+            and ends.get(("payments", 0), 0) > 30
+            and ends.get(("idle", 0)) == 200
+        )
         return is_filled and report["groups"] and now > begin + seconds
+
     with ThreadPoolExecutor() as pool:
         writers = [pool.submit(load.write_records), pool.submit(load.write_transactions)]
         try:
-            cluster.until(lambda: any("/point." in key for key in cluster.store.keys()), "the store has a restore point")
+            cluster.until(
+                lambda: any("/point." in key for key in cluster.store.keys()), "the store has a restore point"
+            )
             wait_until(is_ready, seconds + SECONDS_MAX, "the store has records of all partitions", pause=1)
             cluster.kill()
             return time.monotonic(), max(ages)
@@ -174,13 +216,18 @@ def total_loss(cluster, seconds=0):
         node.replace_disk()
     source = set(cluster.store.keys())
     # Other ports keep the old producers out.
-    with TieredCluster(f"{cluster.home}/new", [node.roles for node in cluster.nodes], cluster.store, cluster.properties) as new:
+    with TieredCluster(
+        f"{cluster.home}/new", [node.roles for node in cluster.nodes], cluster.store, cluster.properties
+    ) as new:
         report, ends = restore(new)
         check_records(new, load, ends)
         age = max(age, load.check_ages(ends, lost_at))
         check("untiered" in str(report["missing"]), f"the report lists as missing: {report['missing']}")
         with billing(new) as consumer:
-            same([it.offset for it in consumer.committed([TopicPartition("orders", it) for it in (0, 1)], SECONDS_MAX)], [7, ends["orders", 1]])
+            same(
+                [it.offset for it in consumer.committed([TopicPartition("orders", it) for it in (0, 1)], SECONDS_MAX)],
+                [7, ends["orders", 1]],
+            )
         new.transactional_producer("payments")
         same(settings - described(new), set())
         # A reused producer id would turn these batches into duplicates (Redpanda #15054).

@@ -29,8 +29,13 @@ def lose_changes(cluster, topic, folder):
 def wait_for_adoption(cluster, topic):
     # The request fails while the leader starts from the tier.
     fields = {"replica_id": -1, "topics": [{"name": topic.name, "partitions": [{"timestamp": LATEST_TIERED}]}]}
-    cluster.until(lambda: topic.leader().ask("ListOffsets", 9, fields)["topics"][0]["partitions"][0]["offset"] == max(topic.expected, default=-1),
-                  "the leader commits the newest manifest")
+    cluster.until(
+        lambda: (
+            topic.leader().ask("ListOffsets", 9, fields)["topics"][0]["partitions"][0]["offset"]
+            == max(topic.expected, default=-1)
+        ),
+        "the leader commits the newest manifest",
+    )
 
 
 def check_continues(cluster, topic):
@@ -55,10 +60,16 @@ def recovered_quorum(cluster):
     # A voter that has lagged does not know the later offsets.
     for name in ("recovery-point", "replication"):
         (cluster[1].data / f"{name}-offset-checkpoint").unlink(missing_ok=True)
-    expect_exit(yeoul("storage", "recover-quorum", "--config", cluster[1].write_properties(), "--execute"), 0, "yeoul storage claim --execute")
+    expect_exit(
+        yeoul("storage", "recover-quorum", "--config", cluster[1].write_properties(), "--execute"),
+        0,
+        "yeoul storage claim --execute",
+    )
     backups = set(cluster.store.path.glob("*/backup/*"))
     check_continues(cluster, topic)
-    cluster.until(lambda: set(cluster.store.path.glob("*/backup/*")) > backups, "a second backup leaves the lost one alone")
+    cluster.until(
+        lambda: set(cluster.store.path.glob("*/backup/*")) > backups, "a second backup leaves the lost one alone"
+    )
 
 
 def damaged_manifest(cluster):
@@ -95,7 +106,10 @@ def late_upload(cluster):
     number = int(manifest.name.split(".")[0])
     for late in (number, number + 1):
         manifest.with_name(f"{200:020}.{late}.{7:016x}.log").write_bytes(b"late")
-    cluster.until(lambda: topic.objects(".log") == objects and len(topic.objects(".manifest")) == 1, "the listing equals the manifest")
+    cluster.until(
+        lambda: topic.objects(".log") == objects and len(topic.objects(".manifest")) == 1,
+        "the listing equals the manifest",
+    )
     topic.check_records()
 
 
@@ -120,11 +134,17 @@ def lose_segment(path):
 def lost_segment(cluster):
     """the loss of the only copy of a segment costs no tiered record, and uploads continue"""
     store, hidden = cluster.store.path, cluster.store.path.with_name("hidden")
-    topic, lost = with_waiting_segments(cluster, "lost", lambda path: lose_segment(path) or store.rename(hidden) and store.touch())
+    topic, lost = with_waiting_segments(
+        cluster, "lost", lambda path: lose_segment(path) or store.rename(hidden) and store.touch()
+    )
     # Without the store, the gap stays open. A search must not skip it.
     fields = {"replica_id": -1, "topics": [{"name": topic.name, "partitions": [{"timestamp": 1 << 50}]}]}
-    cluster.until(lambda: error_of(cluster[1].ask("ListOffsets", 9, fields)["topics"][0]["partitions"][0]) == "OFFSET_NOT_AVAILABLE",
-                  "the search fails")
+    cluster.until(
+        lambda: (
+            error_of(cluster[1].ask("ListOffsets", 9, fields)["topics"][0]["partitions"][0]) == "OFFSET_NOT_AVAILABLE"
+        ),
+        "the search fails",
+    )
     store.unlink()
     hidden.rename(store)
     topic.configure(RESUMED)
@@ -144,7 +164,11 @@ def damaged_segment(cluster):
 
 def damaged_aborts(cluster):
     """a damaged, empty or missing transaction index of a later segment puts no aborted record into the tier"""
-    harms = {"flipped": flip_middle_byte, "empty": lambda path: path.write_bytes(b""), "missing": lambda path: path.unlink()}
+    harms = {
+        "flipped": flip_middle_byte,
+        "empty": lambda path: path.write_bytes(b""),
+        "missing": lambda path: path.unlink(),
+    }
     topics = [History(cluster, f"aborts-{name}", configs=PAUSED) for name in harms]
     for topic in topics:
         producer = RawProducer(topic)
@@ -183,5 +207,13 @@ def switches(cluster):
     topic.wait_until_only_in_tier().check_records(start)
 
 
-SINGLE_SCENARIOS = [missing_manifest, damaged_manifest, late_upload, switches, lost_segment, old_backup, recovered_quorum]
+SINGLE_SCENARIOS = [
+    missing_manifest,
+    damaged_manifest,
+    late_upload,
+    switches,
+    lost_segment,
+    old_backup,
+    recovered_quorum,
+]
 CLUSTER_SCENARIOS = [damaged_segment, damaged_aborts, leader_ahead]

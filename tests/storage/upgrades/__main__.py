@@ -63,7 +63,8 @@ def upgrade(suite, dumper, version, state):
             ("serves all after the kill", upgraded.start),
             ("stops cleanly", upgraded.stop),
             ("the dump tool reads all", lambda: dumper.dump_all(broker.data) and None),
-            ("serves all after the stop", upgraded.start)]
+            ("serves all after the stop", upgraded.start),
+        ]
         if not all(suite.step(f"{version}, {state}: {title}", action) for title, action in steps):
             print(broker.last_words(), flush=True)
         broker.kill()
@@ -84,7 +85,10 @@ def main():
         for folder in sorted(FOLDER.iterdir()):
             for state in STATES:
                 upgrade(suite, Dumper(tools), folder.name, state)
-            suite.nightly_step(f"{folder.name}: restores the store, and continues it and the tables", lambda: shop().check_upgrade(folder.name))
+            suite.nightly_step(
+                f"{folder.name}: restores the store, and continues it and the tables",
+                lambda: shop().check_upgrade(folder.name),
+            )
     return suite.end()
 
 

@@ -27,7 +27,11 @@ def store(version):
         broker.stop()
         broker.restart()
         segments = broker.data / f"{COMPACTED}-0"
-        wait_until(lambda: len(list(segments.glob("*.log"))) == 2, SECONDS_MAX, f"{COMPACTED} is compacted up to its last segment")
+        wait_until(
+            lambda: len(list(segments.glob("*.log"))) == 2,
+            SECONDS_MAX,
+            f"{COMPACTED} is compacted up to its last segment",
+        )
         broker.stop()
         pack(broker.data, version, "stopped", listed)
         broker.restart()
@@ -49,6 +53,7 @@ def check_is_journaled(data, last_round):
 
 def pack(data, version, state, contents):
     """Packs a log directory without the names of users and the times of files."""
+
     def without_owner(entry):
         entry.uid = entry.gid = entry.mtime = 0
         entry.uname = entry.gname = ""
@@ -59,8 +64,11 @@ def pack(data, version, state, contents):
         for name in sorted(entry.name for entry in data.iterdir() if entry.name != ".lock"):
             archive.add(data / name, name, filter=without_owner)
     sections = [
-        f'"{title}": {{\n' + ",\n".join(f"  {json.dumps(name)}: {json.dumps(value)}" for name, value in section.items()) + "\n}"
-        for title, section in contents.items()]
+        f'"{title}": {{\n'
+        + ",\n".join(f"  {json.dumps(name)}: {json.dumps(value)}" for name, value in section.items())
+        + "\n}"
+        for title, section in contents.items()
+    ]
     Path(f"{path}.json").write_text("{" + ",\n".join(sections) + "}\n")
 
 

@@ -25,8 +25,11 @@ CONFIGS = {
 # Stored directories are older than any retention time.
 DEFAULT_OF_ALL_BROKERS = ("log.retention.ms", "-1")
 PROPERTIES = {
-    "offsets.retention.minutes": "2147483647", "log.cleaner.backoff.ms": "100", "log.initial.task.delay.ms": "100",
-    "metadata.log.max.record.bytes.between.snapshots": "1500"}
+    "offsets.retention.minutes": "2147483647",
+    "log.cleaner.backoff.ms": "100",
+    "log.initial.task.delay.ms": "100",
+    "metadata.log.max.record.bytes.between.snapshots": "1500",
+}
 FIRST_TIMESTAMP_MS = 1_700_000_000_000
 HOUR_MS = 3_600_000
 # The state of an idempotent producer expires a day after the timestamp of its last batch. This one is in the year 2100.
@@ -73,7 +76,9 @@ class Contents:
 
     def create(self, configs):
         """Creates topics, most of them with one partition."""
-        topics = [NewTopic(name, PARTITIONS if name == SPREAD else 1, 1, config=config) for name, config in configs.items()]
+        topics = [
+            NewTopic(name, PARTITIONS if name == SPREAD else 1, 1, config=config) for name, config in configs.items()
+        ]
         for created in self.admin.create_topics(topics).values():
             created.result(SECONDS_MAX)
 
@@ -85,22 +90,36 @@ class Contents:
         partitions = PARTITIONS if topic == SPREAD else 1
         for index in range(count):
             producer.produce(
-                topic, f"{topic}, round {self.rounds}, {codec}, {index}. ".encode() * 5, f"{index % KEYS}", index % partitions,
-                headers=[("codec", codec.encode())], timestamp=timestamp)
+                topic,
+                f"{topic}, round {self.rounds}, {codec}, {index}. ".encode() * 5,
+                f"{index % KEYS}",
+                index % partitions,
+                headers=[("codec", codec.encode())],
+                timestamp=timestamp,
+            )
         check(producer.flush(SECONDS_MAX) == 0, f"not all records of {topic} were sent")
 
     def commit(self):
         """Commits an offset of each partition, with the round as metadata."""
-        consumer = Consumer({"bootstrap.servers": self.broker.bootstrap, "group.id": GROUP, "enable.auto.commit": False})
-        offsets = [TopicPartition(SPREAD, number, self.rounds + number, metadata=f"round {self.rounds}") for number in range(PARTITIONS)]
+        consumer = Consumer(
+            {"bootstrap.servers": self.broker.bootstrap, "group.id": GROUP, "enable.auto.commit": False}
+        )
+        offsets = [
+            TopicPartition(SPREAD, number, self.rounds + number, metadata=f"round {self.rounds}")
+            for number in range(PARTITIONS)
+        ]
         consumer.commit(offsets=offsets, asynchronous=False)
         consumer.close()
 
     def served(self):
         """Everything that must be the same after a start, in two levels of names."""
-        topics = {name: len(topic.partitions) for name, topic in self.admin.list_topics(timeout=SECONDS_MAX).topics.items()}
+        topics = {
+            name: len(topic.partitions) for name, topic in self.admin.list_topics(timeout=SECONDS_MAX).topics.items()
+        }
         topics = {name: count for name, count in sorted(topics.items()) if not name.startswith("__")}
-        records = {f"{topic}-{number}": [] for topic, count in topics.items() if topic != COMPACTED for number in range(count)}
+        records = {
+            f"{topic}-{number}": [] for topic, count in topics.items() if topic != COMPACTED for number in range(count)
+        }
         compacted = {}
         for topic, number, offset, *content in read_topics(self.broker, topics):
             found = [offset, zlib.crc32(repr(content).encode())]
@@ -108,12 +127,19 @@ class Contents:
                 compacted[content[1].decode()] = found
             else:
                 records[f"{topic}-{number}"].append(found)
-        return {"records": records, "last record of each key": compacted, "commits": self.commits(), "configs": self.configs(topics)}
+        return {
+            "records": records,
+            "last record of each key": compacted,
+            "commits": self.commits(),
+            "configs": self.configs(topics),
+        }
 
     def commits(self):
         """The committed offset and the metadata of each partition."""
         partitions = [TopicPartition(SPREAD, number) for number in range(PARTITIONS)]
-        found = self.admin.list_consumer_group_offsets([ConsumerGroupTopicPartitions(GROUP, partitions)])[GROUP].result(SECONDS_MAX)
+        found = self.admin.list_consumer_group_offsets([ConsumerGroupTopicPartitions(GROUP, partitions)])[GROUP].result(
+            SECONDS_MAX
+        )
         return {f"{GROUP} {at.topic}-{at.partition}": [at.offset, at.metadata] for at in found.topic_partitions}
 
     def configs(self, topics):
@@ -121,8 +147,11 @@ class Contents:
         changed = (ConfigSource.DYNAMIC_TOPIC_CONFIG.value, ConfigSource.DYNAMIC_DEFAULT_BROKER_CONFIG.value)
         described = self.admin.describe_configs([ConfigResource(ResourceType.TOPIC, topic) for topic in topics])
         return {
-            resource.name: {entry.name: entry.value for entry in future.result(SECONDS_MAX).values() if entry.source in changed}
-            for resource, future in described.items()}
+            resource.name: {
+                entry.name: entry.value for entry in future.result(SECONDS_MAX).values() if entry.source in changed
+            }
+            for resource, future in described.items()
+        }
 
     def listed(self):
         """What the broker serves, and what is needed to continue."""

@@ -48,7 +48,9 @@ class Shop:
         note = f"one of {keys[0]} to {keys[-1]}"
         reports = []
         for key in keys:
-            producer.produce(topic, avro(schema_id, schema, {"note": note}), key, on_delivery=lambda *report: reports.append(report))
+            producer.produce(
+                topic, avro(schema_id, schema, {"note": note}), key, on_delivery=lambda *report: reports.append(report)
+            )
         same((producer.flush(SECONDS_MAX), [error for error, _ in reports if error]), (0, []))
         return {message.key().decode(): [message.offset(), note] for _, message in reports}
 
@@ -61,7 +63,9 @@ class Shop:
     def wait_for_tier(self):
         last = max(offset for offset, _ in self.expected[ORDERS].values())
         folder = self.node.data / f"{ORDERS}-0"
-        self.cluster.until(lambda: all(int(path.stem) > last for path in folder.glob("*.log")), "only the tier has the orders")
+        self.cluster.until(
+            lambda: all(int(path.stem) > last for path in folder.glob("*.log")), "only the tier has the orders"
+        )
 
     def decode(self, value):
         schema = self.node.registry.get(f"/schemas/ids/{int.from_bytes(value[1:5])}/schema")
@@ -69,7 +73,10 @@ class Shop:
 
     def check_topics(self):
         for topic, records in self.expected.items():
-            found = [(it.key().decode(), [it.offset(), self.decode(it.value())]) for it in read_committed(self.node.bootstrap, topic)]
+            found = [
+                (it.key().decode(), [it.offset(), self.decode(it.value())])
+                for it in read_committed(self.node.bootstrap, topic)
+            ]
             same(sorted(dict(found).items() if topic == STOCK else found), sorted(records.items()))
 
     def lake(self):
@@ -93,7 +100,10 @@ class Shop:
             with restored.cluster:
                 report = restore(restored.cluster, self.cluster.store)
                 has_point = any("/point." in key for key in self.cluster.store.keys())
-                same((bool(report["moment_ms"]), "no restore point" in str(report["warnings"])), (has_point, not has_point))
+                same(
+                    (bool(report["moment_ms"]), "no restore point" in str(report["warnings"])),
+                    (has_point, not has_point),
+                )
                 restored.check_topics()
                 restored.write("z", "z")
                 restored.check_topics()
@@ -110,7 +120,9 @@ def empty_shop():
         FIXED.mkdir()
         stack.callback(shutil.rmtree, FIXED)
         home = stack.enter_context(tempfile.TemporaryDirectory(prefix="yeoul-upgrades-"))
-        yield Shop(TieredCluster(home, [COMBINED], Directory(home, "store"), PROPERTIES), {topic: {} for topic in CONFIGS})
+        yield Shop(
+            TieredCluster(home, [COMBINED], Directory(home, "store"), PROPERTIES), {topic: {} for topic in CONFIGS}
+        )
 
 
 def store(version):
@@ -143,7 +155,9 @@ def check_upgrade(version):
             shop.erase("b")
             shop.continue_all(lake, "gh", "dy")
             for topic in CONFIGS:
-                check(lake.metadata(topic)["table-uuid"] in old_metadata, f"the lake has filled a new table for {topic}")
+                check(
+                    lake.metadata(topic)["table-uuid"] in old_metadata, f"the lake has filled a new table for {topic}"
+                )
             lake.stop()
             shop.cluster.stop()
         shop.check_restore()

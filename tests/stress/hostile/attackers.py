@@ -18,30 +18,54 @@ MB = 1_000_000
 
 def waiting_fetch(topic, partitions=1):
     """A Fetch that waits for 24 days."""
-    return request_bytes("Fetch", 12, {"max_wait_ms": FOR_DAYS, "min_bytes": FOR_DAYS, "topics": [
-        {"topic": topic, "partitions": Many({"partition_max_bytes": 1000}, partitions)}]})
+    return request_bytes(
+        "Fetch",
+        12,
+        {
+            "max_wait_ms": FOR_DAYS,
+            "min_bytes": FOR_DAYS,
+            "topics": [{"topic": topic, "partitions": Many({"partition_max_bytes": 1000}, partitions)}],
+        },
+    )
 
 
 def ballast(size):
     """A valid request of about this size, which needs no permission."""
-    return whole_request("ApiVersions", 3, {"client_software_name": "a", "client_software_version": "1", "_tags": {UNKNOWN_TAG: bytes(size)}}, 1)
+    return whole_request(
+        "ApiVersions",
+        3,
+        {"client_software_name": "a", "client_software_version": "1", "_tags": {UNKNOWN_TAG: bytes(size)}},
+        1,
+    )
 
 
 def joining(group, member, metadata_bytes=0):
     """The fields of a JoinGroup. After the first member, each further member waits until the first one joins again."""
-    return {"group_id": group, "group_instance_id": member, "session_timeout_ms": 1_800_000, "rebalance_timeout_ms": FOR_DAYS,
-            "protocol_type": "hostile", "protocols": [{"name": "any", "metadata": bytes(metadata_bytes)}]}
+    return {
+        "group_id": group,
+        "group_instance_id": member,
+        "session_timeout_ms": 1_800_000,
+        "rebalance_timeout_ms": FOR_DAYS,
+        "protocol_type": "hostile",
+        "protocols": [{"name": "any", "metadata": bytes(metadata_bytes)}],
+    }
 
 
 def committing(group, topic, offset=0, metadata=""):
     """The fields of an OffsetCommit without a member."""
-    return {"group_id": group, "topics": [{"name": topic, "partitions": [{"committed_offset": offset, "committed_metadata": metadata}]}]}
+    return {
+        "group_id": group,
+        "topics": [{"name": topic, "partitions": [{"committed_offset": offset, "committed_metadata": metadata}]}],
+    }
 
 
 def logged_in(broker, user, count):
     """Returns new sockets. They log in together, so that a busy broker does not slow the attack down."""
     clients = [broker.client(None) for _ in range(count)]
-    for api, fields in (("SaslHandshake", {"mechanism": "PLAIN"}), ("SaslAuthenticate", {"auth_bytes": f"\0{user}\0{user}-secret".encode()})):
+    for api, fields in (
+        ("SaslHandshake", {"mechanism": "PLAIN"}),
+        ("SaslAuthenticate", {"auth_bytes": f"\0{user}\0{user}-secret".encode()}),
+    ):
         for client in clients:
             client.send(api, 1, fields)
         for client in clients:
@@ -55,7 +79,13 @@ class Holder:
     RECEIVE_BUFFER_BYTES = 4096
 
     def __init__(self, broker, user, count, payloads, opened_max=2):
-        self.broker, self.user, self.count, self.payloads, self.opened_max = broker, user, count, iter(payloads), opened_max
+        self.broker, self.user, self.count, self.payloads, self.opened_max = (
+            broker,
+            user,
+            count,
+            iter(payloads),
+            opened_max,
+        )
         self.unsent = {}
 
     def __call__(self):
@@ -72,7 +102,7 @@ class Holder:
         """Returns whether the connection is still open. Its state tells, because a response must stay unread."""
         with contextlib.suppress(OSError):
             while self.unsent[connection]:
-                self.unsent[connection] = self.unsent[connection][connection.send(self.unsent[connection]):]
+                self.unsent[connection] = self.unsent[connection][connection.send(self.unsent[connection]) :]
         established = b"\1"
         return connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 1) == established
 
@@ -136,31 +166,59 @@ def joiner(broker):
     """Large JoinGroup requests that wait for a member."""
     with broker.client("joiner") as first:
         first.succeed("JoinGroup", 9, joining("joiner", "first"))
-    joins = ({**joining("joiner", str(number), 500_000), "_tags": {UNKNOWN_TAG: bytes(4 * MB)}} for number in itertools.count())
+    joins = (
+        {**joining("joiner", str(number), 500_000), "_tags": {UNKNOWN_TAG: bytes(4 * MB)}}
+        for number in itertools.count()
+    )
     return Holder(broker, "joiner", 40, (whole_request("JoinGroup", 9, fields, 1) for fields in joins))
 
 
 def trickler(broker):
     """Frames that never end."""
-    return Trickler(broker, "trickler", 200, itertools.repeat(struct.pack(">i", 5 * MB) + bytes(MB // 2)), opened_max=10)
+    return Trickler(
+        broker, "trickler", 200, itertools.repeat(struct.pack(">i", 5 * MB) + bytes(MB // 2)), opened_max=10
+    )
 
 
 def lister(broker):
     """Lists with up to millions of the smallest elements, for resources of others."""
-    lists = [request_bytes(api, version, fields) for count in (4_000_000, 500_000, 50_000) for api, version, fields in (
-        ("Produce", 9, {"acks": 1, "topic_data": [{"name": "honest", "partition_data": Many({}, count)}]}),
-        ("DeleteGroups", 2, {"groups_names": Many("", count)}))]
+    lists = [
+        request_bytes(api, version, fields)
+        for count in (4_000_000, 500_000, 50_000)
+        for api, version, fields in (
+            ("Produce", 9, {"acks": 1, "topic_data": [{"name": "honest", "partition_data": Many({}, count)}]}),
+            ("DeleteGroups", 2, {"groups_names": Many("", count)}),
+        )
+    ]
     return Asker(broker, "lister", 1, itertools.cycle(lists))
 
 
 def garbler(broker):
     """Texts that grow beyond the limit of a string when their invalid bytes are replaced."""
     name = b"garbler" + INVALID
-    return Asker(broker, "garbler", 1, itertools.cycle([
-        whole_request("OffsetCommit", 8, committing(name, "garbler"), 1),
-        whole_request("InitProducerId", 4, {"transactional_id": name, "transaction_timeout_ms": 60_000}, 1),
-        whole_request("ConsumerGroupHeartbeat", 1, {
-            "group_id": "garbler", "member_id": name, "rebalance_timeout_ms": 1000, "subscribed_topic_names": [], "topic_partitions": []}, 1)]))
+    return Asker(
+        broker,
+        "garbler",
+        1,
+        itertools.cycle(
+            [
+                whole_request("OffsetCommit", 8, committing(name, "garbler"), 1),
+                whole_request("InitProducerId", 4, {"transactional_id": name, "transaction_timeout_ms": 60_000}, 1),
+                whole_request(
+                    "ConsumerGroupHeartbeat",
+                    1,
+                    {
+                        "group_id": "garbler",
+                        "member_id": name,
+                        "rebalance_timeout_ms": 1000,
+                        "subscribed_topic_names": [],
+                        "topic_partitions": [],
+                    },
+                    1,
+                ),
+            ]
+        ),
+    )
 
 
 def grouper(broker):
@@ -171,18 +229,36 @@ def grouper(broker):
 
 def starter(broker):
     """Ever more transactional ids and producer ids."""
+
     def requests():
         for number in itertools.count():
-            yield whole_request("InitProducerId", 4, {"transactional_id": f"starter{number:030000}", "transaction_timeout_ms": 60_000}, 1)
+            yield whole_request(
+                "InitProducerId",
+                4,
+                {"transactional_id": f"starter{number:030000}", "transaction_timeout_ms": 60_000},
+                1,
+            )
             first = {"records": batch(record(b""), producer=(MB + number, 0, 0))}
-            yield whole_request("Produce", 9, {"acks": -1, "timeout_ms": 30_000, "topic_data": [{"name": "starter", "partition_data": [first]}]}, 1)
+            yield whole_request(
+                "Produce",
+                9,
+                {"acks": -1, "timeout_ms": 30_000, "topic_data": [{"name": "starter", "partition_data": [first]}]},
+                1,
+            )
+
     return Asker(broker, "starter", 60, requests())
 
 
 def fetcher(broker):
     """Ever more fetch sessions, small and large."""
-    sessions = [request_bytes("Fetch", 12, {"session_epoch": 0, "topics": [{"topic": "fetcher", "partitions": Many({}, count, key="partition")}]})
-                for count in (2000, *[1] * 49)]
+    sessions = [
+        request_bytes(
+            "Fetch",
+            12,
+            {"session_epoch": 0, "topics": [{"topic": "fetcher", "partitions": Many({}, count, key="partition")}]},
+        )
+        for count in (2000, *[1] * 49)
+    ]
     return Asker(broker, "fetcher", 50, itertools.cycle(sessions))
 
 
@@ -192,8 +268,14 @@ def describer(broker):
     with broker.client("describer") as member:
         for group in groups:
             joined = member.succeed("JoinGroup", 9, joining(group, "only", 900_000))
-            member.succeed("SyncGroup", 3, {"group_id": group, "member_id": joined["member_id"], "generation_id": joined["generation_id"]})
-    return Sipper(broker, "describer", 1, itertools.repeat(whole_request("DescribeGroups", 5, {"groups": groups * 4}, 1) * 5))
+            member.succeed(
+                "SyncGroup",
+                3,
+                {"group_id": group, "member_id": joined["member_id"], "generation_id": joined["generation_id"]},
+            )
+    return Sipper(
+        broker, "describer", 1, itertools.repeat(whole_request("DescribeGroups", 5, {"groups": groups * 4}, 1) * 5)
+    )
 
 
 def copier(broker):

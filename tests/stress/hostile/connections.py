@@ -72,13 +72,21 @@ def half_open(broker, resident, growth_bytes_max):
             for _ in range(EACH):
                 held.append(connect(broker.port))
                 held[-1].sendall(begun)
-            check(lists_a_broker(broker.port), f"{len(held)} idle connections are open, and the broker does not respond to a new client")
+            check(
+                lists_a_broker(broker.port),
+                f"{len(held)} idle connections are open, and the broker does not respond to a new client",
+            )
         grown = resident(broker.pid()) - before
         check(grown < growth_bytes_max, f"the broker's memory grew by {grown / 1e6:.0f} MB")
         # Apache Kafka closes them one by one, a few per second.
         enough = all if broker.kind == "yeoul" else any
-        wait_until(lambda: enough(map(is_closed, held)), CLOSE_SECONDS_MAX, "the broker closes the idle connections", pause=0.5)
-        check(lists_a_broker(broker.port), "the broker does not respond to a new client after it closed the idle connections")
+        wait_until(
+            lambda: enough(map(is_closed, held)), CLOSE_SECONDS_MAX, "the broker closes the idle connections", pause=0.5
+        )
+        check(
+            lists_a_broker(broker.port),
+            "the broker does not respond to a new client after it closed the idle connections",
+        )
         return f"{grown / 1e6:.1f} MB more"
     finally:
         for connection in held:
@@ -98,8 +106,15 @@ def unfinished(broker, resident, growth_bytes_max, announced=50_000_000):
             for connection in held:
                 connection.setblocking(False)
                 connection.send(struct.pack(">i", announced) + bytes(sent))
-            check(lists_a_broker(broker.port), f"the broker does not respond to a new client after {PROMISES} incomplete requests")
-            wait_until(lambda: is_answered(broker.port, large), ANSWER_SECONDS, "the broker answers a large request of another client")
+            check(
+                lists_a_broker(broker.port),
+                f"the broker does not respond to a new client after {PROMISES} incomplete requests",
+            )
+            wait_until(
+                lambda: is_answered(broker.port, large),
+                ANSWER_SECONDS,
+                "the broker answers a large request of another client",
+            )
         grown = resident(broker.pid()) - before
         check(grown < 3 * growth_bytes_max, f"the broker's memory grew by {grown / 1e6:.0f} MB")
         return f"{grown / 1e6:.1f} MB more"
@@ -174,15 +189,24 @@ def of_addresses(broker):
         check(is_served(broker.port, host) is None, f"the broker serves {count + 1} connections from {host}")
         check(lists_a_broker(broker.port), "the broker does not serve another address")
         kept.pop().close()
-        kept.append(wait_until(lambda: is_served(broker.port, host), ANSWER_SECONDS, f"the broker serves a new connection from {host}"))
+        kept.append(
+            wait_until(
+                lambda: is_served(broker.port, host), ANSWER_SECONDS, f"the broker serves a new connection from {host}"
+            )
+        )
         for connection in kept:
             connection.close()
 
 
 def of_requests(broker):
     """With `queued.max.requests=1` the broker serves many clients, most of which wait for records."""
-    fetch = frame(1, 4, struct.pack(">iiiibi", -1, 60_000, 1, 1_000_000, 0, 1) + struct.pack(">h7sii", 7, b"hostile", 1, 0)
-                  + struct.pack(">qi", 0, 1_000_000))
+    fetch = frame(
+        1,
+        4,
+        struct.pack(">iiiibi", -1, 60_000, 1, 1_000_000, 0, 1)
+        + struct.pack(">h7sii", 7, b"hostile", 1, 0)
+        + struct.pack(">qi", 0, 1_000_000),
+    )
     clients = [connect(broker.port) for _ in range(100)]
     for client in clients:
         client.sendall(fetch)
@@ -217,15 +241,24 @@ class Bounded(Broker):
         self.inner_port = reserve_port()
         self.extra = {
             "listeners": f"PLAINTEXT://127.0.0.1:{self.port},INNER://127.0.0.1:{self.inner_port},"
-                         f"CONTROLLER://127.0.0.1:{self.controller_port}",
+            f"CONTROLLER://127.0.0.1:{self.controller_port}",
             "advertised.listeners": f"PLAINTEXT://127.0.0.1:{self.port},INNER://127.0.0.1:{self.inner_port}",
             "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,INNER:PLAINTEXT,CONTROLLER:PLAINTEXT",
-            "inter.broker.listener.name": "INNER", "max.connections": "3", "num.network.threads": "1"}
+            "inter.broker.listener.name": "INNER",
+            "max.connections": "3",
+            "num.network.threads": "1",
+        }
 
 
 class OfAddresses(Broker):
     """A broker that limits connections per address, and queues one request at a time."""
 
     def __init__(self, home):
-        super().__init__(home, properties={
-            "max.connections.per.ip": "3", "max.connections.per.ip.overrides": "127.0.0.3:5,127.0.0.1:200", "queued.max.requests": "1"})
+        super().__init__(
+            home,
+            properties={
+                "max.connections.per.ip": "3",
+                "max.connections.per.ip.overrides": "127.0.0.3:5,127.0.0.1:200",
+                "queued.max.requests": "1",
+            },
+        )

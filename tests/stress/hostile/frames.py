@@ -20,7 +20,17 @@ from tests.harness.checks import check, same, wait_until
 from tests.harness.clusters import error_of
 from tests.harness.wire import Connection
 from tests.stress.hostile.connections import (
-    Bounded, Crowded, OfAddresses, deaf, for_brokers, half_open, new_topic, of_addresses, of_requests, unfinished)
+    Bounded,
+    Crowded,
+    OfAddresses,
+    deaf,
+    for_brokers,
+    half_open,
+    new_topic,
+    of_addresses,
+    of_requests,
+    unfinished,
+)
 from tests.stress.hostile.outputs import CASES as OUTPUTS
 from tests.stress.hostile.small import MEMORY_MB, Small, load, within
 
@@ -61,8 +71,12 @@ GOOD = record(b"hello")
 TWO = GOOD + record(b"hello", 1)
 
 # Apache Kafka fails these cases: it does not respond, or its heap is full.
-FLAWS_OF_KAFKA = ["records of negative length", "200 connections that announce 90 MB each", "4100 connections that announce 50 MB each",
-                  "50 connections that read no responses"]
+FLAWS_OF_KAFKA = [
+    "records of negative length",
+    "200 connections that announce 90 MB each",
+    "4100 connections that announce 50 MB each",
+    "50 connections that read no responses",
+]
 
 # (title, bytes to send, what Apache Kafka does)
 CASES = [
@@ -110,7 +124,11 @@ CASES = [
     ("invalid lz4 data", produce(batch(noise(500), attributes=3)), "error -1"),
     ("invalid zstd data", produce(batch(noise(500), attributes=4)), "error -1"),
     ("a control batch from a client", produce(batch(GOOD, attributes=0x20)), "error 87"),
-    ("an out-of-order sequence number", produce(batch(GOOD, producer=(77, 0, 50))), "error 6" if default_kind() == "yeoul" else "error 0"),
+    (
+        "an out-of-order sequence number",
+        produce(batch(GOOD, producer=(77, 0, 50))),
+        "error 6" if default_kind() == "yeoul" else "error 0",
+    ),
     ("acks of 7", produce(batch(GOOD), acks=7), "error 21"),
 ]
 
@@ -199,7 +217,12 @@ def slow_neighbour(broker):
 
 def pipelined(broker):
     """Responses arrive in the order of their requests, also when the broker rejects one of them."""
-    requests = [produce(batch(GOOD)), produce(batch(GOOD, crc_error=1)), frame(METADATA, 1, struct.pack(">i", 0)), produce(batch(GOOD))]
+    requests = [
+        produce(batch(GOOD)),
+        produce(batch(GOOD, crc_error=1)),
+        frame(METADATA, 1, struct.pack(">i", 0)),
+        produce(batch(GOOD)),
+    ]
     numbered = [data[:8] + struct.pack(">i", number) + data[12:] for number, data in enumerate(requests)]
     with socket.create_connection(("127.0.0.1", broker.port), timeout=ANSWER_SECONDS) as connection:
         connection.sendall(b"".join(numbered))
@@ -215,7 +238,10 @@ def many_markers(broker):
     marker = {"producer_id": 7, "topics": [{"name": TOPIC, "partition_indexes": [0] * MARKERS}]}
     with closing(Connection(broker.port)) as connection:
         [result] = connection.ask("WriteTxnMarkers", 1, {"markers": [marker]})["markers"]
-    check({partition["error_code"] for partition in result["topics"][0]["partitions"]} == {0}, "the broker rejected a marker")
+    check(
+        {partition["error_code"] for partition in result["topics"][0]["partitions"]} == {0},
+        "the broker rejected a marker",
+    )
     check_alive(broker)
 
 
@@ -235,7 +261,9 @@ def wide_windows(broker):
     value_bytes = 1 << 29
     head = varint(2 * value_bytes) + bytes(3) + varint(-1) + varint(value_bytes)
     window_of_128_mib, run_of_128_kib = bytes.fromhex("28b52ffd0088"), bytes.fromhex("02001000")
-    records = batch(window_of_128_mib + (len(head) << 3).to_bytes(3, "little") + head + run_of_128_kib * 130, attributes=4)
+    records = batch(
+        window_of_128_mib + (len(head) << 3).to_bytes(3, "little") + head + run_of_128_kib * 130, attributes=4
+    )
     topic = {"name": TOPIC, "partition_data": [{"index": 0, "records": records}] * 10}
     connections = [Connection(broker.port, seconds=60) for _ in range(40)]
     for connection in connections:
@@ -252,8 +280,15 @@ def old_client(broker):
     client_id = b"meter\nforged\x1b[2J" + b"x" * 30_000
     content = struct.pack(">hhih", FETCH, 3, 1, len(client_id)) + client_id
     same(outcome(broker.port, struct.pack(">i", len(content)) + content), "closed")
-    (line,) = wait_until(lambda: [line for line in broker.log.read_text().splitlines() if "forged" in line], 30, "the log names the client")
-    check("'meter" in line and "kafka_version" in line and line.isprintable() and len(line) < 1_000, f"the log has {line!r}")
+    (line,) = wait_until(
+        lambda: [line for line in broker.log.read_text().splitlines() if "forged" in line],
+        30,
+        "the log names the client",
+    )
+    check(
+        "'meter" in line and "kafka_version" in line and line.isprintable() and len(line) < 1_000,
+        f"the log has {line!r}",
+    )
 
 
 def create_topic(broker):
@@ -279,13 +314,24 @@ def checks():
 def crowds(suite, home):
     """Many connections at once. Each group of cases has its own broker."""
     for kind, steps in [
-        (Crowded, [("create the topic for many connections", create_topic),
-                   ("4100 connections that announce 50 MB each", unfinished, resident, GROWTH_BYTES_MAX),
-                   ("50 connections that read no responses", deaf, resident, GROWTH_BYTES_MAX),
-                   ("4000 connections that send incomplete requests", half_open, resident, GROWTH_BYTES_MAX)]),
+        (
+            Crowded,
+            [
+                ("create the topic for many connections", create_topic),
+                ("4100 connections that announce 50 MB each", unfinished, resident, GROWTH_BYTES_MAX),
+                ("50 connections that read no responses", deaf, resident, GROWTH_BYTES_MAX),
+                ("4000 connections that send incomplete requests", half_open, resident, GROWTH_BYTES_MAX),
+            ],
+        ),
         (Bounded, [("the limit of all connections", for_brokers)]),
-        (OfAddresses, [("create the topic for the limits", create_topic), ("the limit of connections per address", of_addresses),
-                       ("a queue of one request", of_requests)]),
+        (
+            OfAddresses,
+            [
+                ("create the topic for the limits", create_topic),
+                ("the limit of connections per address", of_addresses),
+                ("a queue of one request", of_requests),
+            ],
+        ),
     ]:
         with kind(home / kind.__name__) as broker:
             for title, action, *arguments in steps:
@@ -303,7 +349,9 @@ def inherited_bomb(home):
         broker.memory_mb = MEMORY_MB
         broker.start()
         with closing(Connection(broker.port, seconds=60)) as connection:
-            found = connection.ask("ListOffsets", 7, {"replica_id": -1, "topics": [{"name": TOPIC, "partitions": [{"timestamp": 0}]}]})
+            found = connection.ask(
+                "ListOffsets", 7, {"replica_id": -1, "topics": [{"name": TOPIC, "partitions": [{"timestamp": 0}]}]}
+            )
         within(broker)
         same(error_of(found["topics"][0]["partitions"][0]), "KAFKA_STORAGE_ERROR")
         wait_until(lambda: "1/8 of its memory" in broker.log.read_text(), 30, "the log names the cause")
@@ -315,7 +363,14 @@ def small(suite, home):
     with Small(home) as broker:
         suite.step("256 MB: create the topic", create_topic, broker)
         suite.step("256 MB: write and read records", load, broker)
-        suite.step("256 MB: 4100 connections that announce 30 MB each", unfinished, broker, resident, GROWTH_BYTES_MAX, 30_000_000)
+        suite.step(
+            "256 MB: 4100 connections that announce 30 MB each",
+            unfinished,
+            broker,
+            resident,
+            GROWTH_BYTES_MAX,
+            30_000_000,
+        )
         suite.step("256 MB: 12 regular expressions of 32 kB", long_patterns, broker)
         suite.nightly_step("256 MB: 40 connections that send wide zstd windows", wide_windows, broker)
         suite.step("256 MB: the broker's peak memory", within, broker)
@@ -339,4 +394,8 @@ def run(suite):
             suite.step(title, action, Path(home) / title.replace(" ", "-"))
         if default_kind() == "yeoul":
             small(suite, Path(home) / "small")
-            suite.nightly_step("256 MB: a search meets a batch that a larger broker has accepted", inherited_bomb, Path(home) / "shrunk")
+            suite.nightly_step(
+                "256 MB: a search meets a batch that a larger broker has accepted",
+                inherited_bomb,
+                Path(home) / "shrunk",
+            )

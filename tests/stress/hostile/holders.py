@@ -46,11 +46,24 @@ def share_fetch(broker, client):
     topics = [{"topic_id": broker.topic_ids[USER], "partitions": [{}]}]
     client.retry("AlterShareGroupOffsets", 0, {**member, "topics": [{"topic_name": USER, "partitions": [{}]}]})
     client.succeed("ShareFetch", 1, {**member, "max_records": 1, "batch_size": 1, "topics": topics})
-    client.send("ShareFetch", 1, {**member, "share_session_epoch": 1, "max_wait_ms": FOR_DAYS, "min_bytes": 1, "max_records": 1, "batch_size": 1})
+    client.send(
+        "ShareFetch",
+        1,
+        {
+            **member,
+            "share_session_epoch": 1,
+            "max_wait_ms": FOR_DAYS,
+            "min_bytes": 1,
+            "max_records": 1,
+            "batch_size": 1,
+        },
+    )
 
 
 def unread(_, client):
-    client.send_bytes(whole_request("FindCoordinator", 4, {"coordinator_keys": [f"{number:032000}" for number in range(250)]}, 1))
+    client.send_bytes(
+        whole_request("FindCoordinator", 4, {"coordinator_keys": [f"{number:032000}" for number in range(250)]}, 1)
+    )
     client.socket.recv(1, socket.MSG_PEEK)
 
 
@@ -68,17 +81,32 @@ def is_named(broker):
     """The frames are incomplete, so the broker must read them, whatever it does with frames behind a waiting request."""
     begin = len(broker.log.read_text())
     with contextlib.closing(Holder(broker, USER, 8, itertools.repeat(ballast(10 * MB)[:-1]))) as holder:
+
         def is_logged():
             holder()
-            return any("WARN" in line and f"User:{USER}" in line and "queued.max.request.bytes" in line for line in broker.log.read_text()[begin:].splitlines())
+            return any(
+                "WARN" in line and f"User:{USER}" in line and "queued.max.request.bytes" in line
+                for line in broker.log.read_text()[begin:].splitlines()
+            )
+
         wait_until(is_logged, SECONDS_MAX, "a warning names the setting and the user", pause=0.1)
-    check(broker.metric(f'yeoul_budget_holder{{budget="request_bytes",principal="User:{USER}"') > 0, "the metric shows no bytes of the holder")
+    check(
+        broker.metric(f'yeoul_budget_holder{{budget="request_bytes",principal="User:{USER}"') > 0,
+        "the metric shows no bytes of the holder",
+    )
     is_free(broker)
 
 
 def run(suite):
-    steps = [(f"a closed connection frees {title}", frees, wait) for title, wait in (
-        ("its waiting Fetch", fetch), ("its waiting JoinGroup", join), ("its waiting ShareFetch", share_fetch), ("its unread response", unread))]
+    steps = [
+        (f"a closed connection frees {title}", frees, wait)
+        for title, wait in (
+            ("its waiting Fetch", fetch),
+            ("its waiting JoinGroup", join),
+            ("its waiting ShareFetch", share_fetch),
+            ("its unread response", unread),
+        )
+    ]
     for title, action, *arguments in [*steps, ("the log names the client that exhausts the budget", is_named)]:
         with tempfile.TemporaryDirectory(prefix="yeoul-holders-") as home, Shared(home, 256, [USER]) as broker:
             if not suite.step(title, action, broker, *arguments):

@@ -28,7 +28,10 @@ class WithOutput(Broker):
         self.log.touch()
         self.process = subprocess.Popen(
             [*self.commands()[1], *self.options, self.write_properties()],
-            stdin=subprocess.DEVNULL, stdout=self.output, stderr=self.output)
+            stdin=subprocess.DEVNULL,
+            stdout=self.output,
+            stderr=self.output,
+        )
 
 
 def talk(broker, requests):

@@ -56,7 +56,10 @@ class Many:
 def keys(is_text, count):
     """Different values of four bytes."""
     if is_text:
-        return ["".join(LETTERS[number // len(LETTERS)**place % len(LETTERS)] for place in range(4)).encode() for number in range(count)]
+        return [
+            "".join(LETTERS[number // len(LETTERS) ** place % len(LETTERS)] for place in range(4)).encode()
+            for number in range(count)
+        ]
     return [struct.pack(">i", number) for number in range(count)]
 
 
@@ -66,7 +69,9 @@ class Repeater(Encoder):
     def fields(self, one, value):
         if not isinstance(value.get("_tags"), Many):
             return super().fields(one, value)
-        known = super().fields(one, {field.name: value[field.name] for field in one.fields if field.name in value and field.tag is None})
+        known = super().fields(
+            one, {field.name: value[field.name] for field in one.fields if field.name in value and field.tag is None}
+        )
         return known[:-1] + unknown_tags(value["_tags"].count)
 
     def field(self, field, value):
@@ -75,10 +80,16 @@ class Repeater(Encoder):
         flexible = self.is_flexible and not field.never_flexible
         if not value.key:
             return length(value.count, flexible) + self.one(field, value.element, flexible, True) * value.count
-        kind = field.kind if value.key is True else next(one.kind for one in self.message.structs[field.kind].fields if one.name == value.key)
+        kind = (
+            field.kind
+            if value.key is True
+            else next(one.kind for one in self.message.structs[field.kind].fields if one.name == value.key)
+        )
         marked = MARKS[kind] if value.key is True else {**value.element, value.key: MARKS[kind]}
         before, _, after = self.one(field, marked, flexible, True).partition(MARK)
-        return length(value.count, flexible) + before + (after + before).join(keys(kind == "string", value.count)) + after
+        return (
+            length(value.count, flexible) + before + (after + before).join(keys(kind == "string", value.count)) + after
+        )
 
 
 @functools.cache
@@ -89,7 +100,10 @@ def unknown_tags(count):
 def request_bytes(api, version, fields):
     """Returns a complete request whose fields can contain a `Many`."""
     message = request(api)
-    return framed(request_header(KEYS[api], version, 1, "shapes", version in message.flexible) + Repeater(message, version).fields(message, fields))
+    return framed(
+        request_header(KEYS[api], version, 1, "shapes", version in message.flexible)
+        + Repeater(message, version).fields(message, fields)
+    )
 
 
 @dataclass(frozen=True)
@@ -121,7 +135,10 @@ def arrays(api, versions):
             found.setdefault(path, []).append(version)
     for path, having in found.items():
         flexible = [version for version in having if version in message.flexible]
-        yield from (Array(api, version, path) for version in sorted({having[-1], *((having[0], *flexible[:1]) if NIGHTLY else ())}))
+        yield from (
+            Array(api, version, path)
+            for version in sorted({having[-1], *((having[0], *flexible[:1]) if NIGHTLY else ())})
+        )
 
 
 class Shape:
@@ -169,12 +186,24 @@ class Repeated(Shape):
 
     def value(self, field):
         """None is the default."""
-        if field.name == "group_id" and self.array.api.endswith(("Heartbeat", "JoinGroup", "ShareFetch", "ShareGroupOffsets")):
+        if field.name == "group_id" and self.array.api.endswith(
+            ("Heartbeat", "JoinGroup", "ShareFetch", "ShareGroupOffsets")
+        ):
             return self.array.api
         if field.is_array:
             return None if field.default == "null" or self.array.version in field.nullable else []
-        known = {"acks": 1, "timeout_ms": 30_000, "session_timeout_ms": 60_000, "rebalance_timeout_ms": 1, "resource_type": 2, "replica_id": -1,
-                 "max_bytes": MIB, "partition_max_bytes": MIB, "timestamp": -1, "topic_id": self.topic_id}
+        known = {
+            "acks": 1,
+            "timeout_ms": 30_000,
+            "session_timeout_ms": 60_000,
+            "rebalance_timeout_ms": 1,
+            "resource_type": 2,
+            "replica_id": -1,
+            "max_bytes": MIB,
+            "partition_max_bytes": MIB,
+            "timestamp": -1,
+            "topic_id": self.topic_id,
+        }
         if field.name in known:
             return known[field.name]
         if field.kind == "bool":
@@ -185,7 +214,11 @@ class Repeated(Shape):
         if field.kind not in self.message.structs:
             return TOPIC if field.kind == "string" else super().element(field)
         one = self.message.structs[field.kind]
-        lists = {inner.name: None if self.array.version in inner.nullable else [self.element(inner)] for inner in self.present(one) if inner.is_array}
+        lists = {
+            inner.name: None if self.array.version in inner.nullable else [self.element(inner)]
+            for inner in self.present(one)
+            if inner.is_array
+        }
         return {**self.around(one), **lists}
 
 
@@ -197,7 +230,14 @@ class Distinct(Repeated):
     def key(self, field):
         if field.kind not in self.message.structs:
             return field.kind in MARKS
-        return next((one.name for one in self.present(self.message.structs[field.kind]) if one.kind in MARKS and not one.is_array), False)
+        return next(
+            (
+                one.name
+                for one in self.present(self.message.structs[field.kind])
+                if one.kind in MARKS and not one.is_array
+            ),
+            False,
+        )
 
 
 class BelowLongTexts(Distinct):
@@ -244,14 +284,42 @@ def excess(broker, user, shape):
 def fill(broker):
     """Gives the topic and the group large descriptions."""
     with broker.client("admin") as admin:
-        admin.succeed("CreatePartitions", 3, {"topics": [{"name": TOPIC, "count": PARTITIONS, "assignments": None}], "timeout_ms": 30_000})
+        admin.succeed(
+            "CreatePartitions",
+            3,
+            {"topics": [{"name": TOPIC, "count": PARTITIONS, "assignments": None}], "timeout_ms": 30_000},
+        )
         offsets = [{"partition_index": index, "committed_metadata": "m" * 4000} for index in range(PARTITIONS)]
         admin.retry("OffsetCommit", 8, {"group_id": GROUP, "topics": [{"name": TOPIC, "partitions": offsets}]})
-        admin.retry("Produce", 9, {"acks": 1, "topic_data": [{"name": TOPIC, "partition_data": [{"records": batch(record(bytes(100_000)))}]}]})
+        admin.retry(
+            "Produce",
+            9,
+            {
+                "acks": 1,
+                "topic_data": [{"name": TOPIC, "partition_data": [{"records": batch(record(bytes(100_000)))}]}],
+            },
+        )
         member = {"group_id": GROUP, "group_instance_id": "member", "protocol_type": "any"}
-        joined = admin.succeed("JoinGroup", 9, {
-            **member, "session_timeout_ms": 1_800_000, "rebalance_timeout_ms": 60_000, "protocols": [{"name": "any", "metadata": bytes(300_000)}]})
-        admin.succeed("SyncGroup", 5, {**member, "member_id": joined["member_id"], "generation_id": joined["generation_id"], "protocol_name": "any"})
+        joined = admin.succeed(
+            "JoinGroup",
+            9,
+            {
+                **member,
+                "session_timeout_ms": 1_800_000,
+                "rebalance_timeout_ms": 60_000,
+                "protocols": [{"name": "any", "metadata": bytes(300_000)}],
+            },
+        )
+        admin.succeed(
+            "SyncGroup",
+            5,
+            {
+                **member,
+                "member_id": joined["member_id"],
+                "generation_id": joined["generation_id"],
+                "protocol_name": "any",
+            },
+        )
 
 
 def served(broker, user):
@@ -259,9 +327,16 @@ def served(broker, user):
     ranges = {}
     for port in (broker.controller_login_port, broker.login_port):
         with Client(port, "admin") as admin:
-            ranges |= {one["api_key"]: range(one["min_version"], one["max_version"] + 1) for one in admin.ask("ApiVersions", 0, {})["api_keys"]}
+            ranges |= {
+                one["api_key"]: range(one["min_version"], one["max_version"] + 1)
+                for one in admin.ask("ApiVersions", 0, {})["api_keys"]
+            }
     names = apis() if user == "nobody" else broker_apis()
-    return [array for key, api in names.items() for array in arrays(api, [v for v in request(api).versions if v in ranges.get(key, request(api).versions)])]
+    return [
+        array
+        for key, api in names.items()
+        for array in arrays(api, [v for v in request(api).versions if v in ranges.get(key, request(api).versions)])
+    ]
 
 
 def first_array():
@@ -292,4 +367,6 @@ def run(suite):
     passes = itertools.product((Shape, Repeated, Distinct, BelowLongTexts), ("nobody", "admin"))
     for kind, user in passes if suite.nightly("the memory for all arrays, in all shapes") else [(Repeated, "admin")]:
         with tempfile.TemporaryDirectory(prefix="yeoul-shapes-") as home:
-            suite.step(f"the memory for each array is bounded: {kind.title}, as {user}", bounded, home, kind, user, first)
+            suite.step(
+                f"the memory for each array is bounded: {kind.title}, as {user}", bounded, home, kind, user, first
+            )

@@ -36,8 +36,22 @@ class Small(Broker):
         mount = 'mount --bind "$0" /proc/meminfo && exec "$@"'
         with open(self.log, "ab") as log:
             self.process = subprocess.Popen(
-                ["env", *self.environment, "unshare", "--mount", "sh", "-c", mount, meminfo, *self.commands()[1], self.write_properties()],
-                stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+                [
+                    "env",
+                    *self.environment,
+                    "unshare",
+                    "--mount",
+                    "sh",
+                    "-c",
+                    mount,
+                    meminfo,
+                    *self.commands()[1],
+                    self.write_properties(),
+                ],
+                stdin=subprocess.DEVNULL,
+                stdout=log,
+                stderr=log,
+            )
 
 
 class Shared(Small):
@@ -46,11 +60,22 @@ class Shared(Small):
 
     def __init__(self, home, memory_mb, owners, properties=None):
         passwords = {f"user_{user}": f"{user}-secret" for user in ("admin", "nobody", *owners)}
-        super().__init__(home, memory_mb, {
-            **{f"listener.name.{name}.plain.sasl.jaas.config": jaas("PLAIN", **passwords) for name in ("users", "operators")},
-            "auto.create.topics.enable": "false",
-            **{f"{log}.num.partitions": 1 for log in ("offsets.topic", "transaction.state.log", "share.coordinator.state.topic")},
-            **(properties or {})})
+        super().__init__(
+            home,
+            memory_mb,
+            {
+                **{
+                    f"listener.name.{name}.plain.sasl.jaas.config": jaas("PLAIN", **passwords)
+                    for name in ("users", "operators")
+                },
+                "auto.create.topics.enable": "false",
+                **{
+                    f"{log}.num.partitions": 1
+                    for log in ("offsets.topic", "transaction.state.log", "share.coordinator.state.topic")
+                },
+                **(properties or {}),
+            },
+        )
         add_logins(self)
         self.owners, self.http_port = owners, reserve_port()
         self.extra["yeoul.http.listener"] = f"127.0.0.1:{self.http_port}"
@@ -65,7 +90,13 @@ class Shared(Small):
     def prepare(self):
         """Grants the permissions, creates a topic with the name of each owner, and waits for the coordinators."""
         with self.client("admin") as admin:
-            admin.set_acls(*(acl(user, "ALL", kind, user, PREFIXED) for user in self.owners for kind in ("TOPIC", "GROUP", "TRANSACTIONAL_ID")))
+            admin.set_acls(
+                *(
+                    acl(user, "ALL", kind, user, PREFIXED)
+                    for user in self.owners
+                    for kind in ("TOPIC", "GROUP", "TRANSACTIONAL_ID")
+                )
+            )
             self.topic_ids = {user: admin.create_topic(user) for user in self.owners}
         return self.await_coordinators()
 
@@ -84,7 +115,9 @@ class Shared(Small):
     def metric(self, series):
         """Returns the sum of the samples whose line starts with `series`."""
         login = {"Authorization": "Basic " + base64.b64encode(b"admin:admin-secret").decode()}
-        with urllib.request.urlopen(urllib.request.Request(f"http://127.0.0.1:{self.http_port}/metrics", headers=login), timeout=ANSWER_SECONDS) as page:
+        with urllib.request.urlopen(
+            urllib.request.Request(f"http://127.0.0.1:{self.http_port}/metrics", headers=login), timeout=ANSWER_SECONDS
+        ) as page:
             values = [float(line.split()[-1]) for line in page.read().decode().splitlines() if line.startswith(series)]
         check(values, f"there is no metric {series}")
         return sum(values)

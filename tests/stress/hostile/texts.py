@@ -22,22 +22,47 @@ TIMEOUT_MS = 60_000
 
 def classic(ask, text):
     member = {"group_id": text("group"), "group_instance_id": text("instance"), "protocol_type": text("type")}
-    joined = ask("JoinGroup", 9, {
-        **member, "session_timeout_ms": TIMEOUT_MS, "rebalance_timeout_ms": TIMEOUT_MS, "protocols": [{"name": text("protocol")}], "reason": text("reason")})
+    joined = ask(
+        "JoinGroup",
+        9,
+        {
+            **member,
+            "session_timeout_ms": TIMEOUT_MS,
+            "rebalance_timeout_ms": TIMEOUT_MS,
+            "protocols": [{"name": text("protocol")}],
+            "reason": text("reason"),
+        },
+    )
     member |= {"member_id": joined["member_id"], "generation_id": joined["generation_id"]}
-    ask("SyncGroup", 5, {**member, "protocol_name": text("protocol"), "assignments": [{"member_id": joined["member_id"]}]})
+    ask(
+        "SyncGroup",
+        5,
+        {**member, "protocol_name": text("protocol"), "assignments": [{"member_id": joined["member_id"]}]},
+    )
 
 
 def dynamic(ask, text):
     """The id of this member starts with its client id."""
     group = {"group_id": text("group")}
-    joined = ask("JoinGroup", 3, {
-        **group, "session_timeout_ms": TIMEOUT_MS, "rebalance_timeout_ms": TIMEOUT_MS, "protocol_type": "any", "protocols": [{"name": "any"}]})
+    joined = ask(
+        "JoinGroup",
+        3,
+        {
+            **group,
+            "session_timeout_ms": TIMEOUT_MS,
+            "rebalance_timeout_ms": TIMEOUT_MS,
+            "protocol_type": "any",
+            "protocols": [{"name": "any"}],
+        },
+    )
     ask("SyncGroup", 2, {**group, "member_id": joined["member_id"], "generation_id": joined["generation_id"]})
 
 
 def offsets(text):
-    return {"group_id": text("group"), "topics": [{"name": USER, "partitions": [{"committed_metadata": text("metadata")}]}]}
+    return {
+        "group_id": text("group"),
+        "topics": [{"name": USER, "partitions": [{"committed_metadata": text("metadata")}]}],
+    }
 
 
 def commit(ask, text):
@@ -45,22 +70,54 @@ def commit(ask, text):
 
 
 def consumer(ask, text):
-    ask("ConsumerGroupHeartbeat", 1, {
-        "group_id": text("group"), "member_id": text("member"), "instance_id": text("instance"), "rack_id": text("rack"),
-        "rebalance_timeout_ms": TIMEOUT_MS, "subscribed_topic_names": [USER, text("topic")], "subscribed_topic_regex": text("regex"), "topic_partitions": []})
+    ask(
+        "ConsumerGroupHeartbeat",
+        1,
+        {
+            "group_id": text("group"),
+            "member_id": text("member"),
+            "instance_id": text("instance"),
+            "rack_id": text("rack"),
+            "rebalance_timeout_ms": TIMEOUT_MS,
+            "subscribed_topic_names": [USER, text("topic")],
+            "subscribed_topic_regex": text("regex"),
+            "topic_partitions": [],
+        },
+    )
 
 
 def share(ask, text):
     ask("AlterShareGroupOffsets", 0, {"group_id": text("group"), "topics": [{"topic_name": USER, "partitions": [{}]}]})
-    ask("ShareGroupHeartbeat", 1, {"group_id": text("group"), "member_id": text("member"), "rack_id": text("rack"), "subscribed_topic_names": [USER, text("topic")]})
+    ask(
+        "ShareGroupHeartbeat",
+        1,
+        {
+            "group_id": text("group"),
+            "member_id": text("member"),
+            "rack_id": text("rack"),
+            "subscribed_topic_names": [USER, text("topic")],
+        },
+    )
 
 
 def streams(ask, text):
     changelog = {"name": text("changelog"), "topic_configs": [{"key": text("key"), "value": text("value")}]}
-    ask("StreamsGroupHeartbeat", 0, {
-        **joining(text("group"), text("member"), [subtopology(text("subtopology"), [USER, text("topic")], changelogs=[changelog])]),
-        "instance_id": None, "rack_id": text("rack"), "process_id": text("process"), "user_endpoint": {"host": text("host")},
-        "client_tags": [{"key": text("tag"), "value": text("tagged")}]})
+    ask(
+        "StreamsGroupHeartbeat",
+        0,
+        {
+            **joining(
+                text("group"),
+                text("member"),
+                [subtopology(text("subtopology"), [USER, text("topic")], changelogs=[changelog])],
+            ),
+            "instance_id": None,
+            "rack_id": text("rack"),
+            "process_id": text("process"),
+            "user_endpoint": {"host": text("host")},
+            "client_tags": [{"key": text("tag"), "value": text("tagged")}],
+        },
+    )
 
 
 def transaction(ask, text):
@@ -89,6 +146,7 @@ def play(broker, script, place=None, hostile=None):
         response = client.receive()
         errors.update(errors_in(response))
         return response
+
     with broker.client(USER) as client:
         try:
             script(ask, text)
@@ -102,9 +160,16 @@ def is_unharmed(broker, other):
     other.succeed("OffsetCommit", 8, {"group_id": OTHER, "topics": [{"name": OTHER, "partitions": [{}]}]})
     other.succeed("InitProducerId", 4, {"transactional_id": OTHER, "transaction_timeout_ms": TIMEOUT_MS})
     with broker.client("admin") as admin:
-        newest = [group["group_id"] for group in admin.succeed("ListGroups", 0, {})["groups"] if group["group_id"] not in broker.described]
+        newest = [
+            group["group_id"]
+            for group in admin.succeed("ListGroups", 0, {})["groups"]
+            if group["group_id"] not in broker.described
+        ]
         broker.described.update(newest)
-        for api, version, name in (("DescribeGroups", 0, "groups"), *((f"{kind}GroupDescribe", 1, "group_ids") for kind in ("Consumer", "Share", "Streams"))):
+        for api, version, name in (
+            ("DescribeGroups", 0, "groups"),
+            *((f"{kind}GroupDescribe", 1, "group_ids") for kind in ("Consumer", "Share", "Streams")),
+        ):
             admin.ask(api, version, {name: newest})
         admin.succeed("ListTransactions", 0, {})
     check("cannot encode" not in broker.log.read_text(errors="replace"), "a coordinator could not encode its records")
@@ -113,7 +178,10 @@ def is_unharmed(broker, other):
 def fails_alone(broker, script):
     places, errors = play(broker, script)
     check(not errors, f"the script fails with valid texts: {errors}")
-    hostile = {"invalid bytes": lambda name: name + INVALID, "32,767 valid bytes": lambda name: name.ljust(STRING_BYTES_MAX, b"x")}
+    hostile = {
+        "invalid bytes": lambda name: name + INVALID,
+        "32,767 valid bytes": lambda name: name.ljust(STRING_BYTES_MAX, b"x"),
+    }
     with broker.client(OTHER) as other:
         for place, (kind, change) in itertools.product(places, hostile.items()):
             play(broker, script, place, change)
@@ -136,4 +204,6 @@ def run(suite):
     for script in SCRIPTS:
         with tempfile.TemporaryDirectory(prefix="yeoul-texts-") as home, Shared(home, 512, [USER, OTHER]) as broker:
             broker.described = set()
-            suite.step(f"a text that is too long fails only its request: {script.__name__}", fails_alone, broker, script)
+            suite.step(
+                f"a text that is too long fails only its request: {script.__name__}", fails_alone, broker, script
+            )

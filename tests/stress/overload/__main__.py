@@ -36,7 +36,8 @@ def clients(bootstrap):
     return {
         "librdkafka": confluent,
         "Java": java([str(Path(__file__).with_name("FullSpeed.java")), *words], jvm=["-Xmx512M"]),
-        f"{PACED_RATE} records/s": [*confluent, str(PACED_RATE)]}
+        f"{PACED_RATE} records/s": [*confluent, str(PACED_RATE)],
+    }
 
 
 def create_topic(bootstrap):
@@ -49,9 +50,15 @@ def load(kind, profile):
     with slow_disk(profile) as disk, tempfile.TemporaryDirectory(dir=disk) as home:
         with Broker(home, kind, jvm=["-Xmx1G"]) as broker:
             create_topic(broker.bootstrap)
-            running = {name: subprocess.Popen(command, stdout=subprocess.PIPE, text=True) for name, command in clients(broker.bootstrap).items()}
+            running = {
+                name: subprocess.Popen(command, stdout=subprocess.PIPE, text=True)
+                for name, command in clients(broker.bootstrap).items()
+            }
             try:
-                results = {name: json.loads(process.communicate(timeout=END_SECONDS_MAX)[0]) for name, process in running.items()}
+                results = {
+                    name: json.loads(process.communicate(timeout=END_SECONDS_MAX)[0])
+                    for name, process in running.items()
+                }
             finally:
                 for process in running.values():
                     process.kill()
@@ -73,7 +80,11 @@ def compare(profile):
         found[kind] = load(kind, profile)
         show(kind, profile, found[kind])
     for name, result in found["yeoul"].items():
-        new = {error: count for error, count in result["errors"].items() if error not in found["apache-kafka"][name]["errors"]}
+        new = {
+            error: count
+            for error, count in result["errors"].items()
+            if error not in found["apache-kafka"][name]["errors"]
+        }
         check(not new, f"{name}: {new}")
         check(result["bytes"] > 0, f"{name} got no answer")
 

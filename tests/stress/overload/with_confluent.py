@@ -23,7 +23,9 @@ class Load:
         self.topic, self.rate = topic, rate
         self.waits, self.errors, self.request_timeouts, self.seconds = [], Counter(), 0, 0
         self.value = os.urandom(PACED_RECORD_BYTES if rate else RECORD_BYTES)
-        self.producer = Producer({"bootstrap.servers": bootstrap, "statistics.interval.ms": 1_000, "stats_cb": self.note_statistics})
+        self.producer = Producer(
+            {"bootstrap.servers": bootstrap, "statistics.interval.ms": 1_000, "stats_cb": self.note_statistics}
+        )
 
     def note_statistics(self, text):
         self.request_timeouts = sum(broker["req_timeouts"] for broker in json.loads(text)["brokers"].values())
@@ -59,7 +61,12 @@ class Load:
         waits = sorted(self.waits) or [0]
         at = {"p50": len(waits) // 2, "p99": len(waits) * 99 // 100, "max": -1}
         milliseconds = {name: round(waits[index] * 1_000) for name, index in at.items()}
-        return {"bytes": len(self.waits) * len(self.value), "seconds": self.seconds, "errors": +self.errors, **milliseconds}
+        return {
+            "bytes": len(self.waits) * len(self.value),
+            "seconds": self.seconds,
+            "errors": +self.errors,
+            **milliseconds,
+        }
 
 
 def main(bootstrap, topic, seconds, rate="0"):

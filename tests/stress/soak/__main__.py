@@ -22,7 +22,15 @@ import time
 from collections import Counter
 from pathlib import Path
 
-from confluent_kafka import OFFSET_BEGINNING, Consumer, ConsumerGroupTopicPartitions, KafkaError, KafkaException, Producer, TopicPartition
+from confluent_kafka import (
+    OFFSET_BEGINNING,
+    Consumer,
+    ConsumerGroupTopicPartitions,
+    KafkaError,
+    KafkaException,
+    Producer,
+    TopicPartition,
+)
 from confluent_kafka.admin import AdminClient, NewTopic, OffsetSpec
 
 from tests.harness.broker import Broker
@@ -43,7 +51,8 @@ MEMORY_BYTES_MAX = 200_000_000
 PROPERTIES = {"log.retention.check.interval.ms": "5000", "log.segment.delete.delay.ms": "1000"}
 TOPIC_CONFIGS = {
     KEPT: {"retention.ms": "-1", "segment.bytes": "16777216"},
-    SHORT: {"retention.bytes": "8388608", "segment.bytes": "1048576", "compression.type": "producer"}}
+    SHORT: {"retention.bytes": "8388608", "segment.bytes": "1048576", "compression.type": "producer"},
+}
 DICE = ["broker"] * 4 + ["writer"] * 2 + ["member"] * 2 + ["stop"]
 
 
@@ -87,11 +96,15 @@ class Soak:
         """Starts a writer under a new name. Records that the previous process was sending may or may not be in the log."""
         self.lives[client] += 1
         writer = f"{client}-{self.lives[client]}"
-        self.writers[client] = Actor(self.home, client, f"writer-{writer}", ["write", self.broker.bootstrap, writer, str(RATE)])
+        self.writers[client] = Actor(
+            self.home, client, f"writer-{writer}", ["write", self.broker.bootstrap, writer, str(RATE)]
+        )
 
     def start_member(self, client):
         self.lives["member"] += 1
-        self.members[client] = Actor(self.home, client, f"member-{self.lives['member']}-{client}", ["read", self.broker.bootstrap])
+        self.members[client] = Actor(
+            self.home, client, f"member-{self.lives['member']}-{client}", ["read", self.broker.bootstrap]
+        )
 
     def run(self):
         """Checks the clients each second until the time is over, and triggers an event after each pause."""
@@ -185,7 +198,10 @@ class Soak:
 
     def check_start(self, place):
         start = self.start_of(place)
-        check(start >= self.starts[place.partition], f"{SHORT}-{place.partition} starts at {start}, before: {self.starts[place.partition]}")
+        check(
+            start >= self.starts[place.partition],
+            f"{SHORT}-{place.partition} starts at {start}, before: {self.starts[place.partition]}",
+        )
         if start > self.starts[place.partition]:
             self.events["deletion by size"] += 1
         self.starts[place.partition] = start
@@ -205,8 +221,15 @@ class Soak:
 
     def read(self, topic, partition):
         """Yields (offset, writer, number) of all records in a partition."""
-        reader = Consumer({
-            "bootstrap.servers": self.broker.bootstrap, "group.id": "unused", "enable.partition.eof": True, "fetch.wait.max.ms": 10, "check.crcs": True})
+        reader = Consumer(
+            {
+                "bootstrap.servers": self.broker.bootstrap,
+                "group.id": "unused",
+                "enable.partition.eof": True,
+                "fetch.wait.max.ms": 10,
+                "check.crcs": True,
+            }
+        )
         reader.assign([TopicPartition(topic, partition, OFFSET_BEGINNING)])
         while True:
             message = reader.poll(60)
@@ -225,6 +248,7 @@ class Soak:
 
     def check_handled(self):
         """Waits until the group has handled every acknowledged record at its acknowledged offset."""
+
         def all_handled():
             self.look_at_members()
             return not self.ledger.missing()
@@ -233,7 +257,10 @@ class Soak:
             wait_until(all_handled, END_SECONDS_MAX, "the group handles all acknowledged records", pause=2)
         finally:
             lost = self.ledger.missing()
-            check(not lost, f"{len(lost)} records lost: {[(place, offset, self.ledger.name(code)) for place, offset, code in lost[:5]]}")
+            check(
+                not lost,
+                f"{len(lost)} records lost: {[(place, offset, self.ledger.name(code)) for place, offset, code in lost[:5]]}",
+            )
         for member in self.members.values():
             member.end()
             self.note_handled(member)
@@ -253,7 +280,10 @@ class Soak:
                 rows = list(self.read(topic, partition))
                 start = rows[0][0] if rows else self.start_of(TopicPartition(topic, partition))
                 deleted = self.starts[partition] if topic == SHORT else 0
-                check(start >= deleted and (topic == SHORT or start == 0), f"{topic}-{partition} starts at {start}, expected {deleted}")
+                check(
+                    start >= deleted and (topic == SHORT or start == 0),
+                    f"{topic}-{partition} starts at {start}, expected {deleted}",
+                )
                 self.ledger.check_log((topic, partition), start, rows)
                 counts.append(len(rows))
         return f"{sum(counts):,} records in the logs"
@@ -278,7 +308,9 @@ def single_node(suite):
     with tempfile.TemporaryDirectory(prefix="yeoul-soak-") as home, Broker(home, properties=PROPERTIES) as broker:
         soak = Soak(home, broker)
         try:
-            if suite.step("start topics, writers and consumers", soak.begin) and suite.step(f"{SECONDS:,} seconds of load", soak.run):
+            if suite.step("start topics, writers and consumers", soak.begin) and suite.step(
+                f"{SECONDS:,} seconds of load", soak.run
+            ):
                 suite.step("the broker acknowledged all records of the writers", soak.end_writers)
                 suite.step("the group handled every acknowledged record, once and in order", soak.check_handled)
                 suite.step("the logs have no gaps", soak.check_logs)

@@ -56,7 +56,10 @@ class Ledger:
                 there = handled[offset] if offset < len(handled) else NOTHING
                 if code == NOTHING or code == there:
                     continue
-                check(there == NOTHING, f"{place} at offset {offset}: {self.name(code)} was acknowledged, found {self.name(there)}")
+                check(
+                    there == NOTHING,
+                    f"{place} at offset {offset}: {self.name(code)} was acknowledged, found {self.name(there)}",
+                )
                 found.append((place, offset, code))
         return found
 
@@ -68,7 +71,10 @@ class Ledger:
                 if code == NOTHING:
                     continue
                 writer = code >> NUMBER_BITS
-                check(last.get(writer, NOTHING) < code, f"{place} at offset {offset}: {self.name(code)} is repeated or out of order")
+                check(
+                    last.get(writer, NOTHING) < code,
+                    f"{place} at offset {offset}: {self.name(code)} is repeated or out of order",
+                )
                 last[writer] = code
 
     def check_log(self, place, start, rows):
@@ -79,4 +85,7 @@ class Ledger:
             check(offset == expected, f"{place}: found offset {offset}, expected {expected}")
             self.note(self.handled, place, offset, self.code(writer, number))
             expected += 1
-        check(expected >= len(acknowledged), f"{place} ends at {expected}, but offset {len(acknowledged) - 1} was acknowledged")
+        check(
+            expected >= len(acknowledged),
+            f"{place} ends at {expected}, but offset {len(acknowledged) - 1} was acknowledged",
+        )

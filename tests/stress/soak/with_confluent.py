@@ -6,13 +6,26 @@ import time
 from confluent_kafka import Consumer, KafkaError, KafkaException, Producer
 
 from tests.stress.soak.load import (
-    ASSIGNED, DELIVERY_MS_MAX, ERROR, GROUP, TOPICS, Pace, UntilTerminated, name_of, place_of, say, settings_in, value_of)
+    ASSIGNED,
+    DELIVERY_MS_MAX,
+    ERROR,
+    GROUP,
+    TOPICS,
+    Pace,
+    UntilTerminated,
+    name_of,
+    place_of,
+    say,
+    settings_in,
+    value_of,
+)
 
 COORDINATOR_LOAD_SECONDS_MAX = 5
 
 
 def delivered(number):
     """Returns a callback that prints the offset of a record. It exits if the broker did not accept the record."""
+
     def said(error, message):
         if error is not None:
             sys.exit(f"the broker did not accept record {number}: {error}")
@@ -22,9 +35,17 @@ def delivered(number):
 
 
 def write(bootstrap, writer, rate, *settings):
-    producer = Producer({
-        "bootstrap.servers": bootstrap, "enable.idempotence": True, "compression.type": "zstd", "linger.ms": 5,
-        "message.timeout.ms": DELIVERY_MS_MAX, "reconnect.backoff.max.ms": 1_000, **settings_in(settings)})
+    producer = Producer(
+        {
+            "bootstrap.servers": bootstrap,
+            "enable.idempotence": True,
+            "compression.type": "zstd",
+            "linger.ms": 5,
+            "message.timeout.ms": DELIVERY_MS_MAX,
+            "reconnect.backoff.max.ms": 1_000,
+            **settings_in(settings),
+        }
+    )
     pace = Pace(int(rate))
     for _ in UntilTerminated():
         for number in pace.due():
@@ -36,10 +57,19 @@ def write(bootstrap, writer, rate, *settings):
 
 
 def read(bootstrap, *settings):
-    consumer = Consumer({
-        "bootstrap.servers": bootstrap, "group.id": GROUP, "auto.offset.reset": "earliest", "enable.auto.commit": False,
-        "session.timeout.ms": 6_000, "heartbeat.interval.ms": 1_000, "reconnect.backoff.max.ms": 1_000, "check.crcs": True,
-        **settings_in(settings)})
+    consumer = Consumer(
+        {
+            "bootstrap.servers": bootstrap,
+            "group.id": GROUP,
+            "auto.offset.reset": "earliest",
+            "enable.auto.commit": False,
+            "session.timeout.ms": 6_000,
+            "heartbeat.interval.ms": 1_000,
+            "reconnect.backoff.max.ms": 1_000,
+            "check.crcs": True,
+            **settings_in(settings),
+        }
+    )
     subscribe(consumer)
     for _ in UntilTerminated():
         count = handle_records(consumer, 0.2)

@@ -7,7 +7,19 @@ from kafka import ConsumerRebalanceListener, KafkaConsumer, KafkaProducer
 from kafka.errors import KafkaConnectionError, KafkaError
 
 from tests.stress.soak.load import (
-    ASSIGNED, DELIVERY_MS_MAX, ERROR, GROUP, TOPICS, Pace, UntilTerminated, name_of, place_of, say, settings_in, value_of)
+    ASSIGNED,
+    DELIVERY_MS_MAX,
+    ERROR,
+    GROUP,
+    TOPICS,
+    Pace,
+    UntilTerminated,
+    name_of,
+    place_of,
+    say,
+    settings_in,
+    value_of,
+)
 
 
 def keywords(settings, **defaults):
@@ -31,9 +43,17 @@ class Writer:
     def __init__(self, bootstrap, writer, settings):
         self.writer = writer
         self.refused = []
-        self.producer = KafkaProducer(**keywords(
-            settings, bootstrap_servers=bootstrap, enable_idempotence=True, compression_type="gzip", linger_ms=5,
-            delivery_timeout_ms=DELIVERY_MS_MAX, reconnect_backoff_max_ms=1_000))
+        self.producer = KafkaProducer(
+            **keywords(
+                settings,
+                bootstrap_servers=bootstrap,
+                enable_idempotence=True,
+                compression_type="gzip",
+                linger_ms=5,
+                delivery_timeout_ms=DELIVERY_MS_MAX,
+                reconnect_backoff_max_ms=1_000,
+            )
+        )
 
     def send(self, number):
         topic, partition = place_of(number)
@@ -59,9 +79,18 @@ def write(bootstrap, writer, rate, *settings):
 
 
 def read(bootstrap, *settings):
-    consumer = KafkaConsumer(**keywords(
-        settings, bootstrap_servers=bootstrap, group_id=GROUP, auto_offset_reset="earliest", enable_auto_commit=False,
-        session_timeout_ms=6_000, heartbeat_interval_ms=1_000, reconnect_backoff_max_ms=1_000))
+    consumer = KafkaConsumer(
+        **keywords(
+            settings,
+            bootstrap_servers=bootstrap,
+            group_id=GROUP,
+            auto_offset_reset="earliest",
+            enable_auto_commit=False,
+            session_timeout_ms=6_000,
+            heartbeat_interval_ms=1_000,
+            reconnect_backoff_max_ms=1_000,
+        )
+    )
     consumer.subscribe(list(TOPICS), listener=Rebalances())
     # Without metadata, the client assigns no partitions and joins again. If a poll times out during that SyncGroup, it never completes the join.
     consumer.topics()

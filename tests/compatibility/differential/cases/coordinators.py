@@ -16,5 +16,10 @@ CASES = [
     Case("FindCoordinator", "an invalid type", find("g", kind=3), find("g", kind=-1), find("g", kind=127)),
     Case("FindCoordinator", "an invalid key for a share group", find("g", kind=2), find("g:x:0", kind=2)),
     Case("FindCoordinator", "null for a key", find(None)),
-    Case("FindCoordinator", "null for the keys", Ask("FindCoordinator", {"coordinator_keys": None}), versions=range(4, 99)),
+    Case(
+        "FindCoordinator",
+        "null for the keys",
+        Ask("FindCoordinator", {"coordinator_keys": None}),
+        versions=range(4, 99),
+    ),
 ]

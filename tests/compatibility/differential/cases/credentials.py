@@ -6,7 +6,13 @@ SHA_256, SHA_512 = 1, 2
 
 
 def upsertion(name="u@", mechanism=SHA_256, iterations=4096, salted_password=b"p" * 32):
-    return {"name": name, "mechanism": mechanism, "iterations": iterations, "salt": b"salt", "salted_password": salted_password}
+    return {
+        "name": name,
+        "mechanism": mechanism,
+        "iterations": iterations,
+        "salt": b"salt",
+        "salted_password": salted_password,
+    }
 
 
 def deletion(name="u@", mechanism=SHA_256):
@@ -14,8 +20,13 @@ def deletion(name="u@", mechanism=SHA_256):
 
 
 def alter(*changes):
-    return Ask("AlterUserScramCredentials", {"deletions": [one for one in changes if "salt" not in one],
-                                             "upsertions": [one for one in changes if "salt" in one]})
+    return Ask(
+        "AlterUserScramCredentials",
+        {
+            "deletions": [one for one in changes if "salt" not in one],
+            "upsertions": [one for one in changes if "salt" in one],
+        },
+    )
 
 
 def describe(*names, **more):
@@ -31,19 +42,60 @@ BOTH = ("AlterUserScramCredentials", "DescribeUserScramCredentials")
 
 CASES = [
     # Apache Kafka 4.4.0 can lose a new credential if the same request deletes all others of its mechanism. So a user always remains.
-    Case(BOTH, "credentials are set, replaced and deleted",
-         alter(upsertion(), upsertion("kept@")), alter(upsertion(mechanism=SHA_512, iterations=16384)), alter(upsertion(iterations=5000), upsertion("second@")),
-         shown("second@"), describe("u@"), describe(), Ask("DescribeUserScramCredentials", {"users": None}),
-         alter(deletion(), deletion("second@"), upsertion("third@")), shown("third@"), describe("u@", "second@", "third@", "third@", "")),
-    Case("AlterUserScramCredentials", "invalid changes", alter(), *[alter(change) for change in (
-        upsertion(""), upsertion(mechanism=0), upsertion(mechanism=3), upsertion(iterations=4095), upsertion(iterations=16385),
-        upsertion(iterations=-1), deletion(), deletion(""), deletion(mechanism=0))]),
+    Case(
+        BOTH,
+        "credentials are set, replaced and deleted",
+        alter(upsertion(), upsertion("kept@")),
+        alter(upsertion(mechanism=SHA_512, iterations=16384)),
+        alter(upsertion(iterations=5000), upsertion("second@")),
+        shown("second@"),
+        describe("u@"),
+        describe(),
+        Ask("DescribeUserScramCredentials", {"users": None}),
+        alter(deletion(), deletion("second@"), upsertion("third@")),
+        shown("third@"),
+        describe("u@", "second@", "third@", "third@", ""),
+    ),
+    Case(
+        "AlterUserScramCredentials",
+        "invalid changes",
+        alter(),
+        *[
+            alter(change)
+            for change in (
+                upsertion(""),
+                upsertion(mechanism=0),
+                upsertion(mechanism=3),
+                upsertion(iterations=4095),
+                upsertion(iterations=16385),
+                upsertion(iterations=-1),
+                deletion(),
+                deletion(""),
+                deletion(mechanism=0),
+            )
+        ],
+    ),
     Case("AlterUserScramCredentials", "an empty salted password", alter(upsertion(salted_password=b""))),
-    Case("AlterUserScramCredentials", "a user twice",
-         alter(upsertion(), upsertion(mechanism=SHA_512)), alter(deletion(), upsertion()), alter(upsertion()), alter(deletion(), upsertion()),
-         alter(deletion(), deletion()), alter(upsertion(), upsertion(iterations=1)), alter(upsertion(iterations=1), upsertion())),
-    Case("CreateDelegationToken", "without a login", Ask("CreateDelegationToken", {"max_lifetime_ms": -1}),
-         Ask("CreateDelegationToken", {"owner_principal_type": "User", "owner_principal_name": "ann"})),
-    *[Case(api, "without a login", Ask(api, {"hmac": b"h" * 64})) for api in ("RenewDelegationToken", "ExpireDelegationToken")],
+    Case(
+        "AlterUserScramCredentials",
+        "a user twice",
+        alter(upsertion(), upsertion(mechanism=SHA_512)),
+        alter(deletion(), upsertion()),
+        alter(upsertion()),
+        alter(deletion(), upsertion()),
+        alter(deletion(), deletion()),
+        alter(upsertion(), upsertion(iterations=1)),
+        alter(upsertion(iterations=1), upsertion()),
+    ),
+    Case(
+        "CreateDelegationToken",
+        "without a login",
+        Ask("CreateDelegationToken", {"max_lifetime_ms": -1}),
+        Ask("CreateDelegationToken", {"owner_principal_type": "User", "owner_principal_name": "ann"}),
+    ),
+    *[
+        Case(api, "without a login", Ask(api, {"hmac": b"h" * 64}))
+        for api in ("RenewDelegationToken", "ExpireDelegationToken")
+    ],
     Case("DescribeDelegationToken", "without a login", Ask("DescribeDelegationToken", {"owners": None})),
 ]

@@ -7,19 +7,47 @@ RANGE = {"name": "range", "metadata": b"meta"}
 SESSION_MS = 1_800_000
 
 
-def join(member="", group="g@", kind="consumer", protocols=(RANGE,), instance=None, session_ms=SESSION_MS, rebalance_ms=60_000,
-         save=None, on="a", later=False, version=None, **more):
+def join(
+    member="",
+    group="g@",
+    kind="consumer",
+    protocols=(RANGE,),
+    instance=None,
+    session_ms=SESSION_MS,
+    rebalance_ms=60_000,
+    save=None,
+    on="a",
+    later=False,
+    version=None,
+    **more,
+):
     """A JoinGroup request."""
-    fields = {"group_id": group, "session_timeout_ms": session_ms, "rebalance_timeout_ms": rebalance_ms, "member_id": member,
-              "group_instance_id": instance, "protocol_type": kind, "protocols": list(protocols), **more}
+    fields = {
+        "group_id": group,
+        "session_timeout_ms": session_ms,
+        "rebalance_timeout_ms": rebalance_ms,
+        "member_id": member,
+        "group_instance_id": instance,
+        "protocol_type": kind,
+        "protocols": list(protocols),
+        **more,
+    }
     return Ask("JoinGroup", fields, save=save or {}, on=on, later=later, version=version)
 
 
-def sync(member="$member", generation="$generation", group="g@", instance=None, assignments=(), on="a", later=False, **more):
+def sync(
+    member="$member", generation="$generation", group="g@", instance=None, assignments=(), on="a", later=False, **more
+):
     """A SyncGroup request. A leader adds the assignments: (member, bytes)."""
     told = [{"member_id": one, "assignment": data} for one, data in assignments]
-    fields = {"group_id": group, "generation_id": generation, "member_id": member, "group_instance_id": instance, "assignments": told,
-        **more}
+    fields = {
+        "group_id": group,
+        "generation_id": generation,
+        "member_id": member,
+        "group_instance_id": instance,
+        "assignments": told,
+        **more,
+    }
     return Ask("SyncGroup", fields, on=on, later=later)
 
 
@@ -32,8 +60,11 @@ def heartbeat(member="$member", generation="$generation", group="g@", instance=N
 def leave(*members, group="g@", on="a"):
     """A LeaveGroup request for ids, or (id, instance id)."""
     told = [one if isinstance(one, tuple) else (one, None) for one in members]
-    fields = {"group_id": group, "member_id": told[0][0] if told else "",
-              "members": [{"member_id": one, "group_instance_id": instance, "reason": "because"} for one, instance in told]}
+    fields = {
+        "group_id": group,
+        "member_id": told[0][0] if told else "",
+        "members": [{"member_id": one, "group_instance_id": instance, "reason": "because"} for one, instance in told],
+    }
     return Ask("LeaveGroup", fields, on=on)
 
 
@@ -44,8 +75,10 @@ def describe(*groups, **more):
 
 def joined(group="g@", name="member", **more):
     """Adds one member. If the version requires a member id, the member joins twice."""
-    return (join(group=group, save={name: "member_id"}, **more),
-            join(f"${name}", group=group, save={"generation": "generation_id"}, **more))
+    return (
+        join(group=group, save={name: "member_id"}, **more),
+        join(f"${name}", group=group, save={"generation": "generation_id"}, **more),
+    )
 
 
 def stable(group="g@", **more):
@@ -55,10 +88,18 @@ def stable(group="g@", **more):
 
 def commit(*partitions, group="g@", topic="t@", member="", generation=-1, instance=None, **more):
     """An OffsetCommit request for partitions of one topic: (index, offset), optionally with metadata."""
-    told = [{"partition_index": one[0], "committed_offset": one[1], "committed_metadata": one[2] if len(one) > 2 else ""}
-            for one in partitions]
-    fields = {"group_id": group, "generation_id_or_member_epoch": generation, "member_id": member, "group_instance_id": instance,
-              "topics": [on_topic(topic, partitions=told)], **more}
+    told = [
+        {"partition_index": one[0], "committed_offset": one[1], "committed_metadata": one[2] if len(one) > 2 else ""}
+        for one in partitions
+    ]
+    fields = {
+        "group_id": group,
+        "generation_id_or_member_epoch": generation,
+        "member_id": member,
+        "group_instance_id": instance,
+        "topics": [on_topic(topic, partitions=told)],
+        **more,
+    }
     return Ask("OffsetCommit", fields)
 
 

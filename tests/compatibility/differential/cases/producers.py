@@ -11,8 +11,11 @@ OUT_OF_ORDER = 45
 
 def init(**fields):
     """An InitProducerId request, by default without a transactional id."""
-    return Ask("InitProducerId", {"transactional_id": None, "transaction_timeout_ms": 60_000, **fields},
-               save={"producer": "producer_id"} if not fields else {})
+    return Ask(
+        "InitProducerId",
+        {"transactional_id": None, "transaction_timeout_ms": 60_000, **fields},
+        save={"producer": "producer_id"} if not fields else {},
+    )
 
 
 def sent(epoch, sequence, *values, id="$producer"):
@@ -37,21 +40,50 @@ CASES = [
     Case("InitProducerId", "its own id, to be renewed", init(), init(producer_id="$producer", producer_epoch=0)),
     Case("InitProducerId", "an id without an epoch", init(producer_id=5, producer_epoch=-1)),
     Case("InitProducerId", "an epoch without an id", init(producer_id=-1, producer_epoch=5)),
-    Case("InitProducerId", "invalid transaction timeouts", init(transaction_timeout_ms=0), init(transaction_timeout_ms=-1)),
+    Case(
+        "InitProducerId",
+        "invalid transaction timeouts",
+        init(transaction_timeout_ms=0),
+        init(transaction_timeout_ms=-1),
+    ),
     sequences("sequences in order", sent(0, 0, "a", "b"), sent(0, 2), sent(0, 3)),
     sequences("the newest batch again", sent(0, 0, "a", "b"), sent(0, 2), sent(0, 2)),
     sequences("an older batch again", *(sent(0, at) for at in range(4)), sent(0, 1)),
-    sequences("a batch that is too old for the duplicate check", *(sent(0, at) for at in range(7)), sent(0, 0), sent(0, 1)),
-    Case("Produce", "first attempts behind gaps", Topic(), IDEMPOTENT, sent(0, 5), replace(sent(0, 5), compared=False), sent(0, 7),
-         versions=range(7, 8)),
+    sequences(
+        "a batch that is too old for the duplicate check", *(sent(0, at) for at in range(7)), sent(0, 0), sent(0, 1)
+    ),
+    Case(
+        "Produce",
+        "first attempts behind gaps",
+        Topic(),
+        IDEMPOTENT,
+        sent(0, 5),
+        replace(sent(0, 5), compared=False),
+        sent(0, 7),
+        versions=range(7, 8),
+    ),
     sequences("a gap", sent(0, 0), retried(sent(0, 2))),
     sequences("a part of a batch again", sent(0, 0, "a", "b", "c"), sent(0, 1, "b", "c")),
     sequences("a batch again, but longer", sent(0, 0, "a", "b"), sent(0, 0, "a", "b", "c")),
     sequences("a first sequence that is not 0", retried(sent(0, 5), 0), sent(0, 6), retried(sent(0, 8))),
-    Case("Produce", "a gap behind a first batch that is too large", Topic(configs={"max.message.bytes": "200"}), IDEMPOTENT,
-         sent(0, 0, "a" * 200), sent(0, 1), versions=range(7, 8)),
-    Case("Produce", "a gap behind an invalid first batch", Topic(configs={"cleanup.policy": "compact"}), IDEMPOTENT,
-         sent(0, 0), sent(0, 1), versions=range(7, 8)),
+    Case(
+        "Produce",
+        "a gap behind a first batch that is too large",
+        Topic(configs={"max.message.bytes": "200"}),
+        IDEMPOTENT,
+        sent(0, 0, "a" * 200),
+        sent(0, 1),
+        versions=range(7, 8),
+    ),
+    Case(
+        "Produce",
+        "a gap behind an invalid first batch",
+        Topic(configs={"cleanup.policy": "compact"}),
+        IDEMPOTENT,
+        sent(0, 0),
+        sent(0, 1),
+        versions=range(7, 8),
+    ),
     sequences("a new epoch", sent(0, 0), sent(1, 0), sent(1, 1)),
     sequences("a new epoch that does not begin at 0", sent(0, 0), retried(sent(1, 3))),
     sequences("an old epoch", sent(3, 0), sent(2, 0), sent(3, 1)),
@@ -63,5 +95,11 @@ CASES = [
     sequences("an id without epoch and sequence", sent(-1, -1)),
     sequences("sequences after the largest one", retried(sent(0, 2**31 - 1), 0), sent(0, 0), sent(0, 1)),
     sequences("a batch across the largest sequence", retried(sent(0, 2**31 - 2, "a", "b", "c"), 0), sent(0, 1)),
-    sequences("two producers", IDEMPOTENT, sent(0, 0), produce((0, Batch("b", producer=(Sum("$producer", -1), 0, 0)))), sent(0, 1)),
+    sequences(
+        "two producers",
+        IDEMPOTENT,
+        sent(0, 0),
+        produce((0, Batch("b", producer=(Sum("$producer", -1), 0, 0)))),
+        sent(0, 1),
+    ),
 ]

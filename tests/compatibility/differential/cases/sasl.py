@@ -3,6 +3,10 @@
 from tests.compatibility.differential.script import Ask, Case
 
 CASES = [
-    Case("SaslHandshake", "a listener without SASL", *[Ask("SaslHandshake", {"mechanism": name}) for name in ("PLAIN", "")]),
+    Case(
+        "SaslHandshake",
+        "a listener without SASL",
+        *[Ask("SaslHandshake", {"mechanism": name}) for name in ("PLAIN", "")],
+    ),
     Case("SaslAuthenticate", "a listener without SASL", Ask("SaslAuthenticate", {"auth_bytes": b"\0ann\0pencil"})),
 ]

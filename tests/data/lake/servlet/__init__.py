@@ -19,7 +19,9 @@ def class_path():
     """Downloads and compiles once."""
     folder = cache() / "iceberg" / f"servlet-{hashlib.sha256(POM.read_bytes() + SOURCE.read_bytes()).hexdigest()[:12]}"
     if not (folder / "RestCatalog.class").exists():
-        subprocess.run(["mvn", "-q", "-B", "-f", POM, "dependency:copy-dependencies", f"-DoutputDirectory={folder}"], check=True)
+        subprocess.run(
+            ["mvn", "-q", "-B", "-f", POM, "dependency:copy-dependencies", f"-DoutputDirectory={folder}"], check=True
+        )
         subprocess.run(["javac", "-proc:none", "-cp", f"{folder}/*", "-d", folder, SOURCE], check=True)
     return f"{folder}:{folder}/*"
 
@@ -30,7 +32,17 @@ class Servlet(Runner):
     def __init__(self, home, host="127.0.0.1"):
         port, self.log = reserve_port(), Path(home, "servlet.log")
         self.address, self.url = (host, port), f"http://{host}:{port}"
-        command = ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", class_path(), "RestCatalog", host, str(port), f"{home}/warehouse"]
+        command = [
+            "java",
+            "-XX:TieredStopAtLevel=1",
+            "-XX:+UseSerialGC",
+            "-cp",
+            class_path(),
+            "RestCatalog",
+            host,
+            str(port),
+            f"{home}/warehouse",
+        ]
         with open(self.log, "ab") as log:
             self.process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=log, stderr=log)
         wait_until(self.answers, PATIENCE_SECONDS, "the servlet responds", pause=0.1)
@@ -70,6 +82,7 @@ class Servlet(Runner):
 
     def catalog(self, **properties):
         from pyiceberg.catalog.rest import RestCatalog
+
         return RestCatalog("external", uri=self.url, **properties)
 
     def pyiceberg(self, table, **properties):

@@ -13,7 +13,16 @@ from pyiceberg.types import LongType
 
 from tests.data.lake.crashes import TOTALS, Crashes
 from tests.data.lake.erasure import DISABLE, NO_GRACE, Erasures, erase, receipt_of, wait_for_table, yeoul
-from tests.data.lake.lakes import PATIENCE_SECONDS, Lake, create_topic, declare, load_extension, producer_for, send, summary
+from tests.data.lake.lakes import (
+    PATIENCE_SECONDS,
+    Lake,
+    create_topic,
+    declare,
+    load_extension,
+    producer_for,
+    send,
+    summary,
+)
 from tests.data.lake.servlet import Servlet
 from tests.data.lake.servlet.proxy import CREDENTIAL, Proxy
 from tests.data.lake.widening import PRICES, Prices
@@ -58,7 +67,9 @@ class Commits:
         self.admin("configs", "--alter", "--topic", topic, "--add-config", f"yeoul.table.{setting}")
 
     def drop(self, topic, code=0):
-        yeoul("lake", "drop", "--topic", topic, "--location", self.lake.location, *self.flags, "--execute", codes=(code,))
+        yeoul(
+            "lake", "drop", "--topic", topic, "--location", self.lake.location, *self.flags, "--execute", codes=(code,)
+        )
 
     def select(self, columns, table):
         return self.duckdb.execute(f'select {columns} from lake.topics."{table}" order by _offset').fetchall()
@@ -91,7 +102,10 @@ class Commits:
         """a commit that arrives late or twice doubles no row, also in the error table"""
         self.start(topic)
         held = []
-        self.proxy.faults[topic] = [held.append, lambda forward: forward() if held.pop()()[0] == 409 else held.append("applied")]
+        self.proxy.faults[topic] = [
+            held.append,
+            lambda forward: forward() if held.pop()()[0] == 409 else held.append("applied"),
+        ]
         self.grow(topic)
         same((held, self.proxy.faults[topic]), ([], []))
         self.proxy.faults[topic] = [lambda forward: forward() and forward(), lambda forward: forward() and (504, b"")]
@@ -108,8 +122,11 @@ class Commits:
         self.proxy.is_down = True
         paused(self.lake, topic, "cannot use the catalog")
         self.proxy.is_down = False
-        for login, trusts, text in (("credential=a:secret-of-nobody", True, "gave no token"), ("token=a", False, "certificate"),
-                                    ("token=secret-of-yesterday", True, "*** has expired")):
+        for login, trusts, text in (
+            ("credential=a:secret-of-nobody", True, "gave no token"),
+            ("token=a", False, "certificate"),
+            ("token=secret-of-yesterday", True, "*** has expired"),
+        ):
             self.configure(login, trusts)
             self.add(topic)
             paused(self.lake, topic, text)
@@ -121,10 +138,12 @@ class Commits:
 
     def widening(self):
         """columns widen, and an earlier schema returns"""
+
         def totals(topic, column):
             values = self.servlet.pyiceberg(topic).scan().to_arrow()[column].to_pylist()
             same([(value,) for value in sorted(values)], sorted(self.select(column, topic)))
             return self.duckdb.execute(f"select count(*), sum({column}) from lake.topics.{topic}").fetchone()
+
         prices = Prices(self.broker, self.lake, "prices", {"both": totals})
         for price in PRICES:
             prices.send(price)
@@ -145,9 +164,14 @@ class Commits:
         self.settle(topic)
         same(self.select("_key, n", topic), [("c", 3), ("a", 4)])
         shell = Shell(self.broker)
-        installs = ";".join(load_extension(name).replace("load", "install", 1) for name in ("httpfs", "avro", "iceberg"))
+        installs = ";".join(
+            load_extension(name).replace("load", "install", 1) for name in ("httpfs", "avro", "iceberg")
+        )
         subprocess.run([DUCKDB, "-c", installs], env=shell.environment, check=True)
-        same(shell.values(f"select n, _partition from lake.topics.{topic} order by n", f"--catalog={self.lake.url}"), [[3, 0], [4, 0]])
+        same(
+            shell.values(f"select n, _partition from lake.topics.{topic} order by n", f"--catalog={self.lake.url}"),
+            [[3, 0], [4, 0]],
+        )
 
     def partitions(self, topic="days"):
         """the catalog gets each partition spec"""
@@ -160,8 +184,13 @@ class Commits:
 
     def erasure(self, topic="erased"):
         """an erasure waits for foreign files, leaves no copy, and names the catalog in its receipt"""
-        engines = SimpleNamespace(location=self.lake.location, get=self.lake.get, complete=self.lake.complete,
-                                  duckdb=self.servlet.duckdb, pyiceberg=self.servlet.pyiceberg)
+        engines = SimpleNamespace(
+            location=self.lake.location,
+            get=self.lake.get,
+            complete=self.lake.complete,
+            duckdb=self.servlet.duckdb,
+            pyiceberg=self.servlet.pyiceberg,
+        )
         # The default statement has a result, which would keep a transaction of DuckDB open.
         erasures = Erasures(self.broker, engines, secret="set threads = 1")
         kept = erasures.fill(topic)
@@ -171,27 +200,42 @@ class Commits:
         wait_for_table(self.broker, self.lake, erasure, "foreign.parquet")
         copy.unlink()
         erasures.verify(topic, erasure, kept)
-        check(all(Path(it["manifest-list"]).exists() for it in self.servlet.metadata(topic)["snapshots"]), "the catalog has an erased snapshot")
+        check(
+            all(Path(it["manifest-list"]).exists() for it in self.servlet.metadata(topic)["snapshots"]),
+            "the catalog has an erased snapshot",
+        )
         check("external Iceberg catalog" in str(receipt_of(self.broker, erasure)), "the receipt omits the catalog")
 
     def foreign_changes(self, topic="foreign"):
         """a foreign append, rollback, tag, branch or column pauses only its table, until it is undone"""
+
         def table():
             return self.servlet.pyiceberg(topic)
 
         def move(snapshot):
             table().manage_snapshots().set_current_snapshot(snapshot).commit()
+
         self.start(topic)
         self.start("neighbor")
         for change, text, undo in (
-                (lambda: table().append(table().scan().to_arrow()), "changed its rows", lambda: move(own.snapshot_id)),
-                (lambda: move(own.parent_snapshot_id), "changed its rows", lambda: move(own.snapshot_id)),
-                (lambda: table().manage_snapshots().create_tag(own.snapshot_id, "t").commit(), "branch `t`",
-                 lambda: table().manage_snapshots().remove_tag("t").commit()),
-                (lambda: table().append(table().scan().to_arrow(), branch="b"), "branch `b`",
-                 lambda: table().manage_snapshots().remove_branch("b").commit()),
-                (lambda: table().update_schema().add_column("x", LongType()).commit(), "changed its columns",
-                 lambda: table().update_schema().delete_column("x").commit())):
+            (lambda: table().append(table().scan().to_arrow()), "changed its rows", lambda: move(own.snapshot_id)),
+            (lambda: move(own.parent_snapshot_id), "changed its rows", lambda: move(own.snapshot_id)),
+            (
+                lambda: table().manage_snapshots().create_tag(own.snapshot_id, "t").commit(),
+                "branch `t`",
+                lambda: table().manage_snapshots().remove_tag("t").commit(),
+            ),
+            (
+                lambda: table().append(table().scan().to_arrow(), branch="b"),
+                "branch `b`",
+                lambda: table().manage_snapshots().remove_branch("b").commit(),
+            ),
+            (
+                lambda: table().update_schema().add_column("x", LongType()).commit(),
+                "changed its columns",
+                lambda: table().update_schema().delete_column("x").commit(),
+            ),
+        ):
             own = table().current_snapshot()
             change()
             self.add(topic)
@@ -206,18 +250,32 @@ class Commits:
 
     def expire(self, topic):
         table = self.servlet.pyiceberg(topic)
-        table.maintenance.expire_snapshots().by_ids([it.snapshot_id for it in table.snapshots() if it != table.current_snapshot()]).commit()
+        table.maintenance.expire_snapshots().by_ids(
+            [it.snapshot_id for it in table.snapshots() if it != table.current_snapshot()]
+        ).commit()
 
     def replace(self, topic):
         """Adds a snapshot like that of a compaction, but with the same files."""
         head = summary(metadata := self.servlet.metadata(topic))
         parent = metadata["snapshots"][-1]
         number = parent["sequence-number"] + 1
-        snapshot = {**parent, "snapshot-id": number, "sequence-number": number, "parent-snapshot-id": parent["snapshot-id"],
-                    "summary": {"operation": "replace", "total-records": head["total-records"]}}
-        updates = [{"action": "add-snapshot", "snapshot": snapshot},
-                   {"action": "set-snapshot-ref", "ref-name": "main", "type": "branch", "snapshot-id": number}]
-        same(self.servlet.send("POST", f"/v1/namespaces/topics/tables/{topic}", json.dumps({"requirements": [], "updates": updates}))[0], 200)
+        snapshot = {
+            **parent,
+            "snapshot-id": number,
+            "sequence-number": number,
+            "parent-snapshot-id": parent["snapshot-id"],
+            "summary": {"operation": "replace", "total-records": head["total-records"]},
+        }
+        updates = [
+            {"action": "add-snapshot", "snapshot": snapshot},
+            {"action": "set-snapshot-ref", "ref-name": "main", "type": "branch", "snapshot-id": number},
+        ]
+        same(
+            self.servlet.send(
+                "POST", f"/v1/namespaces/topics/tables/{topic}", json.dumps({"requirements": [], "updates": updates})
+            )[0],
+            200,
+        )
 
     def maintenance(self, topic="shared"):
         """with external maintenance, the offsets outlive all snapshots of the lake, and widenings and erasures are refused"""
@@ -226,7 +284,9 @@ class Commits:
         paused(self.lake, topic, "Set yeoul.table.maintenance=external")
         self.set(topic, "maintenance=external")
         self.grow(topic, price=1)
-        self.proxy.faults[topic] = [lambda forward: self.replace(topic) or self.replace(topic) or self.expire(topic) or forward()]
+        self.proxy.faults[topic] = [
+            lambda forward: self.replace(topic) or self.replace(topic) or self.expire(topic) or forward()
+        ]
         for _ in range(9):
             self.grow(topic)
         same(summary(self.servlet.metadata(topic))["total-data-files"], "11")
@@ -246,7 +306,9 @@ class Commits:
         """the lake neither writes nor drops a foreign table, and a drop removes its own table"""
         self.start(topic)
         catalog = self.servlet.catalog()
-        catalog.create_table("topics.theirs", self.servlet.pyiceberg(topic).schema(), f"{self.lake.location}/topics/theirs")
+        catalog.create_table(
+            "topics.theirs", self.servlet.pyiceberg(topic).schema(), f"{self.lake.location}/topics/theirs"
+        )
         before = self.servlet.metadata("theirs")
         create_topic(self.broker, "theirs")
         paused(self.lake, "theirs", "another table with this name")
@@ -283,11 +345,30 @@ class Commits:
         """the lake follows the catalog's path and separator, and creates each level of a namespace"""
         create_topic(self.broker, topic)
         self.add(topic)
-        with Lake(self.broker, "--catalog", f"{self.proxy.url}/branch", "--catalog-config", self.config, "--topics", topic,
-                  "--namespace", "our_firm.kafka", location=f"{self.lake.location}-nested") as lake:
+        with Lake(
+            self.broker,
+            "--catalog",
+            f"{self.proxy.url}/branch",
+            "--catalog-config",
+            self.config,
+            "--topics",
+            topic,
+            "--namespace",
+            "our_firm.kafka",
+            location=f"{self.lake.location}-nested",
+        ) as lake:
             lake.complete(topic)
-        same(summary(json.loads(self.servlet.send("GET", f"/v1/namespaces/our_firm%2Ekafka/tables/{topic}")[1])["metadata"])["total-records"], "1")
-        created = [json.loads(body)["namespace"] for _, path, body in self.proxy.requests if path.endswith("/namespaces") and b"our_firm" in body]
+        same(
+            summary(
+                json.loads(self.servlet.send("GET", f"/v1/namespaces/our_firm%2Ekafka/tables/{topic}")[1])["metadata"]
+            )["total-records"],
+            "1",
+        )
+        created = [
+            json.loads(body)["namespace"]
+            for _, path, body in self.proxy.requests
+            if path.endswith("/namespaces") and b"our_firm" in body
+        ]
         same(created, [["our_firm"], ["our_firm", "kafka"]])
 
     def drops(self, topic="dropped"):
@@ -300,7 +381,10 @@ class Commits:
         finally:
             self.proxy.has_route = True
         self.drop(topic)
-        same({path.partition("?")[2] for method, path, _ in self.proxy.requests if method == "DELETE"}, {"purgeRequested=false"})
+        same(
+            {path.partition("?")[2] for method, path, _ in self.proxy.requests if method == "DELETE"},
+            {"purgeRequested=false"},
+        )
         self.grow(topic)
 
     def wrong_namespace(self, topic="misplaced"):
@@ -308,7 +392,12 @@ class Commits:
         self.start(topic)
         self.admin(*DISABLE, topic)
         paused(self.lake, topic, "does not fill")
-        for flags in [], ["--namespace=other"], ["--namespace=other", "--output=json"], ["--namespace=other", "--execute"]:
+        for flags in (
+            [],
+            ["--namespace=other"],
+            ["--namespace=other", "--output=json"],
+            ["--namespace=other", "--execute"],
+        ):
             printed = yeoul("lake", "drop", "--topic", topic, "--location", self.lake.location, *self.flags, *flags)
             same("catalog lacks the table" in printed and "--namespace" in printed, bool(flags))
         self.drop(topic)
@@ -327,23 +416,46 @@ class Commits:
     def kills(self):
         """killed writers leave each flight and each error once"""
         self.lake.stop()
-        with self.new_lake("--topics", "flights", "--commit-interval-ms", "100", "--log-level", "info,yeoul_lake=debug") as lake:
+        with self.new_lake(
+            "--topics", "flights", "--commit-interval-ms", "100", "--log-level", "info,yeoul_lake=debug"
+        ) as lake:
             crashes = Crashes(self.broker, lake, kills=5, count=24_000)
             crashes.produce()
         same(self.duckdb.execute(TOTALS.format("_kafka_partition", "lake.topics.flights")).fetchone(), crashes.totals)
         same(len(self.select("_value", "flights.errors")), crashes.broken)
 
 
-LONG_CASES = [Commits.late_commits, Commits.logins, Commits.widening, Commits.upserts, Commits.partitions, Commits.erasure, Commits.foreign_changes,
-              Commits.maintenance, Commits.ownership, Commits.switching, Commits.addresses, Commits.drops, Commits.wrong_namespace,
-              Commits.two_writers, Commits.kills]
+LONG_CASES = [
+    Commits.late_commits,
+    Commits.logins,
+    Commits.widening,
+    Commits.upserts,
+    Commits.partitions,
+    Commits.erasure,
+    Commits.foreign_changes,
+    Commits.maintenance,
+    Commits.ownership,
+    Commits.switching,
+    Commits.addresses,
+    Commits.drops,
+    Commits.wrong_namespace,
+    Commits.two_writers,
+    Commits.kills,
+]
 
 
 def run(suite):
-    with (tempfile.TemporaryDirectory(prefix="yeoul-lake-") as home, Broker(home, "yeoul") as broker,
-          Servlet(home) as servlet, Proxy(servlet, broker.home) as proxy):
+    with (
+        tempfile.TemporaryDirectory(prefix="yeoul-lake-") as home,
+        Broker(home, "yeoul") as broker,
+        Servlet(home) as servlet,
+        Proxy(servlet, broker.home) as proxy,
+    ):
         commits = Commits(broker, servlet, proxy)
         with commits.lake:
-            for case in [Commits.lost_response, *(LONG_CASES if suite.nightly("external catalog: faults and foreign changes") else [])]:
+            for case in [
+                Commits.lost_response,
+                *(LONG_CASES if suite.nightly("external catalog: faults and foreign changes") else []),
+            ]:
                 if not suite.step(f"external catalog: {case.__doc__}", case, commits):
                     print(f"-- last lines of the lake's log:\n{commits.lake.last_words()}", flush=True)

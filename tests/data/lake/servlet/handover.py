@@ -26,7 +26,13 @@ def handover(broker, server, name, *flags):
         for n in range(len(prices), len(prices) + 10):
             producer.begin_transaction()
             for kind in KINDS:
-                send(producer, f"{name}-{kind}", {"n": n, "price": price}, key=str(n % 7), timestamp=(20_000 + n % 2) * DAY_MS)
+                send(
+                    producer,
+                    f"{name}-{kind}",
+                    {"n": n, "price": price},
+                    key=str(n % 7),
+                    timestamp=(20_000 + n % 2) * DAY_MS,
+                )
             send(producer, f"{name}-days", f"broken {n}")
             (producer.commit_transaction if n % 5 else producer.abort_transaction)()
             prices.append(price)
@@ -36,8 +42,10 @@ def handover(broker, server, name, *flags):
             def is_complete():
                 with suppress(urllib.error.HTTPError):
                     return lake.complete(f"{name}-{table}")
+
             wait_until(is_complete, PATIENCE_SECONDS, "the table exists")
             return sorted(connection.sql(f'select {columns} from lake.topics."{name}-{table}"').fetchall())
+
         connection, rows = lake.duckdb().execute(secret), [(n, price) for n, price in enumerate(prices) if n % 5]
         same(select("n, price::double", "days"), rows)
         same(select("n, price::double", "keys"), sorted({row[0] % 7: row for row in rows}.values()))
@@ -52,8 +60,15 @@ def handover(broker, server, name, *flags):
 
     producer, flags = create(), ("--topics", f"{name}-.*", *OFTEN, *flags)
     with ExitStack() as stack:
-        first, second = (stack.enter_context(Lake(broker, *flags, location=f"{server.url}/{name}", environment=environment)) for _ in range(2))
-        wait_until(lambda: f'sharing the topics with ["{second.url}"]' in first.last_words(), PATIENCE_SECONDS, "the processes meet")
+        first, second = (
+            stack.enter_context(Lake(broker, *flags, location=f"{server.url}/{name}", environment=environment))
+            for _ in range(2)
+        )
+        wait_until(
+            lambda: f'sharing the topics with ["{second.url}"]' in first.last_words(),
+            PATIENCE_SECONDS,
+            "the processes meet",
+        )
         write(producer, 1)
         verify(second)
         write(producer, 1.5)
@@ -73,12 +88,16 @@ def handover(broker, server, name, *flags):
 
 def cached(broker, servlet):
     with Proxy(servlet, broker.home) as proxy, sharing(broker, "cached", 1) as case:
+
         def start(token):
             config = broker.home / token
-            config.write_text(f"token={token}\nwarehouse=our house\nssl.truststore.type=PEM\nssl.truststore.location={proxy.certificate}")
+            config.write_text(
+                f"token={token}\nwarehouse=our house\nssl.truststore.type=PEM\nssl.truststore.location={proxy.certificate}"
+            )
             lake = case.start("--catalog", proxy.url, "--catalog-config", config)
             case.count(lake)
             return lake
+
         start(proxy.new_token())
         other = start(token := proxy.new_token())
         old, answer = servlet.send("GET", "/v1/namespaces/topics/tables/cached-0"), proxy.answer
@@ -96,17 +115,33 @@ def cut_off(broker, servlet):
         head = servlet.metadata("cut-0")["current-snapshot-id"]
         for _ in range(2):
             same(former.metadata("cut-0")["properties"]["yeoul.complete"], "false")
-        check(servlet.metadata("cut-0")["current-snapshot-id"] == head, "a process without a broker has taken the table back")
+        check(
+            servlet.metadata("cut-0")["current-snapshot-id"] == head,
+            "a process without a broker has taken the table back",
+        )
         broker.restart()
         case.verify(former)
 
 
 def run(suite):
-    with new_broker("yeoul", properties={"log.retention.ms": "-1", "auto.create.topics.enable": "false"}) as broker, Servlet(broker.home) as servlet:
+    with (
+        new_broker("yeoul", properties={"log.retention.ms": "-1", "auto.create.topics.enable": "false"}) as broker,
+        Servlet(broker.home) as servlet,
+    ):
         with SeaweedFs(broker.home / "seaweedfs", "tables") as server:
             for name, *flags in [("built-in",), ("external", "--catalog", servlet.url)]:
-                suite.step(f"S3, {name} catalog: a pause, recreated topics and a kill leave each row once", handover, broker, server, name, *flags)
+                suite.step(
+                    f"S3, {name} catalog: a pause, recreated topics and a kill leave each row once",
+                    handover,
+                    broker,
+                    server,
+                    name,
+                    *flags,
+                )
         suite.step("a table is incomplete if the catalog's response lacks the owner's commit", cached, broker, servlet)
         suite.step("a process without a broker leaves the table to its successor", cut_off, broker, servlet)
         if suite.failed:
-            print(f"-- last lines of the lake's log:\n{(broker.home / 'lake.log').read_text(errors='replace')[-6000:]}", flush=True)
+            print(
+                f"-- last lines of the lake's log:\n{(broker.home / 'lake.log').read_text(errors='replace')[-6000:]}",
+                flush=True,
+            )

@@ -17,20 +17,37 @@ def runtime_jar(name="iceberg-spark-runtime-4.1_2.13"):
     jar = folder / f"{name}-{VERSION}.jar"
     if not jar.exists():
         folder.mkdir(exist_ok=True)
-        subprocess.run(["mvn", "-q", "-B", "dependency:copy", f"-Dartifact=org.apache.iceberg:{name}:{VERSION}",
-                        f"-DoutputDirectory={folder}"], check=True, cwd=folder)
+        subprocess.run(
+            [
+                "mvn",
+                "-q",
+                "-B",
+                "dependency:copy",
+                f"-Dartifact=org.apache.iceberg:{name}:{VERSION}",
+                f"-DoutputDirectory={folder}",
+            ],
+            check=True,
+            cwd=folder,
+        )
     return jar
 
 
 def session(broker, lake):
     from pyspark.sql import SparkSession
+
     os.environ.update(SPARK_LOCAL_IP="127.0.0.1", PYSPARK_PYTHON=sys.executable)
     settings = {
-        "spark.driver.extraClassPath": str(runtime_jar()), "spark.driver.extraJavaOptions": "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC",
-        "spark.ui.enabled": "false", "spark.ui.showConsoleProgress": "false", "spark.sql.shuffle.partitions": "1",
+        "spark.driver.extraClassPath": str(runtime_jar()),
+        "spark.driver.extraJavaOptions": "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC",
+        "spark.ui.enabled": "false",
+        "spark.ui.showConsoleProgress": "false",
+        "spark.sql.shuffle.partitions": "1",
         "spark.sql.warehouse.dir": str(broker.home / "spark"),
-        "spark.sql.catalog.lake": "org.apache.iceberg.spark.SparkCatalog", "spark.sql.catalog.lake.type": "rest",
-        "spark.sql.catalog.lake.uri": lake.url, "spark.sql.catalog.lake.cache-enabled": "false"}
+        "spark.sql.catalog.lake": "org.apache.iceberg.spark.SparkCatalog",
+        "spark.sql.catalog.lake.type": "rest",
+        "spark.sql.catalog.lake.uri": lake.url,
+        "spark.sql.catalog.lake.cache-enabled": "false",
+    }
     return SparkSession.builder.master("local[1]").config(map=settings).getOrCreate()
 
 

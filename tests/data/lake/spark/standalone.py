@@ -37,13 +37,28 @@ STOCK = """select concat_ws(' ', 'available', warehouse || '/' || sku, sum(if(ho
 def drive(settings):
     """Starts the cluster. Answers each line of the input, a statement in JSON, with its rows or its error."""
     import pyspark
+
     answers = os.fdopen(os.dup(1), "w")
     os.dup2(2, 1)
     os.environ["SPARK_HOME"] = home = pyspark.__path__[0]
-    for role, *words in [["master.Master"], *(["worker.Worker", "-c", "1", "-m", "1g", "-d", f"{settings['spark.local.dir']}/{name}", MASTER] for name in "ab")]:
-        subprocess.Popen([f"{home}/bin/spark-class", f"org.apache.spark.deploy.{role}", "--host", THERE, *words], stdin=subprocess.DEVNULL)
+    for role, *words in [
+        ["master.Master"],
+        *(
+            ["worker.Worker", "-c", "1", "-m", "1g", "-d", f"{settings['spark.local.dir']}/{name}", MASTER]
+            for name in "ab"
+        ),
+    ]:
+        subprocess.Popen(
+            [f"{home}/bin/spark-class", f"org.apache.spark.deploy.{role}", "--host", THERE, *words],
+            stdin=subprocess.DEVNULL,
+        )
     spark = pyspark.sql.SparkSession.builder.master(MASTER).config(map=settings).getOrCreate()
-    wait_until(lambda: spark.sparkContext._jsc.sc().getExecutorIds().size() == 2, 5 * PATIENCE_SECONDS, "each worker has an executor", 1)
+    wait_until(
+        lambda: spark.sparkContext._jsc.sc().getExecutorIds().size() == 2,
+        5 * PATIENCE_SECONDS,
+        "each worker has an executor",
+        1,
+    )
     for line in sys.stdin:
         try:
             answer = spark.sql(json.loads(line)).collect()
@@ -57,22 +72,66 @@ class Spark:
 
     def __init__(self, stack, wrapper, home, class_path, authority, catalogs):
         trusted, self.log = home / "trusted.p12", home / "spark.log"
-        subprocess.run(["keytool", "-importcert", "-noprompt", "-file", authority.certificate, "-keystore", trusted, "-storepass", "public"],
-                       check=True, capture_output=True)
+        subprocess.run(
+            [
+                "keytool",
+                "-importcert",
+                "-noprompt",
+                "-file",
+                authority.certificate,
+                "-keystore",
+                trusted,
+                "-storepass",
+                "public",
+            ],
+            check=True,
+            capture_output=True,
+        )
         settings = {
-            "spark.driver.extraClassPath": class_path, "spark.executor.extraClassPath": class_path, "spark.driver.host": THERE,
+            "spark.driver.extraClassPath": class_path,
+            "spark.executor.extraClassPath": class_path,
+            "spark.driver.host": THERE,
             "spark.driver.extraJavaOptions": f"-Djavax.net.ssl.trustStore={trusted} -Djavax.net.ssl.trustStorePassword=public",
             "spark.sql.extensions": "org.apache.iceberg.spark.extensions.IcebergSparkSessionExtensions",
-            "spark.ui.enabled": "false", "spark.ui.showConsoleProgress": "false", "spark.sql.shuffle.partitions": "2",
-            "spark.local.dir": str(home / "spark"), "spark.sql.warehouse.dir": str(home / "spark")}
+            "spark.ui.enabled": "false",
+            "spark.ui.showConsoleProgress": "false",
+            "spark.sql.shuffle.partitions": "2",
+            "spark.local.dir": str(home / "spark"),
+            "spark.sql.warehouse.dir": str(home / "spark"),
+        }
         for name, options in catalogs.items():
             settings[f"spark.sql.catalog.{name}"] = "org.apache.iceberg.spark.SparkCatalog"
             settings |= {f"spark.sql.catalog.{name}.{key}": value for key, value in options.items()}
-        environment = {**os.environ, **CREDENTIALS, "SPARK_LOCAL_IP": THERE, "SPARK_LOCAL_HOSTNAME": THERE, "SPARK_SCALA_VERSION": "2.13",
-                       "JAVA_TOOL_OPTIONS": f"{JVM} -Djava.io.tmpdir={home}", "TMPDIR": str(home)}
-        command = [*wrapper, "unshare", "--pid", "--mount-proc", "--kill-child", sys.executable, "-m", __name__, json.dumps(settings)]
+        environment = {
+            **os.environ,
+            **CREDENTIALS,
+            "SPARK_LOCAL_IP": THERE,
+            "SPARK_LOCAL_HOSTNAME": THERE,
+            "SPARK_SCALA_VERSION": "2.13",
+            "JAVA_TOOL_OPTIONS": f"{JVM} -Djava.io.tmpdir={home}",
+            "TMPDIR": str(home),
+        }
+        command = [
+            *wrapper,
+            "unshare",
+            "--pid",
+            "--mount-proc",
+            "--kill-child",
+            sys.executable,
+            "-m",
+            __name__,
+            json.dumps(settings),
+        ]
         with open(self.log, "wb") as log:
-            self.driver = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, text=True, env=environment, cwd=REPOSITORY)
+            self.driver = subprocess.Popen(
+                command,
+                stdin=subprocess.PIPE,
+                stdout=subprocess.PIPE,
+                stderr=log,
+                text=True,
+                env=environment,
+                cwd=REPOSITORY,
+            )
         stack.enter_context(self.driver)
         stack.callback(self.driver.kill)
 
@@ -95,6 +154,7 @@ class Inventory:
         sys.path.append(str(EXAMPLE))
         import events
         import reference
+
         self.lake, self.spark, self.catalog, self.table = lake, spark, catalog, f"{catalog}.topics.{catalog}"
         self.answers, self.second_day = reference.answers, events.START + 24 * 3600
         decisions = reference.decisions(events.requests(20_000))
@@ -110,19 +170,33 @@ class Inventory:
     def stock(self):
         self.send()
         snapshot = self.send()["current-snapshot-id"]
-        hours = Template((EXAMPLE / "lambda" / "batch.sql").read_text()).substitute(table=self.table, snapshot=snapshot, generation=0, rule=1)
-        same(sorted(line for (line,) in self.spark.sql(STOCK.format(hours))), [it for it in self.answers(self.sent) if it.startswith("available")])
+        hours = Template((EXAMPLE / "lambda" / "batch.sql").read_text()).substitute(
+            table=self.table, snapshot=snapshot, generation=0, rule=1
+        )
+        same(
+            sorted(line for (line,) in self.spark.sql(STOCK.format(hours))),
+            [it for it in self.answers(self.sent) if it.startswith("available")],
+        )
         self.offsets()
 
     def offsets(self):
         counts = f"select count(*), count(distinct _kafka_partition, _offset), sum(id) from {self.table}"
         second_day = [event for event in self.sent if event.happened >= self.second_day]
-        for condition, events in (("true", self.sent), (f"_timestamp >= timestamp_seconds({self.second_day})", second_day)):
-            same(self.spark.sql(f"{counts} where {condition}"), [[len(events), len(events), sum(event.id for event in events)]])
+        for condition, events in (
+            ("true", self.sent),
+            (f"_timestamp >= timestamp_seconds({self.second_day})", second_day),
+        ):
+            same(
+                self.spark.sql(f"{counts} where {condition}"),
+                [[len(events), len(events), sum(event.id for event in events)]],
+            )
 
     def partitions(self, count):
         # The table `partitions` needs the metadata file, which the servlet keeps in memory.
-        same(self.spark.sql(f"select count(distinct partition), sum(record_count) from {self.table}.files"), [[count, len(self.sent)]])
+        same(
+            self.spark.sql(f"select count(distinct partition), sum(record_count) from {self.table}.files"),
+            [[count, len(self.sent)]],
+        )
 
     def call(self, procedure, *arguments):
         listed = ", ".join([f"table => 'topics.{self.catalog}'", *arguments])
@@ -135,8 +209,12 @@ class Inventory:
         return self.entries()
 
     def entries(self):
-        return {row for (row,) in self.spark.sql(
-            f"select to_json(struct(snapshot_id, sequence_number, file_sequence_number, data_file)) from {self.table}.entries where status < 2")}
+        return {
+            row
+            for (row,) in self.spark.sql(
+                f"select to_json(struct(snapshot_id, sequence_number, file_sequence_number, data_file)) from {self.table}.entries where status < 2"
+            )
+        }
 
     def compaction(self):
         compacted = self.compact()
@@ -162,12 +240,28 @@ class PublicLake(Lake):
 
     def __init__(self, broker, authority, login, environment):
         self.authority = str(authority.certificate)
-        listener = write_settings(broker.home / "listener.properties", key_store(authority.issue("lake", f"IP:127.0.0.1,IP:{HERE}")))
-        super().__init__(broker, "--topics", "builtin", "--command-config", login, "--listener-config", listener, location="s3://tables/builtin",
-                         environment=environment, bootstrap=f"127.0.0.1:{broker.login_port}", bind="0.0.0.0", scheme="https")
+        listener = write_settings(
+            broker.home / "listener.properties", key_store(authority.issue("lake", f"IP:127.0.0.1,IP:{HERE}"))
+        )
+        super().__init__(
+            broker,
+            "--topics",
+            "builtin",
+            "--command-config",
+            login,
+            "--listener-config",
+            listener,
+            location="s3://tables/builtin",
+            environment=environment,
+            bootstrap=f"127.0.0.1:{broker.login_port}",
+            bind="0.0.0.0",
+            scheme="https",
+        )
 
     def get(self, path):
-        response = requests.get(f"{self.url}/v1/{path}", auth=("bob", "bob-secret"), verify=self.authority, timeout=PATIENCE_SECONDS)
+        response = requests.get(
+            f"{self.url}/v1/{path}", auth=("bob", "bob-secret"), verify=self.authority, timeout=PATIENCE_SECONDS
+        )
         response.raise_for_status()
         return response.json()
 
@@ -177,10 +271,28 @@ def start_lakes(stack, broker, store, authority, catalog):
     create_topic(broker, "builtin", 3, partition_by="hour(_timestamp)")
     create_topic(broker, "apache", 3, partition_by="day(_timestamp)", maintenance="external")
     with Client(broker.port) as client:
-        client.set_acls(acl("alice", "ALL", "TOPIC", "builtin"), acl("alice", "READ", "GROUP", "*"), acl("bob", "READ", "TOPIC", "builtin"))
-    login = {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "PLAIN", "sasl.jaas.config": jaas("PLAIN", username="alice", password="alice-secret")}
-    builtin = stack.enter_context(PublicLake(broker, authority, write_settings(broker.home / "lake.properties", login), environment))
-    external = Lake(broker, "--topics", "apache", "--catalog", f"http://127.0.0.1:{catalog.address[1]}", location="s3://tables/apache", environment=environment)
+        client.set_acls(
+            acl("alice", "ALL", "TOPIC", "builtin"),
+            acl("alice", "READ", "GROUP", "*"),
+            acl("bob", "READ", "TOPIC", "builtin"),
+        )
+    login = {
+        "security.protocol": "SASL_PLAINTEXT",
+        "sasl.mechanism": "PLAIN",
+        "sasl.jaas.config": jaas("PLAIN", username="alice", password="alice-secret"),
+    }
+    builtin = stack.enter_context(
+        PublicLake(broker, authority, write_settings(broker.home / "lake.properties", login), environment)
+    )
+    external = Lake(
+        broker,
+        "--topics",
+        "apache",
+        "--catalog",
+        f"http://127.0.0.1:{catalog.address[1]}",
+        location="s3://tables/apache",
+        environment=environment,
+    )
     return builtin, stack.enter_context(external)
 
 
@@ -205,19 +317,32 @@ def run(suite):
         store = stack.enter_context(SeaweedFs(home / "seaweedfs", "tables", bind="0.0.0.0"))
         catalog = stack.enter_context(servlet.Servlet(home, "0.0.0.0"))
         lakes = start_lakes(stack, broker, store, authority, catalog)
-        options = {"type": "rest", "cache-enabled": "false", "io-impl": "org.apache.iceberg.aws.s3.S3FileIO", "uri": from_there(lakes[0].url),
-                   "s3.endpoint": from_there(f"http://{store.address}"), "s3.path-style-access": "true"}
-        catalogs = {"builtin": {**options, "credential": "bob:bob-secret"}, "wrong": {**options, "credential": "bob:wrong"},
-                    "apache": {**options, "uri": from_there(catalog.url)}}
+        options = {
+            "type": "rest",
+            "cache-enabled": "false",
+            "io-impl": "org.apache.iceberg.aws.s3.S3FileIO",
+            "uri": from_there(lakes[0].url),
+            "s3.endpoint": from_there(f"http://{store.address}"),
+            "s3.path-style-access": "true",
+        }
+        catalogs = {
+            "builtin": {**options, "credential": "bob:bob-secret"},
+            "wrong": {**options, "credential": "bob:wrong"},
+            "apache": {**options, "uri": from_there(catalog.url)},
+        }
         spark = Spark(stack, wrapper, home, class_path, authority, catalogs)
         builtin, apache = (Inventory(broker, lake, spark, name) for lake, name in zip(lakes, ("builtin", "apache")))
-        suite.step("Spark's cluster computes the stock through the built-in catalog, with TLS and a login", builtin.stock)
+        suite.step(
+            "Spark's cluster computes the stock through the built-in catalog, with TLS and a login", builtin.stock
+        )
         suite.step("the catalog refuses Spark with a wrong password", refusal, spark)
         suite.step("Spark finds a partition for each hour", builtin.partitions, 48)
         suite.step("Spark's cluster computes the stock through Apache's catalog", apache.stock)
         suite.step("Spark finds a partition for each day", apache.partitions, 2)
         suite.step("Spark's compactions leave each offset once", apache.compaction)
-        suite.step("a killed lake continues after Spark has changed the partitions and expired its snapshots", apache.expiry)
+        suite.step(
+            "a killed lake continues after Spark has changed the partitions and expired its snapshots", apache.expiry
+        )
         if suite.failed:
             print(f"-- last lines of the lakes' log:\n{lakes[0].last_words()}", flush=True)
 

@@ -27,7 +27,10 @@ def run(*command, timeout=900, **how):
     """Runs a command, which must succeed, and returns its output."""
     words = [str(word) for word in command]
     done = subprocess.run(words, capture_output=True, text=True, timeout=timeout, **how)
-    check(done.returncode == 0, f"{' '.join(words)} exited with {done.returncode}: {done.stdout[-1000:]}{done.stderr[-2000:]}")
+    check(
+        done.returncode == 0,
+        f"{' '.join(words)} exited with {done.returncode}: {done.stdout[-1000:]}{done.stderr[-2000:]}",
+    )
     return done.stdout
 
 
@@ -72,7 +75,10 @@ def copy_programs(folder):
 def copy_duckdb(stage):
     """Fills the stage `duckdb`, and returns the program."""
     check(DUCKDB in (REPOSITORY / "tests" / "requirements.txt").read_text().split(), "the image has an untested DuckDB")
-    return shutil.copytree(Path(sysconfig.get_path("platlib")) / "duckdb_cli", stage / "packages" / "duckdb_cli") / "duckdb"
+    return (
+        shutil.copytree(Path(sysconfig.get_path("platlib")) / "duckdb_cli", stage / "packages" / "duckdb_cli")
+        / "duckdb"
+    )
 
 
 def excerpt(root, names, *others):
@@ -91,8 +97,12 @@ def excerpt(root, names, *others):
 def debian():
     """Returns the root directory of a small Debian. Its apt finds the packages of the Dockerfile in a folder."""
     install = re.search(r"apt-get install [^&]*", DOCKERFILE)[0]
-    hooks = ['mkdir -p "$1/debs/partial"', f'APT_CONFIG=$MMDEBSTRAP_APT_CONFIG {install} --download-only -o Dir::Cache::archives="$1/debs"',
-             'cd "$1/debs" && dpkg-scanpackages . >Packages', 'echo "deb [trusted=yes] copy:/debs ./" >"$1/etc/apt/sources.list"']
+    hooks = [
+        'mkdir -p "$1/debs/partial"',
+        f'APT_CONFIG=$MMDEBSTRAP_APT_CONFIG {install} --download-only -o Dir::Cache::archives="$1/debs"',
+        'cd "$1/debs" && dpkg-scanpackages . >Packages',
+        'echo "deb [trusted=yes] copy:/debs ./" >"$1/etc/apt/sources.list"',
+    ]
     return bootstrap(*(f"--customize-hook={hook}" for hook in hooks))
 
 
@@ -101,6 +111,15 @@ def bootstrap(*flags):
     root = CACHE / f"debian-bookworm-{zlib.crc32(repr(flags).encode()):x}"
     if not root.exists():
         unfinished = root.with_suffix(f".{os.getpid()}")
-        run("unshare", "--mount", "mmdebstrap", "--variant=apt", "--dpkgopt=path-exclude=/usr/share/doc/*", *flags, "bookworm", unfinished)
+        run(
+            "unshare",
+            "--mount",
+            "mmdebstrap",
+            "--variant=apt",
+            "--dpkgopt=path-exclude=/usr/share/doc/*",
+            *flags,
+            "bookworm",
+            unfinished,
+        )
         unfinished.rename(root)
     return root

@@ -11,7 +11,14 @@ from tests.onboarding.packaging.image.containers import Project
 from tests.onboarding.packaging.image.daemon import DISK, docker_daemon, require_privileges
 from tests.onboarding.packaging.release import builds_in_clone, load_image
 
-AREAS = {"pages": pages, "commands": commands, "variables": variables, "volumes": volumes, "testcontainers": libraries, "compose": compose}
+AREAS = {
+    "pages": pages,
+    "commands": commands,
+    "variables": variables,
+    "volumes": volumes,
+    "testcontainers": libraries,
+    "compose": compose,
+}
 
 
 def check_images(suite, areas):
@@ -21,7 +28,9 @@ def check_images(suite, areas):
     """
     require_privileges()
     download(suite, areas)
-    if "clone" in areas and not suite.step("packaging/release in a new clone", builds_in_clone, Path(os.environ["CLONE"])):
+    if "clone" in areas and not suite.step(
+        "packaging/release in a new clone", builds_in_clone, Path(os.environ["CLONE"])
+    ):
         return
     with docker_daemon():
         if not provide_image(suite, areas):

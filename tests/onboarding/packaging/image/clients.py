@@ -25,10 +25,23 @@ def read(servers="localhost:9092"):
 
 def advertised(port):
     """Returns the addresses that the broker at this port of the host sends to clients."""
-    brokers = Producer({"bootstrap.servers": f"localhost:{port}", **SETTINGS}).list_topics(timeout=START_SECONDS_MAX).brokers
+    brokers = (
+        Producer({"bootstrap.servers": f"localhost:{port}", **SETTINGS}).list_topics(timeout=START_SECONDS_MAX).brokers
+    )
     return sorted(f"{broker.host}:{broker.port}" for broker in brokers.values())
 
 
 def console_status(password):
     """Returns the HTTP status of a request to the console."""
-    return int(run("curl", "-so", "/dev/null", "-w", "%{http_code}", "-u", f"admin:{password}", "http://127.0.0.1:9095/api/v1/problems"))
+    return int(
+        run(
+            "curl",
+            "-so",
+            "/dev/null",
+            "-w",
+            "%{http_code}",
+            "-u",
+            f"admin:{password}",
+            "http://127.0.0.1:9095/api/v1/problems",
+        )
+    )

@@ -11,9 +11,16 @@ def kafkas_scripts_and_sql_work(project):
     broker = project.start(command=["--override", "advertised.listeners=PLAINTEXT://broker:9092"]).healthy()
     broker.said("/data is on no named volume")
     broker.said("set YEOUL_CONSOLE_PASSWORD")
-    script = "cub kafka-ready -b broker:9092 1 120 && kafka-topics --bootstrap-server broker:9092 --create --topic events"
+    script = (
+        "cub kafka-ready -b broker:9092 1 120 && kafka-topics --bootstrap-server broker:9092 --create --topic events"
+    )
     project.start("setup", command=["bash", "-c", script]).ends(0, "Created topic events.")
-    for program in ("./opt/kafka/bin/kafka-topics.sh", "kafka-topics.sh", "/bin/kafka-topics", "/opt/bitnami/kafka/bin/kafka-topics.sh"):
+    for program in (
+        "./opt/kafka/bin/kafka-topics.sh",
+        "kafka-topics.sh",
+        "/bin/kafka-topics",
+        "/opt/bitnami/kafka/bin/kafka-topics.sh",
+    ):
         same(broker.call(f"{program} --bootstrap-server localhost:9092 --list"), "events\n")
     same(broker.execute("cub", "kafka-ready", "2", "0", "-b", "broker:9092").returncode, 1)
     broker.call("yeoul produce events", '{"n": 41}\n')
@@ -42,7 +49,12 @@ def the_lake_writes_to_its_volume(project):
 
 def debian_has_the_programs_of_usual_health_checks(project):
     broker = project.start().healthy()
-    for line in ("nc -z localhost 9092", "bash -c '</dev/tcp/broker/9092'", "curl -f localhost:9095/health/ready", "test -s /etc/ssl/certs/ca-certificates.crt"):
+    for line in (
+        "nc -z localhost 9092",
+        "bash -c '</dev/tcp/broker/9092'",
+        "curl -f localhost:9095/health/ready",
+        "test -s /etc/ssl/certs/ca-certificates.crt",
+    ):
         broker.call(line)
 
 
@@ -60,5 +72,10 @@ def a_container_without_a_node_is_unhealthy(project):
 
 
 CHECKS = [kafkas_scripts_and_sql_work]
-NIGHTLY_CHECKS = [the_commands_that_the_demo_suggests_work, the_lake_writes_to_its_volume, debian_has_the_programs_of_usual_health_checks,
-                  a_node_that_hangs_is_unhealthy, a_container_without_a_node_is_unhealthy]
+NIGHTLY_CHECKS = [
+    the_commands_that_the_demo_suggests_work,
+    the_lake_writes_to_its_volume,
+    debian_has_the_programs_of_usual_health_checks,
+    a_node_that_hangs_is_unhealthy,
+    a_container_without_a_node_is_unhealthy,
+]

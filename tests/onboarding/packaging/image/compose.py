@@ -15,7 +15,15 @@ PASSWORD = 'a "b\\c'
 
 
 def compose(file, *words):
-    return run("docker", "compose", "--file", FOLDER / file, *words, env=os.environ | {"YEOUL_CONSOLE_PASSWORD": PASSWORD}, stdin=subprocess.DEVNULL)
+    return run(
+        "docker",
+        "compose",
+        "--file",
+        FOLDER / file,
+        *words,
+        env=os.environ | {"YEOUL_CONSOLE_PASSWORD": PASSWORD},
+        stdin=subprocess.DEVNULL,
+    )
 
 
 def up(file, *words):
@@ -106,5 +114,10 @@ def followers_find_a_leader_whose_name_led_to_another_node(project):
 
 
 CHECKS = [one_node_serves_the_host_and_other_containers]
-NIGHTLY_CHECKS = [three_nodes_survive_the_failure_of_each, two_brokers_and_a_witness_survive_the_failure_of_each, a_node_replaces_its_lost_volume,
-                  followers_find_a_leader_whose_name_led_to_another_node, all_nodes_stop_at_once_without_waiting_for_each_other]
+NIGHTLY_CHECKS = [
+    three_nodes_survive_the_failure_of_each,
+    two_brokers_and_a_witness_survive_the_failure_of_each,
+    a_node_replaces_its_lost_volume,
+    followers_find_a_leader_whose_name_led_to_another_node,
+    all_nodes_stop_at_once_without_waiting_for_each_other,
+]

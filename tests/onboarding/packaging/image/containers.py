@@ -35,11 +35,20 @@ class Project:
         for old in self.docker.containers.list(all=True, filters={"name": f"^/{name}$"}):
             old.remove(force=True)
         published = {inside: outside for outside, inside in (pair.split(":") for pair in ports)}
-        return Container(self.docker.containers.run(image, name=name, hostname=name, network=network, ports=published, detach=True, **options))
+        return Container(
+            self.docker.containers.run(
+                image, name=name, hostname=name, network=network, ports=published, detach=True, **options
+            )
+        )
 
     def running(self, **filters):
         """Waits for a container that another program starts."""
-        (found,) = wait_until(lambda: self.docker.containers.list(filters=filters), START_SECONDS_MAX, f"a container runs: {filters}", pause=0.1)
+        (found,) = wait_until(
+            lambda: self.docker.containers.list(filters=filters),
+            START_SECONDS_MAX,
+            f"a container runs: {filters}",
+            pause=0.1,
+        )
         return Container(found)
 
     def volume(self, name):
@@ -70,7 +79,13 @@ class Container:
 
     def execute(self, *words, text=""):
         """Returns the completed `docker exec`."""
-        return subprocess.run(["docker", "exec", "-i", self.handle.id, *words], input=text, capture_output=True, text=True, timeout=START_SECONDS_MAX)
+        return subprocess.run(
+            ["docker", "exec", "-i", self.handle.id, *words],
+            input=text,
+            capture_output=True,
+            text=True,
+            timeout=START_SECONDS_MAX,
+        )
 
     def call(self, line, text=""):
         """Returns the output of a command in the container, which must succeed."""

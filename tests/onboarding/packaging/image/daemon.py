@@ -25,7 +25,9 @@ class NoDocker(Exception):
 
 
 def require_privileges():
-    done = subprocess.run(["unshare", "--net", "--pid", "--mount-proc", "--fork", "true"], capture_output=True, text=True)
+    done = subprocess.run(
+        ["unshare", "--net", "--pid", "--mount-proc", "--fork", "true"], capture_output=True, text=True
+    )
     if done.returncode != 0:
         raise NoDocker(done.stderr.strip())
 
@@ -65,7 +67,11 @@ def configure_clients():
         (plugins / plugin.name).symlink_to(plugin)
     os.environ.update(DOCKER_HOST=f"unix://{DISK}/docker.sock", DOCKER_CONFIG=str(plugins.parent), DOCKER_BUILDKIT="1")
     # Ryuk needs an image from a registry. If the test itself runs in a container, the libraries would look for the ports on its gateway.
-    os.environ.update(TESTCONTAINERS_RYUK_DISABLED="true", TESTCONTAINERS_HOST_OVERRIDE="localhost", TESTCONTAINERS_CONNECTION_MODE="docker_host")
+    os.environ.update(
+        TESTCONTAINERS_RYUK_DISABLED="true",
+        TESTCONTAINERS_HOST_OVERRIDE="localhost",
+        TESTCONTAINERS_CONNECTION_MODE="docker_host",
+    )
 
 
 def start(stack):
@@ -73,10 +79,14 @@ def start(stack):
     command = [Path(__file__).with_name("daemon"), f"yeoul-docker-{uuid.uuid4().hex}"]
     with log.open("w") as file:
         # In its own session, the script survives a signal to the test's process group, and can clean up.
-        daemon = stack.enter_context(subprocess.Popen(command, stdin=subprocess.PIPE, stdout=file, stderr=file, start_new_session=True))
+        daemon = stack.enter_context(
+            subprocess.Popen(command, stdin=subprocess.PIPE, stdout=file, stderr=file, start_new_session=True)
+        )
 
     def answers():
         check(daemon.poll() is None, f"dockerd has ended: {log.read_text()[-2000:]}")
-        return (DISK / "docker.sock").exists() and subprocess.run(["docker", "ps"], capture_output=True, timeout=START_SECONDS_MAX).returncode == 0
+        return (DISK / "docker.sock").exists() and subprocess.run(
+            ["docker", "ps"], capture_output=True, timeout=START_SECONDS_MAX
+        ).returncode == 0
 
     wait_until(answers, START_SECONDS_MAX, "dockerd answers", pause=0.1)

@@ -64,4 +64,9 @@ def go_starts_it(_):
 
 
 CHECKS = [python_starts_it_in_kraft_mode]
-NIGHTLY_CHECKS = [python_starts_it_without_its_zookeeper, java_starts_it_with_both_classes, node_starts_it, go_starts_it]
+NIGHTLY_CHECKS = [
+    python_starts_it_without_its_zookeeper,
+    java_starts_it_with_both_classes,
+    node_starts_it,
+    go_starts_it,
+]

@@ -58,7 +58,13 @@ def the_demo_of_the_readme_prints_addresses_that_the_host_reaches(project):
         run("curl", "--fail", "http://127.0.0.1:8081/subjects")
         write("a")
         same(read(), ["a"])
-        answer = run("curl", "--fail-with-body", "-u", f"admin:{password}", "http://127.0.0.1:9095/api/v1/sql?q=select+count(*)+from+events")
+        answer = run(
+            "curl",
+            "--fail-with-body",
+            "-u",
+            f"admin:{password}",
+            "http://127.0.0.1:9095/api/v1/sql?q=select+count(*)+from+events",
+        )
         same(int(json.loads(answer)["rows"][0][0]), 1)
 
 
@@ -68,7 +74,9 @@ def the_commands_of_the_readme_work_in_the_container(project):
     demo = project.start(command=["demo"]).healthy()
     demo.said("is ready")
     for block in wanted:
-        block.check_output(demo.call(shlex.join(["bash", "-e", "-o", "pipefail", "-c", f"exec 2>&1\n{block.commands}"])))
+        block.check_output(
+            demo.call(shlex.join(["bash", "-e", "-o", "pipefail", "-c", f"exec 2>&1\n{block.commands}"]))
+        )
     demo.stop()
     return f"{len(wanted)} blocks"
 
@@ -103,5 +111,10 @@ def compose_starts_a_cluster(project):
 
 
 CHECKS = [the_demo_of_the_readme_prints_addresses_that_the_host_reaches]
-NIGHTLY_CHECKS = [a_broker_has_a_health_check_sql_and_a_lake, the_flags_of_the_table_open_the_console_and_the_registry, a_broker_gets_tls_and_logins,
-                  compose_starts_a_cluster, the_commands_of_the_readme_work_in_the_container]
+NIGHTLY_CHECKS = [
+    a_broker_has_a_health_check_sql_and_a_lake,
+    the_flags_of_the_table_open_the_console_and_the_registry,
+    a_broker_gets_tls_and_logins,
+    compose_starts_a_cluster,
+    the_commands_of_the_readme_work_in_the_container,
+]

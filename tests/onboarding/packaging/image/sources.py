@@ -7,7 +7,16 @@ from pathlib import Path
 
 from tests.harness.broker import REPOSITORY
 from tests.harness.checks import check
-from tests.onboarding.packaging.image.build import CACHE, DEBIAN, DOCKERFILE, DUCKDB, bootstrap, debian, import_image, run
+from tests.onboarding.packaging.image.build import (
+    CACHE,
+    DEBIAN,
+    DOCKERFILE,
+    DUCKDB,
+    bootstrap,
+    debian,
+    import_image,
+    run,
+)
 from tests.onboarding.packaging.image.pages import commands_of
 
 DOWNLOADS = CACHE / "docker-build"

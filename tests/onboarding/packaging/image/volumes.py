@@ -25,7 +25,12 @@ def keeps_records(project, volume, *anonymous, **service):
 
 
 def each_path_of_the_page_keeps_the_records(project):
-    table = (REPOSITORY / "docs/how-to/operate/containers.md").read_text().partition("| volume at |")[2].partition("\n\n")[0]
+    table = (
+        (REPOSITORY / "docs/how-to/operate/containers.md")
+        .read_text()
+        .partition("| volume at |")[2]
+        .partition("\n\n")[0]
+    )
     paths = sorted(set(re.findall(r"`(/[^`]+)`", table)))
     same(len(paths), 14)
     for number, path in enumerate(paths):
@@ -33,13 +38,17 @@ def each_path_of_the_page_keeps_the_records(project):
 
 
 def an_anonymous_volume_gets_no_records(project):
-    check(not project.docker.images.get("yeoul").attrs["Config"].get("Volumes"), "the image creates an anonymous volume")
+    check(
+        not project.docker.images.get("yeoul").attrs["Config"].get("Volumes"), "the image creates an anonymous volume"
+    )
     keeps_records(project, "kafka:/var/lib/kafka", Mount("/var/lib/kafka/data", source=None))
 
 
 def a_setting_that_misses_the_volume_is_replaced_with_a_warning(project):
     (project.volume("kafka") / "lost+found").mkdir(mode=0o700)
-    log = keeps_records(project, "kafka:/var/lib/kafka/data", environment={"KAFKA_LOG_DIRS": "/tmp/kraft-combined-logs"})
+    log = keeps_records(
+        project, "kafka:/var/lib/kafka/data", environment={"KAFKA_LOG_DIRS": "/tmp/kraft-combined-logs"}
+    )
     check("`log.dirs=/tmp/kraft-combined-logs` is on no volume" in log, log)
 
 
@@ -62,8 +71,12 @@ def the_data_of_a_zookeeper_cluster_stays_untouched(project):
     (volume / "meta.properties").write_text("version=0\nbroker.id=1\ncluster.id=MkU3OEVBNTcwNTJENDM2Qk\n")
     (volume / "events-0").mkdir()
     run("chown", "-R", "1000", volume)
-    project.start(volumes=["kafka:/var/lib/kafka/data"], environment={"KAFKA_ZOOKEEPER_CONNECT": "zookeeper:2181"}).ends(1, "to KRaft")
-    project.start(volumes=["kafka:/data"], command=["server", "--data", "/data"], environment={"YEOUL_CONTAINER": ""}).ends(1, "to KRaft")
+    project.start(
+        volumes=["kafka:/var/lib/kafka/data"], environment={"KAFKA_ZOOKEEPER_CONNECT": "zookeeper:2181"}
+    ).ends(1, "to KRaft")
+    project.start(
+        volumes=["kafka:/data"], command=["server", "--data", "/data"], environment={"YEOUL_CONTAINER": ""}
+    ).ends(1, "to KRaft")
     same(sorted(file.name for file in volume.iterdir()), ["events-0", "meta.properties"])
 
 
@@ -97,13 +110,17 @@ def existing_data_is_never_passed_over_silently(project):
 
 
 def the_metadata_log_survives_the_container(project):
-    keeps_records(project, "both:/kafka", environment={"KAFKA_LOG_DIRS": "/tmp/logs", "KAFKA_METADATA_LOG_DIR": "/tmp/logs"})
+    keeps_records(
+        project, "both:/kafka", environment={"KAFKA_LOG_DIRS": "/tmp/logs", "KAFKA_METADATA_LOG_DIR": "/tmp/logs"}
+    )
     keeps_records(project, "apart:/kafka", environment={"KAFKA_METADATA_LOG_DIR": "/kafka/metadata"})
 
 
 def the_data_of_apache_kafka_is_served_as_its_owner(project):
     volume = project.volume("kafka")
-    with Broker(DISK / "kafka", "apache-kafka", {"log.dirs": volume / "kafka" / "data", "auto.create.topics.enable": "true"}) as kafka:
+    with Broker(
+        DISK / "kafka", "apache-kafka", {"log.dirs": volume / "kafka" / "data", "auto.create.topics.enable": "true"}
+    ) as kafka:
         write("old", f"127.0.0.1:{kafka.port}")
         kafka.stop()
     run("chown", "-R", "1001:0", volume)
@@ -115,8 +132,17 @@ def the_data_of_apache_kafka_is_served_as_its_owner(project):
 
 
 CHECKS = [a_setting_that_misses_the_volume_is_replaced_with_a_warning]
-NIGHTLY_CHECKS = [an_anonymous_volume_gets_no_records, two_volumes_need_a_choice, the_data_of_a_zookeeper_cluster_stays_untouched,
-                  other_files_at_data_stay_untouched, existing_data_is_never_passed_over_silently, the_metadata_log_survives_the_container,
-                  secured_data_needs_its_settings, the_command_server_uses_the_volume_too, each_path_of_the_page_keeps_the_records,
-                  any_user_can_run_it_with_a_read_only_root, the_data_of_apache_kafka_is_served_as_its_owner,
-                  a_read_only_volume_is_named_as_the_cause]
+NIGHTLY_CHECKS = [
+    an_anonymous_volume_gets_no_records,
+    two_volumes_need_a_choice,
+    the_data_of_a_zookeeper_cluster_stays_untouched,
+    other_files_at_data_stay_untouched,
+    existing_data_is_never_passed_over_silently,
+    the_metadata_log_survives_the_container,
+    secured_data_needs_its_settings,
+    the_command_server_uses_the_volume_too,
+    each_path_of_the_page_keeps_the_records,
+    any_user_can_run_it_with_a_read_only_root,
+    the_data_of_apache_kafka_is_served_as_its_owner,
+    a_read_only_volume_is_named_as_the_cause,
+]

@@ -50,7 +50,12 @@ def load_steps(nemesis, seconds):
     yield "the cluster, the lake and the clients start", nemesis.workload.start
     yield "all features recover from each fault", nemesis.run_schedule, nemesis.faults(), seconds // 2
     nemesis.workload.watch_levels()
-    yield "all features recover without restarts", nemesis.run_schedule, nemesis.faults_without_restarts(), max(seconds // 2, LEVEL_SECONDS_MIN)
+    yield (
+        "all features recover without restarts",
+        nemesis.run_schedule,
+        nemesis.faults_without_restarts(),
+        max(seconds // 2, LEVEL_SECONDS_MIN),
+    )
     yield "the clients finish", nemesis.workload.finish
 
 
@@ -86,8 +91,10 @@ def planted_steps(workload):
 
 def run_steps(suite, area, nemesis, seconds):
     """Returns whether all steps have passed."""
+
     def results(steps):
         return (suite.step(f"{area}: {title}", *call) for title, *call in steps)
+
     if not all(results(load_steps(nemesis, seconds))):
         return False
     verdicts = list(results(final_checks(nemesis.workload)))

@@ -28,14 +28,29 @@ COMMAND_SECONDS_MAX = 600
 TIERED = {"remote.storage.enable": "true", "segment.ms": 90_000, "local.retention.ms": 30_000}
 # Sessions keep their defaults. Short intervals and small caches let each periodic task run often, and each cache fill early.
 PROPERTIES = {key: value for key, value in transactional.PROPERTIES.items() if key not in nemesis.SESSIONS} | {
-    "connections.max.reauth.ms": 120_000, "auto.create.topics.enable": "false", "yeoul.tail.bytes.max": 1 << 20,
-    "offsets.topic.num.partitions": 1, "transaction.state.log.num.partitions": 2,
-    "log.retention.ms": -1, "log.roll.ms": 30_000, "log.initial.task.delay.ms": 0, "log.retention.check.interval.ms": 5_000,
-    "log.segment.delete.delay.ms": 5_000, "log.cleaner.backoff.ms": 5_000, "remote.log.manager.task.interval.ms": 5_000,
-    "remote.log.manager.task.retry.backoff.max.ms": 5_000, "yeoul.tier.backup.interval.ms": 20_000, "yeoul.tier.heartbeat.interval.ms": 4_000,
-    "yeoul.backup.deleted.retention.ms": 30_000}
+    "connections.max.reauth.ms": 120_000,
+    "auto.create.topics.enable": "false",
+    "yeoul.tail.bytes.max": 1 << 20,
+    "offsets.topic.num.partitions": 1,
+    "transaction.state.log.num.partitions": 2,
+    "log.retention.ms": -1,
+    "log.roll.ms": 30_000,
+    "log.initial.task.delay.ms": 0,
+    "log.retention.check.interval.ms": 5_000,
+    "log.segment.delete.delay.ms": 5_000,
+    "log.cleaner.backoff.ms": 5_000,
+    "remote.log.manager.task.interval.ms": 5_000,
+    "remote.log.manager.task.retry.backoff.max.ms": 5_000,
+    "yeoul.tier.backup.interval.ms": 20_000,
+    "yeoul.tier.heartbeat.interval.ms": 4_000,
+    "yeoul.backup.deleted.retention.ms": 30_000,
+}
 BROKER_PROPERTIES = {
-    "remote.log.storage.system.enable": "true", "yeoul.backup.enable": "true", "yeoul.http.ssl.enable": "true", "yeoul.registry.ssl.enable": "true"}
+    "remote.log.storage.system.enable": "true",
+    "yeoul.backup.enable": "true",
+    "yeoul.http.ssl.enable": "true",
+    "yeoul.registry.ssl.enable": "true",
+}
 
 
 class FeatureCluster(SecuredCluster):
@@ -54,15 +69,29 @@ class FeatureCluster(SecuredCluster):
         for node in self.nodes:
             node.format_flags.append(f'--add-scram={MECHANISM}=[name={INTRUDER},password="{PASSWORD}"]')
         for node in self.brokers:
-            listeners = {f"yeoul.{name}.listener": f"{node.host}:{port}" for name, port in zip(["http", "registry"], reserve_ports(2))}
-            node.extra = BROKER_PROPERTIES | listeners | {f"rsm.config.{key}": value for key, value in store_settings.items()}
+            listeners = {
+                f"yeoul.{name}.listener": f"{node.host}:{port}"
+                for name, port in zip(["http", "registry"], reserve_ports(2))
+            }
+            node.extra = (
+                BROKER_PROPERTIES | listeners | {f"rsm.config.{key}": value for key, value in store_settings.items()}
+            )
 
     def librdkafka(self):
         return {
-            "security.protocol": "SASL_SSL", "sasl.mechanism": MECHANISM, "sasl.username": USER, "sasl.password": PASSWORD,
-            "ssl.ca.location": self.trusted, "ssl.certificate.location": str(self.identity), "ssl.key.location": str(self.identity),
-            "socket.timeout.ms": 5_000, "socket.connection.setup.timeout.ms": 5_000, "topic.metadata.refresh.interval.ms": 3_000,
-            "metadata.max.age.ms": 900_000, "reconnect.backoff.max.ms": 1_000}
+            "security.protocol": "SASL_SSL",
+            "sasl.mechanism": MECHANISM,
+            "sasl.username": USER,
+            "sasl.password": PASSWORD,
+            "ssl.ca.location": self.trusted,
+            "ssl.certificate.location": str(self.identity),
+            "ssl.key.location": str(self.identity),
+            "socket.timeout.ms": 5_000,
+            "socket.connection.setup.timeout.ms": 5_000,
+            "topic.metadata.refresh.interval.ms": 3_000,
+            "metadata.max.age.ms": 900_000,
+            "reconnect.backoff.max.ms": 1_000,
+        }
 
     def https(self, node, listener, user=USER):
         """A JSON client for the listener `http` or `registry`."""
@@ -77,7 +106,9 @@ class FeatureCluster(SecuredCluster):
     def attempt(self, line):
         """Runs a command as the operator, and returns the finished process."""
         command = [yeoul_binary(), *line.split(), *self.flags("node", NODE_PASSWORD)]
-        return subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=COMMAND_SECONDS_MAX)
+        return subprocess.run(
+            command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=COMMAND_SECONDS_MAX
+        )
 
     def operate(self, line):
         """The output of a command that must succeed."""
@@ -132,5 +163,9 @@ class Bucket:
         paths = sorted(path for path in self.paths() if path.suffix in (".log", ".index", ".manifest"))
         manifests = {path.parent: path for path in paths if path.suffix == ".manifest"}.values()
         check(manifests, "the bucket has no manifest")
-        named = {it.with_name(name.decode()) for it in manifests for name in re.findall(rb"\d{20}\.\d+\.[0-9a-f]{16}", self.read(it))}
+        named = {
+            it.with_name(name.decode())
+            for it in manifests
+            for name in re.findall(rb"\d{20}\.\d+\.[0-9a-f]{16}", self.read(it))
+        }
         return [str(path) for path in paths if path not in manifests and path.with_suffix("") not in named]

@@ -45,8 +45,12 @@ class Eraser:
         places = {
             "disks": contents_below(*(node.data for node in self.cluster.nodes)),
             "bucket": self.bucket.contents(),
-            "tables": contents_below(self.lake.location)}
-        return {place: {path: found for path, content in files if (found := secrets & secrets_in(content))} for place, files in places.items()}
+            "tables": contents_below(self.lake.location),
+        }
+        return {
+            place: {path: found for path, content in files if (found := secrets & secrets_in(content))}
+            for place, files in places.items()
+        }
 
     def begin(self):
         keys = self.cluster.until(self.shop.former_customers, "a customer leaves")
@@ -86,5 +90,8 @@ class Eraser:
     def check_erased(self):
         keys = self.shop.notes.erasures()
         found = self.copies_of(*keys)
-        check(not any(found.values()), f"all receipts are complete, but copies remain: {found}; the newest is for {secret_of(self.write.key)}")
+        check(
+            not any(found.values()),
+            f"all receipts are complete, but copies remain: {found}; the newest is for {secret_of(self.write.key)}",
+        )
         return f"{len(keys)} customers"

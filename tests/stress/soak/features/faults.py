@@ -25,8 +25,20 @@ CURL_TIMEOUT = 28
 class ProbedNetwork(Network):
     def drop(self, source, target, port=None):
         super().drop(source, target, port)
-        probe = [*source.wrapper, "curl", "-s", "--noproxy", "*", "--connect-timeout", "0.3", f"{target.host}:{port or target.port}"]
-        check(subprocess.run(probe, capture_output=True).returncode == CURL_TIMEOUT, f"node {source.id} still reaches node {target.id}")
+        probe = [
+            *source.wrapper,
+            "curl",
+            "-s",
+            "--noproxy",
+            "*",
+            "--connect-timeout",
+            "0.3",
+            f"{target.host}:{port or target.port}",
+        ]
+        check(
+            subprocess.run(probe, capture_output=True).returncode == CURL_TIMEOUT,
+            f"node {source.id} still reaches node {target.id}",
+        )
 
 
 @contextlib.contextmanager
@@ -34,7 +46,9 @@ def logging(node, text):
     """Waits after the block until the node has logged the text."""
     start = node.log.stat().st_size
     yield
-    wait_until(lambda: text.encode() in node.log.read_bytes()[start:], SECONDS_MAX, f"node {node.id} logs `{text}`", pause=0.5)
+    wait_until(
+        lambda: text.encode() in node.log.read_bytes()[start:], SECONDS_MAX, f"node {node.id} logs `{text}`", pause=0.5
+    )
 
 
 def empty(folder):
@@ -43,7 +57,15 @@ def empty(folder):
 
 class FeatureNemesis(Nemesis):
     def faults(self):
-        return [*super().faults(), self.stop_node, self.fail_disk, self.lose_disk, self.return_from_snapshot, self.kill_lake, *self.further_faults()]
+        return [
+            *super().faults(),
+            self.stop_node,
+            self.fail_disk,
+            self.lose_disk,
+            self.return_from_snapshot,
+            self.kill_lake,
+            *self.further_faults(),
+        ]
 
     def further_faults(self):
         return [self.hang_disk, self.damage_segment, self.hang_bucket, self.close_bucket, self.pause_clients]
@@ -61,7 +83,9 @@ class FeatureNemesis(Nemesis):
             self.inject(fault)
             self.workload.check_recovery()
             time.sleep(max(0, begin + seconds * count / len(schedule) - time.monotonic()))
-        return ", ".join(f"{count} × {name}" for name, count in sorted(Counter(fault.__name__ for fault in schedule).items()))
+        return ", ".join(
+            f"{count} × {name}" for name, count in sorted(Counter(fault.__name__ for fault in schedule).items())
+        )
 
     def stop_node(self, victim, second, *_):
         victim.stop()
@@ -110,7 +134,14 @@ class FeatureNemesis(Nemesis):
         path = self.cluster.until(lambda: sorted(victim.data.glob(f"{SHORT}-0/*.log"))[:-1], "a segment closes")[-1]
         content = path.read_bytes()
         flip_middle_byte(path)
-        same({it["state"] for it in self.cluster.report(f"scrub --topic {SHORT}")["damaged"] if it["broker"] == victim.id}, {"repaired"})
+        same(
+            {
+                it["state"]
+                for it in self.cluster.report(f"scrub --topic {SHORT}")["damaged"]
+                if it["broker"] == victim.id
+            },
+            {"repaired"},
+        )
         check(path.read_bytes() == content, f"the repair has not restored {path}")
 
     def hang_bucket(self, victim, second, *_):
@@ -129,10 +160,13 @@ class FeatureNemesis(Nemesis):
     def wait_for_request(self, pattern):
         requests = self.workload.bucket.link.requests
         requests.clear()
-        self.cluster.until(lambda: any(re.match(pattern, line) for line in requests), f"the request `{pattern}` meets the fault")
+        self.cluster.until(
+            lambda: any(re.match(pattern, line) for line in requests), f"the request `{pattern}` meets the fault"
+        )
 
     def pause_clients(self, *_):
         """The coordinators must abort the open transactions."""
+
         def is_open():
             return any(open_transactions(self.cluster[1], [LEDGER]))
 
@@ -144,6 +178,7 @@ class FeatureNemesis(Nemesis):
             check_none_hangs(self.cluster, LEDGER)
             self.signal_clients(signal.SIGCONT)
             return was_open
+
         self.cluster.until(pause_in_transaction, "a client pauses in a transaction")
 
     def signal_clients(self, number):

@@ -43,7 +43,7 @@ def descriptors(pid):
 
 def quarters(values):
     """The median of each quarter."""
-    return [round(statistics.median(values[len(values) * at // 4:len(values) * (at + 1) // 4]), 1) for at in range(4)]
+    return [round(statistics.median(values[len(values) * at // 4 : len(values) * (at + 1) // 4]), 1) for at in range(4)]
 
 
 def describe(name, values):
@@ -68,9 +68,13 @@ class Levels:
         kinds = sum((descriptors(node.pid()) for node in self.cluster.nodes), Counter())
         self.kinds.append(kinds)
         self.samples["descriptors"]["sockets of the nodes"].append(kinds["sockets"])
-        self.samples["descriptors"]["files of the nodes"].append(kinds.total() - kinds["sockets"] - kinds[SCHEMA_SEGMENTS])
+        self.samples["descriptors"]["files of the nodes"].append(
+            kinds.total() - kinds["sockets"] - kinds[SCHEMA_SEGMENTS]
+        )
         self.samples["descriptors"]["lake"].append(descriptors(self.lake.process.pid).total())
-        paths = [it for it in self.bucket.paths() if it.suffix not in (".log", ".index") or self.growing.isdisjoint(it.parts)]
+        paths = [
+            it for it in self.bucket.paths() if it.suffix not in (".log", ".index") or self.growing.isdisjoint(it.parts)
+        ]
         self.samples["objects"]["bucket"].append(len(paths))
         self.samples["objects"]["tables"].append(len(files_below(self.lake.location)))
 

@@ -24,8 +24,14 @@ def words_of(settings):
 
 def delete_records(cluster, topic, index, offset):
     def request():
-        fields = {"topics": [{"name": topic, "partitions": [{"partition_index": index, "offset": offset}]}], "timeout_ms": TIMEOUT_MS}
-        return cluster[cluster.wait_until_in_sync()[topic, index].leader].ask("DeleteRecords", 2, fields)["topics"][0]["partitions"][0]
+        fields = {
+            "topics": [{"name": topic, "partitions": [{"partition_index": index, "offset": offset}]}],
+            "timeout_ms": TIMEOUT_MS,
+        }
+        return cluster[cluster.wait_until_in_sync()[topic, index].leader].ask("DeleteRecords", 2, fields)["topics"][0][
+            "partitions"
+        ][0]
+
     expect(retried(cluster, request, NOT_LEADER_YET))
 
 
@@ -33,9 +39,16 @@ def check_log(cluster, topic, history, encode, starts=(0,) * PARTITIONS):
     """A new consumer must read the records that the clients have received during the faults, byte for byte."""
     messages = cluster.read(topic)
     for index, start in enumerate(starts):
-        noted = {(it.offset, encode(*it.value)) for it in events(history, Polled) if it.partition == f"{topic}-{index}" and it.offset >= start}
+        noted = {
+            (it.offset, encode(*it.value))
+            for it in events(history, Polled)
+            if it.partition == f"{topic}-{index}" and it.offset >= start
+        }
         found = [(it.offset(), it.value()) for it in messages if it.partition() == index]
-        check(found == sorted(noted), f"{topic}-{index} differs from the notes at the offsets {sorted(at for at, _ in noted ^ set(found))}")
+        check(
+            found == sorted(noted),
+            f"{topic}-{index} differs from the notes at the offsets {sorted(at for at, _ in noted ^ set(found))}",
+        )
     return len(messages)
 
 
@@ -45,7 +58,11 @@ class Idempotent(Workload):
     writers, records_per_second, topic_configs = ["confluent"], 2, [TIERED, {}]
 
     def __init__(self, cluster):
-        super().__init__(cluster, [("confluent", GROUP)], {(role, "confluent"): words_of(cluster.librdkafka()) for role in ("write", "read")})
+        super().__init__(
+            cluster,
+            [("confluent", GROUP)],
+            {(role, "confluent"): words_of(cluster.librdkafka()) for role in ("write", "read")},
+        )
         self.starts = [0] * PARTITIONS
 
     def trim(self):
@@ -54,12 +71,16 @@ class Idempotent(Workload):
             delete_records(self.cluster, SHORT, index, self.starts[index])
 
     def check_logs(self, cluster):
-        count = check_log(cluster, KEPT, self.history, value_of) + check_log(cluster, SHORT, self.history, value_of, self.starts)
+        count = check_log(cluster, KEPT, self.history, value_of) + check_log(
+            cluster, SHORT, self.history, value_of, self.starts
+        )
         return f"{count:,} records, {sum(self.starts):,} deleted"
 
     def check_group(self, cluster):
         places = [TopicPartition(topic, index) for topic in TOPICS for index in range(PARTITIONS)]
-        with closing(Consumer(cluster.librdkafka() | {"bootstrap.servers": cluster.bootstrap, "group.id": GROUP})) as consumer:
+        with closing(
+            Consumer(cluster.librdkafka() | {"bootstrap.servers": cluster.bootstrap, "group.id": GROUP})
+        ) as consumer:
             for place in consumer.committed(places, SECONDS_MAX):
                 same(place.offset, self.ends[GROUP, f"{place.topic}-{place.partition}"])
 

@@ -49,7 +49,9 @@ class Notes:
 
     def check_balance(self, source, key, balance, time):
         possible = self.balances(key, time)
-        check(balance in possible, f"{source} has the balance {balance} for {key}, but the notes permit only {possible}")
+        check(
+            balance in possible, f"{source} has the balance {balance} for {key}, but the notes permit only {possible}"
+        )
 
     def check_balances(self, source, balances, time):
         for key in sorted({*self.keys(), *balances}):
@@ -58,7 +60,11 @@ class Notes:
     def check_orders(self, source, rows, time):
         """Each row has a key, a number and a place."""
         erasures = self.erasures()
-        unread = {(it.key, it.number): it for it in self.writes if it.outcome != ABORTED and erasures.get(it.key, math.inf) > time}
+        unread = {
+            (it.key, it.number): it
+            for it in self.writes
+            if it.outcome != ABORTED and erasures.get(it.key, math.inf) > time
+        }
         for key, number, place in rows:
             write = unread.pop((key, number), None)
             check(write, f"{source} has an aborted, erased or repeated order at {place}: {number} of {key}")

@@ -22,6 +22,7 @@ def must_fail(text, action, *arguments):
             check(text in str(failure), f"{action.__name__} failed for another reason: {failure}")
             return True
         return False
+
     wait_until(fails, 20, f"{action.__name__} notices the damage", pause=1)
 
 
@@ -47,7 +48,9 @@ def leaks(workload):
 
 
 def lost_object(workload):
-    path = min(it for it in workload.bucket.paths() if it.suffix == ".log" and workload.levels.growing.intersection(it.parts))
+    path = min(
+        it for it in workload.bucket.paths() if it.suffix == ".log" and workload.levels.growing.intersection(it.parts)
+    )
     content = workload.bucket.read(path)
     workload.bucket.files.delete_file(str(path))
     must_fail(path.stem, workload.restore, "damaged")
@@ -62,7 +65,11 @@ def lost_record(workload):
 
 def aborted_record(workload):
     """a record of an aborted transaction becomes visible"""
-    producer, number = next(it.writes[0] for it in events(workload.transactional.history, Transaction) if it.outcome == ABORTED and it.writes)
+    producer, number = next(
+        it.writes[0]
+        for it in events(workload.transactional.history, Transaction)
+        if it.outcome == ABORTED and it.writes
+    )
     write(workload, LEDGER, f"{producer} {number}")
     must_fail("differs from the notes", workload.transactional.check_logs, workload.cluster)
 
@@ -84,7 +91,9 @@ def repeated_order(workload):
 def deleted_key(workload):
     """a deleted key returns"""
     shop = workload.shop
-    old = next(it for it in shop.notes.commits() if it.balance and shop.notes.balances(it.key, time.monotonic()) == {None})
+    old = next(
+        it for it in shop.notes.commits() if it.balance and shop.notes.balances(it.key, time.monotonic()) == {None}
+    )
     write(workload, BALANCES, shop.encode(old.key, old.balance), old.key)
     must_fail(old.key, shop.check_balances, workload.cluster)
     must_fail(old.key, shop.check_lookups, workload.cluster)
@@ -95,7 +104,9 @@ def lost_schema(workload):
     """the registry loses a schema"""
     for topic in CONFIGS:
         for query in ("", "?permanent=true"):
-            workload.cluster.https(workload.cluster[1], "registry").ok("DELETE", f"/subjects/{topic}-value/versions/1{query}")
+            workload.cluster.https(workload.cluster[1], "registry").ok(
+                "DELETE", f"/subjects/{topic}-value/versions/1{query}"
+            )
     must_fail("answered 404", workload.shop.check_schemas, workload.cluster)
 
 
@@ -105,4 +116,13 @@ def wrong_permission(workload):
     must_fail("expected 'TOPIC_AUTHORIZATION_FAILED'", workload.shop.check_permissions, workload.cluster)
 
 
-DAMAGES = [lost_record, aborted_record, erased_object, repeated_order, deleted_key, lost_schema, wrong_permission, leaks]
+DAMAGES = [
+    lost_record,
+    aborted_record,
+    erased_object,
+    repeated_order,
+    deleted_key,
+    lost_schema,
+    wrong_permission,
+    leaks,
+]

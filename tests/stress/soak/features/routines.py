@@ -47,6 +47,7 @@ class Routines:
                 except NO_ANSWER as error:
                     with self.log.open("a") as log:
                         print(time.strftime("%T"), action.__name__, repr(error), file=log)
+
         self.futures.append(self.pool.submit(repeat))
 
     def check(self):

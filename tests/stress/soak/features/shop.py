@@ -25,8 +25,15 @@ ORDERS, BALANCES = "soak-orders", "soak-balances"
 TABLE = {"yeoul.table.enable": "true", "yeoul.value.schema.validation": "true"}
 CONFIGS = {
     ORDERS: TABLE | TIERED,
-    BALANCES: TABLE | {"cleanup.policy": "compact", "max.compaction.lag.ms": 60_000, "delete.retention.ms": 120_000,
-                       "yeoul.table.mode": "upsert", "yeoul.get.enable": "true"}}
+    BALANCES: TABLE
+    | {
+        "cleanup.policy": "compact",
+        "max.compaction.lag.ms": 60_000,
+        "delete.retention.ms": 120_000,
+        "yeoul.table.mode": "upsert",
+        "yeoul.get.enable": "true",
+    },
+}
 # Customers come and go, so that no later write hides the loss of a balance or of a tombstone.
 ACTIVE_CUSTOMERS, ORDERS_PER_CUSTOMER = 3, 4
 SECONDS_MAX = 20
@@ -70,7 +77,10 @@ class Shop:
         schema = record("Order", number="long", secret="string") | {"doc": f"version {version}"}
         schema["fields"].append({"name": f"remark_{version % 8}", "type": ["null", "string"], "default": None})
         registry = self.cluster.https(random.choice(self.cluster.brokers), "registry")
-        (schema_id,) = {call(registry, f"/subjects/{topic}-value/versions", {"schema": json.dumps(schema)})["id"] for topic in CONFIGS}
+        (schema_id,) = {
+            call(registry, f"/subjects/{topic}-value/versions", {"schema": json.dumps(schema)})["id"]
+            for topic in CONFIGS
+        }
         check(schema_id not in self.schemas, f"two schemas have the id {schema_id}")
         self.schemas = self.schemas | {schema_id: schema}
         self.counts["schemas"] += 1
@@ -81,16 +91,23 @@ class Shop:
                 same(json.loads(call(cluster.https(node, "registry"), f"/schemas/ids/{schema_id}")["schema"]), schema)
 
     def encode(self, key, number):
-        return None if number is None else avro(*max(self.schemas.items()), {"number": number, "secret": secret_of(key)})
+        return (
+            None if number is None else avro(*max(self.schemas.items()), {"number": number, "secret": secret_of(key)})
+        )
 
     def decode(self, message):
         """The key and the number of a record."""
         key = message.key().decode()
         value = message.value()
-        return key, value and number_in(key, fastavro.schemaless_reader(io.BytesIO(value[5:]), self.schemas[int.from_bytes(value[1:5])]))
+        return key, value and number_in(
+            key, fastavro.schemaless_reader(io.BytesIO(value[5:]), self.schemas[int.from_bytes(value[1:5])])
+        )
 
     def new_producer(self, **settings):
-        return Producer(self.cluster.librdkafka() | {"bootstrap.servers": self.cluster.bootstrap, "compression.type": "lz4", "log_level": 0, **settings})
+        return Producer(
+            self.cluster.librdkafka()
+            | {"bootstrap.servers": self.cluster.bootstrap, "compression.type": "lz4", "log_level": 0, **settings}
+        )
 
     def order(self):
         self.number += 1
@@ -107,6 +124,7 @@ class Shop:
         def delivered(error, message):
             if not error and message.offset() is not None:
                 write.place = message.partition(), message.offset()
+
         if self.producer is None:
             self.producer = self.new_producer(**{"transactional.id": "shop"})
             self.producer.init_transactions(SECONDS_MAX)
@@ -126,7 +144,11 @@ class Shop:
     def former_customers(self):
         """The keys that have a balance, and whose last transaction has ended."""
         first_active = key_of(self.notes.commits()[-1].number // ORDERS_PER_CUSTOMER)
-        return [key for key in self.notes.keys() if key < first_active and None not in self.notes.balances(key, time.monotonic())]
+        return [
+            key
+            for key in self.notes.keys()
+            if key < first_active and None not in self.notes.balances(key, time.monotonic())
+        ]
 
     def check_orders(self, cluster):
         rows = [(*self.decode(it), (it.partition(), it.offset())) for it in cluster.read(ORDERS)]
@@ -148,7 +170,9 @@ class Shop:
         begin = time.monotonic()
         answer = call(node.cluster.https(node, "http"), f"/api/v1/topics/{BALANCES}/value?key={key}")
         balance = number_in(key, json.loads(answer["value"]["text"])) if answer["found"] else None
-        self.notes.check_balance(f"the lookup at node {node.id}", key, balance, marked_time if answer["pending"] else begin)
+        self.notes.check_balance(
+            f"the lookup at node {node.id}", key, balance, marked_time if answer["pending"] else begin
+        )
         self.counts["lookups with a value" if answer["found"] else "lookups without a value"] += 1
 
     def check_lookups(self, cluster):
@@ -159,7 +183,10 @@ class Shop:
         table = lake.pyiceberg(topic)
         if table.properties["yeoul.complete"] != "true":
             raise Unavailable(table.properties["yeoul.incomplete-reason"])
-        rows = [(it["_key"], number_in(it["_key"], it), (it["_partition"], it["_offset"])) for it in table.scan().to_arrow().to_pylist()]
+        rows = [
+            (it["_key"], number_in(it["_key"], it), (it["_partition"], it["_offset"]))
+            for it in table.scan().to_arrow().to_pylist()
+        ]
         if topic == ORDERS:
             self.notes.check_orders("the table", rows, time)
         else:
@@ -171,12 +198,23 @@ class Shop:
 
     def intrude(self, node):
         """A user without permissions reads and writes, and the shop writes a record without a schema."""
-        produce = {"acks": -1, "timeout_ms": 1_000, "topic_data": [{"name": ORDERS, "partition_data": [{"records": batch(raw_record(b"text"))}]}]}
+        produce = {
+            "acks": -1,
+            "timeout_ms": 1_000,
+            "topic_data": [{"name": ORDERS, "partition_data": [{"records": batch(raw_record(b"text"))}]}],
+        }
         with node.cluster.session(node, INTRUDER) as connection:
-            fetched = connection.ask("Fetch", 12, {"topics": [{"topic": ORDERS, "partitions": [{}]}]})["responses"][0]["partitions"][0]
+            fetched = connection.ask("Fetch", 12, {"topics": [{"topic": ORDERS, "partitions": [{}]}]})["responses"][0][
+                "partitions"
+            ][0]
             same(error_of(fetched), "TOPIC_AUTHORIZATION_FAILED")
-            same(error_of(connection.ask("Produce", 11, produce)["responses"][0]["partition_responses"][0]), "TOPIC_AUTHORIZATION_FAILED")
-        call(node.cluster.https(node, "http", INTRUDER), f"/api/v1/topics/{BALANCES}/value?key={key_of(0)}", expected=403)
+            same(
+                error_of(connection.ask("Produce", 11, produce)["responses"][0]["partition_responses"][0]),
+                "TOPIC_AUTHORIZATION_FAILED",
+            )
+        call(
+            node.cluster.https(node, "http", INTRUDER), f"/api/v1/topics/{BALANCES}/value?key={key_of(0)}", expected=403
+        )
         self.counts["denied intrusions"] += 1
         with node.cluster.session(node, USER) as connection:
             error = error_of(connection.ask("Produce", 11, produce)["responses"][0]["partition_responses"][0])

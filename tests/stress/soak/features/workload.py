@@ -16,8 +16,19 @@ from tests.stress.soak.features.shop import CONFIGS, ORDERS, Shop
 from tests.stress.soak.load import KEPT, PARTITIONS, SHORT
 
 TIERED_TOPICS = [KEPT, LEDGER, ORDERS]
-EVIDENCE = ["committed orders", "aborted orders", "schemas", "refused records", "denied intrusions", "lookups with a value",
-            "lookups without a value", "complete tables", "erasures in the disks", "erasures in the bucket", "erasures in the tables"]
+EVIDENCE = [
+    "committed orders",
+    "aborted orders",
+    "schemas",
+    "refused records",
+    "denied intrusions",
+    "lookups with a value",
+    "lookups without a value",
+    "complete tables",
+    "erasures in the disks",
+    "erasures in the bucket",
+    "erasures in the tables",
+]
 
 
 class FeatureWorkload:
@@ -42,12 +53,16 @@ class FeatureWorkload:
     def start(self):
         self.cluster.start()
         self.cluster.operate(f"acls --add --allow-principal User:{USER} --operation All --group * --transactional-id *")
-        self.cluster.operate(f"acls --add --allow-principal User:{USER} --operation All --topic soak- --resource-pattern-type prefixed")
+        self.cluster.operate(
+            f"acls --add --allow-principal User:{USER} --operation All --topic soak- --resource-pattern-type prefixed"
+        )
         for topic, configs in CONFIGS.items():
             self.cluster.create_topic(topic, configs=configs, partitions=PARTITIONS)
         answered(self.shop.register_schema)
         self.routines.every(1, self.shop.order)
-        self.lake = self.stack.enter_context(Lake(self.cluster, *self.cluster.flags()[2:], "--erasure-grace-ms", "2000", environment=LAKE_ALLOCATOR))
+        self.lake = self.stack.enter_context(
+            Lake(self.cluster, *self.cluster.flags()[2:], "--erasure-grace-ms", "2000", environment=LAKE_ALLOCATOR)
+        )
         self.eraser = Eraser(self.shop, self.bucket, self.lake)
         for part in self.logs:
             part.start()
@@ -75,7 +90,9 @@ class FeatureWorkload:
 
     def wait_for_orders(self):
         goal = len(self.shop.notes.commits()) + 2
-        self.cluster.until(lambda: self.routines.check() or len(self.shop.notes.commits()) >= goal, "the shop commits orders")
+        self.cluster.until(
+            lambda: self.routines.check() or len(self.shop.notes.commits()) >= goal, "the shop commits orders"
+        )
 
     def check_recovery(self):
         """Each feature must answer again after each fault."""
@@ -101,7 +118,11 @@ class FeatureWorkload:
         return ", ".join(f"{count:,} {name}" for name, count in sorted(self.shop.counts.items()))
 
     def check_tier(self):
-        lines = [line for topic in TIERED_TOPICS for line in self.cluster.operate(f"get-offsets --topic {topic} --time earliest-local").split()]
+        lines = [
+            line
+            for topic in TIERED_TOPICS
+            for line in self.cluster.operate(f"get-offsets --topic {topic} --time earliest-local").split()
+        ]
         starts = [int(line.rpartition(":")[2]) for line in lines]
         check(min(starts) > 0, f"a leader still has its first records: {lines}")
         return f"{sum(starts):,} offsets"
@@ -129,7 +150,8 @@ class FeatureWorkload:
             "the compacted topic has each last balance": self.shop.check_balances,
             "lookups return each last balance": self.shop.check_lookups,
             "each schema has its id": self.shop.check_schemas,
-            "the intruder can neither read nor write": self.shop.check_permissions}
+            "the intruder can neither read nor write": self.shop.check_permissions,
+        }
 
     def restore(self, name):
         """Fills a new node from the bucket."""
@@ -138,5 +160,7 @@ class FeatureWorkload:
         self.restored = FeatureCluster(home, [COMBINED])
         self.restored.configure({"url": f"file://{home}/store"})
         self.stack.enter_context(self.restored)
-        configs = f"--from-config {self.cluster[1].write_properties()} --to-config {self.restored[1].write_properties()}"
+        configs = (
+            f"--from-config {self.cluster[1].write_properties()} --to-config {self.restored[1].write_properties()}"
+        )
         self.restored.operate(f"storage restore --from {self.bucket.settings['url']} {configs}")

@@ -1,10 +1,12 @@
 from confluent_kafka import Consumer
 
-consumer = Consumer({
-    "bootstrap.servers": "127.0.0.1:9092",
-    "group.id": "hello-python",
-    "auto.offset.reset": "earliest",
-})
+consumer = Consumer(
+    {
+        "bootstrap.servers": "127.0.0.1:9092",
+        "group.id": "hello-python",
+        "auto.offset.reset": "earliest",
+    }
+)
 consumer.subscribe(["greetings"])
 while True:
     message = consumer.poll(1)

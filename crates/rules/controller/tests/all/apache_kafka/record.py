@@ -30,7 +30,11 @@ RECORDS = {message.key: message for message in messages("metadata-records").valu
 FEATURES = {"metadata.version": (7, 33), "eligible.leader.replicas.version": (0, 1)}
 UNUSED_FEATURES = [f"--feature={name}.version=0" for name in ("group", "share", "streams", "transaction")]
 SESSION_MS = 3000
-SETTINGS = {"broker.session.timeout.ms": SESSION_MS, "auto.leader.rebalance.enable": "false", "unclean.leader.election.interval.ms": 3600000}
+SETTINGS = {
+    "broker.session.timeout.ms": SESSION_MS,
+    "auto.leader.rebalance.enable": "false",
+    "unclean.leader.election.interval.ms": 3600000,
+}
 LISTENER = {"name": "L", "host": "h", "port": 1, "security_protocol": 0}
 PREFERRED, UNCLEAN = 0, 1
 
@@ -44,7 +48,10 @@ def directory(broker, index):
 
 
 def features(ranges):
-    return [{"name": name, "min_supported_version": low, "max_supported_version": high} for name, (low, high) in ranges.items()]
+    return [
+        {"name": name, "min_supported_version": low, "max_supported_version": high}
+        for name, (low, high) in ranges.items()
+    ]
 
 
 def values_of(batch):
@@ -63,9 +70,16 @@ class Controller(Broker):
     def properties(self):
         address = f"127.0.0.1:{self.controller_port}"
         return {
-            "process.roles": "controller", "node.id": 100, "controller.quorum.voters": f"100@{address}",
-            "listeners": f"CONTROLLER://{address}", "controller.listener.names": "CONTROLLER", "log.dirs": self.data,
-            "metadata.max.idle.interval.ms": 0, "controller.quorum.append.linger.ms": 0, **self.extra}
+            "process.roles": "controller",
+            "node.id": 100,
+            "controller.quorum.voters": f"100@{address}",
+            "listeners": f"CONTROLLER://{address}",
+            "controller.listener.names": "CONTROLLER",
+            "log.dirs": self.data,
+            "metadata.max.idle.interval.ms": 0,
+            "controller.quorum.append.linger.ms": 0,
+            **self.extra,
+        }
 
 
 class Recorder:
@@ -80,7 +94,7 @@ class Recorder:
     def read_log(self):
         """Reads new batches. Returns the types of all records since the last step."""
         path = self.controller.data / "__cluster_metadata-0" / f"{0:020}.log"
-        data = path.read_bytes()[self.position:] if path.exists() else b""
+        data = path.read_bytes()[self.position :] if path.exists() else b""
         while len(data) >= 61 and len(data) >= (size := 12 + struct.unpack_from(">i", data, 8)[0]):
             self.offset = struct.unpack_from(">q", data)[0] + struct.unpack_from(">i", data, 23)[0] + 1
             for value in values_of(data[:size]):
@@ -106,11 +120,20 @@ class Recorder:
             for (topic_id, _), partition in self.partitions.items():
                 named = self.topics.get(fields["topic_name"], topic_id) == topic_id
                 if named and (partition["eligible_leader_replicas"] or partition["last_known_elr"]):
-                    partition.update(eligible_leader_replicas=[], last_known_elr=[], partition_epoch=partition["partition_epoch"] + 1)
+                    partition.update(
+                        eligible_leader_replicas=[], last_known_elr=[], partition_epoch=partition["partition_epoch"] + 1
+                    )
 
     def write(self, title, action, answer=""):
         self.read_log()
-        print(title, " ".join(map(str, action)), *(value.hex() for _, _, value in self.unwritten), "", sep="\n", file=self.out)
+        print(
+            title,
+            " ".join(map(str, action)),
+            *(value.hex() for _, _, value in self.unwritten),
+            "",
+            sep="\n",
+            file=self.out,
+        )
         print(title, answer)
         for name, fields, _ in self.unwritten:
             print("   ", name, {key: value for key, value in fields.items() if value is not None})
@@ -159,10 +182,22 @@ class Brokers(Recorder):
 
     def register(self, title, broker, clean=False, **fields):
         self.incarnations += 1
-        self.ask(title, "BrokerRegistration", 4, {
-            "broker_id": broker, "cluster_id": CLUSTER_ID, "incarnation_id": numbered(self.incarnations), "listeners": [LISTENER],
-            "features": features(FEATURES), "rack": f"r{broker}", "log_dirs": [directory(broker, 0), directory(broker, 1)],
-            "previous_broker_epoch": self.sender(broker)["broker_epoch"] if clean else -1, **fields})
+        self.ask(
+            title,
+            "BrokerRegistration",
+            4,
+            {
+                "broker_id": broker,
+                "cluster_id": CLUSTER_ID,
+                "incarnation_id": numbered(self.incarnations),
+                "listeners": [LISTENER],
+                "features": features(FEATURES),
+                "rack": f"r{broker}",
+                "log_dirs": [directory(broker, 0), directory(broker, 1)],
+                "previous_broker_epoch": self.sender(broker)["broker_epoch"] if clean else -1,
+                **fields,
+            },
+        )
 
     def repeat_registration(self, title, broker):
         self.register(title, broker, incarnation_id=self.brokers[broker]["incarnation_id"])
@@ -190,7 +225,13 @@ class Brokers(Recorder):
     def create(self, name, replicas, min_isr):
         assignments = [{"partition_index": index, "broker_ids": ids} for index, ids in enumerate(replicas)]
         configs = [{"name": "min.insync.replicas", "value": str(min_isr)}] if min_isr else []
-        topic = {"name": name, "num_partitions": -1, "replication_factor": -1, "assignments": assignments, "configs": configs}
+        topic = {
+            "name": name,
+            "num_partitions": -1,
+            "replication_factor": -1,
+            "assignments": assignments,
+            "configs": configs,
+        }
         self.given(f"topic {name} has the replicas {replicas}", "CreateTopics", 7, {"topics": [topic]})
         check(name in self.topics, f"topic {name} was not created")
 
@@ -204,22 +245,47 @@ class Brokers(Recorder):
     def configure(self, topic, name, value):
         config = {"name": name, "config_operation": int(value is None), "value": value}
         resource = {"resource_type": 2 if topic else 4, "resource_name": topic, "configs": [config]}
-        self.ask(f"{name} of {topic or 'the cluster'} becomes {value}", "IncrementalAlterConfigs", 1, {"resources": [resource]})
+        self.ask(
+            f"{name} of {topic or 'the cluster'} becomes {value}",
+            "IncrementalAlterConfigs",
+            1,
+            {"resources": [resource]},
+        )
 
     def alter(self, title, topic, isr, number=0, version=3, sender=None, times=1, topic_id=None, **fields):
         known = self.partitions[self.topics[topic], number]
         partition = {
-            "partition_index": number, "leader_epoch": known["leader_epoch"], "partition_epoch": known["partition_epoch"],
-            "new_isr": isr, "new_isr_with_epochs": [self.sender(broker) for broker in isr], **fields}
+            "partition_index": number,
+            "leader_epoch": known["leader_epoch"],
+            "partition_epoch": known["partition_epoch"],
+            "new_isr": isr,
+            "new_isr_with_epochs": [self.sender(broker) for broker in isr],
+            **fields,
+        }
         topics = [{"topic_id": topic_id or self.topics[topic], "partitions": [partition] * times}]
         self.ask(title, "AlterPartition", version, {**(sender or self.sender(known["leader"])), "topics": topics})
 
     def elect(self, title, election, topic, numbers=(0,)):
-        self.ask(title, "ElectLeaders", 2, {"election_type": election, "topic_partitions": [{"topic": topic, "partitions": numbers}]})
+        self.ask(
+            title,
+            "ElectLeaders",
+            2,
+            {"election_type": election, "topic_partitions": [{"topic": topic, "partitions": numbers}]},
+        )
 
     def assign(self, title, broker, to, topic, numbers=(0,), **fields):
-        topics = [{"topic_id": self.topics.get(topic, numbered(999)), "partitions": [{"partition_index": number} for number in numbers]}]
-        self.ask(title, "AssignReplicasToDirs", 0, {**self.sender(broker), "directories": [{"id": to, "topics": topics}], **fields})
+        topics = [
+            {
+                "topic_id": self.topics.get(topic, numbered(999)),
+                "partitions": [{"partition_index": number} for number in numbers],
+            }
+        ]
+        self.ask(
+            title,
+            "AssignReplicasToDirs",
+            0,
+            {**self.sender(broker), "directories": [{"id": to, "topics": topics}], **fields},
+        )
 
     def unregister(self, title, broker):
         self.ask(title, "UnregisterBroker", 0, {"broker_id": broker})
@@ -256,9 +322,18 @@ def registrations(play):
     play.expire(1)
     for broker in (1, 2, 3, 4):
         play.restart(broker, clean=False)
-    for title, fields in (("a block", play.sender(1)), ("the next block", play.sender(2)), ("no block", {"broker_id": 1})):
+    for title, fields in (
+        ("a block", play.sender(1)),
+        ("the next block", play.sender(2)),
+        ("no block", {"broker_id": 1}),
+    ):
         play.ask(f"{title} of producer ids", "AllocateProducerIds", 0, fields)
-    controller = {"controller_id": 101, "incarnation_id": numbered(7), "listeners": [LISTENER], "features": features(FEATURES)}
+    controller = {
+        "controller_id": 101,
+        "incarnation_id": numbered(7),
+        "listeners": [LISTENER],
+        "features": features(FEATURES),
+    }
     for title in ("a controller registers", "a controller registers again"):
         play.ask(title, "ControllerRegistration", 0, {**controller, "zk_migration_ready": True})
 
@@ -270,13 +345,24 @@ def isr_changes(play):
     play.alter("a stale leader", "a", [1], sender={"broker_id": 1, "broker_epoch": 1})
     play.alter("a follower proposes an ISR", "a", [1], sender=play.sender(2))
     play.alter("an unknown topic", "a", [1], topic_id=numbered(999))
-    for field, value in (("partition_index", 9), ("leader_epoch", -1), ("leader_epoch", 9), ("partition_epoch", 0),
-                         ("partition_epoch", 9), ("leader_recovery_state", 1)):
+    for field, value in (
+        ("partition_index", 9),
+        ("leader_epoch", -1),
+        ("leader_epoch", 9),
+        ("partition_epoch", 0),
+        ("partition_epoch", 9),
+        ("leader_recovery_state", 1),
+    ):
         play.alter(f"a proposal with {field} {value}", "a", [1], **{field: value})
     for isr in ([], [3], [1, 1], [1, 4], [1, -1]):
         play.alter(f"the invalid ISR {isr}", "a", isr)
     for epoch in (1, -1):
-        play.alter(f"a follower with epoch {epoch}", "a", [], new_isr_with_epochs=[play.sender(1), {"broker_id": 2, "broker_epoch": epoch}])
+        play.alter(
+            f"a follower with epoch {epoch}",
+            "a",
+            [],
+            new_isr_with_epochs=[play.sender(1), {"broker_id": 2, "broker_epoch": epoch}],
+        )
     play.alter("a partition twice in a request", "a", [3, 2, 1], times=2)
     play.alter("two replicas become eligible", "a", [1])
     play.configure("a", "min.insync.replicas", "3")
@@ -354,7 +440,9 @@ def directories(play):
     play.assign("an eligible replica of a failed directory is created again", 1, directory(1, 1), "d")
     play.delete("d")
     for cordoned in ([], [0], [0], [1, 0], [0, 1], [7], [], [1]):
-        play.heartbeat(f"cordoned directories {cordoned}", 4, cordoned_log_dirs=[directory(4, index) for index in cordoned])
+        play.heartbeat(
+            f"cordoned directories {cordoned}", 4, cordoned_log_dirs=[directory(4, index) for index in cordoned]
+        )
     play.heartbeat("a heartbeat without cordoned directories", 4)
     play.repeat_registration("the same incarnation with a cordoned directory", 4)
     play.heartbeat("the last directory fails", 1, repeats=False, offline_log_dirs=[directory(1, 0), directory(1, 1)])
@@ -363,8 +451,12 @@ def directories(play):
 
 
 def reassignments(play):
-    for target, proposals in (([2, 3, 4], [[1, 4], [1, 2, 4], [1, 2, 3, 4]]), ([3, 4], [[1, 4], [1, 2, 4], [1, 3, 4]]),
-                              ([1, 2, 3, 4], [[1, 2], [1, 4]]), ([1, 2, 4], [[1, 3, 4], [1, 2, 4]])):
+    for target, proposals in (
+        ([2, 3, 4], [[1, 4], [1, 2, 4], [1, 2, 3, 4]]),
+        ([3, 4], [[1, 4], [1, 2, 4], [1, 3, 4]]),
+        ([1, 2, 3, 4], [[1, 2], [1, 4]]),
+        ([1, 2, 4], [[1, 3, 4], [1, 2, 4]]),
+    ):
         play.create("r", [[1, 2, 3]], 2)
         play.reassign(f"r-0 moves to {target}", "r", target)
         for isr in proposals:
@@ -375,7 +467,9 @@ def reassignments(play):
 def changed_reassignments(play):
     play.create("r", [[1, 2]], 1)
     for target in (None, [], [1, 1], [9], [1, 2], [2, 1], [4, 3, 1], [2, 1], [3, 1], [3, 1]):
-        play.reassign(f"the target {target} keeps the replication factor", "r", target, allow_replication_factor_change=False)
+        play.reassign(
+            f"the target {target} keeps the replication factor", "r", target, allow_replication_factor_change=False
+        )
     play.reassign("a target with another new replica", "r", [4, 1], allow_replication_factor_change=False)
     for topics in (None, [{"name": "r", "partition_indexes": [7, 0]}, {"name": "unknown"}]):
         play.ask("the reassignments are listed", "ListPartitionReassignments", 0, {"topics": topics})
@@ -421,9 +515,15 @@ def timers(play):
     play.heartbeat("a shutdown starts with the old controller", 4, want_shut_down=True)
     play.configure("u", "unclean.leader.election.enable", None)
     del play.heartbeats[1]
-    play.start("another controller", {
-        "broker.session.timeout.ms": 20000, "auto.leader.rebalance.enable": "true", "leader.imbalance.check.interval.seconds": 10,
-        "unclean.leader.election.interval.ms": 15000})
+    play.start(
+        "another controller",
+        {
+            "broker.session.timeout.ms": 20000,
+            "auto.leader.rebalance.enable": "true",
+            "leader.imbalance.check.interval.seconds": 10,
+            "unclean.leader.election.interval.ms": 15000,
+        },
+    )
     play.register("a duplicate after the change of controller", 1)
     play.heartbeat("the shutdown ends with the new controller", 4, want_shut_down=True)
     play.heartbeats[4] = {**play.sender(4), "want_fence": True}
@@ -435,7 +535,16 @@ def timers(play):
 def random_step(play, dice):
     broker, topic, number = dice.randint(1, 4), dice.choice("xyz"), dice.randrange(2)
     partition = play.partitions[play.topics[topic], number]
-    weights = {"heartbeat": 30, "fence": 14, "alter": 40, "elect": 8, "configure": 4, "crash": 1, "shutdown": 1, "unregister": 2}
+    weights = {
+        "heartbeat": 30,
+        "fence": 14,
+        "alter": 40,
+        "elect": 8,
+        "configure": 4,
+        "crash": 1,
+        "shutdown": 1,
+        "unregister": 2,
+    }
     (kind,) = dice.choices(list(weights), weights.values())
     if kind in ("heartbeat", "fence"):
         play.heartbeat(f"{kind} of {broker}", broker, want_fence=kind == "fence")
@@ -445,7 +554,10 @@ def random_step(play, dice):
     elif kind == "elect":
         play.elect(f"elections in {topic}", dice.randrange(2), topic, [0, 1])
     elif kind == "configure":
-        choices = [("min.insync.replicas", str(dice.randint(1, 4))), ("unclean.leader.election.enable", dice.choice(["true", "false", None]))]
+        choices = [
+            ("min.insync.replicas", str(dice.randint(1, 4))),
+            ("unclean.leader.election.enable", dice.choice(["true", "false", None])),
+        ]
         play.configure(dice.choice([topic, ""]), *dice.choice(choices))
     else:
         random_restart(play, dice, broker, kind)
@@ -485,8 +597,17 @@ def main(file, steps="0", seed="0", *format_flags):
             if int(steps):
                 random_history(play, int(steps), seed)
             else:
-                for part in (registrations, isr_changes, elections, controlled_shutdown, directories, reassignments, changed_reassignments,
-                             one_replica, timers):
+                for part in (
+                    registrations,
+                    isr_changes,
+                    elections,
+                    controlled_shutdown,
+                    directories,
+                    reassignments,
+                    changed_reassignments,
+                    one_replica,
+                    timers,
+                ):
                     part(play)
         finally:
             controller.kill()
