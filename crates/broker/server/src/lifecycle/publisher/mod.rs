@@ -3,6 +3,8 @@
 //! A separate thread applies the metadata, because creating and deleting logs blocks on the disk. Clients see a change
 //! only after it has been applied.
 
+mod roles;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -21,12 +23,12 @@ use quorum::{CommittedImage, MetadataListener};
 use replica::WitnessPartition;
 use storage::{AppendError, Log, LogConfig, LogDir, StorageError, TopicIdPartition};
 use tasks::watch;
-use tier::start::{PendingWork, ReplicaKind, StartStep};
+use tier::start::ReplicaKind;
 use tokio::sync::mpsc::UnboundedSender;
 
 use crate::coordinators::groups::Groups;
 use crate::coordinators::share::coordinators::ShareStates;
-use crate::coordinators::shell::{CoordinatedTopic, PartitionLog};
+use crate::coordinators::shell::CoordinatedTopic;
 use crate::coordinators::transactions::Transactions;
 use crate::log_dirs::directories::{Directories, LogLocation, MissingRecords, OpenDirectory};
 use crate::log_dirs::log_settings;
@@ -34,9 +36,9 @@ use crate::membership::{Incarnation, Membership, assignments, stored_epoch};
 use crate::node::internal_topics::METADATA;
 use crate::node::{Node, Retry, overrides_in, topic_settings};
 use crate::partitions::erasures::Erasures;
-use crate::partitions::replication::{LocalReplica, Replicas, Role, complete_truncation};
-use crate::partitions::tier::start::{StartingReplica, Starts, loader};
-use crate::partitions::{CommittedTier, Partition, Partitions, ServedPartitions, in_sync_min};
+use crate::partitions::replication::Replicas;
+use crate::partitions::tier::start::{Starts, loader};
+use crate::partitions::{Partitions, ServedPartitions, in_sync_min};
 use crate::security::quotas::Quotas;
 
 /// The delay before an unusable log is tried again.
@@ -584,97 +586,6 @@ impl Publisher {
         Ok(())
     }
 
-    /// Executes the steps of [`tier::start::next_step`], until the replica has its role or must wait.
-    fn start_replica(
-        &mut self,
-        assigned: &AssignedReplica<'_>,
-        log: &Arc<Log>,
-        directory: &OpenDirectory,
-    ) -> Result<(), AppendError> {
-        let AssignedReplica { committed, topic, number, known, kind, .. } = *assigned;
-        let id = PartitionId::new(topic.id, number);
-        let stored = match kind {
-            ReplicaKind::BackedUp | ReplicaKind::Tiered => {
-                CommittedTier::in_image(&committed.image, &self.cluster_id, id)
-            }
-            ReplicaKind::Local | ReplicaKind::Witness => None,
-        };
-        let tiered = if kind == ReplicaKind::Tiered { stored.as_ref() } else { None };
-        let replica = StartingReplica {
-            id,
-            kind,
-            image: &committed.image,
-            known,
-            stored: stored.as_ref(),
-            node_id: self.node_id,
-            log,
-            directory,
-            had_role: self.partitions.in_any_role(topic.id, number).is_some(),
-        };
-
-        let serve = |publisher: &Publisher, deletion_limit: i64| match tiered {
-            Some(tiered) => publisher.serve_tiered(assigned, log, directory, tiered, deletion_limit),
-            None => publisher.serve_untiered(assigned, log, directory),
-        };
-        // The log may not continue the tier, so local retention must not rely on it.
-        let suspend_local_retention = || {
-            if let Some(tiered) = tiered {
-                log.set_tier(tiered.pointer.start, 0);
-            }
-        };
-
-        let mut done: Vec<StartStep> = Vec::new();
-        loop {
-            // Each step gets new facts. Until its role has ended, a log can take records at any moment.
-            let step = self.starts.next_step(&replica, &done)?;
-            debug_assert!(!done.contains(&step), "{step:?} repeats after {done:?}, so the check may never end");
-            self.starts.update_fault(&replica, step);
-
-            match step {
-                StartStep::EndRole => {
-                    self.end_role(topic, number);
-                    // A request may still hold the log.
-                    log.become_follower(known.leader_epoch)?;
-                }
-                StartStep::CompleteTruncation => complete_truncation(log, directory, known, self.node_id)?,
-                StartStep::CancelLoad => self.starts.cancel_load(id),
-                StartStep::ClearHalfLoadedLog => replica.clear_half_loaded_log()?,
-                StartStep::DiscardLog => replica.discard_contradicting_log()?,
-                StartStep::PlanFullTruncation => self.starts.plan_full_truncation(&replica)?,
-                StartStep::WriteMarkers => self.starts.write_markers(&replica, self.clock.now_ms())?,
-
-                StartStep::Serve { deletion_limit } => return serve(self, deletion_limit),
-                StartStep::ServeAndAsk(question) => {
-                    self.starts.ask_store(&replica, question);
-                    return serve(self, 0);
-                }
-
-                StartStep::ReportLoss => {
-                    self.starts.report_loss(&replica);
-                    break;
-                }
-                StartStep::LoadBackup => {
-                    self.starts.begin_load(&replica);
-                    break;
-                }
-                StartStep::AskStore(question) => {
-                    self.starts.ask_store(&replica, question);
-                    suspend_local_retention();
-                    break;
-                }
-                StartStep::Wait(PendingWork::Truncation) => {
-                    suspend_local_retention();
-                    break;
-                }
-                StartStep::Wait(PendingWork::Load) => break,
-            }
-            done.push(step);
-        }
-
-        tracing::debug!(partition = %log.id(), "the replica waits without a role");
-        Ok(())
-    }
-
     /// Retention and compaction also run on a log that gets no role, so they need the topic's current settings.
     fn update_cleanup(&self, assigned: &AssignedReplica<'_>) {
         let name = TopicPartition::new(Arc::clone(&assigned.topic.name), assigned.number);
@@ -689,115 +600,6 @@ impl Publisher {
             if assigned.kind != ReplicaKind::Tiered {
                 log.set_tier(0, 0);
             }
-        }
-    }
-
-    /// Gives a role to a log whose readers never need the tier.
-    fn serve_untiered(
-        &self,
-        assigned: &AssignedReplica<'_>,
-        log: &Arc<Log>,
-        directory: &OpenDirectory,
-    ) -> Result<(), AppendError> {
-        let AssignedReplica { committed, topic, number, known, kind, .. } = *assigned;
-        log.set_tier(0, 0);
-        let replica = self.begin_role(assigned, log, directory)?;
-
-        // Rule 12 of the witness.
-        if kind == ReplicaKind::Witness
-            && known.leader == self.node_id
-            && let Some(pointer) = committed.image.tiers.tiered_pointer(topic.id, number)
-        {
-            log.follow_log_start(pointer.start)?;
-        }
-
-        self.serve(assigned, Arc::clone(log), directory.clone(), replica, None);
-        Ok(())
-    }
-
-    /// Gives a role to a tiered log. Local retention may then delete below `deletion_limit`.
-    fn serve_tiered(
-        &self,
-        assigned: &AssignedReplica<'_>,
-        log: &Arc<Log>,
-        directory: &OpenDirectory,
-        tiered: &CommittedTier,
-        deletion_limit: i64,
-    ) -> Result<(), AppendError> {
-        let replica = self.begin_role(assigned, log, directory)?;
-        self.serve(assigned, Arc::clone(log), directory.clone(), replica, Some(tiered.clone()));
-
-        // A follower first compares its log with the leader's.
-        if assigned.known.leader == self.node_id {
-            // Retention deletes the segments after a failure too.
-            let _ = log.follow_log_start(tiered.pointer.start);
-        }
-
-        // This comes last. Otherwise retention could delete records that the readers' older pointer does not cover.
-        log.set_tier(tiered.pointer.start, deletion_limit);
-        Ok(())
-    }
-
-    /// Lets the log lead or follow. Returns `None` if the partition has a single replica.
-    fn begin_role(
-        &self,
-        assigned: &AssignedReplica<'_>,
-        log: &Arc<Log>,
-        directory: &OpenDirectory,
-    ) -> Result<Option<Arc<LocalReplica>>, AppendError> {
-        let AssignedReplica { committed, topic, settings, number, known, .. } = *assigned;
-        complete_truncation(log, directory, known, self.node_id)?;
-
-        if known.replicas.len() == 1 {
-            self.replicas.remove(PartitionId::new(topic.id, number));
-            log.become_leader(known.leader_epoch)?;
-            return Ok(None);
-        }
-
-        if known.leader == self.node_id && assigned.kind != ReplicaKind::Witness {
-            log.extend_first_epoch()?;
-        }
-        // The witness is not among these replicas. Its records begin after those that all brokers have.
-        log.set_all_in_sync(known.replicas.iter().all(|id| known.isr.contains(id)));
-
-        let role = Role::of(&committed.image, PartitionId::new(topic.id, number), known, settings, &self.config.load());
-        Ok(Some(self.replicas.assign(PartitionId::new(topic.id, number), log, directory, &role)?))
-    }
-
-    /// Serves the clients of a partition.
-    fn serve(
-        &self,
-        assigned: &AssignedReplica<'_>,
-        log: Arc<Log>,
-        directory: OpenDirectory,
-        replica: Option<Arc<LocalReplica>>,
-        tiered: Option<CommittedTier>,
-    ) {
-        let AssignedReplica { topic, settings, number, known, .. } = *assigned;
-        let leads = known.leading_broker() == Some(self.node_id);
-        let former = self.partitions.in_any_role(topic.id, number);
-        let partition = Partition {
-            leads,
-            topic_id: topic.id,
-            log: Arc::clone(&log),
-            log_dir: directory.dir,
-            acknowledgements: directory.acknowledgements,
-            leader_epoch: known.leader_epoch,
-            replica,
-            in_sync: known.isr.len(),
-            in_sync_min: in_sync_min(settings, known),
-            key_validation: settings.key_validation,
-            value_validation: settings.value_validation,
-            meter: self.partitions.meter(topic.id, number),
-            empty_run: Arc::default(),
-            tiered: former.map(|it| Arc::clone(&it.tiered)).unwrap_or_default(),
-        };
-        partition.tiered.store(tiered.map(Arc::new));
-
-        let has_enough_in_sync = partition.has_enough_in_sync();
-        self.partitions.put(topic.id, number, Arc::new(partition));
-        if leads && let Some(coordinators) = self.coordinators_of(&topic.name) {
-            coordinators.lead(number, PartitionLog { log, leader_epoch: known.leader_epoch, has_enough_in_sync });
         }
     }
 
