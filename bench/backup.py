@@ -26,7 +26,7 @@ from tests.harness.broker import yeoul_binary
 from tests.harness.checks import check, same, wait_until
 from tests.harness.clusters import COMBINED, SECONDS_MAX
 from tests.harness.erasures import files_below
-from tests.storage.tiering.tiers import Directory, TieredCluster
+from tests.harness.tier.clusters import Directory, TieredCluster
 
 PAIRS, LOAD_MB_S, PARTITIONS = int(os.environ.get("PAIRS", "5")), float(os.environ.get("LOAD_MB_S", "0")), 4
 # With the default intervals and segments, a round would end before its first upload.
@@ -98,9 +98,10 @@ def producer_rate(has_backup):
 
 
 def producers():
-    pairs = [
-        {it: producer_rate(it) for it in ((False, True) if number % 2 else (True, False))} for number in range(PAIRS)
-    ]
+    pairs = []
+    for number in range(PAIRS):
+        order = (False, True) if number % 2 else (True, False)
+        pairs.append({it: producer_rate(it) for it in order})
     without, with_backup = (statistics.median(pair[it] for pair in pairs) for it in (False, True))
     ratio = statistics.median(pair[True] / pair[False] for pair in pairs)
     result = f"{with_backup:.0f} MB/s, {ratio:.2f}× the {without:.0f} MB/s without it"

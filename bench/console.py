@@ -17,9 +17,9 @@ from bench.many_partitions import acknowledged, produce_request
 from tests.harness.batch import batch, record
 from tests.harness.broker import Broker, ask
 from tests.harness.checks import check, wait_until
-from tests.operations.console.members import check_commit, connect
-from tests.operations.console.web import Browser, add_console
-from tests.operations.security.guarded import acl, add_logins
+from tests.harness.console.members import check_commit, connect
+from tests.harness.console.web import Browser, add_console
+from tests.harness.security.acls import acl, add_logins
 
 COUNT = max(10, int(10_000 * float(os.environ.get("SCALE", 1))))
 FILLED = max(1, int(COUNT * float(os.environ.get("FILLED", 0.1))))
@@ -66,7 +66,7 @@ def fill_topics(broker):
     for names in chunks(TOPICS[:FILLED], 100):
         pending = {name: set(range(PARTITIONS)) for name in names}
 
-        def is_done():
+        def is_done(pending=pending):
             for topic, indexes in acknowledged(ask(broker.port, produce_request(pending, records), SECONDS_MAX)):
                 pending[topic] -= indexes
             return not any(pending.values())

@@ -20,13 +20,13 @@ from bench.disk import disk_of, require_space
 from bench.parts import by_name, run_parts
 from bench.replication import LOAD
 from bench.witness import running
-from tests.data.lake.lakes import Lake
 from tests.harness.broker import yeoul_binary
 from tests.harness.checks import check, wait_until
 from tests.harness.clusters import COMBINED, SECONDS_MAX
 from tests.harness.erasures import ask, erase_json, erase_offsets, segment_files
+from tests.harness.lakes import Lake
 from tests.harness.replica_logs import directory_of, records_in
-from tests.replication.cluster.topics import Topic, expect
+from tests.harness.topics import Topic, expect
 
 PAIRS = int(os.environ.get("PAIRS", "21"))
 SMALL_SEGMENT_BYTES = max(1 << 20, int(SCALE * 100e6))
@@ -116,10 +116,11 @@ def thousand():
         before = {node: list(segment_files(node, topic.name).items())[:20] for node in topic.cluster.nodes}
         starts = {node: [int(name.removesuffix(".log")) for name, _ in files] for node, files in before.items()}
         # Replicas can end their segments at different offsets.
-        ranges = [
-            range(max(it[number] for it in starts.values()), min(it[number + 1] for it in starts.values()))
-            for number in AFFECTED_SEGMENTS
-        ]
+        ranges = []
+        for number in AFFECTED_SEGMENTS:
+            latest_start = max(it[number] for it in starts.values())
+            earliest_end = min(it[number + 1] for it in starts.values())
+            ranges.append(range(latest_start, earliest_end))
         offsets = sorted(random.Random(0).sample([offset for one_range in ranges for offset in one_range], 1000))
         begin, written = time.time(), device.written_bytes()
         seconds = measure.seconds_of(erase_offsets, topic.cluster, topic.name, offsets, "--wait")
@@ -258,10 +259,11 @@ def cpu():
             cluster[1].replace_disk()
             cluster[1].program = program
             cluster.start()
-        pairs = [
-            {it: cpu_round(it, f"load-{number}") for it in ((old, new) if number % 2 else (new, old))}
-            for number in range(PAIRS + 1)
-        ][1:]
+        pairs = []
+        for number in range(PAIRS + 1):
+            order = (old, new) if number % 2 else (new, old)
+            pairs.append({it: cpu_round(it, f"load-{number}") for it in order})
+        del pairs[0]  # the warm-up
     for name in pairs[0][old]:
         before, after = (statistics.median(pair[cluster][name] for pair in pairs) for cluster in (old, new))
         low, ratio, high = statistics.quantiles(pair[new][name] / pair[old][name] for pair in pairs)

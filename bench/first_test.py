@@ -62,15 +62,15 @@ def many_brokers(count):
         starts = [pool.submit(Broker) for _ in range(count)]
         brokers = [running.enter_context(start.result()) for start in starts]
         seconds = time.monotonic() - begin
-        kibibytes = [
-            int(re.search(r"Pss: +(\d+)", Path(f"/proc/{broker.pid}/smaps_rollup").read_text())[1])
-            for broker in brokers
-        ]
+        summaries = [Path(f"/proc/{broker.pid}/smaps_rollup").read_text() for broker in brokers]
+        kibibytes = [int(re.search(r"Pss: +(\d+)", summary)[1]) for summary in summaries]
         return seconds, sum(kibibytes) * 1024 / 1e6
 
 
 def print_row(title, rounds):
-    cells = [f"{statistics.median(values):.2f} ({min(values):.2f}–{max(values):.2f})" for values in zip(*rounds)]
+    cells = [
+        f"{statistics.median(values):.2f} ({min(values):.2f}–{max(values):.2f})" for values in zip(*rounds, strict=True)
+    ]
     print(f"| {title} | {' | '.join(cells)} |", flush=True)
 
 
@@ -88,7 +88,7 @@ def main():
     with tempfile.TemporaryDirectory() as work:
         subprocess.run(["javac", "-proc:none", "-cp", jars, "-d", work, *SOURCES], check=True)
         for kind, title in [("yeoul", "Yeoul, Java"), ("embedded", "Spring's embedded Kafka")]:
-            first, second = zip(*(java_tests(work, jars, kind) for _ in range(flags.rounds)))
+            first, second = zip(*(java_tests(work, jars, kind) for _ in range(flags.rounds)), strict=True)
             print_row(f"{title}, first test", first)
             print_row(f"{title}, second test", second)
     print("\n| | seconds until all are ready | MB together |\n|---|--:|--:|")

@@ -27,10 +27,10 @@ from bench.replication import ASSIGNMENT, PARTITIONS, write_to_all
 from bench.schemas import in_turns, report_ratio
 from tests.harness.checks import check, same, wait_until
 from tests.harness.clusters import COMBINED, SECONDS_MAX, Cluster
+from tests.harness.console.web import Browser, add_console, basic
 from tests.harness.ports import reserve_port
 from tests.harness.postgres import database
-from tests.operations.console.web import Browser, add_console, basic
-from tests.operations.security.guarded import Client, acl, add_logins
+from tests.harness.security.acls import Client, acl, add_logins
 
 FEW_KEYS = max(100, int(100_000 * SCALE))
 MANY_KEYS = max(1000, int(10_000_000 * SCALE))
@@ -173,7 +173,7 @@ def pgbench(port):
 
 
 def report_rates(figure, base, other, ratio_min):
-    first, second = map(statistics.median, zip(*in_turns(lambda load: load(), base, other, ROUNDS)))
+    first, second = map(statistics.median, zip(*in_turns(lambda load: load(), base, other, ROUNDS), strict=True))
     return report(
         f"lookups a second: {figure}",
         f"{first:,.0f} and {second:,.0f} ({second / first:.2f}×)",
@@ -229,10 +229,11 @@ def large():
 def three():
     def failover(victim):
         """The probes have no key, so they need a second topic with the same replicas."""
-        cluster.until(
-            lambda: all(Browser(it).request("GET", "/health/caught-up").status == 200 for it in cluster.nodes),
-            "all indexes are loaded",
-        )
+
+        def is_caught_up(node):
+            return Browser(node).request("GET", "/health/caught-up").status == 200
+
+        cluster.until(lambda: all(map(is_caught_up, cluster.nodes)), "all indexes are loaded")
         victim.kill()
         with ThreadPoolExecutor() as pool:
             answered = pool.submit(answered_at, cluster.running_brokers()[0], "many", 7)

@@ -16,8 +16,8 @@ from confluent_kafka import Consumer
 
 from tests.harness.broker import Broker
 from tests.harness.checks import same
+from tests.harness.keyed_jobs import KeyedJobs
 from tests.harness.ports import reserve_port
-from tests.operations.lag.keyed_jobs import KeyedJobs
 
 RECORDS = round(20_000 * float(os.environ.get("SCALE", "1")))
 KEYS, MEMBERS, WORK_SECONDS, TARGET = 1_000, 16, 0.01, 10
@@ -52,10 +52,8 @@ def drain(broker, port, name, start):
         jobs.await_numbers(range(RECORDS), seconds=60 + 2 * RECORDS * WORK_SECONDS)
     jobs.check_order()
     same(len(jobs.done), RECORDS)
-    seconds, first = (
-        (max(job.end for job in jobs.done) - begin) / 1e9,
-        (min(job.begin for job in jobs.done) - begin) / 1e9,
-    )
+    seconds = (max(job.end for job in jobs.done) - begin) / 1e9
+    first = (min(job.begin for job in jobs.done) - begin) / 1e9
     counts = Counter(job.member for job in jobs.done).values()
     print(
         f"| {name} | {seconds:.1f} | {first:.1f} | {len(counts)} | {min(counts):,} to {max(counts):,} | {sent_bytes(port, name) / RECORDS:.0f} |",

@@ -18,12 +18,12 @@ import tempfile
 import time
 from pathlib import Path
 
-from tests.data.lake.crashes import flight_objects
-from tests.data.lake.lakes import Lake, duckdb_with_iceberg, producer_for, send, summary
-from tests.data.lake.servlet import Servlet
 from tests.harness.broker import Broker
 from tests.harness.checks import same, wait_until
-from tests.storage.flights.flights import FLIGHTS, PARTITIONS
+from tests.harness.flight_objects import flight_objects
+from tests.harness.flights import FLIGHTS, PARTITIONS
+from tests.harness.iceberg_servlet import Servlet
+from tests.harness.lakes import Lake, duckdb_with_iceberg, producer_for, send, summary
 
 QUERY = "select carrier, origin, count(*), avg(dep_delay), max(distance) from {} group by all"
 BACKFILL_SECONDS_MAX = 3600
@@ -133,20 +133,27 @@ def backfill(lake, records):
 
 def query_seconds(connection, *tables):
     """The median time for each table. The tables take turns, so that other load affects them equally."""
-    rounds = [[timed(lambda: connection.execute(QUERY.format(table)).fetchall()) for table in tables] for _ in range(9)]
-    return map(statistics.median, zip(*rounds))
+
+    def seconds_for(table):
+        return timed(lambda: connection.execute(QUERY.format(table)).fetchall())
+
+    rounds = [[seconds_for(table) for table in tables] for _ in range(9)]
+    return map(statistics.median, zip(*rounds, strict=True))
 
 
 def delays(broker, connection, count):
     """The times from an acknowledgement to the end of a query that sees the record."""
+
+    def newest_row():
+        return connection.execute("select max(n) from lake.topics.fresh").fetchone()
+
+    def seconds_until_visible(number):
+        return timed(lambda: wait_until(lambda: newest_row() == (number,), 60, "a row"))
+
     producer = producer_for(broker, **{"linger.ms": 0})
     for number in range(count):
         send(producer, "fresh", {"n": number})
-        yield timed(
-            lambda: wait_until(
-                lambda: connection.execute("select max(n) from lake.topics.fresh").fetchone() == (number,), 60, "a row"
-            )
-        )
+        yield seconds_until_visible(number)
 
 
 def report(figures, value, limit, is_minimum=False):
@@ -230,7 +237,8 @@ def compare_catalogs(broker, flags):
             )
             for number in range(4)
         ]
-    own, external = (source.stat().st_size / 1e6 / statistics.median(seconds) for seconds in zip(*rounds[1:]))
+    megabytes = source.stat().st_size / 1e6
+    own, external = (megabytes / statistics.median(seconds) for seconds in zip(*rounds[1:], strict=True))
     yield report(
         f"external against built-in fill rate, {external:.1f} and {own:.1f} MB/s", external / own, 0.9, is_minimum=True
     )

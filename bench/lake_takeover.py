@@ -9,7 +9,7 @@ import argparse
 import sys
 
 from bench.lake import report
-from tests.data.lake.sharing import killed, new_broker
+from tests.harness.lake_sharing import killed, new_broker
 
 
 def main():

@@ -88,7 +88,7 @@ class Load:
         joined = self.ask("JoinGroup", 3, [{**join, "group_id": group} for group in groups])
         members = [
             {"group_id": group, "member_id": one["member_id"], "generation_id": one["generation_id"]}
-            for group, one in zip(groups, joined)
+            for group, one in zip(groups, joined, strict=True)
         ]
         self.ask("SyncGroup", 3, members)
         return members
@@ -103,7 +103,7 @@ class Load:
         joined = self.ask("ConsumerGroupHeartbeat", 1, [{**join, "group_id": group} for group in groups])
         return [
             {"group_id": group, "member_id": "member", "member_epoch": one["member_epoch"]}
-            for group, one in zip(groups, joined)
+            for group, one in zip(groups, joined, strict=True)
         ]
 
     def ask(self, api, version, all_fields):
@@ -115,7 +115,7 @@ class Load:
         """Sends a batch on each connection at a time, and returns the responses in order."""
         frames = []
         for start in range(0, len(batches), CONNECTIONS):
-            turn = list(zip(self.connections, batches[start : start + CONNECTIONS]))
+            turn = list(zip(self.connections, batches[start : start + CONNECTIONS], strict=False))
             for connection, (_, data) in turn:
                 connection.send_bytes(data)
             frames += [connection.receive_frame() for connection, (count, _) in turn for _ in range(count)]
@@ -150,15 +150,16 @@ def main(old, new):
                 for index in (0, 1) if pair % 2 else (1, 0):
                     of_builds[index].append(loads[index].microseconds(api))
     # Each group has as many heartbeats as commits, and half of the groups use each kind of heartbeat.
-    totals = [
-        [(classic + modern) / 2 + commit for classic, modern, commit in zip(*(both[index] for both in times.values()))]
-        for index in (0, 1)
-    ]
+    totals = []
+    for index in (0, 1):
+        rounds = zip(*(both[index] for both in times.values()), strict=True)
+        totals.append([(classic + modern) / 2 + commit for classic, modern, commit in rounds])
+
     print(
         f"| CPU time with {GROUPS:,} groups | old | new | median of {PAIRS} ratios | quartiles |\n|---|---|---|---|---|"
     )
     for name, (before, after) in {**times, "a heartbeat and a commit": totals}.items():
-        low, median, high = statistics.quantiles([second / first for first, second in zip(before, after)])
+        low, median, high = statistics.quantiles([second / first for first, second in zip(before, after, strict=True)])
         print(
             f"| {name} | {statistics.median(before):.2f} µs | {statistics.median(after):.2f} µs | {median:.3f} | {low:.3f} to {high:.3f} |"
         )

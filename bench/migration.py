@@ -14,8 +14,8 @@ from collections import defaultdict
 
 from bench.measure import JVM
 from tests.harness.broker import TEST_JVM, yeoul_binary
-from tests.replication.migration.hosts import Hosts, commands_of
-from tests.replication.migration.shop import WRITERS, Shop
+from tests.harness.migration.hosts import Hosts, commands_of
+from tests.harness.migration.shop import WRITERS, Shop
 
 GOAL_MS = 1000
 RECORD_BYTES = 10_000

@@ -35,9 +35,8 @@ LOADS = [
 
 def use(cluster):
     """Returns the time, and the CPU seconds and the written MiB of all nodes."""
-    written = (
-        Path(f"/proc/{node.pid()}/io").read_text().split("\nwrite_bytes:")[1].split()[0] for node in cluster.nodes
-    )
+    counters = (Path(f"/proc/{node.pid()}/io").read_text() for node in cluster.nodes)
+    written = (text.split("\nwrite_bytes:")[1].split()[0] for text in counters)
     return time.monotonic(), measure.broker_cpu_seconds(cluster), sum(map(int, written)) / 2**20
 
 
@@ -72,12 +71,9 @@ def compare(nodes, rate, batches):
             *["--small-batches"] * (batches == "small"),
         ]
         before = use(cluster)
-        plan = json.loads(
-            subprocess.check_output(
-                [os.environ.get("PLANNER", yeoul_binary()), "plan", *flags], stderr=subprocess.DEVNULL
-            )
-        )
-        seconds, cpu, written = (now - earlier for now, earlier in zip(use(cluster), before))
+        command = [os.environ.get("PLANNER", yeoul_binary()), "plan", *flags]
+        plan = json.loads(subprocess.check_output(command, stderr=subprocess.DEVNULL))
+        seconds, cpu, written = (now - earlier for now, earlier in zip(use(cluster), before, strict=True))
     return plan["workload"], [
         (cpu / seconds, plan["demand"]["cpus"]),
         (written / seconds, plan["demand"]["diskWritesMibPerSecond"]),

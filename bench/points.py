@@ -16,8 +16,8 @@ from bench.bad_machines import SCALE, Stream, report
 from bench.parts import by_name, run_parts
 from tests.harness.checks import check, same, wait_until
 from tests.harness.clusters import COMBINED
-from tests.storage.tiering.tiers import Directory, TieredCluster
-from tests.storage.tiering.total_loss import rehearse
+from tests.harness.tier.clusters import Directory, TieredCluster
+from tests.harness.tier.restores import rehearse
 
 PAIRS, INTERVAL_MS = int(os.environ.get("PAIRS", "5")), int(os.environ.get("INTERVAL_MS", "5000"))
 DEFAULT_INTERVAL_MS, WAIT_SECONDS_MAX = 50_000, 1_200
@@ -87,7 +87,7 @@ def hold():
         return {key for key in cluster.store.keys() if "/point." in key}
 
     def new_holds():
-        return [holds_ms(node)[count:] for node, count in zip(cluster.nodes, earlier)]
+        return [holds_ms(node)[count:] for node, count in zip(cluster.nodes, earlier, strict=True)]
 
     rounds = max(3, int(30 * SCALE))
     with three_nodes(INTERVAL_MS) as cluster:

@@ -1,7 +1,6 @@
 """The benchmarks of a cluster of three combined nodes. Each function takes a factory for clusters and a scale."""
 
 import contextlib
-import ctypes
 import json
 import random
 import re
@@ -17,7 +16,7 @@ from tests.harness.batch import batch, record
 from tests.harness.broker import java, yeoul_binary
 from tests.harness.checks import check, wait_until
 from tests.harness.clusters import SECONDS_MAX, Node
-from tests.replication.faults.network import CLONE_NEWNET, Network
+from tests.harness.network import Network
 
 PARTITIONS = 12
 # Each node leads a third of the partitions, and its partitions fail over to both other nodes.
@@ -76,8 +75,6 @@ def failover(fault, make, scale):
 
 def link_fault(cluster, stack):
     """Gives each node its own network until the stack ends. Returns a function that cuts the links of a node, and a function that heals them."""
-    original = stack.enter_context(open("/proc/self/ns/net"))
-    stack.callback(ctypes.CDLL(None).setns, original.fileno(), CLONE_NEWNET)
     network = Network(cluster.nodes, stack)
 
     def isolate(node):
@@ -216,11 +213,9 @@ def alarms(cluster, before):
     active.stop()
     records = metadata_records(active, range(before["high_watermark"], after["high_watermark"]))
     changes = [entry["data"] for entry in records if entry["type"] == "PARTITION_CHANGE_RECORD"]
+    registrations = [entry["data"] for entry in records if entry["type"] == "BROKER_REGISTRATION_CHANGE_RECORD"]
     return {
-        "fences": sum(
-            entry["type"] == "BROKER_REGISTRATION_CHANGE_RECORD" and entry["data"].get("fenced") == 1
-            for entry in records
-        ),
+        "fences": sum(registration.get("fenced") == 1 for registration in registrations),
         "leader_changes": sum("leader" in change for change in changes),
         "isr_changes": sum("isr" in change for change in changes),
         "elections": after["leader_epoch"] - before["leader_epoch"],

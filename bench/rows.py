@@ -7,8 +7,22 @@ import time
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from bench import cloud_disk, groups, large_cluster, many_partitions, measure, one_record, reassignment, replication
-from bench import share, smallest, throughput, tls, tools, transactions
+from bench import (
+    cloud_disk,
+    groups,
+    large_cluster,
+    many_partitions,
+    measure,
+    one_record,
+    reassignment,
+    replication,
+    share,
+    smallest,
+    throughput,
+    tls,
+    tools,
+    transactions,
+)
 from bench.throughput import GB, whole
 from tests.harness.checks import wait_until
 

@@ -24,12 +24,12 @@ from bench.bad_machines import SCALE, report, run_tool
 from bench.disk import require_space
 from bench.erasure import cpu_seconds_of
 from bench.parts import by_name, run_parts
-from tests.data.lake.crashes import TEXTS, flight_objects
-from tests.data.lake.lakes import Lake, producer_for, summary
-from tests.data.schemas.registries import add_registry, avro, framed, record
 from tests.harness.broker import yeoul_binary
 from tests.harness.checks import check, same, wait_until
 from tests.harness.clusters import COMBINED, SECONDS_MAX, Cluster
+from tests.harness.flight_objects import TEXTS, flight_objects
+from tests.harness.lakes import Lake, producer_for, summary
+from tests.harness.registries import add_registry, avro, framed, record
 
 PAIRS = int(os.environ.get("PAIRS", "15"))
 LISTENER = "yeoul.registry.listener"
@@ -49,15 +49,15 @@ def running():
 
 def in_turns(one_round, first, second, count=PAIRS):
     """Returns pairs of results. The order alternates, and a warm-up comes first."""
-    pairs = [
-        {it: one_round(it) for it in ((first, second) if number % 2 else (second, first))}
-        for number in range(count + 1)
-    ]
+    pairs = []
+    for number in range(count + 1):
+        order = (first, second) if number % 2 else (second, first)
+        pairs.append({it: one_round(it) for it in order})
     return [(pair[first], pair[second]) for pair in pairs[1:]]
 
 
 def report_ratio(figure, pairs, limit):
-    before, after = map(statistics.median, zip(*pairs))
+    before, after = map(statistics.median, zip(*pairs, strict=True))
     low, ratio, high = statistics.quantiles(second / first for first, second in pairs)
     result = (
         f"{before:.3f} and {after:.3f}; median of {len(pairs)} ratios {ratio:.3f}, quartiles {low:.3f} to {high:.3f}"
@@ -83,7 +83,8 @@ def unused():
     with running() as node:
         pairs = in_turns(start, None, node.extra[LISTENER])
     for figure, unit, limit in [("start", "ms", 5), ("idle memory", "MB", 1)]:
-        base, added = map(statistics.median, zip(*((off[unit], on[unit] - off[unit]) for off, on in pairs)))
+        base = statistics.median(off[unit] for off, _ in pairs)
+        added = statistics.median(on[unit] - off[unit] for off, on in pairs)
         yield report(
             f"an unused registry: {figure}",
             f"{base:.1f} {unit} without it, {added:+.2f} with it",
@@ -114,15 +115,10 @@ def validation():
     records = max(1000, int(1_000_000 * SCALE))
     for codec in ("none", "lz4"):
         with running() as node:
-            number, payloads = (
-                node.registry.register("on-value", {"type": "fixed", "name": "Text", "size": VALUE_BYTES - 5}),
-                node.home / "payloads",
-            )
-            payloads.write_bytes(
-                b"\n".join(
-                    framed(number, random.randbytes(20).hex().encode()).ljust(VALUE_BYTES, b".") for _ in range(10_000)
-                )
-            )
+            number = node.registry.register("on-value", {"type": "fixed", "name": "Text", "size": VALUE_BYTES - 5})
+            payloads = node.home / "payloads"
+            values = [framed(number, random.randbytes(20).hex().encode()) for _ in range(10_000)]
+            payloads.write_bytes(b"\n".join(value.ljust(VALUE_BYTES, b".") for value in values))
             for name, value in [("off", "false"), ("on", "true")]:
                 node.cluster.create_topic(name, configs={"yeoul.value.schema.validation": value}, partitions=6)
             pairs = in_turns(produce, "off", "on")

@@ -59,7 +59,7 @@ def run(make, scale):
                 for command in ("produce", "consume"):
                     results[f"smallest_{command}_mb_s"] = mb_s(node, command, scale)
                 results |= {"smallest_survived": 1, "smallest_peak_mb": measure.peak_resident_bytes(node.pid()) / 1e6}
-        except Failure as failure:
+        except AssertionError as failure:
             print(f"smallest: {failure}", file=sys.stderr)
     return results
 
@@ -70,7 +70,7 @@ def behind(make, scale):
         try:
             with cluster:
                 return {"behind_survived": 1, **replay_figures(node, scale)}
-        except Failure as failure:
+        except AssertionError as failure:
             if not node.is_apache_kafka():
                 raise
             print(f"behind: {failure}", file=sys.stderr)

@@ -1,4 +1,4 @@
-"""Compares `yeoul sql` with DuckDB on a file with the same JSON: the flights of tests/storage/flights, counted by carrier.
+"""Compares `yeoul sql` with DuckDB on a file with the same JSON: the flights of tests/harness/flights.py, counted by carrier.
 
     YEOUL=target/release/yeoul ~/.cache/yeoul/venv/bin/python -m bench.sql
 
@@ -13,10 +13,10 @@ import tempfile
 import time
 from pathlib import Path
 
-from tests.data.sql.shell import DUCKDB, Shell
 from tests.harness.broker import Broker
 from tests.harness.checks import same
-from tests.storage.flights.flights import PARTITIONS, json_flights
+from tests.harness.flights import PARTITIONS, json_flights
+from tests.harness.sql_shell import DUCKDB, Shell
 
 ROUNDS = int(os.environ.get("ROUNDS", 3))
 QUERY = "select carrier, count(*) as flights from {} group by all order by all"
@@ -34,9 +34,8 @@ def measure(title, command, environment):
         begin, cpu = time.monotonic(), cpu_seconds()
         output = subprocess.run(command, env=environment, check=True, capture_output=True).stdout
         runs.append((time.monotonic() - begin, cpu_seconds() - cpu))
-    print(
-        f"| {title} | " + " | ".join(f"{statistics.median(column):.2f} s" for column in zip(*runs)) + " |", flush=True
-    )
+    cells = [f"{statistics.median(column):.2f} s" for column in zip(*runs, strict=True)]
+    print(f"| {title} | {' | '.join(cells)} |", flush=True)
     return output
 
 

@@ -23,7 +23,8 @@ from tests.harness.broker import yeoul_binary
 from tests.harness.checks import check, wait_until
 from tests.harness.clusters import BROKER, COMBINED, SECONDS_MAX
 from tests.harness.object_stores import SeaweedFs
-from tests.storage.tiering.tiers import EARLIEST_LOCAL, LATEST_TIERED, Directory, History, TieredCluster
+from tests.harness.tier.clusters import Directory, TieredCluster
+from tests.harness.tier.histories import EARLIEST_LOCAL, LATEST_TIERED, History
 
 PAIRS, READS, WAIT_SECONDS_MAX = int(os.environ.get("PAIRS", "15")), 3, 1200
 # A prompt start of uploads and deletions. Tail backups would upload a varying part of the records a second time.
@@ -109,7 +110,8 @@ def cold_read(topic):
     evict(Path(cluster.home).rglob("0*.log"))
     cluster.start().wait_until_in_sync()
     output = cluster.yeoul("consumer-perf-test", "--topic", topic.name, "--num-records", topic.count).stdout
-    row = dict(zip(*(line.split(", ") for line in output.splitlines()[-2:])))
+    titles, values = (line.split(", ") for line in output.splitlines()[-2:])
+    row = dict(zip(titles, values, strict=False))
     check(int(row["data.consumed.in.nMsg"]) >= topic.count, f"the consumer stopped early: {output}")
     return topic.count * LOAD.value_bytes / 1000 / int(row["fetch.time.ms"])
 
@@ -203,10 +205,11 @@ def untiered():
     """The programs take turns. The first pair is a warm-up."""
     old, new = os.path.abspath(os.environ["OLD_YEOUL"]), yeoul_binary()
     with running([COMBINED]) as cluster:
-        pairs = [
-            {it: untiered_round(cluster, it) for it in ((old, new) if number % 2 else (new, old))}
-            for number in range(PAIRS + 1)
-        ][1:]
+        pairs = []
+        for number in range(PAIRS + 1):
+            order = (old, new) if number % 2 else (new, old)
+            pairs.append({it: untiered_round(cluster, it) for it in order})
+        del pairs[0]  # the warm-up
     for name in pairs[0][old]:
         before, after = (statistics.median(pair[it][name] for pair in pairs) for it in (old, new))
         low, ratio, high = statistics.quantiles(pair[new][name] / pair[old][name] for pair in pairs)

@@ -13,10 +13,10 @@ import tempfile
 import time
 
 from bench.lake import BACKFILL_SECONDS_MAX, backfill, cpu_seconds, report, timed, write_flights
-from tests.data.lake.lakes import Lake, duckdb_with_iceberg, producer_for, send, summary
 from tests.harness.broker import Broker
 from tests.harness.checks import same, wait_until
-from tests.storage.flights.flights import PARTITIONS
+from tests.harness.flights import PARTITIONS
+from tests.harness.lakes import Lake, duckdb_with_iceberg, producer_for, send, summary
 
 SUM = "select sum(dep_delay) from lake.topics.flights"
 

@@ -40,8 +40,8 @@ def running(roles):
 
 def produce():
     three, two = (produced(*layout) for layout in LAYOUTS)
-    rate, cpu, stored = ratios = [own / other for own, other in zip(two, three)]
-    cells = [f"{other:,.2f} | {own:,.2f} ({ratio:.2f}×)" for other, own, ratio in zip(three, two, ratios)]
+    rate, cpu, stored = ratios = [own / other for own, other in zip(two, three, strict=True)]
+    cells = [f"{other:,.2f} | {own:,.2f} ({ratio:.2f}×)" for other, own, ratio in zip(three, two, ratios, strict=True)]
     yield report("produce with `acks=all`: MB/s", cells[0], "≥ 1.2×", rate >= 1.2)
     yield report("CPU seconds of all nodes per GB", cells[1], "≤ 0.75×", cpu <= 0.75)
     yield report("GB on all disks after a stop", cells[2], "2/3", round(stored, 2) <= 0.67)

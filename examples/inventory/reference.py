@@ -28,16 +28,13 @@ def answers(events, rule=1):
         on_hand[item] += ON_HAND.get(event.kind, 0) * event.quantity + returned
         reserved[item] += RESERVED.get(event.kind, 0) * event.quantity
         shipped[event.happened // HOUR * HOUR] += (event.quantity if event.kind == "shipped" else 0) - returned
-    return sorted(
-        [
-            f"events read {len(events)}",
-            *(f"available {item} {on_hand[item] - reserved[item]}" for item in on_hand),
-            *(
-                f"shipped {time.strftime('%Y-%m-%dT%H:%M', time.gmtime(hour))} {total}"
-                for hour, total in shipped.items()
-            ),
-        ]
-    )
+
+    lines = [f"events read {len(events)}"]
+    lines += [f"available {item} {on_hand[item] - reserved[item]}" for item in on_hand]
+    for hour, total in shipped.items():
+        start = time.strftime("%Y-%m-%dT%H:%M", time.gmtime(hour))
+        lines.append(f"shipped {start} {total}")
+    return sorted(lines)
 
 
 class Stock:
@@ -90,7 +87,6 @@ def oversold(events):
 if __name__ == "__main__":
     if sys.argv[1:] not in ([], ["1"], ["2"]):
         sys.exit(__doc__)
-    print(
-        *answers(decisions(Event(**json.loads(line)) for line in sys.stdin), rule=2 if "2" in sys.argv[1:] else 1),
-        sep="\n",
-    )
+    events = (Event(**json.loads(line)) for line in sys.stdin)
+    rule = 2 if "2" in sys.argv[1:] else 1
+    print(*answers(decisions(events), rule=rule), sep="\n")

@@ -111,16 +111,12 @@ def chapters(pages, unplaced):
     """The chapters of those pages that are in `unplaced`, which then loses them. The README of a folder in docs/ lists its subchapters."""
     for page in filter(unplaced.__contains__, pages):
         unplaced.remove(page)
-        children = (
-            [path for path in linked(page) if path.parent == page.parent] if page.match("docs/*/*/README.md") else []
-        )
+        children = []
+        if page.match("docs/*/*/README.md"):
+            children = [path for path in linked(page) if path.parent == page.parent]
         title = re.search(r"^# (.*)", markdown(page), re.MULTILINE)
-        yield item(
-            title[1].replace("`", "") if title else str(page),
-            content(page),
-            str(location(page)),
-            list(chapters(children, unplaced)),
-        )
+        name = title[1].replace("`", "") if title else str(page)
+        yield item(name, content(page), str(location(page)), list(chapters(children, unplaced)))
 
 
 def book():

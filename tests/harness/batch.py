@@ -1,6 +1,7 @@
 """Builds record batches in which any byte can be wrong."""
 
 import struct
+from collections.abc import Sequence
 
 POLYNOMIAL = 0x82F63B78
 TRANSACTIONAL = 0x10
@@ -8,7 +9,7 @@ TRANSACTIONAL = 0x10
 WRITTEN_MS = 1_700_000_000_000
 
 
-def table_entry(index):
+def table_entry(index: int) -> int:
     """Computes one entry of the CRC-32C table."""
     for _ in range(8):
         index = (index >> 1) ^ (POLYNOMIAL if index & 1 else 0)
@@ -18,7 +19,7 @@ def table_entry(index):
 TABLE = [table_entry(index) for index in range(256)]
 
 
-def crc32c(data):
+def crc32c(data: bytes) -> int:
     """Computes CRC-32C (Castagnoli)."""
     crc = 0xFFFFFFFF
     for byte in data:
@@ -26,7 +27,7 @@ def crc32c(data):
     return crc ^ 0xFFFFFFFF
 
 
-def uvarint(value):
+def uvarint(value: int) -> bytes:
     """Encodes an unsigned varint."""
     out = bytearray()
     while value >= 0x80:
@@ -36,18 +37,26 @@ def uvarint(value):
     return bytes(out)
 
 
-def varint(value):
+def varint(value: int) -> bytes:
     """Encodes a zig-zag varint."""
     return uvarint((value << 1) ^ (value >> 63))
 
 
-def field(data, length=None):
+def field(data: bytes | None, length: int | None = None) -> bytes:
     """Encodes a key or a value with its length, which can be false."""
     size = length if length is not None else -1 if data is None else len(data)
     return varint(size) + (data or b"")
 
 
-def record(value, offset_delta=0, key_length=None, length_error=0, key=None, timestamp_delta=0, headers=()):
+def record(
+    value: bytes | None,
+    offset_delta: int = 0,
+    key_length: int | None = None,
+    length_error: int = 0,
+    key: bytes | None = None,
+    timestamp_delta: int = 0,
+    headers: Sequence[tuple[bytes | None, bytes | None]] = (),
+) -> bytes:
     """Encodes a record, by default without a key. key_length and length_error make its lengths false."""
     named = b"".join(field(name) + field(content) for name, content in headers)
     head = b"\0" + varint(timestamp_delta) + varint(offset_delta)
@@ -56,26 +65,30 @@ def record(value, offset_delta=0, key_length=None, length_error=0, key=None, tim
 
 
 def batch(
-    records,
-    count=1,
-    last_delta=None,
-    magic=2,
-    attributes=0,
-    crc_error=0,
-    length_error=0,
-    producer=(-1, -1, -1),
-    times=(WRITTEN_MS, WRITTEN_MS),
-    base_offset=0,
-    epoch=-1,
-):
-    """Encodes a batch. Every field that can be false has a parameter. The checksum is correct unless crc_error is set."""
+    records: bytes,
+    count: int = 1,
+    last_delta: int | None = None,
+    magic: int = 2,
+    attributes: int = 0,
+    crc_error: int = 0,
+    length_error: int = 0,
+    producer: tuple[int, int, int] = (-1, -1, -1),
+    times: tuple[int, int] = (WRITTEN_MS, WRITTEN_MS),
+    base_offset: int = 0,
+    epoch: int = -1,
+) -> bytes:
+    """Encodes a batch of encoded records. Every field that can be false has a parameter.
+
+    `producer` is (id, epoch, base sequence), `times` is (first, largest) in milliseconds, and `epoch` is the leader's.
+    `crc_error` and `length_error` are added to the correct values.
+    """
     last = count - 1 if last_delta is None else last_delta
     checked = struct.pack(">hiqqqhii", attributes, last, *times, *producer, count) + records
     checksum = (crc32c(checked) + crc_error) & 0xFFFFFFFF
     return struct.pack(">qiibI", base_offset, len(checked) + 9 + length_error, epoch, magic, checksum) + checked
 
 
-def produce_body(topic, data, acks=-1, records_length=None):
+def produce_body(topic: str, data: bytes, acks: int = -1, records_length: int | None = None) -> bytes:
     """Encodes a Produce request, version 7, for partition 0."""
     length = len(data) if records_length is None else records_length
     name = topic.encode()

@@ -7,16 +7,19 @@ grants them in bursts, reads and writes each get the whole limit, and version 1 
 import contextlib
 import os
 import re
+from collections.abc import Iterator, Mapping
 from pathlib import Path
 
 
-def memory_limit(limit_bytes):
-    """The limit includes the command's page cache. The command gets no swap."""
+def memory_limit(limit_bytes: int) -> contextlib.AbstractContextManager[list[str | Path]]:
+    """A `limited` block. The limit includes the command's page cache. The command gets no swap."""
     files = {"memory.limit_in_bytes": limit_bytes, "memory.swappiness": 0}
     return limited("memory", files, {"MemoryMax": limit_bytes, "MemorySwapMax": 0})
 
 
-def disk_limit(device, bytes_per_second, operations_per_second):
+def disk_limit(
+    device: Path, bytes_per_second: int, operations_per_second: int
+) -> contextlib.AbstractContextManager[list[str | Path]]:
     """`device` is the folder of a block device in /sys. For a partition, the limits apply to its whole disk."""
     disk = device.resolve().parent if (device / "partition").exists() else device.resolve()
     number = (disk / "dev").read_text().strip()
@@ -30,7 +33,9 @@ def disk_limit(device, bytes_per_second, operations_per_second):
 
 
 @contextlib.contextmanager
-def limited(controller, files, properties):
+def limited(
+    controller: str, files: Mapping[str, object], properties: Mapping[str, object]
+) -> Iterator[list[str | Path]]:
     """Provides the words that run a command in a new cgroup. The command must end within the block.
     Version 1 takes the content of the controller's `files`. Version 2 takes the `properties` of systemd, which owns the hierarchy."""
     version_1 = re.search(rf"^\d+:{controller}:/(.*)", Path("/proc/self/cgroup").read_text(), re.MULTILINE)

@@ -6,19 +6,23 @@ can send invalid ones: None is always written as null.
 
 import struct
 import uuid
+from typing import Any
 
 from tests.harness.batch import uvarint
-from tests.harness.schema import messages
+from tests.harness.schema import Field, Message, Struct, messages
 
 NUMBERS = {"bool": ">?", "i8": ">b", "i16": ">h", "i32": ">i", "i64": ">q", "u16": ">H", "u32": ">I", "f64": ">d"}
 NO_UUID = str(uuid.UUID(int=0))
+
+# A message or a struct, with the names of schemas/. An array is a list, and a UUID is a string.
+Fields = dict[str, Any]
 
 
 class Malformed(Exception):
     """The bytes do not match the table."""
 
 
-def default(field, message, version):
+def default(field: Field, message: Message, version: int) -> Any:
     """The default of a field."""
     if field.default == "null" and version in field.nullable:
         return None
@@ -31,14 +35,14 @@ def default(field, message, version):
     return {"uuid": NO_UUID, "string": "", "bytes": b"", "records": b""}[field.kind]
 
 
-def default_number(field):
+def default_number(field: Field) -> bool | int | float:
     text = field.default or "0"
     if field.kind == "bool":
         return text.lower() == "true"
     return float(text) if field.kind == "f64" else int(text, 0)
 
 
-def length(count, flexible, short=False):
+def length(count: int | None, flexible: bool, short: bool = False) -> bytes:
     """Encodes the length of a string, of bytes or of an array; None is null."""
     if flexible:
         return uvarint(0 if count is None else count + 1)
@@ -48,12 +52,12 @@ def length(count, flexible, short=False):
 class Encoder:
     """Encodes messages of one type in one version."""
 
-    def __init__(self, message, version):
+    def __init__(self, message: Message, version: int) -> None:
         self.message = message
         self.version = version
         self.is_flexible = version in message.flexible
 
-    def fields(self, one, value):
+    def fields(self, one: Struct, value: Fields) -> bytes:
         """Encodes the fields of a struct, then its tagged fields. `value["_tags"]` adds unknown tags."""
         out = bytearray()
         tags = dict(value.get("_tags", {}))
@@ -68,23 +72,23 @@ class Encoder:
             out += self.field(field, what)
         return bytes(out) + (self.tags(tags) if self.is_flexible else b"")
 
-    def tags(self, tags):
+    def tags(self, tags: dict[int, bytes]) -> bytes:
         out = uvarint(len(tags))
         for tag, data in sorted(tags.items()):
             out += uvarint(tag) + uvarint(len(data)) + data
         return out
 
-    def field(self, field, value):
+    def field(self, field: Field, value: Any) -> bytes:
         flexible = self.is_flexible and not field.never_flexible
         if not field.is_array:
             return self.one(field, value, flexible)
         if value is None:
             return length(None, flexible)
-        return length(len(value), flexible) + b"".join(
-            self.one(field, each, flexible, is_element=True) for each in value
-        )
+        elements = (self.one(field, each, flexible, is_element=True) for each in value)
+        return length(len(value), flexible) + b"".join(elements)
 
-    def one(self, field, value, flexible, is_element=False):
+    def one(self, field: Field, value: Any, flexible: bool, is_element: bool = False) -> bytes:
+        """Encodes a field that is no array, or one element of an array."""
         if field.kind in self.message.structs:
             return self.struct(field, value, is_element)
         if field.kind in NUMBERS:
@@ -94,14 +98,15 @@ class Encoder:
         data = value.encode() if isinstance(value, str) else value
         return length(None if data is None else len(data), flexible, field.kind == "string") + (data or b"")
 
-    def struct(self, field, value, is_element):
+    def struct(self, field: Field, value: Fields | None, is_element: bool) -> bytes:
+        """Encodes a nested struct. If it may be null, its first byte says whether it is."""
         marked = self.version in field.nullable and not is_element and not field.is_array
         if value is None:
             return b"\0" if self.version in field.tagged else b"\xff"
         return (b"\x01" if marked else b"") + self.fields(self.message.structs[field.kind], value)
 
 
-def encode(message, version, value):
+def encode(message: Message, version: int, value: Fields) -> bytes:
     """Encodes a message."""
     return Encoder(message, version).fields(message, value)
 
@@ -109,24 +114,24 @@ def encode(message, version, value):
 class Decoder:
     """Decodes messages of one type in one version."""
 
-    def __init__(self, message, version, data):
+    def __init__(self, message: Message, version: int, data: bytes) -> None:
         self.message = message
         self.version = version
         self.is_flexible = version in message.flexible
         self.data = memoryview(data)
         self.at = 0
 
-    def take(self, count):
+    def take(self, count: int) -> bytes:
         if count < 0 or self.at + count > len(self.data):
             raise Malformed(f"{count} bytes expected at position {self.at} of {len(self.data)}")
         self.at += count
         return bytes(self.data[self.at - count : self.at])
 
-    def number(self, kind):
+    def number(self, kind: str) -> Any:
         form = NUMBERS[kind]
         return struct.unpack(form, self.take(struct.calcsize(form)))[0]
 
-    def uvarint(self):
+    def uvarint(self) -> int:
         value = shift = 0
         while True:
             (byte,) = self.take(1)
@@ -135,11 +140,12 @@ class Decoder:
             if byte < 0x80:
                 return value
 
-    def length(self, flexible, short=False):
+    def length(self, flexible: bool, short: bool = False) -> int | None:
+        """Decodes the length of a string, of bytes or of an array; None is null."""
         count = self.uvarint() - 1 if flexible else self.number("i16" if short else "i32")
         return None if count < 0 else count
 
-    def fields(self, one):
+    def fields(self, one: Struct) -> Fields:
         value = {}
         for field in one.fields:
             if self.version not in field.versions:
@@ -152,16 +158,17 @@ class Decoder:
             self.tags(one, value)
         return value
 
-    def untold(self, field):
+    def untold(self, field: Field) -> Any:
         """The value of a tagged field that is missing."""
         value = default(field, self.message, self.version)
         return self.defaults(field) if value == {} else value
 
-    def defaults(self, field):
+    def defaults(self, field: Field) -> Fields:
         fields = self.message.structs[field.kind].fields
         return {one.name: default(one, self.message, self.version) for one in fields if self.version in one.versions}
 
-    def tags(self, one, value):
+    def tags(self, one: Struct, value: Fields) -> None:
+        """Adds the tagged fields to `value`. Unknown tags go to `value["_tags"]`, as bytes."""
         known = {field.tag: field for field in one.fields if self.version in field.tagged}
         for _ in range(self.uvarint()):
             tag, size = self.uvarint(), self.uvarint()
@@ -173,14 +180,15 @@ class Decoder:
             else:
                 value.setdefault("_tags", {})[tag] = self.take(size)
 
-    def field(self, field):
+    def field(self, field: Field) -> Any:
         flexible = self.is_flexible and not field.never_flexible
         if not field.is_array:
             return self.one(field, flexible)
         count = self.length(flexible)
         return None if count is None else [self.one(field, flexible, is_element=True) for _ in range(count)]
 
-    def one(self, field, flexible, is_element=False):
+    def one(self, field: Field, flexible: bool, is_element: bool = False) -> Any:
+        """Decodes a field that is no array, or one element of an array."""
         if field.kind in self.message.structs:
             marked = self.version in field.nullable and not is_element and not field.is_array
             if marked and (self.uvarint() == 0 if self.version in field.tagged else self.number("i8") < 0):
@@ -196,8 +204,8 @@ class Decoder:
         return self.take(count).decode() if field.kind == "string" else self.take(count)
 
 
-def decode(message, version, data):
-    """Decodes a message that must use all bytes."""
+def decode(message: Message, version: int, data: bytes) -> Fields:
+    """Decodes a message. Raises `Malformed` if bytes are missing or left over."""
     decoder = Decoder(message, version, data)
     value = decoder.fields(message)
     if decoder.at != len(data):
@@ -205,7 +213,7 @@ def decode(message, version, data):
     return value
 
 
-def request_header(key, version, correlation_id, client_id, flexible):
+def request_header(key: int, version: int, correlation_id: int, client_id: str | None, flexible: bool) -> bytes:
     """Encodes the header of a request. `flexible` is true for flexible versions."""
     header = {
         "request_api_key": key,
@@ -216,7 +224,9 @@ def request_header(key, version, correlation_id, client_id, flexible):
     return encode(messages()["RequestHeader"], 2 if flexible else 1, header)
 
 
-def response_header_size(api, flexible):
-    """Decodes the correlation id, and the tags if the response header has them. ApiVersions never has them, because older clients must be
-    able to read its response."""
+def response_header_size(api: str, flexible: bool) -> int:
+    """The bytes of a response's header: the correlation id, and in flexible versions an empty list of tags.
+
+    ApiVersions never has tags there, because older clients must be able to read its response.
+    """
     return 5 if flexible and api != "ApiVersions" else 4

@@ -7,13 +7,18 @@ import re
 import struct
 import subprocess
 import tempfile
+from collections.abc import Collection, Iterable, Iterator
 from pathlib import Path
+from typing import Any
 
 from kafka import codec
 
-from tests.harness.broker import yeoul_binary
+from tests.harness.broker import Broker, yeoul_binary
 from tests.harness.checks import check, same
+from tests.harness.clusters import Cluster
+from tests.harness.codec import Fields
 from tests.harness.replica_logs import directory_of
+from tests.harness.wire import Connection
 
 SECONDS_MAX = 90
 # In the order of their numbers in the attributes of a batch.
@@ -25,11 +30,12 @@ COMPRESSED_HEADER = re.compile(
 )
 
 
-def compressed(name, data):
+def compressed(name: str, data: bytes) -> bytes:
+    """Compresses data with one of `CODECS`."""
     return data if name == "none" else getattr(codec, f"{name}_encode")(data)
 
 
-def decompressed_batches(content):
+def decompressed_batches(content: bytes) -> Iterator[bytes]:
     """Yields the records of each compressed batch at any position, so the format of the file does not matter.
 
     It misses a batch of more than 1 MB in the journal, which divides such a batch.
@@ -37,27 +43,29 @@ def decompressed_batches(content):
     for match in COMPRESSED_HEADER.finditer(content, MAGIC_AT):
         start = match.start() - MAGIC_AT
         (length,) = struct.unpack_from(">I", content, start + 8)
-        if start + 12 + length <= len(content):
-            with contextlib.suppress(
-                Exception
-            ):  # Other bytes can resemble a header, and each codec has its own errors.
-                yield getattr(codec, f"{CODECS[match[1][0] & 7]}_decode")(
-                    content[start + HEADER_BYTES : start + 12 + length]
-                )
+        end = start + 12 + length
+        if end > len(content):
+            continue
+
+        codec_name = CODECS[match[1][0] & 7]
+        # Other bytes can resemble a header, and each codec has its own errors.
+        with contextlib.suppress(Exception):
+            yield getattr(codec, f"{codec_name}_decode")(content[start + HEADER_BYTES : end])
 
 
-def contains(content, value):
+def contains(content: bytes, value: bytes) -> bool:
+    """Whether the content of a file has the value, plain or in a compressed batch."""
     return value in content or any(value in records for records in decompressed_batches(content))
 
 
-def files_below(folder):
+def files_below(folder: Path) -> set[Path]:
     return {Path(parent, name) for parent, _, names in os.walk(folder) for name in names}
 
 
-def copies(value, *nodes):
+def copies(value: bytes, *nodes: Broker) -> list[Path]:
     """The files with these bytes in the nodes' homes, which include their logs and audit trails. A renamed file restarts the search."""
 
-    def of_node(node):
+    def of_node(node: Broker) -> list[Path]:
         while True:
             with contextlib.suppress(FileNotFoundError):
                 paths = files_below(node.home)
@@ -68,20 +76,20 @@ def copies(value, *nodes):
     return sorted(path for node in nodes for path in of_node(node))
 
 
-def ask(connection, api, **fields):
+def ask(connection: Connection, api: str, **fields: Any) -> Fields:
     """Sends a request that only Yeoul knows, and returns its response."""
     connection.send(api, 0, fields, client_id="yeoul-report")
     return connection.receive()
 
 
-def run_erase(broker, *words):
+def run_erase(broker: Broker | Cluster, *words: object) -> tuple[int, str, str]:
     """(exit code, output, errors) of the command."""
     command = [yeoul_binary(), "erase", "--bootstrap-server", broker.bootstrap, *map(str, words)]
     done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=SECONDS_MAX)
     return done.returncode, done.stdout, done.stderr
 
 
-def erase_json(broker, *words):
+def erase_json(broker: Broker | Cluster, *words: object) -> Any:
     """The output of the command, which must succeed."""
     code, output, errors = run_erase(broker, "--output", "json", *words)
     check(code == 0, f"erase {words} exited with {code}: {output}{errors}")
@@ -89,7 +97,7 @@ def erase_json(broker, *words):
 
 
 @contextlib.contextmanager
-def offsets_file(offsets):
+def offsets_file(offsets: Iterable[int]) -> Iterator[str]:
     """Provides the path of a file that selects offsets of partition 0, as `yeoul sql` writes it."""
     with tempfile.NamedTemporaryFile("w", suffix=".csv") as file:
         file.write("_partition,_offset\n" + "".join(f"0,{offset}\n" for offset in offsets))
@@ -97,7 +105,7 @@ def offsets_file(offsets):
         yield file.name
 
 
-def erase_offsets(broker, topic, offsets, *flags):
+def erase_offsets(broker: Broker | Cluster, topic: str, offsets: Collection[int], *flags: object) -> list[str]:
     """Erases records of partition 0. Returns the ids of the erasures."""
     with offsets_file(offsets) as path:
         erasures = erase_json(broker, "--topic", topic, "--offsets", path, "--execute", *flags)["erasures"]
@@ -105,7 +113,7 @@ def erase_offsets(broker, topic, offsets, *flags):
     return [erasure["id"] for erasure in erasures]
 
 
-def receipt(broker, erasure_id):
+def receipt(broker: Broker | Cluster, erasure_id: str) -> dict[str, Any]:
     """The output of `--status`, or {} while the broker does not know the erasure. The exit code must match the state."""
     code, output, errors = run_erase(broker, f"--status={erasure_id}")
     found = json.loads(output or "{}")
@@ -113,7 +121,7 @@ def receipt(broker, erasure_id):
     return found
 
 
-def segment_files(node, topic):
+def segment_files(node: Broker, topic: str) -> dict[str, tuple[int, int]]:
     """{name: (inode, bytes)} of the segments of partition 0. A rewritten segment has another inode."""
     return {
         path.name: (path.stat().st_ino, path.stat().st_size)

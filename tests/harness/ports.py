@@ -1,58 +1,87 @@
-"""Reserves ports for the servers of the tests, so that no two of them get the same port, even while one is down."""
+"""Reserves ports for the servers of the tests, so that no two of them get the same port, even while one is down.
 
-import functools
+A process locks blocks of ports, and keeps them until it ends. The locks are on files, so they hold for all users and
+in all network namespaces. A process that has its share of the blocks uses them again, beginning with the oldest.
+"""
+
+import contextlib
+import fcntl
+import itertools
+import os
 import socket
 import threading
+from collections.abc import Iterator
+from pathlib import Path
 
 from tests.harness.checks import Failure
 
 # Linux takes the ports of outgoing connections from above this range, and the inventory example takes its ports from below.
-UNUSED = iter(range(15_000, 32_000))
-PORTS_PER_BLOCK = 64
+PORTS = range(15_000, 32_000)
+PORTS_PER_BLOCK = 100
+# The share of a process. A server that is down keeps its ports until the process has reserved so many further blocks.
+BLOCKS_MAX = 20
+# It does not follow TMPDIR, which differs between the processes of the tests.
+LOCK_FOLDER = Path("/tmp")
 LOCK = threading.Lock()
 
 
-def reserve_ports(count):
-    """A list of consecutive free ports. No test process gets them again until this process ends."""
-    ports = []
+def lock_block(first_port: int) -> bool:
+    """Reserves a block until this process ends. False if the block is reserved already."""
+    path = LOCK_FOLDER / f"yeoul-test-ports-{first_port}.lock"
+    # Linux can refuse O_CREAT for the file of another user, so only the first process uses that flag.
+    with contextlib.suppress(FileExistsError):
+        path.touch(exist_ok=False)
+        path.chmod(0o444)
+
+    descriptor = os.open(path, os.O_RDONLY)
+    try:
+        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    except BlockingIOError:
+        os.close(descriptor)
+        return False
+    return True
+
+
+def own_ports() -> Iterator[int]:
+    """The ports of this process, in an endless circle. It locks each block only when it needs the block."""
+    locked = itertools.islice(filter(lock_block, PORTS[::PORTS_PER_BLOCK]), BLOCKS_MAX)
+    return itertools.cycle(port for first in locked for port in range(first, first + PORTS_PER_BLOCK))
+
+
+OWN_PORTS = own_ports()
+
+
+def reserve_ports(count: int) -> list[int]:
+    """A list of consecutive free ports. No other test process gets them until this process ends."""
+    ports: list[int] = []
     with LOCK:
-        for port in UNUSED:
-            if reserve_block(port // PORTS_PER_BLOCK) and is_free(port):
-                ports.append(port)
-            else:
+        for port in itertools.islice(OWN_PORTS, BLOCKS_MAX * PORTS_PER_BLOCK):
+            if ports and port != ports[-1] + 1:
                 ports.clear()
+            if is_free(port):
+                ports.append(port)
             if len(ports) == count:
                 return ports
-    raise Failure(f"the tests have used all their ports, and need {count} more")
+    raise Failure(f"the tests use all their ports, and need {count} more")
 
 
-def reserve_port():
+def reserve_port() -> int:
+    """A single free port."""
     return reserve_ports(1)[0]
 
 
-def reserve_server_port():
+def reserve_server_port() -> int:
     """A value for `--port` of `yeoul server` or `yeoul demo`. The controller and the console can listen on the next three ports."""
     return reserve_ports(4)[0]
 
 
-def reserve_local_cluster_port():
+def reserve_local_cluster_port() -> int:
     """A value for `yeoul local-cluster --port`. Its brokers, controllers and consoles listen on the following ports."""
     return reserve_ports(32)[0]
 
 
-@functools.cache
-def reserve_block(number):
-    """A socket whose name reserves a block of ports until this process ends. None if another process has the block."""
-    reservation = socket.socket(socket.AF_UNIX)
-    try:
-        reservation.bind(f"\0yeoul-test-ports-{number}")
-    except OSError:
-        reservation.close()
-        return None
-    return reservation
-
-
-def is_free(port):
+def is_free(port: int) -> bool:
+    """Whether a server could listen on the port now."""
     with socket.socket() as listener:
         try:
             listener.bind(("", port))

@@ -9,7 +9,9 @@ import signal
 import subprocess
 import tarfile
 import tempfile
+from collections.abc import Callable, Iterator
 from pathlib import Path
+from typing import Any
 
 from tests.harness.checks import wait_until
 
@@ -27,7 +29,8 @@ CONVERTER_JARS = {
 SECONDS_MAX = 300
 
 
-def download(artifact, folder):
+def download(artifact: str, folder: Path | str) -> None:
+    """Copies an artifact of Maven into an existing folder."""
     subprocess.run(
         ["mvn", "-q", "-B", "dependency:copy", f"-Dartifact={artifact}", f"-DoutputDirectory={folder}"],
         check=True,
@@ -35,7 +38,7 @@ def download(artifact, folder):
     )
 
 
-def plugins():
+def plugins() -> Path:
     """The folder with Debezium's connector. Maven downloads it once, also if two suites run side by side."""
     folder = CACHE / f"debezium-{DEBEZIUM}"
     with open(CACHE / "debezium.lock", "w") as lock:
@@ -48,7 +51,7 @@ def plugins():
     return folder
 
 
-def converters():
+def converters() -> Path:
     """The folder with the converters of Confluent and Apicurio. Maven downloads 800 MB once."""
     folder = CACHE / f"converters-{SERVER.split(':')[2]}"
     if not folder.exists():
@@ -56,10 +59,11 @@ def converters():
             download(SERVER, work)
             with tarfile.open(next(Path(work).glob("*.tar.gz"))) as archive:
                 for member in filter(tarfile.TarInfo.isfile, archive):
-                    name, content = Path(member.name).name, archive.extractfile(member).read()
-                    for plugin in (
-                        Path(work, "plugins", plugin) for plugin, jars in CONVERTER_JARS.items() if re.match(jars, name)
-                    ):
+                    name = Path(member.name).name
+                    content = archive.extractfile(member).read()
+                    users = [converter for converter, jars in CONVERTER_JARS.items() if re.match(jars, name)]
+                    for converter in users:
+                        plugin = Path(work, "plugins", converter)
                         plugin.mkdir(parents=True, exist_ok=True)
                         (plugin / name).write_bytes(content)
             download(PROTOS, f"{work}/plugins/confluent")
@@ -68,12 +72,16 @@ def converters():
 
 
 @contextlib.contextmanager
-def database(port):
-    """Yields a function that runs SQL. PostgreSQL refuses to run as root."""
-    programs = (
-        max(Path("/usr/lib/postgresql").glob("*/bin/initdb"), default=None) or Path(shutil.which("initdb"))
-    ).parent
-    address, user = ["-h", "127.0.0.1", "-p", str(port)], "nobody" if os.getuid() == 0 else None
+def database(port: int) -> Iterator[Callable[[str], str]]:
+    """Runs a new server during the block. Provides a function that runs SQL and returns the output of psql.
+
+    PostgreSQL refuses to run as root, so root starts it as `nobody`.
+    """
+    debians_initdb = max(Path("/usr/lib/postgresql").glob("*/bin/initdb"), default=None)
+    programs = (debians_initdb or Path(shutil.which("initdb"))).parent
+    address = ["-h", "127.0.0.1", "-p", str(port)]
+    user = "nobody" if os.getuid() == 0 else None
+
     with tempfile.TemporaryDirectory(prefix="yeoul-postgres-") as home:
         shutil.chown(home, user or os.getuid())
         options = {"user": user, "cwd": home, "stdout": subprocess.DEVNULL}
@@ -83,24 +91,24 @@ def database(port):
             **options,
         )
         settings = ["--wal_level=logical", "--max_replication_slots=30", "--max_wal_senders=30"]
-        with subprocess.Popen(
-            [programs / "postgres", "-D", home, "-F", "-k", home, *settings, *address], **options
-        ) as server:
+        command = [programs / "postgres", "-D", home, "-F", "-k", home, *settings, *address]
+
+        def is_ready() -> bool:
+            return subprocess.call([programs / "pg_isready", "-qUtest", "-dpostgres", *address]) == 0
+
+        def run_sql(text: str) -> str:
+            psql = [programs / "psql", "-XqAt", *address, "-c", text, "postgres", "test"]
+            return subprocess.check_output(psql, text=True)
+
+        with subprocess.Popen(command, **options) as server:
             try:
-                wait_until(
-                    lambda: subprocess.call([programs / "pg_isready", "-qUtest", "-dpostgres", *address]) == 0,
-                    SECONDS_MAX,
-                    "PostgreSQL starts",
-                    pause=0.2,
-                )
-                yield lambda text: subprocess.check_output(
-                    [programs / "psql", "-XqAt", *address, "-c", text, "postgres", "test"], text=True
-                )
+                wait_until(is_ready, SECONDS_MAX, "PostgreSQL starts", pause=0.2)
+                yield run_sql
             finally:
                 server.send_signal(signal.SIGQUIT)
 
 
-def connector(port):
+def connector(port: int) -> dict[str, Any]:
     """The settings with which Debezium reads `database(port)`."""
     return {
         "connector.class": "io.debezium.connector.postgresql.PostgresConnector",

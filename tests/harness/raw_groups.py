@@ -1,6 +1,10 @@
 """Creates share groups and streams groups with raw requests, which is much cheaper than starting their Java clients."""
 
+from collections.abc import Iterable
+
+from tests.harness.broker import Broker
 from tests.harness.checks import check, wait_until
+from tests.harness.codec import Fields
 from tests.harness.wire import Connection
 
 SECONDS_MAX = 30
@@ -21,20 +25,21 @@ PROPERTIES = {
     "offsets.topic.num.partitions": "1",
     "share.coordinator.state.topic.num.partitions": "1",
 }
+# COORDINATOR_LOAD_IN_PROGRESS, COORDINATOR_NOT_AVAILABLE and NOT_COORDINATOR.
 COORDINATOR_ERRORS = (14, 15, 16)
 
 
 class RawGroups:
     """A connection to a single broker."""
 
-    def __init__(self, broker):
+    def __init__(self, broker: Broker) -> None:
         self.connection = Connection(broker.port, seconds=SECONDS_MAX)
 
-    def ask(self, api, version, fields):
+    def ask(self, api: str, version: int, fields: Fields) -> Fields:
         """Sends a request until the coordinator is ready. The response must have no error."""
         answers = []
 
-        def is_answered():
+        def is_answered() -> bool:
             self.connection.ask("FindCoordinator", 3, {"key": fields["group_id"]})
             answers.append(self.connection.ask(api, version, fields))
             return answers[-1]["error_code"] not in COORDINATOR_ERRORS
@@ -43,7 +48,7 @@ class RawGroups:
         check(answers[-1]["error_code"] == 0, f"{api}: {answers[-1]}")
         return answers[-1]
 
-    def start_offsets(self, group, topic, offsets):
+    def start_offsets(self, group: str, topic: str, offsets: Iterable[int]) -> None:
         """Sets the start offsets of a share group, from partition 0 on."""
         partitions = [{"partition_index": index, "start_offset": offset} for index, offset in enumerate(offsets)]
         answer = self.ask(
@@ -53,20 +58,21 @@ class RawGroups:
         )
         check(not any(partition["error_code"] for partition in answer["responses"][0]["partitions"]), f"{answer}")
 
-    def share_member(self, group, member, topics):
+    def share_member(self, group: str, member: str, topics: list[str]) -> None:
         """Joins a share group, and waits for partitions of each topic."""
         fields = {"group_id": group, "member_id": member, "member_epoch": 0, "subscribed_topic_names": topics}
 
-        def is_assigned():
+        def is_assigned() -> object:
             answer = self.ask("ShareGroupHeartbeat", 1, fields)
             fields["member_epoch"] = answer["member_epoch"]
             return answer["assignment"] and len(answer["assignment"]["topic_partitions"]) == len(topics)
 
         wait_until(is_assigned, SECONDS_MAX, f"{member} has its partitions")
 
-    def streams_member(self, group, member, source, waits=True):
+    def streams_member(self, group: str, member: str, source: str, waits: bool = True) -> int:
         """Joins a streams group whose topology has a repartition topic and two changelogs. Returns the member epoch."""
-        repartition, stores = f"{group}-words-repartition", [f"{group}-counts-changelog", f"store-of-{group}"]
+        repartition = f"{group}-words-repartition"
+        stores = [f"{group}-counts-changelog", f"store-of-{group}"]
         subtopologies = [
             {"subtopology_id": "0", "source_topics": [source], "repartition_sink_topics": [repartition]},
             {
@@ -76,36 +82,30 @@ class RawGroups:
             },
         ]
         identity = {"group_id": group, "member_id": member}
-        answers = [
-            self.ask(
-                "StreamsGroupHeartbeat",
-                0,
-                {
-                    **identity,
-                    "rebalance_timeout_ms": int(SESSION_MS),
-                    "process_id": f"process-of-{member}",
-                    "active_tasks": [],
-                    "standby_tasks": [],
-                    "warmup_tasks": [],
-                    "topology": {"subtopologies": subtopologies},
-                },
-            )
-        ]
+        joining = {
+            **identity,
+            "rebalance_timeout_ms": int(SESSION_MS),
+            "process_id": f"process-of-{member}",
+            "active_tasks": [],
+            "standby_tasks": [],
+            "warmup_tasks": [],
+            "topology": {"subtopologies": subtopologies},
+        }
+        answers = [self.ask("StreamsGroupHeartbeat", 0, joining)]
 
-        def is_assigned():
-            answers.append(
-                self.ask("StreamsGroupHeartbeat", 0, {**identity, "member_epoch": answers[-1]["member_epoch"]})
-            )
+        def is_assigned() -> bool:
+            heartbeat = {**identity, "member_epoch": answers[-1]["member_epoch"]}
+            answers.append(self.ask("StreamsGroupHeartbeat", 0, heartbeat))
             return any(answer["active_tasks"] for answer in answers)
 
         if waits:
             wait_until(is_assigned, SECONDS_MAX, f"{member} has its tasks")
         return answers[-1]["member_epoch"]
 
-    def leave_streams(self, group, member):
+    def leave_streams(self, group: str, member: str) -> None:
         self.ask("StreamsGroupHeartbeat", 0, {"group_id": group, "member_id": member, "member_epoch": -1})
 
-    def commit(self, group, topic, offsets, member="", epoch=-1):
+    def commit(self, group: str, topic: str, offsets: Iterable[int], member: str = "", epoch: int = -1) -> None:
         """Commits offsets, from partition 0 on."""
         partitions = [
             {"partition_index": index, "committed_offset": offset, "committed_leader_epoch": 0}
@@ -123,7 +123,7 @@ class RawGroups:
         )
         check(not any(partition["error_code"] for partition in answer["topics"][0]["partitions"]), f"{answer}")
 
-    def stopped_application(self, group, source, offsets):
+    def stopped_application(self, group: str, source: str, offsets: Iterable[int]) -> None:
         """Creates a streams group without members, with its internal topics and with offsets in both source topics."""
         self.streams_member(group, "stopped", source)
         self.leave_streams(group, "stopped")
@@ -134,7 +134,7 @@ class RawGroups:
         )
         self.commit(group, f"{group}-words-repartition", [0] * PARTITIONS)
 
-    def classic_member(self, group):
+    def classic_member(self, group: str) -> None:
         """Joins a classic group. The member gets no partitions."""
         subscription = b"\0\0\0\0\0\0\xff\xff\xff\xff"
         joined = self.ask(
@@ -154,13 +154,14 @@ class RawGroups:
             {"group_id": group, "generation_id": joined["generation_id"], "member_id": joined["member_id"]},
         )
 
-    def topics(self):
+    def topics(self) -> set[str]:
         return {topic["name"] for topic in self.connection.ask("Metadata", 9, {"topics": None})["topics"]}
 
-    def groups(self):
+    def groups(self) -> dict[str, str]:
+        """The state of each group, by its id."""
         return {group["group_id"]: group["group_state"] for group in self.connection.ask("ListGroups", 5, {})["groups"]}
 
-    def offsets(self, group):
+    def offsets(self, group: str) -> dict[tuple[str, int], int]:
         """The committed offsets or the start offsets of a group, by topic and partition."""
         fields = {"groups": [{"group_id": group, "topics": None}]}
         found = {}
@@ -169,14 +170,10 @@ class RawGroups:
             ("DescribeShareGroupOffsets", 0, "topic_name", "start_offset"),
         ):
             for topic in self.connection.ask(api, version, fields)["groups"][0]["topics"]:
-                found.update(
-                    {
-                        (topic[name], partition["partition_index"]): partition[offset]
-                        for partition in topic["partitions"]
-                    }
-                )
+                for partition in topic["partitions"]:
+                    found[topic[name], partition["partition_index"]] = partition[offset]
         return found
 
-    def delete(self, group):
+    def delete(self, group: str) -> None:
         """Deletes a group, if it exists and has no members."""
         self.connection.ask("DeleteGroups", 2, {"groups_names": [group]})

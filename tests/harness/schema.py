@@ -10,7 +10,7 @@ PRIVATE_KEYS_FROM = 29000
 NEVER = range(0)
 
 
-def versions(text):
+def versions(text: str) -> range:
     """Parses `3+`, `2-7`, `4` or `none` into a range."""
     if text == "none":
         return NEVER
@@ -40,7 +40,7 @@ class Struct:
     """A struct, with its fields in wire order."""
 
     name: str
-    fields: list = field(default_factory=list)
+    fields: list[Field] = field(default_factory=list)
 
 
 @dataclass
@@ -51,19 +51,19 @@ class Message(Struct):
     key: int | None = None
     versions: range = NEVER
     flexible: range = NEVER
-    structs: dict = field(default_factory=dict)
+    structs: dict[str, Struct] = field(default_factory=dict)
 
-    def names(self):
+    def names(self) -> set[str]:
         """Returns the names of all fields, including those of nested structs."""
         return {one.name for struct in (self, *self.structs.values()) for one in struct.fields}
 
 
-def attributes(words):
+def attributes(words: list[str]) -> dict[str, str]:
     """Returns the words of the form `name=value`."""
     return dict(word.split("=", 1) for word in words if "=" in word)
 
 
-def parse_field(words):
+def parse_field(words: list[str]) -> Field:
     """Parses a line that defines a field."""
     options = attributes(words[3:])
     tag, _, tagged = options.get("tag", "").partition("@")
@@ -83,7 +83,7 @@ def parse_field(words):
     )
 
 
-def parse_message(block):
+def parse_message(block: str) -> Message:
     """Parses the block of a message. The indentation shows the struct of each field, and shared structs are found by name."""
     head, *lines = block.splitlines()
     words = head.split()
@@ -114,7 +114,7 @@ def parse_message(block):
 
 
 @cache
-def messages(file="messages"):
+def messages(file: str = "messages") -> dict[str, Message]:
     """Returns all messages of a file by name."""
     blocks = (SCHEMAS / f"{file}.txt").read_text().split("\n\n")
     parsed = [parse_message(block.strip("\n")) for block in blocks if block.strip()]
@@ -122,7 +122,7 @@ def messages(file="messages"):
 
 
 @cache
-def private_messages():
+def private_messages() -> dict[str, Message]:
     """Returns Yeoul's own messages by name. A field can have an earlier message as its type."""
     structs = {}
     for message in (messages("erasure") | messages("get") | messages("registry") | messages("tier")).values():
@@ -131,32 +131,33 @@ def private_messages():
     return structs
 
 
-def message_named(name):
+def message_named(name: str) -> Message:
+    """Returns one of Kafka's or Yeoul's messages, or raises a KeyError."""
     return messages().get(name) or private_messages()[name]
 
 
-def request(api):
+def request(api: str) -> Message:
     """Returns the request of an API, by the API's name."""
     return message_named(f"{api}Request")
 
 
-def response(api):
+def response(api: str) -> Message:
     """Returns the response of an API, by the API's name."""
     return message_named(f"{api}Response")
 
 
 @cache
-def apis():
+def apis() -> dict[int, str]:
     """Returns the names of the APIs by key. APIs without a supported version are left out."""
     found = (message for message in messages().values() if message.kind == "request" and message.versions)
     return {message.key: message.name.removesuffix("Request") for message in found}
 
 
 @cache
-def broker_apis():
+def broker_apis() -> dict[int, str]:
     """Returns the names of the APIs that brokers serve to clients, by key."""
     table = [line.split("\t") for line in (SCHEMAS / "api_keys.tsv").read_text().splitlines()]
-    rows = [dict(zip(table[0], row)) for row in table[1:] if int(row[0]) < PRIVATE_KEYS_FROM]
+    rows = [dict(zip(table[0], row, strict=False)) for row in table[1:] if int(row[0]) < PRIVATE_KEYS_FROM]
     return {
         int(row["api_key"]): row["name"]
         for row in rows
@@ -164,18 +165,18 @@ def broker_apis():
     }
 
 
-def error_table():
+def error_table() -> list[list[str]]:
     """Returns code, name, whether a client may retry, and default message of each error."""
     return [line.split("\t") for line in (SCHEMAS / "error_codes.tsv").read_text().splitlines()[1:]]
 
 
 @cache
-def errors():
+def errors() -> dict[int, str]:
     """Returns the names of the errors by code."""
     return {int(code): name for code, name, *_ in error_table()}
 
 
 @cache
-def sentences():
+def sentences() -> set[str]:
     """Returns the default messages of the errors."""
     return {row[3] for row in error_table()}

@@ -25,6 +25,7 @@ import subprocess
 import sys
 import tempfile
 import time
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 # Written bytes per second, seconds for a flush, and read bytes per second (0: reads do not wait).
@@ -34,20 +35,18 @@ DEGRADED_FLUSH_SECONDS = 0.6
 NOT_POSSIBLE = 3
 REQUEST_BYTES_MAX = 1 << 20
 # The protocol of include/uapi/linux/fuse.h: operations, flags, and the sizes of the headers.
-FORGET, GETATTR, OPEN, READ, WRITE, RELEASE, FSYNC, FLUSH, INIT, INTERRUPT, BATCH_FORGET, FALLOCATE = (
-    2,
-    3,
-    14,
-    15,
-    16,
-    18,
-    20,
-    25,
-    26,
-    36,
-    42,
-    43,
-)
+FORGET = 2
+GETATTR = 3
+OPEN = 14
+READ = 15
+WRITE = 16
+RELEASE = 18
+FSYNC = 20
+FLUSH = 25
+INIT = 26
+INTERRUPT = 36
+BATCH_FORGET = 42
+FALLOCATE = 43
 ASYNC_READ, BIG_WRITES, ASYNC_DIRECT_IO, MAX_PAGES = 1 << 0, 1 << 5, 1 << 15, 1 << 22
 HEADER_BYTES, WRITE_HEADER_BYTES = 40, 40
 
@@ -59,7 +58,8 @@ class NotPossible(Exception):
 class SlowFile:
     """Serves one file to the kernel. Each response to a write or flush waits until the disk would have finished it."""
 
-    def __init__(self, device, file, speed):
+    def __init__(self, device: int, file: int, speed: Sequence[float]) -> None:
+        """`device` and `file` are file descriptors. `speed` is a value of `PROFILES`."""
         self.device, self.file = device, file
         self.bytes_per_second, self.flush_seconds, self.read_bytes_per_second = speed
         self.busy_until = 0.0
@@ -67,19 +67,17 @@ class SlowFile:
         signal.signal(signal.SIGUSR1, self.become_fast)
         signal.signal(signal.SIGUSR2, self.degrade)
 
-    def degrade(self, *_):
+    def degrade(self, *_: object) -> None:
         self.flush_seconds = DEGRADED_FLUSH_SECONDS
 
-    def become_fast(self, *_):
+    def become_fast(self, *_: object) -> None:
         """For the end: nobody needs the data that the kernel still has to write."""
-        self.bytes_per_second, self.flush_seconds, self.read_bytes_per_second, self.busy_until = (
-            float("inf"),
-            0.0,
-            0,
-            0.0,
-        )
+        self.bytes_per_second = float("inf")
+        self.flush_seconds = 0.0
+        self.read_bytes_per_second = 0
+        self.busy_until = 0.0
 
-    def serve(self):
+    def serve(self) -> None:
         """Answers requests until the file is unmounted."""
         buffer = memoryview(bytearray(REQUEST_BYTES_MAX + 4096))
         while True:
@@ -97,15 +95,16 @@ class SlowFile:
             else:
                 self.handle(buffer[:size])
 
-    def send_due(self):
+    def send_due(self) -> None:
         while self.delayed and self.delayed[0][0] <= time.monotonic():
             self.send(self.delayed.popleft()[1])
 
-    def send(self, response):
+    def send(self, response: list[bytes]) -> None:
         with contextlib.suppress(FileNotFoundError):  # the request was interrupted
             os.writev(self.device, response)
 
-    def handle(self, request):
+    def handle(self, request: memoryview) -> None:
+        """Executes a request at once, and sends or queues its response."""
         _, operation, number = struct.unpack_from("=IIQ", request)
         if operation in (FORGET, BATCH_FORGET, INTERRUPT):
             return
@@ -121,7 +120,7 @@ class SlowFile:
         self.busy_until = max(self.busy_until, time.monotonic()) + seconds
         self.delayed.append((self.busy_until, response))
 
-    def execute(self, operation, body):
+    def execute(self, operation: int, body: memoryview) -> tuple[float | None, bytes]:
         """Returns for how many seconds the disk is busy (None: it is not involved), and the body of the response."""
         if operation == WRITE:
             _, at, size = struct.unpack_from("=QQI", body)
@@ -131,16 +130,16 @@ class SlowFile:
             return self.flush_seconds, b""
         if operation == READ:
             _, at, size = struct.unpack_from("=QQI", body)
-            return size / self.read_bytes_per_second if self.read_bytes_per_second else None, os.pread(
-                self.file, size, at
-            )
+            seconds = size / self.read_bytes_per_second if self.read_bytes_per_second else None
+            return seconds, os.pread(self.file, size, at)
         if operation == FALLOCATE:
             _, at, size, mode = struct.unpack_from("=QQQI", body)
             fallocate(self.file, mode, at, size)
             return None, b""
         return None, self.describe(operation, body)
 
-    def describe(self, operation, body):
+    def describe(self, operation: int, body: memoryview) -> bytes:
+        """The response to an operation that moves no data."""
         if operation == INIT:
             _, _, read_ahead = struct.unpack_from("=III", body)
             flags = ASYNC_READ | BIG_WRITES | ASYNC_DIRECT_IO | MAX_PAGES
@@ -160,13 +159,14 @@ class SlowFile:
         raise OSError(errno.ENOSYS, "not supported")
 
 
-def fallocate(file, mode, at, size):
+def fallocate(file: int, mode: int, at: int, size: int) -> None:
+    """The system call. Python's own function has no `mode`, which is needed to punch holes."""
     libc = ctypes.CDLL(None, use_errno=True)
     if libc.fallocate(file, mode, ctypes.c_long(at), ctypes.c_long(size)) != 0:
         raise OSError(ctypes.get_errno(), "fallocate")
 
 
-def serve(image, served, *speed):
+def serve(image: str, served: str, *speed: str) -> None:
     """Mounts the slow file at `served`, and serves it until it is unmounted."""
     for stop in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(stop, signal.SIG_IGN)  # the disk must outlive the programs that use it
@@ -179,8 +179,8 @@ def serve(image, served, *speed):
     SlowFile(device, os.open(image, os.O_RDWR), [float(word) for word in speed]).serve()
 
 
-def run(*command):
-    """Runs a program that must succeed, and returns its output."""
+def run(*command: str) -> str:
+    """Runs a program and returns its output. Raises `NotPossible` if it is missing or fails."""
     try:
         done = subprocess.run(command, capture_output=True, text=True)
     except FileNotFoundError as error:
@@ -191,14 +191,14 @@ def run(*command):
 
 
 @contextlib.contextmanager
-def slow_disk(profile):
+def slow_disk(profile: str) -> Iterator[Path]:
     """Provides the directory of a slow disk for the duration of the block."""
     with served_disk(profile) as (directory, _):
         yield directory
 
 
 @contextlib.contextmanager
-def degraded(server):
+def degraded(server: subprocess.Popen) -> Iterator[None]:
     """Each flush of a `served_disk` is very slow during the block. Afterwards, the disk has no delay."""
     server.send_signal(signal.SIGUSR2)
     try:
@@ -208,8 +208,8 @@ def degraded(server):
 
 
 @contextlib.contextmanager
-def served_disk(profile):
-    """Provides the directory of a slow disk, and the process that serves it."""
+def served_disk(profile: str) -> Iterator[tuple[Path, subprocess.Popen]]:
+    """Provides the directory of a disk of `PROFILES`, and the process that serves it. Can raise `NotPossible`."""
     if os.geteuid() != 0:
         raise NotPossible("it needs root")
     with contextlib.ExitStack() as steps:
@@ -231,7 +231,7 @@ def served_disk(profile):
         yield mounted, server
 
 
-def start_server(steps, image, served, speed):
+def start_server(steps: contextlib.ExitStack, image: Path, served: Path, speed: Sequence[float]) -> subprocess.Popen:
     """Starts the process that serves the file. It ends when no process uses the disk anymore."""
     command = [sys.executable, "-m", __spec__.name, "serve", str(image), str(served), *map(str, speed)]
     server = subprocess.Popen(
@@ -243,15 +243,14 @@ def start_server(steps, image, served, speed):
     return server
 
 
-def main(profile, *command):
+def main(profile: str, *command: str) -> int | None:
     for stop in (signal.SIGTERM, signal.SIGHUP):
         signal.signal(stop, lambda *_: sys.exit(1))
     try:
         with slow_disk(profile) as directory:
             if command:
-                return subprocess.run(
-                    command, env={**os.environ, "BENCH_DIR": str(directory), "TMPDIR": str(directory)}
-                ).returncode
+                environment = {**os.environ, "BENCH_DIR": str(directory), "TMPDIR": str(directory)}
+                return subprocess.run(command, env=environment).returncode
             print(directory, flush=True)
             signal.pause()
     except KeyboardInterrupt:

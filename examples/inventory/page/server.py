@@ -98,7 +98,7 @@ class Handler(BaseHTTPRequestHandler):
         if self.path == "/stock":
             with ThreadPoolExecutor(len(SKUS)) as pool:
                 items = pool.map(lambda sku: look_up(self.server.broker, sku), SKUS)
-            self.reply(200, json.dumps(dict(zip(SKUS, items))), "application/json")
+            self.reply(200, json.dumps(dict(zip(SKUS, items, strict=True))), "application/json")
         elif self.path == "/":
             self.reply(200, Path(__file__).with_name("index.html").read_text("utf-8"), "text/html")
         else:

@@ -181,6 +181,5 @@ class Producer:
 
 def parse(line):
     """Shared strings halve the memory of millions of events."""
-    return Event(
-        **{name: sys.intern(value) if isinstance(value, str) else value for name, value in json.loads(line).items()}
-    )
+    fields = json.loads(line)
+    return Event(**{name: sys.intern(value) if isinstance(value, str) else value for name, value in fields.items()})

@@ -223,9 +223,10 @@ class Tools:
             (state / "lists" / "partial").mkdir(parents=True)
             self.run("apt-get", ["apt-get", *options, "-qq", "update"])
         known = self.run("apt-cache", ["apt-cache", *options, "pkgnames"]).split()
-        packages = [
-            max((name for name in known if re.fullmatch(pattern, name)), default=pattern) for pattern in patterns
-        ]
+        packages = []
+        for pattern in patterns:
+            matching = [name for name in known if re.fullmatch(pattern, name)]
+            packages.append(max(matching, default=pattern))
         plan = self.run(
             "apt-get",
             ["apt-get", *options, "--simulate", "--no-install-recommends", "--reinstall", "install", *packages],

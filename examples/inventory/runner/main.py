@@ -37,10 +37,11 @@ def event_count(text):
 
 
 def addresses(text):
-    if not all(
-        re.fullmatch(r"\S+:[0-9]{1,5}", address) and 0 < int(address.rpartition(":")[2]) < 65536
-        for address in text.split(",")
-    ):
+
+    def is_valid(address):
+        return re.fullmatch(r"\S+:[0-9]{1,5}", address) and 0 < int(address.rpartition(":")[2]) < 65536
+
+    if not all(is_valid(address) for address in text.split(",")):
         raise argparse.ArgumentTypeError(f"expected HOST:PORT, or several with commas, not '{text}'")
     return text
 

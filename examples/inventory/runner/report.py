@@ -47,10 +47,9 @@ def lines_of_code(name):
 
 def table(measured, korean=False):
     rows = [["", *(KOREAN[name] if korean else name for name in measured)]]
-    rows += [
-        [titles[korean], *(form.format(figures[key]) for figures in measured.values())]
-        for key, (form, *titles) in ROWS.items()
-    ]
+    for key, (form, *titles) in ROWS.items():
+        cells = [form.format(figures[key]) for figures in measured.values()]
+        rows.append([titles[korean], *cells])
     rows.insert(1, ["-" * 29, *["------:"] * len(measured)])
     return "\n".join(f"| {row[0]:29} | {' | '.join(f'{cell:>7}' for cell in row[1:])} |" for row in rows)
 

@@ -119,7 +119,7 @@ class Scenario:
         written = self.cluster.read(self.site.events_topic, self.sent)
         if oversold := next(reference.oversold(written), None):
             raise Failure(f"the stock is oversold after {oversold}")
-        for found, expected in zip([*sorted(written), None], self.events):
+        for found, expected in zip([*sorted(written), None], self.events, strict=False):
             if found != expected:
                 raise Failure(f"the service wrote {found}, but the reference decided {expected}")
         kinds = Counter(event.kind for event in written)
@@ -191,15 +191,11 @@ def as_lines(rows):
 def require_same(subject, found, expected):
     if found != expected:
         missing, wrong = sorted(set(expected) - set(found)), sorted(set(found) - set(expected))
-        raise Failure(
-            "\n".join(
-                [
-                    f"{subject} differs from the reference in {max(len(missing), len(wrong))} of {len(expected)} lines:",
-                    *(f"  expected: {line}" for line in missing[:5]),
-                    *(f"  found:    {line}" for line in wrong[:5]),
-                ]
-            )
-        )
+        count = max(len(missing), len(wrong))
+        report = [f"{subject} differs from the reference in {count} of {len(expected)} lines:"]
+        report += [f"  expected: {line}" for line in missing[:5]]
+        report += [f"  found:    {line}" for line in wrong[:5]]
+        raise Failure("\n".join(report))
     say(f"ok  {subject}: the same {len(found)} lines as the reference")
 
 

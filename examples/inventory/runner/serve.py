@@ -54,9 +54,8 @@ def compare(site, requests):
     if reasons := [item["reason"] for item in items.values() if "reason" in item]:
         raise Failure(f"a lookup failed: {reasons[0]}")
     expected = [line for line in reference.answers(reference.decisions(requests)) if line.startswith("available ")]
-    require_same(
-        "the page", as_lines((page.key_of(sku), item.get("quantity")) for sku, item in items.items()), expected
-    )
+    quantities = [(page.key_of(sku), item.get("quantity")) for sku, item in items.items()]
+    require_same("the page", as_lines(quantities), expected)
 
 
 def greeting(cluster, port):

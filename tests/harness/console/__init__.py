@@ -1,0 +1,1 @@
+"""Clients of the console and its JSON API: one without JavaScript, and Chromium."""

@@ -1,0 +1,1 @@
+"""Certificates, logins and permissions, and the brokers and clusters that require them."""
