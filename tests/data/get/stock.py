@@ -8,7 +8,6 @@ import subprocess
 from urllib.parse import urlencode
 
 from tests.harness.broker import yeoul_binary
-from tests.harness.checks import check, same
 
 SECONDS_MAX = 60
 LOOKUPS = {"cleanup.policy": "compact", "yeoul.get.enable": "true"}
@@ -57,7 +56,8 @@ class Stock:
                 self.name, value, key, on_delivery=lambda _, message, key=key: reports.update({key: message}), **fields
             )
         producer.list_topics(self.name, SECONDS_MAX)
-        same((producer.flush(SECONDS_MAX), [it.error() for it in reports.values() if it.error()]), (0, []))
+        assert producer.flush(SECONDS_MAX) == 0
+        assert [it.error() for it in reports.values() if it.error()] == []
         return {key: message.partition() for key, message in reports.items()}
 
     def ask(self, key, node=None, **query):
@@ -66,7 +66,7 @@ class Stock:
     def answer(self, key, node=None, **query):
         """It does not retry, because the first answer must be right."""
         status, answer = self.ask(key, node, **query)
-        check(status == 200, f"{key}: {status} {answer}")
+        assert status == 200, f"{key}: {status} {answer}"
         return answer
 
     def first_answer(self, key, node=None):
@@ -74,11 +74,11 @@ class Stock:
         status, answer = self.cluster.until(
             lambda: (result := self.ask(key, node))[0] != 503 and result, "a lookup succeeds"
         )
-        check(status == 200, f"{key}: {status} {answer}")
+        assert status == 200, f"{key}: {status} {answer}"
         return answer
 
     def expect(self, values, node=None):
-        same({key: text_of(self.answer(key, node)) for key in values}, values)
+        assert {key: text_of(self.answer(key, node)) for key in values} == values
 
     def run(self, *words, code=0, lines="", program=None):
         done = subprocess.run(
@@ -88,7 +88,7 @@ class Stock:
             text=True,
             timeout=SECONDS_MAX,
         )
-        check(done.returncode == code, f"{words} exited with {done.returncode}: {done.stdout}{done.stderr}")
+        assert done.returncode == code, f"{words} exited with {done.returncode}: {done.stdout}{done.stderr}"
         return done
 
     def get(self, *words, code=0):
@@ -97,23 +97,22 @@ class Stock:
     def compare(self, key):
         """The command must print the JSON of the route. Returns it."""
         answer = self.answer(key)
-        same(json.loads(self.get(key, "--output", "json", code=0 if answer["found"] else 3).stdout), answer)
+        assert json.loads(self.get(key, "--output", "json", code=0 if answer["found"] else 3).stdout) == answer
         return answer
 
     def expect_failure(self, key, status, words, **query):
         """Returns the message of the command."""
         found, text = self.ask(key, **query)
         done = self.get(key, code=1)
-        check(found == status and words in text and words in done.stderr and not done.stdout, f"{found} {text} {done}")
+        assert found == status, f"{found} {text} {done}"
+        assert words in text, f"{found} {text} {done}"
+        assert words in done.stderr, f"{found} {text} {done}"
+        assert not done.stdout, f"{found} {text} {done}"
         return done.stderr
 
     def records(self):
-        return [
-            json.loads(it)
-            for it in self.run(
-                "consume", self.name, "--from-beginning", "--exit-at-end", "--output", "json"
-            ).stdout.splitlines()
-        ]
+        printed = self.run("consume", self.name, "--from-beginning", "--exit-at-end", "--output", "json").stdout
+        return [json.loads(line) for line in printed.splitlines()]
 
     def grow(self, count, *flags):
         """Returns the warnings."""

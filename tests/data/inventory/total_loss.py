@@ -4,29 +4,23 @@ import contextlib
 import importlib
 import os
 import shutil
-import sys
 import tempfile
 from pathlib import Path
 
+import pytest
+
 from tests.harness.broker import REPOSITORY, yeoul_binary
-from tests.harness.checks import check, same, wait_until
+from tests.harness.checks import wait_until
 from tests.harness.clusters import COMBINED
 from tests.harness.isolation import read_committed
-from tests.storage.tiering.recovery import restore
-from tests.storage.tiering.restores import PROPERTIES, check_needs_no_reset
-from tests.storage.tiering.tiers import Directory, TieredCluster
+from tests.harness.tier.clusters import Directory, TieredCluster
+from tests.harness.tier.restores import PROPERTIES, check_needs_no_reset, restore
 
 REQUESTS, HISTORY, PORTION = 100_000, 2_000, 100
 
 
-def example(module):
-    """The example is a program, not a package."""
-    sys.path.insert(0, str(REPOSITORY / "examples" / "inventory"))
-    return importlib.import_module(module)
-
-
 def start_shop(nodes, folder, cleanup):
-    main = example("runner.main")
+    main = importlib.import_module("runner.main")
     supervisor = main.Supervisor(folder)
     cleanup.callback(supervisor.stop_all)
     tools = main.Tools(supervisor)
@@ -54,7 +48,13 @@ def lose_under_load(nodes, shop):
     nodes.lose_all_disks()
 
 
-def total_loss():
+@pytest.mark.nightly
+@pytest.mark.area("restore")
+def test_kappa_loses_all_nodes_under_load_and_has_the_exact_stock_of_the_restored_orders(monkeypatch):
+    """Kappa loses all nodes under load, and has the exact stock of the restored orders without a replay."""
+    # The example is a program, not a package.
+    monkeypatch.syspath_prepend(REPOSITORY / "examples" / "inventory")
+
     with contextlib.ExitStack() as cleanup:
         home = Path(cleanup.enter_context(tempfile.TemporaryDirectory(prefix="yeoul-inventory-")))
         os.chmod(home, 0o755)
@@ -72,15 +72,17 @@ def total_loss():
         nodes.yeoul("consumer-groups", "--delete", "--group", f"{shop.cluster.name('kappa-1')}-sink")
         shop.service.start()
         kappa.job.start()
-        parse = example("runner.cluster").parse
+
+        parse = importlib.import_module("runner.cluster").parse
         restored = sorted(
             parse(it.value())
             for it in read_committed(nodes.bootstrap, shop.site.requests_topic, shop.cluster.partitions)
         )
-        check(len(restored) > HISTORY, f"only {len(restored)} requests have returned")
-        same(restored, [shop.requests[number] for number in sorted({it.id for it in restored})])
+        assert len(restored) > HISTORY, f"only {len(restored)} requests have returned"
+        assert restored == [shop.requests[number] for number in sorted({it.id for it in restored})]
+
         result = f"{len(restored):,} of {shop.sent:,} requests have returned"
-        shop.events, shop.sent = example("reference").decisions(restored), len(restored)
+        shop.events, shop.sent = importlib.import_module("reference").decisions(restored), len(restored)
         shop.compare("after the restore")
         shop.check_decisions()
-        return result
+        print(result)

@@ -1,13 +1,15 @@
 """The lake as a principal: TLS, logins, and the permissions that docs/how-to/analyze/lake.md names."""
 
-import tempfile
+import pytest
 
-from tests.data.lake.erasure import NO_GRACE, erase, wait_for_table, yeoul
-from tests.data.lake.lakes import PATIENCE_SECONDS, Lake, create_topic, producer_for, send, summary
 from tests.harness.broker import Broker
-from tests.harness.checks import check, same, wait_until
-from tests.operations.security.guarded import Client, acl, add_logins
-from tests.operations.security.secured import PASSWORD, USER, SecuredBroker, jaas, trust_store, write_settings
+from tests.harness.checks import wait_until
+from tests.harness.commands import yeoul
+from tests.harness.lake_erasures import NO_GRACE, erase, wait_for_table
+from tests.harness.lakes import PATIENCE_SECONDS, Lake, create_topic, producer_for, send, summary
+from tests.harness.security.acls import Client, acl, add_logins
+from tests.harness.security.listeners import PASSWORD, USER, SecuredBroker
+from tests.harness.security.settings import jaas, trust_store, write_settings
 
 
 def lake_with(broker, address, settings):
@@ -18,58 +20,6 @@ def lake_with(broker, address, settings):
         write_settings(broker.home / "client.properties", settings),
         bootstrap=address,
     )
-
-
-def sessions_expire(broker):
-    create_topic(broker, "t-secret")
-    producer = producer_for(broker)
-    settings = {
-        "security.protocol": "SASL_SSL",
-        "sasl.mechanism": "SCRAM-SHA-512",
-        **trust_store(broker.authority.certificate),
-        "sasl.jaas.config": jaas("SCRAM-SHA-512", username=USER, password=PASSWORD),
-    }
-    with lake_with(broker, broker.address["EXPIRING"], settings) as lake:
-        send(producer, "t-secret", {"n": 1})
-        lake.complete("t-secret")
-        offsets = ("consumer-groups", "--bootstrap-server", broker.bootstrap, "--describe", "--group", "yeoul-lake")
-        # The lake reports its offsets after 5 s, so several sessions have expired by then.
-        wait_until(
-            lambda: "t-secret" in yeoul(*offsets, codes=(0, 1)),
-            PATIENCE_SECONDS,
-            "the lake reports its offsets",
-            pause=1,
-        )
-        send(producer, "t-secret", {"n": 2})
-        same(summary(lake.complete("t-secret"))["total-records"], "2")
-        check("WARN" not in lake.last_words() and PASSWORD not in lake.last_words(), lake.last_words())
-
-
-def permissions(broker):
-    for topic in ("t-allowed", "t-denied"):
-        create_topic(broker, topic)
-        send(producer_for(broker), topic, {"n": 1})
-    with Client(broker.port) as client:
-        client.set_acls(
-            acl("alice", "READ", "TOPIC", "t-allowed"),
-            acl("alice", "READ", "GROUP", "yeoul-lake"),
-            *(acl("alice", "DESCRIBE_CONFIGS", "TOPIC", topic) for topic in ("t-allowed", "t-denied")),
-            acl("alice", "DESCRIBE", "TOPIC", "t-denied"),
-        )
-    settings = {
-        "security.protocol": "SASL_PLAINTEXT",
-        "sasl.mechanism": "PLAIN",
-        "sasl.jaas.config": jaas("PLAIN", username="alice", password="alice-secret"),
-    }
-    with lake_with(broker, f"127.0.0.1:{broker.login_port}", settings) as lake:
-        same(summary(lake.complete("t-allowed"))["total-records"], "1")
-        denied = lake.metadata("t-denied")
-        check(
-            not denied.get("snapshots") and "uthoriz" in denied["properties"]["yeoul.incomplete-reason"],
-            denied["properties"],
-        )
-        if broker.kind == "yeoul":
-            erasure_needs_alter(broker, lake)
 
 
 def erasure_needs_alter(broker, lake):
@@ -96,10 +46,78 @@ def erasure_needs_alter(broker, lake):
     )
 
 
-def run(suite):
-    with tempfile.TemporaryDirectory(prefix="yeoul-lake-") as home, SecuredBroker(home) as broker:
-        suite.step("the lake logs in with SCRAM over TLS, and again when its session expires", sessions_expire, broker)
-    with tempfile.TemporaryDirectory(prefix="yeoul-lake-") as home, add_logins(Broker(home)) as broker:
-        suite.step(
-            "the lake needs the documented permissions, and a table names a missing permission", permissions, broker
+def offsets_of_lake(broker):
+    """The description of the lake's group, which may not exist yet."""
+    done = yeoul(
+        "consumer-groups", "--bootstrap-server", broker.bootstrap, "--describe", "--group", "yeoul-lake", code=None
+    )
+    assert done.returncode in (0, 1), done.stderr
+    return done.stdout
+
+
+@pytest.fixture
+def secured_broker(tmp_path):
+    with SecuredBroker(tmp_path) as broker:
+        yield broker
+
+
+@pytest.fixture
+def guarded_broker(tmp_path):
+    with add_logins(Broker(tmp_path)) as broker:
+        yield broker
+
+
+def test_the_lake_logs_in_with_scram_over_tls_and_again_when_its_session_expires(secured_broker):
+    broker = secured_broker
+    create_topic(broker, "t-secret")
+    producer = producer_for(broker)
+    settings = {
+        "security.protocol": "SASL_SSL",
+        "sasl.mechanism": "SCRAM-SHA-512",
+        **trust_store(broker.authority.certificate),
+        "sasl.jaas.config": jaas("SCRAM-SHA-512", username=USER, password=PASSWORD),
+    }
+
+    with lake_with(broker, broker.address["EXPIRING"], settings) as lake:
+        send(producer, "t-secret", {"n": 1})
+        lake.complete("t-secret")
+
+        # The lake reports its offsets after 5 s, so several sessions have expired by then.
+        wait_until(
+            lambda: "t-secret" in offsets_of_lake(broker),
+            PATIENCE_SECONDS,
+            "the lake reports its offsets",
+            pause=1,
         )
+        send(producer, "t-secret", {"n": 2})
+        assert summary(lake.complete("t-secret"))["total-records"] == "2"
+        assert "WARN" not in lake.last_words()
+        assert PASSWORD not in lake.last_words()
+
+
+def test_the_lake_needs_the_documented_permissions_and_a_table_names_a_missing_permission(guarded_broker):
+    broker = guarded_broker
+    for topic in ("t-allowed", "t-denied"):
+        create_topic(broker, topic)
+        send(producer_for(broker), topic, {"n": 1})
+    with Client(broker.port) as client:
+        client.set_acls(
+            acl("alice", "READ", "TOPIC", "t-allowed"),
+            acl("alice", "READ", "GROUP", "yeoul-lake"),
+            *(acl("alice", "DESCRIBE_CONFIGS", "TOPIC", topic) for topic in ("t-allowed", "t-denied")),
+            acl("alice", "DESCRIBE", "TOPIC", "t-denied"),
+        )
+    settings = {
+        "security.protocol": "SASL_PLAINTEXT",
+        "sasl.mechanism": "PLAIN",
+        "sasl.jaas.config": jaas("PLAIN", username="alice", password="alice-secret"),
+    }
+    with lake_with(broker, f"127.0.0.1:{broker.login_port}", settings) as lake:
+        assert summary(lake.complete("t-allowed"))["total-records"] == "1"
+
+        denied = lake.metadata("t-denied")
+        assert not denied.get("snapshots"), denied["properties"]
+        assert "uthoriz" in denied["properties"]["yeoul.incomplete-reason"], denied["properties"]
+
+        if broker.kind == "yeoul":
+            erasure_needs_alter(broker, lake)

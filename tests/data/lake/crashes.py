@@ -4,32 +4,22 @@ import json
 import random
 import time
 
-from tests.data.lake.lakes import PATIENCE_SECONDS, create_topic, duckdb_with_iceberg, producer_for
-from tests.harness.checks import same, wait_until
-from tests.harness.suite import NIGHTLY
-from tests.storage.flights.flights import FLIGHTS, PARTITIONS, flights
+import pytest
+
+from tests.data.lake.tables import NESTED_VALUES
+from tests.harness import lake_engines
+from tests.harness.checks import wait_until
+from tests.harness.flight_objects import NAMES, flight_objects
+from tests.harness.flights import FLIGHTS, PARTITIONS
+from tests.harness.lakes import PATIENCE_SECONDS, Lake, create_topic, duckdb_with_iceberg, producer_for, send
+from tests.harness.scale import NIGHTLY
 
 KILLS, COUNT = (20, FLIGHTS) if NIGHTLY else (3, 24_000)
-NAMES = (
-    "year month day dep_time sched_dep_time dep_delay arr_time sched_arr_time arr_delay carrier flight tailnum origin dest "
-    "air_time distance hour minute time_hour".split()
-)
-TEXTS = {"carrier", "tailnum", "origin", "dest", "time_hour"}
+# These flags let `Crashes` see the start of each commit in the log.
+WATCHED_COMMITS = ("--commit-interval-ms", "100", "--log-level", "info,yeoul_lake=debug")
 # After this many flights, the producer sends a value for the error table.
 BROKEN_EVERY = 500
 TOTALS = "select count(*), count(distinct id), sum(id), sum(dep_delay), count(tailnum), count(distinct ({}, _offset)) from {}"
-
-
-def flight_objects(count):
-    """The first flights as dictionaries, with their number as `id`."""
-
-    def value(name, text):
-        return None if text in ("NA", "") else text if name in TEXTS else int(float(text))
-
-    return [
-        {"id": number, **{name: value(name, text) for name, text in zip(NAMES, line.split(","))}}
-        for number, (_, line) in enumerate(flights()[:count])
-    ]
 
 
 class Crashes:
@@ -56,15 +46,21 @@ class Crashes:
                 if flight["id"] % BROKEN_EVERY == 0:
                     producer.produce(self.topic, f"flight {flight['id']}", flight["carrier"])
             if part < self.kills:
-                wait_until(lambda: self.progress() != before, PATIENCE_SECONDS, "the lake begins a commit", pause=0.002)
+                wait_until(
+                    lambda before=before: self.progress() != before,
+                    PATIENCE_SECONDS,
+                    "the lake begins a commit",
+                    pause=0.002,
+                )
                 time.sleep(dice.choice([0, dice.random() / 50, dice.random() / 2]))
                 self.lake.kill()
                 self.broker.kill()
                 self.broker.restart()
                 self.lake.start()
-        same(producer.flush(PATIENCE_SECONDS), 0)
+        assert producer.flush(PATIENCE_SECONDS) == 0
+
         self.lake.complete(self.topic)
-        return f"{len(self.flights):,} flights, {self.kills} kills of each program"
+        print(f"{len(self.flights):,} flights, {self.kills} kills of each program")
 
     def progress(self):
         """The number of commits that the lake's log announces."""
@@ -74,23 +70,64 @@ class Crashes:
         connection = self.lake.duckdb()
         for statement in statements:
             connection.execute(statement)
-        same(connection.sql(TOTALS.format("_partition", f"lake.topics.{self.topic}")).fetchone(), self.totals)
+        assert connection.sql(TOTALS.format("_partition", f"lake.topics.{self.topic}")).fetchone() == self.totals
         errors = connection.sql(f'select count(*), count(distinct _value) from lake.topics."{self.topic}.errors"')
-        same(errors.fetchone(), (self.broken, self.broken))
-
-    def read_directory(self):
-        table = f"iceberg_scan('{self.lake.location}/topics/{self.topic}')"
-        same(duckdb_with_iceberg().sql(TOTALS.format("_partition", table)).fetchone(), self.totals)
+        assert errors.fetchone() == (self.broken, self.broken)
 
     def read_with_pyiceberg(self, properties=None):
         table = self.lake.pyiceberg(self.topic, **(properties or {}))
         rows = table.scan(selected_fields=("id", *NAMES)).to_arrow().sort_by("id").to_pylist()
-        same(len(rows), len(self.flights))
-        same([(row, flight) for row, flight in zip(rows, self.flights) if row != flight][:1], [])
+        assert len(rows) == len(self.flights)
+        assert [(row, flight) for row, flight in zip(rows, self.flights, strict=True) if row != flight][:1] == []
         # A filter makes the engine skip files by their bounds.
-        found = (
-            table.scan(row_filter="id >= 20000 and dep_delay < -5 and dest > 'M'", selected_fields=("id",))
-            .to_arrow()
-            .num_rows
-        )
-        same(found, sum((flight["dep_delay"] or 0) < -5 and flight["dest"] > "M" for flight in self.flights[20000:]))
+        scan = table.scan(row_filter="id >= 20000 and dep_delay < -5 and dest > 'M'", selected_fields=("id",))
+        found = scan.to_arrow().num_rows
+        assert found == sum((flight["dep_delay"] or 0) < -5 and flight["dest"] > "M" for flight in self.flights[20000:])
+
+
+@pytest.fixture(scope="module")
+def shared_lake(broker):
+    with Lake(broker, *WATCHED_COMMITS) as lake:
+        yield lake
+
+
+@pytest.fixture(scope="module")
+def crashes(broker, shared_lake):
+    """The lake and the broker are killed while flights arrive."""
+    crashes = Crashes(broker, shared_lake)
+    crashes.produce()
+    return crashes
+
+
+def test_duckdb_reads_each_flight_and_each_error_once(crashes):
+    crashes.read_with_duckdb()
+
+
+def test_duckdb_reads_each_flight_once_without_the_catalog(crashes):
+    table = f"iceberg_scan('{crashes.lake.location}/topics/{crashes.topic}')"
+    assert duckdb_with_iceberg().sql(TOTALS.format("_partition", table)).fetchone() == crashes.totals
+
+
+def test_pyiceberg_reads_each_field_of_each_flight(crashes):
+    crashes.read_with_pyiceberg()
+
+
+@pytest.mark.nightly
+@pytest.mark.area("spark")
+def test_spark_reads_each_flight_once_and_nested_columns(broker, lake, crashes):
+    create_topic(broker, "t-columns")
+    for value in (*NESTED_VALUES, None):
+        send(producer_for(broker), "t-columns", value)
+        lake.complete("t-columns")
+
+    with lake_engines.session(broker, lake) as spark:
+        totals = spark.sql(TOTALS.format("_kafka_partition", "lake.topics.flights")).first()
+        assert tuple(totals) == crashes.totals
+
+        last = crashes.flights[-1]
+        row = spark.sql(f"select * from lake.topics.flights where id = {last['id']}").first().asDict()
+        assert {name: row[name] for name in last} == last
+        assert spark.sql("select count(distinct _value) from lake.topics.`flights.errors`").first()[0] == crashes.broken
+
+        nested = spark.sql("select * from lake.topics.`t-columns` order by _offset").collect()
+        assert [row.legs and row.legs[0].km for row in nested] == [None, 1.5, None]

@@ -1,22 +1,53 @@
 """The lake in a cluster of three brokers, whose leaders change while it reads."""
 
 import shutil
-import tempfile
 
-from tests.data.lake.lakes import Lake, producer_for, send
-from tests.data.sql.shell import Shell
-from tests.harness.checks import check, same
+import pytest
+
 from tests.harness.clusters import BROKER, COMBINED, Cluster
+from tests.harness.lakes import Lake, producer_for, send
+from tests.harness.sql_shell import Shell
+
+pytestmark = pytest.mark.nightly
 
 RECORDS = 500
 TABLE = {"yeoul.table.enable": "true"}
 SETTINGS = {"broker.session.timeout.ms": "4000", "broker.heartbeat.interval.ms": "500"}
 
 
-def leaders_change(cluster):
+def extend(lake, node, topic, numbers):
+    """Sends the next numbers. The table must then have each number once, from 0 on."""
+    send(producer_for(node), topic, *({"n": n} for n in numbers))
+    lake.complete(topic)
+    assert sorted(lake.pyiceberg(topic).scan().to_arrow()["n"].to_pylist()) == list(range(numbers.stop))
+
+
+@pytest.fixture(scope="module")
+def shared_cluster(tmp_path_factory):
+    with Cluster(tmp_path_factory.mktemp("failover"), properties=SETTINGS) as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def cluster(shared_cluster, has_failed):
+    """After a failure, nodes can be down or paused, so all of them start again."""
+    yield shared_cluster
+    if has_failed():
+        shared_cluster.kill()
+        shared_cluster.start()
+
+
+@pytest.fixture
+def single_node(tmp_path):
+    with Cluster(tmp_path, (COMBINED,)) as cluster:
+        yield cluster
+
+
+def test_a_table_has_each_record_once_after_a_kill_a_stop_and_a_pause_of_its_leaders(cluster):
     """Each round ends a broker in another way while records arrive. A table that is called complete must have them all."""
     cluster.create_topic("t-failover", partitions=6, configs=TABLE if cluster[1].kind == "yeoul" else {})
     producer, sent = producer_for(cluster), 0
+
     with Lake(cluster[1], "--commit-interval-ms", "100", bootstrap=cluster.bootstrap) as lake:
 
         def send_and_query():
@@ -25,10 +56,10 @@ def leaders_change(cluster):
                 send(producer, "t-failover", *({"n": n} for n in range(sent, sent + RECORDS)), key=key)
                 sent += RECORDS
             lake.complete("t-failover")
-            same(
-                lake.duckdb().execute('select count(*), count(distinct n) from lake.topics."t-failover"').fetchone(),
-                (sent, sent),
+            counts = (
+                lake.duckdb().execute('select count(*), count(distinct n) from lake.topics."t-failover"').fetchone()
             )
+            assert counts == (sent, sent)
 
         send_and_query()
         for node, end in zip(cluster.nodes, ["kill", "stop", "pause"], strict=True):
@@ -37,18 +68,13 @@ def leaders_change(cluster):
             node.resume() if end == "pause" else cluster.start(node.id)
             send_and_query()
             cluster.wait_until_in_sync()
-        check("truncated" not in lake.log.read_text(), lake.last_words())
-    return f"{sent:,} records"
+        assert "truncated" not in lake.log.read_text()
+
+    print(f"{sent:,} records")
 
 
-def extend(lake, node, topic, numbers):
-    """Sends the next numbers. The table must then have each number once, from 0 on."""
-    send(producer_for(node), topic, *({"n": n} for n in numbers))
-    lake.complete(topic)
-    same(sorted(lake.pyiceberg(topic).scan().to_arrow()["n"].to_pylist()), list(range(numbers.stop)))
-
-
-def former_leader_survives(cluster):
+@pytest.mark.yeoul_only
+def test_the_lake_and_yeoul_sql_believe_no_former_leader_even_if_no_other_node_runs(cluster):
     """Node 1 misses an election and a new topic id. Then only this node answers, first to the running lake and then to a new one."""
     topics = ["t-elected", "t-recreated"]
     for topic in topics:
@@ -58,12 +84,9 @@ def former_leader_survives(cluster):
             extend(lake, cluster[1], topic, range(10))
         cluster[1].pause()
         cluster.partition("t-elected", leader=2)
-        same(
-            cluster[2].ask("DeleteTopics", 5, {"topic_names": ["t-recreated"], "timeout_ms": 30_000})["responses"][0][
-                "error_code"
-            ],
-            0,
-        )
+        deletion = cluster[2].ask("DeleteTopics", 5, {"topic_names": ["t-recreated"], "timeout_ms": 30_000})
+        assert deletion["responses"][0]["error_code"] == 0
+
         cluster.create_topic("t-recreated", [[2, 3]], TABLE)
         for topic in topics:
             extend(lake, cluster[2], topic, range(10, 30))
@@ -71,7 +94,7 @@ def former_leader_survives(cluster):
         cluster[3].kill()
         cluster[1].resume()
         for _ in range(2):
-            same([lake.metadata(topic)["properties"]["yeoul.complete"] for topic in topics], ["false", "false"])
+            assert [lake.metadata(topic)["properties"]["yeoul.complete"] for topic in topics] == ["false", "false"]
             lake.kill()
             lake.start()
         Shell(cluster[1]).output("from t-elected", notice="can lack the newest records")
@@ -80,7 +103,9 @@ def former_leader_survives(cluster):
             extend(lake, cluster[2], topic, range(30, 31))
 
 
-def epochs_go_back(cluster):
+@pytest.mark.yeoul_only
+def test_a_running_lake_follows_a_node_that_returns_from_a_snapshot_with_older_leader_epochs(single_node):
+    cluster = single_node
     node, topic = cluster[1], "t-restored"
     cluster.create_topic(topic, [[1]], TABLE)
     with Lake(node) as lake:
@@ -100,26 +125,7 @@ def epochs_go_back(cluster):
         shutil.rmtree(node.data)
         shutil.move(node.home / "snapshot", node.data)
         cluster.start(1)
-        check(cluster.partition(topic).epoch < lost_epoch, "the leader epoch has not gone back")
+        assert cluster.partition(topic).epoch < lost_epoch, "the leader epoch has not gone back"
+
         lake.complete(topic)
         extend(lake, node, topic, range(20, 21))
-
-
-def run(suite):
-    with tempfile.TemporaryDirectory(prefix="yeoul-lake-") as home, Cluster(home, properties=SETTINGS) as cluster:
-        suite.step(
-            "a table has each record once after a kill, a stop and a pause of its leaders", leaders_change, cluster
-        )
-        if cluster[1].kind != "yeoul":
-            return
-        suite.step(
-            "the lake and `yeoul sql` believe no former leader, even if no other node runs",
-            former_leader_survives,
-            cluster,
-        )
-    with tempfile.TemporaryDirectory(prefix="yeoul-lake-") as home, Cluster(home, (COMBINED,)) as cluster:
-        suite.step(
-            "a running lake follows a node that returns from a snapshot with older leader epochs",
-            epochs_go_back,
-            cluster,
-        )

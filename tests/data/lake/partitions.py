@@ -2,17 +2,18 @@
 
 import json
 import random
-import tempfile
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
+import pytest
 from kafka import KafkaProducer
 from pyarrow import parquet
 
-from tests.data.lake.erasure import NO_GRACE, erase, wait_for_table, yeoul
-from tests.data.lake.lakes import PATIENCE_SECONDS, Lake, create_topic, summary
-from tests.harness.broker import Broker
-from tests.harness.checks import check, same, wait_until
+from tests.harness.checks import wait_until
+from tests.harness.commands import yeoul
+from tests.harness.lake_erasures import NO_GRACE, erase, wait_for_table
+from tests.harness.lake_sharing import new_broker
+from tests.harness.lakes import PATIENCE_SECONDS, Lake, create_topic, summary
 
 HOUR = 3_600_000
 DAY = 24 * HOUR
@@ -64,13 +65,14 @@ class Table:
             for field in fields:
                 partition_of = field.transform.transform(table.schema().find_type(field.source_id))
                 times = parquet.ParquetFile(task.file.file_path).read(["_timestamp"])[0].cast("int64").to_pylist()
-                same(set(map(partition_of, times)), {task.file.partition[0]})
+                assert set(map(partition_of, times)) == {task.file.partition[0]}
         return transforms
 
     def verify(self):
         duckdb, table = self.lake.duckdb(), self.lake.pyiceberg(self.topic)
         rows = duckdb.sql(f"select n, epoch_ms(_timestamp), tags from lake.topics.{self.topic} order by n").fetchall()
-        same(rows, [(n, time, [str(n)] * (n % 3)) for n, time in self.times.items()])
+        assert rows == [(n, time, [str(n)] * (n % 3)) for n, time in self.times.items()]
+
         ranges = [range(-DAY, 0), range(0, HOUR), range(START + 1, START + DAY)]
         filters = {
             f"_timestamp >= '{text(it.start)}' and _timestamp < '{text(it.stop)}'": [
@@ -81,12 +83,28 @@ class Table:
         filters["_timestamp is null"] = [n for n, time in self.times.items() if time is None]
         for condition, expected in filters.items():
             found = duckdb.sql(f"select n from lake.topics.{self.topic} where {condition} order by n").fetchall()
-            same((condition, [n for (n,) in found]), (condition, expected))
-            same((condition, sorted(table.scan(condition, ("n",)).to_arrow()["n"].to_pylist())), (condition, expected))
+            assert (condition, [n for (n,) in found]) == (condition, expected)
+            assert (condition, sorted(table.scan(condition, ("n",)).to_arrow()["n"].to_pylist())) == (
+                condition,
+                expected,
+            )
+
         return self.files()
 
 
-def changes(broker, lake):
+@pytest.fixture(scope="module")
+def broker():
+    with new_broker("yeoul", properties=PROPERTIES) as broker:
+        yield broker
+
+
+@pytest.fixture(scope="module")
+def shared_lake(broker):
+    with Lake(broker, *NO_GRACE) as lake:
+        yield lake
+
+
+def test_rows_keep_their_partitions_through_merges_new_settings_a_widening_and_an_erasure(broker, lake):
     table = Table(broker, lake, "changes", "day")
     table.send([0, -1, -2, -DAY, -DAY - 1, VALID[0], VALID[-1], VALID.stop, START + DAY - 1, START + DAY])
     for number in range(7):
@@ -98,7 +116,7 @@ def changes(broker, lake):
         0.1,
     )
     alter = ["configs", "--bootstrap-server", broker.bootstrap, "--alter", "--topic", "changes", "--add-config"]
-    yeoul(*alter, "yeoul.table.mode=upsert", codes=(1,))
+    yeoul(*alter, "yeoul.table.mode=upsert", code=1)
     for setting in ("none", "hour(_timestamp)"):
         lake.kill()
         yeoul(*alter, f"yeoul.table.partition.by={setting}")
@@ -106,20 +124,13 @@ def changes(broker, lake):
         table.send([START + 1, -2, START + HOUR, -1], price=2.5)
     wait_for_table(broker, lake, erase(broker, "changes", "--key", "12"))
     del table.times[12]
-    same(sorted(table.verify(), key=str), [None] + ["day"] * 8 + ["hour"] * 4)
-    same(lake.duckdb().sql("select sum(price) from lake.topics.changes").fetchone(), (23 + 8 * 2.5,))
+
+    assert sorted(table.verify(), key=str) == [None] + ["day"] * 8 + ["hour"] * 4
+    assert lake.duckdb().sql("select sum(price) from lake.topics.changes").fetchone() == (23 + 8 * 2.5,)
 
 
-def scattered(broker, lake):
-    table = Table(broker, lake, "scattered", "hour")
-    table.send([START - number * 5 * HOUR for number in range(5000)])
-    table.send([START + 1], price=2.5)
-    files = table.verify()
-    check(None in files and len(files) <= 1002, f"{len(files)} files")
-    check("too many partitions" in lake.log.read_text(), "the lake does not warn")
-
-
-def one_day_of_thirty(broker, lake):
+@pytest.mark.nightly
+def test_duckdb_reads_at_most_a_twentieth_of_the_bytes_for_one_day_of_30(broker, lake):
     """The days alternate, so the bounds of files and row groups would not help without partitions."""
     Table(broker, lake, "month", "day").send(
         [START + number % 30 * DAY + number for number in range(6000)], padding=1000
@@ -129,28 +140,26 @@ def one_day_of_thirty(broker, lake):
         duckdb = lake.duckdb()
         before = bytes_read()
         condition = f"_timestamp >= '{text(START)}' and _timestamp < '{text(START + days * DAY)}'"
-        same(
-            duckdb.sql(f"select count(distinct to_json(t)) from lake.topics.month t where {condition}").fetchone(),
-            (200 * days,),
-        )
+        distinct = duckdb.sql(
+            f"select count(distinct to_json(t)) from lake.topics.month t where {condition}"
+        ).fetchone()
+        assert distinct == (200 * days,)
         return bytes_read() - before
 
     # The first query also loads libraries.
     _, day, month = cost(1), cost(1), cost(30)
-    check(0 < 20 * day <= month, f"{day} of {month} bytes")
-    return f"{day:,} of {month:,} bytes"
+    assert 0 < 20 * day <= month, f"{day} of {month} bytes"
+
+    print(f"{day:,} of {month:,} bytes")
 
 
-def run(suite):
-    with (
-        tempfile.TemporaryDirectory(prefix="yeoul-lake-") as home,
-        Broker(home, "yeoul", PROPERTIES) as broker,
-        Lake(broker, *NO_GRACE) as lake,
-    ):
-        suite.step(
-            "rows keep their partitions through merges, new settings, a widening and an erasure", changes, broker, lake
-        )
-        suite.nightly_step(
-            "DuckDB reads at most a twentieth of the bytes for one day of 30", one_day_of_thirty, broker, lake
-        )
-        suite.nightly_step("scattered timestamps cause a limited number of files", scattered, broker, lake)
+@pytest.mark.nightly
+def test_scattered_timestamps_cause_a_limited_number_of_files(broker, lake):
+    table = Table(broker, lake, "scattered", "hour")
+    table.send([START - number * 5 * HOUR for number in range(5000)])
+    table.send([START + 1], price=2.5)
+
+    files = table.verify()
+    assert None in files, f"{len(files)} files"
+    assert len(files) <= 1002, f"{len(files)} files"
+    assert "too many partitions" in lake.log.read_text(), "the lake does not warn"

@@ -1,13 +1,17 @@
 """A table continues when `yeoul storage restore --topic` brings its topic back."""
 
 import json
-import subprocess
-import tempfile
 
-from tests.data.lake.lakes import PATIENCE_SECONDS, Lake, create_topic, producer_for, send
-from tests.data.lake.tables import Tables
-from tests.harness.broker import Broker, yeoul_binary
-from tests.harness.checks import check, same, wait_until
+import pytest
+from confluent_kafka.admin import AdminClient
+
+from tests.data.lake.tables import ordered_rows
+from tests.harness.broker import Broker
+from tests.harness.checks import wait_until
+from tests.harness.commands import yeoul
+from tests.harness.lakes import PATIENCE_SECONDS, Lake, create_topic, producer_for, send
+
+pytestmark = [pytest.mark.nightly, pytest.mark.yeoul_only, pytest.mark.area("tables")]
 
 TOPIC = "t-restored"
 BACKUP = {
@@ -21,8 +25,7 @@ BACKUP = {
 
 
 def storage(broker, *words):
-    command = [yeoul_binary(), "storage", *words, "--bootstrap-server", broker.bootstrap, "--output", "json"]
-    return subprocess.run(command, capture_output=True, text=True)
+    return yeoul("storage", *words, "--bootstrap-server", broker.bootstrap, "--output", "json", code=None)
 
 
 def stored_ends(broker, store):
@@ -30,22 +33,22 @@ def stored_ends(broker, store):
     return [it["end_offset"] for it in report.get("partitions", [])]
 
 
-def continues():
+def test_a_table_gets_no_row_twice_when_a_restore_brings_its_topic_back(tmp_path, tmp_path_factory):
     """The same copy returns three times: at once, after its restored topic, and after another topic with its name."""
+    store = tmp_path_factory.mktemp("store")
     with (
-        tempfile.TemporaryDirectory(prefix="yeoul-lake-") as home,
-        tempfile.TemporaryDirectory(prefix="yeoul-store-") as store,
-        Broker(home, "yeoul", BACKUP | {"rsm.config.url": f"file://{store}"}) as broker,
+        Broker(tmp_path, "yeoul", BACKUP | {"rsm.config.url": f"file://{store}"}) as broker,
         Lake(broker) as lake,
     ):
-        tables = Tables(broker, lake)
+        duckdb = lake.duckdb()
+        admin = AdminClient({"bootstrap.servers": broker.bootstrap, "log_level": 0})
 
         def add(number):
             send(producer_for(broker), TOPIC, {"n": number})
-            same(sorted(tables.rows(TOPIC, "n")), [(n,) for n in range(number + 1)])
+            assert sorted(ordered_rows(duckdb, TOPIC, "n")) == [(n,) for n in range(number + 1)]
 
         def delete():
-            tables.admin.delete_topics([TOPIC])[TOPIC].result(30)
+            admin.delete_topics([TOPIC])[TOPIC].result(30)
 
         create_topic(broker, TOPIC)
         add(0)
@@ -56,7 +59,7 @@ def continues():
         for number, is_restored in (2, True), (3, True), (4, False), (5, True):
             if is_restored:
                 done = storage(broker, "restore", "--topic", TOPIC, "--topic-id", copy["topicId"])
-                check(done.returncode == 0, done.stderr)
+                assert done.returncode == 0, done.stderr
             else:
                 create_topic(broker, TOPIC)
             add(number)

@@ -7,12 +7,13 @@ import select
 import uuid
 from pathlib import Path
 
-from tests.data.schemas.registries import SECONDS_MAX, framed, record, registry_broker
-from tests.data.sql.shell import Shell
+import pytest
+
 from tests.harness import batch
-from tests.harness.checks import check, same, wait_until
+from tests.harness.checks import wait_until
 from tests.harness.clusters import error_of
-from tests.operations.security.guarded import Client
+from tests.harness.registries import SECONDS_MAX, framed, record, registry_broker
+from tests.harness.security.acls import Client
 
 ONE_TWO = b"\2\4"
 
@@ -25,87 +26,6 @@ def consumed(shell, topic, records):
     shell.fill(topic, records)
     done = shell.yeoul("consume", "--topic", topic, "--from-beginning", "--max-messages", str(len(records)))
     return [json.loads(line) for line in done.stdout.splitlines()]
-
-
-def references(shell, registry):
-    """a reference stays in the context of its schema"""
-    for context, fields in (("", ["debit", "credit"]), (":.x:", ["credit", "debit"])):
-        registry.register(f"{context}Sum", record("Sum", **dict.fromkeys(fields, "int")))
-        registry.register(f"{context}Line", record("Line", sum="Sum"), references=[reference("Sum")])
-    number = registry.register(":.x:bills-value", record("Bill", line="Line"), references=[reference("Line")])
-    header = ("__value_schema_id", b"\1" + uuid.UUID(registry.get(f"/schemas/ids/{number}")["guid"]).bytes)
-    values = consumed(shell, "bills", [framed(number, ONE_TWO), {"value": ONE_TWO, "headers": [header]}])
-    same(values, [{"line": {"sum": {"credit": 1, "debit": 2}}}] * 2)
-
-
-def repeated_ids(shell, registry):
-    """if two contexts have an id, readers take the schema of their topic"""
-    number = registry.register("sizes-value", record("Size", width="int", height="int"))
-    registry.ok("PUT", "/mode/:.y:", {"mode": "IMPORT"})
-    registry.register(":.y:points-value", record("Point", x="int", y="int"), id=number)
-    same(
-        [consumed(shell, topic, [framed(number, ONE_TWO)]) for topic in ("sizes", "points")],
-        [[{"width": 1, "height": 2}], [{"x": 1, "y": 2}]],
-    )
-
-
-def validation(shell, registry):
-    """a context takes no incompatible schema past the validation"""
-    shell.create("strict", **{"yeoul.value.schema.validation": "true"})
-    records = batch.batch(batch.record(framed(registry.register(":.z:strict-value", '"string"'), b"\0")))
-    request = (
-        "Produce",
-        11,
-        {
-            "acks": -1,
-            "timeout_ms": 30_000,
-            "topic_data": [{"name": "strict", "partition_data": [{"records": records}]}],
-        },
-    )
-    with Client(shell.broker.port) as client:
-        client.retry(*request)
-        registry.get(f"""/schemas/ids/{registry.register("strict-value", '"int"')}""")
-        same(error_of(client.ask(*request)["responses"][0]["partition_responses"][0]), "INVALID_RECORD")
-
-
-def padding(shell, registry):
-    """padding hides no deletion from the audit trail"""
-    registry.register("hidden", '"int"')
-    same([registry.call("DELETE", "/" * count + "subjects/hidden")[0] for count in (5000, 4000)], [414, 200])
-    wait_until(
-        lambda: '//subjects/hidden"' in (shell.home / "audit").read_text(), SECONDS_MAX, "the trail names the subject"
-    )
-
-
-def private_keys(shell, registry):
-    """the private key of serde_json neither loses an id nor overflows the stack"""
-    key, deep = "$serde_json::private::RawValue", "1"
-    status, response = registry.call(
-        "POST", "/subjects/raw/versions", {"schema": '"int"', "metadata": {"unset": None, key: "{"}}
-    )
-    check(status == 400 or registry.get(f"/schemas/ids/{response['id']}"), response)
-    for _ in range(150):
-        text = deep.replace("\\", "\\u005c").replace('"', "\\u0022")
-        deep = f'{"[" * 120}{{"\\u0024{key[1:]}" :"{text}"}}{"]" * 120}'
-    body = f'{{"x":{deep}}}'.encode()
-    registry.register("first", '"int"')
-    with Client(shell.broker.port) as client:
-        check(
-            client.ask("CallRegistry", 0, {"method": "POST", "path": "/subjects/deep/versions", "body": body})["status"]
-            in (400, 422),
-            "accepted",
-        )
-        records = batch.batch(batch.record(body, key=b'{"keytype":"CONFIG","subject":"deep"}'))
-        client.succeed(
-            "Produce",
-            7,
-            {
-                "acks": -1,
-                "timeout_ms": 30_000,
-                "topic_data": [{"name": "_schemas", "partition_data": [{"records": records}]}],
-            },
-        )
-    registry.get("/subjects")
 
 
 def growth_mib(broker, method, path, body, responses):
@@ -129,25 +49,102 @@ def growth_mib(broker, method, path, body, responses):
         return peak() - before
 
 
-def floods(shell, registry):
-    """short requests do not multiply large schemas in the memory"""
-    names = [f"Large{n}" for n in range(12)]
-    for name in names:
-        registry.register(name, {**record(name, n="int"), "doc": "x" * 1_000_000})
-    body = {"schema": "invalid", "references": list(map(reference, names))}
-    growth = growth_mib(shell.broker, "POST", "/compatibility/subjects/s/versions", body, 3)
-    check(growth < 400, f"the references need {growth} MiB")
-    return f"{growth} MiB"
-
-
 def with_audit(broker):
     broker.extra["yeoul.audit.file"] = broker.home / "audit"
     return broker
 
 
-def run(suite):
-    with registry_broker(suite, prepare=with_audit) as broker:
-        shell = Shell(broker)
-        for step in (references, repeated_ids, validation, padding, private_keys):
-            suite.step(f"attacks: {step.__doc__}", step, shell, broker.registry)
-        suite.nightly_step(f"attacks: {floods.__doc__}", floods, shell, broker.registry)
+@pytest.fixture(scope="module")
+def broker():
+    with registry_broker(prepare=with_audit) as broker:
+        yield broker
+
+
+def test_a_reference_stays_in_the_context_of_its_schema(shell, registry):
+    for context, fields in (("", ["debit", "credit"]), (":.x:", ["credit", "debit"])):
+        registry.register(f"{context}Sum", record("Sum", **dict.fromkeys(fields, "int")))
+        registry.register(f"{context}Line", record("Line", sum="Sum"), references=[reference("Sum")])
+
+    number = registry.register(":.x:bills-value", record("Bill", line="Line"), references=[reference("Line")])
+    header = ("__value_schema_id", b"\1" + uuid.UUID(registry.get(f"/schemas/ids/{number}")["guid"]).bytes)
+    values = consumed(shell, "bills", [framed(number, ONE_TWO), {"value": ONE_TWO, "headers": [header]}])
+    assert values == [{"line": {"sum": {"credit": 1, "debit": 2}}}] * 2
+
+
+def test_if_two_contexts_have_an_id_readers_take_the_schema_of_their_topic(shell, registry):
+    number = registry.register("sizes-value", record("Size", width="int", height="int"))
+    registry.ok("PUT", "/mode/:.y:", {"mode": "IMPORT"})
+    registry.register(":.y:points-value", record("Point", x="int", y="int"), id=number)
+
+    values = [consumed(shell, topic, [framed(number, ONE_TWO)]) for topic in ("sizes", "points")]
+    assert values == [[{"width": 1, "height": 2}], [{"x": 1, "y": 2}]]
+
+
+def test_a_context_takes_no_incompatible_schema_past_the_validation(shell, registry):
+    shell.create("strict", **{"yeoul.value.schema.validation": "true"})
+    records = batch.batch(batch.record(framed(registry.register(":.z:strict-value", '"string"'), b"\0")))
+    request = (
+        "Produce",
+        11,
+        {
+            "acks": -1,
+            "timeout_ms": 30_000,
+            "topic_data": [{"name": "strict", "partition_data": [{"records": records}]}],
+        },
+    )
+
+    with Client(shell.broker.port) as client:
+        client.retry(*request)
+        registry.get(f"""/schemas/ids/{registry.register("strict-value", '"int"')}""")
+        assert error_of(client.ask(*request)["responses"][0]["partition_responses"][0]) == "INVALID_RECORD"
+
+
+def test_padding_hides_no_deletion_from_the_audit_trail(shell, registry):
+    registry.register("hidden", '"int"')
+    assert [registry.call("DELETE", "/" * count + "subjects/hidden")[0] for count in (5000, 4000)] == [414, 200]
+
+    wait_until(
+        lambda: '//subjects/hidden"' in (shell.home / "audit").read_text(), SECONDS_MAX, "the trail names the subject"
+    )
+
+
+def test_the_private_key_of_serde_json_neither_loses_an_id_nor_overflows_the_stack(shell, registry):
+    key, deep = "$serde_json::private::RawValue", "1"
+    status, response = registry.call(
+        "POST", "/subjects/raw/versions", {"schema": '"int"', "metadata": {"unset": None, key: "{"}}
+    )
+    assert status == 400 or registry.get(f"/schemas/ids/{response['id']}"), response
+
+    for _ in range(150):
+        text = deep.replace("\\", "\\u005c").replace('"', "\\u0022")
+        deep = f'{"[" * 120}{{"\\u0024{key[1:]}" :"{text}"}}{"]" * 120}'
+    body = f'{{"x":{deep}}}'.encode()
+    registry.register("first", '"int"')
+    with Client(shell.broker.port) as client:
+        response = client.ask("CallRegistry", 0, {"method": "POST", "path": "/subjects/deep/versions", "body": body})
+        assert response["status"] in (400, 422)
+
+        records = batch.batch(batch.record(body, key=b'{"keytype":"CONFIG","subject":"deep"}'))
+        client.succeed(
+            "Produce",
+            7,
+            {
+                "acks": -1,
+                "timeout_ms": 30_000,
+                "topic_data": [{"name": "_schemas", "partition_data": [{"records": records}]}],
+            },
+        )
+    registry.get("/subjects")
+
+
+@pytest.mark.nightly
+def test_short_requests_do_not_multiply_large_schemas_in_the_memory(shell, registry):
+    names = [f"Large{n}" for n in range(12)]
+    for name in names:
+        registry.register(name, {**record(name, n="int"), "doc": "x" * 1_000_000})
+
+    body = {"schema": "invalid", "references": list(map(reference, names))}
+    growth = growth_mib(shell.broker, "POST", "/compatibility/subjects/s/versions", body, 3)
+    assert growth < 400, f"the references need {growth} MiB"
+
+    print(f"{growth} MiB")

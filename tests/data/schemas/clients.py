@@ -7,23 +7,24 @@ import json
 import subprocess
 from pathlib import Path
 
+import pytest
 from confluent_kafka import Consumer, TopicPartition
 from confluent_kafka.schema_registry import SchemaRegistryClient, header_schema_id_serializer
 from confluent_kafka.schema_registry.avro import AvroDeserializer, AvroSerializer
 from confluent_kafka.schema_registry.json_schema import JSONDeserializer, JSONSerializer
 from confluent_kafka.schema_registry.protobuf import ProtobufDeserializer, ProtobufSerializer
 from confluent_kafka.serialization import MessageField, SerializationContext
-from google.protobuf import descriptor_pb2, descriptor_pool, json_format, message_factory
+from google.protobuf import json_format
 
-from tests.compatibility.clients import javascript_client
-from tests.compatibility.clients.builds import HOME, built
 from tests.data.schemas.commands import consume, produce
-from tests.data.schemas.registries import SECONDS_MAX, record, registry_broker
-from tests.data.sql.shell import Shell
-from tests.harness.checks import check, same
+from tests.harness.clients import javascript_client
+from tests.harness.clients.builds import HOME, built
+from tests.harness.protobuf_messages import message_class
+from tests.harness.registries import SECONDS_MAX, record
 
 FOLDER = Path(__file__).resolve().parent
 KINDS = ["AVRO", "PROTOBUF", "JSON"]
+NAMES = ["python", "yeoul", "franz", "kafkajs"]
 
 
 def schema(kind, topic):
@@ -34,20 +35,6 @@ def schema(kind, topic):
         "PROTOBUF": f'syntax = "proto3"; package {topic}; message Order {{ string item = 1; int32 units = 2; }}',
         "JSON": json.dumps({"title": topic, "type": "object", "properties": properties}),
     }[kind]
-
-
-def message_class(topic):
-    """The class that `protoc` would generate."""
-    fields = [
-        {"name": name, "number": number, "type": kind, "label": "LABEL_OPTIONAL"}
-        for name, number, kind in [("item", 1, "TYPE_STRING"), ("units", 2, "TYPE_INT32")]
-    ]
-    file = descriptor_pb2.FileDescriptorProto(
-        name="order.proto", package=topic, syntax="proto3", message_type=[{"name": "Order", "field": fields}]
-    )
-    return message_factory.GetMessageClass(
-        descriptor_pool.DescriptorPool().AddSerializedFile(file.SerializeToString()).message_types_by_name["Order"]
-    )
 
 
 class Python:
@@ -68,7 +55,7 @@ class Python:
         context = SerializationContext(topic, MessageField.VALUE, [])
         self.producer.produce(topic, serializer(value, context), headers=context.headers)
         self.producer.list_topics(topic, SECONDS_MAX)
-        same(self.producer.flush(SECONDS_MAX), 0)
+        assert self.producer.flush(SECONDS_MAX) == 0
 
     def read(self, topic, kind, count):
         consumer = Consumer(
@@ -97,7 +84,7 @@ class Commands:
 
     def read(self, topic, _kind, count):
         values = [json.loads(line) for line in consume(self.shell, topic, count).splitlines()]
-        same(self.shell.rows(f"select item, units from {topic} order by _offset"), values)
+        assert self.shell.rows(f"select item, units from {topic} order by _offset") == values
         return values
 
 
@@ -107,7 +94,7 @@ class Program:
 
     def call(self, *words):
         done = subprocess.run([*self.command, *words], capture_output=True, text=True, timeout=SECONDS_MAX)
-        check(done.returncode == 0, f"{self.name} {words}: {done.stderr}")
+        assert done.returncode == 0, f"{self.name} {words}: {done.stderr}"
         return done.stdout
 
     def write(self, topic, kind, value):
@@ -132,53 +119,43 @@ def exchange(shell, kind, writers, readers):
     topic = "_".join([kind.lower(), *(writer.name for writer in writers)])
     shell.create(topic)
     values = [{"item": f"{writer.name} 여울", "units": -index - 1} for index, writer in enumerate(writers)]
-    for writer, value in zip(writers, values):
+    for writer, value in zip(writers, values, strict=True):
         writer.write(topic, kind, value)
     for reader in readers:
-        same((reader.name, reader.read(topic, kind, len(values))), (reader.name, values))
-    same(shell.broker.registry.get(f"/subjects/{topic}-value/versions"), [1])
+        assert (reader.name, reader.read(topic, kind, len(values))) == (reader.name, values)
+    assert shell.broker.registry.get(f"/subjects/{topic}-value/versions") == [1]
 
 
-def run(suite):
-    with registry_broker(suite) as broker:
-        shell = Shell(broker)
-        clients, headers = (
-            [Python(shell), Commands(shell)],
-            Python(shell, "headers", {"schema.id.serializer": header_schema_id_serializer}),
-        )
-        for kind in KINDS:
-            suite.step(
-                f"{kind}: Python and the commands share a schema, also with a GUID in a header",
-                exchange,
-                shell,
-                kind,
-                [*clients, headers],
-                clients,
-            )
-        if not suite.nightly("franz-go and KafkaJS"):
-            return
-        clients += programs(shell)
-        kafkajs = clients[-1]
-        for kind in KINDS:
-            for first, client in enumerate(clients):
-                writers = clients[first:] + clients[:first]
-                if kind == "PROTOBUF" and client is kafkajs:
-                    suite.step(
-                        f"{kind}: KafkaJS and the commands read the records of all four",
-                        exchange,
-                        shell,
-                        kind,
-                        writers,
-                        [kafkajs, clients[1]],
-                    )
-                    continue
-                # KafkaJS omits Protobuf's message indexes, so Python and franz-go cannot read its records with any registry.
-                writers = [writer for writer in writers if kind != "PROTOBUF" or writer is not kafkajs]
-                suite.step(
-                    f"{kind}: four clients read the records of {len(writers)} after {client.name} registers",
-                    exchange,
-                    shell,
-                    kind,
-                    writers,
-                    clients,
-                )
+@pytest.fixture(scope="module")
+def clients(shell):
+    return [Python(shell), Commands(shell)]
+
+
+@pytest.fixture(scope="module")
+def four_clients(shell, clients):
+    return {client.name: client for client in [*clients, *programs(shell)]}
+
+
+@pytest.fixture(scope="module")
+def header_writer(shell):
+    return Python(shell, "headers", {"schema.id.serializer": header_schema_id_serializer})
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_python_and_the_commands_share_a_schema_also_with_a_guid_in_a_header(shell, clients, header_writer, kind):
+    exchange(shell, kind, [*clients, header_writer], clients)
+
+
+@pytest.mark.nightly
+@pytest.mark.parametrize("first", NAMES)
+@pytest.mark.parametrize("kind", KINDS)
+def test_four_clients_read_each_others_records_after_the_first_has_registered(shell, four_clients, kind, first):
+    start = NAMES.index(first)
+    writers, readers = NAMES[start:] + NAMES[:start], NAMES
+    # KafkaJS omits Protobuf's message indexes, so Python and franz-go cannot read its records with any registry.
+    if kind == "PROTOBUF" and first == "kafkajs":
+        readers = ["kafkajs", "yeoul"]
+    elif kind == "PROTOBUF":
+        writers.remove("kafkajs")
+
+    exchange(shell, kind, [four_clients[name] for name in writers], [four_clients[name] for name in readers])

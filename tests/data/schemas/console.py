@@ -4,24 +4,23 @@ import contextlib
 import datetime
 import decimal
 import json
-import os
 import socket
 import struct
 import subprocess
-import sys
 import uuid
-from pathlib import Path
-from unittest.mock import patch
 from urllib.parse import quote
 
+import pytest
 from confluent_kafka import Producer
 
-from tests.data.schemas.registries import SECONDS_MAX, Registry, avro, framed, record, registry_broker
 from tests.harness.broker import yeoul_binary
-from tests.harness.checks import check, same, wait_until
-from tests.operations.console.browsers import RUN_SECONDS_MAX, node
-from tests.operations.console.web import Browser, add_console, basic, console_broker, wait_for_console
-from tests.operations.security.guarded import Client, acl, add_logins
+from tests.harness.checks import wait_until
+from tests.harness.console.chromium import RUN_SECONDS_MAX, node
+from tests.harness.console.web import Browser, add_console, basic, console_broker, wait_for_console
+from tests.harness.registries import SECONDS_MAX, Registry, avro, framed, record, registry_broker
+from tests.harness.security.acls import Client, acl, add_logins
+
+pytestmark = pytest.mark.usefixtures("duckdb_in_path")
 
 ORDER = record(
     "Order",
@@ -53,16 +52,19 @@ def write(broker, topic, *messages):
     producer.list_topics(topic, SECONDS_MAX)
     for key, value, *headers in messages:
         producer.produce(topic, value, key, 0, headers=headers)
-    same(producer.flush(SECONDS_MAX), 0)
+    assert producer.flush(SECONDS_MAX) == 0
 
 
 def fill(broker):
     """Registers the ids 1 to 6, and writes their messages."""
     register = broker.registry.register
-    same(
-        [register("orders-value", ORDER), register("orders-value", NEW_ORDER), register("orders-key", '"string"')],
-        [1, 2, 3],
-    )
+    ids = [
+        register("orders-value", ORDER),
+        register("orders-value", NEW_ORDER),
+        register("orders-key", '"string"'),
+    ]
+    assert ids == [1, 2, 3]
+
     register(ODD_SUBJECT, 'syntax = "proto3"; message Money { int64 won = 1; }', "PROTOBUF")
     register(
         "mixed-value",
@@ -93,13 +95,55 @@ def messages(browser, topic, query=""):
     return browser.api(f"/topics/{topic}/messages?start=oldest&{query}")["messages"]
 
 
-def lists(broker):
+def stored(browser, topic, offset, part="value"):
+    return browser.get(f"/topics/{topic}?partition=0&offset={offset}&raw={part}").body
+
+
+def alice_sees_only_orders(broker):
+    """Schema 1 belongs to `orders`, and schema 5 to `mixed`."""
+    with Client(broker.login_port, "admin") as admin:
+        admin.set_acls(acl("alice", "READ", "TOPIC", "orders"))
+    write(broker, "orders", (None, avro(1, ORDER, order(1))), (None, framed(5, b"\0\x0a\x02\x08\x07")))
+    assert "won" in messages(Browser(broker, basic("admin")), "orders")[-1]["value"]["text"], (
+        "the administrator sees bytes"
+    )
+
+    alice = Browser(broker, basic("alice"))
+    own, forged = (it["value"] for it in messages(alice, "orders"))
+    assert "울산" in own["text"], (own, forged)
+    assert "text" not in forged, (own, forged)
+    assert "Describe" in forged["decoding_error"], (own, forged)
+    assert {row["subject"].split("-")[0] for row in alice.api("/schemas")["subjects"]} == {"orders"}
+
+    for path in ["mixed-value", "absent-value", "ids/5", "ids/05"]:
+        alice.api(f"/schemas/{path}", status=403)
+
+
+def restart(broker, url):
+    broker.stop()
+    broker.spawn("--schema-registry", url)
+    wait_until(broker.answers, SECONDS_MAX, "the broker answers")
+    wait_until(
+        lambda: Browser(broker).request("GET", "/topics/orders?partition=0&offset=0&raw=value").status == 200,
+        SECONDS_MAX,
+        "the topic is readable",
+    )
+
+
+@pytest.fixture(scope="module")
+def broker(duckdb_in_path):
+    with registry_broker({"num.partitions": 3}, add_console) as broker:
+        wait_for_console(broker)
+        fill(broker)
+        yield broker
+
+
+def test_lists_decode_keys_and_values_and_downloads_keep_the_bytes(broker):
     browser = Browser(broker)
     found = messages(browser, "orders", "limit=500")
-    same(
-        [(it["key"]["text"], json.loads(it["value"]["text"])["number"]) for it in found],
-        [(f"c-{n}", n) for n in range(500)],
-    )
+    decoded = [(it["key"]["text"], json.loads(it["value"]["text"])["number"]) for it in found]
+    assert decoded == [(f"c-{n}", n) for n in range(500)]
+
     page = (
         browser.get("/topics/orders?follow=yes")
         .says('"total": 12.50', '"paid": "2026-01-02T00:00:00Z"', f"key c-{COUNT - 1}")
@@ -107,62 +151,65 @@ def lists(broker):
     )
     browser.get(page.one("a", href="/schemas/ids/2")["href"]).says("orders-value, version 2", '"points"')
     browser.get("/topics/orders/erase?partition=0&offset=5").says('"number": 5')
-    same(browser.get("/topics/orders?partition=0&offset=0&raw=value").body, avro(1, ORDER, order(0)))
-    check("base64" in messages(browser, "orders", "as=hex")[0]["value"], "hex is decoded")
+    assert browser.get("/topics/orders?partition=0&offset=0&raw=value").body == avro(1, ORDER, order(0))
+    assert "base64" in messages(browser, "orders", "as=hex")[0]["value"], "hex is decoded"
 
 
-def formats(broker):
+def test_all_formats_are_decoded_also_beside_broken_values(broker):
     found = messages(browser := Browser(broker), "mixed")
     protobuf, broken, unknown, note, with_header, plain = (it["value"] for it in found)
-    same(
-        [protobuf["text"], note["text"], json.loads(with_header["text"])["number"], plain["text"]],
-        ['{"sum":{"won":7}}', '{"text":"hi"}', 7, "plain"],
-    )
-    check(
-        "does not match schema 5" in broken["decoding_error"] and "schema 99 is unknown" in unknown["decoding_error"],
-        found,
-    )
-    check("schema_id" not in found[0]["key"], "a number counts as a schema id")
+    shown = [protobuf["text"], note["text"], json.loads(with_header["text"])["number"], plain["text"]]
+    assert shown == ['{"sum":{"won":7}}', '{"text":"hi"}', 7, "plain"]
+    assert "does not match schema 5" in broken["decoding_error"], found
+    assert "schema 99 is unknown" in unknown["decoding_error"], found
+    assert "schema_id" not in found[0]["key"], "a number counts as a schema id"
+
     browser.get(f"/schemas/ids/{with_header['schema_id']}").says("orders-value, version 1")
 
 
-def searches(broker):
-    for query, offset in [("q=" + quote('"number":417,'), 417), *((f"key=c-{n}", n) for n in (1, 2, 3))]:
-        same([it["offset"] for it in messages(Browser(broker), "orders", query)], [offset])
+@pytest.mark.parametrize(
+    ("query", "offset"), [("q=" + quote('"number":417,'), 417), *((f"key=c-{n}", n) for n in (1, 2, 3))]
+)
+def test_a_search_finds_decoded_text_and_keys(broker, query, offset):
+    assert [it["offset"] for it in messages(Browser(broker), "orders", query)] == [offset]
 
 
-def queries(broker):
+def test_sql_has_the_types_of_the_schema(broker):
     result = Browser(broker).api(
         "/sql?q=" + quote("select sum(total), max(paid), max(points), min(_key), count(distinct number) from orders")
     )
-    same(
-        [column["type"] for column in result["columns"]],
-        ["DECIMAL(38,2)", "TIMESTAMP WITH TIME ZONE", "BIGINT", "VARCHAR", "BIGINT"],
-    )
-    same(result["rows"], [["7500.00", "2026-01-02 00:00:00+00", None, "c-0", str(COUNT)]])
+    assert [column["type"] for column in result["columns"]] == [
+        "DECIMAL(38,2)",
+        "TIMESTAMP WITH TIME ZONE",
+        "BIGINT",
+        "VARCHAR",
+        "BIGINT",
+    ]
+    assert result["rows"] == [["7500.00", "2026-01-02 00:00:00+00", None, "c-0", str(COUNT)]]
+
     Browser(broker).get("/sql?q=from+mixed").says("are not decoded", "6 rows")
 
 
-def pages(broker):
+def test_pages_show_subjects_versions_and_differences(broker):
     browser = Browser(broker)
-    same(
-        browser.get("/topics/orders/schemas").page.one("table").rows(),
-        [["orders-key", "Avro", "1", "3"], ["orders-value", "Avro", "2", "2"]],
-    )
-    same(
-        browser.submit(browser.get("/schemas"), "Filter subjects", q="note").page.one("table").rows(),
-        [["mixed-Note", "JSON Schema", "1", "6"]],
-    )
+    subjects = browser.get("/topics/orders/schemas").page.one("table").rows()
+    assert subjects == [["orders-key", "Avro", "1", "3"], ["orders-value", "Avro", "2", "2"]]
+    filtered = browser.submit(browser.get("/schemas"), "Filter subjects", q="note").page.one("table").rows()
+    assert filtered == [["mixed-Note", "JSON Schema", "1", "6"]]
+
     latest = browser.get("/schemas/orders-value").says(
         "Avro, 2 versions, compatibility BACKWARD, topic orders", "Changes from version 1 to 2"
     )
     (added,) = latest.page.all("ins")
-    check('"points"' in added.text and "<b>" in added.text and not latest.page.all("del"), latest.text)
-    check(
-        '"points"' in browser.submit(latest, "Show version", version=1, compare=2).page.one("del").text,
-        "the reverse removes nothing",
+    assert '"points"' in added.text, latest.text
+    assert "<b>" in added.text, latest.text
+    assert not latest.page.all("del"), latest.text
+    assert '"points"' in browser.submit(latest, "Show version", version=1, compare=2).page.one("del").text, (
+        "the reverse removes nothing"
     )
-    same([lines["change"] for lines in browser.api("/schemas/orders-value")["difference"]], ["same", "added", "same"])
+    changes = [lines["change"] for lines in browser.api("/schemas/orders-value")["difference"]]
+    assert changes == ["same", "added", "same"]
+
     browser.get(browser.get("/schemas/mixed-value").page.one("li").one("a")["href"]).says("message Money")
     broker.registry.ok("DELETE", "/subjects/orders-value/versions/1")
     Browser(broker, {"Accept-Language": "ko"}).get("/schemas/orders-value?version=1").says("버전 1 (삭제됨)")
@@ -170,7 +217,7 @@ def pages(broker):
         browser.get(f"/schemas/{path}", 404)
 
 
-def produces(broker):
+def test_a_new_message_gets_the_topics_schema_and_one_without_it_gets_a_mark(broker):
     browser, register = Browser(broker), broker.registry.register
     item = record("Item", n="long")
     key_id, value_id = register("stock-key", '"string"'), register("stock-value", item)
@@ -180,19 +227,23 @@ def produces(broker):
     browser.submit(browser.get("/topics/stock/produce"), "Produce message", key="b", value='{"n": 3}', partition=0)
     browser.submit(browser.get("/topics/stock/produce?partition=0&offset=1"), "Produce message", value='{"n": 4}')
     browser.api("/topics/stock/messages", "POST", {"copy_of": {"partition": 0, "offset": 0}}, 201)
-    check(
-        "does not fit" in str(browser.api("/topics/stock/messages", "POST", {"value": '{"n": "x"}'}, 400)),
-        "the error has no reason",
+
+    assert "does not fit" in str(browser.api("/topics/stock/messages", "POST", {"value": '{"n": "x"}'}, 400)), (
+        "the error has no reason"
     )
+
     browser.api("/topics/stock/messages", "POST", {"value": {"base64": "eA=="}}, 400)
     browser.api("/topics/stock/messages", "POST", {"value": "x", "value_schema": "none", "partition": 0}, 201)
-    same(stored(browser, "stock", 2, "key"), avro(key_id, "string", "b"))
-    same(
-        [stored(browser, "stock", offset) for offset in range(2, 6)],
-        [*(avro(value_id, item, {"n": n}) for n in (3, 4, 1)), b"x"],
-    )
+    assert stored(browser, "stock", 2, "key") == avro(key_id, "string", "b")
+    assert [stored(browser, "stock", offset) for offset in range(2, 6)] == [
+        *(avro(value_id, item, {"n": n}) for n in (3, 4, 1)),
+        b"x",
+    ]
+
     found = messages(browser, "stock")
-    same(([it["offset"] for it in found if it["value"].get("lacks_schema")], found[3]["headers"]), ([0, 5], []))
+    assert [it["offset"] for it in found if it["value"].get("lacks_schema")] == [0, 5]
+    assert found[3]["headers"] == []
+
     done = subprocess.run(
         [
             yeoul_binary(),
@@ -209,11 +260,11 @@ def produces(broker):
         text=True,
         timeout=SECONDS_MAX,
     )
-    same([it["offset"] for it in map(json.loads, done.stdout.splitlines()) if it.get("valueLacksSchema")], [0, 5])
-    check("value at offset 0 of stock-0: it has no schema id" in done.stderr, done.stderr)
+    assert [it["offset"] for it in map(json.loads, done.stdout.splitlines()) if it.get("valueLacksSchema")] == [0, 5]
+    assert "value at offset 0 of stock-0: it has no schema id" in done.stderr, done.stderr
 
 
-def other_schemas(broker):
+def test_another_topics_schema_gets_a_mark_or_a_refusal_and_a_key_keeps_its_producers_version(broker):
     """Schema 1 belongs to `orders`."""
     browser, register = Browser(broker), broker.registry.register
     old, _, _ = (
@@ -222,76 +273,45 @@ def other_schemas(broker):
         register("bins-value", '"long"'),
     )
     write(broker, "bins", (framed(old, b"\x02"), avro(1, ORDER, order(1))))
-    check(messages(browser, "bins")[0]["value"]["lacks_schema"], "the value has no mark")
-    check(
-        "another topic" in str(browser.api("/topics/bins/messages", "POST", {"value": "{}", "value_schema": "1"}, 400)),
-        "the error has no reason",
-    )
+
+    assert messages(browser, "bins")[0]["value"]["lacks_schema"], "the value has no mark"
+    assert "another topic" in str(
+        browser.api("/topics/bins/messages", "POST", {"value": "{}", "value_schema": "1"}, 400)
+    ), "the error has no reason"
+
     browser.api("/topics/bins/messages", "POST", {"key": '{"n": 1}', "partition": 0}, 201)
-    same(stored(browser, "bins", 1, "key"), framed(old, b"\x02"))
+    assert stored(browser, "bins", 1, "key") == framed(old, b"\x02")
 
 
-def produces_without_subject(broker):
+def test_record_types_and_earlier_messages_also_name_the_schema(broker):
     browser, message = Browser(broker), {"value": '{"n": 1}', "partition": 0}
     deposit, withdrawal = (
         broker.registry.register(f"bank-{name}", record(name, n="long")) for name in ("Deposit", "Withdrawal")
     )
     for topic, value in [("bank", None), ("east.bank", framed(deposit, b"\x04")), ("elsewhere", framed(99, b"abcd"))]:
         write(broker, topic, (b"k", value))
+
     for topic, reason in [("bank", "several schemas"), ("elsewhere", "schema 99 is unknown")]:
-        check(
-            reason in str(browser.api(f"/topics/{topic}/messages", "POST", message, 400)), f"the error lacks `{reason}`"
+        assert reason in str(browser.api(f"/topics/{topic}/messages", "POST", message, 400)), (
+            f"the error lacks `{reason}`"
         )
+
     browser.api("/topics/bank/messages", "POST", {**message, "value_schema": str(withdrawal)}, 201)
     browser.api("/topics/east.bank/messages", "POST", message, 201)
-    same(
-        [stored(browser, topic, 1) for topic in ("bank", "east.bank")],
-        [framed(withdrawal, b"\x02"), framed(deposit, b"\x02")],
-    )
+    values = [stored(browser, topic, 1) for topic in ("bank", "east.bank")]
+    assert values == [framed(withdrawal, b"\x02"), framed(deposit, b"\x02")]
+
     write(broker, "bank", (None, b"plain"))
-    same(browser.api("/topics/bank/messages?partition=0&offset=2")["messages"][0]["value"].get("lacks_schema"), True)
+    assert browser.api("/topics/bank/messages?partition=0&offset=2")["messages"][0]["value"].get("lacks_schema") is True
+
     write(broker, "elsewhere", (framed(98, b"abcd"), framed(99, b"abcd")))
-    check(
-        "schema 98 is unknown" in str(browser.api("/topics/elsewhere/messages", "POST", {"key": "k"}, 400)),
-        "the tombstone has another error",
+    assert "schema 98 is unknown" in str(browser.api("/topics/elsewhere/messages", "POST", {"key": "k"}, 400)), (
+        "the tombstone has another error"
     )
 
 
-def stored(browser, topic, offset, part="value"):
-    return browser.get(f"/topics/{topic}?partition=0&offset={offset}&raw={part}").body
-
-
-def in_chromium(broker):
-    paths = [
-        "/schemas/orders-value?compare=1",
-        "/schemas/mixed-value",
-        f"/schemas/{quote(ODD_SUBJECT, safe='')}",
-        "/schemas/ids/1",
-        "/topics/mixed",
-    ]
-    done = subprocess.run(node("check.mjs", broker, *paths), capture_output=True, text=True, timeout=RUN_SECONDS_MAX)
-    check(done.returncode == 0, done.stdout + done.stderr)
-
-
-def alice_sees_only_orders(broker):
-    """Schema 1 belongs to `orders`, and schema 5 to `mixed`."""
-    with Client(broker.login_port, "admin") as admin:
-        admin.set_acls(acl("alice", "READ", "TOPIC", "orders"))
-    write(broker, "orders", (None, avro(1, ORDER, order(1))), (None, framed(5, b"\0\x0a\x02\x08\x07")))
-    check(
-        "won" in messages(Browser(broker, basic("admin")), "orders")[-1]["value"]["text"],
-        "the administrator sees bytes",
-    )
-    alice = Browser(broker, basic("alice"))
-    own, forged = (it["value"] for it in messages(alice, "orders"))
-    check("울산" in own["text"] and "text" not in forged and "Describe" in forged["decoding_error"], (own, forged))
-    same({row["subject"].split("-")[0] for row in alice.api("/schemas")["subjects"]}, {"orders"})
-    for path in ["mixed-value", "absent-value", "ids/5", "ids/05"]:
-        alice.api(f"/schemas/{path}", status=403)
-
-
-def own_permissions(suite):
-    with registry_broker(suite, prepare=lambda broker: add_console(add_logins(broker))) as broker:
+def test_a_viewer_sees_only_the_schemas_of_permitted_topics():
+    with registry_broker(prepare=lambda broker: add_console(add_logins(broker))) as broker:
         registry = Registry(broker.registry.url, "admin:admin-secret")
         registry.register("orders-value", ORDER)
         for number in range(3):
@@ -302,65 +322,41 @@ def own_permissions(suite):
         alice_sees_only_orders(broker)
 
 
-def external_permissions(other):
-    with console_broker({"yeoul.console.registry.url": other.registry.url}, has_logins=True) as broker:
+def test_a_viewer_sees_only_the_schemas_of_permitted_topics_in_another_registry(registry):
+    with console_broker({"yeoul.console.registry.url": registry.url}, has_logins=True) as broker:
         alice_sees_only_orders(broker)
 
 
-def restart(broker, url):
-    broker.stop()
-    broker.spawn("--schema-registry", url)
-    wait_until(broker.answers, SECONDS_MAX, "the broker answers")
-    wait_until(
-        lambda: Browser(broker).request("GET", "/topics/orders?partition=0&offset=0&raw=value").status == 200,
-        SECONDS_MAX,
-        "the topic is readable",
-    )
-
-
-def without_own_registry(other):
+def test_it_explains_a_missing_and_an_unreachable_registry_and_the_flag_helps(registry):
     with console_broker() as broker, contextlib.closing(socket.socket()) as closed:
         browser = Browser(broker)
         write(broker, "orders", (None, avro(1, ORDER, order(1))))
         for path in ["/topics/orders", "/topics/orders?q=city", "/topics/orders?partition=0&offset=0"]:
             browser.get(path).says("schema 1 is unknown", "--schema-registry URL")
         browser.get("/schemas").says("yeoul.registry.listener")
-        restart(broker, other.registry.url)
+        restart(broker, registry.url)
         browser.get("/topics/orders").says('"city": "울산"')
         closed.bind(("127.0.0.1", 0))
         restart(broker, f"http://user:hush@127.0.0.1:{closed.getsockname()[1]}")
+
         for path, status in [("/topics/orders", 200), ("/schemas", 503), ("/sql?q=from+orders", 503)]:
-            check(
-                b"hush" not in browser.get(path, status).says("is unavailable").body + broker.log.read_bytes(),
-                "the password appears",
+            assert b"hush" not in browser.get(path, status).says("is unavailable").body + broker.log.read_bytes(), (
+                "the password appears"
             )
+
         write(broker, "notes", (None, b"plain"))
         for topic, status in [("notes", 201), ("orders", 503)]:
             browser.api(f"/topics/{topic}/messages", "POST", {"key": "k", "value": "{}"}, status)
 
 
-@patch.dict(os.environ, PATH=f"{Path(sys.executable).parent}:{os.environ['PATH']}")
-def run(suite):
-    with registry_broker(suite, {"num.partitions": 3}, add_console) as broker:
-        wait_for_console(broker)
-        fill(broker)
-        suite.step("console: lists decode keys and values, and downloads keep the bytes", lists, broker)
-        suite.step("console: all formats are decoded, also beside broken values", formats, broker)
-        suite.step("console: a search finds decoded text and keys", searches, broker)
-        suite.step("console: SQL has the types of the schema", queries, broker)
-        suite.step("console: pages show subjects, versions and differences", pages, broker)
-        suite.step("console: a new message gets the topic's schema, and one without it gets a mark", produces, broker)
-        suite.step(
-            "console: another topic's schema gets a mark or a refusal, and a key keeps its producers' version",
-            other_schemas,
-            broker,
-        )
-        suite.step("console: record types and earlier messages also name the schema", produces_without_subject, broker)
-        suite.step("console: a viewer sees only the schemas of permitted topics", own_permissions, suite)
-        suite.step("console: the same holds with another registry", external_permissions, broker)
-        suite.step(
-            "console: it explains a missing and an unreachable registry, and the flag helps",
-            without_own_registry,
-            broker,
-        )
-        suite.nightly_step("console: the pages are accessible, and fit the window", in_chromium, broker)
+@pytest.mark.nightly
+def test_the_pages_are_accessible_and_fit_the_window(broker):
+    paths = [
+        "/schemas/orders-value?compare=1",
+        "/schemas/mixed-value",
+        f"/schemas/{quote(ODD_SUBJECT, safe='')}",
+        "/schemas/ids/1",
+        "/topics/mixed",
+    ]
+    done = subprocess.run(node("check.mjs", broker, *paths), capture_output=True, text=True, timeout=RUN_SECONDS_MAX)
+    assert done.returncode == 0, done.stdout + done.stderr

@@ -6,13 +6,19 @@ import itertools
 import json
 import threading
 
-from tests.compatibility.systems.connect import Worker
-from tests.compatibility.systems.program import write_properties
-from tests.data.lake.lakes import Lake, create_topic
+import pytest
+
 from tests.data.schemas.postgres import SECONDS_MAX, lines
-from tests.harness.checks import check, same, wait_until
+from tests.data.schemas.upserts import PROPERTIES
+from tests.harness.checks import wait_until
+from tests.harness.connect import Worker
+from tests.harness.lakes import Lake, create_topic
 from tests.harness.ports import reserve_port
 from tests.harness.postgres import connector, converters, database, plugins
+from tests.harness.program import write_properties
+from tests.harness.registries import registry_broker
+
+pytestmark = [pytest.mark.nightly, pytest.mark.area("upserts")]
 
 FLAT = {"transforms.flat.type": "io.debezium.transforms.ExtractNewRecordState"}
 DELETES = "transforms.flat.delete.tombstone.handling.mode"
@@ -100,8 +106,10 @@ def apicurio_api(registry):
 
     with http.server.ThreadingHTTPServer(("127.0.0.1", reserve_port()), Handler) as server:
         threading.Thread(target=server.serve_forever, daemon=True).start()
-        yield f"http://127.0.0.1:{server.server_port}/apis/registry/v3"
-        server.shutdown()
+        try:
+            yield f"http://127.0.0.1:{server.server_port}/apis/registry/v3"
+        finally:
+            server.shutdown()
 
 
 def prepare(broker, port, apicurio):
@@ -142,7 +150,13 @@ def rows(duckdb, table):
     return lines(duckdb.sql(f"select {columns} from lake.topics.{table}").fetchall())
 
 
-def follow(broker):
+@pytest.fixture
+def broker():
+    with registry_broker(PROPERTIES) as broker:
+        yield broker
+
+
+def test_postgresql_equals_its_tables_with_each_converter_and_usual_transform(broker):
     port, flags = reserve_port(), ["--topics", ".*_goods", "--schema-registry", broker.registry.url]
     with database(port) as sql, apicurio_api(broker.registry) as apicurio, Lake(broker, *flags) as lake:
         sql(CREATE + INSERT.format(0, 19))
@@ -150,20 +164,22 @@ def follow(broker):
         duckdb = lake.duckdb().execute("set timezone = 'UTC'")
 
         def is_equal(table):
-            check(worker.check_running() and "FAILED" not in dict(worker.states()), worker.last_words())
+            assert worker.check_running(), worker.last_words()
+            assert "FAILED" not in dict(worker.states()), worker.last_words()
             return '"price"' in json.dumps(lake.complete(table)["schemas"]) and rows(duckdb, table) == source
 
         with worker:
             for change in ("", INSERT.format(20, 39) + CHANGES):
                 source = sorted(sql(f"{change} select {COLUMNS} from goods").splitlines())
                 for table in tables:
-                    wait_until(lambda: is_equal(table), SECONDS_MAX, f"{table} has the rows of PostgreSQL", pause=1)
-        same(
-            [
-                table
-                for table in tables
-                if lake.complete(table)["properties"].keys() & {"yeoul.warnings", "yeoul.error-rows"}
-            ],
-            [],
-        )
-    return f"{len(tables)} tables"
+                    wait_until(
+                        lambda table=table: is_equal(table), SECONDS_MAX, f"{table} has the rows of PostgreSQL", pause=1
+                    )
+        with_problems = [
+            table
+            for table in tables
+            if lake.complete(table)["properties"].keys() & {"yeoul.warnings", "yeoul.error-rows"}
+        ]
+        assert with_problems == []
+
+    print(f"{len(tables)} tables")

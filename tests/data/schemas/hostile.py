@@ -5,16 +5,17 @@ import json
 import os
 import shutil
 import signal
-import tempfile
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+import pytest
+
 from tests.data.schemas.console import messages, write
-from tests.data.schemas.registries import SECONDS_MAX, add_registry, avro, framed, record, registry_broker
 from tests.harness.broker import yeoul_binary
-from tests.harness.checks import check, same, wait_until
-from tests.operations.console.web import Browser, add_console
-from tests.stress.hostile.small import Small
+from tests.harness.checks import wait_until
+from tests.harness.console.web import Browser, add_console, wait_for_console
+from tests.harness.registries import SECONDS_MAX, add_registry, avro, framed, record, registry_broker
+from tests.harness.small_machines import Small
 
 DEEP = 30_000
 INVALID = [
@@ -58,32 +59,18 @@ def shared_child(broker):
     )[-1]
 
 
-def starts_on_demand(broker):
-    broker.registry.get("/subjects")
-    same(children(broker), [])
-    broker.script.unlink()
-    broker.script.write_text("another program")
-    broker.registry.register("first", '"int"')
-    for number in (signal.SIGKILL, signal.SIGSTOP):
-        with contextlib.suppress(ProcessLookupError):
-            os.kill(shared_child(broker), number)
-        broker.registry.register(number.name, record(number.name))
-
-
 def rejection(broker, kind, schema):
     status, response = broker.registry.call(
         "POST", "/subjects/hostile/versions", {"schema": schema, "schemaType": kind}
     )
-    check(
-        (status, response.get("error_code")) == (422, 42201) and "root:" not in response["message"],
-        f"{schema[:40]}: {status} {response}",
-    )
+    assert (status, response.get("error_code")) == (422, 42201), f"{schema[:40]}: {status} {response}"
+    assert "root:" not in response["message"], f"{schema[:40]}: {status} {response}"
     return response["message"]
 
 
 def schemas_are_rejected(broker):
     for kind, schema in INVALID:
-        check(len(rejection(broker, kind, schema)) < 2000, "the error repeats the schema")
+        assert len(rejection(broker, kind, schema)) < 2000, "the error repeats the schema"
     broker.registry.register("hostile", '"long"')
 
 
@@ -94,13 +81,8 @@ def passes_attacks(broker, name):
         broker.registry.register(name, record(name))
         has_passed = not all(attack.done() for attack in attacks)
         for attack in attacks:
-            check("MiB of memory" in attack.result(), attack.result())
+            assert "MiB of memory" in attack.result(), attack.result()
         return has_passed
-
-
-def others_pass(broker):
-    """A schema has 300 ms in the shared child. On an overloaded machine, it can miss them, and then counts as slow."""
-    check(any(passes_attacks(broker, f"Innocent{number}") for number in range(5)), "each schema waited for all attacks")
 
 
 def values_spare_their_neighbours(broker):
@@ -116,47 +98,67 @@ def values_spare_their_neighbours(broker):
     good = avro(number, schema, {"nulls": [], "next": None})
     bombs = [framed(number, b"\xfe" * 8 + b"\1\0\0"), framed(number, b"\0\2" * 100_000 + b"\0\0"), framed(900, b"\0")]
     write(broker, "bombs", *((None, value) for bomb in bombs for value in (bomb, good)))
+    wait_for_console(broker)
     values = [it["value"] for it in messages(Browser(broker), "bombs")]
-    same([value.get("text") for value in values], [None, '{"nulls":[],"next":null}'] * 3)
-    check("too much time or memory" in values[4]["decoding_error"], values[4])
+    assert [value.get("text") for value in values] == [None, '{"nulls":[],"next":null}'] * 3
+    assert "too much time or memory" in values[4]["decoding_error"], values[4]
 
 
-def small_broker():
-    with tempfile.TemporaryDirectory(prefix="yeoul-schemas-") as home, add_console(add_registry(Small(home))) as broker:
+@pytest.fixture(scope="module")
+def broker():
+    with registry_broker(prepare=as_script) as broker:
+        yield broker
+
+
+@pytest.mark.nightly
+def test_a_broker_with_256_mb_has_small_parsers_and_still_decodes(tmp_path):
+    with add_console(add_registry(Small(tmp_path))) as broker:
         limits = Path(f"/proc/{shared_child(broker)}/limits").read_text()
-        check(f" {16 << 20} " in limits, f"a shared parser has these limits: {limits}")
+        assert f" {16 << 20} " in limits, f"a shared parser has these limits: {limits}"
+
         schemas_are_rejected(broker)
         rejection(broker, *GREEDY)
         values_spare_their_neighbours(broker)
 
 
-def ends_when_idle(broker):
+# It is the first test of the shared broker, because that must not have a parser yet.
+def test_the_parser_starts_on_demand_also_from_a_replaced_file_and_after_its_death(broker):
+    broker.registry.get("/subjects")
+    assert children(broker) == []
+
+    broker.script.unlink()
+    broker.script.write_text("another program")
+    broker.registry.register("first", '"int"')
+    for number in (signal.SIGKILL, signal.SIGSTOP):
+        with contextlib.suppress(ProcessLookupError):
+            os.kill(shared_child(broker), number)
+        broker.registry.register(number.name, record(number.name))
+
+
+def test_deep_schemas_and_imports_of_files_get_status_422(broker):
+    schemas_are_rejected(broker)
+
+
+def test_the_console_decodes_the_neighbours_of_hostile_values(broker):
+    values_spare_their_neighbours(broker)
+
+
+@pytest.mark.nightly
+def test_schemas_that_end_the_parser_get_status_422_and_an_ordinary_schema_passes_them(broker):
+    """A schema has 300 ms in the shared child. On an overloaded machine, it can miss them, and then counts as slow."""
+    assert any(passes_attacks(broker, f"Innocent{number}") for number in range(5)), "each schema waited for all attacks"
+
+
+@pytest.mark.nightly
+def test_an_idle_parser_ends(broker):
     shared_child(broker)
     wait_until(lambda: not children(broker), SECONDS_MAX, "the broker has no child")
 
 
-def ends_with_the_broker(broker):
-    child = shared_child(broker)
-    broker.kill()
-    wait_until(lambda: not is_running(child), SECONDS_MAX, "the child has ended")
+def test_the_parser_ends_with_a_killed_broker():
+    with registry_broker() as broker:
+        child = shared_child(broker)
 
+        broker.kill()
 
-def run(suite):
-    suite.nightly_step("hostile: a broker with 256 MB has small parsers, and still decodes", small_broker)
-    with registry_broker(suite, prepare=as_script) as broker:
-        suite.step(
-            "hostile: the parser starts on demand, also from a replaced file, and after its death",
-            starts_on_demand,
-            broker,
-        )
-        suite.step("hostile: deep schemas and imports of files get status 422", schemas_are_rejected, broker)
-        suite.step(
-            "hostile: the console decodes the neighbours of hostile values", values_spare_their_neighbours, broker
-        )
-        suite.nightly_step(
-            "hostile: schemas that end the parser get status 422, and an ordinary schema passes them",
-            others_pass,
-            broker,
-        )
-        suite.nightly_step("hostile: an idle parser ends", ends_when_idle, broker)
-        suite.step("hostile: the parser ends with a killed broker", ends_with_the_broker, broker)
+        wait_until(lambda: not is_running(child), SECONDS_MAX, "the child has ended")

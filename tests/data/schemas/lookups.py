@@ -4,18 +4,28 @@ import contextlib
 import http.client
 import json
 import subprocess
+from unittest.mock import patch
 from urllib.parse import quote
 
+import pytest
+
 from tests.data.schemas.console import write
-from tests.data.schemas.registries import SECONDS_MAX, Registry, avro, framed, record, registry_broker
 from tests.harness.broker import yeoul_binary
-from tests.harness.checks import check, same, wait_until
+from tests.harness.checks import wait_until
+from tests.harness.commands import yeoul
+from tests.harness.console.logins import SETTINGS, set_password
+from tests.harness.console.web import Answer, Browser, add_console, basic, wait_for_console
 from tests.harness.ports import reserve_port
-from tests.operations.console.logins import SETTINGS, set_password
-from tests.operations.console.web import Answer, Browser, add_console, basic, wait_for_console
-from tests.operations.security.guarded import Client, acl, add_logins
+from tests.harness.registries import SECONDS_MAX, Registry, avro, framed, record, registry_broker
+from tests.harness.security.acls import Client, acl, add_logins
 
 ITEM = record("Item", id="long")
+# The schema of each format, and `{"id": 7}` in that format.
+FORMATS = {
+    "AVRO": (ITEM, b"\x0e"),
+    "PROTOBUF": ('syntax = "proto3"; message Item { int32 id = 1; }', b"\0\x08\x07"),
+    "JSON": ({"type": "object"}, b'{"id": 7}'),
+}
 
 
 def create(broker, topic):
@@ -48,27 +58,68 @@ def status_on(connection, headers):
     return Answer("", connection.getresponse()).status
 
 
-def statuses(broker):
-    create(broker, "stock")
-    write(
-        broker,
-        "stock",
-        ("pen", "11", ("by", "mina")),
-        (b"\xff", b"\xfe"),
-        ("울" * 1365, "x" * 900_000),
-        ("ink", "1"),
-        ("ink", None),
-    )
+def spellings(broker, topic, kind):
+    """Three messages with `{"id": 7}` as key and value: in an envelope, with the id in headers, and with a prefix."""
+    schema, payload = FORMATS[kind]
+    prefix, _ = (framed(register(broker, f"{topic}-{part}", schema, kind), b"") for part in ("key", "value"))
+    envelope = json.dumps({"schema": None, "payload": {"id": 7}})
+    in_headers = (payload, payload, ("__key_schema_id", prefix), ("__value_schema_id", prefix))
+    return [(envelope, envelope), in_headers, (prefix + payload,) * 2]
+
+
+@pytest.fixture(scope="module")
+def shared_broker():
+    """It has the topics `stock` and `items`."""
+    with registry_broker(SETTINGS, lambda broker: add_console(add_logins(broker))) as broker:
+        wait_for_console(broker)
+
+        create(broker, "stock")
+        write(broker, "stock", ("pen", "11"))
+        secret = record("Secret", salary="long")
+        write(broker, "stock", ("forged", avro(register(broker, "staff-value", secret), secret, {"salary": 7})))
+
+        create(broker, "items")
+        write(broker, "items", *spellings(broker, "items", "AVRO"))
+        yield broker
+
+
+@pytest.fixture
+def broker(shared_broker):
+    if not shared_broker.process:
+        wait_for_console(shared_broker.start())
+    return shared_broker
+
+
+@pytest.fixture
+def stopped_broker(shared_broker):
+    """The test may change its settings and start it. Afterwards, it is stopped and has the old settings."""
+    if shared_broker.process:
+        shared_broker.stop()
+
+    with patch.dict(shared_broker.extra):
+        yield shared_broker
+
+    if shared_broker.process:
+        shared_broker.stop()
+
+
+def test_each_outcome_has_its_status_and_a_value_is_never_truncated(broker):
+    create(broker, "plain")
+    write(broker, "plain", ("pen", "11", ("by", "mina")), (b"\xff", b"\xfe"), ("울" * 1365, "x" * 900_000))
+    write(broker, "plain", ("ink", "1"), ("ink", None))
     write(broker, "events", ("pen", "1"))
+
     browser = Browser(broker, basic("admin"))
     absent = {"found": False, "pending": False, "conflicts": []}
-    same(
-        look_up(broker, "stock", "key=pen&wait_ms=5000"),
-        {**absent, "found": True, **browser.api("/topics/stock/messages?key=pen")["messages"][0]},
-    )
-    same([look_up(broker, "stock", f"key={key}") for key in ("ink", "cap")], [absent] * 2)
-    same(look_up(broker, "stock", "key_hex=fF")["value"]["base64"], "/g==")
-    same(len(look_up(broker, "stock", "key=" + quote("울" * 1365))["value"]["text"]), 900_000)
+    assert look_up(broker, "plain", "key=pen&wait_ms=5000") == {
+        **absent,
+        "found": True,
+        **browser.api("/topics/plain/messages?key=pen")["messages"][0],
+    }
+    assert [look_up(broker, "plain", f"key={key}") for key in ("ink", "cap")] == [absent] * 2
+    assert look_up(broker, "plain", "key_hex=fF")["value"]["base64"] == "/g=="
+    assert len(look_up(broker, "plain", "key=" + quote("울" * 1365))["value"]["text"]) == 900_000
+
     for query in [
         "",
         "key=",
@@ -81,127 +132,110 @@ def statuses(broker):
         "key=a&wait_ms=5001",
         "key=" + "x" * 4097,
     ]:
-        look_up(broker, "stock", query, 400)
-    look_up(broker, "stok", "key=pen", 404)
-    look_up(broker, "stok", "key=pen", 403, "bob")
-    check("yeoul.get.enable" in look_up(broker, "events", "key=pen", 409)["message"], "the error names no setting")
+        look_up(broker, "plain", query, 400)
+    look_up(broker, "plian", "key=pen", 404)
+    look_up(broker, "plian", "key=pen", 403, "bob")
+    assert "yeoul.get.enable" in look_up(broker, "events", "key=pen", 409)["message"], "the error names no setting"
+
     described = browser.api("/openapi.json")["paths"]["/api/v1/topics/{name}/value"]["get"]
-    same({it["name"] for it in described["parameters"]}, {"name", "key", "key_hex", "wait_ms"})
-    same(set(described["responses"]), {"200", "400", "401", "403", "404", "409", "503", "default"})
+    assert {it["name"] for it in described["parameters"]} == {"name", "key", "key_hex", "wait_ms"}
+    assert set(described["responses"]) == {"200", "400", "401", "403", "404", "409", "503", "default"}
 
 
-def logins(broker):
+def test_a_kept_connection_loses_a_revoked_permission_or_password_at_once(broker):
     mina = basic("mina")
     may_read = acl("mina", "READ", "TOPIC", "stock")
+
     with Client(broker.port) as admin, connect(broker) as connection:
         set_password(admin, "mina", "mina-secret")
         admin.set_acls(may_read)
-        same(status_on(connection, mina), 200)
+        assert status_on(connection, mina) == 200
+
         kept = connection.sock
-        same(
-            [status_on(connection, it) for it in ({}, basic("mina", "wrong"), mina, basic("bob"), mina)],
-            [401, 401, 200, 403, 200],
-        )
+        statuses = [status_on(connection, it) for it in ({}, basic("mina", "wrong"), mina, basic("bob"), mina)]
+        assert statuses == [401, 401, 200, 403, 200]
+
         admin.set_acls(acl("mina", "DESCRIBE", "TOPIC", "stock"))
-        same(status_on(connection, mina), 403)
+        assert status_on(connection, mina) == 403
+
         set_password(admin, "mina", "second")
         admin.set_acls(may_read)
-        same([status_on(connection, it) for it in (mina, basic("mina", "second"))], [401, 200])
-        check(connection.sock is kept, "the connection has changed")
+        assert [status_on(connection, it) for it in (mina, basic("mina", "second"))] == [401, 200]
+        assert connection.sock is kept, "the connection has changed"
 
 
-def many_connections(broker):
+def test_a_hundred_connections_stay_open(broker):
     with contextlib.ExitStack() as stack:
         connections = [stack.enter_context(connect(broker)) for _ in range(100)]
-        same({status_on(it, basic("admin")) for it in connections * 2}, {200})
+        assert {status_on(it, basic("admin")) for it in connections * 2} == {200}
 
 
-def formats(broker):
-    kinds = {
-        "AVRO": (ITEM, b"\x0e"),
-        "PROTOBUF": ('syntax = "proto3"; message Item { int32 id = 1; }', b"\0\x08\x07"),
-        "JSON": ({"type": "object"}, b'{"id": 7}'),
-    }
-    for kind, (schema, payload) in kinds.items():
-        create(broker, kind)
-        prefix, _ = (framed(register(broker, f"{kind}-{part}", schema, kind), b"") for part in ("key", "value"))
-        envelope = json.dumps({"schema": None, "payload": {"id": 7}})
-        in_headers = (payload, payload, ("__key_schema_id", prefix), ("__value_schema_id", prefix))
-        for offset, message in enumerate([(envelope, envelope), in_headers, (prefix + payload,) * 2]):
-            write(broker, kind, message)
-            found = look_up(broker, kind, "key=" + quote('{"id":7}'))
-            same(
-                [found["offset"], *(json.loads(found[part]["text"]) for part in ("key", "value"))],
-                [offset, {"id": 7}, {"id": 7}],
-            )
+@pytest.mark.parametrize("kind", FORMATS)
+def test_all_formats_work_as_keys_and_values_also_with_the_id_in_a_header(broker, kind):
+    create(broker, kind)
+
+    for offset, message in enumerate(spellings(broker, kind, kind)):
+        write(broker, kind, message)
+        found = look_up(broker, kind, "key=" + quote('{"id":7}'))
+        assert found["offset"] == offset
+        assert json.loads(found["key"]["text"]) == {"id": 7}
+        assert json.loads(found["value"]["text"]) == {"id": 7}
 
 
-def contexts(broker):
+def test_a_kept_decoder_tells_two_schemas_with_one_id_apart(broker):
     """Imported contexts can use the same id."""
     registry = Registry(broker.registry.url, "admin:admin-secret")
     for name in ("left", "right"):
         create(broker, name)
         subject = f":.{name}:{name}-value"
         registry.ok("PUT", f"/mode/{subject}", {"mode": "IMPORT"})
-        same(registry.register(subject, record("Item", **{name: "long"}), id=50, version=1), 50)
+        assert registry.register(subject, record("Item", **{name: "long"}), id=50, version=1) == 50
         write(broker, name, ("pen", framed(50, b"\x0e")))
     children = set()
     for name in ("left", "right") * 3:
-        same(json.loads(look_up(broker, name, "key=pen")["value"]["text"]), {name: 7})
+        assert json.loads(look_up(broker, name, "key=pen")["value"]["text"]) == {name: 7}
         children.add(subprocess.check_output(["pgrep", "--newest", "--parent", str(broker.pid())]))
-    check(len(children) <= 2, f"the decoders are not kept: {children}")
+
+    assert len(children) <= 2, f"the decoders are not kept: {children}"
 
 
-def foreign_schemas(broker):
+def test_a_kept_decoder_shows_a_schema_only_while_the_viewer_may_describe_it(broker):
     def value(user):
         return look_up(broker, "stock", "key=forged", user=user)["value"]
 
-    secret = record("Secret", salary="long")
-    write(broker, "stock", ("forged", avro(register(broker, "staff-value", secret), secret, {"salary": 7})))
     readers = [acl(user, "READ", "TOPIC", "stock") for user in ("alice", "bob")]
     with Client(broker.port) as admin:
         admin.set_acls(*readers, acl("alice", "DESCRIBE", "TOPIC", "staff"))
-        same([value(user).get("text") for user in ("alice", "bob")], ['{"salary":7}', None])
+        assert [value(user).get("text") for user in ("alice", "bob")] == ['{"salary":7}', None]
+
         admin.set_acls(*readers)
-    check("Describe" in value("alice").get("decoding_error", ""), value("alice"))
+
+    assert "Describe" in value("alice").get("decoding_error", ""), value("alice")
 
 
-def without_listener(broker):
-    broker.stop()
-    listener = broker.extra.pop("yeoul.http.listener")
+def test_a_broker_without_an_http_listener_decodes_keys(stopped_broker):
+    broker = stopped_broker
+    del broker.extra["yeoul.http.listener"]
     broker.start()
-    broker.extra["yeoul.http.listener"] = listener
-    command = [yeoul_binary(), "get", "AVRO", '{"id":7}', "--bootstrap-server", broker.bootstrap, "--output", "json"]
-    same(json.loads(subprocess.check_output(command, timeout=SECONDS_MAX))["offset"], 2)
+
+    done = yeoul("get", "items", '{"id":7}', "--bootstrap-server", broker.bootstrap, "--output", "json")
+    assert json.loads(done.stdout)["offset"] == 2
 
 
-def unreachable_registry(broker):
-    broker.stop()
+def test_an_unreachable_registry_gives_503(stopped_broker):
+    broker = stopped_broker
     broker.extra["yeoul.console.registry.url"] = f"http://127.0.0.1:{reserve_port()}"
     broker.start()
     with connect(broker) as connection:
         wait_until(lambda: status_on(connection, basic("admin")) == 200, SECONDS_MAX, "a plain value needs no registry")
-    for topic, key in [("stock", "forged"), ("AVRO", quote('{"id":7}'))]:
+
+    for topic, key in [("stock", "forged"), ("items", quote('{"id":7}'))]:
         reason = look_up(broker, topic, f"key={key}", 503)["message"]
-        check("is unavailable" in reason, reason)
+        assert "is unavailable" in reason, reason
+
     command = [yeoul_binary(), "status", "--bootstrap-server", broker.bootstrap]
     wait_until(
         lambda: b"cannot update the index" in subprocess.run(command, capture_output=True, timeout=SECONDS_MAX).stdout,
         SECONDS_MAX,
         "yeoul status reports the stuck index",
     )
-
-
-def run(suite):
-    with registry_broker(suite, SETTINGS, lambda broker: add_console(add_logins(broker))) as broker:
-        wait_for_console(broker)
-        suite.step("lookups: each outcome has its status, and a value is never truncated", statuses, broker)
-        suite.step("lookups: a kept connection loses a revoked permission or password at once", logins, broker)
-        suite.step("lookups: a hundred connections stay open", many_connections, broker)
-        suite.step("lookups: all formats work as keys and values, also with the id in a header", formats, broker)
-        suite.step("lookups: a kept decoder tells two schemas with one id apart", contexts, broker)
-        suite.step(
-            "lookups: a kept decoder shows a schema only while the viewer may describe it", foreign_schemas, broker
-        )
-        suite.step("lookups: a broker without an HTTP listener decodes keys", without_listener, broker)
-        suite.step("lookups: an unreachable registry gives 503", unreachable_registry, broker)

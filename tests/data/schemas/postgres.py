@@ -6,14 +6,20 @@ import os
 import random
 import signal
 
-from tests.compatibility.systems.connect import Worker
-from tests.compatibility.systems.program import write_properties
-from tests.data.lake import spark
-from tests.data.lake.lakes import Lake, create_topic, summary
-from tests.data.lake.widening import clickhouse_session
-from tests.harness.checks import check, same, wait_until
+import pytest
+
+from tests.data.schemas.upserts import PROPERTIES
+from tests.harness import lake_engines
+from tests.harness.checks import wait_until
+from tests.harness.connect import Worker
+from tests.harness.lake_engines import clickhouse_session
+from tests.harness.lakes import Lake, create_topic, summary
 from tests.harness.ports import reserve_port
 from tests.harness.postgres import connector, database, plugins
+from tests.harness.program import write_properties
+from tests.harness.registries import registry_broker
+
+pytestmark = [pytest.mark.nightly, pytest.mark.area("upserts")]
 
 SECONDS_MAX = 300
 # Only a topic with one partition orders a truncate event exactly.
@@ -98,12 +104,40 @@ def lines(rows):
     return sorted("|".join("" if cell is None else str(cell) for cell in row) for row in rows)
 
 
-def follow(broker):
-    port, dice, tables = (
-        reserve_port(),
-        random.Random(os.environ.get("SEED", "1")),
-        [f"{name}_public_items" for name in CONNECTORS],
-    )
+def compare_engines(broker, lake, tables, expected):
+    deletes = sum(int(summary(lake.complete(table))["total-position-deletes"]) for table in tables)
+    assert deletes > 0, "the tables have no delete files"
+
+    # The embedded ClickHouse reads only files below its working directory.
+    with (
+        lake_engines.session(broker, lake) as session,
+        contextlib.chdir(broker.home),
+        clickhouse_session(lake) as clickhouse,
+    ):
+        for table in tables:
+            rows = lake.pyiceberg(table).scan().to_arrow().select(COLUMNS.split(",")).to_pylist()
+            assert lines(row.values() for row in rows) == expected
+            assert lines(session.sql(f"select {COLUMNS} from lake.topics.{table}").collect()) == expected
+            assert session.sql(f"select count(*) from lake.topics.{table}").first()[0] == len(expected)
+            for total, value in (
+                ("count()", len(expected)),
+                ("sum(turn)", sum(int(line.split("|")[1]) for line in expected)),
+            ):
+                assert int(str(clickhouse.query(f"select {total} from lake.`topics.{table}`", "TSV"))) == value
+
+    print(f"{len(expected):,} rows, {deletes:,} position deletes")
+
+
+@pytest.fixture
+def broker():
+    with registry_broker(PROPERTIES) as broker:
+        yield broker
+
+
+def test_postgresql_with_debezium_equals_its_tables_in_four_engines_after_kills(broker):
+    port = reserve_port()
+    dice = random.Random(os.environ.get("SEED", "1"))
+    tables = [f"{name}_public_items" for name in CONNECTORS]
     for table, (partitions, _) in zip(tables, CONNECTORS.values(), strict=True):
         create_topic(broker, table, partitions, mode="upsert", envelope="debezium")
     with database(port) as sql, Lake(broker, "--topics", ".*_items", "--commit-interval-ms", "200") as lake:
@@ -141,31 +175,6 @@ def follow(broker):
                 if turn % 3 == 0:
                     change(sql, 100 + turn, dice)
                     wait_for(tables)
-            note = compare_engines(broker, lake, tables, source())
+            compare_engines(broker, lake, tables, source())
             sql("truncate items;" + INSERT.format(0, 9))
             wait_for(tables[1:])
-    return note
-
-
-def compare_engines(broker, lake, tables, expected):
-    deletes = sum(int(summary(lake.complete(table))["total-position-deletes"]) for table in tables)
-    check(deletes > 0, "the tables have no delete files")
-    # The embedded ClickHouse reads only files below its working directory.
-    with spark.session(broker, lake) as session, contextlib.chdir(broker.home):
-        clickhouse = clickhouse_session(lake)
-        for table in tables:
-            same(
-                lines(
-                    row.values()
-                    for row in lake.pyiceberg(table).scan().to_arrow().select(COLUMNS.split(",")).to_pylist()
-                ),
-                expected,
-            )
-            same(lines(session.sql(f"select {COLUMNS} from lake.topics.{table}").collect()), expected)
-            same(session.sql(f"select count(*) from lake.topics.{table}").first()[0], len(expected))
-            for total, value in (
-                ("count()", len(expected)),
-                ("sum(turn)", sum(int(line.split("|")[1]) for line in expected)),
-            ):
-                same(int(str(clickhouse.query(f"select {total} from lake.`topics.{table}`", "TSV"))), value)
-    return f"{len(expected):,} rows, {deletes:,} position deletes"

@@ -6,16 +6,18 @@ import re
 import subprocess
 import tarfile
 
+import pytest
 from google.protobuf.json_format import ParseDict
 from opentelemetry.proto.metrics.v1.metrics_pb2 import MetricsData
 from opentelemetry.proto.trace.v1.trace_pb2 import TracesData
 
-from tests.data.lake.lakes import Lake, create_topic, send
-from tests.data.schemas.registries import framed, registry_broker
 from tests.data.schemas.tables import Tables
-from tests.data.sql.shell import Shell
-from tests.harness.checks import same
+from tests.harness.lakes import create_topic, send
 from tests.harness.object_stores import cache
+from tests.harness.registries import framed
+from tests.harness.sql_shell import Shell
+
+pytestmark = pytest.mark.nightly
 
 ATTRIBUTES = [{"key": "status", "value": {"int_value": 200}}]
 
@@ -47,9 +49,9 @@ class Public(Tables):
     def expect(self, topic, values, columns, rows):
         create_topic(self.broker, topic)
         send(self.producer, topic, *values)
-        same(self.shell.values(f"select {columns} from {topic} order by _offset"), rows)
-        same([list(row) for row in self.select(columns, topic)], rows)
-        same(len(self.lake.pyiceberg(topic).scan().to_arrow()), len(rows))
+        assert self.shell.values(f"select {columns} from {topic} order by _offset") == rows
+        assert [list(row) for row in self.select(columns, topic)] == rows
+        assert len(self.lake.pyiceberg(topic).scan().to_arrow()) == len(rows)
 
     def register_file(self, subject, file):
         for imported in file.dependencies:
@@ -67,62 +69,57 @@ class Public(Tables):
         number = self.broker.registry.register(f"{topic}-value", json.dumps(schema, separators=(",", ":")), "JSON")
         self.expect(topic, [framed(number, json.dumps(it).encode()) for it in objects], columns, rows)
 
-    def traces(self):
-        message = ParseDict(
-            {"resource_spans": [{"scope_spans": [{"spans": [{"events": [{"attributes": ATTRIBUTES}]}]}]}]}, TracesData()
-        )
-        self.expect_message(
-            "traces",
-            message,
-            "resource_spans[1].scope_spans[1].spans[1].events[1].attributes[1].value.int_value",
-            [200],
-        )
 
-    def metrics(self):
-        metric = {"sum": {"data_points": [{"as_double": 1.5, "attributes": ATTRIBUTES}]}}
-        message = ParseDict({"resource_metrics": [{"scope_metrics": [{"metrics": [metric]}]}]}, MetricsData())
-        point = "resource_metrics[1].scope_metrics[1].metrics[1].sum.data_points[1]"
-        self.expect_message("metrics", message, f"{point}.as_double, {point}.attributes[1].key", [1.5, "status"])
-
-    def webhooks(self):
-        schema = from_npm("@octokit/webhooks-schemas", "7.6.1", "schema.json")
-        events = [
-            it
-            for kind in from_npm("@octokit/webhooks-examples", "7.6.1", "api.github.com/index.json")
-            for it in kind["examples"][:2]
-        ]
-        rows = [
-            [it.get("pull_request", {}).get("user", {}).get("id"), it.get("workflow_run", {}).get("id")]
-            for it in events
-        ]
-        self.expect_objects("webhooks", schema, events, "pull_request.user.id + 0, workflow_run.id + 0", rows)
-
-    def fhir(self):
-        """With its descriptions, the schema exceeds the limit of 1 MiB."""
-        schema = from_npm(
-            "@medplum/definitions", "4.5.2", "dist/fhir/r4/fhir.schema.json", object_hook=without_description
-        )
-        # The package's own additions refer to types that it lacks.
-        for name in re.findall(r'"#/definitions/(\w+)"', json.dumps(schema)):
-            schema["definitions"].setdefault(name, {})
-        observation = {
-            "resourceType": "Observation",
-            "code": {"coding": [{"code": "8867-4"}]},
-            "valueQuantity": {"value": 72.5},
-        }
-        patient = {"resourceType": "Patient", "name": [{"family": "Kim"}]}
-        columns = "code.coding[1].code, valueQuantity.value, name[1].family"
-        self.expect_objects(
-            "fhir", schema, [observation, patient], columns, [["8867-4", 72.5, None], [None, None, "Kim"]]
-        )
+@pytest.fixture(scope="module")
+def public(broker, shared_lake):
+    return Public(broker, shared_lake)
 
 
-def run(suite):
-    if not suite.nightly("public schemas give usable columns"):
-        return
-    with registry_broker(suite) as broker, Lake(broker) as lake:
-        public = Public(broker, lake)
-        suite.step("OpenTelemetry's traces have typed attributes", public.traces)
-        suite.step("OpenTelemetry's metrics have typed points", public.metrics)
-        suite.step("all of GitHub's webhooks fit one table", public.webhooks)
-        suite.step("FHIR's resources fit one table", public.fhir)
+def test_opentelemetrys_traces_have_typed_attributes(public):
+    message = ParseDict(
+        {"resource_spans": [{"scope_spans": [{"spans": [{"events": [{"attributes": ATTRIBUTES}]}]}]}]}, TracesData()
+    )
+    public.expect_message(
+        "traces",
+        message,
+        "resource_spans[1].scope_spans[1].spans[1].events[1].attributes[1].value.int_value",
+        [200],
+    )
+
+
+def test_opentelemetrys_metrics_have_typed_points(public):
+    metric = {"sum": {"data_points": [{"as_double": 1.5, "attributes": ATTRIBUTES}]}}
+    message = ParseDict({"resource_metrics": [{"scope_metrics": [{"metrics": [metric]}]}]}, MetricsData())
+    point = "resource_metrics[1].scope_metrics[1].metrics[1].sum.data_points[1]"
+    public.expect_message("metrics", message, f"{point}.as_double, {point}.attributes[1].key", [1.5, "status"])
+
+
+def test_all_of_githubs_webhooks_fit_one_table(public):
+    schema = from_npm("@octokit/webhooks-schemas", "7.6.1", "schema.json")
+    events = [
+        it
+        for kind in from_npm("@octokit/webhooks-examples", "7.6.1", "api.github.com/index.json")
+        for it in kind["examples"][:2]
+    ]
+    rows = [
+        [it.get("pull_request", {}).get("user", {}).get("id"), it.get("workflow_run", {}).get("id")] for it in events
+    ]
+    public.expect_objects("webhooks", schema, events, "pull_request.user.id + 0, workflow_run.id + 0", rows)
+
+
+def test_fhirs_resources_fit_one_table(public):
+    """With its descriptions, the schema exceeds the limit of 1 MiB."""
+    schema = from_npm("@medplum/definitions", "4.5.2", "dist/fhir/r4/fhir.schema.json", object_hook=without_description)
+    # The package's own additions refer to types that it lacks.
+    for name in re.findall(r'"#/definitions/(\w+)"', json.dumps(schema)):
+        schema["definitions"].setdefault(name, {})
+    observation = {
+        "resourceType": "Observation",
+        "code": {"coding": [{"code": "8867-4"}]},
+        "valueQuantity": {"value": 72.5},
+    }
+    patient = {"resourceType": "Patient", "name": [{"family": "Kim"}]}
+    columns = "code.coding[1].code, valueQuantity.value, name[1].family"
+    public.expect_objects(
+        "fhir", schema, [observation, patient], columns, [["8867-4", 72.5, None], [None, None, "Kim"]]
+    )

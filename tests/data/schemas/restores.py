@@ -2,16 +2,17 @@
 
 import json
 import shutil
-import tempfile
 import time
 from pathlib import Path
 
-from tests.data.schemas.registries import SECONDS_MAX, add_registry, avro, record
-from tests.harness.checks import check, same
+import pytest
+
 from tests.harness.clusters import COMBINED
 from tests.harness.isolation import read_committed
-from tests.storage.tiering.recovery import restore, single_node, wait_for_backup
-from tests.storage.tiering.tiers import Directory, History, TieredCluster
+from tests.harness.registries import SECONDS_MAX, add_registry, avro, record
+from tests.harness.tier.clusters import Directory, TieredCluster, single_node
+from tests.harness.tier.histories import History
+from tests.harness.tier.restores import restore, wait_for_backup
 
 
 def register(cluster, name):
@@ -22,7 +23,7 @@ def write(cluster, topic, *records):
     producer = cluster.producer(**{"compression.type": "gzip", "enable.idempotence": False})
     for key, value in records:
         producer.produce(topic, value, key)
-    same(producer.flush(SECONDS_MAX), 0)
+    assert producer.flush(SECONDS_MAX) == 0
 
 
 def write_order(cluster):
@@ -30,10 +31,8 @@ def write_order(cluster):
 
 
 def check_order(cluster):
-    same(
-        json.loads(cluster.yeoul("consume", "--topic", "orders", "--from-beginning", "--max-messages", 1).stdout),
-        {"n": 42},
-    )
+    order = json.loads(cluster.yeoul("consume", "--topic", "orders", "--from-beginning", "--max-messages", 1).stdout)
+    assert order == {"n": 42}
 
 
 def wait_for_schema(cluster, name):
@@ -47,8 +46,22 @@ def wait_for_schema(cluster, name):
     )
 
 
-def total_loss(cluster):
-    """a restored record finds its schema, and an id that the backup lacks stays unused"""
+@pytest.fixture
+def nodes():
+    """A test can override this number with a parameter."""
+    return 1
+
+
+@pytest.fixture
+def cluster(tmp_path, nodes):
+    cluster = TieredCluster(tmp_path, [COMBINED] * nodes, Directory(tmp_path, "store"))
+    add_registry(cluster[1])
+    with cluster:
+        yield cluster
+
+
+@pytest.mark.parametrize("nodes", [1, pytest.param(3, marks=pytest.mark.nightly)])
+def test_a_restored_record_finds_its_schema_and_an_id_that_the_backup_lacks_stays_unused(cluster):
     History(cluster, "orders")
     registry = cluster[1].registry
     registry.ok("PUT", "/config/orders-value", {"compatibility": "FULL"})
@@ -61,18 +74,21 @@ def total_loss(cluster):
         path.unlink()
     for path, data in early.items():
         path.write_bytes(data)
+
     report = restore(cluster, cluster.store)
-    same((report["schemas"], report["topics"], report["empty_topics"]), (1, 2, []))
+    assert report["schemas"] == 1
+    assert report["topics"] == 2
+    assert report["empty_topics"] == []
+
     check_order(cluster)
-    same(
-        (registry.get("/subjects?deleted=true"), registry.get("/config/orders-value")["compatibilityLevel"]),
-        (["orders-value"], "FULL"),
-    )
-    check(register(cluster, "new") > lost, "an id was reused")
+    assert registry.get("/subjects?deleted=true") == ["orders-value"]
+    assert registry.get("/config/orders-value")["compatibilityLevel"] == "FULL"
+    assert register(cluster, "new") > lost, "an id was reused"
 
 
-def late_backup(cluster):
-    """records wait for the backup of their schema before they enter the store, but only for 5 s"""
+@pytest.mark.nightly
+@pytest.mark.parametrize("nodes", [3])
+def test_records_wait_for_the_backup_of_their_schema_before_they_enter_the_store_but_only_for_5_s(cluster):
     cluster.create_topic("_schemas", [[1]], {"cleanup.policy": "compact"})
     topic = History(cluster, "orders", [cluster.nodes[-1].id])
     wait_for_backup(cluster, schemas=0)
@@ -87,14 +103,16 @@ def late_backup(cluster):
         cluster.until(lambda: any(key in cluster.store.read(it) for it in topic.objects()), "the store has the record")
         return time.monotonic() - begun
 
-    check(seconds_until_stored(b"first order") >= 5, "the record has not waited for its schema")
+    assert seconds_until_stored(b"first order") >= 5, "the record has not waited for its schema"
+
     obstacle.rmdir()
     cluster.until(lambda: seconds_until_stored(b"order %d" % topic.count) < 5, "the records no longer wait")
-    check(obstacle.is_file(), "a record has overtaken its schema")
+    assert obstacle.is_file(), "a record has overtaken its schema"
 
 
-def without_listener(cluster):
-    """a node from an old directory creates a compacted _schemas for the newer schemas, also without a listener"""
+@pytest.mark.nightly
+def test_a_node_from_an_old_directory_creates_a_compacted_schemas_also_without_a_listener(cluster):
+    """A node from an old directory creates a compacted _schemas for the newer schemas, also without a listener."""
     History(cluster, "orders")
     cluster.stop()
     copy = shutil.copytree(cluster[1].data, Path(cluster.home, "copy"))
@@ -106,18 +124,20 @@ def without_listener(cluster):
     shutil.copytree(copy, cluster[1].data)
     del cluster[1].extra["yeoul.registry.listener"]
     cluster.start().lift_bar().until(lambda: "_schemas" in cluster.yeoul("topics", "--list").stdout, "the topic exists")
-    check(
-        "cleanup.policy=compact" in cluster.yeoul("topics", "--describe", "--topic", "_schemas").stdout,
-        "the topic is not compacted",
+
+    assert "cleanup.policy=compact" in cluster.yeoul("topics", "--describe", "--topic", "_schemas").stdout, (
+        "the topic is not compacted"
     )
+
     cluster.until(
         lambda: number in [json.loads(it.value())["id"] for it in read_committed(cluster.bootstrap, "_schemas")],
         "the schema returns",
     )
 
 
-def foreign_registry(cluster):
-    """the records of another registry return with their bytes, also after its topic was created again"""
+@pytest.mark.nightly
+def test_the_records_of_another_registry_return_with_their_bytes(cluster):
+    """The records of another registry return with their bytes, also after its topic was created again."""
 
     def schema(number):
         fields = {"subject": f"s{number}", "version": 1}
@@ -136,16 +156,20 @@ def foreign_registry(cluster):
         wait_for_backup(cluster, schemas=len(records))
     cluster.lose_all_disks()
     restore(cluster, cluster.store)
+
     reserved, *found = [(it.key(), it.value()) for it in read_committed(cluster.bootstrap, "_schemas")]
-    same((json.loads(reserved[1])["id"], found), (100_021, records))
+    assert json.loads(reserved[1])["id"] == 100_021
+    assert found == records
 
 
-def occupied(cluster):
-    """a restore adds to equal schemas, and stops before the first topic if an id has another schema"""
+@pytest.mark.nightly
+def test_a_restore_adds_to_equal_schemas_and_stops_if_an_id_has_another_schema(cluster):
+    """A restore adds to equal schemas, and stops before the first topic if an id has another schema."""
     History(cluster, "orders")
     register(cluster, "shared")
     write_order(cluster)
     wait_for_backup(cluster, schemas=2, topics=2, ends={"orders": 1})
+
     for name in ("shared", "different"):
         target = single_node(cluster, name)
         add_registry(target[1])
@@ -153,19 +177,18 @@ def occupied(cluster):
             register(target, name)
             if name == "different":
                 said = target.yeoul("storage", "restore", "--from", cluster.store.url, code=1).stderr
-                check(
-                    'id 1 is version 1 of subject "shared-value"' in said
-                    and "orders" not in target.yeoul("topics", "--list").stdout,
-                    said,
-                )
+                assert 'id 1 is version 1 of subject "shared-value"' in said
+                assert "orders" not in target.yeoul("topics", "--list").stdout, said
                 target.yeoul("topics", "--delete", "--topic", "_schemas")
             restore(target, cluster.store)
             check_order(target)
-            same((register(target, "shared"), register(target, "new")), (1, 100_003))
+            assert register(target, "shared") == 1
+            assert register(target, "new") == 100_003
 
 
-def old_directories(cluster):
-    """nodes from old directories take the newer schemas from the store"""
+@pytest.mark.nightly
+@pytest.mark.parametrize("nodes", [1, 3])
+def test_nodes_from_old_directories_take_the_newer_schemas_from_the_store(cluster):
     topic = History(cluster, "orders")
     # The copy of a single node lacks the whole topic.
     ids = {name: register(cluster, name) for name in ["early"] if len(cluster.nodes) > 1}
@@ -183,16 +206,16 @@ def old_directories(cluster):
             shutil.copytree(copy, data)
         cluster.start().lift_bar()
         cluster.until(
-            lambda: cluster[1].registry.call("GET", f"/subjects/{name}-value/versions/1")[0] == 200,
+            lambda name=name: cluster[1].registry.call("GET", f"/subjects/{name}-value/versions/1")[0] == 200,
             "the schema returns",
         )
-        check(register(cluster, f"after_{name}") > max(ids.values()), "an id was reused")
-        same({it: cluster[1].registry.get(f"/subjects/{it}-value/versions/1")["id"] for it in ids}, ids)
+        assert register(cluster, f"after_{name}") > max(ids.values()), "an id was reused"
+        assert {it: cluster[1].registry.get(f"/subjects/{it}-value/versions/1")["id"] for it in ids} == ids
         check_order(cluster)
 
 
-def lost_log(cluster):
-    """a node that has lost only the records of _schemas takes them from the store"""
+@pytest.mark.nightly
+def test_a_node_that_has_lost_only_the_records_of_schemas_takes_them_from_the_store(cluster):
     History(cluster, "orders")
     known = register(cluster, "orders")
     wait_for_schema(cluster, "orders")
@@ -205,8 +228,9 @@ def lost_log(cluster):
     )
 
 
-def unclean_election(cluster):
-    """a running replica that leads without the newest schemas takes them from the store, but none that it has deleted"""
+@pytest.mark.nightly
+def test_a_replica_that_leads_without_the_newest_schemas_takes_them_from_the_store(cluster):
+    """A running replica that leads without the newest schemas takes them from the store, but none that it has deleted."""
     registry, store = cluster[1].registry, cluster.store.path
     leader, lagging = cluster.add(), cluster.add()
     cluster.start()
@@ -230,40 +254,17 @@ def unclean_election(cluster):
     cluster.until(
         lambda: registry.call("GET", "/subjects/orders-value/versions/1")[1].get("id") == known, "the schema returns"
     )
-    same(registry.get("/subjects?deleted=true"), ["orders-value"])
+
+    assert registry.get("/subjects?deleted=true") == ["orders-value"]
 
 
-def deleted_topic(cluster):
-    """the ids of a deleted _schemas stay unused after a restore"""
+@pytest.mark.nightly
+def test_the_ids_of_a_deleted_schemas_stay_unused_after_a_restore(cluster):
     used = register(cluster, "orders")
     cluster.yeoul("topics", "--delete", "--topic", "_schemas")
     History(cluster, "orders")
     wait_for_backup(cluster, ends={"orders": 0})
     cluster.lose_all_disks()
     restore(cluster, cluster.store)
-    check(register(cluster, "new") > used, "an id was reused")
 
-
-def play(scenario, nodes):
-    with tempfile.TemporaryDirectory(prefix="yeoul-schemas-") as home:
-        cluster = TieredCluster(home, [COMBINED] * nodes, Directory(home, "store"))
-        add_registry(cluster[1])
-        with cluster:
-            scenario(cluster)
-
-
-def run(suite):
-    suite.step(total_loss.__doc__, play, total_loss, 1)
-    for scenario, nodes in [
-        (total_loss, 3),
-        (late_backup, 3),
-        (without_listener, 1),
-        (foreign_registry, 1),
-        (occupied, 1),
-        (old_directories, 1),
-        (old_directories, 3),
-        (lost_log, 1),
-        (unclean_election, 1),
-        (deleted_topic, 1),
-    ]:
-        suite.nightly_step(f"{'three nodes: ' if nodes == 3 else ''}{scenario.__doc__}", play, scenario, nodes)
+    assert register(cluster, "new") > used, "an id was reused"

@@ -5,15 +5,17 @@ import struct
 from typing import NamedTuple
 from urllib.parse import quote
 
+import pytest
 from confluent_kafka import TopicPartition
 
-from tests.data.lake.erasure import NO_GRACE
-from tests.data.lake.lakes import PATIENCE_SECONDS, Lake, producer_for, send
-from tests.data.schemas.registries import framed, record, registry_broker
-from tests.data.sql.shell import Shell
-from tests.harness.checks import check, same
+from tests.harness.console.web import Browser, add_console, wait_for_console
 from tests.harness.isolation import read_committed
-from tests.operations.console.web import Browser, add_console, wait_for_console
+from tests.harness.lake_erasures import NO_GRACE
+from tests.harness.lakes import PATIENCE_SECONDS, Lake, producer_for, send
+from tests.harness.registries import framed, record, registry_broker
+from tests.harness.sql_shell import Shell
+
+pytestmark = pytest.mark.usefixtures("lake")
 
 COMPACTED = {"cleanup.policy": "compact"}
 FEATURES = {**COMPACTED, "yeoul.get.enable": "true", "yeoul.table.enable": "true", "yeoul.table.mode": "upsert"}
@@ -71,7 +73,7 @@ ROWS = {
     ),
     "json_schema": Row([ID], json_schema(ID), json_schema('{"id": 7}'), json_schema('{"id": 8}')),
 }
-DAILY_ROWS = 2
+DAILY_ROWS = ("protobuf_field", "integer")
 
 
 class Spellings:
@@ -81,7 +83,7 @@ class Spellings:
 
     def run(self, *words, line='{"n":4}', code=0):
         done = self.shell.yeoul(*words, stdin=line.encode())
-        check(done.returncode == code, done)
+        assert done.returncode == code, done
         return (done.stdout + done.stderr).decode()
 
     def fields(self, topic, key):
@@ -121,100 +123,125 @@ class Spellings:
             return "schema" in answer.json()["message"]
         return self.stored(topic)[-1][0] == newest[0] or "other bytes" in (answer.json()["warning"] or "")
 
-    def row(self, name):
-        row, unindexed = ROWS[name], f"{name}_unindexed"
-        self.fill(name, row[1:])
-        self.fill(unindexed, row[1:], COMPACTED)
-        holds = {"table": self.table(name) == [2, 3]}
-        for text in row.texts:
-            holds[f"get {text}"] = self.shell.yeoul("get", name, text).stdout == b'{"n": 2}\n'
-            holds[f"search {text}"] = self.search(name, text) == [1, 0]
-            holds[f"erase {text}"] = (
-                b"Selected 2 records" in self.shell.yeoul("erase", "--topic", name, "--key", text).stdout
-            )
-        for topic in (name, unindexed):
-            self.run("produce", "--topic", topic, "--key", row.texts[0])
-            _, new, _, produced = self.stored(topic)
-            holds[f"produce {topic}"] = produced[:2] == new[:2]
-            holds[f"console {topic}"] = self.is_correction_safe(topic, row.texts[0])
-        same([feature for feature, is_right in holds.items() if not is_right], [])
 
-    def unwritten_version(self):
-        self.fill("unwritten", [avro(b"\x0e")])
-        same([self.run("get", "unwritten", ID), self.table("unwritten")], ['{"n": 1}\n', [1]])
-        grown, text = self.fields("unwritten", avro(b"\x0e\4eu", "eu")), '{"id":7,"at":"eu"}'
-        same([self.run("get", "unwritten", text), self.search("unwritten", text)], ['{"n": 1}\n', [0]])
-        for number, key in [(2, grown), (3, self.fields("unwritten", avro(b"\x0e")))]:
-            self.lake.kill()
-            self.lake.start()
-            send(self.producer, "unwritten", {"n": number}, **key)
-            same(self.table("unwritten"), [number])
-
-    def doubts(self):
-        self.fill("lookalike", [struct.pack(">d", 10.1)])
-        self.fill("defaults", [avro(b"\x0e\4eu", "eu"), avro(b"\x0e\4us", "us")])
-        same(self.table("defaults"), [1, 2])
-        self.fill("shorts", [struct.pack(">h", 12592), struct.pack(">h", 10)])
-        same(self.table("shorts"), [1, 2])
-        for topic, text in [("lookalike", "10.1"), ("shorts", "10"), ("defaults", ID)]:
-            for words, flag in [
-                (("get", topic), "--key-hex"),
-                (("erase", "--topic", topic), "--key-hex"),
-                (("produce", "--topic", topic), "--key-format"),
-            ]:
-                check(flag in self.run(*words, "--key", text, code=1), f"{words} does not name {flag}")
-        check("Selected 2" not in self.run("erase", "--topic=shorts", "--key=10", code=1), "another number is selected")
-        self.fill("longs", [struct.pack(">q", 1)])
-        check("--key-format" in self.run("produce", "--topic=longs", "--key=2", code=1), "no flag is named")
-        self.run("produce", "--topic=longs", "--key=2", "--key-format=long")
-
-    def removed_record(self):
-        """Only the erasure's entries can name a record that the scan has not seen, so a table must lose its row."""
-        self.fill("removed", [avro(b"\x0e"), avro(b"\x10")], {"yeoul.table.enable": "true"})
-        same(self.table("removed"), [1, 2])
-        self.fields("removed", avro(b"", "eu"))
-        for deletion in self.shell.admin.delete_records([TopicPartition("removed", 0, 1)]).values():
-            deletion.result(PATIENCE_SECONDS)
-        self.run("erase", "--topic=removed", "--key", '{"id":7,"at":"eu"}', "--execute", "--wait", code=3)
-        same(self.table("removed"), [2])
-
-    def encoded_lines(self):
-        self.fill("products", [], {})
-        key = self.fields("products", avro(b"\x0e"))["key"]
-        value = framed(self.broker.registry.register("products-value", record("Product", n="int")), b"\x08")
-        self.run("produce", "--topic=products", "--key", ID)
-        check("--value-schema none" in self.run("produce", "--topic=products", line="pen", code=1), "no flag is named")
-        self.run("produce", "--topic=products", "--value-schema=none", line="pen")
-        self.run("console-producer", "--topic=products", line="ink")
-        same(self.stored("products"), [(key, None, value), (None, None, b"pen"), (None, None, b"ink")])
-        self.shell.fill("copied", [value])
-        self.run("produce", "--topic=copied")
-        same(self.stored("copied"), [(None, None, value)] * 2)
-
-    def keys_in_lines(self):
-        keys = {"prefixed": avro(b"\x0e"), "headed": avro(b"\x0e", has_header=True), "spaced": json_schema('{"id": 7}')}
-        for topic, key in keys.items():
-            self.fill(topic, [key], COMPACTED)
-            said = self.run("produce", "--topic", topic, "--reader-property=parse.key=true", line=f"{ID}\t1")
-            old, new = self.stored(topic)
-            check(("other bytes" in said) == (old[0] != new[0]), (old, new, said))
-
-
-def run(suite):
-    with registry_broker(suite, prepare=add_console) as broker, Lake(broker, *NO_GRACE) as lake:
+@pytest.fixture(scope="module")
+def broker():
+    with registry_broker(prepare=add_console) as broker:
         wait_for_console(broker)
         broker.registry.ok("PUT", "/config", {"compatibility": "NONE"})
-        spellings = Spellings(broker, lake)
-        for index, name in enumerate(ROWS):
-            step = suite.step if index < DAILY_ROWS else suite.nightly_step
-            step(f"spellings: all features agree on the row {name}", spellings.row, name)
-        suite.step("spellings: yeoul produce encodes with the topic's schemas", spellings.encoded_lines)
-        suite.step("spellings: yeoul produce warns if the keys of its lines get other bytes", spellings.keys_in_lines)
-        suite.nightly_step(
-            "spellings: a version counts before its first record, and after a restart of the lake",
-            spellings.unwritten_version,
+        yield broker
+
+
+@pytest.fixture(scope="module")
+def shared_lake(broker):
+    with Lake(broker, *NO_GRACE) as lake:
+        yield lake
+
+
+@pytest.fixture(scope="module")
+def spellings(broker, shared_lake):
+    return Spellings(broker, shared_lake)
+
+
+@pytest.mark.parametrize(
+    "name", [pytest.param(name, marks=() if name in DAILY_ROWS else pytest.mark.nightly) for name in ROWS]
+)
+def test_all_features_agree_on_the_row(spellings, name):
+    row, unindexed = ROWS[name], f"{name}_unindexed"
+    spellings.fill(name, row[1:])
+    spellings.fill(unindexed, row[1:], COMPACTED)
+    holds = {"table": spellings.table(name) == [2, 3]}
+    for text in row.texts:
+        holds[f"get {text}"] = spellings.shell.yeoul("get", name, text).stdout == b'{"n": 2}\n'
+        holds[f"search {text}"] = spellings.search(name, text) == [1, 0]
+        holds[f"erase {text}"] = (
+            b"Selected 2 records" in spellings.shell.yeoul("erase", "--topic", name, "--key", text).stdout
         )
-        suite.nightly_step("spellings: a command that cannot tell names a flag", spellings.doubts)
-        suite.nightly_step(
-            "spellings: an erasure finds the row of a removed record in another version", spellings.removed_record
-        )
+    for topic in (name, unindexed):
+        spellings.run("produce", "--topic", topic, "--key", row.texts[0])
+        _, new, _, produced = spellings.stored(topic)
+        holds[f"produce {topic}"] = produced[:2] == new[:2]
+        holds[f"console {topic}"] = spellings.is_correction_safe(topic, row.texts[0])
+
+    assert [feature for feature, is_right in holds.items() if not is_right] == []
+
+
+def test_yeoul_produce_encodes_with_the_topics_schemas(broker, spellings):
+    spellings.fill("products", [], {})
+    key = spellings.fields("products", avro(b"\x0e"))["key"]
+    value = framed(broker.registry.register("products-value", record("Product", n="int")), b"\x08")
+    spellings.run("produce", "--topic=products", "--key", ID)
+
+    assert "--value-schema none" in spellings.run("produce", "--topic=products", line="pen", code=1), "no flag is named"
+
+    spellings.run("produce", "--topic=products", "--value-schema=none", line="pen")
+    spellings.run("console-producer", "--topic=products", line="ink")
+    assert spellings.stored("products") == [(key, None, value), (None, None, b"pen"), (None, None, b"ink")]
+
+    spellings.shell.fill("copied", [value])
+    spellings.run("produce", "--topic=copied")
+    assert spellings.stored("copied") == [(None, None, value)] * 2
+
+
+def test_yeoul_produce_warns_if_the_keys_of_its_lines_get_other_bytes(spellings):
+    keys = {"prefixed": avro(b"\x0e"), "headed": avro(b"\x0e", has_header=True), "spaced": json_schema('{"id": 7}')}
+    for topic, key in keys.items():
+        spellings.fill(topic, [key], COMPACTED)
+        said = spellings.run("produce", "--topic", topic, "--reader-property=parse.key=true", line=f"{ID}\t1")
+        old, new = spellings.stored(topic)
+        assert ("other bytes" in said) == (old[0] != new[0]), (old, new, said)
+
+
+@pytest.mark.nightly
+def test_a_version_counts_before_its_first_record_and_after_a_restart_of_the_lake(lake, spellings):
+    spellings.fill("unwritten", [avro(b"\x0e")])
+    assert [spellings.run("get", "unwritten", ID), spellings.table("unwritten")] == ['{"n": 1}\n', [1]]
+
+    grown, text = spellings.fields("unwritten", avro(b"\x0e\4eu", "eu")), '{"id":7,"at":"eu"}'
+    assert [spellings.run("get", "unwritten", text), spellings.search("unwritten", text)] == ['{"n": 1}\n', [0]]
+
+    for number, key in [(2, grown), (3, spellings.fields("unwritten", avro(b"\x0e")))]:
+        lake.kill()
+        lake.start()
+        send(spellings.producer, "unwritten", {"n": number}, **key)
+        assert spellings.table("unwritten") == [number]
+
+
+@pytest.mark.nightly
+def test_a_command_that_cannot_tell_names_a_flag(spellings):
+    spellings.fill("lookalike", [struct.pack(">d", 10.1)])
+    spellings.fill("defaults", [avro(b"\x0e\4eu", "eu"), avro(b"\x0e\4us", "us")])
+
+    assert spellings.table("defaults") == [1, 2]
+
+    spellings.fill("shorts", [struct.pack(">h", 12592), struct.pack(">h", 10)])
+    assert spellings.table("shorts") == [1, 2]
+
+    for topic, text in [("lookalike", "10.1"), ("shorts", "10"), ("defaults", ID)]:
+        for words, flag in [
+            (("get", topic), "--key-hex"),
+            (("erase", "--topic", topic), "--key-hex"),
+            (("produce", "--topic", topic), "--key-format"),
+        ]:
+            assert flag in spellings.run(*words, "--key", text, code=1), f"{words} does not name {flag}"
+    assert "Selected 2" not in spellings.run("erase", "--topic=shorts", "--key=10", code=1), (
+        "another number is selected"
+    )
+
+    spellings.fill("longs", [struct.pack(">q", 1)])
+    assert "--key-format" in spellings.run("produce", "--topic=longs", "--key=2", code=1), "no flag is named"
+
+    spellings.run("produce", "--topic=longs", "--key=2", "--key-format=long")
+
+
+@pytest.mark.nightly
+def test_an_erasure_finds_the_row_of_a_removed_record_in_another_version(spellings):
+    """Only the erasure's entries can name a record that the scan has not seen, so a table must lose its row."""
+    spellings.fill("removed", [avro(b"\x0e"), avro(b"\x10")], {"yeoul.table.enable": "true"})
+    assert spellings.table("removed") == [1, 2]
+
+    spellings.fields("removed", avro(b"", "eu"))
+    for deletion in spellings.shell.admin.delete_records([TopicPartition("removed", 0, 1)]).values():
+        deletion.result(PATIENCE_SECONDS)
+    spellings.run("erase", "--topic=removed", "--key", '{"id":7,"at":"eu"}', "--execute", "--wait", code=3)
+    assert spellings.table("removed") == [2]

@@ -1,16 +1,15 @@
 """The broker rejects records without a registered schema id."""
 
 import contextlib
-import tempfile
 import uuid
 
+import pytest
 from confluent_kafka import Producer
 
-from tests.data.schemas.registries import SECONDS_MAX, add_registry, framed, record
 from tests.harness import batch
-from tests.harness.checks import check, same
 from tests.harness.clusters import BROKER, COMBINED, Cluster, error_of
-from tests.replication.cluster.topics import Topic, expect
+from tests.harness.registries import SECONDS_MAX, add_registry, framed, record
+from tests.harness.topics import Topic, expect
 
 VALUES = {"yeoul.value.schema.validation": "true"}
 INVALID, RETRY = "INVALID_RECORD", "NOT_ENOUGH_REPLICAS"
@@ -45,36 +44,52 @@ class Validated(Topic):
         return self.pipeline([self.request(*values, **fields)])[0]
 
 
-def order(cluster):
-    """a broker learns a new id at once, and later requests do not overtake that record"""
+@pytest.fixture(scope="module")
+def shared_cluster(tmp_path_factory):
+    home = tmp_path_factory.mktemp("validation")
+    cluster = Cluster(home, [COMBINED, BROKER], properties={"broker.heartbeat.interval.ms": 200})
+    add_registry(cluster[2])
+    with cluster:
+        cluster.create_topic("_schemas", [[2]], {"cleanup.policy": "compact"})
+        yield cluster
+
+
+@pytest.fixture
+def cluster(shared_cluster, has_failed):
+    """A failed test can leave a node down."""
+    yield shared_cluster
+    if has_failed():
+        shared_cluster.start().wait_until_in_sync()
+
+
+def test_a_broker_learns_a_new_id_at_once_and_later_requests_do_not_overtake_that_record(cluster):
     topic = Validated(cluster, "order")
     values = [framed(topic.register("order-value"), b""), None, None]
     results = topic.pipeline([topic.request(value, producer=(7, 0, sequence)) for sequence, value in enumerate(values)])
-    same([expect(it)["base_offset"] for it in results], [1, 2, 3])
+    assert [expect(it)["base_offset"] for it in results] == [1, 2, 3]
 
 
-def rejections(cluster):
-    """a rejection names the records and the remedy, and stores nothing"""
+def test_a_rejection_names_the_records_and_the_remedy_and_stores_nothing(cluster):
     topic = Validated(cluster, "strict")
     own, foreign = (framed(topic.register(subject), b"") for subject in ("strict-value", "strict-key"))
     result = expect(topic.send(own, framed(999, b""), None, b"{}", foreign), INVALID)
-    same([it["batch_index"] for it in result["record_errors"]], [1, 3, 4])
+    assert [it["batch_index"] for it in result["record_errors"]] == [1, 3, 4]
     for text in (
         "value of record 1",
         "id 999",
         "subject strict-value",
         "--topic strict --add-config yeoul.value.schema.validation=false",
     ):
-        check(text in result["error_message"], result["error_message"])
+        assert text in result["error_message"], result["error_message"]
+
     guid = uuid.UUID(cluster[2].registry.get("/subjects/strict-value/versions/1")["guid"])
-    same(
-        expect(topic.send(b"bare", key=b"any", headers=[(b"__value_schema_id", b"\1" + guid.bytes)]))["base_offset"], 1
-    )
-    same(
-        [error_of(topic.send(value, producer=(7, 0, sequence))) for sequence, value in enumerate([b"{}", own])],
-        [INVALID, "NONE"],
-    )
-    same({error_of(it) for it in topic.pipeline([topic.request(framed(1000 + n, b"")) for n in range(20)])}, {INVALID})
+    accepted = expect(topic.send(b"bare", key=b"any", headers=[(b"__value_schema_id", b"\1" + guid.bytes)]))
+    assert accepted["base_offset"] == 1
+    errors = [error_of(topic.send(value, producer=(7, 0, sequence))) for sequence, value in enumerate([b"{}", own])]
+    assert errors == [INVALID, "NONE"]
+    errors = {error_of(it) for it in topic.pipeline([topic.request(framed(1000 + n, b"")) for n in range(20)])}
+    assert errors == {INVALID}
+
     for flag in ("", "?permanent=true"):
         expect(topic.send(own))
         cluster[2].registry.ok("DELETE", f"/subjects/strict-value{flag}")
@@ -88,31 +103,27 @@ def rejections(cluster):
     cluster.until(lambda: error_of(topic.send(b"{}")) == "NONE", "the remedy works")
 
 
-def strategies(cluster):
-    """Confluent's settings select the keys and their subjects"""
-    for name, accepted in [("Topic", 1), ("TopicRecord", 2), ("Record", 3)]:
-        strategy = f"io.confluent.kafka.serializers.subject.{name}NameStrategy"
-        topic = Validated(
-            cluster, name, {"confluent.key.schema.validation": "true", "confluent.key.subject.name.strategy": strategy}
-        )
-        ids = [*map(topic.register, [f"{name}-key", f"{name}-shop.Order", "shop.Order"]), 999]
-        same(
-            [error_of(topic.send(b"any", key=framed(it, b""))) for it in ids],
-            ["NONE"] * accepted + [INVALID] * (4 - accepted),
-        )
+@pytest.mark.parametrize(("name", "accepted"), [("Topic", 1), ("TopicRecord", 2), ("Record", 3)])
+def test_confluents_settings_select_the_keys_and_their_subjects(cluster, name, accepted):
+    strategy = f"io.confluent.kafka.serializers.subject.{name}NameStrategy"
+    topic = Validated(
+        cluster, name, {"confluent.key.schema.validation": "true", "confluent.key.subject.name.strategy": strategy}
+    )
+    ids = [*map(topic.register, [f"{name}-key", f"{name}-shop.Order", "shop.Order"]), 999]
+    errors = [error_of(topic.send(b"any", key=framed(it, b""))) for it in ids]
+    assert errors == ["NONE"] * accepted + [INVALID] * (4 - accepted)
 
 
-def mirrored(cluster):
-    """a mirrored topic accepts the subject of its source, until it has its own"""
+def test_a_mirrored_topic_accepts_the_subject_of_its_source_until_it_has_its_own(cluster):
     topic = Validated(cluster, "west.east.parcels")
     source, other = (framed(topic.register(subject), b"") for subject in ("parcels-value", "cels-value"))
-    same([error_of(topic.send(value)) for value in (source, other)], ["NONE", INVALID])
+    assert [error_of(topic.send(value)) for value in (source, other)] == ["NONE", INVALID]
+
     expect(topic.send(framed(topic.register("west.east.parcels-value"), b"")))
     expect(topic.send(source), INVALID)
 
 
-def librdkafka(cluster):
-    """an idempotent producer with compression continues after a rejection"""
+def test_an_idempotent_producer_with_compression_continues_after_a_rejection(cluster):
     valid, errors = framed(Validated(cluster, "client").register("client-value"), bytes(50_000)), []
     producer = Producer(
         {"bootstrap.servers": cluster.bootstrap, "enable.idempotence": True, "compression.type": "zstd", "log_level": 0}
@@ -120,31 +131,25 @@ def librdkafka(cluster):
     for value in (valid, b"x" * 1000, valid):
         producer.produce("client", value, on_delivery=lambda error, _: errors.append(error and error.name()))
         producer.flush(SECONDS_MAX)
-    same(errors, [None, INVALID, None])
+
+    assert errors == [None, INVALID, None]
 
 
-def outage(cluster):
-    """without the registry, known ids pass, an unknown id gets a retry, and the producer's next batch waits for it"""
+def test_without_the_registry_known_ids_pass_and_an_unknown_id_gets_a_retry(cluster):
+    """Without the registry, known ids pass, an unknown id gets a retry, and the producer's next batch waits for it."""
     topic = Validated(cluster, "outage")
     known = topic.register("outage-value")
     expect(topic.send(framed(known, b"")))
     cluster[2].stop()
-    same([error_of(topic.send(value)) for value in (framed(known, b""), b"{}")], ["NONE", INVALID])
+
+    assert [error_of(topic.send(value)) for value in (framed(known, b""), b"{}")] == ["NONE", INVALID]
+
     requests = [
         topic.request(framed(number, b""), producer=(8, 0, sequence))
         for sequence, number in enumerate([known + 1, known])
     ]
-    same(list(map(error_of, topic.pipeline(requests))), [RETRY, "NOT_LEADER_OR_FOLLOWER"])
+    assert list(map(error_of, topic.pipeline(requests))) == [RETRY, "NOT_LEADER_OR_FOLLOWER"]
+
     cluster.start().wait_until_in_sync()
-    same(cluster[2].registry.register("outage-value", record("outage_value", n="long")), known + 1)
-    same([expect(it)["base_offset"] for it in topic.pipeline(requests)], [3, 4])
-
-
-def run(suite):
-    with tempfile.TemporaryDirectory(prefix="yeoul-schemas-") as home:
-        cluster = Cluster(home, [COMBINED, BROKER], properties={"broker.heartbeat.interval.ms": 200})
-        add_registry(cluster[2])
-        with cluster:
-            cluster.create_topic("_schemas", [[2]], {"cleanup.policy": "compact"})
-            for scenario in (order, rejections, strategies, mirrored, librdkafka, outage):
-                suite.step(scenario.__doc__, scenario, cluster)
+    assert cluster[2].registry.register("outage-value", record("outage_value", n="long")) == known + 1
+    assert [expect(it)["base_offset"] for it in topic.pipeline(requests)] == [3, 4]

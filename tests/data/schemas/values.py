@@ -12,12 +12,11 @@ from datetime import UTC, date, datetime, time, timedelta
 from decimal import Decimal
 
 import fastavro
+import pytest
 
-from tests.data.lake.lakes import producer_for, send
 from tests.data.schemas.commands import consume, produce
-from tests.data.schemas.registries import avro, record, registry_broker
-from tests.data.sql.shell import Shell
-from tests.harness.checks import check, same
+from tests.harness.lakes import producer_for, send
+from tests.harness.registries import avro, record
 
 FIELDS, RECORDS = 150, 20
 
@@ -132,36 +131,30 @@ def shows(printed, value):
     return printed == value
 
 
-def compare(shell, seeds):
-    broker, producer = shell.broker, producer_for(shell.broker)
-    for seed in seeds:
-        topic, (schema, value) = f"values{seed}", Dice(seed).record(3, FIELDS)
-        number, parsed = broker.registry.register(f"{topic}-value", schema), fastavro.parse_schema(schema)
-        shell.create(topic, 1)
-        send(producer, topic, *(avro(number, parsed, value()) for _ in range(RECORDS)))
-        lines = consume(shell, topic, RECORDS)
-        produce(shell, topic, lines.decode(), "--value-schema=latest")
-        stored = consume(shell, topic, 2 * RECORDS, "--value-format=base64").splitlines()
-        for offset, (line, data) in enumerate(zip(2 * lines.splitlines(), stored, strict=True)):
-            printed, data = json.loads(line, parse_float=Decimal), io.BytesIO(base64.b64decode(data)[5:])
-            for field in schema["fields"]:
-                ours, place = (
-                    printed[field["name"]],
-                    f"seed {seed}, {'decoding' if offset < RECORDS else 'encoding'} {field['type']}",
-                )
-                try:
-                    theirs = fastavro.schemaless_reader(data, field["type"])
-                except (ValueError, OverflowError) as error:
-                    theirs = error
-                check(shows(ours, theirs), f"{place}: {ours!r} is {theirs!r} for fastavro")
-            same(data.read(), b"")
+@pytest.fixture(scope="module")
+def producer(broker):
+    return producer_for(broker)
 
 
-def run(suite):
-    first = int(os.environ.get("SEED", "0"))
-    with registry_broker(suite) as broker:
-        shell = Shell(broker)
-        suite.step(
-            "random Avro values mean the same to fastavro, when decoded and when encoded", compare, shell, [first]
-        )
-        suite.nightly_step("so do those of ten further schemas", compare, shell, range(first + 1, first + 11))
+@pytest.mark.parametrize("turn", [0, *(pytest.param(turn, marks=pytest.mark.nightly) for turn in range(1, 11))])
+def test_random_avro_values_mean_the_same_to_fastavro_when_decoded_and_when_encoded(broker, shell, producer, turn):
+    seed = int(os.environ.get("SEED", "0")) + turn
+    topic, (schema, value) = f"values{seed}", Dice(seed).record(3, FIELDS)
+    number, parsed = broker.registry.register(f"{topic}-value", schema), fastavro.parse_schema(schema)
+    shell.create(topic, 1)
+    send(producer, topic, *(avro(number, parsed, value()) for _ in range(RECORDS)))
+    lines = consume(shell, topic, RECORDS)
+    produce(shell, topic, lines.decode(), "--value-schema=latest")
+    stored = consume(shell, topic, 2 * RECORDS, "--value-format=base64").splitlines()
+
+    for offset, (line, data) in enumerate(zip(2 * lines.splitlines(), stored, strict=True)):
+        printed, data = json.loads(line, parse_float=Decimal), io.BytesIO(base64.b64decode(data)[5:])
+        for field in schema["fields"]:
+            ours = printed[field["name"]]
+            place = f"seed {seed}, {'decoding' if offset < RECORDS else 'encoding'} {field['type']}"
+            try:
+                theirs = fastavro.schemaless_reader(data, field["type"])
+            except (ValueError, OverflowError) as error:
+                theirs = error
+            assert shows(ours, theirs), f"{place}: {ours!r} is {theirs!r} for fastavro"
+        assert data.read() == b""

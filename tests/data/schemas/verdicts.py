@@ -7,8 +7,7 @@ import random
 import subprocess
 from pathlib import Path
 
-from tests.data.schemas.registries import registry_broker
-from tests.harness.checks import check, same
+import pytest
 
 ARTIFACTS = [
     "org.apache.avro:avro:1.12.2",
@@ -122,7 +121,8 @@ def java_verdicts(pairs):
         capture_output=True,
         text=True,
     )
-    check(done.returncode == 0, done.stderr)
+    assert done.returncode == 0, done.stderr
+
     return [line.split("\t") for line in done.stdout.splitlines()]
 
 
@@ -134,28 +134,23 @@ def random_pairs(seed):
     return list(dict.fromkeys((reader, writer) for writer, *readers in schemas for reader in readers))
 
 
-def compare(registry, seed):
+@pytest.mark.nightly
+def test_random_pairs_of_avro_schemas_get_javas_verdicts(registry):
+    seed = os.environ.get("SEED", "1")
+    print(f"SEED={seed}")
     pairs, subjects, counts = random_pairs(seed), {}, collections.Counter()
     for (reader, writer), (verdict, text) in zip(pairs, java_verdicts(pairs), strict=True):
         if writer not in subjects:
             subjects[writer] = f"/subjects/s{len(subjects)}/versions"
             status, response = registry.call("POST", subjects[writer], {"schema": writer})
-            check(status == (422 if text == "null" else 200), f"{writer}: {status} {response}")
+            assert status == (422 if text == "null" else 200), f"{writer}: {status} {response}"
             if status == 200:
-                same(registry.get(subjects[writer] + "/1")["schema"], text)
+                assert registry.get(subjects[writer] + "/1")["schema"] == text
         if text != "null":
             status, response = registry.call("POST", f"/compatibility{subjects[writer]}/1", {"schema": reader})
             ours = "INVALID" if status == 422 else "COMPATIBLE" if response["is_compatible"] else "INCOMPATIBLE"
-            check(ours == verdict, f"Java says {verdict}, the registry {response}\nreader: {reader}\nwriter: {writer}")
+            assert ours == verdict, f"Java says {verdict}, the registry {response}\nreader: {reader}\nwriter: {writer}"
             counts[verdict] += 1
-    print(f"  {dict(counts)}")
-    check(min(counts["COMPATIBLE"], counts["INCOMPATIBLE"]) > WRITERS / 2, "the pairs have too few of one verdict")
+    print(dict(counts))
 
-
-def run(suite):
-    if suite.nightly("random pairs of Avro schemas get Java's verdicts"):
-        seed = os.environ.get("SEED", "1")
-        with registry_broker(suite) as broker:
-            suite.step(
-                f"random pairs of Avro schemas get Java's verdicts (SEED={seed})", compare, broker.registry, seed
-            )
+    assert min(counts["COMPATIBLE"], counts["INCOMPATIBLE"]) > WRITERS / 2, "the pairs have too few of one verdict"

@@ -2,40 +2,22 @@
 
 import signal
 
+import pytest
 from confluent_kafka import TopicPartition
 
 from tests.data.sql.command import Running
-from tests.data.sql.shell import SECONDS_MAX
-from tests.harness.checks import check, same, wait_until
-from tests.operations.security.guarded import Client, acl
-from tests.operations.security.secured import PASSWORD, USER, jaas, trust_store
+from tests.harness.checks import wait_until
+from tests.harness.security.acls import Client, acl
+from tests.harness.security.listeners import PASSWORD, USER, SecuredBroker
+from tests.harness.security.settings import jaas, trust_store
+from tests.harness.sql_shell import SECONDS_MAX, Shell
 
 RECORDS = 400
 
 
-def permissions(shell):
-    """a user needs the permission to read only for the topics of the query"""
-    login = shell.settings(
-        {
-            "security.protocol": "SASL_PLAINTEXT",
-            "sasl.mechanism": "PLAIN",
-            "sasl.jaas.config": jaas("PLAIN", username="alice", password="alice-secret"),
-        }
-    )
-    address = f"127.0.0.1:{shell.broker.login_port}"
-    with Client(shell.broker.port) as client:
-        client.set_acls(acl("alice", "READ", "TOPIC", "parts"), acl("alice", "DESCRIBE", "TOPIC", "flights"))
-    same(
-        shell.rows("select count(*) as flights from parts order by flights -- from flights", login, address=address),
-        [{"flights": 2}],
-    )
-    shell.fails("from flights", login, address=address, says="Cannot read the topic `flights`")
-    shell.fails("from clicks", login, address=address, says="you may not describe it")
-
-
 def set_quota(shell, client_id, *change):
     done = shell.yeoul("configs", "--alter", "--entity-type=clients", f"--entity-name={client_id}", *change)
-    check(done.returncode == 0, done.stderr)
+    assert done.returncode == 0, done.stderr
 
 
 def slow_read(shell, topic, timeout_ms=60_000):
@@ -53,52 +35,78 @@ def slow_read(shell, topic, timeout_ms=60_000):
 
 def fails(running, reason):
     output, messages = running.ends(1)
-    check(not output and b"Cannot read the topic" in messages and reason in messages, f"{output} {messages}")
+    assert not output, f"{output} {messages}"
+    assert b"Cannot read the topic" in messages, f"{output} {messages}"
+    assert reason in messages, f"{output} {messages}"
 
 
-def interrupted_read(shell):
-    """Ctrl-C ends a read"""
+@pytest.fixture
+def secured_shell(kind, tmp_path):
+    with SecuredBroker(tmp_path, kind) as broker:
+        yield Shell(broker)
+
+
+@pytest.mark.usefixtures("parts", "flights", "awkward_names")
+def test_a_user_needs_the_permission_to_read_only_for_the_topics_of_the_query(shell):
+    login = shell.settings(
+        {
+            "security.protocol": "SASL_PLAINTEXT",
+            "sasl.mechanism": "PLAIN",
+            "sasl.jaas.config": jaas("PLAIN", username="alice", password="alice-secret"),
+        }
+    )
+    address = f"127.0.0.1:{shell.broker.login_port}"
+    with Client(shell.broker.port) as client:
+        client.set_acls(acl("alice", "READ", "TOPIC", "parts"), acl("alice", "DESCRIBE", "TOPIC", "flights"))
+
+    rows = shell.rows("select count(*) as flights from parts order by flights -- from flights", login, address=address)
+    assert rows == [{"flights": 2}]
+
+    shell.fails("from flights", login, address=address, says="Cannot read the topic `flights`")
+    shell.fails("from users", login, address=address, says="you may not describe it")
+
+
+def test_ctrl_c_ends_a_read(shell):
     with slow_read(shell, "interrupted") as running:
         running.process.send_signal(signal.SIGINT)
-        same(running.ends(130), (b"", b""))
+        assert running.ends(130) == (b"", b"")
 
 
-def deleted_records(shell):
-    """a query fails if the broker deletes unread records"""
+def test_a_query_fails_if_the_broker_deletes_unread_records(shell):
     with slow_read(shell, "deleted") as running:
         (deleted,) = shell.admin.delete_records([TopicPartition("deleted", 0, RECORDS - 1)]).values()
         deleted.result(SECONDS_MAX)
         fails(running, b"during the read")
-    same(shell.values("select _offset from deleted"), [[RECORDS - 1]])
+    assert shell.values("select _offset from deleted") == [[RECORDS - 1]]
 
 
-def deleted_topic(shell):
-    """a query fails if its topic is deleted, and does not create the topic again"""
+def test_a_query_fails_if_its_topic_is_deleted_and_does_not_create_the_topic_again(shell):
     with slow_read(shell, "dropped", timeout_ms=3_000) as running:
         shell.admin.delete_topics(["dropped"])["dropped"].result(SECONDS_MAX)
         fails(running, b"")
-    check("dropped" not in shell.admin.list_topics(timeout=SECONDS_MAX).topics, "the topic exists again")
+    assert "dropped" not in shell.admin.list_topics(timeout=SECONDS_MAX).topics, "the topic exists again"
 
 
-def restarted_broker(shell):
-    """a read continues after a restart of the broker, with each record once"""
+def test_a_read_continues_after_a_restart_of_the_broker_with_each_record_once(shell, mortal_broker):
     with slow_read(shell, "restarted") as running:
-        shell.broker.kill()
-        shell.broker.restart()
+        mortal_broker.kill()
+        mortal_broker.restart()
         set_quota(shell, "restarted", "--delete-config=consumer_byte_rate")
-        same(running.ends(0)[0].split()[1], str(RECORDS).encode())
+
+        assert running.ends(0)[0].split()[1] == str(RECORDS).encode()
 
 
-def dead_broker(shell):
-    """a query fails if the broker dies"""
+def test_a_query_fails_if_the_broker_dies(shell, mortal_broker):
     with slow_read(shell, "lost", timeout_ms=2_000) as running:
-        shell.broker.kill()
+        mortal_broker.kill()
         fails(running, b"")
 
 
-def encrypted(shell):
-    """the command logs in with SCRAM over TLS"""
+@pytest.mark.nightly
+def test_the_command_logs_in_with_scram_over_tls(secured_shell):
+    shell = secured_shell
     shell.fill("secret", ['{"a": 1}'])
+
     login = shell.settings(
         {
             "security.protocol": "SASL_SSL",
@@ -107,7 +115,4 @@ def encrypted(shell):
             "sasl.jaas.config": jaas("SCRAM-SHA-512", username=USER, password=PASSWORD),
         }
     )
-    same(shell.values("select a from secret", login, address=shell.broker.address["BOTH"]), [[1]])
-
-
-CHECKS = [permissions, interrupted_read, deleted_records, deleted_topic, restarted_broker, dead_broker]
+    assert shell.values("select a from secret", login, address=shell.broker.address["BOTH"]) == [[1]]

@@ -1,4 +1,4 @@
-"""Formats, exit codes, signals and the prompt. The checks use the topics of tables.py."""
+"""Formats, exit codes, signals and the prompt."""
 
 import contextlib
 import fcntl
@@ -14,9 +14,11 @@ import subprocess
 import termios
 from pathlib import Path
 
-from tests.data.sql.shell import DUCKDB, SECONDS_MAX
+import pytest
+
 from tests.harness.broker import Runner
-from tests.harness.checks import check, same, wait_until
+from tests.harness.checks import wait_until
+from tests.harness.sql_shell import DUCKDB, SECONDS_MAX
 
 # It creates the file `running`, and then does not end.
 ENDLESS = "copy (select 1) to 'running'; select count(*) from range(1_000_000_000_000_000);"
@@ -66,85 +68,10 @@ class Running(Runner):
     def ends(self, code):
         """Checks the exit code, and that no process and no file remains. Returns the output and the messages."""
         output, messages = self.process.communicate(timeout=SECONDS_MAX)
-        check(self.process.returncode == code, f"exit code {self.process.returncode} instead of {code}: {messages}")
+        assert self.process.returncode == code, f"exit code {self.process.returncode} instead of {code}: {messages}"
         wait_until(lambda: not self.processes(), 10, "DuckDB ends with the command")
-        same(list(self.shell.temporary.iterdir()), [])
+        assert list(self.shell.temporary.iterdir()) == []
         return output, messages
-
-
-def formats(shell):
-    """a result is a table, CSV, JSON or Parquet, whatever ~/.duckdbrc says"""
-    (shell.home / ".duckdbrc").write_text(".mode html\n.timer on\n")
-    query = "select 0; select _offset, nullif(_key, '') || ',' as key from parts; -- the end"
-    rows = [{"_offset": 0, "key": "여울,"}, {"_offset": 1, "key": None}]
-    same(shell.output("--output=csv", stdin=query.encode()).decode(), '_offset,key\n0,"여울,"\n1,\n')
-    same([json.loads(line) for line in shell.output("--output=jsonl", query).splitlines()], rows)
-    (shell.home / "result.parquet").write_bytes(shell.output("--output=parquet", query))
-    same(shell.rows("from 'result.parquet'"), rows)
-    table = shell.output("select range, repeat('x', 300) from range(100); describe parts").decode()
-    check(
-        table.count("x" * 300) == 100 and "│" in table and "\x1b" not in table,
-        f"the table is shortened or has colors: {table}",
-    )
-    (shell.home / ".duckdbrc").unlink()
-
-
-def errors(shell):
-    """errors have a reason and an exit code, and no partial result"""
-    shell.fails("select absent from parts", says='"absent" not found')
-    shell.fails("select if(range < 300000, 1, error('late')) from range(300001)", "--output=csv", says="late")
-    same(shell.values("-- a comment\nselect 1"), [[1]])
-    shell.fails("insert into parts values (1)", says="yeoul produce")
-    shell.fails(code=2, says="The query is empty")
-    shell.fails("create table t (a int)", "--output=csv", code=2, says="last statement")
-    shell.fails("from parts", PATH="/nowhere", says="curl https://install.duckdb.org | sh")
-    shell.fails("from parts", TMPDIR="/nowhere", says="Set TMPDIR")
-    same(shell.values("select 1", f"--duckdb={DUCKDB}", PATH="/nowhere"), [[1]])
-    with open("/dev/full", "wb") as full, Running(shell, "from parts", stdout=full) as running:
-        running.ends(1)
-    with Running(shell, "from range(50000)", "--output=csv") as running:
-        running.process.stdout.close()
-        same(running.process.wait(SECONDS_MAX), 0)
-
-
-def signals(shell):
-    """Ctrl-C and SIGTERM end DuckDB too, and leave no file"""
-    for send, number in [(os.killpg, signal.SIGINT), (os.kill, signal.SIGTERM)]:
-        with Running(shell, ENDLESS) as running:
-            running.wait_for_query()
-            send(running.process.pid, number)
-            same(running.ends(128 + number)[1], b"")
-
-
-def leftovers(shell):
-    """a query removes the files of a killed query, but not a user's folder with a similar name"""
-    files = [shell.temporary / f"yeoul-sql-{end}" / "rows" for end in ("0123456789abcdef", "reports")]
-    for file in files:
-        file.parent.mkdir()
-        file.touch()
-    with Running(shell, "select 1") as running:
-        same(running.process.wait(SECONDS_MAX), 0)
-        same([file.exists() for file in files], [False, True])
-
-
-def privacy(shell):
-    """other users cannot read the records"""
-    with Running(shell, ENDLESS, "--topic=flights", "--newest=1M") as running:
-        running.wait_for_query()
-        (directory,) = shell.temporary.iterdir()
-        same((directory.stat().st_mode & 0o777, list(directory.iterdir())), (0o700, []))
-        check(
-            not any(b"carrier" in (process / "cmdline").read_bytes() for process in running.processes()),
-            "a field is in an argument",
-        )
-        path, _ = max(running.files().items(), key=lambda entry: entry[1])
-        check(b"carrier" in path.read_bytes(), "the file has the records")
-        if os.geteuid() == 0:
-            done = subprocess.run(["cat", path], user=65534, group=65534, capture_output=True, cwd="/")
-            check(done.returncode != 0 and not done.stdout, "another user has read the file")
-        running.process.terminate()
-        running.ends(143)
-    return None if os.geteuid() == 0 else "NOT TESTED with a second user, which needs root"
 
 
 class Terminal:
@@ -154,6 +81,10 @@ class Terminal:
         self.user, self.program = pty.openpty()
         fcntl.ioctl(self.program, termios.TIOCSWINSZ, struct.pack("4H", 50, 200, 0, 0))
         self.screen = b""
+
+    def close(self):
+        os.close(self.user)
+        os.close(self.program)
 
     def streams(self):
         """Returns the arguments of Popen that make this the controlling terminal."""
@@ -183,9 +114,104 @@ class Terminal:
         self.screen = self.screen[found.end() :]
 
 
-def prompt(shell):
-    """the prompt has all topics, and Ctrl-C cancels only the query"""
-    terminal = Terminal()
+@pytest.fixture
+def new_terminal():
+    """A function that opens a terminal until the end of the test."""
+    with contextlib.ExitStack() as stack:
+        yield lambda: stack.enter_context(contextlib.closing(Terminal()))
+
+
+@pytest.mark.usefixtures("parts")
+def test_a_result_is_a_table_csv_json_or_parquet_whatever_duckdbrc_says(request, shell):
+    request.addfinalizer((shell.home / ".duckdbrc").unlink)
+    (shell.home / ".duckdbrc").write_text(".mode html\n.timer on\n")
+
+    query = "select 0; select _offset, nullif(_key, '') || ',' as key from parts; -- the end"
+    rows = [{"_offset": 0, "key": "여울,"}, {"_offset": 1, "key": None}]
+    assert shell.output("--output=csv", stdin=query.encode()).decode() == '_offset,key\n0,"여울,"\n1,\n'
+    assert [json.loads(line) for line in shell.output("--output=jsonl", query).splitlines()] == rows
+
+    (shell.home / "result.parquet").write_bytes(shell.output("--output=parquet", query))
+    assert shell.rows("from 'result.parquet'") == rows
+
+    table = shell.output("select range, repeat('x', 300) from range(100); describe parts").decode()
+    assert table.count("x" * 300) == 100, f"the table is shortened or has colors: {table}"
+    assert "│" in table, f"the table is shortened or has colors: {table}"
+    assert "\x1b" not in table, f"the table is shortened or has colors: {table}"
+
+
+@pytest.mark.usefixtures("parts")
+def test_errors_have_a_reason_and_an_exit_code_and_no_partial_result(shell):
+    shell.fails("select absent from parts", says='"absent" not found')
+    shell.fails("select if(range < 300000, 1, error('late')) from range(300001)", "--output=csv", says="late")
+
+    assert shell.values("-- a comment\nselect 1") == [[1]]
+
+    shell.fails("insert into parts values (1)", says="yeoul produce")
+    shell.fails(code=2, says="The query is empty")
+    shell.fails("create table t (a int)", "--output=csv", code=2, says="last statement")
+    shell.fails("from parts", PATH="/nowhere", says="curl https://install.duckdb.org | sh")
+    shell.fails("from parts", TMPDIR="/nowhere", says="Set TMPDIR")
+    assert shell.values("select 1", f"--duckdb={DUCKDB}", PATH="/nowhere") == [[1]]
+
+    with open("/dev/full", "wb") as full, Running(shell, "from parts", stdout=full) as running:
+        running.ends(1)
+    with Running(shell, "from range(50000)", "--output=csv") as running:
+        running.process.stdout.close()
+        assert running.process.wait(SECONDS_MAX) == 0
+
+
+@pytest.mark.parametrize(
+    ("send", "number"), [(os.killpg, signal.SIGINT), (os.kill, signal.SIGTERM)], ids=["ctrl-c", "sigterm"]
+)
+def test_ctrl_c_and_sigterm_end_duckdb_too_and_leave_no_file(shell, send, number):
+    with Running(shell, ENDLESS) as running:
+        running.wait_for_query()
+        send(running.process.pid, number)
+
+        assert running.ends(128 + number)[1] == b""
+
+
+def test_a_query_removes_the_files_of_a_killed_query_but_not_a_users_folder_with_a_similar_name(shell):
+    files = [shell.temporary / f"yeoul-sql-{end}" / "rows" for end in ("0123456789abcdef", "reports")]
+    for file in files:
+        file.parent.mkdir()
+        file.touch()
+
+    with Running(shell, "select 1") as running:
+        assert running.process.wait(SECONDS_MAX) == 0
+        assert [file.exists() for file in files] == [False, True]
+
+
+@pytest.mark.usefixtures("flights")
+def test_other_users_cannot_read_the_records(shell):
+    with Running(shell, ENDLESS, "--topic=flights", "--newest=1M") as running:
+        running.wait_for_query()
+
+        (directory,) = shell.temporary.iterdir()
+        assert directory.stat().st_mode & 0o777 == 0o700
+        assert list(directory.iterdir()) == []
+        assert not any(b"carrier" in (process / "cmdline").read_bytes() for process in running.processes()), (
+            "a field is in an argument"
+        )
+
+        path, _ = max(running.files().items(), key=lambda entry: entry[1])
+        assert b"carrier" in path.read_bytes(), "the file has the records"
+
+        if os.geteuid() == 0:
+            done = subprocess.run(["cat", path], user=65534, group=65534, capture_output=True, cwd="/")
+            assert done.returncode != 0, "another user has read the file"
+            assert not done.stdout, "another user has read the file"
+        running.process.terminate()
+        running.ends(143)
+
+    if os.geteuid() != 0:
+        pytest.skip("needs root, because a second user tries to read the file")
+
+
+@pytest.mark.usefixtures("flights", "parts", "awkward_names")
+def test_the_prompt_has_all_topics_and_ctrl_c_cancels_only_the_query(shell, new_terminal):
+    terminal = new_terminal()
     with Running(shell, "--newest=1M", **terminal.streams()) as running:
         terminal.expect("Topic `users` has no table")
         terminal.expect("`flights`: the table has only the newest")
@@ -202,7 +228,7 @@ def prompt(shell):
         terminal.expect("memory.* D ")
         running.process.terminate()
         running.ends(143)
-    terminal = Terminal()
+    terminal = new_terminal()
     with Running(shell, "--topic=users", **terminal.streams()) as running:
         terminal.expect("Read 1 topic ")
         terminal.expect("memory.* D ")
@@ -210,14 +236,12 @@ def prompt(shell):
         running.ends(0)
 
 
-def progress(shell):
-    """the progress line of a long read shows its size"""
+def test_the_progress_line_of_a_long_read_shows_its_size(shell, new_terminal):
     shell.fill("crawling", ["x" * 1_000] * 3_000, **{"batch.size": 10_000})
+
     quota = ["--alter", "--entity-type=clients", "--entity-name=crawler", "--add-config=consumer_byte_rate=50000"]
-    same(shell.yeoul("configs", *quota).returncode, 0)
-    terminal, settings = Terminal(), shell.settings({"client.id": "crawler", "max.partition.fetch.bytes": 50_000})
+    assert shell.yeoul("configs", *quota).returncode == 0
+
+    terminal, settings = new_terminal(), shell.settings({"client.id": "crawler", "max.partition.fetch.bytes": 50_000})
     with Running(shell, settings, "select count(*) from crawling", **terminal.streams()):
         terminal.expect(r"reading crawling, [1-9][\d.]*[KM]iB so far")
-
-
-CHECKS = [formats, errors, signals, leftovers, privacy, prompt, progress]

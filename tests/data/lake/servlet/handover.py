@@ -5,20 +5,45 @@ import urllib.error
 from contextlib import ExitStack, suppress
 from unittest.mock import patch
 
+import pytest
+
 from tests.data.lake.bucket import logins
-from tests.data.lake.erasure import yeoul
-from tests.data.lake.lakes import PATIENCE_SECONDS, Lake, create_topic, producer_for, send
-from tests.data.lake.servlet import Servlet
 from tests.data.lake.servlet.proxy import Proxy
-from tests.data.lake.sharing import OFTEN, new_broker, sharing
-from tests.harness.checks import check, same, wait_until
+from tests.data.lake.sharing import OFTEN
+from tests.harness.checks import wait_until
+from tests.harness.commands import yeoul
+from tests.harness.iceberg_servlet import Servlet
+from tests.harness.lake_sharing import new_broker, sharing
+from tests.harness.lakes import PATIENCE_SECONDS, Lake, create_topic, producer_for, send
 from tests.harness.object_stores import SeaweedFs
+
+pytestmark = pytest.mark.nightly
 
 DAY_MS = 86_400_000
 KINDS = {"days": {"partition_by": "day(_timestamp)"}, "keys": {"mode": "upsert"}}
 
 
-def handover(broker, server, name, *flags):
+@pytest.fixture(scope="module")
+def broker():
+    with new_broker("yeoul", properties={"log.retention.ms": "-1", "auto.create.topics.enable": "false"}) as broker:
+        yield broker
+
+
+@pytest.fixture(scope="module")
+def servlet(broker):
+    with Servlet(broker.home) as servlet:
+        yield servlet
+
+
+@pytest.fixture(scope="module")
+def server(broker):
+    with SeaweedFs(broker.home / "seaweedfs", "tables") as server:
+        yield server
+
+
+@pytest.mark.parametrize("name", ["built-in", "external"])
+def test_s3_a_pause_recreated_topics_and_a_kill_leave_each_row_once(request, broker, server, name):
+    flags = ("--catalog", request.getfixturevalue("servlet").url) if name == "external" else ()
     environment, secret = logins(server)
     prices = []
 
@@ -47,9 +72,9 @@ def handover(broker, server, name, *flags):
             return sorted(connection.sql(f'select {columns} from lake.topics."{name}-{table}"').fetchall())
 
         connection, rows = lake.duckdb().execute(secret), [(n, price) for n, price in enumerate(prices) if n % 5]
-        same(select("n, price::double", "days"), rows)
-        same(select("n, price::double", "keys"), sorted({row[0] % 7: row for row in rows}.values()))
-        same(select("decode(_value)", "days.errors"), sorted((f"broken {n}",) for n, _ in rows))
+        assert select("n, price::double", "days") == rows
+        assert select("n, price::double", "keys") == sorted({row[0] % 7: row for row in rows}.values())
+        assert select("decode(_value)", "days.errors") == sorted((f"broken {n}",) for n, _ in rows)
 
     def create():
         for kind, settings in KINDS.items():
@@ -86,7 +111,7 @@ def handover(broker, server, name, *flags):
         verify(first)
 
 
-def cached(broker, servlet):
+def test_a_table_is_incomplete_if_the_catalogs_response_lacks_the_owners_commit(broker, servlet):
     with Proxy(servlet, broker.home) as proxy, sharing(broker, "cached", 1) as case:
 
         def start(token):
@@ -102,46 +127,25 @@ def cached(broker, servlet):
         other = start(token := proxy.new_token())
         old, answer = servlet.send("GET", "/v1/namespaces/topics/tables/cached-0"), proxy.answer
         case.send()
+
         with patch.object(proxy, "answer", lambda *request: old if f"Bearer {token}" in request else answer(*request)):
-            same(other.metadata("cached-0")["properties"]["yeoul.complete"], "false")
+            assert other.metadata("cached-0")["properties"]["yeoul.complete"] == "false"
+
         case.count(other)
 
 
-def cut_off(broker, servlet):
+def test_a_process_without_a_broker_leaves_the_table_to_its_successor(broker, servlet):
     with sharing(broker, "cut", 1) as case:
         case.count(former := case.start("--catalog", servlet.url))
         case.count(case.start("--catalog", servlet.url, "--group", "successor"))
         broker.kill()
         head = servlet.metadata("cut-0")["current-snapshot-id"]
+
         for _ in range(2):
-            same(former.metadata("cut-0")["properties"]["yeoul.complete"], "false")
-        check(
-            servlet.metadata("cut-0")["current-snapshot-id"] == head,
-            "a process without a broker has taken the table back",
+            assert former.metadata("cut-0")["properties"]["yeoul.complete"] == "false"
+        assert servlet.metadata("cut-0")["current-snapshot-id"] == head, (
+            "a process without a broker has taken the table back"
         )
+
         broker.restart()
         case.verify(former)
-
-
-def run(suite):
-    with (
-        new_broker("yeoul", properties={"log.retention.ms": "-1", "auto.create.topics.enable": "false"}) as broker,
-        Servlet(broker.home) as servlet,
-    ):
-        with SeaweedFs(broker.home / "seaweedfs", "tables") as server:
-            for name, *flags in [("built-in",), ("external", "--catalog", servlet.url)]:
-                suite.step(
-                    f"S3, {name} catalog: a pause, recreated topics and a kill leave each row once",
-                    handover,
-                    broker,
-                    server,
-                    name,
-                    *flags,
-                )
-        suite.step("a table is incomplete if the catalog's response lacks the owner's commit", cached, broker, servlet)
-        suite.step("a process without a broker leaves the table to its successor", cut_off, broker, servlet)
-        if suite.failed:
-            print(
-                f"-- last lines of the lake's log:\n{(broker.home / 'lake.log').read_text(errors='replace')[-6000:]}",
-                flush=True,
-            )

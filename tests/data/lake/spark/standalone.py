@@ -1,6 +1,6 @@
 """A standalone cluster of Spark, with two workers in another network namespace, reads tables on S3 through each catalog.
 
-It needs root, and leaves the process without the machine's network. As a program, this module is Spark's driver.
+It needs root. As a program, this module is Spark's driver.
 """
 
 import contextlib
@@ -11,18 +11,25 @@ import sys
 import tempfile
 from pathlib import Path
 from string import Template
+from types import SimpleNamespace
 
+import pytest
 import requests
 
-from tests.data.lake import servlet
-from tests.data.lake.lakes import PATIENCE_SECONDS, Lake, create_topic, producer_for
-from tests.data.lake.spark import runtime_jar
+from tests.harness import iceberg_servlet
 from tests.harness.broker import REPOSITORY, Broker
-from tests.harness.checks import check, same, wait_until
+from tests.harness.checks import wait_until
+from tests.harness.iceberg_servlet import Servlet
+from tests.harness.lake_engines import runtime_jar
+from tests.harness.lakes import PATIENCE_SECONDS, Lake, create_topic, producer_for
+from tests.harness.logs import spawn_logged
+from tests.harness.network import Network, private_network
 from tests.harness.object_stores import SeaweedFs
-from tests.operations.security.guarded import Client, acl, add_logins
-from tests.operations.security.secured import Authority, jaas, key_store, write_settings
-from tests.replication.faults.network import Network, enter_new_namespace
+from tests.harness.security.acls import Client, acl, add_logins
+from tests.harness.security.certificates import Authority
+from tests.harness.security.settings import jaas, key_store, write_settings
+
+pytestmark = pytest.mark.nightly
 
 HERE, THERE = "10.0.1.1", "10.0.1.2"
 MASTER = f"spark://{THERE}:7077"
@@ -122,28 +129,21 @@ class Spark:
             __name__,
             json.dumps(settings),
         ]
-        with open(self.log, "wb") as log:
-            self.driver = subprocess.Popen(
-                command,
-                stdin=subprocess.PIPE,
-                stdout=subprocess.PIPE,
-                stderr=log,
-                text=True,
-                env=environment,
-                cwd=REPOSITORY,
-            )
+        self.driver = spawn_logged(
+            command, self.log, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, env=environment, cwd=REPOSITORY
+        )
         stack.enter_context(self.driver)
         stack.callback(self.driver.kill)
 
     def answer(self, statement):
         print(json.dumps(statement), file=self.driver.stdin, flush=True)
         line = self.driver.stdout.readline()
-        check(line, f"the driver exited: {self.log.read_text(errors='replace')[-4000:]}")
+        assert line, f"the driver exited: {self.log.read_text(errors='replace')[-4000:]}"
         return json.loads(line)
 
     def sql(self, statement):
         rows = self.answer(statement)
-        check(isinstance(rows, list), f"{statement}: {rows}")
+        assert isinstance(rows, list), f"{statement}: {rows}"
         return rows
 
 
@@ -151,9 +151,10 @@ class Inventory:
     """The events of the inventory example, in a topic that has the name of its catalog. Each batch has events of both days."""
 
     def __init__(self, broker, lake, spark, catalog):
-        sys.path.append(str(EXAMPLE))
-        import events
-        import reference
+        with pytest.MonkeyPatch.context() as patch:
+            patch.syspath_prepend(EXAMPLE)
+            import events
+            import reference
 
         self.lake, self.spark, self.catalog, self.table = lake, spark, catalog, f"{catalog}.topics.{catalog}"
         self.answers, self.second_day = reference.answers, events.START + 24 * 3600
@@ -164,7 +165,7 @@ class Inventory:
         for event in self.batches.pop():
             self.producer.produce(self.catalog, json.dumps(event._asdict()), event.sku, timestamp=event.happened * 1000)
             self.sent.append(event)
-        same(self.producer.flush(PATIENCE_SECONDS), 0)
+        assert self.producer.flush(PATIENCE_SECONDS) == 0
         return self.lake.complete(self.catalog)
 
     def stock(self):
@@ -173,10 +174,8 @@ class Inventory:
         hours = Template((EXAMPLE / "lambda" / "batch.sql").read_text()).substitute(
             table=self.table, snapshot=snapshot, generation=0, rule=1
         )
-        same(
-            sorted(line for (line,) in self.spark.sql(STOCK.format(hours))),
-            [it for it in self.answers(self.sent) if it.startswith("available")],
-        )
+        available = sorted(line for (line,) in self.spark.sql(STOCK.format(hours)))
+        assert available == [it for it in self.answers(self.sent) if it.startswith("available")]
         self.offsets()
 
     def offsets(self):
@@ -186,22 +185,19 @@ class Inventory:
             ("true", self.sent),
             (f"_timestamp >= timestamp_seconds({self.second_day})", second_day),
         ):
-            same(
-                self.spark.sql(f"{counts} where {condition}"),
-                [[len(events), len(events), sum(event.id for event in events)]],
-            )
+            assert self.spark.sql(f"{counts} where {condition}") == [
+                [len(events), len(events), sum(event.id for event in events)]
+            ]
 
     def partitions(self, count):
         # The table `partitions` needs the metadata file, which the servlet keeps in memory.
-        same(
-            self.spark.sql(f"select count(distinct partition), sum(record_count) from {self.table}.files"),
-            [[count, len(self.sent)]],
-        )
+        totals = self.spark.sql(f"select count(distinct partition), sum(record_count) from {self.table}.files")
+        assert totals == [[count, len(self.sent)]]
 
     def call(self, procedure, *arguments):
         listed = ", ".join([f"table => 'topics.{self.catalog}'", *arguments])
         (result,) = self.spark.sql(f"call {self.catalog}.system.{procedure}({listed})")
-        check(result[0] > 0, f"{procedure} changed nothing: {result}")
+        assert result[0] > 0, f"{procedure} changed nothing: {result}"
 
     def compact(self):
         """Returns the entries of the new files."""
@@ -219,7 +215,7 @@ class Inventory:
     def compaction(self):
         compacted = self.compact()
         self.send()
-        check(compacted < self.entries(), "the lake has changed Spark's entries")
+        assert compacted < self.entries(), "the lake has changed Spark's entries"
         self.call("rewrite_manifests")
         self.send()
         self.offsets()
@@ -232,7 +228,7 @@ class Inventory:
         self.call("expire_snapshots", "older_than => timestamp '9999-01-01'")
         self.lake.start()
         self.stock()
-        check(compacted < self.entries(), "the lake has changed Spark's entries")
+        assert compacted < self.entries(), "the lake has changed Spark's entries"
 
 
 class PublicLake(Lake):
@@ -300,28 +296,32 @@ def from_there(url):
     return url.replace("127.0.0.1", HERE).replace("0.0.0.0", HERE)
 
 
-def refusal(spark):
-    answer = spark.answer("select * from wrong.topics.builtin limit 1")
-    check("NotAuthorizedException" in answer, answer)
-
-
-def run(suite):
+@pytest.fixture(scope="module")
+def cluster():
+    """Spark, and the inventory of each catalog."""
+    # The downloads need the network of the machine.
     class_path = f"{runtime_jar()}:{runtime_jar('iceberg-aws-bundle')}"
-    servlet.class_path()
-    enter_new_namespace()
+    iceberg_servlet.class_path()
+
     with tempfile.TemporaryDirectory(prefix="yeoul-lake-") as folder, contextlib.ExitStack() as stack:
+        try:
+            stack.enter_context(private_network())
+        except PermissionError:
+            pytest.skip("needs root, because the workers have their own network namespace")
+
         home = Path(folder)
         wrapper = Network.add_namespace(1, stack)
         authority = Authority(home, "authority")
         broker = stack.enter_context(add_logins(Broker(home, "yeoul", {"log.retention.ms": "-1"})))
         store = stack.enter_context(SeaweedFs(home / "seaweedfs", "tables", bind="0.0.0.0"))
-        catalog = stack.enter_context(servlet.Servlet(home, "0.0.0.0"))
-        lakes = start_lakes(stack, broker, store, authority, catalog)
+        catalog = stack.enter_context(Servlet(home, "0.0.0.0"))
+        builtin, apache = start_lakes(stack, broker, store, authority, catalog)
+
         options = {
             "type": "rest",
             "cache-enabled": "false",
             "io-impl": "org.apache.iceberg.aws.s3.S3FileIO",
-            "uri": from_there(lakes[0].url),
+            "uri": from_there(builtin.url),
             "s3.endpoint": from_there(f"http://{store.address}"),
             "s3.path-style-access": "true",
         }
@@ -331,20 +331,36 @@ def run(suite):
             "apache": {**options, "uri": from_there(catalog.url)},
         }
         spark = Spark(stack, wrapper, home, class_path, authority, catalogs)
-        builtin, apache = (Inventory(broker, lake, spark, name) for lake, name in zip(lakes, ("builtin", "apache")))
-        suite.step(
-            "Spark's cluster computes the stock through the built-in catalog, with TLS and a login", builtin.stock
+        yield SimpleNamespace(
+            spark=spark,
+            builtin=Inventory(broker, builtin, spark, "builtin"),
+            apache=Inventory(broker, apache, spark, "apache"),
         )
-        suite.step("the catalog refuses Spark with a wrong password", refusal, spark)
-        suite.step("Spark finds a partition for each hour", builtin.partitions, 48)
-        suite.step("Spark's cluster computes the stock through Apache's catalog", apache.stock)
-        suite.step("Spark finds a partition for each day", apache.partitions, 2)
-        suite.step("Spark's compactions leave each offset once", apache.compaction)
-        suite.step(
-            "a killed lake continues after Spark has changed the partitions and expired its snapshots", apache.expiry
-        )
-        if suite.failed:
-            print(f"-- last lines of the lakes' log:\n{lakes[0].last_words()}", flush=True)
+
+
+def test_sparks_cluster_computes_the_stock_through_the_built_in_catalog_with_tls_and_a_login(cluster):
+    cluster.builtin.stock()
+
+    # Spark finds a partition for each hour.
+    cluster.builtin.partitions(48)
+
+
+def test_the_catalog_refuses_spark_with_a_wrong_password(cluster):
+    answer = cluster.spark.answer("select * from wrong.topics.builtin limit 1")
+    assert "NotAuthorizedException" in answer, answer
+
+
+def test_sparks_cluster_computes_the_stock_through_apaches_catalog_and_maintains_the_table(cluster):
+    cluster.apache.stock()
+
+    # Spark finds a partition for each day.
+    cluster.apache.partitions(2)
+
+    # Spark's compactions leave each offset once.
+    cluster.apache.compaction()
+
+    # A killed lake continues after Spark has changed the partitions and expired its snapshots.
+    cluster.apache.expiry()
 
 
 if __name__ == "__main__":
