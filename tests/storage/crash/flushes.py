@@ -7,13 +7,16 @@ import itertools
 import os
 import re
 import struct
-import subprocess
-import tempfile
 from collections import namedtuple
 
+import pytest
+
 from tests.harness.batch import batch, produce_body, record
-from tests.harness.broker import Broker, ask, frame, yeoul_binary
-from tests.harness.checks import check, same, wait_until
+from tests.harness.broker import Broker, ask, frame
+from tests.harness.checks import wait_until
+from tests.harness.commands import yeoul
+
+pytestmark = [pytest.mark.nightly, pytest.mark.yeoul_only]
 
 PRODUCE = 0
 TOPIC = "flushes"
@@ -26,19 +29,8 @@ Call = namedtuple("Call", "name file text start end")
 class TracedBroker(Broker):
     def commands(self):
         storage, server = super().commands()
-        return storage, [
-            "strace",
-            "-D",
-            "-f",
-            "-y",
-            "-s",
-            "8192",
-            "-e",
-            f"trace={CALLS}",
-            "-o",
-            self.home / "trace",
-            *server,
-        ]
+        flags = ["-D", "-f", "-y", "-s", "8192", "-e", f"trace={CALLS}", "-o", self.home / "trace"]
+        return storage, ["strace", *flags, *server]
 
 
 def successful_calls(trace):
@@ -71,38 +63,34 @@ def produce(broker, mark, size, acks):
     return struct.unpack_from(">h", answer, 4 + 2 + len(TOPIC) + 4 + 4)[0]
 
 
-def early_acknowledgements(properties):
+def early_acknowledgements(home, properties):
     """Returns the marks of the records whose acknowledgement began before the end of their flush."""
     marks = [f"M{number:03}" for number in range(len(SIZES))]
-    with (
-        tempfile.TemporaryDirectory(prefix="yeoul-flushes-") as home,
-        TracedBroker(home, properties=properties) as broker,
-    ):
-        subprocess.run(
-            [yeoul_binary(), "topics", "--bootstrap-server", broker.bootstrap, "--create", "--topic", TOPIC],
-            check=True,
-            capture_output=True,
-            timeout=60,
-        )
+    with TracedBroker(home, properties=properties) as broker:
+        yeoul("topics", "--bootstrap-server", broker.bootstrap, "--create", "--topic", TOPIC)
         wait_until(lambda: produce(broker, "WAIT", 1, 1) == 0, 60, "the topic has a leader")
-        for mark, size, acks in zip(marks, SIZES, itertools.cycle([1, -1])):
-            same(produce(broker, mark, size, acks), 0)
+        for mark, size, acks in zip(marks, SIZES, itertools.cycle([1, -1]), strict=False):
+            assert produce(broker, mark, size, acks) == 0
         last_line = re.compile(rf"^{broker.pid()} +\+\+\+ exited", re.MULTILINE)
         broker.stop()
         trace = wait_until(lambda: last_line.search((broker.home / "trace").read_text()), 60, "strace ends", 0.2).string
+
     calls = list(successful_calls(trace))
     synchronous_files = {
         call.text.rpartition(" = ")[2] for call in calls if call.name == "openat" and "O_DSYNC" in call.text
     }
-    check(
-        os.environ.get("PORTABLE") != "1" or "O_DSYNC" not in trace,
-        "the broker uses O_DSYNC. Does it have the feature `portable`?",
+    assert os.environ.get("PORTABLE") != "1" or "O_DSYNC" not in trace, (
+        "the broker uses O_DSYNC. Does it have the feature `portable`?"
     )
     return [mark for mark in marks if not is_flushed_first(calls, synchronous_files, mark)]
 
 
-def precede_acknowledgements():
-    same(early_acknowledgements({}), [])
-    early = early_acknowledgements({"yeoul.acks.flush": "false"})
-    check(early, "the check finds no early acknowledgement, although the broker does not wait for flushes")
-    return f"all {len(SIZES)}; with yeoul.acks.flush=false, {len(early)} are early"
+def test_a_flush_precedes_each_acknowledgement(tmp_path):
+    assert early_acknowledgements(tmp_path, {}) == []
+
+
+def test_the_trace_shows_early_acknowledgements_if_the_broker_does_not_wait_for_flushes(tmp_path):
+    early = early_acknowledgements(tmp_path, {"yeoul.acks.flush": "false"})
+
+    assert early, "the check finds no early acknowledgement, although the broker does not wait for flushes"
+    print(f"{len(early)} of {len(SIZES)} are early")

@@ -6,11 +6,15 @@ Kafka's `kafka-reassign-partitions` requests the moves. Every acknowledged recor
 
 import json
 import os
-import subprocess
+import tempfile
 
-from tests.harness.broker import Runner, TwoDirectories, java, yeoul_binary
-from tests.harness.checks import check, wait_until
+import pytest
+
+from tests.harness.broker import Runner, TwoDirectories, java
+from tests.harness.checks import wait_until
+from tests.harness.commands import yeoul
 from tests.harness.kafka_tools import shared_tools
+from tests.harness.logs import spawn_logged
 
 REASSIGN = "org.apache.kafka.tools.reassign.ReassignPartitionsCommand"
 SECONDS_MAX = 60
@@ -44,7 +48,7 @@ class Plan:
         self.file.write_text(json.dumps({"version": 1, "partitions": self.entries}))
         words = ["--bootstrap-server", self.broker.bootstrap, "--reassignment-json-file", str(self.file), *words]
         code, out, error = self.kafka.call(REASSIGN, words, "")
-        check(code == 0, f"the tool exited with {code}: {out}{error}")
+        assert code == 0, f"the tool exited with {code}: {out}{error}"
         return out
 
     def is_done(self):
@@ -80,7 +84,8 @@ class Producer(Runner):
         ]
         self.output = broker.home / f"{topic}.events"
         with open(self.output, "w") as output:
-            self.process = subprocess.Popen(java(command, log_level="ERROR"), stdout=output, stderr=subprocess.DEVNULL)
+            log = broker.home / f"{topic}.log"
+            self.process = spawn_logged(java(command, log_level="ERROR"), log, stdout=output)
 
     def events(self, name):
         """The events with this name so far, from complete lines."""
@@ -108,21 +113,13 @@ class Producer(Runner):
         self.process.terminate()
         self.process.wait(SECONDS_MAX)
         errors = [it for it in self.events("producer_send_error") if it["message"] not in CLOSED]
-        check(not errors, f"the producer reported {errors[:2]}")
+        assert not errors, f"the producer reported {errors[:2]}"
         return self.sent()
 
 
 def run_yeoul(broker, tool, *words, stdin=""):
     """The output of Yeoul's tool, which must succeed."""
-    done = subprocess.run(
-        [yeoul_binary(), tool, "--bootstrap-server", broker.bootstrap, *words],
-        input=stdin,
-        capture_output=True,
-        text=True,
-        timeout=SECONDS_MAX,
-    )
-    check(done.returncode == 0, f"{tool} exited with {done.returncode}: {done.stdout[-300:]}{done.stderr[-500:]}")
-    return done.stdout
+    return yeoul(tool, "--bootstrap-server", broker.bootstrap, *words, stdin=stdin, seconds=SECONDS_MAX).stdout
 
 
 def create(broker, topic, *words):
@@ -134,22 +131,9 @@ def create(broker, topic, *words):
 
 def read(broker, topic, partition, count):
     """(offset, value) of the first records of a partition."""
-    lines = run_yeoul(
-        broker,
-        "console-consumer",
-        "--topic",
-        topic,
-        "--partition",
-        str(partition),
-        "--offset",
-        "earliest",
-        "--max-messages",
-        str(count),
-        "--timeout-ms",
-        "20000",
-        "--output",
-        "json",
-    ).splitlines()
+    place = ["--topic", topic, "--partition", partition, "--offset", "earliest"]
+    limits = ["--max-messages", count, "--timeout-ms", "20000"]
+    lines = run_yeoul(broker, "console-consumer", *place, *limits, "--output", "json").splitlines()
     return [(record["offset"], record["value"]) for record in map(json.loads, lines)]
 
 
@@ -158,12 +142,12 @@ def check_all(broker, topic, sent):
     for partition in range(PARTITIONS):
         told = sorted((offset, value) for number, offset, value in sent if number == partition)
         found = read(broker, topic, partition, told[-1][0] + 1)
-        check([offset for offset, _ in found] == list(range(len(found))), f"offsets of {topic}-{partition} have gaps")
+        assert [offset for offset, _ in found] == list(range(len(found))), f"offsets of {topic}-{partition} have gaps"
         mine = [record for record in found if not record[1].startswith("x")]
         values = [int(value) for _, value in mine]
-        check(values == sorted(set(values)), f"{topic}-{partition} is out of order, or has duplicates")
+        assert values == sorted(set(values)), f"{topic}-{partition} is out of order, or has duplicates"
         missing = set(told) - set(mine)
-        check(not missing, f"{len(missing)} records of {topic}-{partition} are missing, such as {sorted(missing)[:3]}")
+        assert not missing, f"{len(missing)} records of {topic}-{partition} are missing, such as {sorted(missing)[:3]}"
 
 
 def copies(broker):
@@ -178,9 +162,25 @@ def places(broker):
     return broker.home / "other", broker.data
 
 
-def while_a_producer_writes(broker, kafka):
+@pytest.fixture(scope="module")
+def broker():
+    with (
+        tempfile.TemporaryDirectory(prefix="yeoul-moves-") as home,
+        TwoDirectories(home, properties={"log.cleaner.backoff.ms": "500"}) as broker,
+    ):
+        yield broker
+
+
+@pytest.fixture
+def kafka():
+    """The JVM of Kafka's tools."""
+    return shared_tools()
+
+
+def test_an_idempotent_producer_writes_while_replicas_move(broker, kafka):
     """Moves all partitions of a topic back and forth while a producer writes to them."""
     create(broker, "written")
+
     with Producer(broker, "written") as producer:
         producer.wait_for(1000)
         for number in range(2 * ROUNDS):
@@ -189,32 +189,36 @@ def while_a_producer_writes(broker, kafka):
             plan.wait()
             producer.wait_for(200)
         sent = producer.stop()
+
     check_all(broker, "written", sent)
-    return f"{len(sent)} records"
+    print(f"{len(sent)} records")
 
 
-def given_up(broker, kafka):
+def test_a_slow_move_is_canceled(broker, kafka):
     """Cancels a slow move while a producer writes. No copy must remain, and a later move must succeed."""
     create(broker, "kept")
     for path in places(broker):
         move_at_once(broker, kafka, "kept", path)
     plan = Plan(broker, kafka, "kept", broker.home / "other")
+
     with Producer(broker, "kept") as producer:
         producer.wait_for(100)
         plan.call("--execute", *SLOWLY)
-        check(len(copies(broker)) == PARTITIONS, f"the copies are {copies(broker)}")
+        assert len(copies(broker)) == PARTITIONS, f"the copies are {copies(broker)}"
         producer.wait_for(100)
+
         told = plan.call("--cancel", "--preserve-throttles")
-        check(
-            told.count(f"Successfully started moving log directory to {broker.data} ") == PARTITIONS,
-            f"it printed {told}",
+        assert told.count(f"Successfully started moving log directory to {broker.data} ") == PARTITIONS, (
+            f"it printed {told}"
         )
         wait_until(lambda: not copies(broker), SECONDS_MAX, "the copies are deleted")
         told = plan.call("--verify")
-        check(told.count("is not being moved") == PARTITIONS, f"it printed {told}")
+        assert told.count("is not being moved") == PARTITIONS, f"it printed {told}"
         producer.wait_for(100)
+
         move_at_once(broker, kafka, "kept", broker.home / "other")
         sent = producer.stop()
+
     check_all(broker, "kept", sent)
 
 
@@ -225,111 +229,67 @@ def move_at_once(broker, kafka, topic, path):
     plan.wait()
 
 
-def killed(broker, kafka):
+def test_kill_9_during_slow_moves(broker, kafka):
     """Kills the broker during a slow move. The move must continue with the same limit until the limit is removed or the move is
     canceled."""
     create(broker, "killed")
     move_at_once(broker, kafka, "killed", broker.data)
     plan = Plan(broker, kafka, "killed", broker.home / "other")
+
     with Producer(broker, "killed") as producer:
         for is_given_up in (True, False):
             producer.wait_for(100)
             plan.call("--execute", *SLOWLY)
-            check(len(copies(broker)) == PARTITIONS, f"the copies are {copies(broker)}")
+            assert len(copies(broker)) == PARTITIONS, f"the copies are {copies(broker)}"
             broker.kill()
             broker.restart()
             producer.wait_for(100)
             told = plan.call("--verify")
-            check(told.count("is still in progress") == PARTITIONS, f"it printed {told}")
+            assert told.count("is still in progress") == PARTITIONS, f"it printed {told}"
             if is_given_up:
                 plan.call("--cancel")
                 wait_until(lambda: not copies(broker), SECONDS_MAX, "the copies are deleted")
         move_at_once(broker, kafka, "killed", broker.home / "other")
         sent = producer.stop()
+
     check_all(broker, "killed", sent)
-    return f"{len(sent)} records"
+    print(f"{len(sent)} records")
 
 
-def cut_meanwhile(broker, kafka):
-    """Deletes records while a replica moves. They must be missing in the new directory too. With Apache Kafka, such a deletion times
-    out."""
-    create(broker, "cut")
-    move_at_once(broker, kafka, "cut", broker.data)
-    Plan(broker, kafka, "cut", broker.home / "other").call("--execute", *SLOWLY)
-    for partition in range(PARTITIONS):
-        run_yeoul(
-            broker,
-            "delete-records",
-            "--topic",
-            "cut",
-            "--partition",
-            str(partition),
-            "--before-offset",
-            str(LINES - partition),
-        )
-    move_at_once(broker, kafka, "cut", broker.home / "other")
-    told = run_yeoul(broker, "get-offsets", "--topic", "cut", "--time", "earliest").split()
-    check(
-        told == [f"cut:{partition}:{LINES - partition}" for partition in range(PARTITIONS)],
-        f"the log start offsets are {told}",
-    )
-
-
-def deleted_meanwhile(broker, kafka):
+def test_a_topic_is_deleted_while_it_moves(broker, kafka):
     """Deletes a topic while its replicas move. No copy must remain, and a new topic with the same name must work."""
     create(broker, "gone")
     move_at_once(broker, kafka, "gone", broker.data)
     Plan(broker, kafka, "gone", broker.home / "other").call("--execute", *SLOWLY)
+
     run_yeoul(broker, "topics", "--delete", "--topic", "gone")
     wait_until(lambda: not copies(broker), SECONDS_MAX, "the copies are deleted")
+
     create(broker, "gone")
     move_at_once(broker, kafka, "gone", broker.home / "other")
-    check(len(read(broker, "gone", 0, LINES)) == LINES, "records of the new topic are missing")
+    assert len(read(broker, "gone", 0, LINES)) == LINES, "records of the new topic are missing"
 
 
-def compacted(broker, kafka):
+def test_a_compacted_topic_moves(broker, kafka):
     """Moves a compacted topic. The gaps between its offsets must remain."""
-    run_yeoul(
-        broker,
-        "topics",
-        "--create",
-        "--topic",
-        "compact",
-        "--partitions",
-        "1",
-        "--config",
-        "cleanup.policy=compact",
-        "--config",
-        "segment.bytes=1048576",
-        "--config",
-        "min.cleanable.dirty.ratio=0.01",
-        "--config",
-        "segment.ms=1000",
-    )
+    configs = ["cleanup.policy=compact", "segment.bytes=1048576", "min.cleanable.dirty.ratio=0.01", "segment.ms=1000"]
+    flags = [word for config in configs for word in ("--config", config)]
+    run_yeoul(broker, "topics", "--create", "--topic", "compact", "--partitions", "1", *flags)
     lines = "".join(f"{number % 3}:{number}-{'y' * 30_000}\n" for number in range(150))
-    run_yeoul(
-        broker,
-        "console-producer",
-        "--topic",
-        "compact",
-        "--reader-property",
-        "parse.key=true",
-        "--reader-property",
-        "key.separator=:",
-        stdin=lines,
-    )
+    keys = ["--reader-property", "parse.key=true", "--reader-property", "key.separator=:"]
+    run_yeoul(broker, "console-producer", "--topic", "compact", *keys, stdin=lines)
     wait_until(lambda: len(read_all(broker, "compact")) < 150, SECONDS_MAX, "the topic is compacted", pause=0.5)
     before = read_all(broker, "compact")
+
     for path in places(broker):
         plan = Plan(broker, kafka, "compact", path, 1)
         plan.call("--execute", *FAST)
         plan.wait()
+
     after = read_all(broker, "compact")
-    check(
-        after == [record for record in before if record in after] and after[-3:] == before[-3:],
-        f"{len(before)} before, {len(after)} now",
-    )
-    return f"{len(after)} of 150 records"
+    assert after == [record for record in before if record in after], f"{len(before)} before, {len(after)} now"
+    assert after[-3:] == before[-3:], f"{len(before)} before, {len(after)} now"
+    print(f"{len(after)} of 150 records")
 
 
 def read_all(broker, topic):
@@ -340,19 +300,20 @@ def read_all(broker, topic):
     return [(record["offset"], record["key"]) for record in map(json.loads, lines.splitlines())]
 
 
-def run(suite, home):
-    """Runs all checks of this file on a separate broker, with Kafka's tool in one JVM."""
-    broker = TwoDirectories(home, properties={"log.cleaner.backoff.ms": "500"})
-    kafka = shared_tools()
-    with broker:
-        for title, action in (
-            ("an idempotent producer writes while replicas move", while_a_producer_writes),
-            ("a slow move is canceled", given_up),
-            ("kill -9 during slow moves", killed),
-            ("a topic is deleted while it moves", deleted_meanwhile),
-            ("a compacted topic moves", compacted),
-        ):
-            suite.step(title, action, broker, kafka)
-        if broker.kind == "yeoul":
-            suite.step("records are deleted while the replicas move", cut_meanwhile, broker, kafka)
-        suite.last_words_of(broker)
+@pytest.mark.yeoul_only
+def test_records_are_deleted_while_the_replicas_move(broker, kafka):
+    """Deletes records while a replica moves. They must be missing in the new directory too. With Apache Kafka, such a deletion times
+    out."""
+    create(broker, "cut")
+    move_at_once(broker, kafka, "cut", broker.data)
+    Plan(broker, kafka, "cut", broker.home / "other").call("--execute", *SLOWLY)
+
+    for partition in range(PARTITIONS):
+        place = ["--topic", "cut", "--partition", partition]
+        run_yeoul(broker, "delete-records", *place, "--before-offset", LINES - partition)
+    move_at_once(broker, kafka, "cut", broker.home / "other")
+
+    told = run_yeoul(broker, "get-offsets", "--topic", "cut", "--time", "earliest").split()
+    assert told == [f"cut:{partition}:{LINES - partition}" for partition in range(PARTITIONS)], (
+        f"the log start offsets are {told}"
+    )

@@ -5,10 +5,9 @@ import os
 from kafka.record import MemoryRecords
 
 from tests.harness.batch import WRITTEN_MS, batch, record
-from tests.harness.checks import Failure, check, same
+from tests.harness.checks import Failure
 from tests.harness.erasures import CODECS, compressed, copies, erase_offsets, receipt
-from tests.replication.cluster.topics import EARLIEST, LATEST, Topic, expect, retried
-from tests.replication.cluster.witness import TOO_FEW
+from tests.harness.topics import EARLIEST, LATEST, TOO_FEW, Topic, expect, retried
 
 # A full index ends a segment after a few batches.
 SMALL_SEGMENTS = {"segment.index.bytes": 60, "index.interval.bytes": 1}
@@ -64,7 +63,7 @@ class Leak(Topic):
                 "timeout_ms": 60_000,
                 "topic_data": [{"name": self.name, "partition_data": [{"records": data}]}],
             }
-            same(self.send_last_batch(), first)
+            assert self.send_last_batch() == first
         return self
 
     def send_last_batch(self):
@@ -77,24 +76,24 @@ class Leak(Topic):
         """What a consumer with read_uncommitted receives, in the form of `expected`."""
         found, offset, end = {}, self.offset(EARLIEST), self.offset(LATEST)
         while offset < end:
-            start, response = offset, self.at_leader(lambda leader: self.fetch(node or leader, offset))
+            start = offset
+            response = self.at_leader(lambda leader, at=offset: self.fetch(node or leader, at))
             for one in MemoryRecords(expect(response)["records"] or b""):
-                check(
-                    one.size_in_bytes > CHECKSUM_BYTES_MAX or one.validate_crc(),
-                    f"the batch at {one.base_offset} has a wrong checksum",
+                assert one.size_in_bytes > CHECKSUM_BYTES_MAX or one.validate_crc(), (
+                    f"the batch at {one.base_offset} has a wrong checksum"
                 )
                 found |= {
                     it.offset: (it.timestamp, it.key, it.value, it.headers) for it in one if not one.is_control_batch
                 }
                 offset = one.base_offset + one.last_offset_delta + 1
-            check(offset > start, f"a consumer of {self.name} stays at offset {start}, before the end {end}")
+            assert offset > start, f"a consumer of {self.name} stays at offset {start}, before the end {end}"
         return found
 
     def check_records(self):
         self.cluster.until(
             lambda: self.offset(LATEST) >= self.end, f"the high watermark of {self.name} reaches {self.end}"
         )
-        same(self.read(), self.expected)
+        assert self.read() == self.expected
 
     def copies(self, *nodes):
         return copies(self.secret, *(nodes or self.cluster.nodes))
@@ -129,7 +128,7 @@ class Leak(Topic):
     def wait_for_receipt(self, condition, sentence):
         try:
             self.cluster.until(lambda: condition(self.receipt()), sentence)
-        except Failure as failure:
+        except AssertionError as failure:
             raise Failure(f"{failure}; the receipt is {self.receipt()}") from None
 
     def check_pending(self, *node_ids):
@@ -142,12 +141,13 @@ class Leak(Topic):
             lambda found: set(pending(found)) <= set(node_ids), f"only the nodes {node_ids} are pending"
         )
         found = self.receipt()
-        same((found["state"], pending(found)), ("pending", list(node_ids)))
+        assert found["state"] == "pending"
+        assert pending(found) == list(node_ids)
 
     def check_complete(self, *nodes):
         """No copy may exist as soon as the receipt says `complete`."""
         self.wait_for_receipt(lambda found: found["state"] == "complete", f"the erasure in {self.name} is complete")
-        same(self.copies(*nodes), [])
+        assert self.copies(*nodes) == []
 
     def check_erased(self):
         self.check_complete()

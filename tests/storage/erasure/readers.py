@@ -1,16 +1,18 @@
 """Transactions, compaction, share groups and lookups continue after an erasure."""
 
 from tests.harness.batch import TRANSACTIONAL, WRITTEN_MS
-from tests.harness.checks import check, same
+from tests.harness.layouts import on
 from tests.harness.raw_groups import RawGroups
 from tests.harness.replica_logs import records_in
-from tests.replication.cluster.topics import EARLIEST, LATEST, expect
-from tests.replication.cluster.transactions import RawProducer, check_committed
+from tests.harness.topics import EARLIEST, LATEST, expect
+from tests.harness.transactions import RawProducer, check_committed
 from tests.storage.erasure.command import check_refused, position
+from tests.storage.erasure.layouts import SINGLE, Layout
 from tests.storage.erasure.leaks import COMPACTED, SMALL_SEGMENTS, Leak
 
 MAX_TIMESTAMP = -3
 ACCEPT = 1
+READERS = Layout("readers", SINGLE)
 
 
 def restart(cluster):
@@ -18,8 +20,8 @@ def restart(cluster):
     cluster.start().wait_until_in_sync()
 
 
-def transactions(cluster):
-    """without their first records, an aborted transaction stays hidden and an open one can commit"""
+@on(READERS)
+def test_without_their_first_records_an_aborted_transaction_stays_hidden_and_an_open_one_can_commit(cluster):
     topic = Leak(cluster, "atomic")
     producer, secret = RawProducer(topic), topic.secret.decode()
     aborted = expect(producer.produce(secret))["base_offset"]
@@ -27,20 +29,25 @@ def transactions(cluster):
     producer.end(committed=False)
     ongoing = expect(producer.produce(secret))["base_offset"]
     expect(producer.produce("committed", 1))
+
     topic.erase(offsets=[aborted, ongoing]).check_complete()
-    same(topic.fetch(cluster[1], 0)["last_stable_offset"], ongoing)
+    assert topic.fetch(cluster[1], 0)["last_stable_offset"] == ongoing
+
     expect(producer.produce("later", 2))
     producer.end(committed=True)
     check_committed(topic, "committed", "later")
+
     restart(cluster)
     check_committed(topic, "committed", "later")
-    same([value for _, _, value, _ in topic.read().values()], [b"aborted", b"committed", b"later"])
+    assert [value for _, _, value, _ in topic.read().values()] == [b"aborted", b"committed", b"later"]
 
 
-def compaction(cluster):
-    """older values of a compacted key vanish too, a newer value stays, and the cleaner continues"""
+@on(READERS)
+def test_older_values_of_a_compacted_key_vanish_too_a_newer_value_stays_and_the_cleaner_continues(cluster):
     topic = Leak(cluster, "compacted", configs=COMPACTED | SMALL_SEGMENTS).add("x", "x.", key=b"customer").add(".")
+
     topic.erase(offsets=[1]).check_erased()
+
     topic.add(".", key=b"customer").add(*"." * 8)
     del topic.expected[2]
     cluster.until(lambda: 2 not in topic.read(), "the cleaner removes the replaced value")
@@ -54,19 +61,25 @@ class KeyedProducer(RawProducer):
         return api, version, fields | {"transactional_id": self.topic.name}
 
 
-def aborted_value(cluster):
-    """the current value of a compacted key stays when its aborted value is erased, and an open transaction is refused"""
+@on(READERS)
+def test_the_current_value_of_a_compacted_key_stays_when_its_aborted_value_is_erased(cluster):
+    """The current value of a compacted key stays when its aborted value is erased, and an open transaction is
+    refused.
+    """
     topic = Leak(cluster, "current", configs=COMPACTED).add(".", key=b"customer")
     producer = KeyedProducer(topic)
     expect(producer.produce(topic.secret.decode()))
+
     check_refused(cluster, "transaction", *position(topic.name, 1))
+
     producer.end(committed=False)
     cluster.until(lambda: topic.fetch(cluster[1], 0)["last_stable_offset"] == 3, "the transaction is aborted")
     topic.erase(offsets=[1]).check_erased()
 
 
-def timestamps(cluster):
-    """ListOffsets finds the remaining records after the erasure of those with the largest timestamps"""
+@on(READERS)
+def test_list_offsets_finds_the_remaining_records_after_the_erasure_of_the_newest_ones(cluster):
+    """ListOffsets finds the remaining records after the erasure of those with the largest timestamps."""
     topics = [
         Leak(cluster, f"times-{number}").add("x", ".x.", *last).erase()
         for number, last in enumerate([[".x"], [".", "x"]])
@@ -76,7 +89,7 @@ def timestamps(cluster):
     def check_lookups():
         for topic in topics:
             topic.check_erased()
-            same((topic.name, {timestamp: topic.offset(timestamp) for timestamp in expected}), (topic.name, expected))
+            assert {timestamp: topic.offset(timestamp) for timestamp in expected} == expected, topic.name
 
     check_lookups()
     restart(cluster)
@@ -125,8 +138,9 @@ class ShareMember:
         ]
 
 
-def share_group(cluster):
-    """a share group finishes after the locks of erased records expire, and does not receive them again"""
+@on(READERS)
+def test_a_share_group_finishes_after_the_locks_of_erased_records_expire(cluster):
+    """A share group finishes after the locks of erased records expire, and does not receive them again."""
     topic = Leak(cluster, "queue").add("x", ".x.", "x", "x", ".", "x")
     member, received, acquired = ShareMember(topic), set(), []
     cluster.until(lambda: any(it.value == topic.secret for it in member.fetch()[1]), "the member acquires the secret")
@@ -135,24 +149,23 @@ def share_group(cluster):
     def is_finished():
         acquired[:], records = member.fetch(acquired)
         received.update(it.offset for it in records)
-        check(received <= set(topic.expected), f"the member receives the offsets {received}")
+        assert received <= set(topic.expected), f"the member receives the offsets {received}"
         return member.lag() == 0
 
     cluster.until(is_finished, "the share group reaches the end")
-    same(received, set(topic.expected))
+    assert received == set(topic.expected)
+
     topic.add("x")
     cluster.until(is_finished, "the share group accepts a new record")
-    same(topic.erase().receipt()["passedGroups"], [topic.name])
+    assert topic.erase().receipt()["passedGroups"] == [topic.name]
 
 
-def recreated_topic(cluster):
-    """a new topic with the same name, offsets and timestamps keeps its records"""
+@on(READERS)
+def test_a_new_topic_with_the_same_name_offsets_and_timestamps_keeps_its_records(cluster):
     old = Leak(cluster, "recreated").add(".x.").erase()
     old.delete()
     new = Leak(cluster, old.name).add("...")
+
     old.check_complete()
     restart(cluster)
     new.check_records()
-
-
-SCENARIOS = [transactions, compaction, aborted_value, timestamps, share_group, recreated_topic]

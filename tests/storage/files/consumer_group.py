@@ -2,7 +2,7 @@
 
 from contextlib import closing
 
-from tests.harness.checks import check, wait_until
+from tests.harness.checks import wait_until
 from tests.harness.wire import Connection
 
 GROUP, DELETED = "files.consumers", "files.deleted-consumers"
@@ -38,7 +38,7 @@ def write(broker, topic, other_topic):
                 "protocols": [{"name": "range", "metadata": subscription}],
             },
         )
-        check(joined["error_code"] == 0, f"the classic member received {joined}")
+        assert joined["error_code"] == 0, f"the classic member received {joined}"
         heartbeat(connection, "regex", **JOIN, subscribed_topic_regex=f"{topic}|none")
         wait_until(
             lambda: describe(connection)["group_epoch"] == first["member_epoch"] + 2,
@@ -67,8 +67,9 @@ def served(broker):
     with closing(Connection(broker.port)) as connection:
         heartbeat(connection, "static", member_epoch=2)
         group = describe(connection)
-        check(group["group_state"] == "Reconciling" and len(group["members"]) == 3, f"the group is {group}")
-        check(not describe(connection, DELETED)["group_state"], "a deleted consumer group exists again")
+        assert group["group_state"] == "Reconciling", f"the group is {group}"
+        assert len(group["members"]) == 3, f"the group is {group}"
+        assert not describe(connection, DELETED)["group_state"], "a deleted consumer group exists again"
         return in_order(group)
 
 

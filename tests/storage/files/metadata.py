@@ -4,12 +4,12 @@ Both run in turns on one directory, with the same ports. A snapshot follows ever
 """
 
 import re
-import subprocess
-import tempfile
 
-from tests.harness.broker import START_SECONDS_MAX, Broker, yeoul_binary
-from tests.harness.checks import check
-from tests.storage.files.dump import check_names
+import pytest
+
+from tests.harness.broker import START_SECONDS_MAX, Broker
+from tests.harness.commands import yeoul
+from tests.harness.dump_tool import check_names
 
 STATIC, STANDALONE, INITIAL = "controller.quorum.voters", "--standalone", "--initial-controllers"
 UNSTABLE = (".lock", ".kafka_cleanshutdown")
@@ -72,7 +72,7 @@ def tool(tools, node, name, words):
     code, out, error = tools.call(
         f"org.apache.kafka.tools.{name}", ["--bootstrap-server", node.bootstrap, *words.split()], ""
     )
-    check(code == 0, f"{name} {words} exited with {code}: {out}{error}")
+    assert code == 0, f"{name} {words} exited with {code}: {out}{error}"
     return re.sub(r"Epoch: \d+", "", out)
 
 
@@ -81,20 +81,38 @@ def listed(tools, node, lists=tuple(LISTS)):
     return {f"{name} {words}": tool(tools, node, name, words) for name, words in lists}
 
 
-def take_turns(tools, node, upgrade):
+@pytest.fixture
+def node(tmp_path, release, voters):
+    node = Node(tmp_path, release, voters)
+    yield node
+    node.kill()
+
+
+@pytest.mark.parametrize(
+    ("release", "voters", "upgrade"),
+    [
+        pytest.param("4.4", STATIC, True, id="4.4, static voters"),
+        pytest.param("4.3", STATIC, False, id="4.3, static voters", marks=pytest.mark.nightly),
+        pytest.param("4.4", STANDALONE, True, id="4.4, standalone", marks=pytest.mark.nightly),
+        pytest.param("4.4", INITIAL, True, id="4.4, initial controllers", marks=pytest.mark.nightly),
+    ],
+)
+def test_both_brokers_take_turns_on_the_metadata(tools, node, upgrade):
     """Yeoul must serve the metadata that Apache Kafka wrote. Apache Kafka must find all of it again, and Yeoul's changes."""
     node.start_as("apache-kafka")
     for name, words in CHANGES:
         tool(tools, node, name, words.format(host=HOSTS[node.release]))
     written = listed(tools, node)
     node.stop()
+
     node.start_as("yeoul")
     served = listed(tools, node, SERVED)
-    check(served == {title: written[title] for title in served}, f"Yeoul lists {served}, Apache Kafka listed {written}")
+    assert served == {title: written[title] for title in served}, f"Yeoul lists {served}, Apache Kafka listed {written}"
     tool(tools, node, "TopicCommand", "--create --topic payments")
     if upgrade:
         tool(tools, node, "FeatureCommand", "upgrade --release-version 4.4")
     node.stop()
+
     node.start_as("apache-kafka")
     tool(tools, node, "TopicCommand", "--delete --topic payments")
     found = listed(tools, node)
@@ -103,27 +121,25 @@ def take_turns(tools, node, upgrade):
         title: re.sub(r"(kraft.version .*VersionLevel:) 0", r"\1 1", out) if upgrade else out
         for title, out in written.items()
     }
-    check(found == expected, f"Apache Kafka lists {found}, expected {expected}")
+    assert found == expected, f"Apache Kafka lists {found}, expected {expected}"
     node.stop()
 
 
-def refuse_newer(home):
-    """Yeoul must not start with metadata of a newer release, because its records can contain unknown fields. Apache Kafka can still use the
-    directory."""
-    node = Node(home, "4.4", STATIC)
+def test_yeoul_does_not_start_with_the_metadata_of_a_newer_release(tmp_path):
+    """Its records can contain unknown fields. Apache Kafka can still use the directory."""
+    node = Node(tmp_path, "4.4", STATIC)
     node.extra["unstable.feature.versions.enable"] = "true"
     node.format_flags = ["--feature", "metadata.version=34"]
     node.format()
     node.kind = "yeoul"
     node.extra.clear()
     before = contents(node.data)
-    done = subprocess.run(
-        [yeoul_binary(), "server", node.write_properties()], capture_output=True, text=True, timeout=START_SECONDS_MAX
-    )
-    check(done.returncode == 1, f"it exited with {done.returncode}: {done.stdout}{done.stderr}")
-    check("metadata.version has level 34" in done.stdout + done.stderr, f"it printed {done.stdout}{done.stderr}")
+
+    done = yeoul("server", node.write_properties(), code=1, seconds=START_SECONDS_MAX)
+
+    assert "metadata.version has level 34" in done.stdout + done.stderr, f"it printed {done.stdout}{done.stderr}"
     after = contents(node.data)
-    check(before == {path: after.get(path) for path in before}, f"it changed some of {before.keys()}")
+    assert before == {path: after.get(path) for path in before}, f"it changed some of {before.keys()}"
     check_names(node.data)
 
 
@@ -131,21 +147,3 @@ def contents(folder):
     """The bytes of each file, except those that a clean start and stop can change."""
     kept = (path for path in folder.rglob("*") if path.is_file() and path.name not in UNSTABLE)
     return {path.relative_to(folder): path.read_bytes() for path in kept}
-
-
-def run(suite, dumper):
-    """Runs the checks for the newest release, and at night for the previous one and for voters in the log."""
-    more = [("4.3", STATIC, False), ("4.4", STANDALONE, True), ("4.4", INITIAL, True)]
-    for release, voters, upgrade in [
-        ("4.4", STATIC, True),
-        *(more if suite.nightly("metadata of 4.3, and with voters in the log") else []),
-    ]:
-        with tempfile.TemporaryDirectory(prefix="yeoul-files-") as home:
-            node = Node(home, release, voters)
-            if not suite.step(
-                f"metadata of {release}, {voters}: both brokers take turns", take_turns, dumper.tools, node, upgrade
-            ):
-                suite.last_words_of(node)
-            node.kill()
-    with tempfile.TemporaryDirectory(prefix="yeoul-files-") as home:
-        suite.step("metadata of a newer release: Yeoul does not start", refuse_newer, home)

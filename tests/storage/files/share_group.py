@@ -1,10 +1,10 @@
 """Share groups continue while Yeoul and Apache Kafka take turns on a log directory."""
 
-import tempfile
+import pytest
 
-from tests.compatibility.groups.dead_letters import ACCEPT, EXCEEDED, PROPERTIES, REJECT, RELEASE, Source
 from tests.harness.broker import default_kind
 from tests.harness.clusters import COMBINED, Cluster
+from tests.harness.dead_letters import ACCEPT, EXCEEDED, PROPERTIES, REJECT, RELEASE, Source
 
 
 def begin(cluster, name):
@@ -27,19 +27,14 @@ def finish(source):
     source.await_finished(5)
 
 
-def take_turns(cluster):
-    for number, kind in enumerate(["apache-kafka", default_kind()]):
-        source = begin(cluster, f"turn{number}")
-        cluster.stop()
-        cluster[1].kind = kind
-        cluster.start()
-        finish(source)
+@pytest.mark.nightly
+def test_each_broker_continues_the_share_group_of_the_other(tmp_path):
+    with Cluster(str(tmp_path), (COMBINED,), properties=PROPERTIES) as cluster:
+        for number, kind in enumerate(["apache-kafka", default_kind()]):
+            source = begin(cluster, f"turn{number}")
 
+            cluster.stop()
+            cluster[1].kind = kind
+            cluster.start()
 
-def run(suite):
-    with (
-        tempfile.TemporaryDirectory(prefix="yeoul-files-share-") as home,
-        Cluster(home, (COMBINED,), properties=PROPERTIES) as cluster,
-    ):
-        if not suite.step("share groups: each broker continues the other's group", take_turns, cluster):
-            cluster.report_failure()
+            finish(source)

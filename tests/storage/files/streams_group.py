@@ -2,7 +2,7 @@
 
 from contextlib import closing
 
-from tests.harness.checks import check, wait_until
+from tests.harness.checks import wait_until
 from tests.harness.streams_messages import DESCRIBE, HEARTBEAT, joining, subtopology
 from tests.harness.wire import Connection
 from tests.storage.files.consumer_group import HOUR_MS, in_order
@@ -49,8 +49,9 @@ def served(broker):
     with closing(Connection(broker.port)) as connection:
         heartbeat(connection, group_id=GROUP, member_id="static", member_epoch=2)
         group, deleted = (connection.ask(DESCRIBE, 1, {"group_ids": [name]})["groups"][0] for name in (GROUP, DELETED))
-        check(group["group_state"] == "Reconciling" and group["group_epoch"] == 3, f"the group is {group}")
-        check(not deleted["group_state"], "a deleted streams group exists again")
+        assert group["group_state"] == "Reconciling", f"the group is {group}"
+        assert group["group_epoch"] == 3, f"the group is {group}"
+        assert not deleted["group_state"], "a deleted streams group exists again"
         # Apache Kafka describes the size of a changelog only after the partition's next record.
         del group["topology"]["subtopologies"][0]["state_changelog_topics"][0]["partitions"]
         return in_order(group)

@@ -7,14 +7,19 @@ it.
 
 import asyncio
 import os
+import tempfile
 
+import pytest
 from aiokafka import AIOKafkaConsumer
 from aiokafka import TopicPartition as AiokafkaPartition
 from confluent_kafka import OFFSET_BEGINNING, Consumer, IsolationLevel, KafkaError, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic, OffsetSpec
 
-from tests.compatibility.clients.with_java import Client as JavaClient
-from tests.harness.checks import check
+from tests.harness.broker import Broker
+from tests.harness.clients.with_java import Client as JavaClient
+from tests.harness.dump_tool import kept
+from tests.storage.files.directories import copy_of, recover
+from tests.storage.files.written import PROPERTIES
 
 TOPIC, HANGING = "transactions", "hanging"
 PARTITIONS = 2
@@ -53,7 +58,8 @@ class Transactions:
         for turn in range(ROUNDS):
             self.round(producers, turn)
         self.leave_open(broker)
-        return f"{len(self.seen[TOPIC, 'read_committed'])} of {len(self.seen[TOPIC, 'read_uncommitted'])} records are committed"
+        committed, written = (len(self.seen[TOPIC, level]) for level in LEVELS)
+        print(f"{committed} of {written} records are committed")
 
     def round(self, producers, turn):
         """One round: a transaction of each producer at the same time. Every third one is aborted."""
@@ -78,21 +84,21 @@ class Transactions:
     def leave_open(self, broker):
         plain = Producer({"bootstrap.servers": broker.bootstrap})
         self.send(plain, HANGING, "before", 0, False)
-        check(plain.flush(30) == 0, "a record was not sent")
+        assert plain.flush(30) == 0, "a record was not sent"
         self.hanging_at = 1
         self.open = transactional(broker, PRODUCERS)
         self.open.begin_transaction()
         self.send(self.open, HANGING, "open", 0, True)
-        check(self.open.flush(30) == 0, "a record was not sent")
+        assert self.open.flush(30) == 0, "a record was not sent"
         self.send(plain, HANGING, "behind", 0, True)
-        check(plain.flush(30) == 0, "a record was not sent")
+        assert plain.flush(30) == 0, "a record was not sent"
 
     def take_more(self, broker):
         """Writes a record without a transaction."""
         plain = Producer({"bootstrap.servers": broker.bootstrap})
         for partition in range(PARTITIONS):
             self.send(plain, TOPIC, f"more {len(self.seen[TOPIC, 'read_committed'])}", partition, False)
-        check(plain.flush(30) == 0, "a record was not sent")
+        assert plain.flush(30) == 0, "a record was not sent"
 
     def check_served(self, broker):
         """Every client must read exactly the visible records at every isolation level, each once."""
@@ -105,14 +111,13 @@ class Transactions:
                 self.check_read("confluent-kafka", place, read_by_confluent(broker, *place))
                 self.check_read("aiokafka", place, asyncio.run(asyncio.wait_for(read_by_aiokafka(broker, *place), 60)))
         self.check_ends(broker)
-        return f"{len(self.seen[TOPIC, 'read_committed'])} of {len(self.seen[TOPIC, 'read_uncommitted'])} records are committed"
 
     def check_read(self, client, place, names):
         """Compares the records that a client has read."""
         topic, _, level = place
         wanted, context = self.seen[topic, level], f"{client}, {topic}, {level}"
-        check(len(names) == len(set(names)), f"{context}: a record was read twice")
-        check(set(names) == wanted, f"{context}: {difference(wanted, set(names))}")
+        assert len(names) == len(set(names)), f"{context}: a record was read twice"
+        assert set(names) == wanted, f"{context}: {difference(wanted, set(names))}"
 
     def check_ends(self, broker):
         """The end offset for each isolation level must be where its consumers stop."""
@@ -123,7 +128,7 @@ class Transactions:
             ends.append(
                 admin.list_offsets({place: OffsetSpec.latest()}, isolation_level=level)[place].result(30).offset
             )
-        check(ends == [self.hanging_at, 3], f"the ends of {HANGING} are {ends}")
+        assert ends == [self.hanging_at, 3], f"the ends of {HANGING} are {ends}"
 
 
 def is_aborted(turn, number):
@@ -172,11 +177,11 @@ def read_by_confluent(broker, topic, partitions, level):
     names, ended = [], 0
     while ended < partitions:
         message = reader.poll(30)
-        check(message is not None, f"no record of {topic} for 30 s")
+        assert message is not None, f"no record of {topic} for 30 s"
         if message.error() is None:
             names.append(name_of(message.value()))
         else:
-            check(message.error().code() == KafkaError._PARTITION_EOF, str(message.error()))
+            assert message.error().code() == KafkaError._PARTITION_EOF, str(message.error())
             ended += 1
     reader.close()
     return names
@@ -201,3 +206,63 @@ async def read_by_aiokafka(broker, topic, partitions, level):
 
 def read_by_java(java, topic, _partitions, level):
     return [name_of(read.record.value) for read in java.read_all(topic, level)]
+
+
+def dump_transactions(dumper, data):
+    """Dumps every file. The indexes of aborted transactions must not be empty."""
+    text = dumper.dump_all(data)
+    assert "isControl: true" in text, "there is no transaction marker"
+    aborted = sum(path.stat().st_size for path in kept(data, "txnindex"))
+    assert aborted > 0, "the indexes contain no aborted transaction"
+
+
+def check_way_back(dumper, seen, us):
+    """Starts Apache Kafka on a copy of a directory with transactions that Yeoul has used."""
+    with copy_of(us, "apache-kafka") as other:
+        other.write_properties()
+        if us.kind == "yeoul":
+            recover(other.home)
+            dump_transactions(dumper, other.data)
+        seen.check_served(other.start())
+
+
+def check_yeoul_continues(dumper, written, broker):
+    """Yeoul must serve the same from a copy, and accept more records. Afterwards, both brokers must serve all of them."""
+    seen = written.copy()
+    with copy_of(broker) as us:
+        seen.check_served(us.start())
+        seen.take_more(us)
+
+        us.kill()
+        check_way_back(dumper, seen, us)
+        seen.check_served(us.start())
+
+        us.stop()
+        check_way_back(dumper, seen, us)
+        seen.check_served(us.start())
+
+
+@pytest.fixture(scope="module")
+def stopped():
+    """The transactions, and the Apache Kafka that has written and served them before its clean stop."""
+    with tempfile.TemporaryDirectory(prefix="yeoul-files-") as home, Broker(home, "apache-kafka", PROPERTIES) as broker:
+        written = Transactions()
+        written.write(broker)
+        written.check_served(broker)
+        broker.stop()
+        yield written, broker
+
+
+def test_yeoul_serves_the_transactions_after_a_clean_stop_of_apache_kafka(stopped, dumper):
+    written, broker = stopped
+
+    check_yeoul_continues(dumper, written, broker)
+
+
+@pytest.mark.nightly
+def test_yeoul_serves_the_transactions_after_kill_9_of_apache_kafka(stopped, dumper):
+    written, broker = stopped
+    with copy_of(broker, "apache-kafka") as killed:
+        killed.start().kill()
+
+        check_yeoul_continues(dumper, written, killed)

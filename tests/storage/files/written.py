@@ -2,17 +2,8 @@
 
 import copy
 import os
-import struct
-import time
 
-from confluent_kafka import (
-    OFFSET_BEGINNING,
-    Consumer,
-    ConsumerGroupTopicPartitions,
-    KafkaError,
-    Producer,
-    TopicPartition,
-)
+from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, Producer, TopicPartition
 from confluent_kafka.admin import (
     AdminClient,
     AlterConfigOpType,
@@ -24,13 +15,19 @@ from confluent_kafka.admin import (
     ResourceType,
 )
 
-from tests.harness.batch import batch, record
-from tests.harness.broker import ask, frame
-from tests.harness.checks import check, wait_until
+from tests.harness.checks import wait_until
+from tests.harness.log_contents import (
+    CODECS,
+    FIRST_TIMESTAMP_MS,
+    NUMBERED,
+    Numbered,
+    difference,
+    read_topics,
+    set_for_all_brokers,
+)
 from tests.storage.files import consumer_group, streams_group
 
-CODECS = ["none", "gzip", "snappy", "lz4", "zstd"]
-TOPIC, ROLLED, COMPACTED, NUMBERED, EMPTIED = "files", "rolled", "compacted", "numbered", "emptied"
+TOPIC, ROLLED, COMPACTED, EMPTIED = "files", "rolled", "compacted", "emptied"
 PARTITIONS = {TOPIC: 3, ROLLED: 1, NUMBERED: 1}
 RECORDS_A_CODEC = 600
 ROLLED_RECORDS = 2_500
@@ -38,7 +35,6 @@ DELETED_RECORDS = 700
 COMPACTED_KEYS, COMPACTED_ROUNDS = 20, 60
 SINGLE, MEMBERS, FORGOTTEN = "files.readers", "files.members", "files.forgotten"
 COMMITTED = 250
-FIRST_TIMESTAMP_MS = int(time.time() * 1_000) - 3_600_000
 MORE_RECORDS = 30
 # Settings for both brokers. Their checkpoints are written often enough for the test.
 PROPERTIES = {
@@ -77,7 +73,7 @@ class Written:
         consumer_group.write(self.broker, TOPIC, ROLLED)
         streams_group.write(self.broker, TOPIC)
         self.compact()
-        return self.look()
+        self.look()
 
     def create_topics(self):
         small_segments = {"segment.bytes": "1048576", "index.interval.bytes": "512"}
@@ -119,7 +115,7 @@ class Written:
             )
             if index % 30 == 0:
                 producer.flush(30)
-        check(producer.flush(30) == 0, "not all records were sent")
+        assert producer.flush(30) == 0, "not all records were sent"
 
     def roll(self):
         """Writes megabytes of data that does not compress, to segments of 1 MiB."""
@@ -128,7 +124,7 @@ class Written:
             producer.produce(ROLLED, os.urandom(3_000), f"{index}", 0)
             if index % 50 == 0:
                 producer.flush(30)
-        check(producer.flush(30) == 0, "not all records were sent")
+        assert producer.flush(30) == 0, "not all records were sent"
 
     def delete_records(self):
         """Deletes records up to the middle of a segment, and waits until the segments before it are deleted. Before that, Kafka finds no
@@ -145,7 +141,7 @@ class Written:
             producer.produce(COMPACTED, os.urandom(3_000), f"{index % COMPACTED_KEYS}", 0)
             if index % 50 == 0:
                 producer.flush(30)
-        check(producer.flush(30) == 0, "not all records were sent")
+        assert producer.flush(30) == 0, "not all records were sent"
         wait_until(
             lambda: len(read(self.broker, COMPACTED, 1)) < COMPACTED_KEYS * COMPACTED_ROUNDS / 2,
             60,
@@ -187,81 +183,24 @@ class Written:
     def look(self):
         """Stores what this broker serves."""
         self.seen = served(self.broker)
-        return f"{len(self.seen['records']):,} records"
+        print(f"{len(self.seen['records']):,} records")
 
     def check_same(self, other):
         """The other broker must serve the same."""
         found = served(other)
         for what, wanted in self.seen.items():
-            check(found[what] == wanted, f"{what} differ: {difference(wanted, found[what])}")
+            assert found[what] == wanted, f"{what} differ: {difference(wanted, found[what])}"
         copy.copy(self.numbered).check_goes_on(other)
-        return f"{len(found['records']):,} records"
 
     def check_more(self, other):
         """The other broker must serve the previous records and those that a third broker has written."""
         found = served(other)
-        check(set(self.seen["records"]) <= set(found["records"]), "a previous record is missing")
-        check(
-            len(found["records"]) == len(self.seen["records"]) + MORE_RECORDS + 1, f"{len(found['records']):,} records"
+        assert set(self.seen["records"]) <= set(found["records"]), "a previous record is missing"
+        assert len(found["records"]) == len(self.seen["records"]) + MORE_RECORDS + 1, (
+            f"{len(found['records']):,} records"
         )
         for what in ("commits", "groups", "consumer groups", "configs", "compacted"):
-            check(found[what] == self.seen[what], f"{what} differ: {difference(self.seen[what], found[what])}")
-
-
-class Numbered:
-    """An idempotent producer. The broker must know its last sequence: duplicates must not be written, and gaps must be rejected."""
-
-    NOT_YET = (3, 5, 6)
-    OUT_OF_ORDER = 45
-    # In Apache Kafka, the state of a producer expires one day after the timestamps of its batches.
-    times = (FIRST_TIMESTAMP_MS, FIRST_TIMESTAMP_MS)
-
-    def __init__(self):
-        self.producer_id = self.epoch = None
-        self.next = 0
-
-    def write(self, broker):
-        answer = ask(broker.port, frame(22, 1, struct.pack(">hi", -1, 60_000)), 30)
-        error, self.producer_id, self.epoch = struct.unpack_from(">hqh", answer, 4)
-        check(error == 0, f"no producer id: error {error}")
-        for _ in range(7):
-            self.send_next(broker)
-
-    def send_next(self, broker):
-        self.check_answer(broker, self.next, (0, self.next))
-        self.next += 1
-
-    def check_goes_on(self, broker):
-        """Sends the last batch again, then one with a gap, and then the next one."""
-        self.check_answer(broker, self.next - 1, (0, self.next - 1))
-        self.check_answer(broker, self.next + 5, (self.OUT_OF_ORDER, -1))
-        self.send_next(broker)
-
-    def check_answer(self, broker, sequence, wanted):
-        found = wait_until(lambda: self.send(broker, sequence), 30, f"{NUMBERED} responds")
-        check(
-            found == wanted,
-            f"sequence {sequence} of producer {self.producer_id} returned (error, offset) {found}, expected {wanted}",
-        )
-
-    def send(self, broker, sequence):
-        """Writes one record with Produce version 7. Returns error and offset, or None while the partition has no leader."""
-        data = batch(
-            record(f"number {sequence}".encode()), producer=(self.producer_id, self.epoch, sequence), times=self.times
-        )
-        name = NUMBERED.encode()
-        topic = struct.pack(">ih", 1, len(name)) + name + struct.pack(">iii", 1, 0, len(data)) + data
-        answer = ask(broker.port, frame(0, 7, struct.pack(">hhi", -1, -1, 10_000) + topic), 30)
-        error, offset = struct.unpack_from(">hq", answer, 4 + 2 + len(name) + 4 + 4)
-        return None if error in self.NOT_YET else (error, offset)
-
-
-def set_for_all_brokers(broker, key, value):
-    """Sends IncrementalAlterConfigs, version 0, for the defaults of all brokers, which librdkafka does not support."""
-    entry = struct.pack(">h", len(key)) + key.encode() + struct.pack(">bh", 0, len(value)) + value.encode()
-    answer = ask(broker.port, frame(44, 0, struct.pack(">ibhi", 1, 4, 0, 1) + entry + b"\0"), 30)
-    (error,) = struct.unpack_from(">h", answer, 4 + 4)
-    check(error == 0, f"a default of all brokers was rejected with error {error}")
+            assert found[what] == self.seen[what], f"{what} differ: {difference(self.seen[what], found[what])}"
 
 
 def commits():
@@ -275,7 +214,7 @@ def served(broker):
     """Everything that must be the same on another broker."""
     admin = AdminClient({"bootstrap.servers": broker.bootstrap})
     topics = admin.list_topics(timeout=30).topics
-    check(EMPTIED not in topics, "a deleted topic exists again")
+    assert EMPTIED not in topics, "a deleted topic exists again"
     return {
         "cluster ids": admin.describe_cluster(request_timeout=30).result(30).cluster_id,
         "partitions": {name: len(topic.partitions) for name, topic in topics.items()},
@@ -294,46 +233,6 @@ def served(broker):
 def read(broker, topic, partitions):
     """All records of a topic as tuples."""
     return read_topics(broker, {topic: partitions})
-
-
-def read_topics(broker, partitions):
-    """All records of some topics as tuples. `partitions` contains the number of partitions of each topic."""
-    reader = Consumer(
-        {
-            "bootstrap.servers": broker.bootstrap,
-            "group.id": "unused",
-            "enable.partition.eof": True,
-            "fetch.wait.max.ms": 10,
-            "check.crcs": True,
-        }
-    )
-    assigned = [
-        TopicPartition(topic, partition, OFFSET_BEGINNING)
-        for topic, count in partitions.items()
-        for partition in range(count)
-    ]
-    reader.assign(assigned)
-    rows, ended = [], 0
-    while ended < len(assigned):
-        message = reader.poll(30)
-        check(message is not None, f"no record of {', '.join(partitions)} for 30 s")
-        if message.error() is None:
-            rows.append(
-                (
-                    message.topic(),
-                    message.partition(),
-                    message.offset(),
-                    message.timestamp(),
-                    message.key() or b"",
-                    message.value(),
-                    repr(message.headers()),
-                )
-            )
-        else:
-            check(message.error().code() == KafkaError._PARTITION_EOF, str(message.error()))
-            ended += 1
-    reader.close()
-    return rows
 
 
 def offsets(admin):
@@ -355,7 +254,7 @@ def groups(admin):
     """The listed groups with their states."""
     listed = admin.list_consumer_groups(request_timeout=30).result(30).valid
     described = {group.group_id: (group.state.name, group.is_simple_consumer_group) for group in listed}
-    check(FORGOTTEN not in described, "a deleted group exists again")
+    assert FORGOTTEN not in described, "a deleted group exists again"
     return {name: described.get(name) for name in (SINGLE, MEMBERS)}
 
 
@@ -375,13 +274,3 @@ def configs(admin):
         entries = [entry for entry in future.result(30).values() if entry.source in set_by_somebody]
         found[resource.name] = sorted((entry.name, entry.value, entry.source) for entry in entries)
     return found
-
-
-def difference(wanted, found):
-    """The first differences."""
-    if isinstance(wanted, dict):
-        keys = [key for key in wanted.keys() | found.keys() if wanted.get(key) != found.get(key)]
-        return {key: (wanted.get(key), found.get(key)) for key in keys[:3]}
-    if isinstance(wanted, list):
-        return f"{len(wanted):,} and {len(found):,}; {str(sorted(set(wanted) ^ set(found))[:2])[:600]}"
-    return wanted, found

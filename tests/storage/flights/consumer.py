@@ -10,7 +10,7 @@ import sys
 
 from confluent_kafka import Consumer, KafkaException
 
-from tests.storage.flights.flights import GROUP, TOPIC, number_of
+from tests.harness.flights import GROUP, TOPIC, number_of
 
 ROW = struct.Struct(">BQI")
 

@@ -4,7 +4,7 @@ import sys
 
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, Producer, TopicPartition
 
-from tests.storage.flights.flights import PARTITIONS, TOPIC, flights, number_of, value_of
+from tests.harness.flights import PARTITIONS, TOPIC, flights, number_of, value_of
 
 REPORT_EVERY = 1_000
 

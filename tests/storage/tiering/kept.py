@@ -2,20 +2,25 @@
 
 import json
 
-from tests.harness.checks import check, same
+import pytest
+
 from tests.harness.erasures import erase_offsets, receipt
-from tests.replication.cluster.topics import expect
+from tests.harness.layouts import on
+from tests.harness.tier.clusters import single_node
+from tests.harness.tier.histories import History
+from tests.harness.tier.restores import PROPERTIES, commands_of, restore
+from tests.harness.topics import expect
 from tests.storage.tiering.backups import add_secret, holders, tier_of
-from tests.storage.tiering.recovery import restore, single_node
-from tests.storage.tiering.restores import commands_of, follow_steps, wait_for_copy
-from tests.storage.tiering.tiers import History
+from tests.storage.tiering.layouts import AUTHORIZER, SINGLE, Layout
+from tests.storage.tiering.restores import follow_steps, wait_for_copy
 
 PROTECTION = "yeoul.deletion.protection"
 BACKED_UP = {"remote.storage.enable": "false", "local.retention.ms": -2, "yeoul.backup.enable": "true"}
 
 
-def mistaken_deletion(cluster):
-    """protection refuses a deletion, and a kept topic returns with its offsets and without its erased record"""
+@on(Layout("kept", SINGLE))
+def test_protection_refuses_a_deletion_and_a_kept_topic_returns_without_its_erased_record(cluster):
+    """Protection refuses a deletion, and a kept topic returns with its offsets and without its erased record."""
 
     def storage(*words):
         return json.loads(cluster.yeoul("storage", *words, "--output", "json").stdout)
@@ -23,43 +28,52 @@ def mistaken_deletion(cluster):
     topic = History(cluster, "kept", configs=BACKED_UP | {PROTECTION: "true"}).add(50)
     offset, secret = add_secret(topic)
     node = topic.leader()
-    check(
-        PROTECTION in cluster.yeoul("topics", "--delete", "--topic", "kept", code=1).stderr,
-        "the refusal lacks the remedy",
+
+    assert PROTECTION in cluster.yeoul("topics", "--delete", "--topic", "kept", code=1).stderr, (
+        "the refusal lacks the remedy"
     )
     expect(topic.delete_records(1), "POLICY_VIOLATION")
     topic.configure({"yeoul.backup.enable": "false"}, "POLICY_VIOLATION")
+
     cluster.until(lambda: holders(topic, secret), "the store has the last batch")
     # No leader rewrites a kept copy, so only the restore can apply this erasure.
     topic.configure({PROTECTION: "false", "yeoul.backup.enable": "false"})
     (erasure_id,) = erase_offsets(node, "kept", [offset])
-    check("storage purge" in tier_of(node, erasure_id)["obstacle"], "the receipt does not name the kept copy")
+    assert "storage purge" in tier_of(node, erasure_id)["obstacle"], "the receipt does not name the kept copy"
+
     for flags in ([], ["--dry-run"]):
-        check(
-            "--as" in cluster.yeoul("storage", "restore", "--topic", "kept", *flags, code=1).stderr,
-            "the refusal lacks the remedy",
+        assert "--as" in cluster.yeoul("storage", "restore", "--topic", "kept", *flags, code=1).stderr, (
+            "the refusal lacks the remedy"
         )
-    check(
-        "storage purge" in cluster.yeoul("storage", "restore", "--topic", "kept", "--as", "back").stdout,
-        "the command has no way to end the copy",
+    assert "storage purge" in cluster.yeoul("storage", "restore", "--topic", "kept", "--as", "back").stdout, (
+        "the command has no way to end the copy"
     )
-    same([it["state"] for it in storage("deleted")], ["kept"])
+
+    assert [it["state"] for it in storage("deleted")] == ["kept"]
     storage("purge", "--topic", "kept", "--execute")
     topic.name = "back"
     topic.check_records().configure({PROTECTION: "false"})
+
     deleted = cluster.yeoul("topics", "--delete", "--topic", "back")
-    same((deleted.stdout, "storage purge" in deleted.stderr), ("", True))
-    check("--execute" not in deleted.stderr, "the printed command purges older copies without a preview")
+    assert deleted.stdout == ""
+    assert "storage purge" in deleted.stderr
+    assert "--execute" not in deleted.stderr, "the printed command purges older copies without a preview"
     search = cluster.yeoul("erase", "--all-topics", "--key", "k1", code=1)
-    check("copy of topic `back`" in search.stderr, "the search ignores the kept copy")
-    same([it["state"] for it in storage("purge", "--topic", "back")], ["kept"])
-    same([it["state"] for it in storage("purge", "--topic", "back", "--execute")], ["purged"])
+    assert "copy of topic `back`" in search.stderr, "the search ignores the kept copy"
+
+    assert [it["state"] for it in storage("purge", "--topic", "back")] == ["kept"]
+    assert [it["state"] for it in storage("purge", "--topic", "back", "--execute")] == ["purged"]
     cluster.until(lambda: receipt(node, erasure_id).get("state") == "complete", "the erasure is complete")
-    same((storage("deleted"), topic.objects()), ([], []))
+    assert storage("deleted") == []
+    assert topic.objects() == []
 
 
-def expired(cluster):
-    """a restore names expired records and differing ACLs, --config keeps the records, and erasures wait for the source"""
+@pytest.mark.nightly
+@on(Layout("restore, expired", SINGLE, properties=PROPERTIES | AUTHORIZER))
+def test_a_restore_names_expired_records_and_differing_acls(cluster):
+    """A restore names expired records and differing ACLs, --config keeps the records, and erasures wait for the
+    source.
+    """
 
     def bring_back(*flags):
         return cluster.yeoul("storage", "restore", "--topic", "old", "--as", "new", *flags).stdout
@@ -67,29 +81,34 @@ def expired(cluster):
     topic = History(cluster, "old", configs=BACKED_UP).add(10)
     wait_for_copy(cluster, topic)
     topic.delete()
+
     cluster.yeoul("acls", "--add", "--deny-principal", "User:guest", "--topic", "old")
-    check("User:guest" in bring_back("--dry-run"), "the command hides the ACL of the old name")
+    assert "User:guest" in bring_back("--dry-run"), "the command hides the ACL of the old name"
+
     cluster.yeoul("configs", "--alter", "--broker-defaults", "--add-config", "log.retention.ms=1000")
     cluster.until(
         lambda: "older than their retention" in bring_back("--dry-run"), "the dry run names the inherited retention"
     )
-    check("retention" not in bring_back("--config", "retention.ms=-1"), "the records still expire")
+    assert "retention" not in bring_back("--config", "retention.ms=-1"), "the records still expire"
     topic.name = "new"
     node = topic.check_records().leader()
+
     (erasure_id,) = erase_offsets(node, "new", [3])
     topic.delete()
     cluster.yeoul("storage", "purge", "--topic", "new", "--execute")
-    check(
-        "keeps a deleted topic" in tier_of(node, erasure_id)["obstacle"],
-        "the erasure ignores the copy under the old name",
+    assert "keeps a deleted topic" in tier_of(node, erasure_id)["obstacle"], (
+        "the erasure ignores the copy under the old name"
     )
 
 
-def erased_later(cluster):
-    """only --revive-erased restores a copy whose record was erased in an earlier restore, also in a new cluster"""
+@pytest.mark.nightly
+@on(Layout("restore, erased later", SINGLE, properties=PROPERTIES))
+def test_only_revive_erased_restores_a_copy_whose_record_was_erased_in_an_earlier_restore(cluster):
+    """Only --revive-erased restores a copy whose record was erased in an earlier restore, also in a new cluster."""
     topic = History(cluster, "old", configs=BACKED_UP).add(10)
     wait_for_copy(cluster, topic)
     topic.delete()
+
     again = ["storage", "restore", "--topic", "old"]
     cluster.yeoul(*again, "--as", "new")
     topic.name = "new"
@@ -97,43 +116,50 @@ def erased_later(cluster):
     cluster.yeoul(*again, "--as", "new")
     wait_for_copy(cluster, topic, erasures=1)
     topic.delete()
+
     with single_node(cluster, "new") as new:
         for target, flags in [(new, ["--from", cluster.store.url]), (cluster, [])]:
-            check("--revive-erased" in target.yeoul(*again, *flags, code=1).stderr, "the refusal lacks the remedy")
-            check(
-                "Repeat each erasure" in target.yeoul(*again, *flags, "--revive-erased").stdout,
-                "the warning is missing",
+            assert "--revive-erased" in target.yeoul(*again, *flags, code=1).stderr, "the refusal lacks the remedy"
+            assert "Repeat each erasure" in target.yeoul(*again, *flags, "--revive-erased").stdout, (
+                "the warning is missing"
             )
 
 
-def other_keys(cluster):
-    """an erasure of a key leaves the other keys in a kept copy, also below the start of the topic's log"""
+@pytest.mark.nightly
+@on(Layout("restore, other keys", SINGLE, properties=PROPERTIES))
+def test_an_erasure_of_a_key_leaves_the_other_keys_in_a_kept_copy(cluster):
+    """An erasure of a key leaves the other keys in a kept copy, also below the start of the topic's log."""
     topic = History(cluster, "old", configs=BACKED_UP).add(10).add(1, key="k2")
     wait_for_copy(cluster, topic)
     topic.configure({"yeoul.backup.enable": "false"})
     expect(topic.delete_records(8))
+
     cluster.yeoul("erase", "--topic", "old", "--key", "k2", "--execute")
     del topic.expected[2], topic.expected[10]
+
     cluster.yeoul("storage", "restore", "--topic", "old", "--as", "new")
     topic.name = "new"
     topic.check_records()
 
 
-def lost_after_deletion(cluster):
-    """the restore of a cluster prints a command that brings a kept copy back, beside a topic with its name"""
+@pytest.mark.nightly
+@on(Layout("restore, kept copy", SINGLE, properties=PROPERTIES))
+def test_the_restore_of_a_cluster_prints_a_command_that_brings_a_kept_copy_back(cluster):
+    """The restore of a cluster prints a command that brings a kept copy back, beside a topic with its name."""
     topic = History(cluster, "orders", configs=BACKED_UP).add(10)
     wait_for_copy(cluster, topic)
     topic.delete()
     wait_for_copy(cluster, History(cluster, "orders", configs=BACKED_UP).add(20))
     cluster.kill()
+
     with single_node(cluster, "new") as new:
         report = restore(new, cluster.store, "--config", "retention.ms=-1")
-        same(len(commands_of(report)), 1)
-        check("--config retention.ms=-1" in commands_of(report)[0], "the kept copy's records can expire")
-        check(
-            "--as" in new.yeoul("storage", "restore", "--from", cluster.store.url, "--topic", "orders", code=1).stderr,
-            "the refusal lacks the remedy",
-        )
+        assert len(commands_of(report)) == 1
+        assert "--config retention.ms=-1" in commands_of(report)[0], "the kept copy's records can expire"
+
+        refusal = new.yeoul("storage", "restore", "--from", cluster.store.url, "--topic", "orders", code=1).stderr
+        assert "--as" in refusal, "the refusal lacks the remedy"
+
         for _ in range(2):
             follow_steps(report, new.home)
         topic.cluster = new

@@ -3,17 +3,26 @@
 import contextlib
 import itertools
 import shutil
-import subprocess
 import threading
 import time
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+import pytest
 from confluent_kafka import TopicPartition
 
-from tests.compatibility.systems import connect
-from tests.compatibility.systems.streams import (
+from tests.harness import connect
+from tests.harness.broker import REPOSITORY, python
+from tests.harness.checks import check, wait_until
+from tests.harness.clusters import SECONDS_MAX
+from tests.harness.isolation import read_committed
+from tests.harness.layouts import on
+from tests.harness.logs import spawn_logged
+from tests.harness.tier.clusters import Directory
+from tests.harness.tier.offsets import billing
+from tests.harness.tier.restores import PROPERTIES, check_needs_no_reset, rehearse, restore
+from tests.harness.word_count import (
     BROKER_PROPERTIES,
     COUNTS,
     LINES,
@@ -23,14 +32,7 @@ from tests.compatibility.systems.streams import (
     WORDS,
     WordCount,
 )
-from tests.harness.broker import REPOSITORY, python
-from tests.harness.checks import check, same, wait_until
-from tests.harness.clusters import SECONDS_MAX
-from tests.harness.isolation import read_committed
-from tests.storage.tiering.recovery import restore
-from tests.storage.tiering.restores import PROPERTIES, check_needs_no_reset
-from tests.storage.tiering.tiers import Directory
-from tests.storage.tiering.total_loss import billing, rehearse
+from tests.storage.tiering.layouts import SINGLE, THREE, Layout
 
 STREAMS_PROPERTIES = PROPERTIES | BROKER_PROPERTIES
 # The topics of the workers have one replica.
@@ -73,7 +75,7 @@ def running(cluster, name, *arguments):
     """Runs a program of `services`, and kills it at the end. Yields a function that fails if the program has exited."""
     log = Path(cluster.home, f"{name}.log")
     command = python("tests.storage.tiering.services", name, cluster.bootstrap, *arguments)
-    with open(log, "ab") as output, subprocess.Popen(command, cwd=REPOSITORY, stdout=output, stderr=output) as process:
+    with spawn_logged(command, log, cwd=REPOSITORY) as process:
         try:
             yield lambda: check(process.poll() is None, f"{name} has exited: {log.read_text()[-2000:]}")
         finally:
@@ -118,8 +120,8 @@ def flat(partitions):
 def check_acknowledged(acknowledged, restored, report):
     """The restore has each record that was acknowledged before its moment."""
     earlier = {value for value, time_ms in acknowledged.items() if time_ms < report["moment_ms"]}
-    check(earlier, "no record was acknowledged before the moment")
-    same(earlier - set(flat(restored)), set())
+    assert earlier, "no record was acknowledged before the moment"
+    assert earlier - set(flat(restored)) == set()
 
 
 def create_topics(cluster, *names, **configs):
@@ -152,15 +154,15 @@ def lose_billing(cluster):
             it.offset
             for it in consumer.committed([TopicPartition("orders", index) for index in range(PARTITIONS)], SECONDS_MAX)
         ]
-    check(min(offsets) > 0, f"the group has the offsets {offsets}")
-    billed = [values[:offset] for values, offset in zip(orders, offsets)]
-    same(values_of(cluster, "invoices"), billed)
-    same(values_of(cluster, "ledger"), billed)
+    assert min(offsets) > 0, f"the group has the offsets {offsets}"
+    billed = [values[:offset] for values, offset in zip(orders, offsets, strict=True)]
+    assert values_of(cluster, "invoices") == billed
+    assert values_of(cluster, "ledger") == billed
     return len(flat(orders)), len(flat(billed))
 
 
-def service(cluster, losses=1):
-    """a transactional service loses all disks under load, and then skips and repeats no order"""
+def check_billing(cluster, losses):
+    """A transactional service loses all disks under load, and then skips and repeats no order."""
     create_topics(cluster, "orders", "invoices", "ledger", ledger={"cleanup.policy": "compact", "segment.ms": 500})
     counts = [lose_billing(cluster) for _ in range(losses)]
 
@@ -168,27 +170,34 @@ def service(cluster, losses=1):
     producer = cluster.producer()
     for index in range(PARTITIONS):
         producer.produce("orders", str(next(NUMBERS)), partition=index)
-    same(producer.flush(SECONDS_MAX), 0)
+    assert producer.flush(SECONDS_MAX) == 0
     orders = values_of(cluster, "orders")
     with running(cluster, "billing") as check_running:
         for topic in ("invoices", "ledger"):
 
-            def has_last_orders():
+            def has_last_orders(topic=topic):
                 check_running()
                 return {values[-1] for values in orders} <= set(flat(values_of(cluster, topic)))
 
             cluster.until(has_last_orders, f"the topic {topic} has the new orders")
-            same(values_of(cluster, topic), orders)
-    return ", ".join(f"{billed:,} of {restored:,} orders were billed" for restored, billed in counts)
+            assert values_of(cluster, topic) == orders
+    print(", ".join(f"{billed:,} of {restored:,} orders were billed" for restored, billed in counts))
 
 
-def repeated_losses(cluster):
-    """the same holds across three brokers, for five losses in a row"""
-    return service(cluster, LOSSES)
+@on(Layout("one moment", SINGLE, properties=PROPERTIES))
+def test_a_transactional_service_loses_all_disks_under_load_and_then_skips_and_repeats_no_order(cluster):
+    check_billing(cluster, losses=1)
 
 
-def share_group(cluster):
-    """a share group loses all disks with a backlog, and then skips no job"""
+@pytest.mark.nightly
+@on(Layout("one moment, cluster", THREE, properties=PROPERTIES))
+def test_a_transactional_service_on_three_brokers_survives_five_losses_in_a_row(cluster):
+    check_billing(cluster, LOSSES)
+
+
+@pytest.mark.nightly
+@on(Layout("one moment, share group", THREE, properties=PROPERTIES))
+def test_a_share_group_loses_all_disks_with_a_backlog_and_then_skips_no_job(cluster):
 
     def is_ready(report, ends):
         return report["share_groups"] and all(ends.get(("results", index), 0) > 20 for index in range(PARTITIONS))
@@ -201,11 +210,11 @@ def share_group(cluster):
 
     jobs, results = values_of(cluster, "jobs"), values_of(cluster, "results")
     check_acknowledged(acknowledged, jobs, report)
-    same(set(flat(results)) - set(flat(jobs)), set())
+    assert set(flat(results)) - set(flat(jobs)) == set()
     # The group has joined after the first jobs.
-    wanted = set(flat(values[values.index(done[0]) :] for values, done in zip(jobs, results)))
+    wanted = set(flat(values[values.index(done[0]) :] for values, done in zip(jobs, results, strict=True)))
     waiting = wanted - set(flat(results))
-    check(waiting, "the group had no backlog")
+    assert waiting, "the group had no backlog"
 
     with running(cluster, "worker", "0") as check_running:
 
@@ -215,7 +224,7 @@ def share_group(cluster):
 
         cluster.until(has_finished, f"the worker finishes the {len(waiting):,} waiting jobs")
     finished = flat(values_of(cluster, "results"))
-    return f"{len(waiting):,} waiting jobs, {len(finished) - len(set(finished)):,} repetitions"
+    print(f"{len(waiting):,} waiting jobs, {len(finished) - len(set(finished)):,} repetitions")
 
 
 @contextlib.contextmanager
@@ -229,8 +238,8 @@ def word_count(cluster, settings):
             job.application.kill()
 
 
-def streams(cluster, settings=()):
-    """Kafka Streams with exactly-once loses all disks under load, and then counts each word once, with only an empty state.dir"""
+def check_word_count(cluster, settings):
+    """Kafka Streams with exactly-once loses all disks under load. It continues with only an empty `state.dir`."""
 
     def line(number):
         return " ".join(WORDS[number * factor % len(WORDS)] for factor in (1, 3, 7))
@@ -250,12 +259,19 @@ def streams(cluster, settings=()):
     with word_count(cluster, settings) as job:
         job.expected = Counter(word for value in flat(values_of(cluster, LINES)) for word in value.decode().split())
         # Each count in the output must be one more than the previous one, also across the loss.
-        return job.start()
+        print(job.start())
 
 
-def streams_group(cluster):
-    """the same holds with group.protocol=streams"""
-    return streams(cluster, STREAMS_PROTOCOL)
+@pytest.mark.nightly
+@on(Layout("one moment, streams", THREE, properties=STREAMS_PROPERTIES))
+def test_kafka_streams_loses_all_disks_under_load_and_then_counts_each_word_once(cluster):
+    check_word_count(cluster, settings=())
+
+
+@pytest.mark.nightly
+@on(Layout("one moment, streams group", THREE, properties=STREAMS_PROPERTIES))
+def test_a_streams_group_loses_all_disks_under_load_and_then_counts_each_word_once(cluster):
+    check_word_count(cluster, STREAMS_PROTOCOL)
 
 
 class Workers(connect.Cluster):
@@ -270,8 +286,9 @@ class Workers(connect.Cluster):
         return super().properties() | {"exactly.once.source.support": "disabled"}
 
 
-def connectors(cluster):
-    """Kafka Connect loses all disks under load, and then its source and its sink skip no line"""
+@pytest.mark.nightly
+@on(Layout("one moment, connect", THREE, properties=CONNECT_PROPERTIES))
+def test_kafka_connect_loses_all_disks_under_load_and_then_its_source_and_its_sink_skip_no_line(cluster):
     workers = Workers(cluster)
     pipe = workers.pipe
 
@@ -299,9 +316,9 @@ def connectors(cluster):
         cluster.until(has_arrived, f"the sink's file has all {len(sent):,} lines")
     finally:
         workers.kill()
+
     # The sink's file has survived, so only the topic shows whether the source has repeated the lost lines.
     (copied,) = values_of(cluster, pipe.topic, 1)
-    same([value.decode() for value in dict.fromkeys(copied)], sent)
-    return (
-        f"{report['ends'][pipe.topic]:,} of {len(sent):,} lines were restored, {len(copied) - len(sent):,} repetitions"
-    )
+    assert [value.decode() for value in dict.fromkeys(copied)] == sent
+    restored, repetitions = report["ends"][pipe.topic], len(copied) - len(sent)
+    print(f"{restored:,} of {len(sent):,} lines were restored, {repetitions:,} repetitions")

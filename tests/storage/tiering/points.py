@@ -1,31 +1,29 @@
 """The age and the number of the restore points, and a restore that does not end at one."""
 
 import json
-import subprocess
 
-from tests.data.schemas.registries import add_registry, record
-from tests.harness.broker import yeoul_binary
-from tests.harness.checks import check, same
+import pytest
+
 from tests.harness.clusters import SECONDS_MAX
-from tests.operations.console.web import Browser
-from tests.storage.tiering.recovery import READ_ONLY, restore, single_node, wait_for_backup
-from tests.storage.tiering.restores import (
-    BACKUP,
-    UNTIERED,
-    check_needs_no_reset,
-    commands_of,
-    wait_for_copy,
-    wait_for_omission,
-)
-from tests.storage.tiering.tiers import TIERED, History
+from tests.harness.commands import yeoul
+from tests.harness.console.web import Browser
+from tests.harness.layouts import on
+from tests.harness.registries import add_registry, record
+from tests.harness.tier.clusters import single_node
+from tests.harness.tier.histories import TIERED, UNTIERED, History
+from tests.harness.tier.restores import BACKUP, PROPERTIES, check_needs_no_reset, commands_of, restore, wait_for_backup
+from tests.storage.tiering.layouts import SINGLE, TWO_BROKERS, Layout
+from tests.storage.tiering.recovery import READ_ONLY
+from tests.storage.tiering.restores import wait_for_copy, wait_for_omission
+
+pytestmark = pytest.mark.nightly
 
 AGE = "yeoul_backup_point_age_seconds"
 
 
 def backup(cluster, *flags):
     """The output of `yeoul backup`, whatever its exit code."""
-    command = [yeoul_binary(), "backup", "--bootstrap-server", cluster[1].bootstrap, *flags]
-    return subprocess.run(command, capture_output=True, text=True, timeout=SECONDS_MAX).stdout
+    return yeoul("backup", "--bootstrap-server", cluster[1].bootstrap, *flags, code=None, seconds=SECONDS_MAX).stdout
 
 
 def wait_for_status(cluster, **expected):
@@ -53,9 +51,13 @@ def stored_points(cluster):
     return sorted(key for key in cluster.store.keys() if "/point." in key and "#" not in key)
 
 
-def delayed(cluster):
-    """the command, the console and the metrics name a partition that delays the point, and only --newest keeps the later records"""
-    orders, stuck = History(cluster, "orders", [1], UNTIERED).add(10), History(cluster, "stuck", [2], UNTIERED).add(10)
+@on(Layout("points, delayed", TWO_BROKERS, properties=PROPERTIES))
+def test_the_command_the_console_and_the_metrics_name_a_partition_that_delays_the_point(cluster):
+    """The command, the console and the metrics name a partition that delays the point, and only --newest keeps the
+    later records.
+    """
+    orders = History(cluster, "orders", [1], UNTIERED).add(10)
+    stuck = History(cluster, "stuck", [2], UNTIERED).add(10)
     wait_for_copy(cluster, orders, stuck)
     wait_for_status(cluster, isPartial=False, delayedBy=None)
     wait_for_texts(cluster, "The restore point is ")
@@ -63,7 +65,7 @@ def delayed(cluster):
     cluster[2].kill()
     wait_for_status(cluster, isPartial=False, delayedBy=["stuck", 0])
     wait_for_texts(cluster, "The restore point is ", "Partition 0 of stuck delays it.")
-    same(cluster.metrics('yeoul_backup_point_delayed{topic="stuck",partition="0"}'), [1])
+    assert cluster.metrics('yeoul_backup_point_delayed{topic="stuck",partition="0"}') == [1]
     cluster.until(lambda: cluster.metrics(AGE)[0] > 5, "the age grows")
 
     # A restarted caretaker takes the age from the store, but gives no verdict.
@@ -77,12 +79,14 @@ def delayed(cluster):
     with single_node(cluster, "moment") as orders.cluster:
         check_needs_no_reset(restore(orders.cluster, cluster.store))
         problems = restore(orders.cluster, cluster.store, "--newest", code=1)["problems"]
-        check(problems and all("--newest has no effect" in it for it in problems), str(problems))
+        assert problems, str(problems)
+        assert all("--newest has no effect" in it for it in problems), str(problems)
         orders.expected = earlier
         orders.check_records()
     with single_node(cluster, "newest") as orders.cluster:
         report = restore(orders.cluster, cluster.store, "--newest")
-        check("a transaction can be partial" in str(report["warnings"]) and not report["moment_ms"], str(report))
+        assert "a transaction can be partial" in str(report["warnings"]), str(report)
+        assert not report["moment_ms"], str(report)
         orders.expected = later
         orders.check_records()
 
@@ -91,33 +95,33 @@ def delayed(cluster):
     wait_for_status(cluster, isLate=False, isPartial=False, delayedBy=None)
 
 
-def omitted(cluster):
-    """a restore names a partition that cannot return to the moment, restores all the same, and exits with 1"""
-    orders, paused = History(cluster, "orders", configs=UNTIERED).add(10), History(cluster, "paused").add(10)
+@on(Layout("points, omitted", SINGLE, properties=PROPERTIES))
+def test_a_restore_names_a_partition_that_cannot_return_to_the_moment(cluster):
+    """A restore names a partition that cannot return to the moment, restores all the same, and exits with 1."""
+    orders = History(cluster, "orders", configs=UNTIERED).add(10)
+    paused = History(cluster, "paused").add(10)
     wait_for_copy(cluster, orders, paused)
     paused.configure(READ_ONLY)
     wait_for_omission(cluster, "paused-0")
     wait_for_status(cluster, isPartial=True, delayedBy=["paused", 0])
     wait_for_texts(cluster, "a restore cannot reach one moment")
-    same(cluster.metrics("yeoul_backup_point_partial"), [1])
+    assert cluster.metrics("yeoul_backup_point_partial") == [1]
     cluster.kill()
 
     with single_node(cluster, "new") as new:
         done = new.yeoul("storage", "restore", "--from", cluster.store.url, code=1)
-        check(
-            "Z, except for paused-0\n" in done.stdout and "cannot return to one moment" in done.stderr,
-            f"{done.stdout}{done.stderr}",
-        )
+        assert "Z, except for paused-0\n" in done.stdout, f"{done.stdout}{done.stderr}"
+        assert "cannot return to one moment" in done.stderr, f"{done.stdout}{done.stderr}"
         for topic in (orders, paused):
             topic.cluster = new
             topic.check_records()
-        same(restore(new, cluster.store, code=1)["off_moment"], ["paused-0"])
+        assert restore(new, cluster.store, code=1)["off_moment"] == ["paused-0"]
         report = restore(new, cluster.store, "--accept-data-loss")
-        check("streams-application-reset" in str(commands_of(report)), f"the steps are {report['steps']}")
+        assert "streams-application-reset" in str(commands_of(report)), f"the steps are {report['steps']}"
 
 
-def late_schemas(cluster):
-    """no point has a record whose schema the store lacks"""
+@on(Layout("points, late schemas", SINGLE, properties=PROPERTIES))
+def test_no_point_has_a_record_whose_schema_the_store_lacks(cluster):
     registry = add_registry(cluster[1]).registry
     cluster.restart()
     orders = History(cluster, "orders", configs=UNTIERED).add(10)
@@ -137,33 +141,35 @@ def late_schemas(cluster):
 
     wait_for_backup(cluster, "--newest", ends={"orders": 20}, schemas=1)
     cluster.until(lambda: ends() != {"orders": 10} or cluster.metrics(AGE)[0] > 15, "a round ends")
-    same(ends(), {"orders": 10})
+    assert ends() == {"orders": 10}
 
     obstacle.rmdir()
     wait_for_backup(cluster, ends={"orders": 20}, schemas=2)
 
 
-def bounded(cluster):
-    """a cluster without a backup holds no request, an idle one stores no point, and a busy one keeps two"""
+@on(Layout("points, bounded", SINGLE))
+def test_an_idle_cluster_stores_no_point_and_a_busy_one_keeps_two(cluster):
+    """A cluster without a backup holds no request, an idle one stores no point, and a busy one keeps two."""
     orders = History(cluster, "orders", configs=UNTIERED).add(10).check_records()
-    same((cluster.metrics("yeoul_backup_hold_seconds"), stored_points(cluster)), ([], []))
+    assert cluster.metrics("yeoul_backup_hold_seconds") == []
+    assert stored_points(cluster) == []
 
     orders.configure(BACKUP)
     seen = set()
     while len(seen) < 5:
         wait_for_copy(cluster, orders.add(1))
         seen.update(stored_points(cluster))
-    same(len(cluster.metrics("yeoul_backup_hold_seconds")), 1)
+    assert len(cluster.metrics("yeoul_backup_hold_seconds")) == 1
     cluster.until(lambda: len(stored_points(cluster)) == 2, "two points remain")
 
     before = stored_points(cluster)
     for _ in range(3):
         cluster.wait_for_point()
-    same(stored_points(cluster), before)
+    assert stored_points(cluster) == before
 
 
-def newly_tiered(cluster):
-    """later points do not displace the backup of a topic that becomes tiered"""
+@on(Layout("points, newly tiered", SINGLE, properties=PROPERTIES))
+def test_later_points_do_not_displace_the_backup_of_a_topic_that_becomes_tiered(cluster):
     orders = History(cluster, "orders", configs=UNTIERED).add()
     wait_for_copy(cluster, orders)
     former = dict(orders.expected)

@@ -1,34 +1,41 @@
 """Each kind of reader starts at offset 0 of a topic whose records are only in the tier."""
 
+import itertools
 import os
 from contextlib import closing
 
+import pytest
 from confluent_kafka import ShareConsumer
 from kafka import KafkaConsumer, TopicPartition
 
-from tests.data.lake.lakes import Lake
-from tests.data.sql.shell import DUCKDB
 from tests.harness.batch import WRITTEN_MS
-from tests.harness.checks import check, same
 from tests.harness.clusters import SECONDS_MAX
+from tests.harness.console.web import Browser
 from tests.harness.erasures import CODECS
 from tests.harness.isolation import read_committed
 from tests.harness.kafka_tools import KafkaTools
+from tests.harness.lakes import Lake
+from tests.harness.layouts import on
 from tests.harness.raw_groups import RawGroups
-from tests.operations.console.web import Browser
-from tests.storage.tiering.tiers import History
+from tests.harness.sql_shell import DUCKDB
+from tests.harness.tier.histories import History
+from tests.storage.tiering.layouts import FURTHER_CLIENTS, SINGLE, Layout
 
 MAX_TIMESTAMP = -3
+READERS = Layout("readers", SINGLE)
 
 
-def consumers(cluster):
-    """librdkafka and kafka-python read all codecs from the tier and continue locally, also after kill -9"""
+@on(READERS)
+def test_librdkafka_and_kafka_python_read_all_codecs_from_the_tier_and_continue_locally(cluster):
+    """librdkafka and kafka-python read all codecs from the tier and continue locally, also after kill -9."""
     topic = History(cluster, "codecs")
     for codec in CODECS:
         topic.add(60, 100, codec)
     topic.wait_until_only_in_tier().check_records().keep_local().add(20)
+
     cluster.restart()
     topic.check_records(**{"max.partition.fetch.bytes": 1})
+
     partition = TopicPartition(topic.name, 0)
     with closing(
         KafkaConsumer(bootstrap_servers=cluster.bootstrap, consumer_timeout_ms=SECONDS_MAX * 1000, fetch_max_wait_ms=10)
@@ -37,7 +44,8 @@ def consumers(cluster):
         for start in (0, 137, 299):
             consumer.seek(partition, start)
             expected = [(n, f"k{n}".encode(), topic.expected[n], WRITTEN_MS + n) for n in range(start, topic.count)]
-            same([(it.offset, it.key, it.value, it.timestamp) for _, it in zip(expected, consumer)], expected)
+            messages = itertools.islice(consumer, len(expected))
+            assert [(it.offset, it.key, it.value, it.timestamp) for it in messages] == expected
 
 
 def add_transactions(topic):
@@ -58,38 +66,38 @@ def add_transactions(topic):
     return topic.add(10).wait_until_only_in_tier()
 
 
-def transactions(cluster):
-    """read_committed hides a transaction that was aborted several segments later"""
-    topic = (
-        add_transactions(History(cluster, "atomic")).check_records().check_records(**{"max.partition.fetch.bytes": 1})
-    )
-    same(
-        len(list(read_committed(cluster.bootstrap, topic.name, settings={"isolation.level": "read_uncommitted"}))),
-        topic.count,
-    )
+@on(READERS)
+def test_read_committed_hides_a_transaction_that_was_aborted_several_segments_later(cluster):
+    topic = add_transactions(History(cluster, "atomic"))
+
+    topic.check_records().check_records(**{"max.partition.fetch.bytes": 1})
+    uncommitted = list(read_committed(cluster.bootstrap, topic.name, settings={"isolation.level": "read_uncommitted"}))
+    assert len(uncommitted) == topic.count
 
 
-def share_group(cluster):
-    """a share group receives each tiered record once"""
-    topic, received = History(cluster, "queue").add().wait_until_only_in_tier().keep_local().add(10), []
+@on(READERS)
+def test_a_share_group_receives_each_tiered_record_once(cluster):
+    topic = History(cluster, "queue").add().wait_until_only_in_tier().keep_local().add(10)
+    received = []
     RawGroups(topic.leader()).start_offsets(topic.name, topic.name, [0])
+
     with ShareConsumer({"bootstrap.servers": cluster.bootstrap, "group.id": topic.name, "log_level": 0}) as consumer:
         consumer.subscribe([topic.name])
         cluster.until(
             lambda: received.extend(consumer.poll(0.1)) or len(received) >= topic.count,
             "the share group receives all records",
         )
-    same(
-        sorted((it.offset(), it.value(), it.delivery_count()) for it in received),
-        [(*it, 1) for it in topic.expected.items()],
-    )
+
+    deliveries = sorted((it.offset(), it.value(), it.delivery_count()) for it in received)
+    assert deliveries == [(*it, 1) for it in topic.expected.items()]
 
 
-def timestamps(cluster):
-    """lookups find timestamps in the tier, also the largest, and the end of an old leader epoch"""
+@on(READERS)
+def test_lookups_find_timestamps_in_the_tier_also_the_largest_and_the_end_of_an_old_leader_epoch(cluster):
     topic = History(cluster, "times").add(100, codec="zstd").add(1, timestamp=WRITTEN_MS + 5000)
     cluster.restart()
     topic.add(99).wait_until_only_in_tier().keep_local().add(10)
+
     expected = {
         0: 0,
         WRITTEN_MS + 7: 7,
@@ -98,27 +106,36 @@ def timestamps(cluster):
         WRITTEN_MS + 5001: -1,
         MAX_TIMESTAMP: 100,
     }
-    same({timestamp: topic.offset(timestamp) for timestamp in expected}, expected)
+    assert {timestamp: topic.offset(timestamp) for timestamp in expected} == expected
+
     fields = {"replica_id": -1, "topics": [{"topic": topic.name, "partitions": [{"leader_epoch": 0}]}]}
     (row,) = topic.leader().ask("OffsetForLeaderEpoch", 4, fields)["topics"][0]["partitions"]
-    same((row["error_code"], row["leader_epoch"], row["end_offset"]), (0, 0, 101 if topic.wait_for().epoch else 210))
+    assert row["error_code"] == 0
+    assert row["leader_epoch"] == 0
+    assert row["end_offset"] == (101 if topic.wait_for().epoch else 210)
 
 
-def queries(cluster):
-    """the console, yeoul sql and the lake read from offset 0"""
+@on(READERS)
+def test_the_console_yeoul_sql_and_the_lake_read_from_offset_0(cluster):
     topic = History(cluster, "queried", configs={"yeoul.table.enable": "true"}).add().wait_until_only_in_tier()
+
     for query, offsets in [("start=oldest&limit=3", [0, 1, 2]), ("limit=2", [199, 198]), ("key=k77", [77])]:
-        same([it["offset"] for it in Browser(cluster[1]).api(f"/topics/queried/messages?{query}")["messages"]], offsets)
+        page = Browser(cluster[1]).api(f"/topics/queried/messages?{query}")
+        assert [it["offset"] for it in page["messages"]] == offsets
+
     query = "select count(*) || '/' || sum(n) || '/' || min(_offset) as totals from "
     output = cluster.yeoul("sql", query + topic.name, env=os.environ | {"PATH": str(DUCKDB.parent)}).stdout
-    check("200/19900/0" in output, f"yeoul sql printed {output}")
+    assert "200/19900/0" in output, f"yeoul sql printed {output}"
+
     with Lake(cluster[1]) as lake:
         lake.complete(topic.name)
-        same(lake.duckdb().sql(f"{query} lake.topics.queried").fetchone(), ("200/19900/0",))
+        assert lake.duckdb().sql(f"{query} lake.topics.queried").fetchone() == ("200/19900/0",)
 
 
-def gaps(cluster):
-    """a consumer reads across the gaps of a formerly compacted topic (KAFKA-15388)"""
+@pytest.mark.nightly
+@on(FURTHER_CLIENTS)
+def test_a_consumer_reads_across_the_gaps_of_a_formerly_compacted_topic(cluster):
+    """See KAFKA-15388."""
     topic = History(
         cluster,
         "gaps",
@@ -131,16 +148,21 @@ def gaps(cluster):
         lambda: len(list(read_committed(cluster.bootstrap, topic.name))) == len(topic.expected),
         "the cleaner removes the replaced values",
     )
+
     topic.configure({"remote.storage.enable": "true"}, "INVALID_CONFIG")
     topic.configure({"cleanup.policy": "delete", "remote.storage.enable": "true"})
     topic.configure({"cleanup.policy": "compact"}, "INVALID_CONFIG")
+
     topic.wait_until_only_in_tier().check_records(**{"max.partition.fetch.bytes": 1})
 
 
-def kafka_tools(cluster):
-    """kafka-get-offsets shows the local and the tiered offsets, and Java's consumer reads committed records"""
+@pytest.mark.nightly
+@on(FURTHER_CLIENTS)
+def test_kafka_get_offsets_shows_the_tiered_offsets_and_javas_consumer_reads_committed_records(cluster):
+    """kafka-get-offsets shows the local and the tiered offsets, and Java's consumer reads committed records."""
     topic = History(cluster, "java").add().wait_until_only_in_tier().keep_local().add(1)
     atomic = add_transactions(History(cluster, "java-atomic"))
+
     with KafkaTools() as tools:
 
         def output(tool, topic, *words):
@@ -149,7 +171,7 @@ def kafka_tools(cluster):
                 ["--bootstrap-server", cluster.bootstrap, "--topic", topic.name, *words],
                 "",
             )
-            check(code == 0, f"{tool} exited with {code}: {errors}")
+            assert code == 0, f"{tool} exited with {code}: {errors}"
             return printed
 
         offsets = {
@@ -160,21 +182,9 @@ def kafka_tools(cluster):
             "latest": 201,
             str(WRITTEN_MS + 42): 42,
         }
-        same(
-            {time: output("GetOffsetShell", topic, "--time", time) for time in offsets},
-            {time: f"java:0:{it}\n" for time, it in offsets.items()},
-        )
-        flags = [
-            "--from-beginning",
-            "--isolation-level",
-            "read_committed",
-            "--max-messages",
-            str(len(atomic.expected)),
-            "--timeout-ms",
-            "60000",
-        ]
-        same(output("consumer.ConsoleConsumer", atomic, *flags).encode().splitlines(), list(atomic.expected.values()))
+        shown = {time: output("GetOffsetShell", topic, "--time", time) for time in offsets}
+        assert shown == {time: f"java:0:{it}\n" for time, it in offsets.items()}
 
-
-SCENARIOS = [consumers, transactions, share_group, timestamps, queries]
-LONG_SCENARIOS = [gaps, kafka_tools]
+        flags = ["--from-beginning", "--isolation-level", "read_committed", "--timeout-ms", "60000"]
+        consumed = output("consumer.ConsoleConsumer", atomic, *flags, "--max-messages", str(len(atomic.expected)))
+        assert consumed.encode().splitlines() == list(atomic.expected.values())

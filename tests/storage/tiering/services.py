@@ -43,7 +43,10 @@ def worker(settings, seconds_for_a_job):
             check(not job.error(), f"the consumer has failed: {job.error()}")
             time.sleep(float(seconds_for_a_job))
             producer.produce(
-                "results", job.value(), partition=job.partition(), on_delivery=lambda error, _: errors.append(error)
+                "results",
+                job.value(),
+                partition=job.partition(),
+                on_delivery=lambda error, _, errors=errors: errors.append(error),
             )
         same((producer.flush(SECONDS_MAX), list(filter(None, errors))), (0, []))
 

@@ -2,25 +2,26 @@
 
 import bisect
 import itertools
-import json
 import random
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing
 
-from confluent_kafka import Consumer, KafkaException, TopicPartition
+import pytest
+from confluent_kafka import KafkaException, TopicPartition
 
 from tests.harness.batch import WRITTEN_MS
-from tests.harness.checks import Failure, check, same, wait_until
+from tests.harness.checks import wait_until
 from tests.harness.clusters import SECONDS_MAX
 from tests.harness.isolation import check_none_hangs, read_committed
-from tests.storage.tiering.tiers import LATEST_TIERED, TIERED, History, TieredCluster
+from tests.harness.layouts import on
+from tests.harness.object_stores import Azurite
+from tests.harness.tier.clusters import SHORT_INTERVALS, TieredCluster
+from tests.harness.tier.histories import LATEST_TIERED, TIERED, History
+from tests.harness.tier.offsets import billing
+from tests.harness.tier.restores import rehearse, restore_with_config
+from tests.storage.tiering.layouts import AUTHORIZER, S3_CLUSTER, SINGLE, THREE, TOTAL_LOSS, Layout
 
-AUTHORIZER = {
-    "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-    "super.users": "User:ANONYMOUS",
-}
 # The segment of `quiet` never closes, so only tail backups have its records.
 PARTITIONS = [("orders", 0), ("orders", 1), ("orders", 2), ("quiet", 0)]
 LOST_SECONDS_MAX = 70
@@ -68,7 +69,7 @@ class Load:
                 producer.produce(
                     "payments",
                     f"{part} {number}",
-                    on_delivery=lambda error, it: (
+                    on_delivery=lambda error, it, commits=commits: (
                         commits and not error and self.payments.append((it.offset(), it.value()))
                     ),
                 )
@@ -82,7 +83,7 @@ class Load:
                 if not call(0.5):
                     return
             except KafkaException as error:
-                check(error.args[0].retriable(), f"the transaction failed: {error}")
+                assert error.args[0].retriable(), f"the transaction failed: {error}"
 
     def check_ages(self, ends, now):
         """Returns the age of the oldest acknowledged record that the store lacks."""
@@ -91,39 +92,8 @@ class Load:
             for it, times in self.times.items()
             if ends.get(it, 0) < bisect.bisect(times, now)
         ]
-        check(max(ages, default=0) <= LOST_SECONDS_MAX, f"the store lacks records of these ages in seconds: {ages}")
+        assert max(ages, default=0) <= LOST_SECONDS_MAX, f"the store lacks records of these ages in seconds: {ages}"
         return max(ages, default=0)
-
-
-def restore(cluster, *flags):
-    """Returns the report, and the ends by (topic, partition)."""
-    source = ["--from", cluster.store.url, "--from-config", cluster[1].home / "server.properties"]
-    report = json.loads(cluster.yeoul("storage", "restore", *source, "--output", "json", *flags).stdout)
-    return report, {(it["topic"], it["partition"]): it["end_offset"] for it in report["partitions"]}
-
-
-def check_too_early(failure):
-    """A dry run may fail only because the store has no backup yet, or no restore point with each partition."""
-    check(any(text in str(failure) for text in ("has no backup", "cannot return to one moment")), str(failure))
-
-
-def is_consistent(report):
-    """Whether no partition misses the report's moment. A dry run only warns of that if the source has a newer point."""
-    return not report["off_moment"] and all(it["moment_ms"] == report["moment_ms"] for it in report["partitions"])
-
-
-def rehearse(cluster, *flags):
-    """Like `restore`, for a dry run. Returns (None, {}) if it comes too early."""
-    try:
-        report, ends = restore(cluster, "--dry-run", *flags)
-    except Failure as failure:
-        check_too_early(failure)
-        return None, {}
-    return (report, ends) if is_consistent(report) else (None, {})
-
-
-def billing(cluster):
-    return closing(Consumer({"bootstrap.servers": cluster.bootstrap, "group.id": "billing", "log_level": 0}))
 
 
 def described(cluster):
@@ -194,50 +164,59 @@ def check_records(cluster, load, ends):
         counts = [0] * partitions
         for it in read_committed(cluster.bootstrap, topic, partitions, {"check.crcs": True}):
             found = {"key": it.key(), "value": it.value(), "timestamp": it.timestamp()[1], "headers": it.headers()}
-            same((it.offset(), found), (counts[it.partition()], record_at(topic, it.partition(), it.offset())))
+            assert it.offset() == counts[it.partition()]
+            assert found == record_at(topic, it.partition(), it.offset())
             counts[it.partition()] += 1
-        same(counts, [ends[topic, index] for index in range(partitions)])
+        assert counts == [ends[topic, index] for index in range(partitions)]
     # A transaction's marker directly follows its second record.
-    pairs = list(zip(load.payments[::2], load.payments[1::2]))
+    pairs = list(zip(load.payments[::2], load.payments[1::2], strict=False))
     expected = [it for pair in pairs if pair[1][0] + 1 < ends["payments", 0] for it in pair]
     # If only the marker is missing, the restore commits the transaction whose coordinator had decided so.
     unmarked = [it for pair in pairs if pair[1][0] + 1 == ends["payments", 0] for it in pair]
     found = [(it.offset(), it.value()) for it in read_committed(cluster.bootstrap, "payments")]
-    same(found, expected + unmarked if len(found) > len(expected) else expected)
+    assert found == (expected + unmarked if len(found) > len(expected) else expected)
     check_none_hangs(cluster, "payments")
 
 
-def total_loss(cluster, seconds=0):
-    """all disks are lost under load, and the restore has every record up to the printed ends"""
+def check_total_loss(cluster, seconds):
+    """Loses all disks after at least this time under load, and restores them."""
     idle, load = prepare(cluster), Load(cluster)
     settings = described(cluster)
+
     lost_at, age = lose_under_load(cluster, load, seconds)
     for node in cluster.nodes:
         node.replace_disk()
     source = set(cluster.store.keys())
+
     # Other ports keep the old producers out.
     with TieredCluster(
         f"{cluster.home}/new", [node.roles for node in cluster.nodes], cluster.store, cluster.properties
     ) as new:
-        report, ends = restore(new)
+        report, ends = restore_with_config(new)
         check_records(new, load, ends)
         age = max(age, load.check_ages(ends, lost_at))
-        check("untiered" in str(report["missing"]), f"the report lists as missing: {report['missing']}")
+        assert "untiered" in str(report["missing"]), f"the report lists as missing: {report['missing']}"
+
         with billing(new) as consumer:
-            same(
-                [it.offset for it in consumer.committed([TopicPartition("orders", it) for it in (0, 1)], SECONDS_MAX)],
-                [7, ends["orders", 1]],
-            )
+            commits = consumer.committed([TopicPartition("orders", it) for it in (0, 1)], SECONDS_MAX)
+            assert [it.offset for it in commits] == [7, ends["orders", 1]]
         new.transactional_producer("payments")
-        same(settings - described(new), set())
+        assert settings - described(new) == set()
+
         # A reused producer id would turn these batches into duplicates (Redpanda #15054).
         idle.cluster = new
-        same(len(idle.add().add().check_records().expected), 600)
+        assert len(idle.add().add().check_records().expected) == 600
         new.until(lambda: idle.offset(LATEST_TIERED) > 400, "the new cluster uploads")
-        same(source - set(cluster.store.keys()), set())
-    return f"{sum(ends.values()):,} offsets; the store was at most {age:.0f} s behind"
+        assert source - set(cluster.store.keys()) == set()
+    print(f"{sum(ends.values()):,} offsets; the store was at most {age:.0f} s behind")
 
 
-def default_timing(cluster):
-    """with the default intervals, the store always has each record that is older than 70 s"""
-    return total_loss(cluster, seconds=2 * LOST_SECONDS_MAX + 30)
+@on(TOTAL_LOSS, at_night=[S3_CLUSTER, Layout("Azure restore", SINGLE, Azurite, SHORT_INTERVALS | AUTHORIZER)])
+def test_all_disks_are_lost_under_load_and_the_restore_has_every_record_up_to_the_printed_ends(cluster):
+    check_total_loss(cluster, seconds=0)
+
+
+@pytest.mark.nightly
+@on(Layout("default timing", THREE, properties=AUTHORIZER))
+def test_with_the_default_intervals_the_store_always_has_each_record_that_is_older_than_70_s(cluster):
+    check_total_loss(cluster, seconds=2 * LOST_SECONDS_MAX + 30)

@@ -10,10 +10,11 @@ import tempfile
 from pathlib import Path
 
 from tests.harness.broker import Broker
-from tests.harness.checks import check, wait_until
+from tests.harness.checks import wait_until
 from tests.storage.upgrades.contents import COMPACTED, PROPERTIES, SECONDS_MAX, SPREAD, Contents
 
 FOLDER = Path(__file__).resolve().parent / "stored"
+VERSIONS = sorted(folder.name for folder in FOLDER.iterdir())
 STATES = ["stopped", "killed"]
 
 
@@ -46,9 +47,9 @@ def store(version):
 def check_is_journaled(data, last_round):
     """Checks that only the journal contains the records of the last round."""
     text = f"{SPREAD}, round {last_round}, none".encode()
-    check(text in (data / "yeoul.journal" / "ring").read_bytes(), "the journal does not contain the last records")
+    assert text in (data / "yeoul.journal" / "ring").read_bytes(), "the journal does not contain the last records"
     segments = [path.name for path in data.glob(f"{SPREAD}-*/*.log") if text in path.read_bytes()]
-    check(not segments, f"the broker has already written the last records to {segments}")
+    assert not segments, f"the broker has already written the last records to {segments}"
 
 
 def pack(data, version, state, contents):

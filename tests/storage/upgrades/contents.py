@@ -5,8 +5,7 @@ import zlib
 from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, ConfigResource, ConfigSource, NewTopic, ResourceType
 
-from tests.harness.checks import check
-from tests.storage.files.written import CODECS, NUMBERED, Numbered, read_topics, set_for_all_brokers
+from tests.harness.log_contents import CODECS, NUMBERED, Numbered, read_topics, set_for_all_brokers
 
 SECONDS_MAX = 30
 GROUP = "readers"
@@ -97,7 +96,7 @@ class Contents:
                 headers=[("codec", codec.encode())],
                 timestamp=timestamp,
             )
-        check(producer.flush(SECONDS_MAX) == 0, f"not all records of {topic} were sent")
+        assert producer.flush(SECONDS_MAX) == 0, f"not all records of {topic} were sent"
 
     def commit(self):
         """Commits an offset of each partition, with the round as metadata."""

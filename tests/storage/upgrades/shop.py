@@ -9,16 +9,16 @@ import tempfile
 from pathlib import Path
 
 import fastavro
+import pytest
 
-from tests.data.lake.lakes import Lake, summary
-from tests.data.schemas.registries import add_registry, avro, record
-from tests.harness.checks import check, same
 from tests.harness.clusters import COMBINED, SECONDS_MAX
 from tests.harness.isolation import read_committed
-from tests.storage.tiering.recovery import restore, single_node
-from tests.storage.tiering.restores import PROPERTIES
-from tests.storage.tiering.tiers import TIERED, Directory, TieredCluster
-from tests.storage.upgrades.archives import pack, unpack
+from tests.harness.lakes import Lake, summary
+from tests.harness.registries import add_registry, avro, record
+from tests.harness.tier.clusters import Directory, TieredCluster, single_node
+from tests.harness.tier.histories import TIERED
+from tests.harness.tier.restores import PROPERTIES, restore
+from tests.storage.upgrades.archives import VERSIONS, pack, unpack
 
 # Iceberg stores absolute paths, so the tables need the same folder in each run. The other files move to a new folder.
 FIXED = Path("/tmp/yeoul-upgrades")
@@ -51,7 +51,8 @@ class Shop:
             producer.produce(
                 topic, avro(schema_id, schema, {"note": note}), key, on_delivery=lambda *report: reports.append(report)
             )
-        same((producer.flush(SECONDS_MAX), [error for error, _ in reports if error]), (0, []))
+        assert producer.flush(SECONDS_MAX) == 0
+        assert [error for error, _ in reports if error] == []
         return {message.key().decode(): [message.offset(), note] for _, message in reports}
 
     def erase(self, key):
@@ -77,7 +78,7 @@ class Shop:
                 (it.key().decode(), [it.offset(), self.decode(it.value())])
                 for it in read_committed(self.node.bootstrap, topic)
             ]
-            same(sorted(dict(found).items() if topic == STOCK else found), sorted(records.items()))
+            assert sorted(dict(found).items() if topic == STOCK else found) == sorted(records.items())
 
     def lake(self):
         return Lake(self.node, "--erasure-grace-ms", "0", location=str(FIXED / "lake"))
@@ -86,7 +87,7 @@ class Shop:
         for topic, records in self.expected.items():
             lake.complete(topic)
             rows = lake.pyiceberg(topic).scan().to_arrow().to_pylist()
-            same(sorted((row["_key"], [row["_offset"], row["note"]]) for row in rows), sorted(records.items()))
+            assert sorted((row["_key"], [row["_offset"], row["note"]]) for row in rows) == sorted(records.items())
 
     def continue_all(self, lake, orders, stock):
         self.write(orders, stock)
@@ -100,10 +101,8 @@ class Shop:
             with restored.cluster:
                 report = restore(restored.cluster, self.cluster.store)
                 has_point = any("/point." in key for key in self.cluster.store.keys())
-                same(
-                    (bool(report["moment_ms"]), "no restore point" in str(report["warnings"])),
-                    (has_point, not has_point),
-                )
+                assert bool(report["moment_ms"]) == has_point
+                assert ("no restore point" in str(report["warnings"])) == (not has_point)
                 restored.check_topics()
                 restored.write("z", "z")
                 restored.check_topics()
@@ -134,7 +133,7 @@ def store(version):
             shop.continue_all(lake, "abcd", "abcdefghijklmnop")
             shop.erase("a")
             shop.continue_all(lake, "ef", "cx")
-            same(summary(lake.metadata(STOCK))["total-delete-files"], "1")
+            assert summary(lake.metadata(STOCK))["total-delete-files"] == "1"
             lake.stop()
         cluster.stop()
         shutil.move(shop.node.data, FIXED / "data")
@@ -142,22 +141,28 @@ def store(version):
         pack(FIXED, version, "shop", shop.expected)
 
 
-def check_upgrade(version):
+@pytest.mark.nightly
+@pytest.mark.parametrize("version", VERSIONS)
+def test_the_program_restores_the_store_and_continues_it_and_the_tables(version):
     with empty_shop() as shop:
         shop.expected = unpack(version, "shop", FIXED)
         shutil.copytree(FIXED / "data", shop.node.data)
         shutil.copytree(FIXED / "store", shop.cluster.store.path, dirs_exist_ok=True)
         old_metadata = "".join(path.read_text() for path in FIXED.rglob("*.metadata.json"))
+
         shop.check_restore()
+
         with shop.cluster, shop.lake() as lake:
             shop.check_topics()
             shop.check_tables(lake)
+
             shop.erase("b")
             shop.continue_all(lake, "gh", "dy")
             for topic in CONFIGS:
-                check(
-                    lake.metadata(topic)["table-uuid"] in old_metadata, f"the lake has filled a new table for {topic}"
+                assert lake.metadata(topic)["table-uuid"] in old_metadata, (
+                    f"the lake has filled a new table for {topic}"
                 )
             lake.stop()
             shop.cluster.stop()
+
         shop.check_restore()

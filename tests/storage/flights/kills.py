@@ -1,26 +1,20 @@
-"""Writes flights with their carrier as key, while the broker, a producer and a consumer are killed.
+"""Runs the producer and the members, kills them and the broker, and checks the log and the group."""
 
-1. A producer sends all flights to 6 partitions. A group of three members reads and commits them.
-2. At 20 %, the broker is killed with -9 and restarted. At 40 %, the producer is killed, and another one sends the missing flights.
-3. At 60 %, the broker is killed again. When 80 % are handled, a member of the group is killed and replaced.
-4. At the end, every flight is in the log once, in order for each carrier. The group has handled all flights and committed the end offsets.
-"""
-
-import os
 import signal
 import subprocess
-import sys
 import tempfile
+from contextlib import closing
 from pathlib import Path
 
+import pytest
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 
-from tests.harness.broker import Broker, python
-from tests.harness.checks import check, wait_until
-from tests.harness.suite import Suite
+from tests.harness.broker import REPOSITORY, Broker, python
+from tests.harness.checks import wait_until
+from tests.harness.flights import FLIGHTS, GROUP, PARTITIONS, TOPIC, flights, number_of
+from tests.harness.logs import spawn_logged
 from tests.storage.flights.consumer import ROW
-from tests.storage.flights.flights import FLIGHTS, GROUP, PARTITIONS, TOPIC, flights, number_of
 
 PATIENCE_SECONDS = 120
 
@@ -41,36 +35,38 @@ class Run:
         path = self.home / f"member-{len(self.members)}.rows"
         path.touch()
         command = python("tests.storage.flights.consumer", self.broker.bootstrap, path)
-        self.members.append((path, subprocess.Popen(command, stderr=subprocess.DEVNULL)))
+        self.members.append((path, spawn_logged(command, path.with_suffix(".log"), cwd=REPOSITORY)))
 
     def start_producer(self):
         command = python("tests.storage.flights.producer", self.broker.bootstrap)
-        self.producer = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True)
+        log = self.home / "producer.log"
+        self.producer = spawn_logged(command, log, cwd=REPOSITORY, stdout=subprocess.PIPE, text=True)
 
     def wait_for_acknowledged(self, share):
         """Waits for this number of acknowledged records."""
         for line in self.producer.stdout:
             if int(line) >= share * FLIGHTS:
-                return f"at {int(line):,} acknowledged"
+                print(f"{int(line):,} are acknowledged")
+                return
         raise AssertionError(f"the producer exited early with {self.producer.wait()}")
 
     def handled(self):
         """The number of lines that the members have written, including duplicates."""
         return sum(path.stat().st_size // ROW.size for path, _ in self.members)
 
-    def kill_broker(self, share):
-        said = self.wait_for_acknowledged(share)
+    def kill_broker(self, at_share):
+        """Kills the broker with -9, and restarts it."""
+        self.wait_for_acknowledged(at_share)
         self.broker.kill()
         self.broker.restart()
-        return said
 
-    def kill_producer(self):
-        said = self.wait_for_acknowledged(0.4)
+    def replace_producer(self, at_share):
+        """Kills the producer with -9. Another one sends the missing flights."""
+        self.wait_for_acknowledged(at_share)
         self.producer.kill()
-        self.producer.wait()
+        self.producer.communicate()
         self.quiet()
         self.start_producer()
-        return said
 
     def quiet(self):
         """Waits until the end of the log no longer changes, after all records of the killed producer have arrived."""
@@ -84,18 +80,20 @@ class Run:
         wait_until(settled, PATIENCE_SECONDS, "the log no longer changes", pause=0.2)
         reader.close()
 
-    def kill_member(self):
-        wait_until(lambda: self.handled() >= 0.8 * FLIGHTS, PATIENCE_SECONDS, "80 % are handled")
+    def replace_member(self, at_share):
+        """Kills the first member with -9, and starts another one."""
+        wait_until(lambda: self.handled() >= at_share * FLIGHTS, PATIENCE_SECONDS, f"{at_share:.0%} are handled")
         self.members[0][1].kill()
         self.members[0][1].wait()
         self.start_member()
-        return f"at {self.handled():,} handled"
+        print(f"{self.handled():,} are handled")
 
     def finish_producer(self):
+        """The producer must exit with all records acknowledged."""
         for _ in self.producer.stdout:
             pass
         code = self.producer.wait(PATIENCE_SECONDS)
-        check(code == 0, f"the producer exited with {code}")
+        assert code == 0, f"the producer exited with {code}"
 
     def finish_members(self):
         """Waits until the members have handled every flight, and stops them."""
@@ -103,8 +101,8 @@ class Run:
         for _, process in self.members[1:]:
             process.send_signal(signal.SIGTERM)
         for _, process in self.members[1:]:
-            check(process.wait(PATIENCE_SECONDS) == 0, "a member did not exit normally")
-        return f"{self.handled() - FLIGHTS:,} handled twice around the kills"
+            assert process.wait(PATIENCE_SECONDS) == 0, "a member did not exit normally"
+        print(f"{self.handled() - FLIGHTS:,} were handled twice around the kills")
 
     def rows(self, path):
         """(partition, offset, number) in the order of handling. A killed member can leave an incomplete last line."""
@@ -117,11 +115,12 @@ class Run:
             return set()
         return {number for path, _ in self.members for _, _, number in self.rows(path)}
 
-    def end(self):
+    def close(self):
         """Ends all processes."""
         for process in [self.producer, *[process for _, process in self.members]]:
-            if process and process.poll() is None:
+            if process:
                 process.kill()
+                process.wait()
 
 
 def ends(reader):
@@ -156,33 +155,33 @@ def check_log(bootstrap):
     """Checks that every flight is in the log once, unchanged, and in order for each carrier."""
     expected = flights()
     rows = read_log(bootstrap)
-    check(len(rows) == FLIGHTS, f"{len(rows):,} records in the log")
+    assert len(rows) == FLIGHTS, f"{len(rows):,} records in the log"
+
     next_offset, last_number, home = [0] * PARTITIONS, {}, {}
     for partition, offset, carrier, value in rows:
         number = number_of(value)
-        check(
-            offset == next_offset[partition],
-            f"offset {offset} of partition {partition}, expected {next_offset[partition]}",
+        assert offset == next_offset[partition], (
+            f"offset {offset} of partition {partition}, expected {next_offset[partition]}"
         )
         next_offset[partition] += 1
-        check(
-            last_number.get(carrier, -1) < number,
-            f"flight {number} of {carrier} follows flight {last_number.get(carrier)}",
+        assert last_number.get(carrier, -1) < number, (
+            f"flight {number} of {carrier} follows flight {last_number.get(carrier)}"
         )
         last_number[carrier] = number
-        check(home.setdefault(carrier, partition) == partition, f"{carrier} is in two partitions")
-        check(value.split(b",", 1)[1].decode() == expected[number][1], f"flight {number} was changed")
-    check(len({number_of(row[3]) for row in rows}) == FLIGHTS, "a flight is missing")
-    return f"{FLIGHTS:,} flights of {len(home)} carriers"
+        assert home.setdefault(carrier, partition) == partition, f"{carrier} is in two partitions"
+        assert value.split(b",", 1)[1].decode() == expected[number][1], f"flight {number} was changed"
+
+    assert len({number_of(row[3]) for row in rows}) == FLIGHTS, "a flight is missing"
+    print(f"{FLIGHTS:,} flights of {len(home)} carriers")
 
 
 def check_handled(run):
     """Checks that the lines of all members together cover each partition from its first offset to its end."""
     by_place = {(partition, offset): number for path, _ in run.members for partition, offset, number in run.rows(path)}
-    check(len(by_place) == FLIGHTS, f"{len(by_place):,} offsets were handled")
-    check(set(by_place.values()) == set(range(FLIGHTS)), "a flight was not handled")
+    assert len(by_place) == FLIGHTS, f"{len(by_place):,} offsets were handled"
+    assert set(by_place.values()) == set(range(FLIGHTS)), "a flight was not handled"
     for path, _ in run.members[:3]:
-        check(run.rows(path), f"{path.name} has handled no flight")
+        assert run.rows(path), f"{path.name} has handled no flight"
 
 
 def check_commits(bootstrap):
@@ -190,50 +189,40 @@ def check_commits(bootstrap):
     reader = Consumer({"bootstrap.servers": bootstrap, "group.id": GROUP})
     committed = reader.committed([TopicPartition(TOPIC, partition) for partition in range(PARTITIONS)], 30)
     found = [max(place.offset, 0) for place in committed]  # a partition without flights has no commit
-    check(found == ends(reader), f"committed {found}, the ends are {ends(reader)}")
+    assert found == ends(reader), f"committed {found}, the ends are {ends(reader)}"
     reader.close()
 
 
-def steps(suite, run):
-    """The steps of the run, then the checks, then the same checks after a clean restart."""
-    bootstrap = run.broker.bootstrap
-    yield suite.step("create the topic", run.create_topic)
+@pytest.fixture
+def run():
+    with (
+        tempfile.TemporaryDirectory(prefix="yeoul-flights-") as home,
+        Broker(home) as broker,
+        closing(Run(home, broker)) as run,
+    ):
+        yield run
+
+
+def test_every_flight_is_written_once_and_handled_despite_kills(run):
+    broker = run.broker
+    run.create_topic()
     for _ in range(3):
         run.start_member()
     run.start_producer()
-    yield suite.step("kill -9 the broker at 20 % and restart it", run.kill_broker, 0.2)
-    yield suite.step("kill -9 the producer at 40 %, and another one sends the missing flights", run.kill_producer)
-    yield suite.step("kill -9 the broker at 60 % and restart it", run.kill_broker, 0.6)
-    yield suite.step("kill -9 a member of the group at 80 %, and another one replaces it", run.kill_member)
-    yield suite.step("the producer exits with all records acknowledged", run.finish_producer)
-    yield suite.step("the group handles every flight", run.finish_members)
-    yield suite.step("every flight is in the log once, in order for each carrier", check_log, bootstrap)
-    yield suite.step("every flight was handled", check_handled, run)
-    yield suite.step("the committed offsets are the end offsets", check_commits, bootstrap)
-    yield suite.step("the broker stops cleanly and restarts", restart, run.broker)
-    yield suite.step("the log is the same after the restart", check_log, bootstrap)
-    yield suite.step("the committed offsets are the same after the restart", check_commits, bootstrap)
 
+    run.kill_broker(at_share=0.2)
+    run.replace_producer(at_share=0.4)
+    run.kill_broker(at_share=0.6)
+    run.replace_member(at_share=0.8)
+    run.finish_producer()
+    run.finish_members()
 
-def restart(broker):
+    check_log(broker.bootstrap)
+    check_handled(run)
+    check_commits(broker.bootstrap)
+
+    # The log and the committed offsets are the same after a clean restart.
     broker.stop()
     broker.restart()
-
-
-def main():
-    suite = Suite("flights")
-    with tempfile.TemporaryDirectory(prefix="yeoul-flights-") as home, Broker(home) as broker:
-        run = Run(home, broker)
-        try:
-            for held in steps(suite, run):
-                if not held:
-                    break
-        finally:
-            run.end()
-        suite.last_words_of(broker)
-    return suite.end()
-
-
-if __name__ == "__main__":
-    os.environ.setdefault("PYTHONUNBUFFERED", "1")
-    sys.exit(main())
+    check_log(broker.bootstrap)
+    check_commits(broker.bootstrap)

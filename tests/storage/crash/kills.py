@@ -1,25 +1,19 @@
-"""Kills the broker with -9 at random moments. Every acknowledged record must be present afterwards.
-
-Each writer sends numbered records to its own partition, one request at a time, and remembers the last acknowledged one. After a kill, the
-partition must contain 0, 1, 2, … without a gap up to that record, and at most one more, which was in progress.
-ROUNDS and SEED set the number of kills and their times.
-"""
+"""Writers and readers of raw requests, and a broker that is killed while they write."""
 
 import os
 import random
 import socket
 import struct
-import sys
 import tempfile
 import threading
 import time
 from pathlib import Path
 
+import pytest
+
 from tests.harness.batch import batch, record
 from tests.harness.broker import Broker, ask, frame, receive
-from tests.harness.checks import Failure, check, wait_until
-from tests.harness.suite import Suite
-from tests.storage.crash import flushes
+from tests.harness.checks import wait_until
 
 PRODUCE, FETCH, CREATE_TOPICS = 0, 1, 19  # keys of the APIs
 TOPIC = b"crash"
@@ -61,7 +55,7 @@ class Writer:
             with socket.create_connection(("127.0.0.1", port), timeout=20) as connection:
                 while self.exchange(connection):
                     self.acknowledged += 1
-        except Failure as trouble:
+        except AssertionError as trouble:
             self.trouble = trouble
         except OSError:
             return
@@ -72,8 +66,8 @@ class Writer:
         (size,) = struct.unpack(">i", receive(connection, 4))
         answer = receive(connection, size)
         error, offset = struct.unpack_from(">hq", answer, 4 + 4 + 2 + len(TOPIC) + 4 + 4)
-        check(error == 0, f"rejected with error {error}")
-        check(offset == self.acknowledged, f"record {self.acknowledged} has offset {offset}")
+        assert error == 0, f"rejected with error {error}"
+        assert offset == self.acknowledged, f"record {self.acknowledged} has offset {offset}"
         return True
 
     def found(self, port):
@@ -84,9 +78,8 @@ class Writer:
             numbers = answer[0]
             if not numbers:
                 return offset
-            check(
-                numbers == list(range(offset, offset + len(numbers))),
-                f"partition {self.partition} contains {numbers[:5]} at offset {offset}",
+            assert numbers == list(range(offset, offset + len(numbers))), (
+                f"partition {self.partition} contains {numbers[:5]} at offset {offset}"
             )
             offset += len(numbers)
 
@@ -105,7 +98,7 @@ def fetch(port, partition, offset):
     error, _, _, aborted = struct.unpack_from(">hqqi", answer, at)
     if error in NOT_YET:
         return None
-    check(error == 0, f"fetch from {offset} of {partition}: error {error}")
+    assert error == 0, f"fetch from {offset} of {partition}: error {error}"
     at += 2 + 8 + 8 + 4 + 16 * max(aborted, 0)
     (size,) = struct.unpack_from(">i", answer, at)
     return numbers_in(answer[at + 4 : at + 4 + max(size, 0)], offset)
@@ -139,7 +132,7 @@ def create_topic(broker):
     """Sends CreateTopics, version 2."""
     body = struct.pack(">ih", 1, len(TOPIC)) + TOPIC + struct.pack(">ihiiib", WRITERS, 1, 0, 0, 30_000, 0)
     (error,) = struct.unpack_from(">h", ask(broker.port, frame(CREATE_TOPICS, 2, body), 60), 4 + 4 + 2 + len(TOPIC))
-    check(error == 0, f"rejected with error {error}")
+    assert error == 0, f"rejected with error {error}"
 
 
 def write_until_killed(broker, writers, seconds):
@@ -155,7 +148,7 @@ def write_until_killed(broker, writers, seconds):
         thread.join()
     broker.kill()
     for writer in writers:
-        check(writer.trouble is None, writer.trouble)
+        assert writer.trouble is None, writer.trouble
 
 
 def round_of(broker, writers, seconds):
@@ -164,17 +157,43 @@ def round_of(broker, writers, seconds):
     begin = time.monotonic()
     broker.restart()
     started = time.monotonic() - begin
+
     total = 0
     for writer in writers:
         found = writer.found(broker.port)
         missing = writer.acknowledged - found
-        check(
-            missing <= 0,
-            f"partition {writer.partition}: {missing} of {writer.acknowledged} acknowledged records are missing",
+        assert missing <= 0, (
+            f"partition {writer.partition}: {missing} of {writer.acknowledged} acknowledged records are missing"
         )
-        check(missing >= -1, f"partition {writer.partition} has {-missing} more records than were acknowledged")
+        assert missing >= -1, f"partition {writer.partition} has {-missing} more records than were acknowledged"
         total += found
-    return f"killed after {seconds:.2f} s, started in {started:.2f} s, {total:,} records"
+    print(f"killed after {seconds:.2f} s, started in {started:.2f} s, {total:,} records")
+
+
+@pytest.fixture
+def broker(has_failed):
+    """It has the topic, and must stop cleanly at the end."""
+    with (
+        tempfile.TemporaryDirectory(prefix="yeoul-crash-") as home,
+        Broker(home, properties={"log.retention.ms": "-1"}) as broker,
+    ):
+        create_topic(broker)
+        yield broker
+        if not has_failed():
+            broker.stop()
+
+
+@pytest.fixture
+def writers():
+    return [Writer(partition) for partition in range(WRITERS)]
+
+
+def test_every_acknowledged_record_survives_kill_9(broker, writers):
+    dice = random.Random(int(os.environ.get("SEED", "7")))
+    rounds = int(os.environ.get("ROUNDS", "2" if broker.kind == "apache-kafka" else "12"))
+
+    for _ in range(rounds):
+        round_of(broker, writers, dice.uniform(0.01, LONGEST_SECONDS))
 
 
 def has_open_segment(broker):
@@ -182,34 +201,12 @@ def has_open_segment(broker):
     return any(target.endswith(".log") and f"/{TOPIC.decode()}-" in target for target in targets)
 
 
-def start_leaves_no_segment_open(broker):
+@pytest.mark.yeoul_only
+def test_a_start_leaves_no_segment_open(broker, writers):
     """Otherwise a broker with more partitions than file descriptors could not start again."""
+    round_of(broker, writers, seconds=0.2)
+
     for cause, end in [("a kill", broker.kill), ("a clean stop", broker.stop)]:
         end()
         broker.start()
         wait_until(lambda: not has_open_segment(broker), 10, f"no segment is open after {cause}")
-
-
-def main():
-    suite = Suite("crash")
-    dice = random.Random(int(os.environ.get("SEED", "7")))
-    with (
-        tempfile.TemporaryDirectory(prefix="yeoul-crash-") as home,
-        Broker(home, properties={"log.retention.ms": "-1"}) as broker,
-    ):
-        rounds = int(os.environ.get("ROUNDS", "2" if broker.kind == "apache-kafka" else "12"))
-        writers = [Writer(partition) for partition in range(WRITERS)]
-        held = suite.step("create the topic", create_topic, broker)
-        for number in range(rounds if held else 0):
-            if not suite.step(f"round {number + 1}", round_of, broker, writers, dice.uniform(0.01, LONGEST_SECONDS)):
-                break
-        if broker.kind == "yeoul":
-            suite.step("a start leaves no segment open", start_leaves_no_segment_open, broker)
-            suite.nightly_step("a flush precedes each acknowledgement", flushes.precede_acknowledgements)
-        suite.step("the broker stops cleanly", broker.stop)
-        suite.last_words_of(broker)
-    return suite.end()
-
-
-if __name__ == "__main__":
-    sys.exit(main())

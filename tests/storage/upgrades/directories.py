@@ -1,0 +1,71 @@
+"""Starts the program on the log directories of earlier versions."""
+
+import pytest
+
+from tests.harness.broker import Broker
+from tests.harness.dump_tool import Dumper, check_names
+from tests.harness.kafka_tools import KafkaTools
+from tests.harness.log_contents import difference
+from tests.storage.upgrades.archives import STATES, VERSIONS, unpack
+from tests.storage.upgrades.contents import PROPERTIES, Contents
+
+
+class Upgrade:
+    """A broker on a restored directory. Each step expects what the previous one has served."""
+
+    def __init__(self, broker, version, state):
+        self.broker = broker
+        self.expected = unpack(version, state, broker.data)
+        self.contents = None
+
+    def start(self):
+        """Starts the broker, which must serve exactly the expected contents."""
+        self.broker.start()
+        self.contents = Contents(self.broker, self.expected["writer"])
+        served = self.contents.served()
+        for title, section in served.items():
+            assert section == self.expected[title], f"{title} differ: {difference(self.expected[title], section)}"
+        print(f"{sum(map(len, served['records'].values()))} records")
+
+    def kill(self):
+        """Writes more, and kills the broker. All previous records must remain, except those that were deleted."""
+        self.contents.write()
+        previous, self.expected = self.expected, self.contents.listed()
+        for partition, records in previous["records"].items():
+            found = self.expected["records"][partition]
+            kept = [record for record in records if record[0] >= found[0][0]]
+            assert found[: len(kept)] == kept, f"records of {partition} are missing"
+        self.broker.kill()
+
+    def stop(self):
+        """Stops the broker. The directory must be one of Apache Kafka."""
+        self.broker.stop()
+        check_names(self.broker.data)
+
+
+@pytest.fixture(scope="module")
+def dumper():
+    with KafkaTools() as tools:
+        yield Dumper(tools)
+
+
+@pytest.fixture
+def broker(tmp_path):
+    """It has not started yet."""
+    broker = Broker(tmp_path, properties=PROPERTIES)
+    yield broker
+    broker.kill()
+
+
+@pytest.mark.parametrize("state", STATES)
+@pytest.mark.parametrize("version", VERSIONS)
+def test_the_program_continues_on_a_stored_directory(broker, dumper, version, state):
+    upgrade = Upgrade(broker, version, state)
+    upgrade.start()
+
+    upgrade.kill()
+    upgrade.start()
+
+    upgrade.stop()
+    dumper.dump_all(broker.data)
+    upgrade.start()
