@@ -5,15 +5,21 @@ import subprocess
 import time
 
 from tests.harness.bad_disks import frozen, on_own_disks, on_served_disk
-from tests.harness.checks import check, same
-from tests.harness.clusters import error_of
+from tests.harness.clusters import COMBINED, error_of
+from tests.harness.coordinators import Member
 from tests.harness.slow_disk import DEGRADED_FLUSH_SECONDS, degraded
-from tests.replication.cluster.failover import Member
-from tests.replication.cluster.topics import NO_LEADER, UNCLEAN, Topic, expect
+from tests.harness.topics import NO_LEADER, UNCLEAN, Topic, expect
+from tests.replication.cluster.layouts import SEPARATE, YEOUL, Layout, runs_on
 
 PROPERTIES = {"replica.lag.time.max.ms": 10_000}
 # Less than the default of replica.lag.time.max.ms, after which a leader removes any silent follower.
 HANGING_SECONDS_MAX = 25
+
+BROKERS = Layout("bad machines, separate roles", SEPARATE, PROPERTIES, YEOUL, is_nightly=True)
+NODES = Layout("bad machines, combined roles", [COMBINED] * 3, kinds=YEOUL, is_nightly=True)
+LOST_REPLICAS = Layout(
+    "bad machines, lost replicas", SEPARATE, {"offsets.topic.num.partitions": 1}, YEOUL, is_nightly=True
+)
 
 
 def topic_for_each_leader(cluster, name):
@@ -61,41 +67,6 @@ def check_recovery(cluster, topics):
         topic.check_values("abc")
 
 
-def snapshot_beside_running_brokers(cluster):
-    """no record is lost if a broker returns from a snapshot while the others run"""
-    topics = outdate_snapshot(cluster, "running")
-    cluster[1].kill()
-    restore_snapshot(cluster[1])
-    check_recovery(cluster, topics)
-
-
-def snapshot_of_last_leader(cluster):
-    """no record is lost if the broker that stopped last returns first, from a snapshot"""
-    topics = outdate_snapshot(cluster, "stopped")
-    for node in reversed(cluster.brokers):
-        node.stop()
-    restore_snapshot(cluster[1])
-    cluster.start(1)
-    check_recovery(cluster, topics)
-
-
-def snapshot_after_outage(cluster):
-    """no record is lost if all nodes crash, and one of the first two returns from a snapshot"""
-    topics = outdate_snapshot(cluster, "outage")
-    cluster.kill()
-    restore_snapshot(cluster[1])
-    cluster.start(1, 2)
-    cluster.until(lambda: cluster[2].broker_ids() == {1, 2}, "node 3 is fenced")
-    check_recovery(cluster, topics)
-
-
-def hanging_disks(cluster):
-    """all partitions take writes while the disk of the active controller hangs, or that of another node"""
-    with on_own_disks(cluster):
-        survive_hanging_disk(cluster.active_controller(), "active")
-        survive_hanging_disk(cluster[cluster.active_controller().id % 3 + 1], "standby")
-
-
 def survive_hanging_disk(node, name):
     cluster = node.cluster
     topics, others = topic_for_each_leader(cluster, name), [other for other in cluster.brokers if other is not node]
@@ -127,25 +98,6 @@ def write_seconds(topic, leader):
     return time.monotonic() - begin
 
 
-def slow_follower(cluster):
-    """a follower with a slow disk leaves the ISR, so that writes are quick again, and returns with a quick disk"""
-    leader = cluster[1]
-    with on_served_disk(cluster[3]) as disk:
-        topic = Topic(cluster, "slow", [1, 2, 3])
-        topic.write("a")
-
-        def isr_after_write():
-            expect(topic.produce(leader, "b"))
-            return leader.partitions(topic.name)[topic.name, 0].isr
-
-        with degraded(disk):
-            cluster.until(lambda: isr_after_write() == {1, 2}, "the slow follower leaves the ISR")
-            same(leader.broker_ids(), {1, 2, 3})
-            median = statistics.median(write_seconds(topic, leader) for _ in range(50))
-            check(median < DEGRADED_FLUSH_SECONDS / 2, f"a write still takes {median:.2f} s")
-        cluster.until(lambda: isr_after_write() == {1, 2, 3}, "the follower returns")
-
-
 def lose_disks(cluster, *nodes):
     """Replaces brokers with empty brokers."""
     for node in nodes:
@@ -159,27 +111,87 @@ def lose_disks(cluster, *nodes):
     cluster.start()
 
 
-def lost_replicas(cluster):
-    """an unclean election brings back partitions that have lost all replicas, also that of a group coordinator"""
+@runs_on(BROKERS)
+def test_a_follower_with_a_slow_disk_leaves_the_isr_and_returns_with_a_quick_disk(cluster):
+    """A follower with a slow disk leaves the ISR, so that writes are quick again, and returns with a quick disk."""
+    leader = cluster[1]
+    with on_served_disk(cluster[3]) as disk:
+        topic = Topic(cluster, "slow", [1, 2, 3])
+        topic.write("a")
+
+        def isr_after_write():
+            expect(topic.produce(leader, "b"))
+            return leader.partitions(topic.name)[topic.name, 0].isr
+
+        with degraded(disk):
+            cluster.until(lambda: isr_after_write() == {1, 2}, "the slow follower leaves the ISR")
+            assert leader.broker_ids() == {1, 2, 3}
+            median = statistics.median(write_seconds(topic, leader) for _ in range(50))
+            assert median < DEGRADED_FLUSH_SECONDS / 2, f"a write still takes {median:.2f} s"
+        cluster.until(lambda: isr_after_write() == {1, 2, 3}, "the follower returns")
+
+
+@runs_on(BROKERS)
+def test_no_record_is_lost_if_a_broker_returns_from_a_snapshot_while_the_others_run(cluster):
+    topics = outdate_snapshot(cluster, "running")
+
+    cluster[1].kill()
+    restore_snapshot(cluster[1])
+    check_recovery(cluster, topics)
+
+
+@runs_on(BROKERS)
+def test_no_record_is_lost_if_the_broker_that_stopped_last_returns_first_from_a_snapshot(cluster):
+    topics = outdate_snapshot(cluster, "stopped")
+
+    for node in reversed(cluster.brokers):
+        node.stop()
+    restore_snapshot(cluster[1])
+    cluster.start(1)
+    check_recovery(cluster, topics)
+
+
+@runs_on(NODES)
+def test_no_record_is_lost_if_all_nodes_crash_and_one_of_the_first_two_returns_from_a_snapshot(cluster):
+    topics = outdate_snapshot(cluster, "outage")
+
+    cluster.kill()
+    restore_snapshot(cluster[1])
+    cluster.start(1, 2)
+    cluster.until(lambda: cluster[2].broker_ids() == {1, 2}, "node 3 is fenced")
+    check_recovery(cluster, topics)
+
+
+@runs_on(NODES)
+def test_all_partitions_take_writes_while_the_disk_of_one_node_hangs(cluster):
+    """All partitions take writes while the disk of the active controller hangs, or that of another node."""
+    with on_own_disks(cluster):
+        survive_hanging_disk(cluster.active_controller(), "active")
+        survive_hanging_disk(cluster[cluster.active_controller().id % 3 + 1], "standby")
+
+
+@runs_on(LOST_REPLICAS)
+def test_an_unclean_election_brings_back_partitions_that_have_lost_all_replicas(cluster):
+    """An unclean election brings back partitions that have lost all replicas, also that of a group coordinator."""
     offsets = Topic(cluster, "__consumer_offsets", [1, 2], {"cleanup.policy": "compact"})
     lost, kept = [Topic(cluster, "pair", [1, 2]), Topic(cluster, "single", [1])], Topic(cluster, "kept", [3, 1])
     for topic in (*lost, kept):
         topic.write("a")
     Member(kept).commit(0)
     lose_disks(cluster, cluster[1], cluster[2])
+
     for topic in (*lost, offsets):
         topic.wait_for(leader=NO_LEADER)
         expect(topic.elect(UNCLEAN))
+
     cluster.wait_until_in_sync()
     for topic in lost:
         topic.write("b")
         topic.check_values("b")
+
     kept.check_values("a")
     member = Member(kept)
     member.check_state(-1)
+
     member.commit(1)
     member.check_state(1)
-
-
-BROKER_SCENARIOS = [slow_follower, snapshot_beside_running_brokers, snapshot_of_last_leader]
-NODE_SCENARIOS = [snapshot_after_outage, hanging_disks]

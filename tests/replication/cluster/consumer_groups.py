@@ -1,11 +1,13 @@
 """The coordinator of a consumer group (KIP-848) fails. Raw requests hold the group in the middle of a rebalance."""
 
-from tests.harness.checks import check
-from tests.replication.cluster.failover import COORDINATOR_MOVES, coordinator_of
-from tests.replication.cluster.topics import expect, retried
+from tests.harness.coordinators import COORDINATOR_MOVES, coordinator_of
+from tests.harness.topics import expect, retried
+from tests.replication.cluster.layouts import SEPARATE, Layout, runs_on
 
 PROPERTIES = {"group.consumer.assignment.interval.ms": 0}
 GROUP, TOPIC, PARTITIONS = "reconciling", "shared", {0, 1, 2, 3}
+
+pytestmark = runs_on(Layout("consumer groups", SEPARATE, PROPERTIES))
 
 
 def ask(cluster, api, version, fields, result_of=lambda response: response):
@@ -44,8 +46,8 @@ class Consumer:
         return ask(self.cluster, "OffsetCommit", 9, fields, lambda response: response["topics"][0]["partitions"][0])
 
 
-def interrupted_revocation(cluster):
-    """partitions move only after their revocation, although the coordinator is killed before and after it"""
+def test_partitions_move_only_after_their_revocation_although_the_coordinator_is_killed(cluster):
+    """Partitions move only after their revocation, although the coordinator is killed before and after it."""
     cluster.create_topic(TOPIC, partitions=len(PARTITIONS))
     old = Consumer(cluster, "old", subscribed_topic_names=[TOPIC])
     old.wait_for(4)
@@ -54,19 +56,15 @@ def interrupted_revocation(cluster):
     moved = PARTITIONS - kept
 
     coordinator_of(cluster, GROUP).kill()
-    check(new.heartbeat() == set(), f"the new member has {new.assigned} before the revocation")
+    assert new.heartbeat() == set(), f"the new member has {new.assigned} before the revocation"
     expect(old.commit(min(moved), old_epoch))
-    check(old.heartbeat(topic_partitions=old.assigned) == kept, f"the old member has {old.assigned} instead of {kept}")
+    assert old.heartbeat(topic_partitions=old.assigned) == kept, f"the old member has {old.assigned} instead of {kept}"
 
     cluster.start().wait_until_in_sync()
     coordinator_of(cluster, GROUP).kill()
-    check(new.wait_for(2) == moved, f"the new member has {new.assigned} instead of {moved}")
-    check(
-        old.heartbeat() == kept and old.epoch == new.epoch == old_epoch + 1,
-        f"the epochs are {old_epoch}, {old.epoch} and {new.epoch}",
-    )
+    assert new.wait_for(2) == moved, f"the new member has {new.assigned} instead of {moved}"
+    assert old.heartbeat() == kept
+    assert old.epoch == old_epoch + 1
+    assert new.epoch == old_epoch + 1
     expect(old.commit(min(kept), old_epoch))
     expect(old.commit(min(moved), old_epoch), "STALE_MEMBER_EPOCH")
-
-
-SCENARIOS = [interrupted_revocation]

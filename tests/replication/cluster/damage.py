@@ -4,16 +4,18 @@ import json
 import shlex
 import subprocess
 
-from tests.harness.checks import same
 from tests.harness.clusters import SECONDS_MAX
-from tests.replication.cluster.topics import Topic, expect
-from tests.replication.cluster.voters import expect_exit, yeoul
+from tests.harness.topics import Topic, expect
+from tests.harness.voters import expect_exit, yeoul
+from tests.replication.cluster.layouts import SEPARATE, YEOUL, Layout, runs_on
 
 # A full index ends a segment after a few batches.
 SMALL_SEGMENTS = {"segment.index.bytes": 60, "index.interval.bytes": 1, "min.insync.replicas": 2}
 VALUES = [f"value-{number:02}" for number in range(30)]
 HEADER_BYTES = 61
 PROPERTIES = {"log.cleaner.backoff.ms": 200}
+
+pytestmark = runs_on(Layout("damage", SEPARATE, PROPERTIES, YEOUL))
 
 
 def segments(node, topic):
@@ -48,8 +50,8 @@ def scrub(topic, *flags):
     return yeoul("scrub", "--bootstrap-server", topic.cluster.bootstrap, "--topic", topic.name, *flags)
 
 
-def damaged_leader(cluster):
-    """a leader repairs a damaged batch and missing segments without an operator, when a follower copies the log that it cannot open"""
+def test_a_leader_repairs_a_damaged_batch_and_missing_segments_without_an_operator(cluster):
+    """A leader repairs a damaged batch and missing segments without an operator, when a follower copies the log that it cannot open."""
     # This topic cannot reach min.insync.replicas without the damaged follower.
     pair = filled(cluster, "pair", [1, 3])
     topic = stored(cluster, "rotten")
@@ -67,12 +69,14 @@ def damaged_leader(cluster):
     pair.delete()
 
 
-def damage_everywhere(cluster):
-    """yeoul scrub repairs different damage on all replicas, and gives up only the record that none has"""
+def test_scrub_repairs_damage_on_all_replicas_and_gives_up_only_the_record_that_none_has(cluster):
+    """yeoul scrub repairs different damage on all replicas, and gives up only the record that none has."""
     topic = stored(cluster, "everywhere")
+
     for node in cluster.brokers:
         damage(node, topic, node.id, HEADER_BYTES)
         damage(node, topic, 20)
+
     cluster.start(1, 2)
     expect_exit(scrub(topic, "--accept-data-loss"), 1, "Broker 3 may have the last copy")
     cluster.start().wait_until_in_sync()
@@ -83,14 +87,12 @@ def damage_everywhere(cluster):
     advice = scrub(topic, "--status")[1].splitlines()[-1]
     expect_exit(yeoul(*shlex.split(advice)[1:]), 0, "gave up 20")
     kcat = ["kcat", "-Ceq", "-b", cluster.bootstrap, "-t", topic.name, "-X", "check.crcs=true"]
-    same(
-        subprocess.run(kcat, capture_output=True, text=True, timeout=SECONDS_MAX).stdout.split(),
-        VALUES[:20] + VALUES[21:],
-    )
+    read = subprocess.run(kcat, capture_output=True, text=True, timeout=SECONDS_MAX).stdout.split()
+    assert read == VALUES[:20] + VALUES[21:]
 
 
-def compacted_leader(cluster):
-    """a compacted partition goes to its only whole replica, and the two others copy their logs again"""
+def test_a_compacted_partition_goes_to_its_only_whole_replica(cluster):
+    """A compacted partition goes to its only whole replica, and the two others copy their logs again."""
     topic = stored(cluster, "table", {"cleanup.policy": "compact"})
     segments(cluster[1], topic)[0].unlink()
     segments(cluster[2], topic)[0].unlink()
@@ -98,14 +100,31 @@ def compacted_leader(cluster):
     cluster.start()
     cluster.until(lambda: scrub(topic)[0] == 0, "the replica is whole")
     report = json.loads(scrub(topic, "--status", "--output", "json")[1])
-    same([(it["broker"], it["state"]) for it in report["damaged"]], [(1, "repaired"), (2, "repaired")])
-    same(topic.leader().id, 3)
+    assert [(it["broker"], it["state"]) for it in report["damaged"]] == [(1, "repaired"), (2, "repaired")]
+    assert topic.leader().id == 3
+
     topic.restore_preferred_leader()
     topic.check_values(VALUES)
 
 
-def outdated_follower(cluster):
-    """after a long absence, a follower gives its leader the last copy of a record before it copies the compacted log again"""
+def test_an_operator_can_let_the_damaged_replicas_of_a_compacted_partition_mix_their_batches(cluster):
+    """If a compacted partition has no whole replica, an operator can let its replicas mix their batches."""
+    topic = stored(cluster, "mixture", {"cleanup.policy": "compact"})
+
+    for node in cluster.brokers:
+        # Without the index checksum, the size of the damaged batch is unknown.
+        path = segments(node, topic)[node.id]
+        path.write_bytes(path.read_bytes()[:-1])
+        path.with_suffix(".txnproof").unlink()
+
+    cluster.start().wait_until_in_sync()
+    cluster.until(lambda: "deleted keys can return" in scrub(topic, "--status")[1], "the repair waits")
+    cluster.until(lambda: scrub(topic, "--partition", "0", "--accept-data-loss")[0] == 0, "the replicas are whole")
+    topic.check_values(VALUES)
+
+
+def test_an_outdated_follower_gives_its_leader_the_last_copy_of_a_compacted_record(cluster):
+    """After a long absence, a follower gives its leader the last copy of a record before it copies the compacted log again."""
     compacted = {
         "cleanup.policy": "compact",
         "delete.retention.ms": 1,
@@ -115,29 +134,14 @@ def outdated_follower(cluster):
     topic = Topic(cluster, "absence", [1, 2], SMALL_SEGMENTS | compacted)
     for value in VALUES[:10]:
         topic.write(value, key=value)
+
     cluster[2].stop()
     topic.write(*VALUES[10:], key="replaced")
     cluster.until(lambda: topic.records()[10].offset > 10, "the leader has compacted its log")
+
     cluster[1].stop()
     damage(cluster[1], topic, 1)
     cluster.start(1)
     cluster.start().wait_until_in_sync()
-    same([record.value.decode() for record in topic.records()[:10]], VALUES[:10])
+    assert [record.value.decode() for record in topic.records()[:10]] == VALUES[:10]
     topic.delete()
-
-
-def no_whole_replica(cluster):
-    """if a compacted partition has no whole replica, an operator can let its replicas mix their batches"""
-    topic = stored(cluster, "mixture", {"cleanup.policy": "compact"})
-    for node in cluster.brokers:
-        # Without the index checksum, the size of the damaged batch is unknown.
-        path = segments(node, topic)[node.id]
-        path.write_bytes(path.read_bytes()[:-1])
-        path.with_suffix(".txnproof").unlink()
-    cluster.start().wait_until_in_sync()
-    cluster.until(lambda: "deleted keys can return" in scrub(topic, "--status")[1], "the repair waits")
-    cluster.until(lambda: scrub(topic, "--partition", "0", "--accept-data-loss")[0] == 0, "the replicas are whole")
-    topic.check_values(VALUES)
-
-
-SCENARIOS = [damaged_leader, damage_everywhere, compacted_leader, no_whole_replica, outdated_follower]

@@ -4,19 +4,31 @@ import itertools
 import json
 import shutil
 
+import pytest
+
 from tests.harness.bad_disks import flip_middle_byte
-from tests.harness.checks import check
+from tests.harness.clusters import BROKER, COMBINED, CONTROLLER
 from tests.harness.replica_logs import directory_of
-from tests.replication.cluster.topics import Topic
-from tests.replication.cluster.voters import (
-    PROPERTIES,
+from tests.harness.topics import Topic
+from tests.harness.voters import (
     controller_address,
     expect_exit,
+    format_dynamic,
     run_replacement,
     wait_for_line,
     wait_for_voters,
     yeoul,
 )
+from tests.replication.cluster.layouts import YEOUL, Layout, runs_on
+from tests.replication.cluster.voters import PROPERTIES
+
+STATIC = Layout("lost quorum, static", [COMBINED] * 3, kinds=YEOUL, is_nightly=True)
+DYNAMIC = STATIC.at_night("lost quorum, dynamic", properties=PROPERTIES, configure=format_dynamic)
+FILES = STATIC.at_night("lost quorum, files", configure=format_dynamic)
+OUTDATED = STATIC.at_night("lost quorum, outdated")
+ONLY_BROKERS = STATIC.at_night("lost quorum, only brokers", roles=[CONTROLLER, BROKER, BROKER])
+FORMATTED = STATIC.at_night("lost quorum, formatted", roles=[CONTROLLER, BROKER])
+SPLIT = STATIC.at_night("lost quorum, split", roles=[COMBINED])
 
 
 def recover_quorum(node, *flags):
@@ -34,26 +46,6 @@ def start_without_waiting(*nodes):
         node.spawn()
 
 
-def empty_voter(cluster):
-    """a voter that was formatted again and an outdated voter wait for the third, and no record is lost"""
-
-    def lose_disk(node):
-        node.kill()
-        node.replace_disk()
-
-    check_waits_for_third(cluster, lose_disk)
-
-
-def deleted_log(cluster):
-    """a voter that has lost only its metadata log and an outdated voter wait for the third, and no record is lost"""
-
-    def lose_log(node):
-        node.stop()  # After a crash, the journal would restore the records.
-        shutil.rmtree(directory_of(node, "__cluster_metadata", 0))
-
-    check_waits_for_third(cluster, lose_log)
-
-
 def check_waits_for_third(cluster, erase):
     old = Topic(cluster, "old", [1, 2, 3])
     cluster[3].stop()
@@ -64,68 +56,104 @@ def check_waits_for_third(cluster, erase):
     erase(cluster[2])
     start_without_waiting(cluster[2], cluster[3])
     wait_for_line(cluster[2], "recover-quorum")
-    check(not cluster[2].quorum() and not cluster[3].quorum(), "the voters have elected a leader without the third")
+    for node in (cluster[2], cluster[3]):
+        assert not node.quorum(), "the voters have elected a leader without the third"
     cluster.start(1).wait_until_in_sync()
     for topic in (old, new):
         topic.check_values("ab")
 
 
-def damaged_log(cluster):
-    """a node with a damaged metadata log names --replace, and returns with it"""
+@runs_on(STATIC, DYNAMIC)
+def test_a_voter_that_was_formatted_again_and_an_outdated_voter_wait_for_the_third(cluster):
+    """A voter that was formatted again and an outdated voter wait for the third, and no record is lost."""
+
+    def lose_disk(node):
+        node.kill()
+        node.replace_disk()
+
+    check_waits_for_third(cluster, lose_disk)
+
+
+@runs_on(STATIC, DYNAMIC)
+@pytest.mark.usefixtures("ends_cluster")
+def test_recover_quorum_rebuilds_the_quorum_from_one_of_three_nodes(cluster):
+    """recover-quorum rebuilds the quorum from one of three nodes, and the others return with --replace."""
+    topic, survivor = Topic(cluster, "survivor", [2, 1, 3]), cluster[2]
+    topic.write(*"ab")
+    expect_exit(recover_quorum(survivor), 1, "lock")
+
+    cluster.kill()
+    for node in (cluster[1], cluster[3]):
+        node.replace_disk()
+    before = position(survivor)
+    expect_exit(recover_quorum(survivor), 0, "The quorum is unchanged")
+    assert position(survivor) == before, "the preview has changed the metadata log"
+    expect_exit(recover_quorum(survivor, "--execute"), 0, "Node 2 is now the only voter")
+
+    cluster.start(2)
+    for node in (cluster[1], cluster[3]):
+        run_replacement(node)
+    wait_for_voters(cluster, 1, 2, 3)
+
+    survivor.kill()
+    topic.write("c")
+    topic.check_values("abc")
+
+
+@runs_on(FILES)
+def test_a_node_with_a_damaged_metadata_log_names_replace_and_returns_with_it(cluster):
     topic, node = Topic(cluster, "undamaged", [3, 1, 2]), cluster[3]
     topic.write("a")
+
     node.stop()
     flip_middle_byte(max(directory_of(node, "__cluster_metadata", 0).glob("*.log")))
     expect_exit(yeoul("server", node.write_properties()), 1, "--replace")
+
     topic.write("b")
     run_replacement(node)
     topic.restore_preferred_leader()
     topic.check_values("ab")
 
 
-def lost_majority(cluster):
-    """recover-quorum rebuilds the quorum from one of three nodes, and the others return with --replace"""
-    topic, survivor = Topic(cluster, "survivor", [2, 1, 3]), cluster[2]
-    topic.write(*"ab")
-    expect_exit(recover_quorum(survivor), 1, "lock")
-    cluster.kill()
-    for node in (cluster[1], cluster[3]):
-        node.replace_disk()
-    before = position(survivor)
-    expect_exit(recover_quorum(survivor), 0, "The quorum is unchanged")
-    check(position(survivor) == before, "the preview has changed the metadata log")
-    expect_exit(recover_quorum(survivor, "--execute"), 0, "Node 2 is now the only voter")
-    cluster.start(2)
-    for node in (cluster[1], cluster[3]):
-        run_replacement(node)
-    wait_for_voters(cluster, 1, 2, 3)
-    survivor.kill()
-    topic.write("c")
-    topic.check_values("abc")
+@runs_on(FILES)
+def test_a_voter_without_its_metadata_log_and_an_outdated_voter_wait_for_the_third(cluster):
+    """A voter that has lost only its metadata log and an outdated voter wait for the third, and no record is lost."""
+
+    def lose_log(node):
+        node.stop()  # After a crash, the journal would restore the records.
+        shutil.rmtree(directory_of(node, "__cluster_metadata", 0))
+
+    check_waits_for_third(cluster, lose_log)
 
 
-def outdated_survivor(cluster):
-    """after a recovery from an outdated log, a node with a newer log stops, and --replace keeps its partitions"""
+@runs_on(OUTDATED)
+def test_after_a_recovery_from_an_outdated_log_a_node_with_a_newer_log_stops(cluster):
+    """After a recovery from an outdated log, a node with a newer log stops, and --replace keeps its partitions."""
     topic, survivor, newer = Topic(cluster, "outlived", [1, 2]), cluster[3], cluster[1]
+
     survivor.stop()
     cluster.create_topic("forgotten", [[1, 2]])
     topic.write(*"ab")
+
     cluster.stop()
-    check(position(newer) > position(survivor), "the preview does not show the newer log")
+    assert position(newer) > position(survivor), "the preview does not show the newer log"
     expect_exit(recover_quorum(survivor, "--execute"), 0, "only voter")
+
     cluster.start(3)
     expect_exit(yeoul("server", newer.write_properties()), 1, "start this node with --replace")
     for node in (newer, cluster[2]):
         run_replacement(node)
     wait_for_voters(cluster, 1, 2, 3)
     topic.write("c")
+
     topic.check_values("abc")
 
 
-def broker_survives(cluster):
-    """recover-quorum uses the log of a broker after the loss of the only controller"""
+@runs_on(ONLY_BROKERS)
+def test_recover_quorum_uses_the_log_of_a_broker_after_the_loss_of_the_only_controller(cluster):
     topic, controller, broker = Topic(cluster, "orphan", [2, 3]), cluster[1], cluster[2]
     topic.write(*"ab")
+
     cluster.stop()
     controller.replace_disk()
     expect_exit(recover_quorum(broker, "--execute"), 1, "Add `controller` to its process.roles")
@@ -138,15 +166,18 @@ def broker_survives(cluster):
             "controller.quorum.bootstrap.servers": controller_address(broker),
         }
     expect_exit(recover_quorum(broker, "--execute"), 0, "only voter")
+
     cluster.start(2, 3)
     run_replacement(controller)
     wait_for_voters(cluster, 1, broker.id)
     topic.write("c")
+
     topic.check_values("abc")
 
 
-def foreign_snapshot(cluster):
-    """a paused broker keeps the files of its partitions when a controller that was formatted again sends a snapshot"""
+@runs_on(FORMATTED)
+def test_a_broker_keeps_its_files_when_a_controller_that_was_formatted_again_sends_a_snapshot(cluster):
+    """A paused broker keeps the files of its partitions when a controller that was formatted again sends a snapshot."""
 
     def grows_past(offset):
         yeoul(
@@ -158,16 +189,13 @@ def foreign_snapshot(cluster):
             "--add-config",
             f"log.roll.ms={next(values)}",
         )
-        return (
-            min(
-                (int(file.stem) for file in directory_of(controller, "__cluster_metadata", 0).glob("0*.log")), default=0
-            )
-            > offset
-        )
+        segments = directory_of(controller, "__cluster_metadata", 0).glob("0*.log")
+        return min((int(file.stem) for file in segments), default=0) > offset
 
     values = itertools.count(10**9)
     controller, broker = cluster.nodes
     Topic(cluster, "forgotten", [2]).write("only copy")
+
     broker.pause()
     controller.stop()
     _, end_offset = position(controller)
@@ -175,17 +203,17 @@ def foreign_snapshot(cluster):
     controller.extra |= PROPERTIES | {"metadata.log.segment.ms": 100}
     start_without_waiting(controller)
     cluster.until(lambda: controller.quorum() and grows_past(end_offset), "the new log starts behind the old one", 180)
+
     broker.resume()
     wait_for_line(broker, "renamed a stray")
+
     broker.kill()
-    check(
-        any(b"only copy" in file.read_bytes() for file in broker.data.glob("forgotten-0*-stray/*.log")),
-        "the record is gone",
-    )
+    strays = broker.data.glob("forgotten-0*-stray/*.log")
+    assert any(b"only copy" in file.read_bytes() for file in strays), "the record is gone"
 
 
-def second_quorum(cluster):
-    """--standalone beside other bootstrap servers warns, and so does the second quorum"""
+@runs_on(SPLIT)
+def test_standalone_beside_other_bootstrap_servers_warns_and_so_does_the_second_quorum(cluster):
     first, second = cluster[1], cluster.add(cluster[1].roles)
     second.extra = {
         "controller.quorum.voters": "",
@@ -201,8 +229,10 @@ def second_quorum(cluster):
         "--standalone",
     )
     expect_exit(formatted, 0, "starts a quorum of its own")
+
     second.spawn()
     wait_for_line(second, f"the controller at {controller_address(first)} follows node 1")
+
     second.stop()
     for nodes in (cluster.nodes, cluster.brokers, cluster.controllers):
         nodes.remove(second)

@@ -4,11 +4,11 @@ import re
 
 from confluent_kafka import Producer
 
-from tests.harness.checks import check
-from tests.harness.clusters import SECONDS_MAX
+from tests.harness.clusters import BROKER, COMBINED, SECONDS_MAX
+from tests.harness.dump_tool import Dumper
 from tests.harness.kafka_tools import KafkaTools
-from tests.replication.cluster.topics import Topic
-from tests.storage.files.dump import Dumper
+from tests.harness.topics import Topic
+from tests.replication.cluster.layouts import KAFKA, TESTED, Layout, runs_on
 
 CODECS = ["none", "gzip", "snappy", "lz4", "zstd"]
 REPLICAS = {"led-by-kafka": [1, 2, 3], "led-by-yeoul": [2, 1, 3]}
@@ -38,26 +38,13 @@ def produce_with_all_codecs(cluster, label):
                     headers={"codec": codec},
                     on_delivery=lambda error, _: errors.append(error),
                 )
-        check(producer.flush(SECONDS_MAX) == 0 and not any(errors), f"the producer with {codec} failed: {set(errors)}")
+        assert producer.flush(SECONDS_MAX) == 0, f"the producer with {codec} has unsent records"
+        assert not any(errors), f"the producer with {codec} failed: {set(errors)}"
     return values
 
 
-def both_lead(cluster):
-    """each kind leads and follows with all codecs, and Apache Kafka takes over from a killed Yeoul leader"""
-    by_kafka, by_yeoul = [Topic(cluster, name, replicas) for name, replicas in REPLICAS.items()]
-    values = produce_with_all_codecs(cluster, "first")
-    cluster[2].kill()
-    by_yeoul.wait_for(leader=1)
-    values += produce_with_all_codecs(cluster, "second")
-    by_yeoul.check_values(values)
-    by_yeoul.restore_preferred_leader()
-    for topic in (by_kafka, by_yeoul):
-        topic.write("last")
-        topic.check_values([*values, "last"])
-
-
 def check_dumps(cluster):
-    """Checks that kafka-dump-log accepts the logs of `both_lead`, and prints the same batches and records for each replica."""
+    """Checks that kafka-dump-log accepts the logs of both topics, and prints the same batches and records for each replica."""
 
     def dump(node, name):
         text = dumper.dump(sorted((node.data / f"{name}-0").glob("*.log")), "--deep-iteration", "--print-data-log")
@@ -65,14 +52,37 @@ def check_dumps(cluster):
             re.sub(r"position: \d+", "", line) for line in text.splitlines() if line.startswith(("baseOffset", "|"))
         ]
 
+    # The tests of admin.py can run without these topics.
+    if not any((node.data / f"{name}-0").exists() for node in cluster.brokers for name in REPLICAS):
+        return
+
     with KafkaTools() as tools:
         dumper = Dumper(tools)
         for name in REPLICAS:
             first, *others = [dump(node, name) for node in cluster.brokers]
-            check(
-                len(first) > RECORDS and all(other == first for other in others),
-                f"kafka-dump-log prints different replicas of {name}",
-            )
+            assert len(first) > RECORDS
+            for other in others:
+                assert other == first, f"kafka-dump-log prints different replicas of {name}"
 
 
-SCENARIOS = [both_lead]
+KAFKA_CONTROLS = Layout(
+    "mixed, Kafka controls", [COMBINED, BROKER, BROKER], kinds=[KAFKA, TESTED, TESTED], check_stopped=check_dumps
+)
+MIXED = [KAFKA_CONTROLS, KAFKA_CONTROLS.at_night("mixed, Yeoul controls", roles=[BROKER, BROKER, COMBINED])]
+
+
+@runs_on(*MIXED)
+def test_each_kind_leads_and_follows_with_all_codecs(cluster):
+    """Each kind leads and follows with all codecs, and Apache Kafka takes over from a killed Yeoul leader."""
+    by_kafka, by_yeoul = [Topic(cluster, name, replicas) for name, replicas in REPLICAS.items()]
+    values = produce_with_all_codecs(cluster, "first")
+
+    cluster[2].kill()
+    by_yeoul.wait_for(leader=1)
+    values += produce_with_all_codecs(cluster, "second")
+    by_yeoul.check_values(values)
+
+    by_yeoul.restore_preferred_leader()
+    for topic in (by_kafka, by_yeoul):
+        topic.write("last")
+        topic.check_values([*values, "last"])

@@ -4,12 +4,13 @@ import contextlib
 import subprocess
 
 import confluent_kafka
+import pytest
 
-from tests.harness.broker import default_kind, java, yeoul_binary
-from tests.harness.checks import check
+from tests.harness.broker import java, yeoul_binary
 from tests.harness.replica_logs import records_in
+from tests.harness.topics import NOT_LEADER_YET, Topic, expect, retried
 from tests.replication.cluster.admin import wait_for_sum
-from tests.replication.cluster.topics import NOT_LEADER_YET, Topic, expect, retried
+from tests.replication.cluster.layouts import SEPARATE, YEOUL, Layout, add_directory_and_http, runs_on
 
 PROPERTIES = {"replica.selector.class": "org.apache.kafka.common.replica.RackAwareReplicaSelector"}
 # Longer than the tests wait, so that no timeout can deliver a new high watermark to a follower.
@@ -19,6 +20,9 @@ LONG_FETCHES = {
     "replica.lag.time.max.ms": 300_000,
 }
 NO_REPLICA = -1
+
+NEAREST = Layout("nearest", SEPARATE, PROPERTIES, configure=add_directory_and_http)
+WITH_LONG_FETCHES = Layout("nearest, long fetches", SEPARATE, LONG_FETCHES, YEOUL)
 
 
 def fetch(topic, node, offset, rack="west", version=12, wait_ms=0):
@@ -31,24 +35,23 @@ def values_in(result):
     return "".join(record.value.decode() for record in records_in(expect(result)["records"]))
 
 
-def redirection(cluster):
-    """the leader redirects a consumer only to an in-sync follower in its rack"""
+@runs_on(NEAREST)
+def test_the_leader_redirects_a_consumer_only_to_an_in_sync_follower_in_its_rack(cluster):
     topic = Topic(cluster, "redirected", [1, 2, 3])
     topic.write(*"ab")
+
     for offset in (0, 2):
         result = fetch(topic, cluster[1], offset, wait_ms=200_000)
-        check(
-            (result["preferred_read_replica"], result["high_watermark"], values_in(result)) == (3, 2, ""),
-            f"no redirection: {result}",
-        )
+        assert result["preferred_read_replica"] == 3
+        assert result["high_watermark"] == 2
+        assert values_in(result) == ""
+
     expect(fetch(topic, cluster[1], 3), "OFFSET_OUT_OF_RANGE")
 
     def check_leader_serves(rack):
         result = fetch(topic, cluster[1], 0, rack)
-        check(
-            (result["preferred_read_replica"], values_in(result)) == (NO_REPLICA, "ab"),
-            f"the rack {rack!r} receives {result}",
-        )
+        assert result["preferred_read_replica"] == NO_REPLICA, f"the rack {rack!r} receives {result}"
+        assert values_in(result) == "ab"
 
     for rack in ("east", "north", ""):
         check_leader_serves(rack)
@@ -57,8 +60,8 @@ def redirection(cluster):
     check_leader_serves("west")
 
 
-def follower_reads(cluster):
-    """a follower serves only committed records, and only to consumers that know about racks"""
+@runs_on(NEAREST)
+def test_a_follower_serves_only_committed_records_and_only_to_consumers_that_know_about_racks(cluster):
     topic = Topic(cluster, "followed", [1, 2, 3], {"min.insync.replicas": 3})
     topic.write(*"ab")
     cluster.until(lambda: values_in(fetch(topic, cluster[3], 0)) == "ab", "the follower serves both records")
@@ -66,48 +69,20 @@ def follower_reads(cluster):
     expect(fetch(topic, cluster[3], 9), "OFFSET_OUT_OF_RANGE")
     expect(topic.fetch(cluster[3], 0, current_leader_epoch=9), "UNKNOWN_LEADER_EPOCH")
     expect(topic.produce(cluster[3], "rejected"), "NOT_LEADER_OR_FOLLOWER")
+
     cluster[2].stop()
     topic.wait_for(isr={1, 3})
     topic.write("c", acks=1)
     expect(retried(cluster, lambda: fetch(topic, cluster[3], 3), {"OFFSET_OUT_OF_RANGE"}))
-    check(values_in(fetch(topic, cluster[3], 0)) == "ab", "the follower serves an uncommitted record")
+    assert values_in(fetch(topic, cluster[3], 0)) == "ab", "the follower serves an uncommitted record"
+
     cluster.start()
-    check(
-        values_in(fetch(topic, cluster[3], 2, wait_ms=200_000)) == "c",
-        "the follower does not serve the committed record",
-    )
+    result = fetch(topic, cluster[3], 2, wait_ms=200_000)
+    assert values_in(result) == "c", "the follower does not serve the committed record"
 
 
-def console_consumers(cluster):
-    """the console consumers of Apache Kafka and Yeoul read from the follower"""
-    topic = Topic(cluster, "console", [1, 2, 3])
-    topic.write(*"ab")
-    words = [
-        "--bootstrap-server",
-        cluster.bootstrap,
-        "--topic",
-        topic.name,
-        "--partition",
-        "0",
-        "--offset",
-        "earliest",
-        "--max-messages",
-        "2",
-        "--command-property",
-        "client.rack=west",
-    ]
-    for command in (
-        java(["org.apache.kafka.tools.consumer.ConsoleConsumer"], log_level="ERROR"),
-        [yeoul_binary(), "consume"],
-    ):
-        done = subprocess.run([*command, *words], capture_output=True, text=True, timeout=120)
-        check(done.stdout.split()[-2:] == ["a", "b"], f"{command[0]} printed {done.stdout!r} and {done.stderr!r}")
-    wait_for_sum(cluster.brokers[:2], 'bytesout_total{topic="console"}', 0)
-    wait_for_sum([cluster[3]], 'bytesout_total{topic="console"}', 2 * len(topic.fetch(cluster[1], 0)["records"]))
-
-
-def lost_follower(cluster):
-    """librdkafka continues when its follower loses the replica, and when its follower dies"""
+@runs_on(NEAREST)
+def test_librdkafka_continues_when_its_follower_loses_the_replica_and_when_its_follower_dies(cluster):
     for name, remove_follower in [
         ("removed", lambda: cluster.reassign("removed", {0: [1, 2]})),
         ("killed", cluster[3].kill),
@@ -125,29 +100,52 @@ def lost_follower(cluster):
         with contextlib.closing(confluent_kafka.Consumer(settings)) as consumer:
             topic.write("a")
             consumer.assign([confluent_kafka.TopicPartition(name, 0, 0)])
-            check(
-                cluster.until(lambda: consumer.poll(0.1), "the first record arrives").value() == b"a",
-                "the first record differs",
-            )
+            first = cluster.until(lambda: consumer.poll(0.1), "the first record arrives")
+            assert first.value() == b"a"
             remove_follower()
             topic.wait_for(isr={1, 2})
             topic.write("b")
-            check(
-                cluster.until(lambda: consumer.poll(0.1), "the second record arrives").value() == b"b",
-                "the second record differs",
-            )
+            second = cluster.until(lambda: consumer.poll(0.1), "the second record arrives")
+            assert second.value() == b"b"
 
 
-def prompt_high_watermark(cluster):
-    """a follower with a consumer learns each high watermark without a further record"""
+@runs_on(NEAREST)
+@pytest.mark.yeoul_only
+def test_the_console_consumers_of_apache_kafka_and_yeoul_read_from_the_follower(cluster):
+    topic = Topic(cluster, "console", [1, 2, 3])
+    topic.write(*"ab")
+    words = [
+        "--bootstrap-server",
+        cluster.bootstrap,
+        "--topic",
+        topic.name,
+        "--partition",
+        "0",
+        "--offset",
+        "earliest",
+        "--max-messages",
+        "2",
+        "--command-property",
+        "client.rack=west",
+    ]
+
+    for command in (
+        java(["org.apache.kafka.tools.consumer.ConsoleConsumer"], log_level="ERROR"),
+        [yeoul_binary(), "consume"],
+    ):
+        done = subprocess.run([*command, *words], capture_output=True, text=True, timeout=120)
+        assert done.stdout.split()[-2:] == ["a", "b"], f"{command[0]} printed {done.stdout!r} and {done.stderr!r}"
+
+    wait_for_sum(cluster.brokers[:2], 'bytesout_total{topic="console"}', 0)
+    wait_for_sum([cluster[3]], 'bytesout_total{topic="console"}', 2 * len(topic.fetch(cluster[1], 0)["records"]))
+
+
+@runs_on(WITH_LONG_FETCHES)
+def test_a_follower_with_a_consumer_learns_each_high_watermark_without_a_further_record(cluster):
     topic = Topic(cluster, "prompt", [1, 2, 3])
     expect(retried(cluster, lambda: fetch(topic, cluster[3], 0), NOT_LEADER_YET))
+
     for offset, value in enumerate("abc"):
         topic.write(value)
-        check(
-            values_in(fetch(topic, cluster[3], offset, wait_ms=60_000)) == value,
-            f"the follower does not serve offset {offset}",
-        )
-
-
-SCENARIOS = [redirection, follower_reads, lost_follower, *([console_consumers] if default_kind() == "yeoul" else [])]
+        result = fetch(topic, cluster[3], offset, wait_ms=60_000)
+        assert values_in(result) == value, f"the follower does not serve offset {offset}"

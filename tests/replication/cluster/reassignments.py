@@ -6,27 +6,21 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 import confluent_kafka
+import pytest
 
 from tests.harness.broker import default_kind
-from tests.harness.checks import check
-from tests.replication.cluster.admin import NODE, alter, check_equal, setting, wait_for_sum
-from tests.replication.cluster.failover import Member
-from tests.replication.cluster.topics import NO_LEADER, TIMEOUT_MS, Topic, expect
+from tests.harness.coordinators import Member
+from tests.harness.reassignments import move, start
+from tests.harness.topics import NO_LEADER, TIMEOUT_MS, Topic, expect
+from tests.replication.cluster.admin import NODE, alter, setting, wait_for_sum
+from tests.replication.cluster.layouts import SEPARATE, Layout, add_directory_and_http, runs_on
 
 PROPERTIES = {"offsets.topic.num.partitions": 1}
 SIDES = ("leader", "follower")
 THROTTLED = {f"{side}.replication.throttled.replicas": "*" for side in SIDES}
 UNLIMITED = 2**63 - 1
 
-
-def start(topic, replicas, error="NONE", **fields):
-    """Starts a reassignment, or cancels it if `replicas` is None."""
-    check_equal(topic.cluster.reassign(topic.name, {0: replicas}, **fields), {0: error})
-
-
-def move(topic, replicas):
-    start(topic, replicas)
-    topic.wait_for(replicas=replicas, isr=set(replicas))
+pytestmark = runs_on(Layout("reassignments", SEPARATE, PROPERTIES, configure=add_directory_and_http))
 
 
 def wait_for_holders(topic, node_ids):
@@ -41,7 +35,7 @@ def wait_for_holders(topic, node_ids):
 def set_rate(cluster, side, rate):
     key = f"{side}.replication.throttled.rate"
     for node in cluster.running_brokers():
-        check_equal(alter(node, (NODE, node.id, key, str(rate))), ["NONE"])
+        assert alter(node, (NODE, node.id, key, str(rate))) == ["NONE"]
         cluster.until(
             lambda node=node: setting(node, NODE, node.id, key) == str(rate), f"node {node.id} has the new {key}"
         )
@@ -60,13 +54,61 @@ def fill(cluster, name, partitions, batches, batch_bytes):
     )
     for index in range(partitions * batches):
         producer.produce(name, bytes(batch_bytes), partition=index % partitions)
-    check_equal(producer.flush(TIMEOUT_MS / 1000), 0)
+    assert producer.flush(TIMEOUT_MS / 1000) == 0
 
 
-def replication_factors(cluster):
-    """a partition keeps its records while it grows, moves and shrinks, and former replicas delete their logs"""
+def sizes_at(node, name):
+    results = node.ask("DescribeLogDirs", 4, {"topics": None})["results"]
+    return [
+        row["partition_size"]
+        for result in results
+        for topic in result["topics"]
+        if topic["name"] == name
+        for row in topic["partitions"]
+    ]
+
+
+def write_until(topics, stop):
+    """Writes numbers to each topic with librdkafka, and returns them. Fails if a write fails."""
+    producer = confluent_kafka.Producer({"bootstrap.servers": topics[0].cluster.bootstrap, "enable.idempotence": True})
+    values, errors = [], set()
+    while not values or not stop.is_set():
+        values.append(str(len(values)))
+        for topic in topics:
+            producer.produce(topic.name, values[-1], on_delivery=lambda error, _: errors.add(error and error.str()))
+        assert producer.flush(TIMEOUT_MS / 1000) == 0
+        assert errors == {None}
+    return values
+
+
+def drain(old, new):
+    """Moves all replicas of a broker to another broker, after the controller has begun to reject new replicas on it."""
+    cluster = old.cluster
+    assert alter(old, (NODE, old.id, "cordoned.log.dirs", "*")) == ["NONE"]
+    topic = {
+        "name": "rejected",
+        "num_partitions": -1,
+        "replication_factor": -1,
+        "assignments": [{"broker_ids": [old.id]}],
+    }
+    request = ("CreateTopics", 7, {"topics": [topic], "validate_only": True})
+    cluster.until(lambda: "cordoned" in str(new.ask(*request)["topics"][0]["error_message"]), "the broker is cordoned")
+    cluster.create_topic("spared", partitions=4)
+    for (name, index), partition in cluster.wait_until_in_sync().items():
+        if old.id in partition.replicas:
+            assert name != "spared", "the cordoned broker has received a new partition"
+            target = [new.id if node_id == old.id else node_id for node_id in partition.replicas]
+            assert cluster.reassign(name, {index: target}) == {index: "NONE"}
+    cluster.wait_for_metadata(
+        lambda partitions: all(old.id not in found.replicas for found in partitions.values()), "the broker is empty"
+    )
+
+
+def test_a_partition_keeps_its_records_while_it_grows_moves_and_shrinks(cluster):
+    """A partition keeps its records while it grows, moves and shrinks, and former replicas delete their logs."""
     topic, values = Topic(cluster, "resized", [1]), []
     start(topic, [1, 2], "INVALID_REPLICATION_FACTOR", allow_replication_factor_change=False)
+
     for replicas in ([2], [2, 3, 1], [3], [1, 2], [3, 1]):
         values.append(str(replicas))
         topic.write(values[-1])
@@ -75,19 +117,22 @@ def replication_factors(cluster):
         wait_for_holders(topic, set(replicas))
 
 
-def absent_target(cluster):
-    """a move to a stopped broker waits, can be canceled, and completes after restarts of the controller and that broker"""
+def test_a_move_to_a_stopped_broker_waits_can_be_canceled_and_completes_after_restarts(cluster):
+    """A move to a stopped broker waits, can be canceled, and completes after restarts of the controller and that broker."""
     topic, deleted = (Topic(cluster, name, [1, 2]) for name in ("waiting", "deleted"))
+
     cluster[3].stop()
     start(topic, [3, 2])
     start(deleted, [3])
     deleted.delete()
-    check_equal(cluster.reassignments(), {("waiting", 0): ([3, 2, 1], [3], [1])})
+    assert cluster.reassignments() == {("waiting", 0): ([3, 2, 1], [3], [1])}
+
     topic.write("a")
     start(topic, None)
     start(topic, None, "NO_REASSIGNMENT_IN_PROGRESS")
     topic.wait_for(replicas=[2, 1])
     start(topic, [3, 2])
+
     cluster[4].kill()
     cluster.start()
     topic.wait_for(replicas=[3, 2], isr={2, 3})
@@ -95,11 +140,12 @@ def absent_target(cluster):
     wait_for_holders(deleted, set())
 
 
-def absent_source(cluster):
-    """a stopped broker deletes a replica that moved away, updates a replica that moved back, and hands over its only copy"""
+def test_a_stopped_broker_deletes_updates_or_hands_over_the_replicas_that_have_moved(cluster):
+    """A stopped broker deletes a replica that moved away, updates a replica that moved back, and hands over its only copy."""
     away, back, only = Topic(cluster, "away", [1, 2]), Topic(cluster, "back", [1, 2]), Topic(cluster, "only", [1])
     for topic in (away, back, only):
         topic.write("a")
+
     cluster[1].stop()
     move(away, [2, 3])
     move(back, [2, 3])
@@ -107,15 +153,16 @@ def absent_source(cluster):
     start(back, [1])
     start(only, [2])
     only.wait_for(replicas=[2, 1], leader=NO_LEADER)
+
     cluster.start()
     wait_for_holders(away, {2, 3})
+
     for topic, replicas, values in ((back, [1], "ab"), (only, [2], "a")):
         topic.wait_for(replicas=replicas)
         topic.check_values(values)
 
 
-def chosen_directory(cluster):
-    """a new replica starts in the log directory that AlterReplicaLogDirs has named"""
+def test_a_new_replica_starts_in_the_log_directory_that_alter_replica_log_dirs_has_named(cluster):
     for index in range(4):
         topic, directory = Topic(cluster, f"placed{index}", [1]), cluster[2].home / "other"
         dirs = [{"path": str(directory), "topics": [{"name": topic.name, "partitions": [0]}]}]
@@ -124,11 +171,11 @@ def chosen_directory(cluster):
             "REPLICA_NOT_AVAILABLE",
         )
         move(topic, [2])
-        check((directory / f"{topic.name}-0").exists(), f"{topic.name} is not in {directory}")
+        assert (directory / f"{topic.name}-0").exists(), f"{topic.name} is not in {directory}"
 
 
-def stalled_moves(cluster):
-    """each throttle holds back a new replica but no in-sync replica, and a new rate applies to a running move"""
+def test_each_throttle_holds_back_a_new_replica_but_no_in_sync_replica(cluster):
+    """Each throttle holds back a new replica but no in-sync replica, and a new rate applies to a running move."""
     for side in SIDES:
         topic = Topic(cluster, f"stalled-{side}", [1, 2], THROTTLED)
         with throttle(cluster, side, 1):
@@ -146,19 +193,8 @@ def stalled_moves(cluster):
         topic.delete()
 
 
-def sizes_at(node, name):
-    results = node.ask("DescribeLogDirs", 4, {"topics": None})["results"]
-    return [
-        row["partition_size"]
-        for result in results
-        for topic in result["topics"]
-        if topic["name"] == name
-        for row in topic["partitions"]
-    ]
-
-
-def shared_rate(cluster):
-    """the partitions of a move share the rate of each throttle evenly"""
+@pytest.mark.yeoul_only  # Apache Kafka exceeds a throttle during its first seconds.
+def test_the_partitions_of_a_move_share_the_rate_of_each_throttle_evenly(cluster):
     partitions, batches, batch_bytes, rate = 4, 100, 10_000, 1_000_000
     for side in SIDES:
         name = f"shared-{side}"
@@ -172,87 +208,44 @@ def shared_rate(cluster):
                 "a partition is complete",
             )
             sizes = sizes_at(cluster[2], name)
-            check(min(sizes) > max(sizes) / 4, f"the {side} prefers some partitions: {sizes}")
+            assert min(sizes) > max(sizes) / 4, f"the {side} prefers some partitions: {sizes}"
             cluster.until(lambda: not cluster.reassignments(), "all partitions have moved")
             # A busy machine only lowers the rate.
             found = partitions * batches * batch_bytes / (time.monotonic() - begin)
-            check(found < 1.2 * rate, f"the {side} allowed {found:,.0f} bytes per second")
+            assert found < 1.2 * rate, f"the {side} allowed {found:,.0f} bytes per second"
 
 
-def single_replica(cluster):
-    """a partition with fewer replicas than min.insync.replicas accepts writes while it moves"""
+@pytest.mark.yeoul_only  # Apache Kafka counts new replicas for min.insync.replicas.
+def test_a_partition_with_fewer_replicas_than_min_insync_replicas_accepts_writes_while_it_moves(cluster):
     topic = Topic(cluster, "single", [1])
+
     cluster[2].stop()
     start(topic, [2])
     topic.wait_for(replicas=[2, 1])
     topic.write("a")
+
     topic.check_values("a")
 
 
-def write_until(topics, stop):
-    """Writes numbers to each topic with librdkafka, and returns them. Fails if a write fails."""
-    producer = confluent_kafka.Producer({"bootstrap.servers": topics[0].cluster.bootstrap, "enable.idempotence": True})
-    values, errors = [], set()
-    while not values or not stop.is_set():
-        values.append(str(len(values)))
-        for topic in topics:
-            producer.produce(topic.name, values[-1], on_delivery=lambda error, _: errors.add(error and error.str()))
-        check_equal((producer.flush(TIMEOUT_MS / 1000), errors), (0, {None}))
-    return values
-
-
-def drain(old, new):
-    """Moves all replicas of a broker to another broker, after the controller has begun to reject new replicas on it."""
-    cluster = old.cluster
-    check_equal(alter(old, (NODE, old.id, "cordoned.log.dirs", "*")), ["NONE"])
-    topic = {
-        "name": "rejected",
-        "num_partitions": -1,
-        "replication_factor": -1,
-        "assignments": [{"broker_ids": [old.id]}],
-    }
-    request = ("CreateTopics", 7, {"topics": [topic], "validate_only": True})
-    cluster.until(lambda: "cordoned" in str(new.ask(*request)["topics"][0]["error_message"]), "the broker is cordoned")
-    cluster.create_topic("spared", partitions=4)
-    for (name, index), partition in cluster.wait_until_in_sync().items():
-        if old.id in partition.replicas:
-            check(name != "spared", "the cordoned broker has received a new partition")
-            target = [new.id if node_id == old.id else node_id for node_id in partition.replicas]
-            check_equal(cluster.reassign(name, {index: target}), {index: "NONE"})
-    cluster.wait_for_metadata(
-        lambda partitions: all(old.id not in found.replicas for found in partitions.values()), "the broker is empty"
-    )
-
-
-def replaced_broker(cluster):
-    """a broker joins, and a group's coordinator is drained and unregistered without a failed write"""
+@pytest.mark.usefixtures("ends_cluster")
+def test_a_broker_joins_and_a_groups_coordinator_is_drained_and_unregistered_without_a_failed_write(cluster):
     topics = [Topic(cluster, f"drained{first}", [first, first % 3 + 1]) for first in (1, 2, 3)]
     member, stop = Member(topics[0]), threading.Event()
     member.commit(1)
     old = member.coordinator()
     topics.append(Topic(cluster, "drained-alone", [old.id]))
+
     with ThreadPoolExecutor() as pool, contextlib.ExitStack() as at_end:
         at_end.callback(stop.set)
         written = pool.submit(write_until, topics, stop)
         new = cluster.add(extra={"broker.rack": old.extra["broker.rack"]})
         cluster.start()
         drain(old, new)
+
         old.stop()
         expect(new.ask("UnregisterBroker", 0, {"broker_id": old.id}))
         start(topics[0], [old.id], "INVALID_REPLICA_ASSIGNMENT")
+
     member.check_state(1)
     for topic in topics:
         topic.check_values(written.result())
-
-
-# Apache Kafka exceeds a throttle during its first seconds, and counts new replicas for min.insync.replicas.
-ONLY_YEOUL = [shared_rate, single_replica] if default_kind() == "yeoul" else []
-SCENARIOS = [
-    replication_factors,
-    absent_target,
-    absent_source,
-    chosen_directory,
-    stalled_moves,
-    *ONLY_YEOUL,
-    replaced_broker,
-]

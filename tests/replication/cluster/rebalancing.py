@@ -9,12 +9,15 @@ from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+import pytest
+
 from tests.harness.broker import java, yeoul_binary
-from tests.harness.checks import check
-from tests.harness.clusters import SECONDS_MAX
-from tests.replication.cluster.admin import NODE, TOPIC, alter, check_equal
+from tests.harness.clusters import COMBINED, SECONDS_MAX
+from tests.harness.logs import spawn_logged
+from tests.harness.topics import Topic, expect
+from tests.replication.cluster.admin import NODE, TOPIC, alter
+from tests.replication.cluster.layouts import Layout, runs_on
 from tests.replication.cluster.reassignments import fill, write_until
-from tests.replication.cluster.topics import Topic, expect
 
 # A throttled follower always gets its first batch. With small fetches, a low throttle stalls it after that batch.
 PROPERTIES = {"replica.fetch.max.bytes": 10_000}
@@ -27,8 +30,11 @@ OPERATOR_THROTTLES = {
 }
 
 
-def configure(node):
+def remove_rack(node):
     del node.extra["broker.rack"]
+
+
+pytestmark = runs_on(Layout("rebalancing", [COMBINED] * 3, PROPERTIES, configure=remove_rack))
 
 
 def command(cluster, *flags):
@@ -46,10 +52,9 @@ def command(cluster, *flags):
 def rebalance(cluster, *flags, error=None):
     """Returns the standard output of the command. The command must succeed, or print this error."""
     done = subprocess.run(command(cluster, *flags), capture_output=True, text=True, timeout=2 * SECONDS_MAX)
-    check(
-        done.returncode == bool(error) and (error or "") in done.stderr,
-        f"{flags} exited with {done.returncode}: {done.stdout}{done.stderr}",
-    )
+    assert done.returncode == (1 if error else 0), f"{flags} exited with {done.returncode}: {done.stdout}{done.stderr}"
+    if error:
+        assert error in done.stderr
     return done.stdout
 
 
@@ -68,10 +73,8 @@ def wait_for_output(cluster, text):
 @contextlib.contextmanager
 def stalled(cluster, *flags):
     """Starts an execution whose moves cannot finish, and kills it at the end."""
-    with (
-        open(output(cluster), "wb") as log,
-        subprocess.Popen(command(cluster, "--execute", STALLED, *flags), stdout=log, stderr=log) as process,
-    ):
+    output(cluster).write_bytes(b"")
+    with spawn_logged(command(cluster, "--execute", STALLED, *flags), output(cluster)) as process:
         try:
             wait_for_output(cluster, " left.")
             yield process
@@ -102,7 +105,7 @@ def prepare(cluster):
     if len(cluster.nodes) < NEW:
         cluster.create_topic("stored", [[1, 2, 3]] * 8)
         fill(cluster, "stored", 8, 20, 10_000)
-        check_equal(alter(cluster[1], *OPERATOR_THROTTLES), ["NONE"] * 2)
+        assert alter(cluster[1], *OPERATOR_THROTTLES) == ["NONE"] * 2
         cluster.start(cluster.add().id)
     rebalance(cluster, f"--drain={NEW}", "--execute")
     wait_for_throttles(cluster, OPERATOR_THROTTLES)
@@ -114,71 +117,10 @@ def check_balanced(cluster):
     replicas = Counter(
         node_id for (topic, _), found in partitions.items() if topic == "stored" for node_id in found.replicas
     )
-    check_equal(replicas, {node.id: 6 for node in cluster.brokers})
+    assert replicas == {node.id: 6 for node in cluster.brokers}
     cluster.wait_for_preferred_leaders()
-    check_equal(plan(cluster)["moves"], [])
+    assert plan(cluster)["moves"] == []
     wait_for_throttles(cluster, OPERATOR_THROTTLES)
-
-
-def preview(cluster):
-    """a plan has the fewest moves and changes nothing, and reassign-partitions executes its export"""
-    prepare(cluster)
-    before, file = cluster.wait_until_in_sync(), f"{cluster.home}/plan.json"
-    planned = plan(cluster, f"--export={file}")
-    check_equal([(row["after"]["replicas"], row["after"]["leaders"]) for row in planned["brokers"]], [(6, 2)] * 4)
-    check_equal(
-        [node_id for move in planned["moves"] for node_id in move["to"] if node_id not in move["from"]], [NEW] * 6
-    )
-    check_equal(planned["bytes"], planned["brokers"][-1]["after"]["bytes"])
-    rebalance(cluster, "--drain=7", error="there is no broker 7")
-    rebalance(cluster, "--drain=3,4", error="cannot drain stored-0 and 7 other partitions")
-    check_equal(cluster.wait_until_in_sync(), before)
-    flags = [f"--bootstrap-server={cluster.bootstrap}", "--execute", f"--reassignment-json-file={file}"]
-    subprocess.run([yeoul_binary(), "reassign-partitions", *flags], check=True, capture_output=True)
-    for move in planned["moves"]:
-        cluster.partition("stored", move["partition"], replicas=move["to"])
-
-
-def cancelled(cluster):
-    """--cancel after Ctrl-C ends the limited number of moves, and restores the operator's throttles"""
-    prepare(cluster)
-    with stalled(cluster, "--concurrent-moves=2") as process:
-        check_equal(len(cluster.reassignments()), 2)
-        rebalance(cluster, "--execute", error="another `yeoul rebalance`")
-        process.send_signal(signal.SIGINT)
-        check_equal(process.wait(SECONDS_MAX), 130)
-    check("Cancelled 2 moves" in rebalance(cluster, "--cancel"), "the command has not cancelled both moves")
-    check_equal(cluster.reassignments(), {})
-    wait_for_throttles(cluster, OPERATOR_THROTTLES)
-
-
-def continued(cluster):
-    """a run survives the active controller and names a dead destination, and another run continues it after kill -9"""
-    prepare(cluster)
-    with stalled(cluster, "--concurrent-moves=2"):
-        cluster.active_controller().kill()
-        cluster[NEW].kill()
-        wait_for_output(cluster, f"broker {NEW} is fenced")
-    cluster.start()
-    cluster.wait_for_metadata(
-        lambda partitions: all(found.isr >= {1, 2, 3} for found in partitions.values()), "the old replicas are in sync"
-    )
-    check("(2 in progress)" in rebalance(cluster, "--execute", FAST), "the plan does not continue both moves")
-    check_balanced(cluster)
-
-
-def dead_broker(cluster):
-    """--remove replaces the replicas of a dead broker, also during a move to it, and unregisters it"""
-    prepare(cluster)
-    topic = Topic(cluster, "orphaned", [NEW, 1, 2])
-    topic.write("a")
-    cluster[NEW].kill()
-    topic.wait_for(isr={1, 2})
-    check_equal(cluster.reassign("stored", {0: [NEW, 1, 2]}), {0: "NONE"})
-    rebalance(cluster, f"--remove={NEW}", "--execute")
-    check_removed(cluster)
-    topic.check_values("a")
-    topic.delete()
 
 
 def check_removed(cluster):
@@ -189,24 +131,90 @@ def check_removed(cluster):
         }
 
     cluster.until(lambda: registered() == {1, 2, 3}, "the broker is unregistered")
-    check_equal({frozenset(found.replicas) for found in cluster.wait_until_in_sync().values()}, {frozenset({1, 2, 3})})
+    partitions = cluster.wait_until_in_sync().values()
+    assert {frozenset(found.replicas) for found in partitions} == {frozenset({1, 2, 3})}
 
 
-def cruise_control(cluster):
-    """Kafka's admin client gets the results that the executor of Cruise Control expects"""
+def test_a_plan_has_the_fewest_moves_and_changes_nothing_and_reassign_partitions_executes_its_export(cluster):
+    prepare(cluster)
+    before, file = cluster.wait_until_in_sync(), f"{cluster.home}/plan.json"
+    planned = plan(cluster, f"--export={file}")
+    assert [(row["after"]["replicas"], row["after"]["leaders"]) for row in planned["brokers"]] == [(6, 2)] * 4
+    destinations = [node_id for move in planned["moves"] for node_id in move["to"] if node_id not in move["from"]]
+    assert destinations == [NEW] * 6
+    assert planned["bytes"] == planned["brokers"][-1]["after"]["bytes"]
+
+    rebalance(cluster, "--drain=7", error="there is no broker 7")
+    rebalance(cluster, "--drain=3,4", error="cannot drain stored-0 and 7 other partitions")
+    assert cluster.wait_until_in_sync() == before
+
+    flags = [f"--bootstrap-server={cluster.bootstrap}", "--execute", f"--reassignment-json-file={file}"]
+    subprocess.run([yeoul_binary(), "reassign-partitions", *flags], check=True, capture_output=True)
+    for move in planned["moves"]:
+        cluster.partition("stored", move["partition"], replicas=move["to"])
+
+
+def test_cancel_after_ctrl_c_ends_the_limited_number_of_moves_and_restores_the_operators_throttles(cluster):
+    prepare(cluster)
+
+    with stalled(cluster, "--concurrent-moves=2") as process:
+        assert len(cluster.reassignments()) == 2
+        rebalance(cluster, "--execute", error="another `yeoul rebalance`")
+        process.send_signal(signal.SIGINT)
+        assert process.wait(SECONDS_MAX) == 130
+
+    assert "Cancelled 2 moves" in rebalance(cluster, "--cancel"), "the command has not cancelled both moves"
+    assert cluster.reassignments() == {}
+    wait_for_throttles(cluster, OPERATOR_THROTTLES)
+
+
+def test_a_run_survives_the_active_controller_and_another_run_continues_it_after_kill_9(cluster):
+    """A run survives the active controller and names a dead destination, and another run continues it after kill -9."""
+    prepare(cluster)
+
+    with stalled(cluster, "--concurrent-moves=2"):
+        cluster.active_controller().kill()
+        cluster[NEW].kill()
+        wait_for_output(cluster, f"broker {NEW} is fenced")
+
+    cluster.start()
+    cluster.wait_for_metadata(
+        lambda partitions: all(found.isr >= {1, 2, 3} for found in partitions.values()), "the old replicas are in sync"
+    )
+    assert "(2 in progress)" in rebalance(cluster, "--execute", FAST), "the plan does not continue both moves"
+    check_balanced(cluster)
+
+
+def test_remove_replaces_the_replicas_of_a_dead_broker_also_during_a_move_to_it_and_unregisters_it(cluster):
+    prepare(cluster)
+    topic = Topic(cluster, "orphaned", [NEW, 1, 2])
+    topic.write("a")
+
+    cluster[NEW].kill()
+    topic.wait_for(isr={1, 2})
+    assert cluster.reassign("stored", {0: [NEW, 1, 2]}) == {0: "NONE"}
+
+    rebalance(cluster, f"--remove={NEW}", "--execute")
+    check_removed(cluster)
+    topic.check_values("a")
+    topic.delete()
+
+
+def test_kafkas_admin_client_gets_the_results_that_the_executor_of_cruise_control_expects(cluster):
     prepare(cluster)
     source = Path(__file__).with_name("CruiseControlCalls.java")
     done = subprocess.run(
         java([str(source), cluster.bootstrap, "stored"]), capture_output=True, text=True, timeout=3 * SECONDS_MAX
     )
-    check_equal(alter(cluster[1], *OPERATOR_THROTTLES), ["NONE"] * 2)
-    check(done.returncode == 0, done.stderr[-2000:])
+    assert alter(cluster[1], *OPERATOR_THROTTLES) == ["NONE"] * 2
+    assert done.returncode == 0, done.stderr[-2000:]
 
 
-def grown_and_shrunk(cluster):
-    """a broker takes its share, and is cordoned, drained and removed without a failed write"""
+@pytest.mark.usefixtures("ends_cluster")
+def test_a_broker_takes_its_share_and_is_cordoned_drained_and_removed_without_a_failed_write(cluster):
     prepare(cluster)
     topics, stop = [Topic(cluster, f"written{index}", [1, 2, 3]) for index in range(4)], threading.Event()
+
     with ThreadPoolExecutor() as pool, contextlib.ExitStack() as at_end:
         at_end.callback(stop.set)
         written = pool.submit(write_until, topics, stop)
@@ -214,19 +222,19 @@ def grown_and_shrunk(cluster):
             lambda: plan(cluster, "--sample-seconds=1")["brokers"][0]["before"]["leaderTraffic"],
             "the plan shows the traffic",
         )
+
         rebalance(cluster, "--execute")
         check_balanced(cluster)
-        check_equal(alter(cluster[NEW], (NODE, NEW, "cordoned.log.dirs", "*")), ["NONE"])
+        assert alter(cluster[NEW], (NODE, NEW, "cordoned.log.dirs", "*")) == ["NONE"]
         cluster.until(lambda: plan(cluster)["brokers"][-1]["state"] == "cordoned", "the plan shows the cordoned broker")
         rebalance(cluster, f"--remove={NEW}", "--execute", error="it still runs")
+
         cluster[NEW].stop()
         cluster.until(
             lambda: all(NEW not in node.broker_ids() for node in cluster.running_brokers()), "the broker is fenced"
         )
         rebalance(cluster, f"--remove={NEW}", "--execute")
         check_removed(cluster)
+
     for topic in topics:
         topic.check_values(written.result())
-
-
-SCENARIOS = [preview, cancelled, continued, dead_broker, cruise_control, grown_and_shrunk]

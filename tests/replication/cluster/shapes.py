@@ -2,11 +2,23 @@
 
 import re
 
-from tests.harness.checks import check, same
-from tests.harness.clusters import BROKER, COMBINED, WITNESS
+import pytest
+
+from tests.harness.clusters import BROKER, COMBINED, WITH_WITNESS, WITNESS
+from tests.harness.topics import Topic
+from tests.harness.voters import (
+    add,
+    controller_address,
+    directory_id,
+    expect_exit,
+    format_dynamic,
+    producing,
+    wait_for_voters,
+    yeoul,
+    yeoul_quorum,
+)
 from tests.replication.cluster import voters
-from tests.replication.cluster.topics import Topic
-from tests.replication.cluster.voters import expect_exit, producing, wait_for_voters, yeoul
+from tests.replication.cluster.layouts import YEOUL, Layout, runs_on
 
 INTERNAL = ["__consumer_offsets", "__transaction_state", "__share_group_state"]
 # The type of a coordinator is the index of its key.
@@ -20,13 +32,20 @@ def use_defaults(node):
     }
 
 
+DEFAULTS = Layout("shapes, defaults", WITH_WITNESS, kinds=YEOUL, configure=use_defaults)
+GROWTH = Layout("shapes, growth", [COMBINED], kinds=YEOUL, is_nightly=True)
+STATIC = DEFAULTS.at_night("shapes, static")
+DYNAMIC = DEFAULTS.at_night("shapes, dynamic", configure=format_dynamic)
+DEMOTION = DEFAULTS.at_night("shapes, demotion", roles=[COMBINED] * 3)
+
+
 def join_automatically(node):
     use_defaults(node)
     node.format_flags = ["--no-initial-controllers"]
     node.extra |= {
         "controller.quorum.voters": "",
         "controller.quorum.auto.join.enable": "true",
-        "controller.quorum.bootstrap.servers": ",".join(map(voters.controller_address, node.cluster.controllers)),
+        "controller.quorum.bootstrap.servers": ",".join(map(controller_address, node.cluster.controllers)),
     }
 
 
@@ -57,13 +76,8 @@ def check_replicas(cluster, count):
         for topic, index in partitions
         if index == 0
     ]
-    same(
-        {
-            result["configs"][0]["value"]
-            for result in cluster[1].ask("DescribeConfigs", 4, {"resources": resources})["results"]
-        },
-        {"2"},
-    )
+    results = cluster[1].ask("DescribeConfigs", 4, {"resources": resources})["results"]
+    assert {result["configs"][0]["value"] for result in results} == {"2"}
 
 
 def add_replicas(topic, count):
@@ -98,7 +112,7 @@ def failed_start(node):
     """Starts a node that must exit, and returns its output."""
     node.format()
     code, out, error = yeoul("server", node.write_properties())
-    check(code == 1, f"node {node.id} exited with {code}: {out}{error}")
+    assert code == 1, f"node {node.id} exited with {code}: {out}{error}"
     return out + error
 
 
@@ -106,12 +120,12 @@ def refusal(node):
     """The command in the error of a failed start."""
     error = failed_start(node)
     commands = re.findall(r"`yeoul ([^`]* BROKER [^`]*)`", error)
-    check(commands, f"node {node.id} names no command: {error}")
+    assert commands, f"node {node.id} names no command: {error}"
     return commands[-1].replace("BROKER", "$BROKERS")
 
 
-def defaults(cluster):
-    """internal and ordinary topics get two replicas and a minimum of 2, even while a broker is away"""
+@runs_on(DEFAULTS)
+def test_internal_and_ordinary_topics_get_two_replicas_and_a_minimum_of_2_even_while_a_broker_is_away(cluster):
     write_without(cluster[2], "absent")
     create_internal_topics(cluster)
     cluster.create_topic("ordinary")
@@ -123,11 +137,12 @@ def defaults(cluster):
     )
 
 
-def growth(cluster):
-    """a single node grows to two brokers and a witness, and then gets a third broker"""
+@runs_on(GROWTH)
+def test_a_single_node_grows_to_two_brokers_and_a_witness_and_then_gets_a_third_broker(cluster):
     create_internal_topics(cluster)
     with producing(topic := Topic(cluster, "grown", [1])):
         run(cluster, "features --bootstrap-server $BROKERS upgrade --feature kraft.version=1")
+
         cluster[1].stop()
         for node in (cluster[1], cluster.add(COMBINED), cluster.add(WITNESS)):
             join_automatically(node)
@@ -135,30 +150,35 @@ def growth(cluster):
         add_replicas(topic, 2)
         wait_for_voters(cluster, 1, 2, 3)
         check_failover(cluster, "two")
+
         join_automatically(cluster.add(BROKER))
         cluster.start()
         add_replicas(topic, 3)
         check_failover(cluster, "three")
 
 
-def replaced_nodes(cluster):
-    """--replace replaces the witness, and a broker whose newest records only the witness has"""
+@runs_on(STATIC, DYNAMIC)
+def test_replace_replaces_the_witness_and_a_broker_whose_newest_records_only_the_witness_has(cluster):
     with producing(Topic(cluster, "replaced", [1, 2])):
         voters.replace(cluster.witness)
         topic = write_without(cluster[2], "tail")
         run(cluster, "cluster unregister --bootstrap-server $BROKERS --id 3", "has records that a broker lacks", code=1)
+
         cluster[1].kill()
         cluster[2].spawn()
         voters.replace(cluster[1])
-        same(topic.records()[-1].value, b"second copy")
+        assert topic.records()[-1].value == b"second copy"
 
 
-def promotion(cluster):
-    """the witness becomes the third broker with the command of its refusal, and no longer blocks a return to Apache Kafka"""
+@runs_on(STATIC)
+@pytest.mark.usefixtures("ends_cluster")
+def test_the_witness_becomes_the_third_broker_with_the_command_of_its_refusal(cluster):
+    """The witness becomes the third broker with the command of its refusal, and no longer blocks a return to Apache Kafka."""
     node, way_back = cluster.witness, "migrate check --bootstrap-server $BROKERS --to apache-kafka"
     with producing(topic := Topic(cluster, "promoted", [1, 2])):
         wait_until_healthy(cluster)
         run(cluster, way_back, "does not support a witness", code=1)
+
         node.stop()
         node.roles = COMBINED
         run(cluster, refusal(node))
@@ -169,17 +189,21 @@ def promotion(cluster):
         run(cluster, way_back)
 
 
-def new_id(cluster):
-    """a witness with a new id joins only after the dead witness is unregistered"""
+@runs_on(DYNAMIC)
+@pytest.mark.usefixtures("ends_cluster")
+def test_a_witness_with_a_new_id_joins_only_after_the_dead_witness_is_unregistered(cluster):
     node = cluster.witness
     with producing(Topic(cluster, "renamed", [1, 2])):
-        directory = voters.directory_id(node)
+        directory = directory_id(node)
+
         node.kill()
         node.replace_disk()
         node.id = 4
         join_automatically(node)
         error = failed_start(node)
-        check("Node 3 is already the witness" in error and "--replace" in error, f"the new witness said {error}")
+        assert "Node 3 is already the witness" in error
+        assert "--replace" in error
+
         run(
             cluster,
             f"metadata-quorum --bootstrap-server $BROKERS remove-controller --controller-id 3 --controller-directory-id {directory} --unregister",
@@ -188,20 +212,25 @@ def new_id(cluster):
         run(cluster, "cluster unregister --bootstrap-server $BROKERS --id 3")
         node.extra["controller.quorum.auto.join.enable"] = "false"
         cluster.start()
-        voters.add(voters.yeoul_quorum, ["--bootstrap-server", cluster.bootstrap], node)
+        add(yeoul_quorum, ["--bootstrap-server", cluster.bootstrap], node)
+
         check_failover(cluster, "new-witness")
 
 
-def demotion(cluster):
-    """an empty broker becomes the witness with the commands of its refusals"""
+@runs_on(DEMOTION)
+def test_an_empty_broker_becomes_the_witness_with_the_commands_of_its_refusals(cluster):
     node = cluster.brokers.pop()
     run(cluster, "features --bootstrap-server $BROKERS disable --feature eligible.leader.replicas.version")
+
     with producing(Topic(cluster, "demoted", [1, 2])):
         node.stop()
         node.roles = WITNESS
+
         for expected in ("unregister", "eligible.leader.replicas"):
-            check(expected in (command := refusal(node)), f"the refusal names {command}")
+            command = refusal(node)
+            assert expected in command
             run(cluster, command)
+
         cluster.start()
         check_replicas(cluster, 2)
         check_failover(cluster, "two")

@@ -1,18 +1,22 @@
 """Three groups copy records from topic to topic in transactions, while members and brokers fail. Each record must arrive once, in order."""
 
+import contextlib
 import itertools
 import random
 import signal
 from collections import Counter
 from functools import partial
 
+import pytest
 from confluent_kafka import Producer
 
-from tests.harness.checks import Failure, check
+from tests.harness.checks import Failure
+from tests.harness.clusters import Cluster
+from tests.harness.faults.transactional import PROPERTIES, transactor
+from tests.harness.faults.workload import PROGRESS_SECONDS_MAX
 from tests.harness.isolation import check_none_hangs, open_transactions, read_committed
-from tests.harness.suite import NIGHTLY
-from tests.replication.faults.transactional import transactor
-from tests.replication.faults.workload import PROGRESS_SECONDS_MAX
+from tests.harness.scale import NIGHTLY
+from tests.replication.faults.injection import SEED
 
 RECORDS, ROUNDS = (500_000, 6) if NIGHTLY else (25_000, 1)
 KEYS, PARTITIONS = 1_000, 6
@@ -90,7 +94,7 @@ class Chain:
                 "queue.buffering.max.messages": RECORDS,
             }
         )
-        for index, (fault, stage) in enumerate(zip(faults, itertools.cycle(STAGES))):
+        for index, (fault, stage) in enumerate(zip(faults, itertools.cycle(STAGES), strict=False)):
             self.busy_members(stage)
             for number in range(RECORDS * index // len(faults), RECORDS * (index + 1) // len(faults)):
                 producer.produce(TOPICS[0], str(number), str(number % KEYS))
@@ -98,7 +102,7 @@ class Chain:
                 partial(self.busy_members, stage), f"a member of {TOPICS[stage]} commits", PROGRESS_SECONDS_MAX
             )
             fault(stage, self.dice.choice(busy))
-        check(producer.flush(PROGRESS_SECONDS_MAX) == 0, "the producer did not send all records")
+        assert producer.flush(PROGRESS_SECONDS_MAX) == 0, "the producer did not send all records"
         return f"{len(faults)} faults, {len(self.started)} members"
 
     def busy_members(self, stage):
@@ -124,7 +128,9 @@ class Chain:
         lag = sum(ends.values())
         while lag := min(lag, self.lag(topic, ends)):
             self.cluster.until(
-                lambda: self.lag(topic, ends) < lag, f"the group {topic} reduces its lag of {lag}", PROGRESS_SECONDS_MAX
+                lambda lag=lag: self.lag(topic, ends) < lag,
+                f"the group {topic} reduces its lag of {lag}",
+                PROGRESS_SECONDS_MAX,
             )
 
     def lag(self, topic, ends):
@@ -151,12 +157,11 @@ class Chain:
                 )
             expected[key] += KEYS
             ends[message.partition()] = message.offset() + 1
-        check(min(expected) >= RECORDS, f"{topic} lacks record {min(expected)}")
+        assert min(expected) >= RECORDS, f"{topic} lacks record {min(expected)}"
         return ends
 
-    def report_failure(self):
-        """Also prints the state that can block a group."""
-        self.cluster.report_failure()
+    def print_state(self):
+        """Prints the transactions, members and offsets that can block a group."""
         for node in self.cluster.running_brokers():
             print(*open_transactions(node, ()), node.probe("DescribeGroups", 5, {"groups": TOPICS[:-1]}), sep="\n")
             for group in TOPICS[:-1]:
@@ -165,3 +170,24 @@ class Chain:
     def kill(self):
         for member in self.started:
             member.kill()
+
+
+@pytest.fixture
+def chain(tmp_path, has_failed):
+    chain = Chain(Cluster(tmp_path, properties=PROPERTIES), SEED)
+    with contextlib.ExitStack() as at_end:
+        at_end.callback(chain.cluster.kill)
+        at_end.callback(chain.kill)
+        chain.start()
+        yield chain
+        if has_failed():
+            chain.print_state()
+
+
+def test_each_topic_has_each_record_once_in_the_order_of_its_key(chain):
+    """Members join, leave, pause and die."""
+    print(f"SEED={SEED}")
+
+    print(chain.run())
+
+    print(chain.finish())

@@ -4,11 +4,12 @@ A broker loses and regains the leadership of a partition while it loads the grou
 coordinator, which is still empty. A broker that starts after a crash can see such changes in quick succession.
 """
 
+import pytest
+
 from tests.harness.broker import TEST_JVM
-from tests.harness.checks import check
 from tests.harness.clusters import BROKER, COMBINED, Cluster, error_of
-from tests.replication.cluster.failover import Member
-from tests.replication.cluster.topics import PREFERRED, Topic, expect
+from tests.harness.coordinators import Member
+from tests.harness.topics import PREFERRED, Topic, expect
 from tests.replication.faults.kafka_bugs import logs_of
 
 VERBOSE_JVM = [*TEST_JVM, "-Dyeoul.coordinators.log=INFO"]
@@ -43,7 +44,7 @@ class Restarts:
 
 
 def elect(cluster, *replicas):
-    check(cluster.reassign(OFFSETS, {0: list(replicas)}) == {0: "NONE"}, "the order of the replicas cannot change")
+    assert cluster.reassign(OFFSETS, {0: list(replicas)}) == {0: "NONE"}, "the order of the replicas cannot change"
     expect(
         cluster[1].ask(
             "ElectLeaders", 2, {"election_type": PREFERRED, "topic_partitions": [{"topic": OFFSETS, "partitions": [0]}]}
@@ -68,18 +69,25 @@ def lengthen_the_log(cluster, member):
         )
 
 
-def reproduce(home):
+@pytest.mark.on_request
+@pytest.mark.area("early-coordinator")
+def test_apache_kafka_alone_serves_a_group_before_it_has_loaded_it(tmp_path):
     """Node 2 has no compiler, so that its loads take seconds. The group that the test requests is at the end of a long log."""
-    cluster = Cluster(home, [COMBINED, BROKER], ["apache-kafka"] * 2, {"offsets.topic.num.partitions": 1}, VERBOSE_JVM)
+    cluster = Cluster(
+        tmp_path, [COMBINED, BROKER], ["apache-kafka"] * 2, {"offsets.topic.num.partitions": 1}, VERBOSE_JVM
+    )
     cluster[2].jvm = [*VERBOSE_JVM, "-Xint"]
+
     with cluster:
         first = Member(Topic(cluster, "first", [1]))
         elect(cluster, 1, 2)
         lengthen_the_log(cluster, first)
         last = Member(Topic(cluster, "last", [1]))
+
         for replicas in [(2, 1), (1, 2), (2, 1)]:
             elect(cluster, *replicas)
             cluster.partition(OFFSETS, leader=replicas[0])
+
         cluster.until(
             lambda: error_of(cluster[2].ask("Heartbeat", 3, last.identity)) == "UNKNOWN_MEMBER_ID",
             "node 2 denies the member",

@@ -5,11 +5,13 @@ docs/internals/decisions/migration.md describes both.
 
 import re
 
-from tests.harness.checks import same
-from tests.harness.clusters import COMBINED, Cluster
-from tests.replication.cluster.topics import Topic, expect
-from tests.replication.faults.history import Polled, Sent, duplicates, events
+import pytest
 
+from tests.harness.clusters import COMBINED, Cluster
+from tests.harness.faults.history import Polled, Sent, duplicates, events
+from tests.harness.topics import Topic, expect
+
+KINDS = ["yeoul", "apache-kafka", "apache-kafka-4.3.1"]
 REJECTED_BATCH = re.compile(
     r"OutOfOrderSequenceException: Out of order sequence number for producer \d+ at offset (\d+) in partition (\S+): "
     r"(\d+) \(incoming seq\. number\), (\d+) \(current end sequence number\)"
@@ -49,16 +51,21 @@ def unexplained_duplicates(log, history, producer):
     return [(value, positions) for value, positions in duplicates(history) if not forgotten.issuperset(positions[:-1])]
 
 
-def retry_after_crash(home, kind):
+@pytest.mark.on_request
+@pytest.mark.area("forgotten-batches")
+@pytest.mark.parametrize("kind", KINDS)
+def test_only_apache_kafka_rejects_a_retry_after_a_crash(tmp_path, kind):
     """A single node receives the second of three batches again. Its log must excuse only the batches that it has forgotten."""
-    with Cluster(home, [COMBINED], [kind], {"min.insync.replicas": 1}) as cluster:
+    with Cluster(tmp_path, [COMBINED], [kind], {"min.insync.replicas": 1}) as cluster:
         topic = Topic(cluster, "retried", [1])
-        same([topic.write("a", producer=(7, 0, sequence))[0] for sequence in (0, 1, 2, 1)], [0, 1, 2, 1])
+        assert [topic.write("a", producer=(7, 0, sequence))[0] for sequence in (0, 1, 2, 1)] == [0, 1, 2, 1]
+
         cluster[1].kill()
         cluster.start()
         result = topic.at_leader(lambda node: topic.produce(node, "a", producer=(7, 0, 1)))
         expect(result, "NONE" if kind == "yeoul" else "OUT_OF_ORDER_SEQUENCE_NUMBER")
         topic.check_values("aaa")
+
     each_twice = [Polled("group", "consumer", "retried-0", offset, ("producer", offset % 3)) for offset in range(6)]
     unexplained = [number for (_, number), _ in unexplained_duplicates(logs_of(cluster), each_twice, "producer")]
-    same(unexplained, [0, 1, 2] if kind == "yeoul" else [0])
+    assert unexplained == ([0, 1, 2] if kind == "yeoul" else [0])

@@ -7,12 +7,13 @@ import itertools
 import time
 from concurrent.futures import ThreadPoolExecutor
 
+import pytest
 from confluent_kafka import KafkaError, KafkaException, Producer
 
-from tests.harness.checks import Failure, check
 from tests.harness.clusters import Cluster
 from tests.harness.replica_logs import batches_in, directory_of, records_in
-from tests.replication.cluster.topics import Topic
+from tests.harness.topics import Topic
+from tests.replication.faults.injection import SECONDS
 
 TOPIC, PARTITIONS = "changes", range(24)
 ROUNDS_PER_CHANGE = 100
@@ -26,6 +27,8 @@ SETTINGS = {
     "queue.buffering.max.messages": 0,
     "delivery.report.only.error": True,
 }
+
+pytestmark = [pytest.mark.on_request, pytest.mark.area("leader-changes")]
 
 
 def change_leaders(cluster, change):
@@ -50,13 +53,34 @@ def produce(cluster, seconds):
                 changes.append(operator.submit(change_leaders, cluster, len(changes)))
     for change in changes:
         change.result()
-    check(producer.flush(60) == 0 and not errors, f"the brokers did not accept all records: {errors[:3]}")
+    assert producer.flush(60) == 0, "the producer has unsent records"
+    assert not errors, f"the brokers did not accept all records: {errors[:3]}"
     return number + 1
 
 
-def lose_record(home):
+def test_librdkafka_writes_each_record_once(tmp_path):
+    with Cluster(tmp_path) as cluster:
+        cluster.create_topic(TOPIC, [[1, 2, 3] for _ in PARTITIONS])
+        count = produce(cluster, SECONDS or 120)
+        cluster.wait_until_in_sync()
+        cluster.stop()
+
+    logs = [list(batches_in(directory_of(cluster[1], TOPIC, index)).values()) for index in PARTITIONS]
+    producer_epoch = max(int.from_bytes(batches[-1][51:53]) for batches in logs)
+
+    for index, batches in enumerate(logs):
+        numbers = [int(record.value) for record in records_in(b"".join(batches))]
+        assert numbers == list(range(count)), (
+            f"partition {index} has {len(numbers)} records, not {count} in order. Last epoch: {producer_epoch}"
+        )
+
+    assert producer_epoch == 0, f"the producer has raised its epoch to {producer_epoch}"
+    print(f"{count * len(PARTITIONS):,} records, {count // ROUNDS_PER_CHANGE * len(PARTITIONS):,} changes")
+
+
+def test_librdkafka_fails_after_an_unclean_election_has_lost_its_record(tmp_path):
     """librdkafka fails only if its oldest batch gets OUT_OF_ORDER_SEQUENCE_NUMBER. After any other batch, it continues silently."""
-    with Cluster(home) as cluster:
+    with Cluster(tmp_path) as cluster:
         topic = Topic(cluster, TOPIC, [1, 2], {"min.insync.replicas": 1, "unclean.leader.election.enable": "true"})
         producer = Producer(
             {"bootstrap.servers": cluster.bootstrap, "enable.idempotence": True, "batch.num.messages": 1}
@@ -65,37 +89,16 @@ def lose_record(home):
         def write(*values):
             for value in values:
                 producer.produce(TOPIC, value)
-            check(producer.flush(60) == 0, f"the brokers did not accept {values}")
+            assert producer.flush(60) == 0, f"the brokers did not accept {values}"
 
         write("kept")
         cluster[2].stop()
         write("lost")
+
         cluster[1].kill()
         cluster.start(2)
         topic.wait_for(leader=2)
-        try:
+
+        with pytest.raises(KafkaException) as failure:
             write("oldest", "next")
-        except KafkaException as failure:
-            check(
-                failure.args[0].code() == KafkaError.OUT_OF_ORDER_SEQUENCE_NUMBER, f"the producer failed with {failure}"
-            )
-        else:
-            raise Failure("the producer did not learn of the loss")
-
-
-def run(home, seconds):
-    with Cluster(home) as cluster:
-        cluster.create_topic(TOPIC, [[1, 2, 3] for _ in PARTITIONS])
-        count = produce(cluster, seconds)
-        cluster.wait_until_in_sync()
-        cluster.stop()
-    logs = [list(batches_in(directory_of(cluster[1], TOPIC, index)).values()) for index in PARTITIONS]
-    producer_epoch = max(int.from_bytes(batches[-1][51:53]) for batches in logs)
-    for index, batches in enumerate(logs):
-        numbers = [int(record.value) for record in records_in(b"".join(batches))]
-        check(
-            numbers == list(range(count)),
-            f"partition {index} has {len(numbers)} records, not {count} in order. Last epoch: {producer_epoch}",
-        )
-    check(producer_epoch == 0, f"the producer has raised its epoch to {producer_epoch}")
-    return f"{count * len(PARTITIONS):,} records, {count // ROUNDS_PER_CHANGE * len(PARTITIONS):,} changes"
+        assert failure.value.args[0].code() == KafkaError.OUT_OF_ORDER_SEQUENCE_NUMBER

@@ -1,11 +1,14 @@
 """Injects the faults while replicas move between five brokers. Some consumers read from followers."""
 
-from tests.harness.checks import check
+import pytest
+
 from tests.harness.clusters import BROKER, COMBINED, Cluster
-from tests.harness.suite import NIGHTLY
-from tests.replication.cluster.topics import expect, retried
-from tests.replication.faults import nemesis
-from tests.stress.soak.load import TOPICS
+from tests.harness.faults import nemesis
+from tests.harness.faults.workload import Workload
+from tests.harness.scale import NIGHTLY
+from tests.harness.topics import expect, retried
+from tests.harness.workloads.load import TOPICS
+from tests.replication.faults.injection import inject_faults
 
 PROPERTIES = nemesis.PROPERTIES | {
     "replica.selector.class": "org.apache.kafka.common.replica.RackAwareReplicaSelector",
@@ -50,7 +53,7 @@ class MovingNemesis(nemesis.Nemesis):
         for topic in MOVED_TOPICS:
             self.throttle(TOPIC, topic, "replicas", "*")
         faults = super().run(seconds)
-        check(self.interrupted_moves, "all moves ended before their faults")
+        assert self.interrupted_moves, "all moves ended before their faults"
         return f"{faults}, during {self.interrupted_moves} moves"
 
     def inject(self, fault):
@@ -120,3 +123,8 @@ class MovingNemesis(nemesis.Nemesis):
 
     def ask(self, api, fields, node_id=1, result_in=lambda response: response):
         return expect(retried(self.cluster, lambda: result_in(self.cluster[node_id].ask(api, 0, fields)), RETRIABLE))
+
+
+@pytest.mark.area("moves")
+def test_the_cluster_recovers_from_each_fault_while_replicas_move(tmp_path):
+    inject_faults(Workload(cluster_in(tmp_path), nemesis.MEMBERS, SETTINGS), MovingNemesis)

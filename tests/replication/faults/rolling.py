@@ -7,11 +7,15 @@ import os
 import shutil
 import subprocess
 import tempfile
-from pathlib import Path
+
+import pytest
 
 from tests.harness.broker import REPOSITORY
-from tests.harness.checks import check
-from tests.stress.soak.actor import CLIENTS
+from tests.harness.clusters import Cluster
+from tests.harness.faults.workload import Workload
+from tests.harness.workloads.actor import CLIENTS
+from tests.replication.faults.injection import under_load
+from tests.runner.build_folder import CACHE
 
 # The subject of d6339ccc, the first release candidate. Unlike the hash, it stays the same in a rebase.
 OLD_COMMIT = "Record four more nightly parts of the release candidate"
@@ -31,13 +35,6 @@ def restart_node(workload, node):
     workload.wait_for_all_clients()
 
 
-def restart_each_node(workload):
-    workload.cluster.wait_until_in_sync()
-    for node in workload.cluster.nodes * ROUNDS:
-        restart_node(workload, node)
-    check(not workload.errors, f"{len(workload.errors)} errors reached the applications: {workload.errors[:10]}")
-
-
 def output_of(*command, **options):
     return subprocess.run(command, check=True, stdout=subprocess.PIPE, **{"cwd": REPOSITORY, **options}).stdout
 
@@ -47,11 +44,33 @@ def old_program():
     if "OLD_YEOUL" in os.environ:
         return os.environ["OLD_YEOUL"]
     commits = output_of("git", "log", "--format=%H", "--fixed-strings", f"--grep={OLD_COMMIT}", text=True).split()
-    check(commits, f"the git history has no commit {OLD_COMMIT!r}: fetch the whole history, or set OLD_YEOUL")
-    program = Path(os.environ["YEOUL_CACHE"]) / f"yeoul-{commits[-1]}"
+    assert commits, f"the git history has no commit {OLD_COMMIT!r}: fetch the whole history, or set OLD_YEOUL"
+    program = CACHE / f"yeoul-{commits[-1]}"
     if not program.exists():
         with tempfile.TemporaryDirectory(dir=program.parent) as source:
             output_of("tar", "-x", cwd=source, input=output_of("git", "archive", commits[-1]))
             output_of("cargo", "build", "--quiet", "--locked", "-p", "yeoul", "--target-dir", "target", cwd=source)
             shutil.move(f"{source}/target/debug/yeoul", program)
     return str(program)
+
+
+@pytest.mark.parametrize(
+    "is_upgrade",
+    [
+        pytest.param(False, id="restart", marks=pytest.mark.area("restart")),
+        pytest.param(True, id="upgrade", marks=[pytest.mark.area("upgrade"), pytest.mark.on_request]),
+    ],
+)
+def test_no_error_reaches_an_application_in_a_rolling(tmp_path, is_upgrade):
+    cluster = Cluster(tmp_path, properties=PROPERTIES)
+    program = old_program() if is_upgrade else None
+    for node in cluster.nodes:
+        node.program = program
+    workload = Workload(cluster, MEMBERS, SETTINGS)
+
+    with under_load(workload):
+        cluster.wait_until_in_sync()
+        for node in cluster.nodes * ROUNDS:
+            restart_node(workload, node)
+
+        assert not workload.errors, f"{len(workload.errors)} errors reached the applications: {workload.errors[:10]}"

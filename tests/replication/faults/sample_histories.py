@@ -1,7 +1,8 @@
-"""Histories with known anomalies. They prove that history.py finds each anomaly and accepts correct histories."""
+"""Histories with known anomalies. They prove that harness/faults/history.py finds each anomaly and accepts correct histories."""
 
-from tests.harness.checks import check
-from tests.replication.faults.history import (
+import pytest
+
+from tests.harness.faults.history import (
     ABORTED,
     CHECKS,
     COMMITTED,
@@ -13,6 +14,12 @@ from tests.replication.faults.history import (
     Sent,
     Transaction,
     anomalies,
+)
+
+# Each part of the suite relies on these checks.
+pytestmark = pytest.mark.area(
+    *"restart upgrade random moves transactions chain mixed early-coordinator leader-changes".split(),
+    *"forgotten-batches witness witness-transactions sample-histories".split(),
 )
 
 
@@ -99,9 +106,12 @@ SAMPLES = {
 }
 
 
-def check_samples():
-    for name, (history, expected) in SAMPLES.items():
-        check(list(anomalies(history)) == expected, f"{name}: found {anomalies(history)}, expected {expected}")
+@pytest.mark.parametrize(("history", "expected"), SAMPLES.values(), ids=SAMPLES)
+def test_the_checks_find_exactly_the_anomalies_of_the_sample_histories(history, expected):
+    assert list(anomalies(history)) == expected
+
+
+def test_each_anomaly_has_a_history_with_only_this_anomaly():
     isolated = {expected[0] for _, expected in SAMPLES.values() if len(expected) == 1}
-    check(isolated == CHECKS.keys(), f"no history has only {CHECKS.keys() - isolated}")
-    return f"{len(SAMPLES)} histories"
+
+    assert isolated == CHECKS.keys()

@@ -1,27 +1,28 @@
 """Faults in a cluster of Yeoul and two releases of Apache Kafka, whose nodes also change their kind. All kinds of groups and transactions run."""
 
-import subprocess
 import time
 from collections import Counter
 
+import pytest
 from confluent_kafka import Producer
 
-from tests.compatibility.groups.dead_letters import configure_group
-from tests.compatibility.groups.share_faults import GROUP, TOPIC, Worker
-from tests.harness.broker import yeoul_binary
-from tests.harness.checks import check
 from tests.harness.clusters import COMBINED, SECONDS_MAX, Cluster
+from tests.harness.commands import yeoul
+from tests.harness.dead_letters import configure_group
+from tests.harness.faults import nemesis, transactional
+from tests.harness.faults.history import duplicates
+from tests.harness.faults.workload import Workload
 from tests.harness.kafka_tools import KafkaTools
+from tests.harness.migration import applications
 from tests.harness.replica_dumps import check_equal_dumps, verify_replicas
 from tests.harness.replica_logs import check_equal_logs
-from tests.replication.faults import kafka_bugs, nemesis, transactional
+from tests.harness.share_worker import GROUP, TOPIC, Worker
+from tests.harness.workloads.load import PARTITIONS
+from tests.replication.faults import kafka_bugs
 from tests.replication.faults.early_coordinators import VERBOSE_JVM, Restarts, has_lost_its_group
-from tests.replication.faults.history import duplicates
-from tests.replication.faults.workload import Workload
-from tests.replication.migration import applications
-from tests.stress.soak.load import PARTITIONS
+from tests.replication.faults.injection import INCOMPLETE, SECONDS, SEED, under_load
+from tests.replication.faults.kafka_bugs import KINDS
 
-KINDS = ["yeoul", "apache-kafka", "apache-kafka-4.3.1"]
 # A starting JVM takes the processors from the other nodes, so the sessions are longer than in the other parts.
 PROPERTIES = (
     transactional.PROPERTIES
@@ -77,7 +78,7 @@ class Idempotent(Workload):
         """Only Java has several batches in flight, so only its retries can be older than the last batch."""
         summary = super().check_history([*expected, "duplicate"])
         found = kafka_bugs.unexplained_duplicates(kafka_bugs.logs_of(self.cluster), self.history, "producer-java")
-        check(not found, f"{len(found)} × duplicate: {found[:3]}")
+        assert not found, f"{len(found)} × duplicate: {found[:3]}"
         return f"{summary}, {len(duplicates(self.history))} written again because Apache Kafka rejected a retry"
 
 
@@ -128,16 +129,16 @@ class Shared:
         if has_lost_its_group(self.worker.process, self.worker.log):
             self.restarts.explain("the share consumer")
             self.worker.start()
-        check(self.worker.process.poll() is None, f"the share consumer has exited; see {self.worker.log.name}")
+        assert self.worker.process.poll() is None, f"the share consumer has exited; see {self.worker.log.name}"
 
     def finish(self):
-        check(self.producer.flush(SECONDS_MAX) == 0, "the producer of the share group has unsent records")
+        assert self.producer.flush(SECONDS_MAX) == 0, "the producer of the share group has unsent records"
         self.cluster.until(lambda: self.acknowledged <= self.worker.delivered, "the share group receives each record")
 
     def check_history(self):
-        check(not self.errors, f"the producer of the share group failed: {self.errors[:3]}")
+        assert not self.errors, f"the producer of the share group failed: {self.errors[:3]}"
         repeated = self.worker.repeated if self.worker else []
-        check(not repeated, f"delivered after their confirmed acknowledgement: {repeated[:10]}")
+        assert not repeated, f"delivered after their confirmed acknowledgement: {repeated[:10]}"
         return f"{len(self.acknowledged):,} records shared"
 
     def kill(self):
@@ -194,8 +195,6 @@ class MixedWorkload:
 class SwappingNemesis(nemesis.Nemesis):
     """Each fault starts in a cluster with nodes of Yeoul and of Apache Kafka."""
 
-    # The consumers may lag behind, so these anomalies count only at the end.
-    INCOMPLETE = ["unseen record", "torn transaction"]
     FAULTS_BETWEEN_CHECKS = 10
 
     def __init__(self, *arguments):
@@ -220,7 +219,7 @@ class SwappingNemesis(nemesis.Nemesis):
         self.cluster.until(lambda: self.workload.follow() or time.monotonic() > end, "the rest ends")
         self.count += 1
         if self.count % self.FAULTS_BETWEEN_CHECKS == 0:
-            print(f"      {self.count} faults: {self.workload.check_history(self.INCOMPLETE)}", flush=True)
+            print(f"      {self.count} faults: {self.workload.check_history(INCOMPLETE)}", flush=True)
 
     def kill_controller(self, *nodes):
         active = self.cluster.active_controller()
@@ -233,10 +232,7 @@ class SwappingNemesis(nemesis.Nemesis):
     def kill_and_swap(self, victim, *others):
         self.kill_node(victim, *others)
         if victim.kind == "yeoul":
-            done = subprocess.run(
-                [yeoul_binary(), "storage", "recover", "--log-dir", victim.data], capture_output=True, text=True
-            )
-            check(done.returncode == 0, f"storage recover exited with {done.returncode}: {done.stdout}{done.stderr}")
+            yeoul("storage", "recover", "--log-dir", victim.data)
         self.swap(victim, others)
 
     def swap(self, victim, others):
@@ -249,3 +245,13 @@ class SwappingNemesis(nemesis.Nemesis):
 
     def other_program(self, node):
         return "yeoul" if node.is_apache_kafka() else self.dice.choice(KINDS[1:])
+
+
+@pytest.mark.on_request
+@pytest.mark.area("mixed")
+def test_a_mixed_cluster_recovers_from_each_fault(tmp_path):
+    workload = MixedWorkload(cluster_in(tmp_path))
+    print(f"SEED={SEED}")
+
+    with under_load(workload):
+        print(SwappingNemesis(workload, None, None, SEED).run(SECONDS))

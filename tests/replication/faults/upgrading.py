@@ -1,17 +1,23 @@
 """Upgrades the nodes one at a time, with transactions on a backed-up and a tiered topic. Then restores their store."""
 
-from tests.harness.checks import check, same
+import pytest
+
 from tests.harness.clusters import COMBINED
+from tests.harness.faults import transactional
 from tests.harness.isolation import read_committed
 from tests.harness.replica_logs import check_equal_logs
-from tests.replication.faults import rolling, transactional
-from tests.storage.tiering import restores, total_loss
-from tests.storage.tiering.last_copy import wait_for_offsets
-from tests.storage.tiering.recovery import commit, committed, restore, single_node, wait_for_backup
-from tests.storage.tiering.tiers import TIERED, Directory, History, TieredCluster
-from tests.stress.soak.load import PARTITIONS, SHORT
+from tests.harness.tier import restores
+from tests.harness.tier.clusters import Directory, TieredCluster, single_node
+from tests.harness.tier.histories import TIERED, UNTIERED, History
+from tests.harness.tier.offsets import commit, committed, wait_for_offsets
+from tests.harness.tier.restores import check_needs_no_reset, rehearse, restore, wait_for_backup
+from tests.harness.workloads.load import PARTITIONS, SHORT
+from tests.replication.faults import rolling
+from tests.replication.faults.injection import under_load
 
 PROPERTIES = restores.PROPERTIES | rolling.PROPERTIES | {"transaction.state.log.num.partitions": 3}
+
+pytestmark = [pytest.mark.on_request, pytest.mark.area("upgrade")]
 
 
 class UpgradeWorkload(transactional.TransactionalWorkload):
@@ -46,7 +52,7 @@ class UpgradeWorkload(transactional.TransactionalWorkload):
 
     def wait_for_backup_of(self, ends):
         def is_stored():
-            _, found = total_loss.rehearse(self.cluster, "--accept-data-loss")
+            _, found = rehearse(self.cluster, "--accept-data-loss")
             stored = {f"{topic}-{index}": end for (topic, index), end in found.items()}
             return all(stored.get(partition, 0) >= ends[partition] for partition in self.partitions)
 
@@ -75,25 +81,18 @@ class UpgradeWorkload(transactional.TransactionalWorkload):
             for it in read_committed(cluster.bootstrap, topic, PARTITIONS)
         )
 
-    def check_restore(self):
-        check(self.committed, "the workload has not finished")
-        with single_node(self.cluster, "restored") as restored:
-            restores.check_needs_no_reset(restore(restored, self.cluster.store))
-            same(self.records_of(restored), self.committed)
-        return f"{len(self.committed):,} records"
-
 
 def restore_new_topic(cluster, name):
     """Adds a topic with records and an offset, which a restore of the running cluster must have. Returns the report."""
-    topic = History(cluster, name, configs=restores.UNTIERED).add(10)
+    topic = History(cluster, name, configs=UNTIERED).add(10)
     commit(cluster, name, 7)
     wait_for_offsets(cluster, name)
-    cluster.until(lambda: total_loss.rehearse(cluster)[1].get((name, 0)) == 10, f"the backup has the records of {name}")
+    cluster.until(lambda: rehearse(cluster)[1].get((name, 0)) == 10, f"the backup has the records of {name}")
     if has_point(cluster):
         cluster.wait_for_point()
     with single_node(cluster, name) as topic.cluster:
         report = restore(topic.cluster, cluster.store)
-        same(committed(topic.check_records().cluster, name), (7, "note"))
+        assert committed(topic.check_records().cluster, name) == (7, "note")
     return report
 
 
@@ -101,8 +100,9 @@ def has_point(cluster):
     return any("/point." in key for key in cluster.store.keys())
 
 
-def check_first_point(home, program):
-    """`program` is a version without restore points."""
+def test_restore_points_begin_with_the_last_upgraded_broker(tmp_path):
+    """A backup without a restore point returns with a warning. The old program is a version without restore points."""
+    program = rolling.old_program()
 
     def upgrade(node):
         node.stop()
@@ -111,18 +111,36 @@ def check_first_point(home, program):
 
     def check_newest(name):
         report = restore_new_topic(cluster, name)
-        same((report["moment_ms"], has_point(cluster)), (None, False))
-        check("has no restore point" in str(report["warnings"]), f"the warnings are {report['warnings']}")
+        assert report["moment_ms"] is None
+        assert not has_point(cluster)
+        assert "has no restore point" in str(report["warnings"]), f"the warnings are {report['warnings']}"
 
-    cluster = TieredCluster(home, [COMBINED] * 3, Directory(home, "store"), restores.PROPERTIES)
+    cluster = TieredCluster(tmp_path, [COMBINED] * 3, Directory(tmp_path, "store"), restores.PROPERTIES)
     for node in cluster.nodes:
         node.program = program
+
     with cluster:
         cluster.wait_until_in_sync()
         check_newest("old-brokers")
+
         upgrade(cluster[1])
         upgrade(cluster[2])
         check_newest("mixed-brokers")
+
         upgrade(cluster[3])
         cluster.wait_for_point()
-        restores.check_needs_no_reset(restore_new_topic(cluster, "new-brokers"))
+        check_needs_no_reset(restore_new_topic(cluster, "new-brokers"))
+
+
+def test_transactions_the_tier_and_the_backup_continue_in_an_upgrade(tmp_path):
+    workload = UpgradeWorkload(tmp_path, rolling.old_program())
+
+    with under_load(workload):
+        workload.roll()
+
+    # A restore has exactly the committed records.
+    assert workload.committed, "the workload has not finished"
+    with single_node(workload.cluster, "restored") as restored:
+        check_needs_no_reset(restore(restored, workload.cluster.store))
+        assert workload.records_of(restored) == workload.committed
+    print(f"{len(workload.committed):,} records")

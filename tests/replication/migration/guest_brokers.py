@@ -1,9 +1,10 @@
 """A broker of one kind joins a cluster of another kind, takes each role, fails, is drained, and leaves."""
 
-from tests.harness.checks import check
+import pytest
+
 from tests.harness.clusters import BROKER, COMBINED
-from tests.replication.cluster.topics import expect
-from tests.replication.migration import applications
+from tests.harness.migration import applications
+from tests.harness.topics import expect
 from tests.replication.migration.metadata_records import check_record_versions
 from tests.replication.migration.mixing import KAFKA, KAFKA_4_3, RELEASES, YEOUL, cluster_of, compare_replicas, place
 
@@ -32,37 +33,32 @@ def leave(cluster, guest):
     place(cluster, lambda _: [HOST])
     cluster.until(lambda: not list(guest.data.glob("classic-0")), "the guest deletes its replicas")
     guest.stop()
-    check(GUEST in registered(), "the stopped guest is not registered")
+    assert GUEST in registered(), "the stopped guest is not registered"
     expect(cluster[HOST].ask("UnregisterBroker", 0, {"broker_id": GUEST}))
     cluster.until(lambda: registered() == [HOST], "the guest is unregistered")
 
 
-def visit(host_kind, guest_kind):
+@pytest.mark.nightly
+@pytest.mark.parametrize(
+    ("host_kind", "guest_kind"), [(KAFKA, YEOUL), (YEOUL, KAFKA), (KAFKA_4_3, YEOUL), (YEOUL, KAFKA_4_3)]
+)
+def test_a_broker_of_another_kind_joins_leads_coordinates_and_leaves(tmp_path, host_kind, guest_kind):
     release = RELEASES.get(host_kind) or RELEASES[guest_kind]
-    with cluster_of([COMBINED], [host_kind], release) as cluster:
+    with cluster_of(tmp_path, [COMBINED], [host_kind], release) as cluster:
         running = applications.start(cluster.start(), applications.BASIC | applications.NEWER)
         guest = cluster.add(BROKER, guest_kind)
         cluster.start()
+
         for placement in [*ALL_PLACEMENTS, GUEST_HAS_ALL]:
             place(cluster, replicas_in(placement))
             applications.step(running)
+
         guest.kill()
         applications.step(running)
         cluster.start()
-        outcome = compare_replicas(cluster)
+        print(compare_replicas(cluster))
+
         leave(cluster.start(), guest)
         applications.step(running)
         compare_replicas(cluster, with_tools=False)
         check_record_versions(cluster[HOST])
-        return outcome
-
-
-def run(suite):
-    pairs = [(KAFKA, YEOUL), (YEOUL, KAFKA), (KAFKA_4_3, YEOUL), (YEOUL, KAFKA_4_3)]
-    for host, guest in pairs:
-        suite.nightly_step(
-            f"a broker of {guest} joins {host}, leads, coordinates all groups and transactions, and leaves",
-            visit,
-            host,
-            guest,
-        )

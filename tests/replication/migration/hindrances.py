@@ -5,18 +5,21 @@ import signal
 import socket
 import struct
 import subprocess
-import tempfile
 import threading
 import time
 import zlib
 from pathlib import Path
 
+import pytest
+
 from tests.harness.broker import START_SECONDS_MAX, Broker, java, yeoul_binary
-from tests.harness.checks import check, wait_until
+from tests.harness.checks import wait_until
 from tests.harness.clusters import BROKER, CONTROLLER, Cluster
+from tests.harness.commands import yeoul
+from tests.harness.logs import spawn_logged
 from tests.harness.mounts import small_tmpfs
 from tests.harness.ports import reserve_port
-from tests.replication.migration.verdicts import SECONDS_MAX, Verdict, call, yeoul
+from tests.replication.migration.verdicts import SECONDS_MAX, Verdict
 
 PLAIN = "org.apache.kafka.common.security.plain.PlainLoginModule required"
 JAAS = "listener.name.login.plain.sasl.jaas.config"
@@ -70,7 +73,7 @@ class PluginNode(Broker):
         return storage, server if self.kind == "yeoul" else java([str(Path(__file__).parent / "Plugins.java")])
 
     def tool(self, command, *words, **options):
-        return yeoul(command, "--bootstrap-server", self.bootstrap, *words, **options)
+        return yeoul(command, "--bootstrap-server", self.bootstrap, *words, **options).stdout
 
 
 def format_v1(value):
@@ -105,7 +108,7 @@ def settled(bootstrap, *flags, blockers):
     return verdict
 
 
-def all_are_named(node):
+def check_names_all_hindrances_at_once(node):
     verdict = settled(node.bootstrap, blockers=9)
     verdict.has_only(
         "blocker",
@@ -128,15 +131,14 @@ def all_are_named(node):
         "factor is 1",
     )
     verdict.has("note", r"format v0 or v1 \[old-0\]", "num.io.threads", r"warmup.replicas \[group app\]")
-    check(verdict.programs == {1: "Apache Kafka"} and "-secret" not in verdict.text, verdict.text)
-    text = call("migrate", "check", "--bootstrap-server", node.bootstrap)
-    check(
-        text.returncode == 1 and text.stdout.endswith("\nThe cluster cannot move to Yeoul yet: 9 blockers.\n"),
-        f"{text}",
-    )
+    assert verdict.programs == {1: "Apache Kafka"}
+    assert "-secret" not in verdict.text
+
+    text = yeoul("migrate", "check", "--bootstrap-server", node.bootstrap, code=1).stdout
+    assert text.endswith("\nThe cluster cannot move to Yeoul yet: 9 blockers.\n")
 
 
-def yeoul_refuses_the_same_files(node):
+def check_yeoul_refuses_each_file_with_the_same_reason(node):
     """The ports are in use, so an accepted file would fail with another error."""
     file = node.home / "single.properties"
     for key, value in {**REFUSED, "broker.rack": "${vault:RACK}"}.items():
@@ -145,39 +147,54 @@ def yeoul_refuses_the_same_files(node):
         (blocker,) = [
             line for line in Verdict(node.bootstrap, "--config", file).findings("blocker") if f"[{file}]" in line
         ]
-        reason, server = (
-            blocker.removeprefix("Yeoul would not start: ").partition(f" [{file}]")[0],
-            call("server", file),
-        )
-        check(
-            server.returncode == 1 and reason in server.stderr,
-            f"the check says `{reason}`, but the server says: {server.stderr}",
-        )
+        reason = blocker.removeprefix("Yeoul would not start: ").partition(f" [{file}]")[0]
+
+        assert reason in yeoul("server", file, code=1).stderr
 
 
-def remedies_suffice(node):
+def check_yeoul_starts_after_the_remedies(node):
     Verdict(node.bootstrap).run_remedies(r"\[topic|dynamic value")
     node.kind, node.extra = "yeoul", dict(ACCEPTED)
     settled(node.bootstrap, "--config", node.write_properties(), blockers=0).has_only("blocker")
     node.kill()
     node.start()
     read = node.tool("consume", "--topic", "old", "--partition", 0, "--offset", "earliest", "--max-messages", 1)
-    check(read == "from 2016\n" and Verdict(node.bootstrap).has_only("blocker").programs == {1: "Yeoul"}, read)
+    assert read == "from 2016\n"
+    assert Verdict(node.bootstrap).has_only("blocker").programs == {1: "Yeoul"}
 
 
-def way_back(node):
+def check_own_topic_settings_block_the_way_back(node):
     flags = ("--to", "apache-kafka")
     node.tool("configs", "--alter", "--topic", "old", "--add-config", "yeoul.table.enable=true")
     node.tool("configs", "--alter", "--broker-defaults", "--add-config", "yeoul.slow.request.ms=5")
-    settled(node.bootstrap, *flags, blockers=1).has_only("blocker", r"yeoul.table.enable.*\[topic old\]").run_remedies(
-        ""
-    )
+    verdict = settled(node.bootstrap, *flags, blockers=1).has_only("blocker", r"yeoul.table.enable.*\[topic old\]")
+    verdict.run_remedies("")
     Verdict(node.bootstrap, *flags).has("warning", r"yeoul.slow.request.ms.*\[all nodes\]")
     settled(node.bootstrap, *flags, blockers=0).has_only("blocker").has("note", "Apache Kafka 4.4 or newer")
 
 
-def health(home):
-    with Cluster(home, kinds=["yeoul"] * 3) as cluster:
+@pytest.fixture
+def hindered_node(tmp_path):
+    """Apache Kafka with plugins, Kerberos and tiered storage."""
+    node = PluginNode(tmp_path)
+    try:
+        start_with_hindrances(node)
+        yield node
+    finally:
+        node.kill()
+
+
+@pytest.mark.nightly
+def test_the_check_names_all_hindrances_and_its_remedies_let_yeoul_start(hindered_node):
+    check_names_all_hindrances_at_once(hindered_node)
+    check_yeoul_refuses_each_file_with_the_same_reason(hindered_node)
+    check_yeoul_starts_after_the_remedies(hindered_node)
+    check_own_topic_settings_block_the_way_back(hindered_node)
+
+
+@pytest.mark.nightly
+def test_a_stopped_node_blocks_the_move(tmp_path):
+    with Cluster(tmp_path, kinds=["yeoul"] * 3) as cluster:
         cluster.create_topic("strict", partitions=1, configs={"min.insync.replicas": 3})
         victim = next(node for node in cluster.nodes if node is not cluster.active_controller())
         cluster.create_topic("single", [[victim.id]])
@@ -185,6 +202,7 @@ def health(home):
         settled(bootstrap, blockers=0).has_only("blocker").has_only(
             "warning", r"min.insync.*\[topic strict\]", r"is 1.*\[topic single\]"
         )
+
         victim.stop()
         settled(bootstrap, blockers=4).has_only(
             "blocker",
@@ -195,80 +213,89 @@ def health(home):
         )
 
 
-def wrong_servers():
-    def answer(listener, response):
+@pytest.mark.parametrize(
+    "response",
+    [b"HTTP/1.1 400 Bad Request\r\n\r\n", b"\0\0\0\x0a\0\0\0\0\0\0\x7f\xff\xff\xff"],
+    ids=["http", "huge-array"],
+)
+def test_a_server_with_another_protocol_gets_no_verdict(response):
+    def answer():
         with contextlib.suppress(OSError):
             while True:
                 with listener.accept()[0] as connection:
                     connection.recv(1000)
                     connection.sendall(response)
 
-    for response in (b"HTTP/1.1 400 Bad Request\r\n\r\n", b"\0\0\0\x0a\0\0\0\0\0\0\x7f\xff\xff\xff"):
-        with socket.create_server(("127.0.0.1", 0)) as listener:
-            threading.Thread(target=answer, args=(listener, response), daemon=True).start()
-            done = call("migrate", "check", "--bootstrap-server", f"127.0.0.1:{listener.getsockname()[1]}")
-            check(done.returncode == 1 and not done.stdout and done.stderr, f"{done}")
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        server = threading.Thread(target=answer)
+        server.start()
+        try:
+            done = yeoul("migrate", "check", "--bootstrap-server", f"127.0.0.1:{listener.getsockname()[1]}", code=1)
+        finally:
+            listener.shutdown(socket.SHUT_RDWR)
+            server.join()
+
+    assert not done.stdout
+    assert done.stderr
 
 
-def usual_mistakes(home):
-    node = Broker(f"{home}/node")
-    Path(home).mkdir()
-    Path(home, "client.properties").write_text("security.protocol=PLAINTEXT\n")
-    Path(home, "impatient.properties").write_text("default.api.timeout.ms=100\n")
-    flags = ["--bootstrap-server", node.bootstrap, "--command-config", f"{home}/impatient.properties"]
-    done = call("migrate", "check", *flags, "--config", f"{home}/client.properties")
-    check(done.returncode == 2 and "use --command-config" in done.stderr, f"client settings in --config: {done}")
+def test_a_wrong_flag_and_a_stopped_broker_get_the_right_advice(tmp_path):
+    node = Broker(tmp_path / "node")
+    (tmp_path / "client.properties").write_text("security.protocol=PLAINTEXT\n")
+    (tmp_path / "impatient.properties").write_text("default.api.timeout.ms=100\n")
+    flags = ["--bootstrap-server", node.bootstrap, "--command-config", tmp_path / "impatient.properties"]
+
+    done = yeoul("migrate", "check", *flags, "--config", tmp_path / "client.properties", code=2)
+    assert "use --command-config" in done.stderr
+
     for command in (["check"], ["wait", "--timeout-seconds=0"]):
-        done = call("migrate", *command, *flags)
-        check(
-            done.returncode == 1 and "--bootstrap-server" in done.stderr and "yeoul server" not in done.stderr,
-            f"no broker: {done}",
-        )
+        done = yeoul("migrate", *command, *flags, code=1)
+        assert "--bootstrap-server" in done.stderr
+        assert "yeoul server" not in done.stderr
+
     with subprocess.Popen(
         [yeoul_binary(), "migrate", "wait", *flags], stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True
     ) as waiting:
         try:
-            check(
-                (line := waiting.stderr.readline()).startswith("Waiting: cannot connect"),
-                f"before the start of the only broker: {line}",
-            )
+            assert waiting.stderr.readline().startswith("Waiting: cannot connect")
+
             node.start()
-            check(waiting.wait(SECONDS_MAX) == 0, "the wait fails after the start of the only broker")
-            check(
-                (report := yeoul("migrate", "check", *flags[:2])).splitlines()[-1].startswith("All nodes run Yeoul."),
-                report,
-            )
+            assert waiting.wait(SECONDS_MAX) == 0, "the wait fails after the start of the only broker"
+            report = yeoul("migrate", "check", *flags[:2]).stdout
+            assert report.splitlines()[-1].startswith("All nodes run Yeoul.")
+
             node.process.send_signal(signal.SIGSTOP)
-            done = call("migrate", "wait", *flags[:2], "--timeout-seconds=1")
-            check(
-                done.returncode == 1 and "within 1000 ms" in done.stderr,
-                f"a frozen broker gets more time than the command: {done}",
-            )
+            done = yeoul("migrate", "wait", *flags[:2], "--timeout-seconds=1", code=1)
+            assert "within 1000 ms" in done.stderr, "a frozen broker gets more time than the command"
         finally:
             waiting.kill()
             node.kill()
 
 
-def separate_controller_and_full_disk(home):
-    cluster = Cluster(home, [CONTROLLER, BROKER], ["apache-kafka-4.3.1"] * 2)
+@pytest.mark.nightly
+def test_the_check_reads_separate_controllers_and_free_disk_space(tmp_path):
+    cluster = Cluster(tmp_path, [CONTROLLER, BROKER], ["apache-kafka-4.3.1"] * 2)
     cluster[1].extra = {"ssl.provider": "Vendor"}
     cluster[1].format_flags = cluster[2].format_flags = ["--release-version", "3.9"]
+
     with small_tmpfs(cluster[2].data, 256) as disk, cluster:
         Verdict(cluster.bootstrap).has_only("blocker", r"ssl.provider.*\[node 1\]")
         with open(disk.path / "filler", "wb") as filler:
             filler.write(bytes(240 << 20))
         verdict = Verdict(cluster.bootstrap, "--bootstrap-controller", f"127.0.0.1:{cluster[1].controller_port}")
         verdict.has_only("blocker", "ssl.provider", r"journal can need 34.0MiB.*of node 2\]")
-        check([node["release"] for node in verdict.report["nodes"]] == ["4.3", "4.3"], verdict.text)
+        assert [node["release"] for node in verdict.report["nodes"]] == ["4.3", "4.3"], verdict.text
 
 
-def old_release(home):
-    with Broker(home, "apache-kafka-3.9.1") as broker:
+@pytest.mark.nightly
+def test_apache_kafka_3_9_needs_an_upgrade(tmp_path):
+    with Broker(tmp_path, "apache-kafka-3.9.1") as broker:
         Verdict(broker.bootstrap).has_only("blocker", "Apache Kafka 3.9.*upgrade all nodes")
 
 
-def zookeeper(home):
-    broker = Broker(home, "apache-kafka-3.9.1")
+@pytest.mark.nightly
+def test_a_cluster_with_zookeeper_needs_a_migration(tmp_path):
+    broker = Broker(tmp_path, "apache-kafka-3.9.1")
     port = broker.controller_port
     broker.properties = lambda: {
         "zookeeper.connect": f"127.0.0.1:{port}",
@@ -278,11 +305,11 @@ def zookeeper(home):
     program = [
         "-Dzookeeper.admin.enableServer=false",
         "org.apache.zookeeper.server.ZooKeeperServerMain",
-        f"{home}/zookeeper.cfg",
+        f"{tmp_path}/zookeeper.cfg",
     ]
     broker.write_properties()
-    Path(program[-1]).write_text(f"dataDir={home}/zookeeper\nclientPortAddress=127.0.0.1\nclientPort={port}\n")
-    server = subprocess.Popen(java(program, jars="kafka-3.9.1"), stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+    Path(program[-1]).write_text(f"dataDir={tmp_path}/zookeeper\nclientPortAddress=127.0.0.1\nclientPort={port}\n")
+    server = spawn_logged(java(program, jars="kafka-3.9.1"), tmp_path / "zookeeper.log")
     try:
         broker.spawn()
         wait_until(broker.answers, START_SECONDS_MAX, "Apache Kafka starts with ZooKeeper")
@@ -293,44 +320,11 @@ def zookeeper(home):
         server.wait()
 
 
-def mixed_cluster(home):
-    with Cluster(home, [CONTROLLER, BROKER, BROKER], ["yeoul", "apache-kafka", "yeoul"]) as cluster:
+@pytest.mark.nightly
+def test_a_mixed_cluster_shows_its_programs_and_the_settings_that_apache_kafka_hides(tmp_path):
+    with Cluster(tmp_path, [CONTROLLER, BROKER, BROKER], ["yeoul", "apache-kafka", "yeoul"]) as cluster:
         cluster.create_topic("table", partitions=2, configs={"yeoul.table.enable": "true", "min.insync.replicas": 1})
-        programs = (
-            settled(cluster.bootstrap, blockers=0)
-            .has_only("blocker")
-            .has_only("warning", "fewer than 3 voters")
-            .programs
-        )
-        check(programs == {1: "Yeoul", 2: "Apache Kafka", 3: "Yeoul"}, f"{programs}")
+
+        verdict = settled(cluster.bootstrap, blockers=0).has_only("blocker").has_only("warning", "fewer than 3 voters")
+        assert verdict.programs == {1: "Yeoul", 2: "Apache Kafka", 3: "Yeoul"}
         Verdict(cluster[2].bootstrap, "--to", "apache-kafka").has_only("blocker", "yeoul.table.enable")
-
-
-def run(suite):
-    with tempfile.TemporaryDirectory(prefix="hindrances-") as home:
-        node = PluginNode(f"{home}/plugins")
-        try:
-            if suite.nightly_step(
-                "Apache Kafka starts with plugins, Kerberos and tiered storage", start_with_hindrances, node
-            ):
-                suite.step("the check names all hindrances at once", all_are_named, node)
-                suite.step("Yeoul refuses each file with the reason of the check", yeoul_refuses_the_same_files, node)
-                if suite.step("after the remedies, the check passes and Yeoul starts", remedies_suffice, node):
-                    suite.step("Yeoul's own topic settings block the way back", way_back, node)
-        finally:
-            node.kill()
-        suite.step("a server with another protocol gets no verdict", wrong_servers)
-        suite.step("a wrong flag and a stopped broker get the right advice", usual_mistakes, f"{home}/mistakes")
-        suite.nightly_step("a stopped node blocks the move", health, f"{home}/health")
-        suite.nightly_step(
-            "the check reads separate controllers and free disk space",
-            separate_controller_and_full_disk,
-            f"{home}/separate",
-        )
-        suite.nightly_step("Apache Kafka 3.9 needs an upgrade", old_release, f"{home}/old")
-        suite.nightly_step("a cluster with ZooKeeper needs a migration", zookeeper, f"{home}/zookeeper")
-        suite.nightly_step(
-            "a mixed cluster shows its programs, and the settings that Apache Kafka hides",
-            mixed_cluster,
-            f"{home}/mixed",
-        )

@@ -4,8 +4,6 @@ import struct
 
 from kafka.record import MemoryRecords
 
-from tests.harness.checks import check
-
 FEATURE_LEVEL, OLDEST_LEVEL = 12, 7
 # The level of metadata.version that introduced a type of record in a version. Other types have only version 0, which each level allows.
 SINCE = {
@@ -50,9 +48,8 @@ def check_values(source, values):
     for value in values if level else ():
         level = level_in(value) or level
         name, levels = TYPES.get(value[1], (f"type {value[1]}", {0: OLDEST_LEVEL}))
-        check(
-            levels.get(value[2], level + 1) <= level,
-            f"{source} contains {name} in version {value[2]}, which metadata.version {level} does not allow",
+        assert levels.get(value[2], level + 1) <= level, (
+            f"{source} contains {name} in version {value[2]}, which metadata.version {level} does not allow"
         )
 
 
@@ -60,7 +57,7 @@ def check_record_versions(node):
     """The log of the node must be complete."""
     directory = node.data / "__cluster_metadata-0"
     values = values_in(sorted(directory.glob("*.log")))
-    check(any(map(level_in, values)), f"the metadata log of node {node.id} does not set metadata.version")
+    assert any(map(level_in, values)), f"the metadata log of node {node.id} does not set metadata.version"
     check_values(f"the metadata log of node {node.id}", values)
     for snapshot in directory.glob("*.checkpoint"):
         check_values(f"the snapshot {snapshot.name} of node {node.id}", values_in([snapshot]))

@@ -1,9 +1,10 @@
 """Controllers of both kinds vote in one quorum: first with static voters, then with dynamic voters. Only the nightly run has time for it."""
 
-from tests.harness.checks import check
+import pytest
+
 from tests.harness.clusters import BROKER, CONTROLLER
-from tests.replication.cluster.topics import Topic
-from tests.replication.cluster.voters import (
+from tests.harness.topics import Topic
+from tests.harness.voters import (
     add,
     controller_address,
     producing,
@@ -53,7 +54,7 @@ def restore_from_snapshot(cluster, leader, follower):
     response = cluster.brokers[0].ask(
         "CreatePartitions", 3, {"topics": [{"name": name, "count": 2, "assignments": None}], "timeout_ms": 60_000}
     )
-    check(response["results"][0]["error_code"] == 0, f"node {follower.id} does not know {name}: {response}")
+    assert response["results"][0]["error_code"] == 0, f"node {follower.id} does not know {name}: {response}"
 
 
 def raise_kraft_version(cluster):
@@ -74,12 +75,17 @@ def remove_and_add(cluster, leader, voter):
     wait_for_voters(cluster, 1, 2, 3)
 
 
-def vote_together(kind, upgrader_id):
-    with cluster_of([CONTROLLER] * 3 + [BROKER], [kind, YEOUL, YEOUL, YEOUL], RELEASES[kind], PROPERTIES) as cluster:
+@pytest.mark.nightly
+@pytest.mark.parametrize(("kind", "upgrader_id"), [(KAFKA_4_3, 1), (KAFKA, 2)], ids=[KAFKA_4_3, KAFKA])
+def test_yeoul_and_apache_kafka_lead_a_quorum_in_turn(tmp_path, kind, upgrader_id):
+    """They also fetch each other's snapshots, and remove and add each other."""
+    roles, kinds = [CONTROLLER] * 3 + [BROKER], [kind, YEOUL, YEOUL, YEOUL]
+    with cluster_of(tmp_path, roles, kinds, RELEASES[kind], PROPERTIES) as cluster:
         of_kafka, of_yeoul = cluster.start().nodes[:2]
         with producing(Topic(cluster, "written", [4])):
             restore_from_snapshot(cluster, of_yeoul, of_kafka)
             restore_from_snapshot(cluster, of_kafka, of_yeoul)
+
             make_active(cluster, cluster[upgrader_id])
             cluster.until(lambda: raise_kraft_version(cluster), "the leader accepts kraft.version 1")
             for node in cluster.nodes:
@@ -87,17 +93,9 @@ def vote_together(kind, upgrader_id):
                     "controller.quorum.voters": "",
                     "controller.quorum.bootstrap.servers": ",".join(map(controller_address, cluster.controllers)),
                 }
+
             remove_and_add(cluster, of_kafka, of_yeoul)
             remove_and_add(cluster, of_yeoul, of_kafka)
+
         cluster.stop()
         check_no_faults(cluster)
-
-
-def run(suite):
-    for kind, upgrader_id in [(KAFKA_4_3, 1), (KAFKA, 2)]:
-        suite.nightly_step(
-            f"Yeoul and {kind} lead a quorum in turn, fetch each other's snapshots, and remove and add each other",
-            vote_together,
-            kind,
-            upgrader_id,
-        )

@@ -2,16 +2,14 @@
 
 import contextlib
 import re
-import tempfile
 
-from tests.harness.checks import check
 from tests.harness.clusters import Cluster
 from tests.harness.kafka_tools import KafkaTools
+from tests.harness.migration import applications
 from tests.harness.replica_dumps import check_equal_dumps, verify_replicas
 from tests.harness.replica_logs import check_equal_logs
-from tests.replication.cluster.topics import PREFERRED, Topic, expect
-from tests.replication.cluster.voters import expect_exit, yeoul
-from tests.replication.migration import applications
+from tests.harness.topics import PREFERRED, Topic, expect
+from tests.harness.voters import expect_exit, yeoul
 
 YEOUL, KAFKA, KAFKA_4_3, KAFKA_3_9 = "yeoul", "apache-kafka", "apache-kafka-4.3.1", "apache-kafka-3.9.1"
 RELEASES = {KAFKA: "4.4", KAFKA_4_3: "4.3", KAFKA_3_9: "3.9"}
@@ -32,27 +30,23 @@ FAULT = re.compile(r".*(Encountered .* fault|UnwritableMetadataException).*")
 
 
 @contextlib.contextmanager
-def cluster_of(roles, kinds, release, properties=None):
-    """A cluster that is down, and that will be formatted with the features of a release. It keeps its logs after a failure."""
-    with tempfile.TemporaryDirectory(prefix="yeoul-mixed-") as home:
-        cluster = Cluster(home, roles, kinds, PROPERTIES | (properties or {}))
-        for node in cluster.nodes:
-            node.format_flags = ["--release-version", release]
-        try:
-            yield cluster
-        except Exception:
-            cluster.report_failure()
-            raise
-        finally:
-            cluster.kill()
+def cluster_of(home, roles, kinds, release, properties=None):
+    """A cluster that is down, and that will be formatted with the features of a release."""
+    cluster = Cluster(home, roles, kinds, PROPERTIES | (properties or {}))
+    for node in cluster.nodes:
+        node.format_flags = ["--release-version", release]
+    try:
+        yield cluster
+    finally:
+        cluster.kill()
 
 
 def place(cluster, replicas_of):
     """Gives each partition the replicas `replicas_of(topic)`, and lets the first of them lead."""
     for (topic, index), found in cluster.wait_until_in_sync().items():
         if found.replicas != replicas_of(topic):
-            check(
-                cluster.reassign(topic, {index: replicas_of(topic)}) == {index: "NONE"}, f"{topic}-{index} cannot move"
+            assert cluster.reassign(topic, {index: replicas_of(topic)}) == {index: "NONE"}, (
+                f"{topic}-{index} cannot move"
             )
     cluster.wait_for_metadata(
         lambda found: all(it.replicas == replicas_of(topic) for (topic, _), it in found.items()),
@@ -102,7 +96,7 @@ def make_active(cluster, node):
 def check_no_faults(cluster):
     for node in cluster.nodes:
         fault = FAULT.search(node.log.read_text(errors="replace"))
-        check(not fault, f"node {node.id} logged: {fault and fault[0]}")
+        assert not fault, f"node {node.id} logged: {fault and fault[0]}"
 
 
 def compare_replicas(cluster, with_tools=True):

@@ -1,9 +1,11 @@
 """Follows "Move to new machines" in docs/how-to/operate/migration.md. Only the nightly run has time for it."""
 
-from tests.harness.checks import check
+import pytest
+
 from tests.harness.clusters import BROKER, COMBINED, CONTROLLER
-from tests.replication.cluster.topics import Topic
-from tests.replication.cluster.voters import (
+from tests.harness.migration import applications
+from tests.harness.topics import Topic
+from tests.harness.voters import (
     add,
     expect_exit,
     make_dynamic,
@@ -15,7 +17,6 @@ from tests.replication.cluster.voters import (
     yeoul,
     yeoul_quorum,
 )
-from tests.replication.migration import applications
 from tests.replication.migration.mixing import KAFKA, RELEASES, YEOUL, cluster_of, compare_replicas
 
 
@@ -41,33 +42,34 @@ def replace_controller(cluster, old, broker):
     remove(yeoul_quorum, through(broker, BROKER), old)
 
 
-def move():
-    with cluster_of([COMBINED] * 3, [KAFKA] * 3, RELEASES[KAFKA]) as cluster:
+@pytest.mark.nightly
+def test_new_brokers_and_controllers_of_yeoul_replace_all_nodes_of_apache_kafka_under_load(tmp_path):
+    with cluster_of(tmp_path, [COMBINED] * 3, [KAFKA] * 3, RELEASES[KAFKA]) as cluster:
         old_nodes = list(cluster.start().nodes)
         running = applications.start(cluster, applications.BASIC | applications.NEWER)
         topic = Topic(cluster, "written", [node.id for node in old_nodes])
         brokers = [cluster.add(BROKER, YEOUL) for _ in old_nodes]
+
         with producing(topic):
             cluster.start()
             drain(old_nodes, brokers[0])
             applications.step(running)
             make_dynamic(cluster)
+
             for node in old_nodes:
                 replace_controller(cluster, node, brokers[0])
                 administer(brokers[0], "rebalance", "--remove", node.id, "--execute")
                 applications.step(running)
             topic.replicas = topic.wait_for().replicas
+
         wait_for_voters(cluster, 7, 8, 9)
         registered = {
             row["broker_id"]
             for row in brokers[0].ask("DescribeCluster", 2, {"include_fenced_brokers": True})["brokers"]
         }
-        check(registered == {node.id for node in brokers}, f"the registered brokers are {registered}")
+        assert registered == {node.id for node in brokers}, f"the registered brokers are {registered}"
+
         # The new brokers have only the old controllers in their files.
         cluster.replace(brokers[0].id, YEOUL)
         applications.step(running)
-        return compare_replicas(cluster, with_tools=False)
-
-
-def run(suite):
-    suite.nightly_step("new brokers and controllers of Yeoul replace all nodes of Apache Kafka under load", move)
+        print(compare_replicas(cluster, with_tools=False))

@@ -1,17 +1,17 @@
 """Follows docs/how-to/operate/migration.md under load, to Yeoul and back. Kafka's Java clients compare the state before and after each direction.
 
-It needs NIGHTLY. Further variants have Apache Kafka 4.3.1, separate controllers, and a node of Apache Kafka that is killed.
+It runs at night. Further variants have Apache Kafka 4.3.1, separate controllers, and a node of Apache Kafka that is killed.
 """
 
 import contextlib
 import re
-import tempfile
+
+import pytest
 
 from tests.harness.broker import TEST_JVM
-from tests.harness.checks import check
 from tests.harness.clusters import BROKER, COMBINED, CONTROLLER
-from tests.replication.migration.hosts import Hosts
-from tests.replication.migration.shop import Shop
+from tests.harness.migration.hosts import Hosts
+from tests.harness.migration.shop import Shop
 
 PROPERTIES = {
     "offsets.topic.num.partitions": 3,
@@ -60,24 +60,11 @@ RESUMED = {
 
 
 class Move:
+    """The steps of the page, and the inventory of the cluster before the current direction."""
+
     def __init__(self, cluster, shop, kills_apache_kafka):
         self.cluster, self.shop, self.kills_apache_kafka = cluster, shop, kills_apache_kafka
         self.before = {}
-
-    def steps(self):
-        return [
-            ("Apache Kafka serves producers and all kinds of groups", self.start_load),
-            ("Apache Kafka stores state of every kind", self.fill, "kafka", "10.0.0.1"),
-            ("the check finds no blocker", self.prepare),
-            ("each node moves to Yeoul", self.move),
-            ("nothing is missing on Yeoul", self.compare),
-            ("transactions, queues and logins continue on Yeoul", self.resume, "kafka"),
-            ("Yeoul stores state of every kind", self.fill, "yeoul", "10.0.0.2"),
-            ("each node returns, the first after kill -9", self.move_back),
-            ("nothing is missing on Apache Kafka", self.compare),
-            ("transactions, queues and logins continue on Apache Kafka", self.resume, "yeoul"),
-            ("no write has failed, and each group has read each record", self.shop.finish),
-        ]
 
     def start_load(self):
         self.shop.write(QUIET_PAUSE_MS)
@@ -92,8 +79,8 @@ class Move:
         self.shop.java.call(f"fill {name} {address}")
         self.before = self.inventory()
         missing = KINDS - {item.split()[0] for item in self.before}
-        check(not missing, f"the inventory has no {missing}")
-        return f"{len(self.before)} items"
+        assert not missing, f"the inventory has no {missing}"
+        print(f"{len(self.before)} items")
 
     def inventory(self):
         certificates = {f"certificate {node.id}": node.certificate() for node in self.cluster.brokers}
@@ -130,7 +117,8 @@ class Move:
                 yield
 
         node.follow(heading, around)
-        check(node.is_running() and node.process is not first_process, f"node {node.id} was not restarted")
+        assert node.is_running()
+        assert node.process is not first_process, f"node {node.id} was not restarted"
 
     @contextlib.contextmanager
     def busy(self):
@@ -144,18 +132,16 @@ class Move:
             "Check the result" if self.cluster[1].roles == COMBINED else "Separate controllers"
         )
         for node in self.cluster.nodes:
-            check(node.is_apache_kafka() == (program != "Yeoul"), f"node {node.id} runs {node.kind}")
-            check(
-                re.search(rf"^{node.id} .* {program} ", output, re.MULTILINE),
-                f"the check does not show {program} for node {node.id}: {output}",
+            assert node.is_apache_kafka() == (program != "Yeoul"), f"node {node.id} runs {node.kind}"
+            assert re.search(rf"^{node.id} .* {program} ", output, re.MULTILINE), (
+                f"the check does not show {program} for node {node.id}: {output}"
             )
 
     def compare(self):
         after = self.inventory()
         changed = sorted(name for name in self.before.keys() | after.keys() if self.before.get(name) != after.get(name))
-        check(
-            not changed,
-            "".join(f"\n{name}\n  before: {self.before.get(name)}\n  after:  {after.get(name)}" for name in changed),
+        assert not changed, "".join(
+            f"\n{name}\n  before: {self.before.get(name)}\n  after:  {after.get(name)}" for name in changed
         )
 
     def resume(self, name):
@@ -164,26 +150,42 @@ class Move:
         old_ids = [
             int(re.match(r"\[(\d+)", text)[1]) for item, text in self.before.items() if item.startswith("transaction ")
         ]
-        check(new_id > max(old_ids), f"a new producer got the id {new_id}, after the ids {old_ids}")
-        check(seen == RESUMED, f"expected {RESUMED}, but the clients saw {seen}")
+        assert new_id > max(old_ids), f"a new producer got the id {new_id}, after the ids {old_ids}"
+        assert seen == RESUMED, f"expected {RESUMED}, but the clients saw {seen}"
 
 
-def follow_the_page(suite, title, release, roles, kills_apache_kafka=False):
-    with tempfile.TemporaryDirectory(prefix="yeoul-migration-") as home:
-        with Hosts(home, release, TEST_JVM, roles, PROPERTIES) as cluster, Shop(cluster, TEST_JVM) as shop:
-            if not all(
-                suite.step(f"{title}: {step}", *call) for step, *call in Move(cluster, shop, kills_apache_kafka).steps()
-            ):
-                cluster.report_failure()
+@pytest.mark.nightly
+@pytest.mark.parametrize(
+    ("release", "roles", "kills_apache_kafka"),
+    [
+        pytest.param("apache-kafka", [COMBINED] * 3, False, id="combined-nodes"),
+        pytest.param("apache-kafka-4.3.1", [COMBINED] * 3, True, id="from-4.3.1"),
+        pytest.param("apache-kafka", [BROKER] * 3 + [CONTROLLER] * 3, False, id="separate-controllers"),
+    ],
+)
+def test_a_secured_cluster_follows_the_page_there_and_back(tmp_path, release, roles, kills_apache_kafka):
+    with Hosts(tmp_path, release, TEST_JVM, roles, PROPERTIES) as cluster, Shop(cluster, TEST_JVM) as shop:
+        move = Move(cluster, shop, kills_apache_kafka)
 
+        # Apache Kafka serves producers and all kinds of groups, and stores state of every kind.
+        move.start_load()
+        move.fill("kafka", "10.0.0.1")
 
-def run(suite):
-    if not suite.nightly("a secured cluster follows docs/how-to/operate/migration.md there and back"):
-        return
-    variants = [
-        ("combined nodes", "apache-kafka", [COMBINED] * 3),
-        ("from 4.3.1", "apache-kafka-4.3.1", [COMBINED] * 3, True),
-        ("separate controllers", "apache-kafka", [BROKER] * 3 + [CONTROLLER] * 3),
-    ]
-    for title, *variant in variants:
-        suite.step(title, follow_the_page, suite, title, *variant)
+        # The check finds no blocker, and each node moves to Yeoul.
+        move.prepare()
+        move.move()
+
+        # Nothing is missing on Yeoul. Transactions, queues and logins continue there.
+        move.compare()
+        move.resume("kafka")
+
+        # Yeoul stores state of every kind. Each node returns, the first after kill -9.
+        move.fill("yeoul", "10.0.0.2")
+        move.move_back()
+
+        # Nothing is missing on Apache Kafka. Transactions, queues and logins continue there.
+        move.compare()
+        move.resume("yeoul")
+
+        # No write has failed, and each group has read each record.
+        print(shop.finish())

@@ -5,14 +5,16 @@ With NIGHTLY=1, Apache Kafka formats the directories and runs first. Otherwise o
 
 import re
 import subprocess
-import tempfile
 from pathlib import Path
 
+import pytest
+
 from tests.harness.broker import START_SECONDS_MAX, Broker
-from tests.harness.checks import check, wait_until
+from tests.harness.checks import wait_until
+from tests.harness.commands import yeoul
 from tests.harness.ports import reserve_port
-from tests.harness.suite import NIGHTLY
-from tests.replication.migration.verdicts import SECONDS_MAX, Verdict, call, yeoul
+from tests.harness.scale import NIGHTLY
+from tests.replication.migration.verdicts import SECONDS_MAX, Verdict
 
 FILES = Path(__file__).parent / "properties"
 PACKAGE = "org.apache.kafka.common.security"
@@ -39,7 +41,6 @@ class Installation(Broker):
             self.home / "server.properties",
             name != "plain",
         )
-        self.home.mkdir()
         values = {"HOME": self.home, "CLIENT": self.port, "CONTROLLER": self.controller_port, "INTERNAL": internal_port}
         self.file.write_text(
             re.sub("@([A-Z]+)@", lambda found: str(values[found[1]]), (FILES / f"{name}.properties").read_text())
@@ -92,13 +93,12 @@ class Installation(Broker):
         return ["--command-config", path] if self.is_secured else []
 
     def tool(self, command, *words, **options):
-        return yeoul(command, "--bootstrap-server", self.bootstrap, *self.login(), *words, **options)
+        return yeoul(command, "--bootstrap-server", self.bootstrap, *self.login(), *words, **options).stdout
 
     def answers(self):
-        check(self.process.poll() is None, f"{self.kind} exited: {self.last_words()}")
-        return (
-            "unfenced" in call("cluster", "list-endpoints", "--bootstrap-server", self.bootstrap, *self.login()).stdout
-        )
+        assert self.process.poll() is None, f"{self.kind} exited: {self.last_words()}"
+        done = yeoul("cluster", "list-endpoints", "--bootstrap-server", self.bootstrap, *self.login(), code=None)
+        return "unfenced" in done.stdout
 
     def verdict(self, *flags, user="admin"):
         return Verdict(self.bootstrap, *self.login(user), *flags, environment=self.environment)
@@ -120,34 +120,29 @@ def missing_permissions(node):
         return not gaps and verdict
 
     wait_until(grant, START_SECONDS_MAX, "the named ACLs suffice").has_only("blocker")
-    check(len(granted) == 4, f"the reports name {granted}")
+    assert len(granted) == 4, f"the reports name {granted}"
 
 
-def moves(home, name):
-    with Installation(f"{home}/{name}", name) as node:
+@pytest.mark.parametrize("name", sorted(file.stem for file in FILES.iterdir()))
+def test_yeoul_starts_with_the_file_as_the_check_says(tmp_path, name):
+    with Installation(tmp_path, name) as node:
         node.tool("topics", "--create", "--topic", "orders")
         node.tool("produce", "--topic", "orders", stdin="first")
         node.verdict().has_only("blocker")
         verdict = node.verdict("--config", node.file).has_only("blocker")
-        check(not re.search("not checked|running node|-secret", verdict.text), verdict.text)
+        assert not re.search("not checked|running node|-secret", verdict.text), verdict.text
+
         if name == "chart":
             missing_permissions(node)
             wrong = node.home / "wrong.properties"
             for password in ("store-secret", "key-secret"):
                 wrong.write_text(node.file.read_text().replace(password, "wrong"))
                 node.verdict("--config", wrong).has_only("blocker", "node.jks.*another password")
+
         node.stop()
         node.kind = "yeoul"
         node.spawn()
         wait_until(node.answers, START_SECONDS_MAX, f"Yeoul starts; see {node.log}")
         read = node.tool("consume", "--topic", "orders", "--partition", 0, "--offset", "earliest", "--max-messages", 1)
-        check(
-            read == "first\n" and node.verdict("--to", "apache-kafka").has_only("blocker").programs == {1: "Yeoul"},
-            read,
-        )
-
-
-def run(suite):
-    with tempfile.TemporaryDirectory(prefix="unchanged-") as home:
-        for file in sorted(FILES.iterdir()):
-            suite.step(f"Yeoul starts with {file.name}, as the check says", moves, home, file.stem)
+        assert read == "first\n"
+        assert node.verdict("--to", "apache-kafka").has_only("blocker").programs == {1: "Yeoul"}

@@ -4,10 +4,12 @@ import base64
 import re
 from collections import namedtuple
 
+import pytest
+
 from tests.harness.clusters import COMBINED
-from tests.replication.cluster import voters
-from tests.replication.cluster.topics import Topic
-from tests.replication.migration import applications
+from tests.harness.migration import applications
+from tests.harness.topics import Topic
+from tests.harness.voters import directory_id, format_dynamic
 from tests.replication.migration.metadata_records import check_record_versions, values_in
 from tests.replication.migration.mixing import (
     KAFKA,
@@ -74,13 +76,13 @@ class Filled:
         """Below 3.7-IV2, the registrations of brokers have no directory ids. Each broker must register again after the upgrade."""
         values = values_in(sorted(self.cluster[1].data.glob("__cluster_metadata-0/*.log")))
         return all(
-            any(value[1] == REGISTER_BROKER and directory_id(node) in value for value in values)
+            any(value[1] == REGISTER_BROKER and directory_id_bytes(node) in value for value in values)
             for node in self.cluster.brokers
         )
 
 
-def directory_id(node):
-    return base64.urlsafe_b64decode(voters.directory_id(node) + "==")
+def directory_id_bytes(node):
+    return base64.urlsafe_b64decode(directory_id(node) + "==")
 
 
 def finish(cluster, with_tools):
@@ -97,47 +99,40 @@ def remove_directory_ids(cluster):
         path.write_text(re.sub(r"directory\.id=.*\n", "", path.read_text()))
 
 
-def there_and_back(history):
-    with cluster_of([COMBINED] * 3, [KAFKA_3_9] * 3, history.level) as cluster:
+@pytest.mark.parametrize(
+    "count", [pytest.param(1, id="one-node"), pytest.param(3, id="three-nodes", marks=pytest.mark.nightly)]
+)
+def test_a_yeoul_cluster_writes_only_the_records_of_3_3_iv3_and_then_raises_its_features(tmp_path, count):
+    with cluster_of(tmp_path, [COMBINED] * count, [YEOUL] * count, "3.3-IV3") as cluster:
+        filled = Filled(cluster.start(), {})
+
+        cluster.stop()
+        remove_directory_ids(cluster)
+        filled.step(cluster.start()[count])
+        filled.raise_features(RELEASES[KAFKA])
+        filled.step(cluster[1])
+        print(finish(cluster, with_tools=False))
+
+
+@pytest.mark.nightly
+@pytest.mark.parametrize("history", HISTORIES, ids=lambda history: f"{history.level}-via-{history.via}")
+def test_a_cluster_of_3_9_moves_to_yeoul_and_back(tmp_path, history):
+    with cluster_of(tmp_path, [COMBINED] * 3, [KAFKA_3_9] * 3, history.level) as cluster:
         for node in cluster.nodes if history.is_dynamic else ():
-            voters.format_dynamic(node)
+            format_dynamic(node)
             node.format_flags += ["--release-version", history.level]
+
         filled = Filled(cluster.start(), OLD_CONFIGS)
         filled.step(cluster[1])
         if history.via != KAFKA_3_9:
             filled.move_to(history.via)
         if history.upgrader == history.via:
             filled.raise_features(RELEASES[history.via])
+
         filled.move_to(YEOUL)
         set_config(cluster, filled.configured.name, "retention.bytes", 1 << 30)
         if history.upgrader == YEOUL:
             filled.raise_features(RELEASES[history.via])
+
         filled.move_to(history.via)
-        return finish(cluster, with_tools=True)
-
-
-def oldest_level(count):
-    with cluster_of([COMBINED] * count, [YEOUL] * count, "3.3-IV3") as cluster:
-        filled = Filled(cluster.start(), {})
-        cluster.stop()
-        remove_directory_ids(cluster)
-        filled.step(cluster.start()[count])
-        filled.raise_features(RELEASES[KAFKA])
-        filled.step(cluster[1])
-        return finish(cluster, with_tools=False)
-
-
-def run(suite):
-    for count, step in [(1, suite.step), (3, suite.nightly_step)]:
-        step(
-            f"a Yeoul cluster of {count} writes only the records of 3.3-IV3, and then raises its features",
-            oldest_level,
-            count,
-        )
-    for history in HISTORIES:
-        upgrade = f"{history.upgrader} raises the features" if history.upgrader else "the features stay"
-        suite.nightly_step(
-            f"a cluster of 3.9 at {history.level} moves from {history.via} to Yeoul and back; {upgrade}",
-            there_and_back,
-            history,
-        )
+        print(finish(cluster, with_tools=True))

@@ -3,50 +3,29 @@
 import json
 import os
 import re
-import subprocess
 
-from tests.harness.broker import REPOSITORY, yeoul_binary
-from tests.harness.checks import check
+from tests.harness.broker import REPOSITORY
+from tests.harness.commands import yeoul
 
 SECONDS_MAX = 120
-
-
-def call(*words, stdin="", environment=None):
-    return subprocess.run(
-        [yeoul_binary(), *map(str, words)],
-        input=stdin,
-        capture_output=True,
-        text=True,
-        timeout=SECONDS_MAX,
-        env={**os.environ, **(environment or {})},
-    )
-
-
-def yeoul(*words, **options):
-    """Runs a command that must succeed, and returns its output."""
-    done = call(*words, **options)
-    check(done.returncode == 0, f"{words} exited with {done.returncode}: {done.stdout}{done.stderr}")
-    return done.stdout
 
 
 class Verdict:
     """The JSON report. Its exit code must agree with its findings, and docs/reference/commands.md must list its fields."""
 
     def __init__(self, bootstrap, *flags, environment=None):
-        done = call(
-            "migrate", "check", "--bootstrap-server", bootstrap, "--output", "json", *flags, environment=environment
-        )
-        check(done.stdout.startswith("{"), f"the check exited with {done.returncode}: {done.stderr}")
+        words = ["migrate", "check", "--bootstrap-server", bootstrap, "--output", "json", *flags]
+        done = yeoul(*words, code=None, environment=os.environ | (environment or {}))
+        assert done.stdout.startswith("{"), f"the check exited with {done.returncode}: {done.stderr}"
         self.text, self.report = done.stdout, json.loads(done.stdout)
         self.programs = {node["id"]: node["program"] for node in self.report["nodes"]}
         self.can_move = self.report["canMove"]
-        check(
-            self.can_move == (not self.findings("blocker")) and done.returncode == int(not self.can_move),
-            f"{done.returncode}: {self.text}",
-        )
+        assert self.can_move == (not self.findings("blocker")), self.text
+        assert done.returncode == (0 if self.can_move else 1), self.text
+
         (row,) = re.findall(r"^\| `migrate check` \|.*", (REPOSITORY / "docs/reference/commands.md").read_text(), re.M)
         fields = {field for part in [self.report, *self.report["nodes"], *self.report["findings"]] for field in part}
-        check(all(f"`{field}`" in row for field in fields), f"docs/reference/commands.md lacks one of {fields}")
+        assert all(f"`{field}`" in row for field in fields), f"docs/reference/commands.md lacks one of {fields}"
 
     def findings(self, severity):
         """Each finding as one line: problem, subjects and remedy."""
@@ -59,12 +38,12 @@ class Verdict:
     def has(self, severity, *patterns):
         found = self.findings(severity)
         missing = [pattern for pattern in patterns if not any(re.search(pattern, line) for line in found)]
-        check(not missing, f"no {severity} matches {missing}: {self.text}")
+        assert not missing, f"no {severity} matches {missing}: {self.text}"
         return self
 
     def has_only(self, severity, *patterns):
         others = [line for line in self.findings(severity) if not any(re.search(pattern, line) for pattern in patterns)]
-        check(not others, f"unexpected findings: {others}")
+        assert not others, f"unexpected findings: {others}"
         return self.has(severity, *patterns)
 
     def run_remedies(self, pattern):

@@ -1,19 +1,19 @@
 """A cluster that began with ZooKeeper and old message formats migrates to KRaft with Apache Kafka 3.9. Then it moves to Yeoul and back."""
 
 import subprocess
-from pathlib import Path
 
+import pytest
 from confluent_kafka import Producer
 
 from tests.harness.broker import CLUSTER_ID, Runner, java
-from tests.harness.checks import check
 from tests.harness.clusters import BROKER, CONTROLLER, SECONDS_MAX, Node
+from tests.harness.coordinators import COORDINATOR_MOVES, coordinator_of
 from tests.harness.isolation import read_committed
+from tests.harness.logs import spawn_logged
+from tests.harness.migration import applications
 from tests.harness.ports import reserve_port
 from tests.harness.replica_logs import batches_in
-from tests.replication.cluster.failover import COORDINATOR_MOVES, coordinator_of
-from tests.replication.cluster.topics import expect, retried
-from tests.replication.migration import applications
+from tests.harness.topics import expect, retried
 from tests.replication.migration.metadata_records import check_record_versions, values_in
 from tests.replication.migration.mixing import (
     KAFKA_3_9,
@@ -51,23 +51,19 @@ class ZooKeeper(Runner):
 
     def __init__(self, home):
         port = reserve_port()
-        self.address, settings = f"127.0.0.1:{port}", Path(home) / "zookeeper.properties"
+        self.address, settings = f"127.0.0.1:{port}", home / "zookeeper.properties"
         settings.write_text(
             f"dataDir={home}/zookeeper\nclientPortAddress=127.0.0.1\nclientPort={port}\nadmin.enableServer=false\n"
         )
-        with open(f"{home}/zookeeper.log", "wb") as log:
-            self.process = subprocess.Popen(
-                java(["org.apache.zookeeper.server.ZooKeeperServerMain", str(settings)], jars=JARS),
-                stdout=log,
-                stderr=log,
-            )
+        command = java(["org.apache.zookeeper.server.ZooKeeperServerMain", str(settings)], jars=JARS)
+        self.process = spawn_logged(command, home / "zookeeper.log")
 
     def set_cluster_id(self):
         commands = f'create /cluster\ncreate /cluster/id {{"version":"1","id":"{CLUSTER_ID}"}}\nquit\n'
         shell = java(["org.apache.zookeeper.ZooKeeperMain", "-server", self.address, "-waitforconnection"], jars=JARS)
         done = subprocess.run(shell, input=commands, capture_output=True, text=True, timeout=SECONDS_MAX)
-        check(
-            "Created /cluster/id" in done.stdout + done.stderr, f"ZooKeeper's shell printed: {done.stdout}{done.stderr}"
+        assert "Created /cluster/id" in done.stdout + done.stderr, (
+            f"ZooKeeper's shell printed: {done.stdout}{done.stderr}"
         )
 
 
@@ -106,21 +102,21 @@ def fill(cluster, broker):
         producer = Producer({"bootstrap.servers": broker.bootstrap, "compression.type": codec, "max.in.flight": 1})
         for name, value in ((name, value) for name in FORMATS for value in values):
             producer.produce(name, value, partition=0)
-        check(producer.flush(SECONDS_MAX) == 0, f"the producer with {codec} has unsent records")
+        assert producer.flush(SECONDS_MAX) == 0, f"the producer with {codec} has unsent records"
     ask_group(
         cluster, "OffsetCommit", 6, {"topics": [{"name": "format-1", "partitions": [{"committed_offset": OFFSET}]}]}
     )
     for name, (_, magic) in {**FORMATS, "__consumer_offsets": FORMATS["format-1"]}.items():
         found = {batch[MAGIC_AT] for batch in batches_in(broker.data / f"{name}-0").values()}
-        check(found == {magic}, f"{name} has the message formats {found}")
+        assert found == {magic}, f"{name} has the message formats {found}"
 
 
 def check_old_data(cluster, leader):
     for name in FORMATS:
         found = [message.value().decode() for message in read_committed(leader.bootstrap, name)]
-        check(found == sum(VALUES.values(), []), f"{name} contains {found}")
+        assert found == sum(VALUES.values(), []), f"{name} contains {found}"
     committed = ask_group(cluster, "OffsetFetch", 7, {"topics": [{"name": "format-1", "partition_indexes": [0]}]})
-    check(committed["committed_offset"] == OFFSET, f"the group has {committed}")
+    assert committed["committed_offset"] == OFFSET, f"the group has {committed}"
 
 
 def wait_for_migration_state(controller, state):
@@ -157,8 +153,10 @@ def migrate_to_kraft(cluster):
         wait_for_migration_state(controller, POST_MIGRATION)
 
 
-def there_and_back():
-    with cluster_of([CONTROLLER, BROKER], [KAFKA_3_9] * 2, "3.9", PROPERTIES) as cluster:
+@pytest.mark.nightly
+def test_a_cluster_from_zookeeper_moves_to_yeoul_and_back(tmp_path):
+    """Each kind replicates its old message formats."""
+    with cluster_of(tmp_path, [CONTROLLER, BROKER], [KAFKA_3_9] * 2, "3.9", PROPERTIES) as cluster:
         migrate_to_kraft(cluster)
         controller, first = cluster.nodes
         running = applications.start(cluster, applications.BASIC)
@@ -173,22 +171,18 @@ def there_and_back():
         second = cluster.add(BROKER, YEOUL)
         cluster.start()
         lead(second, first)
+
         for node in (first, controller):
             cluster.replace(node.id, YEOUL)
         lead(first, second)
+
         set_config(cluster, "format-0", "retention.bytes", 1 << 30)
         upgrade_features(cluster, "--release-version", RELEASES[KAFKA_4_3])
         lead(second)
+
         for node in (controller, first):
             cluster.replace(node.id, KAFKA_4_3)
         lead(first, second)
-        outcome = compare_replicas(cluster)
+
+        print(compare_replicas(cluster))
         check_record_versions(controller)
-        return outcome
-
-
-def run(suite):
-    suite.nightly_step(
-        "a cluster from ZooKeeper moves to Yeoul and back, and each kind replicates its old message formats",
-        there_and_back,
-    )

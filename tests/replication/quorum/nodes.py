@@ -7,7 +7,8 @@ from collections import namedtuple
 
 from tests.harness import wire
 from tests.harness.broker import Broker, built_example
-from tests.harness.checks import check, wait_until
+from tests.harness.checks import wait_until
+from tests.harness.logs import spawn_logged
 from tests.harness.replica_logs import batches_in
 
 # Beside other suites, Apache Kafka can need more than 90 s to start and to copy the log in parts of 300 bytes.
@@ -58,7 +59,7 @@ class Node(Broker):
 
     def described(self):
         """The response to DescribeQuorum if this node leads and has committed a record, or else None."""
-        check(self.process.poll() is None, f"node {self.id} has exited")
+        assert self.process.poll() is None, f"node {self.id} has exited"
         try:
             partition = self.ask("DescribeQuorum", 2, METADATA_LOG)["topics"][0]["partitions"][0]
         except (OSError, wire.Closed):
@@ -99,26 +100,20 @@ class Yeoul(Node):
     def start(self, *flags):
         """Starts the node, and waits until it has loaded its log."""
         self.format()
-        with open(self.log, "ab") as log:
-            self.process = subprocess.Popen(
-                [built_example("quorum_node"), self.write_properties(), *flags],
-                stdin=subprocess.PIPE,
-                stdout=subprocess.PIPE,
-                stderr=log,
-                text=True,
-            )
+        command = [built_example("quorum_node"), self.write_properties(), *flags]
+        self.process = spawn_logged(command, self.log, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
         self.status()
 
     def stop(self):
         """Stops the node normally."""
         self.process.stdin.close()
-        check(self.ended("the end of its input") == 0, f"node {self.id} did not stop normally")
+        assert self.ended("the end of its input") == 0, f"node {self.id} did not stop normally"
 
     def command(self, line):
         """Returns the answer to a command."""
         print(line, file=self.process.stdin, flush=True)
         answer = select.select([self.process.stdout], [], [], SECONDS_MAX)[0] and self.process.stdout.readline()
-        check(answer, f"node {self.id} does not answer `{line}`")
+        assert answer, f"node {self.id} does not answer `{line}`"
         return answer.strip()
 
     def status(self):
@@ -138,7 +133,7 @@ def until(condition, sentence):
 def run_tool(tools, name, words):
     """The output of a tool of Apache Kafka, which must succeed."""
     code, out, error = tools.call(f"org.apache.kafka.tools.{name}", words, "")
-    check(code == 0, f"{name} {words} exited with {code}: {out}{error}")
+    assert code == 0, f"{name} {words} exited with {code}: {out}{error}"
     return out
 
 
@@ -162,5 +157,7 @@ def check_logs(nodes, end_offset):
     logs = [node.batches() for node in nodes]
     offsets = range(max(map(min, logs)), end_offset)
     first, *others = [{offset: batch for offset, batch in log.items() if offset in offsets} for log in logs]
-    check(first and all(other == first for other in others), f"the logs differ in {offsets}")
+    assert first, f"the logs have no batch in {offsets}"
+    for other in others:
+        assert other == first, f"the logs differ in {offsets}"
     return f"{len(first)} batches"

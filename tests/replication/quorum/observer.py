@@ -1,7 +1,8 @@
 """Yeoul follows Apache Kafka as an observer, as a broker does."""
 
+import pytest
+
 from tests.harness.broker import lists_a_broker
-from tests.harness.checks import check
 from tests.harness.ports import reserve_ports
 from tests.replication.quorum.nodes import Kafka, Yeoul, check_logs, check_metadata, until
 
@@ -41,10 +42,6 @@ class Observer:
         )
         self.nodes = [self.kafka, self.yeoul]
 
-    def steps(self):
-        """The checks, in order."""
-        return [self.snapshot, self.follow, self.restart, self.new_epoch, self.logs]
-
     def change(self):
         """Changes topics, users, quotas and ACLs."""
         self.names.append(f"name-{len(self.names)}")
@@ -52,7 +49,8 @@ class Observer:
             words = ["--bootstrap-server", f"127.0.0.1:{self.port}", *words.format(name=self.names[-1]).split()]
             # The tool fails until the broker knows the topic from the previous command.
             until(
-                lambda: self.tools.call(f"org.apache.kafka.tools.{tool}", words, "")[0] == 0, f"{tool} {words} succeeds"
+                lambda tool=tool, words=words: self.tools.call(f"org.apache.kafka.tools.{tool}", words, "")[0] == 0,
+                f"{tool} {words} succeeds",
             )
 
     def start_kafka(self):
@@ -60,39 +58,46 @@ class Observer:
         self.kafka.start()
         until(lambda: self.kafka.described() and lists_a_broker(self.port), "Apache Kafka starts")
 
-    def snapshot(self):
-        """a new observer fetches a snapshot of Apache Kafka"""
-        self.start_kafka()
-        self.change()
-        self.yeoul.start()
-        check_metadata(self.yeoul, self.kafka, self.names)
-        offset, path = min(self.yeoul.snapshots().items())
-        check(offset > 0 and path.read_bytes() == self.kafka.snapshots()[offset].read_bytes(), f"{path} is no copy")
 
-    def follow(self):
-        """the observer follows changes, and Apache Kafka lists it"""
-        for _ in range(100):
-            self.change()
-            check_metadata(self.yeoul, self.kafka, self.names)
-        observers = [replica["replica_id"] for replica in self.kafka.described()["observers"]]
-        check(observers == [self.yeoul.id], f"the observers are {observers}")
+@pytest.fixture
+def quorum(tmp_path, tools):
+    """Both nodes are down."""
+    quorum = Observer(tmp_path, tools)
+    yield quorum
+    for node in quorum.nodes:
+        node.kill()
 
-    def restart(self):
-        """the observer continues after kill -9"""
-        self.yeoul.kill()
-        self.change()
-        self.yeoul.start()
-        check_metadata(self.yeoul, self.kafka, self.names)
 
-    def new_epoch(self):
-        """the observer continues after a restart of Apache Kafka"""
-        self.kafka.stop()
-        self.start_kafka()
-        self.change()
-        check_metadata(self.yeoul, self.kafka, self.names)
+def test_an_observer_follows_apache_kafka_through_restarts(quorum):
+    # A new observer fetches a snapshot of Apache Kafka.
+    quorum.start_kafka()
+    quorum.change()
+    quorum.yeoul.start()
+    check_metadata(quorum.yeoul, quorum.kafka, quorum.names)
+    offset, path = min(quorum.yeoul.snapshots().items())
+    assert offset > 0
+    assert path.read_bytes() == quorum.kafka.snapshots()[offset].read_bytes(), f"{path} is no copy"
 
-    def logs(self):
-        """the logs are equal"""
-        committed = self.yeoul.status().high_watermark
-        self.yeoul.stop()
-        return check_logs(self.nodes, committed)
+    # The observer follows changes, and Apache Kafka lists it.
+    for _ in range(100):
+        quorum.change()
+        check_metadata(quorum.yeoul, quorum.kafka, quorum.names)
+    observers = [replica["replica_id"] for replica in quorum.kafka.described()["observers"]]
+    assert observers == [quorum.yeoul.id], f"the observers are {observers}"
+
+    # The observer continues after kill -9.
+    quorum.yeoul.kill()
+    quorum.change()
+    quorum.yeoul.start()
+    check_metadata(quorum.yeoul, quorum.kafka, quorum.names)
+
+    # The observer continues after a restart of Apache Kafka.
+    quorum.kafka.stop()
+    quorum.start_kafka()
+    quorum.change()
+    check_metadata(quorum.yeoul, quorum.kafka, quorum.names)
+
+    # The logs are equal.
+    committed = quorum.yeoul.status().high_watermark
+    quorum.yeoul.stop()
+    print(check_logs(quorum.nodes, committed))
