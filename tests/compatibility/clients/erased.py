@@ -1,20 +1,25 @@
 """All clients read past erased records. Only Yeoul can erase, so these checks are not in the table of the report."""
 
+import copy
+import functools
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
+import pytest
 import snappy
 
-from tests.compatibility.clients.proxy import header
-from tests.compatibility.clients.scenario import Read, Record, codecs_of
+from tests.compatibility.clients.client_topics import codecs_of
+from tests.compatibility.clients.lab import CLIENTS, client_parameter
 from tests.compatibility.clients.transactional import Peer
 from tests.harness.batch import WRITTEN_MS, batch, record
-from tests.harness.checks import check, same, wait_until
+from tests.harness.checks import wait_until
+from tests.harness.clients.records import Read, Record
 from tests.harness.codec import decode, request_header
 from tests.harness.erasures import CODECS, HEADER_BYTES, SECONDS_MAX, compressed, erase_offsets
+from tests.harness.proxy import header
+from tests.harness.scale import NIGHTLY
 from tests.harness.schema import request
-from tests.harness.suite import NIGHTLY
 from tests.harness.wire import KEYS, Connection
 
 # Each shape is a batch, in which `x` is an erased record.
@@ -26,6 +31,12 @@ PIPELINED = 100
 # both their first offsets and their markers. Nothing remains of d. No producer aborts twice, because platformatic then delivers the records.
 TRANSACTIONS = "d:xx a:x b:x e:x c:x. b:. e:x. a:.x d:abort a:abort e:commit a:x. b:abort c:abort d:. a:commit d:commit e:. e:commit"
 
+# {client: its codecs}. The clients with the same codecs read one topic at the same time.
+CODECS_OF = {name: tuple(codecs_of(module.Client)) for name, module in CLIENTS.items()}
+ISOLATING_CLIENTS = [name for name, module in CLIENTS.items() if "read_committed" not in module.Client.lacks]
+
+pytestmark = pytest.mark.yeoul_only
+
 
 class ErasedTopic:
     def __init__(self, broker, codecs):
@@ -33,6 +44,8 @@ class ErasedTopic:
         self.kept, self.erased = [], []
         # {client id: number of fetches}, from the client's first fetch after the last remaining record.
         self.fetches_at_end = Counter()
+        # {version of Fetch: its response for the last batch}, before `append_after`.
+        self.last_batch = {}
 
     def batch_of(self, shape, codec):
         first, records = len(self.kept) + len(self.erased), b""
@@ -56,7 +69,7 @@ class ErasedTopic:
                     topics = [{"name": self.name, "partition_data": [{"records": self.batch_of(shape, codec)}]}]
                     connection.send("Produce", 11, {"acks": -1, "timeout_ms": 60_000, "topic_data": topics})
                 while connection.asked:
-                    same(connection.receive()["responses"][0]["partition_responses"][0]["error_code"], 0)
+                    assert connection.receive()["responses"][0]["partition_responses"][0]["error_code"] == 0
 
     def prepare(self, observer):
         observer.create(self.name, 1, {"segment.ms": str(SEGMENT_MS)})
@@ -65,18 +78,11 @@ class ErasedTopic:
         self.write(["x"] * EMPTY_BATCHES)
         self.write([".x", "x", "xx", "x"], "gzip")
         erase_offsets(self.broker, self.name, self.erased, "--wait")
+        self.last_batch = {version: self.fetch_last_batch(observer, version) for version in (4, 11)}
 
-    def check_end(self, observer):
-        """kafka-python 2.0.2 uses version 4, and raises an IndexError at an empty last batch. Others need it to reach the end offset."""
+    def fetch_last_batch(self, observer, version):
         topics = [{"topic": self.name, "partitions": [{"fetch_offset": self.erased[-1], "partition_max_bytes": 1000}]}]
-        responses = {
-            version: observer.ask("Fetch", version, {"topics": topics})["responses"][0]["partitions"][0]
-            for version in (4, 11)
-        }
-        same(
-            {version: (row["error_code"], len(row["records"])) for version, row in responses.items()},
-            {4: (0, 0), 11: (0, HEADER_BYTES)},
-        )
+        return observer.ask("Fetch", version, {"topics": topics})["responses"][0]["partitions"][0]
 
     def note(self, frame):
         key, version, _, client_id = header(frame)
@@ -100,14 +106,6 @@ class ErasedTopic:
             wait_until(is_at_end, SECONDS_MAX, "all clients wait at the end")
         finally:
             self.write(["."])
-
-    def check_read(self, name, reader):
-        check(
-            self.fetches_at_end[name],
-            f"this client did not reach the end, so the others may time out too: {reader.exception()}",
-        )
-        same([read.offset for read in reader.result()], [read.offset for read in self.kept])
-        same(reader.result(), self.kept)
 
 
 class ErasedTransactions:
@@ -135,57 +133,113 @@ class ErasedTransactions:
                 )
             else:
                 self.write(producers[name].producer, step, ongoing.setdefault(name, []))
-        same(len(self.erased), TRANSACTIONS.count("x"))
+        assert len(self.erased) == TRANSACTIONS.count("x")
         erase_offsets(broker, self.name, self.erased, "--wait")
 
     def write(self, producer, shape, kept):
         def note(error, message):
-            same(error, None)
+            assert error is None
             (self.erased if message.value() == b"x" else kept).append(message.offset())
 
         producer.list_topics(self.name)  # Otherwise the first record can wait a second for the metadata.
         for sign in shape:
             producer.produce(self.name, sign, partition=0, on_delivery=note)
-        same(producer.flush(SECONDS_MAX), 0)
-
-    def check_read(self, client):
-        reads = client.group_read(self.name, f"{self.name}.{client.name}", len(self.committed))
-        same([read.offset for read in reads], sorted(self.committed))
+        assert producer.flush(SECONDS_MAX) == 0
 
 
-def read_transactions(suite, broker, observer, clients):
+@pytest.fixture(scope="module", autouse=True)
+def unreported(lab):
+    """The report omits the requests of these tests, and those of `yeoul erase`."""
+    used = copy.deepcopy(lab.proxy.used)
+    yield
+    lab.proxy.used = used
+
+
+@pytest.fixture(scope="module")
+def transactions(lab):
     topic = ErasedTransactions()
-    if clients and suite.step(
-        f"{topic.name}: erase the starts of interleaved transactions", topic.prepare, broker, observer
-    ):
-        with ThreadPoolExecutor(len(clients)) as pool:
-            list(
-                pool.map(
-                    lambda client: suite.step(
-                        f"{client.name}: read_committed past erased records", topic.check_read, client
-                    ),
-                    clients,
-                )
-            )
+    topic.prepare(lab.broker, lab.observer)
+    return topic
 
 
-def run(suite, broker, proxy, observer, clients):
-    """The clients with the same codecs read one topic at the same time."""
-    read_transactions(suite, broker, observer, [client for client in clients if "read_committed" not in client.lacks])
-    for codecs in dict.fromkeys(tuple(codecs_of(client)) for client in clients):
-        topic = ErasedTopic(broker, codecs)
-        if suite.step(f"{topic.name}: erase first, last and whole batches, and a whole fetch", topic.prepare, observer):
-            suite.step(f"{topic.name}: Fetch version 4 gets no empty last batch", topic.check_end, observer)
-            proxy.on_request = topic.note
-            read_together(suite, topic, [client for client in clients if tuple(codecs_of(client)) == codecs])
+@pytest.fixture(scope="module")
+def committed_reads(lab, transactions):
+    """{client: the future of its reads}. The selected clients read at the same time."""
+
+    def read(started):
+        client = started.result().client
+        return client.group_read(transactions.name, f"{transactions.name}.{client.name}", len(transactions.committed))
+
+    with ThreadPoolExecutor(len(CLIENTS)) as pool:
+        return {name: pool.submit(read, lab.start(name)) for name in lab.selected(topic_name=transactions.name)}
 
 
-def read_together(suite, topic, clients):
-    with ThreadPoolExecutor(len(clients)) as pool:
-        readers = {
-            client.name: pool.submit(client.group_read, topic.name, f"erased.{client.name}", len(topic.kept) + 1)
-            for client in clients
-        }
-        suite.step(f"{topic.name}: a new record follows the erased last batches", topic.append_after, readers)
-        for name, reader in readers.items():
-            suite.step(f"{name}: read past erased records", topic.check_read, name, reader)
+@pytest.fixture(scope="module")
+def erased_topic(lab):
+    """A function that returns the topic for some codecs."""
+
+    @functools.cache
+    def with_codecs(codecs):
+        topic = ErasedTopic(lab.broker, codecs)
+        topic.prepare(lab.observer)
+        return topic
+
+    return with_codecs
+
+
+@pytest.fixture(scope="module")
+def read_together(lab):
+    """A function that lets the selected clients read a topic once. It returns the futures of `append_after` and of each client."""
+
+    @functools.cache
+    def read(topic):
+        clients = [lab.client(name) for name in lab.selected(codecs=topic.codecs)]
+        count = len(topic.kept) + 1
+        with pytest.MonkeyPatch.context() as patch, ThreadPoolExecutor(len(clients) + 1) as pool:
+            patch.setattr(lab.proxy, "on_request", topic.note)
+            readers = {
+                client.name: pool.submit(client.group_read, topic.name, f"erased.{client.name}", count)
+                for client in clients
+            }
+            return pool.submit(topic.append_after, readers), readers
+
+    return read
+
+
+def codecs_parameter(codecs):
+    names = [name for name in CLIENTS if CODECS_OF[name] == codecs]
+    return pytest.param(codecs, id=".".join(codecs), marks=pytest.mark.area(*names))
+
+
+@pytest.mark.parametrize(
+    ("client_name", "topic_name"), [client_parameter(name, ErasedTransactions.name) for name in ISOLATING_CLIENTS]
+)
+def test_read_committed_past_erased_records(transactions, committed_reads, client_name, topic_name):
+    reads = committed_reads[client_name].result()
+
+    assert [read.offset for read in reads] == sorted(transactions.committed), f"in {topic_name}"
+
+
+@pytest.mark.parametrize("codecs", [codecs_parameter(codecs) for codecs in dict.fromkeys(CODECS_OF.values())])
+def test_fetch_version_4_gets_no_empty_last_batch(erased_topic, codecs):
+    """kafka-python 2.0.2 uses version 4, and raises an IndexError at an empty last batch. Others need it to reach the end offset."""
+    responses = erased_topic(codecs).last_batch
+
+    found = {version: (row["error_code"], len(row["records"])) for version, row in responses.items()}
+    assert found == {4: (0, 0), 11: (0, HEADER_BYTES)}
+
+
+@pytest.mark.parametrize(("client_name", "codecs"), [client_parameter(*pair) for pair in CODECS_OF.items()])
+def test_read_past_erased_records(lab, erased_topic, read_together, client_name, codecs):
+    """First, last and whole batches are erased, and a whole fetch. A new record follows the erased last batches."""
+    topic, name = erased_topic(codecs), lab.client(client_name).name
+
+    appended, readers = read_together(topic)
+
+    reader = readers[name]
+    assert topic.fetches_at_end[name], (
+        f"this client did not reach the end, so the others may time out too: {reader.exception()}"
+    )
+    assert [read.offset for read in reader.result()] == [read.offset for read in topic.kept]
+    assert reader.result() == topic.kept
+    appended.result()

@@ -1,13 +1,13 @@
 """Runs Apache Kafka's command-line tools for groups, partitions and leaders, and checks their output."""
 
 import tempfile
-from pathlib import Path
+from contextlib import closing, contextmanager
 
 from confluent_kafka import Consumer, Producer, TopicPartition
 
-from tests.harness.checks import check, wait_until
+from tests.compatibility.clients.lab import with_tools
+from tests.harness.checks import wait_until
 
-TOPIC, OTHER, GROUP = "aged", "aged-other", "operated"
 PARTITIONS = 3
 RECORDS = 30
 FIRST_TIMESTAMP = 1_700_000_000_000
@@ -19,188 +19,203 @@ def rows(said):
     return [line.split() for line in said.splitlines() if line.strip()]
 
 
-def new_offsets(said):
-    """Returns {partition: offset} from the output of an offset reset."""
-    return {int(row[2]): int(row[3]) for row in rows(said) if row[:2] == [GROUP, TOPIC]}
+def client_settings(tools):
+    """The client id keeps the requests out of the report."""
+    return {"bootstrap.servers": tools.bootstrap, "client.id": "operators"}
 
 
-class Operators:
-    """The checks. Each calls the tools through one function."""
+def empty_topic(tools, topic, partitions=1):
+    tools.run(
+        "TopicCommand", "--create", "--topic", topic, "--partitions", str(partitions), "--config", "retention.ms=-1"
+    )
+    return topic
 
-    def __init__(self, tools):
-        self.tools = tools
-        self.member = None
 
-    def groups(self, *arguments):
-        return self.tools.run(GROUPS, *arguments)
+def aged_topic(tools, topic):
+    """Creates a topic with compressed batches, whose timestamps are one second apart."""
+    empty_topic(tools, topic, PARTITIONS)
+    producer = Producer(
+        client_settings(tools) | {"enable.idempotence": True, "compression.type": "gzip", "linger.ms": 200}
+    )
+    for number in range(RECORDS):
+        producer.produce(topic, f"{number}", partition=number % PARTITIONS, timestamp=FIRST_TIMESTAMP + number * 1000)
+    assert producer.flush(30) == 0, "not all records were sent"
+    return topic
 
-    def prepare(self):
-        """Writes compressed batches with timestamps one second apart, and starts a member that reads some of them."""
-        for topic, partitions in ((TOPIC, PARTITIONS), (OTHER, 1)):
-            self.tools.run(
-                "TopicCommand",
-                "--create",
-                "--topic",
-                topic,
-                "--partitions",
-                str(partitions),
-                "--config",
-                "retention.ms=-1",
-            )
-        who = {"bootstrap.servers": self.tools.bootstrap, "client.id": "operators"}
-        producer = Producer({**who, "enable.idempotence": True, "compression.type": "gzip", "linger.ms": 200})
-        for number in range(RECORDS):
-            producer.produce(
-                TOPIC, f"{number}", partition=number % PARTITIONS, timestamp=FIRST_TIMESTAMP + number * 1000
-            )
-        check(producer.flush(30) == 0, "not all records were sent")
-        self.member = Consumer({**who, "group.id": GROUP, "enable.auto.commit": False})
-        self.member.subscribe([TOPIC])
-        wait_until(self.has_joined, 30, "the member has its partitions assigned", pause=0)
-        places = [TopicPartition(TOPIC, partition, 4 + partition) for partition in range(PARTITIONS)]
-        self.member.commit(offsets=places, asynchronous=False)
 
-    def has_joined(self):
-        self.member.poll(0.1)
-        return len(self.member.assignment()) == PARTITIONS
+@contextmanager
+def member_of(tools, group, topic):
+    """During the block, the group has a member. It has committed a part of each partition."""
+    with closing(Consumer(client_settings(tools) | {"group.id": group, "enable.auto.commit": False})) as member:
 
-    def described(self):
-        """Lists a group with a member by state and type, and describes it in every way."""
-        check(
-            [GROUP, "Stable"] in rows(self.groups("--list", "--state", "stable")), "the group is not listed as stable"
-        )
-        check(
-            [GROUP, "Classic"] in rows(self.groups("--list", "--type", "classic")), "the group is not listed as classic"
-        )
-        check([GROUP, "Empty"] not in rows(self.groups("--list", "--state", "Empty")), "the group is listed as empty")
-        described = [row[:6] for row in rows(self.groups("--describe", "--group", GROUP))[1:]]
-        wanted = [[GROUP, TOPIC, str(p), str(4 + p), "10", str(6 - p)] for p in range(PARTITIONS)]
-        check(described == wanted, f"the offsets are {described}")
-        members = rows(self.groups("--describe", "--group", GROUP, "--members", "--verbose"))[1:]
-        check([row[4] for row in members] == ["3"] and f"{TOPIC}:0,1,2" in members[0], f"the members are {members}")
-        state = rows(self.groups("--describe", "--group", GROUP, "--state"))[1]
-        check(state[-3:] == ["range", "Stable", "1"], f"the state is {state}")
-        check("Group nope not found." in self.groups("--describe", "--group", "nope"), "an unknown group is described")
+        def has_joined():
+            member.poll(0.1)
+            return len(member.assignment()) == PARTITIONS
 
-    def protected(self):
-        """Checks that a group with a member cannot be deleted or reset."""
-        check(
-            "The group is not empty." in self.groups("--delete", "--group", GROUP), "a group with a member was deleted"
-        )
-        said = self.groups("--reset-offsets", "--group", GROUP, "--topic", TOPIC, "--to-earliest", "--execute")
-        check("the current state is Stable" in said, f"the reset printed {said!r}")
-        said = self.groups("--delete-offsets", "--group", GROUP, "--topic", TOPIC)
-        check(said.count("GroupSubscribedToTopicException") == PARTITIONS, f"deleting offsets printed {said!r}")
-        self.member.close()
+        member.subscribe([topic])
+        wait_until(has_joined, 30, "the member has its partitions assigned", pause=0)
+        places = [TopicPartition(topic, partition, 4 + partition) for partition in range(PARTITIONS)]
+        member.commit(offsets=places, asynchronous=False)
+        yield
 
-    def reset(self):
-        """Resets offsets in every way."""
-        with tempfile.TemporaryDirectory() as home:
-            plan = Path(home) / "plan.csv"
-            plan.write_text(f'"{TOPIC}",0,1\n"{TOPIC}",2,2\n')
-            ways = [
-                (["--topic", TOPIC, "--to-earliest"], {0: 0, 1: 0, 2: 0}),
-                (["--topic", f"{TOPIC}:0,1", "--to-offset", "7"], {0: 7, 1: 7}),
-                (["--topic", TOPIC, "--shift-by", "2"], {0: 9, 1: 9, 2: 2}),
-                (["--topic", TOPIC, "--shift-by", "-100"], {0: 0, 1: 0, 2: 0}),
-                (["--topic", TOPIC, "--to-datetime", "2023-11-14T22:13:30.000"], {0: 4, 1: 3, 2: 3}),
-                (["--all-topics", "--to-current"], {0: 4, 1: 3, 2: 3}),
-                (["--topic", TOPIC, "--by-duration", "PT1M"], {0: 10, 1: 10, 2: 10}),
-                (["--topic", TOPIC, "--to-latest"], {0: 10, 1: 10, 2: 10}),
-                (["--from-file", str(plan)], {0: 1, 2: 2}),
-            ]
-            for arguments, wanted in ways:
-                said = self.groups("--reset-offsets", "--group", GROUP, *arguments, "--execute")
-                check(new_offsets(said) == wanted, f"{arguments} printed {said!r}")
-        described = {
-            int(row[2]): row[3] for row in rows(self.groups("--describe", "--group", GROUP))[1:] if row[1] == TOPIC
-        }
-        check(described == {0: "1", 1: "10", 2: "2"}, f"the offsets are {described}")
-        return f"{len(ways)} ways"
 
-    def forgotten(self):
-        """Deletes the offsets of a partition, then the group."""
-        said = self.groups("--delete-offsets", "--group", GROUP, "--topic", f"{TOPIC}:0")
-        check(rows(said)[-1] == [TOPIC, "0", "Successful"], f"deleting offsets printed {said!r}")
-        left = [row[2] for row in rows(self.groups("--describe", "--group", GROUP))[1:] if row[1] == TOPIC]
-        check(left == ["1", "2"], f"the remaining offsets are of partitions {left}")
-        check("was successful" in self.groups("--delete", "--group", GROUP), "the group was not deleted")
-        check(
-            "The group id does not exist." in self.groups("--delete", "--group", GROUP), "the group was deleted twice"
-        )
+def former_group(tools, group, topic):
+    """Creates a group with offsets, but without members."""
+    with member_of(tools, group, topic):
+        return group
 
-    def partitions(self):
-        """Adds partitions, and describes selected topics."""
-        alter = ["TopicCommand", "--alter", "--topic", OTHER, "--partitions"]
-        self.tools.run(*alter, "3")
-        check(
-            "Topic already has 3 partition(s)." in self.tools.refused(*alter, "3"),
-            "the same partition count was accepted",
-        )
-        check("2 would not be an increase." in self.tools.refused(*alter, "2"), "a lower partition count was accepted")
-        self.tools.run(*alter, "5", "--replica-assignment", "1,1,1,1,1")
-        said = self.tools.refused(*alter, "6", "--replica-assignment", "1,1,1,1,1,7")
-        check("broker 7, but no such broker is registered" in said, f"with an unknown broker it printed {said!r}")
-        pages = self.tools.run(
-            "TopicCommand", "--describe", "--topic", OTHER, "--partition-size-limit-per-response", "2"
-        )
-        check(pages.count("Leader: 1\tReplicas: 1\tIsr: 1\tElr: \tLastKnownElr: ") == 5, f"describe printed {pages!r}")
-        for which in ("--under-replicated-partitions", "--unavailable-partitions", "--under-min-isr-partitions"):
-            check(not self.tools.run("TopicCommand", "--describe", which).strip(), f"{which} lists something")
-        at_min = self.tools.run("TopicCommand", "--describe", "--at-min-isr-partitions")
-        check(at_min.count(f"Topic: {OTHER}\t") == 5, f"--at-min-isr-partitions printed {at_min!r}")
-        overrides = self.tools.run("TopicCommand", "--describe", "--topics-with-overrides", "--exclude-internal")
-        check(
-            "retention.ms=-1" in overrides and "__consumer_offsets" not in overrides, f"the overrides are {overrides!r}"
-        )
 
-    def times(self):
-        """Reads offsets for every special time, and by timestamps within compressed batches."""
-        wanted = {
-            "earliest": [0, 0, 0],
-            "latest": [10, 10, 10],
-            "max-timestamp": [9, 9, 9],
-            "earliest-local": [0, 0, 0],
-            "latest-tiered": [],
-            "earliest-pending-upload": [],
-            str(FIRST_TIMESTAMP + 10_000): [4, 3, 3],
-            str(FIRST_TIMESTAMP + RECORDS * 1000): [],
-        }
-        for when, offsets in wanted.items():
-            said = self.tools.run("GetOffsetShell", "--topic", TOPIC, "--time", when).split()
-            check(
-                said == [f"{TOPIC}:{p}:{offset}" for p, offset in enumerate(offsets)], f"for {when} it printed {said}"
-            )
-        some = sorted(self.tools.run("GetOffsetShell", "--topic-partitions", f"{TOPIC}:1-2,{OTHER}:0").split())
-        check(some == [f"{OTHER}:0:0", f"{TOPIC}:1:10"], f"for partitions it printed {some}")
-        return f"{len(wanted)} times"
+def description(tools, group, *flags):
+    """The rows below the head of the table."""
+    return rows(tools.run(GROUPS, "--describe", "--group", group, *flags))[1:]
 
-    def leaders(self):
-        """Requests elections that are not needed, and one for an unknown topic."""
-        elect = ["LeaderElectionCommand", "--election-type"]
-        check(not self.tools.run(*elect, "preferred", "--all-topic-partitions").strip(), "an election was needed")
-        for kind in ("preferred", "unclean"):
-            said = self.tools.run(*elect, kind, "--topic", TOPIC, "--partition", "0")
-            check(f"Valid replica already elected for partitions {TOPIC}-0" in said, f"{kind} printed {said!r}")
-        said = self.tools.refused(*elect, "preferred", "--topic", "nope", "--partition", "0")
-        check("No such topic as nope" in said, f"with an unknown topic it printed {said!r}")
 
-    def producers(self):
-        """Describes the idempotent producer of a partition."""
-        said = rows(self.tools.run("TransactionsCommand", "describe-producers", "--topic", TOPIC, "--partition", "0"))
-        last = str(FIRST_TIMESTAMP + 27_000)
-        check(len(said) == 2 and said[1][1:] == ["0", "-1", "9", last, "None"], f"it printed {said}")
+@with_tools
+def test_kafka_tools_describe_a_group(tools):
+    group, topic = "described", aged_topic(tools, "aged-described")
 
-    def checks(self):
-        """(title, action)"""
-        return [
-            ("records and a member", self.prepare),
-            ("describe a group", self.described),
-            ("a group with members is protected", self.protected),
-            ("reset offsets", self.reset),
-            ("delete offsets and groups", self.forgotten),
-            ("add and describe partitions", self.partitions),
-            ("offsets by time", self.times),
-            ("elect leaders", self.leaders),
-            ("describe producers", self.producers),
-        ]
+    with member_of(tools, group, topic):
+        assert [group, "Stable"] in rows(tools.run(GROUPS, "--list", "--state", "stable"))
+        assert [group, "Classic"] in rows(tools.run(GROUPS, "--list", "--type", "classic"))
+        assert [group, "Empty"] not in rows(tools.run(GROUPS, "--list", "--state", "Empty"))
+
+        offsets = [row[:6] for row in description(tools, group)]
+        assert offsets == [[group, topic, str(p), str(4 + p), "10", str(6 - p)] for p in range(PARTITIONS)]
+
+        members = description(tools, group, "--members", "--verbose")
+        assert [row[4] for row in members] == ["3"]
+        assert f"{topic}:0,1,2" in members[0]
+
+        state = description(tools, group, "--state")[0]
+        assert state[-3:] == ["range", "Stable", "1"]
+
+    assert "Group nope not found." in tools.run(GROUPS, "--describe", "--group", "nope")
+
+
+@with_tools
+def test_kafka_tools_a_group_with_members_is_protected(tools):
+    group, topic = "protected", aged_topic(tools, "aged-protected")
+
+    with member_of(tools, group, topic):
+        assert "The group is not empty." in tools.run(GROUPS, "--delete", "--group", group)
+
+        said = tools.run(GROUPS, "--reset-offsets", "--group", group, "--topic", topic, "--to-earliest", "--execute")
+        assert "the current state is Stable" in said
+
+        said = tools.run(GROUPS, "--delete-offsets", "--group", group, "--topic", topic)
+        assert said.count("GroupSubscribedToTopicException") == PARTITIONS, said
+
+
+@with_tools
+def test_kafka_tools_reset_offsets(tools):
+    """Each reset starts at the offsets of the previous one."""
+    topic = aged_topic(tools, "aged-reset")
+    group = former_group(tools, "reset", topic)
+
+    def reset(*flags):
+        said = tools.run(GROUPS, "--reset-offsets", "--group", group, *flags, "--execute")
+        return {int(row[2]): int(row[3]) for row in rows(said) if row[:2] == [group, topic]}
+
+    assert reset("--topic", topic, "--to-earliest") == {0: 0, 1: 0, 2: 0}
+    assert reset("--topic", f"{topic}:0,1", "--to-offset", "7") == {0: 7, 1: 7}
+    assert reset("--topic", topic, "--shift-by", "2") == {0: 9, 1: 9, 2: 2}
+    assert reset("--topic", topic, "--shift-by", "-100") == {0: 0, 1: 0, 2: 0}
+    assert reset("--topic", topic, "--to-datetime", "2023-11-14T22:13:30.000") == {0: 4, 1: 3, 2: 3}
+    assert reset("--all-topics", "--to-current") == {0: 4, 1: 3, 2: 3}
+    assert reset("--topic", topic, "--by-duration", "PT1M") == {0: 10, 1: 10, 2: 10}
+    assert reset("--topic", topic, "--to-latest") == {0: 10, 1: 10, 2: 10}
+    with tempfile.NamedTemporaryFile("w", suffix=".csv") as plan:
+        print(f'"{topic}",0,1\n"{topic}",2,2', file=plan, flush=True)
+        assert reset("--from-file", plan.name) == {0: 1, 2: 2}
+
+    described = {int(row[2]): row[3] for row in description(tools, group) if row[1] == topic}
+    assert described == {0: "1", 1: "10", 2: "2"}
+
+
+@with_tools
+def test_kafka_tools_delete_offsets_and_groups(tools):
+    topic = aged_topic(tools, "aged-forgotten")
+    group = former_group(tools, "forgotten", topic)
+
+    said = tools.run(GROUPS, "--delete-offsets", "--group", group, "--topic", f"{topic}:0")
+    assert rows(said)[-1] == [topic, "0", "Successful"]
+    assert [row[2] for row in description(tools, group) if row[1] == topic] == ["1", "2"]
+
+    assert "was successful" in tools.run(GROUPS, "--delete", "--group", group)
+    assert "The group id does not exist." in tools.run(GROUPS, "--delete", "--group", group)
+
+
+@with_tools
+def test_kafka_tools_add_and_describe_partitions(tools):
+    topic = empty_topic(tools, "grown")
+    # A group makes the broker create the internal topic that a description must exclude.
+    former_group(tools, "bystander", aged_topic(tools, "aged-bystander"))
+    alter = ["TopicCommand", "--alter", "--topic", topic, "--partitions"]
+    describe = ["TopicCommand", "--describe"]
+
+    tools.run(*alter, "3")
+    assert "Topic already has 3 partition(s)." in tools.refused(*alter, "3")
+    assert "2 would not be an increase." in tools.refused(*alter, "2")
+
+    tools.run(*alter, "5", "--replica-assignment", "1,1,1,1,1")
+    said = tools.refused(*alter, "6", "--replica-assignment", "1,1,1,1,1,7")
+    assert "broker 7, but no such broker is registered" in said
+
+    pages = tools.run(*describe, "--topic", topic, "--partition-size-limit-per-response", "2")
+    assert pages.count("Leader: 1\tReplicas: 1\tIsr: 1\tElr: \tLastKnownElr: ") == 5, pages
+
+    for which in ("--under-replicated-partitions", "--unavailable-partitions", "--under-min-isr-partitions"):
+        assert not tools.run(*describe, which).strip(), f"{which} lists something"
+    at_min = tools.run(*describe, "--at-min-isr-partitions")
+    assert at_min.count(f"Topic: {topic}\t") == 5, at_min
+
+    overrides = tools.run(*describe, "--topics-with-overrides", "--exclude-internal")
+    assert "retention.ms=-1" in overrides
+    assert "__consumer_offsets" not in overrides
+
+
+@with_tools
+def test_kafka_tools_offsets_by_time(tools):
+    """Every special time, and timestamps within compressed batches."""
+    topic, other = aged_topic(tools, "aged"), empty_topic(tools, "aged-other")
+    wanted = {
+        "earliest": [0, 0, 0],
+        "latest": [10, 10, 10],
+        "max-timestamp": [9, 9, 9],
+        "earliest-local": [0, 0, 0],
+        "latest-tiered": [],
+        "earliest-pending-upload": [],
+        str(FIRST_TIMESTAMP + 10_000): [4, 3, 3],
+        str(FIRST_TIMESTAMP + RECORDS * 1000): [],
+    }
+
+    for when, offsets in wanted.items():
+        said = tools.run("GetOffsetShell", "--topic", topic, "--time", when).split()
+        assert said == [f"{topic}:{p}:{offset}" for p, offset in enumerate(offsets)], f"for {when}"
+
+    some = tools.run("GetOffsetShell", "--topic-partitions", f"{topic}:1-2,{other}:0").split()
+    assert sorted(some) == [f"{other}:0:0", f"{topic}:1:10"]
+
+
+@with_tools
+def test_kafka_tools_elect_leaders(tools):
+    topic = aged_topic(tools, "aged-elected")
+    elect = ["LeaderElectionCommand", "--election-type"]
+
+    assert not tools.run(*elect, "preferred", "--all-topic-partitions").strip(), "an election was needed"
+
+    for kind in ("preferred", "unclean"):
+        said = tools.run(*elect, kind, "--topic", topic, "--partition", "0")
+        assert f"Valid replica already elected for partitions {topic}-0" in said
+
+    assert "No such topic as nope" in tools.refused(*elect, "preferred", "--topic", "nope", "--partition", "0")
+
+
+@with_tools
+def test_kafka_tools_describe_producers(tools):
+    topic = aged_topic(tools, "aged-produced")
+
+    said = rows(tools.run("TransactionsCommand", "describe-producers", "--topic", topic, "--partition", "0"))
+
+    assert len(said) == 2
+    assert said[1][1:] == ["0", "-1", "9", str(FIRST_TIMESTAMP + 27_000), "None"]

@@ -42,13 +42,12 @@ because clients send them only if a check takes long enough.
 
 @dataclass
 class Results:
-    """The results with one broker: the description of each client, the outcome of each check, the newest version of each API by client, and
-    the calls of Kafka's command lines."""
+    """The results with one broker: the description of each client, the outcome of each check,
+    and the newest version of each API by client."""
 
     told: dict
     outcomes: dict
     used: dict
-    called: list
 
 
 def table(head, rows):

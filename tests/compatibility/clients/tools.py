@@ -1,12 +1,11 @@
-"""Runs Apache Kafka's command-line tools against the broker."""
+"""Runs Apache Kafka's command-line tools for topics and records against the broker."""
 
 import json
 import re
 
-from tests.harness.checks import check
+from tests.compatibility.clients.lab import with_tools
 
-TOPIC = "by-tools"
-ALONE = {"VerifiableProducer", "VerifiableConsumer"}
+CONSUMER = "consumer.ConsoleConsumer"
 LINES = [f"key{number % 7}\tline {number}" for number in range(200)]
 
 
@@ -15,138 +14,113 @@ def events(said):
     return [json.loads(line) for line in said.splitlines() if line.startswith("{")]
 
 
-class Tools:
-    """Runs a tool and returns its output as text."""
+def create(tools, topic):
+    """Creates a topic with 4 partitions, and returns the tool's output."""
+    return tools.run(
+        "TopicCommand", "--create", "--topic", topic, "--partitions", "4", "--config", "retention.ms=86400000"
+    )
 
-    def __init__(self, bootstrap, jvm):
-        self.bootstrap = bootstrap
-        self.jvm = jvm
 
-    def call(self, name, arguments, stdin=""):
-        """Runs a tool and returns exit code, standard output and standard error."""
-        call = self.jvm.call_alone if name in ALONE else self.jvm.call
-        return call(f"org.apache.kafka.tools.{name}", ["--bootstrap-server", self.bootstrap, *arguments], stdin)
+def topic_with_lines(tools, topic):
+    """Creates a topic, and fills it with the console producer."""
+    create(tools, topic)
+    flags = ["--reader-property", "parse.key=true", "--compression-codec", "zstd"]
+    tools.run("ConsoleProducer", "--topic", topic, *flags, stdin="\n".join(LINES) + "\n")
+    return topic
 
-    def run(self, name, *arguments, stdin=""):
-        """The standard output of a tool that must succeed."""
-        code, out, error = self.call(name, arguments, stdin)
-        check(code == 0, f"{name} exited with {code}: {out[-300:]}{error[-600:]}")
-        return out
 
-    def refused(self, name, *arguments):
-        """The error message of a tool that must fail."""
-        code, out, _ = self.call(name, arguments)
-        check(code == 1, f"{name} {arguments} exited with {code}: {out[-300:]}")
-        return out
+def limits(count):
+    """The flags that end the console consumer."""
+    return ["--max-messages", str(count), "--timeout-ms", "30000"]
 
-    def topics(self):
-        """Creates a topic, fails to create it again, lists it and describes it."""
-        created = self.run(
-            "TopicCommand", "--create", "--topic", TOPIC, "--partitions", "4", "--config", "retention.ms=86400000"
-        )
-        check(created.strip() == f"Created topic {TOPIC}.", f"create printed {created!r}")
-        self.run("TopicCommand", "--create", "--if-not-exists", "--topic", TOPIC)
-        check(TOPIC in self.run("TopicCommand", "--list").split(), "the topic is not listed")
-        described = self.run("TopicCommand", "--describe", "--topic", TOPIC)
-        check(
-            "PartitionCount: 4" in described and "retention.ms=86400000" in described, f"describe printed {described!r}"
-        )
-        check(described.count("Leader: 1\tReplicas: 1\tIsr: 1") == 4, f"describe printed {described!r}")
 
-    def console(self):
-        """Writes lines and reads them, in order for each key."""
-        self.run(
-            "ConsoleProducer",
-            "--topic",
-            TOPIC,
-            "--reader-property",
-            "parse.key=true",
-            "--compression-codec",
-            "zstd",
-            stdin="\n".join(LINES) + "\n",
-        )
-        out = self.run(
-            "consumer.ConsoleConsumer",
-            "--topic",
-            TOPIC,
-            "--from-beginning",
-            "--max-messages",
-            str(len(LINES)),
-            "--timeout-ms",
-            "30000",
-            "--formatter-property",
-            "print.key=true",
-        )
-        came = out.splitlines()
-        check(sorted(came) == sorted(LINES), f"{len(came)} lines were read")
-        for key in {line.split("\t")[0] for line in LINES}:
-            sent = [line for line in LINES if line.startswith(key + "\t")]
-            check([line for line in came if line.startswith(key + "\t")] == sent, f"{key} is out of order")
+@with_tools
+def test_kafka_tools_topics(tools):
+    topic = "by-tools"
 
-    def group(self):
-        """Reads with a group of the console consumer in two parts."""
-        arguments = ["--topic", TOPIC, "--group", "console", "--command-property", "auto.offset.reset=earliest"]
-        first = self.run(
-            "consumer.ConsoleConsumer", *arguments, "--max-messages", "120", "--timeout-ms", "30000"
-        ).splitlines()
-        rest = self.run(
-            "consumer.ConsoleConsumer", *arguments, "--max-messages", "80", "--timeout-ms", "30000"
-        ).splitlines()
-        values = sorted(line.split("\t")[1] for line in LINES)
-        check(sorted([*first, *rest]) == values, f"{len(first)} and {len(rest)} lines")
+    assert create(tools, topic).strip() == f"Created topic {topic}."
+    tools.run("TopicCommand", "--create", "--if-not-exists", "--topic", topic)
+    assert topic in tools.run("TopicCommand", "--list").split()
 
-    def offsets(self):
-        """Compares the sum of the end offsets with the number of lines."""
-        out = self.run("GetOffsetShell", "--topic", TOPIC)
-        ends = re.findall(rf"^{TOPIC}:\d+:(\d+)$", out, re.MULTILINE)
-        check(len(ends) == 4 and sum(map(int, ends)) == len(LINES), f"offsets are {out!r}")
+    described = tools.run("TopicCommand", "--describe", "--topic", topic)
+    assert "PartitionCount: 4" in described
+    assert "retention.ms=86400000" in described
+    assert described.count("Leader: 1\tReplicas: 1\tIsr: 1") == 4
 
-    def verifiable(self):
-        """Reads the records of the verifiable producer with the verifiable consumer."""
-        out = self.run("VerifiableProducer", "--topic", TOPIC, "--max-messages", "500", "--acks", "-1")
-        acked = [event["acked"] for event in events(out) if event["name"] == "tool_data"]
-        check(acked == [500], f"the producer printed {out[-300:]}")
-        total = len(LINES) + 500
-        arguments = ["--group-id", "verify", "--reset-policy", "earliest", "--max-messages", str(total)]
-        read = events(self.run("VerifiableConsumer", "--topic", TOPIC, *arguments))
-        consumed = sum(event["count"] for event in read if event["name"] == "records_consumed")
-        check(consumed >= total, f"the consumer read {consumed} of {total}")
 
-    def performance(self):
-        """Runs the performance tool as a smoke test."""
-        out = self.run(
-            "ProducerPerformance",
-            "--topic",
-            TOPIC,
-            "--num-records",
-            "20000",
-            "--record-size",
-            "200",
-            "--throughput",
-            "-1",
-        )
-        check("20000 records sent" in out, f"it printed {out[-300:]}")
+@with_tools
+def test_kafka_tools_console_producer_and_consumer(tools):
+    topic = topic_with_lines(tools, "by-console")
+    flags = ["--from-beginning", *limits(len(LINES)), "--formatter-property", "print.key=true"]
 
-    def versions(self):
-        """Lists every API with its versions. Kafka's tool must know all of them."""
-        out = self.run("BrokerApiVersionsCommand")
-        check("Produce(0)" in out and "UNKNOWN" not in out, f"it printed {out[:400]}")
-        return f"{out.count('usable')} APIs usable"
+    came = tools.run(CONSUMER, "--topic", topic, *flags).splitlines()
 
-    def delete(self):
-        """Deletes the topic."""
-        self.run("TopicCommand", "--delete", "--topic", TOPIC)
-        check(TOPIC not in self.run("TopicCommand", "--list").split(), "the topic is still listed")
+    assert sorted(came) == sorted(LINES)
+    for key in {line.split("\t")[0] for line in LINES}:
+        sent = [line for line in LINES if line.startswith(key + "\t")]
+        assert [line for line in came if line.startswith(key + "\t")] == sent, f"{key} is out of order"
 
-    def checks(self):
-        """(title, action)"""
-        return [
-            ("topics", self.topics),
-            ("console producer and consumer", self.console),
-            ("console consumer in a group", self.group),
-            ("get offsets", self.offsets),
-            ("verifiable producer and consumer", self.verifiable),
-            ("producer performance", self.performance),
-            ("broker api versions", self.versions),
-            ("delete", self.delete),
-        ]
+
+@with_tools
+def test_kafka_tools_console_consumer_in_a_group(tools):
+    topic = topic_with_lines(tools, "by-group")
+    flags = ["--topic", topic, "--group", "console", "--command-property", "auto.offset.reset=earliest"]
+
+    first = tools.run(CONSUMER, *flags, *limits(120)).splitlines()
+    rest = tools.run(CONSUMER, *flags, *limits(80)).splitlines()
+
+    assert sorted([*first, *rest]) == sorted(line.split("\t")[1] for line in LINES)
+
+
+@with_tools
+def test_kafka_tools_get_offsets(tools):
+    topic = topic_with_lines(tools, "by-offsets")
+
+    out = tools.run("GetOffsetShell", "--topic", topic)
+
+    ends = re.findall(rf"^{topic}:\d+:(\d+)$", out, re.MULTILINE)
+    assert len(ends) == 4, out
+    assert sum(map(int, ends)) == len(LINES)
+
+
+@with_tools
+def test_kafka_tools_verifiable_producer_and_consumer(tools):
+    topic = topic_with_lines(tools, "by-verifiable")
+    total = len(LINES) + 500
+
+    out = tools.run("VerifiableProducer", "--topic", topic, "--max-messages", "500", "--acks", "-1")
+    acked = [event["acked"] for event in events(out) if event["name"] == "tool_data"]
+    assert acked == [500], f"the producer printed {out[-300:]}"
+
+    flags = ["--group-id", "verify", "--reset-policy", "earliest", "--max-messages", str(total)]
+    read = events(tools.run("VerifiableConsumer", "--topic", topic, *flags))
+    consumed = sum(event["count"] for event in read if event["name"] == "records_consumed")
+    assert consumed >= total
+
+
+@with_tools
+def test_kafka_tools_producer_performance(tools):
+    create(tools, "by-performance")
+    flags = ["--num-records", "20000", "--record-size", "200", "--throughput", "-1"]
+
+    out = tools.run("ProducerPerformance", "--topic", "by-performance", *flags)
+
+    assert "20000 records sent" in out
+
+
+@with_tools
+def test_kafka_tools_broker_api_versions(tools):
+    """Kafka's tool must know all APIs of the broker."""
+    out = tools.run("BrokerApiVersionsCommand")
+
+    assert "Produce(0)" in out
+    assert "UNKNOWN" not in out
+
+
+@with_tools
+def test_kafka_tools_delete(tools):
+    topic = topic_with_lines(tools, "by-deletion")
+
+    tools.run("TopicCommand", "--delete", "--topic", topic)
+
+    assert topic not in tools.run("TopicCommand", "--list").split()

@@ -1,17 +1,25 @@
 """The checks of transactions. librdkafka reads the transactions of each client, and writes transactions for it.
 
-An adapter's `transactional(transactional_id)` returns a producer. Its methods wait for the broker and raise its errors:
-
-    begin()    send(topic, partition, text)    commit()    abort()    close()
-    consume(topic) reads the only record of a topic, and adds its offset to the transaction. The group's name is the transactional id
+In each check, the topic, the group and the transactional id have the same name.
 """
 
 import re
 from contextlib import closing
 
-from tests.compatibility.clients import with_confluent
-from tests.compatibility.clients.scenario import PARTITIONS, Check, Record
-from tests.harness.checks import Failure, check, wait_until
+from tests.compatibility.clients.lab import for_each_client
+from tests.harness.checks import Failure, wait_until
+from tests.harness.clients import with_confluent
+from tests.harness.clients.records import PARTITIONS, Record
+
+
+class Peer(with_confluent.Client):
+    """Its client id keeps its requests out of the report."""
+
+    name = "peer"
+
+
+def peer_of(scenario):
+    return Peer(scenario.client.bootstrap, scenario.client.cluster_id)
 
 
 def write(producer, topic, text):
@@ -24,97 +32,87 @@ def write(producer, topic, text):
 def check_texts(reads, *expected):
     for partition in range(PARTITIONS):
         found = tuple(read.record.value.decode() for read in reads if read.record.partition == partition)
-        check(found == expected, f"partition {partition} contains {found}, expected {expected}")
+        assert found == expected, f"in partition {partition}"
 
 
 def check_fenced(action):
     try:
         action()
     except Exception as error:  # each client has its own classes
-        check(re.search("fenced|epoch", repr(error), re.IGNORECASE), f"the old producer failed with {error!r}")
+        assert re.search("fenced|epoch", repr(error), re.IGNORECASE), f"the old producer failed with {error!r}"
     else:
         raise Failure("the old producer is not fenced")
 
 
-class Peer(with_confluent.Client):
-    """Its client id keeps its requests out of the report."""
+def check_committed(scenario, name, *texts):
+    """The coordinator writes the markers after it has answered the producer."""
+    wait_until(
+        lambda: scenario.observer.transaction_state(name).startswith("Complete"),
+        30,
+        f"the transaction of {name} is complete",
+    )
+    check_texts(peer_of(scenario).read_all(name), *texts)
 
-    name = "peer"
+
+@for_each_client("transactions: commit and abort", needs=["transactional"])
+def test_transactions_commit_and_abort(scenario):
+    name = scenario.new_topic("outcomes")
+
+    with closing(scenario.client.transactional(name)) as producer:
+        write(producer, name, "first")
+        check_texts(peer_of(scenario).read_all(name))
+        producer.commit()
+        write(producer, name, "aborted")
+        producer.abort()
+        write(producer, name, "last")
+        producer.commit()
+
+    check_committed(scenario, name, "first", "last")
 
 
-class Transactions:
-    """In each check, the topic, the group and the transactional id have the same name."""
+@for_each_client("transactions: a new producer fences the old producer", needs=["transactional"])
+def test_transactions_a_new_producer_fences_the_old_producer(scenario):
+    name = scenario.new_topic("fenced")
 
-    def __init__(self, client, observer):
-        self.client, self.observer = client, observer
-        self.peer = Peer(client.bootstrap, client.cluster_id)
+    with closing(scenario.client.transactional(name)) as old:
+        write(old, name, "old")
+        with closing(scenario.client.transactional(name)) as new:
+            write(new, name, "new")
+            check_fenced(old.commit)
+            new.commit()
 
-    def checks(self):
-        return [
-            Check("transactions: commit and abort", ("transactional",), self.commit_and_abort),
-            Check("transactions: a new producer fences the old producer", ("transactional",), self.fence),
-            Check("transactions: offsets of a group", ("transactional",), self.offsets),
-            Check("transactions: read_committed", ("read_committed",), self.read_committed),
-        ]
+    check_committed(scenario, name, "new")
 
-    def create(self, prefix):
-        name = f"{prefix}.{self.client.name}"
-        self.observer.create(name, PARTITIONS, {})
-        return name
 
-    def check_committed(self, name, *texts):
-        """The coordinator writes the markers after it has answered the producer."""
-        wait_until(
-            lambda: self.observer.transaction_state(name).startswith("Complete"),
-            30,
-            f"the transaction of {name} is complete",
-        )
-        check_texts(self.peer.read_all(name), *texts)
+@for_each_client("transactions: offsets of a group", needs=["transactional"])
+def test_transactions_offsets_of_a_group(scenario):
+    """After the abort, the second member must receive the record again."""
+    name, source = scenario.new_topic("offsets"), scenario.new_topic("source")
+    peer_of(scenario).produce(source, "none", [Record(0, None, None, b"input")])
 
-    def commit_and_abort(self):
-        name = self.create("outcomes")
-        with closing(self.client.transactional(name)) as producer:
-            write(producer, name, "first")
-            check_texts(self.peer.read_all(name))
-            producer.commit()
-            write(producer, name, "aborted")
-            producer.abort()
-            write(producer, name, "last")
-            producer.commit()
-        self.check_committed(name, "first", "last")
+    for outcome, texts, expected in [("abort", [], -1), ("commit", ["output"], 1)]:
+        with closing(scenario.client.transactional(name)) as producer:
+            write(producer, name, "output")
+            producer.consume(source)
+            getattr(producer, outcome)()
 
-    def fence(self):
-        name = self.create("fenced")
-        with closing(self.client.transactional(name)) as old:
-            write(old, name, "old")
-            with closing(self.client.transactional(name)) as new:
-                write(new, name, "new")
-                check_fenced(old.commit)
-                new.commit()
-        self.check_committed(name, "new")
+        check_committed(scenario, name, *texts)
+        assert scenario.observer.committed_offset(name, source) == expected, f"after the {outcome}"
 
-    def offsets(self):
-        """After the abort, the second member must receive the record again."""
-        name, source = self.create("offsets"), self.create("source")
-        self.peer.produce(source, "none", [Record(0, None, None, b"input")])
-        for outcome, texts, expected in [("abort", [], -1), ("commit", ["output"], 1)]:
-            with closing(self.client.transactional(name)) as producer:
-                write(producer, name, "output")
-                producer.consume(source)
-                getattr(producer, outcome)()
-            self.check_committed(name, *texts)
-            found = self.observer.committed_offset(name, source)
-            check(found == expected, f"the offset after the {outcome} is {found}, expected {expected}")
 
-    def read_committed(self):
-        """An aborted transaction surrounds a committed transaction."""
-        name = self.create("isolated")
-        outer, inner = self.peer.transactional(name), self.peer.transactional(f"inner.{name}")
-        write(outer, name, "aborted")
-        write(inner, name, "first")
-        inner.commit()
-        outer.abort()
-        write(outer, name, "last")
-        outer.commit()
-        self.check_committed(name, "first", "last")
-        check_texts(self.client.group_read(name, name, 2 * PARTITIONS), "first", "last")
+@for_each_client("transactions: read_committed", needs=["read_committed"])
+def test_transactions_read_committed(scenario):
+    """An aborted transaction surrounds a committed transaction."""
+    name, peer = scenario.new_topic("isolated"), peer_of(scenario)
+    outer, inner = peer.transactional(name), peer.transactional(f"inner.{name}")
+    write(outer, name, "aborted")
+    write(inner, name, "first")
+    inner.commit()
+    outer.abort()
+    write(outer, name, "last")
+    outer.commit()
+    check_committed(scenario, name, "first", "last")
+
+    reads = scenario.client.group_read(name, name, 2 * PARTITIONS)
+
+    check_texts(reads, "first", "last")

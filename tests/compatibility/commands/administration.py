@@ -1,20 +1,9 @@
 """The compared calls of administration tools, in the format of `cases.py`."""
 
-from tests.compatibility.commands.cases import Case
+import pytest
 
-CLASSES = {
-    "configs": "org.apache.kafka.tools.ConfigCommand",
-    "broker-api-versions": "org.apache.kafka.tools.BrokerApiVersionsCommand",
-    "client-metrics": "org.apache.kafka.tools.ClientMetricsCommand",
-    "cluster": "org.apache.kafka.tools.ClusterTool",
-    "features": "org.apache.kafka.tools.FeatureCommand",
-    "dump-log": "org.apache.kafka.tools.DumpLogSegments",
-    "leader-election": "org.apache.kafka.tools.LeaderElectionCommand",
-    "log-dirs": "org.apache.kafka.tools.LogDirsCommand",
-    "metadata-quorum": "org.apache.kafka.tools.MetadataQuorumCommand",
-    "transactions": "org.apache.kafka.tools.TransactionsCommand",
-    "reassign-partitions": "org.apache.kafka.tools.reassign.ReassignPartitionsCommand",
-}
+from tests.compatibility.commands.cases import Case, each
+from tests.compatibility.commands.storage import STORAGE
 
 
 def configs(title, arguments, **more):
@@ -249,4 +238,35 @@ ELECTIONS = [
     ),
 ]
 
-ALL = [*SETTINGS, *METRICS, *ELECTIONS, *NODES]
+
+@pytest.fixture(scope="module")
+def configured(commands):
+    """Creates the topics and the files that the cases name."""
+    commands.run_once(SETTINGS[:1])
+    (commands.home / "elections.json").write_text(
+        '{"partitions": [{"topic": "set-kafka", "partition": 1}, {"topic": "nope", "partition": 0}]}'
+    )
+    (commands.home / "topic.properties").write_text("retention.bytes=5000\ncleanup.policy=compact,delete\n")
+
+
+@each(SETTINGS)
+def test_settings(commands, configured, case):
+    commands.compare(case, among=SETTINGS)
+
+
+@each(METRICS)
+def test_client_metrics(commands, case):
+    commands.compare(case, among=METRICS)
+
+
+@each(ELECTIONS)
+def test_elections(commands, configured, case):
+    commands.compare(case)
+
+
+@each(NODES)
+def test_nodes(commands, configured, case):
+    # `add-controller` reads a formatted directory.
+    commands.run_once(STORAGE)
+
+    commands.compare(case)

@@ -3,10 +3,15 @@
 import json
 import subprocess
 
-from tests.compatibility.commands.cases import DIRECTORY, Case
+import pytest
+
+from tests.compatibility.commands.cases import DIRECTORY, Case, each
+from tests.compatibility.commands.tools import Commands
 from tests.harness.broker import CLUSTER_ID, Broker, yeoul_binary
-from tests.harness.checks import check, wait_until
+from tests.harness.checks import wait_until
 from tests.harness.ports import reserve_port
+
+pytestmark = pytest.mark.nightly
 
 PASSWORD = "a=b,c"
 # An argument for formatting cannot contain a comma.
@@ -29,7 +34,7 @@ class Formatted(Broker):
         done = subprocess.run(
             [yeoul_binary(), "storage", "format", *words], capture_output=True, text=True, timeout=SECONDS_MAX
         )
-        check(done.returncode == 0, f"format exited with {done.returncode}: {done.stdout}{done.stderr}")
+        assert done.returncode == 0, f"format exited with {done.returncode}: {done.stdout}{done.stderr}"
 
 
 class ApacheKafka(Formatted):
@@ -224,56 +229,6 @@ VOTERS = [
 ]
 
 
-def run(commands, suite):
-    """Runs all checks of this file on a separate broker."""
-    suite.step("a user from formatting can log in", comes_in, commands, "first", "SCRAM-SHA-512", FIRST_PASSWORD)
-    for case in [*QUOTAS, *CREDENTIALS]:
-        suite.step(case.title, commands.compare, case)
-    for mechanism in ("SCRAM-SHA-256", "SCRAM-SHA-512"):
-        suite.step(
-            f"a user whose credential was set with Yeoul's tool can log in with {mechanism}",
-            comes_in,
-            commands,
-            "s-yeoul",
-            mechanism,
-            PASSWORD,
-        )
-    for case in REMOVED:
-        suite.step(case.title, commands.compare, case)
-
-
-def run_with_observer(commands, observer, suite):
-    """The checks that require a second node."""
-    for case in VOTERS:
-        suite.step(case.title, commands.compare, case)
-    suite.step("metadata-quorum: add and remove a controller with each tool", voters_come_and_go, commands)
-    suite.step("cluster: unregister a broker with each tool", forgotten, commands)
-
-
-def voters_come_and_go(commands):
-    """Adds the second node to the voters and removes it again, with each tool. Both tools must show it."""
-    directory = next(node["directoryId"] for node in nodes(commands) if node["nodeId"] == 2)
-    remove = f"remove-controller --controller-id 2 --controller-directory-id {directory}"
-    told = {}
-    for me in ("kafka", "yeoul"):
-        told[me] = []
-        for words, status in ((ADD, {"Leader", "Follower"}), (remove, {"Leader", "Observer"})):
-            told[me].append(answer(commands, me, "metadata-quorum", "--bootstrap-controller {controller} " + words))
-            wait_until(
-                lambda: {node["status"] for node in nodes(commands)} == status, SECONDS_MAX, f"the nodes are {status}"
-            )
-    check(told["kafka"] == told["yeoul"] and all(code == 0 for code, _ in told["kafka"]), f"they printed {told}")
-
-
-def forgotten(commands):
-    """Unregisters a broker with each tool."""
-    told = {}
-    for me, broker in (("kafka", 2), ("yeoul", 1)):
-        code, out = answer(commands, me, "cluster", f"unregister --bootstrap-controller {{controller}} --id {broker}")
-        told[me] = code, out.replace(str(broker), "N")
-    check(told["kafka"] == told["yeoul"] == (0, "Broker N is no longer registered.\n"), f"they printed {told}")
-
-
 def answer(commands, me, tool, arguments):
     """Exit code and standard output of one of the tools."""
     return dict(commands.answers(Case("", tool, arguments), [me]))[me][:2]
@@ -308,4 +263,75 @@ def comes_in(commands, user, mechanism, password):
         "--list",
     ]
     code, _, error = commands.kafka.call("topics", words, "")
-    check(code == 0, f"the login failed: {error[:500]}")
+    assert code == 0, f"the login failed: {error[:500]}"
+
+
+@pytest.fixture(scope="module")
+def commands(home, kafka):
+    with ApacheKafka(home / "apache") as broker:
+        yield Commands(broker, home, kafka)
+
+
+@pytest.fixture(scope="module")
+def observer(commands):
+    with Observer(commands.home / "observer", commands.broker):
+        wait_until(lambda: len(nodes(commands)) == 2, SECONDS_MAX, "the second node replicates the metadata log")
+        yield
+
+
+def test_a_user_from_formatting_can_log_in(commands):
+    comes_in(commands, "first", "SCRAM-SHA-512", FIRST_PASSWORD)
+
+
+@each(QUOTAS)
+def test_quotas(commands, case):
+    commands.compare(case, among=QUOTAS)
+
+
+@each(CREDENTIALS)
+def test_credentials(commands, case):
+    commands.compare(case, among=CREDENTIALS)
+
+
+@pytest.mark.parametrize("mechanism", ["SCRAM-SHA-256", "SCRAM-SHA-512"])
+def test_a_user_whose_credential_was_set_with_yeouls_tool_can_log_in(commands, mechanism):
+    commands.run_once(CREDENTIALS)
+
+    comes_in(commands, "s-yeoul", mechanism, PASSWORD)
+
+
+@each(REMOVED)
+def test_removed_credentials(commands, case):
+    commands.compare(case, among=[*CREDENTIALS, *REMOVED])
+
+
+@each(VOTERS)
+def test_voters(commands, observer, case):
+    commands.compare(case)
+
+
+def test_metadata_quorum_add_and_remove_a_controller_with_each_tool(commands, observer):
+    """Adds the second node to the voters and removes it again, with each tool. Both tools must show it."""
+    directory = next(node["directoryId"] for node in nodes(commands) if node["nodeId"] == 2)
+    remove = f"remove-controller --controller-id 2 --controller-directory-id {directory}"
+    told = {}
+    for me in ("kafka", "yeoul"):
+        told[me] = []
+        for words, status in ((ADD, {"Leader", "Follower"}), (remove, {"Leader", "Observer"})):
+            told[me].append(answer(commands, me, "metadata-quorum", "--bootstrap-controller {controller} " + words))
+            wait_until(
+                lambda status=status: {node["status"] for node in nodes(commands)} == status,
+                SECONDS_MAX,
+                f"the nodes are {status}",
+            )
+    assert told["kafka"] == told["yeoul"], f"they printed {told}"
+    assert all(code == 0 for code, _ in told["kafka"]), f"they printed {told}"
+
+
+def test_cluster_unregister_a_broker_with_each_tool(commands, observer):
+    """It leaves the cluster without brokers, so it comes last."""
+    told = {}
+    for me, broker in (("kafka", 2), ("yeoul", 1)):
+        code, out = answer(commands, me, "cluster", f"unregister --bootstrap-controller {{controller}} --id {broker}")
+        told[me] = code, out.replace(str(broker), "N")
+    assert told["kafka"] == told["yeoul"] == (0, "Broker N is no longer registered.\n"), f"they printed {told}"

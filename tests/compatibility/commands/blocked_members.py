@@ -8,10 +8,9 @@ import subprocess
 import termios
 import threading
 import time
-from concurrent.futures import ThreadPoolExecutor
 
 from tests.harness.broker import Runner
-from tests.harness.checks import check, wait_until
+from tests.harness.checks import wait_until
 
 SECONDS_MAX = 60
 TOPIC = "absent"
@@ -90,26 +89,13 @@ class Busy(Runner):
         for thread in self.threads:
             thread.join(SECONDS_MAX)
         said = [line for line in self.said if "panicked" in line or "could not leave its group" in line]
-        check(code == 128 + signal.SIGINT and not said, f"it exited with {code}: {self.said[-3:]}")
+        assert code == 128 + signal.SIGINT, f"it exited with {code}: {self.said[-3:]}"
+        assert not said, f"it exited with {code}: {self.said[-3:]}"
 
 
 def fill_topic(commands):
     commands.create(TOPIC, PARTITIONS)
     commands.produce(TOPIC, LINES)
-
-
-def run(commands, suite, kind, protocols):
-    """Runs all checks of this file with each group protocol that the broker supports."""
-    fill_topic(commands)
-    for protocol in protocols:
-        suite.step(f"{kind}: members whose output is not read, {protocol}", busy, commands, protocol)
-
-
-def busy(commands, protocol):
-    """Runs all cases at the same time, because they mostly wait."""
-    with ThreadPoolExecutor(4) as pool:
-        for one in [pool.submit(case, commands, protocol) for case in (stays, goes, falls_silent, interrupted)]:
-            one.result()
 
 
 def blocked(commands, group, protocol, *settings):
@@ -129,9 +115,8 @@ def outlives(commands, group, before, session_seconds=SESSION_SECONDS):
     begin = time.monotonic()
 
     def is_session_over():
-        check(
-            ids(commands, group) == before and len(before) == 1, f"the members are {ids(commands, group)}, not {before}"
-        )
+        assert ids(commands, group) == before, f"the members are {ids(commands, group)}, not {before}"
+        assert len(before) == 1, f"the members are {ids(commands, group)}, not {before}"
         return time.monotonic() > begin + 1.5 * session_seconds
 
     wait_until(is_session_over, SECONDS_MAX, "the session timeout has passed")
@@ -146,15 +131,18 @@ def stays(commands, protocol):
         with ONE_AT_A_TIME:
             words = ["--bootstrap-server", commands.broker.bootstrap, "--describe", "--members", "--group", group]
             _, from_kafka, error = commands.kafka.call("consumer-groups", words, "")
-        check(before[0] in from_kafka, f"Kafka's tool printed {from_kafka} {error}")
+        assert before[0] in from_kafka, f"Kafka's tool printed {from_kafka} {error}"
         with Busy(commands, group, protocol, *SESSION[protocol]) as second:
             second.drain()
             wait_until(lambda: len(ids(commands, group)) == 2, SECONDS_MAX, "the group has two members")
-            check(before[0] in ids(commands, group), "the first member is still in the group")
+            assert before[0] in ids(commands, group), "the first member is still in the group"
+
             first.drain()
             wait_until(lambda: commands.sizes(group) == [1, 1], SECONDS_MAX, "both members have partitions")
             wait_until(lambda: sorted(first.lines + second.lines) == LINES, SECONDS_MAX, "every line was printed once")
-            check(not first.is_out() and not second.is_out(), f"it printed {first.said} {second.said}")
+            assert not first.is_out(), f"it printed {first.said} {second.said}"
+            assert not second.is_out(), f"it printed {first.said} {second.said}"
+
             second.stop()
             first.stop()
 
@@ -166,17 +154,20 @@ def goes(commands, protocol):
         before = ids(commands, group)
         wait_until(lambda: not commands.members(group), SECONDS_MAX, "the member has left")
         took = time.monotonic() - member.begin
-        check(len(before) == 1 and AWAY_SECONDS_MAX <= took < 30, f"{before} left after {took:.1f} s")
+        assert len(before) == 1, f"{before} left after {took:.1f} s"
+        assert AWAY_SECONDS_MAX <= took < 30, f"{before} left after {took:.1f} s"
+
         wait_until(member.is_out, SECONDS_MAX, "the member reports the timeout")
         member.drain()
         wait_until(lambda: set(member.lines) == set(LINES), SECONDS_MAX, "all lines were printed")
         wait_until(lambda: len(ids(commands, group)) == 1, SECONDS_MAX, "the member has joined again")
         member.stop()
-        check(sorted(set(member.lines)) == LINES, f"{len(set(member.lines))} lines are there")
-        check(not commands.members(group), "the member has not left the group")
+        assert sorted(set(member.lines)) == LINES, f"{len(set(member.lines))} lines are there"
+        assert not commands.members(group), "the member has not left the group"
+
         rows = json.loads(commands.json("consumer-groups", "--describe", "--group", group).stdout)
         committed = sum(row["currentOffset"] or 0 for row in rows)
-        check(committed == len(LINES), f"{committed} of {len(LINES)} records are committed")
+        assert committed == len(LINES), f"{committed} of {len(LINES)} records are committed"
 
 
 def falls_silent(commands, protocol):
@@ -184,7 +175,7 @@ def falls_silent(commands, protocol):
     group = f"silent-{protocol}"
     with blocked(commands, group, protocol, AWAY, f"group.instance.id={group}") as member:
         wait_until(member.is_out, SECONDS_MAX, "the member reports the timeout")
-        check(len(commands.members(group)) == 1, "the static member has left the group")
+        assert len(commands.members(group)) == 1, "the static member has left the group"
         member.drain()
         wait_until(lambda: set(member.lines) == set(LINES), SECONDS_MAX, "all lines were printed")
         wait_until(lambda: commands.sizes(group) == [PARTITIONS], SECONDS_MAX, "the member has its partitions again")
@@ -198,7 +189,7 @@ def interrupted(commands, protocol):
         first.process.send_signal(signal.SIGINT)
         first.drain()
         first.end()
-    check(not commands.members(group), "the member has not left the group")
+    assert not commands.members(group), "the member has not left the group"
     with Busy(commands, group, protocol) as second:
         second.drain()
         wait_until(lambda: commands.members(group), SECONDS_MAX, "the next consumer is a member")
@@ -206,7 +197,7 @@ def interrupted(commands, protocol):
         second.stop()
 
 
-def survives(commands):
+def test_the_broker_is_killed_under_a_member_whose_output_is_not_read(commands):
     """Kills and restarts the broker under a blocked member, which must stay in the group."""
     fill_topic(commands)
     group = "survives"

@@ -5,9 +5,8 @@ import signal
 import subprocess
 import threading
 
-from tests.compatibility.commands import blocked_members
 from tests.harness.broker import Runner
-from tests.harness.checks import check, wait_until
+from tests.harness.checks import wait_until
 
 SECONDS_MAX = 60
 NUMBERS, LINES, PACED, REBORN = "mortal-numbers", "mortal-lines", "mortal-paced", "reborn"
@@ -56,14 +55,16 @@ class Running(Runner):
         for thread in self.threads:
             thread.join(SECONDS_MAX)
         wanted = 128 + with_signal if with_signal else 0
-        check(
-            code == wanted and not any("panicked" in line for line in self.said),
-            f"{self.name} exited with {code}: {self.said[-3:]}",
-        )
+        assert code == wanted, f"{self.name} exited with {code}: {self.said[-3:]}"
+        assert not any("panicked" in line for line in self.said), f"{self.name} exited with {code}: {self.said[-3:]}"
 
 
-def killed(commands):
+def test_the_broker_is_killed_under_all_long_running_commands(commands):
     """Kills the broker under all long-running commands. They must continue, without lost or duplicate records."""
+    (commands.home / "mortal.properties").write_text(SETTINGS)
+    for topic in (NUMBERS, LINES, PACED):
+        commands.create(topic, 1)
+
     settings = ("--command-config", str(commands.home / "mortal.properties"))
     group = ("--formatter-property", "print.offset=true", "--group", LINES, "--from-beginning")
     with (
@@ -99,11 +100,12 @@ def killed(commands):
         wait_until(lambda: read_end(reader) >= acked(numbers), SECONDS_MAX, "the consumer has caught up")
         for running in (reader, printer, paced):
             running.end(signal.SIGTERM)
-    check("50th" in paced.lines[-1], f"it printed {paced.lines[-1:]}")
+    assert "50th" in paced.lines[-1], f"it printed {paced.lines[-1:]}"
+
     check_numbers(commands, numbers)
     check_reader(reader, acked(numbers))
     came = commands.consume(LINES, 3 * ENOUGH)
-    check(came == [str(number) for number in range(3 * ENOUGH)], f"{len(came)} lines were read, or in the wrong order")
+    assert came == [str(number) for number in range(3 * ENOUGH)], f"{len(came)} lines were read, or in the wrong order"
 
 
 def die_and_go_on(commands, numbers, reader, lines, printer, watch):
@@ -147,14 +149,13 @@ def is_settled(reader):
 def check_numbers(commands, producer):
     """Checks that every acknowledged record is in the topic once, in order, at the reported offset."""
     told = producer.events("producer_send_success")
-    check(not producer.events("producer_send_error"), f"not sent: {producer.events('producer_send_error')[:3]}")
+    assert not producer.events("producer_send_error"), f"not sent: {producer.events('producer_send_error')[:3]}"
     came = commands.consume(NUMBERS, len(told))
-    check(
-        came == [event["value"] for event in told],
-        f"{len(told)} records were acknowledged, but {len(set(came))} different records of {len(came)} were read",
+    assert came == [event["value"] for event in told], (
+        f"{len(told)} records were acknowledged, but {len(set(came))} different records of {len(came)} were read"
     )
-    check(
-        [event["offset"] for event in told] == list(range(len(told))), "the offsets differ from the acknowledged ones"
+    assert [event["offset"] for event in told] == list(range(len(told))), (
+        "the offsets differ from the acknowledged ones"
     )
 
 
@@ -163,13 +164,15 @@ def check_reader(reader, count):
     seen = set()
     for event in reader.events("records_consumed"):
         for part in event["partitions"]:
-            check(part["minOffset"] <= len(seen), f"it skipped the offsets {len(seen)} to {part['minOffset']}")
+            assert part["minOffset"] <= len(seen), f"it skipped the offsets {len(seen)} to {part['minOffset']}"
             seen |= set(range(part["minOffset"], part["maxOffset"] + 1))
-    check(len(seen) == count, f"it read {len(seen)} of {count}")
+    assert len(seen) == count, f"it read {len(seen)} of {count}"
 
 
-def reborn(commands):
+def test_a_topic_is_deleted_and_created_again(commands):
     """Deletes and creates a topic again under a producer and a consumer, which must continue with the new topic."""
+    commands.create(REBORN, 1)
+
     with (
         Running(commands, "console-consumer", "--topic", REBORN, "--from-beginning") as reader,
         Running(commands, "console-producer", "--topic", REBORN, "--timeout", "5") as producer,
@@ -192,14 +195,4 @@ def topics(commands, *words):
         text=True,
         timeout=SECONDS_MAX,
     )
-    check(done.returncode == 0, f"topics {words} exited with {done.returncode}: {done.stdout}")
-
-
-def run(commands, suite):
-    """Runs all checks of this file."""
-    (commands.home / "mortal.properties").write_text(SETTINGS)
-    for topic in (NUMBERS, LINES, PACED, REBORN):
-        commands.create(topic, 1)
-    suite.step("the broker is killed under all long-running commands", killed, commands)
-    suite.step("the broker is killed under a member whose output is not read", blocked_members.survives, commands)
-    suite.step("a topic is deleted and created again", reborn, commands)
+    assert done.returncode == 0, f"topics {words} exited with {done.returncode}: {done.stdout}"

@@ -13,8 +13,11 @@ import sys
 import tempfile
 from pathlib import Path
 
+import pytest
+
 from tests.harness.broker import CLUSTER_ID, KAFKA_VERSION, REPOSITORY, Broker, yeoul_binary
-from tests.harness.checks import check, wait_until
+from tests.harness.checks import wait_until
+from tests.harness.logs import spawn_logged
 
 PAGE = REPOSITORY / "docs/reference/commands.md"
 SECONDS_MAX = 60
@@ -94,7 +97,8 @@ class Conventions:
 
     def find(self, path):
         done = run(*path, "--help")
-        check(done.returncode == 0 and not done.stderr, f"{path} --help exited with {done.returncode}: {done.stderr}")
+        assert done.returncode == 0, f"{path} --help exited with {done.returncode}: {done.stderr}"
+        assert not done.stderr, f"{path} --help exited with {done.returncode}: {done.stderr}"
         text = done.stdout.decode()
         inner = "".join(re.findall(r"\n(?:Commands|\w+ commands):\n((?:  .*\n)+)", text))
         if not inner or path == ["lake"]:
@@ -106,121 +110,136 @@ class Conventions:
         """The long flags in the help."""
         return set(re.findall(r"^ +(?:-\w, )?(--[\w.-]+)", self.helps[path], re.M))
 
-    def help(self):
-        """The help must contain a description and then examples, on standard output."""
-        for path, text in self.helps.items():
-            about, empty, examples = text.splitlines()[:3]
-            check(about and not empty and examples == "Examples:", f"{path}: {text[:200]}")
-        return f"{len(self.helps)} commands"
-
-    def version(self):
-        """Commands that replace a Kafka tool must print Kafka's version."""
-        for path in self.helps:
-            done = run(*path, "--version")
-            told = done.stdout.decode()
-            check(done.returncode == 0, f"{path} exited with {done.returncode}")
-            check((told == f"{KAFKA_VERSION}\n") == (path[0] not in OWN), f"{path} printed {told}")
-
-    def nonsense(self):
-        """An invalid argument: nothing on standard output, and the exit code in docs/reference/commands.md."""
-        for path in self.helps:
-            done = run(*path, "--no-such-flag")
-            wanted = 2 if path[0] in OWN else 1
-            check(
-                done.returncode == wanted and not done.stdout and done.stderr,
-                f"{path} exited with {done.returncode}: {done}",
-            )
-
-    def completion(self):
-        """The shell must complete every flag in the help, and the values of some flags."""
-        script = ['source <("$0" completion bash)']
-        for path in self.helps:
-            words = " ".join(["yeoul", *path, "--"])
-            script.append(
-                f'COMP_WORDS=({words}); COMP_CWORD={len(path) + 1}; _yeoul yeoul -- {path[-1]}; echo "${{COMPREPLY[@]}}"'
-            )
-        for flag, typed in OFFERED:
-            words = f"yeoul consumer-groups {flag} {typed}"
-            script.append(
-                f'COMP_WORDS=({words}); COMP_CWORD=3; _yeoul yeoul "{typed}" {flag}; echo "${{COMPREPLY[@]}}"'
-            )
-        done = subprocess.run(
-            ["bash", "-c", "\n".join(script), yeoul_binary()], capture_output=True, text=True, timeout=SECONDS_MAX
-        )
-        lines = done.stdout.splitlines()
-        check(len(lines) == len(self.helps) + len(OFFERED), f"{len(lines)} results: {done.stderr[-500:]}")
-        offered = [line.split() for line in lines[len(self.helps) :]]
-        check(offered == list(OFFERED.values()), f"the shell suggests {offered}")
-        for path, line in zip(self.helps, lines):
-            known = {word for word in line.split() if word.startswith("--")}
-            check(known >= self.flags(path), f"{path}: the shell does not suggest {self.flags(path) - known}")
-
     def example(self, path):
         """The first example of a command, in one line."""
         _, _, after = self.helps[path].partition("Examples:\n")
         return after.partition("\n\n")[0].replace("\\\n", " ").splitlines()[0].strip()
 
-    def settings(self):
-        """Every command that connects to a broker must read client settings, report unknown ones, and reject incomplete ones."""
-        with tempfile.TemporaryDirectory(prefix="conventions-") as home:
-            file = Path(home) / "client.properties"
-            file.write_text("no.such.setting=1\nsecurity.protocol=SASL_SSL\n")
-            (Path(home) / "topics.json").write_text('{"topics": [{"topic": "flights"}], "version": 1}')
-            for path in [path for path in self.helps if "--command-config" in self.flags(path)]:
-                if path in OFFLINE:
-                    continue
-                # A dry run may not need the cluster.
-                line = re.sub(r" --dry-run| --command-config \S+", "", self.example(path)) + f" --command-config {file}"
-                if path == ("plan",):  # its first example needs no cluster
-                    line += " --bootstrap-server localhost:9092"
-                if path == ("storage", "download"):  # only the check asks a cluster
-                    line = line.replace("--config server.properties", "--check --bootstrap-server localhost:9092")
-                # `sql` looks for DuckDB first, which is in the Python environment.
-                line = f"PATH={Path(sys.executable).parent}:$PATH; {line}"
-                done = subprocess.run(
-                    ["bash", "-c", f"yeoul() {{ '{yeoul_binary()}' \"$@\"; }}; {line}"],
-                    cwd=home,
-                    capture_output=True,
-                    text=True,
-                    timeout=SECONDS_MAX,
-                )
-                told = done.stdout + done.stderr
-                check("ignored: no.such.setting" in done.stderr, f"{line}: {told}")
-                check("set sasl.mechanism to PLAIN" in told, f"{line}: {told}")
-                check(done.returncode == 1, f"{line} exited with {done.returncode}")
 
-    def progress(self):
-        """A command that waits for more than a second must show this on a terminal, until it continues, and not in a pipe."""
-        with (
-            tempfile.TemporaryDirectory(prefix="conventions-") as home,
-            socket.create_server(("127.0.0.1", 0)) as silent,
-        ):
-            file = Path(home) / "client.properties"
-            file.write_text("default.api.timeout.ms=1600\nrequest.timeout.ms=1600\n")
-            place = f"127.0.0.1:{silent.getsockname()[1]}"
-            words = ("topics", "--bootstrap-server", place, "--list", "--command-config", str(file))
-            code, _, shown = on_a_terminal(*words)
-            text = shown.decode()
-            line = f"connecting to {place}: 1 s"
-            check(code == 1 and f"\r{line}" in text, f"the terminal showed {shown}")
-            _, _, after = text.rpartition(line)
-            check(
-                after.startswith("\r" + " " * len(line) + "\r") and line not in after,
-                f"the line was not removed: {shown}",
-            )
-            check(
-                "connecting" not in run(*words).stderr.decode().replace("cannot connect", ""),
-                "the line is also printed in a pipe",
-            )
+@pytest.fixture(scope="module")
+def conventions():
+    return Conventions()
 
-    def colour(self):
-        """Colors must appear only on a terminal, and not if NO_COLOR is set."""
-        words = ("topics", "--no-such-flag")
-        _, _, shown = on_a_terminal(*words)
-        check(ESCAPE in shown, f"the terminal showed {shown}")
-        _, _, shown = on_a_terminal(*words, environment={"NO_COLOR": "1"})
-        check(shown and ESCAPE not in shown, f"with NO_COLOR the terminal showed {shown}")
-        check(ESCAPE not in run(*words).stderr, "there are colors in a pipe")
+
+def test_every_help_has_a_description_and_examples(conventions):
+    """The help must contain a description and then examples, on standard output."""
+    for path, text in conventions.helps.items():
+        about, empty, examples = text.splitlines()[:3]
+        assert about, f"{path}: {text[:200]}"
+        assert not empty, f"{path}: {text[:200]}"
+        assert examples == "Examples:", f"{path}: {text[:200]}"
+    print(f"{len(conventions.helps)} commands")
+
+
+def test_every_command_prints_its_version(conventions):
+    """Commands that replace a Kafka tool must print Kafka's version."""
+    for path in conventions.helps:
+        done = run(*path, "--version")
+        told = done.stdout.decode()
+        assert done.returncode == 0, f"{path} exited with {done.returncode}"
+        assert (told == f"{KAFKA_VERSION}\n") == (path[0] not in OWN), f"{path} printed {told}"
+
+
+def test_every_command_rejects_an_unknown_flag(conventions):
+    """An invalid argument: nothing on standard output, and the exit code in docs/reference/commands.md."""
+    for path in conventions.helps:
+        done = run(*path, "--no-such-flag")
+        wanted = 2 if path[0] in OWN else 1
+        assert done.returncode == wanted, f"{path} exited with {done.returncode}: {done}"
+        assert not done.stdout, f"{path} exited with {done.returncode}: {done}"
+        assert done.stderr, f"{path} exited with {done.returncode}: {done}"
+
+
+def test_the_shell_completes_every_flag(conventions):
+    """The shell must complete every flag in the help, and the values of some flags."""
+    script = ['source <("$0" completion bash)']
+    for path in conventions.helps:
+        words = " ".join(["yeoul", *path, "--"])
+        script.append(
+            f'COMP_WORDS=({words}); COMP_CWORD={len(path) + 1}; _yeoul yeoul -- {path[-1]}; echo "${{COMPREPLY[@]}}"'
+        )
+    for flag, typed in OFFERED:
+        words = f"yeoul consumer-groups {flag} {typed}"
+        script.append(f'COMP_WORDS=({words}); COMP_CWORD=3; _yeoul yeoul "{typed}" {flag}; echo "${{COMPREPLY[@]}}"')
+    done = subprocess.run(
+        ["bash", "-c", "\n".join(script), yeoul_binary()], capture_output=True, text=True, timeout=SECONDS_MAX
+    )
+    lines = done.stdout.splitlines()
+    assert len(lines) == len(conventions.helps) + len(OFFERED), f"{len(lines)} results: {done.stderr[-500:]}"
+
+    offered = [line.split() for line in lines[len(conventions.helps) :]]
+    assert offered == list(OFFERED.values()), f"the shell suggests {offered}"
+    for path, line in zip(conventions.helps, lines, strict=False):
+        known = {word for word in line.split() if word.startswith("--")}
+        assert known >= conventions.flags(path), f"{path}: the shell does not suggest {conventions.flags(path) - known}"
+
+
+def test_every_command_reads_client_settings(conventions):
+    """Every command that connects to a broker must read client settings, report unknown ones, and reject incomplete ones."""
+    with tempfile.TemporaryDirectory(prefix="conventions-") as home:
+        file = Path(home) / "client.properties"
+        file.write_text("no.such.setting=1\nsecurity.protocol=SASL_SSL\n")
+        (Path(home) / "topics.json").write_text('{"topics": [{"topic": "flights"}], "version": 1}')
+        for path in [path for path in conventions.helps if "--command-config" in conventions.flags(path)]:
+            if path in OFFLINE:
+                continue
+            # A dry run may not need the cluster.
+            line = (
+                re.sub(r" --dry-run| --command-config \S+", "", conventions.example(path)) + f" --command-config {file}"
+            )
+            if path == ("plan",):  # its first example needs no cluster
+                line += " --bootstrap-server localhost:9092"
+            if path == ("storage", "download"):  # only the check asks a cluster
+                line = line.replace("--config server.properties", "--check --bootstrap-server localhost:9092")
+            # `sql` looks for DuckDB first, which is in the Python environment.
+            line = f"PATH={Path(sys.executable).parent}:$PATH; {line}"
+            done = subprocess.run(
+                ["bash", "-c", f"yeoul() {{ '{yeoul_binary()}' \"$@\"; }}; {line}"],
+                cwd=home,
+                capture_output=True,
+                text=True,
+                timeout=SECONDS_MAX,
+            )
+            told = done.stdout + done.stderr
+            assert "ignored: no.such.setting" in done.stderr, f"{line}: {told}"
+            assert "set sasl.mechanism to PLAIN" in told, f"{line}: {told}"
+            assert done.returncode == 1, f"{line} exited with {done.returncode}"
+
+
+def test_colors_appear_only_on_a_terminal():
+    """Colors must appear only on a terminal, and not if NO_COLOR is set."""
+    words = ("topics", "--no-such-flag")
+    _, _, shown = on_a_terminal(*words)
+    assert ESCAPE in shown, f"the terminal showed {shown}"
+
+    _, _, shown = on_a_terminal(*words, environment={"NO_COLOR": "1"})
+    assert shown, f"with NO_COLOR the terminal showed {shown}"
+    assert ESCAPE not in shown, f"with NO_COLOR the terminal showed {shown}"
+    assert ESCAPE not in run(*words).stderr, "there are colors in a pipe"
+
+
+def test_a_waiting_command_shows_its_progress_only_on_a_terminal():
+    """A command that waits for more than a second must show this on a terminal, until it continues, and not in a pipe."""
+    with (
+        tempfile.TemporaryDirectory(prefix="conventions-") as home,
+        socket.create_server(("127.0.0.1", 0)) as silent,
+    ):
+        file = Path(home) / "client.properties"
+        file.write_text("default.api.timeout.ms=1600\nrequest.timeout.ms=1600\n")
+        place = f"127.0.0.1:{silent.getsockname()[1]}"
+        words = ("topics", "--bootstrap-server", place, "--list", "--command-config", str(file))
+        code, _, shown = on_a_terminal(*words)
+        text = shown.decode()
+        line = f"connecting to {place}: 1 s"
+        assert code == 1, f"the terminal showed {shown}"
+        assert f"\r{line}" in text, f"the terminal showed {shown}"
+
+        _, _, after = text.rpartition(line)
+        assert after.startswith("\r" + " " * len(line) + "\r"), f"the line was not removed: {shown}"
+        assert line not in after, f"the line was not removed: {shown}"
+        assert "connecting" not in run(*words).stderr.decode().replace("cannot connect", ""), (
+            "the line is also printed in a pipe"
+        )
 
 
 TOPIC = "conventions"
@@ -382,52 +401,13 @@ def first_line(words):
     line = process.stdout.readline()
     process.send_signal(signal.SIGINT)
     rest, error = process.communicate(timeout=SECONDS_MAX)
-    check(not rest or "--watch" in words, f"{words} printed more than one line: {rest[:200]}")
-    check(line, f"{words} printed nothing: {error.decode()[-500:]}")
+    assert not rest or "--watch" in words, f"{words} printed more than one line: {rest[:200]}"
+    assert line, f"{words} printed nothing: {error.decode()[-500:]}"
     return line
 
 
-class Json:
-    """Compares the JSON of every command with the page."""
-
-    def __init__(self, commands, conventions):
-        self.places = {"broker": commands.broker.bootstrap, "home": str(commands.broker.home)}
-        self.told = rows()
-        self.unreported = YEOUL_FIELDS if commands.broker.is_apache_kafka() else {}
-        self.wanted = {" ".join(path) for path in conventions.helps if "--output" in conventions.flags(path)}
-
-    def all_are_looked_at(self):
-        """Checks that every command with JSON output is in the list."""
-        check(self.wanted == set(CALLS) | ELSEWHERE, f"missing or removed: {self.wanted ^ (set(CALLS) | ELSEWHERE)}")
-
-    def of(self, command):
-        """A command must write one line with an array, or with an object if the page says so, with the fields on the page."""
-        found = set()
-        for call in CALLS[command]:
-            words = [*command.split(), *call.format(**self.places).split(), "--output", "json"]
-            value = json.loads(first_line(words))
-            is_single = "an object" in self.told[command] or "a line" in self.told[command]
-            check(isinstance(value, list) or is_single, f"{words} wrote {value}")
-            found |= names(value)
-        told = fields(command, self.told)
-        check(found <= told, f"missing on the page: {found - told}")
-        missing = told - found - ELSEWHERE_FIELDS.get(command, set())
-        unreported = self.unreported.get(command, set())
-        check(missing == unreported, f"only on the page: {missing}, expected: {unreported}")
-
-
-def exits(commands):
-    """The exceptions must have the exit codes on the page."""
-    places = {"broker": commands.broker.bootstrap, "home": str(commands.broker.home)}
-    (commands.broker.home / "nowhere.properties").write_text(
-        (commands.broker.home / "recovered.properties").read_text().replace("/recovered", "/nowhere")
-    )
-    for line, code in EXITS:
-        done = run(*line.format(**places).split())
-        check(done.returncode == code, f"{line} exited with {done.returncode}: {done.stdout} {done.stderr}")
-
-
-def prepare(commands):
+@pytest.fixture(scope="module")
+def prepared(commands):
     """Creates a formatted directory, a stopped node, a topic with a record, groups with and without members, and a client metrics subscription."""
     commands.create(TOPIC, 1)
     commands.produce(
@@ -439,34 +419,20 @@ def prepare(commands):
         ["client-metrics", "--alter", "--name", TOPIC, "--metrics", "org"],
     ):
         done = run(words[0], "--bootstrap-server", commands.broker.bootstrap, *words[1:])
-        check(done.returncode == 0, f"{words} exited with {done.returncode}: {done.stderr}")
+        assert done.returncode == 0, f"{words} exited with {done.returncode}: {done.stderr}"
     commands.consume(TOPIC, 1, "--group", f"{GROUP}-gone")
     Broker(commands.broker.home / "survivor", "yeoul").start().stop()
     properties = commands.broker.home / "recovered.properties"
     lines = {**commands.broker.properties(), "log.dirs": str(commands.broker.home / "recovered")}
     properties.write_text("".join(f"{key}={value}\n" for key, value in lines.items()))
     done = run("storage", "format", "--cluster-id", CLUSTER_ID, "--config", str(properties))
-    check(done.returncode == 0, f"format exited with {done.returncode}: {done.stderr}")
+    assert done.returncode == 0, f"format exited with {done.returncode}: {done.stderr}"
 
 
-def run_all(commands, suite):
-    """Runs all checks of this file."""
-    conventions = Conventions()
-    for step in (
-        conventions.help,
-        conventions.version,
-        conventions.nonsense,
-        conventions.completion,
-        conventions.settings,
-        conventions.colour,
-        conventions.progress,
-    ):
-        suite.step(f"every command: {step.__name__}", step)
-    prepare(commands)
-    reader = commands.yeoul(
-        "console-consumer",
-        "--bootstrap-server",
-        commands.broker.bootstrap,
+@pytest.fixture(scope="module")
+def member(commands, prepared):
+    """A member of a group, which has committed the only record."""
+    words = [
         "--topic",
         TOPIC,
         "--group",
@@ -474,17 +440,53 @@ def run_all(commands, suite):
         "--from-beginning",
         "--command-property",
         "auto.commit.interval.ms=100",
-    )
-    member = subprocess.Popen(reader, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+    ]
+    command = commands.yeoul("console-consumer", "--bootstrap-server", commands.broker.bootstrap, *words)
+    process = spawn_logged(command, commands.home / "member.log")
     try:
         wait_until(
             lambda: commands.is_settled(GROUP, 1, 1), SECONDS_MAX, "the member has read and committed all records"
         )
-        told = Json(commands, conventions)
-        suite.step("json: all commands with JSON output are checked", told.all_are_looked_at)
-        for command in CALLS:
-            suite.step(f"json: {command}", told.of, command)
-        suite.step("every command: exceptions of the exit codes", exits, commands)
+        yield
     finally:
-        member.kill()
-        member.wait()
+        process.kill()
+        process.wait()
+
+
+def test_json_all_commands_with_json_output_are_checked(conventions):
+    with_json = {" ".join(path) for path in conventions.helps if "--output" in conventions.flags(path)}
+
+    assert with_json == set(CALLS) | ELSEWHERE
+
+
+@pytest.mark.parametrize("command", CALLS)
+def test_json(commands, member, command):
+    """A command must write one line with an array, or with an object if the page says so, with the fields on the page."""
+    places = {"broker": commands.broker.bootstrap, "home": str(commands.broker.home)}
+    page = rows()
+    is_single = "an object" in page[command] or "a line" in page[command]
+
+    found = set()
+    for call in CALLS[command]:
+        words = [*command.split(), *call.format(**places).split(), "--output", "json"]
+        value = json.loads(first_line(words))
+        assert isinstance(value, list) or is_single, f"{words} wrote {value}"
+        found |= names(value)
+
+    told = fields(command, page)
+    assert found <= told, f"missing on the page: {found - told}"
+
+    missing = told - found - ELSEWHERE_FIELDS.get(command, set())
+    unreported = YEOUL_FIELDS.get(command, set()) if commands.broker.is_apache_kafka() else set()
+    assert missing == unreported, f"only on the page: {missing}, expected: {unreported}"
+
+
+def test_every_command_exceptions_of_the_exit_codes(commands, member):
+    """The exceptions must have the exit codes on the page."""
+    places = {"broker": commands.broker.bootstrap, "home": str(commands.broker.home)}
+    (commands.broker.home / "nowhere.properties").write_text(
+        (commands.broker.home / "recovered.properties").read_text().replace("/recovered", "/nowhere")
+    )
+    for line, code in EXITS:
+        done = run(*line.format(**places).split())
+        assert done.returncode == code, f"{line} exited with {done.returncode}: {done.stdout} {done.stderr}"

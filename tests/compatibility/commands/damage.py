@@ -3,7 +3,11 @@
 import shutil
 import struct
 
-from tests.harness.checks import check
+import pytest
+
+from tests.compatibility.commands.tools import Commands
+
+pytestmark = pytest.mark.nightly
 
 OFFSET_ENTRY, TIME_ENTRY = ">ii", ">qi"
 ABORTED = [
@@ -106,29 +110,24 @@ NAMES = [
 ]
 
 
-def run(commands, suite, segment, snapshot, home):
-    """Runs all checks on copies of a segment's files and of a snapshot."""
-    files = [segment.with_suffix(suffix) for suffix in WAYS if suffix != ".snapshot"]
-    for file in [*files, snapshot]:
-        kinds, words = WAYS[file.suffix]
-        suite.step(
-            f"dump-log: damaged {file.suffix}",
-            damaged,
-            commands,
-            segment,
-            file,
-            kinds,
-            words,
-            home / f"damaged{file.suffix}",
-        )
-    suite.step("dump-log: empty files", named, commands, home / "named")
-    suite.step("dump-log: reserved space", reserved, commands, segment, home / "reserved")
+@pytest.fixture
+def commands(apache_kafka):
+    return apache_kafka
 
 
-def damaged(commands, segment, file, kinds, ways, home):
+@pytest.fixture
+def segment(apache_kafkas_files):
+    return apache_kafkas_files / "__consumer_offsets-0" / f"{0:020}.log"
+
+
+@pytest.mark.parametrize("damaged", WAYS)
+def test_dump_log_damaged(commands, segment, tmp_path, damaged):
     """Compares every kind of damage with every set of flags."""
+    file = next(segment.parent.glob("*.snapshot")) if damaged == ".snapshot" else segment.with_suffix(damaged)
+    kinds, ways = WAYS[damaged]
+
     for number, (kind, change) in enumerate(kinds.items()):
-        place = home / str(number)
+        place = tmp_path / str(number)
         place.mkdir(parents=True)
         for suffix in (".log", ".index", ".timeindex"):
             shutil.copy(segment.with_suffix(suffix), place)
@@ -138,28 +137,28 @@ def damaged(commands, segment, file, kinds, ways, home):
             compare(commands, kind, ["--files", str(broken), *words])
 
 
-def reserved(commands, segment, home):
+def test_dump_log_reserved_space(commands, segment, tmp_path):
     """Zeros behind the last batch, as in the active segments of a running broker: Kafka's tool fails, and Yeoul's prints only the batches."""
-    home.mkdir()
-    file = home / segment.name
+    file = tmp_path / segment.name
     words = ["--files", str(file), "--print-data-log"]
     file.write_bytes(segment.read_bytes())
     whole = commands.call("dump-log", words)[:2]
     file.write_bytes(segment.read_bytes() + bytes(100_000))
     found, kafkas = commands.call("dump-log", words)[:2], commands.kafka.call("dump-log", words, "")
-    check(whole[0] == 0 and found == whole, f"it printed {found}")
-    check(kafkas[0] == 1, f"Kafka's tool does not fail any more: {kafkas}")
+    assert whole[0] == 0, f"it printed {found}"
+    assert found == whole, f"it printed {found}"
+    assert kafkas[0] == 1, f"Kafka's tool does not fail any more: {kafkas}"
 
 
-def named(commands, home):
+def test_dump_log_empty_files(kafka, tmp_path):
     """Compares empty files with every known name."""
-    home.mkdir()
+    commands = Commands(None, tmp_path, kafka)
     for name in NAMES:
-        (home / name).touch()
-        compare(commands, name, ["--files", str(home / name)])
+        (tmp_path / name).touch()
+        compare(commands, name, ["--files", str(tmp_path / name)])
 
 
 def compare(commands, what, words):
     """Compares the output and the exit code."""
     from_kafka, from_yeoul = commands.kafka.call("dump-log", words, "")[:2], commands.call("dump-log", words)[:2]
-    check(from_kafka == from_yeoul, f"{what}, {words[2:]}: Kafka: {from_kafka}, Yeoul: {from_yeoul}")
+    assert from_kafka == from_yeoul, f"{what}, {words[2:]}: Kafka: {from_kafka}, Yeoul: {from_yeoul}"

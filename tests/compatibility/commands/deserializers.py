@@ -2,8 +2,9 @@
 
 import struct
 
-from tests.compatibility.commands.cases import Case
-from tests.harness.checks import check
+import pytest
+
+from tests.compatibility.commands.cases import Case, each
 
 PACKAGE = "org.apache.kafka.common.serialization"
 CLASSES = [
@@ -96,7 +97,8 @@ ALL = [
 ]
 
 
-def prepare(commands):
+@pytest.fixture(scope="module")
+def values(commands):
     """Creates a topic with the values above, one with headers and keys, and a file with properties."""
     commands.create("deserialized", 1)
     commands.produce("deserialized", [value.hex() for value in VALUES], "--timeout", "0", "--value-format", "hex")
@@ -123,13 +125,18 @@ def prepare(commands):
     )
 
 
-def null(commands):
+@each(ALL)
+def test_deserializers(commands, values, case):
+    commands.compare(case)
+
+
+def test_console_consumer_null_values_with_every_deserializer(commands):
     """Checks that a missing value is printed as the null literal. Kafka's tool deserializes the literal: `null` becomes 1853189228."""
     commands.create("deserialized-null", 1)
     commands.produce("deserialized-null", ["NULL"], "--reader-property", "null.marker=NULL")
     for name in ("Integer", "Long", "UUID", "Void"):
         told = commands.consume("deserialized-null", 1, "--value-deserializer", f"{PACKAGE}.{name}Deserializer")
-        check(told == ["null"], f"by {name} it printed {told}")
+        assert told == ["null"], f"by {name} it printed {told}"
 
 
 # For each type: a text, its bytes in the log, an invalid text, and the expected error.
@@ -149,20 +156,20 @@ TYPES = {
 }
 
 
-def types(commands):
+def test_every_type_of_key_and_value(commands):
     """Checks that every text is read as it was written, and that the error for an invalid text contains the type."""
     commands.create("types", 1)
     for name, (text, _, _, _) in TYPES.items():
         commands.produce("types", [text], "--value-format", name)
     told = commands.consume("types", len(TYPES), "--value-format", "hex")
-    check(told == [data.hex() for _, data, _, _ in TYPES.values()], f"the log contains {told}")
-    for offset, (name, (text, data, wrong, expected)) in enumerate(TYPES.items()):
+    assert told == [data.hex() for _, data, _, _ in TYPES.values()], f"the log contains {told}"
+    for offset, (name, (text, _, wrong, expected)) in enumerate(TYPES.items()):
         command = ("--bootstrap-server", commands.broker.bootstrap, "--topic", "types")
         place = ("--partition", "0", "--offset", str(offset), "--max-messages", "1", "--value-format", name)
         code, told, _ = commands.call("console-consumer", [*command, *place])
-        check((code, told) == (0, f"{text}\n"), f"as {name} it printed {told}")
+        assert (code, told) == (0, f"{text}\n"), f"as {name} it printed {told}"
         if wrong is not None:
             code, _, error = commands.call("console-producer", [*command, "--value-format", name], f"{text}\n{wrong}\n")
-            check(
-                code == 1 and "value on line number 2" in error and expected in error, f"for {name} it printed {error}"
-            )
+            assert code == 1, f"for {name} it printed {error}"
+            assert "value on line number 2" in error, f"for {name} it printed {error}"
+            assert expected in error, f"for {name} it printed {error}"

@@ -1,6 +1,9 @@
-"""The compared calls of `dump-log`, on the files of a stopped broker."""
+"""Compares `dump-log` on the files of a stopped broker."""
 
-from tests.compatibility.commands.cases import Case
+import pytest
+
+from tests.compatibility.commands import internal_topics
+from tests.compatibility.commands.cases import Case, each
 
 DECODERS = {
     "__cluster_metadata": ("--cluster-metadata-decoder", "--cluster-metadata-decoder --skip-record-metadata"),
@@ -37,3 +40,37 @@ def cases(data):
     metadata = sorted((data / "__cluster_metadata-0").glob("*.log"))[0]
     yield Case("dump-log: several files", "dump-log", f"--files {metadata},{data}/bootstrap.checkpoint", exact=True)
     yield Case("dump-log: no file", "dump-log", "")
+
+
+def generated(topic, words):
+    """A case for a topic of `internal_topics.py`."""
+    return Case(
+        f"dump-log: {topic} {words}", "dump-log", f"--files {{home}}/broker/data/internal-{topic}-0/{0:020}.log {words}"
+    )
+
+
+# With the correct decoder, and with a wrong one.
+GENERATED = [
+    generated(topic, words)
+    for topic, decoder in internal_topics.DECODERS.items()
+    for words in (decoder, f"{decoder} --skip-record-metadata", "--transaction-log-decoder --deep-iteration")
+]
+
+
+@pytest.fixture(scope="module")
+def data(commands, lines, many_lines, internal_records):
+    """The log directory of the shared broker, which is down meanwhile."""
+    commands.broker.stop()
+    yield commands.broker.data
+    commands.broker.start()
+
+
+def test_every_file_of_the_broker(commands, data, subtests):
+    for case in cases(data):
+        with subtests.test(case.title):
+            commands.compare(case)
+
+
+@each(GENERATED)
+def test_generated_records_in_files(commands, data, case):
+    commands.compare(case)

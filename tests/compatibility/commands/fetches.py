@@ -5,12 +5,14 @@ import socket
 import struct
 import threading
 from contextlib import suppress
-from pathlib import Path
 from types import SimpleNamespace
 
+import pytest
+
 from tests.compatibility.commands.broker_restarts import Running
+from tests.compatibility.commands.tools import Commands
 from tests.harness.broker import Broker, receive
-from tests.harness.checks import check, wait_until
+from tests.harness.checks import wait_until
 
 SECONDS_MAX = 60
 TOPIC, PARTITIONS = "few", 3
@@ -31,6 +33,8 @@ class Wire:
         return self
 
     def __exit__(self, *_):
+        # Closing alone would leave the thread in `accept`.
+        self.listener.shutdown(socket.SHUT_RDWR)
         self.listener.close()
 
     def accept(self):
@@ -72,47 +76,58 @@ class Wire:
         """Records the session of a Fetch request, version 12, the newest version with topic names."""
         api, version, _, client_id = struct.unpack_from(">hhih", body)
         if api == FETCH:
-            check(version == 12, f"Fetch version {version}")
+            assert version == 12, f"Fetch version {version}"
             # The header ends with its tagged fields. Then follow replica, wait time, minimum size, maximum size and isolation level.
             begin = 10 + max(client_id, 0) + 1 + 4 + 4 + 4 + 4 + 1
             session, number, topics = struct.unpack_from(">iiB", body, begin)
             self.fetches.append((session, number, topics - 1))
 
 
-def sessions_told(commands, home, wire):
+@pytest.fixture
+def wire():
+    with Wire() as wire:
+        yield wire
+
+
+def test_a_consumer_sends_only_changes(tmp_path, wire):
     """A consumer must send all partitions once and then only changes. It must start again when the broker has lost the session, and close
     the session at the end."""
-    with Broker(home, properties={"advertised.listeners": f"PLAINTEXT://127.0.0.1:{wire.port}"}) as broker:
+    with Broker(tmp_path, properties={"advertised.listeners": f"PLAINTEXT://127.0.0.1:{wire.port}"}) as broker:
         wire.broker_port = broker.port
-        beside = type(commands)(broker, home, commands.kafka)
+        beside = Commands(broker, tmp_path, kafka=None)
         beside.create(TOPIC, PARTITIONS)
         beside.produce(TOPIC, ["one", "two", "three"], "--partitioner", "round-robin")
-        through = SimpleNamespace(yeoul=commands.yeoul, broker=SimpleNamespace(bootstrap=f"127.0.0.1:{wire.port}"))
+        through = SimpleNamespace(yeoul=beside.yeoul, broker=SimpleNamespace(bootstrap=f"127.0.0.1:{wire.port}"))
         with Running(through, "console-consumer", "--topic", TOPIC, "--from-beginning") as reader:
             wait_until(lambda: len(reader.lines) == 3, SECONDS_MAX, "three lines were read")
             wait_until(lambda: wire.fetches[-1][2] == 0, SECONDS_MAX, "nothing has changed")
             session = wire.fetches[-1][0]
             # Before the session exists, requests contain all partitions.
             before = [fetch for fetch in wire.fetches if fetch[0] == 0]
-            check(before == [(0, 0, 1)] and session != 0, f"the requests were {wire.fetches}")
+            assert before == [(0, 0, 1)], f"the requests were {wire.fetches}"
+            assert session != 0, f"the requests were {wire.fetches}"
+
             numbers = [number for of, number, _ in wire.fetches if of == session]
-            check(numbers == list(range(1, len(numbers) + 1)), f"the requests were {wire.fetches}")
+            assert numbers == list(range(1, len(numbers) + 1)), f"the requests were {wire.fetches}"
+
             broker.kill()
             broker.start()
             known = len(wire.fetches)
             beside.produce(TOPIC, ["four"])
             wait_until(lambda: len(reader.lines) == 4, SECONDS_MAX, "the fourth line was read")
             anew = [fetch for fetch in wire.fetches[known:] if fetch[1] == 0]
-            check(anew and anew[0][2] == 1, f"the requests were {wire.fetches[known:]}")
+            assert anew, f"the requests were {wire.fetches[known:]}"
+            assert anew[0][2] == 1, f"the requests were {wire.fetches[known:]}"
             reader.end(signal.SIGINT)
         session = wire.fetches[-1][0]
-        check(wire.fetches[-1][1:] == (-1, 0) and session != 0, f"the last requests were {wire.fetches[-3:]}")
-        check(sorted(reader.lines) == ["four", "one", "three", "two"], f"read {reader.lines}")
+        assert wire.fetches[-1][1:] == (-1, 0), f"the last requests were {wire.fetches[-3:]}"
+        assert session != 0, f"the last requests were {wire.fetches[-3:]}"
+        assert sorted(reader.lines) == ["four", "one", "three", "two"], f"read {reader.lines}"
         broker.stop()
-    return f"{len(wire.fetches)} fetches"
+    print(f"{len(wire.fetches)} fetches")
 
 
-def large_batches(commands):
+def test_an_idle_partition_does_not_delay_the_large_batches_of_another(commands):
     """Each batch exceeds the limit of its partition. A fetch of only the idle partition would outlast this check."""
     topic, lines = "lopsided", [letter * 2_000 for letter in "abc"]
     commands.create(topic, 2)
@@ -126,10 +141,3 @@ def large_batches(commands):
     flags = [word for setting in settings for word in ("--command-property", setting)]
     with Running(commands, "console-consumer", "--topic", topic, "--from-beginning", *flags) as reader:
         wait_until(lambda: reader.lines == lines, SECONDS_MAX, "three lines were read")
-
-
-def run(commands, suite, home):
-    """Runs all checks of this file."""
-    with Wire() as wire:
-        suite.step("a consumer sends only changes", sessions_told, commands, Path(home) / "fetches", wire)
-    suite.step("an idle partition does not delay the large batches of another", large_batches, commands)

@@ -3,8 +3,9 @@
 Kafka's error messages for invalid flags come from two parsers, with a page of help. Yeoul's message is one sentence that contains the flag.
 """
 
-from tests.compatibility.commands.cases import Case
-from tests.harness.checks import check
+import pytest
+
+from tests.compatibility.commands.cases import Case, each
 
 TOPIC = "flagged"
 READ = f"--topic {TOPIC} --from-beginning --max-messages 1"
@@ -114,39 +115,53 @@ def refused(commands, tool, flag, more):
     case = Case("", tool, f"--bootstrap-server {{broker}} {words} {more}", "a\n")
     (_, from_kafka), (_, from_yeoul) = commands.answers(case)
     # Some of Kafka's tools also print the error on standard output.
-    check(from_kafka[0] == from_yeoul[0] == 1 and not from_yeoul[1], f"Kafka: {from_kafka[:2]}, Yeoul: {from_yeoul}")
+    assert from_kafka[0] == from_yeoul[0] == 1, f"Kafka: {from_kafka[:2]}, Yeoul: {from_yeoul}"
+    assert not from_yeoul[1], f"Kafka: {from_kafka[:2]}, Yeoul: {from_yeoul}"
     first = from_yeoul[2].splitlines()[0]
-    check(flag in first and "panicked" not in from_yeoul[2] and len(from_yeoul[2]) < 500, f"it printed {from_yeoul[2]}")
+    assert flag in first, f"it printed {from_yeoul[2]}"
+    assert "panicked" not in from_yeoul[2], f"it printed {from_yeoul[2]}"
+    assert len(from_yeoul[2]) < 500, f"it printed {from_yeoul[2]}"
 
 
-def unknown(commands, tool):
+@pytest.fixture(scope="module")
+def topic(commands):
+    """Creates a topic with a record, and the files that the cases name."""
+    commands.create(TOPIC, 1)
+    commands.produce(TOPIC, ["a"])
+    (commands.home / "flagged").write_text("client.id=x\n")
+    (commands.home / "flagged.json").write_text('{"partitions": []}')
+
+
+@pytest.mark.parametrize("tool", TOOLS)
+def test_an_unknown_flag(commands, topic, tool):
     refused(commands, tool, "--nonsense", "--nonsense")
 
 
-def without_value(commands, tool):
+@pytest.mark.parametrize("tool", TOOLS)
+def test_a_flag_without_its_value(commands, topic, tool):
     refused(commands, tool, "--bootstrap-server", "--command-config {home}/flagged --bootstrap-server")
 
 
-def no_number(commands, tool, flag):
+@pytest.mark.parametrize(("tool", "flag"), [(tool, flag) for tool, (_, flag) in TOOLS.items() if flag])
+def test_a_value_that_is_not_a_number(commands, topic, tool, flag):
     words, _ = TOOLS[tool]
     rest = " ".join(words.split(f" {flag} 1"))
     for number in NUMBERS:
         case = Case("", tool, f"--bootstrap-server {{broker}} {rest} {flag} {number}", "a\n")
         (_, from_kafka), (_, from_yeoul) = commands.answers(case)
         is_named = flag in from_yeoul[2].splitlines()[0]
-        check(from_kafka[0] == from_yeoul[0] == 1 and is_named, f"{number}: Kafka: {from_kafka}, Yeoul: {from_yeoul}")
+        assert from_kafka[0] == from_yeoul[0] == 1, f"{number}: Kafka: {from_kafka}, Yeoul: {from_yeoul}"
+        assert is_named, f"{number}: Kafka: {from_kafka}, Yeoul: {from_yeoul}"
 
 
-def run(commands, suite):
-    """Runs all checks of this file."""
-    commands.create(TOPIC, 1)
-    commands.produce(TOPIC, ["a"])
-    (commands.home / "flagged").write_text("client.id=x\n")
-    (commands.home / "flagged.json").write_text('{"partitions": []}')
-    for tool, (_, number) in TOOLS.items():
-        suite.step(f"{tool}: an unknown flag", unknown, commands, tool)
-        suite.step(f"{tool}: a flag without its value", without_value, commands, tool)
-        if number:
-            suite.step(f"{tool}: {number} is not a number", no_number, commands, tool, number)
-    for case in [*OLD_NAMES, *OTHERS]:
-        suite.step(case.title, commands.compare, at(case))
+UNUSUAL = [at(case) for case in OTHERS]
+
+
+@each([at(case) for case in OLD_NAMES])
+def test_old_names(commands, topic, case):
+    commands.compare(case)
+
+
+@each(UNUSUAL)
+def test_unusual_flags(commands, topic, case):
+    commands.compare(case, among=UNUSUAL)

@@ -6,12 +6,14 @@ and the topics after both calls must be equal too. Only the nightly run makes al
 
 import json
 
+import pytest
+
 from tests.compatibility.commands import conventions, kafka_internal_topics
-from tests.compatibility.commands.cases import Case
+from tests.compatibility.commands.cases import Case, each
+from tests.compatibility.commands.tools import Commands
 from tests.harness.broker import Broker
-from tests.harness.checks import check, wait_until
+from tests.harness.checks import wait_until
 from tests.harness.raw_groups import PARTITIONS, PROPERTIES, SECONDS_MAX, RawGroups
-from tests.harness.suite import NIGHTLY
 
 TOPIC, OTHER, RECORDS = "jobs", "jobs-of-a-topic-with-a-long-name", 10
 # Share groups: with members, without members, and for changes.
@@ -284,28 +286,6 @@ class GroupKinds:
         for name, text in files.items():
             (self.commands.home / name).write_text(text)
 
-    def compare_rejection(self, case):
-        """Both tools exit with 1. In the shared JVM, Kafka's tools catch their own exit and print it, so standard output differs."""
-        (_, (code, _, expected)), (_, found) = self.commands.answers(case)
-        check(code == found[0] == 1 and not found[1], f"Kafka: {code}, Yeoul: {found}")
-        check(
-            not case.says or expected.splitlines()[0].endswith(found[2].splitlines()[0]),
-            f"Kafka: {expected[:300]}, Yeoul: {found[2]}",
-        )
-
-    def compare_change(self, case):
-        results = []
-        for me in ("kafka", "yeoul"):
-            for group in (SHARED, APP):
-                self.raw.delete(group)
-            self.raw.start_offsets(SHARED, TOPIC, OFFSETS)
-            self.raw.stopped_application(APP, TOPIC, OFFSETS)
-            before = self.state()
-            ((_, (code, out, _)),) = self.commands.answers(case, [me])
-            results.append((code, out, self.settled_state()))
-        check(results[0] == results[1], f"Kafka: {results[0]}, Yeoul: {results[1]}")
-        check(results[1][2] != before, f"nothing has changed: {results[1]}")
-
     def state(self):
         return self.raw.groups(), self.raw.offsets(SHARED), self.raw.offsets(APP), self.raw.topics()
 
@@ -318,93 +298,115 @@ class GroupKinds:
         )
         return self.state()
 
-    def json_fields(self, tool):
-        """The JSON of a tool has the fields in docs/reference/commands.md."""
-        found = set().union(
-            *[conventions.names(json.loads(self.call(tool, f"{line} --output json")[1])) for line in JSON_CALLS[tool]]
-        )
-        documented = conventions.fields(tool, conventions.rows()) - ABSENT_FIELDS
-        check(found == documented, f"missing on the page: {found - documented}, only on the page: {documented - found}")
 
-    def last_rebalance(self):
-        for tool, group, member in (("share-groups", WORKERS, "first"), ("streams-groups", STOPPED, "stopped")):
-            error = self.call(tool, f"--describe --group {group} --state")[2]
-            check(
-                "Last rebalance at " in error and member in error.partition("Last rebalance")[2],
-                f"{tool} printed {error}",
-            )
-
-    def running_application(self):
-        """Unlike Kafka's tool, the reset does not delete the internal topics of a running application."""
-        code, _, error = self.call("streams-application-reset", f"--application-id {RUNNING}")
-        check(code == 1 and "is still active" in error, f"it exited with {code}: {error}")
-        check(f"{RUNNING}-counts-changelog" in self.raw.topics(), "the changelog was deleted")
-
-    def forced_reset(self):
-        """`--force` removes the members of a classic group, but not in a dry run."""
-        for flag, state in (("--dry-run", "Stable"), ("", "Empty")):
-            code, out, error = self.call(
-                "streams-application-reset", f"--application-id {CLASSIC} --input-topics {TOPIC} --force {flag}"
-            )
-            check(
-                code == 0 and out.startswith("Force deleting all active members"),
-                f"it exited with {code}: {out} {error}",
-            )
-            check(self.raw.groups()[CLASSIC] == state, f"the groups are {self.raw.groups()}")
-        check(
-            self.raw.offsets(CLASSIC) == {(TOPIC, 0): 0, (TOPIC, 1): 0}, f"the offsets are {self.raw.offsets(CLASSIC)}"
-        )
-
-
-def run(commands_for, suite, home):
-    """Runs all checks of this file on a separate broker. `commands_for` returns the compared tools for a broker."""
+@pytest.fixture(scope="module")
+def kinds(home, kafka):
     with Broker(home / "group-kinds", properties=PROPERTIES) as broker:
-        commands = commands_for(broker)
-        kinds = GroupKinds(commands)
-        if not suite.step("share groups and streams groups exist", kinds.prepare):
-            return
-        for case in ALWAYS:
-            suite.step(case.title, commands.compare, case)
-        if suite.nightly("share groups and streams groups: all further commands, compared with Kafka's"):
-            for case in READING:
-                suite.step(case.title, commands.compare, case)
-            for case in INVALID:
-                suite.step(case.title, kinds.compare_rejection, case)
-        for case in [*CHANGING_ALWAYS, *(CHANGING if NIGHTLY else [])]:
-            suite.step(case.title, kinds.compare_change, case)
-        if broker.kind == "yeoul":
-            suite.step("the cause of the last rebalance of share groups and streams groups", kinds.last_rebalance)
-            for tool in JSON_CALLS:
-                suite.step(f"json: {tool}", kinds.json_fields, tool)
-        suite.step("streams-application-reset: a running application", kinds.running_application)
-        suite.step("streams-application-reset: --force", kinds.forced_reset)
-        if suite.nightly("the decoded records of share groups and streams groups"):
-            decoded(commands, suite)
+        kinds = GroupKinds(Commands(broker, home, kafka))
+        kinds.prepare()
+        yield kinds
 
 
-def decoded(commands, suite):
-    """Both tools decode the records of these groups alike, from the broker and from its files."""
-    for topic, formatter in kafka_internal_topics.FORMATTERS:
-        if topic != "__transaction_state":
-            suite.step(
-                f"console-consumer: {topic} as {formatter}",
-                kafka_internal_topics.read,
-                commands,
-                commands.broker,
-                topic,
-                formatter,
-            )
-    suite.step("the broker of share groups and streams groups stops", commands.broker.stop)
-    for topic in ("__consumer_offsets", "__share_group_state"):
-        words = [
-            "--files",
-            str(commands.broker.data / f"{topic}-0" / f"{0:020}.log"),
-            kafka_internal_topics.DECODERS[topic],
-        ]
-        suite.step(
-            f"dump-log: {topic} with share groups and streams groups",
-            kafka_internal_topics.compare,
-            commands,
-            "dump-log",
-            words,
+@pytest.fixture(scope="module")
+def commands(kinds):
+    return kinds.commands
+
+
+def at_night(cases):
+    return [pytest.param(case, marks=pytest.mark.nightly) for case in cases]
+
+
+@each([*ALWAYS, *at_night(READING)])
+def test_calls_that_change_nothing(commands, case):
+    commands.compare(case)
+
+
+@pytest.mark.nightly
+@each(INVALID)
+def test_invalid_calls(commands, case):
+    """Both tools exit with 1. In the shared JVM, Kafka's tools catch their own exit and print it, so standard output differs."""
+    (_, (code, _, expected)), (_, found) = commands.answers(case)
+    assert code == found[0] == 1, f"Kafka: {code}, Yeoul: {found}"
+    assert not found[1], f"Kafka: {code}, Yeoul: {found}"
+    assert not case.says or expected.splitlines()[0].endswith(found[2].splitlines()[0]), (
+        f"Kafka: {expected[:300]}, Yeoul: {found[2]}"
+    )
+
+
+@each([*CHANGING_ALWAYS, *at_night(CHANGING)])
+def test_calls_that_change_a_group(kinds, case):
+    results = []
+    for me in ("kafka", "yeoul"):
+        for group in (SHARED, APP):
+            kinds.raw.delete(group)
+        kinds.raw.start_offsets(SHARED, TOPIC, OFFSETS)
+        kinds.raw.stopped_application(APP, TOPIC, OFFSETS)
+        before = kinds.state()
+        ((_, (code, out, _)),) = kinds.commands.answers(case, [me])
+        results.append((code, out, kinds.settled_state()))
+    assert results[0] == results[1], f"Kafka: {results[0]}, Yeoul: {results[1]}"
+    assert results[1][2] != before, f"nothing has changed: {results[1]}"
+
+
+@pytest.mark.yeoul_only
+def test_the_cause_of_the_last_rebalance_of_share_groups_and_streams_groups(kinds):
+    for tool, group, member in (("share-groups", WORKERS, "first"), ("streams-groups", STOPPED, "stopped")):
+        error = kinds.call(tool, f"--describe --group {group} --state")[2]
+        assert "Last rebalance at " in error, f"{tool} printed {error}"
+        assert member in error.partition("Last rebalance")[2], f"{tool} printed {error}"
+
+
+@pytest.mark.yeoul_only
+@pytest.mark.parametrize("tool", JSON_CALLS)
+def test_json_has_the_fields_of_the_page(kinds, tool):
+    """The JSON of a tool has the fields in docs/reference/commands.md."""
+    found = set().union(
+        *[conventions.names(json.loads(kinds.call(tool, f"{line} --output json")[1])) for line in JSON_CALLS[tool]]
+    )
+    documented = conventions.fields(tool, conventions.rows()) - ABSENT_FIELDS
+    assert found == documented, f"missing on the page: {found - documented}, only on the page: {documented - found}"
+
+
+def test_streams_application_reset_a_running_application(kinds):
+    """Unlike Kafka's tool, the reset does not delete the internal topics of a running application."""
+    code, _, error = kinds.call("streams-application-reset", f"--application-id {RUNNING}")
+    assert code == 1, f"it exited with {code}: {error}"
+    assert "is still active" in error, f"it exited with {code}: {error}"
+    assert f"{RUNNING}-counts-changelog" in kinds.raw.topics(), "the changelog was deleted"
+
+
+def test_streams_application_reset_force(kinds):
+    """`--force` removes the members of a classic group, but not in a dry run."""
+    for flag, state in (("--dry-run", "Stable"), ("", "Empty")):
+        code, out, error = kinds.call(
+            "streams-application-reset", f"--application-id {CLASSIC} --input-topics {TOPIC} --force {flag}"
         )
+        assert code == 0, f"it exited with {code}: {out} {error}"
+        assert out.startswith("Force deleting all active members"), f"it exited with {code}: {out} {error}"
+        assert kinds.raw.groups()[CLASSIC] == state, f"the groups are {kinds.raw.groups()}"
+    assert kinds.raw.offsets(CLASSIC) == {(TOPIC, 0): 0, (TOPIC, 1): 0}, f"the offsets are {kinds.raw.offsets(CLASSIC)}"
+
+
+@pytest.mark.nightly
+@pytest.mark.parametrize(
+    ("topic", "formatter"), [pair for pair in kafka_internal_topics.FORMATTERS if pair[0] != "__transaction_state"]
+)
+def test_both_consumers_decode_the_records_of_these_groups(commands, topic, formatter):
+    kafka_internal_topics.read(commands, commands.broker, topic, formatter)
+
+
+@pytest.fixture(scope="module")
+def files(commands):
+    """Stops the broker, so its tests come last. Returns the log directory."""
+    commands.broker.stop()
+    return commands.broker.data
+
+
+@pytest.mark.nightly
+@pytest.mark.parametrize("topic", ["__consumer_offsets", "__share_group_state"])
+def test_both_dump_tools_decode_the_records_of_these_groups(commands, files, topic):
+    segment = files / f"{topic}-0" / f"{0:020}.log"
+
+    kafka_internal_topics.compare(
+        commands, "dump-log", ["--files", str(segment), kafka_internal_topics.DECODERS[topic]]
+    )

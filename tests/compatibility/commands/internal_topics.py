@@ -5,7 +5,7 @@ import random
 import struct
 import uuid
 
-from tests.compatibility.commands.cases import Case
+from tests.compatibility.commands.cases import Case, each
 from tests.harness.batch import uvarint
 from tests.harness.codec import Encoder
 from tests.harness.schema import messages
@@ -119,16 +119,10 @@ RECORDS = {
 }
 
 
-def prepare(commands):
-    """Creates a topic for each type, with one record in each line."""
-    for name, records in RECORDS.items():
-        write(commands, name, records)
-
-
 def write(commands, name, records):
     commands.create(f"internal-{name}", 1)
     text = ("NULL" if field is None else field.hex() for record in records for field in record)
-    lines = [f"{key}:{value}" for key, value in zip(text, text)]
+    lines = [f"{key}:{value}" for key, value in zip(text, text, strict=True)]
     commands.produce(
         f"internal-{name}",
         lines,
@@ -173,9 +167,23 @@ CONSUMED = [
 ]
 
 
-def dumped(data):
-    """Cases for the same topics in files, with the correct decoder and a wrong one."""
-    for topic, decoder in DECODERS.items():
-        for words in (decoder, f"{decoder} --skip-record-metadata", "--transaction-log-decoder --deep-iteration"):
-            file = data / f"internal-{topic}-0" / f"{0:020}.log"
-            yield Case(f"dump-log: {topic} {words}", "dump-log", f"--files {file} {words}")
+OFFSETS = [
+    Case(
+        f"console-consumer: offsets of partition {partition} as {formatter}",
+        "console-consumer",
+        f"--bootstrap-server {{broker}} --topic __consumer_offsets --partition {partition} --offset earliest --timeout-ms 500 "
+        f"--formatter org.apache.kafka.tools.consumer.{formatter}MessageFormatter",
+    )
+    for formatter in ("Offsets", "GroupMetadata")
+    for partition in range(2)
+]
+
+
+@each(OFFSETS)
+def test_offsets_of_real_groups(commands, lines, case):
+    commands.compare(case)
+
+
+@each(CONSUMED)
+def test_generated_records(commands, internal_records, case):
+    commands.compare(case)

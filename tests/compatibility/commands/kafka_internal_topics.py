@@ -5,14 +5,15 @@ A single Apache Kafka broker writes the topics. Kafka's tools, a C client and a 
 
 import subprocess
 
+import pytest
 from confluent_kafka import Producer
 
-from tests.compatibility.commands import damage
 from tests.compatibility.commands.cases import CLASSES
 from tests.compatibility.commands.internal_topics import PACKAGE
-from tests.harness.broker import REPOSITORY, Broker, java
-from tests.harness.checks import check
-from tests.harness.kafka_tools import KafkaTools
+from tests.harness import word_count
+from tests.harness.broker import Runner, java
+
+pytestmark = pytest.mark.nightly
 
 TOPIC, LINES = "told", 20
 ONE_PARTITION = {
@@ -23,7 +24,6 @@ ONE_PARTITION = {
     "share.coordinator.state.topic.replication.factor": "1",
     "share.coordinator.state.topic.min.isr": "1",
 }
-STREAMS = REPOSITORY / "tests" / "compatibility" / "systems" / "WordCount.java"
 SHARE_CONSUMER = "org.apache.kafka.tools.consumer.ConsoleShareConsumer"
 SECONDS_MAX = 60
 
@@ -44,42 +44,6 @@ DECODERS = {
 }
 
 
-def run(commands, suite, home):
-    """Runs all checks of this file on a separate broker."""
-    with Broker(home / "apache-kafka", "apache-kafka", ONE_PARTITION) as broker:
-        if not suite.step("Apache Kafka writes its own topics", write, commands, broker, home):
-            return
-        for topic, name in FORMATTERS:
-            suite.step(f"console-consumer: Apache Kafka's {topic} as {name}", read, commands, broker, topic, name)
-        for level in ("read_committed", "read_uncommitted"):
-            suite.step(
-                f"console-consumer: Apache Kafka's transactions, {level}",
-                compare,
-                commands,
-                "console-consumer",
-                [
-                    "--bootstrap-server",
-                    broker.bootstrap,
-                    "--topic",
-                    TOPIC,
-                    "--partition",
-                    "0",
-                    "--offset",
-                    "earliest",
-                    "--timeout-ms",
-                    "1500",
-                    "--isolation-level",
-                    level,
-                ],
-            )
-        suite.step("Apache Kafka stops", broker.stop)
-        for file, words in dumped(broker.data):
-            title = f"dump-log: Apache Kafka's {file.relative_to(broker.data)}"
-            suite.step(title, compare, commands, "dump-log", ["--files", str(file), *words])
-        offsets = broker.data / "__consumer_offsets-0" / f"{0:020}.log"
-        damage.run(commands, suite, offsets, next(offsets.parent.glob("*.snapshot")), home)
-
-
 def read(commands, broker, topic, name):
     """Reads all records of the only partition. A group would write to the topic that is read."""
     words = ["--bootstrap-server", broker.bootstrap, "--topic", topic]
@@ -94,36 +58,39 @@ def read(commands, broker, topic, name):
 def compare(commands, tool, words):
     """Both tools must print the same, and something, and exit with the same code."""
     from_kafka, from_yeoul = commands.kafka.call(tool, words, "")[:2], commands.call(tool, words)[:2]
-    check(from_kafka == from_yeoul and from_kafka[1], f"Kafka: {from_kafka}, Yeoul: {from_yeoul}")
+    assert from_kafka == from_yeoul, f"Kafka: {from_kafka}, Yeoul: {from_yeoul}"
+    assert from_kafka[1], f"Kafka: {from_kafka}, Yeoul: {from_yeoul}"
 
 
-def write(commands, broker, home):
+def write(commands):
     """Creates records of every type."""
+    broker, home = commands.broker, commands.home
 
     def kafka(tool, words, stdin=""):
-        code, out, error = KafkaTools.call(
-            commands.kafka, tool, ["--bootstrap-server", broker.bootstrap, *words.split()], stdin
+        code, out, error = commands.kafka.call_class(
+            tool, ["--bootstrap-server", broker.bootstrap, *words.split()], stdin
         )
-        check(code == 0, f"{tool} exited with {code}: {out[-500:]}{error[-500:]}")
+        assert code == 0, f"{tool} exited with {code}: {out[-500:]}{error[-500:]}"
         return out
 
     kafka(CLASSES["topics"], f"--create --topic {TOPIC}")
     kafka(CLASSES["topics"], "--create --topic counts")
     kafka(CLASSES["console-producer"], f"--topic {TOPIC}", "".join(f"line {number}\n" for number in range(LINES)))
-    streams = Streams(broker, home)
-    transactions(broker)
-    for protocol in ("classic", "consumer"):
+
+    with Streams(broker, home) as streams:
+        transactions(broker)
+        for protocol in ("classic", "consumer"):
+            kafka(
+                CLASSES["console-consumer"],
+                f"--topic {TOPIC} --group {protocol} --from-beginning --max-messages {LINES} "
+                f"--command-property group.protocol={protocol}",
+            )
         kafka(
-            CLASSES["console-consumer"],
-            f"--topic {TOPIC} --group {protocol} --from-beginning --max-messages {LINES} "
-            f"--command-property group.protocol={protocol}",
+            "org.apache.kafka.tools.ConfigCommand",
+            "--alter --entity-type groups --entity-name sharers --add-config share.auto.offset.reset=earliest",
         )
-    kafka(
-        "org.apache.kafka.tools.ConfigCommand",
-        "--alter --entity-type groups --entity-name sharers --add-config share.auto.offset.reset=earliest",
-    )
-    kafka(SHARE_CONSUMER, f"--topic {TOPIC} --group sharers --max-messages {LINES}")
-    streams.run_and_stop()
+        kafka(SHARE_CONSUMER, f"--topic {TOPIC} --group sharers --max-messages {LINES}")
+        streams.run_and_stop()
 
 
 def transactions(broker):
@@ -136,19 +103,18 @@ def transactions(broker):
         end(SECONDS_MAX)
 
 
-class Streams:
+class Streams(Runner):
     """A Kafka Streams application in a group of the streams protocol."""
 
     def __init__(self, broker, home):
         command = java(
             [
-                str(STREAMS),
+                str(word_count.SOURCE),
                 broker.bootstrap,
                 str(home / "streams"),
                 TOPIC,
                 "counts",
-                "group.protocol=streams",
-                "session.timeout.ms=",
+                *word_count.STREAMS_PROTOCOL,
             ]
         )
         self.process = subprocess.Popen(
@@ -157,12 +123,9 @@ class Streams:
 
     def run_and_stop(self):
         """Waits until it is running, and stops it."""
-        try:
-            check(any(line == "state RUNNING\n" for line in self.process.stdout), "the application never started")
-            self.process.terminate()
-            self.process.wait(SECONDS_MAX)
-        finally:
-            self.process.kill()
+        assert any(line == "state RUNNING\n" for line in self.process.stdout), "the application never started"
+        self.process.terminate()
+        self.process.wait(SECONDS_MAX)
 
 
 def dumped(data):
@@ -175,3 +138,24 @@ def dumped(data):
             and file.suffix in (".log", ".checkpoint", ".snapshot", ".txnindex", ".index", ".timeindex")
         ):
             yield file, [decoder] if file.suffix in (".log", ".checkpoint") else []
+
+
+@pytest.mark.parametrize(("topic", "formatter"), FORMATTERS)
+def test_both_consumers_decode_apache_kafkas_topics(apache_kafka, topic, formatter):
+    read(apache_kafka, apache_kafka.broker, topic, formatter)
+
+
+@pytest.mark.parametrize("level", ["read_committed", "read_uncommitted"])
+def test_both_consumers_read_apache_kafkas_transactions(apache_kafka, level):
+    words = f"--topic {TOPIC} --partition 0 --offset earliest --timeout-ms 1500 --isolation-level {level}".split()
+
+    compare(apache_kafka, "console-consumer", ["--bootstrap-server", apache_kafka.broker.bootstrap, *words])
+
+
+def test_both_dump_tools_decode_apache_kafkas_files(apache_kafka, apache_kafkas_files, subtests):
+    files = list(dumped(apache_kafkas_files))
+    assert files
+
+    for file, words in files:
+        with subtests.test(str(file.relative_to(apache_kafkas_files))):
+            compare(apache_kafka, "dump-log", ["--files", str(file), *words])

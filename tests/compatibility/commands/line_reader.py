@@ -3,7 +3,9 @@
 Each tool writes to its own topic. At the end, the keys, headers and values of both topics are compared.
 """
 
-from tests.compatibility.commands.cases import ALL_FIELDS, Case
+import pytest
+
+from tests.compatibility.commands.cases import ALL_FIELDS, Case, each
 
 TOPIC = "--topic read-{me}"
 READER = "org.apache.kafka.tools.LineMessageReader"
@@ -81,8 +83,14 @@ READ = [
 ]
 
 
-def prepare(commands):
+@pytest.fixture(scope="module")
+def topics(commands):
     """Creates a topic for each tool, and the file with properties."""
     for me in ("kafka", "yeoul"):
         commands.create(f"read-{me}", 1)
     (commands.home / "reader.properties").write_text("parse.key=true\nkey.separator=|\n")
+
+
+@each(READ)
+def test_line_reader(commands, topics, case):
+    commands.compare(case, among=READ)

@@ -1,6 +1,8 @@
 """The compared calls for log offsets and deleted records."""
 
-from tests.compatibility.commands.cases import KEYED_LINES, Case
+import pytest
+
+from tests.compatibility.commands.cases import KEYED_LINES, Case, each
 
 TOPIC = "measured"
 
@@ -78,12 +80,21 @@ DELETIONS = [
     offsets("after the deletions", f"--topic {TOPIC} --time earliest"),
 ]
 
-LOGS = [*OFFSETS, *DELETIONS]
 
-
-def prepare(commands):
+@pytest.fixture(scope="module")
+def records(commands):
     """Creates a topic with some lines, and the files for the deletions."""
     commands.create(TOPIC, 3)
     commands.produce(TOPIC, [f"{number}:{number}" for number in range(30)], "--timeout", "0", *KEYED_LINES)
     for name, text in FILES.items():
         (commands.home / f"{name}.json").write_text(text)
+
+
+@each(OFFSETS)
+def test_offsets(commands, records, case):
+    commands.compare(case)
+
+
+@each(DELETIONS)
+def test_deletions(commands, records, case):
+    commands.compare(case, among=DELETIONS)

@@ -3,14 +3,16 @@
 import json
 import signal
 import subprocess
-import tempfile
 import threading
-from pathlib import Path
+from concurrent.futures import ThreadPoolExecutor
 
-from tests.compatibility.commands import blocked_members
-from tests.compatibility.commands.cases import CLASSES, Case
+import pytest
+
+from tests.compatibility.commands import blocked_members, events
+from tests.compatibility.commands.cases import CLASSES, Case, each
+from tests.compatibility.commands.tools import Commands
 from tests.harness.broker import Broker, Runner, java
-from tests.harness.checks import check, wait_until
+from tests.harness.checks import wait_until
 
 SECONDS_MAX = 60
 PARTITIONS = 7
@@ -52,50 +54,30 @@ SETTINGS = [
 ]
 
 
-def run(commands, suite, compare):
-    """Runs all checks of this file on a broker with short intervals."""
-    with tempfile.TemporaryDirectory(prefix="memberships-") as home, Broker(Path(home), properties=QUICK) as broker:
-        previous, commands.broker = commands.broker, broker
-        try:
-            on_broker(commands, suite, compare, broker.kind)
-        finally:
-            commands.broker = previous
+@pytest.fixture(scope="module")
+def commands(home, kafka):
+    """The tools on a broker with short intervals."""
+    with Broker(home / "memberships", properties=QUICK) as broker:
+        commands = Commands(broker, home, kafka)
+        commands.create(TOPIC, PARTITIONS)
+        commands.produce(TOPIC, [str(number) for number in range(RECORDS)])
+        (home / "quick.properties").write_text("heartbeat.interval.ms=300\n")
+        yield commands
 
 
-def on_broker(commands, suite, compare, kind):
-    """Runs the checks on the current broker."""
-    commands.create(TOPIC, PARTITIONS)
-    commands.produce(TOPIC, [str(number) for number in range(RECORDS)])
-    for title, arguments in EVENTS:
-        suite.nightly_step(
-            f"{kind}, verifiable-consumer: {title}", compare, commands, Case("", "verifiable-consumer", arguments)
-        )
-    for title, more in SETTINGS:
-        case = Case("", "console-consumer", f"{CONSOLE}--command-property {more}", shuffled=True)
-        suite.step(f"{kind}, console-consumer: {title}", commands.compare, case)
-    quick = commands.home / "quick.properties"
-    quick.write_text("heartbeat.interval.ms=300\n")
-    classic = ["--command-config", str(quick), "--assignment-strategy"]
-    protocols = {
-        name: [*classic, CLASS.format(assignor)]
-        for name, assignor in (("eager", "Range"), ("cooperative", "CooperativeSticky"))
-    }
-    for name, more in {**protocols, "consumer": BY_CONSUMER.split()}.items():
-        step = suite.nightly_step if name == "eager" else suite.step
-        step(
-            f"{kind}: members of both tools in one group, {name}",
-            mixed,
-            commands,
-            f"mixed-{name}",
-            more,
-            name != "eager",
-        )
-    for name in ("classic", "consumer"):
-        suite.step(f"{kind}: a console-consumer that is interrupted, {name}", interrupted, commands, name)
-    blocked_members.run(commands, suite, kind, ["classic", "consumer"])
-    suite.step(f"{kind}: a static member that returns", comes_back, commands)
-    suite.step(f"{kind}: topics that match a regular expression on the broker", by_expression, commands)
-    suite.step(f"{kind}: both tools describe a group with members of both protocols", described, commands)
+@pytest.mark.nightly
+@each([Case(title, "verifiable-consumer", arguments) for title, arguments in EVENTS])
+def test_verifiable_consumer(commands, case):
+    from_kafka, from_yeoul = events.events_of_both(commands, case)
+
+    assert from_yeoul == from_kafka
+
+
+@each(
+    [Case(title, "console-consumer", f"{CONSOLE}--command-property {more}", shuffled=True) for title, more in SETTINGS]
+)
+def test_console_consumer(commands, case):
+    commands.compare(case)
 
 
 class Member(Runner):
@@ -136,31 +118,42 @@ class Member(Runner):
         self.process.send_signal(signal.SIGTERM)
         code = self.process.wait(SECONDS_MAX)
         self.thread.join(SECONDS_MAX)
-        check(code == 128 + signal.SIGTERM, f"it exited with {code}: {self.process.stderr.read()[-500:]}")
+        assert code == 128 + signal.SIGTERM, f"it exited with {code}: {self.process.stderr.read()[-500:]}"
 
 
-def mixed(commands, group, more, is_incremental):
+@pytest.mark.parametrize("protocol", [pytest.param("eager", marks=pytest.mark.nightly), "cooperative", "consumer"])
+def test_members_of_both_tools_in_one_group(commands, protocol):
     """Two members of Yeoul's tool share a topic, a member of Kafka's tool joins and leaves, and one of Yeoul's leaves. Each partition must
     always have one member. With an incremental protocol, members must keep the partitions that the others do not get."""
+    group = f"mixed-{protocol}"
+    classic = ["--command-config", str(commands.home / "quick.properties"), "--assignment-strategy"]
+    more = {
+        "eager": [*classic, CLASS.format("Range")],
+        "cooperative": [*classic, CLASS.format("CooperativeSticky")],
+        "consumer": BY_CONSUMER.split(),
+    }[protocol]
+
     with Member(commands, "yeoul", group, *more) as first, Member(commands, "yeoul", group, *more) as second:
         shared([first, second])
         before = len(first.events), len(second.events)
         with Member(commands, "kafka", group, *more) as from_kafka:
             shared([first, second, from_kafka])
-            check(commands.sizes(group) == [2, 2, 3], f"the members have {commands.sizes(group)} partitions")
-            if is_incremental:
-                for member, begin in zip((first, second), before):
+            assert commands.sizes(group) == [2, 2, 3], f"the members have {commands.sizes(group)} partitions"
+
+            if protocol != "eager":
+                for member, begin in zip((first, second), before, strict=True):
                     sizes = [len(has) for has in member.history()[begin:]]
-                    check(min(sizes) >= 2, f"the member had {sizes} partitions in turn")
+                    assert min(sizes) >= 2, f"the member had {sizes} partitions in turn"
             from_kafka.stop()
         shared([first, second])
         second.stop()
-        check(len(commands.members(group)) == 1, f"after one has left, the members are {commands.members(group)}")
+        assert len(commands.members(group)) == 1, f"after one has left, the members are {commands.members(group)}"
+
         wait_until(
             lambda: first.has() == set(range(PARTITIONS)), SECONDS_MAX, "the remaining member has all partitions"
         )
         first.stop()
-        check(not commands.members(group), f"after the last has left, the members are {commands.members(group)}")
+        assert not commands.members(group), f"after the last has left, the members are {commands.members(group)}"
 
 
 def shared(members):
@@ -174,7 +167,8 @@ def shared(members):
     wait_until(is_even, SECONDS_MAX, f"{len(members)} members share {PARTITIONS} partitions")
 
 
-def interrupted(commands, protocol):
+@pytest.mark.parametrize("protocol", ["classic", "consumer"])
+def test_a_console_consumer_that_is_interrupted(commands, protocol):
     """Sends SIGINT. When the process has exited, the offsets must be committed and the group must be empty."""
     group = f"interrupted-{protocol}"
     command = commands.yeoul(
@@ -196,24 +190,62 @@ def interrupted(commands, protocol):
         process.stdout.readline()
     process.send_signal(signal.SIGINT)
     code = process.wait(SECONDS_MAX)
-    check(code == 130, f"it exited with {code}: {process.stderr.read()[-500:]}")
-    check(not commands.members(group), f"the members are {commands.members(group)}")
+    assert code == 130, f"it exited with {code}: {process.stderr.read()[-500:]}"
+    assert not commands.members(group), f"the members are {commands.members(group)}"
+
     rows = json.loads(commands.json("consumer-groups", "--describe", "--group", group).stdout)
     committed = sum(row["currentOffset"] or 0 for row in rows)
-    check(committed == RECORDS, f"{committed} of {RECORDS} records are committed")
+    assert committed == RECORDS, f"{committed} of {RECORDS} records are committed"
 
 
-def comes_back(commands):
+@pytest.fixture(scope="module")
+def long_lines(commands):
+    blocked_members.fill_topic(commands)
+
+
+@pytest.mark.parametrize("protocol", ["classic", "consumer"])
+def test_members_whose_output_is_not_read(commands, long_lines, protocol):
+    """Runs all cases at the same time, because they mostly wait."""
+    cases = (blocked_members.stays, blocked_members.goes, blocked_members.falls_silent, blocked_members.interrupted)
+    with ThreadPoolExecutor(len(cases)) as pool:
+        for one in [pool.submit(case, commands, protocol) for case in cases]:
+            one.result()
+
+
+def test_a_static_member_that_returns(commands):
     """A static member stops and returns. It must get the same partitions."""
     more = [*BY_CONSUMER.split(), "--group-instance-id", "me"]
     for _ in range(2):
         with Member(commands, "yeoul", "static", *more) as member:
             shared([member])
             member.stop()
-        check(len(commands.members("static")) == 1, f"the members are {commands.members('static')}")
+        assert len(commands.members("static")) == 1, f"the members are {commands.members('static')}"
 
 
-def described(commands):
+def test_topics_that_match_a_regular_expression_on_the_broker(commands):
+    """Reads all topics that match an expression, including one that is created later."""
+    command = commands.yeoul(
+        "console-consumer",
+        "--bootstrap-server",
+        commands.broker.bootstrap,
+        "--include",
+        "expressed-.*",
+        "--group",
+        "expressed",
+        "--from-beginning",
+        "--max-messages",
+        "2",
+        "--command-property",
+        "group.protocol=consumer",
+    )
+    for name in ("expressed-a", "expressed-b"):
+        commands.create(name, 1)
+        commands.produce(name, [name])
+    done = subprocess.run(command, capture_output=True, text=True, timeout=SECONDS_MAX)
+    assert sorted(done.stdout.split()) == ["expressed-a", "expressed-b"], f"it read {done}"
+
+
+def test_both_tools_describe_a_group_with_members_of_both_protocols(commands):
     """Compares the views of a consumer group that has a classic member."""
     classic = ["--command-config", str(commands.home / "quick.properties")]
     with (
@@ -239,26 +271,3 @@ def described(commands):
             )
         )
         commands.compare(Case("", "groups", "--bootstrap-server {broker} --list --group-type consumer", shuffled=True))
-
-
-def by_expression(commands):
-    """Reads all topics that match an expression, including one that is created later."""
-    command = commands.yeoul(
-        "console-consumer",
-        "--bootstrap-server",
-        commands.broker.bootstrap,
-        "--include",
-        "expressed-.*",
-        "--group",
-        "expressed",
-        "--from-beginning",
-        "--max-messages",
-        "2",
-        "--command-property",
-        "group.protocol=consumer",
-    )
-    for name in ("expressed-a", "expressed-b"):
-        commands.create(name, 1)
-        commands.produce(name, [name])
-    done = subprocess.run(command, capture_output=True, text=True, timeout=SECONDS_MAX)
-    check(sorted(done.stdout.split()) == ["expressed-a", "expressed-b"], f"it read {done}")

@@ -5,8 +5,9 @@ The errors of the cluster are compared literally, because scripts search for the
 
 import dataclasses
 
-from tests.compatibility.commands.cases import Case
-from tests.harness.checks import check
+import pytest
+
+from tests.compatibility.commands.cases import Case, each
 
 TOPIC, KEYED, WIDE = "operated", "operated-keyed", "operated-wide"
 LONG = "a-group-whose-name-is-long"
@@ -172,8 +173,12 @@ COMPACTED = [
 ]
 
 
-def run(commands, suite):
-    """Runs all checks of this file."""
+LITERAL = [dataclasses.replace(case, exact=True) for case in [*REFUSED, *COMPACTED, ALL_TOPICS]]
+
+
+@pytest.fixture(scope="module")
+def prepared(commands):
+    """Creates the topics, groups and files that the cases name."""
     commands.create(TOPIC, 1)
     commands.create(KEYED, 1)
     commands.create(WIDE, 12)
@@ -186,19 +191,31 @@ def run(commands, suite):
     (commands.home / "operated.json").write_text(
         f'{{"partitions": [{{"topic": "{TOPIC}", "partition": 0, "offset": 99}}]}}'
     )
-    for case in [*FLAGS, *TOPICS, *CONSUMED]:
-        suite.step(case.title, commands.compare, case)
     (commands.home / "compacted.json").write_text('{"partitions": [{"topic": "crews", "partition": 0, "offset": 0}]}')
-    for case in [*REFUSED, *COMPACTED, ALL_TOPICS]:
-        suite.step(case.title, commands.compare, dataclasses.replace(case, exact=True))
-    suite.step("e2e-latency: positional arguments", by_position, commands)
-    suite.step(
-        "console-consumer: no advertisement for a member that uses the consumer protocol", unadvertised, commands
-    )
-    suite.step("consumer-groups: an invalid file", senseless, commands)
+    (commands.home / "flagged").write_text("client.id=x\n")
 
 
-def by_position(commands):
+@each(FLAGS)
+def test_flags(commands, prepared, case):
+    commands.compare(case)
+
+
+@each(TOPICS)
+def test_topics(commands, prepared, case):
+    commands.compare(case, among=TOPICS)
+
+
+@each(CONSUMED)
+def test_consumers(commands, prepared, case):
+    commands.compare(case)
+
+
+@each(LITERAL)
+def test_literal_errors(commands, prepared, case):
+    commands.compare(case, among=LITERAL)
+
+
+def test_e2e_latency_positional_arguments(commands, prepared):
     """Both tools must run with positional arguments, and print the new flags."""
     told = []
     for words in (
@@ -206,25 +223,26 @@ def by_position(commands):
         f"{{broker}} {TOPIC} 2 all 8 {{home}}/flagged",
         f"{{broker}} {TOPIC} 2 7 8",
     ):
-        for me, (code, out, _) in commands.answers(Case("", "e2e-latency", words)):
+        for _, (code, out, _) in commands.answers(Case("", "e2e-latency", words)):
             warning, *figures = out.splitlines() or [""]
             told.append((words, code, warning, [line.split()[0] for line in figures[1:]]))
-    check(told[::2] == told[1::2] and "Positional argument usage" in told[0][2], f"they printed {told}")
+    assert told[::2] == told[1::2], f"they printed {told}"
+    assert "Positional argument usage" in told[0][2], f"they printed {told}"
 
 
-def unadvertised(commands):
+def test_console_consumer_no_advertisement_for_a_member_that_uses_the_consumer_protocol(commands, prepared):
     """Neither tool must advertise a protocol that is already used."""
     case = consumer("", f"{ONE} --timeout-ms 500 --command-property group.protocol=consumer")
     for me, (_, _, error) in commands.answers(case):
-        check(ADVERT not in error, f"{me} printed {error}")
+        assert ADVERT not in error, f"{me} printed {error}"
 
 
-def senseless(commands):
+def test_consumer_groups_an_invalid_file(commands, prepared):
     """Both tools must report an invalid file on standard output, and exit with 0."""
     (commands.home / "titled.csv").write_text(f"topic,partition,offset\n{TOPIC},0,1\n")
     case = groups("", f"--reset-offsets --group {TOPIC} --from-file {{home}}/titled.csv --dry-run")
     for me, (code, out, _) in commands.answers(case):
-        check(
-            code == 0 and out.startswith("\nError: Executing consumer group command failed due to"),
-            f"{me} exited with {code}: {out}",
+        assert code == 0, f"{me} exited with {code}: {out}"
+        assert out.startswith("\nError: Executing consumer group command failed due to"), (
+            f"{me} exited with {code}: {out}"
         )

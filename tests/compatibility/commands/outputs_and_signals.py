@@ -7,8 +7,11 @@ import tempfile
 import time
 from concurrent.futures import ThreadPoolExecutor
 
+import pytest
+
 from tests.compatibility.commands.wrong_servers import OtherServer, by_id
-from tests.harness.checks import check, wait_until
+from tests.harness.checks import wait_until
+from tests.harness.commands import yeoul
 
 SECONDS_MAX = 30
 TOPIC = "ended"
@@ -95,10 +98,9 @@ def into_closed_pipe(commands, words):
     )
     os.close(writer)
     error = done.stderr.decode()
-    check(
-        done.returncode == 0 and "panicked" not in error and "Broken pipe" not in error,
-        f"{words} exited with {done.returncode}: {error}",
-    )
+    assert done.returncode == 0, f"{words} exited with {done.returncode}: {error}"
+    assert "panicked" not in error, f"{words} exited with {done.returncode}: {error}"
+    assert "Broken pipe" not in error, f"{words} exited with {done.returncode}: {error}"
 
 
 def into_full_disk(commands, words):
@@ -108,17 +110,16 @@ def into_full_disk(commands, words):
             line(commands, words), stdin=subprocess.DEVNULL, stdout=full, stderr=subprocess.PIPE, timeout=SECONDS_MAX
         )
     error = done.stderr.decode()
-    check(
-        done.returncode == 1 and "No space left on device" in error, f"{words} exited with {done.returncode}: {error}"
-    )
-    check("panicked" not in error, f"{words} said {error}")
+    assert done.returncode == 1, f"{words} exited with {done.returncode}: {error}"
+    assert "No space left on device" in error, f"{words} exited with {done.returncode}: {error}"
+    assert "panicked" not in error, f"{words} said {error}"
 
 
 def without_streams(commands, words):
     """Closes standard input, output and error. The command must exit as usual."""
     shell = ["sh", "-c", 'exec "$@" <&- >&- 2>&-', "sh", *line(commands, words)]
     code = subprocess.run(shell, timeout=SECONDS_MAX).returncode
-    check(code == 0, f"{words} exited with {code}")
+    assert code == 0, f"{words} exited with {code}"
 
 
 def told_to_stop(commands, words, with_signal, address):
@@ -134,11 +135,9 @@ def told_to_stop(commands, words, with_signal, address):
         error.seek(0)
         said = error.read()
     # A command without cleanup is ended by the signal itself.
-    check(code in (128 + with_signal, -with_signal), f"{words} exited with {code}: {said[-500:]}")
-    check(
-        time.monotonic() - begin < 20 and "panicked" not in said,
-        f"{words} took {time.monotonic() - begin:.1f} s: {said[-500:]}",
-    )
+    assert code in (128 + with_signal, -with_signal), f"{words} exited with {code}: {said[-500:]}"
+    assert time.monotonic() - begin < 20, f"{words} took {time.monotonic() - begin:.1f} s: {said[-500:]}"
+    assert "panicked" not in said, f"{words} took {time.monotonic() - begin:.1f} s: {said[-500:]}"
 
 
 def is_connected(pid):
@@ -152,28 +151,50 @@ def is_connected(pid):
     return any(row[3] == "01" and f"socket:[{row[9]}]" in sockets for row in rows)
 
 
-def stopped(commands, with_signal):
-    all_of(lambda words: told_to_stop(commands, words, with_signal, None), WAITING)
-
-
-def stopped_before_an_answer(commands, with_signal):
-    """Sends a signal while the broker does not respond."""
-    with OtherServer(by_id(lambda it: b"")) as silent:
-        all_of(lambda words: told_to_stop(commands, words, with_signal, silent.address), [*WAITING, *ASKING])
-
-
-def run(commands, suite):
-    """Runs all checks of this file."""
-    # A shell starts background processes with this signal ignored, and the commands would inherit that.
-    signal.signal(signal.SIGINT, signal.default_int_handler)
+@pytest.fixture(scope="module")
+def prepared(commands):
+    """Gives each command something to print."""
     commands.create(TOPIC, 1)
     commands.create(ALONE, 1)
     commands.produce(TOPIC, [str(number) for number in range(10)])
     commands.consume(TOPIC, 10, "--group", "there")
-    every = [*PRINTING, *WITHOUT_BROKER]
-    suite.step("every command with a closed pipe", all_of, lambda words: into_closed_pipe(commands, words), every)
-    suite.step("every command with a full disk", all_of, lambda words: into_full_disk(commands, words), every)
-    suite.step("every command without standard streams", all_of, lambda words: without_streams(commands, words), every)
-    for with_signal in (signal.SIGINT, signal.SIGTERM):
-        suite.step(f"{with_signal.name} while waiting", stopped, commands, with_signal)
-        suite.step(f"{with_signal.name} before a response", stopped_before_an_answer, commands, with_signal)
+    yeoul(
+        "client-metrics",
+        "--bootstrap-server",
+        commands.broker.bootstrap,
+        "--alter",
+        "--name",
+        TOPIC,
+        "--metrics",
+        "org",
+    )
+
+
+@pytest.fixture(params=[signal.SIGINT, signal.SIGTERM], ids=lambda it: it.name)
+def with_signal(request):
+    # A shell starts background processes with SIGINT ignored, and the commands would inherit that.
+    previous = signal.signal(signal.SIGINT, signal.default_int_handler)
+    yield request.param
+    signal.signal(signal.SIGINT, previous)
+
+
+def test_every_command_with_a_closed_pipe(commands, prepared):
+    all_of(lambda words: into_closed_pipe(commands, words), [*PRINTING, *WITHOUT_BROKER])
+
+
+def test_every_command_with_a_full_disk(commands, prepared):
+    all_of(lambda words: into_full_disk(commands, words), [*PRINTING, *WITHOUT_BROKER])
+
+
+def test_every_command_without_standard_streams(commands, prepared):
+    all_of(lambda words: without_streams(commands, words), [*PRINTING, *WITHOUT_BROKER])
+
+
+def test_a_signal_while_waiting(commands, prepared, with_signal):
+    all_of(lambda words: told_to_stop(commands, words, with_signal, None), WAITING)
+
+
+def test_a_signal_before_a_response(commands, with_signal):
+    """Sends a signal while the broker does not respond."""
+    with OtherServer(by_id(lambda it: b"")) as silent:
+        all_of(lambda words: told_to_stop(commands, words, with_signal, silent.address), [*WAITING, *ASKING])

@@ -2,10 +2,12 @@
 
 import re
 
-from tests.compatibility.clients.proxy import Proxy
-from tests.compatibility.commands.cases import Case
+import pytest
+
+from tests.compatibility.commands.cases import Case, each
+from tests.compatibility.commands.tools import call_yeoul
 from tests.harness.broker import Broker
-from tests.harness.checks import check
+from tests.harness.proxy import Proxy
 
 LIST_OFFSETS = 2
 RECORDS = 20
@@ -149,56 +151,23 @@ METRICS = [
 COUNTED = re.compile(r"(\S+-metrics:(?:record-\w+-total|records-\w+-total|buffer-total-bytes):\{[^}]*\}) +: (\S+)")
 
 
-def run(commands, suite):
-    """Runs all checks of this file. Each tool has its own topics. The records fit into one poll of Kafka's consumer, which has at most
-    500."""
-    for me in ("kafka", "yeoul"):
-        commands.create(f"paced-{me}", 1)
-        commands.create(f"metered-{me}", 1)
-    (commands.home / "payloads").write_text("a\nbb\nccc\n")
-    (commands.home / "paced.properties").write_text("acks=1\n")
-    for case in [*SENDERS, *READERS, *TRAVELLERS]:
-        suite.step(case.title, compare, commands, case)
-    for case in METRICS:
-        suite.step(case.title, counted, commands, case)
-    suite.step("e2e-latency: the first record arrives after a failed ListOffsets", lost_end_offset, commands)
-
-
-def lost_end_offset(commands):
-    """The tool must know the end of the topic before it sends."""
-    with (
-        Proxy(LIST_OFFSETS) as proxy,
-        Broker(
-            commands.home / "proxied", "yeoul", {"advertised.listeners": f"PLAINTEXT://{proxy.bootstrap}"}
-        ) as broker,
-    ):
-        proxy.broker_port = broker.port
-        proxy.losing.add("yeoul-e2e-latency")
-        words = f"--bootstrap-server {proxy.bootstrap} --topic measured --num-records 1 --producer-acks all --record-size 10"
-        code, _, error = commands.call("e2e-latency", words.split())
-        check(proxy.lost, "the proxy has dropped no response")
-        check(code == 0, f"it exited with {code}: {error}")
-
-
-def counted(commands, case):
+def counted(commands, case, among=()):
     """The metrics that Yeoul counts must have the same names and values in Kafka. The table must follow the results."""
-    from_kafka, from_yeoul = (answer[1].replace(me, "ME") for me, answer in commands.answers(case))
+    from_kafka, from_yeoul = (answer[1].replace(me, "ME") for me, answer in commands.answers(case, among=among))
     told = {"kafka": dict(COUNTED.findall(from_kafka)), "yeoul": dict(COUNTED.findall(from_yeoul))}
-    check(
-        told["yeoul"] and told["yeoul"].items() <= told["kafka"].items(),
-        f"Kafka: {told['kafka']}, Yeoul: {told['yeoul']}",
-    )
+    assert told["yeoul"], f"Kafka: {told['kafka']}, Yeoul: {told['yeoul']}"
+    assert told["yeoul"].items() <= told["kafka"].items(), f"Kafka: {told['kafka']}, Yeoul: {told['yeoul']}"
     figures = [
         [line_form(line) for line in text.partition("\n\nMetric Name  ")[0].splitlines()]
         for text in (from_kafka, from_yeoul)
     ]
-    check(figures[0] == figures[1], f"before the metrics Kafka: {figures[0]}, Yeoul: {figures[1]}")
+    assert figures[0] == figures[1], f"before the metrics Kafka: {figures[0]}, Yeoul: {figures[1]}"
 
 
-def compare(commands, case):
+def compare(commands, case, among=()):
     """Both tools must print lines of the same format, and exit with the same code."""
-    told = [form(answer, case, me) for me, answer in commands.answers(case)]
-    check(told[0] == told[1], f"Kafka: {told[0]}, Yeoul: {told[1]}")
+    told = [form(answer, case, me) for me, answer in commands.answers(case, among=among)]
+    assert told[0] == told[1], f"Kafka: {told[0]}, Yeoul: {told[1]}"
 
 
 def form(answer, case, me):
@@ -207,7 +176,7 @@ def form(answer, case, me):
     first = error.splitlines()[0] if case.says and error else ""
     lines = [line_form(line.replace(me, "ME")) for line in out.splitlines()]
     # The number of intermediate results differs each time.
-    return code, [line for before, line in zip([None, *lines], lines) if line != before], first
+    return code, [line for before, line in zip([None, *lines], lines, strict=False) if line != before], first
 
 
 def line_form(line):
@@ -223,3 +192,41 @@ def line_form(line):
 def masked(text):
     """Masks a number except for its decimal places."""
     return FIGURE.sub(lambda figure: "N" + ("." + "n" * len(figure[1]) if figure[1] else ""), text)
+
+
+# The readers come before the travellers, so that their records fit into one poll of Kafka's consumer, which has at most 500.
+MEASURED = [*SENDERS, *READERS, *TRAVELLERS]
+
+
+@pytest.fixture(scope="module")
+def topics(commands):
+    """Creates topics for each tool, and the files that the cases name."""
+    for me in ("kafka", "yeoul"):
+        commands.create(f"paced-{me}", 1)
+        commands.create(f"metered-{me}", 1)
+    (commands.home / "payloads").write_text("a\nbb\nccc\n")
+    (commands.home / "paced.properties").write_text("acks=1\n")
+
+
+@each(MEASURED)
+def test_results_have_the_same_form(commands, topics, case):
+    compare(commands, case, among=MEASURED)
+
+
+@each(METRICS)
+def test_metrics_have_the_same_values(commands, topics, case):
+    counted(commands, case, among=METRICS)
+
+
+def test_e2e_latency_the_first_record_arrives_after_a_failed_listoffsets(tmp_path):
+    """The tool must know the end of the topic before it sends."""
+    with (
+        Proxy(LIST_OFFSETS) as proxy,
+        Broker(tmp_path, "yeoul", {"advertised.listeners": f"PLAINTEXT://{proxy.bootstrap}"}) as broker,
+    ):
+        proxy.broker_port = broker.port
+        proxy.losing.add("yeoul-e2e-latency")
+        words = f"--bootstrap-server {proxy.bootstrap} --topic measured --num-records 1 --producer-acks all --record-size 10"
+        code, _, error = call_yeoul("e2e-latency", words.split())
+        assert proxy.lost, "the proxy has dropped no response"
+        assert code == 0, f"it exited with {code}: {error}"

@@ -7,8 +7,10 @@ import json
 import re
 import subprocess
 
+import pytest
+
 from tests.harness.broker import Broker, TwoDirectories, lists_a_broker, yeoul_binary
-from tests.harness.checks import check, wait_until
+from tests.harness.checks import wait_until
 
 TOOL = "reassign-partitions"
 TOOLS = ("kafka", "yeoul")
@@ -58,7 +60,7 @@ class Moves:
                     ),
                 )
             )
-        check(told[0] == told[1], f"Kafka: {told[0]}, Yeoul: {told[1]}")
+        assert told[0] == told[1], f"Kafka: {told[0]}, Yeoul: {told[1]}"
 
     def run_yeoul(self, tool, *words):
         """The output of Yeoul's tool, which must succeed."""
@@ -68,7 +70,7 @@ class Moves:
             text=True,
             timeout=SECONDS_MAX,
         )
-        check(done.returncode == 0, f"{tool} exited with {done.returncode}: {done.stdout}{done.stderr}")
+        assert done.returncode == 0, f"{tool} exited with {done.returncode}: {done.stdout}{done.stderr}"
         return done.stdout
 
     def create(self, *words):
@@ -91,7 +93,7 @@ class Moves:
                 text=True,
                 timeout=SECONDS_MAX,
             )
-            check(done.returncode == 0, f"console-producer exited with {done.returncode}")
+            assert done.returncode == 0, f"console-producer exited with {done.returncode}"
 
     def settle(self, plan):
         """Waits until the plans of both tools have completed, without removing the throttles."""
@@ -111,7 +113,7 @@ class Moves:
             words = ["--describe", "--topic", "moved-yeoul", *flags]
             _, expected, _ = self.kafka.call("topics", ["--bootstrap-server", self.broker.bootstrap, *words], "")
             found = self.run_yeoul("topics", *words)
-            check(found == expected, f"Kafka: {expected}, Yeoul: {found}")
+            assert found == expected, f"Kafka: {expected}, Yeoul: {found}"
 
     def settings(self, *words):
         """Compares the settings of both topics, and checks some settings of a broker."""
@@ -119,9 +121,9 @@ class Moves:
             self.run_yeoul("configs", "--describe", "--topic", f"moved-{me}").replace(f"moved-{me}", "moved")
             for me in TOOLS
         ]
-        check(of_topics[0] == of_topics[1], f"Kafka: {of_topics[0]}, Yeoul: {of_topics[1]}")
+        assert of_topics[0] == of_topics[1], f"Kafka: {of_topics[0]}, Yeoul: {of_topics[1]}"
         for word in words:
-            check(word in of_topics[0], f"{word} is not in {of_topics[0]}")
+            assert word in of_topics[0], f"{word} is not in {of_topics[0]}"
 
 
 def without_trace(out):
@@ -134,7 +136,10 @@ def without_trace(out):
 def plan(*entries):
     """A plan from (partition, brokers) or (partition, brokers, directories)."""
     keys = ("partition", "replicas", "log_dirs")
-    return {"version": 1, "partitions": [{"topic": "moved-ME", **dict(zip(keys, entry))} for entry in entries]}
+    return {
+        "version": 1,
+        "partitions": [{"topic": "moved-ME", **dict(zip(keys, entry, strict=False))} for entry in entries],
+    }
 
 
 PLAIN = plan((0, [1]))
@@ -180,81 +185,6 @@ WRONG = [
 ]
 
 
-def between_directories(suite, moves):
-    """The checks that one broker supports."""
-    data, other = (str(moves.broker.home / name) for name in ("data", "other"))
-    here, there = plan((0, [1], [data]), (1, [1], [data])), plan((0, [1], [other]), (1, [1], ["any"]))
-
-    def step(title, arguments, file=PLAIN):
-        suite.step(f"{TOOL}: {title}", moves.compare, arguments, file)
-
-    moves.create("--partitions", "2")
-    for me in TOOLS:
-        (moves.home / "here.json").write_text(json.dumps(here).replace("ME", me))
-        moves.run_yeoul(TOOL, "--execute", "--reassignment-json-file", str(moves.home / "here.json"))
-    moves.settle(here)
-    for title, arguments, file in WRONG:
-        suite.step(f"{TOOL}: {title}", moves.compare, arguments, file, True)
-    step("nothing is in progress", "--list --bootstrap-server {broker}")
-    step("nothing is in progress, from a controller", "--list --bootstrap-controller {controller}")
-    step("a proposal", "--generate --broker-list 1 " + FOR_TOPICS, MOVED)
-    step("a proposal without racks", "--generate --disable-rack-aware --broker-list 1,2 " + FOR_TOPICS, MOVED)
-    step("to the current replicas, throttled", "--execute --throttle 1000 " + WITH_PLAN)
-    suite.step(f"{TOOL}: the throttles", moves.settings, "leader.replication.throttled.replicas=0:1")
-    step("the plan has completed", "--verify --preserve-throttles " + WITH_PLAN)
-    step("the plan has completed, and remove the throttles", "--verify " + WITH_PLAN)
-    suite.step(f"{TOOL}: no throttles", moves.settings)
-    step("with the same number of replicas", "--execute --disallow-replication-factor-change " + WITH_PLAN)
-    step("an unknown directory", "--execute --timeout 1000 " + WITH_PLAN, plan((0, [1], ["/nowhere"])))
-    step("a move starts", "--execute --replica-alter-log-dirs-throttle 1 " + WITH_PLAN, there)
-    step("the move is in progress", "--verify " + WITH_PLAN, there)
-    step("verify with another directory", "--verify " + WITH_PLAN, here)
-    step("cancel the move", "--cancel --preserve-throttles " + WITH_PLAN, there)
-    step("the move was canceled", "--verify " + WITH_PLAN, there)
-    step("nothing to cancel", "--cancel " + WITH_PLAN, there)
-    step("a move without a throttle", "--execute --additional " + WITH_PLAN, there)
-    suite.step(f"{TOOL}: the moves complete", moves.settle, there)
-    step("the replicas have moved", "--verify " + WITH_PLAN, there)
-
-
-def between_brokers(suite, moves):
-    """The checks that need two brokers."""
-    apart, slowly = plan((0, [2]), (1, [2, 1])), "--throttle 1 --additional " + WITH_PLAN
-
-    def step(title, arguments, file=PLAIN):
-        suite.step(f"{TOOL}, two brokers: {title}", moves.compare, arguments, file)
-
-    moves.create("--replica-assignment", "1,1")
-    step("a proposal", "--generate --broker-list 2 " + FOR_TOPICS, MOVED)
-    step("partitions start to move", "--execute " + slowly, apart)
-    step("the moves in progress", "--list --bootstrap-server {broker}")
-    step("the moves in progress, from a controller", "--list --bootstrap-controller {controller}")
-    suite.step(
-        f"{TOOL}, two brokers: the throttles",
-        moves.settings,
-        "leader.replication.throttled.replicas=0:1,1:1",
-        "follower.replication.throttled.replicas=0:2,1:2",
-    )
-    suite.step(f"{TOOL}, two brokers: topics --describe shows the moves", moves.describe)
-    step("another plan during the moves", "--execute " + WITH_PLAN)
-    step("the same plan again", "--execute " + slowly, apart)
-    step("the progress", "--verify " + WITH_PLAN, apart)
-    step("cancel one partition", "--cancel --preserve-throttles " + WITH_PLAN, plan((0, [2])))
-    step("one partition was canceled", "--verify " + WITH_PLAN, plan((0, [2])))
-    step(
-        "cancel the rest with a controller",
-        "--cancel --preserve-throttles --bootstrap-controller {controller} --reassignment-json-file {plan}",
-        plan((1, [2, 1])),
-    )
-    step("nothing is in progress", "--verify " + WITH_PLAN, apart)
-    suite.step(f"{TOOL}, two brokers: no throttles", moves.settings)
-    step("another number of replicas", "--execute --disallow-replication-factor-change " + WITH_PLAN, plan((0, [2, 1])))
-    step("without a throttle", "--execute --additional " + WITH_PLAN, apart)
-    suite.step(f"{TOOL}, two brokers: the moves complete", moves.settle, apart)
-    step("the replicas have moved", "--verify " + WITH_PLAN, apart)
-    step("to a log directory", "--execute --additional " + WITH_PLAN, plan((0, [1], [str(moves.broker.data)])))
-
-
 def second(first, home):
     """A broker that joins the cluster of another."""
     more = {
@@ -268,16 +198,166 @@ def second(first, home):
     return broker
 
 
-def run(suite, home, kafka):
-    """Moves between two directories of one broker."""
+@pytest.fixture(scope="module")
+def moves(home, kafka):
+    """One broker with two log directories. All replicas are in the first one."""
     with TwoDirectories(home / "two-directories") as broker:
-        between_directories(suite, Moves(broker, home / "directories", kafka))
-        suite.last_words_of(broker)
+        moves = Moves(broker, home / "directories", kafka)
+        moves.create("--partitions", "2")
+        here = in_first_directory(broker)
+        for me in TOOLS:
+            (moves.home / "here.json").write_text(json.dumps(here).replace("ME", me))
+            moves.run_yeoul(TOOL, "--execute", "--reassignment-json-file", str(moves.home / "here.json"))
+        moves.settle(here)
+        yield moves
 
 
-def run_between_brokers(suite, home, kafka):
-    """Moves between two brokers."""
-    with Broker(home / "first", properties={"broker.rack": "a"}) as first, second(first, home / "second") as joined:
+def in_first_directory(broker):
+    return plan((0, [1], [str(broker.data)]), (1, [1], [str(broker.data)]))
+
+
+@pytest.mark.parametrize(("arguments", "file"), [pytest.param(*case, id=f"{TOOL}: {title}") for title, *case in WRONG])
+def test_invalid_calls(moves, arguments, file):
+    moves.compare(arguments, file, says=True)
+
+
+def test_lists_and_proposals_without_a_move(moves):
+    # Nothing is in progress.
+    moves.compare("--list --bootstrap-server {broker}", PLAIN)
+
+    # Nothing is in progress, from a controller.
+    moves.compare("--list --bootstrap-controller {controller}", PLAIN)
+
+    # A proposal.
+    moves.compare("--generate --broker-list 1 " + FOR_TOPICS, MOVED)
+
+    # A proposal without racks.
+    moves.compare("--generate --disable-rack-aware --broker-list 1,2 " + FOR_TOPICS, MOVED)
+
+
+def test_throttles_of_a_plan_that_moves_nothing(moves):
+    # To the current replicas, throttled.
+    moves.compare("--execute --throttle 1000 " + WITH_PLAN, PLAIN)
+
+    # The throttles.
+    moves.settings("leader.replication.throttled.replicas=0:1")
+
+    # The plan has completed.
+    moves.compare("--verify --preserve-throttles " + WITH_PLAN, PLAIN)
+
+    # The plan has completed, and remove the throttles.
+    moves.compare("--verify " + WITH_PLAN, PLAIN)
+
+    # No throttles.
+    moves.settings()
+
+    # With the same number of replicas.
+    moves.compare("--execute --disallow-replication-factor-change " + WITH_PLAN, PLAIN)
+
+
+def test_replicas_move_between_directories(moves):
+    here = in_first_directory(moves.broker)
+    there = plan((0, [1], [str(moves.broker.home / "other")]), (1, [1], ["any"]))
+
+    # An unknown directory.
+    moves.compare("--execute --timeout 1000 " + WITH_PLAN, plan((0, [1], ["/nowhere"])))
+
+    # A move starts.
+    moves.compare("--execute --replica-alter-log-dirs-throttle 1 " + WITH_PLAN, there)
+
+    # The move is in progress.
+    moves.compare("--verify " + WITH_PLAN, there)
+
+    # Verify with another directory.
+    moves.compare("--verify " + WITH_PLAN, here)
+
+    # Cancel the move.
+    moves.compare("--cancel --preserve-throttles " + WITH_PLAN, there)
+
+    # The move was canceled.
+    moves.compare("--verify " + WITH_PLAN, there)
+
+    # Nothing to cancel.
+    moves.compare("--cancel " + WITH_PLAN, there)
+
+    # A move without a throttle.
+    moves.compare("--execute --additional " + WITH_PLAN, there)
+
+    # The moves complete.
+    moves.settle(there)
+
+    # The replicas have moved.
+    moves.compare("--verify " + WITH_PLAN, there)
+
+
+@pytest.fixture
+def two_brokers(home, kafka):
+    with Broker(home / "first", properties={"broker.rack": "a"}) as first, second(first, home / "second"):
         wait_until(lambda: lists_a_broker(first.port, 2), SECONDS_MAX, "both brokers are in the cluster")
-        between_brokers(suite, Moves(first, home / "brokers", kafka))
-        suite.last_words_of(joined)
+        yield Moves(first, home / "brokers", kafka)
+
+
+def test_replicas_move_between_brokers(two_brokers):
+    moves = two_brokers
+    apart, slowly = plan((0, [2]), (1, [2, 1])), "--throttle 1 --additional " + WITH_PLAN
+    moves.create("--replica-assignment", "1,1")
+
+    # A proposal.
+    moves.compare("--generate --broker-list 2 " + FOR_TOPICS, MOVED)
+
+    # Partitions start to move.
+    moves.compare("--execute " + slowly, apart)
+
+    # The moves in progress.
+    moves.compare("--list --bootstrap-server {broker}", PLAIN)
+
+    # The moves in progress, from a controller.
+    moves.compare("--list --bootstrap-controller {controller}", PLAIN)
+
+    # The throttles.
+    moves.settings("leader.replication.throttled.replicas=0:1,1:1", "follower.replication.throttled.replicas=0:2,1:2")
+
+    # Topics --describe shows the moves.
+    moves.describe()
+
+    # Another plan during the moves.
+    moves.compare("--execute " + WITH_PLAN, PLAIN)
+
+    # The same plan again.
+    moves.compare("--execute " + slowly, apart)
+
+    # The progress.
+    moves.compare("--verify " + WITH_PLAN, apart)
+
+    # Cancel one partition.
+    moves.compare("--cancel --preserve-throttles " + WITH_PLAN, plan((0, [2])))
+
+    # One partition was canceled.
+    moves.compare("--verify " + WITH_PLAN, plan((0, [2])))
+
+    # Cancel the rest with a controller.
+    moves.compare(
+        "--cancel --preserve-throttles --bootstrap-controller {controller} --reassignment-json-file {plan}",
+        plan((1, [2, 1])),
+    )
+
+    # Nothing is in progress.
+    moves.compare("--verify " + WITH_PLAN, apart)
+
+    # No throttles.
+    moves.settings()
+
+    # Another number of replicas.
+    moves.compare("--execute --disallow-replication-factor-change " + WITH_PLAN, plan((0, [2, 1])))
+
+    # Without a throttle.
+    moves.compare("--execute --additional " + WITH_PLAN, apart)
+
+    # The moves complete.
+    moves.settle(apart)
+
+    # The replicas have moved.
+    moves.compare("--verify " + WITH_PLAN, apart)
+
+    # To a log directory.
+    moves.compare("--execute --additional " + WITH_PLAN, plan((0, [1], [str(moves.broker.data)])))

@@ -1,4 +1,4 @@
-"""Checks the three tools that consume in a share group. With NIGHTLY, it also compares their output with that of Kafka's tools."""
+"""Checks the three tools that consume in a share group. At night, it also compares their output with that of Kafka's tools."""
 
 import json
 import signal
@@ -6,10 +6,12 @@ import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
 
+import pytest
+
 from tests.compatibility.commands import events, perf
-from tests.compatibility.commands.cases import ALL_FIELDS, CLASSES, KEYED_LINES, Case
+from tests.compatibility.commands.cases import ALL_FIELDS, CLASSES, KEYED_LINES, Case, each
 from tests.harness.broker import java
-from tests.harness.checks import check, wait_until
+from tests.harness.checks import wait_until
 
 SECONDS_MAX = 60
 # One partition with one batch. The value at offset 5 is not an integer.
@@ -130,10 +132,8 @@ def call(commands, tool, *words):
     """Returns the lines of a Yeoul command, which must succeed without a warning."""
     command = commands.yeoul(tool, "--bootstrap-server", commands.broker.bootstrap, *map(str, words))
     done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=SECONDS_MAX)
-    check(
-        done.returncode == 0 and "WARN" not in done.stderr,
-        f"{words} exited with {done.returncode}: {done.stderr[-500:]}",
-    )
+    assert done.returncode == 0, f"{words} exited with {done.returncode}: {done.stderr[-500:]}"
+    assert "WARN" not in done.stderr, f"{words} exited with {done.returncode}: {done.stderr[-500:]}"
     return done.stdout.splitlines()
 
 
@@ -150,18 +150,32 @@ def deliveries(commands, group, *words, topic=TOPIC):
     return [(record["offset"], record["deliveryCount"]) for record in map(json.loads, lines)]
 
 
-def unprinted_records_return(commands):
+@pytest.fixture(scope="module")
+def topics(commands):
+    for topic in (TOPIC, TRANSACTIONAL):
+        commands.create(topic, 1)
+    commands.produce(TOPIC, [f"k:{value}" for value in VALUES], *KEYED_LINES, "--timeout", "60000")
+    subprocess.run(
+        [sys.executable, "-c", TRANSACTIONS, commands.broker.bootstrap, TRANSACTIONAL], check=True, timeout=SECONDS_MAX
+    )
+
+
+@each(INVALID)
+def test_invalid_calls(commands, case):
+    commands.compare(case)
+
+
+def test_a_share_consumer_releases_the_records_that_it_did_not_print(commands, topics):
     group = from_earliest(commands, "continuing")
     first = deliveries(commands, group, "--max-messages", 4)
     second = deliveries(commands, group, "--max-messages", 3, "--reject")
     third = deliveries(commands, group, "--max-messages", RECORDS - 7)
-    check(
-        [offset for offset, _ in first + second + third] == list(range(RECORDS)),
-        f"it printed {first}, {second} and {third}",
+    assert [offset for offset, _ in first + second + third] == list(range(RECORDS)), (
+        f"it printed {first}, {second} and {third}"
     )
 
 
-def released_records_return(commands):
+def test_a_released_record_returns_with_a_higher_delivery_count(commands, topics):
     group = from_earliest(commands, "releasing")
     found = deliveries(
         commands,
@@ -177,16 +191,17 @@ def released_records_return(commands):
     # A release takes effect when it is durable, so later offsets can overtake a released record.
     offsets = [offset for offset, _ in found]
     expected = [(offset, offsets[: at + 1].count(offset)) for at, offset in enumerate(offsets)]
-    check(len(found) == RECORDS + 1 and found == expected, f"it printed {found}")
+    assert len(found) == RECORDS + 1, f"it printed {found}"
+    assert found == expected, f"it printed {found}"
 
 
-def aborted_records_are_hidden(commands):
+def test_a_share_consumer_skips_markers_and_aborted_records(commands, topics):
     group = from_earliest(commands, "committed", "share.isolation.level=read_committed")
     found = deliveries(commands, group, "--max-messages", 4, topic=TRANSACTIONAL)
-    check(found == [(0, 1), (1, 1), (6, 1), (7, 1)], f"it printed {found}")
+    assert found == [(0, 1), (1, 1), (6, 1), (7, 1)], f"it printed {found}"
 
 
-def renewed_records_return(commands):
+def test_a_renewed_record_returns_to_its_consumer(commands, topics):
     lines = call(
         commands,
         VERIFIABLE,
@@ -203,10 +218,10 @@ def renewed_records_return(commands):
     )
     found = events.events("\n".join(lines))
     counts = [event.get("ackTypeCounts") for event in found if event["name"] == "offsets_acknowledged"]
-    check(counts == [{"RENEW": 6, "REJECT": 6}, {"REJECT": 6}], f"it printed {found}")
+    assert counts == [{"RENEW": 6, "REJECT": 6}, {"REJECT": 6}], f"it printed {found}"
 
 
-def members_share_a_partition(commands):
+def test_three_share_consumers_read_one_partition(commands):
     commands.create("crowded", 1)
     commands.produce("crowded", range(5000), "--batch-size", "1000")
     group = from_earliest(commands, "crowd")
@@ -226,10 +241,10 @@ def members_share_a_partition(commands):
         "--output",
         "json",
     )
-    check(json.loads(line)[0]["records"] == 5000, f"it printed {line}")
+    assert json.loads(line)[0]["records"] == 5000, f"it printed {line}"
 
 
-def a_signal_ends_the_membership(commands):
+def test_a_share_consumer_leaves_its_group_after_a_signal(commands, topics):
     command = commands.yeoul(
         VERIFIABLE,
         "--bootstrap-server",
@@ -245,9 +260,8 @@ def a_signal_ends_the_membership(commands):
         next(line for line in process.stdout if "offsets_acknowledged" in line)
         process.send_signal(signal.SIGTERM)
         names = [event["name"] for event in events.events(process.stdout.read())]
-    check(
-        (process.returncode, names) == (143, ["shutdown_requested", "shutdown_complete"]),
-        f"{process.returncode} after {names}",
+    assert (process.returncode, names) == (143, ["shutdown_requested", "shutdown_complete"]), (
+        f"{process.returncode} after {names}"
     )
 
     def state():
@@ -258,35 +272,29 @@ def a_signal_ends_the_membership(commands):
     wait_until(lambda: state() == "Empty", 20, "the group is empty")
 
 
-CHECKS = {
-    "a share consumer releases the records that it did not print": unprinted_records_return,
-    "a released record returns with a higher delivery count": released_records_return,
-    "a share consumer skips markers and aborted records": aborted_records_are_hidden,
-    "a renewed record returns to its consumer": renewed_records_return,
-    "three share consumers read one partition": members_share_a_partition,
-    "a share consumer leaves its group after a signal": a_signal_ends_the_membership,
-}
+@pytest.fixture(scope="module")
+def groups(commands, topics):
+    """Makes the groups of the compared consumers start at the oldest record."""
+    for me in ("kafka", "yeoul"):
+        for group in {one.words(me, commands.broker, commands.home)[5] for one in [*PRINTED, *MEASURED, METRICS]}:
+            from_earliest(commands, group)
+    yield
+    commands.kafka.stop()
 
 
-def run(commands, suite):
-    """Runs the checks that need no consumer of Kafka."""
-    for topic in (TOPIC, TRANSACTIONAL):
-        commands.create(topic, 1)
-    commands.produce(TOPIC, [f"k:{value}" for value in VALUES], *KEYED_LINES, "--timeout", "60000")
-    subprocess.run(
-        [sys.executable, "-c", TRANSACTIONS, commands.broker.bootstrap, TRANSACTIONAL], check=True, timeout=SECONDS_MAX
-    )
-    for invalid in INVALID:
-        suite.step(invalid.title, commands.compare, invalid)
-    for title, action in CHECKS.items():
-        suite.step(title, action, commands)
+@pytest.mark.nightly
+@each(PRINTED)
+def test_both_consumers_print_the_same(commands, groups, case):
+    commands.compare(case, among=PRINTED)
 
 
-def compare_events(commands, compared):
+@pytest.mark.nightly
+@each(EVENTS)
+def test_both_consumers_print_the_same_events(commands, topics, case):
     """Both tools must print the same events, with their fields in the same order. Kafka's tool shuffles the acknowledged offsets."""
 
     def events_of(me):
-        words = compared.words(me, commands.broker, commands.home)
+        words = case.words(me, commands.broker, commands.home)
         command = java([CLASSES[VERIFIABLE], *words]) if me == "kafka" else commands.yeoul(VERIFIABLE, *words)
         done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=SECONDS_MAX)
         found = events.events(done.stdout)
@@ -296,20 +304,15 @@ def compare_events(commands, compared):
 
     with ThreadPoolExecutor() as pool:
         kafka, yeoul = pool.map(events_of, ("kafka", "yeoul"))
-    check(kafka == yeoul, f"Kafka: {kafka}, Yeoul: {yeoul}")
+    assert kafka == yeoul, f"Kafka: {kafka}, Yeoul: {yeoul}"
 
 
-def compare(commands, suite):
-    """Compares the tools while they consume. Call it after `run`."""
-    for me in ("kafka", "yeoul"):
-        groups = {one.words(me, commands.broker, commands.home)[5] for one in [*PRINTED, *MEASURED, METRICS]}
-        for group in groups:
-            from_earliest(commands, group)
-    for compare_one, cases in (
-        (type(commands).compare, PRINTED),
-        (compare_events, EVENTS),
-        (perf.compare, MEASURED),
-        (perf.counted, [METRICS]),
-    ):
-        for one in cases:
-            suite.step(one.title, compare_one, commands, one)
+@pytest.mark.nightly
+@each(MEASURED)
+def test_results_have_the_same_form(commands, groups, case):
+    perf.compare(commands, case, among=MEASURED)
+
+
+@pytest.mark.nightly
+def test_share_consumer_perf_test_metrics(commands, groups):
+    perf.counted(commands, METRICS)

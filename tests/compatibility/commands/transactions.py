@@ -11,15 +11,17 @@ import struct
 import subprocess
 import time
 
+import pytest
 from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient, NewTopic
 from kafka.record.default_records import DefaultRecordBatchBuilder
 
 from tests.compatibility.commands import conventions, kafka_internal_topics, perf
-from tests.compatibility.commands.cases import Case
+from tests.compatibility.commands.cases import Case, each
+from tests.compatibility.commands.tools import Commands
 from tests.harness.broker import Broker, ask, built_example, default_kind, frame, yeoul_binary
-from tests.harness.checks import check, wait_until
-from tests.harness.suite import NIGHTLY
+from tests.harness.checks import wait_until
+from tests.harness.commands import yeoul
 
 SECONDS_MAX = 60
 PRODUCE, PRODUCE_VERSION = 0, 7
@@ -140,56 +142,15 @@ SENDERS = [
 ]
 
 
-def run(commands, suite):
-    """Runs all checks of this file."""
-    for case in BEFORE_THE_FIRST:
-        suite.step(case.title, compare, commands, case)
-    for kind in (
-        sorted({default_kind(), "apache-kafka"})
-        if suite.nightly("transactions: on Apache Kafka, and with transaction.version 1")
-        else [default_kind()]
-    ):
-        run_on(kind, commands, suite)
-        commands.kafka.restart()  # kafka-transactions never closes its client
-
-
-def run_on(kind, commands, suite):
-    # A transaction hangs because of partitions that no coordinator knows.
-    settings = {
-        "transaction.partition.verification.enable": "false",
-        "num.partitions": "1",
-        "transaction.state.log.num.partitions": "1",
-    }
-    with Broker(commands.home / f"transactions-{kind}", kind, settings) as broker:
-        there = Transactions(commands, broker)
-        for case in LOOKING:
-            suite.step(case.title, compare, there.commands, case)
-        suite.step("transactions as JSON", there.as_json)
-        for case in ENDING:
-            suite.step(case.title, compare, there.commands, case)
-        for case in SENDERS:
-            suite.step(case.title, perf.compare, there.commands, case)
-        for version in (2, 1) if NIGHTLY else (2,):
-            suite.step(f"committed records, with transaction.version {version}", there.committed, version)
-            suite.step(
-                f"a producer that is killed in a transaction, with transaction.version {version}", there.killed, version
-            )
-            suite.step(f"two producers with one id, with transaction.version {version}", there.fenced, version)
-            suite.step(f"a copy that is killed, with transaction.version {version}", there.copied, version)
-        suite.step("lines without a transaction", there.outside)
-        suite.step("the records of the transaction coordinator", there.state_records)
-
-
-def compare(commands, case):
+def compare(commands, case, among=()):
     """Both tools must print the same and exit with the same code."""
     told = []
-    for me, call in (("kafka", lambda words: commands.kafka.call("transactions", words, "")), ("yeoul", run_yeoul)):
-        words = case.words(me, commands.broker, commands.home)
-        code, out, error = call(words)
+    for me, (code, out, error) in commands.answers(case, among=among):
         first = error.splitlines()[0] if case.says and error else ""
         own = me if "{me}" in case.arguments else "\0"
         told.append((code, masked(out).replace(own, "ME"), WHY.sub(r": WHY\1", first).replace(own, "ME")))
-    check(told[0] == told[1], f"Kafka: {told[0]}, Yeoul: {told[1]}")
+    from_kafka, from_yeoul = told
+    assert from_yeoul == from_kafka
 
 
 def run_yeoul(words):
@@ -213,10 +174,10 @@ def masked(table):
 class Transactions:
     """A broker with a transaction in every state, and consumers."""
 
-    def __init__(self, commands, broker):
-        self.broker = broker
-        self.commands = type(commands)(broker, commands.home, commands.kafka)
-        admin = AdminClient({"bootstrap.servers": broker.bootstrap})
+    def __init__(self, commands):
+        self.broker = commands.broker
+        self.commands = commands
+        admin = AdminClient({"bootstrap.servers": self.broker.bootstrap})
         topics = [
             NewTopic("spread", 3, 1),
             NewTopic("quiet", 1, 1),
@@ -255,7 +216,7 @@ class Transactions:
         producer.begin_transaction()
         for partition in range(3):
             producer.produce("spread", name.encode(), partition=partition)
-        check(producer.flush(SECONDS_MAX) == 0, "a record was not sent")
+        assert producer.flush(SECONDS_MAX) == 0, "a record was not sent"
         return producer
 
     def hang(self, topic, partition, producer_id, epoch, timestamp):
@@ -281,161 +242,7 @@ class Transactions:
         )
         answer = ask(self.broker.port, frame(PRODUCE, PRODUCE_VERSION, body))
         (code,) = struct.unpack_from(">h", answer, 4 + 2 + len(topic) + 4 + 4)
-        check(code == 0, f"writing to {topic} failed with error {code}")
-
-    def as_json(self):
-        """Compares the JSON output with the fields on the page."""
-        told = conventions.rows()
-
-        def rows(command, *words):
-            code, out, error = run_yeoul(
-                ["--bootstrap-server", self.broker.bootstrap, command, *words, "--output", "json"]
-            )
-            check(code == 0, f"{command} exited with {code}: {error}")
-            found, wanted = conventions.names(json.loads(out)), conventions.fields(f"transactions {command}", told)
-            check(found == wanted, f"fields of {command} only on the page or only in the JSON: {found ^ wanted}")
-            return json.loads(out)
-
-        [listed] = rows("list", "--transactional-id-pattern", "open")
-        check(
-            (listed["transactionalId"], listed["coordinator"], listed["transactionState"]) == ("open", 1, "Ongoing"),
-            f"it printed {listed}",
-        )
-        [described] = rows("describe", "--transactional-id", "open")
-        check(
-            sorted(described["topicPartitions"]) == [f"spread-{number}" for number in range(3)],
-            f"it printed {described}",
-        )
-        [idle] = rows("describe", "--transactional-id", "idle")
-        check(idle["topicPartitions"] == [] and idle["transactionState"] == "Empty", f"it printed {idle}")
-        begins = {
-            row["currentTransactionStartOffset"]
-            for row in rows("describe-producers", "--topic", "spread", "--partition", "0")
-        }
-        check(None in begins and len(begins) > 1, f"transactions begin at {begins}")
-        hanging = rows("find-hanging", "--topic", "hanging-yeoul", "--max-transaction-timeout", "100")
-        check(
-            [(row["partition"], row["producerId"]) for row in hanging] == [(1, 5001), (0, 5002)],
-            f"it printed {hanging}",
-        )
-
-    def committed(self, version):
-        """Consumers of committed records must read every record of Yeoul's producer once, and none of an aborted transaction."""
-        self.set_version(version)
-        topic = self.topic("committed", version)
-        done = self.send(topic, f"sends-{version}", 100, "--throughput", "400", "--transaction-duration-ms", "50")
-        check(done.returncode == 0, f"it exited with {done.returncode}: {done.stderr}")
-        check(self.read(topic) == sorted(map(str, range(100))), f"{len(self.read(topic))} records are committed")
-        (self.commands.home / "one-too-long").write_text("a\n" * 20 + "x" * 2_000_000)
-        done = run_tool(
-            "producer-perf-test",
-            "--bootstrap-server",
-            self.broker.bootstrap,
-            "--topic",
-            topic,
-            "--num-records",
-            "200",
-            "--throughput",
-            "-1",
-            "--payload-file",
-            str(self.commands.home / "one-too-long"),
-            "--transactional-id",
-            f"sends-{version}",
-        )
-        check(
-            done.returncode == 1 and "error state" in done.stderr,
-            f"it exited with {done.returncode}: {done.stderr[-500:]}",
-        )
-        check(self.read(topic) == sorted(map(str, range(100))), "records of an aborted transaction were read")
-        check(
-            self.state(f"sends-{version}") in ("Empty", "CompleteAbort", "PrepareAbort"),
-            f"it is {self.state(f'sends-{version}')}",
-        )
-
-    def killed(self, version):
-        """A producer that is killed in a transaction must leave no committed records, and the next producer with its id must end the
-        transaction."""
-        topic, name = self.topic("killed", version), f"killed-{version}"
-        with self.sending(topic, name) as process:
-            process.kill()
-        check(self.state(name) == "Ongoing", f"it is {self.state(name)}")
-        done = self.send(topic, name, 3, "--throughput", "-1")
-        check(done.returncode == 0, f"the next one exited with {done.returncode}: {done.stderr}")
-        check(self.read(topic) == ["0", "1", "2"], f"the committed records are {self.read(topic)}")
-
-    def fenced(self, version):
-        """Of two producers with the same id, the first must report that it is fenced, and its records must not be committed."""
-        topic, name = self.topic("fenced", version), f"fenced-{version}"
-        with self.sending(topic, name, 100) as process:
-            # Wait for the second producer, independent of its startup time.
-            process.send_signal(signal.SIGSTOP)
-            done = self.send(topic, name, 2, "--throughput", "-1")
-            process.send_signal(signal.SIGCONT)
-            check(done.returncode == 0, f"the second one exited with {done.returncode}: {done.stderr}")
-            out, error = process.communicate(timeout=SECONDS_MAX)
-        words = "attempted to produce with an old epoch|There is a newer producer with the same transactionalId which fences the current one."
-        check(
-            process.returncode == 1 and not out and re.search(words, error.splitlines()[-1]),
-            f"it exited with {process.returncode}: {error}",
-        )
-        check(self.read(topic) == ["0", "1"], f"the committed records are {self.read(topic)}")
-
-    def copied(self, version):
-        """Copies a topic with read and write in one transaction. After a kill, the copy must contain each record once, in order."""
-        source, target, name = self.topic("source", version, 1), self.topic("target", version, 1), f"copies-{version}"
-        numbers = [str(number) for number in range(RECORDS)]
-        self.commands.produce(source, numbers)
-        command = [str(built_example("copy")), self.broker.bootstrap, source, target, name]
-        # One record at a time, so that there is time to kill it.
-        with subprocess.Popen([*command, "1"], stderr=subprocess.DEVNULL) as process:
-            wait_until(lambda: self.end(target) > 10, SECONDS_MAX, "some records were copied")
-            check(process.poll() is None, "it exited before it was killed")
-            process.kill()
-        done = subprocess.run([*command, "100"], capture_output=True, text=True, timeout=SECONDS_MAX)
-        check(done.returncode == 0, f"it exited with {done.returncode}: {done.stderr}")
-        check(self.read(target, sort=False) == numbers, "the copy differs")
-        groups = json.loads(
-            run_tool(
-                "consumer-groups",
-                "--bootstrap-server",
-                self.broker.bootstrap,
-                "--describe",
-                "--group",
-                name,
-                "--output",
-                "json",
-            ).stdout
-        )
-        check([group["currentOffset"] for group in groups] == [RECORDS], f"its offsets are {groups}")
-
-    def outside(self):
-        """console-producer with a transactional id must fail, because it never starts a transaction. Without lines it must exit with 0."""
-        words = (
-            "console-producer",
-            "--bootstrap-server",
-            self.broker.bootstrap,
-            "--topic",
-            "quiet",
-            "--command-property",
-            "transactional.id=x",
-        )
-        done = run_tool(*words, stdin="line\n")
-        check(
-            done.returncode == 1 and "before completing a call to initTransactions" in done.stderr,
-            f"it exited with {done.returncode}: {done}",
-        )
-        check(self.end("quiet") == 0, "the line was written")
-        from_kafka = self.commands.kafka.call("console-producer", words[1:], "")
-        done = run_tool(*words)
-        check((done.returncode, done.stdout) == from_kafka[:2] == (0, ""), f"Kafka: {from_kafka}, Yeoul: {done}")
-
-    def state_records(self):
-        """Both tools must decode `__transaction_state` alike, from the broker and from its files."""
-        topic = "__transaction_state"
-        kafka_internal_topics.read(self.commands, self.broker, topic, dict(kafka_internal_topics.FORMATTERS)[topic])
-        self.broker.stop()
-        segment = self.broker.data / f"{topic}-0" / f"{0:020}.log"
-        kafka_internal_topics.compare(self.commands, "dump-log", ["--files", str(segment), "--transaction-log-decoder"])
+        assert code == 0, f"writing to {topic} failed with error {code}"
 
     def sending(self, topic, name, records=100_000):
         """Starts a Yeoul producer, and returns while it is in a transaction."""
@@ -476,7 +283,7 @@ class Transactions:
             run_tool("features", "--bootstrap-server", self.broker.bootstrap, "describe", "--output", "json").stdout
         )
         levels = {row["feature"]: row["finalizedVersionLevel"] for row in features}
-        check(levels["transaction.version"] == str(version), f"the levels are {levels}")
+        assert levels["transaction.version"] == str(version), f"the levels are {levels}"
 
     def topic(self, name, version, partitions=2):
         self.commands.create(f"{name}-{version}", partitions)
@@ -530,12 +337,214 @@ class Transactions:
             text=True,
             timeout=SECONDS_MAX,
         )
-        check(done.returncode == 0, f"kcat exited with {done.returncode}: {done.stderr}")
+        assert done.returncode == 0, f"kcat exited with {done.returncode}: {done.stderr}"
         return sorted(done.stdout.split()) if sort else done.stdout.split()
 
 
 def run_tool(tool, *words, stdin=""):
     """Runs Yeoul's command and returns the finished process."""
-    return subprocess.run(
-        [yeoul_binary(), tool, *words], input=stdin, capture_output=True, text=True, timeout=SECONDS_MAX
+    return yeoul(tool, *words, stdin=stdin, code=None, seconds=SECONDS_MAX)
+
+
+KINDS = [default_kind()]
+if default_kind() != "apache-kafka":
+    KINDS.append(pytest.param("apache-kafka", marks=pytest.mark.nightly))
+
+
+@pytest.fixture(scope="module", params=KINDS)
+def there(request, home, kafka):
+    # A transaction hangs because of partitions that no coordinator knows.
+    settings = {
+        "transaction.partition.verification.enable": "false",
+        "num.partitions": "1",
+        "transaction.state.log.num.partitions": "1",
+    }
+    with Broker(home / f"transactions-{request.param}", request.param, settings) as broker:
+        there = Transactions(Commands(broker, home, kafka))
+        yield there
+        there.producers.clear()
+    kafka.stop()  # kafka-transactions never closes its client
+
+
+@each(BEFORE_THE_FIRST)
+def test_a_broker_without_transactions(commands, lines, case):
+    compare(commands, case)
+
+
+@each(LOOKING)
+def test_calls_that_change_no_transaction(there, case):
+    compare(there.commands, case)
+
+
+def test_transactions_as_json(there):
+    """Compares the JSON output with the fields on the page."""
+    told = conventions.rows()
+
+    def rows(command, *words):
+        code, out, error = run_yeoul(
+            ["--bootstrap-server", there.broker.bootstrap, command, *words, "--output", "json"]
+        )
+        assert code == 0, f"{command} exited with {code}: {error}"
+
+        found, wanted = conventions.names(json.loads(out)), conventions.fields(f"transactions {command}", told)
+        assert found == wanted, f"fields of {command} only on the page or only in the JSON: {found ^ wanted}"
+        return json.loads(out)
+
+    [listed] = rows("list", "--transactional-id-pattern", "open")
+    assert (listed["transactionalId"], listed["coordinator"], listed["transactionState"]) == ("open", 1, "Ongoing"), (
+        f"it printed {listed}"
     )
+
+    [described] = rows("describe", "--transactional-id", "open")
+    assert sorted(described["topicPartitions"]) == [f"spread-{number}" for number in range(3)], (
+        f"it printed {described}"
+    )
+
+    [idle] = rows("describe", "--transactional-id", "idle")
+    assert idle["topicPartitions"] == [], f"it printed {idle}"
+    assert idle["transactionState"] == "Empty", f"it printed {idle}"
+
+    begins = {
+        row["currentTransactionStartOffset"]
+        for row in rows("describe-producers", "--topic", "spread", "--partition", "0")
+    }
+    assert None in begins, f"transactions begin at {begins}"
+    assert len(begins) > 1, f"transactions begin at {begins}"
+
+    hanging = rows("find-hanging", "--topic", "hanging-yeoul", "--max-transaction-timeout", "100")
+    assert [(row["partition"], row["producerId"]) for row in hanging] == [(1, 5001), (0, 5002)], f"it printed {hanging}"
+
+
+@each(ENDING)
+def test_calls_that_end_a_transaction(there, case):
+    compare(there.commands, case, among=ENDING)
+
+
+@each(SENDERS)
+def test_producers_in_transactions(there, case):
+    perf.compare(there.commands, case)
+
+
+@pytest.fixture(scope="class", params=[2, pytest.param(1, marks=pytest.mark.nightly)], ids="version {}".format)
+def version(request, there):
+    there.set_version(request.param)
+    return request.param
+
+
+class TestEachTransactionVersion:
+    def test_committed_records(self, there, version):
+        """Consumers of committed records must read every record of Yeoul's producer once, and none of an aborted transaction."""
+        topic = there.topic("committed", version)
+        done = there.send(topic, f"sends-{version}", 100, "--throughput", "400", "--transaction-duration-ms", "50")
+        assert done.returncode == 0, f"it exited with {done.returncode}: {done.stderr}"
+        assert there.read(topic) == sorted(map(str, range(100))), f"{len(there.read(topic))} records are committed"
+
+        (there.commands.home / "one-too-long").write_text("a\n" * 20 + "x" * 2_000_000)
+        done = run_tool(
+            "producer-perf-test",
+            "--bootstrap-server",
+            there.broker.bootstrap,
+            "--topic",
+            topic,
+            "--num-records",
+            "200",
+            "--throughput",
+            "-1",
+            "--payload-file",
+            str(there.commands.home / "one-too-long"),
+            "--transactional-id",
+            f"sends-{version}",
+        )
+        assert done.returncode == 1, f"it exited with {done.returncode}: {done.stderr[-500:]}"
+        assert "error state" in done.stderr, f"it exited with {done.returncode}: {done.stderr[-500:]}"
+        assert there.read(topic) == sorted(map(str, range(100))), "records of an aborted transaction were read"
+        assert there.state(f"sends-{version}") in ("Empty", "CompleteAbort", "PrepareAbort"), (
+            f"it is {there.state(f'sends-{version}')}"
+        )
+
+    def test_a_producer_that_is_killed_in_a_transaction(self, there, version):
+        """A producer that is killed in a transaction must leave no committed records, and the next producer with its id must end the
+        transaction."""
+        topic, name = there.topic("killed", version), f"killed-{version}"
+        with there.sending(topic, name) as process:
+            process.kill()
+        assert there.state(name) == "Ongoing", f"it is {there.state(name)}"
+
+        done = there.send(topic, name, 3, "--throughput", "-1")
+        assert done.returncode == 0, f"the next one exited with {done.returncode}: {done.stderr}"
+        assert there.read(topic) == ["0", "1", "2"], f"the committed records are {there.read(topic)}"
+
+    def test_two_producers_with_one_id(self, there, version):
+        """Of two producers with the same id, the first must report that it is fenced, and its records must not be committed."""
+        topic, name = there.topic("fenced", version), f"fenced-{version}"
+        with there.sending(topic, name, 100) as process:
+            # Wait for the second producer, independent of its startup time.
+            process.send_signal(signal.SIGSTOP)
+            done = there.send(topic, name, 2, "--throughput", "-1")
+            process.send_signal(signal.SIGCONT)
+            assert done.returncode == 0, f"the second one exited with {done.returncode}: {done.stderr}"
+            out, error = process.communicate(timeout=SECONDS_MAX)
+        words = "attempted to produce with an old epoch|There is a newer producer with the same transactionalId which fences the current one."
+        assert process.returncode == 1, f"it exited with {process.returncode}: {error}"
+        assert not out, f"it exited with {process.returncode}: {error}"
+        assert re.search(words, error.splitlines()[-1]), f"it exited with {process.returncode}: {error}"
+        assert there.read(topic) == ["0", "1"], f"the committed records are {there.read(topic)}"
+
+    def test_a_copy_that_is_killed(self, there, version):
+        """Copies a topic with read and write in one transaction. After a kill, the copy must contain each record once, in order."""
+        source, target, name = there.topic("source", version, 1), there.topic("target", version, 1), f"copies-{version}"
+        numbers = [str(number) for number in range(RECORDS)]
+        there.commands.produce(source, numbers)
+        command = [str(built_example("copy")), there.broker.bootstrap, source, target, name]
+        # One record at a time, so that there is time to kill it.
+        with subprocess.Popen([*command, "1"], stderr=subprocess.DEVNULL) as process:
+            wait_until(lambda: there.end(target) > 10, SECONDS_MAX, "some records were copied")
+            assert process.poll() is None, "it exited before it was killed"
+            process.kill()
+        done = subprocess.run([*command, "100"], capture_output=True, text=True, timeout=SECONDS_MAX)
+        assert done.returncode == 0, f"it exited with {done.returncode}: {done.stderr}"
+        assert there.read(target, sort=False) == numbers, "the copy differs"
+
+        groups = json.loads(
+            run_tool(
+                "consumer-groups",
+                "--bootstrap-server",
+                there.broker.bootstrap,
+                "--describe",
+                "--group",
+                name,
+                "--output",
+                "json",
+            ).stdout
+        )
+        assert [group["currentOffset"] for group in groups] == [RECORDS], f"its offsets are {groups}"
+
+
+def test_lines_without_a_transaction(there):
+    """console-producer with a transactional id must fail, because it never starts a transaction. Without lines it must exit with 0."""
+    words = (
+        "console-producer",
+        "--bootstrap-server",
+        there.broker.bootstrap,
+        "--topic",
+        "quiet",
+        "--command-property",
+        "transactional.id=x",
+    )
+    done = run_tool(*words, stdin="line\n")
+    assert done.returncode == 1, f"it exited with {done.returncode}: {done}"
+    assert "before completing a call to initTransactions" in done.stderr, f"it exited with {done.returncode}: {done}"
+    assert there.end("quiet") == 0, "the line was written"
+
+    from_kafka = there.commands.kafka.call("console-producer", words[1:], "")
+    done = run_tool(*words)
+    assert (done.returncode, done.stdout) == from_kafka[:2] == (0, ""), f"Kafka: {from_kafka}, Yeoul: {done}"
+
+
+def test_the_records_of_the_transaction_coordinator(there):
+    """Both tools must decode `__transaction_state` alike, from the broker and from its files. It stops the broker, so it comes last."""
+    topic = "__transaction_state"
+    kafka_internal_topics.read(there.commands, there.broker, topic, dict(kafka_internal_topics.FORMATTERS)[topic])
+    there.broker.stop()
+    segment = there.broker.data / f"{topic}-0" / f"{0:020}.log"
+    kafka_internal_topics.compare(there.commands, "dump-log", ["--files", str(segment), "--transaction-log-decoder"])

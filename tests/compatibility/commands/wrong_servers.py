@@ -1,19 +1,20 @@
 """Runs the tools on addresses without a broker, with an old broker, or with another server. They must fail in time, with an error that
 explains it."""
 
-import os
 import random
 import socket
 import struct
 import subprocess
+import sys
 import tempfile
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 
+import pytest
+
 from tests.compatibility.commands.cases import Case
-from tests.harness.broker import receive
-from tests.harness.checks import check
+from tests.harness.broker import receive, yeoul_binary
 from tests.harness.ports import reserve_port
 
 SECONDS_MAX = 20
@@ -22,6 +23,17 @@ SETTINGS = "default.api.timeout.ms=1200\nmax.block.ms=1200\nrequest.timeout.ms=6
 GIVES_UP_IN = 15
 # Memory that a client may use in addition to its usual memory. A response that claims to be large must not use more.
 MEMORY_MIB_MAX = 100
+# Runs a command with a time limit, and writes its peak memory to a file. That peak starts at the size of the parent, so pytest is too large.
+MEASURE = f"""
+import os, signal, sys
+pid = os.posix_spawn(sys.argv[2], sys.argv[2:], os.environ, setsigdef=[signal.SIGPIPE])
+signal.signal(signal.SIGALRM, lambda *_: os.kill(pid, signal.SIGKILL))
+signal.alarm({SECONDS_MAX})
+_, status, usage = os.wait4(pid, 0)
+with open(sys.argv[1], "w") as file:
+    file.write(str(usage.ru_maxrss))
+sys.exit(os.waitstatus_to_exitcode(status))
+"""
 UNSUPPORTED_VERSION = 35
 API_VERSIONS, METADATA = 18, 3
 
@@ -118,6 +130,8 @@ class OtherServer:
         return not hangs_up
 
     def __exit__(self, *_):
+        # Closing alone would leave the thread in `accept`.
+        self.listener.shutdown(socket.SHUT_RDWR)
         self.listener.close()
 
 
@@ -132,39 +146,49 @@ def old_broker(request):
     if key == API_VERSIONS:
         ranges = struct.pack(">hhhhhh", API_VERSIONS, 0, 0, METADATA, 0, 4)
         return frame(struct.pack(">ihi", correlation, UNSUPPORTED_VERSION if version else 0, 2) + ranges)
-    check((key, version) == (METADATA, 4), f"API {key} was requested in version {version}")
+    assert (key, version) == (METADATA, 4), f"API {key} was requested in version {version}"
     topics = b"".join(struct.pack(">hh", 0, len(name)) + name + struct.pack(">bi", 0, 0) for name in (b"old", b"older"))
     return frame(struct.pack(">iiihii", correlation, 0, 0, -1, -1, 2) + topics)
 
 
-def ended(commands, tool, address, *words):
-    """Runs a tool. Returns exit code, output, errors, seconds, and its additional memory in MiB."""
-    settings = commands.home / "gives-up.properties"
-    command = commands.yeoul(tool, *words, "--bootstrap-server", address, "--command-config", str(settings))
+@pytest.fixture
+def settings(tmp_path):
+    """A file that makes a client give up soon."""
+    path = tmp_path / "gives-up.properties"
+    path.write_text(SETTINGS)
+    return path
+
+
+def ended(settings, tool, address, *words):
+    """Runs a tool. Returns exit code, output, errors, seconds, and its memory in MiB."""
+    command = [yeoul_binary(), tool, *words, "--bootstrap-server", address, "--command-config", settings]
     begin = time.monotonic()
-    with tempfile.TemporaryFile("w+") as out, tempfile.TemporaryFile("w+") as error:
-        process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=out, stderr=error)
-        killer = threading.Timer(SECONDS_MAX, process.kill)
-        killer.start()
-        _, status, usage = os.wait4(process.pid, 0)
-        killer.cancel()
-        process.returncode = os.waitstatus_to_exitcode(status)
-        out.seek(0)
-        error.seek(0)
-        return process.returncode, out.read(), error.read(), time.monotonic() - begin, usage.ru_maxrss / 1024
+    with tempfile.NamedTemporaryFile("r") as kib:
+        measured = [sys.executable, "-ISc", MEASURE, kib.name, *command]
+        done = subprocess.run(measured, stdin=subprocess.DEVNULL, capture_output=True, text=True)
+        return done.returncode, done.stdout, done.stderr, time.monotonic() - begin, int(kib.read()) / 1024
 
 
-def told(commands, sentence, tool, address, *words):
+def told(settings, sentence, tool, address, *words):
     """The tool must exit with 1 and this error, in time, and without much memory."""
-    code, out, error, seconds, mib = ended(commands, tool, address, *words)
-    check(code == 1 and sentence in out + error, f"{tool} exited with {code}: {error[-500:]} {out[-500:]}")
-    check("panicked" not in error and seconds < GIVES_UP_IN, f"{tool} took {seconds:.1f} s: {error[-500:]}")
-    check(mib < MEMORY_MIB_MAX, f"{tool} took {mib:.0f} MiB")
+    code, out, error, seconds, mib = ended(settings, tool, address, *words)
+    assert code == 1, f"{tool} exited with {code}: {error[-500:]} {out[-500:]}"
+    assert sentence in out + error, f"{tool} exited with {code}: {error[-500:]} {out[-500:]}"
+    assert "panicked" not in error, f"{tool} took {seconds:.1f} s: {error[-500:]}"
+    assert seconds < GIVES_UP_IN, f"{tool} took {seconds:.1f} s: {error[-500:]}"
+    assert mib < MEMORY_MIB_MAX, f"{tool} took {mib:.0f} MiB"
 
 
-def other_server(commands, says, sentence, pause=0):
-    with OtherServer(by_id(says), pause) as it:
-        told(commands, sentence, "topics", it.address, "--list")
+@pytest.mark.parametrize("answer", SAYS)
+def test_instead_of_a_broker(settings, answer):
+    says, sentence = SAYS[answer]
+    with OtherServer(by_id(says)) as it:
+        told(settings, sentence, "topics", it.address, "--list")
+
+
+def test_instead_of_a_broker_one_byte_per_second(settings):
+    with OtherServer(by_id(lambda it: frame(api_versions(it))), pause=1) as it:
+        told(settings, "no response to ApiVersions within 600 ms", "topics", it.address, "--list")
 
 
 TOOLS = [
@@ -192,20 +216,20 @@ TOOLS = [
 ]
 
 
-def of_all(commands, sentence, address, tools):
+def of_all(settings, sentence, address, tools):
     """Runs these tools at the same time. Each must exit with 1 and this error."""
     with ThreadPoolExecutor(len(tools)) as pool:
-        for one in [pool.submit(told, commands, sentence, tool, address, *words) for tool, *words in tools]:
+        for one in [pool.submit(told, settings, sentence, tool, address, *words) for tool, *words in tools]:
             one.result()
 
 
-def no_broker(commands):
+def test_every_tool_with_another_server(settings):
     """Every tool must report that the server is not a broker, including consumers, which usually wait for an unavailable broker."""
     with OtherServer(by_id(SAYS["HTTP"][0])) as it:
-        of_all(commands, "it responds with HTTP", it.address, TOOLS)
+        of_all(settings, "it responds with HTTP", it.address, TOOLS)
 
 
-def nobody(commands):
+def test_every_tool_without_a_server(settings):
     """Without a server, tools that write or query must fail in time."""
     patient = (
         "console-consumer",
@@ -217,25 +241,27 @@ def nobody(commands):
         "verifiable-share-consumer",
     )
     of_all(
-        commands, "cannot connect", f"127.0.0.1:{reserve_port()}", [tool for tool in TOOLS if tool[0] not in patient]
+        settings, "cannot connect", f"127.0.0.1:{reserve_port()}", [tool for tool in TOOLS if tool[0] not in patient]
     )
 
 
-def nobody_to_read_from(commands):
+def test_a_consumer_without_a_server(settings):
     """Without a server, consumers must wait. With a timeout they must exit with 0, as Kafka's do."""
     nowhere = f"127.0.0.1:{reserve_port()}"
-    code, out, error, seconds, _ = ended(commands, "console-consumer", nowhere, "--topic", "t", "--timeout-ms", "1500")
-    check(code == 0 and "Processed a total of 0 messages" in error, f"it exited with {code}: {error[-500:]}")
-    check("cannot connect" in error and 1.4 < seconds < GIVES_UP_IN, f"it ended after {seconds:.1f} s: {error[-500:]}")
+    code, out, error, seconds, _ = ended(settings, "console-consumer", nowhere, "--topic", "t", "--timeout-ms", "1500")
+    assert code == 0, f"it exited with {code}: {error[-500:]}"
+    assert "Processed a total of 0 messages" in error, f"it exited with {code}: {error[-500:]}"
+    assert "cannot connect" in error, f"it ended after {seconds:.1f} s: {error[-500:]}"
+    assert 1.4 < seconds < GIVES_UP_IN, f"it ended after {seconds:.1f} s: {error[-500:]}"
 
 
-def older(commands):
+def test_an_old_broker(settings):
     """A broker with only the oldest versions must work, and missing APIs must be reported."""
     with OtherServer(old_broker) as it:
-        code, out, error, *_ = ended(commands, "topics", it.address, "--list")
-        check((code, out) == (0, "old\nolder\n"), f"it exited with {code}: {out} {error[-500:]}")
+        code, out, error, *_ = ended(settings, "topics", it.address, "--list")
+        assert (code, out) == (0, "old\nolder\n"), f"it exited with {code}: {out} {error[-500:]}"
         told(
-            commands,
+            settings,
             "The node does not support DESCRIBE_CONFIGS",
             "configs",
             it.address,
@@ -245,53 +271,31 @@ def older(commands):
         )
 
 
-def one_of_the_list(commands):
+def test_a_list_with_an_unavailable_server(commands, line_topics, settings):
     """An unavailable or invalid server in the list must not matter if another server responds."""
     with OtherServer(by_id(SAYS["HTTP"][0])) as it:
         for other in (f"127.0.0.1:{reserve_port()}", it.address, "nobody.invalid:9092"):
             for servers in (f"{other},{commands.broker.bootstrap}", f"{commands.broker.bootstrap},{other}"):
-                code, out, error, seconds, _ = ended(commands, "topics", servers, "--list")
-                check(
-                    code == 0 and out and seconds < GIVES_UP_IN,
-                    f"{servers} exited with {code} in {seconds:.1f} s: {error}",
-                )
+                code, out, error, seconds, _ = ended(settings, "topics", servers, "--list")
+                assert code == 0, f"{servers} exited with {code} in {seconds:.1f} s: {error}"
+                assert out, f"{servers} exited with {code} in {seconds:.1f} s: {error}"
+                assert seconds < GIVES_UP_IN, f"{servers} exited with {code} in {seconds:.1f} s: {error}"
 
 
 # Invalid addresses, which must fail at once. Kafka's tools try to connect to the last two for a minute.
 ADDRESSES = ["nobody.invalid:9092", "nowhere", "127.0.0.1:99999", " ", ":9092", "127.0.0.1:0"]
 
 
-def no_address(commands, address):
+@pytest.mark.parametrize("address", ADDRESSES)
+def test_an_invalid_address(commands, settings, address):
     """Yeoul's tool must explain the error, and exit with the same code as Kafka's."""
     sentence = (
         "No resolvable bootstrap urls"
         if address in (" ", ADDRESSES[0])
         else f"`{address}` is not of the form host:port"
     )
-    told(commands, sentence, "topics", address, "--list")
+    told(settings, sentence, "topics", address, "--list")
     if address not in ADDRESSES[-2:]:
         case = Case("", "cluster", "cluster-id --bootstrap-server " + address.replace(" ", "~"))
         (_, from_kafka), (_, from_yeoul) = commands.answers(case)
-        check(from_kafka[:2] == from_yeoul[:2] == (1, ""), f"Kafka: {from_kafka}, Yeoul: {from_yeoul}")
-
-
-def run(commands, suite):
-    """Runs all checks of this file."""
-    (commands.home / "gives-up.properties").write_text(SETTINGS)
-    for title, (says, sentence) in SAYS.items():
-        suite.step(f"instead of a broker: {title}", other_server, commands, says, sentence)
-    suite.step(
-        "instead of a broker: one byte per second",
-        other_server,
-        commands,
-        lambda it: frame(api_versions(it)),
-        "no response to ApiVersions within 600 ms",
-        1,
-    )
-    suite.step("every tool, with another server", no_broker, commands)
-    suite.step("every tool, without a server", nobody, commands)
-    suite.step("a consumer, without a server", nobody_to_read_from, commands)
-    suite.step("an old broker", older, commands)
-    suite.step("a list with an unavailable server", one_of_the_list, commands)
-    for address in ADDRESSES:
-        suite.step(f"an invalid address: {address}", no_address, commands, address)
+        assert from_kafka[:2] == from_yeoul[:2] == (1, ""), f"Kafka: {from_kafka}, Yeoul: {from_yeoul}"

@@ -158,7 +158,11 @@ def differences(kafka, yeoul, path=""):
         ]
     if isinstance(kafka, list) and isinstance(yeoul, list):
         if [identity(one) for one in kafka] == [identity(one) for one in yeoul]:
-            return [found for at, pair in enumerate(zip(kafka, yeoul)) for found in differences(*pair, f"{path}.{at}")]
+            return [
+                found
+                for at, pair in enumerate(zip(kafka, yeoul, strict=True))
+                for found in differences(*pair, f"{path}.{at}")
+            ]
         return only_in_one(kafka, yeoul, path)
     return [] if kafka == yeoul else [Difference(path, kafka, yeoul)]
 

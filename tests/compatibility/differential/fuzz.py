@@ -6,20 +6,26 @@ Every version of every API is used at least once. The content before a kill -9 m
 
 import os
 import random
+import shutil
 import struct
 import threading
 import time
+from functools import partial
 from pathlib import Path
 
-from tests.compatibility.differential.random_requests import GROUPS, TOPICS, Generator, Known
+import pytest
+
+from tests.compatibility.differential.judge import advertised
 from tests.compatibility.differential.records import HEADER
 from tests.harness.batch import batch, record
-from tests.harness.checks import Failure, check, wait_until
+from tests.harness.checks import Failure, wait_until
 from tests.harness.codec import Malformed
+from tests.harness.random_requests import GROUPS, TOPICS, Generator, Known
 from tests.harness.schema import apis
 from tests.harness.wire import Closed, Connection
 
 SEED = int(os.environ.get("FUZZ_SEED", "1"))
+SECONDS = int(os.environ.get("FUZZ_SECONDS", "5"))
 THREADS = 4
 EARLIEST = -2
 BROKER_LOGGER = 8
@@ -76,7 +82,7 @@ class Worker(threading.Thread):
         data = {"name": KEPT, "partition_data": [{"index": 0, "records": batch(content)}]}
         answer = self.connection.ask("Produce", 9, {"acks": -1, "timeout_ms": 10_000, "topic_data": [data]})
         (told,) = answer["responses"][0]["partition_responses"]
-        check(told["error_code"] == 0, f"a valid batch was rejected: {told}")
+        assert told["error_code"] == 0, f"a valid batch was rejected: {told}"
         self.kept.append((told["base_offset"], content))
 
     def send_any(self):
@@ -104,9 +110,10 @@ class Worker(threading.Thread):
             raise Failure(f"{api} version {version}: {type(error).__name__} {error}: {fields}") from error
 
 
-def served_by(advertised):
+def served_by(broker):
     """(API, version) of everything that the broker supports. Versions of Produce below 3 are advertised but not supported."""
-    pairs = [(apis()[key], version) for key, (first, last) in advertised.items() for version in range(first, last + 1)]
+    ranges = advertised(broker)
+    pairs = [(apis()[key], version) for key, (first, last) in ranges.items() for version in range(first, last + 1)]
     return [(api, version) for api, version in pairs if api != "Produce" or version >= 3] + UNADVERTISED
 
 
@@ -129,50 +136,17 @@ def make_topics(port):
     connection = Connection(port)
     topics = [{"name": name, "num_partitions": 2, "replication_factor": 1} for name in [*TOPICS, KEPT]]
     answer = connection.ask("CreateTopics", 7, {"topics": topics, "timeout_ms": 10_000})
-    check(not any(one["error_code"] for one in answer["topics"]), f"topics were not created: {answer}")
+    assert not any(one["error_code"] for one in answer["topics"]), f"topics were not created: {answer}"
     connection.close()
 
 
 def restore_log_level(port):
-    """An earlier case has left the level ERROR, which would hide why the broker closes a connection."""
+    """An earlier case can have left the level ERROR, which would hide why the broker closes a connection."""
     connection = Connection(port)
     logger = {"resource_type": BROKER_LOGGER, "resource_name": "1", "configs": [{"name": "root", "value": "INFO"}]}
     (answer,) = connection.ask("IncrementalAlterConfigs", 1, {"resources": [logger]})["responses"]
-    check(answer["error_code"] == 0, f"the log level did not change: {answer}")
+    assert answer["error_code"] == 0, f"the log level did not change: {answer}"
     connection.close()
-
-
-def run(broker, advertised, seconds):
-    """Sends requests for some time, kills the broker, and compares its content afterwards."""
-    restore_log_level(broker.port)
-    make_topics(broker.port)
-    before = resident(broker.pid())
-    deadline = time.monotonic() + seconds
-    failures = []
-    workers = [Worker(number, broker.port, served_by(advertised), deadline, failures) for number in range(THREADS)]
-    for worker in workers:
-        worker.start()
-    for worker in workers:
-        worker.join()
-    check(broker.process.poll() is None, f"the broker exited with {broker.process.poll()}")
-    check(not failures, f"seed {SEED}: {failures}")
-    grown = resident(broker.pid()) - before
-    check(grown < GROWTH_BYTES_MAX, f"it grew by {grown / 1e6:.0f} MB")
-    left = set(workers[0].served) - set().union(*(worker.reached for worker in workers))
-    check(not left, f"versions that were not used: {sorted(left)}")
-    kept = [one for worker in workers for one in worker.kept]
-    before = contents(broker.port)
-    broker.kill()
-    broker.restart()
-    check_kept(broker.port, kept)
-    check_same(before, contents(broker.port))
-    count = sum(worker.count for worker in workers)
-    refused = {api for api, _ in workers[0].served} - set().union(*(worker.granted for worker in workers))
-    read_again = sum(len(records) for (kind, *_), records in before.items() if kind == "records")
-    return (
-        f"{count} requests, {len(workers[0].served)} versions of APIs, {len(kept)} batches and {read_again / 1e6:.1f} MB compared, "
-        f"{grown / 1e6:.0f} MB more memory; only errors from: {', '.join(sorted(refused)) or 'none'}"
-    )
 
 
 def contents(port):
@@ -184,10 +158,7 @@ def contents(port):
             place = topic["name"], partition["partition_index"]
             found["records", *place] = records_of(connection, *place)
     for group in GROUPS:
-        wanted = [{"group_id": group, "topics": None}]
-        (told,) = wait_until(
-            lambda: settled(connection.ask("OffsetFetch", 8, {"groups": wanted})["groups"]), 30, f"{group} is loaded"
-        )
+        told = wait_until(partial(loaded_offsets, connection, group), 30, f"{group} is loaded")
         for topic in told["topics"]:
             for partition in topic["partitions"]:
                 found["offset", group, topic["name"], partition["partition_index"]] = partition["committed_offset"]
@@ -195,9 +166,10 @@ def contents(port):
     return found
 
 
-def settled(groups):
-    """The groups, once their coordinator has loaded them."""
-    return groups if groups[0]["error_code"] not in (14, 15, 16) else None
+def loaded_offsets(connection, group):
+    """The offsets of a group, once its coordinator has loaded them."""
+    (told,) = connection.ask("OffsetFetch", 8, {"groups": [{"group_id": group, "topics": None}]})["groups"]
+    return told if told["error_code"] not in (14, 15, 16) else None
 
 
 def records_of(connection, topic, partition):
@@ -211,7 +183,7 @@ def records_of(connection, topic, partition):
             {"max_bytes": 10_000_000, "session_epoch": -1, "topics": [{"topic": topic, "partitions": [wanted]}]},
         )
         told = answer["responses"][0]["partitions"][0]
-        check(told["error_code"] == 0, f"{topic}-{partition} cannot be read: {told['error_code']}")
+        assert told["error_code"] == 0, f"{topic}-{partition} cannot be read: {told['error_code']}"
         if not told["records"]:
             return found
         found += told["records"]
@@ -237,9 +209,9 @@ def end_of(records):
 
 def check_same(before, after):
     """Compares the content before and after the kill. Unacknowledged records can follow."""
-    check(before.keys() == after.keys(), f"other topics or groups: {sorted(before.keys() ^ after.keys())[:5]}")
+    assert before.keys() == after.keys(), f"other topics or groups: {sorted(before.keys() ^ after.keys())[:5]}"
     other = [place for place, told in before.items() if not is_told_again(told, after[place])]
-    check(not other, f"{len(other)} have changed: {sorted(other)[:5]}")
+    assert not other, f"{len(other)} have changed: {sorted(other)[:5]}"
 
 
 def is_told_again(told, again):
@@ -258,8 +230,54 @@ def check_kept(port, kept):
         )
         found = answer["responses"][0]["partitions"][0]["records"]
         (base,) = HEADER.unpack_from(found)[:1]
-        check(
-            (base, found[HEADER.size : HEADER.size + len(content)]) == (offset, content),
-            f"another batch at offset {offset}",
+        assert (base, found[HEADER.size : HEADER.size + len(content)]) == (offset, content), (
+            f"another batch at offset {offset}"
         )
     connection.close()
+
+
+@pytest.fixture
+def broker(yeoul):
+    """The broker with all that earlier cases have stored. It is empty afterwards, because Apache Kafka has not seen these requests."""
+    yield yeoul
+    yeoul.stop()
+    shutil.rmtree(yeoul.data)
+    yeoul.start()
+
+
+@pytest.mark.yeoul_only
+def test_random_requests(broker):
+    restore_log_level(broker.port)
+    make_topics(broker.port)
+    served = served_by(broker)
+    resident_before = resident(broker.pid())
+    deadline = time.monotonic() + SECONDS
+    failures = []
+    workers = [Worker(number, broker.port, served, deadline, failures) for number in range(THREADS)]
+
+    for worker in workers:
+        worker.start()
+    for worker in workers:
+        worker.join()
+
+    assert broker.process.poll() is None, f"the broker exited with {broker.process.poll()}"
+    assert not failures, f"seed {SEED}: {failures}"
+    grown = resident(broker.pid()) - resident_before
+    assert grown < GROWTH_BYTES_MAX, f"it grew by {grown / 1e6:.0f} MB"
+    left = set(served) - set().union(*(worker.reached for worker in workers))
+    assert not left, f"versions that were not used: {sorted(left)}"
+
+    # The content survives kill -9.
+    kept = [one for worker in workers for one in worker.kept]
+    before = contents(broker.port)
+    broker.kill()
+    broker.restart()
+    check_kept(broker.port, kept)
+    check_same(before, contents(broker.port))
+
+    count = sum(worker.count for worker in workers)
+    refused = {api for api, _ in served} - set().union(*(worker.granted for worker in workers))
+    read_again = sum(len(records) for (kind, *_), records in before.items() if kind == "records")
+    print(f"{count} requests in {len(served)} versions of APIs, {grown / 1e6:.0f} MB more memory")
+    print(f"{len(kept)} batches and {read_again / 1e6:.1f} MB compared")
+    print(f"only errors from: {', '.join(sorted(refused)) or 'none'}")

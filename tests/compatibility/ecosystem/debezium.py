@@ -2,10 +2,11 @@
 
 import json
 
+import pytest
+
 from tests.compatibility.ecosystem.topics import Topic, wait_for
-from tests.compatibility.systems.connect import Cluster, Worker
 from tests.harness import postgres
-from tests.harness.checks import same
+from tests.harness.connect import Cluster, Worker
 from tests.harness.ports import reserve_port
 
 ROWS = 500
@@ -35,7 +36,7 @@ class Table:
     """A table, and the events that its topic must contain."""
 
     def __init__(self, broker, worker, sql):
-        self.broker, self.worker, self.sql = broker, worker, sql
+        self.worker, self.sql = worker, sql
         self.topic, self.expected = Topic(broker, "shop.public.items", 2), []
 
     def execute(self, statement, *operations):
@@ -51,42 +52,58 @@ class Table:
         self.execute("update items set stock = stock + 1 where id % 3 = 0", "u")
         self.execute("delete from items where id % 7 = 0", "d", "tombstone")
 
+    def events(self):
+        return list(map(event_of, self.topic.messages()))
+
+    def wait_for_events(self):
+        def has_all():
+            return self.topic.exists() and set(self.events()) >= set(self.expected)
+
+        wait_for(self.worker, has_all, "the topic has all events")
+
     def check_events(self):
-        def events():
-            return list(map(event_of, self.topic.messages()))
-
-        wait_for(
-            self.worker, lambda: self.topic.exists() and set(events()) >= set(self.expected), "the topic has all events"
-        )
-        same(by_row(events()), by_row(self.expected))
-        return f"{len(self.expected):,} events once"
-
-    def snapshot(self, port):
-        self.sql("create table items (id serial primary key, stock int)")
-        self.insert("r")
-        self.worker.wait_for_answer()
-        self.worker.ask("/connectors/shop/config", "PUT", postgres.connector(port) | SETTINGS)
-        return self.check_events()
-
-    def stream(self):
-        self.change()
-        return self.check_events()
-
-    def through_crash(self):
-        self.change()
-        self.broker.kill()
-        self.change()
-        self.broker.restart()
-        return self.stream()
+        self.wait_for_events()
+        assert by_row(self.events()) == by_row(self.expected)
+        print(f"{len(self.expected):,} events once")
 
 
-def run(suite, broker):
+@pytest.fixture(scope="module")
+def table(broker):
+    """The connector has taken its snapshot of the first rows."""
     port = reserve_port()
-    properties = Cluster(broker.home, broker).properties() | {"plugin.path": postgres.plugins()}
+    cluster = Cluster(broker.home, broker)
+    cluster.pipe.reader.close()
+    properties = cluster.properties() | {"plugin.path": postgres.plugins()}
     # A short session could end while the broker restarts.
     del properties["session.timeout.ms"]
+
     with postgres.database(port) as sql, Worker(broker.home, "debezium", "Distributed", properties) as worker:
+        sql("create table items (id serial primary key, stock int)")
         table = Table(broker, worker, sql)
-        if suite.step("debezium: the snapshot has each row", table.snapshot, port):
-            suite.step("debezium: inserts, updates, deletes and tombstones arrive in order", table.stream)
-            suite.step("debezium: each change arrives once after kill -9 of the broker", table.through_crash)
+        table.insert("r")
+        worker.wait_for_answer()
+        worker.ask("/connectors/shop/config", "PUT", postgres.connector(port) | SETTINGS)
+        table.wait_for_events()
+        yield table
+
+
+def test_the_snapshot_has_each_row(table):
+    table.check_events()
+
+
+def test_inserts_updates_deletes_and_tombstones_arrive_in_order(table):
+    table.change()
+
+    table.check_events()
+
+
+def test_each_change_arrives_once_after_kill_9_of_the_broker(table, broker):
+    table.change()
+    broker.kill()
+    try:
+        table.change()
+    finally:
+        broker.restart()
+    table.change()
+
+    table.check_events()

@@ -3,9 +3,10 @@
 from contextlib import contextmanager
 from pathlib import Path
 
+import pytest
+
 from tests.compatibility.ecosystem.topics import Topic, crash, wait_for
-from tests.compatibility.systems.program import Program
-from tests.harness.checks import check
+from tests.harness.program import Program
 
 RECORDS_A_STEP = 2_000
 
@@ -14,59 +15,72 @@ class Job(Program):
     """FlinkCopy.java with its topics."""
 
     def __init__(self, broker):
-        super().__init__(
-            broker.home,
-            "flink",
-            [str(Path(__file__).with_name("FlinkCopy.java")), broker.bootstrap, broker.home],
-            "flink",
-        )
-        self.broker, self.events, self.copies = (
-            broker,
-            Topic(broker, "events").create(),
-            Topic(broker, "copies").create(),
-        )
+        source = str(Path(__file__).with_name("FlinkCopy.java"))
+        super().__init__(broker.home, "flink", [source, broker.bootstrap, broker.home], "flink")
+        self.broker = broker
+        self.events = Topic(broker, "events").create()
+        self.copies = Topic(broker, "copies").create()
 
     def copy(self):
+        """Writes more events, and waits until the job has copied each event once."""
         self.events.write(RECORDS_A_STEP)
-        return self.copies.wait_for_copy(self, self.events, "flink")
+        self.copies.wait_for_copy(self, self.events, "flink")
 
     @contextmanager
     def held_at(self, value):
         """The task waits during the block. Afterwards it fails, if the value ends with `-fails`."""
         self.events.write(RECORDS_A_STEP, value)
-        wait_for(self, (self.broker.home / f"{value}.held").exists, f"the job reaches {value}")
-        wait_for(self, lambda: value in self.copies.values("read_uncommitted"), f"the sink sends {value}")
-        yield
-        (self.broker.home / f"{value}.released").touch()
+        try:
+            wait_for(self, (self.broker.home / f"{value}.held").exists, f"the job reaches {value}")
+            wait_for(self, lambda: value in self.copies.values("read_uncommitted"), f"the sink sends {value}")
+            yield
+        finally:
+            (self.broker.home / f"{value}.released").touch()
         if value.endswith("-fails"):
             wait_for(self, lambda: f"planned failure at {value}" in self.log.read_text(), "the task fails")
 
-    def interrupt_transaction(self, value, kills_broker):
-        with self.held_at(value):
-            if kills_broker:
-                crash(self.broker)
-            check(value not in self.copies.values(), "a consumer reads a record before its checkpoint")
-        return self.copy()
 
-    def interrupt_checkpoint(self):
-        """The restored sink commits the checkpoint's transaction with the stored producer id and epoch, without InitProducerId."""
-        with self.held_at("checkpointed-fails"):
-            crash(self.broker)
-            check(
-                "checkpointed-fails" not in self.copies.values(),
-                "the sink has committed the transaction before the faults",
-            )
-        return self.copy()
-
-
-def run(suite, broker):
+@pytest.fixture(scope="module")
+def job(broker):
+    """It has copied its first events, so it has a checkpoint."""
     with Job(broker) as job:
-        for title, *action in [
-            ("the exactly-once sink copies a topic", job.copy),
-            ("a task failure aborts the open transaction", job.interrupt_transaction, "open-fails", False),
-            ("an open transaction survives kill -9 of the broker", job.interrupt_transaction, "open-continues", True),
-            ("both faults in one transaction duplicate nothing", job.interrupt_transaction, "open-also-fails", True),
-            ("both faults right after a checkpoint lose nothing", job.interrupt_checkpoint),
-        ]:
-            if not suite.step(f"flink: {title}", *action):
-                break
+        job.copy()
+        yield job
+
+
+def test_the_exactly_once_sink_copies_a_topic(job):
+    job.copies.check_once(job.events.written)
+
+
+def test_a_task_failure_aborts_the_open_transaction(job):
+    with job.held_at("open-fails"):
+        assert "open-fails" not in job.copies.values(), "a consumer reads a record before its checkpoint"
+
+    job.copy()
+
+
+def test_an_open_transaction_survives_kill_9_of_the_broker(job, broker):
+    with job.held_at("open-continues"):
+        crash(broker)
+        assert "open-continues" not in job.copies.values(), "a consumer reads a record before its checkpoint"
+
+    job.copy()
+
+
+def test_both_faults_in_one_transaction_duplicate_nothing(job, broker):
+    with job.held_at("open-also-fails"):
+        crash(broker)
+        assert "open-also-fails" not in job.copies.values(), "a consumer reads a record before its checkpoint"
+
+    job.copy()
+
+
+def test_both_faults_right_after_a_checkpoint_lose_nothing(job, broker):
+    """The restored sink commits the checkpoint's transaction with the stored producer id and epoch, without InitProducerId."""
+    with job.held_at("checkpointed-fails"):
+        crash(broker)
+        assert "checkpointed-fails" not in job.copies.values(), (
+            "the sink has committed the transaction before the faults"
+        )
+
+    job.copy()

@@ -4,11 +4,12 @@ import subprocess
 from contextlib import contextmanager
 from pathlib import Path
 
+import pytest
 from confluent_kafka.admin import AdminClient
 
-from tests.compatibility.clients.builds import built
 from tests.compatibility.ecosystem.topics import SECONDS_MAX, Topic, crash
-from tests.harness.checks import check, same, wait_until
+from tests.harness.checks import wait_until
+from tests.harness.clients.builds import built
 
 FOLDER = Path(__file__).with_name("go")
 VERSIONS = ["default", "4.3.1"]
@@ -43,26 +44,6 @@ class Sarama:
         with self.running(task) as process:
             return output(process, text)
 
-    def create(self):
-        same(self.run("create"), ["3600000"])
-        check(self.topic.exists(), "the topic does not have 4 partitions")
-
-    def produce(self):
-        self.topic.written += map(str, range(1_000))
-        with self.running("produce") as producer:
-            print(*self.topic.written[:-1], sep="\n", file=producer.stdin, flush=True)
-            same([producer.stdout.readline().strip() for _ in range(100)], self.topic.written[:100])
-            crash(self.broker)
-            output(producer, self.topic.written[-1])
-        return self.topic.check_once(self.topic.written)
-
-    def transact(self):
-        self.run("transact", "commit a b c d\nabort w x y z\ncommit e f g h")
-        self.topic.written += list("abcdefgh")
-        until(lambda: set("efgh") <= set(self.topic.values()), "the last transaction is visible")
-        check(set("wxyz") <= set(self.topic.values("read_uncommitted")), "the aborted records never reached the broker")
-        return self.topic.check_once(self.topic.written)
-
     def shares(self):
         """The number of partitions of each member."""
         admin = AdminClient(self.topic.settings)
@@ -74,6 +55,7 @@ class Sarama:
         until(lambda: self.topic.is_consumed_by(self.topic.name), "the group commits all records")
 
     def consume(self):
+        """A group must read each committed record once, while its members join and leave."""
         with self.running("consume") as first:
             self.feed()
             with self.running("consume") as second:
@@ -83,46 +65,62 @@ class Sarama:
                 values = output(first)
                 self.feed()
                 second.terminate()
-                same(sorted(values + output(second)), sorted(self.topic.written))
-
-    def remove(self):
-        same(self.run("remove"), ["Empty", "false"])
-        until(lambda: not self.topic.exists(), "the topic disappears")
+                assert sorted(values + output(second)) == sorted(self.topic.written)
 
 
 def output(process, text=None):
     """Sends the last input, and returns the printed lines after a successful exit."""
     printed, _ = process.communicate(text, SECONDS_MAX)
-    same(process.returncode, 0)
+    assert process.returncode == 0
     return printed.splitlines()
 
 
-def too_old(broker):
+@pytest.mark.parametrize("version", VERSIONS)
+def test_the_admin_client_producers_and_a_group_work_on_one_topic(broker, version):
+    sarama = Sarama(broker, version)
+    topic = sarama.topic
+
+    # The admin client creates, configures and grows a topic.
+    assert sarama.run("create") == ["3600000"]
+    assert topic.exists(), "the topic does not have 4 partitions"
+
+    # The idempotent producer writes each record once across kill -9 of the broker.
+    topic.written += map(str, range(1_000))
+    with sarama.running("produce") as producer:
+        print(*topic.written[:-1], sep="\n", file=producer.stdin, flush=True)
+        acknowledged = [producer.stdout.readline().strip() for _ in range(100)]
+        assert acknowledged == topic.written[:100]
+        crash(broker)
+        output(producer, topic.written[-1])
+    topic.check_once(topic.written)
+
+    # Transactions commit and abort.
+    sarama.run("transact", "commit a b c d\nabort w x y z\ncommit e f g h")
+    topic.written += list("abcdefgh")
+    until(lambda: set("efgh") <= set(topic.values()), "the last transaction is visible")
+    assert set("wxyz") <= set(topic.values("read_uncommitted")), "the aborted records never reached the broker"
+    topic.check_once(topic.written)
+
+    # A group reads each committed record once while members join and leave.
+    sarama.consume()
+
+    # The admin client deletes the group and the topic.
+    assert sarama.run("remove") == ["Empty", "false"]
+    until(lambda: not topic.exists(), "the topic disappears")
+
+
+@pytest.mark.yeoul_only
+def test_the_log_names_a_client_with_a_too_old_version_and_its_remedy_works(broker):
     old, advised = Sarama(broker, TOO_OLD), Sarama(broker, ADVISED)
     old.topic.create().write(10)
+
+    def refusals():
+        return [line for line in broker.log.read_text().splitlines() if "closing a connection" in line]
+
     with old.running("consume"):
-        line = until(
-            lambda: [line for line in broker.log.read_text().splitlines() if "closing a connection" in line],
-            "a refusal in the log",
-        )[0]
-    check(
-        all(part in line for part in ("'meter-reader'", "kafka_version", "Config.Version", ADVISED)),
-        f"the log has {line}",
-    )
+        line = until(refusals, "a refusal in the log")[0]
+    for part in ("'meter-reader'", "kafka_version", "Config.Version", ADVISED):
+        assert part in line
+
     advised.topic.create()
     advised.consume()
-    return line.partition("reason=")[2]
-
-
-def run(suite, broker):
-    for version in VERSIONS:
-        sarama, name = Sarama(broker, version), f"sarama, version {version}"
-        if suite.step(f"{name}: the admin client creates, configures and grows a topic", sarama.create):
-            suite.step(
-                f"{name}: the idempotent producer writes each record once across kill -9 of the broker", sarama.produce
-            )
-            suite.step(f"{name}: transactions commit and abort", sarama.transact)
-            suite.step(f"{name}: a group reads each committed record once while members join and leave", sarama.consume)
-            suite.step(f"{name}: the admin client deletes the group and the topic", sarama.remove)
-    if broker.kind == "yeoul":
-        suite.step("sarama: the log names a client with a too old version, and its remedy works", too_old, broker)

@@ -6,18 +6,15 @@ from contextlib import closing
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 
-from tests.harness.checks import Failure, check, same, wait_until
+from tests.harness.checks import wait_until
 from tests.harness.isolation import read_committed
 
 SECONDS_MAX = 240
 
 
 def wait_for(program, condition, sentence):
-    """Waits while a Java program runs. A failure shows the end of its output."""
-    try:
-        wait_until(lambda: program.process.poll() is not None or condition(), SECONDS_MAX, sentence, pause=0.3)
-    except Failure as failure:
-        raise Failure(f"{failure}\n{program.last_words()}") from None
+    """Waits while a Java program runs."""
+    wait_until(lambda: program.process.poll() is not None or condition(), SECONDS_MAX, sentence, pause=0.3)
     program.check_running()
 
 
@@ -48,7 +45,7 @@ class Topic:
         for value in [*map(str, range(len(self.written), len(self.written) + count)), *last]:
             producer.produce(self.name, value, partition=len(self.written) % self.partitions)
             self.written.append(value)
-        same(producer.flush(SECONDS_MAX), 0)
+        assert producer.flush(SECONDS_MAX) == 0
 
     def messages(self, isolation="read_committed"):
         return list(read_committed(self.bootstrap, self.name, self.partitions, {"isolation.level": isolation}))
@@ -67,11 +64,10 @@ class Topic:
     def check_once(self, expected):
         """The committed values must be the expected ones, in any order."""
         found, wanted = Counter(self.values()), Counter(expected)
-        check(
-            found == wanted,
-            f"{self.name} lacks {list(wanted - found)[:10]}, and has too many of {list(found - wanted)[:10]}",
-        )
-        return f"{found.total():,} records once, {len(self.values('read_uncommitted')) - found.total():,} aborted"
+        missing, surplus = list(wanted - found)[:10], list(found - wanted)[:10]
+        assert not missing, f"{self.name} lacks {missing}, and has too many of {surplus}"
+        assert not surplus, f"{self.name} has too many of {surplus}"
+        print(f"{found.total():,} records once, {len(self.values('read_uncommitted')) - found.total():,} aborted")
 
     def wait_for_copy(self, program, source, group):
         """The program must copy each value of `source` to this topic exactly once, and commit the offsets of its group."""
@@ -79,4 +75,4 @@ class Topic:
         wait_for(
             program, lambda: set(self.values()) >= set(source.written), f"{self.name} has all values of {source.name}"
         )
-        return self.check_once(source.written)
+        self.check_once(source.written)

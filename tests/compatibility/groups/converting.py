@@ -2,16 +2,18 @@
 
 import os
 import random
-import tempfile
+from contextlib import closing
+from itertools import pairwise
 
-from tests.compatibility.clients import consumer_protocol
-from tests.compatibility.clients.consumer_protocol import GROUP, PARTITIONS, TOPIC, Group, Java, Librdkafka
-from tests.harness.checks import check
+import pytest
+
+from tests.harness import consumer_group
 from tests.harness.clusters import Cluster
+from tests.harness.consumer_group import GROUP, PARTITIONS, TOPIC, Group, Java, Librdkafka
 
 SEED = int(os.environ.get("SEED", "7"))
 ROUNDS = int(os.environ.get("ROUNDS", "20"))
-PROPERTIES = consumer_protocol.PROPERTIES | {
+PROPERTIES = consumer_group.PROPERTIES | {
     "offsets.topic.num.partitions": "1",
     "group.consumer.min.session.timeout.ms": "15000",
     "group.consumer.session.timeout.ms": "15000",
@@ -36,8 +38,7 @@ class ClusterGroup(Group):
 
     def join_or_leave(self, name):
         if name in self.members:
-            self.former.append(self.members.pop(name))
-            self.former[-1].close()
+            self.remove(name)
         else:
             self.members[name] = (
                 Java(self.cluster) if name == "java" else Librdkafka(self.cluster, name, TOPIC, CONSUMER)
@@ -50,14 +51,8 @@ class ClusterGroup(Group):
         return self.cluster[self.cluster.partition("__consumer_offsets").leader]
 
     def group_type(self):
-        return next(
-            (
-                group["group_type"]
-                for group in self.coordinator().ask("ListGroups", 5, {})["groups"]
-                if group["group_id"] == GROUP
-            ),
-            None,
-        )
+        groups = self.coordinator().ask("ListGroups", 5, {})["groups"]
+        return next((group["group_type"] for group in groups if group["group_id"] == GROUP), None)
 
     def play_round(self):
         """The fault hits the coordinator while the rebalance runs."""
@@ -73,26 +68,17 @@ class ClusterGroup(Group):
         self.types.append("classic" if len(self.members) == 1 else "consumer")
         self.cluster.until(lambda: self.group_type() == self.types[-1], f"the group has the type {self.types[-1]}")
 
-    def play(self):
-        self.members["classic"] = Librdkafka(self.cluster, "classic", TOPIC, CLASSIC)
-        self.settle_evenly()
+
+@pytest.mark.nightly
+def test_a_converting_group_reads_all_records_through_faults_of_its_coordinator(tmp_path):
+    print(f"ROUNDS={ROUNDS} SEED={SEED}")
+    with Cluster(tmp_path, properties=PROPERTIES) as cluster, closing(ClusterGroup(cluster)) as group:
+        group.members["classic"] = Librdkafka(cluster, "classic", TOPIC, CLASSIC)
+        group.settle_evenly()
+
         for _ in range(ROUNDS):
-            self.play_round()
-        conversions = sum(before != after for before, after in zip(["classic", *self.types], self.types))
-        check(conversions >= 2, f"the group has converted only {conversions} times")
-        return f"{conversions} conversions, {self.sent:,} records, {len(self.values()) - self.sent} read twice"
+            group.play_round()
 
-
-def run(suite):
-    if not suite.nightly("a converting group survives faults of its coordinator"):
-        return
-    with (
-        tempfile.TemporaryDirectory(prefix="yeoul-converting-") as home,
-        Cluster(home, properties=PROPERTIES) as cluster,
-    ):
-        group = ClusterGroup(cluster)
-        if not suite.step(
-            f"a converting group reads all records through {ROUNDS} faults of its coordinator, SEED={SEED}", group.play
-        ):
-            cluster.report_failure()
-        group.close()
+        conversions = sum(before != after for before, after in pairwise(["classic", *group.types]))
+        assert conversions >= 2, f"the group has converted only {conversions} times"
+        print(f"{conversions} conversions, {group.sent:,} records, {len(group.values()) - group.sent} read twice")

@@ -7,25 +7,16 @@ import time
 import urllib.request
 from pathlib import Path
 
-from confluent_kafka import AcknowledgeType, Producer, ShareConsumer
-from confluent_kafka.admin import AdminClient, NewTopic
+import pytest
+from confluent_kafka import AcknowledgeType, ShareConsumer
 
-from tests.harness.broker import Broker, default_kind, java
-from tests.harness.checks import check, same, wait_until
+from tests.harness.broker import Broker, java
+from tests.harness.checks import wait_until
+from tests.harness.dead_letters import REJECT
 from tests.harness.ports import reserve_port
-from tests.harness.wire import Closed, Connection
+from tests.harness.share_sessions import ACCEPT, PROPERTIES, RELEASE, Member, Queue
+from tests.harness.wire import Closed
 
-PROPERTIES = {
-    "offsets.topic.num.partitions": "1",
-    "transaction.state.log.num.partitions": "1",
-    "share.coordinator.state.topic.num.partitions": "1",
-    "group.share.min.record.lock.duration.ms": "1000",
-    "group.share.min.heartbeat.interval.ms": "200",
-    "group.share.heartbeat.interval.ms": "200",
-    "group.share.assignment.interval.ms": "0",
-}
-ACCEPT, RELEASE = 1, 2
-GROUP_RESOURCE = 32
 JAVA_SCENARIOS = {
     "implicit": "three of Java's consumers receive each record once",
     "explicit": "Java's consumer accepts, releases and rejects, and its close releases the rest",
@@ -35,133 +26,51 @@ JAVA_SCENARIOS = {
 }
 
 
-class Queue:
-    """A topic and a group with the same name. The group starts at offset 0."""
-
-    def __init__(self, broker, name, partitions=1):
-        self.broker, self.name, self.partitions = broker, name, range(partitions)
-        self.settings = {"bootstrap.servers": f"127.0.0.1:{broker.port}", "log_level": 2}
-        admin = AdminClient(self.settings)
-        admin.create_topics([NewTopic(name, partitions, 1)])[name].result()
-        self.id = wait_until(self.described, 20, f"{name} exists")["topic_id"]
-
-    def ask(self, api, version, fields):
-        connection = Connection(self.broker.port, seconds=20)
-        try:
-            return connection.ask(api, version, fields)
-        finally:
-            connection.close()
-
-    def described(self):
-        topic = self.ask("Metadata", 12, {"topics": [{"name": self.name}], "allow_auto_topic_creation": False})[
-            "topics"
-        ][0]
-        return None if topic["error_code"] else topic
-
-    def initialize(self, start_offset=0, state_epoch=1):
-        """Writes the state as the group coordinator does, for members without heartbeats."""
-        self.ask("FindCoordinator", 6, {"key_type": 2, "coordinator_keys": ["g:AAAAAAAAAAAAAAAAAAAAAg:0"]})
-        partitions = [
-            {"partition": number, "state_epoch": state_epoch, "start_offset": start_offset}
-            for number in self.partitions
-        ]
-        fields = {"group_id": self.name, "topics": [{"topic_id": self.id, "partitions": partitions}]}
-        wait_until(
-            lambda: (
-                not any(
-                    one["error_code"]
-                    for one in self.ask("InitializeShareGroupState", 0, fields)["results"][0]["partitions"]
-                )
-            ),
-            30,
-            "the share state is initialized",
-        )
-        return self
-
-    def configure(self, name, value):
-        configs = [{"name": name, "config_operation": 0, "value": value}]
-        self.ask(
-            "IncrementalAlterConfigs",
-            1,
-            {"resources": [{"resource_type": GROUP_RESOURCE, "resource_name": self.name, "configs": configs}]},
-        )
-
-    def produce(self, values, partition=0, batch_records=10):
-        producer = Producer(self.settings | {"batch.num.messages": batch_records, "linger.ms": 1_000})
-        producer.list_topics(self.name, 20)
-        for value in values:
-            producer.produce(self.name, value, partition=partition)
-        same(producer.flush(20), 0)
+@pytest.fixture(scope="module")
+def http_address():
+    return f"127.0.0.1:{reserve_port()}"
 
 
-class Member:
-    """A share session on its own connection."""
-
-    def __init__(self, queue, name):
-        self.queue, self.name, self.epoch = queue, name, 0
-        self.connection = Connection(queue.broker.port, seconds=25)
-
-    def send(self, acknowledged=(), records=100, wait_ms=20_000):
-        """`acknowledged` contains (first offset, last offset, type) for partition 0."""
-        batches = [
-            {"first_offset": first, "last_offset": last, "acknowledge_types": [kind]}
-            for first, last, kind in acknowledged
-        ]
-        partitions = [
-            {"partition_index": number, "acknowledgement_batches": [] if number else batches}
-            for number in self.queue.partitions
-        ]
-        self.connection.send(
-            "ShareFetch",
-            2,
-            {
-                "group_id": self.queue.name,
-                "member_id": self.name,
-                "share_session_epoch": self.epoch,
-                "max_wait_ms": wait_ms,
-                "min_bytes": 1,
-                "max_records": records,
-                "batch_size": 500,
-                "topics": [{"topic_id": self.queue.id, "partitions": partitions}],
-            },
-            client_id=self.name,
-        )
-        self.epoch += 1
-
-    def receive(self):
-        self.response = self.connection.receive()
-        same(self.response["error_code"], 0)
-        return [partition for topic in self.response["responses"] for partition in topic["partitions"]]
-
-    def fetch(self, *acknowledged, **limits):
-        """Returns (first offset, last offset, delivery count) of the acquired records."""
-        self.send(acknowledged, **limits)
-        self.partitions = self.receive()
-        same(
-            [(one["error_code"], one["acknowledge_error_code"]) for one in self.partitions],
-            [(0, 0)] * len(self.partitions),
-        )
-        return [
-            (one["first_offset"], one["last_offset"], one["delivery_count"])
-            for part in self.partitions
-            for one in part["acquired_records"]
-        ]
+@pytest.fixture(scope="module")
+def shared_broker(http_address):
+    # Apache Kafka ignores this setting.
+    properties = PROPERTIES | {"yeoul.http.listener": http_address}
+    with (
+        tempfile.TemporaryDirectory(prefix="yeoul-share-delivery-") as home,
+        Broker(home, properties=properties) as broker,
+    ):
+        yield broker
 
 
-def run_java(broker):
-    command = java(
-        [str(Path(__file__).with_name("ShareConsumers.java")), f"127.0.0.1:{broker.port}"], log_level="ERROR"
-    )
-    done = subprocess.run(command, capture_output=True, text=True, timeout=180)
-    return dict(line.partition(" ")[::2] for line in done.stdout.splitlines()), done.stderr[-2000:]
+@pytest.fixture
+def broker(shared_broker):
+    """The shared broker, which starts again if a test has stopped it."""
+    return shared_broker if shared_broker.process else shared_broker.start()
 
 
-def librdkafka(broker):
+@pytest.fixture(scope="module")
+def java_output(shared_broker):
+    """One JVM runs all scenarios at the same time. It prints a line for each, with its name and its outcome."""
+    if not shared_broker.process:
+        shared_broker.start()
+    command = java([str(Path(__file__).with_name("ShareConsumers.java")), shared_broker.bootstrap], log_level="ERROR")
+    return subprocess.run(command, capture_output=True, text=True, timeout=180)
+
+
+@pytest.mark.parametrize("scenario", JAVA_SCENARIOS, ids=JAVA_SCENARIOS.values())
+def test_java(java_output, scenario):
+    outcomes = dict(line.partition(" ")[::2] for line in java_output.stdout.splitlines())
+
+    assert outcomes.get(scenario) == "ok", java_output.stderr[-2000:]
+
+
+def test_librdkafkas_consumer_receives_a_released_record_up_to_the_delivery_limit(broker):
     queue = Queue(broker, "librdkafka")
     queue.configure("share.auto.offset.reset", "earliest")
     queue.produce([b"accept", b"release", b"reject"])
     kinds = {b"accept": AcknowledgeType.ACCEPT, b"release": AcknowledgeType.RELEASE, b"reject": AcknowledgeType.REJECT}
     received = []
+
     with ShareConsumer(queue.settings | {"group.id": queue.name, "share.acknowledgement.mode": "explicit"}) as consumer:
         consumer.subscribe([queue.name])
 
@@ -174,116 +83,132 @@ def librdkafka(broker):
         wait_until(lambda: has_received(7), 40, "the released record reaches the delivery limit")
         queue.produce([b"accept"])
         wait_until(lambda: has_received(8), 20, "the next record arrives")
-    same(
-        received,
-        [
-            (b"accept", 1),
-            (b"release", 1),
-            (b"reject", 1),
-            *[(b"release", count) for count in range(2, 6)],
-            (b"accept", 1),
-        ],
-    )
+
+    assert received == [
+        (b"accept", 1),
+        (b"release", 1),
+        (b"reject", 1),
+        *[(b"release", count) for count in range(2, 6)],
+        (b"accept", 1),
+    ]
 
 
-def locks_wake_a_fetch(broker):
+def test_an_acknowledgement_wakes_a_fetch_that_waits_for_locks(broker):
     queue = Queue(broker, "locks").initialize()
     queue.configure("share.partition.max.record.locks", "100")
     queue.produce([b"x"] * 120)
     first, second = Member(queue, "first"), Member(queue, "second")
-    same(first.fetch(records=500), [(0, 99, 1)])
+    assert first.fetch(records=500) == [(0, 99, 1)]
+
     second.send()
     first.fetch((0, 99, ACCEPT), records=0)
-    same(second.receive()[0]["acquired_records"], [{"first_offset": 100, "last_offset": 119, "delivery_count": 1}])
+
+    assert second.receive()[0]["acquired_records"] == [{"first_offset": 100, "last_offset": 119, "delivery_count": 1}]
 
 
-def changes_wake_a_fetch(broker):
+@pytest.mark.yeoul_only
+def test_a_closed_connection_and_a_new_record_wake_a_fetch(broker):
     """The connection times out before the fetch does."""
     queue = Queue(broker, "wakeups").initialize()
     queue.produce([b"x"])
     first, second = Member(queue, "first"), Member(queue, "second")
     first.fetch()
+
     for change, offset, count in ((first.connection.close, 0, 2), (lambda: queue.produce([b"x"]), 1, 1)):
         second.send(wait_ms=600_000)
         change()
-        same(
-            second.receive()[0]["acquired_records"],
-            [{"first_offset": offset, "last_offset": offset, "delivery_count": count}],
-        )
+        assert second.receive()[0]["acquired_records"] == [
+            {"first_offset": offset, "last_offset": offset, "delivery_count": count}
+        ]
 
 
-def no_partition_starves(broker):
+def test_small_fetches_take_turns_with_the_partitions(broker):
     queue = Queue(broker, "fair", 3).initialize()
     for number in queue.partitions:
         queue.produce([b"x"] * 60, number)
+
     member, served = Member(queue, "member"), set()
     for _ in range(6):
         member.fetch(records=10)
         served |= {one["partition_index"] for one in member.partitions if one["acquired_records"]}
-    same(served, {0, 1, 2})
+
+    assert served == {0, 1, 2}
 
 
-def deletion_ends_a_fetch(broker):
+@pytest.mark.yeoul_only
+def test_the_deletion_of_a_topic_ends_a_waiting_fetch(broker):
     queue = Queue(broker, "deleted").initialize()
     queue.produce([b"x"])
     member = Member(queue, "member")
     member.fetch()
+
     member.send()
     queue.ask("DeleteTopics", 6, {"topics": [{"name": queue.name}], "timeout_ms": 10_000})
-    check(member.receive()[0]["error_code"] in (3, 6, 100), f"the partition has no error: {member.response}")
+
+    assert member.receive()[0]["error_code"] in (3, 6, 100), f"the partition has no error: {member.response}"
 
 
-def reset_with_a_lingering_session(broker):
+@pytest.mark.yeoul_only
+def test_a_new_member_sees_a_reset_although_an_old_session_exists(broker):
     queue = Queue(broker, "reset").initialize()
     queue.produce([b"x"] * 10)
     former = Member(queue, "former")
     former.fetch()
     former.fetch((0, 9, ACCEPT), records=0)
+
     queue.initialize(5, state_epoch=2)
-    same(Member(queue, "new").fetch(), [(5, 9, 1)])
+
+    assert Member(queue, "new").fetch() == [(5, 9, 1)]
 
 
-def reset_with_the_same_epoch(broker):
+@pytest.mark.yeoul_only
+@pytest.mark.parametrize("start_offset", [0, 25])
+def test_a_new_member_sees_a_reset_that_keeps_the_state_epoch(broker, start_offset):
     """A group that is deleted and created again repeats its state epochs."""
-    for start_offset in (0, 25):
-        queue = Queue(broker, f"same-epoch-{start_offset}").initialize()
-        queue.produce([b"x"] * 30)
-        former = Member(queue, "former")
-        former.fetch(records=10)
-        former.fetch((0, 9, ACCEPT), records=0)
-        queue.initialize(start_offset)
-        same(Member(queue, "new").fetch(), [(start_offset, 29, 1)])
+    queue = Queue(broker, f"same-epoch-{start_offset}").initialize()
+    queue.produce([b"x"] * 30)
+    former = Member(queue, "former")
+    former.fetch(records=10)
+    former.fetch((0, 9, ACCEPT), records=0)
+
+    queue.initialize(start_offset)
+
+    assert Member(queue, "new").fetch() == [(start_offset, 29, 1)]
 
 
-def idle_start(broker):
+@pytest.mark.yeoul_only
+def test_records_wait_for_a_group_that_has_only_fetched_from_an_idle_partition(broker):
     queue = Queue(broker, "idle").initialize(-1)
     queue.produce([b"old"] * 3)
     former = Member(queue, "former")
-    same(former.fetch(wait_ms=0), [])
+    assert former.fetch(wait_ms=0) == []
+
     fields = {"group_id": queue.name, "topics": [{"topic_id": queue.id, "partitions": [{"partition": 0}]}]}
     wait_until(
         lambda: queue.ask("ReadShareGroupStateSummary", 0, fields)["results"][0]["partitions"][0]["start_offset"] == 3,
         20,
         "the start offset is stored",
     )
+
     former.connection.close()
     queue.produce([b"job"] * 10)
-    same(Member(queue, "new").fetch(), [(3, 12, 1)])
+
+    assert Member(queue, "new").fetch() == [(3, 12, 1)]
 
 
-def many_forgotten_partitions(broker):
+@pytest.mark.nightly
+@pytest.mark.yeoul_only
+def test_the_limit_for_the_entries_of_a_request_includes_forgotten_partitions(broker):
     queue = Queue(broker, "forgotten")
     forgotten = [{"topic_id": queue.id, "partitions": [0] * 1_100_000}]
-    try:
-        response = queue.ask(
-            "ShareFetch", 2, {"group_id": queue.name, "member_id": "member", "forgotten_topics_data": forgotten}
-        )
-    except Closed:
-        return
-    check(False, f"the broker has handled the request: {response}")
+
+    with pytest.raises(Closed):
+        queue.ask("ShareFetch", 2, {"group_id": queue.name, "member_id": "member", "forgotten_topics_data": forgotten})
 
 
-def sparse_records(broker):
+@pytest.mark.nightly
+@pytest.mark.yeoul_only
+def test_a_small_response_does_not_keep_large_reads_in_memory(broker):
     """Only the small records between large ones are available. After the restart, each of them needs a large read from a file."""
     queue, offsets = Queue(broker, "sparse").initialize(), range(0, 300, 2)
     queue.produce([b"x", b"x" * 900_000] * len(offsets), batch_records=1)
@@ -302,98 +227,80 @@ def sparse_records(broker):
         return int(re.search(r"VmHWM:\s*(\d+)", Path(f"/proc/{broker.pid()}/status").read_text())[1])
 
     before = peak_kb()
-    same(Member(queue, "member").fetch(records=500), [(offset, offset, 1) for offset in offsets])
-    check(peak_kb() - before < 40_000, f"the fetch has used {peak_kb() - before} kB")
+    assert Member(queue, "member").fetch(records=500) == [(offset, offset, 1) for offset in offsets]
+    assert peak_kb() - before < 40_000, f"the fetch has used {peak_kb() - before} kB"
 
 
-def quota_keeps_the_records(broker):
+@pytest.mark.yeoul_only
+def test_a_throttled_response_keeps_its_records(broker):
     queue = Queue(broker, "quota").initialize()
     queue.produce([b"x" * 20_000])
-    entity, operation = (
-        {"entity_type": "client-id", "entity_name": "limited"},
-        {"key": "consumer_byte_rate", "value": 1_000.0},
-    )
+    entity = {"entity_type": "client-id", "entity_name": "limited"}
+    operation = {"key": "consumer_byte_rate", "value": 1_000.0}
     queue.ask("AlterClientQuotas", 1, {"entries": [{"entity": [entity], "ops": [operation]}]})
+
     member = Member(queue, "limited")
-    same(member.fetch(), [(0, 0, 1)])
-    check(member.response["throttle_time_ms"] > 0, "the response has no throttle time")
+    assert member.fetch() == [(0, 0, 1)]
+    assert member.response["throttle_time_ms"] > 0, "the response has no throttle time"
 
 
-def metrics(broker, port):
+@pytest.mark.yeoul_only
+def test_the_metrics_show_locks_and_acknowledgements(broker, http_address):
+    rejecting = Member(Queue(broker, "rejected").initialize(), "member")
+    rejecting.queue.produce([b"x"])
+    rejecting.fetch()
+    rejecting.fetch((0, 0, REJECT), records=0)
+
     queue = Queue(broker, "metrics")
     queue.produce([b"x"] * 10)
     queue.name = 'a "quoted" group'
     member = Member(queue.initialize(), "member")
     member.fetch()
-    lines = urllib.request.urlopen(f"http://127.0.0.1:{port}/metrics", timeout=20).read().decode().splitlines()
+
+    with urllib.request.urlopen(f"http://{http_address}/metrics", timeout=20) as response:
+        lines = response.read().decode().splitlines()
+
     values = {
         name: float(value)
         for name, _, value in (line.rpartition(" ") for line in lines if line.startswith("kafka_server_share"))
     }
     labels = r'{group="a \"quoted\" group",topic="metrics",partition="0"}'
-    same(values.get(f"kafka_server_sharepartitionmetrics_inflightmessagecount{labels}"), 10)
-    check(
-        values['kafka_server_sharegroupmetrics_recordacknowledgements_total{ackType="Reject"}'] >= 1,
-        f"no rejection is counted: {values}",
+    assert values.get(f"kafka_server_sharepartitionmetrics_inflightmessagecount{labels}") == 10
+    assert values['kafka_server_sharegroupmetrics_recordacknowledgements_total{ackType="Reject"}'] >= 1, (
+        f"no rejection is counted: {values}"
     )
 
 
-def crash(broker):
+def test_acknowledgements_and_delivery_counts_survive_kill_9(broker):
     """After the restart, the records are in files. They fill several reads."""
     queue = Queue(broker, "crash").initialize()
     values = [b"%04d" % number * 1_000 for number in range(600)]
     queue.produce(values)
     before = Member(queue, "before")
-    same(before.fetch(records=30), [(0, 29, 1)])
+    assert before.fetch(records=30) == [(0, 29, 1)]
     before.fetch((0, 9, ACCEPT), (12, 13, RELEASE), (15, 29, ACCEPT), records=0)
+
     broker.kill()
     broker.start()
     queue.ask("FindCoordinator", 6, {"key_type": 2, "coordinator_keys": ["g:AAAAAAAAAAAAAAAAAAAAAg:0"]})
+
     after, counts, deadline = Member(queue, "after"), {}, time.monotonic() + 60
     while 599 not in counts and time.monotonic() < deadline:
         after.send(records=70)
         for partition in after.receive():
             for one in partition["acquired_records"]:
                 offsets = range(one["first_offset"], one["last_offset"] + 1)
-                check(
-                    all(values[offset] in partition["records"] and offset not in counts for offset in offsets),
-                    f"{one} is wrong",
-                )
+                missing = [offset for offset in offsets if values[offset] not in partition["records"]]
+                assert not missing, f"{one} is wrong"
+                assert counts.keys().isdisjoint(offsets), f"{one} is repeated"
                 counts |= dict.fromkeys(offsets, one["delivery_count"])
-    same(counts, {10: 1, 11: 1, 12: 2, 13: 2, 14: 1} | dict.fromkeys(range(30, 600), 1))
+    assert counts == {10: 1, 11: 1, 12: 2, 13: 2, 14: 1} | dict.fromkeys(range(30, 600), 1)
 
 
-def run(suite):
-    # The broker takes the first two ports.
-    is_yeoul, http_port = default_kind() == "yeoul", reserve_port()
-    properties = PROPERTIES | ({"yeoul.http.listener": f"127.0.0.1:{http_port}"} if is_yeoul else {})
-    with (
-        tempfile.TemporaryDirectory(prefix="yeoul-share-delivery-") as home,
-        Broker(home, properties=properties) as broker,
-    ):
-        results, errors = run_java(broker)
-        for name, title in JAVA_SCENARIOS.items():
-            suite.step(title, check, results.get(name) == "ok", results.get(name, errors))
-        suite.step("librdkafka's consumer receives a released record up to the delivery limit", librdkafka, broker)
-        suite.step("an acknowledgement wakes a fetch that waits for locks", locks_wake_a_fetch, broker)
-        suite.step("small fetches take turns with the partitions", no_partition_starves, broker)
-        if is_yeoul:
-            suite.step("a closed connection and a new record wake a fetch", changes_wake_a_fetch, broker)
-            suite.step("the deletion of a topic ends a waiting fetch", deletion_ends_a_fetch, broker)
-            suite.step(
-                "a new member sees a reset although an old session exists", reset_with_a_lingering_session, broker
-            )
-            suite.step("a new member sees a reset that keeps the state epoch", reset_with_the_same_epoch, broker)
-            suite.step("records wait for a group that has only fetched from an idle partition", idle_start, broker)
-            suite.step("a throttled response keeps its records", quota_keeps_the_records, broker)
-            suite.step("the metrics show locks and acknowledgements", metrics, broker, http_port)
-        if is_yeoul:
-            suite.nightly_step(
-                "the limit for the entries of a request includes forgotten partitions",
-                many_forgotten_partitions,
-                broker,
-            )
-            suite.nightly_step("a small response does not keep large reads in memory", sparse_records, broker)
-        suite.step("acknowledgements and delivery counts survive kill -9", crash, broker)
-        suite.step("the broker stops cleanly with open sessions", broker.stop)
-        suite.last_words_of(broker)
+def test_the_broker_stops_cleanly_with_open_sessions(broker):
+    queue = Queue(broker, "stopped").initialize()
+    queue.produce([b"x"])
+    member = Member(queue, "member")
+    member.fetch()
+
+    broker.stop()

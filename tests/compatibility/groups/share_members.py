@@ -1,11 +1,12 @@
 """The members and the offsets of a share group survive the loss of their coordinator, and a change between Yeoul and Apache Kafka."""
 
-import tempfile
 from contextlib import closing
 
+import pytest
+
 from tests.harness.batch import batch, record
-from tests.harness.broker import Broker, default_kind
-from tests.harness.checks import check, wait_until
+from tests.harness.broker import Broker
+from tests.harness.checks import wait_until
 from tests.harness.clusters import Cluster
 from tests.harness.wire import Connection
 
@@ -59,9 +60,8 @@ class Group:
             0,
             {"group_id": self.name, "topics": [{"topic_name": TOPIC, "partitions": partitions}]},
         )
-        check(
-            not any(result["error_code"] for result in response["responses"][0]["partitions"]),
-            f"the reset failed: {response}",
+        assert not any(result["error_code"] for result in response["responses"][0]["partitions"]), (
+            f"the reset failed: {response}"
         )
 
     def expect_offsets(self, expected, partitions=None):
@@ -98,7 +98,13 @@ def produce(ask, partition, count):
     Group(ask).succeed("Produce", 11, fields, lambda response: response["responses"][0]["partition_responses"][0])
 
 
-def lose_the_coordinator(cluster):
+@pytest.fixture
+def cluster(tmp_path):
+    with Cluster(tmp_path, properties=PROPERTIES) as cluster:
+        yield cluster
+
+
+def test_a_share_group_keeps_its_members_and_offsets_when_its_coordinator_is_killed(cluster):
     """Each broker leads a partition, so the lag needs all of them."""
     cluster.create_topic(TOPIC, [[1, 2, 3], [2, 3, 1], [3, 1, 2]])
     for number in range(3):
@@ -115,10 +121,12 @@ def lose_the_coordinator(cluster):
     cluster.until(
         lambda: cluster.partition("__consumer_offsets").leader not in (first.id, -1), "another broker coordinates"
     )
+
     group.ask = cluster[cluster.partition("__consumer_offsets").leader].ask
     group.settle("abcd", [0, 0, 1, 1, 2, 2])
-    check(group.epochs == epochs, f"the epochs changed from {epochs} to {group.epochs}")
+    assert group.epochs == epochs
     group.expect_offsets([(1, 9), (2, 9), (0, 12)])
+
     for member in "abcd":
         group.heartbeat(member, -1)
     group.delete()
@@ -142,11 +150,11 @@ def take_over(broker, kind, groups):
             kept.settle("ab", [0, 1])
         before = dict(kept.epochs), dict(kept.partitions)
         kept.settle("ab", [0, 1])
-        check(
-            (kept.epochs, kept.partitions) == before, f"{kind} changed {before} to {kept.epochs} and {kept.partitions}"
+        assert (kept.epochs, kept.partitions) == before, (
+            f"{kind} changed {before} to {kept.epochs} and {kept.partitions}"
         )
         kept.expect_offsets([(3, 2), (0, 0)])
-        check(deleted.describe()["error_code"] == 69, f"{kind} knows a deleted group")
+        assert deleted.describe()["error_code"] == 69, f"{kind} knows a deleted group"
         deleted.settle("x", [0, 1])
         deleted.heartbeat("x", -1)
         deleted.delete()
@@ -156,25 +164,14 @@ def take_over(broker, kind, groups):
     broker.stop()
 
 
-def change_the_broker(home):
-    broker, groups = Broker(home, "yeoul", PROPERTIES), (Group(None), Group(None, "deleted"))
+@pytest.mark.nightly
+@pytest.mark.yeoul_only
+def test_apache_kafka_continues_the_share_groups_of_yeoul_and_the_reverse(tmp_path):
+    broker, groups = Broker(tmp_path, "yeoul", PROPERTIES), (Group(None), Group(None, "deleted"))
     broker.format()
+
     try:
         for kind in ("yeoul", "apache-kafka", "yeoul"):
             take_over(broker, kind, groups)
     finally:
         broker.kill()
-
-
-def run(suite):
-    with (
-        tempfile.TemporaryDirectory(prefix="yeoul-share-members-") as home,
-        Cluster(home, properties=PROPERTIES) as cluster,
-    ):
-        if not suite.step(
-            "a share group keeps its members and offsets when its coordinator is killed", lose_the_coordinator, cluster
-        ):
-            cluster.report_failure()
-    if default_kind() == "yeoul" and suite.nightly("share groups move between Yeoul and Apache Kafka"):
-        with tempfile.TemporaryDirectory(prefix="yeoul-share-members-") as home:
-            suite.step("Apache Kafka continues the share groups of Yeoul, and the reverse", change_the_broker, home)

@@ -6,6 +6,8 @@ on standard error.
 
 from dataclasses import dataclass
 
+import pytest
+
 CLASSES = {
     "configs": "org.apache.kafka.tools.ConfigCommand",
     "features": "org.apache.kafka.tools.FeatureCommand",
@@ -15,7 +17,7 @@ CLASSES = {
 }
 
 
-@dataclass(frozen=True)
+@dataclass(frozen=True, eq=False)
 class Case:
     """A call of a tool."""
 
@@ -302,3 +304,15 @@ QUORUM = [
         "status by the controller's listener", "--bootstrap-controller {controller} describe --status", r"LeaderId:\s+1"
     ),
 ]
+
+
+@pytest.mark.parametrize(
+    ("case", "among"),
+    [
+        pytest.param(case, cases, id=case.title)
+        for cases in (TOPICS, BROKERS, LOGGERS, GROUPS, CLIENT_METRICS, FEATURES, QUORUM)
+        for case in cases
+    ],
+)
+def test_kafkas_tool(settings, case, among):
+    settings.call(case, among)

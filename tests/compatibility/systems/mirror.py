@@ -8,14 +8,15 @@ offsets of a group. The test also kills the broker with `kill -9`.
 import contextlib
 import subprocess
 import time
-from pathlib import Path
 
+import pytest
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, ConfigResource, NewTopic
 
-from tests.compatibility.systems.program import Program, write_properties
-from tests.harness.broker import Broker, java, yeoul_binary
-from tests.harness.checks import check, same, wait_until
+from tests.harness import commands
+from tests.harness.broker import Broker, java
+from tests.harness.checks import wait_until
+from tests.harness.program import Program, write_properties
 
 TOPIC, GROUP = "orders", "order-readers"
 VALIDATED = "payments"
@@ -24,10 +25,10 @@ PARTITIONS = 2
 CONFIGS = {"retention.ms": "7200000", "max.message.bytes": "500000", "compression.type": "lz4"}
 CODECS = ["none", "gzip", "snappy", "lz4", "zstd"]
 RECORDS_A_CODEC = 40
-# Recent, so that the records do not expire.
-FIRST_TIMESTAMP_MS = int(time.time() * 1_000) - 600_000
 START_SECONDS_MAX = 120
 ARRIVAL_SECONDS_MAX = 90
+
+pytestmark = pytest.mark.nightly
 
 
 def settings(kafka, yeoul):
@@ -72,6 +73,8 @@ class Side:
         self.alias, self.broker = alias, broker
         self.admin = AdminClient({"bootstrap.servers": broker.bootstrap})
         self.written = {partition: [] for partition in range(PARTITIONS)}
+        # Recent, so that the records do not expire.
+        self.first_timestamp_ms = int(time.time() * 1_000) - 600_000
 
     def create(self):
         self.admin.create_topics([NewTopic(TOPIC, PARTITIONS, 1, config=CONFIGS)])[TOPIC].result(30)
@@ -86,13 +89,13 @@ class Side:
             )
             for _ in range(RECORDS_A_CODEC):
                 self.send(producer, codec)
-            check(producer.flush(60) == 0, "the producer did not send all records")
+            assert producer.flush(60) == 0, "the producer did not send all records"
 
     def send(self, producer, codec):
         number = sum(map(len, self.written.values()))
         key, value = f"key {number % 7}".encode(), None if number % 10 == 0 else f"{self.alias} {number}".encode() * 5
         headers = [("number", str(number).encode()), ("codec", codec.encode()), ("codec", None)]
-        partition, timestamp = number % PARTITIONS, FIRST_TIMESTAMP_MS + number
+        partition, timestamp = number % PARTITIONS, self.first_timestamp_ms + number
         producer.produce(TOPIC, value, key, partition, timestamp=timestamp, headers=headers)
         self.written[partition].append((timestamp, key, value, headers))
 
@@ -109,30 +112,25 @@ class Side:
         wait_until(commits, ARRIVAL_SECONDS_MAX, f"{self.alias} accepts the commit", pause=0.2)
         reader.close()
 
+    def configs(self, topic, names):
+        (configs,) = self.admin.describe_configs([ConfigResource(ConfigResource.Type.TOPIC, topic)]).values()
+        return {name: configs.result(30)[name].value for name in names}
+
     def check_copy_of(self, other):
         """The copy must contain every record of the other cluster in order. Records may be duplicated after a kill."""
         copy = Copy(self, other)
-        wait_until(copy.complete, ARRIVAL_SECONDS_MAX, f"{self.alias} has the records of {other.alias}", pause=0.1)
+        with contextlib.closing(copy.reader):
+            wait_until(copy.complete, ARRIVAL_SECONDS_MAX, f"{self.alias} has the records of {other.alias}", pause=0.1)
         for partition, records in copy.records.items():
             first_times = [record for at, record in enumerate(records) if record not in records[:at]]
-            check(
-                first_times == other.written[partition], f"partition {partition} of {copy.topic} has different records"
+            assert first_times == other.written[partition], (
+                f"partition {partition} of {copy.topic} has different records"
             )
-        return f"{sum(map(len, other.written.values()))} records, {copy.count() - sum(map(len, other.written.values()))} duplicates"
-
-    def check_configs_of(self, other):
-        """The copy must have the configs of the original topic."""
-        topic = f"{other.alias}.{TOPIC}"
-
-        def are_equal():
-            (configs,) = self.admin.describe_configs([ConfigResource(ConfigResource.Type.TOPIC, topic)]).values()
-            found = configs.result(30)
-            return all(found[name].value == value for name, value in CONFIGS.items())
-
-        wait_until(are_equal, ARRIVAL_SECONDS_MAX, f"{topic} has the configs of the original topic", pause=0.2)
+        count = sum(map(len, other.written.values()))
+        print(f"{count} records, {copy.count() - count} duplicates")
 
     def check_commits_of(self, other):
-        """The group's committed offsets must be at the end of the copy."""
+        """The group's committed offsets must be at the end of the copy, which must be complete."""
         reader = Consumer({"bootstrap.servers": self.broker.bootstrap, "group.id": GROUP})
         places = [TopicPartition(f"{other.alias}.{TOPIC}", partition) for partition in range(PARTITIONS)]
         ends = [reader.get_watermark_offsets(place, 30)[1] for place in places]
@@ -147,7 +145,6 @@ class Side:
             pause=0.2,
         )
         reader.close()
-        return f"at {ends}"
 
 
 class Copy:
@@ -178,49 +175,6 @@ def both_ways(kafka, yeoul):
     return (kafka, yeoul), (yeoul, kafka)
 
 
-def check_own_topics(kafka, yeoul):
-    """Reads checkpoints and heartbeats with MirrorMaker's formatters, and checks that no topic is copied back to its source."""
-    for here, there in both_ways(kafka, yeoul):
-        said = formatted(here, f"{there.alias}.checkpoints.internal", "Checkpoint")
-        check(f"consumerGroupId={GROUP}" in said and f"{there.alias}.{TOPIC}" in said, f"checkpoints: {said[:300]}")
-        beats = formatted(here, f"{there.alias}.heartbeats", "Heartbeat")
-        check(
-            f"sourceClusterAlias={here.alias}, targetClusterAlias={there.alias}" in beats, f"heartbeats: {beats[:300]}"
-        )
-        topics = here.admin.list_topics(timeout=30).topics
-        circles = [name for name in topics if name.startswith(f"{there.alias}.{here.alias}.")]
-        check(not circles, f"topics copied back to their source: {circles}")
-
-
-def copy_validated(kafka, yeoul):
-    """Apache Kafka would refuse Yeoul's own settings. In the other direction, the copy must keep the settings that its source lacks."""
-    for side, name, configs in [
-        (yeoul, VALIDATED, OWN_CONFIGS),
-        (yeoul, f"kafka.{VALIDATED}", OWN_CONFIGS),
-        (kafka, VALIDATED, {}),
-    ]:
-        side.admin.create_topics([NewTopic(name, 1, 1, config=configs)])[name].result(30)
-    command = [
-        yeoul_binary(),
-        "produce",
-        VALIDATED,
-        "--bootstrap-server",
-        yeoul.broker.bootstrap,
-        "--value-schema",
-        "long",
-    ]
-    subprocess.run(command, input=b"5\n", check=True, timeout=ARRIVAL_SECONDS_MAX)
-    value = first_value(yeoul, VALIDATED)
-    producer = Producer({"bootstrap.servers": kafka.broker.bootstrap})
-    producer.produce(VALIDATED, value)
-    producer.flush(60)
-    same([first_value(here, f"{there.alias}.{VALIDATED}") for here, there in both_ways(kafka, yeoul)], [value, value])
-    (configs,) = yeoul.admin.describe_configs(
-        [ConfigResource(ConfigResource.Type.TOPIC, f"kafka.{VALIDATED}")]
-    ).values()
-    same({name: configs.result(30)[name].value for name in OWN_CONFIGS}, OWN_CONFIGS)
-
-
 def first_value(side, topic):
     wait_until(
         lambda: topic in side.admin.list_topics(timeout=30).topics, ARRIVAL_SECONDS_MAX, f"{topic} exists", pause=0.2
@@ -229,7 +183,8 @@ def first_value(side, topic):
     reader.assign([TopicPartition(topic, 0, OFFSET_BEGINNING)])
     message = reader.poll(ARRIVAL_SECONDS_MAX)
     reader.close()
-    check(message is not None and message.error() is None, f"{topic} has no record")
+    assert message is not None, f"{topic} has no record"
+    assert message.error() is None
     return message.value()
 
 
@@ -250,59 +205,122 @@ def formatted(side, topic, formatter):
     ]
     command = java(["org.apache.kafka.tools.consumer.ConsoleConsumer", *words], log_level="ERROR", jars="connect")
     done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=START_SECONDS_MAX)
-    check(done.returncode == 0, f"kafka-console-consumer exited with {done.returncode}: {done.stderr[-300:]}")
+    assert done.returncode == 0, f"kafka-console-consumer exited with {done.returncode}: {done.stderr[-300:]}"
     return done.stdout
 
 
-def lose_the_broker(kafka, yeoul):
-    """Writes records before the kill, while the broker is down, and after its restart."""
-    for side in (kafka, yeoul):
-        side.write()
-    yeoul.broker.kill()
-    kafka.write()
-    yeoul.broker.restart()
-    yeoul.write()
-    for side in (kafka, yeoul):
-        side.commit()
-    said = [here.check_copy_of(there) for here, there in both_ways(kafka, yeoul)]
-    for here, there in both_ways(kafka, yeoul):
-        here.check_commits_of(there)
-    return "; ".join(said)
+@pytest.fixture(scope="module")
+def sides(shared_broker, tmp_path_factory):
+    """(Apache Kafka, the broker), with MirrorMaker between them. Both have the copy of the other's topic.
 
+    MirrorMaker and Apache Kafka must stop cleanly at the end.
+    """
+    home = tmp_path_factory.mktemp("mirror")
+    with Broker(home / "kafka", "apache-kafka") as other:
+        kafka, yeoul = Side("kafka", other), Side("yeoul", shared_broker)
+        kafka.create()
+        yeoul.create()
+        properties = write_properties(home / "mirror.properties", settings(other, shared_broker))
 
-def mirror(suite, home, broker):
-    with Broker(Path(home) / "kafka", "apache-kafka") as other:
-        kafka, yeoul = Side("kafka", other), Side("yeoul", broker)
-        maker = Program(
-            home,
-            "mirror",
-            [
-                "org.apache.kafka.connect.mirror.MirrorMaker",
-                write_properties(Path(home) / "mirror.properties", settings(other, broker)),
-            ],
-        )
-        for side in (kafka, yeoul):
-            side.create()
-        with maker:
-            steps(suite, maker, kafka, yeoul)
+        def has_copied():
+            maker.check_running()
+            return all(
+                f"{there.alias}.{TOPIC}" in here.admin.list_topics(timeout=30).topics
+                for here, there in both_ways(kafka, yeoul)
+            )
+
+        with Program(home, "mirror", ["org.apache.kafka.connect.mirror.MirrorMaker", properties]) as maker:
+            wait_until(has_copied, START_SECONDS_MAX, "both clusters have the copy", pause=0.2)
+            yield kafka, yeoul
+            maker.stop()
         other.stop()
 
 
-def steps(suite, maker, kafka, yeoul):
-    def copied():
-        maker.check_running()
-        return all(f"{a.alias}.{TOPIC}" in b.admin.list_topics(timeout=30).topics for a, b in both_ways(kafka, yeoul))
+@pytest.fixture(params=["yeoul", "kafka"])
+def direction(request, sides):
+    """(target, source). The parameter names the source."""
+    return next((here, there) for here, there in both_ways(*sides) if there.alias == request.param)
 
-    if not suite.step(
-        "mirror: copies both topics", wait_until, copied, START_SECONDS_MAX, "both clusters have the copy", 0.2
-    ):
-        return
+
+def test_copies_the_records_of(direction):
+    here, there = direction
+
+    here.check_copy_of(there)
+
+
+def test_copies_the_configs_of(direction):
+    here, there = direction
+    topic = f"{there.alias}.{TOPIC}"
+
+    def are_equal():
+        return here.configs(topic, CONFIGS) == CONFIGS
+
+    wait_until(are_equal, ARRIVAL_SECONDS_MAX, f"{topic} has the configs of the original topic", pause=0.2)
+
+
+def test_translates_the_committed_offsets_of(direction):
+    here, there = direction
+    here.check_copy_of(there)
+
+    here.check_commits_of(there)
+
+
+@pytest.mark.yeoul_only
+def test_copies_a_validated_topic_with_a_table(sides):
+    """Apache Kafka would refuse Yeoul's own settings. In the other direction, the copy must keep the settings that its source lacks."""
+    kafka, yeoul = sides
+    for side, name, configs in [
+        (yeoul, VALIDATED, OWN_CONFIGS),
+        (yeoul, f"kafka.{VALIDATED}", OWN_CONFIGS),
+        (kafka, VALIDATED, {}),
+    ]:
+        side.admin.create_topics([NewTopic(name, 1, 1, config=configs)])[name].result(30)
+
+    commands.yeoul(
+        "produce", VALIDATED, "--bootstrap-server", yeoul.broker.bootstrap, "--value-schema", "long", stdin="5\n"
+    )
+    value = first_value(yeoul, VALIDATED)
+    producer = Producer({"bootstrap.servers": kafka.broker.bootstrap})
+    producer.produce(VALIDATED, value)
+    producer.flush(60)
+
+    assert first_value(kafka, f"yeoul.{VALIDATED}") == value
+    assert first_value(yeoul, f"kafka.{VALIDATED}") == value
+    assert yeoul.configs(f"kafka.{VALIDATED}", OWN_CONFIGS) == OWN_CONFIGS
+
+
+def test_writes_checkpoints_and_heartbeats(direction):
+    """MirrorMaker's formatters read them. No topic may be copied back to its source."""
+    here, there = direction
+    here.check_copy_of(there)
+    here.check_commits_of(there)
+
+    checkpoint = formatted(here, f"{there.alias}.checkpoints.internal", "Checkpoint")
+    assert f"consumerGroupId={GROUP}" in checkpoint
+    assert f"{there.alias}.{TOPIC}" in checkpoint
+
+    heartbeat = formatted(here, f"{there.alias}.heartbeats", "Heartbeat")
+    assert f"sourceClusterAlias={here.alias}, targetClusterAlias={there.alias}" in heartbeat
+
+    topics = here.admin.list_topics(timeout=30).topics
+    circles = [name for name in topics if name.startswith(f"{there.alias}.{here.alias}.")]
+    assert not circles, f"topics copied back to their source: {circles}"
+
+
+def test_continues_after_kill_9_of_the_broker(sides, broker):
+    """The test writes records before the kill, while the broker is down, and after its restart."""
+    kafka, yeoul = sides
+    kafka.write()
+    yeoul.write()
+
+    broker.kill()
+    kafka.write()
+    broker.restart()
+    yeoul.write()
+    kafka.commit()
+    yeoul.commit()
+
     for here, there in both_ways(kafka, yeoul):
-        suite.step(f"mirror: copies the records of {there.alias}", here.check_copy_of, there)
-        suite.step(f"mirror: copies the configs of {there.alias}", here.check_configs_of, there)
-        suite.step(f"mirror: translates the committed offsets of {there.alias}", here.check_commits_of, there)
-    if yeoul.broker.kind == "yeoul":
-        suite.step("mirror: copies a validated topic with a table", copy_validated, kafka, yeoul)
-    suite.step("mirror: writes checkpoints and heartbeats", check_own_topics, kafka, yeoul)
-    suite.step("mirror: continues after kill -9 of the broker", lose_the_broker, kafka, yeoul)
-    suite.step("mirror: stops cleanly", maker.stop)
+        here.check_copy_of(there)
+    for here, there in both_ways(kafka, yeoul):
+        here.check_commits_of(there)

@@ -3,9 +3,12 @@
 The counts must be exact after each failure.
 """
 
-from pathlib import Path
+import pytest
 
-from tests.compatibility.systems.streams import (
+from tests.harness.checks import wait_until
+from tests.harness.clusters import Cluster
+from tests.harness.streams_messages import DESCRIBE
+from tests.harness.word_count import (
     APPLICATION,
     BROKER_PROPERTIES,
     PARTITIONS,
@@ -13,9 +16,6 @@ from tests.compatibility.systems.streams import (
     STREAMS_PROTOCOL,
     WordCount,
 )
-from tests.harness.checks import check, wait_until
-from tests.harness.clusters import Cluster
-from tests.harness.streams_messages import DESCRIBE
 
 # Each instance has two threads.
 MEMBERS = 4
@@ -59,73 +59,72 @@ class Deployment:
 
         return wait_until(members, PATIENCE_SECONDS, f"the group is stable with {count} members", pause=0.2)
 
-    def add_an_instance(self):
-        self.job.write()
-        self.second.start()
-        members = self.stable(MEMBERS)
-        active, standby = (
-            {
-                (entry["subtopology_id"], partition): member["user_endpoint"]["port"]
-                for member in members
-                for entry in member["assignment"][role]
-                for partition in entry["partitions"]
-            }
-            for role in ("active_tasks", "standby_tasks")
-        )
-        check(len(active) == 2 * PARTITIONS and set(active.values()) == {1, 2}, f"the active tasks are {active}")
-        check(
-            len(standby) == PARTITIONS and all(port != active[task] for task, port in standby.items()),
-            f"the standby tasks are {standby}",
-        )
-        self.job.write()
-        return self.job.check_counts()
-
-    def kill_the_coordinator(self):
-        before = self.identities()
-        self.job.kill_while_counting(self.coordinator()[0])
-        self.job.write()
-        counted = self.job.check_counts()
-        self.cluster.start().wait_until_in_sync()
-        check(self.identities() == before, f"the members changed from {before} to {self.identities()}")
-        return counted
-
     def identities(self):
         return {member["member_id"] for member in self.stable(MEMBERS)}
 
-    def pause_the_coordinator(self):
-        old, _ = self.coordinator()
-        self.job.write()
-        old.pause()
-        self.coordinator()
-        old.resume()
-        self.cluster.wait_until_in_sync()
-        self.stable(MEMBERS)
-        self.job.write()
-        return self.job.check_counts()
 
-    def kill_an_instance(self):
-        self.job.kill_while_counting(self.second)
-        self.stable(MEMBERS // 2)
-        return self.job.check_counts()
+def ports_by_task(members, role):
+    """The port tells the instance that has a task."""
+    return {
+        (entry["subtopology_id"], partition): member["user_endpoint"]["port"]
+        for member in members
+        for entry in member["assignment"][role]
+        for partition in entry["partitions"]
+    }
 
 
-def streams_cluster(suite, home, _):
-    home = Path(home) / "streams-cluster"
-    with Cluster(home, properties=PROPERTIES) as cluster:
-        deployment = Deployment(home, cluster)
-        try:
-            # A failed step can leave a broker stopped, so the later steps would fail too.
-            all(
-                suite.step(f"streams group: {title}", step)
-                for title, step in (
-                    ("counts words exactly once on three brokers", deployment.job.create),
-                    ("a second instance gets active tasks and standby tasks", deployment.add_an_instance),
-                    ("keeps its members after kill -9 of the coordinator", deployment.kill_the_coordinator),
-                    ("continues after a pause of the coordinator", deployment.pause_the_coordinator),
-                    ("the standby tasks take over after kill -9 of an instance", deployment.kill_an_instance),
-                    ("stops cleanly", deployment.job.stop),
-                )
-            )
-        finally:
-            deployment.job.application.kill()
-            deployment.second.kill()
+@pytest.fixture
+def deployment(tmp_path):
+    with Cluster(tmp_path, properties=PROPERTIES) as cluster:
+        deployment = Deployment(tmp_path, cluster)
+        yield deployment
+        deployment.job.close()
+        deployment.second.kill()
+
+
+@pytest.mark.nightly
+def test_a_streams_group_counts_words_exactly_once_while_coordinators_and_instances_fail(deployment):
+    cluster, job = deployment.cluster, deployment.job
+
+    # It counts words exactly once on three brokers.
+    print(job.create())
+
+    # A second instance gets active tasks and standby tasks.
+    job.write()
+    deployment.second.start()
+    members = deployment.stable(MEMBERS)
+    active, standby = ports_by_task(members, "active_tasks"), ports_by_task(members, "standby_tasks")
+    assert len(active) == 2 * PARTITIONS
+    assert set(active.values()) == {1, 2}
+    assert len(standby) == PARTITIONS
+    assert all(port != active[task] for task, port in standby.items()), f"active: {active}, standby: {standby}"
+    job.write()
+    print(job.check_counts())
+
+    # The group keeps its members after kill -9 of the coordinator.
+    before = deployment.identities()
+    coordinator, _ = deployment.coordinator()
+    job.kill_while_counting(coordinator)
+    job.write()
+    print(job.check_counts())
+    cluster.start().wait_until_in_sync()
+    assert deployment.identities() == before
+
+    # It continues after a pause of the coordinator.
+    coordinator, _ = deployment.coordinator()
+    job.write()
+    coordinator.pause()
+    deployment.coordinator()
+    coordinator.resume()
+    cluster.wait_until_in_sync()
+    deployment.stable(MEMBERS)
+    job.write()
+    print(job.check_counts())
+
+    # The standby tasks take over after kill -9 of an instance.
+    job.kill_while_counting(deployment.second)
+    deployment.stable(MEMBERS // 2)
+    print(job.check_counts())
+
+    # It stops cleanly.
+    job.stop()

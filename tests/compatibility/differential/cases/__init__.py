@@ -1,6 +1,6 @@
 """The cases, in the order of the run.
 
-A case consists of the tested APIs, a title, and steps. `tests/run alone differential 'Fetch: a session'` runs the matching cases.
+A case consists of the tested APIs, a title, and steps. `tests/run differential --only='Fetch: a session'` runs the matching cases.
 """
 
 from tests.compatibility.differential.cases import (

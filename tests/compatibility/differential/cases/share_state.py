@@ -19,7 +19,7 @@ def ask(api, *partitions, group="g@", topic="$t@.id", until=None, **fields):
 def write(*batches, **fields):
     """`batches` contains (first offset, last offset, state, delivery count)."""
     names = ("first_offset", "last_offset", "delivery_state", "delivery_count")
-    return ask(WRITE, state_batches=[dict(zip(names, batch)) for batch in batches], **fields)
+    return ask(WRITE, state_batches=[dict(zip(names, batch, strict=True)) for batch in batches], **fields)
 
 
 def case(apis, title, *steps, **options):
