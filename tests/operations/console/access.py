@@ -4,17 +4,16 @@ import json
 import os
 import shlex
 import subprocess
-import tempfile
-from pathlib import Path
 from urllib.parse import urlencode
 
+import pytest
 from confluent_kafka.admin import AdminClient
 
 from tests.harness.broker import yeoul_binary
-from tests.harness.checks import check, same, wait_until
-from tests.harness.kafka_tools import shared_tools
-from tests.operations.console.web import SECONDS_MAX, Browser, basic, console_broker
-from tests.operations.security.guarded import ALL_ACLS, AUTHORIZER, DENY, PREFIXED, Client, acl
+from tests.harness.checks import wait_until
+from tests.harness.console.web import SECONDS_MAX, Browser, basic, console_broker
+from tests.harness.kafka_tools import KafkaTools
+from tests.harness.security.acls import ALL_ACLS, AUTHORIZER, DENY, PREFIXED, Client, acl
 
 MECHANISMS = ["SCRAM-SHA-256", "SCRAM-SHA-512"]
 SETTINGS = {
@@ -46,6 +45,14 @@ CALLS = [
 ]
 
 
+def quota_entries(client):
+    return client.succeed("DescribeClientQuotas", 1, {"components": []})["entries"]
+
+
+def scram_users(client):
+    return client.succeed("DescribeUserScramCredentials", 0, {"users": None})["results"]
+
+
 def open_link(browser, path, text):
     return browser.get(next(link["href"] for link in browser.get(path).page.all("a") if link.text == text))
 
@@ -69,10 +76,63 @@ def run_command(broker, page, **variables):
         text=True,
         timeout=SECONDS_MAX,
     )
-    check(done.returncode == 0, script + done.stdout + done.stderr)
+    assert done.returncode == 0, script + done.stdout + done.stderr
 
 
-def users(broker, admin, client):
+@pytest.fixture(scope="module")
+def audit(tmp_path_factory):
+    """The file of the audit trail."""
+    return tmp_path_factory.mktemp("audit") / "audit.jsonl"
+
+
+@pytest.fixture(scope="module")
+def broker(audit):
+    with console_broker({**SETTINGS, "yeoul.audit.file": audit}, has_logins=True) as broker:
+        yield broker
+
+        assert "hush" not in audit.read_text() + broker.log.read_text(), "a log has a password"
+
+
+@pytest.fixture(scope="module")
+def admin(broker):
+    return Browser(broker).sign_in("admin")
+
+
+@pytest.fixture
+def client(broker):
+    """A Kafka client of a super user. After the test, it removes all ACLs, quotas and users."""
+    with Client(broker.port) as client:
+        yield client
+
+        client.set_acls()
+        for entry in quota_entries(client):
+            removals = [{"key": it["key"], "remove": True} for it in entry["values"]]
+            client.succeed("AlterClientQuotas", 1, {"entries": [{"entity": entry["entity"], "ops": removals}]})
+        for user in scram_users(client):
+            for credential in user["credential_infos"]:
+                deletion = {"name": user["user"], "mechanism": credential["mechanism"]}
+                client.succeed("AlterUserScramCredentials", 0, {"deletions": [deletion]})
+        wait_until(
+            lambda: not quota_entries(client) + scram_users(client), SECONDS_MAX, "the quotas and users are gone"
+        )
+
+
+@pytest.fixture
+def shop(admin, client):
+    """The user shop, its ACL, a deleted ACL and the quota of an address, all made with the pages."""
+    form = open_link(admin, "/users", "Create user")
+    admin.submit(form, "Create user", name="shop", password="hush-1", repeated="hush-1")
+
+    wide = RULE | {"name": "*", "principal": "User:*", "operation": "ALL"}
+    for rule in (RULE, wide):
+        admin.submit(admin.get(f"/acls/new?{urlencode(rule)}"), "Create ACL")
+    admin.submit(admin.get(f"/acls/delete?{urlencode(wide)}"), "Delete ACL")
+
+    form = admin.get("/quotas/change?ip=10.0.0.7")
+    admin.submit(admin.submit(form, "Preview change", connection_creation_rate=5), "Set quotas")
+
+
+def test_a_new_user_can_sign_in_with_its_newest_password_until_it_is_deleted(broker, admin, client):
     form = open_link(admin, "/users", "Create user")
     failed = admin.submit(form, "Create user", 400, name="shop", password="hush-1", repeated="hush-2").says(
         "passwords differ"
@@ -85,7 +145,8 @@ def users(broker, admin, client):
     changed = admin.submit(change, "Change password", password="hush,비밀] ", repeated="hush,비밀] ").says(
         "was changed"
     )
-    check(all(b"hush" not in page.body for page in (failed, taken, changed)), "a page has a password")
+    assert all(b"hush" not in page.body for page in (failed, taken, changed)), "a page has a password"
+
     Browser(broker, basic("shop", "hush-1")).api("/users", status=401)
     for mechanism in MECHANISMS:
         login = {
@@ -95,6 +156,7 @@ def users(broker, admin, client):
             "sasl.password": "hush,비밀] ",
         }
         AdminClient({"bootstrap.servers": f"127.0.0.1:{broker.login_port}", **login}).list_topics(timeout=SECONDS_MAX)
+
     run_command(broker, change, PASSWORD="hush-3")
     Browser(broker, basic("shop", "hush-3")).api("/users")
     admin.api("/users", "POST", {"name": ODD, "password": "hush-4"}, 201)
@@ -102,13 +164,10 @@ def users(broker, admin, client):
     preview = open_link(own, "/users", "Delete user").says(ODD, "You lock yourself out")
     own.submit(preview, "Delete user", 409)
     own.submit(preview, "Delete user", accept_lockout="true").says("Sign in")
-    same(
-        [found["user"] for found in client.succeed("DescribeUserScramCredentials", 0, {"users": None})["results"]],
-        ["shop"],
-    )
+    assert [found["user"] for found in scram_users(client)] == ["shop"]
 
 
-def acls(broker, admin, client):
+def test_a_page_and_its_command_create_and_delete_exactly_the_previewed_acl(broker, admin, client):
     form = open_link(admin, "/acls", "Create ACL")
     for field, wrong in {
         "principal": "shop",
@@ -117,7 +176,8 @@ def acls(broker, admin, client):
         "operation": "CLUSTER_ACTION",
         "resource_type": "ANY",
     }.items():
-        same(admin.api("/acls", "POST", RULE | {field: wrong}, 400)["field"], field)
+        assert admin.api("/acls", "POST", RULE | {field: wrong}, 400)["field"] == field
+
     odd = RULE | {
         "name": ODD,
         "resource_type": "GROUP",
@@ -126,36 +186,36 @@ def acls(broker, admin, client):
         "host": "10.0.0.7",
     }
     preview = admin.submit(form, "Preview change", **odd).says("The first ACL closes a resource")
-    same((admin.api("/acls", "POST", odd | {"dry_run": True})["applied"], client.acl_count()), (False, 0))
+    assert admin.api("/acls", "POST", odd | {"dry_run": True})["applied"] is False
+    assert client.acl_count() == 0
+
     admin.submit(preview, "Create ACL").says(f"User:shop from host 10.0.0.7 Deny Read Group {ODD} prefix")
     run_command(broker, preview)
     (found,) = client.succeed("DescribeAcls", 3, ALL_ACLS)["resources"]
-    same(
-        (found["resource_name"], found["pattern_type"], [(it["host"], it["permission_type"]) for it in found["acls"]]),
-        (ODD, PREFIXED, [("10.0.0.7", DENY)]),
-    )
+    assert found["resource_name"] == ODD
+    assert found["pattern_type"] == PREFIXED
+    assert [(it["host"], it["permission_type"]) for it in found["acls"]] == [("10.0.0.7", DENY)]
+
     run_command(broker, open_link(admin, "/acls", "Delete ACL").says("open to each client"))
     for rule in (RULE, RULE | {"name": "*", "principal": "User:*", "operation": "ALL"}):
         admin.api("/acls", "POST", rule)
-    same(
-        [admin.api(f"/acls?q={text}")["paging"]["total"] for text in ("User:shop", "User:eve", "orders", "stock")],
-        [2, 1, 2, 1],
-    )
+    totals = [admin.api(f"/acls?q={text}")["paging"]["total"] for text in ("User:shop", "User:eve", "orders", "stock")]
+    assert totals == [2, 1, 2, 1]
+
     deletion = open_link(admin, "/acls", "Delete ACL").says("User:*")
     admin.submit(deletion, "Delete ACL")
     admin.submit(deletion, "Delete ACL", 404)
-    same(admin.api("/acls")["acls"], [RULE | {"host": "*", "pattern_type": "LITERAL", "permission": "ALLOW"}])
+    assert admin.api("/acls")["acls"] == [RULE | {"host": "*", "pattern_type": "LITERAL", "permission": "ALLOW"}]
 
 
-def quotas(broker, admin, client):
+def test_a_page_and_its_command_change_only_the_previewed_quotas(broker, admin, client):
     def stored():
-        entries = client.succeed("DescribeClientQuotas", 1, {"components": []})["entries"]
         return [
             (
                 {it["entity_type"]: it["entity_name"] for it in entry["entity"]},
                 {it["key"]: it["value"] for it in entry["values"]},
             )
-            for entry in entries
+            for entry in quota_entries(client)
         ]
 
     start, entity = open_link(admin, "/quotas", "Set quotas"), {"user": ODD, "client-id": None}
@@ -166,7 +226,8 @@ def quotas(broker, admin, client):
     preview = admin.submit(form, "Preview change", producer_byte_rate=1048577, consumer_byte_rate=1000).says(
         "cannot pass a batch"
     )
-    same(stored(), [])
+    assert stored() == []
+
     admin.api("/quotas", "POST", {"entity": entity, "values": {"request_percentage": 12.5}})
     admin.submit(preview, "Set quotas").says(ODD, "12.5 %")
     run_command(
@@ -175,28 +236,34 @@ def quotas(broker, admin, client):
             open_link(admin, "/quotas", "Change quotas"), "Preview change", consumer_byte_rate="", request_percentage=20
         ),
     )
-    same(stored(), [(entity, {"producer_byte_rate": 1048577, "request_percentage": 20})])
+    assert stored() == [(entity, {"producer_byte_rate": 1048577, "request_percentage": 20})]
+
     admin.submit(open_link(admin, "/quotas", "Delete quotas"), "Delete quotas").says("no quotas yet")
     form = admin.submit(start, "Choose limits", ip="10.0.0.7")
     admin.submit(admin.submit(form, "Preview change", connection_creation_rate=5), "Set quotas")
-    same(stored(), [({"ip": "10.0.0.7"}, {"connection_creation_rate": 5})])
+    assert stored() == [({"ip": "10.0.0.7"}, {"connection_creation_rate": 5})]
 
 
-def kafkas_tools(broker):
-    for tool, words, expected in [
-        ("org.apache.kafka.tools.ConfigCommand", "--describe --entity-type users", "SCRAM-SHA-512=iterations=4096"),
-        ("org.apache.kafka.tools.ConfigCommand", "--describe --entity-type ips", "connection_creation_rate=5.0"),
-        (
-            "org.apache.kafka.tools.AclCommand",
-            "--list --topic orders",
-            "principal=User:shop, host=*, operation=READ, permissionType=ALLOW",
-        ),
-    ]:
-        _, output, errors = shared_tools().call(tool, ["--bootstrap-server", broker.bootstrap, *words.split()], "")
-        check(expected in output, output + errors)
+@pytest.mark.nightly
+@pytest.mark.usefixtures("shop")
+def test_kafkas_tools_see_the_users_acls_and_quotas_of_the_pages(broker):
+    with KafkaTools() as tools:
+
+        def call(tool, words):
+            arguments = ["--bootstrap-server", broker.bootstrap, *words.split()]
+            _, output, errors = tools.call(f"org.apache.kafka.tools.{tool}", arguments, "")
+            print(errors)
+            return output
+
+        assert "SCRAM-SHA-512=iterations=4096" in call("ConfigCommand", "--describe --entity-type users")
+        assert "connection_creation_rate=5.0" in call("ConfigCommand", "--describe --entity-type ips")
+
+        listed = call("AclCommand", "--list --topic orders")
+        assert "principal=User:shop, host=*, operation=READ, permissionType=ALLOW" in listed
 
 
-def traces(broker, admin, audit):
+@pytest.mark.usefixtures("shop")
+def test_changes_and_the_audit_trail_name_the_author_and_no_log_has_a_password(broker, admin, audit):
     expected = [
         "SCRAM-SHA-512 password of shop set",
         "ACL of User:* deleted: ALLOW ALL TOPIC:LITERAL:* host=*",
@@ -214,48 +281,52 @@ def traces(broker, admin, audit):
         for entry in entries
         if (entry["principal"], entry["client_id"]) == ("User:admin", "yeoul-console")
     }
-    same(actions, {"set_credential", "create_acl", "delete_acl", "alter_quotas"})
-    check("hush" not in audit.read_text() + broker.log.read_text(), "a log has a password")
+
+    assert actions == {"set_credential", "create_acl", "delete_acl", "alter_quotas"}
+    assert "hush" not in audit.read_text() + broker.log.read_text(), "a log has a password"
 
 
-def lockout(broker, client):
+def test_a_lockout_needs_consent_also_if_it_arises_after_the_preview(broker, client):
     alice = Browser(broker).sign_in("alice")
     alice.get("/acls/new?principal=User:bob&operation=ALTER&resource_type=CLUSTER").says(
         "closes a resource", "You lock yourself out"
     )
     client.set_acls(acl("alice", "ALL", "CLUSTER"), acl("alice", "ALTER", "CLUSTER"))
     harmless = open_link(alice, "/acls", "Delete ACL")
-    check("lock yourself" not in harmless.text, harmless.text)
+    assert "lock yourself" not in harmless.text, harmless.text
+
     client.set_acls(acl("alice", "ALL", "CLUSTER"), acl("bob", "DESCRIBE", "CLUSTER"))
     alice.submit(harmless, "Delete ACL", 409).says("you would lock yourself out")
     alice.submit(alice.get(harmless.path).says("You lock yourself out"), "Delete ACL", 403, accept_lockout="true")
-    same(client.acl_count(), 1)
+    assert client.acl_count() == 1
 
 
-def similar_names(broker, admin, client):
+def test_neither_a_page_nor_its_command_deletes_the_acl_of_a_similar_name(broker, admin, client):
     for name in ("billing ", "billing\0x"):
         client.set_acls(acl("shop", "READ", "GROUP", "billing"), acl("shop", "READ", "GROUP", name))
         preview = admin.get("/acls/delete?" + urlencode(RULE | {"resource_type": "GROUP", "name": name}))
         if "from a terminal" in preview.text:
             run_command(broker, preview)
         admin.submit(preview, "Delete ACL")
-        same([found["name"] for found in admin.api("/acls")["acls"]], ["billing"])
+        assert [found["name"] for found in admin.api("/acls")["acls"]] == ["billing"]
 
 
-def misleading_names(admin):
+def test_a_name_that_would_match_too_much_or_nothing_gets_an_error_or_a_warning(admin):
     for name in ("*", "admin\u200b"):
         admin.api("/users", "POST", {"name": name, "password": "x"}, 400)
     for wrong in ({"name": "orders,payments"}, {"resource_type": "USER", "operation": "CREATE_TOKENS", "name": "bob"}):
-        same(admin.api("/acls", "POST", RULE | wrong, 400)["field"], "name")
+        assert admin.api("/acls", "POST", RULE | wrong, 400)["field"] == "name"
     for entity in ("user=*", "user=%3Cdefault%3E", "client-id=shop+", "user=User:shop"):
         admin.get(f"/quotas/change?{entity}&producer_byte_rate=5&preview=true").says("matches no client")
     admin.api("/quotas", "POST", {"entity": {"user": "shop"}, "values": {"producer_rate": None}}, 400)
 
 
-def default_quotas(admin):
+@pytest.mark.usefixtures("client")
+def test_the_filter_for_a_user_keeps_the_default_quotas_that_can_apply_to_it(admin):
     entity = {"user": None, "client-id": "reports"}
     admin.api("/quotas", "POST", {"entity": entity, "values": {"producer_byte_rate": 5}})
-    same([found["entity"] for found in admin.api("/quotas?q=shop")["quotas"]], [entity])
+
+    assert [found["entity"] for found in admin.api("/quotas?q=shop")["quotas"]] == [entity]
 
 
 def changes_nothing(browser, token):
@@ -265,9 +336,11 @@ def changes_nothing(browser, token):
         browser.api(*call, status=403)
 
 
-def permissions(broker, admin, client):
+@pytest.mark.usefixtures("shop")
+def test_users_acls_and_quotas_need_the_viewers_permissions_and_the_forms_token(broker, admin, client):
     client.set_acls(acl("bob", "DESCRIBE", "CLUSTER"), acl("shop", "READ", "TOPIC", "orders"))
     alice, bob = (Browser(broker).sign_in(user) for user in ("alice", "bob"))
+
     for path in (
         "/users",
         "/acls",
@@ -278,17 +351,20 @@ def permissions(broker, admin, client):
         "/quotas/delete?ip=10.0.0.7",
     ):
         alice.get(path, 403).says("You need the permission")
+
     for path in ("/users", "/acls"):
         alice.api(path, status=403)
-        check("Delete" not in bob.get(path).says("shop", "needs the permission Alter").text, f"{path} offers a change")
+        assert "Delete" not in bob.get(path).says("shop", "needs the permission Alter").text, f"{path} offers a change"
+
     bob.api("/quotas", status=403)
-    same([alice.api("/changes?q=shop")["changes"], bob.api("/changes?q=Quota")["changes"]], [[], []])
+    assert [alice.api("/changes?q=shop")["changes"], bob.api("/changes?q=Quota")["changes"]] == [[], []]
+
     changes_nothing(bob, bob.get("/users").page.one("input", name="token")["value"])
     for path, fields in FORMS.items():
         admin.post(path, fields).expect(403).says("form has expired")
 
 
-def without_security():
+def test_a_read_only_console_without_security_explains_the_settings_and_changes_nothing():
     with console_broker({"yeoul.console.readonly": "true"}) as broker:
         browser = Browser(broker)
         browser.get("/users").says("No listener of this broker accepts SCRAM", "no users yet", "Read-only console")
@@ -296,48 +372,10 @@ def without_security():
         changes_nothing(browser, browser.get("/preferences").page.one("input", name="token")["value"])
 
 
-def anonymous_viewer():
+def test_a_console_without_a_login_has_only_the_permissions_of_user_anonymous():
     nodes = {"allow.everyone.if.no.acl.found": "true", "super.users": "User:admin"}
     with console_broker(AUTHORIZER | nodes) as broker, Client(broker.port) as client:
         client.succeed("CreateAcls", 3, {"creations": [acl("ANONYMOUS", "CLUSTER_ACTION", "CLUSTER")]})
         browser = Browser(broker)
         wait_until(lambda: browser.request("GET", "/users").status == 403, SECONDS_MAX, "the ACL applies")
         changes_nothing(browser, browser.get("/preferences").page.one("input", name="token")["value"])
-
-
-def run(suite):
-    with tempfile.TemporaryDirectory(prefix="yeoul-console-") as home:
-        audit = Path(home, "audit.jsonl")
-        with (
-            console_broker({**SETTINGS, "yeoul.audit.file": audit}, has_logins=True) as broker,
-            Client(broker.port) as client,
-        ):
-            admin = Browser(broker).sign_in("admin")
-            suite.step(
-                "a new user can sign in with its newest password, until it is deleted", users, broker, admin, client
-            )
-            suite.step(
-                "a page and its command create and delete exactly the previewed ACL", acls, broker, admin, client
-            )
-            suite.step("a page and its command change only the previewed quotas", quotas, broker, admin, client)
-            suite.nightly_step("Kafka's tools see the users, ACLs and quotas of the pages", kafkas_tools, broker)
-            suite.step(
-                "Changes and the audit trail name the author, and no log has a password", traces, broker, admin, audit
-            )
-            suite.step(
-                "neither a page nor its command deletes the ACL of a similar name", similar_names, broker, admin, client
-            )
-            suite.step(
-                "a name that would match too much or nothing gets an error or a warning", misleading_names, admin
-            )
-            suite.step("the filter for a user keeps the default quotas that can apply to it", default_quotas, admin)
-            suite.step("a lockout needs consent, also if it arises after the preview", lockout, broker, client)
-            suite.step(
-                "users, ACLs and quotas need the viewer's permissions and the form's token",
-                permissions,
-                broker,
-                admin,
-                client,
-            )
-    suite.step("a console without a login has only the permissions of User:ANONYMOUS", anonymous_viewer)
-    suite.step("a read-only console without security explains the settings, and changes nothing", without_security)

@@ -1,31 +1,26 @@
-"""All pages and actions of the console in Chromium. The programs in browser/ run from the cache, with their packages."""
+"""All pages and actions of the console in Chromium. The programs are in tests/harness/console/browser."""
 
 import contextlib
 import http.client
 import json
-import os
-import shutil
 import socket
 import subprocess
 import sys
-from pathlib import Path
 from urllib.parse import quote
 
+import pytest
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, ConfigResource, NewTopic
 
 from tests.harness.broker import REPOSITORY
-from tests.harness.checks import check, same, wait_until
+from tests.harness.checks import wait_until
+from tests.harness.console.chromium import RUN_SECONDS_MAX, address_of, chromium, node, perform
+from tests.harness.console.members import commit, connect, offsets_of
+from tests.harness.console.web import SECONDS_MAX, Browser, console_broker
 from tests.harness.ports import reserve_server_port
-from tests.harness.suite import NIGHTLY
-from tests.operations.console.members import commit, connect, offsets_of
+from tests.operations.console.erasures import erase
 from tests.operations.console.shop import LONG_TOPIC, ODD_GROUP, Shop
-from tests.operations.console.web import SECONDS_MAX, Browser, console_broker
 
-FOLDER = Path(__file__).resolve().parent / "browser"
-HOME = Path(os.environ["YEOUL_CACHE"]) / "console"
-RUN_SECONDS_MAX = 1800
-MATRIX = ["--all"] if NIGHTLY else []
 # check.mjs finds a page of each kind by its links. These pages have no link, or they have content that strains the layout.
 PATHS = [
     "/groups/invoice-export",
@@ -71,57 +66,11 @@ PATHS = [
 LETTER = ("고객-1".encode(), '{"text": "안녕 <b>"}'.encode(), [("trace-id", b"7")])
 
 
-def installed_program(program):
-    """Copies the programs, installs their packages if the list has changed, and returns the path of a program."""
-    shutil.copytree(FOLDER, HOME, dirs_exist_ok=True, ignore=shutil.ignore_patterns("node_modules"))
-    installed, lock = HOME / "node_modules" / ".yeoul-lock.json", FOLDER / "package-lock.json"
-    if not installed.exists() or installed.read_bytes() != lock.read_bytes():
-        subprocess.run(["npm", "ci", "--silent", "--no-audit", "--no-fund"], cwd=HOME, check=True, timeout=600)
-        shutil.copy(lock, installed)
-    return HOME / program
-
-
-def node(program, broker, *words):
-    """The command line of a program."""
-    return ["node", installed_program(program), address_of(broker), *words]
-
-
-def address_of(broker):
-    return f"http://127.0.0.1:{broker.http_port}"
-
-
 def wait_for_rates(broker):
     def has_forecast():
         return Browser(broker).api("/groups/invoice-export")["forecast"]["kind"] == "loses_messages"
 
     wait_until(has_forecast, SECONDS_MAX, "the console predicts the loss of messages", 0.25)
-
-
-def pages(broker):
-    with Shop(broker) as shop:
-        shop.add_oddities()
-        wait_for_rates(broker)
-        command = node("check.mjs", broker, "--all", *PATHS)
-        done = subprocess.run(command, capture_output=True, text=True, timeout=RUN_SECONDS_MAX)
-    check(done.returncode == 0, done.stdout + done.stderr)
-    return done.stdout.strip()
-
-
-def chromium(address):
-    """The process of actions.mjs."""
-    return subprocess.Popen(
-        ["node", installed_program("actions.mjs"), address, *MATRIX],
-        stdin=subprocess.PIPE,
-        stdout=subprocess.PIPE,
-        text=True,
-    )
-
-
-def perform(process, *actions):
-    for action in actions:
-        print(action, file=process.stdin, flush=True)
-        findings = json.loads(process.stdout.readline() or '["actions.mjs has ended"]')
-        check(not findings, f"{action}: " + "\n".join(findings))
 
 
 @contextlib.contextmanager
@@ -150,7 +99,7 @@ def refuses_other_sites(address):
                 http.client.HTTPConnection(address.removeprefix("http://"), timeout=SECONDS_MAX)
             ) as connection:
                 connection.request(method, path, headers=headers)
-                same(connection.getresponse().status, 403)
+                assert connection.getresponse().status == 403
 
 
 class Person:
@@ -177,116 +126,136 @@ class Person:
 
     def write_letter(self, value):
         self.producer.produce("letters", value, partition=1)
-        check(self.producer.flush(SECONDS_MAX) == 0, "the broker did not acknowledge the message")
+        assert self.producer.flush(SECONDS_MAX) == 0, "the broker did not acknowledge the message"
 
     def offsets(self):
         with contextlib.closing(connect(self.broker, "readers")) as connection:
             return offsets_of(connection, "readers")
 
-    def first_message(self):
-        self.do("firstMessage")
-        same(self.message("greetings", 0, 0)[1], b"hello")
 
-    def create_and_produce(self):
-        self.do("createTopic", "produce", "produceAgain", "search")
-        same(len(self.topics()["letters"].partitions), 2)
-        same([self.message("letters", 1, offset) for offset in (0, 1)], [LETTER, LETTER])
-
-    def correct_value(self):
-        stock = NewTopic("shelf", 6, 1, config={"cleanup.policy": "compact", "yeoul.get.enable": "true"})
-        self.admin.create_topics([stock])["shelf"].result(SECONDS_MAX)
-        # librdkafka's default partitioner chooses partition 4, and Java's chooses 1.
-        self.producer.produce("shelf", "11", "sku-1")
-        check(self.producer.flush(SECONDS_MAX) == 0, "the broker did not acknowledge the message")
-        self.do("correctValue")
-        same(self.message("shelf", 4, 1)[:2], (b"sku-1", b"0"))
-
-    def change_setting(self):
-        self.do("changeSetting")
-        (described,) = self.admin.describe_configs([ConfigResource("topic", "letters")]).values()
-        same(described.result(SECONDS_MAX)["retention.ms"].value, str(8 * 3_600_000))
-
-    def reset_offsets(self):
-        commit(self.broker, "readers", {("letters", 1): 0})
-        self.do("resetOffsets")
-        same(self.offsets(), {("letters", 0): 0, ("letters", 1): 2})
-
-    def skip_message(self):
-        commit(self.broker, "readers", {("letters", 1): 1})
-        self.do("skipMessage")
-        same(self.offsets(), {("letters", 1): 2})
-
-    def watch_updates(self):
-        self.do("openLivePage")
-        self.write_letter("a new letter")
-        self.do("updates", "startFollowing")
-        self.write_letter("the newest letter")
-        self.do("follow")
-
-    def delete(self):
-        self.do("deleteGroup", "eraseMessage", "deleteMessages")
-        same(
-            (self.offsets(), self.consumer.get_watermark_offsets(TopicPartition("letters", 1), SECONDS_MAX)),
-            ({}, (4, 4)),
-        )
-        self.do("deleteTopic")
-        check("letters" not in self.topics(), "the topic still exists")
-
-    def sell(self):
-        """The test writes the stock itself, to save two JVMs. The suite `inventory` runs the real jobs at night."""
-        topics = [
-            NewTopic("requests", 1),
-            NewTopic("stock", 1, config={"cleanup.policy": "compact", "yeoul.get.enable": "true"}),
-        ]
-        for creation in self.admin.create_topics(topics).values():
-            creation.result(SECONDS_MAX)
-        job = Producer({"bootstrap.servers": self.broker.bootstrap, "transactional.id": "kappa"})
-        job.init_transactions(SECONDS_MAX)
-
-        def begin(quantity):
-            job.begin_transaction()
-            job.produce("stock", json.dumps({"quantity": quantity, "events": 1}), "available seoul/sku-07")
-            same(job.flush(SECONDS_MAX), 0)
-
-        begin(1)
-        job.commit_transaction(SECONDS_MAX)
-        with stock_page(self.broker) as address:
-            refuses_other_sites(address)
-            self.do(f"openStock {address}", "stockShows sku-07 found 1", "stockShows sku-21 absent –", "sell sku-07")
-            order = json.loads(self.message("requests", 0, 0)[1])
-            same((order["kind"], order["sku"], order["quantity"]), ("ordered", "sku-07", 1))
-            begin(0)
-            self.do("stockShows sku-07 pending 1")
-            job.commit_transaction(SECONDS_MAX)
-            self.do("stockShows sku-07 sold-out 0")
-            for deletion in self.admin.delete_topics(["requests", "stock"]).values():
-                deletion.result(SECONDS_MAX)
-            self.do("stockShows sku-07 unavailable ?", "statesDiffer found absent pending unavailable", "closeStock")
-
-    def sign_in(self):
-        with console_broker(has_logins=True) as guarded:
-            self.do("preferences", f"signIn {address_of(guarded)}", f"manageAccess {address_of(guarded)}")
-
-
-def run(suite):
+@pytest.fixture(scope="module")
+def broker():
+    """The first test needs the broker without topics, so new tests go behind it."""
     with console_broker({"num.partitions": 1, "transaction.state.log.num.partitions": 1}) as broker:
-        with chromium(address_of(broker)) as process:
-            person = Person(broker, process)
-            with contextlib.closing(person.consumer):
-                for title, action in [
-                    ("a new user sees the first message", person.first_message),
-                    ("create a topic, then produce, download, repeat and search a message", person.create_and_produce),
-                    ("change a setting", person.change_setting),
-                    ("skip a message with the keyboard", person.skip_message),
-                    ("reset offsets with the keyboard, and copy the command", person.reset_offsets),
-                    ("pages update themselves, report a lost broker, pause, and follow messages", person.watch_updates),
-                    ("erase a message, and delete a group, messages and a topic", person.delete),
-                    ("the stock page sends a sale, and tells absent, pending and unavailable apart", person.sell),
-                    ("find the current value of a key, and correct it in its partition", person.correct_value),
-                    ("save preferences, sign in and out, and give a new user an ACL and a quota", person.sign_in),
-                ]:
-                    suite.step(f"browsers: {title}", action)
-        suite.nightly_step(
-            "browsers: each page is accessible, fits the window, and can be read without JavaScript", pages, broker
-        )
-        suite.last_words_of(broker)
+        yield broker
+
+
+@pytest.fixture(scope="module")
+def person(broker):
+    with chromium(address_of(broker)) as process:
+        person = Person(broker, process)
+        with contextlib.closing(person.consumer):
+            yield person
+
+
+def test_a_new_user_sees_the_first_message(person):
+    person.do("firstMessage")
+    assert person.message("greetings", 0, 0)[1] == b"hello"
+
+
+def test_a_person_works_with_a_topic_from_its_creation_to_its_deletion(person):
+    # Create a topic, then produce, download, repeat and search a message.
+    person.do("createTopic", "produce", "produceAgain", "search")
+    assert len(person.topics()["letters"].partitions) == 2
+    assert [person.message("letters", 1, offset) for offset in (0, 1)] == [LETTER, LETTER]
+
+    # Change a setting.
+    person.do("changeSetting")
+    (described,) = person.admin.describe_configs([ConfigResource("topic", "letters")]).values()
+    assert described.result(SECONDS_MAX)["retention.ms"].value == str(8 * 3_600_000)
+
+    # Skip a message with the keyboard.
+    commit(person.broker, "readers", {("letters", 1): 1})
+    person.do("skipMessage")
+    assert person.offsets() == {("letters", 1): 2}
+
+    # Reset offsets with the keyboard, and copy the command.
+    commit(person.broker, "readers", {("letters", 1): 0})
+    person.do("resetOffsets")
+    assert person.offsets() == {("letters", 0): 0, ("letters", 1): 2}
+
+    # Pages update themselves, report a lost broker, pause, and follow messages.
+    person.do("openLivePage")
+    person.write_letter("a new letter")
+    person.do("updates", "startFollowing")
+    person.write_letter("the newest letter")
+    person.do("follow")
+
+    # Erase a message, and delete a group, messages and a topic.
+    person.do("deleteGroup", "eraseMessage", "deleteMessages")
+    assert person.offsets() == {}
+    assert person.consumer.get_watermark_offsets(TopicPartition("letters", 1), SECONDS_MAX) == (4, 4)
+
+    person.do("deleteTopic")
+    assert "letters" not in person.topics(), "the topic still exists"
+
+
+def test_the_stock_page_sends_a_sale_and_tells_absent_pending_and_unavailable_apart(person):
+    """The test writes the stock itself, to save two JVMs. The suite `inventory` runs the real jobs at night."""
+    topics = [
+        NewTopic("requests", 1),
+        NewTopic("stock", 1, config={"cleanup.policy": "compact", "yeoul.get.enable": "true"}),
+    ]
+    for creation in person.admin.create_topics(topics).values():
+        creation.result(SECONDS_MAX)
+    job = Producer({"bootstrap.servers": person.broker.bootstrap, "transactional.id": "kappa"})
+    job.init_transactions(SECONDS_MAX)
+
+    def begin(quantity):
+        job.begin_transaction()
+        job.produce("stock", json.dumps({"quantity": quantity, "events": 1}), "available seoul/sku-07")
+        assert job.flush(SECONDS_MAX) == 0
+
+    begin(1)
+    job.commit_transaction(SECONDS_MAX)
+
+    with stock_page(person.broker) as address:
+        refuses_other_sites(address)
+        person.do(f"openStock {address}", "stockShows sku-07 found 1", "stockShows sku-21 absent –", "sell sku-07")
+        order = json.loads(person.message("requests", 0, 0)[1])
+        assert order["kind"] == "ordered"
+        assert order["sku"] == "sku-07"
+        assert order["quantity"] == 1
+
+        begin(0)
+        person.do("stockShows sku-07 pending 1")
+        job.commit_transaction(SECONDS_MAX)
+        person.do("stockShows sku-07 sold-out 0")
+        for deletion in person.admin.delete_topics(["requests", "stock"]).values():
+            deletion.result(SECONDS_MAX)
+        person.do("stockShows sku-07 unavailable ?", "statesDiffer found absent pending unavailable", "closeStock")
+
+
+def test_find_the_current_value_of_a_key_and_correct_it_in_its_partition(person):
+    stock = NewTopic("shelf", 6, 1, config={"cleanup.policy": "compact", "yeoul.get.enable": "true"})
+    person.admin.create_topics([stock])["shelf"].result(SECONDS_MAX)
+    # librdkafka's default partitioner chooses partition 4, and Java's chooses 1.
+    person.producer.produce("shelf", "11", "sku-1")
+    assert person.producer.flush(SECONDS_MAX) == 0, "the broker did not acknowledge the message"
+
+    person.do("correctValue")
+    assert person.message("shelf", 4, 1)[:2] == (b"sku-1", b"0")
+
+
+def test_save_preferences_sign_in_and_out_and_give_a_new_user_an_acl_and_a_quota(person):
+    with console_broker(has_logins=True) as guarded:
+        person.do("preferences", f"signIn {address_of(guarded)}", f"manageAccess {address_of(guarded)}")
+
+
+@pytest.mark.nightly
+def test_each_page_is_accessible_fits_the_window_and_can_be_read_without_javascript(broker):
+    # A receipt and a topic with lookups add their links.
+    browser, lookups = Browser(broker), {"cleanup.policy": "compact", "yeoul.get.enable": "true"}
+    browser.api("/topics", "POST", {"name": "notes", "partitions": 1, "settings": lookups}, 201)
+    for key in ("erased", "kept"):
+        browser.api("/topics/notes/messages", "POST", {"key": key, "value": "note"}, 201)
+    erase(browser, "notes", 0)
+
+    with Shop(broker) as shop:
+        shop.add_oddities()
+        wait_for_rates(broker)
+        command = node("check.mjs", broker, "--all", *PATHS)
+        done = subprocess.run(command, capture_output=True, text=True, timeout=RUN_SECONDS_MAX)
+
+    assert done.returncode == 0, done.stdout + done.stderr
+    print(done.stdout)

@@ -3,12 +3,14 @@
 import json
 import time
 
+import pytest
+
 from tests.harness.batch import batch, record
-from tests.harness.checks import check, wait_until
+from tests.harness.checks import wait_until
 from tests.harness.clusters import METADATA_LOG
+from tests.harness.console.web import SECONDS_MAX, Browser, basic, console_broker, wait_for_console
 from tests.harness.kafka_tools import KafkaTools
-from tests.operations.console.web import SECONDS_MAX, Browser, basic, console_broker, wait_for_console
-from tests.operations.security.guarded import Client, acl
+from tests.harness.security.acls import Client, acl
 
 TOPIC, NODE = 2, 4
 WAIT = {"timeout_ms": 30_000}
@@ -26,7 +28,7 @@ def matching(node, user="admin", **fields):
 def expect_once(node, **fields):
     """Waits for a change with these fields, and fails if the list has it twice."""
     found = wait_until(lambda: matching(node, **fields), SECONDS_MAX, f"the change {fields}")
-    check(len(found) == 1, f"the change occurs more than once: {found}")
+    assert len(found) == 1, f"the change occurs more than once: {found}"
     return found[0]
 
 
@@ -48,12 +50,12 @@ def fetch_metadata_log(port):
     with Client(port) as observer:
         epoch = observer.succeed("DescribeQuorum", 0, METADATA_LOG)["topics"][0]["partitions"][0]["leader_epoch"]
         partition = {"current_leader_epoch": epoch, "last_fetched_epoch": 0, "partition_max_bytes": 1 << 20}
-        return observer.ask("Fetch", 17, {"topics": [{"topic_id": f"{1:032}", "partitions": [partition]}]})[
-            "responses"
-        ][0]["partitions"][0]
+        response = observer.ask("Fetch", 17, {"topics": [{"topic_id": f"{1:032}", "partitions": [partition]}]})
+    return response["responses"][0]["partitions"][0]
 
 
-def topics_and_settings_have_their_authors(broker, admin):
+def change_topics(broker, admin):
+    """Lets alice and admin create, change and delete topics. Bob may only describe orders."""
     admin.set_acls(acl("alice", "ALL", "TOPIC", "*"), acl("bob", "DESCRIBE", "TOPIC", "orders"))
     with Client(broker.login_port, "alice") as alice:
         alice.create_topic("orders")
@@ -62,28 +64,35 @@ def topics_and_settings_have_their_authors(broker, admin):
         alice.succeed("CreatePartitions", 3, {"topics": [{"name": "orders", "count": 3, "assignments": None}], **WAIT})
         admin.retry("Metadata", 12, {"topics": [{"name": "automatic"}], "allow_auto_topic_creation": True})
         alice.succeed("DeleteTopics", 5, {"topic_names": ["automatic"], **WAIT})
-    created = expect_once(broker, type="topic_created", topic="orders", partitions=1, by="User:alice")
-    check(abs(created["time_ms"] / 1000 - time.time()) < SECONDS_MAX, f"the time is wrong: {created}")
-    expect_once(broker, type="setting_changed", name="retention.ms", to="-1", by="User:admin", **{"from": None})
-    expect_once(broker, type="setting_changed", name="retention.ms", to=None, by="User:alice", **{"from": "-1"})
-    expect_once(broker, type="partitions_added", topic="orders", to=3, by="User:alice", **{"from": 1})
-    expect_once(broker, type="topic_created", topic="automatic", by="User:admin")
-    expect_once(broker, type="topic_deleted", topic="automatic", by="User:alice")
 
 
-def secrets_and_failures_do_not_appear(broker, admin):
+@pytest.fixture(scope="module")
+def broker():
+    with console_broker(has_logins=True) as broker:
+        yield broker
+
+
+@pytest.fixture(scope="module")
+def admin(broker):
+    with Client(broker.login_port, "admin") as admin:
+        yield admin
+
+
+@pytest.fixture(scope="module")
+def changed_topics(broker, admin):
+    change_topics(broker, admin)
+
+
+@pytest.fixture(scope="module")
+def failures_and_a_secret(broker, admin, changed_topics):
     with Client(broker.login_port, "bob") as bob:
         bob.ask("DeleteTopics", 5, {"topic_names": ["orders"], **WAIT})
         bob.ask("DeleteRecords", 2, {"topics": [{"name": "orders", "partitions": [{"offset": 0}]}], **WAIT})
     alter(admin, NODE, "1", "listener.name.users.ssl.key.password", SECRET)
-    expect_once(broker, type="setting_changed", is_sensitive=True, to=None, by="User:admin")
-    check(
-        SECRET not in json.dumps(listed(broker)) and not matching(broker, by="User:bob"),
-        f"the list is {listed(broker)}",
-    )
 
 
-def groups_and_records_have_their_authors(broker, admin):
+@pytest.fixture(scope="module")
+def changed_offsets_and_records(admin, changed_topics):
     admin.retry("FindCoordinator", 3, {"key": "billing"})
     admin.retry("OffsetCommit", 8, commit("billing", 30, committed_leader_epoch=0))
     admin.succeed("OffsetCommit", 8, commit("billing", 10))
@@ -100,17 +109,11 @@ def groups_and_records_have_their_authors(broker, admin):
         2,
         {"topics": [{"name": "orders", "partitions": [{"offset": 1}, {"partition_index": 1, "offset": 0}]}], **WAIT},
     )
-    resets = [
-        (change["skipped"], change["repeated"], change["by"])
-        for change in matching(broker, type="offsets_reset", group="billing")
-    ]
-    check(resets == [(5, 0, "User:admin"), (0, 20, "User:admin")], f"the resets are {resets}")
-    expect_once(broker, type="offsets_deleted", group="billing", topic="orders", partitions=1, by="User:admin")
-    expect_once(broker, type="group_deleted", group="billing", by="User:admin")
-    expect_once(broker, type="records_deleted", topic="orders", partitions=2, by="User:admin")
 
 
-def consumers_add_only_their_application(broker, _):
+@pytest.fixture(scope="module")
+def working_consumers(broker, changed_topics):
+    """Three instances join the group export, and a consumer without a membership commits for manual."""
     join = {
         "group_id": "export",
         "session_timeout_ms": 10_000,
@@ -118,34 +121,83 @@ def consumers_add_only_their_application(broker, _):
         "protocols": [{"name": "range"}],
     }
     with Client(broker.port) as consumer:
+        consumer.retry("FindCoordinator", 3, {"key": "export"})
         consumer.retry("OffsetFetch", 7, {"group_id": "export", "topics": None})
         for instance in range(3):
             consumer.send("JoinGroup", 5, join, client_id=f"report-job-{instance}")
             consumer.receive()
         for offset in range(20):
             consumer.retry("OffsetCommit", 8, commit("manual", offset))
+
+
+@pytest.mark.usefixtures("changed_topics")
+def test_topics_and_settings_have_their_authors(broker):
+    created = expect_once(broker, type="topic_created", topic="orders", partitions=1, by="User:alice")
+    assert abs(created["time_ms"] / 1000 - time.time()) < SECONDS_MAX, f"the time is wrong: {created}"
+
+    expect_once(broker, type="setting_changed", name="retention.ms", to="-1", by="User:admin", **{"from": None})
+    expect_once(broker, type="setting_changed", name="retention.ms", to=None, by="User:alice", **{"from": "-1"})
+    expect_once(broker, type="partitions_added", topic="orders", to=3, by="User:alice", **{"from": 1})
+    expect_once(broker, type="topic_created", topic="automatic", by="User:admin")
+    expect_once(broker, type="topic_deleted", topic="automatic", by="User:alice")
+
+
+@pytest.mark.usefixtures("failures_and_a_secret")
+def test_secrets_and_failures_do_not_appear(broker):
+    expect_once(broker, type="setting_changed", is_sensitive=True, to=None, by="User:admin")
+    assert SECRET not in json.dumps(listed(broker))
+    assert not matching(broker, by="User:bob"), f"the list is {listed(broker)}"
+
+
+@pytest.mark.usefixtures("changed_offsets_and_records")
+def test_groups_and_records_have_their_authors(broker):
+    resets = [
+        (change["skipped"], change["repeated"], change["by"])
+        for change in matching(broker, type="offsets_reset", group="billing")
+    ]
+    assert resets == [(5, 0, "User:admin"), (0, 20, "User:admin")], f"the resets are {resets}"
+
+    expect_once(broker, type="offsets_deleted", group="billing", topic="orders", partitions=1, by="User:admin")
+    expect_once(broker, type="group_deleted", group="billing", by="User:admin")
+    expect_once(broker, type="records_deleted", topic="orders", partitions=2, by="User:admin")
+
+
+@pytest.mark.usefixtures("working_consumers")
+def test_consumers_add_only_their_application(broker):
     expect_once(broker, type="application_joined", group="export", application="report-job")
-    check(not matching(broker, group="manual"), f"ordinary commits appear: {matching(broker, group='manual')}")
+    assert not matching(broker, group="manual"), f"ordinary commits appear: {matching(broker, group='manual')}"
 
 
-def a_viewer_sees_only_permitted_resources(broker, _):
+@pytest.mark.usefixtures("failures_and_a_secret", "changed_offsets_and_records", "working_consumers")
+def test_a_viewer_sees_only_permitted_resources(broker):
     shown = {(change["type"], change.get("topic")) for change in listed(broker, "bob")["changes"]}
     expected = {
         ("broker_added", None),
         *((kind, "orders") for kind in ("topic_created", "partitions_added", "records_deleted")),
     }
-    check(shown == expected, f"bob sees {shown}")
+
+    assert shown == expected, f"bob sees {shown}"
 
 
-def a_restart_keeps_the_changes_of_the_metadata(broker):
-    broker.kill()
-    wait_for_console(broker.start())
-    expect_once(broker, type="broker_restarted", broker=1)
-    expect_once(broker, type="topic_deleted", topic="automatic", by=None)
-    expect_once(broker, type="setting_changed", name="retention.ms", to=None, **{"from": "-1"})
+def test_a_restart_keeps_the_changes_of_the_metadata():
+    with console_broker(has_logins=True) as broker:
+        with Client(broker.login_port, "admin") as admin:
+            change_topics(broker, admin)
+
+        broker.kill()
+        wait_for_console(broker.start())
+
+        expect_once(broker, type="broker_restarted", broker=1)
+        expect_once(broker, type="topic_deleted", topic="automatic", by=None)
+        expect_once(broker, type="setting_changed", name="retention.ms", to=None, **{"from": "-1"})
 
 
-def kafkas_tool_resets_offsets(broker):
+@pytest.mark.nightly
+def test_kafkas_tool_resets_offsets(broker, admin):
+    admin.create_topic("tool")
+    data = [{"name": "tool", "partition_data": [{"records": batch(record(b"v"))}]}]
+    admin.succeed("Produce", 9, {"acks": -1, **WAIT, "topic_data": data})
+
     with KafkaTools() as tools:
         for offset in ("--to-latest", "--shift-by=-1"):
             words = [
@@ -158,14 +210,15 @@ def kafkas_tool_resets_offsets(broker):
                 "--execute",
             ]
             code, out, error = tools.call("org.apache.kafka.tools.consumer.group.ConsumerGroupCommand", words, "")
-            check(code == 0, out + error)
-    check(
-        [change["repeated"] for change in matching(broker, type="offsets_reset", group="tool")] == [1, 0],
-        f"the list is {listed(broker)}",
+            assert code == 0, out + error
+
+    assert [change["repeated"] for change in matching(broker, type="offsets_reset", group="tool")] == [1, 0], (
+        f"the list is {listed(broker)}"
     )
 
 
-def a_shortened_log_starts_from_a_snapshot():
+@pytest.mark.nightly
+def test_a_shortened_log_starts_from_a_snapshot():
     small = {
         "metadata.log.max.record.bytes.between.snapshots": 1000,
         "metadata.log.segment.ms": 100,
@@ -184,34 +237,5 @@ def a_shortened_log_starts_from_a_snapshot():
         last = next(values)
         alter(admin, TOPIC, "orders", "retention.ms", str(last))
         expect_once(broker, owner={"type": "topic", "name": "orders"}, to=str(last), **{"from": str(last - 1)})
-        check(not matching(broker, type="topic_created"), "the list contains a change of the snapshot")
 
-
-def run(suite):
-    checks = [
-        topics_and_settings_have_their_authors,
-        secrets_and_failures_do_not_appear,
-        groups_and_records_have_their_authors,
-        consumers_add_only_their_application,
-        a_viewer_sees_only_permitted_resources,
-    ]
-    with console_broker(has_logins=True) as broker:
-        with Client(broker.login_port, "admin") as admin:
-            for action in checks:
-                suite.step(f"changes: {action.__name__.replace('_', ' ')}", action, broker, admin)
-            if suite.nightly("changes: Kafka's tool resets offsets"):
-                admin.create_topic("tool")
-                admin.succeed(
-                    "Produce",
-                    9,
-                    {
-                        "acks": -1,
-                        **WAIT,
-                        "topic_data": [{"name": "tool", "partition_data": [{"records": batch(record(b"v"))}]}],
-                    },
-                )
-                suite.step("changes: Kafka's tool resets offsets", kafkas_tool_resets_offsets, broker)
-        suite.step(
-            "changes: a restart keeps the changes of the metadata", a_restart_keeps_the_changes_of_the_metadata, broker
-        )
-    suite.nightly_step("changes: a shortened log starts from a snapshot", a_shortened_log_starts_from_a_snapshot)
+        assert not matching(broker, type="topic_created"), "the list contains a change of the snapshot"

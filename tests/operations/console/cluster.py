@@ -4,16 +4,16 @@ import contextlib
 import json
 import re
 import struct
-import tempfile
 from concurrent.futures import ThreadPoolExecutor
 
+import pytest
+
 from tests.harness.batch import batch, record, uvarint
-from tests.harness.checks import check
 from tests.harness.clusters import BROKER, COMBINED, CONTROLLER, Cluster
+from tests.harness.console.web import Browser, add_console, basic, wait_for_console
+from tests.harness.security.acls import Client, acl, add_logins, errors_in, expect
 from tests.harness.wire import Closed, framed, read_answer, whole_request
 from tests.operations.console.changes import TOPIC, alter, commit, expect_once, fetch_metadata_log, listed
-from tests.operations.console.web import Browser, add_console, basic, wait_for_console
-from tests.operations.security.guarded import Client, acl, add_logins, errors_in, expect
 
 INSPECT, CLIENT_ID = 29095, b"yeoul-inspection"
 REQUEST, CHANGES = 0, 1
@@ -44,19 +44,42 @@ def incarnation_of_broker_2(cluster):
     return re.findall(rb"\x01\0[\x02-\x04]\0\0\0\x02\0(.{16})", records, re.DOTALL)[-1]
 
 
-def a_controller_has_only_a_note(cluster):
+def create_for_alice(cluster, topic):
+    """Creates a topic on broker 3, and waits until both brokers know that alice may use it."""
+    cluster.create_topic(topic, [[3]])
+    with Client(cluster[2].login_port, "admin") as admin:
+        admin.set_acls(acl("alice", "ALL", "TOPIC", topic))
+    with Client(cluster[3].login_port, "alice") as alice:
+        alice.retry("Metadata", 12, {"topics": [{"name": topic}]})
+
+
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory):
+    """A controller and two brokers, with logins, consoles and audit trails."""
+    properties = {"broker.heartbeat.interval.ms": 100, "broker.session.timeout.ms": 9_000}
+    cluster = Cluster(tmp_path_factory.mktemp("cluster"), (CONTROLLER, BROKER, BROKER), ["yeoul"] * 3, properties)
+    for node in cluster.nodes:
+        add_console(add_logins(node, node.roles)).extra["yeoul.audit.file"] = node.home / "audit.log"
+
+    with cluster:
+        for node in cluster.brokers:
+            wait_for_console(node)
+        yield cluster
+
+
+def test_a_controller_has_only_a_note(cluster):
     Browser(cluster[1]).get("/", 403).says("only a controller")
     Browser(cluster[1]).get("/metrics")
 
 
-def each_broker_shows_all_changes_once(cluster):
+def test_each_broker_shows_all_changes_once(cluster):
+    create_for_alice(cluster, "orders")
+
     with Client(cluster[2].login_port, "admin") as admin, Client(cluster[3].login_port, "alice") as alice:
-        cluster.create_topic("orders", [[3]])
-        admin.set_acls(acl("alice", "ALL", "TOPIC", "orders"))
-        alice.retry("Metadata", 12, {"topics": [{"name": "orders"}]})
         alter(admin, TOPIC, "orders", "retention.ms", "60000")
         alter(alice, TOPIC, "orders", "retention.ms", "-1")
         coordinator = cluster[admin.retry("FindCoordinator", 3, {"key": "billing"})["node_id"]]
+
     with Client(coordinator.login_port, "admin") as admin:
         admin.retry("OffsetCommit", 8, commit("billing", 7))
     for node in cluster.brokers:
@@ -66,78 +89,87 @@ def each_broker_shows_all_changes_once(cluster):
         expect_once(node, type="broker_added", broker=3)
 
 
-def only_a_broker_can_name_a_viewer(cluster):
+def test_only_a_broker_can_name_a_viewer(cluster):
     node, secret = cluster[3], incarnation_of_broker_2(cluster)
     deletion = envelope("admin", "DeleteTopics", 5, {"topic_names": ["orders"]})
+
     with Client(node.port) as super_user:
         keys = [api["api_key"] for api in super_user.ask("ApiVersions", 0, {})["api_keys"]]
-        check(INSPECT not in keys, "clients see the private request")
-        check(inspect(super_user, bytes(16), REQUEST, deletion)[0] == DENIED, "ClusterAction suffices to name a viewer")
+        assert INSPECT not in keys, "clients see the private request"
+        assert inspect(super_user, bytes(16), REQUEST, deletion)[0] == DENIED, "ClusterAction suffices to name a viewer"
         codes = [
             inspect(super_user, secret, kind, payload)[0]
             for kind, payload in ((REQUEST, deletion[:-9]), (REQUEST, b"\xff" * 9), (99, b""))
         ]
-        check(codes == [INVALID, INVALID, UNSUPPORTED], f"invalid payloads have the errors {codes}")
+        assert codes == [INVALID, INVALID, UNSUPPORTED], f"invalid payloads have the errors {codes}"
+
     for port, user, client_id in ((node.login_port, "admin", CLIENT_ID), (node.port, None, b"other")):
         with Client(port, user) as client, contextlib.suppress(Closed):
-            check(not inspect(client, secret, CHANGES, b"", client_id), f"port {port} accepts Inspect from {client_id}")
+            assert not inspect(client, secret, CHANGES, b"", client_id), f"port {port} accepts Inspect from {client_id}"
 
 
-def a_remote_request_has_the_permissions_of_its_viewer(cluster):
+def test_a_remote_request_has_the_permissions_of_its_viewer(cluster):
+    create_for_alice(cluster, "payments")
     node, secret, data = cluster[3], incarnation_of_broker_2(cluster), batch(record(b"remote"))
     produce = (
         "Produce",
         9,
-        {"acks": -1, "timeout_ms": 30_000, "topic_data": [{"name": "orders", "partition_data": [{"records": data}]}]},
+        {"acks": -1, "timeout_ms": 30_000, "topic_data": [{"name": "payments", "partition_data": [{"records": data}]}]},
     )
-    fetch = ("Fetch", 12, {"topics": [{"topic": "orders", "partitions": [{"partition_max_bytes": 1 << 20}]}]})
+    fetch = ("Fetch", 12, {"topics": [{"topic": "payments", "partitions": [{"partition_max_bytes": 1 << 20}]}]})
 
     def ask(user, api, version, fields):
         with Client(node.port) as broker:
             code, frame = inspect(broker, secret, REQUEST, envelope(user, api, version, fields))
-        check(code == 0, f"Inspect failed with {code}")
+        assert code == 0, f"Inspect failed with {code}"
         return read_answer(api, version, 1, frame)
 
     for request in (produce, fetch):
         expect(ask("bob", *request), "TOPIC_AUTHORIZATION_FAILED")
     expect(ask("alice", *produce))
-    expect(ask("bob", "DeleteTopics", 5, {"topic_names": ["orders"]}), "TOPIC_AUTHORIZATION_FAILED")
+    expect(ask("bob", "DeleteTopics", 5, {"topic_names": ["payments"]}), "TOPIC_AUTHORIZATION_FAILED")
     # After a restart, the record is in a file.
     node.stop()
     cluster.start(3)
     response = cluster.until(
         lambda: (found := ask("alice", *fetch)) and not errors_in(found) and found, "the broker leads again"
     )
-    check(response["responses"][0]["partitions"][0]["records"][16:] == data[16:], f"the response is {response}")
+    assert response["responses"][0]["partitions"][0]["records"][16:] == data[16:], f"the response is {response}"
+
     entry = next(
         entry
         for entry in map(json.loads, (node.home / "audit.log").read_text().splitlines())
         if entry["api"] == "DeleteTopics"
     )
     found = (entry["principal"], entry["address"], entry["forwarded_by"]["principal"])
-    check(found == ("User:bob", "10.1.2.3", "User:ANONYMOUS"), f"the audit trail has {entry}")
+    assert found == ("User:bob", "10.1.2.3", "User:ANONYMOUS"), f"the audit trail has {entry}"
 
-
-def the_console_reaches_the_leader_on_another_broker(cluster):
+    # The console reaches the leader on another broker.
     alice = Browser(cluster[2], basic("alice"))
-    alice.api("/topics/orders/messages", "POST", {"value": "through broker 2"}, 201)
-    shown = json.dumps(alice.api("/topics/orders/messages"))
-    check('"remote"' in shown and '"through broker 2"' in shown, f"the messages are {shown}")
-    alice.api("/topics/orders", "DELETE")
-    expect_once(cluster[3], type="topic_deleted", topic="orders", by="User:alice")
+    alice.api("/topics/payments/messages", "POST", {"value": "through broker 2"}, 201)
+    shown = json.dumps(alice.api("/topics/payments/messages"))
+    assert '"remote"' in shown, f"the messages are {shown}"
+    assert '"through broker 2"' in shown
 
-
-def a_silent_broker_is_named(cluster):
+    alice.api("/topics/payments", "DELETE")
+    expect_once(cluster[3], type="topic_deleted", topic="payments", by="User:alice")
     expect_once(cluster[2], type="broker_restarted", broker=3)
+
+
+def test_a_silent_broker_is_named(cluster):
     cluster.until(lambda: listed(cluster[2])["silent_brokers"] == [], "all brokers answer")
+
     cluster[3].pause()
-    cluster.until(lambda: listed(cluster[2])["silent_brokers"] == [3], "the list names broker 3")
-    cluster[3].resume()
+    try:
+        cluster.until(lambda: listed(cluster[2])["silent_brokers"] == [3], "the list names broker 3")
+    finally:
+        cluster[3].resume()
+
     cluster.until(lambda: listed(cluster[2])["silent_brokers"] == [], "all brokers answer again")
 
 
-def a_new_leader_does_not_receive_a_message_again(home):
-    cluster = Cluster(home, (COMBINED, BROKER, BROKER), ["yeoul"] * 3, {"broker.session.timeout.ms": 60_000})
+def test_a_new_leader_does_not_receive_a_message_again(tmp_path):
+    cluster = Cluster(tmp_path, (COMBINED, BROKER, BROKER), ["yeoul"] * 3, {"broker.session.timeout.ms": 60_000})
     node, topics = add_console(cluster[1]), [{"topic": "once", "partitions": [0]}]
 
     def bytes_on_broker_2():
@@ -160,61 +192,30 @@ def a_new_leader_does_not_receive_a_message_again(home):
         cluster.until(bytes_on_broker_2, "broker 2 has the message")
         node.ask("ElectLeaders", 2, {"topic_partitions": topics, "timeout_ms": 30_000})
         cluster[3].resume()
-        check(
-            "the topic can have it" in json.dumps(answer.result().json()),
-            f"the console answers {answer.result().json()}",
+        assert "the topic can have it" in json.dumps(answer.result().json()), (
+            f"the console answers {answer.result().json()}"
         )
+
         count = cluster.until(
             lambda: json.dumps(Browser(node).api("/topics/once/messages")).count('"paid"'), "the message is committed"
         )
-        check(count == 1, f"the topic has the message {count} times")
+        assert count == 1, f"the topic has the message {count} times"
 
 
-def apache_kafka_receives_no_private_request(home):
-    cluster = Cluster(home, ("broker,controller", BROKER), ("yeoul", "apache-kafka"))
+@pytest.mark.nightly
+def test_apache_kafka_receives_no_private_request(tmp_path):
+    cluster = Cluster(tmp_path, ("broker,controller", BROKER), ("yeoul", "apache-kafka"))
     node = add_console(cluster[1])
+
     with cluster:
         wait_for_console(node)
         with Client(cluster[2].port) as admin:
             admin.create_topic("orders")
         before = cluster[2].log.read_text()
+
         for _ in range(20):
             Browser(node).get("/brokers")
-            check(listed(node)["silent_brokers"] == [2], "the list does not name broker 2")
+            assert listed(node)["silent_brokers"] == [2], "the list does not name broker 2"
+
         expect_once(node, type="topic_created", topic="orders")
-        check(cluster[2].log.read_text() == before, f"Apache Kafka logs {cluster[2].last_words()}")
-
-
-def run(suite):
-    checks = [
-        a_controller_has_only_a_note,
-        each_broker_shows_all_changes_once,
-        only_a_broker_can_name_a_viewer,
-        a_remote_request_has_the_permissions_of_its_viewer,
-        the_console_reaches_the_leader_on_another_broker,
-        a_silent_broker_is_named,
-    ]
-    with tempfile.TemporaryDirectory(prefix="yeoul-console-cluster-") as home:
-        cluster = Cluster(
-            f"{home}/own",
-            (CONTROLLER, BROKER, BROKER),
-            ["yeoul"] * 3,
-            {"broker.heartbeat.interval.ms": 100, "broker.session.timeout.ms": 9_000},
-        )
-        for node in cluster.nodes:
-            add_console(add_logins(node, node.roles)).extra["yeoul.audit.file"] = node.home / "audit.log"
-        with cluster:
-            for node in cluster.brokers:
-                wait_for_console(node)
-            for action in checks:
-                suite.step(f"cluster: {action.__name__.replace('_', ' ')}", action, cluster)
-        suite.step(
-            "cluster: a new leader does not receive a message again",
-            a_new_leader_does_not_receive_a_message_again,
-            f"{home}/once",
-        )
-        suite.nightly_step(
-            "cluster: Apache Kafka receives no private request",
-            apache_kafka_receives_no_private_request,
-            f"{home}/mixed",
-        )
+        assert cluster[2].log.read_text() == before, f"Apache Kafka logs {cluster[2].last_words()}"

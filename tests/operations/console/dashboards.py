@@ -4,21 +4,23 @@ import json
 import re
 import shlex
 import subprocess
-import tempfile
 import urllib.parse
 import urllib.request
 from collections import defaultdict
 from contextlib import closing, contextmanager
 from pathlib import Path
 
+import pytest
 from confluent_kafka import Consumer, Producer
 from prometheus_client.openmetrics.parser import text_string_to_metric_families
 
 from tests.harness.broker import REPOSITORY, Broker
-from tests.harness.checks import check, wait_until
+from tests.harness.checks import wait_until
+from tests.harness.commands import yeoul
+from tests.harness.console.members import form_group
+from tests.harness.logs import spawn_logged
 from tests.harness.ports import reserve_port, reserve_ports, reserve_server_port
-from tests.operations.console.members import form_group
-from tests.operations.console.listener import server, yeoul
+from tests.harness.server_command import server
 
 FOLDER = REPOSITORY / "examples" / "monitoring"
 SECONDS_MAX = 60
@@ -32,7 +34,7 @@ KEYWORDS = {"and", "or", "unless", "sum", "max", "min", "count"}
 
 def promtool(*words):
     done = subprocess.run(["promtool", *map(str, words)], capture_output=True, text=True, timeout=SECONDS_MAX)
-    check(done.returncode == 0, f"promtool failed: {done.stdout}{done.stderr}")
+    assert done.returncode == 0, f"promtool failed: {done.stdout}{done.stderr}"
 
 
 def without_variables(expression):
@@ -74,50 +76,31 @@ def alerts():
     }
 
 
-def rules_pass_their_tests():
+def test_the_alert_rules_pass_their_unit_tests():
     promtool("check", "config", FOLDER / "prometheus.yml")
     promtool("test", "rules", FOLDER / "alerts.test.yml")
     untested = set(alerts()) - set(re.findall(r"alertname: (\w+)", (FOLDER / "alerts.test.yml").read_text()))
-    check(not untested, f"these alerts have no test: {untested}")
-    return f"{len(alerts())} alerts"
+    assert not untested, f"these alerts have no test: {untested}"
+    print(f"{len(alerts())} alerts")
 
 
-def queries_parse(home):
+def test_promtool_parses_each_query_of_the_dashboard(tmp_path):
     rules = [
         {"record": f"query:{index}", "expr": query}
         for index, (query, _) in enumerate(panel_queries() + variable_queries())
     ]
-    path = home / "queries.yml"
+    path = tmp_path / "queries.yml"
     path.write_text(json.dumps({"groups": [{"name": "dashboard", "rules": rules}]}))
     promtool("check", "rules", path)
-    return f"{len(rules)} queries"
+    print(f"{len(rules)} queries")
 
 
 def monitored_broker(home):
     """A broker with a TLS listener and an audit trail, because both have their own metrics."""
     store = home / "store.pem"
-    store.write_bytes(
-        subprocess.run(
-            [
-                "openssl",
-                "req",
-                "-x509",
-                "-newkey",
-                "ec",
-                "-pkeyopt",
-                "ec_paramgen_curve:P-256",
-                "-nodes",
-                "-days",
-                "2",
-                "-subj",
-                "/CN=node",
-                "-keyout",
-                "-",
-            ],
-            check=True,
-            capture_output=True,
-        ).stdout
-    )
+    request = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 2 -subj /CN=node -keyout -"
+    store.write_bytes(subprocess.run(request.split(), check=True, capture_output=True).stdout)
+
     broker = Broker(home, "yeoul")
     tls_port, broker.http_port = reserve_ports(2)
     listeners = f"PLAINTEXT://{broker.bootstrap},SSL://127.0.0.1:{tls_port}"
@@ -138,7 +121,7 @@ def monitored_broker(home):
 def produce_and_consume(broker):
     producer = Producer({"bootstrap.servers": broker.bootstrap})
     producer.produce("orders", b"order")
-    check(producer.flush(SECONDS_MAX) == 0, "the broker did not acknowledge the message")
+    assert producer.flush(SECONDS_MAX) == 0, "the broker did not acknowledge the message"
     with closing(
         Consumer({"bootstrap.servers": broker.bootstrap, "group.id": "billing", "auto.offset.reset": "earliest"})
     ) as consumer:
@@ -188,22 +171,26 @@ def scrape_with_collision(broker):
     return metrics
 
 
-def names_exist(broker):
-    yeoul(
-        "topics",
-        "--bootstrap-server",
-        broker.bootstrap,
-        "--create",
-        "--topic",
-        "history",
-        "--config",
-        "remote.storage.enable=true",
-    )
+@pytest.fixture(scope="module")
+def broker(tmp_path_factory):
+    with monitored_broker(tmp_path_factory.mktemp("monitored")) as broker:
+        yield broker
+
+
+@pytest.fixture(scope="module")
+def metrics(broker):
+    """The metrics of the broker after it has had a tiered topic, traffic and a collision in a group."""
+    creation = "--create --topic history --config remote.storage.enable=true".split()
+    yeoul("topics", "--bootstrap-server", broker.bootstrap, *creation)
     wait_until(lambda: "yeoul_tier_failing" in scrape(broker), SECONDS_MAX, "the tier has metrics", 0.2)
     produce_and_consume(broker)
-    metrics = scrape_with_collision(broker)
+    return scrape_with_collision(broker)
+
+
+def test_the_broker_has_each_metric_and_label_of_the_dashboard_and_the_alerts(metrics):
     wrong = 'sum by (node) (rate(kafka_log_size[1m])) + kafka_log_log_size{topic="none"}'
-    check(len(list(unknown_names(wrong, ["disk"], metrics))) == 4, "the check accepts wrong names")
+    assert len(list(unknown_names(wrong, ["disk"], metrics))) == 4, "the check accepts wrong names"
+
     for expression, labels in [*panel_queries(), *variable_queries(), *alerts().values()]:
         # Only a cluster with a witness has these metrics: `witness.py` checks them. `loads.py` and `points.py` check those of the backup.
         # The suite `lake` checks those of the lake.
@@ -212,15 +199,16 @@ def names_exist(broker):
             for name in unknown_names(expression, labels, metrics)
             if not name.startswith(("yeoul_witness_", "yeoul_backup_", "yeoul_lake_"))
         ]
-        check(not unknown, f"the broker does not have {unknown}, in {expression}")
+        assert not unknown, f"the broker does not have {unknown}, in {expression}"
 
 
-def strimzi_names_exist(broker):
+@pytest.mark.usefixtures("metrics")
+def test_the_broker_has_each_metric_of_strimzis_dashboards_and_alerts(broker):
     promtool("check", "config", FOLDER / "strimzi-labels.yml")
     _, *names = Path(__file__).with_name("strimzi-metrics.txt").read_text().splitlines()
     missing = set(names) - set(scrape(broker))
-    check(not missing, f"the broker does not have {missing}")
-    return f"{len(names)} metrics"
+    assert not missing, f"the broker does not have {missing}"
+    print(f"{len(names)} metrics")
 
 
 def ask_prometheus(port, path, **query):
@@ -245,14 +233,13 @@ def check_results(broker, port):
     produce_and_consume(broker)
     for query, labels in panel_queries() + variable_queries():
         series = wait_until(lambda query=query: result(query), SECONDS_MAX, f"a result of {query}", 0.5)
-        check(all(label in series[0]["metric"] for label in labels), f"the result of {query} lacks a label of {labels}")
+        assert all(label in series[0]["metric"] for label in labels), f"the result of {query} lacks a label of {labels}"
     wait_until(
         lambda: all(rule["health"] == "ok" for rule in rules()), SECONDS_MAX, "Prometheus evaluates all rules", 0.5
     )
     active = [rule["name"] for rule in rules() if rule["state"] != "inactive"]
-    check(
-        active == ["YeoulCertificateExpires"],
-        f"the certificate is valid for 2 days, and the active alerts are {active}",
+    assert active == ["YeoulCertificateExpires"], (
+        f"the certificate is valid for 2 days, and the active alerts are {active}"
     )
 
 
@@ -268,33 +255,27 @@ def running_prometheus(home, settings):
         f"--storage.tsdb.path={home}/series",
         f"--web.listen-address=127.0.0.1:{port}",
     ]
-    with subprocess.Popen([*command, "--log.level=warn"]) as prometheus:
+    with spawn_logged([*command, "--log.level=warn"], home / "prometheus.log") as prometheus:
         try:
             yield port
         finally:
             prometheus.kill()
 
 
-def prometheus_evaluates(broker):
-    settings = (
-        (FOLDER / "prometheus.yml")
-        .read_text()
-        .replace("9095", str(broker.http_port))
-        .replace("[alerts.yml]", f"[{FOLDER}/alerts.yml]")
-    )
-    with running_prometheus(broker.home, settings.replace("15s", "1s\n  evaluation_interval: 1s")) as port:
-        check_results(broker, port)
-
-
-def prometheus_logs_in(home):
+def test_prometheus_logs_in_to_a_secured_broker_as_the_documents_say(tmp_path):
     """Follows docs/reference/metrics.md, with other ports and paths."""
-    port, folder, page = reserve_server_port(), home / "secure", (REPOSITORY / "docs/reference/metrics.md").read_text()
+    port, folder, page = (
+        reserve_server_port(),
+        tmp_path / "secure",
+        (REPOSITORY / "docs/reference/metrics.md").read_text(),
+    )
     commands, job = re.search(r"To let Prometheus log in.*?```\n(.*?)```.*?```yaml\n(.*?)```", page, re.DOTALL).groups()
     yeoul("security", "init", folder, "--port", port)
     (folder / "yeoul.password").write_text("CHOOSE-ONE\n")
     settings = "global: {scrape_interval: 1s}\n" + job.replace("9095", str(port + 3)).replace(
         "/etc/prometheus", str(folder)
     )
+
     with (
         server(folder / "log", "serving the console", folder / "server.properties"),
         running_prometheus(folder, settings) as api,
@@ -312,13 +293,14 @@ def prometheus_logs_in(home):
         )
 
 
-def run(suite):
-    with tempfile.TemporaryDirectory(prefix="yeoul-dashboards-") as home, monitored_broker(Path(home)) as broker:
-        suite.step("the alert rules pass their unit tests", rules_pass_their_tests)
-        suite.step("promtool parses each query of the dashboard", queries_parse, broker.home)
-        suite.step("the broker has each metric and label of the dashboard and the alerts", names_exist, broker)
-        suite.step("the broker has each metric of Strimzi's dashboards and alerts", strimzi_names_exist, broker)
-        suite.step("Prometheus logs in to a secured broker as the documents say", prometheus_logs_in, broker.home)
-        suite.nightly_step(
-            "Prometheus finds data for each query, and evaluates each alert", prometheus_evaluates, broker
-        )
+@pytest.mark.nightly
+@pytest.mark.usefixtures("metrics")
+def test_prometheus_finds_data_for_each_query_and_evaluates_each_alert(broker):
+    settings = (
+        (FOLDER / "prometheus.yml")
+        .read_text()
+        .replace("9095", str(broker.http_port))
+        .replace("[alerts.yml]", f"[{FOLDER}/alerts.yml]")
+    )
+    with running_prometheus(broker.home, settings.replace("15s", "1s\n  evaluation_interval: 1s")) as port:
+        check_results(broker, port)

@@ -1,15 +1,14 @@
 """The erasure of a shown message, and the receipts. A Kafka consumer verifies each result."""
 
 import json
-import tempfile
-from pathlib import Path
 
+import pytest
 from confluent_kafka import Producer
 
-from tests.harness.checks import check, same, wait_until
+from tests.harness.checks import wait_until
+from tests.harness.console.web import SECONDS_MAX, Browser, basic, console_broker
+from tests.harness.security.acls import Client, acl
 from tests.operations.console.topics import SECRET, SETTINGS, Topics, command_of, link, run_command
-from tests.operations.console.web import SECONDS_MAX, Browser, basic, console_broker
-from tests.operations.security.guarded import Client, acl
 
 BUTTON = "Erase message"
 
@@ -34,7 +33,20 @@ def consumed(topics, topic):
     return [value.decode() for _, value, _ in topics.consume(topic)]
 
 
-def erasing(topics, audit):
+@pytest.fixture(scope="module")
+def audit(tmp_path_factory):
+    """The file of the audit trail."""
+    return tmp_path_factory.mktemp("audit") / "audit.log"
+
+
+@pytest.fixture(scope="module")
+def topics(audit):
+    """The first test makes the first erasure of this broker, so new tests go behind it."""
+    with console_broker({**SETTINGS, "yeoul.audit.file": audit}, has_logins=True) as broker:
+        yield Topics(broker, Browser(broker).sign_in("admin"))
+
+
+def test_a_confirmation_erases_the_shown_message_with_a_receipt_and_an_audit_entry(topics, audit):
     browser = topics.browser
     fill(topics, "notes", f"hello {SECRET} bye")
     topics.commit("mailer", "notes", 2)
@@ -45,35 +57,36 @@ def erasing(topics, audit):
     browser.submit(page, BUTTON, 403, token="")
     browser.get("/erasures").says("There are no erasures.")
     path = browser.submit(page, BUTTON, reason="ticket <7>").path
-    same(consumed(topics, "notes"), ["hello", "bye"])
+    assert consumed(topics, "notes") == ["hello", "bye"]
+
     wait_until(lambda: browser.api(path)["state"] == "complete", SECONDS_MAX, "the erasure is complete")
     receipt = browser.get(path).says(
         "User:admin", "ticket <7>", "Partition 0, offset 1", "State: complete", "Broker 1 erased", "mailer", "Backups"
     )
-    same(browser.submit(page, BUTTON).path, path)
+    assert browser.submit(page, BUTTON).path == path
+
     browser.submit(page, BUTTON, 404, fingerprint="other").says("deleted or erased")
     table = browser.get(link(browser.get("/changes"), "Erasures")).page.one("table")
-    same(
-        ([row[1:] for row in table.rows()], table.one("a")["href"]),
-        ([["notes", "1", "complete", "User:admin", "ticket <7>"]], path),
-    )
-    Browser(
-        topics.broker, {"Accept-Language": "ko"} | {"Cookie": "; ".join(map("=".join, browser.cookies.items()))}
-    ).get(path).says("삭제 증빙", "백업")
-    entries = lambda: [
-        line for line in audit.read_text().splitlines() if "ticket <7>" in line and "yeoul-console" in line
-    ]  # noqa: E731
+    assert [row[1:] for row in table.rows()] == [["notes", "1", "complete", "User:admin", "ticket <7>"]]
+    assert table.one("a")["href"] == path
+
+    korean = Browser(topics.broker, {"Accept-Language": "ko"})
+    korean.cookies = browser.cookies
+    korean.get(path).says("삭제 증빙", "백업")
+
+    def entries():
+        return [line for line in audit.read_text().splitlines() if "ticket <7>" in line and "yeoul-console" in line]
+
     wait_until(entries, SECONDS_MAX, "the audit trail has the request")
-    same(json.loads(entries()[0])["principal"], "User:admin")
-    check(
-        SECRET not in receipt.text + json.dumps(browser.api(path)) + audit.read_text(),
-        "the receipt or the audit trail has the value",
+    assert json.loads(entries()[0])["principal"] == "User:admin"
+    assert SECRET not in receipt.text + json.dumps(browser.api(path)) + audit.read_text(), (
+        "the receipt or the audit trail has the value"
     )
     for unknown in ("nothing", "A" * 22, "B" * 21 + "A"):
         browser.get(f"/erasures/{unknown}", 404)
 
 
-def stale_previews(topics):
+def test_a_stale_preview_and_bad_input_erase_nothing(topics):
     browser = topics.browser
     fill(topics, "again", "a1 a2")
     page = browser.get(preview("again", 1))
@@ -86,12 +99,16 @@ def stale_previews(topics):
     browser.submit(page, BUTTON, 409)
     fields = {"partition": 0, "offset": 1, "fingerprint": browser.api(preview("again", 1))["fingerprint"]}
     browser.api("/topics/again/erase", "POST", {**fields, "dry_run": True}, 400)
+
+    # The commit creates the internal topic.
+    topics.commit("reader", "again", 0)
     for topic, offset, status in (("again", 2, 404), ("again", -1, 404), ("__consumer_offsets", 0, 400)):
         browser.api(preview(topic, offset), status=status)
-    same(consumed(topics, "again"), ["a3", "a4"])
+
+    assert consumed(topics, "again") == ["a3", "a4"]
 
 
-def compacted(topics):
+def test_older_values_of_a_compacted_key_vanish_too_unless_the_message_is_aborted(topics):
     browser = topics.browser
     fill(topics, "latest", "a1 b1 a2 a3", cleanup_policy="compact", segment_ms=1 << 60)
     browser.submit(browser.get(preview("latest", 2)).says("Also erases all earlier messages"), BUTTON).says(
@@ -109,66 +126,54 @@ def compacted(topics):
         lambda: topics.messages("latest")[0]["transaction"] == "aborted", SECONDS_MAX, "the transaction is aborted"
     )
     erase(browser, "latest", 4)
-    same((consumed(topics, "latest"), topics.values("latest")), (["b1", "a3"], ["a3", "b1"]))
+    assert consumed(topics, "latest") == ["b1", "a3"]
+    assert topics.values("latest") == ["a3", "b1"]
+
     topics.append("latest", [(1000, b"b", None), (1000, b"k" * 9000, b"long")])
     topics.commit("cache", "latest", 6)
     browser.get(preview("latest", 6)).says("Group cache has not read this tombstone.")
     browser.get(preview("latest", 7), 409).says("The key is too long")
 
 
-def empty_batches(topics):
+def test_pages_and_queries_pass_empty_batches(topics):
     browser = topics.browser
     fill(topics, "gaps", *"0123456")
     for offset in (0, 2, 3, 5):
         erase(browser, "gaps", offset)
     run_command(command_of(browser.get(preview("gaps", 6))) + " --wait")
+
     for limit in (1, 50):
-        same(
-            (topics.values("gaps", limit=limit), topics.values("gaps", start="oldest", limit=limit)),
-            (["4", "1"], ["1", "4"]),
-        )
+        assert topics.values("gaps", limit=limit) == ["4", "1"]
+        assert topics.values("gaps", start="oldest", limit=limit) == ["1", "4"]
+
     for offset in (0, 2, 6):
         browser.get(preview("gaps", offset), 404)
-    same(browser.api("/sql?q=select+_offset+from+gaps+order+by+1")["rows"], [["1"], ["4"]])
+    assert browser.api("/sql?q=select+_offset+from+gaps+order+by+1")["rows"] == [["1"], ["4"]]
+
     for offset in (1, 4):
         erase(browser, "gaps", offset)
     browser.get("/topics/gaps").says("Topic gaps has no messages.")
 
 
-def permissions(topics):
+def test_a_request_needs_read_and_delete_and_a_receipt_needs_describe(topics):
     alice, script = Browser(topics.broker).sign_in("alice"), Browser(topics.broker, basic("alice"))
+    fill(topics, "hidden", "a")
+    hidden = erase(topics.browser, "hidden", 0)
     fill(topics, "inbox", "a b", yeoul_table_enable="true")
     fields = {"partition": 0, "offset": 0, "fingerprint": topics.browser.api(preview("inbox", 0))["fingerprint"]}
     read, delete = (acl("alice", operation, "TOPIC", "inbox") for operation in ("READ", "DELETE"))
+
     with Client(topics.broker.port) as admin:
         for granted, missing in ((read, "Delete"), (delete, "Read")):
             admin.set_acls(granted)
-            check(BUTTON not in alice.get("/topics/inbox").text, "the page offers an erasure")
+            assert BUTTON not in alice.get("/topics/inbox").text, "the page offers an erasure"
             alice.get(preview("inbox", 0)).says(f"You need the permission {missing}")
             script.api("/topics/inbox/erase", "POST", fields, 403)
         admin.set_acls(read, delete)
         alice.get(f"/erasures/{erase(script, 'inbox', 0)}").says(
             "User:alice", "State: pending", "Table pending:", "--bootstrap-server 127."
         )
-    same([receipt["topic"] for receipt in script.api("/erasures")["erasures"]], ["inbox"])
-    alice.get(f"/erasures/{topics.browser.api('/erasures?from=2&limit=1')['erasures'][0]['id']}", 404)
 
-
-def run(suite):
-    with tempfile.TemporaryDirectory(prefix="yeoul-console-") as home:
-        audit = Path(home, "audit.log")
-        with console_broker({**SETTINGS, "yeoul.audit.file": audit}, has_logins=True) as broker:
-            topics = Topics(broker, Browser(broker).sign_in("admin"))
-            suite.step(
-                "erasures: a confirmation erases the shown message, with a receipt and an audit entry",
-                erasing,
-                topics,
-                audit,
-            )
-            suite.step("erasures: a stale preview and bad input erase nothing", stale_previews, topics)
-            suite.step(
-                "erasures: older values of a compacted key vanish too, unless the message is aborted", compacted, topics
-            )
-            suite.step("erasures: pages and queries pass empty batches", empty_batches, topics)
-            suite.step("erasures: a request needs Read and Delete, and a receipt needs Describe", permissions, topics)
-            del topics
+    assert [receipt["topic"] for receipt in script.api("/erasures")["erasures"]] == ["inbox"]
+    assert topics.browser.api("/erasures?from=2&limit=1")["erasures"][0]["id"] == hidden
+    alice.get(f"/erasures/{hidden}", 404)

@@ -1,18 +1,18 @@
 """The figures of the sample, compared with known traffic: on a single broker, and on three brokers that fail."""
 
 import os
-import tempfile
 import time
 from collections import deque
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
+import pytest
+
 from tests.harness.batch import batch, record
-from tests.harness.checks import check, wait_until
+from tests.harness.checks import wait_until
 from tests.harness.clusters import COMBINED, Cluster
+from tests.harness.console.members import commit, form_group
+from tests.harness.console.web import Browser, add_console, wait_for_console
 from tests.harness.wire import Connection
-from tests.operations.console.members import commit, form_group
-from tests.operations.console.web import Browser, add_console, wait_for_console
 
 SECONDS_MAX = 60
 HOUR_MS = 3_600_000
@@ -99,7 +99,7 @@ def rates_match_the_traffic(browser, leaders, commit_offsets):
 
     def trade():
         batches = [messages(*[now_ms()] * count) for count in counts]
-        for index, (leader, records) in enumerate(zip(leaders, batches)):
+        for index, (leader, records) in enumerate(zip(leaders, batches, strict=True)):
             produce(leader, "busy", index, records)
             for _ in range(2):
                 fetch(leader, "busy", index, len(rounds) * counts[index])
@@ -121,16 +121,32 @@ def rates_match_the_traffic(browser, leaders, commit_offsets):
 
     commit_offsets({("busy", index): 0 for index in range(2)})
     overview = until(browser, "/overview", matches, "the rates match the traffic")
-    check(overview["totals"]["produce_latency_ms"] > 0, f"the latency is missing: {overview}")
+    assert overview["totals"]["produce_latency_ms"] > 0, f"the latency is missing: {overview}"
     topic = browser.api("/topics/busy/partitions")
-    check(
-        topic["hot_partition"]["partition"] == 0 and is_near(topic["hot_partition"]["share"], 0.9, 0.02),
-        f"wrong share: {topic}",
+    assert topic["hot_partition"]["partition"] == 0
+    assert is_near(topic["hot_partition"]["share"], 0.9, 0.02), f"wrong share: {topic}"
+
+
+def with_consoles(home, size):
+    """A cluster that is not started. It does not fence a paused broker."""
+    cluster = Cluster(
+        home, (COMBINED,) * size, ["yeoul"] * size, {"broker.session.timeout.ms": 10 * SECONDS_MAX * 1000}
     )
+    for node in cluster.nodes:
+        add_console(node)
+    return cluster
 
 
-def rates_of_a_single_broker(cluster):
-    with cluster:
+@pytest.fixture(scope="module")
+def broker(tmp_path_factory):
+    """The first two tests on this broker count all its topics and problems, so new tests go behind them."""
+    with with_consoles(tmp_path_factory.mktemp("quiet"), 1) as cluster:
+        wait_for_console(cluster[1])
+        yield cluster[1]
+
+
+def test_the_rates_of_a_single_broker_match_the_traffic(tmp_path):
+    with with_consoles(tmp_path, 1) as cluster:
         broker = cluster[1]
         wait_for_console(broker)
         create(broker, "busy", 2)
@@ -138,24 +154,24 @@ def rates_of_a_single_broker(cluster):
         rates_match_the_traffic(Browser(broker), [broker] * 2, member.commit)
 
 
-def a_new_topic_appears_at_once_and_counts_its_first_message(broker):
+def test_a_new_topic_appears_at_once_and_counts_its_first_message(broker):
     browser, records = Browser(broker), messages(now_ms())
     browser.api("/topics")
     create(broker, "first")
-    check([topic["name"] for topic in browser.api("/topics")["topics"]] == ["first"], "the new topic is missing")
+    assert [topic["name"] for topic in browser.api("/topics")["topics"]] == ["first"], "the new topic is missing"
+
     before_ms = now_ms()
     produce(broker, "first", 0, records)
-    log = until(browser, "/topics/first/partitions", lambda found: found["topic"]["messages"], "the message counts")[
-        "partitions"
-    ][0]["log"]
-    check(
-        (log["first_offset"], log["next_offset"], log["size_bytes"]) == (0, 1, len(records)),
-        f"wrong offsets or size: {log}",
+
+    topic = until(browser, "/topics/first/partitions", lambda found: found["topic"]["messages"], "the message counts")
+    log = topic["partitions"][0]["log"]
+    assert (log["first_offset"], log["next_offset"], log["size_bytes"]) == (0, 1, len(records)), (
+        f"wrong offsets or size: {log}"
     )
-    check(before_ms <= log["last_append_ms"] <= now_ms(), f"wrong time of the last message: {log}")
+    assert before_ms <= log["last_append_ms"] <= now_ms(), f"wrong time of the last message: {log}"
 
 
-def the_lag_is_the_age_of_the_next_message(broker):
+def test_the_lag_is_the_age_of_the_next_message(broker):
     browser, start_ms = Browser(broker), now_ms()
     times = [start_ms - hours * HOUR_MS for hours in (21, 20, 2)]
     create(broker, "payments", 1, {"retention.ms": 24 * HOUR_MS})
@@ -165,7 +181,8 @@ def the_lag_is_the_age_of_the_next_message(broker):
         browser, "/groups/export", lambda group: lags_since(group, times[1]), "the lag is that of the second message"
     )
     loss = {"kind": "loses_messages", "in_ms": 24 * HOUR_MS - group["lag"]["ms"]}
-    check(group["messages_behind"] == 2 and group["forecast"] == loss, f"wrong forecast: {group}")
+    assert group["messages_behind"] == 2, f"wrong forecast: {group}"
+    assert group["forecast"] == loss
 
     ask(
         broker,
@@ -179,28 +196,29 @@ def the_lag_is_the_age_of_the_next_message(broker):
         lambda group: lags_since(group, times[2]),
         "the lag is that of the oldest remaining message",
     )
-    check(
-        [(lost["kind"], lost["messages"]) for lost in problems(browser)] == [("lost_messages", 1)],
-        f"wrong loss: {problems(browser)}",
+    assert [(lost["kind"], lost["messages"]) for lost in problems(browser)] == [("lost_messages", 1)], (
+        f"wrong loss: {problems(browser)}"
     )
 
 
-def the_lag_uses_the_timestamp_that_consumers_get(broker):
+def test_the_lag_uses_the_timestamp_that_consumers_get(broker):
     browser, start_ms = Browser(broker), now_ms()
+    groups_before = browser.api("/groups")["counts"]["all"]
+
     for name, configs, timestamp in (("stamped", LOG_APPEND_TIME, start_ms - HOUR_MS), ("timeless", {}, -1)):
         create(broker, name, 1, configs)
         produce(broker, name, 0, messages(timestamp))
         commit(broker, name, {(name, 0): 0})
-    until(browser, "/groups", lambda groups: groups["counts"]["all"] == 3, "both groups exist")
+
+    until(browser, "/groups", lambda groups: groups["counts"]["all"] == groups_before + 2, "both groups exist")
     stamped, timeless = (browser.api(f"/groups/{name}") for name in ("stamped", "timeless"))
-    check(stamped["lag"]["ms"] <= stamped["sampled_ms"] - start_ms, f"the lag uses the producer's timestamp: {stamped}")
-    check(
-        timeless["lag"] == {"kind": "unknown", "reason": "no_timestamp"} and timeless["messages_behind"] == 1,
-        f"wrong lag: {timeless}",
-    )
+
+    assert stamped["lag"]["ms"] <= stamped["sampled_ms"] - start_ms, f"the lag uses the producer's timestamp: {stamped}"
+    assert timeless["lag"] == {"kind": "unknown", "reason": "no_timestamp"}, f"wrong lag: {timeless}"
+    assert timeless["messages_behind"] == 1
 
 
-def a_lag_from_disk_leaves_no_segment_open(broker):
+def test_a_lag_from_disk_leaves_no_segment_open(broker):
     browser, start_ms = Browser(broker), now_ms()
     create(broker, "quiet", 8)
     for index in range(8):
@@ -213,10 +231,8 @@ def a_lag_from_disk_leaves_no_segment_open(broker):
 
     until(browser, "/groups?q=sleeper", lambda groups: groups["groups"], "the group exists")
     (shown,) = until(browser, "/groups/sleeper", is_current, "the lag is known")["members"]["members"]
-    check(
-        shown["software"] == "apache-kafka-java 4.1.0" and start_ms <= shown["joined_ms"] <= now_ms(),
-        f"wrong member: {shown}",
-    )
+    assert shown["software"] == "apache-kafka-java 4.1.0"
+    assert start_ms <= shown["joined_ms"] <= now_ms(), f"wrong member: {shown}"
 
     broker.stop()
     broker.start()
@@ -224,16 +240,17 @@ def a_lag_from_disk_leaves_no_segment_open(broker):
     until(browser, "/groups?q=sleeper", lambda groups: groups["groups"], "the coordinator has loaded the group")
     group = until(browser, "/groups/sleeper", is_current, "the lag is known again")
     (shown,) = group["members"]["members"]
-    check(
-        shown["joined_ms"] is None and all(row["reads_from_disk"] for row in group["partitions"]),
-        f"wrong group: {group}",
-    )
+    assert shown["joined_ms"] is None
+    assert all(row["reads_from_disk"] for row in group["partitions"]), f"wrong group: {group}"
+
     log = browser.api("/topics/quiet/partitions?sort=partition")["partitions"][0]["log"]
-    check(log["last_append_ms"] == start_ms and log["in_memory_since_ms"] is None, f"wrong times: {log}")
+    assert log["last_append_ms"] == start_ms, f"wrong times: {log}"
+    assert log["in_memory_since_ms"] is None
+
     with os.scandir(f"/proc/{broker.pid()}/fd") as descriptors:
         files = [os.path.realpath(descriptor) for descriptor in descriptors]
     segments = [path for path in files if "/quiet-" in path]
-    check(not segments, f"the sample keeps segments open: {segments}")
+    assert not segments, f"the sample keeps segments open: {segments}"
 
 
 def coordinator_of(cluster, group):
@@ -244,8 +261,8 @@ def coordinator_of(cluster, group):
     return cluster.until(find, f"{group} has a coordinator")
 
 
-def three_brokers(cluster):
-    with cluster:
+def test_three_brokers_merge_their_figures_and_name_a_paused_and_a_stopped_broker(tmp_path):
+    with with_consoles(tmp_path, 3) as cluster:
         # The console, the coordinator and the leader of `old` are three different brokers.
         coordinator = coordinator_of(cluster, "reader")
         viewer, leader = sorted(
@@ -259,7 +276,8 @@ def three_brokers(cluster):
         commit(coordinator, "reader", {("old", 0): 0})
         wait_for_console(viewer)
         rates_match_the_traffic(browser, [leader, coordinator], lambda offsets: commit(coordinator, "reader", offsets))
-        check(lags_since(browser.api("/groups/reader"), old_ms), "the lag does not come from the leader")
+        assert lags_since(browser.api("/groups/reader"), old_ms), "the lag does not come from the leader"
+
         a_paused_broker_is_named(cluster, browser, leader, old_ms)
         a_stopped_broker_is_a_problem(browser, leader)
 
@@ -268,15 +286,13 @@ def a_paused_broker_is_named(cluster, browser, paused, old_ms):
     led = sum(partition.leader == paused.id for partition in paused.partitions().values())
     paused.pause()
     group = until(browser, "/groups/reader", lambda group: group["silent_brokers"], "the paused broker is named")
-    check(
-        group["silent_brokers"] == [{"broker": paused.id, "partitions": led, "groups": 0}],
-        f"wrong missing figures: {group}",
+    assert group["silent_brokers"] == [{"broker": paused.id, "partitions": led, "groups": 0}], (
+        f"wrong missing figures: {group}"
     )
-    check(
-        group["lag"] == {"kind": "unknown", "reason": "leader_unavailable"},
-        f"the lag is known without its leader: {group}",
+    assert group["lag"] == {"kind": "unknown", "reason": "leader_unavailable"}, (
+        f"the lag is known without its leader: {group}"
     )
-    check(browser.api("/topics/old/partitions")["topic"]["size_bytes"] is None, "the size is known without its leader")
+    assert browser.api("/topics/old/partitions")["topic"]["size_bytes"] is None, "the size is known without its leader"
     browser.get("/topics").says(f"Broker {paused.id} does not answer")
     paused.resume()
     # A new topic causes a sample at once.
@@ -298,38 +314,9 @@ def a_stopped_broker_is_a_problem(browser, stopped):
     offline, down = (
         problem["facts"] for problem in until(browser, "/problems", are_found, "both problems appear")["problems"]
     )
-    check(
-        (offline["partitions"], offline["more_topics"], offline["brokers"]) == (2, 1, [stopped.id]),
-        f"wrong problem: {offline}",
+    assert (offline["partitions"], offline["more_topics"], offline["brokers"]) == (2, 1, [stopped.id]), (
+        f"wrong problem: {offline}"
     )
-    check(down["broker"] == stopped.id and down["since_ms"] and not down["clients_work"], f"wrong problem: {down}")
-
-
-def with_consoles(home, size):
-    """A cluster that is not started. It does not fence a paused broker."""
-    cluster = Cluster(
-        home, (COMBINED,) * size, ["yeoul"] * size, {"broker.session.timeout.ms": 10 * SECONDS_MAX * 1000}
-    )
-    for node in cluster.nodes:
-        add_console(node)
-    return cluster
-
-
-def run(suite):
-    with tempfile.TemporaryDirectory(prefix="yeoul-console-") as home, ThreadPoolExecutor() as pool:
-        quiet, busy, large = (
-            with_consoles(f"{home}/{name}", size) for name, size in (("quiet", 1), ("busy", 1), ("large", 3))
-        )
-        # A rate needs seconds of traffic but little CPU time, so these two checks run beside the others.
-        single, three = pool.submit(rates_of_a_single_broker, busy), pool.submit(three_brokers, large)
-        with quiet:
-            wait_for_console(quiet[1])
-            for step in (
-                a_new_topic_appears_at_once_and_counts_its_first_message,
-                the_lag_is_the_age_of_the_next_message,
-                the_lag_uses_the_timestamp_that_consumers_get,
-                a_lag_from_disk_leaves_no_segment_open,
-            ):
-                suite.step(step.__name__.replace("_", " "), step, quiet[1])
-        suite.step("the rates of a single broker match the traffic", single.result)
-        suite.step("three brokers merge their figures, and name a paused and a stopped broker", three.result)
+    assert down["broker"] == stopped.id
+    assert down["since_ms"], f"wrong problem: {down}"
+    assert not down["clients_work"], f"wrong problem: {down}"

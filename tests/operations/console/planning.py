@@ -3,31 +3,26 @@
 import json
 import re
 import shlex
-import subprocess
 import threading
 import time
 
+import pytest
 from confluent_kafka import Producer
 
-from tests.harness.broker import REPOSITORY, yeoul_binary
-from tests.harness.checks import check
-from tests.operations.console.members import commit
+from tests.harness.broker import REPOSITORY
+from tests.harness.commands import yeoul
+from tests.harness.console.members import commit
+from tests.harness.console.web import SECONDS_MAX, Browser, console_broker
+from tests.harness.security.acls import Client
 from tests.operations.console.pages import page_with, set_topic
-from tests.operations.console.web import SECONDS_MAX, Browser, console_broker
-from tests.operations.security.guarded import Client
 
 MIB = 1 << 20
 
 
 def plan(*words, status=0):
     """Returns the standard output, or the standard error of a failure."""
-    done = subprocess.run(
-        [yeoul_binary(), "plan", *map(str, words)], capture_output=True, text=True, timeout=SECONDS_MAX
-    )
-    check(
-        done.returncode == status and not (status and done.stdout),
-        f"{words} exited with {done.returncode}: {done.stdout} {done.stderr}",
-    )
+    done = yeoul("plan", *words, code=status)
+    assert not (status and done.stdout), f"{words} exited with {done.returncode}: {done.stdout} {done.stderr}"
     return done.stderr if status else done.stdout
 
 
@@ -37,28 +32,39 @@ def totals(*words):
     ]
 
 
-def the_document_has_real_output():
+@pytest.fixture(scope="module")
+def broker():
+    with console_broker() as broker:
+        yield broker
+
+
+def test_the_document_about_planning_has_the_real_output_of_yeoul_plan():
     command, shown = re.search(
         r"^\$ yeoul plan (.*?)\n(.*?)^…", (REPOSITORY / "docs/how-to/operate/planning.md").read_text(), re.M | re.S
     ).groups()
     output = plan(*command.split())
-    check(output.startswith(shown), output)
+
+    assert output.startswith(shown), output
 
 
-def own_prices_replace_the_built_in_prices(home):
-    file, words = home / "prices.tsv", ["--write", "10MiB/s", "--retention", "72h", "--prices"]
+def test_yeoul_plan_prices_replaces_the_prices(tmp_path):
+    file, words = tmp_path / "prices.tsv", ["--write", "10MiB/s", "--retention", "72h", "--prices"]
     file.write_text(
         re.sub(r"(?m)^network.between-zones.*\n", "", plan("--print-prices")).replace("hour\t75\t", "hour\t0\t")
     )
-    check(totals(*words, file) == [None, None, 1047, None, None, 1447], plan(*words, file))
+    assert totals(*words, file) == [None, None, 1047, None, None, 1447], plan(*words, file)
+
     output = plan(*words, file)
-    check("The lowest known total" in output and "missing for us-east-1: network.between-zones" in output, output)
+    assert "The lowest known total" in output
+    assert "missing for us-east-1: network.between-zones" in output
+
     file.write_text(plan("--print-prices").replace("0.0816", "cheap"))
-    check("line 2: the price `cheap`" in plan(*words, file, status=1), "the error names the line")
+    assert "line 2: the price `cheap`" in plan(*words, file, status=1), "the error names the line"
 
 
-def nonsense_names_its_flag():
-    for flag, value in [
+@pytest.mark.parametrize(
+    ("flag", "value"),
+    [
         ("--read", "10"),
         ("--read", "-1M"),
         ("--retention", "0h"),
@@ -66,10 +72,15 @@ def nonsense_names_its_flag():
         ("--replicas", -1),
         ("--peak", "nan"),
         ("--local-retention", "8d"),
-    ]:
-        check(flag in plan("--write", "1M", flag, value, status=2), f"{flag} {value}")
-    check("ap-northeast-2" in plan("--write", "1M", "--region", "mars", status=2), "the error lists the regions")
-    check("--write" in plan(status=2), "the error names the missing flag")
+    ],
+)
+def test_yeoul_plan_rejects_nonsense(flag, value):
+    assert flag in plan("--write", "1M", flag, value, status=2)
+
+
+def test_yeoul_plan_names_the_regions_and_a_missing_flag():
+    assert "ap-northeast-2" in plan("--write", "1M", "--region", "mars", status=2), "the error lists the regions"
+    assert "--write" in plan(status=2), "the error names the missing flag"
 
 
 def write_and_commit(broker, stop):
@@ -84,29 +95,34 @@ def write_and_commit(broker, stop):
             commit(broker, group, {("orders", 0): count})
 
 
-def a_cluster_is_measured(broker):
+def test_yeoul_plan_measures_a_cluster(broker):
     words = ["--bootstrap-server", broker.bootstrap, "--sample-seconds"]
-    check("No producer wrote" in plan(*words, 1, status=1), "an idle cluster has no rate")
+    assert "No producer wrote" in plan(*words, 1, status=1), "an idle cluster has no rate"
+
     with Client(broker.port) as client:
         client.create_topic("orders")
         set_topic(client, "orders", "retention.ms", "86400000")
+
     commit(broker, "abandoned", {("orders", 0): 0})
     stop = threading.Event()
     load = threading.Thread(target=write_and_commit, args=(broker, stop))
     load.start()
+
     try:
         page_with(Browser(broker), "/plan", "Use the current traffic")
         found = json.loads(plan(*words, 4, "--zones", 2, "--output", "json"))["workload"]
     finally:
         stop.set()
         load.join()
+
     write = found["writeMibPerSecond"]
-    check(0.5 < write < 2 and round(found["readMibPerSecond"] / write, 3) == 2, found)
-    check([round(found["retentionHours"]), found["replicas"], found["zones"]] == [24, 1, 2], found)
-    return f"{write:.2f} MiB/s"
+    assert 0.5 < write < 2, found
+    assert round(found["readMibPerSecond"] / write, 3) == 2
+    assert [round(found["retentionHours"]), found["replicas"], found["zones"]] == [24, 1, 2], found
+    print(f"{write:.2f} MiB/s")
 
 
-def the_page_agrees_with_its_command(broker):
+def test_plan_draws_each_choice_and_agrees_with_yeoul_plan(broker):
     browser = Browser(broker)
     answer = browser.submit(browser.get("/plan"), "Compare costs", retention="72").says(
         "3 zones (tiered)", "assumption"
@@ -114,32 +130,25 @@ def the_page_agrees_with_its_command(broker):
     browser.submit(answer, "Compare costs", write="100", read="200").says("A managed service is cheaper, by $2,539")
     command = shlex.split(answer.page.one("div", **{"class": "code"}).one("code").text)
     shown = [row[-1] for row in answer.page.one("table", id="choices").rows()]
-    check(shown == [f"${total:,}" for total in totals(*command[2:])], shown)
-    check(len(answer.page.one("svg", role="img").all("polyline")) == 6, "each choice has a curve")
+    assert shown == [f"${total:,}" for total in totals(*command[2:])], shown
+    assert len(answer.page.one("svg", role="img").all("polyline")) == 6, "each choice has a curve"
+
     daily = browser.submit(
         answer, "Compare costs", **{"events-per-day": "86400000", "event-size": "2048", "local-retention": "2"}
     )
     expected = totals(
         "--events-per-day", 86_400_000, "--event-size", "2KiB", "--retention", "72h", "--local-retention", "2h"
     )
-    check(expected == totals("--write", "2000KiB/s", "--retention", "72h", "--local-retention", "2h"), expected)
-    check(
-        [row[-1] for row in daily.page.one("table", id="choices").rows()] == [f"${total:,}" for total in expected],
-        daily.text,
+    assert expected == totals("--write", "2000KiB/s", "--retention", "72h", "--local-retention", "2h"), expected
+    assert [row[-1] for row in daily.page.one("table", id="choices").rows()] == [f"${total:,}" for total in expected], (
+        daily.text
     )
+
     seoul = browser.submit(answer, "Compare costs", region="ap-northeast-2").says("Amazon MSK Express has no total")
-    check(len(seoul.page.one("svg", role="img").all("polyline")) == 5, "a choice without a total has no curve")
+    assert len(seoul.page.one("svg", role="img").all("polyline")) == 5, "a choice without a total has no curve"
+
     browser.submit(answer, "Compare costs", replicas="1").says(
         "fewer than 3 replicas", "survives the loss of a zone: Amazon MSK Express"
     )
     wrong = browser.submit(answer, "Compare costs", 400, zones="0").says("from 1 to 6")
-    check(wrong.page.one("input", name="zones")["aria-invalid"] == "true", "the field is marked")
-
-
-def run(suite):
-    suite.step("docs/how-to/operate/planning.md has the real output of `yeoul plan`", the_document_has_real_output)
-    suite.step("`yeoul plan` rejects nonsense", nonsense_names_its_flag)
-    with console_broker() as broker:
-        suite.step("`yeoul plan --prices` replaces the prices", own_prices_replace_the_built_in_prices, broker.home)
-        suite.step("`yeoul plan` measures a cluster", a_cluster_is_measured, broker)
-        suite.step("Plan draws each choice, and agrees with `yeoul plan`", the_page_agrees_with_its_command, broker)
+    assert wrong.page.one("input", name="zones")["aria-invalid"] == "true", "the field is marked"

@@ -15,12 +15,13 @@ from pathlib import Path
 from unittest.mock import patch
 from urllib.parse import urlencode
 
+import pytest
 from confluent_kafka import Producer
 
 from tests.harness.broker import yeoul_binary
-from tests.harness.checks import check, same, wait_until
-from tests.operations.console.web import SECONDS_MAX, Browser, basic, console_broker
-from tests.operations.security.guarded import Client, acl
+from tests.harness.checks import wait_until
+from tests.harness.console.web import SECONDS_MAX, Browser, basic, console_broker, wait_for_console
+from tests.harness.security.acls import Client, acl
 
 ENDLESS = "select sleep_ms(600000)"
 SECRET = "a secret of the broker"
@@ -49,10 +50,36 @@ def fill(broker, topic, values, partitions=1, **settings):
     )
     for number, value in enumerate(values):
         producer.produce(topic, json.dumps(value), f"k{number}", headers=[("h", "v")])
-    same(producer.flush(SECONDS_MAX), 0)
+    assert producer.flush(SECONDS_MAX) == 0
 
 
-def results(broker, admin):
+def private_environment(temporary):
+    """The variables of a broker that starts in this block."""
+    return patch.dict(os.environ, TMPDIR=str(temporary), SECRET=SECRET)
+
+
+@pytest.fixture(scope="module")
+def temporary():
+    """The broker's folder for temporary files."""
+    with tempfile.TemporaryDirectory(prefix="yeoul-queries-") as folder:
+        yield Path(folder)
+
+
+@pytest.fixture(scope="module")
+def broker(temporary):
+    with contextlib.ExitStack() as stack:
+        with private_environment(temporary):
+            broker = stack.enter_context(console_broker({"transaction.state.log.num.partitions": "1"}, has_logins=True))
+        (broker.home / "secret.csv").write_text(SECRET)
+        yield broker
+
+
+@pytest.fixture(scope="module")
+def admin(broker):
+    return Browser(broker, basic("admin"))
+
+
+def test_a_query_shows_its_rows_its_downloads_and_its_errors(broker, admin):
     fill(
         broker,
         "shop.new-orders",
@@ -65,19 +92,26 @@ def results(broker, admin):
     page = browser.submit(browser.get("/sql"), "Run query", q=query).says(
         "2 rows from 3,000 messages", "city VARCHAR total BIGINT note VARCHAR _partition INTEGER"
     )
-    same([heading["data-type"] for heading in page.page.all("th")], ["VARCHAR", "BIGINT", "HUGEINT", "VARCHAR"])
-    same(page.page.one("table").rows(), [["<b>", "1500", "2250000", "NULL"], ["서울", "1500", "2248500", "NULL"]])
+    assert [heading["data-type"] for heading in page.page.all("th")] == ["VARCHAR", "BIGINT", "HUGEINT", "VARCHAR"]
+    assert page.page.one("table").rows() == [["<b>", "1500", "2250000", "NULL"], ["서울", "1500", "2248500", "NULL"]]
+
     csv, parquet = (browser.get(link["href"]).body for link in page.page.all("a") if link.text.startswith("Download"))
-    same((csv.decode(), parquet[:4]), ("city,orders,sum(total),note\n<b>,1500,2250000,\n서울,1500,2248500,\n", b"PAR1"))
+    assert csv.decode() == "city,orders,sum(total),note\n<b>,1500,2250000,\n서울,1500,2248500,\n"
+    assert parquet[:4] == b"PAR1"
+
     formulas = admin.get("/api/v1/sql/download?" + urlencode({"q": """select '=1+1' as "@a", -1 as b, '+1,2' as c"""}))
-    same(formulas.body.decode(), """'@a,b,c\n'=1+1,-1,"'+1,2"\n""")
+    assert formulas.body.decode() == """'@a,b,c\n'=1+1,-1,"'+1,2"\n"""
+
     answer = admin.api(path("select _key, _headers[1].value from shop.new-orders order by total"))
-    same((len(answer["rows"]), answer["truncated"], answer["rows"][7]), (1000, True, ["k7", "v"]))
+    assert len(answer["rows"]) == 1000
+    assert answer["truncated"] is True
+    assert answer["rows"][7] == ["k7", "v"]
+
     browser.get(path("select nothing from shop.new-orders"), 400).says('Referenced column "nothing" not found')
     browser.get(path("selec 1"), 400).says('syntax error at or near "selec" (character 1)')
 
 
-def typed_columns(broker, admin):
+def test_a_topic_links_to_its_query_and_its_columns_have_duckdbs_types(broker, admin):
     fill(
         broker,
         "select",
@@ -92,106 +126,127 @@ def typed_columns(broker, admin):
     ).says("2 rows")
     answer = admin.api(path('from "select"'))
     # DuckDB quotes only some names of fields.
-    same(
-        *(
-            [(it["name"], it["type"].replace('"', "")) for it in part["columns"]]
-            for part in (answer["tables"][0], answer)
-        )
+    announced, returned = (
+        [(it["name"], it["type"].replace('"', "")) for it in part["columns"]] for part in (answer["tables"][0], answer)
     )
 
+    assert announced == returned
 
-def transactions(broker, admin):
+
+def test_a_query_sees_only_committed_transactions(broker, admin):
     fill(broker, "payments", [])
-    same(admin.api(path("from payments"))["rows"], [])
+    assert admin.api(path("from payments"))["rows"] == []
+
     producer = Producer({"bootstrap.servers": broker.bootstrap, "log_level": 0, "transactional.id": "payments"})
     producer.init_transactions(SECONDS_MAX)
+
     for number, end in enumerate(
         [producer.commit_transaction, producer.abort_transaction, producer.commit_transaction, None]
     ):
         producer.begin_transaction()
         producer.produce("payments", json.dumps({"n": number}))
         producer.flush(SECONDS_MAX)
-        end and end(SECONDS_MAX)
-    same(admin.api(path("select n from payments"))["rows"], [["0"], ["2"]])
+        if end:
+            end(SECONDS_MAX)
+
+    assert admin.api(path("select n from payments"))["rows"] == [["0"], ["2"]]
 
 
-def permissions(broker, admin):
+def test_a_query_has_the_permissions_of_its_viewer(broker):
+    fill(broker, "invoices", [{"n": 0}, {"n": 1}])
+    fill(broker, "shop.old-orders", [{"a": 1}])
     fill(broker, "hidden", [{"a": 1}])
     with Client(broker.port) as client:
-        client.set_acls(acl("alice", "READ", "TOPIC", "payments"), acl("alice", "DESCRIBE", "TOPIC", "shop.new-orders"))
+        client.set_acls(acl("alice", "READ", "TOPIC", "invoices"), acl("alice", "DESCRIBE", "TOPIC", "shop.old-orders"))
     alice = Browser(broker, basic("alice"))
-    same(alice.api(path("select count(*) from payments"))["rows"], [["2"]])
-    same(alice.api(path("show tables"))["rows"], [["payments"], ["shop.new-orders"]])
-    check(
-        "permission Read" in fails(alice, "from payments, shop.new-orders", 403),
-        "the error does not name the permission",
+    assert alice.api(path("select count(*) from invoices"))["rows"] == [["2"]]
+    assert alice.api(path("show tables"))["rows"] == [["invoices"], ["shop.old-orders"]]
+    assert "permission Read" in fails(alice, "from invoices, shop.old-orders", 403), (
+        "the error does not name the permission"
     )
-    same(fails(alice, "from hidden").replace("hidden", "absent"), fails(alice, "from absent"))
+    assert fails(alice, "from hidden").replace("hidden", "absent") == fails(alice, "from absent")
     Browser(broker).api(path("select 1"), status=401)
 
 
-def sandbox(broker, admin):
-    target = broker.home / "written.json"
-    for query, reason in {
-        f"from '{broker.home}/secret.csv'": "Permission Error",
-        f"from read_text('{broker.home}/secret.csv')": "read_text is not permitted",
-        "from 'http://127.0.0.1:1/a.csv'": "",
-        "select getenv('SECRET')": "disabled",
-        f"select (from (describe from system.main.Enable_Profiling(save_location = '{target}')) select 1)": "not permitted",
-        "from query('from enable_logging()')": "query is not permitted",
-        "select json_serialize_plan('select 1')": "json_serialize_plan is not permitted",
-        """select [system.main."JSON_Serialize_Plan"(q) for q in ['select 1']]""": "json_serialize_plan is not permitted",
-        "select ('select 1').json_serialize_sql()": "json_serialize_sql is not permitted",
-        "select json_deserialize_sql('{}')": "json_deserialize_sql is not permitted",
-        f"copy (select 1) to '{target}'": "single SELECT",
-        f"select 1; attach '{target}'": "single SELECT",
-        "install httpfs": "single SELECT",
-        f"select 1;\n.shell touch {target}\n": "syntax error",
-        f"select 1)) to '{target}'; --": "syntax error",
-    }.items():
-        message = fails(admin, query)
-        check(reason in message and SECRET not in message and not target.exists(), f"{query}: {message}")
+# {id: (query, a part of its error)}. HOME stands for the broker's folder.
+ESCAPES = {
+    "file": ("from 'HOME/secret.csv'", "Permission Error"),
+    "read-text": ("from read_text('HOME/secret.csv')", "read_text is not permitted"),
+    "http": ("from 'http://127.0.0.1:1/a.csv'", ""),
+    "getenv": ("select getenv('SECRET')", "disabled"),
+    "profiling": (
+        "select (from (describe from system.main.Enable_Profiling(save_location = 'HOME/written.json')) select 1)",
+        "not permitted",
+    ),
+    "inner-query": ("from query('from enable_logging()')", "query is not permitted"),
+    "plan": ("select json_serialize_plan('select 1')", "json_serialize_plan is not permitted"),
+    "quoted-plan": (
+        """select [system.main."JSON_Serialize_Plan"(q) for q in ['select 1']]""",
+        "json_serialize_plan is not permitted",
+    ),
+    "method": ("select ('select 1').json_serialize_sql()", "json_serialize_sql is not permitted"),
+    "deserialize": ("select json_deserialize_sql('{}')", "json_deserialize_sql is not permitted"),
+    "copy": ("copy (select 1) to 'HOME/written.json'", "single SELECT"),
+    "attach": ("select 1; attach 'HOME/written.json'", "single SELECT"),
+    "install": ("install httpfs", "single SELECT"),
+    "shell": ("select 1;\n.shell touch HOME/written.json\n", "syntax error"),
+    "parentheses": ("select 1)) to 'HOME/written.json'; --", "syntax error"),
+}
+
+
+@pytest.mark.parametrize(("query", "reason"), ESCAPES.values(), ids=ESCAPES)
+def test_a_query_reaches_no_file_no_network_and_no_shell(broker, admin, query, reason):
+    message = fails(admin, query.replace("HOME", str(broker.home)))
+
+    assert reason in message
+    assert SECRET not in message
+    assert not (broker.home / "written.json").exists()
+
+
+def test_the_settings_of_duckdb_are_locked(admin):
     settings = "select current_setting('lock_configuration'), current_setting('enable_external_access')"
-    same(admin.api(path(settings))["rows"], [["true", "false"]])
+    assert admin.api(path(settings))["rows"] == [["true", "false"]]
 
 
-def foreign_sites(broker, admin):
+def test_another_site_cannot_run_a_query(broker, admin):
     browser, query = Browser(broker).sign_in("admin"), "select 6 * 7000007"
     link, plain = {"Sec-Fetch-Site": "cross-site", "Sec-Fetch-Dest": "document"}, {"User-Agent": "Mozilla/5.0"}
+
     for headers in (link, plain, {**plain, "Referer": "http://example.com/"}):
         page = browser.request("GET", path(query), headers=headers).expect(200).says("comes from a link")
-        check(not page.page.all("table"), f"the query ran with {headers}")
+        assert not page.page.all("table"), f"the query ran with {headers}"
         for route in ("/api/v1/sql", "/api/v1/sql/download"):
             admin.request("GET", path(query, route), headers=headers).expect(403)
+
     browser.submit(page, "Run query", q=query).says("42000042")
     for headers in (
         {**plain, "Sec-Fetch-Site": "none"},
         {**plain, "Referer": f"http://127.0.0.1:{broker.http_port}/sql"},
     ):
         browser.request("GET", path(query), headers=headers).says("42000042")
+
     browser.get("/login?" + urlencode({"next": path(query)})).says("comes from a link")
 
 
-def large_message(broker, admin):
+def test_a_large_message_has_a_row_without_its_value_and_the_page_says_so(broker, admin):
     fill(
         broker,
         "uneven",
         [{"a": "x" * (5 << 20)}, {"a": "y"}],
         **{"compression.type": "zstd", "message.max.bytes": 10 << 20},
     )
-    same(admin.api(path("select _offset, a from uneven order by 1"))["rows"], [["0", None], ["1", "y"]])
+    assert admin.api(path("select _offset, a from uneven order by 1"))["rows"] == [["0", None], ["1", "y"]]
     Browser(broker).sign_in("admin").get(path("from uneven")).says("in topic uneven: 1.")
 
 
-def sizes(broker, admin):
-    check("Out of Memory" in fails(admin, "select length(repeat('x', 2000000000))"), "the memory has no limit")
+def test_memory_results_and_the_text_of_a_query_have_limits(admin):
+    assert "Out of Memory" in fails(admin, "select length(repeat('x', 2000000000))"), "the memory has no limit"
     wide = "select repeat('x', 2000), " + ", ".join(["repeat('y', 1000)"] * 20) + " from range(1000)"
     answer = admin.api(path(wide))
-    check(
-        answer["truncated"] and 0 < len(answer["rows"]) < 100 and answer["rows"][0][0] == "x" * 1000 + "…",
-        len(answer["rows"]),
-    )
-    check("larger than" in admin.api(path(wide, "/sql/download"), status=400)["message"], "the download has no limit")
+    assert answer["truncated"], len(answer["rows"])
+    assert 0 < len(answer["rows"]) < 100, len(answer["rows"])
+    assert answer["rows"][0][0] == "x" * 1000 + "…"
+    assert "larger than" in admin.api(path(wide, "/sql/download"), status=400)["message"], "the download has no limit"
     fails(admin, "select 1" + " " * 10_000)
 
 
@@ -214,18 +269,18 @@ def start_endless(broker, user, query=ENDLESS):
     return connection
 
 
-def concurrency(broker, admin, temporary):
+def test_the_broker_runs_two_queries_and_ends_those_whose_viewer_has_left(broker, admin, temporary):
     with start_endless(broker, "alice"), start_endless(broker, "bob"):
         wait_until(lambda: len(processes(temporary)) == 2, SECONDS_MAX, "both queries run")
-        check("You already" in fails(Browser(broker, basic("alice")), "select 1", 429), "a user runs two queries")
-        check("2 queries" in fails(admin, "select 1", 429), "the broker runs three queries")
+        assert "You already" in fails(Browser(broker, basic("alice")), "select 1", 429), "a user runs two queries"
+        assert "2 queries" in fails(admin, "select 1", 429), "the broker runs three queries"
         for folder in processes(temporary):
             files = [os.readlink(file) for file in (folder / "fd").iterdir()]
-            check(SECRET.encode() not in (folder / "environ").read_bytes(), "DuckDB has the broker's environment")
-            check(
-                not [file for file in files if "socket" in file or str(broker.data) in file],
-                f"DuckDB has the broker's files: {files}",
+            assert SECRET.encode() not in (folder / "environ").read_bytes(), "DuckDB has the broker's environment"
+            assert not [file for file in files if "socket" in file or str(broker.data) in file], (
+                f"DuckDB has the broker's files: {files}"
             )
+
     wait_until(
         lambda: not processes(temporary) and not os.listdir(temporary),
         20,
@@ -233,24 +288,28 @@ def concurrency(broker, admin, temporary):
     )
 
 
-def killed_broker(broker, temporary):
+def test_kill_9_of_the_broker_ends_its_queries_and_its_next_start_removes_their_files(broker, temporary):
     fill(broker, "copied", [{"n": 1}])
     with start_endless(broker, "admin", f"select ({ENDLESS}) from copied"):
         wait_until(lambda: list(temporary.glob("*/1.json")) and processes(temporary), SECONDS_MAX, "the query runs")
         broker.kill()
         wait_until(lambda: not processes(temporary), SECONDS_MAX, "DuckDB has ended")
-    check(os.listdir(temporary), "the query has left no files")
-    with patch.dict(os.environ, TMPDIR=str(temporary)):
-        broker.start()
+
+    assert os.listdir(temporary), "the query has left no files"
+
+    with private_environment(temporary):
+        wait_for_console(broker.start())
     wait_until(lambda: not os.listdir(temporary), SECONDS_MAX, "the start has removed the copied messages")
 
 
-def time_limit(broker, admin, temporary):
-    check("30 seconds" in fails(admin, ENDLESS), "the query has no time limit")
+@pytest.mark.nightly
+def test_a_query_ends_after_30_seconds(admin, temporary):
+    assert "30 seconds" in fails(admin, ENDLESS), "the query has no time limit"
     wait_until(lambda: not processes(temporary), SECONDS_MAX, "DuckDB has ended")
 
 
-def newest_messages(broker, admin):
+@pytest.mark.nightly
+def test_a_large_topic_contributes_its_newest_messages_and_the_page_says_so(broker, admin):
     fill(
         broker,
         "large",
@@ -266,22 +325,27 @@ def newest_messages(broker, admin):
     )
     answer = admin.api(path(query))
     (table,) = [table for table in answer["tables"] if not table["complete"]]
-    check(3000 < table["messages"] < 3200 and answer["rows"] == [[str(table["messages"])] * 2 + ["5999"]], answer)
+    assert 3000 < table["messages"] < 3200, answer
+    assert answer["rows"] == [[str(table["messages"])] * 2 + ["5999"]]
     Browser(broker).sign_in("admin").get(path(query)).says("only the newest", "yeoul sql")
 
 
-def without_duckdb(home):
-    with patch.dict(os.environ, PATH=home, HOME=home), console_broker({"yeoul.console.readonly": "true"}) as broker:
+def test_the_page_names_the_command_that_installs_duckdb_and_works_in_a_read_only_console(tmp_path):
+    with (
+        patch.dict(os.environ, PATH=str(tmp_path), HOME=str(tmp_path)),
+        console_broker({"yeoul.console.readonly": "true"}) as broker,
+    ):
         browser = Browser(broker)
         browser.get("/sql").says("curl https://install.duckdb.org | sh")
-        check("install.duckdb.org" in browser.api(path("select 1"), status=501)["command"], "the API names no command")
-        Path(home, "duckdb").symlink_to(Path(sys.executable).parent / "duckdb")
-        same(browser.api(path("select 1"))["rows"], [["1"]])
+        assert "install.duckdb.org" in browser.api(path("select 1"), status=501)["command"], "the API names no command"
+
+        (tmp_path / "duckdb").symlink_to(Path(sys.executable).parent / "duckdb")
+        assert browser.api(path("select 1"))["rows"] == [["1"]]
 
 
-def intruder(home):
+def test_native_code_in_duckdb_reaches_no_other_file_no_network_and_no_other_process(tmp_path):
     """A program that stands for native code in DuckDB. The unconfined run shows that its attempts can succeed, except for closed descriptors."""
-    folder = Path(home, "intruder")
+    folder = tmp_path / "intruder"
     folder.mkdir()
     (folder / "secret").write_text(SECRET)
     macros = [f'-DSECRET="{folder}/secret"', f"-DINHERITED={INHERITED}"]
@@ -290,19 +354,20 @@ def intruder(home):
     )
     (folder / "leaking").write_text(f'#!/bin/sh\nexec {yeoul_binary()} "$@" {INHERITED}<{folder}/secret\n')
     (folder / "leaking").chmod(0o755)
+
     with patch.dict(os.environ, PATH=f"{folder}:{os.environ['PATH']}", YEOUL=f"{folder}/leaking"):
         with console_broker() as broker:
-            same(fails(Browser(broker), "select 1"), "permitted: script result")
-            same((folder / "secret").read_text(), SECRET)
+            assert fails(Browser(broker), "select 1") == "permitted: script result"
+            assert (folder / "secret").read_text() == SECRET
             (folder / "duckdb").rename(folder / "native")
             (folder / "duckdb").write_text(f'#!/bin/sh\nexec {folder}/native "$@"\n')
             (folder / "duckdb").chmod(0o755)
-            check("not a native program" in fails(Browser(broker), "select 1", 503), "the broker runs a script")
+            assert "not a native program" in fails(Browser(broker), "select 1", 503), "the broker runs a script"
         with patch.dict(os.environ, YEOUL_SQL_UNCONFINED="true"), console_broker() as broker:
-            same(
-                fails(Browser(broker), "select 1").split()[1:],
-                "script result read list environment write truncate chmod create link tcp udp unix signal owner limits fork shared addresses thread".split(),
-            )
+            permitted = fails(Browser(broker), "select 1").split()[1:]
+            files = "script result read list environment write truncate chmod create link"
+            others = "tcp udp unix signal owner limits fork shared addresses thread"
+            assert permitted == files.split() + others.split()
 
 
 def hide_landlock():
@@ -316,51 +381,16 @@ def hide_landlock():
     ]
     code = ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *step) for step in steps))
     prctl, set_no_new_privs, set_seccomp = ctypes.CDLL(None).prctl, 38, 22
-    same(prctl(set_no_new_privs, *map(ctypes.c_ulong, (1, 0, 0, 0))), 0)
-    same(prctl(set_seccomp, ctypes.c_ulong(2), struct.pack("HP", len(steps), ctypes.addressof(code))), 0)
+    assert prctl(set_no_new_privs, *map(ctypes.c_ulong, (1, 0, 0, 0))) == 0
+    assert prctl(set_seccomp, ctypes.c_ulong(2), struct.pack("HP", len(steps), ctypes.addressof(code))) == 0
 
 
-def without_landlock():
+def test_without_landlock_the_broker_runs_no_query():
     def refuses():
         with console_broker() as broker:
             message = fails(Browser(broker), "select 1", 503)
-            check("Landlock" in message and "YEOUL_SQL_UNCONFINED=true" in message, message)
+            assert "Landlock" in message
+            assert "YEOUL_SQL_UNCONFINED=true" in message
 
     with ThreadPoolExecutor(1, initializer=hide_landlock) as thread:
         thread.submit(refuses).result()
-
-
-def run(suite):
-    with tempfile.TemporaryDirectory(prefix="yeoul-queries-") as home, contextlib.ExitStack() as stack:
-        temporary = Path(home, "temporary")
-        temporary.mkdir()
-        with patch.dict(os.environ, TMPDIR=str(temporary), SECRET=SECRET):
-            broker = stack.enter_context(console_broker({"transaction.state.log.num.partitions": "1"}, has_logins=True))
-        (broker.home / "secret.csv").write_text(SECRET)
-        admin = Browser(broker, basic("admin"))
-        suite.step("a query shows its rows, its downloads and its errors", results, broker, admin)
-        suite.step("a topic links to its query, and its columns have DuckDB's types", typed_columns, broker, admin)
-        suite.step("a query sees only committed transactions", transactions, broker, admin)
-        suite.step("a query has the permissions of its viewer", permissions, broker, admin)
-        suite.step("a query reaches no file, no network and no shell", sandbox, broker, admin)
-        suite.step("another site cannot run a query", foreign_sites, broker, admin)
-        suite.step("a large message has a row without its value, and the page says so", large_message, broker, admin)
-        suite.step("memory, results and the text of a query have limits", sizes, broker, admin)
-        suite.step(
-            "the broker runs two queries, and ends those whose viewer has left", concurrency, broker, admin, temporary
-        )
-        suite.nightly_step("a query ends after 30 seconds", time_limit, broker, admin, temporary)
-        suite.nightly_step(
-            "a large topic contributes its newest messages, and the page says so", newest_messages, broker, admin
-        )
-        suite.step(
-            "kill -9 of the broker ends its queries, and its next start removes their files",
-            killed_broker,
-            broker,
-            temporary,
-        )
-        suite.step("native code in DuckDB reaches no other file, no network and no other process", intruder, home)
-        suite.step("without Landlock, the broker runs no query", without_landlock)
-        suite.step(
-            "the page names the command that installs DuckDB, and works in a read-only console", without_duckdb, home
-        )

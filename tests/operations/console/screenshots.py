@@ -1,15 +1,19 @@
-"""Makes the pictures of docs/how-to/operate/console.md and of the demo: `tests/run console --only=screenshots`. It is not part of the suite."""
+"""Makes the pictures of docs/how-to/operate/console.md and of the demo: `tests/run console --only=screenshots`."""
 
 import subprocess
-import tempfile
+
+import pytest
 
 from tests.harness.broker import REPOSITORY
 from tests.harness.checks import wait_until
-from tests.operations.console.browsers import RUN_SECONDS_MAX, node, wait_for_rates
-from tests.operations.console.demo import running_demo
+from tests.harness.console.chromium import RUN_SECONDS_MAX, node
+from tests.harness.console.web import Browser, console_broker
+from tests.harness.demo import running_demo
+from tests.harness.security.acls import AUTHORIZER, DENY, PREFIXED, Client, acl
+from tests.operations.console.browsers import wait_for_rates
 from tests.operations.console.shop import Shop
-from tests.operations.console.web import Browser, console_broker
-from tests.operations.security.guarded import AUTHORIZER, DENY, PREFIXED, Client, acl
+
+pytestmark = pytest.mark.on_request
 
 FOLDER = REPOSITORY / "docs" / "images"
 # The demo measures every 5 seconds. These points show two waves of its traffic.
@@ -32,15 +36,18 @@ def save_pictures(broker, kind, points):
     )
     FOLDER.mkdir(exist_ok=True)
     subprocess.run(node("screenshots.mjs", broker, FOLDER, kind), check=True, timeout=RUN_SECONDS_MAX)
-    return str(FOLDER)
+    print(f"The pictures are in {FOLDER}.")
 
 
-def run(suite):
+def test_the_pictures_of_the_console_are_saved():
     with console_broker({"yeoul.cluster.name": "shop-seoul", **AUTHORIZER}) as broker, Client(broker.port) as client:
         client.set_acls(*ACLS)
         with Shop(broker):
             wait_for_rates(broker)
-            suite.step("screenshots: the pictures of the console are saved", save_pictures, broker, "console", 6)
-    with tempfile.TemporaryDirectory(prefix="yeoul-console-") as home, running_demo(home) as demo:
+            save_pictures(broker, "console", 6)
+
+
+def test_the_pictures_of_the_demo_are_saved(tmp_path):
+    with running_demo(tmp_path) as demo:
         demo.wait_for_situations()
-        suite.step("screenshots: the pictures of the demo are saved", save_pictures, demo, "demo", DEMO_POINTS)
+        save_pictures(demo, "demo", DEMO_POINTS)

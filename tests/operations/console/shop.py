@@ -10,8 +10,7 @@ from contextlib import closing
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 
-from tests.harness.checks import check
-from tests.operations.console.members import SECONDS_MAX, commit, form_group
+from tests.harness.console.members import SECONDS_MAX, commit, form_group
 
 HOUR_MS = 3_600_000
 LONG_TOPIC = "com.example.shop.warehouse.stock-movements.deduplicated-and-enriched.v2"
@@ -80,7 +79,7 @@ class Shop:
                 self.ends[topic, index] += 1
 
     def flush(self):
-        check(self.producer.flush(SECONDS_MAX) == 0, "the broker did not acknowledge all messages")
+        assert self.producer.flush(SECONDS_MAX) == 0, "the broker did not acknowledge all messages"
 
     def form_groups(self):
         def form(group, *clients):

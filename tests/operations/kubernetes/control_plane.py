@@ -3,14 +3,15 @@
 import json
 import os
 import ssl
-import subprocess
 import tempfile
 import urllib.error
 import urllib.request
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
+from unittest.mock import patch
 
 from tests.harness.checks import check, wait_until
+from tests.harness.logs import spawn_logged
 from tests.operations.kubernetes.programs import SECONDS_MAX, output
 
 # The address of all machines, on the bridge of the pods.
@@ -92,12 +93,14 @@ def control_plane():
             "ip",
             "-batch",
             "-",
-            text=f"link set lo up\nlink add name {BRIDGE} address 02:00:00:00:00:01 up type bridge\naddr add {MACHINE}/24 dev {BRIDGE}\n",
+            text=f"link add name {BRIDGE} address 02:00:00:00:00:01 up type bridge\naddr add {MACHINE}/24 dev {BRIDGE}\n",
         )
         output("openssl", "genrsa", "-out", folder / "key")
         for name, text in FILES.items():
             (folder / name).write_text(text)
-        os.environ.update(KUBECONFIG=str(folder / "config"), KUBECACHEDIR=str(folder / "cache"))
+        stack.enter_context(
+            patch.dict(os.environ, KUBECONFIG=str(folder / "config"), KUBECACHEDIR=str(folder / "cache"))
+        )
         start(stack, folder, SERVERS)
         wait_until(
             lambda: http(f"{SERVER}/readyz", headers={"Authorization": f"Bearer {TOKEN}"})[0] == 200,
@@ -112,8 +115,8 @@ def control_plane():
 
 def start(stack, folder, commands):
     for words in map(str.split, commands):
-        with open(folder / f"{words[0]}.log", "w") as log:
-            stack.callback(stack.enter_context(subprocess.Popen(words, cwd=folder, stdout=log, stderr=log)).kill)
+        server = stack.enter_context(spawn_logged(words, folder / f"{words[0]}.log", cwd=folder))
+        stack.callback(server.kill)
 
 
 def add_machines():

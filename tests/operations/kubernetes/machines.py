@@ -19,7 +19,8 @@ class Machines:
         self.before_start, self.ready_counts = lambda pod: None, []
         (folder / "hosts").touch()
         self.stopping = threading.Event()
-        self.loop = ThreadPoolExecutor(1).submit(self.run)
+        self.pool = ThreadPoolExecutor(1)
+        self.loop = self.pool.submit(self.run)
 
     def run(self):
         while not self.stopping.wait(0.3):
@@ -53,9 +54,8 @@ class Machines:
         """A pod gets its name only after its start, when the controller has listed it as an endpoint."""
         slices = api(f"/apis/discovery.k8s.io/v1/namespaces/{self.namespace}/endpointslices")["items"]
         lines, endpoints = ["127.0.0.1 localhost"], {}
-        for part, endpoint in [
-            (part, one) for part in slices for one in part["endpoints"] or [] if one["conditions"]["ready"]
-        ]:
+        ready = [(part, one) for part in slices for one in part["endpoints"] or [] if one["conditions"]["ready"]]
+        for part, endpoint in ready:
             service, ip = part["metadata"]["labels"]["kubernetes.io/service-name"], endpoint["addresses"][0]
             endpoints.setdefault(service, []).append((ip, part["ports"][0]["port"]))
             lines.append(
@@ -87,7 +87,7 @@ class Machines:
 
     def close(self):
         self.stopping.set()
-        self.loop.exception()
+        self.pool.shutdown()
         for listener in self.listeners.values():
             listener.shutdown(socket.SHUT_RDWR)
         for pod in self.pods.values():

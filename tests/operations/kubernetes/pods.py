@@ -13,7 +13,7 @@ import time
 from datetime import UTC, datetime
 
 from tests.harness.broker import REPOSITORY, yeoul_binary
-from tests.harness.checks import check
+from tests.harness.logs import spawn_logged
 from tests.operations.kubernetes.control_plane import BRIDGE, MACHINE, api, http
 from tests.operations.kubernetes.programs import output
 
@@ -40,7 +40,7 @@ class Pod:
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
         )
-        check(self.sandbox.stdout.readline(), "the mounts failed")
+        assert self.sandbox.stdout.readline(), "the mounts failed"
         output(
             *f"ip link add name pod{self.number} up master {BRIDGE} type veth peer name eth0 netns {self.sandbox.pid}".split()
         )
@@ -132,10 +132,7 @@ class Pod:
             re.sub(r"\$\((\w+)\)", lambda found: self.variables[found[1]], word)
             for word in self.container["command"] + self.container.get("args", [])
         ]
-        with open(self.log, "a") as log:
-            self.process = subprocess.Popen(
-                [*self.inside(), *words], env=self.variables, stdin=subprocess.DEVNULL, stdout=log, stderr=log
-            )
+        self.process = spawn_logged([*self.inside(), *words], self.log, env=self.variables)
         self.started_at = time.monotonic()
         self.failures.clear()
         self.report(False)
@@ -180,9 +177,8 @@ class Pod:
             self.process.send_signal(self.stop_signal)
         if self.process.poll() is not None:
             return True
-        check(
-            time.monotonic() < self.stopped_at + self.spec["terminationGracePeriodSeconds"],
-            f"{self.name} has exceeded its grace period",
+        assert time.monotonic() < self.stopped_at + self.spec["terminationGracePeriodSeconds"], (
+            f"{self.name} has exceeded its grace period"
         )
         return False
 

@@ -24,9 +24,12 @@ def helm(*words, values):
 
 
 def refused(reason, action, *arguments, **options):
-    """Fails unless the action fails with these words."""
+    """Fails unless the action fails with these words.
+
+    The actions use `check`, because the message of an `assert` would also have the words of their arguments.
+    """
     try:
         action(*arguments, **options)
-    except Failure as failure:
+    except AssertionError as failure:
         return check(reason in str(failure), f"expected `{reason}`, but {failure}")
     raise Failure(f"{arguments} {options} succeeded instead of `{reason}`")

@@ -3,8 +3,16 @@
 from collections import Counter
 from itertools import pairwise
 
+import pytest
+
 from tests.harness.checks import check
 from tests.operations.kubernetes.programs import refused
+
+pytestmark = pytest.mark.area("records", "rendering")
+
+# The records with which the tests prove the comparison.
+FIRST, SECOND, THIRD = (0, 0, 10), (0, 1, 11), (0, 2, 12)
+ACKNOWLEDGED = {FIRST, (0, None, 11), THIRD}
 
 
 def check_records(acknowledged, read):
@@ -27,16 +35,19 @@ def check_records(acknowledged, read):
     check(not swapped, f"(partition, offset, number): out of order {swapped}")
 
 
-def anomalies():
-    """the comparison finds a lost, repeated, moved or reordered record, also if its acknowledgement has no offset"""
-    first, second, third = (0, 0, 10), (0, 1, 11), (0, 2, 12)
-    acknowledged = {first, (0, None, 11), third}
-    check_records(acknowledged, [first, second, third])
-    for reason, read in [
-        ("lost [(0, 2, 12)]", [first, second]),
-        ("lost [(0, None, 11)]", [first, third]),
-        ("unexpected [(0, None, 11)]", [first, second, third, (0, 3, 11)]),
-        ("unexpected [(0, 3, 12)]", [first, second, (0, 3, 12)]),
-        ("out of order", [first, third, (0, 3, 11)]),
-    ]:
-        refused(reason, check_records, acknowledged, read)
+def test_the_comparison_accepts_an_acknowledgement_without_an_offset():
+    check_records(ACKNOWLEDGED, [FIRST, SECOND, THIRD])
+
+
+@pytest.mark.parametrize(
+    ("reason", "read"),
+    [
+        pytest.param("lost [(0, 2, 12)]", [FIRST, SECOND], id="lost"),
+        pytest.param("lost [(0, None, 11)]", [FIRST, THIRD], id="lost-without-offset"),
+        pytest.param("unexpected [(0, None, 11)]", [FIRST, SECOND, THIRD, (0, 3, 11)], id="repeated"),
+        pytest.param("unexpected [(0, 3, 12)]", [FIRST, SECOND, (0, 3, 12)], id="moved"),
+        pytest.param("out of order", [FIRST, THIRD, (0, 3, 11)], id="reordered"),
+    ],
+)
+def test_the_comparison_finds_a_wrong_record(reason, read):
+    refused(reason, check_records, ACKNOWLEDGED, read)

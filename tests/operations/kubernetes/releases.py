@@ -7,7 +7,7 @@ from contextlib import contextmanager
 
 from confluent_kafka import Producer
 
-from tests.harness.checks import same, wait_until
+from tests.harness.checks import wait_until
 from tests.harness.isolation import read_committed
 from tests.operations.kubernetes.control_plane import MACHINE, api, http
 from tests.operations.kubernetes.machines import Machines
@@ -146,7 +146,8 @@ class Release:
             number = next(self.numbers)
             producer.produce(TOPIC, b"%0200d" % number, partition=number % PARTITIONS, on_delivery=note)
             producer.poll(0)
-        same((producer.flush(SECONDS_MAX), errors), (0, []))
+        assert producer.flush(SECONDS_MAX) == 0
+        assert errors == []
 
     def verify(self):
         check_records(self.acknowledged, list(map(identity, read_committed("", TOPIC, PARTITIONS, self.client()))))

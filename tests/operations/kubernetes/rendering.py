@@ -3,12 +3,13 @@
 import re
 import tomllib
 
+import pytest
 import yaml
 
 from tests.harness.broker import REPOSITORY
-from tests.harness.checks import check, same
 from tests.operations.kubernetes.programs import CHART, helm, refused
 
+BOTH = "broker,controller"
 SECURED = {"tls": {"secretName": "tls"}, "auth": {"secretName": "logins", "users": ["shop"]}}
 
 
@@ -29,102 +30,108 @@ def pod(**values):
     return rendered(**values)["StatefulSet/yeoul"]["spec"]["template"]
 
 
-def versions():
-    """the chart passes `helm lint`, and has the version of the program"""
+def test_the_chart_passes_helm_lint_and_has_the_version_of_the_program():
     helm("lint", "--strict", values={})
     version = tomllib.loads((REPOSITORY / "Cargo.toml").read_text())["workspace"]["package"]["version"]
     chart = yaml.safe_load((CHART / "Chart.yaml").read_text())
-    same(
-        [chart["version"], chart["appVersion"], pod()["spec"]["containers"][0]["image"]],
-        [version, version, f"yeoul:{version}"],
-    )
+
+    assert chart["version"] == version
+    assert chart["appVersion"] == version
+    assert pod()["spec"]["containers"][0]["image"] == f"yeoul:{version}"
 
 
-def shapes():
-    """the number of brokers decides the roles, the voters and the replicas"""
-    both = "broker,controller"
-    for values, roles, replicas in [
-        ({"brokers": 1}, [both], ("1", "1")),
-        ({"brokers": 2}, [both, both, "witness"], ("2", "2")),
-        ({"brokers": 4}, [both] * 3 + ["broker"], ("3", "2")),
-        ({"brokers": 5, "controllers": 5}, [both] * 5, ("3", "2")),
-    ]:
-        objects = rendered(**values)
-        same([node["process.roles"] for node in nodes(objects)], roles)
-        same({(node["default.replication.factor"], node["min.insync.replicas"]) for node in nodes(objects)}, {replicas})
-        voters = objects["ConfigMap/yeoul-identity"]["data"]["VOTERS"]
-        same(voters.count("@"), len(roles) - roles.count("broker"))
+@pytest.mark.parametrize(
+    ("values", "roles", "replicas"),
+    [
+        ({"brokers": 1}, [BOTH], ("1", "1")),
+        ({"brokers": 2}, [BOTH, BOTH, "witness"], ("2", "2")),
+        ({"brokers": 4}, [BOTH] * 3 + ["broker"], ("3", "2")),
+        ({"brokers": 5, "controllers": 5}, [BOTH] * 5, ("3", "2")),
+    ],
+    ids=["one", "two", "four", "five"],
+)
+def test_the_number_of_brokers_decides_the_roles_the_voters_and_the_replicas(values, roles, replicas):
+    objects = rendered(**values)
+    assert [node["process.roles"] for node in nodes(objects)] == roles
+
+    copies = {(node["default.replication.factor"], node["min.insync.replicas"]) for node in nodes(objects)}
+    assert copies == {replicas}
+
+    voters = objects["ConfigMap/yeoul-identity"]["data"]["VOTERS"]
+    assert voters.count("@") == len(roles) - roles.count("broker")
 
 
-def stable():
-    """each rendering gives the same objects, and another namespace has another cluster id"""
+def test_each_rendering_gives_the_same_objects_and_another_namespace_has_another_cluster_id():
     first, second, other = rendered(**SECURED), rendered(**SECURED), rendered("other")
-    same(first, second)
-    same(len({objects["ConfigMap/yeoul-identity"]["data"]["CLUSTER_ID"] for objects in (first, other)}), 2)
+    assert first == second
+    assert len({objects["ConfigMap/yeoul-identity"]["data"]["CLUSTER_ID"] for objects in (first, other)}) == 2
 
 
-def restarts():
-    """a changed setting restarts the pods, and a further broker does not"""
+def test_a_changed_setting_restarts_the_pods_and_a_further_broker_does_not():
     before = pod()
-    same(pod(brokers=4), before)
+    assert pod(brokers=4) == before
     for values in [{"settings": {"num.partitions": 2}}, {"schemaRegistry": {"enabled": False}}, {"brokers": 2}]:
-        check(pod(**values) != before, f"{values} restarts no pod")
+        assert pod(**values) != before, f"{values} restarts no pod"
 
 
-def settings():
-    """settings keep large numbers, quotes and backslashes, and replace the defaults"""
+def test_settings_keep_large_numbers_quotes_and_backslashes_and_replace_the_defaults():
     node = nodes(rendered(settings={"log.retention.bytes": 10**12, "min.insync.replicas": 3, "a": 'b\\c="d"'}))[0]
-    same([node["log.retention.bytes"], node["min.insync.replicas"], node["a"]], ["1000000000000", "3", r"b\\c=\"d\""])
+
+    assert node["log.retention.bytes"] == "1000000000000"
+    assert node["min.insync.replicas"] == "3"
+    assert node["a"] == r"b\\c=\"d\""
 
 
-def super_users():
-    """further super users do not lock out the nodes"""
-    same(
-        nodes(rendered(**SECURED, settings={"super.users": "User:shop"}))[0]["super.users"],
-        "User:admin;User:node;User:shop",
-    )
+def test_further_super_users_do_not_lock_out_the_nodes():
+    node = nodes(rendered(**SECURED, settings={"super.users": "User:shop"}))[0]
+
+    assert node["super.users"] == "User:admin;User:node;User:shop"
 
 
-def ports():
-    """other pods cannot reach the ports between nodes, and Prometheus finds each pod once"""
+def test_other_pods_cannot_reach_the_ports_between_nodes_and_prometheus_finds_each_pod_once():
     objects = rendered(**SECURED, metrics={"serviceMonitor": {"enabled": True, "secretName": "prometheus"}})
     rules = objects["NetworkPolicy/yeoul"]["spec"]["ingress"]
-    same({port["port"] for rule in rules if "from" not in rule for port in rule["ports"]}, {9092, 9094, 9095, 8081})
+    assert {port["port"] for rule in rules if "from" not in rule for port in rule["ports"]} == {9092, 9094, 9095, 8081}
+
     (endpoint,) = objects["ServiceMonitor/yeoul"]["spec"]["endpoints"]
-    same((endpoint["scheme"], endpoint["basicAuth"]["password"]["name"]), ("https", "prometheus"))
+    assert endpoint["scheme"] == "https"
+    assert endpoint["basicAuth"]["password"]["name"] == "prometheus"
+
     scraped = [
         name
         for name, found in objects.items()
         for port in found.get("spec", {}).get("ports", [])
         if port["name"] == endpoint["port"]
     ]
-    same(scraped, ["Service/yeoul-nodes"])
+    assert scraped == ["Service/yeoul-nodes"]
 
 
-def lake():
-    """the lake's pods are no nodes, get only their own password and key, and serve other pods only with TLS and logins"""
+def test_the_lakes_pods_get_only_their_own_secrets():
+    """The lake's pods are no nodes, get only their own password and key, and serve other pods only with TLS and logins."""
     values = {"enabled": True, "location": "s3://bucket/lake", "user": "shop"}
     charts = rendered(lake=values), rendered(lake=values | {"tlsSecretName": "own"}, **SECURED)
     plain, secured = (chart["StatefulSet/yeoul-lake"]["spec"]["template"] for chart in charts)
-    same(
-        [it["secret"] for it in secured["spec"]["volumes"][2:-1]],
-        [{"secretName": "tls", "items": [{"key": "ca.crt", "path": "ca.crt"}]}, {"secretName": "own"}],
-    )
+    assert [it["secret"] for it in secured["spec"]["volumes"][2:-1]] == [
+        {"secretName": "tls", "items": [{"key": "ca.crt", "path": "ca.crt"}]},
+        {"secretName": "own"},
+    ]
+
     mounts = {it["name"]: it["mountPath"] for it in secured["spec"]["containers"][0]["volumeMounts"]}
-    check(
-        f"location={mounts['lake-tls']}\n" in charts[1]["ConfigMap/yeoul-lake"]["data"]["listener.properties"], mounts
+    assert f"location={mounts['lake-tls']}\n" in charts[1]["ConfigMap/yeoul-lake"]["data"]["listener.properties"], (
+        mounts
     )
+
     for name, more in ("", SECURED), ("tls", SECURED), ("own", {}):
         refused("lake.tlsSecretName", rendered, lake=values | {"tlsSecretName": name}, **more)
-    same(["--listen=0.0.0.0:8181" in it["spec"]["containers"][0]["args"] for it in (plain, secured)], [False, True])
-    same(secured["metadata"]["labels"]["app.kubernetes.io/name"], "yeoul-lake")
-    same(secured["spec"]["volumes"][-1]["secret"]["items"], [{"key": "shop", "path": "shop"}])
+    assert ["--listen=0.0.0.0:8181" in it["spec"]["containers"][0]["args"] for it in (plain, secured)] == [False, True]
+    assert secured["metadata"]["labels"]["app.kubernetes.io/name"] == "yeoul-lake"
+    assert secured["spec"]["volumes"][-1]["secret"]["items"] == [{"key": "shop", "path": "shop"}]
     refused("lake.location", rendered, lake={"enabled": True})
 
 
-def mistakes():
-    """the chart refuses values that cannot work, and names the remedy"""
-    for reason, values in [
+@pytest.mark.parametrize(
+    ("reason", "values"),
+    [
         ("replicas", {"replicas": 3}),
         ("Raise brokers", {"controllers": 5}),
         ("Complete zones.racks", {"zones": {"racks": ["a"]}}),
@@ -135,19 +142,16 @@ def mistakes():
         ("Remove it from extraEnv", {"extraEnv": [{"name": "KAFKA_CFG_NODE_ID", "value": "1"}]}),
         ("image.tag", {"image": {"repository": "example.com:5000/yeoul:1"}}),
         ("external.hosts", SECURED | {"external": {"type": "LoadBalancer", "hosts": ["a", "a", "b"]}}),
-    ]:
-        refused(reason, rendered, **values)
+    ],
+)
+def test_the_chart_refuses_values_that_cannot_work_and_names_the_remedy(reason, values):
+    refused(reason, rendered, **values)
 
 
-def page():
-    """the chart accepts the values of docs/how-to/operate/kubernetes.md"""
+def test_the_chart_accepts_the_values_of_its_document():
+    """The chart accepts the values of docs/how-to/operate/kubernetes.md."""
     examples = re.findall(r"```yaml\n(.*?)```", (REPOSITORY / "docs/how-to/operate/kubernetes.md").read_text(), re.S)
     values = [example for example in map(yaml.safe_load, examples) if "kind" not in example]
-    check(values, "the page has no values")
+    assert values, "the page has no values"
     for example in values:
         rendered(**example)
-
-
-def run(suite):
-    for rule in (versions, shapes, stable, restarts, settings, super_users, ports, lake, mistakes, page):
-        suite.step(rule.__doc__, rule)

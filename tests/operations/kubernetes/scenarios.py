@@ -1,28 +1,31 @@
-"""What happens to an installed chart. Each area installs one release, and runs its steps in order."""
+"""What happens to an installed chart. Each test installs one release, and calls its steps in order."""
 
 import base64
 import re
 import signal
 import ssl
-from contextlib import closing
+from contextlib import ExitStack, closing
 
+import pytest
 from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient
 
-from tests.harness.checks import check, same
-from tests.operations.kubernetes.control_plane import MACHINE, ZONES, api
+from tests.harness.network import private_network
+from tests.operations.kubernetes.control_plane import MACHINE, ZONES, api, control_plane
 from tests.operations.kubernetes.programs import SECONDS_MAX, helm, output, refused
 from tests.operations.kubernetes.releases import BALANCERS, PARTITIONS, PASSWORDS, TOPIC, Release
 from tests.operations.kubernetes.rendering import SECURED
+
+pytestmark = pytest.mark.nightly
 
 ADMIN = {"Authorization": "Basic " + base64.b64encode(f"admin:{PASSWORDS['admin']}".encode()).decode()}
 
 
 def start(release):
-    """all pods start without a crash, and the command of the notes works"""
+    """All pods start without a crash, and the command of the notes works."""
     notes = release.upgrade()
     release.wait()
-    same({pod.crashes for pod in release.machines.pods.values()}, {0})
+    assert {pod.crashes for pod in release.machines.pods.values()} == {0}
     release.yeoul(f"topics --create --topic {TOPIC} --partitions {PARTITIONS}")
     if release.needs_login():
         release.yeoul(f"acls --add --allow-principal User:shop --producer --consumer --topic {TOPIC} --group unused")
@@ -30,69 +33,66 @@ def start(release):
 
 
 def bootstrap(release):
-    """a client can begin at each pod of the service"""
+    """A client can begin at each pod of the service."""
     release.yeoul("topics --create --topic greetings")
     for name in release.machines.pods:
         host = f"{name}.yeoul-nodes"
         release.yeoul("produce --topic greetings", host, text=name)
-        same(
-            release.yeoul("consume --topic greetings --group readers --from-beginning --max-messages 1", host).strip(),
-            name,
-        )
+        read = release.yeoul("consume --topic greetings --group readers --from-beginning --max-messages 1", host)
+        assert read.strip() == name
         release.yeoul("status --wait", host)
 
 
 def http_ports(release):
-    """the metrics, the registry and the console answer, and ask for a login if the release has users"""
+    """The metrics, the registry and the console answer, and ask for a login if the release has users."""
     has_users = "secretName" in release.values["auth"]
     headers = ADMIN if has_users else {}
-    check(f'topic="{TOPIC}"' in release.get(0, "/metrics", headers=headers)[1], "the metrics lack the topic")
-    same({release.get(number, "/metrics", headers=headers)[0] for number in range(len(release.machines.pods))}, {200})
-    same(release.get(0, "/subjects", 8081, headers=headers)[0], 200)
-    same(release.get(0, "/subjects", 8081)[0], 401 if release.needs_login() else 200)
+    assert f'topic="{TOPIC}"' in release.get(0, "/metrics", headers=headers)[1], "the metrics lack the topic"
+    for number in range(len(release.machines.pods)):
+        assert release.get(number, "/metrics", headers=headers)[0] == 200
+    assert release.get(0, "/subjects", 8081, headers=headers)[0] == 200
+    assert release.get(0, "/subjects", 8081)[0] == (401 if release.needs_login() else 200)
     if has_users:
-        same([release.get(0, "/api/v1/topics", headers=sent)[0] for sent in (ADMIN, {})], [200, 401])
+        assert [release.get(0, "/api/v1/topics", headers=sent)[0] for sent in (ADMIN, {})] == [200, 401]
 
 
 def page(release):
-    """the first commands of the page need no address"""
+    """The first commands of the page need no address."""
     pod = release.pod(0)
-    same(pod.execute(*"yeoul topics --create --topic page".split()), "Created topic page.\n")
+    assert pod.execute(*"yeoul topics --create --topic page".split()) == "Created topic page.\n"
     pod.execute(*"yeoul produce --topic page".split(), text="first\n")
-    same(pod.execute(*"yeoul consume --topic page --from-beginning --max-messages 1".split()), "first\n")
+    assert pod.execute(*"yeoul consume --topic page --from-beginning --max-messages 1".split()) == "first\n"
     for line in ("status --wait", "cluster list-endpoints", "rebalance --sample-seconds 1"):
         pod.execute("yeoul", *line.split())
 
 
 def rollback(release):
-    """a wrong setting stops only one pod, and `helm rollback` repairs it"""
+    """A wrong setting stops only one pod, and `helm rollback` repairs it."""
     others = [release.pod(0), release.pod(1)]
     with release.load():
         release.upgrade(settings={"num.partitions": "many"})
         release.until(lambda: release.pod(2).crashes, "the node rejects the setting")
         output("helm", "rollback", "yeoul", "-n", release.namespace)
         release.wait()
-    same([release.pod(0), release.pod(1)], others)
+    assert [release.pod(0), release.pod(1)] == others
 
 
 def racks(release):
-    """each broker has another zone as its rack"""
+    """Each broker has another zone as its rack."""
     admin = AdminClient(release.client())
-    same(
-        sorted(node.rack for node in admin.describe_cluster().result(SECONDS_MAX).nodes),
-        ZONES[: release.values["brokers"]],
-    )
+    nodes = admin.describe_cluster().result(SECONDS_MAX).nodes
+    assert sorted(node.rack for node in nodes) == ZONES[: release.values["brokers"]]
 
 
 def restart(release):
-    """a restart of all pods at once keeps each record"""
+    """A restart of all pods at once keeps each record."""
     with release.load():
         release.kubectl("delete", "pod", "--all")
         release.wait()
 
 
 def rolling(release):
-    """a rolling restart under load stops one pod at a time, and waits for a broker that cannot copy"""
+    """A rolling restart under load stops one pod at a time, and waits for a broker that cannot copy."""
     machines, last, rule = release.machines, release.pod(0), "ipproto tcp dport 9091 prohibit"
     old = release.pod(1)
     with release.load():
@@ -104,12 +104,13 @@ def rolling(release):
             "the new broker 1 serves clients",
         )
         check_waits(release, release.pod(1))
-        check(last.stopped_at is None, "the rolling restart has stopped the next pod")
+        assert last.stopped_at is None, "the rolling restart has stopped the next pod"
         machines.before_start = lambda pod: None
         release.pod(1).configure_network(f"rule del {rule}")
         release.wait()
-    same((set(machines.ready_counts), last.process.returncode), ({2}, 0))
-    return release.summary()
+    assert set(machines.ready_counts) == {2}
+    assert last.process.returncode == 0
+    print(release.summary())
 
 
 def check_waits(release, pod):
@@ -117,8 +118,8 @@ def check_waits(release, pod):
     release.until(
         lambda: pod.is_ready or pod.failures.get("readinessProbe", 0) > failures + 1, "two further probes end"
     )
-    check(not pod.is_ready, "a broker is ready before its replicas are in sync")
-    same(len(release.machines.endpoints["yeoul"]), 2)
+    assert not pod.is_ready, "a broker is ready before its replicas are in sync"
+    assert len(release.machines.endpoints["yeoul"]) == 2
     eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": "yeoul-0"}}
     refused("disruption budget", api, f"{pod.path}/pods/yeoul-0/eviction", "POST", eviction)
     release.wait_for_writes()
@@ -131,20 +132,20 @@ def lose_volumes(release, *numbers):
     for pod in pods:
         pod.stop_signal = signal.SIGKILL
     release.kubectl("delete", "pod", *(pod.name for pod in pods))
-    check(all(release.pod(number).volumes()["data"] not in before for number in numbers), "a pod has its old volume")
+    assert all(release.pod(number).volumes()["data"] not in before for number in numbers), "a pod has its old volume"
 
 
 def lost_volume(release):
-    """each pod in turn is killed under load and returns with an empty volume, and no record is lost"""
+    """Each pod in turn is killed under load and returns with an empty volume, and no record is lost."""
     with release.load():
         for number in (0, 2, 1):
             lose_volumes(release, number)
             release.wait()
-    return release.summary()
+    print(release.summary())
 
 
 def lost_while_away(release):
-    """a broker loses its volume while another broker is away, and the third pod has the newest records"""
+    """A broker loses its volume while another broker is away, and the third pod has the newest records."""
     rules = [f"ipproto tcp {side} 9091-9093 prohibit" for side in ("sport", "dport")]
     with release.load():
         release.machines.before_start = lambda pod: pod.configure_network(
@@ -157,22 +158,22 @@ def lost_while_away(release):
         lose_volumes(release, 0)
         away.configure_network("\n".join(f"rule del {rule}" for rule in rules))
         release.wait()
-    return release.summary()
+    print(release.summary())
 
 
 def lost_majority(release):
-    """two pods with empty volumes start no second cluster, and stay live"""
+    """Two pods with empty volumes start no second cluster, and stay live."""
     lose_volumes(release, 0, 1)
     pods = [release.pod(0), release.pod(1)]
     release.until(
         lambda: all(pod.is_ready or pod.failures.get("readinessProbe", 0) > 6 for pod in pods),
         "several elections could have ended",
     )
-    same([(pod.is_ready, pod.crashes, pod.failures["livenessProbe"]) for pod in pods], [(False, 0, 0)] * 2)
+    assert [(pod.is_ready, pod.crashes, pod.failures["livenessProbe"]) for pod in pods] == [(False, 0, 0)] * 2
 
 
 def recovery(release):
-    """the steps of the page recover all records from the last volume"""
+    """The steps of the page recover all records from the last volume."""
     release.upgrade(maintenance=True)
     release.wait()
     release.pod(2).execute(
@@ -188,13 +189,13 @@ def restart_together(release, **values):
 
 
 def console_later(release):
-    """a running cluster gets passwords with the command of the notes"""
+    """A running cluster gets passwords with the command of the notes."""
     restart_together(release, auth={"secretName": "logins", "allowAnonymous": True})
     http_ports(release)
 
 
 def scaling(release):
-    """a fourth broker joins without a restart of the others, and leaves only after it is drained"""
+    """A fourth broker joins without a restart of the others, and leaves only after it is drained."""
     before = release.machines.pods
     with release.load():
         release.upgrade(brokers=4)
@@ -206,13 +207,13 @@ def scaling(release):
         release.upgrade(brokers=3, drainedBrokers=[3])
         release.wait()
         release.yeoul("rebalance --remove 3 --execute --sample-seconds 1")
-    same(release.machines.pods, before)
+    assert release.machines.pods == before
     refused("would become a witness", release.upgrade, brokers=2)
     refused("data-yeoul-3 can still have replicas", release.upgrade, drainedBrokers=[])
 
 
 def third_broker(release):
-    """the witness becomes the third broker under load"""
+    """The witness becomes the third broker under load."""
     with release.load():
         release.upgrade(brokers=3)
         release.machines.expose()
@@ -223,7 +224,7 @@ def third_broker(release):
 
 
 def fixed_voters(release):
-    """the records and the voters outlast `helm uninstall`, and neither Helm nor kubectl changes the voters"""
+    """The records and the voters outlast `helm uninstall`, and neither Helm nor kubectl changes the voters."""
     output("helm", "uninstall", "yeoul", "-n", release.namespace)
     release.until(lambda: not release.machines.pods, "the pods end")
     refused("a change can lose records", release.upgrade, brokers=3)
@@ -237,7 +238,7 @@ def fixed_voters(release):
 
 
 def foreign_variables(release):
-    """the variables of another chart do not move the logs off the volume"""
+    """The variables of another chart do not move the logs off the volume."""
     release.kubectl(
         "create",
         "configmap",
@@ -251,7 +252,7 @@ def foreign_variables(release):
 
 
 def full_volume(release):
-    """a node with a full volume stays in the service, so that a client can delete a topic"""
+    """A node with a full volume stays in the service, so that a client can delete a topic."""
 
     def shrink(pod):
         output(
@@ -278,12 +279,12 @@ def full_volume(release):
         lambda: producer.produce("large", bytes(900_000)) or release.get(0, "/health/ready")[0] == 503,
         "the node rejects records",
     )
-    same(release.get(0, "/health/caught-up")[0], 200)
+    assert release.get(0, "/health/caught-up")[0] == 200
     release.yeoul("topics --delete --topic large")
 
 
 def wrong_passwords(release):
-    """Helm refuses a password that is missing, or that a node would misread"""
+    """Helm refuses a password that is missing, or that a node would misread."""
     for password in (None, "", "from-echo\n", 'a"b', "a\\b"):
         api(
             f"{release.machines.path}/secrets/logins",
@@ -294,19 +295,19 @@ def wrong_passwords(release):
 
 
 def forgotten_values(release):
-    """Helm refuses an upgrade that turns the logins off by accident"""
+    """Helm refuses an upgrade that turns the logins off by accident."""
     refused("turn the logins off", release.upgrade, auth={}, external={})
 
 
 def only_volume(release):
-    """a single node starts empty after the loss of its volume"""
+    """A single node starts empty after the loss of its volume."""
     lose_volumes(release, 0)
     release.wait()
-    check(TOPIC not in release.yeoul("topics --list"), "the topic still exists")
+    assert TOPIC not in release.yeoul("topics --list"), "the topic still exists"
 
 
 def renewal(release):
-    """the nodes use a renewed certificate without a restart"""
+    """The nodes use a renewed certificate without a restart."""
     files, pods = release.new_certificate(), release.machines.pods.values()
     api(f"{release.machines.path}/secrets/tls", "PATCH", {"stringData": files})
     for pod in pods:
@@ -324,29 +325,109 @@ LAPTOP = {
     "nodeSelector": {"kubernetes.io/hostname": "laptop"},
     "tolerations": [{"key": "laptop", "operator": "Exists"}],
 }
-AREAS = {
-    "laptop": (OPEN | LAPTOP, [page, rollback]),
-    "single": (OPEN | {"brokers": 1}, [restart, fixed_voters, foreign_variables, only_volume, full_volume]),
-    "secured-single": (BALANCED | {"brokers": 1}, [restart, forgotten_values, wrong_passwords]),
-    "three": (
-        OPEN | {"brokers": 3},
-        [racks, rolling, lost_volume, lost_while_away, scaling, console_later, lost_majority, recovery, lost_volume],
-    ),
-    "secured-three": (BALANCED | {"brokers": 3}, [renewal, rolling, lost_volume, restart]),
-    "witness": (
-        ENCRYPTED | {"brokers": 2, "zones": {"racks": ZONES}},
-        [racks, rolling, lost_volume, lost_while_away, restart, third_broker],
-    ),
-    "secured-witness": (BALANCED | {"brokers": 2}, [rolling, lost_volume, lost_majority]),
-}
 
 
-def run(suite, folder, area):
-    values, steps = AREAS[area]
-    with closing(Release(area, folder, values)) as release:
-        if not all(
-            suite.step(f"{area}: {step.__doc__}", step, release) for step in [start, bootstrap, http_ports, *steps]
-        ):
+@pytest.fixture(scope="module")
+def folder():
+    """Runs the control plane in a private network, and returns its folder."""
+    with ExitStack() as stack:
+        try:
+            stack.enter_context(private_network())
+        except PermissionError:
+            pytest.skip("needs root, because the pods have namespaces")
+        yield stack.enter_context(control_plane())
+
+
+@pytest.fixture
+def install(request, folder, has_failed):
+    """A function that installs the chart with values, and checks what each release must do."""
+    (area,) = request.node.get_closest_marker("area").args
+
+    def explain_failure(release):
+        if has_failed():
             print(release.kubectl("get", "pods,pvc"), release.kubectl("events", "--types=Warning"))
-            for log in sorted(release.folder.glob("*.log")):
-                print(f"-- last lines of {log.name}:", *log.read_text().splitlines()[-20:], sep="\n", flush=True)
+
+    def install(values):
+        release = stack.enter_context(closing(Release(area, folder, values)))
+        stack.callback(explain_failure, release)
+        start(release)
+        bootstrap(release)
+        http_ports(release)
+        return release
+
+    with ExitStack() as stack:
+        yield install
+
+
+@pytest.mark.area("laptop")
+def test_three_pods_on_a_laptop_follow_the_page_and_survive_a_rollback(install):
+    release = install(OPEN | LAPTOP)
+
+    page(release)
+    rollback(release)
+
+
+@pytest.mark.area("single")
+def test_a_single_node_survives_restarts_and_trouble_with_its_volume(install):
+    release = install(OPEN | {"brokers": 1})
+
+    restart(release)
+    fixed_voters(release)
+    foreign_variables(release)
+    only_volume(release)
+    full_volume(release)
+
+
+@pytest.mark.area("secured-single")
+def test_a_secured_single_node_survives_a_restart_and_keeps_its_logins(install):
+    release = install(BALANCED | {"brokers": 1})
+
+    restart(release)
+    forgotten_values(release)
+    wrong_passwords(release)
+
+
+@pytest.mark.area("three")
+def test_three_brokers_survive_restarts_lost_volumes_and_scaling(install):
+    release = install(OPEN | {"brokers": 3})
+
+    racks(release)
+    rolling(release)
+    lost_volume(release)
+    lost_while_away(release)
+    scaling(release)
+    console_later(release)
+    lost_majority(release)
+    recovery(release)
+    lost_volume(release)
+
+
+@pytest.mark.area("secured-three")
+def test_three_secured_brokers_survive_a_renewal_restarts_and_lost_volumes(install):
+    release = install(BALANCED | {"brokers": 3})
+
+    renewal(release)
+    rolling(release)
+    lost_volume(release)
+    restart(release)
+
+
+@pytest.mark.area("witness")
+def test_two_brokers_and_a_witness_survive_lost_volumes_and_become_three_brokers(install):
+    release = install(ENCRYPTED | {"brokers": 2, "zones": {"racks": ZONES}})
+
+    racks(release)
+    rolling(release)
+    lost_volume(release)
+    lost_while_away(release)
+    restart(release)
+    third_broker(release)
+
+
+@pytest.mark.area("secured-witness")
+def test_two_secured_brokers_and_a_witness_survive_restarts_and_lost_volumes(install):
+    release = install(BALANCED | {"brokers": 2})
+
+    rolling(release)
+    lost_volume(release)
+    lost_majority(release)

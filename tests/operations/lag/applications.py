@@ -2,7 +2,6 @@
 
 import itertools
 import json
-import subprocess
 import threading
 import time
 from contextlib import ExitStack, closing, suppress
@@ -10,31 +9,11 @@ from contextlib import ExitStack, closing, suppress
 from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 
-from tests.harness.broker import yeoul_binary
-from tests.harness.checks import Failure, check, wait_until
+from tests.harness.checks import Failure, wait_until
+from tests.harness.lag import SECONDS_MAX, lag, shell
 
-SECONDS_MAX = 90
 # Records of this age put a group behind as soon as a commit is overdue.
 AGE_MS = 5 * 60_000
-
-
-def shell(line):
-    """Runs a line as a user who has pasted it."""
-    return subprocess.run(
-        ["bash", "-c", f'yeoul() {{ "$0" "$@"; }}; {line}', yeoul_binary()],
-        capture_output=True,
-        text=True,
-        timeout=SECONDS_MAX,
-    )
-
-
-def lag(bootstrap, *words):
-    return subprocess.run(
-        [yeoul_binary(), "lag", "--bootstrap-server", bootstrap, *words],
-        capture_output=True,
-        text=True,
-        timeout=SECONDS_MAX,
-    )
 
 
 class Retry(Exception):
@@ -88,7 +67,7 @@ class Case(ExitStack):
             self.producer.produce(
                 topic or self.name, value, **{"timestamp": int(time.time() * 1000) - AGE_MS, **fields}
             )
-        check(self.producer.flush(SECONDS_MAX) == 0, "the broker did not acknowledge all records")
+        assert self.producer.flush(SECONDS_MAX) == 0, "the broker did not acknowledge all records"
 
     def keep_writing(self, per_second, fields):
         """`fields` returns the partition, key or value of the record with a number."""
@@ -149,7 +128,8 @@ class Case(ExitStack):
 
     def run(self, line):
         done = shell(line)
-        check(done.returncode == 0 and "Error" not in done.stdout, f"{line} failed: {done.stdout}{done.stderr}")
+        assert done.returncode == 0, f"{line} failed: {done.stdout}{done.stderr}"
+        assert "Error" not in done.stdout
         return done.stdout
 
     def until(self, condition, sentence, group=None):
@@ -162,7 +142,7 @@ class Case(ExitStack):
 
         try:
             return wait_until(report, SECONDS_MAX, sentence, 1)
-        except Failure as failure:
+        except AssertionError as failure:
             raise Failure(f"{failure}; the last report was {self.found}") from None
 
     def diagnosed(self, cause, remedy=""):

@@ -3,17 +3,17 @@
 import json
 import shlex
 import subprocess
-import tempfile
 import zlib
 from collections import defaultdict
 
+import pytest
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, ConfigResource, NewTopic
 
 from tests.harness.broker import java, yeoul_binary
-from tests.harness.checks import check, same, wait_until
+from tests.harness.checks import wait_until
 from tests.harness.clusters import BROKER, CONTROLLER, Cluster
-from tests.operations.console.web import Browser, console_broker
+from tests.harness.console.web import Browser, console_broker
 
 SECONDS_MAX = 40
 KEYS = [f"key-{number}" for number in range(24)]
@@ -59,7 +59,8 @@ class Topic:
                     on_delivery=lambda error, _: errors.append(error),
                 )
         self.rounds += rounds
-        check(self.producer.flush(SECONDS_MAX) == 0 and not any(errors), f"producing failed: {set(errors)}")
+        assert self.producer.flush(SECONDS_MAX) == 0
+        assert not any(errors), f"producing failed: {set(errors)}"
 
     def alter(self, flags, code=0, program="yeoul"):
         command = [
@@ -74,7 +75,7 @@ class Topic:
         done = subprocess.run(
             [*command, *flags.split()], executable=yeoul_binary(), capture_output=True, text=True, timeout=SECONDS_MAX
         )
-        check(done.returncode == code, f"{flags} exited with {done.returncode}: {done.stdout}{done.stderr}")
+        assert done.returncode == code, f"{flags} exited with {done.returncode}: {done.stdout}{done.stderr}"
         return done
 
     def grow(self, count, delay="0"):
@@ -143,10 +144,8 @@ def poll_until(groups, condition, sentence, seconds=SECONDS_MAX):
 
 def check_order(name, records, rounds):
     """A rebalance can repeat records, so only the first delivery counts."""
-    same(
-        (name, {key: list(dict.fromkeys(records[key])) for key in KEYS}),
-        (name, {key: list(range(rounds)) for key in KEYS}),
-    )
+    first_deliveries = {key: list(dict.fromkeys(records[key])) for key in KEYS}
+    assert first_deliveries == {key: list(range(rounds)) for key in KEYS}, f"the order of group {name}"
 
 
 def drain(groups):
@@ -165,6 +164,28 @@ def is_withheld(nodes, group, count):
     )
 
 
+@pytest.fixture(scope="module")
+def broker():
+    with console_broker(PROPERTIES) as broker:
+        yield broker
+
+
+@pytest.fixture(scope="module")
+def compacted(broker):
+    return Topic(broker, "compacted", **{"cleanup.policy": "compact"})
+
+
+@pytest.fixture(scope="module")
+def source(broker):
+    """A topic that looks as if the Streams application totals reads it."""
+    source = Topic(broker, "source")
+    Topic(broker, "totals-store-changelog")
+    application = Consumer(source.settings | {"group.id": "totals"})
+    application.commit(offsets=[TopicPartition(source.name, 0, 0)], asynchronous=False)
+    application.close()
+    return source
+
+
 def lagging_groups_keep_the_order(broker, nodes, fail, replicas=1):
     topic = Topic(broker, "orders", replicas)
     topic.produce(2)
@@ -176,7 +197,7 @@ def lagging_groups_keep_the_order(broker, nodes, fail, replicas=1):
         lambda group: all(len(member.assignment()) == 1 for member in group.members),
         "each member has one partition",
     )
-    same(topic.grow(4, "1s").stderr, "")
+    assert topic.grow(4, "1s").stderr == ""
     topic.produce(2)
     topic.produce(4)
     topic.await_ends(2)
@@ -188,11 +209,18 @@ def lagging_groups_keep_the_order(broker, nodes, fail, replicas=1):
     poll_until(
         groups, lambda group: is_withheld(nodes, group, 6), "the coordinator withholds six partitions of the new group"
     )
-    same([group.records for group in groups if group.records], [])
+    assert [group.records for group in groups if group.records] == []
     drain(groups)
 
 
-def a_group_that_starts_at_the_end_loses_nothing(broker, settings, seconds=SECONDS_MAX):
+@pytest.mark.parametrize(
+    ("settings", "seconds"),
+    [
+        pytest.param({}, SECONDS_MAX, id="with-commits"),
+        pytest.param({"enable.auto.commit": False}, 120, id="without-commits", marks=pytest.mark.nightly),
+    ],
+)
+def test_a_group_that_starts_at_the_end_loses_nothing(broker, settings, seconds):
     topic = Topic(broker, f"latest-{len(settings)}")
     topic.produce(2)
     topic.grow(4)
@@ -211,10 +239,11 @@ def a_group_that_starts_at_the_end_loses_nothing(broker, settings, seconds=SECON
     group.close()
 
 
-def an_end_follows_the_last_committed_record(broker):
+def test_an_end_follows_the_last_committed_record(broker):
     topic = Topic(broker, "payments")
     producer = Producer(topic.settings | {"transactional.id": topic.name})
     producer.init_transactions(SECONDS_MAX)
+
     for partitions, end in [
         ([0, 0], producer.commit_transaction),
         ([0] * 9 + [1], producer.abort_transaction),
@@ -223,15 +252,17 @@ def an_end_follows_the_last_committed_record(broker):
         producer.begin_transaction()
         for partition in partitions:
             producer.produce(topic.name, "x", partition=partition, timestamp=4_000)
-        same(producer.flush(SECONDS_MAX), 0)
-        end and end(SECONDS_MAX)
+        assert producer.flush(SECONDS_MAX) == 0
+        if end:
+            end(SECONDS_MAX)
+
     topic.grow(4)
     topic.await_ends(1)
-    same(topic.ends(), {"2:0:2"})
-    check(
-        "still in progress" in topic.alter("--partitions 8", 1).stderr,
-        "a further growth does not wait for the open transaction",
+    assert topic.ends() == {"2:0:2"}
+    assert "still in progress" in topic.alter("--partitions 8", 1).stderr, (
+        "a further growth does not wait for the open transaction"
     )
+
     producer.commit_transaction(SECONDS_MAX)
     next(iter(topic.admin.delete_records([TopicPartition(topic.name, 0, 2)]).values())).result(SECONDS_MAX)
     wait_until(
@@ -241,56 +272,67 @@ def an_end_follows_the_last_committed_record(broker):
     )
 
 
-def the_command_refuses_and_warns(broker):
-    plain, compacted, source = (
-        Topic(broker, "plain"),
-        Topic(broker, "compacted", **{"cleanup.policy": "compact"}),
-        Topic(broker, "source"),
-    )
-    Topic(broker, "totals-store-changelog")
-    application = Consumer(source.settings | {"group.id": "totals"})
-    application.commit(offsets=[TopicPartition(source.name, 0, 0)], asynchronous=False)
-    application.close()
+def test_the_command_refuses_what_breaks_the_order_and_warns_without_the_flag(broker, compacted, source):
+    plain = Topic(broker, "plain")
+
     for topic, count, words in [
         (plain, 5, "multiple of 2"),
         (compacted, 4, "compacted topic"),
         (source, 4, "application totals reads"),
     ]:
-        check(
-            words in topic.alter(f"--partitions {count} --keep-key-order", 1).stderr, f"the error does not say: {words}"
+        assert words in topic.alter(f"--partitions {count} --keep-key-order", 1).stderr, (
+            f"the error does not say: {words}"
         )
-        same((topic.count(), topic.ends()), (2, set()))
+        assert topic.count() == 2
+        assert topic.ends() == set()
+
     done = plain.alter("--partitions 3")
-    check(done.stdout == "" and "keys move" in done.stderr, f"{done}")
+    assert done.stdout == "", f"{done}"
+    assert "keys move" in done.stderr
+
     done = plain.alter("--partitions 4", program="kafka-topics.sh")
-    same((done.stdout, done.stderr), ("", ""))
+    assert done.stdout == ""
+    assert done.stderr == ""
+
     done = plain.alter("--partitions 8 --keep-key-order --output json")
-    same(json.loads(done.stdout), [{"topic": "plain", "oldPartitions": 4, "partitions": 8, "delayMs": 660_000}])
+    assert json.loads(done.stdout) == [{"topic": "plain", "oldPartitions": 4, "partitions": 8, "delayMs": 660_000}]
 
 
-def the_console_has_the_same_rules(broker):
+@pytest.mark.usefixtures("compacted", "source")
+def test_the_console_adds_partitions_with_the_same_rules(broker):
     browser, topic = Browser(broker), Topic(broker, "web.clicks")
     path = f"/topics/{topic.name}/add-partitions"
     browser.get(f"/topics/{topic.name}/partitions").page.one("a", href=path)
     browser.request("GET", f"{path}?partitions=5&keys=keep").expect(400).says("multiple of 2")
     browser.get(f"{path}?partitions=5&keys=move").says("Keys move to other partitions")
     browser.submit(browser.submit(browser.get(path), "Preview").says("after 11 min"), "Add partitions")
-    same(topic.count(), 4)
+    assert topic.count() == 4
+
     browser.api(path, "POST", {"partitions": 8, "keep_key_order": True}, 409)
     body = {"partitions": 4, "keep_key_order": True, "delay_ms": 0, "dry_run": True}
     browser.api("/topics/compacted/add-partitions", "POST", body, 409)
     wait_until(lambda: "totals" in json.dumps(browser.api("/groups")), SECONDS_MAX, "the sample has the application")
-    check(
-        "Kafka Streams" in json.dumps(browser.api("/topics/source/add-partitions", "POST", body, 409)),
-        "the error has another reason",
+    assert "Kafka Streams" in json.dumps(browser.api("/topics/source/add-partitions", "POST", body, 409)), (
+        "the error has another reason"
     )
+
     other = Topic(broker, "web.views")
     command = shlex.split(browser.api(f"/topics/{other.name}/add-partitions", "POST", body)["command"])
     subprocess.run(command, executable=yeoul_binary(), capture_output=True, check=True, timeout=SECONDS_MAX)
     other.await_ends(2)
 
 
-def java_keeps_the_order(broker, protocol):
+def test_lagging_groups_keep_the_order_through_two_growths_and_a_crash(broker):
+    def crash():
+        broker.kill()
+        broker.start()
+
+    lagging_groups_keep_the_order(broker, [broker], crash)
+
+
+@pytest.mark.nightly
+@pytest.mark.parametrize("protocol", ["classic", "consumer"])
+def test_java_keeps_the_order(broker, protocol):
     topic = Topic(broker, f"java-{protocol}")
     topic.produce(2, rounds=200)
     topic.grow(4)
@@ -301,61 +343,22 @@ def java_keeps_the_order(broker, protocol):
     )
     command = java(["org.apache.kafka.tools.consumer.ConsoleConsumer", *flags.split()])
     records = defaultdict(list)
+
     for line in subprocess.run(
         command, capture_output=True, text=True, check=True, timeout=3 * SECONDS_MAX
     ).stdout.splitlines():
         key, _, value = line.partition("\t")
         records[key].append(int(value) if key in KEYS else value)
+
     check_order(topic.name, records, topic.rounds)
 
 
-def a_cluster_keeps_the_order():
+@pytest.mark.nightly
+def test_groups_keep_the_order_when_their_coordinator_in_a_cluster_fails(tmp_path):
     properties = PROPERTIES | {"offsets.topic.replication.factor": 3}
-    with (
-        tempfile.TemporaryDirectory() as home,
-        Cluster(home, (CONTROLLER, BROKER, BROKER, BROKER), properties=properties) as cluster,
-    ):
+    with Cluster(tmp_path, (CONTROLLER, BROKER, BROKER, BROKER), properties=properties) as cluster:
 
         def kill_coordinator():
             cluster[cluster.partition("__consumer_offsets").leader].kill()
 
         lagging_groups_keep_the_order(cluster, cluster.brokers, kill_coordinator, replicas=3)
-
-
-def run(suite):
-    with console_broker(PROPERTIES) as broker:
-        suite.step(
-            "growth: the command refuses what breaks the order, and warns without the flag",
-            the_command_refuses_and_warns,
-            broker,
-        )
-        suite.step("growth: an end follows the last committed record", an_end_follows_the_last_committed_record, broker)
-        suite.step("growth: the console adds partitions with the same rules", the_console_has_the_same_rules, broker)
-        suite.step(
-            "growth: a group that starts at the end loses nothing",
-            a_group_that_starts_at_the_end_loses_nothing,
-            broker,
-            {},
-        )
-        suite.step(
-            "growth: lagging groups keep the order through two growths and a crash",
-            lagging_groups_keep_the_order,
-            broker,
-            [broker],
-            lambda: (broker.kill(), broker.start()),
-        )
-        suite.nightly_step(
-            "growth: a group that never commits gets the new partitions",
-            a_group_that_starts_at_the_end_loses_nothing,
-            broker,
-            {"enable.auto.commit": False},
-            120,
-        )
-        for protocol in ("classic", "consumer"):
-            suite.nightly_step(
-                f"growth: Java keeps the order with the {protocol} protocol", java_keeps_the_order, broker, protocol
-            )
-        suite.last_words_of(broker)
-    suite.nightly_step(
-        "growth: groups keep the order when their coordinator in a cluster fails", a_cluster_keeps_the_order
-    )

@@ -6,15 +6,18 @@ import shlex
 import tempfile
 from pathlib import Path
 
-from tests.harness.checks import check, same
+import pytest
+
 from tests.harness.clusters import BROKER, COMBINED, CONTROLLER, WITH_WITNESS, Cluster
+from tests.harness.lag import shell
 from tests.harness.ports import reserve_ports
-from tests.operations.lag.applications import shell
+
+pytestmark = pytest.mark.nightly
 
 
 def succeed(line):
     done = shell(line)
-    check(done.returncode == 0, f"{line} failed: {done.stdout}{done.stderr}")
+    assert done.returncode == 0, f"{line} failed: {done.stdout}{done.stderr}"
     return done.stdout
 
 
@@ -90,49 +93,40 @@ class Operator:
     def check_korean(self, found):
         text = shell(f"LC_ALL=ko_KR.UTF-8 {self.status}").stdout
         for line in [found["finding"], *found["fix"]]:
-            check((line in text) == line.startswith("  "), f"only commands and settings stay English: {line}\n{text}")
+            assert (line in text) == line.startswith("  "), f"only commands and settings stay English: {line}\n{text}"
 
 
-def follow_fixes(cluster):
+@pytest.fixture
+def cluster(roles):
+    # The machine's own disk can be too full for the checklist.
+    with tempfile.TemporaryDirectory(prefix="yeoul-launch-", dir="/dev/shm") as home, Cluster(home, roles) as cluster:
+        yield cluster
+
+
+@pytest.mark.parametrize("roles", [[COMBINED] * 3, WITH_WITNESS], ids=["three-brokers", "witness"])
+def test_all_checks_pass_after_the_printed_fixes(cluster):
     cluster.create_topic("orders", [[1]], {"min.insync.replicas": 1})
     operator = Operator(cluster)
     succeed(f"echo first | yeoul produce orders --bootstrap-server {cluster.bootstrap}")
-    check(operator.checks()["logins"]["finding"].endswith("(node 1, 2, 3)"), "the check omits a node")
+    assert operator.checks()["logins"]["finding"].endswith("(node 1, 2, 3)"), "the check omits a node"
+
     followed = []
     while found := next((it for it in operator.checks().values() if it["passes"] is False), None):
-        check(found["finding"] not in followed, f"the fix has not helped: {found}")
+        assert found["finding"] not in followed, f"the fix has not helped: {found}"
         followed.append(found["finding"])
         operator.check_korean(found)
         operator.follow(found["fix"])
+
     cluster.until(lambda: shell(operator.status).returncode == 0, "all checks pass")
-    same(
-        succeed(
-            operator.filled(
-                "yeoul consume orders --from-beginning --exit-at-end --command-config DIR/client.properties"
-            )
-        ),
-        "first\n",
-    )
+
+    consume = "yeoul consume orders --from-beginning --exit-at-end --command-config DIR/client.properties"
+    assert succeed(operator.filled(consume)) == "first\n"
 
 
-def separate_controller(cluster):
+@pytest.mark.parametrize("roles", [[CONTROLLER, BROKER]], ids=["controller-and-broker"])
+def test_a_separate_controller_makes_a_check_unknown(cluster):
     operator = Operator(cluster)
     found = operator.checks()["disk space"]
-    check(found["passes"] is None and found["finding"].endswith("(node 1)"), found)
+    assert found["passes"] is None
+    assert found["finding"].endswith("(node 1)"), found
     operator.check_korean(found)
-
-
-def in_cluster(case, roles):
-    # The machine's own disk can be too full for the checklist.
-    with tempfile.TemporaryDirectory(prefix="yeoul-launch-", dir="/dev/shm") as home, Cluster(home, roles) as cluster:
-        case(cluster)
-
-
-def run(suite):
-    suite.nightly_step("launch: three brokers pass after the printed fixes", in_cluster, follow_fixes, [COMBINED] * 3)
-    suite.nightly_step(
-        "launch: two brokers and a witness pass after the printed fixes", in_cluster, follow_fixes, WITH_WITNESS
-    )
-    suite.nightly_step(
-        "launch: a separate controller makes a check unknown", in_cluster, separate_controller, [CONTROLLER, BROKER]
-    )

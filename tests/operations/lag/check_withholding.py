@@ -6,18 +6,20 @@ import subprocess
 import tempfile
 import threading
 import time
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, suppress
 from pathlib import Path
 
+import pytest
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, ConfigResource, NewPartitions, NewTopic
 
-from tests.compatibility.clients.builds import built
-from tests.compatibility.clients.go_client import FOLDER as GO_FOLDER
 from tests.harness.broker import Broker, java, yeoul_binary
-from tests.harness.checks import check, same, wait_until
+from tests.harness.checks import wait_until
+from tests.harness.clients.builds import built
+from tests.harness.clients.go_client import FOLDER as GO_FOLDER
 from tests.harness.clusters import Cluster
+from tests.harness.commands import yeoul
+from tests.harness.logs import spawn_logged
 
 SECONDS_MAX = 60
 PROPERTIES = {
@@ -86,7 +88,7 @@ class Case(ExitStack):
     def write(self, *values, partition=0, **fields):
         for value in values:
             self.producer.produce(self.name, value, partition=partition, **fields)
-        same(self.producer.flush(SECONDS_MAX), 0)
+        assert self.producer.flush(SECONDS_MAX) == 0
 
     def member(self, settings, topics=None, hangs=False):
         member = Member({**self.settings, "auto.offset.reset": "earliest", **settings}, topics or [self.name], hangs)
@@ -114,7 +116,7 @@ class Case(ExitStack):
 
     def json(self, words):
         done = self.run(f"{words} --output json")
-        check(done.returncode == 0, f"{words} failed: {done.stderr}")
+        assert done.returncode == 0, f"{words} failed: {done.stderr}"
         return json.loads(done.stdout)
 
     def skip(self, words):
@@ -123,9 +125,9 @@ class Case(ExitStack):
 
     def refused(self, words, reason):
         done = self.run(f"--skip --execute {words}")
-        check(
-            done.returncode == 1 and reason in done.stderr and "Nothing was skipped" in done.stderr, f"{words}: {done}"
-        )
+        assert done.returncode == 1, f"{words}: {done}"
+        assert reason in done.stderr
+        assert "Nothing was skipped" in done.stderr
         return done.stderr
 
     def paste(self, text):
@@ -161,7 +163,20 @@ def until(condition, sentence):
     wait_until(condition, SECONDS_MAX, sentence, pause=0.1)
 
 
-def failing_record(broker, protocol, is_static=False):
+side_by_side = pytest.mark.usefixtures("side_by_side")
+
+
+@pytest.fixture(scope="module")
+def broker():
+    with tempfile.TemporaryDirectory() as home, Broker(home, properties=PROPERTIES) as broker:
+        yield broker
+
+
+@side_by_side
+@pytest.mark.parametrize(
+    ("protocol", "is_static"), [*((name, False) for name in PROTOCOLS), ("eager", True)], ids=[*PROTOCOLS, "static"]
+)
+def test_a_running_group_skips_a_failing_record(broker, protocol, is_static):
     with Case(broker, f"failing-{protocol}-{is_static}", 2) as case:
         case.write(b"first")
         case.write(BAD, key=b"k", headers=[("h", b"v")], timestamp=1_000)
@@ -171,20 +186,19 @@ def failing_record(broker, protocol, is_static=False):
         ]
         until(lambda: case.is_stable(2) and case.committed() == 1, "the group stops at the bad record")
         preview = case.run(f"--skip --topic {case.name}:0 --records 1 --save-to {case.saved}").stdout
-        check(
-            case.committed() == 1 and case.saved not in case.admin.list_topics(timeout=SECONDS_MAX).topics,
-            "the preview changes nothing",
-        )
+        assert case.committed() == 1, "the preview changes nothing"
+        assert case.saved not in case.admin.list_topics(timeout=SECONDS_MAX).topics, "the preview changes nothing"
+
         case.paste(preview)
         until(lambda: any(b"last" in member.values for member in members), "the group continues behind the bad record")
         case.paste(preview)
-        same(
-            [(it.key(), it.value(), it.headers(), it.timestamp()[1]) for it in case.saved_records()],
-            [(b"k", BAD, [("h", b"v")], 1_000)],
-        )
+        assert [(it.key(), it.value(), it.headers(), it.timestamp()[1]) for it in case.saved_records()] == [
+            (b"k", BAD, [("h", b"v")], 1_000)
+        ]
 
 
-def backlog(broker):
+@side_by_side
+def test_the_copy_of_a_backlog_keeps_the_order_of_each_key(broker):
     with Case(broker, "backlog", 2) as case:
         for partition in range(2):
             case.write(BAD, partition=partition)
@@ -193,20 +207,28 @@ def backlog(broker):
         case.write()
         member = case.member(PROTOCOLS["cooperative"])
         until(lambda: member.has_failed, "the member stops before its first commit")
-        same(sum(count for _, count in case.skip("--to-latest --partitions 5 --execute")), 3_002)
+        assert sum(count for _, count in case.skip("--to-latest --partitions 5 --execute")) == 3_002
+
         case.write(b"new", partition=1)
         until(lambda: member.values, "the member reads new records")
-        same(member.values, [b"new"])
+        assert member.values == [b"new"]
+
         records = [record for record in case.saved_records() if record.key()]
-        same(len({record.partition() for record in records}), 5)
+        assert len({record.partition() for record in records}) == 5
+
         for key in range(50):
-            same([int(record.value()) for record in records if int(record.key()) == key], list(range(key, 3_000, 50)))
+            assert [int(record.value()) for record in records if int(record.key()) == key] == list(
+                range(key, 3_000, 50)
+            )
 
 
-def transactions(broker):
+@side_by_side
+def test_a_skip_saves_only_committed_records_and_stops_at_an_open_transaction(broker):
+    """The group is reserved."""
     with Case(broker, "transactions") as case:
         producer = Producer({**case.servers, "transactional.id": case.name})
         producer.init_transactions(SECONDS_MAX)
+
         for value, end in [
             (b"aborted", producer.abort_transaction),
             (b"committed", producer.commit_transaction),
@@ -217,15 +239,18 @@ def transactions(broker):
             producer.flush(SECONDS_MAX)
             if end:
                 end(SECONDS_MAX)
+
         case.commit(0)
         case.json("--reserve --adopt --owner payments --client-id payments-*")
         case.refused(f"--to-offset 5 --save-to {case.saved}", "open transaction")
-        same(case.skip("--records 1 --execute"), [(3, 1)])
-        same(case.skip("--to-latest --execute"), [(4, 0)])
-        same([record.value() for record in case.saved_records()], [b"committed"])
+
+        assert case.skip("--records 1 --execute") == [(3, 1)]
+        assert case.skip("--to-latest --execute") == [(4, 0)]
+        assert [record.value() for record in case.saved_records()] == [b"committed"]
 
 
-def failed_copies(broker):
+@side_by_side
+def test_a_failed_copy_skips_nothing_and_its_message_has_the_remedy(broker):
     with Case(broker, "copies") as case:
         case.write(bytes(range(256)), timestamp=1_000)
         case.commit(0)
@@ -235,11 +260,14 @@ def failed_copies(broker):
         case.refused("--to-latest --save-to copies.compacted", "compaction")
         case.paste(case.refused(f"--to-latest --save-to {case.saved}", "retention.ms"))
         case.paste(case.refused(f"--to-latest --save-to {case.saved}", "max.message.bytes"))
-        same(case.committed(), 0)
-        same(case.skip("--to-latest --execute"), [(1, 1)])
+
+        assert case.committed() == 0
+        assert case.skip("--to-latest --execute") == [(1, 1)]
 
 
-def new_partitions(broker, protocol):
+@side_by_side
+@pytest.mark.parametrize("protocol", ["eager", "consumer"])
+def test_a_running_group_reads_new_partitions_from_offset_0(broker, protocol):
     with Case(broker, f"growing-{protocol}") as case:
         case.write(b"old")
         settings = {**PROTOCOLS[protocol], "auto.offset.reset": "latest", "topic.metadata.refresh.interval.ms": 1_000}
@@ -249,33 +277,98 @@ def new_partitions(broker, protocol):
         case.producer = Producer(case.servers)
         case.write(*[b"new"] * 20, partition=1)
         until(lambda: len(member.values) >= 20, "the member reads all records of the new partition")
-        same(member.values, [b"new"] * 20)
+        assert member.values == [b"new"] * 20
         if protocol == "consumer":
             case.refused(f"--to-latest --save-to {case.saved}", "the group reads this topic")
 
 
-def hanging_member(broker, protocol):
+@pytest.mark.nightly
+@side_by_side
+@pytest.mark.parametrize("protocol", PROTOCOLS)
+def test_a_skip_names_a_hanging_member_and_outlives_its_command(broker, protocol):
     with Case(broker, f"hanging-{protocol}") as case:
         case.write(BAD, b"last")
         hanging = case.member({**PROTOCOLS[protocol], "client.id": "hangs"}, hangs=True)
         until(lambda: hanging.has_failed, "the member hangs")
         words = f"--to-offset 1 --save-to {case.saved}"
+
         with subprocess.Popen(
             case.command(f"--skip --execute {words}"), stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True
         ) as skip:
             message = next((line for line in skip.stderr if "waits" in line), "")
             skip.kill()
-        check("client hangs" in message and "restart it" in message, message)
+
+        assert "client hangs" in message
+        assert "restart it" in message
+
         # A cooperative librdkafka rebalances once in the background, so this skip is complete.
         if protocol != "cooperative":
             case.refused(words, "An earlier skip")
         hanging.close()
         restarted = case.member(PROTOCOLS[protocol])
         until(lambda: restarted.values, "the restarted member continues")
-        check(not restarted.has_failed, "the restarted member got the bad record")
+        assert not restarted.has_failed, "the restarted member got the bad record"
 
 
-def restart_while_withheld(broker, protocol):
+@side_by_side
+def test_the_copy_keeps_the_order_of_a_key_that_has_moved_to_a_new_partition(broker):
+    with Case(broker, "grown", 2) as case:
+        case.commit(0)
+        # The older partition needs several fetches, so a copy of both at once would put the newer record in between.
+        case.write(*[bytes(100_000)] * 50, key=b"moved")
+        case.write(b"newest", partition=1, key=b"moved")
+
+        assert case.skip("--topic grown --to-latest --execute") == [(50, 50), (1, 1)]
+        assert [record.value() == b"newest" for record in case.saved_records()].index(True) == 50
+
+
+@side_by_side
+def test_a_skip_does_not_guess_the_position_of_a_member_without_a_commit(broker):
+    with Case(broker, "unknown-position", 3) as case:
+        for partition in (0, 1):
+            case.write(b"old", partition=partition)
+        case.member({**CLASSIC, "auto.offset.reset": "latest"})
+        until(lambda: case.is_stable(1), "the member has the partitions")
+        first = f"--topic {case.name}:0"
+        case.refused(f"{first} --records 1 --save-to {case.saved}", "its next record is unknown")
+        case.refused(f"{first} --to-latest --save-to {case.saved}", f"no offset in {case.name}:1. ")
+
+        assert case.skip(f"{first} --to-latest --force --execute") == [(1, 1)]
+        # Without an offset, the member would miss the records that the empty partition gets during the rebalances.
+        assert case.outsider.committed([TopicPartition(case.name, 2)], SECONDS_MAX)[0].offset == 0
+
+
+@side_by_side
+def test_a_skip_names_the_saved_records_that_the_members_have_processed_meanwhile(broker):
+    with Case(broker, "overlap") as case:
+        case.write(*[str(number) for number in range(50_000)])
+        member = case.member(PROTOCOLS["consumer"])
+        until(lambda: case.committed() > 0, "the member reads")
+        done = case.run(f"--skip --to-latest --save-to {case.saved} --execute")
+        named = re.search(r"processed the offsets (\d+) to (\d+) of overlap:0", done.stderr)
+        assert named, done
+
+        both = {int(value) for value in member.values} & {int(record.value()) for record in case.saved_records()}
+        assert (min(both), max(both)) == tuple(map(int, named.groups()))
+
+
+@side_by_side
+def test_the_topic_for_the_copy_gets_min_insync_replicas_of_the_source(broker):
+    with Case(broker, "durable") as case:
+        case.write(b"job")
+        case.commit(0)
+        change = f"--alter --topic {case.name} --add-config min.insync.replicas=2"
+        yeoul("configs", "--bootstrap-server", broker.bootstrap, *change.split())
+
+        case.skip("--to-latest --execute")
+        (settings,) = case.admin.describe_configs([ConfigResource("topic", case.saved)]).values()
+
+        assert settings.result(SECONDS_MAX)["min.insync.replicas"].value == "2"
+
+
+@pytest.mark.nightly
+@pytest.mark.parametrize("protocol", PROTOCOLS)
+def test_a_restart_of_the_broker_releases_a_withheld_partition(broker, protocol):
     """An open transaction keeps the partition withheld while the broker is killed."""
     with Case(broker, f"restart-{protocol}") as case:
         case.write(BAD)
@@ -287,36 +380,16 @@ def restart_while_withheld(broker, protocol):
         producer.send_offsets_to_transaction(
             [TopicPartition(case.name, 0, 0)], case.outsider.consumer_group_metadata(), SECONDS_MAX
         )
+
         with subprocess.Popen(
             case.command(f"--skip --to-latest --save-to {case.saved} --execute"), stderr=subprocess.DEVNULL
         ) as skip:
             until(lambda: case.is_stable(1) and not member.partitions, "the coordinator withholds the partition")
             skip.kill()
+
         broker.kill()
         broker.restart()
         until(lambda: member.partitions, "the member gets the partition again")
-
-
-def other_client(broker, client, protocol):
-    with Case(broker, f"{client}-{protocol}", 2) as case:
-        for partition in range(2):
-            case.write(*[b"old"] * 5_000, partition=partition)
-        program = java([str(Path(__file__).with_name("SlowMember.java"))]) if client == "java" else [franz_member()]
-        output = broker.home / case.name
-        for _ in range(2):
-            member = subprocess.Popen(
-                [*program, broker.bootstrap, case.name, protocol], stdout=case.enter_context(output.open("a"))
-            )
-            case.callback(member.wait)
-            case.callback(member.kill)
-        until(lambda: case.is_stable(2) and "old" in output.read_text(), "both members read")
-        same(case.json("--describe --state")[0]["groupEpoch"] is not None, protocol == "consumer")
-        begin = time.monotonic()
-        same([offset for offset, _ in case.skip("--to-latest --execute")], [5_000, 5_000])
-        for partition in range(2):
-            case.write(b"new", partition=partition)
-        until(lambda: output.read_text().count("new") >= 2 and case.is_stable(2), "the members read the new records")
-        return f"{time.monotonic() - begin:.1f} s from the command to the new records"
 
 
 def franz_member():
@@ -326,118 +399,42 @@ def franz_member():
     return built("slowmember", [*GO_FOLDER.glob("go.*"), GO_FOLDER / "slowmember/main.go"], build)
 
 
-def grown_backlog(broker):
-    with Case(broker, "grown", 2) as case:
-        case.commit(0)
-        # The older partition needs several fetches, so a copy of both at once would put the newer record in between.
-        case.write(*[bytes(100_000)] * 50, key=b"moved")
-        case.write(b"newest", partition=1, key=b"moved")
-        same(case.skip("--topic grown --to-latest --execute"), [(50, 50), (1, 1)])
-        same([record.value() == b"newest" for record in case.saved_records()].index(True), 50)
+@pytest.mark.nightly
+@pytest.mark.parametrize("protocol", PROTOCOLS)
+@pytest.mark.parametrize("client", ["java", "franz"])
+def test_running_members_skip_their_backlog(broker, client, protocol):
+    with Case(broker, f"{client}-{protocol}", 2) as case:
+        for partition in range(2):
+            case.write(*[b"old"] * 5_000, partition=partition)
+        program = java([str(Path(__file__).with_name("SlowMember.java"))]) if client == "java" else [franz_member()]
+        output = broker.home / case.name
+
+        for number in range(2):
+            command = [*program, broker.bootstrap, case.name, protocol]
+            log = broker.home / f"{case.name}-{number}.log"
+            member = spawn_logged(command, log, stdout=case.enter_context(output.open("a")))
+            case.callback(member.wait)
+            case.callback(member.kill)
+
+        until(lambda: case.is_stable(2) and "old" in output.read_text(), "both members read")
+        assert (case.json("--describe --state")[0]["groupEpoch"] is not None) == (protocol == "consumer")
+
+        begin = time.monotonic()
+        assert [offset for offset, _ in case.skip("--to-latest --execute")] == [5_000, 5_000]
+
+        for partition in range(2):
+            case.write(b"new", partition=partition)
+        until(lambda: output.read_text().count("new") >= 2 and case.is_stable(2), "the members read the new records")
+        print(f"{time.monotonic() - begin:.1f} s from the command to the new records")
 
 
-def unknown_position(broker):
-    with Case(broker, "unknown-position", 3) as case:
-        for partition in (0, 1):
-            case.write(b"old", partition=partition)
-        case.member({**CLASSIC, "auto.offset.reset": "latest"})
-        until(lambda: case.is_stable(1), "the member has the partitions")
-        first = f"--topic {case.name}:0"
-        case.refused(f"{first} --records 1 --save-to {case.saved}", "its next record is unknown")
-        case.refused(f"{first} --to-latest --save-to {case.saved}", f"no offset in {case.name}:1. ")
-        same(case.skip(f"{first} --to-latest --force --execute"), [(1, 1)])
-        # Without an offset, the member would miss the records that the empty partition gets during the rebalances.
-        same(case.outsider.committed([TopicPartition(case.name, 2)], SECONDS_MAX)[0].offset, 0)
-
-
-def overlap(broker):
-    with Case(broker, "overlap") as case:
-        case.write(*[str(number) for number in range(50_000)])
-        member = case.member(PROTOCOLS["consumer"])
-        until(lambda: case.committed() > 0, "the member reads")
-        done = case.run(f"--skip --to-latest --save-to {case.saved} --execute")
-        named = re.search(r"processed the offsets (\d+) to (\d+) of overlap:0", done.stderr)
-        check(named, done)
-        both = {int(value) for value in member.values} & {int(record.value()) for record in case.saved_records()}
-        same((min(both), max(both)), tuple(map(int, named.groups())))
-
-
-def durable_copy(broker):
-    with Case(broker, "durable") as case:
-        case.write(b"job")
-        case.commit(0)
-        subprocess.run(
-            [
-                yeoul_binary(),
-                "configs",
-                "--bootstrap-server",
-                broker.bootstrap,
-                "--alter",
-                "--topic",
-                case.name,
-                "--add-config",
-                "min.insync.replicas=2",
-            ],
-            capture_output=True,
-            timeout=SECONDS_MAX,
-            check=True,
-        )
-        case.skip("--to-latest --execute")
-        (settings,) = case.admin.describe_configs([ConfigResource("topic", case.saved)]).values()
-        same(settings.result(SECONDS_MAX)["min.insync.replicas"].value, "2")
-
-
-def replicated_copy():
-    with tempfile.TemporaryDirectory() as home, Cluster(home) as cluster, Case(cluster, "replicated") as case:
+@pytest.mark.nightly
+def test_the_topic_for_the_copy_gets_the_replication_factor_of_the_source(tmp_path):
+    with Cluster(tmp_path) as cluster, Case(cluster, "replicated") as case:
         case.admin.create_topics([NewTopic("twice", 1, 2)])["twice"].result(SECONDS_MAX)
         case.producer.produce("twice", b"job")
         case.write()
         case.outsider.commit(offsets=[TopicPartition("twice", 0, 0)], asynchronous=False)
-        same(case.skip("--to-latest --execute"), [(1, 1)])
-        same(len(case.admin.list_topics(case.saved, SECONDS_MAX).topics[case.saved].partitions[0].replicas), 2)
 
-
-def run(suite):
-    cases = [
-        *((f"a running group skips a failing record: {protocol}", failing_record, protocol) for protocol in PROTOCOLS),
-        ("the copy keeps the order of a key that has moved to a new partition", grown_backlog),
-        ("a skip does not guess the position of a member without a commit", unknown_position),
-        ("a skip names the saved records that the members have processed meanwhile", overlap),
-        ("the topic for the copy gets min.insync.replicas of the source", durable_copy),
-        ("static members skip a failing record", failing_record, "eager", True),
-        ("the copy of a backlog keeps the order of each key", backlog),
-        ("a skip of a reserved group saves only committed records, and stops at an open transaction", transactions),
-        ("a failed copy skips nothing, and its message has the remedy", failed_copies),
-        *(
-            (f"a running group reads new partitions from offset 0: {protocol}", new_partitions, protocol)
-            for protocol in ["eager", "consumer"]
-        ),
-    ]
-    if suite.nightly("skips with a hanging member"):
-        cases += [
-            (f"a skip names a hanging member, and outlives its command: {protocol}", hanging_member, protocol)
-            for protocol in PROTOCOLS
-        ]
-    with tempfile.TemporaryDirectory() as home, Broker(home, properties=PROPERTIES) as broker:
-        with ThreadPoolExecutor(len(cases)) as pool:
-            for title, future in [
-                (title, pool.submit(action, broker, *arguments)) for title, action, *arguments in cases
-            ]:
-                suite.step(title, future.result)
-        for protocol in (
-            PROTOCOLS
-            if suite.nightly("withheld partitions with a restart of the broker, with Java and with franz-go")
-            else []
-        ):
-            suite.step(
-                f"a restart of the broker releases a withheld partition: {protocol}",
-                restart_while_withheld,
-                broker,
-                protocol,
-            )
-            for client in ["java", "franz"]:
-                suite.step(
-                    f"running members skip their backlog: {client}, {protocol}", other_client, broker, client, protocol
-                )
-        suite.last_words_of(broker)
-    suite.nightly_step("the topic for the copy gets the replication factor of the source", replicated_copy)
+        assert case.skip("--to-latest --execute") == [(1, 1)]
+        assert len(case.admin.list_topics(case.saved, SECONDS_MAX).topics[case.saved].partitions[0].replicas) == 2

@@ -1,11 +1,15 @@
 """`yeoul acls`. With BROKER=apache-kafka or NIGHTLY=1, Apache Kafka's tool must print the same lines."""
 
 import json
-import subprocess
 
-from tests.harness.broker import yeoul_binary
-from tests.harness.checks import check, wait_until
-from tests.operations.security.guarded import SECONDS_MAX, Client
+import pytest
+
+from tests.harness.broker import default_kind
+from tests.harness.checks import wait_until
+from tests.harness.commands import yeoul
+from tests.harness.security.acls import SECONDS_MAX, Client, acl, guarded_broker
+
+pytestmark = pytest.mark.area("permissions")
 
 KAFKA_TOOL = "org.apache.kafka.tools.AclCommand"
 ORDERS = "ResourcePattern(resourceType=TOPIC, name=orders, patternType=LITERAL)"
@@ -90,9 +94,7 @@ MISTAKES = [
 
 def yeoul_acls(words, stdin=""):
     """Returns the exit code, standard output and standard error."""
-    done = subprocess.run(
-        [yeoul_binary(), "acls", *words], input=stdin, capture_output=True, text=True, timeout=SECONDS_MAX
-    )
+    done = yeoul("acls", *words, stdin=stdin, code=None, seconds=SECONDS_MAX)
     return done.returncode, done.stdout, done.stderr
 
 
@@ -101,21 +103,54 @@ def unordered(text):
     return text.count("\n \t"), sorted(text.replace("\n \t", "\n\t").splitlines())
 
 
-def manages_acls(broker, tool=yeoul_acls):
+@pytest.fixture(scope="module")
+def broker(tmp_path_factory):
+    with guarded_broker(tmp_path_factory.mktemp("acls")) as broker:
+        yield broker
+
+
+@pytest.fixture(
+    params=[
+        "yeoul acls",
+        pytest.param("kafka-acls.sh", marks=[pytest.mark.nightly] if default_kind() == "yeoul" else []),
+    ]
+)
+def tool(request):
+    """`yeoul_acls`, or such a function for Apache Kafka's tool."""
+    if request.param == "yeoul acls":
+        return yeoul_acls
+
+    kafka_tools = request.getfixturevalue("kafka_tools")
+    return lambda words: kafka_tools.call(KAFKA_TOOL, words, "")
+
+
+def test_the_tool_adds_lists_and_removes(broker, tool):
     with Client(broker.port) as admin:
         admin.set_acls()
+
         for line, count, expected in STEPS:
             code, output, error = tool(["--bootstrap-server", broker.bootstrap, *line.split()])
-            is_expected = output == expected if tool is yeoul_acls else unordered(output) == unordered(expected)
-            check(code == 0 and is_expected, f"{line} exited with {code}: {output!r} {error}, expected {expected!r}")
+
+            assert code == 0, f"{line}: {output} {error}"
+            if tool is yeoul_acls:
+                assert output == expected, line
+            else:
+                assert unordered(output) == unordered(expected), line
             wait_until(lambda count=count: admin.acl_count() == count, SECONDS_MAX, f"{count} ACLs after {line}")
-    for line, message in MISTAKES:
-        code, output, error = tool(["--bootstrap-server", broker.bootstrap, *line.split()])
-        check(code == 1 and message in output + error, f"{line} exited with {code}: {output[:500]} {error[:500]}")
 
 
-def asks_and_writes_json(broker):
-    """Continues with the ACLs of `manages_acls`, on the controller listener."""
+@pytest.mark.parametrize(("line", "message"), MISTAKES, ids=[line for line, _ in MISTAKES])
+def test_the_tool_names_a_mistake(broker, tool, line, message):
+    code, output, error = tool(["--bootstrap-server", broker.bootstrap, *line.split()])
+
+    assert code == 1, output + error
+    assert message in output + error
+
+
+def test_yeoul_acls_asks_before_it_removes_and_writes_json(broker):
+    """The commands use the controller listener."""
+    with Client(broker.port) as admin:
+        admin.set_acls(acl("bob", "READ", "GROUP", "billing"), acl("alice", "IDEMPOTENT_WRITE", "CLUSTER"))
     controller = ["--bootstrap-controller", f"127.0.0.1:{broker.controller_port}"]
     row = {
         "resourceType": "GROUP",
@@ -126,12 +161,11 @@ def asks_and_writes_json(broker):
         "operation": "READ",
         "permissionType": "ALLOW",
     }
+
     for answer, expected_code, rows in (("", 1, [row]), ("n\n", 0, [row]), ("y\n", 0, [])):
         code, output, _ = yeoul_acls([*controller, "--remove", "--group", "billing"], answer)
-        check(
-            code == expected_code
-            and output == f"Are you sure you want to delete all ACLs for resource filter `{GROUP}`? (y/n)\n",
-            output,
-        )
+        assert code == expected_code, output
+        assert output == f"Are you sure you want to delete all ACLs for resource filter `{GROUP}`? (y/n)\n"
+
         listed = yeoul_acls([*controller, "--list", "--principal", "User:bob", "--output", "json"])
-        check(json.loads(listed[1]) == rows, f"after {answer!r}: {listed}")
+        assert json.loads(listed[1]) == rows, f"after {answer!r}: {listed}"

@@ -1,23 +1,26 @@
 """The audit trail: an entry for each kind of change, denials, secrets, forwarded requests, rotation and broken connections."""
 
 import base64
+import contextlib
 import json
 import re
 import socket
 import struct
-import tempfile
 import time
 import urllib.request
 import uuid
 from datetime import datetime
-from pathlib import Path
 
-from tests.harness.broker import REPOSITORY, Broker, default_kind
-from tests.harness.checks import check, wait_until
+import pytest
+
+from tests.harness.broker import REPOSITORY, Broker
+from tests.harness.checks import wait_until
 from tests.harness.clusters import BROKER, CONTROLLER, Cluster
 from tests.harness.ports import reserve_port
+from tests.harness.security.acls import ALL_ACLS, SECONDS_MAX, Client, acl, add_logins
 from tests.harness.wire import whole_request
-from tests.operations.security.guarded import ALL_ACLS, SECONDS_MAX, Client, acl, add_logins
+
+pytestmark = pytest.mark.yeoul_only
 
 SECRET = "do-not-log-this"
 TOPIC, NODE, LOGGER = 2, 4, 8
@@ -47,12 +50,12 @@ class Trail:
     def expect(self, resource, change, outcome="succeeded", **fields):
         [entry] = self.take()
         expected = {"resource": resource, "change": change, "outcome": outcome, **fields}
-        check({key: entry.get(key) for key in expected} == expected, f"expected {expected}, found {entry}")
+        assert {key: entry.get(key) for key in expected} == expected, f"expected {expected}, found {entry}"
         page = (REPOSITORY / "docs/how-to/secure/audit.md").read_text()
         undocumented = [
             word for word in (*entry, *resource, *change, resource["type"], change["action"]) if f"`{word}`" not in page
         ]
-        check(not undocumented, f"docs/how-to/secure/audit.md lacks {undocumented}")
+        assert not undocumented, f"docs/how-to/secure/audit.md lacks {undocumented}"
         return entry
 
 
@@ -60,8 +63,8 @@ def named(kind, name):
     return {"type": kind, "name": name}
 
 
-def partition(index=0):
-    return {"type": "partition", "topic": "orders", "partition": index}
+def partition(index=0, topic="orders"):
+    return {"type": "partition", "topic": topic, "partition": index}
 
 
 def new_topic(name, **fields):
@@ -80,13 +83,53 @@ def alter(kind, name, *configs):
     return {"resources": [{"resource_type": kind, "resource_name": name, "configs": list(configs)}]}
 
 
-def topics_and_records(broker, trail, admin):
+@contextlib.contextmanager
+def audited_broker(home):
+    """A running broker with the attribute `trail`."""
+    broker = add_logins(Broker(home, properties={"delegation.token.secret.key": SECRET}))
+    broker.extra["yeoul.http.listener"] = f"127.0.0.1:{reserve_port()}"
+    broker.trail = Trail(broker)
+    with broker:
+        yield broker
+
+
+@pytest.fixture(scope="module")
+def broker(tmp_path_factory):
+    """Each test takes all lines that it causes."""
+    with audited_broker(tmp_path_factory.mktemp("audit")) as broker:
+        yield broker
+
+
+@pytest.fixture
+def trail(broker):
+    """After each test, the trail must contain no secret."""
+    yield broker.trail
+    assert SECRET not in broker.trail.path.read_text(), "the trail contains a secret"
+
+
+@pytest.fixture
+def admin(broker):
+    with Client(broker.login_port, "admin", "127.0.0.9") as admin:
+        yield admin
+
+
+@pytest.fixture(scope="module")
+def orders(broker):
+    """Creates the topic `orders`."""
+    with Client(broker.port) as admin:
+        configs = [{"name": "retention.ms", "value": "1000"}]
+        admin.succeed("CreateTopics", 7, new_topic("orders", num_partitions=4, configs=configs))
+        admin.retry("Metadata", 12, {"topics": [{"name": "orders"}], "allow_auto_topic_creation": False})
+    broker.trail.expect(named("topic", "orders"), creation(4, [setting("retention.ms", "1000")]))
+
+
+def test_the_trail_has_topics_and_records(trail, admin):
     admin.succeed("CreateTopics", 7, {**new_topic("validated"), "validate_only": True})
     admin.succeed(
-        "CreateTopics", 7, new_topic("orders", num_partitions=-1, configs=[{"name": "retention.ms", "value": "1000"}])
+        "CreateTopics", 7, new_topic("invoices", num_partitions=-1, configs=[{"name": "retention.ms", "value": "1000"}])
     )
     entry = trail.expect(
-        named("topic", "orders"),
+        named("topic", "invoices"),
         creation(3, [setting("retention.ms", "1000")]),
         node=1,
         principal="User:admin",
@@ -96,30 +139,39 @@ def topics_and_records(broker, trail, admin):
         forwarded_by=None,
         error=None,
     )
-    check(
-        abs(datetime.fromisoformat(entry["time"]).timestamp() - time.time()) < SECONDS_MAX,
-        f"the time is {entry['time']}",
+    assert abs(datetime.fromisoformat(entry["time"]).timestamp() - time.time()) < SECONDS_MAX, (
+        f"the time is {entry['time']}"
     )
-    admin.ask("CreateTopics", 2, new_topic("orders"))
-    trail.expect(named("topic", "orders"), creation(), "failed", error="TOPIC_ALREADY_EXISTS")
-    admin.succeed("CreatePartitions", 3, {"topics": [{"name": "orders", "count": 4, "assignments": None}], **WAIT})
-    trail.expect(named("topic", "orders"), {"action": "add_partitions", "total": 4})
+
+    admin.ask("CreateTopics", 2, new_topic("invoices"))
+    trail.expect(named("topic", "invoices"), creation(), "failed", error="TOPIC_ALREADY_EXISTS")
+
+    admin.succeed("CreatePartitions", 3, {"topics": [{"name": "invoices", "count": 4, "assignments": None}], **WAIT})
+    trail.expect(named("topic", "invoices"), {"action": "add_partitions", "total": 4})
+
     admin.ask(
         "DeleteRecords",
         2,
-        {"topics": [{"name": "orders", "partitions": [{"offset": 0}, {"partition_index": 1, "offset": 9}]}], **WAIT},
+        {"topics": [{"name": "invoices", "partitions": [{"offset": 0}, {"partition_index": 1, "offset": 9}]}], **WAIT},
     )
-    trail.expect(partition(), {"action": "delete_records", "before_offset": 0})
-    trail.expect(partition(1), {"action": "delete_records", "before_offset": 9}, "failed", error="OFFSET_OUT_OF_RANGE")
-    [topic] = admin.retry("Metadata", 12, {"topics": [{"name": "automatic"}], "allow_auto_topic_creation": True})[
-        "topics"
-    ]
+    trail.expect(partition(0, "invoices"), {"action": "delete_records", "before_offset": 0})
+    trail.expect(
+        partition(1, "invoices"),
+        {"action": "delete_records", "before_offset": 9},
+        "failed",
+        error="OFFSET_OUT_OF_RANGE",
+    )
+
+    automatic = {"topics": [{"name": "automatic"}], "allow_auto_topic_creation": True}
+    [topic] = admin.retry("Metadata", 12, automatic)["topics"]
     trail.expect(named("topic", "automatic"), creation(3), api="Metadata", principal="User:admin")
+
     admin.succeed("DeleteTopics", 6, {"topics": [{"name": None, "topic_id": topic["topic_id"]}], **WAIT})
     trail.expect(named("topic", "automatic"), {"action": "delete_topic"})
 
 
-def settings_without_secrets(broker, trail, admin):
+@pytest.mark.usefixtures("orders")
+def test_the_trail_has_settings_without_secrets(trail, admin):
     admin.succeed(
         "IncrementalAlterConfigs",
         1,
@@ -129,12 +181,15 @@ def settings_without_secrets(broker, trail, admin):
         named("topic", "orders"),
         {"action": "alter_settings", "settings": [setting("retention.ms", None, "delete", previous="1000")]},
     )
+
     admin.succeed("AlterConfigs", 2, alter(TOPIC, "orders", {"name": "cleanup.policy", "value": "delete"}))
     trail.expect(
         named("topic", "orders"), {"action": "replace_settings", "settings": [setting("cleanup.policy", "delete")]}
     )
+
     admin.succeed("IncrementalAlterConfigs", 1, alter(LOGGER, "1", {"name": "server", "value": "INFO"}))
     trail.expect(named("broker_logger", "1"), {"action": "alter_settings", "settings": [setting("server", "INFO")]})
+
     keys = [
         "listener.name.users.ssl.key.password",
         "listener.name.users.plain.sasl.jaas.config",
@@ -149,7 +204,7 @@ def settings_without_secrets(broker, trail, admin):
     )
 
 
-def acls_credentials_tokens_and_quotas(broker, trail, admin):
+def test_the_trail_has_acls_credentials_tokens_and_quotas(trail, admin):
     resource = {
         "type": "acl",
         "resource_type": "TOPIC",
@@ -162,8 +217,10 @@ def acls_credentials_tokens_and_quotas(broker, trail, admin):
     }
     admin.succeed("CreateAcls", 3, {"creations": [acl("bob", "READ", "TOPIC", "orders")]})
     trail.expect(resource, {"action": "create_acl"})
+
     admin.succeed("DeleteAcls", 3, {"filters": [ALL_ACLS]})
     trail.expect(resource, {"action": "delete_acl"})
+
     credential = {
         "name": "carol",
         "mechanism": 2,
@@ -173,15 +230,20 @@ def acls_credentials_tokens_and_quotas(broker, trail, admin):
     }
     admin.succeed("AlterUserScramCredentials", 0, {"upsertions": [credential]})
     trail.expect(named("user", "carol"), {"action": "set_credential", "mechanism": "SCRAM-SHA-512", "iterations": 4096})
+
     admin.succeed("AlterUserScramCredentials", 0, {"deletions": [{"name": "carol", "mechanism": 2}]})
     trail.expect(named("user", "carol"), {"action": "delete_credential", "mechanism": "SCRAM-SHA-512"})
+
     token = admin.succeed("CreateDelegationToken", 2, {"max_lifetime_ms": -1})
     resource = named("delegation_token", token["token_id"])
     trail.expect(resource, {"action": "create_token", "owner": "User:admin", "renewers": [], "lifetime_max_ms": -1})
+
     admin.succeed("RenewDelegationToken", 2, {"hmac": token["hmac"], "renew_period_ms": 60_000})
     trail.expect(resource, {"action": "renew_token", "period_ms": 60_000})
+
     admin.succeed("ExpireDelegationToken", 2, {"hmac": token["hmac"], "expiry_time_period_ms": -1})
     trail.expect(resource, {"action": "expire_token", "period_ms": -1})
+
     entity = [{"entity_type": "user", "entity_name": "carol"}, {"entity_type": "client-id", "entity_name": None}]
     ops = [{"key": "producer_byte_rate", "value": 1024.0}, {"key": "consumer_byte_rate", "remove": True}]
     admin.succeed("AlterClientQuotas", 1, {"entries": [{"entity": entity, "ops": ops}]})
@@ -189,56 +251,62 @@ def acls_credentials_tokens_and_quotas(broker, trail, admin):
         {"type": "quota_entity", "entity": {"user": "carol", "client-id": None}},
         {"action": "alter_quotas", "quotas": {"producer_byte_rate": 1024, "consumer_byte_rate": None}},
     )
-    text = trail.path.read_text()
-    check(SECRET not in text and base64.b64encode(token["hmac"]).decode() not in text, "the trail contains a secret")
+    assert base64.b64encode(token["hmac"]).decode() not in trail.path.read_text(), "the trail contains a secret"
 
 
-def offsets_but_no_commits_of_members(broker, trail, admin):
+@pytest.mark.usefixtures("orders")
+def test_the_trail_has_offsets_also_of_share_groups_but_no_commits_of_members(trail, admin):
     admin.retry("FindCoordinator", 3, {"key": "billing"})
-    check(trail.take()[0]["resource"] == named("topic", "__consumer_offsets"), "the internal topic is not recorded")
+    assert trail.take()[0]["resource"] == named("topic", "__consumer_offsets"), "the internal topic is not recorded"
+
     admin.retry("OffsetFetch", 7, {"group_id": "billing", "topics": None})
     commit = {"group_id": "billing", "topics": [{"name": "orders", "partitions": [{"committed_offset": 5}]}]}
     admin.ask("OffsetCommit", 8, {**commit, "generation_id_or_member_epoch": 1, "member_id": "member"})
     admin.succeed("OffsetCommit", 8, commit)
     offset = {"type": "offset", "group": "billing", "topic": "orders", "partition": 0}
     trail.expect(offset, {"action": "set_offset", "offset": 5})
+
     admin.succeed("OffsetDelete", 0, commit)
     trail.expect(offset, {"action": "delete_offset"})
+
     admin.ask("DeleteGroups", 2, {"groups_names": ["nobody"]})
     trail.expect(named("group", "nobody"), {"action": "delete_group"}, "failed", error="GROUP_ID_NOT_FOUND")
 
-
-def offsets_of_share_groups(broker, trail, admin):
-    """`billing` is a classic group, so both requests fail without creating the topic of the share coordinators."""
+    # `billing` is a classic group, so the requests for share groups fail without creating the topic of their coordinators.
     request = {"group_id": "billing", "topics": [{"topic_name": "orders", "partitions": [{"start_offset": 5}]}]}
-    offset = {"type": "offset", "group": "billing", "topic": "orders", "partition": 0}
     admin.ask("AlterShareGroupOffsets", 0, request)
     trail.expect(offset, {"action": "set_offset", "offset": 5}, "failed", error="GROUP_ID_NOT_FOUND")
+
     admin.ask("DeleteShareGroupOffsets", 0, request)
     trail.expect({**offset, "partition": -1}, {"action": "delete_offset"}, "failed", error="GROUP_ID_NOT_FOUND")
 
 
-def replicas_features_and_nodes(broker, trail, admin):
+@pytest.mark.usefixtures("orders")
+def test_the_trail_has_replicas_features_and_nodes(broker, trail, admin):
     targets = [{"partition_index": 0, "replicas": [1]}, {"partition_index": 1, "replicas": None}]
     admin.ask("AlterPartitionReassignments", 0, {"topics": [{"name": "orders", "partitions": targets}], **WAIT})
     trail.expect(partition(), {"action": "reassign", "replicas": [1]})
     trail.expect(partition(1), {"action": "cancel_reassignment"}, "failed", error="NO_REASSIGNMENT_IN_PROGRESS")
+
     admin.succeed(
         "AlterReplicaLogDirs",
         2,
         {"dirs": [{"path": str(broker.data), "topics": [{"name": "orders", "partitions": [0]}]}]},
     )
     trail.expect(partition(), {"action": "move_replica", "log_dir": str(broker.data)})
+
     admin.ask(
         "ElectLeaders", 2, {"election_type": 1, "topic_partitions": [{"topic": "orders", "partitions": [0, 9]}], **WAIT}
     )
     trail.expect(partition(9), {"action": "elect_leader", "unclean": True}, "failed")
+
     admin.succeed(
         "UpdateFeatures",
         2,
         {"feature_updates": [{"feature": "transaction.version", "max_version_level": 1, "upgrade_type": 2}]},
     )
     trail.expect(named("feature", "transaction.version"), {"action": "set_feature", "level": 1})
+
     directory_id = base64.urlsafe_b64encode(DIRECTORY.bytes).decode().rstrip("=")
     for api, action in (("AddRaftVoter", "add_voter"), ("RemoveRaftVoter", "remove_voter")):
         admin.ask(api, 0, {"cluster_id": None, "voter_id": 7, "voter_directory_id": str(DIRECTORY)})
@@ -248,7 +316,8 @@ def replicas_features_and_nodes(broker, trail, admin):
         trail.expect(named(kind, "7"), {"action": "unregister"}, "failed")
 
 
-def denied_attempts(broker, trail, _):
+@pytest.mark.usefixtures("orders")
+def test_the_trail_has_denied_attempts(broker, trail):
     with Client(broker.login_port, "alice") as alice:
         alice.ask("DeleteTopics", 5, {"topic_names": ["orders"], **WAIT})
         trail.expect(
@@ -258,6 +327,7 @@ def denied_attempts(broker, trail, _):
             principal="User:alice",
             error="TOPIC_AUTHORIZATION_FAILED",
         )
+
         alice.ask("ElectLeaders", 2, {"topic_partitions": None, **WAIT})
         trail.expect(
             {"type": "cluster"},
@@ -266,57 +336,71 @@ def denied_attempts(broker, trail, _):
             error="CLUSTER_AUTHORIZATION_FAILED",
         )
         alice.ask("DeleteGroups", 2, {"groups_names": [f"{number}{'x' * 5_000}" for number in range(500)]})
+
     *denied, gap = trail.take(101)
-    check(
-        all(len(entry["resource"]["name"]) < 1_100 for entry in denied) and gap.get("lost_requests") == 1,
-        f"the last line is {gap}",
-    )
+    assert all(len(entry["resource"]["name"]) < 1_100 for entry in denied), "the trail has a whole long name"
+    assert gap.get("lost_requests") == 1, f"the last line is {gap}"
+
     login = {"Authorization": "Basic " + base64.b64encode(b"admin:admin-secret").decode()}
-    metrics = (
-        urllib.request.urlopen(
-            urllib.request.Request(f"http://{broker.extra['yeoul.http.listener']}/metrics", headers=login)
-        )
-        .read()
-        .decode()
-    )
-    check(
-        re.search(r"^yeoul_audit_lost_requests_total 1$", metrics, re.MULTILINE), "the metrics do not report the loss"
+    request = urllib.request.Request(f"http://{broker.extra['yeoul.http.listener']}/metrics", headers=login)
+    metrics = urllib.request.urlopen(request).read().decode()
+    assert re.search(r"^yeoul_audit_lost_requests_total 1$", metrics, re.MULTILINE), (
+        "the metrics do not report the loss"
     )
 
 
-def flood_of_denials_hides_no_change(broker, trail, admin):
+def test_flood_of_denials_hides_no_change(tmp_path):
     """The denied request is larger than the queue, and the trail needs a while for its partitions."""
-    admin.succeed("CreateAcls", 3, {"creations": [acl("alice", "CREATE", "TOPIC", "covert")]})
     partitions = [{"partition_index": index, "committed_metadata": "x" * 4_000} for index in range(5_000)]
-    with Client(broker.login_port, "alice") as alice:
-        alice.send(
-            "OffsetCommit", 8, {"group_id": "flood", "topics": [{"name": "x" * 30_000, "partitions": partitions}]}
-        )
-        alice.send("CreateTopics", 7, new_topic("covert"))
-        alice.receive_frame(), alice.receive_frame()
-    # The ACL, 100 denials, the gap for the other denials, and the topic.
-    resources = [line.get("resource") for line in trail.take(102)]
-    check(named("topic", "covert") in resources + [trail.take()[0].get("resource")], "the trail lacks the topic")
+    flood = {"group_id": "flood", "topics": [{"name": "x" * 30_000, "partitions": partitions}]}
+
+    with audited_broker(tmp_path) as broker, Client(broker.login_port, "admin") as admin:
+        admin.succeed("CreateAcls", 3, {"creations": [acl("alice", "CREATE", "TOPIC", "covert")]})
+
+        with Client(broker.login_port, "alice") as alice:
+            alice.send("OffsetCommit", 8, flood)
+            alice.send("CreateTopics", 7, new_topic("covert"))
+            alice.receive_frame()
+            alice.receive_frame()
+
+        # The ACL, 100 denials, the gap for the other denials, and the topic.
+        resources = [line.get("resource") for line in broker.trail.take(103)]
+        assert named("topic", "covert") in resources, "the trail lacks the topic"
 
 
-def rotation_and_shutdown(broker, trail, admin):
-    rotated = trail.path.rename(trail.path.with_suffix(".1"))
-    trail.position, size = 0, rotated.stat().st_size
-    admin.succeed("CreateTopics", 7, new_topic("last"))
-    broker.stop()
+def test_rotation_and_shutdown_lose_no_line(tmp_path):
+    with audited_broker(tmp_path) as broker, Client(broker.login_port, "admin") as admin:
+        trail = broker.trail
+        admin.succeed("CreateTopics", 7, new_topic("first"))
+        trail.expect(named("topic", "first"), creation())
+
+        rotated = trail.path.rename(trail.path.with_suffix(".1"))
+        trail.position, size = 0, rotated.stat().st_size
+        admin.succeed("CreateTopics", 7, new_topic("last"))
+        broker.stop()
+
     trail.expect(named("topic", "last"), creation())
-    check(
-        rotated.stat().st_size == size and trail.path.stat().st_mode & 0o007 == 0,
-        "the old file grew, or others can read the new file",
-    )
+    assert rotated.stat().st_size == size, "the old file grew"
+    assert trail.path.stat().st_mode & 0o007 == 0, "others can read the new file"
 
 
-def forwarded_change_is_on_both_nodes(cluster, trails):
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory):
+    """A controller and a broker, each with the attribute `trail`."""
+    cluster = Cluster(tmp_path_factory.mktemp("audit-cluster"), (CONTROLLER, BROKER))
+    for node in cluster.nodes:
+        node.trail = Trail(add_logins(node, node.roles))
+    with cluster:
+        yield cluster
+
+
+def test_forwarded_change_is_on_both_nodes(cluster):
     with Client(cluster.brokers[0].login_port, "admin", "127.0.0.9") as admin:
         admin.succeed("CreateTopics", 7, new_topic("forwarded"))
     forwarders = ({"principal": "User:ANONYMOUS", "address": "127.0.0.1"}, None)
-    for node, trail, forwarder in zip(cluster.nodes, trails, forwarders):
-        trail.expect(
+
+    for node, forwarder in zip(cluster.nodes, forwarders, strict=True):
+        node.trail.expect(
             named("topic", "forwarded"),
             creation(),
             node=node.id,
@@ -326,49 +410,24 @@ def forwarded_change_is_on_both_nodes(cluster, trails):
         )
 
 
-def broken_connection_hides_no_change(cluster, trails):
+def test_broken_connection_hides_no_change(cluster):
     """The broker notices the reset while the request waits for the controller."""
-    cluster.controllers[0].pause()
+    controller, broker = cluster.nodes
+    with Client(broker.login_port, "admin") as admin:
+        admin.succeed("CreateTopics", 7, new_topic("doomed"))
+    for node in cluster.nodes:
+        node.trail.expect(named("topic", "doomed"), creation())
+    deletion = whole_request("DeleteTopics", 5, {"topic_names": ["doomed"], **WAIT}, 2)
+
+    controller.pause()
     try:
-        with Client(cluster.brokers[0].login_port, "admin") as admin:
-            admin.send_bytes(
-                whole_request("ApiVersions", 0, {}, 1)
-                + whole_request("DeleteTopics", 5, {"topic_names": ["forwarded"], **WAIT}, 2)
-            )
+        with Client(broker.login_port, "admin") as admin:
+            admin.send_bytes(whole_request("ApiVersions", 0, {}, 1) + deletion)
             admin.receive_frame()
             admin.socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
-        trails[1].expect(
-            named("topic", "forwarded"), {"action": "delete_topic"}, "unknown", principal="User:admin", error=None
+
+        broker.trail.expect(
+            named("topic", "doomed"), {"action": "delete_topic"}, "unknown", principal="User:admin", error=None
         )
     finally:
-        cluster.controllers[0].resume()
-
-
-CHECKS = [
-    topics_and_records,
-    settings_without_secrets,
-    acls_credentials_tokens_and_quotas,
-    offsets_but_no_commits_of_members,
-    offsets_of_share_groups,
-    replicas_features_and_nodes,
-    denied_attempts,
-    flood_of_denials_hides_no_change,
-    rotation_and_shutdown,
-]
-
-
-def run(suite):
-    if default_kind() != "yeoul":
-        return
-    with tempfile.TemporaryDirectory(prefix="yeoul-audit-") as home:
-        broker = add_logins(Broker(Path(home) / "single", properties={"delegation.token.secret.key": SECRET}))
-        broker.extra["yeoul.http.listener"] = f"127.0.0.1:{reserve_port()}"
-        trail = Trail(broker)
-        with broker, Client(broker.login_port, "admin", "127.0.0.9") as admin:
-            for action in CHECKS:
-                suite.step(f"audit: {action.__name__.replace('_', ' ')}", action, broker, trail, admin)
-        cluster = Cluster(Path(home) / "cluster", (CONTROLLER, BROKER))
-        trails = [Trail(add_logins(node, node.roles)) for node in cluster.nodes]
-        with cluster:
-            for action in (forwarded_change_is_on_both_nodes, broken_connection_hides_no_change):
-                suite.step(f"audit: {action.__name__.replace('_', ' ')}", action, cluster, trails)
+        controller.resume()

@@ -5,20 +5,21 @@ import http.client
 import os
 import re
 import ssl
-import subprocess
-import tempfile
 import time
-from contextlib import closing, contextmanager
-from pathlib import Path
+from contextlib import closing
 
+import pytest
 from confluent_kafka import Producer
 from kafka.record.default_records import DefaultRecordBatchBuilder
 
-from tests.harness.broker import REPOSITORY, START_SECONDS_MAX, default_kind, yeoul_binary
-from tests.harness.checks import check, wait_until
+from tests.harness.broker import REPOSITORY, START_SECONDS_MAX, yeoul_binary
+from tests.harness.checks import wait_until
+from tests.harness.logs import spawn_logged
 from tests.harness.ports import reserve_port, reserve_ports
-from tests.operations.security.guarded import JAAS, SECONDS_MAX, Client, acl, guarded_broker
-from tests.operations.security.secured import Authority
+from tests.harness.security.acls import JAAS, SECONDS_MAX, Client, acl, guarded_broker
+from tests.harness.security.certificates import Authority
+
+pytestmark = [pytest.mark.yeoul_only, pytest.mark.usefixtures("usual_umask")]
 
 TOPIC = "merger-plans"
 PATHS = ("/metrics", "/cache")
@@ -37,13 +38,13 @@ def get(port, path, user=None, host="localhost", tls=None):
 def expect(port, paths, expected, **how):
     for path in paths:
         found = get(port, path, **how)
-        check(found == expected, f"{path} with {how} gives {found} instead of {expected}")
+        assert found == expected, f"{path} with {how} gives {found} instead of {expected}"
 
 
 def fill(broker):
     producer = Producer({"bootstrap.servers": broker.bootstrap})
     producer.produce(TOPIC, b"x")
-    check(producer.flush(SECONDS_MAX) == 0, "the broker did not acknowledge the record")
+    assert producer.flush(SECONDS_MAX) == 0, "the broker did not acknowledge the record"
 
 
 def add_http(broker):
@@ -52,17 +53,33 @@ def add_http(broker):
     return broker
 
 
-def names_need_a_password_and_a_permission(broker):
+@pytest.fixture(scope="module")
+def usual_umask():
+    before = os.umask(0o022)
+    yield
+    os.umask(before)
+
+
+@pytest.fixture(scope="module")
+def broker(tmp_path_factory, usual_umask):
+    with add_http(guarded_broker(tmp_path_factory.mktemp("exposure"))) as broker:
+        fill(broker)
+        yield broker
+
+
+def test_names_need_a_password_and_a_permission(broker):
     expect(broker.http, PATHS, (401, False))
     expect(broker.http, PATHS, (401, False), user="alice:wrong")
     expect(broker.http, PATHS, (403, False), user="alice:alice-secret")
+
     with Client(broker.port) as admin:
         admin.set_acls(acl("alice", "DESCRIBE", "CLUSTER", "kafka-cluster"))
     wait_until(lambda: get(broker.http, "/metrics", "alice:alice-secret")[0] == 200, SECONDS_MAX, "the ACL applies")
+
     expect(broker.http, PATHS, (200, True), user="alice:alice-secret")
 
 
-def only_health_checks_accept_a_foreign_host(broker):
+def test_only_health_checks_accept_a_foreign_host(broker):
     expect(
         broker.http,
         [*PATHS, "/api/v1/topics", "/login"],
@@ -73,30 +90,30 @@ def only_health_checks_accept_a_foreign_host(broker):
     expect(broker.http, ["/health/live", "/health/ready"], (200, False), host="rebound.example")
 
 
-def metrics_and_the_console_share_the_limit_for_wrong_passwords(broker):
-    wait_until(
-        lambda: get(broker.http, "/metrics", "bob:wrong")[0] == 429, SECONDS_MAX, "the broker limits the guesses", 0
-    )
-    check(
-        429 in (get(broker.http, "/api/v1/topics", "bob:wrong")[0] for _ in range(2)),
-        "the console accepts further guesses",
-    )
+def test_metrics_and_the_console_share_the_limit_for_wrong_passwords(tmp_path):
+    with add_http(guarded_broker(tmp_path)) as broker:
+        wait_until(
+            lambda: get(broker.http, "/metrics", "bob:wrong")[0] == 429, SECONDS_MAX, "the broker limits the guesses", 0
+        )
+
+        statuses = [get(broker.http, "/api/v1/topics", "bob:wrong")[0] for _ in range(2)]
+        assert 429 in statuses, "the console accepts further guesses"
 
 
-def other_users_cannot_read_the_files(broker):
+def test_other_users_cannot_read_the_files(broker):
     modes = {path: path.stat().st_mode & 0o777 for path in broker.data.rglob("*")}
-    check(
-        set(modes.values()) == {0o640, 0o750},
-        f"the modes are {[(path.name, oct(mode)) for path, mode in modes.items()]}",
+    assert set(modes.values()) == {0o640, 0o750}, (
+        f"the modes are {[(path.name, oct(mode)) for path, mode in modes.items()]}"
     )
 
 
-def the_log_names_a_forged_epoch(broker):
+def test_the_log_names_a_forged_epoch(broker):
     victim = Producer({"bootstrap.servers": broker.bootstrap, "transactional.id": "victim", "log_level": 0})
     victim.init_transactions(SECONDS_MAX)
     victim.begin_transaction()
     victim.produce(TOPIC, b"x")
     victim.commit_transaction(SECONDS_MAX)
+
     with Client(broker.port) as forger:
         (state,) = forger.succeed("DescribeTransactions", 0, {"transactional_ids": ["victim"]})["transaction_states"]
         producer = {"producer_id": state["producer_id"], "producer_epoch": state["producer_epoch"]}
@@ -117,11 +134,12 @@ def the_log_names_a_forged_epoch(broker):
         }
         forger.retry("AddPartitionsToTxn", 3, {"v3_and_below_transactional_id": "victim", **partitions})
         forger.retry("EndTxn", 3, {"transactional_id": "victim", **producer, "committed": False})
+
     wait_until(lambda: "has probably forged it" in broker.log.read_text(), SECONDS_MAX, "the log names the cause")
 
 
-def a_certificate_is_a_login_and_totals_need_none(home):
-    authority, broker = Authority(home, "authority"), add_http(guarded_broker(home / "certificates"))
+def test_a_certificate_is_a_login_and_totals_need_none(tmp_path):
+    authority, broker = Authority(tmp_path, "authority"), add_http(guarded_broker(tmp_path / "certificates"))
     broker.extra |= {
         "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,USERS:SSL,OPERATORS:PLAINTEXT",
         "super.users": "User:ANONYMOUS;User:CN=admin",
@@ -135,16 +153,11 @@ def a_certificate_is_a_login_and_totals_need_none(home):
         fill(broker)
         expect(broker.http, ["/metrics"], (200, False))
         expect(broker.http, ["/cache"], (403, False))
-    broker = add_http(
-        guarded_broker(
-            home / "https",
-            **{
-                key: value
-                for key, value in broker.extra.items()
-                if key.startswith(("ssl.", "super.", "listener.security"))
-            },
-        )
-    )
+
+    secured = {
+        key: value for key, value in broker.extra.items() if key.startswith(("ssl.", "super.", "listener.security"))
+    }
+    broker = add_http(guarded_broker(tmp_path / "https", **secured))
     broker.extra["yeoul.http.ssl.enable"] = "true"
     with broker:
         fill(broker)
@@ -154,7 +167,7 @@ def a_certificate_is_a_login_and_totals_need_none(home):
             expect(broker.http, PATHS, expected, tls=tls)
 
 
-def the_image_opens_no_listener_that_the_user_replaced(home):
+def test_the_image_opens_no_listener_that_the_user_replaced(tmp_path):
     port, controller_port = reserve_ports(2)
     image = dict(
         re.findall(
@@ -173,53 +186,15 @@ def the_image_opens_no_listener_that_the_user_replaced(home):
             ";", ' username="admin" password="admin-secret";'
         ),
     }
-    words, log = [yeoul_binary(), "server", "--data", home / "image", "--environment"], home / "image.log"
-    with (
-        open(log, "w") as file,
-        subprocess.Popen(words, env={**os.environ, **user, **image}, stdout=file, stderr=file) as server,
-    ):
+    words, log = [yeoul_binary(), "server", "--data", tmp_path / "image", "--environment"], tmp_path / "image.log"
+
+    with spawn_logged(words, log, env={**os.environ, **user, **image}) as server:
         try:
             wait_until(
                 lambda: server.poll() is not None or "can connect" in log.read_text(),
                 START_SECONDS_MAX,
                 "the broker starts",
             )
-            check(
-                "security.protocol=SASL_PLAINTEXT can connect" in log.read_text(), f"the broker said {log.read_text()}"
-            )
+            assert "security.protocol=SASL_PLAINTEXT can connect" in log.read_text()
         finally:
             server.kill()
-
-
-@contextmanager
-def usual_umask():
-    before = os.umask(0o022)
-    try:
-        yield
-    finally:
-        os.umask(before)
-
-
-def run(suite):
-    def steps(argument, *actions):
-        for action in actions:
-            suite.step(f"exposure: {action.__name__.replace('_', ' ')}", action, argument)
-
-    if default_kind() != "yeoul":
-        return
-    with tempfile.TemporaryDirectory(prefix="yeoul-exposure-") as home, usual_umask():
-        with add_http(guarded_broker(Path(home) / "passwords")) as broker:
-            fill(broker)
-            steps(
-                broker,
-                names_need_a_password_and_a_permission,
-                only_health_checks_accept_a_foreign_host,
-                metrics_and_the_console_share_the_limit_for_wrong_passwords,
-                other_users_cannot_read_the_files,
-                the_log_names_a_forged_epoch,
-            )
-        steps(
-            Path(home),
-            a_certificate_is_a_login_and_totals_need_none,
-            the_image_opens_no_listener_that_the_user_replaced,
-        )

@@ -7,16 +7,21 @@ import csv
 import itertools
 import uuid
 from collections import namedtuple
+from contextlib import closing
+
+import pytest
 
 from tests.harness.batch import batch, record
 from tests.harness.broker import REPOSITORY, default_kind
-from tests.harness.checks import check, wait_until
+from tests.harness.checks import wait_until
 from tests.harness.schema import apis
+from tests.harness.security.acls import ALL_ACLS, ALLOW, DENY, PREFIXED, Client, acl, errors_in, guarded_broker
 from tests.harness.streams_messages import joining, missing_topics_detail, subtopology
-from tests.operations.security.guarded import ALL_ACLS, ALLOW, DENY, PREFIXED, Client, acl, errors_in
 
-with open(REPOSITORY / "schemas" / "permissions.tsv") as table:
-    LINES = {(line["api"], line["check"]): line for line in csv.DictReader(table, delimiter="\t")}
+pytestmark = pytest.mark.area("permissions")
+
+with open(REPOSITORY / "schemas" / "permissions.tsv") as file:
+    LINES = {(line["api"], line["check"]): line for line in csv.DictReader(file, delimiter="\t")}
 OPERATIONS_OF = {
     "TOPIC": "READ WRITE CREATE DELETE ALTER DESCRIBE DESCRIBE_CONFIGS ALTER_CONFIGS".split(),
     "GROUP": "READ DELETE DESCRIBE DESCRIBE_CONFIGS ALTER_CONFIGS".split(),
@@ -579,30 +584,6 @@ class Table:
         self.addresses = {grants: f"127.1.{number // 200}.{number % 200 + 1}" for number, grants in enumerate(sets)}
         admin.set_acls(*[acl_of(address, *grant) for grants, address in self.addresses.items() for grant in grants])
 
-    def is_complete(self):
-        """Each line must have a request, and each API of the broker must have a line."""
-        probed = {(probe.api, name) for probe in self.probes for name in probe.checks.split()}
-        missing = {
-            key for key in LINES if key[1] != "-" and (self.broker.kind == "yeoul" or key[0] in apis().values())
-        } - probed
-        check(not missing, f"no request for {missing}")
-        if self.broker.kind == "yeoul":
-            served = {apis()[row["api_key"]] for row in self.admin.ask("ApiVersions", 3, SOFTWARE)["api_keys"]}
-            check(served <= {api for api, _ in LINES}, f"no line for {served - {api for api, _ in LINES}}")
-
-    def check_all(self):
-        """Returns the number of requests."""
-        cases = [
-            (probe, version, listener, grants)
-            for probe in self.probes
-            for version in probe.versions
-            for listener in probe.listeners
-            for grants in dict.fromkeys(grant_sets(lines_of(probe)))
-        ]
-        faults = {(case[0].api, case[0].checks, *case[1:3]): fault for case in cases if (fault := self.fault(*case))}
-        check(not faults, "".join(f"\n{case}: {fault}" for case, fault in faults.items()))
-        return f"{len(cases):,} requests"
-
     def fault(self, probe, version, listener, grants):
         """Sends one request. Returns a text if the response differs from the table."""
         fields = probe.fields(self.admin) if callable(probe.fields) else probe.fields
@@ -628,3 +609,41 @@ class Table:
 
 def lines_of(probe):
     return [LINES[probe.api, name] for name in probe.checks.split()]
+
+
+@pytest.fixture(scope="module")
+def table(tmp_path_factory):
+    with guarded_broker(tmp_path_factory.mktemp("table"), **PROPERTIES) as broker, closing(Table(broker)) as table:
+        table.prepare()
+        yield table
+
+
+def test_the_table_and_its_requests_are_complete(table):
+    """Each line must have a request, and each API of the broker must have a line."""
+    is_yeoul = table.broker.kind == "yeoul"
+    checks = {(api, name) for api, name in LINES if name != "-" and (is_yeoul or api in apis().values())}
+    probed = {(probe.api, name) for probe in table.probes for name in probe.checks.split()}
+    assert checks <= probed, f"no request for {checks - probed}"
+
+    if is_yeoul:
+        served = {apis()[row["api_key"]] for row in table.admin.ask("ApiVersions", 3, SOFTWARE)["api_keys"]}
+        listed = {api for api, _ in LINES}
+        assert served <= listed, f"no line for {served - listed}"
+
+
+def test_each_line_of_the_table_with_every_operation(table):
+    cases = [
+        (probe, version, listener, grants)
+        for probe in table.probes
+        for version in probe.versions
+        for listener in probe.listeners
+        for grants in dict.fromkeys(grant_sets(lines_of(probe)))
+    ]
+    print(f"{len(cases):,} requests")
+
+    faults = {}
+    for probe, version, listener, grants in cases:
+        if fault := table.fault(probe, version, listener, grants):
+            faults[probe.api, probe.checks, version, listener] = fault
+
+    assert not faults, "".join(f"\n{case}: {fault}" for case, fault in faults.items())

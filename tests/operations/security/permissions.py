@@ -1,22 +1,22 @@
-"""The authorizer: each line of the table of checks, the ACL APIs, fetch sessions, forwarded requests and the start of a cluster."""
+"""The authorizer: the ACL APIs, fetch sessions, forwarded requests and the start of a cluster.
+
+The area `permissions` also has the tests of permission_table.py and acls_tool.py.
+"""
 
 import os
 import re
 import shlex
-import tempfile
 import uuid
 from pathlib import Path
 
+import pytest
 from confluent_kafka import Consumer, Producer
 
 from tests.harness import wire
 from tests.harness.batch import batch, record
-from tests.harness.broker import default_kind
-from tests.harness.checks import check, wait_until
+from tests.harness.checks import wait_until
 from tests.harness.clusters import BROKER, COMBINED, CONTROLLER, Cluster
-from tests.harness.kafka_tools import KafkaTools
-from tests.operations.security import acls_tool, permission_table
-from tests.operations.security.guarded import (
+from tests.harness.security.acls import (
     ALL_ACLS,
     DENY,
     MATCH,
@@ -29,6 +29,7 @@ from tests.operations.security.guarded import (
     expect,
     guarded_broker,
 )
+from tests.operations.security import acls_tool, permission_table
 
 TOPIC_DENIED, CLUSTER_DENIED = "TOPIC_AUTHORIZATION_FAILED", "CLUSTER_AUTHORIZATION_FAILED"
 NO_ID = str(uuid.UUID(int=0))
@@ -55,40 +56,72 @@ def end_offset(client, topic, replica_id=-1):
     return client.retry("ListOffsets", 5, request)["topics"][0]["partitions"][0]["offset"]
 
 
-def only_denied_items_fail(broker, admin):
-    ids = {name: admin.create_topic(name) for name in ("mine", "theirs", "visible")}
+@pytest.fixture(scope="module")
+def broker(tmp_path_factory):
+    with guarded_broker(tmp_path_factory.mktemp("permissions"), **permission_table.PROPERTIES) as broker:
+        yield broker
+
+
+@pytest.fixture
+def admin(broker):
+    """The connection of a super user. Each test sets the ACLs that it needs."""
+    with Client(broker.port) as admin:
+        yield admin
+
+
+@pytest.fixture(scope="module")
+def topic_ids(broker):
+    """Creates three topics, and returns their ids by name."""
+    with Client(broker.port) as admin:
+        return {name: admin.create_topic(name) for name in ("mine", "theirs", "visible")}
+
+
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory):
+    cluster = Cluster(
+        tmp_path_factory.mktemp("permissions-cluster"),
+        (CONTROLLER, BROKER, BROKER),
+        properties={"broker.session.timeout.ms": 9_000},
+    )
+    for node in cluster.nodes:
+        add_logins(node, node.roles)
+    with cluster:
+        yield cluster
+
+
+def test_only_denied_items_fail(broker, admin, topic_ids):
     admin.set_acls(
         acl("alice", "ALL", "TOPIC", "mine", PREFIXED), acl("alice", "DESCRIBE", "TOPIC", "visible", PREFIXED)
     )
+
     with Client(broker.login_port, "alice") as alice:
         results = by_name(alice.ask("Produce", 9, produce("mine", "theirs", "missing"))["responses"])
-        check(results == {"mine": set(), "theirs": {TOPIC_DENIED}, "missing": {TOPIC_DENIED}}, f"Produce: {results}")
-        check(end_offset(admin, "theirs") == 0, "the denied batch is in the log")
+        assert results == {"mine": set(), "theirs": {TOPIC_DENIED}, "missing": {TOPIC_DENIED}}, f"Produce: {results}"
+        assert end_offset(admin, "theirs") == 0, "the denied batch is in the log"
+
         creation = [
             {"name": name, "num_partitions": 1, "replication_factor": 1} for name in ("mine-too", "theirs", "new")
         ]
         results = by_name(alice.ask("CreateTopics", 7, {"topics": creation, "timeout_ms": 30_000})["topics"])
-        check(
-            results == {"mine-too": set(), "theirs": {TOPIC_DENIED}, "new": {TOPIC_DENIED}}, f"CreateTopics: {results}"
+        assert results == {"mine-too": set(), "theirs": {TOPIC_DENIED}, "new": {TOPIC_DENIED}}, (
+            f"CreateTopics: {results}"
         )
+
         deletion = [
             {"name": "mine-too"},
             {"name": "missing"},
             {"name": "visible-missing"},
-            *[{"name": None, "topic_id": ids[name]} for name in ("theirs", "visible")],
+            *[{"name": None, "topic_id": topic_ids[name]} for name in ("theirs", "visible")],
         ]
         results = by_name(alice.ask("DeleteTopics", 6, {"topics": deletion, "timeout_ms": 30_000})["responses"])
-        check(
-            results
-            == {
-                "mine-too": set(),
-                "missing": {TOPIC_DENIED},
-                "visible-missing": {"UNKNOWN_TOPIC_OR_PARTITION"},
-                None: {TOPIC_DENIED},
-                "visible": {TOPIC_DENIED},
-            },
-            f"DeleteTopics: {results}",
-        )
+        assert results == {
+            "mine-too": set(),
+            "missing": {TOPIC_DENIED},
+            "visible-missing": {"UNKNOWN_TOPIC_OR_PARTITION"},
+            None: {TOPIC_DENIED},
+            "visible": {TOPIC_DENIED},
+        }, f"DeleteTopics: {results}"
+
         admin.succeed(
             "Metadata", 12, {"topics": [{"name": "theirs"}, {"name": "visible"}], "allow_auto_topic_creation": False}
         )
@@ -96,31 +129,34 @@ def only_denied_items_fail(broker, admin):
             admin.ask("Metadata", 12, {"topics": [{"name": "new"}], "allow_auto_topic_creation": False}),
             "UNKNOWN_TOPIC_OR_PARTITION",
         )
-        responses_hide_denied_topics(alice, ids["theirs"])
+        assert_responses_hide_denied_topics(alice, topic_ids["theirs"])
+
         alice.send("Produce", 9, produce("theirs", acks=0))
-        check(is_closed(alice.receive_frame), "the connection is open after a denied batch with acks=0")
+        assert is_closed(alice.receive_frame), "the connection is open after a denied batch with acks=0"
 
 
-def responses_hide_denied_topics(alice, topic_id):
+def assert_responses_hide_denied_topics(alice, topic_id):
     [named] = expect(alice.ask("Metadata", 12, {"topics": [{"name": "theirs"}]}), TOPIC_DENIED)["topics"]
-    [identified] = expect(alice.ask("Metadata", 12, {"topics": [{"name": None, "topic_id": topic_id}]}), TOPIC_DENIED)[
-        "topics"
-    ]
-    check(
-        named["topic_id"] == NO_ID and identified["name"] is None and not named["partitions"], f"{named} {identified}"
-    )
+    by_id = {"topics": [{"name": None, "topic_id": topic_id}]}
+    [identified] = expect(alice.ask("Metadata", 12, by_id), TOPIC_DENIED)["topics"]
+    assert named["topic_id"] == NO_ID
+    assert identified["name"] is None
+    assert not named["partitions"]
     expect(
         alice.ask("Metadata", 12, {"topics": [{"name": None, "topic_id": str(uuid.UUID(int=77))}]}), "UNKNOWN_TOPIC_ID"
     )
+
     cursor = alice.succeed(
         "DescribeTopicPartitions", 0, {"response_partition_limit": 1, "cursor": {"topic_name": "mine-z"}}
     )
-    check([topic["name"] for topic in cursor["topics"]] == ["visible"] and not cursor["next_cursor"], f"{cursor}")
+    assert [topic["name"] for topic in cursor["topics"]] == ["visible"], cursor
+    assert not cursor["next_cursor"], cursor
+
     described = alice.succeed(
         "Metadata", 12, {"topics": [{"name": "mine"}, {"name": "visible"}], "include_topic_authorized_operations": True}
     )
     bits = {topic["name"]: topic["topic_authorized_operations"] for topic in described["topics"]}
-    check(bits == {"mine": 3576, "visible": 1 << 8}, f"authorized operations: {bits}")
+    assert bits == {"mine": 3576, "visible": 1 << 8}, f"authorized operations: {bits}"
 
 
 def is_closed(action):
@@ -131,20 +167,24 @@ def is_closed(action):
     return False
 
 
-def transactional_batch_needs_its_id(broker, admin):
+@pytest.mark.usefixtures("topic_ids")
+def test_transactional_batch_needs_its_id(broker, admin):
     """CVE-2018-17196."""
     admin.set_acls(acl("alice", "WRITE", "TOPIC", "theirs"), acl("alice", "WRITE", "TRANSACTIONAL_ID", "hers"))
     request = produce("theirs", attributes=permission_table.TRANSACTIONAL_BATCH, producer=(5, 0, 0))
+
     with Client(broker.login_port, "alice") as alice:
         for transactional_id in (None, "his"):
             expect(
                 alice.ask("Produce", 9, {**request, "transactional_id": transactional_id}),
                 "TRANSACTIONAL_ID_AUTHORIZATION_FAILED",
             )
-    check(end_offset(admin, "theirs") == 0, "the denied batch is in the log")
+
+    assert end_offset(admin, "theirs") == 0, "the denied batch is in the log"
 
 
-def denied_setting_opens_no_file(broker, admin):
+@pytest.mark.yeoul_only
+def test_denied_setting_opens_no_file(broker, admin):
     """CVE-2026-112375. A broker that opened the pipe would never respond."""
     admin.set_acls()
     os.mkfifo(pipe := broker.home / "pipe")
@@ -154,6 +194,7 @@ def denied_setting_opens_no_file(broker, admin):
         {"name": "config.providers.file.class", "value": "org.apache.kafka.common.config.provider.FileConfigProvider"},
         {"name": "num.io.threads", "value": f"${{file:{pipe}:key}}"},
     ]
+
     with Client(broker.login_port, "alice") as alice:
         for api in ("AlterConfigs", "IncrementalAlterConfigs"):
             expect(
@@ -162,22 +203,26 @@ def denied_setting_opens_no_file(broker, admin):
             )
 
 
-def hosts_are_ranges(broker, admin):
+@pytest.mark.usefixtures("topic_ids")
+@pytest.mark.parametrize(
+    ("user", "address", "errors"),
+    [
+        pytest.param("alice", "127.2.3.4", (), id="allowed"),
+        pytest.param("bob", "127.2.255.255", (), id="outside the denied range"),
+        pytest.param("bob", "127.2.3.4", (TOPIC_DENIED,), id="denied"),
+        pytest.param("alice", "127.3.0.1", (TOPIC_DENIED,), id="outside the allowed range"),
+    ],
+)
+def test_hosts_are_ranges(broker, admin, user, address, errors):
     admin.set_acls(
         acl("*", "DESCRIBE", "TOPIC", "*", host="127.2.0.0/16"),
         acl("bob", "ALL", "TOPIC", "mi", PREFIXED, "127.2.3.0/24", DENY),
     )
-    for user, address, errors in (
-        ("alice", "127.2.3.4", ()),
-        ("bob", "127.2.255.255", ()),
-        ("bob", "127.2.3.4", (TOPIC_DENIED,)),
-        ("alice", "127.3.0.1", (TOPIC_DENIED,)),
-    ):
-        with Client(broker.login_port, user, address) as client:
-            expect(client.ask("Metadata", 12, {"topics": [{"name": "mine"}]}), *errors)
+    with Client(broker.login_port, user, address) as client:
+        expect(client.ask("Metadata", 12, {"topics": [{"name": "mine"}]}), *errors)
 
 
-def acl_apis_validate(_, admin):
+def test_acl_apis_validate(admin):
     valid = acl("alice", "READ", "TOPIC", "a", PREFIXED)
     admin.set_acls(valid, acl("alice", "READ", "TOPIC", "*"), acl("alice", "READ", "TOPIC", "b"))
     faults = [
@@ -190,63 +235,71 @@ def acl_apis_validate(_, admin):
         {},
     ]
     results = admin.ask("CreateAcls", 3, {"creations": [{**valid, **fault} for fault in faults]})["results"]
-    check(
-        [errors_in(result) for result in results] == [{"INVALID_REQUEST"} if fault else set() for fault in faults],
-        f"{results}",
-    )
+    expected = [{"INVALID_REQUEST"} if fault else set() for fault in faults]
+    assert [errors_in(result) for result in results] == expected, results
+
     too_many = [acl(f"user-{number}", "READ", "TOPIC", "a") for number in range(10_001)]
     expect(admin.ask("CreateAcls", 3, {"creations": too_many}), "POLICY_VIOLATION")
-    check(admin.acl_count() == 3, "a duplicate or an invalid ACL was stored")
+    assert admin.acl_count() == 3, "a duplicate or an invalid ACL was stored"
+
     matching = {**ALL_ACLS, "pattern_type_filter": MATCH, "resource_name_filter": "ab"}
     results = admin.succeed("DeleteAcls", 3, {"filters": [matching, matching]})["filter_results"]
     names = [sorted(deleted["resource_name"] for deleted in result["matching_acls"]) for result in results]
-    check(names == [["*", "a"]] * 2, f"deleted: {names}")
+    assert names == [["*", "a"]] * 2, f"deleted: {names}"
 
 
-def parked_partition_is_checked_again(broker, admin):
+def test_parked_partition_is_checked_again(broker, admin):
     admin.create_topic("quiet")
     admin.set_acls(acl("alice", "READ", "TOPIC", "quiet"))
+
     with Client(broker.login_port, "alice") as alice:
         session_id = alice.succeed("Fetch", 12, fetch("quiet", session_epoch=0))["session_id"]
         for epoch in range(1, IDLE_FETCHES):
             alice.succeed("Fetch", 12, fetch(session_id=session_id, session_epoch=epoch))
             alice.succeed("Fetch", 12, fetch("quiet"))
         admin.set_acls()
+
         expect(alice.ask("Fetch", 12, fetch("quiet")), TOPIC_DENIED)
         expect(alice.ask("Fetch", 12, fetch(session_id=session_id, session_epoch=IDLE_FETCHES)), TOPIC_DENIED)
 
 
-def session_keeps_few_denied_partitions(broker, _):
+@pytest.mark.yeoul_only
+def test_session_keeps_few_denied_partitions(broker, admin):
     def denied(numbers, **fields):
         return {
             **fetch(**fields),
             "topics": [{"topic": "denied", "partitions": [{"partition": number} for number in numbers]}],
         }
 
+    admin.set_acls()
+
     with Client(broker.login_port, "bob") as bob:
         response = bob.ask("Fetch", 12, denied(range(1_000), session_epoch=0))
-        check(
-            response["session_id"] == 0 and len(response["responses"][0]["partitions"]) == 1_000,
-            "1,000 denied partitions got a session",
-        )
+        assert response["session_id"] == 0, "1,000 denied partitions got a session"
+        assert len(response["responses"][0]["partitions"]) == 1_000
+
         session_id = bob.ask("Fetch", 12, denied(range(200), session_epoch=0))["session_id"]
-        check(session_id != 0, "200 denied partitions got no session")
+        assert session_id != 0, "200 denied partitions got no session"
         expect(
             bob.ask("Fetch", 12, denied(range(200, 400), session_id=session_id, session_epoch=1)),
             "FETCH_SESSION_ID_NOT_FOUND",
         )
 
 
-def session_has_an_owner(broker, admin):
-    admin.set_acls(acl("*", "READ", "TOPIC", "quiet"))
+@pytest.mark.yeoul_only
+def test_session_has_an_owner(broker, admin):
+    admin.create_topic("owned")
+    admin.set_acls(acl("*", "READ", "TOPIC", "owned"))
+
     with Client(broker.login_port, "alice") as alice, Client(broker.login_port, "bob") as bob:
-        session_id = alice.succeed("Fetch", 12, fetch("quiet", session_epoch=0))["session_id"]
+        session_id = alice.succeed("Fetch", 12, fetch("owned", session_epoch=0))["session_id"]
         expect(bob.ask("Fetch", 12, fetch(session_id=session_id, session_epoch=1)), "FETCH_SESSION_ID_NOT_FOUND")
+
         bob.succeed("Fetch", 12, fetch(session_id=session_id, session_epoch=-1))
         alice.succeed("Fetch", 12, fetch(session_id=session_id, session_epoch=1))
 
 
-def regular_expression_omits_denied_topics(broker, admin):
+def test_regular_expression_omits_denied_topics(broker, admin):
     visible, _ = admin.create_topic("matched-visible"), admin.create_topic("matched-hidden")
     admin.set_acls(acl("alice", "READ", "GROUP", "matching"), acl("alice", "DESCRIBE", "TOPIC", "matched-visible"))
     join = {
@@ -256,6 +309,7 @@ def regular_expression_omits_denied_topics(broker, admin):
         "subscribed_topic_regex": "matched-.*",
         "topic_partitions": [],
     }
+
     with Client(broker.login_port, "alice") as alice:
         alice.retry("FindCoordinator", 3, {"key": "matching"})
         topics = wait_until(
@@ -263,55 +317,74 @@ def regular_expression_omits_denied_topics(broker, admin):
             SECONDS_MAX,
             "an assignment",
         )
-        check([topic["topic_id"] for topic in topics] == [visible], f"the member received {topics}")
+
+        assert [topic["topic_id"] for topic in topics] == [visible], f"the member received {topics}"
 
 
-def waiting_fetch_is_checked_again(broker, admin):
-    admin.set_acls(acl("alice", "READ", "TOPIC", "quiet"))
+@pytest.mark.yeoul_only
+def test_waiting_fetch_is_checked_again(broker, admin):
+    admin.create_topic("awaited")
+    admin.set_acls(acl("alice", "READ", "TOPIC", "awaited"))
+
     with Client(broker.login_port, "alice") as alice:
-        alice.send("Fetch", 12, fetch("quiet", min_bytes=1, max_wait_ms=30_000))
+        alice.send("Fetch", 12, fetch("awaited", min_bytes=1, max_wait_ms=30_000))
         admin.set_acls()
-        admin.succeed("Produce", 9, produce("quiet"))
+        admin.succeed("Produce", 9, produce("awaited"))
         response = expect(alice.receive(), TOPIC_DENIED)
-        check(not response["responses"][0]["partitions"][0]["records"], f"{response}")
+
+        assert not response["responses"][0]["partitions"][0]["records"], response
 
 
-def hint_allows_the_request(broker, admin):
-    """Runs the command in the log. Runs before other denials, which could use up the limit of the log."""
+@pytest.mark.yeoul_only
+def test_hint_allows_the_request(tmp_path):
+    """Runs the command in the log. It has its own broker, because other denials could use up the limit of the log."""
     request = {"groups": ["it's; no word", "a group"]}
-    with Client(broker.login_port, "bob") as bob:
+    with guarded_broker(tmp_path) as broker, Client(broker.port) as admin, Client(broker.login_port, "bob") as bob:
         admin.retry("FindCoordinator", 3, {"key": "a group"})
         for _ in range(100):
             expect(bob.ask("DescribeGroups", 5, request), "GROUP_AUTHORIZATION_FAILED")
+
         hints = wait_until(
             lambda: re.findall(r"run: yeoul acls (.*--group 'a group')", broker.log.read_text()),
             SECONDS_MAX,
             "a hint in the log",
         )
-        check(broker.log.read_text().count("denied a request") < 100, "the log contains every denial")
+        assert broker.log.read_text().count("denied a request") < 100, "the log contains every denial"
+
         code, *texts = acls_tool.yeoul_acls(shlex.split(hints[0].replace("HOST:PORT", broker.bootstrap)))
-        check(code == 0, f"{hints[0]}: {texts}")
+        assert code == 0, f"{hints[0]}: {texts}"
         bob.retry("DescribeGroups", 5, {"groups": ["a group"]})
 
 
-def acls_survive_a_restart(broker):
-    with Client(broker.port) as admin:
-        admin.set_acls(acl("bob", "READ", "TOPIC", "theirs"))
-    broker.stop()
-    broker.extra["allow.everyone.if.no.acl.found"] = "true"
-    with broker.start(), Client(broker.login_port, "alice") as alice:
-        results = by_name(alice.ask("Metadata", 12, {"topics": [{"name": "mine"}, {"name": "theirs"}]})["topics"])
-        check(TOPIC_DENIED not in results["mine"] and results["theirs"] == {TOPIC_DENIED}, f"{results}")
+def test_acls_survive_a_restart_and_allow_everyone_if_no_acl_found_yields_to_them(tmp_path):
+    with guarded_broker(tmp_path) as broker:
+        with Client(broker.port) as admin:
+            admin.create_topic("mine")
+            admin.create_topic("theirs")
+            admin.set_acls(acl("bob", "READ", "TOPIC", "theirs"))
+
+        broker.stop()
+        broker.extra["allow.everyone.if.no.acl.found"] = "true"
+        broker.start()
+
+        with Client(broker.login_port, "alice") as alice:
+            results = by_name(alice.ask("Metadata", 12, {"topics": [{"name": "mine"}, {"name": "theirs"}]})["topics"])
+        assert TOPIC_DENIED not in results["mine"]
+        assert results["theirs"] == {TOPIC_DENIED}
 
 
-def clients_work_with_their_roles(cluster):
+def test_clients_work_with_their_roles(cluster):
     """The coordinators' topics do not exist yet, and the clients have no permission to create them."""
     node = cluster.brokers[0]
+    with Client(node.port) as admin:
+        admin.set_acls()
+
     for role in ("alice --producer --transactional-id shop", "bob --consumer --group billing"):
         done = acls_tool.yeoul_acls(
             f"--bootstrap-server {node.bootstrap} --add --topic orders --allow-principal User:{role}".split()
         )
-        check(done[0] == 0, f"{done}")
+        assert done[0] == 0, done
+
     wait_for_acls(cluster, 8)
 
     def settings(user):
@@ -334,7 +407,9 @@ def clients_work_with_their_roles(cluster):
     consumer = Consumer({**settings("bob"), "group.id": "billing", "auto.offset.reset": "earliest"})
     consumer.subscribe(["orders"])
     message = consumer.poll(SECONDS_MAX)
-    check(message and message.value() == b"order", f"received {message and message.error()}")
+    assert message, "no record has arrived"
+    assert message.value() == b"order", f"received {message.error()}"
+
     consumer.commit(asynchronous=False)
     consumer.close()
 
@@ -345,12 +420,13 @@ def wait_for_acls(cluster, count):
             wait_until(lambda admin=admin: admin.acl_count() == count, SECONDS_MAX, f"node {node.id} has {count} ACLs")
 
 
-def envelope_carries_principal_and_address(cluster):
+def test_envelope_carries_principal_and_address(cluster):
     """The controller must apply alice's ACLs: neither those of the broker's principal nor those of its address."""
     node = cluster.brokers[0]
     with Client(node.port) as admin:
         admin.set_acls(acl("alice", "CREATE", "TOPIC", "forwarded", host="127.4.0.1"))
     request = {"topics": [{"name": "forwarded", "num_partitions": 1, "replication_factor": 1}], "timeout_ms": 30_000}
+
     with Client(cluster.controllers[0].controller_port) as broker:
         for user, address in (("bob", (127, 4, 0, 1)), ("alice", (127, 0, 0, 1))):
             principal = b"\0\0\x05User" + bytes([len(user) + 1]) + user.encode() + b"\0\0"
@@ -363,18 +439,19 @@ def envelope_carries_principal_and_address(cluster):
                 wire.read_answer("CreateTopics", 7, 1, broker.succeed("Envelope", 0, envelope)["response_data"]),
                 TOPIC_DENIED,
             )
+
     with Client(node.login_port, "alice", "127.4.0.1") as alice:
         [topic] = alice.succeed("CreateTopics", 7, request)["topics"]
-        check(
-            topic["topic_config_error_code"] == 29 and not topic["configs"], f"the response shows the settings: {topic}"
-        )
+        assert topic["topic_config_error_code"] == 29, f"the response shows the settings: {topic}"
+        assert not topic["configs"], f"the response shows the settings: {topic}"
 
 
-def reader_cannot_act_as_follower(cluster):
+def test_reader_cannot_act_as_follower(cluster):
     """CVE-2018-1288: the fetch of a false follower must not raise the high watermark, and its error must not name the leader."""
     leader, follower = cluster.brokers
     cluster.create_topic("replicated", [[leader.id, follower.id]])
     partition = cluster.partition("replicated", isr={leader.id, follower.id})
+
     with (
         Client(leader.port) as admin,
         Client(leader.login_port, "alice") as alice,
@@ -383,8 +460,10 @@ def reader_cannot_act_as_follower(cluster):
         admin.set_acls(acl("alice", "READ", "TOPIC", "replicated"))
         topic_id = admin.succeed("Metadata", 12, {"topics": [{"name": "replicated"}]})["topics"][0]["topic_id"]
         response = expect(bob.ask("Produce", 12, produce("replicated")), TOPIC_DENIED)
-        check(not response["node_endpoints"], f"the response names the leader: {response}")
+        assert not response["node_endpoints"], f"the response names the leader: {response}"
+
         follower.pause()
+
         try:
             admin.retry("Produce", 9, produce("replicated", acks=1))
             request = fetch(
@@ -395,15 +474,17 @@ def reader_cannot_act_as_follower(cluster):
                 replica_state={"replica_id": follower.id},
             )
             request["topics"][0]["topic_id"] = topic_id
+
             for version in (12, 17):
                 expect(alice.ask("Fetch", version, request), TOPIC_DENIED)
-            check(end_offset(admin, "replicated") == 0, "the high watermark has moved")
+            assert end_offset(admin, "replicated") == 0, "the high watermark has moved"
         finally:
             follower.resume()
 
 
-def controller_serves_only_super_users_before_its_acls(home):
-    cluster = Cluster(home, (CONTROLLER, COMBINED), properties={"allow.everyone.if.no.acl.found": "true"})
+@pytest.mark.yeoul_only
+def test_a_controller_serves_only_super_users_before_it_has_its_acls(tmp_path):
+    cluster = Cluster(tmp_path, (CONTROLLER, COMBINED), properties={"allow.everyone.if.no.acl.found": "true"})
     first, second = (add_logins(node, node.roles) for node in cluster.nodes)
 
     def is_refused(user):
@@ -412,14 +493,17 @@ def controller_serves_only_super_users_before_its_acls(home):
 
     try:
         cluster.start(first.id)
-        check(is_refused("alice") and not is_refused("admin"), "only super users are served without a quorum")
+        assert is_refused("alice"), "only super users are served without a quorum"
+        assert not is_refused("admin"), "only super users are served without a quorum"
+
         cluster.start(second.id)
         cluster.until(lambda: not is_refused("alice"), "the controller serves alice")
     finally:
         cluster.kill()
 
 
-def long_name_is_not_copied_for_each_partition(broker, admin):
+@pytest.mark.yeoul_only
+def test_long_name_is_not_copied_for_each_partition(broker, admin):
     """Each request has at most 100 kB. A copy of the name for each partition would need 150 MB."""
 
     def peak_mb():
@@ -431,15 +515,17 @@ def long_name_is_not_copied_for_each_partition(broker, admin):
         "partition_indexes": list(range(5_000)),
         "partitions": [{"partition_index": index} for index in range(5_000)],
     }
+
     with Client(broker.login_port, "bob") as bob:
         for api, field in (("DeleteRecords", "partitions"), ("DescribeProducers", "partition_indexes")):
             before = peak_mb()
             bob.send(api, 0, {"topics": [{key: topic[key] for key in ("name", field)}]})
             bob.receive_frame()
-            check(peak_mb() - before < 30, f"{api} needs {peak_mb() - before} MB")
+            assert peak_mb() - before < 30, f"{api} needs {peak_mb() - before} MB"
 
 
-def denied_request_of_nodes_is_throttled(broker, admin):
+@pytest.mark.yeoul_only
+def test_denied_request_of_nodes_is_throttled(broker, admin):
     def set_quota(**change):
         entity = [{"entity_type": "user", "entity_name": "bob"}]
         admin.succeed(
@@ -448,6 +534,7 @@ def denied_request_of_nodes_is_throttled(broker, admin):
 
     admin.set_acls()
     set_quota(value=0.000001)
+
     try:
         with Client(broker.login_port, "bob") as bob:
             wait_until(
@@ -457,72 +544,3 @@ def denied_request_of_nodes_is_throttled(broker, admin):
             )
     finally:
         set_quota(remove=True)
-
-
-def run_on_a_broker(suite, home):
-    is_yeoul = default_kind() == "yeoul"
-    with guarded_broker(home, **permission_table.PROPERTIES) as broker:
-        with Client(broker.port) as admin:
-            steps = [
-                only_denied_items_fail,
-                transactional_batch_needs_its_id,
-                hosts_are_ranges,
-                acl_apis_validate,
-                parked_partition_is_checked_again,
-                regular_expression_omits_denied_topics,
-            ]
-            # Kafka 4.4.0 does not have these properties.
-            own = [
-                denied_setting_opens_no_file,
-                session_has_an_owner,
-                session_keeps_few_denied_partitions,
-                waiting_fetch_is_checked_again,
-                long_name_is_not_copied_for_each_partition,
-                denied_request_of_nodes_is_throttled,
-            ]
-            for step in [hint_allows_the_request, *steps, *own] if is_yeoul else steps:
-                suite.step(f"permissions: {step.__name__.replace('_', ' ')}", step, broker, admin)
-        table = permission_table.Table(broker)
-        if suite.step("permissions: prepare the table of checks", table.prepare):
-            suite.step("permissions: the table and its requests are complete", table.is_complete)
-            suite.step("permissions: each line of the table with every operation", table.check_all)
-        table.close()
-        suite.step("yeoul acls: adds, lists and removes", acls_tool.manages_acls, broker)
-        suite.step("yeoul acls: asks before it removes, and writes JSON", acls_tool.asks_and_writes_json, broker)
-        if not is_yeoul or suite.nightly("kafka-acls.sh: prints the same lines"):
-            with KafkaTools() as tools:
-                suite.step(
-                    "kafka-acls.sh: prints the same lines",
-                    acls_tool.manages_acls,
-                    broker,
-                    lambda words: tools.call(acls_tool.KAFKA_TOOL, words, ""),
-                )
-        suite.step(
-            "permissions: ACLs survive a restart, and allow.everyone.if.no.acl.found yields to them",
-            acls_survive_a_restart,
-            broker,
-        )
-        suite.last_words_of(broker)
-
-
-def run(suite):
-    with tempfile.TemporaryDirectory() as home:
-        run_on_a_broker(suite, Path(home) / "single")
-        cluster = Cluster(
-            Path(home) / "cluster", (CONTROLLER, BROKER, BROKER), properties={"broker.session.timeout.ms": 9_000}
-        )
-        for node in cluster.nodes:
-            add_logins(node, node.roles)
-        with cluster:
-            for step in (
-                clients_work_with_their_roles,
-                envelope_carries_principal_and_address,
-                reader_cannot_act_as_follower,
-            ):
-                suite.step(f"permissions in a cluster: {step.__name__.replace('_', ' ')}", step, cluster)
-        if default_kind() == "yeoul":
-            suite.step(
-                "permissions: a controller serves only super users before it has its ACLs",
-                controller_serves_only_super_users_before_its_acls,
-                Path(home) / "early",
-            )

@@ -3,15 +3,15 @@
 import contextlib
 import struct
 import subprocess
-import tempfile
 import time
 import urllib.request
 
+import pytest
 from confluent_kafka import Consumer, Producer, TopicPartition
 
 from tests.harness.batch import batch, record
-from tests.harness.broker import Broker, default_kind, java
-from tests.harness.checks import check, wait_until
+from tests.harness.broker import Broker, java
+from tests.harness.checks import wait_until
 from tests.harness.clusters import Cluster
 from tests.harness.ports import reserve_port
 from tests.harness.wire import Closed, Connection, whole_request
@@ -36,7 +36,7 @@ class Client:
     def produce(self, topic):
         """Produces 10 kB, and returns the throttle time in milliseconds."""
         response = self.ask("Produce", 9, produce_request(topic, -1))
-        check(response["responses"][0]["partition_responses"][0]["error_code"] == 0, f"Produce failed: {response}")
+        assert response["responses"][0]["partition_responses"][0]["error_code"] == 0, f"Produce failed: {response}"
         return response["throttle_time_ms"]
 
     def fetch(self, topic, offset, session=(0, -1), replica_id=-1):
@@ -91,7 +91,7 @@ def set_quota(broker, entity, key, value, client=None):
         "ops": [{"key": key, "value": float(value or 0), "remove": value is None}],
     }
     response = client.ask("AlterClientQuotas", 1, {"entries": [entry]})
-    check(response["entries"][0]["error_code"] == 0, f"AlterClientQuotas failed: {response}")
+    assert response["entries"][0]["error_code"] == 0, f"AlterClientQuotas failed: {response}"
     if broker.kind == "apache-kafka":
         # Apache Kafka applies changes in their order, but after it responds.
         create_topic(broker, f"after-quota-{time.monotonic_ns()}", client=client)
@@ -110,7 +110,7 @@ def quota(broker, entity, key, value):
 
 def create_topic(broker, name, batches=0, client=None):
     client = client or Client(broker, "admin")
-    check(client.create({name: 1})[0] == [0], f"cannot create {name}")
+    assert client.create({name: 1})[0] == [0], f"cannot create {name}"
     request = {"replica_id": -1, "topics": [{"name": name, "partitions": [{"partition_index": 0, "timestamp": -1}]}]}
     wait_until(
         lambda: client.ask("ListOffsets", 2, request)["topics"][0]["partitions"][0]["error_code"] == 0,
@@ -123,131 +123,159 @@ def create_topic(broker, name, batches=0, client=None):
 
 def check_near(found, expected, what):
     """The broker measures over a window that includes the time of the check, so a slow machine lowers a throttle time by up to 1 s."""
-    check(expected - 1_000 <= found <= expected * 1.05, f"{what} is {found} ms, expected about {expected} ms")
+    assert expected - 1_000 <= found <= expected * 1.05, f"{what} is {found} ms, expected about {expected} ms"
 
 
-def producer_is_muted(broker):
+@pytest.fixture(scope="module")
+def broker(tmp_path_factory):
+    """Each test has its own client ids and topics. At the end, the broker must stop cleanly."""
+    properties = {**SHORT_WINDOWS, "yeoul.http.listener": f"127.0.0.1:{reserve_port()}"}
+    with Broker(tmp_path_factory.mktemp("quotas"), properties=properties) as broker:
+        yield broker
+        broker.stop()
+
+
+def test_a_producer_above_its_quota_gets_a_throttle_time_and_its_connection_is_muted(broker):
     create_topic(broker, "muted")
     set_quota(broker, {"client-id": "muted"}, "producer_byte_rate", 3_000)
     client, begin = Client(broker, "muted"), time.monotonic()
     throttle_ms = client.produce("muted")
     check_near(throttle_ms, 1_340, "the throttle time")
-    check(Client(broker, "other").produce("muted") == 0, "another client id is throttled")
+    assert Client(broker, "other").produce("muted") == 0, "another client id is throttled"
+
     client.muted_seconds()
-    check(time.monotonic() - begin >= throttle_ms / 1000 - 0.01, "the broker answered during the throttle time")
+    assert time.monotonic() - begin >= throttle_ms / 1000 - 0.01, "the broker answered during the throttle time"
 
 
-def requests_without_acks_are_muted(broker):
+def mute_without_acks(broker):
+    """Returns a connection that has sent five batches with acks=0. After the first, it is muted for 1,000 s."""
     create_topic(broker, "unanswered")
     set_quota(broker, {"client-id": "unanswered"}, "producer_byte_rate", 10)
+
     connection = Connection(broker.port)
     connection.send_bytes(whole_request("Produce", 9, produce_request("unanswered", 0), 1, "unanswered") * 5)
-    reader = Client(broker, "reader")
-
-    def end_offset():
-        return reader.fetch("unanswered", 0)["responses"][0]["partitions"][0]["high_watermark"]
-
-    wait_until(end_offset, 10, "the first batch is stored")
-    reader.produce("unanswered")
-    check(end_offset() == 2, f"the broker stored {end_offset() - 1} batches of a muted connection")
+    wait_until(lambda: end_offset(broker, "unanswered"), 10, "the first batch is stored")
+    return connection
 
 
-def quotas_are_shared_and_change_at_once(broker):
+def end_offset(broker, topic):
+    return Client(broker, "reader").fetch(topic, 0)["responses"][0]["partitions"][0]["high_watermark"]
+
+
+def test_a_connection_with_acks_0_is_muted_too(broker):
+    with contextlib.closing(mute_without_acks(broker)):
+        Client(broker, "reader").produce("unanswered")
+
+        assert end_offset(broker, "unanswered") == 2, "the broker stored further batches of a muted connection"
+
+
+def test_muted_connections_do_not_delay_the_shutdown(tmp_path):
+    with Broker(tmp_path, properties=SHORT_WINDOWS) as broker, contextlib.closing(mute_without_acks(broker)):
+        broker.stop()
+
+
+def test_quotas_have_kafkas_precedence_and_sharing_and_change_at_once(broker):
     create_topic(broker, "shared")
 
     def throttled(*client_ids):
         return [Client(broker, client_id).produce("shared") > 0 for client_id in client_ids]
 
     with quota(broker, {"client-id": None}, "producer_byte_rate", 5_100):
-        check(throttled("a", "b") == [False, False], "the client ids share the default quota")
+        assert throttled("a", "b") == [False, False], "the client ids share the default quota"
+
         with quota(broker, {"user": "ANONYMOUS"}, "producer_byte_rate", 1_000):
             times = [Client(broker, client_id).produce("shared") for client_id in "cd"]
             check_near(times[1] - times[0], 10_000, "the additional throttle time of a second client id of the user")
+
             with quota(broker, {"user": "ANONYMOUS", "client-id": "e"}, "producer_byte_rate", 1e9):
-                check(throttled("e", "f") == [False, True], "the quota of the user and the client id has no precedence")
-    check(throttled("c", "c", "c") == [False] * 3, "a removed quota still applies")
+                assert throttled("e", "f") == [False, True], "the quota of the user and the client id has no precedence"
+
+    assert throttled("c", "c", "c") == [False] * 3, "a removed quota still applies"
 
 
-def throttled_fetch_keeps_its_session(broker):
+def test_a_throttled_fetch_is_empty_and_keeps_its_session_followers_are_exempt(broker):
     create_topic(broker, "session", batches=2)
     set_quota(broker, {"client-id": "session"}, "consumer_byte_rate", 5_100)
     client = Client(broker, "session")
     session_id = client.fetch("session", 0, (0, 0))["session_id"]
     response = client.fetch("session", 1, (session_id, 1))
-    check(
-        response["throttle_time_ms"] > 0 and not response["responses"] and response["session_id"] == session_id,
-        f"not empty: {response}",
-    )
+    assert response["throttle_time_ms"] > 0, f"not empty: {response}"
+    assert not response["responses"], f"not empty: {response}"
+    assert response["session_id"] == session_id, f"not empty: {response}"
+
     response = Client(broker, "session").fetch("session", 0, (0, 0))
-    check(
-        response["throttle_time_ms"] > 0 and response["session_id"] == 0,
-        f"a throttled full fetch has a session: {response}",
+    assert response["throttle_time_ms"] > 0, f"a throttled full fetch has a session: {response}"
+    assert response["session_id"] == 0, f"a throttled full fetch has a session: {response}"
+    assert Client(broker, "session").fetch("session", 0, replica_id=2)["throttle_time_ms"] == 0, (
+        "a follower is throttled"
     )
-    check(
-        Client(broker, "session").fetch("session", 0, replica_id=2)["throttle_time_ms"] == 0, "a follower is throttled"
-    )
+
     set_quota(broker, {"client-id": "session"}, "consumer_byte_rate", None)
     response = client.ask(
         "Fetch", 11, {"replica_id": -1, "max_bytes": 1 << 20, "session_id": session_id, "session_epoch": 2}
     )
     records = response["responses"][0]["partitions"][0]["records"]
-    check(struct.unpack_from(">q", records) == (1,), "the session did not continue with the withheld batch")
+    assert struct.unpack_from(">q", records) == (1,), "the session did not continue with the withheld batch"
 
 
-def request_time_is_limited(broker):
+def test_request_time_is_limited(broker):
     set_quota(broker, {"client-id": "busy"}, "request_percentage", 0.000001)
     client = Client(broker, "busy")
     throttle_ms = wait_until(
         lambda: client.ask("Metadata", 12, {"topics": None})["throttle_time_ms"], 10, "Metadata is throttled"
     )
-    check(throttle_ms == 1_000, f"the throttle time is {throttle_ms} ms instead of a sample")
-    check(client.muted_seconds() > 0.2, "the connection is not muted")
+
+    assert throttle_ms == 1_000, f"the throttle time is {throttle_ms} ms instead of a sample"
+    assert client.muted_seconds() > 0.2, "the connection is not muted"
 
 
-def waiting_is_not_request_time(broker):
+def test_waiting_does_not_count_as_request_time(broker):
     create_topic(broker, "empty")
     set_quota(broker, {"client-id": "waiting"}, "request_percentage", 15)
     topics = [{"topic": "empty", "partitions": [{"partition": 0, "partition_max_bytes": 1}]}]
     request = {"replica_id": -1, "max_wait_ms": 600, "min_bytes": 1, "max_bytes": 1, "topics": topics}
-    check(
-        Client(broker, "waiting").ask("Fetch", 11, request)["throttle_time_ms"] == 0,
-        "the wait for records counts as processing time",
+
+    assert Client(broker, "waiting").ask("Fetch", 11, request)["throttle_time_ms"] == 0, (
+        "the wait for records counts as processing time"
     )
 
 
-def mutations_are_limited(broker):
+def test_new_versions_fail_above_the_mutation_rate_and_old_versions_wait(broker):
     set_quota(broker, {"client-id": "creator"}, "controller_mutation_rate", 0.1)
 
     def client():
         return Client(broker, "creator")
 
     errors, throttle_ms = client().create({"burst-a": 3, "burst-b": 3})
-    check(errors == [0, THROTTLING_QUOTA_EXCEEDED], f"the errors are {errors}")
+    assert errors == [0, THROTTLING_QUOTA_EXCEEDED], f"the errors are {errors}"
     check_near(throttle_ms, 26_000, "the throttle time")
+
     errors, throttle_ms = client().create({"old": 1}, version=5)
-    check(errors == [0] and throttle_ms > 30_000, f"an old version got {errors} and {throttle_ms} ms")
+    assert errors == [0], f"an old version got {errors} and {throttle_ms} ms"
+    assert throttle_ms > 30_000, f"an old version got {errors} and {throttle_ms} ms"
+
     grown = client().ask(
         "CreatePartitions", 3, {"topics": [{"name": "old", "count": 2, "assignments": None}], "timeout_ms": 10_000}
     )
     deleted = client().ask("DeleteTopics", 5, {"topic_names": ["old"], "timeout_ms": 10_000})
-    check(
-        grown["results"][0]["error_code"] == deleted["responses"][0]["error_code"] == THROTTLING_QUOTA_EXCEEDED,
-        f"{grown}, {deleted}",
-    )
+    assert grown["results"][0]["error_code"] == THROTTLING_QUOTA_EXCEEDED
+    assert deleted["responses"][0]["error_code"] == THROTTLING_QUOTA_EXCEEDED
+
     topics = Client(broker, "admin").ask("Metadata", 12, {"topics": None})["topics"]
     counts = sorted(len(topic["partitions"]) for topic in topics if topic["name"].startswith(("burst", "old")))
-    check(counts == [1, 3], f"a rejected change took effect: {counts}")
+    assert counts == [1, 3], f"a rejected change took effect: {counts}"
 
 
-def forwarded_mutations_are_limited(home):
-    with Cluster(home, roles=("controller", "broker"), properties=SHORT_WINDOWS) as cluster:
+def test_a_broker_applies_the_throttle_time_of_the_controller(tmp_path):
+    with Cluster(tmp_path, roles=("controller", "broker"), properties=SHORT_WINDOWS) as cluster:
         broker = cluster[2]
         set_quota(broker, {"client-id": "creator"}, "controller_mutation_rate", 1)
         client = Client(broker, "creator")
         errors, throttle_ms = client.create({"burst-a": 6, "burst-b": 6})
-        check(errors == [0, THROTTLING_QUOTA_EXCEEDED], f"the errors are {errors}")
+
+        assert errors == [0, THROTTLING_QUOTA_EXCEEDED], f"the errors are {errors}"
         check_near(throttle_ms, 2_000, "the throttle time")
-        check(client.muted_seconds() > 0.5, "the broker did not mute the connection")
+        assert client.muted_seconds() > 0.5, "the broker did not mute the connection"
 
 
 def is_served(broker):
@@ -257,31 +285,40 @@ def is_served(broker):
         return False
 
 
-def connections_are_limited(broker):
+def test_connections_above_the_rate_of_their_address_are_closed(broker):
     with quota(broker, {"ip": "127.0.0.1"}, "connection_creation_rate", 2):
         served = [is_served(broker) for _ in range(4)]
-        check(all(served), f"a burst within the quota is rejected: {served}")
-        check(not all(is_served(broker) for _ in range(20)), "the broker serves connections above the quota")
-    check(all(is_served(broker) for _ in range(20)), "a removed quota still applies")
+        assert all(served), f"a burst within the quota is rejected: {served}"
+        assert not all(is_served(broker) for _ in range(20)), "the broker serves connections above the quota"
+
+    assert all(is_served(broker) for _ in range(20)), "a removed quota still applies"
 
 
-def metrics_show_the_quotas(port):
-    text = urllib.request.urlopen(f"http://127.0.0.1:{port}/metrics").read().decode()
-    for line in (
-        'yeoul_quota_limit{user="",client_id="muted",quota="producer_byte_rate"} 3000.0',
-        'kafka_server_controllermutation_tokens{user="",client_id="creator"} -',
-        'yeoul_quota_throttle_time_ms_total{user="",client_id="busy",quota="request_percentage"} ',
-    ):
-        check(line in text, f"no metric {line}")
+@pytest.mark.yeoul_only
+def test_metrics_show_limits_rates_and_throttle_times(broker):
+    create_topic(broker, "measured")
+    set_quota(broker, {"client-id": "writing"}, "producer_byte_rate", 3_000)
+    set_quota(broker, {"client-id": "creating"}, "controller_mutation_rate", 0.1)
+    set_quota(broker, {"client-id": "asking"}, "request_percentage", 0.000001)
+
+    Client(broker, "writing").produce("measured")
+    Client(broker, "creating").create({"measured-burst": 3})
+    asking = Client(broker, "asking")
+    wait_until(lambda: asking.ask("Metadata", 12, {"topics": None})["throttle_time_ms"], 10, "Metadata is throttled")
+
+    text = urllib.request.urlopen(f"http://{broker.extra['yeoul.http.listener']}/metrics").read().decode()
+    assert 'yeoul_quota_limit{user="",client_id="writing",quota="producer_byte_rate"} 3000.0' in text
+    assert 'kafka_server_controllermutation_tokens{user="",client_id="creating"} -' in text
+    assert 'yeoul_quota_throttle_time_ms_total{user="",client_id="asking",quota="request_percentage"} ' in text
 
 
 def check_slowed(seconds, what):
     """Each client moves 5 s of its quota. A window of up to 3 s is free, and a client need not wait after its last request."""
-    check(1.5 <= seconds <= 20, f"{what} took {seconds:.1f} s")
-    return f"{seconds:.1f} s"
+    print(f"{what} took {seconds:.1f} s")
+    assert 1.5 <= seconds <= 20
 
 
-def librdkafka_is_slowed(broker):
+def test_librdkafka_is_slowed_to_its_quotas(broker):
     create_topic(broker, "librdkafka")
     for key in ("producer_byte_rate", "consumer_byte_rate"):
         set_quota(broker, {"client-id": "librdkafka"}, key, 100_000)
@@ -289,21 +326,23 @@ def librdkafka_is_slowed(broker):
     producer, begin = Producer({**settings, "batch.size": 10_000}), time.monotonic()
     for _ in range(500):
         producer.produce("librdkafka", b"x" * 1_000)
-    check(producer.flush(30) == 0, "records are left")
-    produced = check_slowed(time.monotonic() - begin, "producing")
+    assert producer.flush(30) == 0, "records are left"
+    check_slowed(time.monotonic() - begin, "producing")
+
     consumer = Consumer(
         {**settings, "group.id": "unused", "enable.auto.commit": False, "max.partition.fetch.bytes": 20_000}
     )
     consumer.assign([TopicPartition("librdkafka", 0, 0)])
     begin = time.monotonic()
     offsets = [message.offset() for message in consumer.consume(500, 30)]
-    consumed = check_slowed(time.monotonic() - begin, "consuming")
+    check_slowed(time.monotonic() - begin, "consuming")
+
     consumer.close()
-    check(offsets == list(range(500)), f"the consumer received {len(offsets)} records")
-    return f"{produced} and {consumed}"
+    assert offsets == list(range(500)), f"the consumer received {len(offsets)} records"
 
 
-def java_is_slowed(broker):
+@pytest.mark.nightly
+def test_the_java_producer_and_consumer_are_slowed_to_their_quotas(broker):
     create_topic(broker, "java")
     set_quota(broker, {"client-id": "java"}, "producer_byte_rate", 100_000)
     words = [
@@ -326,14 +365,13 @@ def java_is_slowed(broker):
     )
     lines = done.stdout.splitlines()
     summary = next((line for line in lines if line.startswith("500 records sent")), None)
-    check(summary, f"the producer failed: {done.stdout[-500:]}{done.stderr[-500:]}")
+    assert summary, f"the producer failed: {done.stdout[-500:]}{done.stderr[-500:]}"
+
     throttle_ms = next(float(line.split()[-1]) for line in lines if ":produce-throttle-time-max:" in line)
-    check(throttle_ms > 0, "the producer saw no throttle time")
-    return check_slowed(500 / float(summary.split()[3]), "producing")
+    assert throttle_ms > 0, "the producer saw no throttle time"
+    check_slowed(500 / float(summary.split()[3]), "producing")
 
-
-def java_consumer_is_slowed(broker):
-    """Reads the records of the Java producer."""
+    # The consumer reads the records of the producer.
     set_quota(broker, {"client-id": "java"}, "consumer_byte_rate", 100_000)
     words = [
         "--topic",
@@ -352,8 +390,9 @@ def java_consumer_is_slowed(broker):
         java(["org.apache.kafka.tools.ConsumerPerformance", *words]), capture_output=True, text=True, timeout=60
     )
     figures = done.stdout.strip().split(", ")
-    check(len(figures) == 10 and figures[4] == "500", f"the consumer failed: {done.stdout[-500:]}{done.stderr[-500:]}")
-    return check_slowed(int(figures[7]) / 1000, "consuming")
+    assert len(figures) == 10, f"the consumer failed: {done.stdout[-500:]}{done.stderr[-500:]}"
+    assert figures[4] == "500", f"the consumer failed: {done.stdout[-500:]}{done.stderr[-500:]}"
+    check_slowed(int(figures[7]) / 1000, "consuming")
 
 
 def throttle_times(broker):
@@ -378,47 +417,14 @@ def throttle_times(broker):
     ]
 
 
-def throttle_times_equal_kafkas(home):
+@pytest.mark.nightly
+@pytest.mark.yeoul_only
+def test_throttle_times_are_within_10_percent_of_apache_kafkas(tmp_path):
     times = []
     for kind in ("apache-kafka", "yeoul"):
-        with Broker(f"{home}/{kind}", kind) as broker:
+        with Broker(f"{tmp_path}/{kind}", kind) as broker:
             times.append(throttle_times(broker))
-    check(all(abs(ours - kafkas) <= kafkas / 10 for kafkas, ours in zip(*times)), f"Apache Kafka and Yeoul: {times}")
-    return str(times)
-
-
-CHECKS = [
-    ("a producer above its quota gets a throttle time, and its connection is muted", producer_is_muted),
-    ("a connection with acks=0 is muted too", requests_without_acks_are_muted),
-    ("quotas have Kafka's precedence and sharing, and change at once", quotas_are_shared_and_change_at_once),
-    ("a throttled fetch is empty and keeps its session; followers are exempt", throttled_fetch_keeps_its_session),
-    ("request time is limited", request_time_is_limited),
-    ("waiting does not count as request time", waiting_is_not_request_time),
-    ("new versions fail above the mutation rate, and old versions wait", mutations_are_limited),
-    ("connections above the rate of their address are closed", connections_are_limited),
-    ("librdkafka is slowed to its quotas", librdkafka_is_slowed),
-]
-
-
-def run(suite):
-    with tempfile.TemporaryDirectory(prefix="yeoul-quotas-") as home:
-        http_port = reserve_port()
-        with Broker(
-            f"{home}/single", properties={**SHORT_WINDOWS, "yeoul.http.listener": f"127.0.0.1:{http_port}"}
-        ) as broker:
-            for title, action in CHECKS:
-                suite.step(f"quotas: {title}", action, broker)
-            suite.nightly_step("quotas: the Java producer is slowed to its quota", java_is_slowed, broker)
-            suite.nightly_step("quotas: the Java consumer is slowed to its quota", java_consumer_is_slowed, broker)
-            if default_kind() == "yeoul":
-                suite.step("quotas: metrics show limits, rates and throttle times", metrics_show_the_quotas, http_port)
-            suite.step("quotas: muted connections do not delay the shutdown", broker.stop)
-        suite.step(
-            "quotas: a broker applies the throttle time of the controller",
-            forwarded_mutations_are_limited,
-            f"{home}/cluster",
-        )
-        if default_kind() == "yeoul":
-            suite.nightly_step(
-                "quotas: throttle times are within 10% of Apache Kafka's", throttle_times_equal_kafkas, home
-            )
+    assert all(abs(ours - kafkas) <= kafkas / 10 for kafkas, ours in zip(*times, strict=True)), (
+        f"Apache Kafka and Yeoul: {times}"
+    )
+    print(times)

@@ -1,20 +1,24 @@
 """Settings and credentials from public bug reports of other brokers, container images and clients."""
 
+import contextlib
 import os
 import ssl
-import tempfile
-from pathlib import Path
 from unittest import mock
 
 import confluent_kafka
+import pytest
 
-from tests.harness.broker import Broker, default_kind
-from tests.harness.checks import check, wait_until
+from tests.harness.broker import Broker
+from tests.harness.checks import wait_until
+from tests.harness.commands import yeoul
 from tests.harness.ports import reserve_ports
+from tests.harness.security.acls import AUTHORIZER, SECONDS_MAX, errors_in
+from tests.harness.security.certificates import Authority, openssl
+from tests.harness.security.settings import jaas
 from tests.harness.wire import Closed, Connection
-from tests.operations.security.guarded import AUTHORIZER, SECONDS_MAX, errors_in
 from tests.operations.security.logins import SaslBroker, accepts, deliver
-from tests.operations.security.secured import Authority, jaas, openssl, yeoul
+
+pytestmark = pytest.mark.yeoul_only
 
 # kafkajs#506, kafka-python-ng#196, redpanda#9567 and confluent-kafka-python#1308.
 ODD_USERS = {"CN=a,O=b": "x=1,y=2", "Böqüárd": "pässwörd", "ann@example.com": "xx^xx`xx<xx'@%*xxxx$"}
@@ -57,16 +61,18 @@ def is_super_user(port, authority, store=None):
         return None
 
 
-def container_variables(home):
+def test_the_variables_of_container_images_secure_the_broker(tmp_path):
     """kafka-images#145, cp-docker-images#850, and bitnami/containers#46551 and #73485."""
-    authority = Authority(home, "authority")
-    openssl("pkcs12", "-export", "-in", authority.issue("node"), "-out", home / "node.jks", "-passout", "pass:changeit")
-    (home / "credentials").write_text("changeit\n")
+    authority = Authority(tmp_path, "authority")
+    openssl(
+        "pkcs12", "-export", "-in", authority.issue("node"), "-out", tmp_path / "node.jks", "-passout", "pass:changeit"
+    )
+    (tmp_path / "credentials").write_text("changeit\n")
     variables = {
         "KAFKA_AUTHORIZER_CLASS_NAME": AUTHORIZER["authorizer.class.name"],
         "KAFKA_CFG_SUPER_USERS": "User:ANONYMOUS;User:CN=admin;User:admin",
-        "KAFKA_SSL_KEYSTORE_FILENAME": str(home / "node.jks"),
-        "KAFKA_SSL_KEYSTORE_CREDENTIALS": str(home / "credentials"),
+        "KAFKA_SSL_KEYSTORE_FILENAME": str(tmp_path / "node.jks"),
+        "KAFKA_SSL_KEYSTORE_CREDENTIALS": str(tmp_path / "credentials"),
         "KAFKA_SSL_TRUSTSTORE_FILENAME": str(authority.certificate),
         "KAFKA_LISTENER_NAME_MUTUAL_SSL_CLIENT_AUTH": "required",
         "KAFKA_CONFIG_PROVIDERS": "env",
@@ -77,78 +83,55 @@ def container_variables(home):
         ).replace(" ", " \\\n  "),
         "OF_ADMIN": "other-secret",
     }
-    with mock.patch.dict(os.environ, variables), Container(home / "container") as broker:
+
+    with mock.patch.dict(os.environ, variables), Container(tmp_path / "container") as broker:
         rights = [
             is_super_user(broker.mutual, authority, store)
             for store in (None, authority.issue("ann"), authority.issue("admin"))
         ]
-        check(rights == [None, False, True], f"the rights without a certificate, of ann and of admin are {rights}")
+        assert rights == [None, False, True], f"the rights without a certificate, of ann and of admin are {rights}"
+
         rights = [
             may_read_acls(Connection(broker.login).log_in(*login))
             for login in (("ann", "secret"), ("admin", "other-secret"))
         ]
-        check(rights == [False, True], f"the rights of ann and of admin are {rights}")
+        assert rights == [False, True], f"the rights of ann and of admin are {rights}"
 
 
-def odd_credentials(broker):
-    connection = Connection(broker.port)
-    connection.ask(
-        "CreateTopics",
-        7,
-        {"topics": [{"name": "logins", "num_partitions": 1, "replication_factor": 1}], "timeout_ms": 30_000},
-    )
-    for user, password in ODD_USERS.items():
-        done = yeoul(
-            "configs",
-            "--bootstrap-server",
-            broker.bootstrap,
-            "--alter",
-            "--user",
-            user,
-            "--add-config-file",
-            password_file(broker, password),
-        )
-        check(done.returncode == 0, done.stderr)
-        wait_until(
-            lambda login=(user, password): accepts(broker.out, *login, "SCRAM-SHA-512"),
-            SECONDS_MAX,
-            f"{user} can log in",
-        )
-        deliver(
-            confluent_kafka.Producer(
-                {
-                    "bootstrap.servers": f"127.0.0.1:{broker.out}",
-                    "security.protocol": "SASL_PLAINTEXT",
-                    "sasl.mechanism": "SCRAM-SHA-512",
-                    "sasl.username": user,
-                    "sasl.password": password,
-                }
-            )
-        )
+@pytest.fixture(scope="module")
+def broker(tmp_path_factory):
+    """Its PLAIN users are in a JAAS file, which refers to a system property. It has the topic `logins`."""
+    home = tmp_path_factory.mktemp("reported")
+    (home / "jaas.conf").write_text(f"KafkaServer {{ {jaas('PLAIN', user_carl='${of.carl}')} }};")
+    options = f"-Djava.security.auth.login.config={home}/jaas.conf -Dof.carl=from-options"
+
+    with contextlib.ExitStack() as stack:
+        with mock.patch.dict(os.environ, KAFKA_OPTS=options):
+            broker = stack.enter_context(SaslBroker(home, {"listener.name.out.plain.sasl.jaas.config": None}))
+
+        topic = {"name": "logins", "num_partitions": 1, "replication_factor": 1}
+        Connection(broker.port).ask("CreateTopics", 7, {"topics": [topic], "timeout_ms": 30_000})
+        yield broker
 
 
-def password_file(broker, password):
-    path = broker.home / "password.properties"
+@pytest.mark.parametrize(("user", "password"), ODD_USERS.items(), ids=["separators", "accents", "punctuation"])
+def test_scram_users_and_passwords_can_contain_any_character(broker, tmp_path, user, password):
+    path = tmp_path / "password.properties"
     path.write_text(f"SCRAM-SHA-512=password={password}\n", encoding="latin-1")
-    return path
+
+    yeoul("configs", "--bootstrap-server", broker.bootstrap, "--alter", "--user", user, "--add-config-file", path)
+
+    wait_until(lambda: accepts(broker.out, user, password, "SCRAM-SHA-512"), SECONDS_MAX, f"{user} can log in")
+    settings = {
+        "bootstrap.servers": f"127.0.0.1:{broker.out}",
+        "security.protocol": "SASL_PLAINTEXT",
+        "sasl.mechanism": "SCRAM-SHA-512",
+        "sasl.username": user,
+        "sasl.password": password,
+    }
+    deliver(confluent_kafka.Producer(settings))
 
 
-def system_property_as_password(broker):
-    check(not accepts(broker.out, "carl", "${of.carl}"), "the name of the system property is the password")
-    check(accepts(broker.out, "carl", "from-options"), "the value of the system property is not the password")
-
-
-def run(suite):
-    if default_kind() != "yeoul":
-        return
-    with tempfile.TemporaryDirectory() as folder:
-        home = Path(folder)
-        suite.step("the variables of container images secure the broker", container_variables, home)
-        (home / "jaas.conf").write_text(f"KafkaServer {{ {jaas('PLAIN', user_carl='${of.carl}')} }};")
-        options = f"-Djava.security.auth.login.config={home}/jaas.conf -Dof.carl=from-options"
-        with (
-            mock.patch.dict(os.environ, KAFKA_OPTS=options),
-            SaslBroker(home / "sasl", {"listener.name.out.plain.sasl.jaas.config": None}) as broker,
-        ):
-            suite.step("a JAAS file can refer to a system property", system_property_as_password, broker)
-            suite.step("SCRAM users and passwords can contain any character", odd_credentials, broker)
+def test_a_jaas_file_can_refer_to_a_system_property(broker):
+    assert not accepts(broker.out, "carl", "${of.carl}"), "the name of the system property is the password"
+    assert accepts(broker.out, "carl", "from-options"), "the value of the system property is not the password"

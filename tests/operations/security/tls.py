@@ -9,21 +9,21 @@ import shutil
 import socket
 import ssl
 import subprocess
-import tempfile
 import urllib.request
 import warnings
 from pathlib import Path
 
+import pytest
 from confluent_kafka import Consumer, Producer, TopicPartition
 from kafka import KafkaProducer
 
 from tests.harness.bad_disks import evict_segments
 from tests.harness.batch import batch, record
 from tests.harness.broker import Broker, default_kind, frame, yeoul_binary
-from tests.harness.checks import Failure, check, wait_until
-from tests.harness.kafka_tools import KafkaTools
+from tests.harness.checks import wait_until
+from tests.harness.logs import spawn_logged
 from tests.harness.ports import reserve_ports
-from tests.harness.suite import NIGHTLY
+from tests.harness.scale import NIGHTLY
 from tests.harness.wire import Closed, Connection
 
 SECONDS_MAX = 60
@@ -31,6 +31,7 @@ PASSWORD = "changeit"
 TOPICS = "org.apache.kafka.tools.TopicCommand"
 LOCAL = "subjectAltName=IP:127.0.0.1,DNS:localhost"
 BROKER_RESOURCE, INVALID_REQUEST = 4, 42
+VERSIONS = (ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3)
 # A subject with an escape, two values in one part, and an attribute that Java prints in hexadecimal; and Java's text for it.
 ODD_SUBJECT = "/DC=example/O=Shop, Inc./OU=여울+UID=7/CN=ann/emailAddress=a@b"
 ODD_NAME = r"1.2.840.113549.1.9.1=#1603614062,CN=ann,OU=여울+UID=7,O=Shop\, Inc.,DC=example"
@@ -94,7 +95,7 @@ class Files:
 
     def run(self, *words):
         code, said = call(*words, cwd=self.home)
-        check(code == 0, f"{words} failed: {said}")
+        assert code == 0, f"{words} failed: {said}"
 
     def keytool(self, command, store, alias, *words):
         self.run(
@@ -269,30 +270,53 @@ def listeners_of(files):
     }
 
 
-def stores(broker, files):
-    for listener in ("PEM", "ENCRYPTED", "INLINE", "OPENSSL", "LEGACY", "KEYTOOL"):
-        for version in (ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3):
-            broker.connect(listener, files.context(version=version)).close()
-        if broker.kind == "yeoul":
-            settings = write_settings(files, {"security.protocol": "SSL", **pem(files("trust.pem"), "truststore")})
-            code, said = call(
-                yeoul_binary(),
-                "topics",
-                "--bootstrap-server",
-                f"localhost:{broker.ports[listener]}",
-                "--command-config",
-                settings,
-                "--list",
-            )
-            check(code == 0, f"Yeoul's client rejects {listener}: {said}")
-
-
 def write_settings(files, settings):
     Path(files("client.properties")).write_text("".join(f"{key}={value}\n" for key, value in settings.items()))
     return files("client.properties")
 
 
-def principals(broker, files):
+def create_topics(admin, names):
+    """Creates those topics that are missing."""
+    topics = [{"name": name, "num_partitions": 1, "replication_factor": 1} for name in names]
+    admin.ask("CreateTopics", 7, {"topics": topics, "timeout_ms": 10_000})
+
+    def served():
+        return {topic["name"] for topic in admin.ask("Metadata", 9, {"topics": None})["topics"]}
+
+    wait_until(lambda: served() >= set(names), SECONDS_MAX, "the topics exist")
+
+
+@pytest.fixture(scope="module")
+def files(tmp_path_factory):
+    return Files(tmp_path_factory.mktemp("tls-files"))
+
+
+@pytest.fixture(scope="module")
+def broker(tmp_path_factory, files):
+    with TlsBroker(tmp_path_factory.mktemp("tls"), listeners_of(files)) as broker:
+        yield broker
+
+
+@pytest.mark.parametrize("listener", ("PEM", "ENCRYPTED", "INLINE", "OPENSSL", "LEGACY", "KEYTOOL"))
+def test_listeners_use_the_stores_of_keytool_and_openssl(broker, files, listener):
+    for version in VERSIONS:
+        broker.connect(listener, files.context(version=version)).close()
+
+    if broker.kind == "yeoul":
+        settings = write_settings(files, {"security.protocol": "SSL", **pem(files("trust.pem"), "truststore")})
+        code, said = call(
+            yeoul_binary(),
+            "topics",
+            "--bootstrap-server",
+            f"localhost:{broker.ports[listener]}",
+            "--command-config",
+            settings,
+            "--list",
+        )
+        assert code == 0, f"Yeoul's client rejects {listener}: {said}"
+
+
+def test_a_client_certificate_gives_javas_principal(broker, files):
     """Each topic has an ACL for one principal, so the topics that a client sees show its principal."""
     names = {
         "odd": ODD_NAME,
@@ -319,47 +343,31 @@ def principals(broker, files):
         }
         for name, topic in topics.items()
     ]
-    check(
-        not any(result["error_code"] for result in admin.ask("CreateAcls", 2, {"creations": creations})["results"]),
-        "CreateAcls failed",
-    )
+    results = admin.ask("CreateAcls", 2, {"creations": creations})["results"]
+    assert not any(result["error_code"] for result in results), "CreateAcls failed"
+
     create_topics(admin, topics.values())
+
     for (listener, client), name in expected.items():
-        for version in (ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3):
-            listed = broker.connect(listener, files.context(client, version)).ask("Metadata", 9, {"topics": None})[
-                "topics"
-            ]
+        for version in VERSIONS:
+            connection = broker.connect(listener, files.context(client, version))
+            listed = connection.ask("Metadata", 9, {"topics": None})["topics"]
             seen = [topic["name"] for topic in listed if topic["name"].startswith("of-")]
-            check(seen == [topics[name]], f"{client} on {listener} is not {name}: it sees {seen} of {topics}")
+            assert seen == [topics[name]], f"{client} on {listener} is not {name}: it sees {seen} of {topics}"
 
 
-def create_topics(admin, names):
-    admin.ask(
-        "CreateTopics",
-        7,
-        {
-            "topics": [{"name": name, "num_partitions": 1, "replication_factor": 1} for name in names],
-            "timeout_ms": 10_000,
-        },
-    )
-    is_served = lambda name: any(
-        topic["name"] == name for topic in admin.ask("Metadata", 9, {"topics": None})["topics"]
-    )  # noqa: E731
-    wait_until(lambda: all(map(is_served, names)), SECONDS_MAX, "the topics exist")
-
-
-def rejected_clients(broker, files):
-    for version in (ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3):
+def test_missing_expired_and_foreign_certificates_are_rejected(broker, files):
+    for version in VERSIONS:
         for client in (None, "expired", "foreign", "foreign-v1"):
-            check(
-                not broker.accepts("MUTUAL", files.context(client, version)),
-                f"{version.name} accepts the client {client}",
+            assert not broker.accepts("MUTUAL", files.context(client, version)), (
+                f"{version.name} accepts the client {client}"
             )
-    check(not broker.accepts("MAPPED", files.context("other")), "a name that matches no rule is accepted")
-    check(not broker.accepts("INLINE", files.context("foreign")), "`requested` accepts a foreign certificate")
+
+    assert not broker.accepts("MAPPED", files.context("other")), "a name that matches no rule is accepted"
+    assert not broker.accepts("INLINE", files.context("foreign")), "`requested` accepts a foreign certificate"
 
 
-def downgrades(broker, files):
+def test_old_versions_and_disabled_algorithms_are_rejected(broker, files):
     def limited(version, ciphers):
         with warnings.catch_warnings(action="ignore"):
             context = files.context(version=version)
@@ -367,34 +375,37 @@ def downgrades(broker, files):
         return context
 
     for version in (ssl.TLSVersion.TLSv1, ssl.TLSVersion.TLSv1_1):
-        check(not broker.accepts("LEGACY", limited(version, "ALL")), f"{version.name} is accepted")
-    check(
-        not broker.accepts("LEGACY", limited(ssl.TLSVersion.TLSv1_2, "eNULL:aNULL")),
-        "a suite without encryption or certificate is accepted",
+        assert not broker.accepts("LEGACY", limited(version, "ALL")), f"{version.name} is accepted"
+    assert not broker.accepts("LEGACY", limited(ssl.TLSVersion.TLSv1_2, "eNULL:aNULL")), (
+        "a suite without encryption or certificate is accepted"
     )
-    check(
-        broker.connect("NARROW", files.context()).socket.cipher()[:2] == ("ECDHE-ECDSA-AES256-GCM-SHA384", "TLSv1.2"),
-        "NARROW has other algorithms",
+
+    algorithms = broker.connect("NARROW", files.context()).socket.cipher()[:2]
+    assert algorithms == ("ECDHE-ECDSA-AES256-GCM-SHA384", "TLSv1.2"), "NARROW has other algorithms"
+    assert not broker.accepts("NARROW", files.context(version=ssl.TLSVersion.TLSv1_3)), (
+        "ssl.enabled.protocols is ignored"
     )
-    check(
-        not broker.accepts("NARROW", files.context(version=ssl.TLSVersion.TLSv1_3)), "ssl.enabled.protocols is ignored"
-    )
-    check(not broker.accepts("NARROW", limited(ssl.TLSVersion.TLSv1_2, "AES128")), "ssl.cipher.suites is ignored")
+    assert not broker.accepts("NARROW", limited(ssl.TLSVersion.TLSv1_2, "AES128")), "ssl.cipher.suites is ignored"
 
 
-def tickets(broker, files):
+@pytest.mark.parametrize("version", VERSIONS, ids=lambda version: version.name)
+@pytest.mark.yeoul_only
+def test_a_ticket_is_valid_only_on_its_listener(broker, files, version):
     """CVE-2025-23419 of nginx: the ticket of an open listener must not skip the client certificate of another."""
-    for version in (ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3):
-        context = files.context("node", version)
-        resumes = lambda first, second: (
-            broker.connect(second, context, broker.connect(first, context).socket.session).socket.session_reused
-        )  # noqa: E731, B023
-        check(resumes("PEM", "PEM"), f"{version.name} does not resume a session")
-        for first, second in (("PEM", "ENCRYPTED"), ("PEM", "MUTUAL"), ("MUTUAL", "MUTUAL")):
-            check(not resumes(first, second), f"{version.name} resumes a session of {first} on {second}")
+    context = files.context("node", version)
+
+    def resumes(first, second):
+        session = broker.connect(first, context).socket.session
+        return broker.connect(second, context, session).socket.session_reused
+
+    assert resumes("PEM", "PEM")
+    assert not resumes("PEM", "ENCRYPTED")
+    assert not resumes("PEM", "MUTUAL")
+    assert not resumes("MUTUAL", "MUTUAL")
 
 
-def byte_by_byte(broker, files):
+@pytest.mark.yeoul_only
+def test_a_clienthello_can_arrive_byte_by_byte(broker, files):
     """CVE-2024-11738 of rustls: each byte of the ClientHello arrives in its own record, and each byte of a record in its own packet."""
     received, sent = ssl.MemoryBIO(), ssl.MemoryBIO()
     session = files.context().wrap_bio(received, sent, server_hostname="localhost")
@@ -407,7 +418,7 @@ def byte_by_byte(broker, files):
             for byte in split(sent.read()):
                 connection.sendall(bytes([byte]))
             data = connection.recv(65536)
-            check(data, "the broker closed the connection")
+            assert data, "the broker closed the connection"
             received.write(data)
 
     complete(
@@ -415,24 +426,32 @@ def byte_by_byte(broker, files):
         lambda data: b"".join(data[:3] + b"\0\1" + bytes([byte]) for byte in data[5:]) if data[:1] == b"\x16" else data,
     )
     session.write(frame(18, 0, b"", correlation=77))
-    check(complete(lambda: session.read(8))[4:] == (77).to_bytes(4), "the response is wrong")
+
+    assert complete(lambda: session.read(8))[4:] == (77).to_bytes(4), "the response is wrong"
 
 
-def wrong_protocols(broker, files):
-    for _ in range(20):
-        with contextlib.suppress(Closed):
-            Connection(broker.ports["PEM"]).ask("ApiVersions", 0, {})
-            raise Failure("the TLS listener answered a client without TLS")
-    broker.logged("the client does not use TLS")
-    check(broker.log.read_text().count("the client does not use TLS") == 1, "the same reason was logged several times")
-    with contextlib.suppress(OSError):
-        files.context().wrap_socket(Connection(broker.port).socket, server_hostname="localhost")
-    broker.logged("the client uses TLS, but this listener does not")
-    failed = re.search(r'yeoul_tls_handshakes_total\{listener="PEM",result="failed"\} (\d+)', broker.metrics())
-    check(failed and int(failed[1]) >= 20, f"the failures were not counted: {failed}")
+@pytest.mark.yeoul_only
+def test_a_client_with_the_wrong_protocol_is_named_in_the_log(tmp_path, files):
+    """It has its own broker, because the log limits the number of such lines."""
+    with TlsBroker(tmp_path, {"PEM": pem(files("node.pem"))}) as broker:
+        for _ in range(20):
+            with pytest.raises(Closed):
+                Connection(broker.ports["PEM"]).ask("ApiVersions", 0, {})
+        broker.logged("the client does not use TLS")
+        assert broker.log.read_text().count("the client does not use TLS") == 1, (
+            "the same reason was logged several times"
+        )
+
+        with contextlib.suppress(OSError):
+            files.context().wrap_socket(Connection(broker.port).socket, server_hostname="localhost")
+        broker.logged("the client uses TLS, but this listener does not")
+
+        failed = re.search(r'yeoul_tls_handshakes_total\{listener="PEM",result="failed"\} (\d+)', broker.metrics())
+        assert failed, "the failures were not counted"
+        assert int(failed[1]) >= 20
 
 
-def clients(broker, files):
+def test_librdkafka_and_kafka_python_exchange_records(broker, files):
     values = [os.urandom(size) for size in (1, 16_384, 900_000, 5) * 3]
     address = f"localhost:{broker.ports['MUTUAL']}"
     settings = {
@@ -447,36 +466,38 @@ def clients(broker, files):
     producer = Producer(settings)
     for value in values[:6]:
         producer.produce("records", value)
-    check(producer.flush(SECONDS_MAX) == 0, "librdkafka did not deliver its records")
+    assert producer.flush(SECONDS_MAX) == 0, "librdkafka did not deliver its records"
+
     producer = KafkaProducer(bootstrap_servers=address, security_protocol="SSL", ssl_context=files.context("v1"))
     for value in values[6:]:
         producer.send("records", value).get(SECONDS_MAX)
     producer.close()
+
     consumer = Consumer(
         {**settings, "group.id": "readers", "check.crcs": True, "fetch.wait.max.ms": 10, "enable.auto.commit": False}
     )
     consumer.assign([TopicPartition("records", 0, 0)])
-    check(
-        [message.value() for message in consumer.consume(len(values), SECONDS_MAX)] == values,
-        "librdkafka read other records",
-    )
+    read = [message.value() for message in consumer.consume(len(values), SECONDS_MAX)]
     consumer.close()
+    assert read == values, "librdkafka read other records"
 
 
-def java_client(broker, files, tools):
+def test_java_connects_with_and_without_a_certificate(broker, files, kafka_tools):
     def listed(listener, settings):
         path = write_settings(
             files,
             {"security.protocol": "SSL", "default.api.timeout.ms": 20_000, "request.timeout.ms": 20_000, **settings},
         )
-        code, out, error = tools.call(
+        code, out, error = kafka_tools.call(
             TOPICS,
             ["--bootstrap-server", f"localhost:{broker.ports[listener]}", "--command-config", path, "--list"],
             "",
         )
         return code == 0 and "records" in out, out + error
 
+    create_topics(Connection(broker.port), ["records"])
     trust = pkcs12(files("trust.jks"), "truststore")
+
     for listener, settings in {
         "MUTUAL": pkcs12(files("keytool.jks")),
         "OPENSSL": {},
@@ -484,16 +505,20 @@ def java_client(broker, files, tools):
         "MAPPED": pkcs12(files("legacy.p12")),
     }.items():
         works, said = listed(listener, {**trust, **settings})
-        check(works, f"Java fails on {listener}: {said}")
+        assert works, f"Java fails on {listener}: {said}"
+
     works, said = listed("MUTUAL", trust)
-    check(not works and "handshake" in said, f"Java does not report the missing certificate: {said}")
+    assert not works, f"Java does not report the missing certificate: {said}"
+    assert "handshake" in said, f"Java does not report the missing certificate: {said}"
 
 
-def slow_reader(broker, files):
+@pytest.mark.yeoul_only
+def test_a_slow_reader_receives_whole_responses(broker, files):
     """The end of a response that met a full socket must arrive without another request. After the restart, the records come from files."""
     data = batch(record(os.urandom(999_983)))
     admin = Connection(broker.port)
     create_topics(admin, ["large"])
+
     for _ in range(7):
         admin.ask(
             "Produce",
@@ -504,10 +529,12 @@ def slow_reader(broker, files):
                 "topic_data": [{"name": "large", "partition_data": [{"index": 0, "records": data}]}],
             },
         )
+
     partitions = [{"partition": 0, "fetch_offset": 0, "partition_max_bytes": 1 << 25}]
     fetch = {"replica_id": -1, "max_bytes": 1 << 25, "topics": [{"topic": "large", "partitions": partitions}]}
     expected = admin.ask("Fetch", 11, fetch)
-    check(len(expected["responses"][0]["partitions"][0]["records"]) == 7 * len(data), "the records are missing")
+    assert len(expected["responses"][0]["partitions"][0]["records"]) == 7 * len(data), "the records are missing"
+
     for source in ("tail", "page cache", "disk"):
         if source == "page cache":
             broker.stop()
@@ -523,10 +550,10 @@ def slow_reader(broker, files):
             response = connection.receive()
             partition = response["responses"][0]["partitions"][0]
             summary = partition | {"records": len(partition["records"] or b"")}
-            check(response == expected, f"response {number} from the {source} differs: {summary}")
+            assert response == expected, f"response {number} from the {source} differs: {summary}"
 
 
-def handshake_threads(broker):
+def wait_for_a_handshake_thread_of_each_listener(broker):
     """On a shared thread, a flood of clients blocks the election of a controller. A thread ends unless a listener holds it."""
 
     def count():
@@ -543,16 +570,21 @@ def handshake_threads(broker):
     )
 
 
-def renewal(broker, files):
+@pytest.mark.yeoul_only
+def test_each_listener_has_its_own_thread_for_handshakes(broker):
+    wait_for_a_handshake_thread_of_each_listener(broker)
+
+
+@pytest.mark.yeoul_only
+def test_a_renewal_is_checked_first_and_interrupts_no_client(broker, files):
     key = "listener.name.renewed.ssl.keystore.location"
     before = broker.connect("RENEWED", files.context())
 
     def alter(path, validate_only=False, more=()):
         configs = [{"name": name, "config_operation": 0, "value": value} for name, value in [(key, path), *more]]
         resource = {"resource_type": BROKER_RESOURCE, "resource_name": "1", "configs": configs}
-        return before.ask("IncrementalAlterConfigs", 1, {"resources": [resource], "validate_only": validate_only})[
-            "responses"
-        ][0]
+        response = before.ask("IncrementalAlterConfigs", 1, {"resources": [resource], "validate_only": validate_only})
+        return response["responses"][0]
 
     def serves(name):
         return broker.connect("RENEWED", files.context()).socket.getpeercert(binary_form=True) == files.der(name)
@@ -564,48 +596,54 @@ def renewal(broker, files):
         "node.key": "matching certificate",
     }.items():
         result = alter(files(name))
-        check(
-            result["error_code"] == INVALID_REQUEST and words in result["error_message"],
-            f"{name} was not rejected: {result}",
-        )
-    check(
-        alter(files("renewed.pem"), validate_only=True)["error_code"] == 0 and serves("node"),
-        "a validation changed the certificate",
-    )
-    check(alter(files("current.pem"))["error_code"] == 0, "the same path was rejected")
+        assert result["error_code"] == INVALID_REQUEST, f"{name} was not rejected: {result}"
+        assert words in result["error_message"], f"{name} was not rejected: {result}"
+
+    assert alter(files("renewed.pem"), validate_only=True)["error_code"] == 0
+    assert serves("node"), "a validation changed the certificate"
+
+    assert alter(files("current.pem"))["error_code"] == 0, "the same path was rejected"
     shutil.copy(files("renewed.pem"), files("current.pem"))
-    check(
-        alter(files("current.pem"))["error_code"] == 0 and serves("renewed"),
-        "a new file under the same path is not in use",
-    )
+    assert alter(files("current.pem"))["error_code"] == 0
+    assert serves("renewed"), "a new file under the same path is not in use"
+
     if NIGHTLY:
         Path(files("current.pem")).write_text("half a file")
         broker.logged("the previous ones stay in use")
-        check(serves("renewed"), "a damaged file replaced the certificate")
+        assert serves("renewed"), "a damaged file replaced the certificate"
+
         shutil.copy(files("third.pem"), files("current.pem"))
         wait_until(lambda: serves("third"), SECONDS_MAX, "the broker notices the new file", pause=0.5)
-    result = alter(files("openssl.jks"), more=[("listener.name.renewed.ssl.keystore.password", PASSWORD)])
-    check(result["error_code"] == 0 and serves("chained"), f"the new store is not in use: {result}")
+
+    shutil.copy(files("openssl.jks"), files("dynamic.jks"))
+    result = alter(files("dynamic.jks"), more=[("listener.name.renewed.ssl.keystore.password", PASSWORD)])
+    assert result["error_code"] == 0, f"the new store is not in use: {result}"
+    assert serves("chained"), f"the new store is not in use: {result}"
+
     resources = [{"resource_type": BROKER_RESOURCE, "resource_name": "1", "configuration_keys": None}]
     described = str(before.ask("DescribeConfigs", 4, {"resources": resources, "include_synonyms": True}))
-    check(
-        "openssl.jks" in described and PASSWORD not in described and "BEGIN" not in described,
-        "DescribeConfigs shows a secret",
-    )
+    assert "dynamic.jks" in described
+    assert PASSWORD not in described, "DescribeConfigs shows a secret"
+    assert "BEGIN" not in described, "DescribeConfigs shows a secret"
+
     expiry = ssl.cert_time_to_seconds(broker.connect("RENEWED", files.context()).socket.getpeercert()["notAfter"])
-    check(
-        f'expiry_timestamp_seconds{{listener="RENEWED"}} {expiry}' in broker.metrics(), "the metric has another expiry"
+    assert f'expiry_timestamp_seconds{{listener="RENEWED"}} {expiry}' in broker.metrics(), (
+        "the metric has another expiry"
     )
-    handshake_threads(broker)
+    wait_for_a_handshake_thread_of_each_listener(broker)
+
     broker.stop()
-    files.export("openssl.jks", "other")
+    files.export("dynamic.jks", "other")
     broker.start()
-    check(serves("other"), "a restart does not accept another name in the store of the dynamic settings")
-    check(PASSWORD not in broker.log.read_text(), "the log contains a password")
+    assert serves("other"), "a restart does not accept another name in the store of the dynamic settings"
+    assert PASSWORD not in broker.log.read_text(), "the log contains a password"
 
 
-def scanner(broker, _):
-    check(shutil.which("testssl"), "install the package testssl.sh")
+@pytest.mark.nightly
+@pytest.mark.yeoul_only
+def test_testssl_sh_finds_no_weakness(broker):
+    assert shutil.which("testssl"), "install the package testssl.sh"
+
     report = broker.home / "scan.json"
     checks = ["--protocols", "--std", "--vulnerable", "--fs" if "--fs" in call("testssl", "--help")[1] else "--pfs"]
     subprocess.run(
@@ -627,19 +665,23 @@ def scanner(broker, _):
     )
     findings = json.loads(report.read_text())
     serious = [finding for finding in findings if finding["severity"] in ("LOW", "MEDIUM", "HIGH", "CRITICAL", "FATAL")]
-    check(len(findings) > 20 and not serious, f"testssl reports: {serious or findings}")
-    return f"{len(findings)} results"
+    assert len(findings) > 20, f"testssl reports: {findings}"
+    assert not serious, f"testssl reports: {serious}"
+    print(f"{len(findings)} results")
 
 
-def start_errors(home, files):
+@pytest.mark.yeoul_only
+def test_an_unusable_store_stops_the_start_with_a_remedy(tmp_path, files):
     files.keytool("-importcert", "old.jks", "ca", "-file", "ca.crt", "-storetype", "JCEKS")
     old = {**pem(files("node.pem")), "ssl.client.auth": "required", **pkcs12(files("old.jks"), "truststore")}
 
     def error(settings):
-        broker = TlsBroker(home / "errors", {"TLS": settings})
+        broker = TlsBroker(tmp_path / "errors", {"TLS": settings})
         broker.format()
         code, said = call(yeoul_binary(), "server", broker.write_properties())
-        check(code == 1 and "listener TLS" in said and "wrong-one" not in said, f"exit code {code}: {said}")
+        assert code == 1, f"exit code {code}: {said}"
+        assert "listener TLS" in said, f"exit code {code}: {said}"
+        assert "wrong-one" not in said, f"exit code {code}: {said}"
         return said
 
     for settings, words in [
@@ -650,14 +692,16 @@ def start_errors(home, files):
         ({**pkcs12(files("keytool.jks")), "ssl.keystore.password": "wrong-one"}, "`ssl.keystore.password`"),
     ]:
         said = error(settings)
-        check(words in said, f"the error lacks {words}: {said}")
+        assert words in said, f"the error lacks {words}: {said}"
+
     command = re.search("`(keytool .*?)`", error(old))[1]
     files.run(*command.split(), "-srcstorepass", PASSWORD, "-deststorepass", PASSWORD)
-    with TlsBroker(home / "errors", {"TLS": {**old, "ssl.truststore.location": files("old.jks.p12")}}) as broker:
+    with TlsBroker(tmp_path / "errors", {"TLS": {**old, "ssl.truststore.location": files("old.jks.p12")}}) as broker:
         broker.connect("TLS", files.context("node"))
 
 
-def key_store_as_trust_store(home, files):
+@pytest.mark.yeoul_only
+def test_a_trust_store_does_not_trust_the_issuers_of_its_key(tmp_path, files):
     """The authority in the chain of a key can be a public authority, whose other customers must stay outside."""
     files.issue("sibling", "/CN=sibling", LOCAL, "middle")
     files.export("both.p12", "chained", "-certfile", "middle.crt", "-name", "node")
@@ -680,28 +724,40 @@ def key_store_as_trust_store(home, files):
         }
         for name in ("p12", "jks")
     }
-    with TlsBroker(home / "both", listeners) as broker:
+
+    with TlsBroker(tmp_path / "both", listeners) as broker:
         served = {
             (listener, client)
             for listener in listeners
             for client in ("chained", "sibling")
             if broker.accepts(listener, files.context(client))
         }
-    check(served == {("P12", "chained"), ("JKS", "chained")}, f"the broker serves {served}")
+
+    assert served == {("P12", "chained"), ("JKS", "chained")}, f"the broker serves {served}"
 
 
-def authority_names(home):
+@pytest.mark.yeoul_only
+def test_each_authority_of_security_init_has_its_own_name(tmp_path):
     def subject(name):
-        subprocess.run([yeoul_binary(), "security", "init", home / name], check=True, capture_output=True)
-        return ssl.create_default_context(cafile=home / name / "ca.crt").get_ca_certs()[0]["subject"]
+        subprocess.run([yeoul_binary(), "security", "init", tmp_path / name], check=True, capture_output=True)
+        return ssl.create_default_context(cafile=tmp_path / name / "ca.crt").get_ca_certs()[0]["subject"]
 
-    check(subject("first-authority") != subject("second-authority"), "two authorities have the same name")
+    assert subject("first-authority") != subject("second-authority"), "two authorities have the same name"
 
 
-def initialized(home, tools, brokers, witnesses=0):
+@pytest.mark.yeoul_only
+@pytest.mark.parametrize(
+    ("brokers", "witnesses"),
+    [
+        pytest.param(1, 0, id="a working broker"),
+        pytest.param(3, 0, id="a working cluster"),
+        pytest.param(2, 1, id="two brokers and a witness that survive a kill", marks=pytest.mark.nightly),
+    ],
+)
+def test_security_init_gives(tmp_path, kafka_tools, brokers, witnesses):
     """Runs the commands that `yeoul security init` prints, and then other clients with its files."""
     nodes = brokers + witnesses
-    home, port = home / f"init {brokers}", reserve_ports(10 * nodes)[0]
+    home, port = tmp_path / f"init {brokers}", reserve_ports(10 * nodes)[0]
     words = [
         yeoul_binary(),
         "security",
@@ -713,25 +769,28 @@ def initialized(home, tools, brokers, witnesses=0):
     ]
     words += ["--witness", "127.0.0.1"] * witnesses
     code, said = call(*words)
-    check(code == 0, f"init exited with {code}: {said}")
-    contents = lambda: {
-        path: path.read_bytes()
-        for path in home.rglob("*")
-        if path.is_file() and "data" not in path.relative_to(home).parts
-    }  # noqa: E731
+    assert code == 0, f"init exited with {code}: {said}"
+
+    def contents():
+        paths = [path for path in home.rglob("*") if path.is_file() and "data" not in path.relative_to(home).parts]
+        return {path: path.read_bytes() for path in paths}
+
     created = contents()
-    check(all(path.stat().st_mode & 0o777 == 0o600 for path in created), "others may read a file")
-    check(call(*words)[0] == 1 and contents() == created, "a second call changed the files")
+    assert all(path.stat().st_mode & 0o777 == 0o600 for path in created), "others may read a file"
+    assert call(*words)[0] == 1, "a second call did not fail"
+    assert contents() == created, "a second call changed the files"
+
     commands = [
         shlex.split(line, comments=True) for line in said.splitlines() if line.startswith(f"  {yeoul_binary()} ")
     ]
+
     with contextlib.ExitStack() as stack:
-        log = stack.enter_context(open(home / "log", "ab"))
         servers = []
         for command in commands[:nodes]:
-            server = stack.enter_context(subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log))
+            server = stack.enter_context(spawn_logged(command, home / "log"))
             stack.callback(server.kill)
             servers.append(server)
+
         wait_until(
             lambda: (home / "log").read_text().count("serving clients listener=CLIENTS") == brokers,
             SECONDS_MAX,
@@ -742,13 +801,15 @@ def initialized(home, tools, brokers, witnesses=0):
             SECONDS_MAX,
             "the witness is ready",
         )
+
         for command in commands[nodes:]:
             code, said = call(*command)
-            check(code == 0, f"{command} failed: {said}")
+            assert code == 0, f"{command} failed: {said}"
             if "users" in command:
                 password = said.splitlines()[0].split()[-1]
+
         for name, offset in (("client", 0), ("certificate", 2)):
-            code, out, error = tools.call(
+            code, out, error = kafka_tools.call(
                 TOPICS,
                 [
                     "--bootstrap-server",
@@ -759,7 +820,9 @@ def initialized(home, tools, brokers, witnesses=0):
                 ],
                 "",
             )
-            check(code == 0 and "orders" in out, f"Kafka's tool fails with {name}.properties: {out}{error}")
+            assert code == 0, f"Kafka's tool fails with {name}.properties: {out}{error}"
+            assert "orders" in out, f"Kafka's tool fails with {name}.properties: {out}{error}"
+
         if witnesses:
             servers[1].kill()
         (home / "record").write_text("hello")
@@ -770,43 +833,12 @@ def initialized(home, tools, brokers, witnesses=0):
             SECONDS_MAX,
             "the new user produces",
         )
-        check(call(*kcat, *as_shop, "-C", "-e", "-t", "orders")[0] != 0, "the new user reads without a permission")
-        check("hello" in call(*kcat, "-C", "-c", 1, "-t", "orders")[1], "the first user does not read the record")
+        assert call(*kcat, *as_shop, "-C", "-e", "-t", "orders")[0] != 0, "the new user reads without a permission"
+        assert "hello" in call(*kcat, "-C", "-c", 1, "-t", "orders")[1], "the first user does not read the record"
+
         warnings_about_settings = [
             line
             for line in (home / "log").read_text().splitlines()
             if "not supported" in line or "unknown setting" in line
         ]
-        check(not warnings_about_settings, f"the broker warns: {warnings_about_settings}")
-
-
-def run(suite):
-    with tempfile.TemporaryDirectory(prefix="yeoul-tls-") as home, KafkaTools() as tools:
-        home, files = Path(home), Files(home)
-        with TlsBroker(home / "broker", listeners_of(files)) as broker:
-            # First, because the broker limits the number of such lines.
-            if default_kind() == "yeoul":
-                suite.step("a client with the wrong protocol is named in the log", wrong_protocols, broker, files)
-            suite.step("listeners use the stores of keytool and openssl", stores, broker, files)
-            suite.step("a client certificate gives Java's principal", principals, broker, files)
-            suite.step("missing, expired and foreign certificates are rejected", rejected_clients, broker, files)
-            suite.step("old versions and disabled algorithms are rejected", downgrades, broker, files)
-            suite.step("librdkafka and kafka-python exchange records", clients, broker, files)
-            suite.step("Java connects with and without a certificate", java_client, broker, files, tools)
-            if default_kind() != "yeoul":
-                return
-            suite.step("a ticket is valid only on its listener", tickets, broker, files)
-            suite.step("a ClientHello can arrive byte by byte", byte_by_byte, broker, files)
-            suite.step("each listener has its own thread for handshakes", handshake_threads, broker)
-            suite.step("a slow reader receives whole responses", slow_reader, broker, files)
-            suite.step("a renewal is checked first, and interrupts no client", renewal, broker, files)
-            suite.nightly_step("testssl.sh finds no weakness", scanner, broker, files)
-            suite.last_words_of(broker)
-        suite.step("a trust store does not trust the issuers of its key", key_store_as_trust_store, home, files)
-        suite.step("an unusable store stops the start with a remedy", start_errors, home, files)
-        suite.step("each authority of security init has its own name", authority_names, home)
-        suite.step("security init gives a working broker", initialized, home, tools, 1)
-        suite.step("security init gives a working cluster", initialized, home, tools, 3)
-        suite.nightly_step(
-            "security init gives two brokers and a witness that survive a kill", initialized, home, tools, 2, 1
-        )
+        assert not warnings_about_settings, f"the broker warns: {warnings_about_settings}"

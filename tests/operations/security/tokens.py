@@ -4,15 +4,15 @@ import base64
 import hmac
 import json
 import re
-import subprocess
-import tempfile
 import time
 
-from tests.harness.broker import Broker, default_kind, yeoul_binary
-from tests.harness.checks import check, wait_until
+import pytest
+
+from tests.harness.broker import Broker, default_kind
+from tests.harness.checks import wait_until
 from tests.harness.clusters import BROKER, CONTROLLER, Cluster
-from tests.harness.kafka_tools import KafkaTools
-from tests.operations.security.guarded import DENY, SECONDS_MAX, Client, acl, add_logins, errors_in, expect
+from tests.harness.commands import yeoul
+from tests.harness.security.acls import DENY, SECONDS_MAX, Client, acl, add_logins, errors_in, expect
 
 KEY = "key-of-the-tokens"
 HOUR_MS = 3_600_000
@@ -56,7 +56,30 @@ def hours_left(response):
     return round((expect(response)["expiry_timestamp_ms"] - time.time() * 1000) / HOUR_MS, 1)
 
 
-def settings_limit_the_times(node):
+@pytest.fixture(scope="module")
+def broker(tmp_path_factory):
+    with add_logins(Broker(tmp_path_factory.mktemp("tokens"), properties=SETTINGS)) as broker:
+        yield broker
+
+
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory):
+    cluster = Cluster(tmp_path_factory.mktemp("tokens-cluster"), (CONTROLLER, BROKER), properties=SETTINGS)
+    for node in cluster.nodes:
+        add_logins(node, node.roles)
+    with cluster:
+        yield cluster
+
+
+@pytest.fixture(params=["in a cluster", "alone"])
+def node(request):
+    """A broker that forwards the requests to a controller, or a combined node."""
+    if request.param == "alone":
+        return request.getfixturevalue("broker")
+    return request.getfixturevalue("cluster").brokers[0]
+
+
+def test_settings_limit_the_times(node):
     with Client(node.login_port, "alice") as alice:
         for version, lifetime_ms, hours in (
             (1, -1, (1, 5)),
@@ -68,14 +91,15 @@ def settings_limit_the_times(node):
             found = tuple(
                 (token[f"{name}_timestamp_ms"] - token["issue_timestamp_ms"]) / HOUR_MS for name in ("expiry", "max")
             )
-            check(found == hours, f"a lifetime of {lifetime_ms} ms gives {found} hours")
-        check(
-            token["hmac"] == hmac.digest(KEY.encode(), token["token_id"].encode(), "sha512"),
-            "the HMAC is not that of the id",
+            assert found == hours, f"a lifetime of {lifetime_ms} ms gives {found} hours"
+
+        assert token["hmac"] == hmac.digest(KEY.encode(), token["token_id"].encode(), "sha512"), (
+            "the HMAC is not that of the id"
         )
+
         found = [hours_left(renew(alice, token, period_ms)) for period_ms in (HOUR_MS // 2, 3 * HOUR_MS, -1)]
         found += [hours_left(expire(alice, token, period_ms)) for period_ms in (2 * HOUR_MS, 2**63 - 1, -1)]
-        check(found == [0.5, 1, 1, 2, 5, 0], f"the token expires after {found} hours")
+        assert found == [0.5, 1, 1, 2, 5, 0], f"the token expires after {found} hours"
         wait_until(
             lambda: errors_in(renew(alice, token, -1)) == {"DELEGATION_TOKEN_NOT_FOUND"},
             SECONDS_MAX,
@@ -83,7 +107,7 @@ def settings_limit_the_times(node):
         )
 
 
-def only_owner_and_renewers_change_a_token(node):
+def test_only_owner_and_renewers_change_a_token(node):
     with (
         Client(node.login_port, "alice") as alice,
         Client(node.login_port, "bob") as bob,
@@ -101,37 +125,43 @@ def only_owner_and_renewers_change_a_token(node):
         expect(expire(bob, token, -1))
 
 
-def anonymous_clients_have_no_tokens(node):
+def test_anonymous_clients_have_no_tokens(node):
     with Client(node.port) as anonymous:
         for api in ("Create", "Renew", "Expire", "Describe"):
             expect(anonymous.ask(f"{api}DelegationToken", 2, {}), "DELEGATION_TOKEN_REQUEST_NOT_ALLOWED")
 
 
-def tokens_of_others_need_acls(node):
+def test_tokens_of_others_need_acls(node):
     with (
         Client(node.login_port, "alice") as alice,
         Client(node.login_port, "bob") as bob,
         Client(node.login_port, "admin") as admin,
     ):
+        admin.set_acls()
         for_carol = {"owner_principal_type": "User", "owner_principal_name": "carol"}
         expect(alice.ask("CreateDelegationToken", 3, for_carol), "DELEGATION_TOKEN_AUTHORIZATION_FAILED")
+
         admin.set_acls(acl("alice", "CREATE_TOKENS", "USER", "User:carol"))
         token = create(alice, **for_carol)
-        check((token["principal_name"], token["token_requester_principal_name"]) == ("carol", "alice"), f"{token}")
-        check(token["token_id"] not in described(bob), "bob sees the token without an ACL")
+        assert token["principal_name"] == "carol"
+        assert token["token_requester_principal_name"] == "alice"
+        assert token["token_id"] not in described(bob), "bob sees the token without an ACL"
+
         admin.set_acls(acl("bob", "DESCRIBE", "DELEGATION_TOKEN", token["token_id"]))
-        check(described(bob)[token["token_id"]]["hmac"] == token["hmac"], "the described HMAC differs")
+        assert described(bob)[token["token_id"]]["hmac"] == token["hmac"], "the described HMAC differs"
+
         found = [list(described(admin, owners)) for owners in (principals("carol"), principals("nobody"), [])]
-        check(found == [[token["token_id"]], [], []], f"the filters select {found}")
+        assert found == [[token["token_id"]], [], []], f"the filters select {found}"
 
 
-def another_owner_type_evades_no_denial(node):
+def test_another_owner_type_evades_no_denial(node):
     """A login uses only the name of the owner, so a token of `Group:admin` would log in as `User:admin`."""
     with Client(node.login_port, "alice") as alice, Client(node.login_port, "admin") as admin:
         admin.set_acls(
             acl("alice", "CREATE_TOKENS", "USER", "*"),
             acl("alice", "CREATE_TOKENS", "USER", "User:admin", permission=DENY),
         )
+
         for kind, error in (
             ("User", "DELEGATION_TOKEN_AUTHORIZATION_FAILED"),
             ("Group", "INVALID_PRINCIPAL_TYPE"),
@@ -143,24 +173,39 @@ def another_owner_type_evades_no_denial(node):
             )
 
 
-def renewers_cannot_fill_the_metadata(node):
+def test_renewers_cannot_fill_the_metadata(node):
     with Client(node.login_port, "bob") as bob:
         expect(bob.ask("CreateDelegationToken", 2, {"renewers": principals(*["x" * 1_000] * 100)}), "INVALID_REQUEST")
 
 
-def controller_removes_expired_tokens(node):
+def test_controller_removes_expired_tokens(node):
     with Client(node.login_port, "alice") as alice:
         expired, valid = create(alice), create(alice)
         expect(expire(alice, expired, 0))
+
         wait_until(lambda: expired["token_id"] not in described(alice), SECONDS_MAX, "the expired token is removed")
-        check(valid["token_id"] in described(alice), "a valid token is removed")
+        assert valid["token_id"] in described(alice), "a valid token is removed"
 
 
 def yeoul_tool(words):
-    done = subprocess.run(
-        [yeoul_binary(), "delegation-tokens", *words], capture_output=True, text=True, timeout=SECONDS_MAX
-    )
+    """Returns the exit code, standard output and standard error."""
+    done = yeoul("delegation-tokens", *words, code=None, seconds=SECONDS_MAX)
     return done.returncode, done.stdout, done.stderr
+
+
+@pytest.fixture(
+    params=[
+        "yeoul delegation-tokens",
+        pytest.param("kafka-delegation-tokens.sh", marks=[pytest.mark.nightly] if default_kind() == "yeoul" else []),
+    ]
+)
+def tool(request):
+    """`yeoul_tool`, or such a function for Apache Kafka's tool."""
+    if request.param == "yeoul delegation-tokens":
+        return yeoul_tool
+
+    kafka_tools = request.getfixturevalue("kafka_tools")
+    return lambda words: kafka_tools.call(KAFKA_TOOL, words, "")
 
 
 def tool_flags(node):
@@ -170,10 +215,10 @@ def tool_flags(node):
     return ["--bootstrap-server", f"127.0.0.1:{node.login_port}", "--command-config", str(settings)]
 
 
-def tool_prints_kafkas_text(node, tool):
+def test_the_tool_prints_kafkas_text(broker, tool):
     def output(line):
-        code, out, error = tool([*tool_flags(node), *line.split()])
-        check(code == 0, f"{line} exited with {code}: {error[:500]}")
+        code, out, error = tool([*tool_flags(broker), *line.split()])
+        assert code == 0, f"{line} exited with {code}: {error[:500]}"
         return re.sub(r"\d{4}-\d\d-\d\dT\d\d:\d\d", "DATE", out).rstrip("\n")
 
     created = output("--create --max-life-time-period -1 --renewer-principal User:dora")
@@ -185,73 +230,74 @@ def tool_prints_kafkas_text(node, tool):
     wait_until(
         lambda: token_id in output("--describe --owner-principal User:bob"), SECONDS_MAX, "the broker knows the token"
     )
-    texts = {
-        created: "Calling create token operation with renewers :[User:dora] , max-life-time-period :-1\n"
-        f"Created delegation token with tokenId : {token_id}\n{table}",
-        output(
-            "--describe --owner-principal User:dora"
-        ): f"Calling describe token operation for owners: [User:dora]\nTotal number of tokens : 1{table}",
-        **{
-            output(
-                f"--{action} --{flag}-time-period -1 --hmac {secret}"
-            ): f"Calling {action} token operation with hmac :{secret} , {action}-time-period :-1\nCompleted {action} operation. New expiry date : DATE"
-            for action, flag in (("renew", "renew"), ("expire", "expiry"))
-        },
-    }
-    for found, expected in texts.items():
-        check(found == expected, f"the tool printed\n{found}\ninstead of\n{expected}")
+    assert created == (
+        "Calling create token operation with renewers :[User:dora] , max-life-time-period :-1\n"
+        f"Created delegation token with tokenId : {token_id}\n{table}"
+    )
+
+    listed = output("--describe --owner-principal User:dora")
+    assert listed == f"Calling describe token operation for owners: [User:dora]\nTotal number of tokens : 1{table}"
+
+    for action, flag in (("renew", "renew"), ("expire", "expiry")):
+        assert output(f"--{action} --{flag}-time-period -1 --hmac {secret}") == (
+            f"Calling {action} token operation with hmac :{secret} , {action}-time-period :-1\n"
+            f"Completed {action} operation. New expiry date : DATE"
+        )
+
     for line, message in (
         ("--create", 'Missing required argument "[max-life-time-period]"'),
         ("--renew --describe", "exactly one action"),
         ("--describe --hmac a", 'Option "[describe]" can\'t be used with option "[hmac]"'),
         ("--expire --expiry-time-period -1 --hmac AAAA", ""),
     ):
-        code, _, error = tool([*tool_flags(node), *line.split()])
-        check(code == 1 and message in error, f"{line} exited with {code}: {error[:500]}")
+        code, _, error = tool([*tool_flags(broker), *line.split()])
+        assert code == 1, f"{line} exited with {code}: {error[:500]}"
+        assert message in error, f"{line} exited with {code}: {error[:500]}"
 
 
-def tool_prints_json(node):
+def test_yeoul_delegation_tokens_prints_json(broker):
     [token] = json.loads(
-        yeoul_tool([*tool_flags(node), "--create", "--max-life-time-period", "60000", "--output", "json"])[1]
+        yeoul_tool([*tool_flags(broker), "--create", "--max-life-time-period", "60000", "--output", "json"])[1]
     )
-    check(
-        set(token) == set("tokenId hmac owner requester renewers issueTimestamp expiryTimestamp maxTimestamp".split()),
-        f"{token}",
-    )
-    check(base64.b64decode(token["hmac"]) == hmac.digest(KEY.encode(), token["tokenId"].encode(), "sha512"), f"{token}")
+    fields = "tokenId hmac owner requester renewers issueTimestamp expiryTimestamp maxTimestamp".split()
+    assert set(token) == set(fields)
+    assert base64.b64decode(token["hmac"]) == hmac.digest(KEY.encode(), token["tokenId"].encode(), "sha512"), token
+
     wait_until(
-        lambda: token["tokenId"] in yeoul_tool([*tool_flags(node), "--describe", "--output", "json"])[1],
+        lambda: token["tokenId"] in yeoul_tool([*tool_flags(broker), "--describe", "--output", "json"])[1],
         SECONDS_MAX,
         "without an owner, the tool lists all visible tokens",
     )
     _, out, error = yeoul_tool(
-        [*tool_flags(node), "--renew", "--renew-time-period", "-1", "--hmac", token["hmac"], "--output", "json"]
+        [*tool_flags(broker), "--renew", "--renew-time-period", "-1", "--hmac", token["hmac"], "--output", "json"]
     )
-    check(
-        json.loads(out) == [{"expiryTimestamp": token["maxTimestamp"]}] and token["hmac"] not in error, f"{out} {error}"
-    )
+    assert json.loads(out) == [{"expiryTimestamp": token["maxTimestamp"]}], f"{out} {error}"
+    assert token["hmac"] not in error, f"{out} {error}"
 
 
-def tokens_need_a_secret_key(home):
-    with add_logins(Broker(home)) as broker, Client(broker.login_port, "alice") as alice:
+def test_without_a_secret_key_tokens_are_disabled(tmp_path):
+    with add_logins(Broker(tmp_path)) as broker, Client(broker.login_port, "alice") as alice:
         for api in ("Create", "Renew", "Expire", "Describe"):
             expect(alice.ask(f"{api}DelegationToken", 2, {}), "DELEGATION_TOKEN_AUTH_DISABLED")
 
 
-def an_owner_fills_only_its_share_of_the_memory(home):
+@pytest.mark.yeoul_only
+def test_an_owner_fills_only_its_share_of_the_memory(tmp_path):
     settings = {
         **SETTINGS,
         "yeoul.state.delegation.tokens.bytes.max": 10_000,
         "delegation.token.expiry.check.interval.ms": HOUR_MS,
     }
+
     with (
-        add_logins(Broker(home, properties=settings)) as broker,
+        add_logins(Broker(tmp_path, properties=settings)) as broker,
         Client(broker.login_port, "alice") as alice,
         Client(broker.login_port, "bob") as bob,
     ):
         # Alice's share is 7,440 bytes, and each of her tokens needs 500.
         tokens = [create(alice) for _ in range(14)]
         expect(alice.ask("CreateDelegationToken", 2, {}), "POLICY_VIOLATION")
+
         wait_until(
             lambda: "principal_bytes=7000" in broker.log.read_text(),
             SECONDS_MAX,
@@ -259,50 +305,12 @@ def an_owner_fills_only_its_share_of_the_memory(home):
         )
         for token in tokens:
             expect(renew(alice, token, -1))
+
         # A deleted token and an expired token both make room.
-        for token, period_ms in zip(tokens, (-1, 0)):
+        for token, period_ms in zip(tokens, (-1, 0), strict=False):
             expect(expire(alice, token, period_ms))
+
             alice.retry("CreateDelegationToken", 2, {})
             expect(alice.ask("CreateDelegationToken", 2, {}), "POLICY_VIOLATION")
+
         create(bob)
-
-
-CHECKS = [
-    settings_limit_the_times,
-    only_owner_and_renewers_change_a_token,
-    anonymous_clients_have_no_tokens,
-    tokens_of_others_need_acls,
-    another_owner_type_evades_no_denial,
-    renewers_cannot_fill_the_metadata,
-    controller_removes_expired_tokens,
-]
-
-
-def run(suite):
-    with tempfile.TemporaryDirectory(prefix="yeoul-tokens-") as home:
-        cluster = Cluster(f"{home}/cluster", (CONTROLLER, BROKER), properties=SETTINGS)
-        for node in cluster.nodes:
-            add_logins(node, node.roles)
-        with cluster:
-            for action in CHECKS:
-                suite.step(f"tokens in a cluster: {action.__name__.replace('_', ' ')}", action, cluster.brokers[0])
-        with add_logins(Broker(f"{home}/single", properties=SETTINGS)) as broker:
-            for action in CHECKS:
-                suite.step(f"tokens: {action.__name__.replace('_', ' ')}", action, broker)
-            suite.step("yeoul delegation-tokens: prints Kafka's text", tool_prints_kafkas_text, broker, yeoul_tool)
-            suite.step("yeoul delegation-tokens: prints JSON", tool_prints_json, broker)
-            if default_kind() != "yeoul" or suite.nightly("kafka-delegation-tokens.sh: prints the same text"):
-                with KafkaTools() as tools:
-                    suite.step(
-                        "kafka-delegation-tokens.sh: prints the same text",
-                        tool_prints_kafkas_text,
-                        broker,
-                        lambda words: tools.call(KAFKA_TOOL, words, ""),
-                    )
-        suite.step("tokens: without a secret key, tokens are disabled", tokens_need_a_secret_key, f"{home}/disabled")
-        if default_kind() == "yeoul":
-            suite.step(
-                "tokens: an owner fills only its share of the memory",
-                an_owner_fills_only_its_share_of_the_memory,
-                f"{home}/limited",
-            )

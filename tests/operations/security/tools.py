@@ -6,27 +6,23 @@ import itertools
 import json
 import os
 import ssl
-import tempfile
 import threading
+
+import pytest
 
 from tests.harness.broker import Broker, default_kind
 from tests.harness.checks import check, wait_until
-from tests.operations.security.secured import (
-    MECHANISMS,
-    PASSWORD,
-    SECONDS_MAX,
-    SESSION_MS,
-    USER,
-    Authority,
-    SecuredBroker,
-    jaas,
-    key_store,
-    of_listener,
-    trust_store,
-    write_settings,
-    yeoul,
-)
+from tests.harness.commands import yeoul
+from tests.harness.security.certificates import Authority
+from tests.harness.security.listeners import MECHANISMS, PASSWORD, SESSION_MS, USER, SecuredBroker
+from tests.harness.security.settings import jaas, key_store, of_listener, trust_store, write_settings
 
+SECONDS_MAX = 60
+# By day, the tools connect only to the kind that `BROKER` names.
+KINDS = [
+    default_kind(),
+    *(pytest.param(kind, marks=pytest.mark.nightly) for kind in ("yeoul", "apache-kafka") if kind != default_kind()),
+]
 TOKEN_URL = "sasl.oauthbearer.token.endpoint.url"
 # Each command with `--command-config`, in an order in which each succeeds.
 COMMANDS = """
@@ -85,6 +81,8 @@ class Provider(http.server.ThreadingHTTPServer):
 
 
 class Tools:
+    """Runs Yeoul's commands against the listeners of a `SecuredBroker`."""
+
     def __init__(self, broker):
         self.broker, self.numbers = broker, itertools.count()
         self.tls = {"security.protocol": "SSL", **trust_store(broker.authority.certificate)}
@@ -108,141 +106,166 @@ class Tools:
         address = self.broker.address.get(listener, listener)
         target = "--bootstrap-controller" if listener == "CONTROLLER" else "--bootstrap-server"
         command, *words = line.split()
-        return yeoul(command, target, address, flag, write_settings(self.file(""), settings), *words, **how)
+        path = write_settings(self.file(""), settings)
+        return yeoul(command, target, address, flag, path, *words, code=None, seconds=SECONDS_MAX, **how)
 
     def succeeds(self, *arguments, **how):
         done = self.run(*arguments, **how)
-        check(
-            done.returncode == 0 and not any(word in done.stderr for word in ("ignored", "was lost", "ERROR")),
-            f"{arguments[:2]}: {done.stdout}{done.stderr}",
-        )
+        assert done.returncode == 0, f"{arguments[:2]}: {done.stdout}{done.stderr}"
+        for word in ("ignored", "was lost", "ERROR"):
+            assert word not in done.stderr, arguments[:2]
         return done.stdout
 
     def fails(self, listener, settings, *phrases, line="topics --list"):
         """A retry would last ten minutes, so the command ends only if it does not retry."""
         patient = {"default.api.timeout.ms": 600_000, "max.block.ms": 600_000}
         done = self.run(line, listener, {**settings, **patient}, stdin="record\n")
-        check(
-            done.returncode == 1 and all(phrase in done.stderr for phrase in phrases),
-            f"{line} exited with {done.returncode}: {done.stderr}",
-        )
-        check(PASSWORD not in done.stderr and "Retrying" not in done.stderr, done.stderr)
+        assert done.returncode == 1, f"{line} exited with {done.returncode}: {done.stderr}"
+        for phrase in phrases:
+            assert phrase in done.stderr, line
+        assert PASSWORD not in done.stderr
+        assert "Retrying" not in done.stderr
 
     def round_trip(self, listener, settings):
+        """Writes records to a new topic, reads them, and returns its name."""
         topic = f"topic-{next(self.numbers)}"
         self.succeeds(f"topics --create --topic {topic} --partitions 1", listener, settings)
         self.succeeds(f"produce --topic {topic}", listener, settings, stdin="a\nb\n")
         read = self.succeeds(
             f"consume --topic {topic} --partition 0 --from-beginning --max-messages 2", listener, settings
         )
-        check(read == "a\nb\n", f"the consumer printed {read!r}")
+        assert read == "a\nb\n", f"the consumer printed {read!r}"
+        return topic
 
-    def protocols(self):
-        self.round_trip("TLS", self.tls)
-        self.round_trip("TLS", {**self.tls, "ssl.enabled.protocols": "TLSv1.2"})
-        self.round_trip("MUTUAL", {**self.tls, **key_store(self.broker.client_store)})
-        for mechanism in MECHANISMS:
-            self.round_trip("LOGIN", self.login(mechanism, "SASL_PLAINTEXT"))
-            self.round_trip("BOTH", self.login(mechanism))
 
-    def all_commands(self):
-        for line in COMMANDS:
-            self.succeeds(line, "BOTH", self.login("PLAIN"))
-        for line in ("metadata-quorum describe --status", "features describe", "cluster cluster-id"):
-            self.succeeds(line, "CONTROLLER", self.login("PLAIN"))
+@pytest.fixture(scope="module", params=KINDS)
+def tools(request, tmp_path_factory):
+    with SecuredBroker(tmp_path_factory.mktemp("tools"), request.param) as broker:
+        tools = Tools(broker)
+        login = tools.login("SCRAM-SHA-256")
+        wait_until(lambda: tools.run("topics --list", "BOTH", login).returncode == 0, SECONDS_MAX, "a login")
+        yield tools
 
-    def other_sources(self):
-        settings = self.login("SCRAM-SHA-256")
-        pairs = [word for key, value in settings.items() for word in ("--producer-property", f"{key}={value}")]
-        done = yeoul(
-            "produce", "--bootstrap-server", self.broker.address["BOTH"], "--topic", "sources", *pairs, stdin="a\n"
+
+def test_produce_and_consume_over_each_protocol_and_mechanism(tools):
+    tools.round_trip("TLS", tools.tls)
+    tools.round_trip("TLS", {**tools.tls, "ssl.enabled.protocols": "TLSv1.2"})
+    tools.round_trip("MUTUAL", {**tools.tls, **key_store(tools.broker.client_store)})
+    for mechanism in MECHANISMS:
+        tools.round_trip("LOGIN", tools.login(mechanism, "SASL_PLAINTEXT"))
+        tools.round_trip("BOTH", tools.login(mechanism))
+
+
+def test_each_command_works_over_sasl_ssl(tools):
+    for line in COMMANDS:
+        tools.succeeds(line, "BOTH", tools.login("PLAIN"))
+    for line in ("metadata-quorum describe --status", "features describe", "cluster cluster-id"):
+        tools.succeeds(line, "CONTROLLER", tools.login("PLAIN"))
+
+
+def test_settings_come_from_flags_old_flags_references_and_a_jaas_file(tools):
+    settings = tools.login("SCRAM-SHA-256")
+    pairs = [word for key, value in settings.items() for word in ("--producer-property", f"{key}={value}")]
+    yeoul("produce", "--bootstrap-server", tools.broker.address["BOTH"], "--topic", "sources", *pairs, stdin="a\n")
+    read = tools.run("consume --topic sources --from-beginning --max-messages 1", "BOTH", settings, "--consumer.config")
+    assert read.stdout.endswith("a\n"), f"{read.stdout}{read.stderr}"
+
+    provider = {
+        "config.providers": "env",
+        "config.providers.env.class": "org.apache.kafka.common.config.provider.EnvVarConfigProvider",
+    }
+    referring = {**tools.login("PLAIN", password="${env:SECRET}"), **provider}
+    tools.succeeds("topics --list", "BOTH", referring, environment={**os.environ, "SECRET": PASSWORD})
+
+    file = tools.file(f"KafkaClient {{ {settings.pop('sasl.jaas.config')} }};")
+    tools.succeeds(
+        "topics --list",
+        "BOTH",
+        settings,
+        environment={**os.environ, "KAFKA_OPTS": f"-Djava.security.auth.login.config={file}"},
+    )
+
+
+def test_a_token_comes_from_an_https_endpoint(tools):
+    topic = tools.round_trip("TLS", tools.tls)
+
+    with Provider(tools.broker) as provider:
+
+        def settings(secret, **options):
+            line = jaas("OAUTHBEARER", clientId="tool", clientSecret=secret, scope="read all", **options)
+            return {**tools.login("OAUTHBEARER"), TOKEN_URL: provider.url, "sasl.jaas.config": line}
+
+        trust = trust_store(tools.broker.authority.certificate)
+        tools.succeeds(f"consume --topic {topic} --from-beginning --max-messages 1", "BOTH", settings("open", **trust))
+
+        assert provider.forms == ["grant_type=client_credentials&scope=read+all"] * 2, (
+            f"one token serves all connections: {provider.forms}"
         )
-        check(done.returncode == 0, done.stderr)
-        read = self.run(
-            "consume --topic sources --from-beginning --max-messages 1", "BOTH", settings, "--consumer.config"
-        )
-        check(read.stdout.endswith("a\n"), f"{read.stdout}{read.stderr}")
-        provider = {
-            "config.providers": "env",
-            "config.providers.env.class": "org.apache.kafka.common.config.provider.EnvVarConfigProvider",
-        }
-        referring = {**self.login("PLAIN", password="${env:SECRET}"), **provider}
-        self.succeeds("topics --list", "BOTH", referring, environment={**os.environ, "SECRET": PASSWORD})
-        file = self.file(f"KafkaClient {{ {settings.pop('sasl.jaas.config')} }};")
-        self.succeeds(
-            "topics --list",
+        tools.fails("BOTH", settings("wrong", **trust), "rejected the client", "401")
+        tools.fails("BOTH", settings("open"), "TLS with the token endpoint")
+
+
+def test_a_producer_outlives_three_sessions_without_a_retry(tools):
+    """Without retries, a closed connection would fail a record."""
+    settings = {**tools.login("SCRAM-SHA-256"), "retries": 0, "enable.idempotence": "false"}
+    # Apache Kafka can reject the first record of a new topic, and this producer does not retry.
+    topic = tools.round_trip("TLS", tools.tls)
+    count = 3 * SESSION_MS // 10
+    output = tools.succeeds(
+        f"verifiable-producer --topic {topic} --throughput 100 --max-messages {count}", "EXPIRING", settings
+    )
+
+    assert output.count("producer_send_success") == count, output[-1000:]
+
+
+def test_wrong_credentials_end_a_command_with_the_remedy(tools):
+    for mechanism in MECHANISMS[:3]:
+        tools.fails(
             "BOTH",
-            settings,
-            environment={**os.environ, "KAFKA_OPTS": f"-Djava.security.auth.login.config={file}"},
+            tools.login(mechanism, password="wrong"),
+            f"the {mechanism} login",
+            "Check the username and the password",
         )
 
-    def token_endpoint(self):
-        with Provider(self.broker) as provider:
+    tools.fails("BOTH", tools.login("OAUTHBEARER", aud="others"), "invalid_token", "audience")
 
-            def settings(secret, **options):
-                line = jaas("OAUTHBEARER", clientId="tool", clientSecret=secret, scope="read all", **options)
-                return {**self.login("OAUTHBEARER"), TOKEN_URL: provider.url, "sasl.jaas.config": line}
-
-            trust = trust_store(self.broker.authority.certificate)
-            self.succeeds("consume --topic all --from-beginning --max-messages 1", "BOTH", settings("open", **trust))
-            check(
-                provider.forms == ["grant_type=client_credentials&scope=read+all"] * 2,
-                f"one token serves all connections: {provider.forms}",
-            )
-            self.fails("BOTH", settings("wrong", **trust), "rejected the client", "401")
-            self.fails("BOTH", settings("open"), "TLS with the token endpoint")
-
-    def reauthentication(self):
-        """Without retries, a closed connection would fail a record."""
-        settings = {**self.login("SCRAM-SHA-256"), "retries": 0, "enable.idempotence": "false"}
-        count = 3 * SESSION_MS // 10
-        output = self.succeeds(
-            f"verifiable-producer --topic all --throughput 100 --max-messages {count}", "EXPIRING", settings
-        )
-        check(output.count("producer_send_success") == count, output[-1000:])
-
-    def wrong_credentials(self):
-        for mechanism in MECHANISMS[:3]:
-            self.fails(
-                "BOTH",
-                self.login(mechanism, password="wrong"),
-                f"the {mechanism} login",
-                "Check the username and the password",
-            )
-        self.fails("BOTH", self.login("OAUTHBEARER", aud="others"), "invalid_token", "audience")
-        wrong = self.login("PLAIN", password="wrong")
-        for line in ("produce --topic all", "consume --topic all", "verifiable-consumer --topic all --group-id g"):
-            self.fails("BOTH", wrong, "the PLAIN login", line=line)
-        self.fails(f"{self.broker.address['BOTH']},{self.broker.address['EXPIRING']}", wrong, "the PLAIN login")
-        self.fails("CONTROLLER", self.login("SCRAM-SHA-256"), "Set sasl.mechanism to PLAIN", line="features describe")
-
-    def wrong_certificates(self):
-        foreign = Authority(self.broker.home, "foreign")
-        self.fails("TLS", {**self.tls, **trust_store(foreign.certificate)}, "not signed by a trusted authority")
-        self.fails("MUTUAL", self.tls, "TLS with", "certificate")
-        self.fails("MUTUAL", {**self.tls, **key_store(foreign.issue(USER))}, "TLS with", "certificate")
-        self.fails("ELSEWHERE", self.tls, "other.example", "not for `127.0.0.1`")
-        self.succeeds("topics --list", "ELSEWHERE", {**self.tls, "ssl.endpoint.identification.algorithm": ""})
-
-    def wrong_protocols(self):
-        self.fails("TLS", {}, "security.protocol=SSL or SASL_SSL")
-        check(
-            "does not speak TLS" not in self.broker.log.read_text(),
-            "the broker logs the probe of the tool as a failed handshake",
-        )
-        self.fails("LOGIN", {}, "security.protocol=SASL_PLAINTEXT", "SCRAM-SHA-512")
-        self.fails("LOGIN", {}, "security.protocol=SASL_PLAINTEXT", line="consume --topic all")
-        self.fails("BOTH", self.tls, "security.protocol=SASL_SSL")
-        self.fails(self.broker.bootstrap, self.tls, "security.protocol=PLAINTEXT")
-        self.fails("LOGIN", self.login("PLAIN"), "security.protocol=SASL_PLAINTEXT")
-        self.fails(self.broker.bootstrap, self.login("PLAIN", "SASL_PLAINTEXT"), "security.protocol=PLAINTEXT")
-        self.fails("TLS", self.login("PLAIN"), "security.protocol=SSL")
+    wrong = tools.login("PLAIN", password="wrong")
+    for line in ("produce --topic all", "consume --topic all", "verifiable-consumer --topic all --group-id g"):
+        tools.fails("BOTH", wrong, "the PLAIN login", line=line)
+    tools.fails(f"{tools.broker.address['BOTH']},{tools.broker.address['EXPIRING']}", wrong, "the PLAIN login")
+    tools.fails("CONTROLLER", tools.login("SCRAM-SHA-256"), "Set sasl.mechanism to PLAIN", line="features describe")
 
 
-def only_secured_listeners(tools):
+def test_foreign_certificates_and_those_of_another_host_are_rejected(tools):
+    foreign = Authority(tools.broker.home, "foreign")
+    tools.fails("TLS", {**tools.tls, **trust_store(foreign.certificate)}, "not signed by a trusted authority")
+    tools.fails("MUTUAL", tools.tls, "TLS with", "certificate")
+    tools.fails("MUTUAL", {**tools.tls, **key_store(foreign.issue(USER))}, "TLS with", "certificate")
+    tools.fails("ELSEWHERE", tools.tls, "other.example", "not for `127.0.0.1`")
+    tools.succeeds("topics --list", "ELSEWHERE", {**tools.tls, "ssl.endpoint.identification.algorithm": ""})
+
+
+def test_a_wrong_security_protocol_names_the_right_one(tools):
+    tools.fails("TLS", {}, "security.protocol=SSL or SASL_SSL")
+    assert "does not speak TLS" not in tools.broker.log.read_text(), (
+        "the broker logs the probe of the tool as a failed handshake"
+    )
+
+    tools.fails("LOGIN", {}, "security.protocol=SASL_PLAINTEXT", "SCRAM-SHA-512")
+    tools.fails("LOGIN", {}, "security.protocol=SASL_PLAINTEXT", line="consume --topic all")
+    tools.fails("BOTH", tools.tls, "security.protocol=SASL_SSL")
+    tools.fails(tools.broker.bootstrap, tools.tls, "security.protocol=PLAINTEXT")
+    tools.fails("LOGIN", tools.login("PLAIN"), "security.protocol=SASL_PLAINTEXT")
+    tools.fails(tools.broker.bootstrap, tools.login("PLAIN", "SASL_PLAINTEXT"), "security.protocol=PLAINTEXT")
+    tools.fails("TLS", tools.login("PLAIN"), "security.protocol=SSL")
+
+
+@pytest.mark.yeoul_only
+def test_a_single_node_with_only_secured_listeners_serves_each_command(tmp_path):
     """The node has no credentials of its own, and no other node could accept its certificate."""
-    home = tools.broker.home / "alone"
-    broker = Broker(home, "yeoul")
+    # The `SecuredBroker` only lends its certificates and users, and never starts.
+    tools = Tools(SecuredBroker(tmp_path, "yeoul"))
+    broker = Broker(tmp_path / "alone", "yeoul")
     broker.format_flags = [*tools.broker.format_flags, f'--add-scram=SCRAM-SHA-512=[name=guest,password="{PASSWORD}"]']
     broker.extra = {
         "listeners": f"SASL_SSL://0.0.0.0:{broker.port},CONTROLLER://0.0.0.0:{broker.controller_port}",
@@ -260,51 +283,26 @@ def only_secured_listeners(tools):
     broker.answers = lambda: (
         "serving clients" in broker.log.read_text() or check(broker.process.poll() is None, broker.last_words())
     )
+
     with broker:
         for line in COMMANDS:
             tools.succeeds(line, broker.bootstrap, tools.login("SCRAM-SHA-512"))
-        without_permission(tools, broker)
+        assert_denials_are_explained(tools, broker)
         broker.stop()
+
     log = broker.log.read_text()
-    check("no authentication" not in log and "cannot connect" not in log, log)
+    assert "no authentication" not in log
+    assert "cannot connect" not in log
 
 
-def without_permission(tools, broker):
+def assert_denials_are_explained(tools, broker):
     allow = "acls --add --allow-principal User:guest --operation Describe --topic all --topic missing"
     tools.succeeds(allow, broker.bootstrap, tools.login("SCRAM-SHA-512"))
     guest = {
         **tools.login("SCRAM-SHA-512"),
         "sasl.jaas.config": jaas("SCRAM-SHA-512", username="guest", password=PASSWORD),
     }
+
     tools.fails(broker.bootstrap, guest, "Not authorized to access topics: [hidden]", line="produce --topic hidden")
     tools.fails(broker.bootstrap, guest, "not authorized to create it", line="produce --topic missing")
     tools.fails(broker.bootstrap, guest, "Not authorized to access group: g", line="consume --topic all --group g")
-
-
-def run(suite):
-    for kind in ["yeoul", "apache-kafka"] if suite.nightly("tools: all checks on Apache Kafka") else [default_kind()]:
-        with tempfile.TemporaryDirectory(prefix="yeoul-security-") as home, SecuredBroker(home, kind) as broker:
-            tools = Tools(broker)
-            wait_until(
-                lambda: tools.run("topics --list", "BOTH", tools.login("SCRAM-SHA-256")).returncode == 0,
-                SECONDS_MAX,
-                "a login",
-            )
-            for title, action in [
-                ("produce and consume over each protocol and mechanism", tools.protocols),
-                ("each command works over SASL_SSL", tools.all_commands),
-                ("settings come from flags, old flags, references and a JAAS file", tools.other_sources),
-                ("a token comes from an HTTPS endpoint", tools.token_endpoint),
-                ("a producer outlives three sessions without a retry", tools.reauthentication),
-                ("wrong credentials end a command with the remedy", tools.wrong_credentials),
-                ("foreign certificates and those of another host are rejected", tools.wrong_certificates),
-                ("a wrong security protocol names the right one", tools.wrong_protocols),
-            ]:
-                suite.step(f"tools, {kind}: {title}", action)
-            suite.last_words_of(broker)
-            if kind == "yeoul":
-                suite.step(
-                    "tools: a single node with only secured listeners serves each command",
-                    only_secured_listeners,
-                    tools,
-                )
