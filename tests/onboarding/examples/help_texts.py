@@ -3,7 +3,13 @@
 import re
 import subprocess
 
+import pytest
+
 from tests.harness.broker import yeoul_binary
+from tests.onboarding.examples.replacements import GIVEN, REJECTED
+from tests.onboarding.examples.terminal import new_terminal
+
+pytestmark = pytest.mark.yeoul_only
 
 EXAMPLES = re.compile(r"^Examples:\n(.*?)^Usage:", re.MULTILINE | re.DOTALL)
 COMMANDS = re.compile(r"^(?:Commands|\w+ commands):\n(.*?)^\n", re.MULTILINE | re.DOTALL)
@@ -45,3 +51,31 @@ def every_help(*words):
     yield text
     for name in text.commands():
         yield from every_help(*words, name)
+
+
+def call(terminal, example):
+    """Runs an example of `--help` after what it expects. One that a single broker must reject fails with the expected error."""
+    given = [commands.format(**terminal.values) for pattern, commands, _ in GIVEN if pattern.search(example)]
+    expected = next((error for pattern, error, _ in REJECTED if pattern.search(example)), None)
+    try:
+        terminal.run("\n".join([*given, example]))
+    except AssertionError as failure:
+        assert expected, str(failure)
+        assert expected in str(failure), str(failure)
+    else:
+        assert not expected, f"it works now, so remove it from REJECTED: {example}"
+
+
+@pytest.mark.area("help")
+def test_the_examples_of_each_command_work(subtests):
+    """The examples build on each other in the order of their definition. Only the program knows its commands."""
+    known = set()
+    with new_terminal() as terminal:
+        for text in every_help():
+            terminal.write(text.files())
+            new = [example for example in text.examples() if example not in known]
+            known.update(new)
+            if new:
+                with subtests.test(" ".join(["yeoul", *text.words, "--help"])):
+                    for example in new:
+                        call(terminal, example)

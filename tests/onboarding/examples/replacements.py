@@ -220,20 +220,10 @@ REJECTED = [
     (r"^yeoul metadata-quorum .*add-controller", "kraft.version", "the quorum is static"),
 ]
 
-# (pattern, meaning) of the parts of an output that differ between runs
-VARYING = [
-    (r"(?<=TopicId: )\S+", "the id of a topic"),
-    (r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}", "the id of a member"),
-    (r'(?<="timestamp":) ?\d+|\d{4}-\d\d-\d\dT[\d:.]+Z', "a timestamp"),
-    (r'(Erasure |--status |[iI]d": ")[\w-]{22}|^[\w-]{22}(?= .* complete )', "the id of an erasure, or of its topic"),
-    (r"^Backup \S+ of cluster \S+", "the ids of a backup and of its cluster"),
-    (r'(?<="avg_throughput":)[\d.E]+', "the rate of a producer"),
-]
-
 
 def compiled(rows):
     """The rows with their patterns ready for use."""
     return [(re.compile(pattern, re.MULTILINE), *others) for pattern, *others in rows]
 
 
-REPLACEMENTS, GIVEN, REJECTED, VARYING = map(compiled, [REPLACEMENTS, GIVEN, REJECTED, VARYING])
+REPLACEMENTS, GIVEN, REJECTED = map(compiled, [REPLACEMENTS, GIVEN, REJECTED])

@@ -5,12 +5,15 @@ import re
 import shutil
 import signal
 import subprocess
+import tempfile
+from contextlib import contextmanager
 from pathlib import Path
 
 from tests.harness.broker import REPOSITORY, TEST_JVM, yeoul_binary
-from tests.harness.checks import check, shortened
+from tests.harness.checks import shortened
 from tests.harness.ports import reserve_local_cluster_port, reserve_port
 from tests.onboarding.examples.replacements import REPLACEMENTS
+from tests.runner.build_folder import CACHE
 
 SECONDS_MAX = 120
 PRINTED_MAX = 2000
@@ -36,7 +39,7 @@ class Terminal:
             "second_port": port + 2,
             "registry_port": reserve_port(),
             "brokers": ",".join(f"127.0.0.1:{port + offset}" for offset in (0, 2, 4)),
-            "venv": Path(os.environ["YEOUL_CACHE"]) / "venv",
+            "venv": CACHE / "venv",
         }
         self.link_package_managers()
         shutil.copytree(
@@ -102,9 +105,8 @@ class Terminal:
         except subprocess.TimeoutExpired:
             os.killpg(process.pid, signal.SIGKILL)
             printed = f"{process.communicate()[0]}\nit did not end within {SECONDS_MAX} s"
-        check(
-            process.returncode == 0,
-            f"exit code {process.returncode}\n{indented(text)}\nprinted\n{indented(shortened(printed, PRINTED_MAX))}",
+        assert process.returncode == 0, (
+            f"exit code {process.returncode}\n{indented(text)}\nprinted\n{indented(shortened(printed, PRINTED_MAX))}"
         )
         return re.sub(rf":{self.values['port']}\b", ":9092", printed).replace(str(self.home), "/home/you")
 
@@ -123,3 +125,10 @@ class Terminal:
 def indented(text):
     """Each line moved to the right."""
     return "\n".join(f"    {line}" for line in text.strip().splitlines())
+
+
+@contextmanager
+def new_terminal():
+    """A terminal in a home of its own."""
+    with tempfile.TemporaryDirectory(prefix="yeoul-examples-") as home, Terminal(home) as terminal:
+        yield terminal

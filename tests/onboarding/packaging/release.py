@@ -7,9 +7,13 @@ import subprocess
 import tempfile
 from pathlib import Path
 
+import pytest
+
 from tests.harness.broker import REPOSITORY, yeoul_binary
-from tests.harness.checks import check
-from tests.onboarding.packaging.image.build import CACHE, DEBIAN, DISTROLESS, copy_duckdb, debian, run
+from tests.onboarding.packaging.image.build import DEBIAN, DISTROLESS, copy_duckdb, debian, run
+from tests.runner.build_folder import CACHE
+
+pytestmark = [pytest.mark.yeoul_only, pytest.mark.area("packages")]
 
 RELEASE = REPOSITORY / "packaging" / "release"
 WORKFLOW = REPOSITORY / ".github" / "workflows" / "release.yml"
@@ -17,21 +21,13 @@ PACKAGE = "target/package"
 IMAGE = "registry.example.com/team/yeoul"
 
 
-def check_release(suite, home):
-    suite.step("a release refuses the tag of another version", refuses_another_tag)
-    suite.step("a release needs no micromamba, which its job in the workflow lacks", installs_without_micromamba)
-    if suite.nightly_step("one command builds the archive, the wheel, the images and the chart", builds_all, home):
-        suite.step("the workflow pushes both images with their health checks", pushes_images, home)
-
-
-def refuses_another_tag():
+def test_a_release_refuses_the_tag_of_another_version():
     done = subprocess.run([RELEASE], env={**os.environ, "TAG": "v0.0.0"}, capture_output=True, text=True, timeout=60)
-    check(
-        done.returncode == 1 and "the tag is v0.0.0" in done.stderr, f"it exited with {done.returncode}: {done.stderr}"
-    )
+    assert done.returncode == 1, f"it exited with {done.returncode}: {done.stderr}"
+    assert "the tag is v0.0.0" in done.stderr, f"it exited with {done.returncode}: {done.stderr}"
 
 
-def installs_without_micromamba():
+def test_a_release_needs_no_micromamba_which_its_job_in_the_workflow_lacks():
     (line,) = [line for line in RELEASE.read_text().splitlines() if "tests/run alone install" in line]
     path = ":".join(folder for folder in os.get_exec_path() if not folder.startswith(str(CACHE)))
     with tempfile.TemporaryDirectory(prefix="yeoul-cache-") as cache:
@@ -74,13 +70,24 @@ def with_substitutes(home, **more):
     return environment(home, BUILD_FLAGS=flags, **more)
 
 
-def builds_all(home):
-    home.mkdir()
+@pytest.fixture(scope="module")
+def release():
+    """Runs packaging/release. Returns the folder that has its `files`, and its output."""
+    with tempfile.TemporaryDirectory(prefix="yeoul-release-") as folder:
+        home = Path(folder)
+        yield home, run(RELEASE, yeoul_binary(), home / "files", env=with_substitutes(home, IMAGE=IMAGE))
+
+
+@pytest.mark.nightly
+def test_one_command_builds_the_archive_the_wheel_the_images_and_the_chart(release):
+    home, printed = release
     folder = home / "files"
-    check_files(folder, run(RELEASE, yeoul_binary(), folder, env=with_substitutes(home, IMAGE=IMAGE)))
+
+    check_files(folder, printed)
+
     (image,) = json.loads(run("tar", "-xOf", *folder.glob("*-image.tar.gz"), "manifest.json"))
     wanted = images_of_chart(folder)
-    check(wanted == set(image["RepoTags"]), f"the chart needs {wanted}, but the image is {image['RepoTags']}")
+    assert wanted == set(image["RepoTags"]), f"the chart needs {wanted}, but the image is {image['RepoTags']}"
 
 
 def builds_in_clone(clone):
@@ -101,17 +108,22 @@ def load_image(clone):
 
 def check_files(folder, printed):
     for package in ("archive", "wheel"):
-        section = printed.partition(f"program of the {package}\n")[2].partition("\n===")[0]
-        check("ok    README.md:" in section, f"the {package} did not run the commands of the README")
+        section = printed.partition(f"program of the {package}\n")[2].partition("\n=== the ")[0]
+        assert "test_the_commands_of[README.md]" in section, f"the {package} did not run the commands of the README"
+        assert re.search(r"\b[1-9]\d* passed", section), section
+
     files = sorted(file.name for file in folder.iterdir() if file.suffix != ".sha256")
-    check(len(files) == 5 and sorted(re.findall(r"(\S+): OK", printed)) == files, f"the release has {files}")
+    assert len(files) == 5, f"the release has {files}"
+    assert sorted(re.findall(r"(\S+): OK", printed)) == files, f"the release has {files}"
 
 
 def images_of_chart(folder):
     return set(re.findall(r'image: "?([^"\s]+)', run("helm", "template", *folder.glob("*.tgz"))))
 
 
-def pushes_images(home):
+@pytest.mark.nightly
+def test_the_workflow_pushes_both_images_with_their_health_checks(release):
+    home, _ = release
     loop = re.search(r"^( *)for suffix .*?^\1done$", WORKFLOW.read_text(), re.MULTILINE | re.DOTALL)[0]
     run(
         "bash",

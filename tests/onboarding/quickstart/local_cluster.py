@@ -1,4 +1,4 @@
-"""`yeoul local-cluster`, and Yeoul's tools on several brokers while some of them fail. The steps share one cluster."""
+"""`yeoul local-cluster`, and Yeoul's tools on several brokers while some of them fail."""
 
 import contextlib
 import json
@@ -9,9 +9,15 @@ import socket
 import subprocess
 from pathlib import Path
 
+import pytest
+
+from tests.harness import commands
 from tests.harness.broker import yeoul_binary
-from tests.harness.checks import check, same, wait_until
+from tests.harness.checks import wait_until
+from tests.harness.logs import spawn_logged
 from tests.harness.ports import reserve_local_cluster_port
+
+pytestmark = pytest.mark.yeoul_only
 
 SECONDS_MAX = 90
 NODES = [1, 2, 3, 4]
@@ -21,15 +27,12 @@ OVERRIDES = ["broker.session.timeout.ms=3000", "broker.heartbeat.interval.ms=300
 
 def yeoul(*words, stdin="", code=0):
     """Runs a command. Returns its standard output, or its standard error if it must fail."""
-    done = subprocess.run(
-        [yeoul_binary(), *map(str, words)], input=stdin, capture_output=True, text=True, timeout=SECONDS_MAX
-    )
-    check(done.returncode == code, f"{words} exited with {done.returncode}: {done.stdout[-500:]}{done.stderr[-1000:]}")
+    done = commands.yeoul(*words, stdin=stdin, code=code, seconds=SECONDS_MAX)
     return done.stderr if code else done.stdout
 
 
 def contains(text, part):
-    check(part in text, f"expected {part!r} in {text!r}")
+    assert part in text, f"expected {part!r} in {text!r}"
 
 
 def is_alive(process_id):
@@ -58,20 +61,23 @@ class LocalCluster:
             f"--nodes={len(self.nodes)}",
             *(f"--override={pair}" for pair in OVERRIDES),
         ]
-        with open(self.output, "wb") as output:
-            self.process = subprocess.Popen(
-                [yeoul_binary(), "local-cluster", "start", *flags], stdout=output, stderr=output
-            )
+        self.output.unlink(missing_ok=True)
+        self.process = spawn_logged([yeoul_binary(), "local-cluster", "start", *flags], self.output)
         self.mark = 0
         self.wait_for_line("is the active controller")
         contains(self.output.read_text(), f"can connect to {self.brokers}")
         contains(self.output.read_text(), f"Console: http://127.0.0.1:{self.port + CONSOLE_OFFSET} or ")
 
+    def stop(self):
+        if self.process:
+            self.process.terminate()
+            self.process.wait()
+
     def wait_for_line(self, pattern):
         """Waits for a line of the `start` command since the last change."""
 
         def is_printed():
-            check(self.process.poll() is None, f"the cluster exited with {self.process.returncode}")
+            assert self.process.poll() is None, f"the cluster exited with {self.process.returncode}"
             return re.search(pattern, self.output.read_text()[self.mark :])
 
         wait_until(is_printed, SECONDS_MAX, f"the cluster prints {pattern!r}")
@@ -132,23 +138,11 @@ class LocalCluster:
         return sorted(self.tool(f"consume --topic {topic} --from-beginning --max-messages {count} {flags}").split())
 
 
-def rejects_mistakes_before_it_writes_files(cluster):
-    with socket.create_server(("127.0.0.1", cluster.port + 3)):
-        contains(
-            cluster.command("start", "--port", cluster.port, code=1), f"another program uses port {cluster.port + 3}"
-        )
-    contains(cluster.command("start", "--override=num.partitions=many", code=1), "num.partitions")
-    same(list(cluster.data.iterdir()), [])
-    contains(cluster.command("kill", 1, code=1), "no cluster runs")
-    contains(yeoul("local-cluster", "start", "--data", cluster.data.parent, code=1), "not empty")
-    contains(yeoul("cluster", "start", code=1), "yeoul local-cluster")
-
-
 def starts_and_prints_commands_that_work(cluster):
     cluster.start()
-    commands = "\n".join(line for line in cluster.output.read_text().splitlines() if line.startswith("  "))
+    script = "\n".join(line for line in cluster.output.read_text().splitlines() if line.startswith("  "))
     contains(
-        subprocess.check_output(["bash", "-ec", commands], text=True, stderr=subprocess.STDOUT, timeout=SECONDS_MAX),
+        subprocess.check_output(["bash", "-ec", script], text=True, stderr=subprocess.STDOUT, timeout=SECONDS_MAX),
         "\nhello\n",
     )
     contains(cluster.command("start", code=1), "a cluster already runs")
@@ -156,28 +150,76 @@ def starts_and_prints_commands_that_work(cluster):
     cluster.wait_until_in_sync()
 
 
-def tools_describe_all_nodes(cluster):
+def with_logs(cluster, has_failed):
+    """The nodes are children of `local-cluster`, so pytest does not know their logs."""
+    yield cluster
+    if has_failed():
+        for log in sorted(cluster.data.glob("*/server.log")):
+            print(f"-- last lines of {log.parent.name}/{log.name}:\n{log.read_text()[-2500:]}")
+
+
+@pytest.fixture(scope="module")
+def four_nodes(tmp_path_factory, request):
+    cluster = LocalCluster(tmp_path_factory.mktemp("local-cluster"))
+    request.addfinalizer(cluster.stop)
+    starts_and_prints_commands_that_work(cluster)
     cluster.create("placed", "1:2:3,2:3:4,3:4:1")
+    return cluster
+
+
+@pytest.fixture
+def cluster(four_nodes, has_failed):
+    yield from with_logs(four_nodes, has_failed)
+
+
+@pytest.fixture
+def with_witness(tmp_path, request, has_failed):
+    cluster = LocalCluster(tmp_path, [1, 2])
+    request.addfinalizer(cluster.stop)
+    cluster.start()
+    cluster.create("pair", "1:2")
+    yield from with_logs(cluster, has_failed)
+
+
+def test_it_rejects_mistakes_before_it_writes_files(tmp_path):
+    cluster = LocalCluster(tmp_path)
+
+    with socket.create_server(("127.0.0.1", cluster.port + 3)):
+        contains(
+            cluster.command("start", "--port", cluster.port, code=1), f"another program uses port {cluster.port + 3}"
+        )
+    contains(cluster.command("start", "--override=num.partitions=many", code=1), "num.partitions")
+    assert list(cluster.data.iterdir()) == []
+
+    contains(cluster.command("kill", 1, code=1), "no cluster runs")
+    contains(yeoul("local-cluster", "start", "--data", cluster.data.parent, code=1), "not empty")
+    contains(yeoul("cluster", "start", code=1), "yeoul local-cluster")
+
+
+def test_tools_describe_all_nodes(cluster):
     cluster.wait_for_described("--topic placed", "replicas", [[1, 2, 3], [2, 3, 4], [3, 4, 1]])
-    same([node["id"] for node in cluster.json("cluster list-endpoints")], NODES)
+    assert [node["id"] for node in cluster.json("cluster list-endpoints")] == NODES
+
     described = cluster.json("log-dirs --describe --topic-list placed")
-    same(sorted(node["broker"] for node in described), NODES)
-    same({directory["logDir"][0] for node in described for directory in node["logDirs"]}, {"/"})
-    same(
-        [node["status"] for node in cluster.json("metadata-quorum describe --replication")],
-        ["Leader", "Follower", "Follower", "Observer"],
-    )
+    assert sorted(node["broker"] for node in described) == NODES
+    assert {directory["logDir"][0] for node in described for directory in node["logDirs"]} == {"/"}
+    assert [node["status"] for node in cluster.json("metadata-quorum describe --replication")] == [
+        "Leader",
+        "Follower",
+        "Follower",
+        "Observer",
+    ]
 
 
-def tools_find_the_active_controller_from_each_controller(cluster):
+def test_tools_find_the_active_controller_from_each_controller(cluster):
     (active,) = [node["node"] for node in cluster.status() if node["controller"] == "active"]
     for offset in (1, 3, 5):
         flag = f"--bootstrap-controller=127.0.0.1:{cluster.port + offset}"
-        same(json.loads(yeoul("metadata-quorum", flag, "describe", "--status", "--output=json"))["leaderId"], active)
+        assert json.loads(yeoul("metadata-quorum", flag, "describe", "--status", "--output=json"))["leaderId"] == active
         yeoul("configs", flag, "--alter", "--topic=placed", f"--add-config=retention.bytes={offset << 30}")
 
 
-def add_controller_finds_the_relative_log_directory_of_a_node(cluster):
+def test_add_controller_finds_the_relative_log_directory_of_a_node(cluster):
     file = cluster.data / "node-3" / "server.properties"
     contains(
         yeoul(*cluster.words("metadata-quorum"), f"--command-config={file}", "add-controller", "--dry-run"),
@@ -205,11 +247,12 @@ def tools_continue_after_a_kill_of_the_first_broker(cluster):
             cluster.background("get-offsets") as offsets,
         ):
             cluster.tool("produce --topic placed --partitioner 0 --request-timeout-ms 30000", "late\n")
-            same([groups.wait(SECONDS_MAX), offsets.wait(SECONDS_MAX)], [0, 0])
-        same(producer.wait(SECONDS_MAX), 0)
-        same(json.loads(consumer.communicate(timeout=SECONDS_MAX)[0])[0]["records"], 1000)
-    same(written(), 1000)
-    same(sum(row["logEndOffset"] for row in cluster.json("consumer-groups --describe --group perf")), 1000)
+            assert [groups.wait(SECONDS_MAX), offsets.wait(SECONDS_MAX)] == [0, 0]
+        assert producer.wait(SECONDS_MAX) == 0
+        assert json.loads(consumer.communicate(timeout=SECONDS_MAX)[0])[0]["records"] == 1000
+    assert written() == 1000
+    assert sum(row["logEndOffset"] for row in cluster.json("consumer-groups --describe --group perf")) == 1000
+
     for line in (
         "node 1 was killed",
         "node 1 is fenced",
@@ -233,14 +276,14 @@ def a_node_with_an_empty_disk_catches_up_and_leads_again(cluster):
     cluster.wait_until_in_sync()
     cluster.tool("leader-election --election-type preferred --all-topic-partitions")
     cluster.wait_for_described("--topic placed", "leader", [1, 2, 3])
-    same(len(cluster.consume("placed", 1000)), 1000)
+    assert len(cluster.consume("placed", 1000)) == 1000
 
 
 def tools_skip_a_paused_bootstrap_server(cluster):
     contains(cluster.change("pause", 1), "node 1 is paused")
     with cluster.background("topics --list") as listing:
         # A tool that waits for the paused broker needs its request timeout of 30 s.
-        same(listing.wait(20), 0)
+        assert listing.wait(20) == 0
     cluster.wait_for_line("node 1 is fenced")
     cluster.change("resume", 1)
     cluster.wait_for_line("node 1 is unfenced")
@@ -254,10 +297,10 @@ def a_broker_joins_and_leaves_only_without_replicas(cluster):
     contains(cluster.command("remove", 1, code=1), "also a controller")
     yeoul(*cluster.words("rebalance --drain 5 --execute --sample-seconds 0"), "--state-dir", cluster.data.parent)
     cluster.command("remove", 5)
-    same(([node["node"] for node in cluster.status()], (cluster.data / "node-5").exists()), (NODES, False))
-    cluster.tool(
-        "topics --delete --topic added"
-    )  # Its only replica would appear in the lines that later checks expect.
+    assert [node["node"] for node in cluster.status()] == NODES
+    assert (cluster.data / "node-5").exists() == False
+    # Its only replica would appear in the lines that later steps expect.
+    cluster.tool("topics --delete --topic added")
 
 
 def tools_use_the_other_partitions_while_a_partition_has_no_leader(cluster):
@@ -266,14 +309,14 @@ def tools_use_the_other_partitions_while_a_partition_has_no_leader(cluster):
     cluster.wait_for_line("no node leads halves-0")
     cluster.wait_for_described("--topic halves --unavailable-partitions", "elr", [[4]])
     cluster.tool("produce --topic halves --partitioner round-robin --request-timeout-ms 30000", "a\nb\n")
-    same(cluster.consume("halves", 2, "--group halves"), ["a", "b"])
+    assert cluster.consume("halves", 2, "--group halves") == ["a", "b"]
 
 
 def a_stopped_broker_can_be_unregistered(cluster):
     def states():
         return [node["state"] for node in cluster.json("cluster list-endpoints --include-fenced-brokers")]
 
-    same(states(), ["unfenced"] * 3 + ["fenced"])
+    assert states() == ["unfenced"] * 3 + ["fenced"]
     cluster.tool("cluster unregister --id 4")
     wait_until(lambda: states() == ["unfenced"] * 3, SECONDS_MAX, "the cluster no longer lists broker 4", 0.1)
 
@@ -286,7 +329,7 @@ def a_failed_restart_prints_the_error_of_the_node(cluster):
 def no_node_survives_a_kill_of_the_command(cluster):
     cluster.change("pause", 2)
     processes = [node["process"] for node in cluster.status() if node["process"]]
-    same(len(processes), 3)
+    assert len(processes) == 3
     cluster.process.kill()
     cluster.process.wait()
     wait_until(lambda: not any(map(is_alive, processes)), SECONDS_MAX, "all nodes have ended")
@@ -295,7 +338,7 @@ def no_node_survives_a_kill_of_the_command(cluster):
 def starts_again_on_the_same_data(cluster):
     contains(cluster.command("start", "--nodes=5", code=1), f"contains a cluster with --nodes 4 --port {cluster.port}")
     cluster.start()
-    same(len(cluster.consume("placed", 1000)), 1000)
+    assert len(cluster.consume("placed", 1000)) == 1000
 
 
 def ctrl_c_stops_all_nodes_cleanly_even_if_paused(cluster):
@@ -303,21 +346,39 @@ def ctrl_c_stops_all_nodes_cleanly_even_if_paused(cluster):
         cluster.change("pause", node)
     cluster.wait_for_line("no majority")
     cluster.process.send_signal(signal.SIGINT)
-    same(cluster.process.wait(SECONDS_MAX), 0)
-    same(list(cluster.data.glob("*/data/yeoul.journal")), [])
+    assert cluster.process.wait(SECONDS_MAX) == 0
+    assert list(cluster.data.glob("*/data/yeoul.journal")) == []
 
 
-def narrates_the_work_of_the_witness(cluster):
-    cluster.start()
-    same([node["role"] for node in cluster.status()], ["broker", "broker", "witness"])
-    cluster.create("pair", "1:2")
+def test_nodes_fail_return_join_and_leave(cluster):
+    """Each step needs the state of the previous one. The last one ends the cluster, so no later test uses it."""
+    tools_continue_after_a_kill_of_the_first_broker(cluster)
+    a_node_with_an_empty_disk_catches_up_and_leads_again(cluster)
+    tools_skip_a_paused_bootstrap_server(cluster)
+    a_broker_joins_and_leaves_only_without_replicas(cluster)
+    tools_use_the_other_partitions_while_a_partition_has_no_leader(cluster)
+    a_stopped_broker_can_be_unregistered(cluster)
+    a_failed_restart_prints_the_error_of_the_node(cluster)
+    no_node_survives_a_kill_of_the_command(cluster)
+    starts_again_on_the_same_data(cluster)
+    ctrl_c_stops_all_nodes_cleanly_even_if_paused(cluster)
+
+
+def test_it_narrates_the_work_of_the_witness(with_witness):
+    cluster = with_witness
+    assert [node["role"] for node in cluster.status()] == ["broker", "broker", "witness"]
+
     cluster.change("kill", 2)
     cluster.wait_for_line("the witness stores .* of pair-0")
     cluster.change("restart", 2)
     cluster.wait_for_line("discarded its records of pair-0")
 
 
-def all_subcommands_work_with_a_witness(cluster):
+@pytest.mark.nightly
+def test_all_subcommands_work_with_a_witness(with_witness):
+    cluster = with_witness
+    cluster.wait_until_in_sync()
+
     for leave, come_back in (("pause", "resume"), ("stop", "restart"), ("kill", "restart")):
         cluster.change(leave, 3)
         cluster.wait_for_line("the witness is away")
@@ -326,46 +387,5 @@ def all_subcommands_work_with_a_witness(cluster):
     cluster.command("remove", 4)
     contains(cluster.command("remove", 3, code=1), "also a controller")
     cluster.command("stop")
-    same(cluster.process.wait(SECONDS_MAX), 0)
+    assert cluster.process.wait(SECONDS_MAX) == 0
     cluster.start()
-
-
-STEPS = [
-    rejects_mistakes_before_it_writes_files,
-    starts_and_prints_commands_that_work,
-    tools_describe_all_nodes,
-    tools_find_the_active_controller_from_each_controller,
-    add_controller_finds_the_relative_log_directory_of_a_node,
-    tools_continue_after_a_kill_of_the_first_broker,
-    a_node_with_an_empty_disk_catches_up_and_leads_again,
-    tools_skip_a_paused_bootstrap_server,
-    a_broker_joins_and_leaves_only_without_replicas,
-    tools_use_the_other_partitions_while_a_partition_has_no_leader,
-    a_stopped_broker_can_be_unregistered,
-    a_failed_restart_prints_the_error_of_the_node,
-    no_node_survives_a_kill_of_the_command,
-    starts_again_on_the_same_data,
-    ctrl_c_stops_all_nodes_cleanly_even_if_paused,
-]
-
-
-def run_all(suite, home):
-    run_steps(suite, LocalCluster(home), STEPS)
-    further = (
-        [all_subcommands_work_with_a_witness]
-        if suite.nightly("all subcommands of local-cluster with a witness")
-        else []
-    )
-    run_steps(suite, LocalCluster(home, [1, 2]), [narrates_the_work_of_the_witness, *further])
-
-
-def run_steps(suite, cluster, steps):
-    """Ends at the first failure, because each step needs the state of the previous step."""
-    try:
-        if not all(suite.step(f"local cluster: {step.__name__.replace('_', ' ')}", step, cluster) for step in steps):
-            for log in filter(Path.exists, [cluster.output, *sorted(cluster.data.glob("*/server.log"))]):
-                print(f"-- last lines of {log.parent.name}/{log.name}:\n{log.read_text()[-2500:]}", flush=True)
-    finally:
-        if cluster.process:
-            cluster.process.terminate()
-            cluster.process.wait()

@@ -5,12 +5,15 @@ import os
 import signal
 import subprocess
 
+import pytest
 from confluent_kafka import Producer
 
 from tests.harness.broker import Broker, yeoul_binary
-from tests.harness.checks import check, same, wait_until
+from tests.harness.checks import wait_until
 from tests.harness.ports import reserve_port
 from tests.onboarding.quickstart.first_minutes import SECONDS_MAX, WRONG_ADDRESS_SECONDS_MAX, run, yeoul
+
+pytestmark = pytest.mark.yeoul_only
 
 MISTAKES = [
     ("consume greeting", "Did you mean 'greetings'?"),
@@ -22,52 +25,61 @@ MISTAKES = [
 ]
 
 
-def plain_words(broker):
-    """The short forms must create, write, read and list."""
-
-    def output(line, **more):
-        done = yeoul(*line.split(), "--bootstrap-server", broker.bootstrap, **more)
-        check(done.returncode == 0, f"{line}: {done}")
-        return done.stdout
-
-    output("topics create greetings --partitions 2")
-    output("produce greetings", input="hello\n")
-    same(output("consume greetings --group readers --from-beginning --max-messages 1"), "hello\n")
-    for line, name in (
-        ("topics", "greetings"),
-        ("topics list", "greetings"),
-        ("groups", "readers"),
-        ("consumer-groups", "readers"),
-    ):
-        check(name in output(line).split(), f"{line} does not list {name}")
-
-
-def mistakes(broker):
-    """A mistake must get a hint and the exit code 1. Kafka's script must keep Kafka's words."""
-    at = ("--bootstrap-server", broker.bootstrap)
-    for line, hint in MISTAKES:
-        done = yeoul(*line.split(), *at)
-        check(
-            done.returncode == 1 and hint in done.stderr and "org.apache" not in done.stderr and not done.stdout,
-            f"{line}: {done}",
-        )
-    done = run("kafka-consumer-groups.sh", "--describe", "--group", "reader", *at, executable=yeoul_binary())
-    check(
-        done.returncode == 0 and "GroupIdNotFoundException" in done.stdout and "mean" not in done.stdout,
-        f"the script: {done}",
-    )
-
-
 def printed(broker, line, code=0, **more):
     done = yeoul(*line.split(), "--bootstrap-server", broker.bootstrap, **more)
-    check(done.returncode == code, f"{line}: {done}")
+    assert done.returncode == code, f"{line}: {done}"
     return done.stdout
 
 
-def last_records(broker):
+@pytest.fixture(scope="module")
+def broker(tmp_path_factory):
+    properties = {"num.partitions": "1", "yeoul.registry.listener": f"127.0.0.1:{reserve_port()}"}
+    with Broker(tmp_path_factory.mktemp("short"), properties=properties) as broker:
+        yield broker
+
+
+@pytest.fixture(scope="module")
+def greetings(broker):
+    """Creates, writes and reads a topic with the short forms. Returns what the group `readers` has read."""
+    printed(broker, "topics create greetings --partitions 2")
+    printed(broker, "produce greetings", input="hello\n")
+    return printed(broker, "consume greetings --group readers --from-beginning --max-messages 1")
+
+
+def test_words_in_the_place_of_flags(broker, greetings):
+    """The short forms must create, write, read and list."""
+    assert greetings == "hello\n"
+    assert "greetings" in printed(broker, "topics").split()
+    assert "greetings" in printed(broker, "topics list").split()
+    assert "readers" in printed(broker, "groups").split()
+    assert "readers" in printed(broker, "consumer-groups").split()
+
+
+@pytest.mark.parametrize(("line", "hint"), MISTAKES, ids=[line for line, _ in MISTAKES])
+def test_hints_for_mistyped_names_and_values(broker, greetings, line, hint):
+    done = yeoul(*line.split(), "--bootstrap-server", broker.bootstrap)
+
+    assert done.returncode == 1
+    assert hint in done.stderr
+    assert "org.apache" not in done.stderr
+    assert not done.stdout
+
+
+def test_kafkas_script_keeps_kafkas_words(broker, greetings):
+    words = ("--describe", "--group", "reader", "--bootstrap-server", broker.bootstrap)
+
+    done = run("kafka-consumer-groups.sh", *words, executable=yeoul_binary())
+
+    assert done.returncode == 0
+    assert "GroupIdNotFoundException" in done.stdout
+    assert "mean" not in done.stdout
+
+
+def test_the_last_records_and_the_end_of_a_topic(broker):
     """The last records must be records, also if markers and aborted records take the last offsets."""
     printed(broker, "topics create ends --partitions 3")
-    same(printed(broker, "consume ends -e"), "")
+    assert printed(broker, "consume ends -e") == ""
+
     printed(broker, "produce ends --key k --partitioner 1", input="a\nb\n")
     producer = Producer({"bootstrap.servers": broker.bootstrap, "transactional.id": "ends"})
     producer.init_transactions(SECONDS_MAX)
@@ -82,76 +94,82 @@ def last_records(broker):
         ("--last 2 -e --isolation-level read_committed", "bc"),
         ("--partition 1 --offset -1 -e --formatter-property print.key=true", "bk"),
     ):
-        same(sorted(printed(broker, f"consume ends {flags}").split()), list(expected))
+        assert sorted(printed(broker, f"consume ends {flags}").split()) == list(expected)
 
 
-def profiles(broker):
+def test_profiles_select_the_cluster(broker):
     """A profile and a settings file must select the cluster, but not for Kafka's scripts."""
     environment = {"YEOUL_CONFIG_DIR": str(broker.home / "config")}
     file = broker.home / "config/profiles/own.properties"
     printed(broker, "profile add own --use", environment=environment)
-    same(file.stat().st_mode & 0o777, 0o600)
-    same(
-        json.loads(yeoul("profile", "list", "--output", "json", environment=environment).stdout),
-        [
-            {
-                "profile": "own",
-                "current": True,
-                "bootstrapServers": broker.bootstrap,
-                "protocol": "PLAINTEXT",
-                "problem": None,
-            }
-        ],
-    )
-    same(yeoul("topics", "create", "victim", environment=environment).returncode, 0)
-    same(run("kafka-topics.sh", "--list", executable=yeoul_binary(), environment=environment).returncode, 1)
+    assert file.stat().st_mode & 0o777 == 0o600
+    assert json.loads(yeoul("profile", "list", "--output", "json", environment=environment).stdout) == [
+        {
+            "profile": "own",
+            "current": True,
+            "bootstrapServers": broker.bootstrap,
+            "protocol": "PLAINTEXT",
+            "problem": None,
+        }
+    ]
+    assert yeoul("topics", "create", "victim", environment=environment).returncode == 0
+    assert run("kafka-topics.sh", "--list", executable=yeoul_binary(), environment=environment).returncode == 1
+
     done = yeoul("topics", "delete", "victim", "--command-config", file)
-    check(done.returncode == 0 and f"Cluster: {broker.bootstrap}" in done.stderr, f"the deletion: {done}")
+    assert done.returncode == 0, f"the deletion: {done}"
+    assert f"Cluster: {broker.bootstrap}" in done.stderr, f"the deletion: {done}"
 
 
-def users_and_schemas(broker):
+def test_users_and_schemas(broker):
     """Each command must have its effect, and a preview must have none."""
 
     def result(line, code=0, **more):
         return json.loads(printed(broker, f"{line} --output json", code, **more))
 
-    check(result("users add shop")["password"], "the command printed no password")
+    assert result("users add shop")["password"], "the command printed no password"
+
     printed(broker, "users add shop", 1)
-    same(result("users password shop --password-file -", input="secret\n"), {"user": "shop", "password": None})
-    same(result("users delete shop"), {"user": "shop", "executed": False})
-    same(result("users list"), [{"user": "shop", "mechanisms": ["SCRAM-SHA-256", "SCRAM-SHA-512"]}])
+    assert result("users password shop --password-file -", input="secret\n") == {"user": "shop", "password": None}
+    assert result("users delete shop") == {"user": "shop", "executed": False}
+    assert result("users list") == [{"user": "shop", "mechanisms": ["SCRAM-SHA-256", "SCRAM-SHA-512"]}]
+
     result("users delete shop --execute")
-    same(result("users"), [])
+    assert result("users") == []
+
     number = result("schemas register counts int")["id"]
-    same(result("schemas check counts string", 1)["isCompatible"], False)
+    assert result("schemas check counts string", 1)["isCompatible"] == False
+
     printed(broker, "schemas check mistyped string", 1)
-    same(result("schemas compatibility counts none")["level"], "NONE")
-    same(result("schemas check counts string")["isCompatible"], True)
-    same(result("schemas delete counts")["versions"], [1])
-    same(result("schemas show counts-value")["id"], number)
+    assert result("schemas compatibility counts none")["level"] == "NONE"
+    assert result("schemas check counts string")["isCompatible"] == True
+    assert result("schemas delete counts")["versions"] == [1]
+    assert result("schemas show counts-value")["id"] == number
+
     result("schemas delete counts --execute")
-    same(result("schemas list"), [])
+    assert result("schemas list") == []
 
 
-def literal_names(broker):
+def test_literal_names_in_short_forms(broker):
     """A period is a wildcard only with --regex, or with Kafka's flags."""
     for name in ("eu.sales", "eu-sales"):
         printed(broker, f"topics create {name}")
-    same(printed(broker, "topics --list --topic eu.sales").split(), ["eu-sales", "eu.sales"])
+    assert printed(broker, "topics --list --topic eu.sales").split() == ["eu-sales", "eu.sales"]
+
     printed(broker, "topics alter eu.sales --partitions 2")
-    same([it["partitionCount"] for it in json.loads(printed(broker, "topics eu-sales --output json"))], [1])
+    assert [it["partitionCount"] for it in json.loads(printed(broker, "topics eu-sales --output json"))] == [1]
+
     printed(broker, "topics delete eu.*", 1)
-    same(printed(broker, "topics delete eu.sales"), "Deleted topic eu.sales.\n")
-    same(printed(broker, "topics delete --regex eu.*"), "Deleted topic eu-sales.\n")
+    assert printed(broker, "topics delete eu.sales") == "Deleted topic eu.sales.\n"
+    assert printed(broker, "topics delete --regex eu.*") == "Deleted topic eu-sales.\n"
 
 
-def encodings(broker):
+def test_files_in_other_encodings(broker, greetings):
     """A tool must read the files of Windows, and name an encoding that it misreads."""
     file = broker.home / "encoded"
     for encoding in ("utf-8", "cp949"):
         file.write_text("client.id=창고", encoding)
         done = yeoul("topics", "--command-config", file, "--bootstrap-server", broker.bootstrap)
-        check("ISO 8859-1" in done.stderr, f"{encoding}: {done}")
+        assert "ISO 8859-1" in done.stderr, f"{encoding}: {done}"
     for encoding in ("utf-8-sig", "utf-16"):
         file.write_text(
             json.dumps({"version": 1, "partitions": [{"topic": "greetings", "partition": 0, "offset": 0}]}), encoding
@@ -159,7 +177,7 @@ def encodings(broker):
         printed(broker, f"delete-records --offset-json-file {file}")
 
 
-def outage(broker):
+def test_a_producer_during_an_outage(broker):
     """A producer must say that it waits, and end at the first signal."""
     at, errors = ("--bootstrap-server", broker.bootstrap), broker.log.with_name("producer.log")
     command = [yeoul_binary(), "produce", "outage", "--timeout", "0", *at]
@@ -178,32 +196,16 @@ def outage(broker):
                 lambda: "Waiting for the cluster" in errors.read_text(), SECONDS_MAX, "the producer says that it waits"
             )
             producer.send_signal(signal.SIGINT)
-            same(producer.wait(WRONG_ADDRESS_SECONDS_MAX), 130)
+            assert producer.wait(WRONG_ADDRESS_SECONDS_MAX) == 130
         finally:
             producer.kill()
             os.kill(broker.pid(), signal.SIGCONT)
-    check("not acknowledged" in errors.read_text(), f"it said {errors.read_text()}")
+    assert "not acknowledged" in errors.read_text(), f"it said {errors.read_text()}"
 
 
-def unreachable_broker(home):
+def test_the_api_versions_of_an_unreachable_broker(tmp_path):
     """A health check inside a container must pass, although the advertised port exists only on the host."""
     with Broker(
-        home / "published", properties={"advertised.listeners": f"PLAINTEXT://127.0.0.1:{reserve_port()}"}
+        tmp_path / "published", properties={"advertised.listeners": f"PLAINTEXT://127.0.0.1:{reserve_port()}"}
     ) as broker:
-        check(") -> ERROR: " in printed(broker, "broker-api-versions"), "the broker has no line with its error")
-
-
-def run_all(suite, home):
-    """Runs the checks."""
-    with Broker(
-        home / "short", properties={"num.partitions": "1", "yeoul.registry.listener": f"127.0.0.1:{reserve_port()}"}
-    ) as broker:
-        suite.step("words in the place of flags", plain_words, broker)
-        suite.step("hints for mistyped names and values", mistakes, broker)
-        suite.step("the last records, and the end of a topic", last_records, broker)
-        suite.step("profiles select the cluster", profiles, broker)
-        suite.step("users and schemas", users_and_schemas, broker)
-        suite.step("literal names in short forms", literal_names, broker)
-        suite.step("files in other encodings", encodings, broker)
-        suite.step("a producer during an outage", outage, broker)
-    suite.step("the API versions of an unreachable broker", unreachable_broker, home)
+        assert ") -> ERROR: " in printed(broker, "broker-api-versions"), "the broker has no line with its error"

@@ -1,6 +1,10 @@
 """The JUnit extension, with Spring Boot."""
 
-from tests.onboarding.wrappers.project import SUGGESTION, WRONG_SETTING, commands_of
+import pytest
+
+from tests.onboarding.wrappers.project import SUGGESTION, WRONG_SETTING, EachWrapper, commands_of, new_project
+
+pytestmark = [pytest.mark.yeoul_only, pytest.mark.nightly]
 
 SETTINGS = "examples/spring/src/test/resources/yeoul.properties"
 MAVEN = "mvn --batch-mode --offline -f examples/spring test"
@@ -43,7 +47,31 @@ class EarlyTest {
 """
 
 
-def shares_a_broker(project):
+@pytest.fixture(scope="module")
+def project():
+    with new_project() as project:
+        yield project
+
+
+@pytest.fixture(scope="module")
+def built(project):
+    """Runs the commands of the page, which also build the extension. Returns their output."""
+    return project.prints(commands_of("Java and Spring Boot"))
+
+
+@pytest.fixture(scope="module")
+def holder(project, built):
+    project.write("Holder.java", HOLDER)
+    project.environment["CLASSPATH"] = "packaging/java/target/classes:."
+    project.prints("javac Holder.java")
+    return "java Holder"
+
+
+def test_java_the_commands_of_the_page(built):
+    assert "Tests run: 1, Failures: 0" in built
+
+
+def test_java_two_classes_share_a_broker_with_settings_and_a_failed_test_shows_the_log(project, built):
     project.write(SETTINGS, "num.partitions=3")
     project.write("examples/spring/src/test/java/shop/EarlyTest.java", EARLY_TEST)
     project.prints(
@@ -54,26 +82,14 @@ def shares_a_broker(project):
     )
 
 
-def rejects_a_setting(project):
+def test_java_junit_shows_the_message_about_a_wrong_setting(project, built):
     project.write(SETTINGS, f"{WRONG_SETTING}=3")
     project.prints(MAVEN, "did not start", SUGGESTION, exit_code=1)
 
 
-def run(suite, project):
-    if not suite.step(
-        "Java: the commands of the page",
-        project.prints,
-        commands_of("Java and Spring Boot"),
-        "Tests run: 1, Failures: 0",
-    ):
-        return
-    suite.step(
-        "Java: two classes share a broker with settings, and a failed test shows the log", shares_a_broker, project
-    )
-    suite.step("Java: JUnit shows the message about a wrong setting", rejects_a_setting, project)
-    project.write("Holder.java", HOLDER)
-    project.environment["CLASSPATH"] = "packaging/java/target/classes:."
-    suite.step(
-        "Java: close() ends the broker", project.prints, "javac Holder.java; java Holder num.partitions", "children: 0"
-    )
-    project.check_wrapper(suite, "Java", "java Holder")
+def test_java_close_ends_the_broker(project, holder):
+    project.prints(f"{holder} num.partitions", "children: 0")
+
+
+class TestJava(EachWrapper):
+    pass

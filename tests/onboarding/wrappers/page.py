@@ -3,9 +3,12 @@
 import re
 import tomllib
 
+import pytest
+
 from tests.harness.broker import REPOSITORY
-from tests.harness.checks import check, same
 from tests.onboarding.wrappers.project import PAGE
+
+pytestmark = pytest.mark.yeoul_only
 
 EXAMPLES = {
     "python": "python/test_orders.py",
@@ -19,21 +22,17 @@ def code_of(page):
     return re.findall(r"^```(\w+)\n(.*?)^```$", (REPOSITORY / page).read_text(), re.MULTILINE | re.DOTALL)
 
 
-def quotes_examples():
-    same(code_of(PAGE.replace(".md", ".ko.md")), code_of(PAGE))
+def test_the_page_and_its_translation_quote_the_examples():
+    assert code_of(PAGE.replace(".md", ".ko.md")) == code_of(PAGE)
     for language, name in EXAMPLES.items():
         example = (REPOSITORY / "examples" / name).read_text()
-        same(
-            [line for line in dict(code_of(PAGE))[language].splitlines() if line not in example and "…" not in line], []
-        )
+        only_on_the_page = [
+            line for line in dict(code_of(PAGE))[language].splitlines() if line not in example and "…" not in line
+        ]
+        assert only_on_the_page == []
 
 
-def versions_agree():
+def test_the_wrappers_have_the_version_of_the_program():
     version = tomllib.loads((REPOSITORY / "Cargo.toml").read_text())["workspace"]["package"]["version"]
     for name in ["packaging/node/package.json", "packaging/java/pom.xml", "examples/spring/pom.xml"]:
-        check(version in (REPOSITORY / name).read_text(), f"{name} lacks the version {version}")
-
-
-def run(suite, _):
-    suite.step("the page and its translation quote the examples", quotes_examples)
-    suite.step("the wrappers have the version of the program", versions_agree)
+        assert version in (REPOSITORY / name).read_text(), f"{name} lacks the version {version}"

@@ -9,9 +9,11 @@ import subprocess
 import tempfile
 from pathlib import Path
 
+import pytest
+
 from tests.harness.broker import REPOSITORY, START_SECONDS_MAX, STOP_SECONDS_MAX, TEST_JVM, yeoul_binary
-from tests.harness.checks import check, wait_until
-from tests.onboarding.examples.documents import blocks
+from tests.harness.checks import wait_until
+from tests.harness.documents import blocks
 
 PAGE = "docs/how-to/develop/testing.md"
 # The broker suggests the correct name, so this text cannot come from a wrapper.
@@ -59,7 +61,7 @@ class Project:
         return path
 
     def prints(self, commands, *texts, exit_code=0, seconds_max=900):
-        """The commands must print all texts, and leave no file of a broker."""
+        """The commands must print all texts, and leave no file of a broker. Returns their output."""
         done = subprocess.run(
             ["bash", "-e", "-c", commands],
             cwd=self.folder,
@@ -71,32 +73,16 @@ class Project:
             timeout=seconds_max,
         )
         missing = [text for text in texts if text not in done.stdout]
-        check(
-            done.returncode == exit_code and not missing,
-            f"{commands}\nexited with {done.returncode}, and lacks {missing}:\n{done.stdout}",
+        assert done.returncode == exit_code, (
+            f"{commands}\nexited with {done.returncode}, and lacks {missing}:\n{done.stdout}"
         )
+        assert not missing, f"{commands}\nexited with {done.returncode}, and lacks {missing}:\n{done.stdout}"
+
         wait_until(lambda: not self.leftovers(), STOP_SECONDS_MAX, "the broker removes its files")
+        return done.stdout
 
     def leftovers(self):
         return list(self.temporary.glob("yeoul*"))
-
-    def check_wrapper(self, suite, language, holder):
-        """The command `holder SETTING` starts a broker with SETTING=3, prints its pid, and stops it at the end of the input."""
-        suite.step(f"{language}: a killed test leaves no process and no file", self.leaves_nothing, holder, os.kill)
-        suite.nightly_step(f"{language}: nor does a killed process group", self.leaves_nothing, holder, os.killpg)
-        suite.step(
-            f"{language}: a wrong setting fails with the broker's message",
-            self.fails_at_once,
-            f"{holder} {WRONG_SETTING}",
-            SUGGESTION,
-        )
-        suite.step(
-            f"{language}: a missing program fails with the remedy",
-            self.fails_at_once,
-            f"YEOUL=/absent {holder} x",
-            "/absent",
-            "Set YEOUL",
-        )
 
     def fails_at_once(self, commands, *texts):
         self.prints(commands, *texts, exit_code=1, seconds_max=30)  # half of the wrappers' own time limit
@@ -107,25 +93,39 @@ class Project:
         path.chmod(0o755)
         return path
 
-    def leaves_nothing(self, holder, kill):
-        before = set(self.temporary.iterdir())
+
+class EachWrapper:
+    """Tests for a subclass in the file of each wrapper, which has the fixtures `project` and `holder`.
+
+    The command `holder SETTING` starts a broker with SETTING=3, prints its pid, and stops it at the end of the input.
+    """
+
+    @pytest.mark.parametrize("kill", [os.kill, pytest.param(os.killpg, marks=pytest.mark.nightly)])
+    def test_a_killed_test_leaves_no_process_and_no_file(self, project, holder, kill):
+        before = set(project.temporary.iterdir())
         with subprocess.Popen(
             ["bash", "-c", f"exec {holder} num.partitions"],
-            cwd=self.folder,
-            env=self.environment,
+            cwd=project.folder,
+            env=project.environment,
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             start_new_session=True,
         ) as test:
             try:
-                check(select.select([test.stdout], [], [], START_SECONDS_MAX)[0], "the test printed nothing")
+                assert select.select([test.stdout], [], [], START_SECONDS_MAX)[0], "the test printed nothing"
                 broker = os.pidfd_open(int(test.stdout.readline()))
-                check(self.leftovers(), "the running broker has no directory")
+                assert project.leftovers(), "the running broker has no directory"
             finally:
                 kill(test.pid, signal.SIGKILL)
         has_ended = select.select([broker], [], [], STOP_SECONDS_MAX)[0]
         if not has_ended:
             signal.pidfd_send_signal(broker, signal.SIGKILL)
         os.close(broker)
-        check(has_ended, "the broker outlived the test")
-        wait_until(lambda: set(self.temporary.iterdir()) == before, STOP_SECONDS_MAX, "no temporary file stays")
+        assert has_ended, "the broker outlived the test"
+        wait_until(lambda: set(project.temporary.iterdir()) == before, STOP_SECONDS_MAX, "no temporary file stays")
+
+    def test_a_wrong_setting_fails_with_the_brokers_message(self, project, holder):
+        project.fails_at_once(f"{holder} {WRONG_SETTING}", SUGGESTION)
+
+    def test_a_missing_program_fails_with_the_remedy(self, project, holder):
+        project.fails_at_once(f"YEOUL=/absent {holder} x", "/absent", "Set YEOUL")

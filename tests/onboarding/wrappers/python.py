@@ -2,7 +2,11 @@
 
 import sys
 
-from tests.onboarding.wrappers.project import SUGGESTION, WRONG_SETTING
+import pytest
+
+from tests.onboarding.wrappers.project import SUGGESTION, WRONG_SETTING, EachWrapper, new_project
+
+pytestmark = pytest.mark.yeoul_only
 
 PYTEST = f"{sys.executable} -m pytest --disable-plugin-autoload -p yeoul.pytest_plugin -W error"
 HOLDER = """
@@ -42,22 +46,37 @@ def test_has_an_error(yeoul_broker):
 """
 
 
-def reports_failures(project):
+@pytest.fixture(scope="module")
+def project():
+    with new_project() as project:
+        project.environment["PYTHONPATH"] = str(project.folder / "packaging" / "python")
+        yield project
+
+
+@pytest.fixture
+def holder(project):
+    project.write("holder.py", HOLDER)
+    return f"{sys.executable} holder.py"
+
+
+def test_python_the_example(project):
+    project.prints(f"{PYTEST} examples/python", "1 passed")
+
+
+class TestPython(EachWrapper):
+    pass
+
+
+@pytest.mark.nightly
+def test_python_the_fixture_applies_settings_and_shows_the_log_of_a_failed_test(project):
     project.write("test_fixture.py", TESTS)
     project.prints(
         f"{PYTEST} test_fixture.py", "1 failed, 2 passed, 1 error", "Captured yeoul log", SUGGESTION, exit_code=1
     )
 
 
-def run(suite, project):
-    project.environment["PYTHONPATH"] = str(project.folder / "packaging" / "python")
-    project.write("holder.py", HOLDER)
-    suite.step("Python: the example", project.prints, f"{PYTEST} examples/python", "1 passed")
-    project.check_wrapper(suite, "Python", f"{sys.executable} holder.py")
-    suite.nightly_step(
-        "Python: the fixture applies settings, and shows the log of a failed test", reports_failures, project
-    )
+@pytest.mark.nightly
+def test_python_a_timeout_shows_the_log(project):
     impatient = f"YEOUL={project.silent_program()} {sys.executable} -c 'import yeoul; yeoul.Broker(timeout=3)'"
-    suite.nightly_step(
-        "Python: a timeout shows the log", project.fails_at_once, impatient, "not ready within 3 s", "still loading"
-    )
+
+    project.fails_at_once(impatient, "not ready within 3 s", "still loading")

@@ -1,6 +1,6 @@
 """Builds the Dockerfiles with the tested programs, and without a container registry. So each base image has a substitute.
 
-At night, that is a real Debian, in which the Dockerfile installs its packages. Otherwise it has some programs of this machine.
+For the nightly tests, that is a real Debian, in which the Dockerfile installs its packages. Otherwise it has some programs of this machine.
 """
 
 import os
@@ -12,10 +12,8 @@ import zlib
 from pathlib import Path
 
 from tests.harness.broker import REPOSITORY, yeoul_binary
-from tests.harness.checks import check
-from tests.harness.suite import NIGHTLY
+from tests.runner.build_folder import CACHE
 
-CACHE = Path(os.environ["YEOUL_CACHE"])
 DOCKERFILE = (REPOSITORY / "Dockerfile").read_text()
 DUCKDB = re.search(r"duckdb-cli==\S+", DOCKERFILE)[0]
 DEBIAN = "debian:bookworm-slim"
@@ -27,19 +25,18 @@ def run(*command, timeout=900, **how):
     """Runs a command, which must succeed, and returns its output."""
     words = [str(word) for word in command]
     done = subprocess.run(words, capture_output=True, text=True, timeout=timeout, **how)
-    check(
-        done.returncode == 0,
-        f"{' '.join(words)} exited with {done.returncode}: {done.stdout[-1000:]}{done.stderr[-2000:]}",
+    assert done.returncode == 0, (
+        f"{' '.join(words)} exited with {done.returncode}: {done.stdout[-1000:]}{done.stderr[-2000:]}"
     )
     return done.stdout
 
 
-def build_full(home):
+def build_full(home, with_debian):
     """Builds `yeoul`."""
     programs = copy_programs(home / "programs")
     duckdb = copy_duckdb(home / "duckdb")
     stages = ["programs", "duckdb"]
-    if NIGHTLY:
+    if with_debian:
         import_image(DEBIAN, debian())
     else:
         excerpt(home / "system", SHELL_PROGRAMS, duckdb, *programs)
@@ -74,7 +71,7 @@ def copy_programs(folder):
 
 def copy_duckdb(stage):
     """Fills the stage `duckdb`, and returns the program."""
-    check(DUCKDB in (REPOSITORY / "tests" / "requirements.txt").read_text().split(), "the image has an untested DuckDB")
+    assert DUCKDB in (REPOSITORY / "tests" / "requirements.txt").read_text().split(), "the image has an untested DuckDB"
     return (
         shutil.copytree(Path(sysconfig.get_path("platlib")) / "duckdb_cli", stage / "packages" / "duckdb_cli")
         / "duckdb"

@@ -3,7 +3,6 @@
 from confluent_kafka import Producer
 
 from tests.harness.broker import START_SECONDS_MAX
-from tests.harness.checks import same
 from tests.harness.isolation import read_committed
 from tests.onboarding.packaging.image.build import run
 
@@ -16,7 +15,7 @@ def write(value, servers="localhost:9092"):
     errors, producer = [], Producer({"bootstrap.servers": servers, "enable.idempotence": True, **SETTINGS})
     producer.produce("events", value, partition=0, on_delivery=lambda error, _: errors.append(error))
     producer.flush(START_SECONDS_MAX)
-    same(errors, [None])
+    assert errors == [None]
 
 
 def read(servers="localhost:9092"):

@@ -2,12 +2,16 @@
 
 import re
 
-from tests.harness.checks import same
+import pytest
+
+pytestmark = pytest.mark.yeoul_only
 
 
-def kafkas_scripts_and_sql_work(project):
+def test_kafkas_scripts_and_sql_work(project):
     config = project.docker.images.get("yeoul").attrs["Config"]
-    same((config["User"], list(config["ExposedPorts"])), ("1000:1000", ["9092/tcp"]))
+    assert config["User"] == "1000:1000"
+    assert list(config["ExposedPorts"]) == ["9092/tcp"]
+
     broker = project.start(command=["--override", "advertised.listeners=PLAINTEXT://broker:9092"]).healthy()
     broker.said("/data is on no named volume")
     broker.said("set YEOUL_CONSOLE_PASSWORD")
@@ -21,22 +25,26 @@ def kafkas_scripts_and_sql_work(project):
         "/bin/kafka-topics",
         "/opt/bitnami/kafka/bin/kafka-topics.sh",
     ):
-        same(broker.call(f"{program} --bootstrap-server localhost:9092 --list"), "events\n")
-    same(broker.execute("cub", "kafka-ready", "2", "0", "-b", "broker:9092").returncode, 1)
+        assert broker.call(f"{program} --bootstrap-server localhost:9092 --list") == "events\n"
+    assert broker.execute("cub", "kafka-ready", "2", "0", "-b", "broker:9092").returncode == 1
+
     broker.call("yeoul produce events", '{"n": 41}\n')
-    same(broker.call("yeoul sql --output csv 'select n + 1 as n from events'").split(), ["n", "42"])
+    assert broker.call("yeoul sql --output csv 'select n + 1 as n from events'").split() == ["n", "42"]
+
     broker.call("yeoul lake --help")
     broker.stop()
 
 
-def the_commands_that_the_demo_suggests_work(project):
+@pytest.mark.nightly
+def test_the_commands_that_the_demo_suggests_work(project):
     demo = project.start(command=["demo"]).healthy()
     demo.said("\n  yeoul ")
     commands = re.findall(r"^  (yeoul .*)", demo.log(), re.MULTILINE)
-    same([bool(demo.call(command)) for command in commands], [True] * 4)
+    assert [bool(demo.call(command)) for command in commands] == [True] * 4
 
 
-def the_lake_writes_to_its_volume(project):
+@pytest.mark.nightly
+def test_the_lake_writes_to_its_volume(project):
     broker = project.start(environment={"KAFKA_ADVERTISED_LISTENERS": "PLAINTEXT://broker:9092"}).healthy()
     broker.call("yeoul topics create events --config yeoul.table.enable=true")
     broker.call("yeoul produce events", '{"n": 1}\n')
@@ -47,7 +55,8 @@ def the_lake_writes_to_its_volume(project):
     lake.stop()
 
 
-def debian_has_the_programs_of_usual_health_checks(project):
+@pytest.mark.nightly
+def test_debian_has_the_programs_of_usual_health_checks(project):
     broker = project.start().healthy()
     for line in (
         "nc -z localhost 9092",
@@ -58,24 +67,17 @@ def debian_has_the_programs_of_usual_health_checks(project):
         broker.call(line)
 
 
-def a_node_that_hangs_is_unhealthy(project):
+@pytest.mark.nightly
+def test_a_node_that_hangs_is_unhealthy(project):
     broker = project.start(healthcheck={"retries": 1}).healthy()
     broker.kill("STOP")
     broker.fails_its_health_check("does not answer")
-    same(broker.state()["Health"]["Status"], "unhealthy")
+    assert broker.state()["Health"]["Status"] == "unhealthy"
+
     broker.kill("CONT")
     broker.healthy()
 
 
-def a_container_without_a_node_is_unhealthy(project):
+@pytest.mark.nightly
+def test_a_container_without_a_node_is_unhealthy(project):
     project.start(command=["sleep", "infinity"]).fails_its_health_check("no node runs")
-
-
-CHECKS = [kafkas_scripts_and_sql_work]
-NIGHTLY_CHECKS = [
-    the_commands_that_the_demo_suggests_work,
-    the_lake_writes_to_its_volume,
-    debian_has_the_programs_of_usual_health_checks,
-    a_node_that_hangs_is_unhealthy,
-    a_container_without_a_node_is_unhealthy,
-]

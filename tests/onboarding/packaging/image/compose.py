@@ -5,10 +5,14 @@ import subprocess
 import time
 from pathlib import Path
 
+import pytest
+
 from tests.harness.broker import REPOSITORY, START_SECONDS_MAX
-from tests.harness.checks import check, same, wait_until
+from tests.harness.checks import wait_until
 from tests.onboarding.packaging.image.build import run
 from tests.onboarding.packaging.image.clients import advertised, console_status, read, write
+
+pytestmark = pytest.mark.yeoul_only
 
 FOLDER = REPOSITORY / "examples" / "compose"
 PASSWORD = 'a "b\\c'
@@ -28,16 +32,17 @@ def compose(file, *words):
 
 def up(file, *words):
     compose(file, "up", "--wait", *words)
-    same([console_status(PASSWORD), console_status("wrong")], [200, 401])
+    assert [console_status(PASSWORD), console_status("wrong")] == [200, 401]
 
 
 def service(project, name):
     return project.running(label=f"com.docker.compose.service={name}")
 
 
-def one_node_serves_the_host_and_other_containers(project):
+def test_one_node_serves_the_host_and_other_containers(project):
     up("one-node.yaml")
-    same(advertised(9092), ["localhost:9092"])
+    assert advertised(9092) == ["localhost:9092"]
+
     write("from the host")
     command = ["consume", "events", "--bootstrap-server", "broker:19092", "--from-beginning", "--max-messages", "1"]
     project.start("client", command=command, network="yeoul-one-node_default").ends(0, "from the host")
@@ -49,24 +54,28 @@ def survives_each_failure(project, file, servers):
     names = compose(file, "config", "--services").split()
     for name in names:
         service(project, "broker-1").call("yeoul wait --bootstrap-server broker-1:19092")
-        same(advertised(9092), servers.split(","))
+        assert advertised(9092) == servers.split(",")
+
         service(project, name).kill()
         write(name, servers)
         up(file, "--force-recreate", name)
     compose(file, "down")
     up(file)
-    same(read(servers), ["first", *names])
+    assert read(servers) == ["first", *names]
 
 
-def three_nodes_survive_the_failure_of_each(project):
+@pytest.mark.nightly
+def test_three_nodes_survive_the_failure_of_each(project):
     survives_each_failure(project, "three-nodes.yaml", "localhost:9092,localhost:9192,localhost:9292")
 
 
-def two_brokers_and_a_witness_survive_the_failure_of_each(project):
+@pytest.mark.nightly
+def test_two_brokers_and_a_witness_survive_the_failure_of_each(project):
     survives_each_failure(project, "two-brokers-and-witness.yaml", "localhost:9092,localhost:9192")
 
 
-def all_nodes_stop_at_once_without_waiting_for_each_other(project):
+@pytest.mark.nightly
+def test_all_nodes_stop_at_once_without_waiting_for_each_other(project):
     durations = []
     for _ in range(5):
         up("three-nodes.yaml")
@@ -77,11 +86,12 @@ def all_nodes_stop_at_once_without_waiting_for_each_other(project):
         durations.append(round(time.monotonic() - begin, 1))
         for node in nodes:
             node.ends(0)
-            check("did not confirm it in time" not in node.log(), node.log())
-    return f"{durations} s"
+            assert "did not confirm it in time" not in node.log(), node.log()
+    print(f"{durations} s")
 
 
-def a_node_replaces_its_lost_volume(project):
+@pytest.mark.nightly
+def test_a_node_replaces_its_lost_volume(project):
     up("three-nodes.yaml")
     write("first")
     compose("three-nodes.yaml", "down", "--volumes", "broker-3")
@@ -89,10 +99,11 @@ def a_node_replaces_its_lost_volume(project):
     node = service(project, "broker-3")
     node.said("replacing node 3: complete")
     node.healthy().call("yeoul status --bootstrap-server broker-1:19092")
-    same(read(), ["first"])
+    assert read() == ["first"]
 
 
-def followers_find_a_leader_whose_name_led_to_another_node(project):
+@pytest.mark.nightly
+def test_followers_find_a_leader_whose_name_led_to_another_node(project):
     """A DNS cache has this effect when a container gets the old address of another."""
     up("three-nodes.yaml")
     first, second, third = (service(project, f"broker-{number}") for number in (1, 2, 3))
@@ -111,13 +122,3 @@ def followers_find_a_leader_whose_name_led_to_another_node(project):
     for file in files:
         file.write_text(file.read_text().replace(wrong, ""))
     first.call(f"{' '.join(record)} 10000 {servers}", "replicated\n")
-
-
-CHECKS = [one_node_serves_the_host_and_other_containers]
-NIGHTLY_CHECKS = [
-    three_nodes_survive_the_failure_of_each,
-    two_brokers_and_a_witness_survive_the_failure_of_each,
-    a_node_replaces_its_lost_volume,
-    followers_find_a_leader_whose_name_led_to_another_node,
-    all_nodes_stop_at_once_without_waiting_for_each_other,
-]

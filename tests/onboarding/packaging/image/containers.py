@@ -4,18 +4,19 @@ import shlex
 import subprocess
 from pathlib import Path
 
-import docker
-
 from tests.harness.broker import START_SECONDS_MAX
-from tests.harness.checks import check, wait_until
+from tests.harness.checks import wait_until
 
 NETWORK = "test"
 
 
 class Project:
-    """The containers and volumes of one check. The end of the block removes everything but the images from the daemon."""
+    """The containers and volumes of one test. The end of the block removes everything but the images from the daemon."""
 
     def __init__(self):
+        # tests/run installs the library only for this suite.
+        import docker
+
         self.docker = docker.from_env(timeout=START_SECONDS_MAX)
 
     def __enter__(self):
@@ -74,7 +75,7 @@ class Container:
     def until(self, condition, sentence):
         """Fails at once if the container ends."""
         wait_until(lambda: condition() or not self.state()["Running"], START_SECONDS_MAX, sentence, pause=0.2)
-        check(condition(), f"expected: {sentence}. The container has ended: {self.log()}")
+        assert condition(), f"expected: {sentence}. The container has ended: {self.log()}"
         return self
 
     def execute(self, *words, text=""):
@@ -90,7 +91,7 @@ class Container:
     def call(self, line, text=""):
         """Returns the output of a command in the container, which must succeed."""
         done = self.execute(*shlex.split(line), text=text)
-        check(done.returncode == 0, f"{line} exited with {done.returncode}: {done.stdout}{done.stderr}")
+        assert done.returncode == 0, f"{line} exited with {done.returncode}: {done.stdout}{done.stderr}"
         return done.stdout
 
     def healthy(self):
@@ -108,7 +109,8 @@ class Container:
     def ends(self, code, text=""):
         """Waits for the end, with this exit code and this text in the log."""
         found = self.handle.wait(timeout=START_SECONDS_MAX)["StatusCode"]
-        check(found == code and text in self.log(), f"the container exited with {found}: {self.log()}")
+        assert found == code, f"the container exited with {found}: {self.log()}"
+        assert text in self.log(), f"the container exited with {found}: {self.log()}"
 
     def stop(self):
         """The node must stop cleanly."""

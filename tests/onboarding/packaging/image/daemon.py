@@ -1,27 +1,27 @@
 """A Docker daemon for one run. Its network, its disk and its processes have no names on the machine, so they end with the test."""
 
 import contextlib
-import ctypes
 import os
 import shutil
 import subprocess
 import tempfile
 import uuid
 from pathlib import Path
+from unittest import mock
+
+import pytest
 
 from tests.harness.broker import START_SECONDS_MAX
-from tests.harness.checks import Failure, check, wait_until
+from tests.harness.checks import wait_until
+from tests.harness.logs import spawn_logged
+from tests.harness.network import call_libc, private_network
 from tests.onboarding.packaging.image.build import run
-from tests.replication.faults.network import enter_new_namespace
+from tests.runner.build_folder import CACHE
 
-CLONE_NEWNS = 0x20000
+CLONE_FS, CLONE_NEWNS = 0x200, 0x20000
 DISK_BYTES = 40 << 30
 # The disk hides the sockets of the machine's own Docker.
 DISK = Path("/run")
-
-
-class NoDocker(Exception):
-    """This machine cannot run the daemon."""
 
 
 def require_privileges():
@@ -29,31 +29,49 @@ def require_privileges():
         ["unshare", "--net", "--pid", "--mount-proc", "--fork", "true"], capture_output=True, text=True
     )
     if done.returncode != 0:
-        raise NoDocker(done.stderr.strip())
+        pytest.skip(f"needs root, because Docker runs in namespaces: {done.stderr.strip()}")
 
 
 @contextlib.contextmanager
 def docker_daemon():
-    """This process becomes the host of the containers, and never returns to the machine's network. Raises `NoDocker`."""
+    """During the block, this thread is the host of the containers."""
+    for program in ("docker", "docker-compose", "dockerd", "ip", "iptables", "mkfs.ext4"):
+        assert shutil.which(program), f"the program {program} is missing"
+
     with contextlib.ExitStack() as stack:
+        stack.enter_context(mock.patch.dict(os.environ))
         try:
-            enter_new_namespace()
-            mount_disk()
+            stack.enter_context(private_network())
+            stack.enter_context(private_disk())
             configure_clients()
             start(stack)
-        except (Failure, OSError) as reason:
-            raise NoDocker(reason) from reason
+        except (AssertionError, OSError) as reason:
+            pytest.skip(f"needs root, because Docker needs namespaces, cgroups and a loop device: {reason}")
         yield
 
 
-def mount_disk():
-    """A tmpfs would not do, because the broker warns about such volumes."""
-    check(ctypes.CDLL(None, use_errno=True).unshare(CLONE_NEWNS) == 0, f"unshare: {os.strerror(ctypes.get_errno())}")
-    run("mount", "--make-rslave", "/")
-    with tempfile.NamedTemporaryFile(prefix="yeoul-docker-") as file:
-        file.truncate(DISK_BYTES)
-        run("mkfs.ext4", "-q", "-O", "^has_journal", file.name)
-        run("mount", "--no-mtab", "-o", "loop,nobarrier,noinit_itable", file.name, DISK)
+@contextlib.contextmanager
+def private_disk():
+    """Mounts `DISK` for this thread and its children. A tmpfs would not do, because the broker warns about such volumes."""
+    with open("/proc/thread-self/ns/mnt") as original, contextlib.ExitStack() as stack:
+        call_libc("unshare", CLONE_NEWNS)
+        stack.callback(return_to, original, os.getcwd())
+
+        run("mount", "--make-rslave", "/")
+        with tempfile.NamedTemporaryFile(prefix="yeoul-docker-") as file:
+            file.truncate(DISK_BYTES)
+            run("mkfs.ext4", "-q", "-O", "^has_journal", file.name)
+            run("mount", "--no-mtab", "-o", "loop,nobarrier,noinit_itable", file.name, DISK)
+        # A remaining thread of a client would keep the namespace alive, and with it the disk.
+        stack.callback(run, "umount", "--no-mtab", "--lazy", DISK)
+        yield
+
+
+def return_to(mount_namespace, directory):
+    """Linux refuses the change while this thread shares its working directory with others, and resets that directory."""
+    call_libc("unshare", CLONE_FS)
+    call_libc("setns", mount_namespace.fileno(), CLONE_NEWNS)
+    os.chdir(directory)
 
 
 def configure_clients():
@@ -63,7 +81,7 @@ def configure_clients():
     plugins = DISK / "client" / "cli-plugins"
     plugins.mkdir(parents=True)
     (plugins / "docker-compose").symlink_to(shutil.which("docker-compose"))
-    for plugin in Path(os.environ["YEOUL_CACHE"]).glob("docker/usr/libexec/docker/cli-plugins/*"):
+    for plugin in CACHE.glob("docker/usr/libexec/docker/cli-plugins/*"):
         (plugins / plugin.name).symlink_to(plugin)
     os.environ.update(DOCKER_HOST=f"unix://{DISK}/docker.sock", DOCKER_CONFIG=str(plugins.parent), DOCKER_BUILDKIT="1")
     # Ryuk needs an image from a registry. If the test itself runs in a container, the libraries would look for the ports on its gateway.
@@ -77,14 +95,11 @@ def configure_clients():
 def start(stack):
     log = DISK / "daemon.log"
     command = [Path(__file__).with_name("daemon"), f"yeoul-docker-{uuid.uuid4().hex}"]
-    with log.open("w") as file:
-        # In its own session, the script survives a signal to the test's process group, and can clean up.
-        daemon = stack.enter_context(
-            subprocess.Popen(command, stdin=subprocess.PIPE, stdout=file, stderr=file, start_new_session=True)
-        )
+    # In its own session, the script survives a signal to the test's process group, and can clean up.
+    daemon = stack.enter_context(spawn_logged(command, log, stdin=subprocess.PIPE, start_new_session=True))
 
     def answers():
-        check(daemon.poll() is None, f"dockerd has ended: {log.read_text()[-2000:]}")
+        assert daemon.poll() is None, f"dockerd has ended: {log.read_text()[-2000:]}"
         return (DISK / "docker.sock").exists() and subprocess.run(
             ["docker", "ps"], capture_output=True, timeout=START_SECONDS_MAX
         ).returncode == 0

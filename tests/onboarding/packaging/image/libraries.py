@@ -4,13 +4,15 @@ import shutil
 import subprocess
 from pathlib import Path
 
-from testcontainers.kafka import KafkaContainer
+import pytest
 
-from tests.compatibility.clients.javascript_client import install
 from tests.harness.broker import START_SECONDS_MAX
-from tests.harness.checks import check, same
-from tests.onboarding.packaging.image.build import CACHE, run
+from tests.harness.clients.javascript_client import install
+from tests.onboarding.packaging.image.build import run
 from tests.onboarding.packaging.image.clients import advertised, read, write
+from tests.runner.build_folder import CACHE
+
+pytestmark = [pytest.mark.yeoul_only, pytest.mark.area("testcontainers")]
 
 HOME = CACHE / "testcontainers"
 
@@ -22,51 +24,53 @@ def download():
     run("go", "build", "-o", "start", "start.go", cwd=HOME)
 
 
+def kafka_container(image):
+    # tests/run installs the library only for this suite.
+    from testcontainers.kafka import KafkaContainer
+
+    return KafkaContainer(image)
+
+
 def serves(address):
-    same(advertised(address.rpartition(":")[2]), [address])
+    assert advertised(address.rpartition(":")[2]) == [address]
     write("a", address)
-    same(read(address), ["a"])
+    assert read(address) == ["a"]
 
 
 def starts_brokers(*command):
     limited = ["timeout", str(START_SECONDS_MAX), *command]
     with subprocess.Popen(limited, cwd=HOME, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as program:
         addresses = program.stdout.readline().split()
-        check(addresses, "the program printed no address")
+        assert addresses, "the program printed no address"
         for address in addresses:
             serves(address)
-    same(program.returncode, 0)
+    assert program.returncode == 0
 
 
-def python_starts_it_in_kraft_mode(project):
+def test_python_starts_it_in_kraft_mode(project):
     run("docker", "tag", "yeoul", "yeoul:8.0.0")
-    with KafkaContainer("yeoul:8.0.0").with_kraft() as kafka:
+    with kafka_container("yeoul:8.0.0").with_kraft() as kafka:
         serves(kafka.get_bootstrap_server())
         project.running().healthy()
 
 
-def python_starts_it_without_its_zookeeper(_):
-    with KafkaContainer("yeoul") as kafka:
+@pytest.mark.nightly
+def test_python_starts_it_without_its_zookeeper(project):
+    with kafka_container("yeoul") as kafka:
         serves(kafka.get_bootstrap_server())
 
 
-def java_starts_it_with_both_classes(_):
+@pytest.mark.nightly
+def test_java_starts_it_with_both_classes(project):
     starts_brokers("java", "-XX:TieredStopAtLevel=1", "-cp", "target/dependency/*", "Start.java")
 
 
-def node_starts_it(_):
+@pytest.mark.nightly
+def test_node_starts_it(project):
     run("docker", "tag", "yeoul", "yeoul:8.0.0")
     starts_brokers(CACHE / "node-22" / "bin" / "node", "start.mjs")
 
 
-def go_starts_it(_):
+@pytest.mark.nightly
+def test_go_starts_it(project):
     starts_brokers("./start")
-
-
-CHECKS = [python_starts_it_in_kraft_mode]
-NIGHTLY_CHECKS = [
-    python_starts_it_without_its_zookeeper,
-    java_starts_it_with_both_classes,
-    node_starts_it,
-    go_starts_it,
-]

@@ -6,18 +6,9 @@ import sys
 from pathlib import Path
 
 from tests.harness.broker import REPOSITORY
-from tests.harness.checks import check
-from tests.onboarding.packaging.image.build import (
-    CACHE,
-    DEBIAN,
-    DOCKERFILE,
-    DUCKDB,
-    bootstrap,
-    debian,
-    import_image,
-    run,
-)
+from tests.onboarding.packaging.image.build import DEBIAN, DOCKERFILE, DUCKDB, bootstrap, debian, import_image, run
 from tests.onboarding.packaging.image.pages import commands_of
+from tests.runner.build_folder import CACHE
 
 DOWNLOADS = CACHE / "docker-build"
 BUILD_SECONDS_MAX = 2 * 3600
@@ -58,7 +49,7 @@ def build_from_sources(home):
 
 def add_rust(root, version):
     found = run("rustc", "--version")
-    check(found.startswith(f"rustc {version}."), f"the Dockerfile has Rust {version}, but this machine has {found}")
+    assert found.startswith(f"rustc {version}."), f"the Dockerfile has Rust {version}, but this machine has {found}"
     toolchain = Path(run("rustc", "--print", "sysroot").strip())
     run("cp", "-a", toolchain / "bin", toolchain / "lib", root / "usr" / "local")
     run("cp", "-a", DOWNLOADS / "crates", root)

@@ -1,7 +1,10 @@
 """Settings that were written for the images of Apache Kafka, Confluent and Bitnami."""
 
-from tests.harness.checks import check, same
+import pytest
+
 from tests.onboarding.packaging.image.clients import PORTS, advertised
+
+pytestmark = pytest.mark.yeoul_only
 
 KRAFT = {
     "NODE_ID": 1,
@@ -20,7 +23,8 @@ def named(settings, prefix="KAFKA_"):
     return {prefix + name: value for name, value in settings.items()}
 
 
-def usual_variables_advertise_the_right_address(project):
+@pytest.mark.nightly
+def test_usual_variables_advertise_the_right_address(project):
     for variables, port, address in [
         (named({"ADVERTISED_LISTENERS": "PLAINTEXT://localhost:29092"}), 9092, "localhost:29092"),
         (
@@ -40,33 +44,37 @@ def usual_variables_advertise_the_right_address(project):
         (named(ZOOKEEPER | TWO_ADDRESSES), 29092, "broker:29092"),
     ]:
         container = project.start(environment=variables, ports=[*PORTS, "29092:29092"]).healthy()
-        same(advertised(port), [address])
+        assert advertised(port) == [address]
         container.stop()
 
 
-def brokers_that_expect_zookeeper_do_not_become_separate_clusters(project):
+def test_brokers_that_expect_zookeeper_do_not_become_separate_clusters(project):
     project.start(environment=named(ZOOKEEPER | TWO_ADDRESSES | {"BROKER_ID": 2})).ends(1, "three-nodes.yaml")
 
 
-def the_authorizer_for_zookeeper_still_denies_access(project):
+@pytest.mark.nightly
+def test_the_authorizer_for_zookeeper_still_denies_access(project):
     container = project.start(
         environment=named(ZOOKEEPER | {"AUTHORIZER_CLASS_NAME": "kafka.security.authorizer.AclAuthorizer"})
     ).healthy()
     done = container.execute("yeoul", "topics", "create", "events")
-    check(done.returncode != 0 and "authoriz" in (done.stdout + done.stderr).lower(), f"the command gave {done}")
+    assert done.returncode != 0, f"the command gave {done}"
+    assert "authoriz" in (done.stdout + done.stderr).lower(), f"the command gave {done}"
 
 
-def a_controller_and_a_broker_meet_without_a_cluster_id(project):
+@pytest.mark.nightly
+def test_a_controller_and_a_broker_meet_without_a_cluster_id(project):
     shared = KRAFT | {"CONTROLLER_QUORUM_VOTERS": "1@controller:9093"}
     project.start(
         "controller", environment=named(shared | {"PROCESS_ROLES": "controller", "LISTENERS": "CONTROLLER://:9093"})
     ).healthy()
     own = {"NODE_ID": 2, "PROCESS_ROLES": "broker", "ADVERTISED_LISTENERS": "PLAINTEXT://broker:19092"}
     project.start(environment=named(shared | own), ports=["19092:19092"]).healthy().said("set CLUSTER_ID")
-    same(advertised(19092), ["broker:19092"])
+    assert advertised(19092) == ["broker:19092"]
 
 
-def a_mounted_file_with_logins_and_without_http_is_healthy(project):
+@pytest.mark.nightly
+def test_a_mounted_file_with_logins_and_without_http_is_healthy(project):
     (project.volume("config") / "server.properties").write_text("""
         listeners=SASL_PLAINTEXT://:9092,CONTROLLER://localhost:9093
         advertised.listeners=SASL_PLAINTEXT://file:9092
@@ -82,13 +90,15 @@ def a_mounted_file_with_logins_and_without_http_is_healthy(project):
     container.healthy().said("security.protocol=SASL_PLAINTEXT can connect to variable:9092")
 
 
-def an_unreadable_file_does_not_start_a_broker_without_its_logins(project):
+@pytest.mark.nightly
+def test_an_unreadable_file_does_not_start_a_broker_without_its_logins(project):
     (project.volume("config") / "server.properties").touch()  # Docker resets the mode of an empty volume
     project.volume("config").chmod(0)
     project.start(volumes=["config:/mnt/shared/config"]).ends(1, "/mnt/shared/config/server.properties")
 
 
-def a_node_is_unhealthy_until_its_cluster_starts(project):
+@pytest.mark.nightly
+def test_a_node_is_unhealthy_until_its_cluster_starts(project):
     shared = KRAFT | {
         "LISTENERS": "PLAINTEXT://:9092,CONTROLLER://:9093",
         "CONTROLLER_QUORUM_VOTERS": "1@n1:9093,2@n2:9093,3@n3:9093",
@@ -100,14 +110,3 @@ def a_node_is_unhealthy_until_its_cluster_starts(project):
     for node in [first, *nodes]:
         node.healthy()
     first.call("cub kafka-ready -b n2:9092 3 120")
-
-
-CHECKS = [brokers_that_expect_zookeeper_do_not_become_separate_clusters]
-NIGHTLY_CHECKS = [
-    usual_variables_advertise_the_right_address,
-    a_controller_and_a_broker_meet_without_a_cluster_id,
-    a_mounted_file_with_logins_and_without_http_is_healthy,
-    an_unreadable_file_does_not_start_a_broker_without_its_logins,
-    the_authorizer_for_zookeeper_still_denies_access,
-    a_node_is_unhealthy_until_its_cluster_starts,
-]

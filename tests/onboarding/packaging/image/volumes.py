@@ -2,13 +2,14 @@
 
 import re
 
-from docker.types import Mount
+import pytest
 
 from tests.harness.broker import REPOSITORY, Broker
-from tests.harness.checks import check, same
 from tests.onboarding.packaging.image.build import run
 from tests.onboarding.packaging.image.clients import PORTS, read, write
 from tests.onboarding.packaging.image.daemon import DISK
+
+pytestmark = pytest.mark.yeoul_only
 
 
 def keeps_records(project, volume, *anonymous, **service):
@@ -18,13 +19,14 @@ def keeps_records(project, volume, *anonymous, **service):
     log = first.log()
     first.kill()
     second = project.start(ports=PORTS, volumes=[volume], **service).healthy()
-    same(read(), [volume])
+    assert read() == [volume]
     second.stop()
-    check("lost with the container" not in log, log)
+    assert "lost with the container" not in log, log
     return log
 
 
-def each_path_of_the_page_keeps_the_records(project):
+@pytest.mark.nightly
+def test_each_path_of_the_page_keeps_the_records(project):
     table = (
         (REPOSITORY / "docs/how-to/operate/containers.md")
         .read_text()
@@ -32,41 +34,48 @@ def each_path_of_the_page_keeps_the_records(project):
         .partition("\n\n")[0]
     )
     paths = sorted(set(re.findall(r"`(/[^`]+)`", table)))
-    same(len(paths), 14)
+    assert len(paths) == 14
     for number, path in enumerate(paths):
         keeps_records(project, f"volume-{number}:{path}")
 
 
-def an_anonymous_volume_gets_no_records(project):
-    check(
-        not project.docker.images.get("yeoul").attrs["Config"].get("Volumes"), "the image creates an anonymous volume"
+@pytest.mark.nightly
+def test_an_anonymous_volume_gets_no_records(project):
+    from docker.types import Mount
+
+    assert not project.docker.images.get("yeoul").attrs["Config"].get("Volumes"), (
+        "the image creates an anonymous volume"
     )
     keeps_records(project, "kafka:/var/lib/kafka", Mount("/var/lib/kafka/data", source=None))
 
 
-def a_setting_that_misses_the_volume_is_replaced_with_a_warning(project):
+def test_a_setting_that_misses_the_volume_is_replaced_with_a_warning(project):
     (project.volume("kafka") / "lost+found").mkdir(mode=0o700)
     log = keeps_records(
         project, "kafka:/var/lib/kafka/data", environment={"KAFKA_LOG_DIRS": "/tmp/kraft-combined-logs"}
     )
-    check("`log.dirs=/tmp/kraft-combined-logs` is on no volume" in log, log)
+    assert "`log.dirs=/tmp/kraft-combined-logs` is on no volume" in log, log
 
 
-def any_user_can_run_it_with_a_read_only_root(project):
+@pytest.mark.nightly
+def test_any_user_can_run_it_with_a_read_only_root(project):
     keeps_records(project, "kafka:/data", user="1000680000", read_only=True)
 
 
-def a_read_only_volume_is_named_as_the_cause(project):
+@pytest.mark.nightly
+def test_a_read_only_volume_is_named_as_the_cause(project):
     project.start(volumes=["kafka:/data:ro"]).ends(1, "is on a read-only volume")
 
 
-def two_volumes_need_a_choice(project):
+@pytest.mark.nightly
+def test_two_volumes_need_a_choice(project):
     volumes = ["first:/kafka", "second:/bitnami"]
     project.start(volumes=volumes).ends(1, "KAFKA_LOG_DIRS=/bitnami/kafka/data")
     project.start(volumes=volumes, environment={"KAFKA_LOG_DIRS": "/bitnami/kafka/data"}).healthy()
 
 
-def the_data_of_a_zookeeper_cluster_stays_untouched(project):
+@pytest.mark.nightly
+def test_the_data_of_a_zookeeper_cluster_stays_untouched(project):
     volume = project.volume("kafka")
     (volume / "meta.properties").write_text("version=0\nbroker.id=1\ncluster.id=MkU3OEVBNTcwNTJENDM2Qk\n")
     (volume / "events-0").mkdir()
@@ -77,26 +86,30 @@ def the_data_of_a_zookeeper_cluster_stays_untouched(project):
     project.start(
         volumes=["kafka:/data"], command=["server", "--data", "/data"], environment={"YEOUL_CONTAINER": ""}
     ).ends(1, "to KRaft")
-    same(sorted(file.name for file in volume.iterdir()), ["events-0", "meta.properties"])
+    assert sorted(file.name for file in volume.iterdir()) == ["events-0", "meta.properties"]
 
 
-def secured_data_needs_its_settings(project):
+@pytest.mark.nightly
+def test_secured_data_needs_its_settings(project):
     project.start(volumes=["kafka:/data"], command=["security", "init", "/data/secure"]).ends(0, "server.properties")
     project.start(volumes=["kafka:/data"]).ends(1, "`server /data/secure/server.properties`")
 
 
-def the_command_server_uses_the_volume_too(project):
+@pytest.mark.nightly
+def test_the_command_server_uses_the_volume_too(project):
     keeps_records(project, "kafka:/var/lib/kafka/data", command=["server"])
 
 
-def other_files_at_data_stay_untouched(project):
+@pytest.mark.nightly
+def test_other_files_at_data_stay_untouched(project):
     volume = project.volume("samples")
     (volume / "sample-1").mkdir()
     keeps_records(project, "samples:/data")
-    same(sorted(file.name for file in volume.iterdir()), ["kafka-logs", "sample-1"])
+    assert sorted(file.name for file in volume.iterdir()) == ["kafka-logs", "sample-1"]
 
 
-def existing_data_is_never_passed_over_silently(project):
+@pytest.mark.nightly
+def test_existing_data_is_never_passed_over_silently(project):
     def start(directory, **variables):
         return project.start(volumes=["kafka:/kafka"], environment={"KAFKA_LOG_DIRS": directory, **variables})
 
@@ -109,14 +122,16 @@ def existing_data_is_never_passed_over_silently(project):
     beside.said("may not read /kafka/private")
 
 
-def the_metadata_log_survives_the_container(project):
+@pytest.mark.nightly
+def test_the_metadata_log_survives_the_container(project):
     keeps_records(
         project, "both:/kafka", environment={"KAFKA_LOG_DIRS": "/tmp/logs", "KAFKA_METADATA_LOG_DIR": "/tmp/logs"}
     )
     keeps_records(project, "apart:/kafka", environment={"KAFKA_METADATA_LOG_DIR": "/kafka/metadata"})
 
 
-def the_data_of_apache_kafka_is_served_as_its_owner(project):
+@pytest.mark.nightly
+def test_the_data_of_apache_kafka_is_served_as_its_owner(project):
     volume = project.volume("kafka")
     with Broker(
         DISK / "kafka", "apache-kafka", {"log.dirs": volume / "kafka" / "data", "auto.create.topics.enable": "true"}
@@ -128,21 +143,4 @@ def the_data_of_apache_kafka_is_served_as_its_owner(project):
     project.start(**service).ends(1, 'user: "1001"')
     project.start(**service, user="1001").healthy()
     write("new")
-    same(read(), ["old", "new"])
-
-
-CHECKS = [a_setting_that_misses_the_volume_is_replaced_with_a_warning]
-NIGHTLY_CHECKS = [
-    an_anonymous_volume_gets_no_records,
-    two_volumes_need_a_choice,
-    the_data_of_a_zookeeper_cluster_stays_untouched,
-    other_files_at_data_stay_untouched,
-    existing_data_is_never_passed_over_silently,
-    the_metadata_log_survives_the_container,
-    secured_data_needs_its_settings,
-    the_command_server_uses_the_volume_too,
-    each_path_of_the_page_keeps_the_records,
-    any_user_can_run_it_with_a_read_only_root,
-    the_data_of_apache_kafka_is_served_as_its_owner,
-    a_read_only_volume_is_named_as_the_cause,
-]
+    assert read() == ["old", "new"]

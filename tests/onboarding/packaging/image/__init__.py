@@ -1,0 +1,1 @@
+"""Builds the images, and runs them with a Docker daemon of their own."""
