@@ -6,8 +6,8 @@ import socket
 import struct
 
 from tests.harness.batch import batch, record
+from tests.harness.security.acls import expect
 from tests.harness.wire import Closed, whole_request
-from tests.operations.security.guarded import expect
 from tests.stress.hostile.shapes import Many, request_bytes
 from tests.stress.hostile.texts import INVALID
 

@@ -3,46 +3,42 @@
 After each case the broker must accept a record on another connection, and its memory must not have grown noticeably.
 An outcome is `closed`, `waits` (no response, and the connection stays open), `error N` (the error code of the partition in a
 produce response), or `answered`.
+
+The area `frames` also has the tests of connections.py and outputs.py.
 """
 
 import gzip
-import os
 import random
 import socket
 import struct
 import tempfile
 from contextlib import closing
-from pathlib import Path
+
+import pytest
 
 from tests.harness.batch import batch, produce_body, record, varint
 from tests.harness.broker import Broker, ask, default_kind, frame, lists_a_broker, receive
-from tests.harness.checks import check, same, wait_until
+from tests.harness.checks import wait_until
 from tests.harness.clusters import error_of
+from tests.harness.small_machines import MEMORY_MB, Small
 from tests.harness.wire import Connection
 from tests.stress.hostile.connections import (
-    Bounded,
-    Crowded,
-    OfAddresses,
-    deaf,
-    for_brokers,
-    half_open,
-    new_topic,
-    of_addresses,
-    of_requests,
-    unfinished,
+    TOPIC,
+    announce_large_requests,
+    assert_growth_is_small,
+    create_topic,
+    resident,
 )
-from tests.stress.hostile.outputs import CASES as OUTPUTS
-from tests.stress.hostile.small import MEMORY_MB, Small, load, within
+from tests.stress.hostile.small import assert_peak_fits
 
-TOPIC = "hostile"
-PRODUCE, FETCH, LIST_OFFSETS, METADATA, API_VERSIONS, CREATE_TOPICS, JOIN_GROUP = 0, 1, 2, 3, 18, 19, 11
+PRODUCE, FETCH, LIST_OFFSETS, METADATA, API_VERSIONS = 0, 1, 2, 3, 18
 WAIT_SECONDS = 1.0
 ANSWER_SECONDS = 20
-GROWTH_BYTES_MAX = 200_000_000
 MARKERS = 5_000
 PROMISES = 200
 PROMISED_BYTES = 90_000_000
 BOMB_BYTES = 200_000_000
+BATCHES = 300
 
 
 def noise(count):
@@ -70,13 +66,8 @@ def bomb():
 GOOD = record(b"hello")
 TWO = GOOD + record(b"hello", 1)
 
-# Apache Kafka fails these cases: it does not respond, or its heap is full.
-FLAWS_OF_KAFKA = [
-    "records of negative length",
-    "200 connections that announce 90 MB each",
-    "4100 connections that announce 50 MB each",
-    "50 connections that read no responses",
-]
+# Apache Kafka does not respond in these cases.
+FLAWS_OF_KAFKA = ["records of negative length"]
 
 # (title, bytes to send, what Apache Kafka does)
 CASES = [
@@ -162,60 +153,74 @@ def named(data, answer):
     return f"error {struct.unpack_from('>h', answer, at)[0]}"
 
 
-def resident(pid):
-    """Returns the resident memory of the process in bytes."""
-    return int(Path(f"/proc/{pid}/statm").read_text().split()[1]) * os.sysconf("SC_PAGE_SIZE")
-
-
 def check_alive(broker):
     """Checks that the broker runs and accepts a record on another connection."""
-    check(broker.process.poll() is None, f"the broker exited with {broker.process.poll()}")
+    assert broker.process.poll() is None, f"the broker exited with {broker.process.poll()}"
     found = outcome(broker.port, produce(batch(GOOD)))
-    check(found == "error 0", f"afterwards the outcome of a valid batch is `{found}`")
+    assert found == "error 0", f"afterwards the outcome of a valid batch is `{found}`"
 
 
-def run_case(broker, data, expected):
-    """Checks the outcome. Where Apache Kafka returns an error, the broker may also close the connection."""
-    before = resident(broker.pid())
-    found = outcome(broker.port, data)
+def assert_outcome(broker, data, expected):
+    """Where Apache Kafka returns an error, the broker may also close the connection."""
     acceptable = {expected} if expected in ("error 0", "waits", "answered") else {expected, "closed"}
-    check(found in acceptable, f"the outcome is `{found}`, expected: `{expected}`")
-    check_alive(broker)
-    grown = resident(broker.pid()) - before
-    check(grown < GROWTH_BYTES_MAX, f"the broker's memory grew by {grown / 1e6:.0f} MB")
-    return found
-
-
-def promises(broker):
-    """Many connections announce a large frame each and send little of it."""
     before = resident(broker.pid())
-    connections = []
-    try:
-        for _ in range(PROMISES):
-            connection = socket.create_connection(("127.0.0.1", broker.port), timeout=ANSWER_SECONDS)
-            connection.sendall(struct.pack(">i", PROMISED_BYTES) + struct.pack(">hhih", PRODUCE, 7, 1, -1))
-            connections.append(connection)
-        check_alive(broker)
-        grown = resident(broker.pid()) - before
-        check(grown < GROWTH_BYTES_MAX, f"the broker's memory grew by {grown / 1e6:.0f} MB")
-        return f"{grown / 1e6:.0f} MB more"
-    finally:
-        for connection in connections:
-            connection.close()
+
+    found = outcome(broker.port, data)
+
+    print(f"the outcome is `{found}`")
+    assert found in acceptable
+    check_alive(broker)
+    assert_growth_is_small(broker, before)
 
 
-def slow_neighbour(broker):
+@pytest.fixture(scope="module")
+def broker(tmp_path_factory):
+    """A broker with the topic. After all tests, it must stop cleanly."""
+    with Broker(tmp_path_factory.mktemp("frames")) as broker:
+        create_topic(broker)
+        wait_until(
+            lambda: outcome(broker.port, produce(batch(GOOD))) == "error 0", ANSWER_SECONDS, "the topic has a leader"
+        )
+        yield broker
+        broker.stop()
+
+
+@pytest.fixture(scope="module")
+def small():
+    """A broker with the topic, on a machine with 256 MB of memory."""
+    with tempfile.TemporaryDirectory(prefix="yeoul-hostile-") as home, Small(home) as broker:
+        create_topic(broker)
+        yield broker
+
+
+@pytest.mark.parametrize(
+    ("data", "expected"),
+    [
+        pytest.param(data, expected, id=title, marks=[pytest.mark.yeoul_only] if title in FLAWS_OF_KAFKA else [])
+        for title, data, expected in CASES
+    ],
+)
+def test_the_broker_responds_like_kafka_or_closes(broker, data, expected):
+    assert_outcome(broker, data, expected)
+
+
+def test_a_record_of_200_mb_compressed_to_200_kb(broker):
+    assert_outcome(broker, produce(bomb()), "error 0")
+
+
+def test_half_a_frame_does_not_block_other_clients(broker):
     """The broker serves other clients while a connection has sent half a frame."""
     with socket.create_connection(("127.0.0.1", broker.port)) as connection:
         connection.sendall(produce(batch(GOOD))[:40])
-        check(lists_a_broker(broker.port), "the broker does not respond to another client")
+        assert lists_a_broker(broker.port), "the broker does not respond to another client"
+
         connection.sendall(produce(batch(GOOD))[40:])
         connection.settimeout(ANSWER_SECONDS)
         (size,) = struct.unpack(">i", receive(connection, 4))
         receive(connection, size)
 
 
-def pipelined(broker):
+def test_responses_keep_the_order_of_the_requests(broker):
     """Responses arrive in the order of their requests, also when the broker rejects one of them."""
     requests = [
         produce(batch(GOOD)),
@@ -224,39 +229,106 @@ def pipelined(broker):
         produce(batch(GOOD)),
     ]
     numbered = [data[:8] + struct.pack(">i", number) + data[12:] for number, data in enumerate(requests)]
+
     with socket.create_connection(("127.0.0.1", broker.port), timeout=ANSWER_SECONDS) as connection:
         connection.sendall(b"".join(numbered))
         found = []
         for _ in requests:
             (size,) = struct.unpack(">i", receive(connection, 4))
             found.append(struct.unpack_from(">i", receive(connection, size))[0])
-    check(found == [0, 1, 2, 3], f"the responses arrived in the order {found}")
+
+    assert found == [0, 1, 2, 3], f"the responses arrived in the order {found}"
 
 
-def many_markers(broker):
+def test_5000_transaction_markers_in_a_request(broker):
     """A request contains more markers than the broker keeps in flight."""
     marker = {"producer_id": 7, "topics": [{"name": TOPIC, "partition_indexes": [0] * MARKERS}]}
     with closing(Connection(broker.port)) as connection:
         [result] = connection.ask("WriteTxnMarkers", 1, {"markers": [marker]})["markers"]
-    check(
-        {partition["error_code"] for partition in result["topics"][0]["partitions"]} == {0},
-        "the broker rejected a marker",
+
+    assert {partition["error_code"] for partition in result["topics"][0]["partitions"]} == {0}, (
+        "the broker rejected a marker"
     )
     check_alive(broker)
 
 
-def long_patterns(broker):
+@pytest.mark.yeoul_only
+def test_200_connections_that_announce_90_mb_each(broker):
+    """Many connections announce a large frame each and send little of it. The heap of Apache Kafka would be full."""
+    before = resident(broker.pid())
+    connections = []
+
+    try:
+        for _ in range(PROMISES):
+            connection = socket.create_connection(("127.0.0.1", broker.port), timeout=ANSWER_SECONDS)
+            connection.sendall(struct.pack(">i", PROMISED_BYTES) + struct.pack(">hhih", PRODUCE, 7, 1, -1))
+            connections.append(connection)
+
+        check_alive(broker)
+        assert_growth_is_small(broker, before)
+    finally:
+        for connection in connections:
+            connection.close()
+
+
+@pytest.mark.yeoul_only
+def test_the_log_names_a_client_with_a_too_old_version_and_the_remedy(tmp_path):
+    """It has its own broker, because the other cases reach the rate limit of the log."""
+    # A line break, a terminal's escape sequence, and almost the maximum length.
+    client_id = b"meter\nforged\x1b[2J" + b"x" * 30_000
+    content = struct.pack(">hhih", FETCH, 3, 1, len(client_id)) + client_id
+
+    with Broker(tmp_path) as broker:
+        assert outcome(broker.port, struct.pack(">i", len(content)) + content) == "closed"
+        (line,) = wait_until(
+            lambda: [line for line in broker.log.read_text().splitlines() if "forged" in line],
+            30,
+            "the log names the client",
+        )
+
+    assert "'meter" in line
+    assert "kafka_version" in line
+    assert line.isprintable()
+    assert len(line) < 1_000
+
+
+@pytest.mark.yeoul_only
+def test_256_mb_write_and_read_records(small):
+    """Writes and reads more data than the machine has memory."""
+    records = produce(batch(record(bytes(900_000))))
+    fetch = struct.pack(">iiiibi", -1, 0, 1, 1_000_000, 0, 1) + struct.pack(">h7sii", 7, TOPIC.encode(), 1, 0)
+
+    for number in range(BATCHES):
+        ask(small.port, records, ANSWER_SECONDS)
+        ask(small.port, frame(FETCH, 4, fetch + struct.pack(">qi", number // 2, 1_000_000)), ANSWER_SECONDS)
+
+    assert_peak_fits(small)
+
+
+@pytest.mark.yeoul_only
+def test_256_mb_4100_connections_that_announce_30_mb_each(small):
+    announce_large_requests(small, 30_000_000)
+
+    assert_peak_fits(small)
+
+
+@pytest.mark.yeoul_only
+def test_256_mb_12_regular_expressions_of_32_kb(small):
     """The parser would need 100 MB for each of these patterns."""
-    connections = [Connection(broker.port) for _ in range(12)]
+    connections = [Connection(small.port) for _ in range(12)]
     for connection in connections:
         connection.send("ListTransactions", 2, {"transactional_id_pattern": r"\w" * 16_000})
     for connection in connections:
         with closing(connection):
             connection.receive_frame()
-    check_alive(broker)
+
+    check_alive(small)
+    assert_peak_fits(small)
 
 
-def wide_windows(broker):
+@pytest.mark.nightly
+@pytest.mark.yeoul_only
+def test_256_mb_40_connections_that_send_wide_zstd_windows(small):
     """Each batch has 600 bytes, and fills a zstd window until it exceeds the limit of 16 MiB."""
     value_bytes = 1 << 29
     head = varint(2 * value_bytes) + bytes(3) + varint(-1) + varint(value_bytes)
@@ -265,137 +337,36 @@ def wide_windows(broker):
         window_of_128_mib + (len(head) << 3).to_bytes(3, "little") + head + run_of_128_kib * 130, attributes=4
     )
     topic = {"name": TOPIC, "partition_data": [{"index": 0, "records": records}] * 10}
-    connections = [Connection(broker.port, seconds=60) for _ in range(40)]
+    connections = [Connection(small.port, seconds=60) for _ in range(40)]
     for connection in connections:
         connection.send("Produce", 9, {"acks": -1, "timeout_ms": 60_000, "topic_data": [topic]})
+
     for connection in connections:
         with closing(connection):
             (answer,) = connection.receive()["responses"]
-            same([error_of(partition) for partition in answer["partition_responses"]], ["MESSAGE_TOO_LARGE"] * 10)
-    return within(broker)
+            assert [error_of(partition) for partition in answer["partition_responses"]] == ["MESSAGE_TOO_LARGE"] * 10
+
+    assert_peak_fits(small)
 
 
-def old_client(broker):
-    """The client id has a line break, a terminal's escape sequence, and almost the maximum length."""
-    client_id = b"meter\nforged\x1b[2J" + b"x" * 30_000
-    content = struct.pack(">hhih", FETCH, 3, 1, len(client_id)) + client_id
-    same(outcome(broker.port, struct.pack(">i", len(content)) + content), "closed")
-    (line,) = wait_until(
-        lambda: [line for line in broker.log.read_text().splitlines() if "forged" in line],
-        30,
-        "the log names the client",
-    )
-    check(
-        "'meter" in line and "kafka_version" in line and line.isprintable() and len(line) < 1_000,
-        f"the log has {line!r}",
-    )
-
-
-def create_topic(broker):
-    """Creates the topic with one partition."""
-    with socket.create_connection(("127.0.0.1", broker.port), timeout=ANSWER_SECONDS) as connection:
-        connection.sendall(frame(CREATE_TOPICS, 2, new_topic(TOPIC)))
-        (size,) = struct.unpack(">i", receive(connection, 4))
-        answer = receive(connection, size)
-    (error,) = struct.unpack_from(">h", answer, 4 + 4 + 4 + 2 + len(TOPIC))
-    check(error == 0, f"CreateTopics returned error {error}")
-
-
-def checks():
-    """Yields (title, action, further arguments of the action)."""
-    yield from ((title, run_case, data, expected) for title, data, expected in CASES)
-    yield "a record of 200 MB, compressed to 200 kB", run_case, produce(bomb()), "error 0"
-    yield "half a frame does not block other clients", slow_neighbour
-    yield "responses keep the order of the requests", pipelined
-    yield "5,000 transaction markers in a request", many_markers
-    yield "200 connections that announce 90 MB each", promises
-
-
-def crowds(suite, home):
-    """Many connections at once. Each group of cases has its own broker."""
-    for kind, steps in [
-        (
-            Crowded,
-            [
-                ("create the topic for many connections", create_topic),
-                ("4100 connections that announce 50 MB each", unfinished, resident, GROWTH_BYTES_MAX),
-                ("50 connections that read no responses", deaf, resident, GROWTH_BYTES_MAX),
-                ("4000 connections that send incomplete requests", half_open, resident, GROWTH_BYTES_MAX),
-            ],
-        ),
-        (Bounded, [("the limit of all connections", for_brokers)]),
-        (
-            OfAddresses,
-            [
-                ("create the topic for the limits", create_topic),
-                ("the limit of connections per address", of_addresses),
-                ("a queue of one request", of_requests),
-            ],
-        ),
-    ]:
-        with kind(home / kind.__name__) as broker:
-            for title, action, *arguments in steps:
-                if broker.kind == "yeoul" or title not in FLAWS_OF_KAFKA:
-                    suite.step(title, action, broker, *arguments)
-            suite.last_words_of(broker)
-
-
-def inherited_bomb(home):
+@pytest.mark.nightly
+@pytest.mark.yeoul_only
+def test_256_mb_a_search_meets_a_batch_that_a_larger_broker_has_accepted(tmp_path):
     """The broker accepts a batch, and then has too little memory to decompress it."""
-    with Small(home, 8192) as broker:
+    with Small(tmp_path, 8192) as broker:
         create_topic(broker)
         ask(broker.port, produce(bomb()), 120)
         broker.stop()
         broker.memory_mb = MEMORY_MB
         broker.start()
+
         with closing(Connection(broker.port, seconds=60)) as connection:
             found = connection.ask(
                 "ListOffsets", 7, {"replica_id": -1, "topics": [{"name": TOPIC, "partitions": [{"timestamp": 0}]}]}
             )
-        within(broker)
-        same(error_of(found["topics"][0]["partitions"][0]), "KAFKA_STORAGE_ERROR")
+
+        assert_peak_fits(broker)
+        assert error_of(found["topics"][0]["partitions"][0]) == "KAFKA_STORAGE_ERROR"
+
         wait_until(lambda: "1/8 of its memory" in broker.log.read_text(), 30, "the log names the cause")
         check_alive(broker)
-
-
-def small(suite, home):
-    """A machine with 256 MB of memory, under normal load and under attack."""
-    with Small(home) as broker:
-        suite.step("256 MB: create the topic", create_topic, broker)
-        suite.step("256 MB: write and read records", load, broker)
-        suite.step(
-            "256 MB: 4100 connections that announce 30 MB each",
-            unfinished,
-            broker,
-            resident,
-            GROWTH_BYTES_MAX,
-            30_000_000,
-        )
-        suite.step("256 MB: 12 regular expressions of 32 kB", long_patterns, broker)
-        suite.nightly_step("256 MB: 40 connections that send wide zstd windows", wide_windows, broker)
-        suite.step("256 MB: the broker's peak memory", within, broker)
-        suite.last_words_of(broker)
-
-
-def run(suite):
-    with tempfile.TemporaryDirectory(prefix="yeoul-hostile-") as home:
-        with Broker(Path(home) / "one") as broker:
-            if suite.step("create the topic", create_topic, broker):
-                if broker.kind == "yeoul":  # before the other cases reach the rate limit of the log
-                    suite.step("the log names a client with a too old version, and the remedy", old_client, broker)
-                for title, action, *arguments in checks():
-                    if broker.kind == "yeoul" or title not in FLAWS_OF_KAFKA:
-                        suite.step(title, action, broker, *arguments)
-            suite.step("the broker stops cleanly", broker.stop)
-            suite.last_words_of(broker)
-        crowds(suite, Path(home))
-        # These cases depend on Yeoul's signals and log. A JVM handles signals differently.
-        for title, action in OUTPUTS if default_kind() == "yeoul" else []:
-            suite.step(title, action, Path(home) / title.replace(" ", "-"))
-        if default_kind() == "yeoul":
-            small(suite, Path(home) / "small")
-            suite.nightly_step(
-                "256 MB: a search meets a batch that a larger broker has accepted",
-                inherited_bomb,
-                Path(home) / "shrunk",
-            )

@@ -4,12 +4,15 @@ import contextlib
 import itertools
 import socket
 import struct
-import tempfile
 
-from tests.harness.checks import check, wait_until
+import pytest
+
+from tests.harness.checks import wait_until
 from tests.harness.wire import whole_request
 from tests.stress.hostile.attackers import FOR_DAYS, MB, Holder, ballast, joining, waiting_fetch
 from tests.stress.hostile.small import Shared
+
+pytestmark = pytest.mark.yeoul_only
 
 USER = "holder"
 SECONDS_MAX = 15
@@ -67,7 +70,18 @@ def unread(_, client):
     client.socket.recv(1, socket.MSG_PEEK)
 
 
-def frees(broker, wait):
+@pytest.fixture
+def broker(tmp_path):
+    with Shared(tmp_path, 256, [USER]) as broker:
+        yield broker
+
+
+@pytest.mark.parametrize(
+    "wait",
+    [fetch, join, share_fetch, unread],
+    ids=["its waiting Fetch", "its waiting JoinGroup", "its waiting ShareFetch", "its unread response"],
+)
+def test_a_closed_connection_frees(broker, wait):
     """The client leaves with FIN or with RST, and with or without further requests behind the waiting one."""
     for behind, resets in itertools.product((b"", ballast(10) * 3, ballast(20_000) * 2), (False, True)):
         with broker.client(USER) as client:
@@ -77,7 +91,7 @@ def frees(broker, wait):
         is_free(broker)
 
 
-def is_named(broker):
+def test_the_log_names_the_client_that_exhausts_the_budget(broker):
     """The frames are incomplete, so the broker must read them, whatever it does with frames behind a waiting request."""
     begin = len(broker.log.read_text())
     with contextlib.closing(Holder(broker, USER, 8, itertools.repeat(ballast(10 * MB)[:-1]))) as holder:
@@ -90,24 +104,8 @@ def is_named(broker):
             )
 
         wait_until(is_logged, SECONDS_MAX, "a warning names the setting and the user", pause=0.1)
-    check(
-        broker.metric(f'yeoul_budget_holder{{budget="request_bytes",principal="User:{USER}"') > 0,
-        "the metric shows no bytes of the holder",
+
+    assert broker.metric(f'yeoul_budget_holder{{budget="request_bytes",principal="User:{USER}"') > 0, (
+        "the metric shows no bytes of the holder"
     )
     is_free(broker)
-
-
-def run(suite):
-    steps = [
-        (f"a closed connection frees {title}", frees, wait)
-        for title, wait in (
-            ("its waiting Fetch", fetch),
-            ("its waiting JoinGroup", join),
-            ("its waiting ShareFetch", share_fetch),
-            ("its unread response", unread),
-        )
-    ]
-    for title, action, *arguments in [*steps, ("the log names the client that exhausts the budget", is_named)]:
-        with tempfile.TemporaryDirectory(prefix="yeoul-holders-") as home, Shared(home, 256, [USER]) as broker:
-            if not suite.step(title, action, broker, *arguments):
-                suite.last_words_of(broker)

@@ -6,8 +6,13 @@ import socket
 import struct
 import subprocess
 
+import pytest
+
 from tests.harness.broker import Broker, frame, lists_a_broker, receive
-from tests.harness.checks import check, wait_until
+from tests.harness.checks import wait_until
+
+# The tests depend on Yeoul's signals and log. A JVM handles signals differently.
+pytestmark = [pytest.mark.area("frames"), pytest.mark.yeoul_only]
 
 ANSWER_SECONDS = 20
 # At level `trace` each request logs a line of about 75 bytes. Together they exceed the pipe's buffer and the log's queue.
@@ -52,21 +57,21 @@ def serves_and_stops(home, output, options=(), while_serving=lambda broker: None
         broker.stop()
 
 
-def full(home):
+def test_a_log_on_a_full_disk(tmp_path):
     """The disk that holds the log is full."""
     with open("/dev/full", "wb") as output:
-        serves_and_stops(home, output)
+        serves_and_stops(tmp_path, output)
 
 
-def closed(home):
+def test_a_log_whose_reader_has_exited(tmp_path):
     """The program that read the log has exited."""
     reading, writing = os.pipe()
     os.close(reading)
     with open(writing, "wb") as output:
-        serves_and_stops(home, output)
+        serves_and_stops(tmp_path, output)
 
 
-def never_read(home):
+def test_a_log_without_a_reader(tmp_path):
     """The program that should read the log does not read. When it reads again, the log states how many lines are missing."""
     reading, writing = os.pipe()
 
@@ -85,37 +90,41 @@ def never_read(home):
         os.set_blocking(reading, True)
 
     with open(writing, "wb") as output, open(reading, "rb"):
-        serves_and_stops(home / "read", output, TRACE, read_on)
+        serves_and_stops(tmp_path / "read", output, TRACE, read_on)
     reading, writing = os.pipe()
     with open(writing, "wb") as output, open(reading, "rb"):
-        serves_and_stops(home / "unread", output, TRACE)
+        serves_and_stops(tmp_path / "unread", output, TRACE)
 
 
-def signals(home):
+@pytest.fixture
+def restored_sighup():
+    """Lets a test change the handler of SIGHUP, which a new broker inherits."""
+    before = signal.getsignal(signal.SIGHUP)
+    yield
+    signal.signal(signal.SIGHUP, before)
+
+
+@pytest.mark.usefixtures("restored_sighup")
+def test_signals(tmp_path):
     """SIGHUP of a closed terminal stops the broker cleanly. Signals without a meaning for the broker have no effect."""
     signal.signal(signal.SIGHUP, signal.SIG_IGN)
-    with Broker(home / "nohup") as broker:
+    with Broker(tmp_path / "nohup") as broker:
         broker.process.send_signal(signal.SIGHUP)
-        check(lists_a_broker(broker.port), "the broker does not respond after SIGHUP under nohup")
+        assert lists_a_broker(broker.port), "the broker does not respond after SIGHUP under nohup"
         broker.stop()
+
     signal.signal(signal.SIGHUP, signal.SIG_DFL)
-    with Broker(home / "signals") as broker:
+    with Broker(tmp_path / "signals") as broker:
         for number in (signal.SIGUSR1, signal.SIGUSR2, signal.SIGQUIT, signal.SIGPIPE, signal.SIGALRM, signal.SIGXFSZ):
             broker.process.send_signal(number)
-            check(lists_a_broker(broker.port), f"the broker does not respond after signal {number}")
+            assert lists_a_broker(broker.port), f"the broker does not respond after signal {number}"
         broker.process.send_signal(signal.SIGHUP)
         code = broker.ended("SIGHUP")
-        check(code == 0 and "stopping" in broker.last_words(), f"the broker exited with {code}: {broker.last_words()}")
+        assert code == 0, f"the broker exited with {code}: {broker.last_words()}"
+        assert "stopping" in broker.last_words(), f"the broker exited with {code}: {broker.last_words()}"
+
         broker.start()
         broker.process.send_signal(signal.SIGINT)
         broker.process.send_signal(signal.SIGINT)
         code = broker.ended("SIGINT, twice")
-        check(code == 0, f"the broker exited with {code}: {broker.last_words()}")
-
-
-CASES = [
-    ("signals", signals),
-    ("a log on a full disk", full),
-    ("a log whose reader has exited", closed),
-    ("a log without a reader", never_read),
-]
+        assert code == 0, f"the broker exited with {code}: {broker.last_words()}"

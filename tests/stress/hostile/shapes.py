@@ -4,23 +4,24 @@ The broker may close the connection instead. So each array grows until that happ
 """
 
 import functools
-import itertools
 import os
 import re
 import struct
 import subprocess
-import tempfile
 from dataclasses import dataclass
 from pathlib import Path
 
+import pytest
+
 from tests.harness.batch import batch, record, uvarint
-from tests.harness.checks import check
 from tests.harness.codec import Encoder, length, request_header
+from tests.harness.scale import NIGHTLY
 from tests.harness.schema import apis, broker_apis, request
-from tests.harness.suite import NIGHTLY
+from tests.harness.security.acls import Client
 from tests.harness.wire import KEYS, framed
-from tests.operations.security.guarded import Client
 from tests.stress.hostile.small import Shared
+
+pytestmark = pytest.mark.yeoul_only
 
 MIB = 1 << 20
 MEMORY_MB = 64
@@ -347,26 +348,33 @@ def first_array():
     return int(commit or "0", 16) % STRIDE
 
 
-def bounded(home, kind, user, first):
-    broker = Shared(home, MEMORY_MB, [TOPIC])
+@pytest.mark.parametrize(
+    ("kind", "user"),
+    [
+        pytest.param(
+            kind,
+            user,
+            id=f"{kind.title}, as {user}",
+            marks=[] if (kind, user) == (Repeated, "admin") else [pytest.mark.nightly],
+        )
+        for kind in (Shape, Repeated, Distinct, BelowLongTexts)
+        for user in ("nobody", "admin")
+    ],
+)
+def test_the_memory_for_each_array_is_bounded(tmp_path, kind, user):
+    first = first_array()
+    if not NIGHTLY:
+        print(f"-- to repeat this selection of arrays: FIRST_ARRAY={first} tests/run hostile --only=shapes")
+    broker = Shared(tmp_path, MEMORY_MB, [TOPIC])
     broker.environment = ALLOCATOR
+
     with broker:
         fill(broker)
         sent = served(broker, user)[first::STRIDE]
+        print(f"{len(sent)} arrays")
+
         found = [text for array in sent if (text := excess(broker, user, kind(array, broker.topic_ids[TOPIC])))]
-        check(not found, f"{len(found)} of {len(sent)} arrays need too much memory:\n" + "\n".join(found))
+
+        assert not found, f"{len(found)} of {len(sent)} arrays need too much memory:\n" + "\n".join(found)
         with broker.client("admin") as admin:
             admin.succeed("OffsetFetch", 8, {"groups": [{"group_id": GROUP}]})
-    return f"{len(sent)} arrays"
-
-
-def run(suite):
-    first = first_array()
-    if not NIGHTLY:
-        print(f"-- to repeat this selection of arrays: FIRST_ARRAY={first} tests/run hostile --only=shapes", flush=True)
-    passes = itertools.product((Shape, Repeated, Distinct, BelowLongTexts), ("nobody", "admin"))
-    for kind, user in passes if suite.nightly("the memory for all arrays, in all shapes") else [(Repeated, "admin")]:
-        with tempfile.TemporaryDirectory(prefix="yeoul-shapes-") as home:
-            suite.step(
-                f"the memory for each array is bounded: {kind.title}, as {user}", bounded, home, kind, user, first
-            )

@@ -1,57 +1,16 @@
-"""Brokers on a machine with little memory. The test mounts a file over /proc/meminfo to simulate it, and therefore needs root."""
+"""A broker with little memory that several users share, and the check of its peak memory."""
 
 import base64
 import re
-import struct
-import subprocess
 import urllib.request
 from pathlib import Path
 
-from tests.harness.batch import batch, produce_body, record
-from tests.harness.broker import Broker, ask, frame
-from tests.harness.checks import check
 from tests.harness.ports import reserve_port
-from tests.operations.security.guarded import PREFIXED, Client, acl, add_logins
-from tests.operations.security.secured import jaas
-from tests.stress.hostile.connections import BACKLOG
+from tests.harness.security.acls import PREFIXED, Client, acl, add_logins
+from tests.harness.security.settings import jaas
+from tests.harness.small_machines import Small
 
-MEMORY_MB = 256
-PRODUCE, FETCH = 0, 1
 ANSWER_SECONDS = 20
-BATCHES = 300
-
-
-class Small(Broker):
-    """A broker in its own mount namespace, so that no other process sees the file."""
-
-    def __init__(self, home, memory_mb=MEMORY_MB, properties=None):
-        super().__init__(home, properties={**BACKLOG, **(properties or {})})
-        self.memory_mb = memory_mb
-        self.environment = []
-
-    def spawn(self):
-        """Starts the broker behind the mount."""
-        meminfo = self.home / "meminfo"
-        meminfo.write_text(f"MemTotal: {self.memory_mb * 1024} kB\n")
-        mount = 'mount --bind "$0" /proc/meminfo && exec "$@"'
-        with open(self.log, "ab") as log:
-            self.process = subprocess.Popen(
-                [
-                    "env",
-                    *self.environment,
-                    "unshare",
-                    "--mount",
-                    "sh",
-                    "-c",
-                    mount,
-                    meminfo,
-                    *self.commands()[1],
-                    self.write_properties(),
-                ],
-                stdin=subprocess.DEVNULL,
-                stdout=log,
-                stderr=log,
-            )
 
 
 class Shared(Small):
@@ -119,7 +78,7 @@ class Shared(Small):
             urllib.request.Request(f"http://127.0.0.1:{self.http_port}/metrics", headers=login), timeout=ANSWER_SECONDS
         ) as page:
             values = [float(line.split()[-1]) for line in page.read().decode().splitlines() if line.startswith(series)]
-        check(values, f"there is no metric {series}")
+        assert values, f"there is no metric {series}"
         return sum(values)
 
 
@@ -128,17 +87,9 @@ def peak(pid):
     return int(re.search(r"VmHWM:\s+(\d+)", Path(f"/proc/{pid}/status").read_text())[1]) / 1000
 
 
-def load(broker):
-    """Writes and reads more data than the machine has memory."""
-    records = frame(PRODUCE, 7, produce_body("hostile", batch(record(bytes(900_000)))))
-    for number in range(BATCHES):
-        ask(broker.port, records, ANSWER_SECONDS)
-        fetch = struct.pack(">iiiibi", -1, 0, 1, 1_000_000, 0, 1) + struct.pack(">h7sii", 7, b"hostile", 1, 0)
-        ask(broker.port, frame(FETCH, 4, fetch + struct.pack(">qi", number // 2, 1_000_000)), ANSWER_SECONDS)
-    return within(broker)
+def assert_peak_fits(broker):
+    """Since its start, the broker must have needed less memory than the machine has."""
+    peak_mb = peak(broker.pid())
+    print(f"the broker's peak memory is {peak_mb:.0f} MB")
 
-
-def within(broker):
-    """Checks that the broker's peak memory is below the machine's memory."""
-    check(peak(broker.pid()) < broker.memory_mb, f"the broker's peak memory is {peak(broker.pid()):.0f} MB")
-    return f"a peak of {peak(broker.pid()):.0f} MB"
+    assert peak_mb < broker.memory_mb

@@ -5,13 +5,15 @@ Each script is a valid conversation with a coordinator. The check repeats it for
 
 import contextlib
 import itertools
-import tempfile
 
-from tests.harness.checks import check
+import pytest
+
+from tests.harness.security.acls import errors_in
 from tests.harness.streams_messages import joining, subtopology
 from tests.harness.wire import Closed
-from tests.operations.security.guarded import errors_in
 from tests.stress.hostile.small import Shared
+
+pytestmark = pytest.mark.yeoul_only
 
 # Each invalid byte becomes three bytes, so this exceeds the 32,767 bytes of a string.
 INVALID = b"\xff" * 11_000
@@ -155,55 +157,61 @@ def play(broker, script, place=None, hostile=None):
     return list(places), errors
 
 
-def is_unharmed(broker, other):
+def assert_unharmed(broker, other, described):
     """Another user's requests succeed at the first attempt. The lists contain all names that the coordinators have accepted."""
     other.succeed("OffsetCommit", 8, {"group_id": OTHER, "topics": [{"name": OTHER, "partitions": [{}]}]})
     other.succeed("InitProducerId", 4, {"transactional_id": OTHER, "transaction_timeout_ms": TIMEOUT_MS})
+
     with broker.client("admin") as admin:
         newest = [
             group["group_id"]
             for group in admin.succeed("ListGroups", 0, {})["groups"]
-            if group["group_id"] not in broker.described
+            if group["group_id"] not in described
         ]
-        broker.described.update(newest)
+        described.update(newest)
+
         for api, version, name in (
             ("DescribeGroups", 0, "groups"),
             *((f"{kind}GroupDescribe", 1, "group_ids") for kind in ("Consumer", "Share", "Streams")),
         ):
             admin.ask(api, version, {name: newest})
+
         admin.succeed("ListTransactions", 0, {})
-    check("cannot encode" not in broker.log.read_text(errors="replace"), "a coordinator could not encode its records")
 
-
-def fails_alone(broker, script):
-    places, errors = play(broker, script)
-    check(not errors, f"the script fails with valid texts: {errors}")
-    hostile = {
-        "invalid bytes": lambda name: name + INVALID,
-        "32,767 valid bytes": lambda name: name.ljust(STRING_BYTES_MAX, b"x"),
-    }
-    with broker.client(OTHER) as other:
-        for place, (kind, change) in itertools.product(places, hostile.items()):
-            play(broker, script, place, change)
-            with blaming(f"after {kind} as `{place}`"):
-                is_unharmed(broker, other)
-    broker.stop()
-    broker.start().await_coordinators()
-    return f"{len(places)} texts"
+    assert "cannot encode" not in broker.log.read_text(errors="replace"), "a coordinator could not encode its records"
 
 
 @contextlib.contextmanager
 def blaming(cause):
+    """Adds the cause to any exception of the block."""
     try:
         yield
     except Exception as error:
-        check(False, f"{cause}: {error!r}")
+        error.add_note(cause)
+        raise
 
 
-def run(suite):
-    for script in SCRIPTS:
-        with tempfile.TemporaryDirectory(prefix="yeoul-texts-") as home, Shared(home, 512, [USER, OTHER]) as broker:
-            broker.described = set()
-            suite.step(
-                f"a text that is too long fails only its request: {script.__name__}", fails_alone, broker, script
-            )
+@pytest.fixture
+def broker(tmp_path):
+    with Shared(tmp_path, 512, [USER, OTHER]) as broker:
+        yield broker
+
+
+@pytest.mark.parametrize("script", SCRIPTS)
+def test_a_text_that_is_too_long_fails_only_its_request(broker, script):
+    places, errors = play(broker, script)
+    assert not errors, f"the script fails with valid texts: {errors}"
+    hostile = {
+        "invalid bytes": lambda name: name + INVALID,
+        "32,767 valid bytes": lambda name: name.ljust(STRING_BYTES_MAX, b"x"),
+    }
+    described = set()
+    with broker.client(OTHER) as other:
+        for place, (kind, change) in itertools.product(places, hostile.items()):
+            play(broker, script, place, change)
+            with blaming(f"after {kind} as `{place}`"):
+                assert_unharmed(broker, other, described)
+    print(f"{len(places)} texts")
+
+    broker.stop()
+    broker.start().await_coordinators()

@@ -2,7 +2,7 @@
 
 from array import array
 
-from tests.harness.checks import Failure, check
+from tests.harness.checks import Failure
 
 NUMBER_BITS = 40
 NOTHING = -1
@@ -56,9 +56,8 @@ class Ledger:
                 there = handled[offset] if offset < len(handled) else NOTHING
                 if code == NOTHING or code == there:
                     continue
-                check(
-                    there == NOTHING,
-                    f"{place} at offset {offset}: {self.name(code)} was acknowledged, found {self.name(there)}",
+                assert there == NOTHING, (
+                    f"{place} at offset {offset}: {self.name(code)} was acknowledged, found {self.name(there)}"
                 )
                 found.append((place, offset, code))
         return found
@@ -71,9 +70,8 @@ class Ledger:
                 if code == NOTHING:
                     continue
                 writer = code >> NUMBER_BITS
-                check(
-                    last.get(writer, NOTHING) < code,
-                    f"{place} at offset {offset}: {self.name(code)} is repeated or out of order",
+                assert last.get(writer, NOTHING) < code, (
+                    f"{place} at offset {offset}: {self.name(code)} is repeated or out of order"
                 )
                 last[writer] = code
 
@@ -82,10 +80,9 @@ class Ledger:
         acknowledged = self.acknowledged.get(place, array("q"))
         expected = start
         for offset, writer, number in rows:
-            check(offset == expected, f"{place}: found offset {offset}, expected {expected}")
+            assert offset == expected, f"{place}: found offset {offset}, expected {expected}"
             self.note(self.handled, place, offset, self.code(writer, number))
             expected += 1
-        check(
-            expected >= len(acknowledged),
-            f"{place} ends at {expected}, but offset {len(acknowledged) - 1} was acknowledged",
+        assert expected >= len(acknowledged), (
+            f"{place} ends at {expected}, but offset {len(acknowledged) - 1} was acknowledged"
         )

@@ -10,17 +10,16 @@ from pathlib import PurePath
 
 from pyarrow.fs import FileSelector
 
-from tests.data.schemas.registries import Registry
 from tests.harness.broker import yeoul_binary
-from tests.harness.checks import check
 from tests.harness.clusters import Node
+from tests.harness.faults import nemesis, transactional
 from tests.harness.isolation import read_committed
 from tests.harness.object_stores import Link
 from tests.harness.ports import reserve_ports
-from tests.operations.security.secured import PASSWORD, USER
-from tests.operations.security.secured_cluster import NODE_PASSWORD, SecuredCluster
-from tests.replication.faults import nemesis, transactional
-from tests.stress.soak.load import PARTITIONS
+from tests.harness.registries import Registry
+from tests.harness.security.clusters import NODE_PASSWORD, SecuredCluster
+from tests.harness.security.listeners import PASSWORD, USER
+from tests.harness.workloads.load import PARTITIONS
 
 INTRUDER = "intruder"
 MECHANISM = "SCRAM-SHA-512"
@@ -71,7 +70,7 @@ class FeatureCluster(SecuredCluster):
         for node in self.brokers:
             listeners = {
                 f"yeoul.{name}.listener": f"{node.host}:{port}"
-                for name, port in zip(["http", "registry"], reserve_ports(2))
+                for name, port in zip(["http", "registry"], reserve_ports(2), strict=True)
             }
             node.extra = (
                 BROKER_PROPERTIES | listeners | {f"rsm.config.{key}": value for key, value in store_settings.items()}
@@ -113,7 +112,7 @@ class FeatureCluster(SecuredCluster):
     def operate(self, line):
         """The output of a command that must succeed."""
         done = self.attempt(line)
-        check(done.returncode == 0, f"{line} exited with {done.returncode}: {done.stdout}{done.stderr}")
+        assert done.returncode == 0, f"{line} exited with {done.returncode}: {done.stdout}{done.stderr}"
         return done.stdout
 
     def report(self, line):
@@ -130,6 +129,7 @@ class Bucket:
         self.name = server.bucket
         self.files = server.files()
         self.link = Link(server, host)
+        self.read_once = functools.lru_cache(10_000)(lambda path, _version: self.read(path))
         self.settings = {"url": server.url, **server.options(self.link.address)}
 
     def paths(self):
@@ -139,10 +139,6 @@ class Bucket:
 
     def contents(self):
         return [(path, self.read_once(path, version)) for path, version in self.paths().items()]
-
-    @functools.lru_cache(10_000)
-    def read_once(self, path, _version):
-        return self.read(path)
 
     def read(self, path):
         """Empty if a broker has deleted the object since the listing."""
@@ -162,7 +158,7 @@ class Bucket:
         """The older manifests, and the segments and indexes that the newest manifest of their folder does not name."""
         paths = sorted(path for path in self.paths() if path.suffix in (".log", ".index", ".manifest"))
         manifests = {path.parent: path for path in paths if path.suffix == ".manifest"}.values()
-        check(manifests, "the bucket has no manifest")
+        assert manifests, "the bucket has no manifest"
         named = {
             it.with_name(name.decode())
             for it in manifests

@@ -8,9 +8,8 @@ import time
 
 from pyarrow import BufferReader, parquet
 
-from tests.harness.checks import check
 from tests.harness.erasures import decompressed_batches, files_below
-from tests.replication.faults.history import COMMITTED, UNKNOWN
+from tests.harness.faults.history import COMMITTED, UNKNOWN
 from tests.stress.soak.features.notes import Write
 from tests.stress.soak.features.routines import Unavailable, answered
 from tests.stress.soak.features.shop import CONFIGS, secret_of
@@ -69,7 +68,7 @@ class Eraser:
         is_incomplete = "is out of sync" in done.stderr
         is_repetition = topic in self.pending.values()
         is_complete = done.returncode == 0 or (is_repetition and done.returncode == NO_MATCH)
-        check(is_complete or is_incomplete, f"erase exited with {done.returncode}: {done.stdout}{done.stderr}")
+        assert is_complete or is_incomplete, f"erase exited with {done.returncode}: {done.stdout}{done.stderr}"
         self.pending |= {it["id"]: topic for it in json.loads(done.stdout)["erasures"]}
         if is_incomplete:
             raise Unavailable(done.stderr)
@@ -90,8 +89,7 @@ class Eraser:
     def check_erased(self):
         keys = self.shop.notes.erasures()
         found = self.copies_of(*keys)
-        check(
-            not any(found.values()),
-            f"all receipts are complete, but copies remain: {found}; the newest is for {secret_of(self.write.key)}",
+        assert not any(found.values()), (
+            f"all receipts are complete, but copies remain: {found}; the newest is for {secret_of(self.write.key)}"
         )
         return f"{len(keys)} customers"

@@ -9,14 +9,14 @@ import time
 from collections import Counter
 
 from tests.harness.bad_disks import flip_middle_byte, frozen
-from tests.harness.checks import check, same, wait_until
+from tests.harness.checks import wait_until
 from tests.harness.clusters import SECONDS_MAX
+from tests.harness.faults.nemesis import Nemesis
+from tests.harness.faults.witnessing import WitnessNemesis
 from tests.harness.isolation import check_none_hangs, open_transactions
-from tests.replication.faults.nemesis import Nemesis
-from tests.replication.faults.network import Network
-from tests.replication.faults.witnessing import WitnessNemesis
+from tests.harness.network import Network
+from tests.harness.workloads.load import SHORT
 from tests.stress.soak.features.logs import LEDGER
-from tests.stress.soak.load import SHORT
 
 SECONDS_PER_FAULT = 50
 CURL_TIMEOUT = 28
@@ -35,9 +35,8 @@ class ProbedNetwork(Network):
             "0.3",
             f"{target.host}:{port or target.port}",
         ]
-        check(
-            subprocess.run(probe, capture_output=True).returncode == CURL_TIMEOUT,
-            f"node {source.id} still reaches node {target.id}",
+        assert subprocess.run(probe, capture_output=True).returncode == CURL_TIMEOUT, (
+            f"node {source.id} still reaches node {target.id}"
         )
 
 
@@ -134,15 +133,9 @@ class FeatureNemesis(Nemesis):
         path = self.cluster.until(lambda: sorted(victim.data.glob(f"{SHORT}-0/*.log"))[:-1], "a segment closes")[-1]
         content = path.read_bytes()
         flip_middle_byte(path)
-        same(
-            {
-                it["state"]
-                for it in self.cluster.report(f"scrub --topic {SHORT}")["damaged"]
-                if it["broker"] == victim.id
-            },
-            {"repaired"},
-        )
-        check(path.read_bytes() == content, f"the repair has not restored {path}")
+        damaged = self.cluster.report(f"scrub --topic {SHORT}")["damaged"]
+        assert {it["state"] for it in damaged if it["broker"] == victim.id} == {"repaired"}
+        assert path.read_bytes() == content, f"the repair has not restored {path}"
 
     def hang_bucket(self, victim, second, *_):
         """The bucket completes its writes late, after a change of leaders."""

@@ -8,7 +8,6 @@ import uuid
 from collections import Counter, defaultdict
 from pathlib import Path
 
-from tests.harness.checks import check
 from tests.harness.erasures import files_below
 
 UNITS = ["megabytes", "descriptors", "objects"]
@@ -97,11 +96,11 @@ class Levels:
 
     def check(self, unit):
         levels = self.samples[unit]
-        check(levels, f"the run has no samples of the {unit}")
+        assert levels, f"the run has no samples of the {unit}"
         parts = [f"{describe(name, values)} may rise by {self.rise_max(unit, name)}" for name, values in levels.items()]
         said = f"{unit} in each quarter: {', '.join(parts)}"
         if unit == "descriptors":
             said += f"; files by topic, of which {SCHEMA_SEGMENTS} has no limit: {self.describe_files()}"
         rising = [name for name in levels if self.rises(unit, name)]
-        check(not rising, f"a level rises: {rising}; {said}")
+        assert not rising, f"a level rises: {rising}; {said}"
         return said

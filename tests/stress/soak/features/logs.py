@@ -5,14 +5,13 @@ from pathlib import Path
 
 from confluent_kafka import Consumer, TopicPartition
 
-from tests.harness.checks import check, same
 from tests.harness.clusters import SECONDS_MAX
-from tests.replication.cluster.topics import NOT_LEADER_YET, TIMEOUT_MS, expect, retried
-from tests.replication.faults.history import Polled, events
-from tests.replication.faults.transactional import TransactionalWorkload
-from tests.replication.faults.workload import Workload
+from tests.harness.faults.history import Polled, events
+from tests.harness.faults.transactional import TransactionalWorkload
+from tests.harness.faults.workload import Workload
+from tests.harness.topics import NOT_LEADER_YET, TIMEOUT_MS, expect, retried
+from tests.harness.workloads.load import GROUP, KEPT, PARTITIONS, SHORT, TOPICS, value_of
 from tests.stress.soak.features.cluster import TIERED
-from tests.stress.soak.load import GROUP, KEPT, PARTITIONS, SHORT, TOPICS, value_of
 
 LEDGER = "soak-ledger"
 SHORT_RECORDS = 40
@@ -45,9 +44,10 @@ def check_log(cluster, topic, history, encode, starts=(0,) * PARTITIONS):
             if it.partition == f"{topic}-{index}" and it.offset >= start
         }
         found = [(it.offset(), it.value()) for it in messages if it.partition() == index]
-        check(
-            found == sorted(noted),
-            f"{topic}-{index} differs from the notes at the offsets {sorted(at for at, _ in noted ^ set(found))}",
+        # pytest would need very long to print the difference of such lists.
+        matches_notes = found == sorted(noted)
+        assert matches_notes, (
+            f"{topic}-{index} differs from the notes at the offsets {sorted(at for at, _ in noted ^ set(found))}"
         )
     return len(messages)
 
@@ -82,7 +82,7 @@ class Idempotent(Workload):
             Consumer(cluster.librdkafka() | {"bootstrap.servers": cluster.bootstrap, "group.id": GROUP})
         ) as consumer:
             for place in consumer.committed(places, SECONDS_MAX):
-                same(place.offset, self.ends[GROUP, f"{place.topic}-{place.partition}"])
+                assert place.offset == self.ends[GROUP, f"{place.topic}-{place.partition}"]
 
 
 class Transactional(TransactionalWorkload):

@@ -3,8 +3,7 @@
 import math
 from dataclasses import dataclass
 
-from tests.harness.checks import check
-from tests.replication.faults.history import ABORTED, COMMITTED
+from tests.harness.faults.history import ABORTED, COMMITTED
 
 
 @dataclass
@@ -49,8 +48,8 @@ class Notes:
 
     def check_balance(self, source, key, balance, time):
         possible = self.balances(key, time)
-        check(
-            balance in possible, f"{source} has the balance {balance} for {key}, but the notes permit only {possible}"
+        assert balance in possible, (
+            f"{source} has the balance {balance} for {key}, but the notes permit only {possible}"
         )
 
     def check_balances(self, source, balances, time):
@@ -67,7 +66,7 @@ class Notes:
         }
         for key, number, place in rows:
             write = unread.pop((key, number), None)
-            check(write, f"{source} has an aborted, erased or repeated order at {place}: {number} of {key}")
-            check(write.place in (None, place), f"{source} has {write} at {place}")
+            assert write, f"{source} has an aborted, erased or repeated order at {place}: {number} of {key}"
+            assert write.place in (None, place), f"{source} has {write} at {place}"
         lost = [it for it in unread.values() if it.acknowledged_at <= time and it.key not in erasures]
-        check(not lost, f"{source} lacks {len(lost)} orders: {lost[:3]}")
+        assert not lost, f"{source} lacks {len(lost)} orders: {lost[:3]}"

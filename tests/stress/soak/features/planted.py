@@ -4,22 +4,24 @@ import contextlib
 import struct
 import time
 
-from tests.harness.checks import Failure, check, same, wait_until
+from tests.harness.checks import wait_until
 from tests.harness.clusters import SECONDS_MAX
-from tests.replication.faults.history import ABORTED, Transaction, events
+from tests.harness.faults.history import ABORTED, Transaction, events
+from tests.harness.workloads.load import KEPT
 from tests.stress.soak.features.cluster import INTRUDER
 from tests.stress.soak.features.logs import LEDGER, delete_records
 from tests.stress.soak.features.routines import answered
 from tests.stress.soak.features.shop import BALANCES, CONFIGS, ORDERS
-from tests.stress.soak.load import KEPT
 
 
 def must_fail(text, action, *arguments):
     def fails():
         try:
             answered(action, *arguments)
-        except Failure as failure:
-            check(text in str(failure), f"{action.__name__} failed for another reason: {failure}")
+        except AssertionError as failure:
+            # Below the message, pytest adds the compared values, which could contain the text by chance.
+            message = str(failure).partition("\nassert ")[0]
+            assert text in message, f"{action.__name__} failed for another reason: {failure}"
             return True
         return False
 
@@ -29,7 +31,7 @@ def must_fail(text, action, *arguments):
 def write(workload, topic, value, key=None):
     producer = workload.shop.new_producer()
     producer.produce(topic, value, key)
-    same(producer.flush(SECONDS_MAX), 0)
+    assert producer.flush(SECONDS_MAX) == 0
 
 
 def leaks(workload):
@@ -44,7 +46,7 @@ def leaks(workload):
             levels.sample()
     for unit in levels.samples:
         must_fail("a level rises", levels.check, unit)
-    check(len(workload.bucket.garbage()) >= 300, "the objects do not count as garbage")
+    assert len(workload.bucket.garbage()) >= 300, "the objects do not count as garbage"
 
 
 def lost_object(workload):
@@ -113,7 +115,7 @@ def lost_schema(workload):
 def wrong_permission(workload):
     """the intruder gains a permission"""
     workload.cluster.operate(f"acls --add --allow-principal User:{INTRUDER} --operation Read --topic {ORDERS}")
-    must_fail("expected 'TOPIC_AUTHORIZATION_FAILED'", workload.shop.check_permissions, workload.cluster)
+    must_fail("the intruder may read", workload.shop.check_permissions, workload.cluster)
 
 
 DAMAGES = [

@@ -7,8 +7,8 @@ from http.client import HTTPException
 
 from pyiceberg.exceptions import ServiceUnavailableError
 
+from tests.harness.faults.workload import PROGRESS_SECONDS_MAX
 from tests.harness.wire import Closed
-from tests.replication.faults.workload import PROGRESS_SECONDS_MAX
 
 
 class Unavailable(Exception):

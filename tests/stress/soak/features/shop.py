@@ -10,13 +10,12 @@ from collections import Counter
 import fastavro
 from confluent_kafka import KafkaException, Producer
 
-from tests.data.schemas.registries import avro, record
 from tests.harness.batch import batch
 from tests.harness.batch import record as raw_record
-from tests.harness.checks import check, same
 from tests.harness.clusters import error_of
-from tests.operations.security.secured import USER
-from tests.replication.faults.history import COMMITTED, UNKNOWN
+from tests.harness.faults.history import COMMITTED, UNKNOWN
+from tests.harness.registries import avro, record
+from tests.harness.security.listeners import USER
 from tests.stress.soak.features.cluster import INTRUDER, TIERED
 from tests.stress.soak.features.notes import Notes, Write
 from tests.stress.soak.features.routines import Unavailable
@@ -51,12 +50,12 @@ def call(client, path, body=None, expected=200):
     status, response = client.call_once("POST" if body else "GET", path, body)
     if status >= 500:
         raise Unavailable(response)
-    check(status == expected, f"{client.url}{path} answered {status}: {response}")
+    assert status == expected, f"{client.url}{path} answered {status}: {response}"
     return response
 
 
 def number_in(key, fields):
-    same(fields["secret"], secret_of(key))
+    assert fields["secret"] == secret_of(key)
     return fields["number"]
 
 
@@ -81,14 +80,15 @@ class Shop:
             call(registry, f"/subjects/{topic}-value/versions", {"schema": json.dumps(schema)})["id"]
             for topic in CONFIGS
         }
-        check(schema_id not in self.schemas, f"two schemas have the id {schema_id}")
+        assert schema_id not in self.schemas, f"two schemas have the id {schema_id}"
         self.schemas = self.schemas | {schema_id: schema}
         self.counts["schemas"] += 1
 
     def check_schemas(self, cluster):
         for node in cluster.brokers:
             for schema_id, schema in self.schemas.items():
-                same(json.loads(call(cluster.https(node, "registry"), f"/schemas/ids/{schema_id}")["schema"]), schema)
+                registered = json.loads(call(cluster.https(node, "registry"), f"/schemas/ids/{schema_id}")["schema"])
+                assert registered == schema
 
     def encode(self, key, number):
         return (
@@ -160,7 +160,7 @@ class Shop:
         self.notes.check_balances("the topic", dict(rows), time.monotonic())
         erased = self.notes.erasures()
         removed = {(it.key, it.balance) for it in self.notes.commits() if it.key not in erased} - set(rows)
-        check(removed, "compaction has removed no record")
+        assert removed, "compaction has removed no record"
         return f"{len(rows):,} records left, {len(removed):,} compacted"
 
     def look_up(self, node, key=None):
@@ -191,7 +191,7 @@ class Shop:
             self.notes.check_orders("the table", rows, time)
         else:
             balances = {key: number for key, number, _ in rows}
-            check(len(balances) == len(rows), f"the table repeats a key: {sorted(rows)}")
+            assert len(balances) == len(rows), f"the table repeats a key: {sorted(rows)}"
             self.notes.check_balances("the table", balances, time)
         self.counts["complete tables"] += 1
         return f"{len(rows):,} rows"
@@ -204,21 +204,20 @@ class Shop:
             "topic_data": [{"name": ORDERS, "partition_data": [{"records": batch(raw_record(b"text"))}]}],
         }
         with node.cluster.session(node, INTRUDER) as connection:
-            fetched = connection.ask("Fetch", 12, {"topics": [{"topic": ORDERS, "partitions": [{}]}]})["responses"][0][
-                "partitions"
-            ][0]
-            same(error_of(fetched), "TOPIC_AUTHORIZATION_FAILED")
-            same(
-                error_of(connection.ask("Produce", 11, produce)["responses"][0]["partition_responses"][0]),
-                "TOPIC_AUTHORIZATION_FAILED",
-            )
+            fetched = connection.ask("Fetch", 12, {"topics": [{"topic": ORDERS, "partitions": [{}]}]})
+            error = error_of(fetched["responses"][0]["partitions"][0])
+            assert error == "TOPIC_AUTHORIZATION_FAILED", "the intruder may read"
+
+            produced = connection.ask("Produce", 11, produce)
+            error = error_of(produced["responses"][0]["partition_responses"][0])
+            assert error == "TOPIC_AUTHORIZATION_FAILED", "the intruder may write"
         call(
             node.cluster.https(node, "http", INTRUDER), f"/api/v1/topics/{BALANCES}/value?key={key_of(0)}", expected=403
         )
         self.counts["denied intrusions"] += 1
         with node.cluster.session(node, USER) as connection:
             error = error_of(connection.ask("Produce", 11, produce)["responses"][0]["partition_responses"][0])
-        check(error != "NONE", f"node {node.id} accepted a record without a schema")
+        assert error != "NONE", f"node {node.id} accepted a record without a schema"
         self.counts["refused records"] += error == "INVALID_RECORD"
 
     def check_permissions(self, cluster):

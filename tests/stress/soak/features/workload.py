@@ -3,17 +3,16 @@
 import json
 import time
 
-from tests.data.lake.lakes import Lake
-from tests.harness.checks import check, same
 from tests.harness.clusters import COMBINED
-from tests.operations.security.secured import USER
+from tests.harness.lakes import Lake
+from tests.harness.security.listeners import USER
+from tests.harness.workloads.load import KEPT, PARTITIONS, SHORT
 from tests.stress.soak.features.cluster import FeatureCluster
 from tests.stress.soak.features.eraser import Eraser
 from tests.stress.soak.features.levels import LAKE_ALLOCATOR, Levels
 from tests.stress.soak.features.logs import LEDGER, Idempotent, Transactional
 from tests.stress.soak.features.routines import Routines, Unavailable, answered
 from tests.stress.soak.features.shop import CONFIGS, ORDERS, Shop
-from tests.stress.soak.load import KEPT, PARTITIONS, SHORT
 
 TIERED_TOPICS = [KEPT, LEDGER, ORDERS]
 EVIDENCE = [
@@ -114,7 +113,7 @@ class FeatureWorkload:
 
     def check_evidence(self):
         missing = [name for name in EVIDENCE if not self.shop.counts[name]]
-        check(not missing, f"the run had no {missing}")
+        assert not missing, f"the run had no {missing}"
         return ", ".join(f"{count:,} {name}" for name, count in sorted(self.shop.counts.items()))
 
     def check_tier(self):
@@ -124,13 +123,13 @@ class FeatureWorkload:
             for line in self.cluster.operate(f"get-offsets --topic {topic} --time earliest-local").split()
         ]
         starts = [int(line.rpartition(":")[2]) for line in lines]
-        check(min(starts) > 0, f"a leader still has its first records: {lines}")
+        assert min(starts) > 0, f"a leader still has its first records: {lines}"
         return f"{sum(starts):,} offsets"
 
     def check_replicas(self):
         """The command also succeeds after a repair. It still lists the partition that the fault `damage_segment` has changed."""
         damaged = self.cluster.report("scrub")["damaged"]
-        same([it for it in damaged if (it["topic"], it["partition"]) != (SHORT, 0)], [])
+        assert [it for it in damaged if (it["topic"], it["partition"]) != (SHORT, 0)] == []
 
     def check_garbage(self):
         """A running upload also looks like garbage."""

@@ -1,27 +1,13 @@
-"""A long mixed load with kills. A ledger contains every acknowledged record.
-
-Three clients write at a limited rate to two topics. One topic keeps all records. In the other, `retention.bytes` and DeleteRecords remove
-records that the group has committed. A group with one consumer of each client handles all records. The test also creates and deletes
-short-lived topics. About every 25 seconds it kills the broker, a writer or a consumer with `kill -9`, or stops the broker cleanly.
-
-At the end the group must have handled every acknowledged record at its acknowledged offset. The records of each writer occur once and in
-order, deleted records have not returned, the logs have no gaps, and the broker's memory was always below a limit.
-
-`--only=brokers` and `--only=witness` run all features together on a cluster instead: see features/__init__.py.
-
-    SOAK_SECONDS  duration (3600)
-    SOAK_RATE     records per second and writer (200)
-    SEED          seed of the random events (7)
-"""
+"""The mixed load on one broker. __init__.py describes it."""
 
 import os
 import random
-import sys
 import tempfile
 import time
 from collections import Counter
 from pathlib import Path
 
+import pytest
 from confluent_kafka import (
     OFFSET_BEGINNING,
     Consumer,
@@ -34,16 +20,15 @@ from confluent_kafka import (
 from confluent_kafka.admin import AdminClient, NewTopic, OffsetSpec
 
 from tests.harness.broker import Broker
-from tests.harness.checks import check, wait_until
-from tests.harness.suite import Suite, selected
-from tests.stress.soak import features
-from tests.stress.soak.actor import CLIENTS, END_SECONDS_MAX, Actor
+from tests.harness.checks import wait_until
+from tests.harness.workloads.actor import CLIENTS, END_SECONDS_MAX, Actor
+from tests.harness.workloads.load import ASSIGNED, ERROR, GROUP, KEPT, PARTITIONS, SHORT, TOPICS, name_of
+from tests.stress.soak import SECONDS, SEED
 from tests.stress.soak.ledger import Ledger
-from tests.stress.soak.load import ASSIGNED, ERROR, GROUP, KEPT, PARTITIONS, SHORT, TOPICS, name_of
 
-SECONDS = int(os.environ.get("SOAK_SECONDS", "3600"))
+pytestmark = pytest.mark.area("single")
+
 RATE = int(os.environ.get("SOAK_RATE", "200"))
-SEED = int(os.environ.get("SEED", "7"))
 PAUSE_SECONDS = (10, 40)
 PASSING_RECORDS = 50
 # Several times the memory that a broker needs for this load. A leak reaches it within an hour.
@@ -118,7 +103,7 @@ class Soak:
                 self.pass_by()
                 next_event = time.monotonic() + self.dice.uniform(*PAUSE_SECONDS)
             time.sleep(1)  # between two samples
-        return ", ".join(f"{count} × {what}" for what, count in sorted(self.events.items()))
+        print(", ".join(f"{count} × {what}" for what, count in sorted(self.events.items())))
 
     def look(self):
         self.memory.sample(self.broker.pid())
@@ -198,9 +183,8 @@ class Soak:
 
     def check_start(self, place):
         start = self.start_of(place)
-        check(
-            start >= self.starts[place.partition],
-            f"{SHORT}-{place.partition} starts at {start}, before: {self.starts[place.partition]}",
+        assert start >= self.starts[place.partition], (
+            f"{SHORT}-{place.partition} starts at {start}, before: {self.starts[place.partition]}"
         )
         if start > self.starts[place.partition]:
             self.events["deletion by size"] += 1
@@ -213,9 +197,9 @@ class Soak:
         producer = Producer({"bootstrap.servers": self.broker.bootstrap, "enable.idempotence": True})
         for number in range(PASSING_RECORDS):
             producer.produce(topic, f"passing {number} ".encode(), partition=0)
-        check(producer.flush(60) == 0, f"the producer did not send all records to {topic}")
+        assert producer.flush(60) == 0, f"the producer did not send all records to {topic}"
         found = [number for _, _, number in self.read(topic, 0)]
-        check(found == list(range(PASSING_RECORDS)), f"{topic} contains {found}")
+        assert found == list(range(PASSING_RECORDS)), f"{topic} contains {found}"
         self.ask(lambda admin: admin.delete_topics([topic])[topic])
         self.events["short-lived topic"] += 1
 
@@ -233,7 +217,7 @@ class Soak:
         reader.assign([TopicPartition(topic, partition, OFFSET_BEGINNING)])
         while True:
             message = reader.poll(60)
-            check(message is not None, f"no record of {topic}-{partition} arrived for 60 s")
+            assert message is not None, f"no record of {topic}-{partition} arrived for 60 s"
             if message.error() is None:
                 yield message.offset(), *name_of(message.value())
             elif message.error().code() == KafkaError._PARTITION_EOF:
@@ -244,7 +228,7 @@ class Soak:
         for writer in self.writers.values():
             writer.end()
             self.note_acknowledged(writer)
-        return f"{self.ledger.records:,} records acknowledged"
+        print(f"{self.ledger.records:,} records acknowledged")
 
     def check_handled(self):
         """Waits until the group has handled every acknowledged record at its acknowledged offset."""
@@ -257,15 +241,14 @@ class Soak:
             wait_until(all_handled, END_SECONDS_MAX, "the group handles all acknowledged records", pause=2)
         finally:
             lost = self.ledger.missing()
-            check(
-                not lost,
-                f"{len(lost)} records lost: {[(place, offset, self.ledger.name(code)) for place, offset, code in lost[:5]]}",
+            assert not lost, (
+                f"{len(lost)} records lost: {[(place, offset, self.ledger.name(code)) for place, offset, code in lost[:5]]}"
             )
         for member in self.members.values():
             member.end()
             self.note_handled(member)
         self.ledger.check_order()
-        return f"0 records lost, {self.ledger.repeated:,} handled again after kills"
+        print(f"0 records lost, {self.ledger.repeated:,} handled again after kills")
 
     def look_at_members(self):
         for member in self.members.values():
@@ -280,57 +263,51 @@ class Soak:
                 rows = list(self.read(topic, partition))
                 start = rows[0][0] if rows else self.start_of(TopicPartition(topic, partition))
                 deleted = self.starts[partition] if topic == SHORT else 0
-                check(
-                    start >= deleted and (topic == SHORT or start == 0),
-                    f"{topic}-{partition} starts at {start}, expected {deleted}",
-                )
+                assert start >= deleted, f"{topic}-{partition} starts at {start}, expected {deleted}"
+                assert topic == SHORT or start == 0, f"{topic}-{partition} starts at {start}, expected 0"
                 self.ledger.check_log((topic, partition), start, rows)
                 counts.append(len(rows))
-        return f"{sum(counts):,} records in the logs"
+        print(f"{sum(counts):,} records in the logs")
 
     def check_memory(self):
         quarters = self.memory.quarters()
         said = "maximum of each quarter: " + ", ".join(f"{size // 1_000_000} MB" for size in quarters)
-        check(self.broker.kind != "yeoul" or max(quarters) < MEMORY_BYTES_MAX, said)
-        return said
+        assert self.broker.kind != "yeoul" or max(quarters) < MEMORY_BYTES_MAX, said
+        print(said)
 
     def kill(self):
         for actor in [*self.writers.values(), *self.members.values()]:
             actor.kill()
 
 
-def restart(broker):
-    broker.stop()
-    broker.restart()
-
-
-def single_node(suite):
+@pytest.fixture
+def soak():
+    """The broker, with its topics, writers and consumers. They write gigabytes."""
     with tempfile.TemporaryDirectory(prefix="yeoul-soak-") as home, Broker(home, properties=PROPERTIES) as broker:
         soak = Soak(home, broker)
         try:
-            if suite.step("start topics, writers and consumers", soak.begin) and suite.step(
-                f"{SECONDS:,} seconds of load", soak.run
-            ):
-                suite.step("the broker acknowledged all records of the writers", soak.end_writers)
-                suite.step("the group handled every acknowledged record, once and in order", soak.check_handled)
-                suite.step("the logs have no gaps", soak.check_logs)
-                suite.step("the broker restarts after a clean stop", restart, broker)
-                suite.step("the logs have no gaps after the restart", soak.check_logs)
-                suite.step("the broker's memory stayed below the limit", soak.check_memory)
+            soak.begin()
+            yield soak
         finally:
             soak.kill()
-        suite.last_words_of(broker)
 
 
-def main():
-    suite = Suite("soak")
-    for area in selected(suite, ["single"], by_name=features.ROLES):
-        if area == "single":
-            single_node(suite)
-        else:
-            features.run(suite, area, SECONDS, SEED)
-    return suite.end()
+def test_a_long_load_with_kills_loses_and_repeats_no_record(soak, subtests):
+    soak.run()
 
+    # The load takes an hour, so a failed check must not hide the results of the others.
+    with subtests.test("the broker acknowledged all records of the writers"):
+        soak.end_writers()
+    with subtests.test("the group handled every acknowledged record, once and in order"):
+        soak.check_handled()
+    with subtests.test("the logs have no gaps"):
+        soak.check_logs()
 
-if __name__ == "__main__":
-    sys.exit(main())
+    with subtests.test("the broker restarts after a clean stop"):
+        soak.broker.stop()
+        soak.broker.restart()
+    with subtests.test("the logs have no gaps after the restart"):
+        soak.check_logs()
+
+    with subtests.test("the broker's memory stayed below the limit"):
+        soak.check_memory()
