@@ -1,4 +1,4 @@
-"""The end-to-end tests. Each suite is a program: `python -m tests.storage.crash` in the repository's root. See README.md."""
+"""The end-to-end tests. Each folder `GROUP/SUITE` is a suite for pytest. See README.md."""
 
 import os
 

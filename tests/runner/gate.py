@@ -108,7 +108,7 @@ RUST_INPUTS = re.compile(r"(crates|fuzz|schemas)/.*|Cargo\.\w+|tests/(nightly|ru
 # All end-to-end parts share these files. They see the Rust sources only through the programs.
 SHARED_INPUTS = re.compile(
     r"(examples|packaging|schemas|tests/apache-kafka)/.*|crates/.*/(examples|fixtures)/.*|Dockerfile.*|"
-    r"tests/(nightly|run|requirements\.txt)"
+    r"pyproject\.toml|tests/(nightly|run|requirements\.txt)"
 )
 
 
@@ -122,7 +122,7 @@ def input_files(part, files):
     if not suites_of(part):
         return set(filter(RUST_INPUTS.fullmatch, names))
 
-    own = re.compile(rf"tests/\w+/({'|'.join(suites_of(part))})/.*\.py")
+    own = re.compile(rf"tests/(conftest|\w+/({'|'.join(suites_of(part))})/.*)\.py")
     modules = set()
     found = set(filter(own.fullmatch, names))
     while found:
@@ -130,7 +130,7 @@ def input_files(part, files):
         found = set().union(*(imported_files(files[name].content) for name in found)) & (names - modules)
 
     # A module can read or run each file in its folder, such as a Java program.
-    folders = tuple({f"{Path(name).parent}/" for name in modules})
+    folders = tuple({f"{Path(name).parent}/" for name in modules} - {"tests/", "tests/runner/"})
     data = {name for name in names if name.startswith(folders) and not name.endswith(".py")}
     return modules | data | set(filter(SHARED_INPUTS.fullmatch, names))
 

@@ -4,9 +4,6 @@ import os
 import shutil
 import time
 
-from tests.harness.checks import check, same
-from tests.runner.scripts.clones import run_in_clones
-
 GENERATOR = 'fn main() { std::fs::write(std::env::var("OUT_DIR").unwrap() + "/generated.rs", "").unwrap() }'
 
 
@@ -14,18 +11,18 @@ def in_copy(clone, command, code=0):
     return clone.run("python3", "-m", "tests.runner.build_folder", "ci", "sh", "-c", command, code=code)
 
 
-def reuse(clone):
-    """another clone compiles nothing, unless a file differs, also with the same size and time"""
+def test_another_clone_compiles_only_what_differs(clone):
+    """Another clone compiles nothing, unless a file differs, also with the same size and time."""
     clone.write("src/main.rs", 'fn main() { print!("old") }')
-    check("Compiling" in in_copy(clone, "cargo run"), "the first run compiles nothing")
+    assert "Compiling" in in_copy(clone, "cargo run"), "the first run compiles nothing"
     clone.path = shutil.copytree(clone.path, clone.path.with_name("other"), copy_function=shutil.copy)
-    check("Compiling" not in in_copy(clone, "cargo run"), "the other clone compiles again")
+    assert "Compiling" not in in_copy(clone, "cargo run"), "the other clone compiles again"
     clone.write("src/main.rs", 'fn main() { print!("new") }')
-    same(in_copy(clone, "cargo run -q"), "new")
+    assert in_copy(clone, "cargo run -q") == "new"
 
 
-def leftovers(clone):
-    """deleted modules and programs, ignored files, and the changes of an earlier run are gone"""
+def test_a_run_sees_no_leftovers(clone):
+    """Deleted modules and programs, ignored files, and the changes of an earlier run are gone."""
     clone.write("src/lib.rs", "mod deleted;")
     clone.write("src/deleted.rs", "")
     clone.write("src/bin/old.rs", "fn main() {}")
@@ -34,11 +31,10 @@ def leftovers(clone):
     in_copy(clone, "cargo build --profile checked && $CARGO_TARGET_DIR/checked/old && touch left && echo >src/lib.rs")
     clone.run("rm", "src/deleted.rs", "src/bin/old.rs")
     in_copy(clone, "test ! -e left -a ! -e run -a ! -e $CARGO_TARGET_DIR/checked/old")
-    check("file not found for module" in in_copy(clone, "cargo build", 101), "the build fails for another reason")
+    assert "file not found for module" in in_copy(clone, "cargo build", 101), "the build fails for another reason"
 
 
-def generated_code(clone):
-    """code that a build script no longer generates is gone"""
+def test_code_that_a_build_script_no_longer_generates_is_gone(clone):
     clone.write("src/lib.rs", 'include!(concat!(env!("OUT_DIR"), "/generated.rs"));')
     clone.write("build.rs", GENERATOR)
     in_copy(clone, "cargo build")
@@ -46,8 +42,7 @@ def generated_code(clone):
     in_copy(clone, "cargo build", 101)
 
 
-def earlier_clock(clone):
-    """a change is compiled after the clock was set back"""
+def test_a_change_is_compiled_after_the_clock_was_set_back(clone):
     in_copy(clone, "cargo build")
     tomorrow = time.time() + 86_400
     for path in clone.cache.rglob("*"):
@@ -56,11 +51,6 @@ def earlier_clock(clone):
     in_copy(clone, "cargo build", 101)
 
 
-def lock(clone):
-    """a run locks the folder until its end"""
+def test_a_run_locks_the_folder_until_its_end(clone):
     in_copy(clone, "flock --nonblock ../lock true", 1)
     clone.run("flock", "--nonblock", clone.cache / "ci/lock", "true")
-
-
-def run(suite):
-    run_in_clones(suite, reuse, leftovers, generated_code, earlier_clock, lock)

@@ -5,10 +5,8 @@ import re
 from pathlib import Path
 
 from tests.harness.broker import REPOSITORY
-from tests.harness.checks import check, same
 from tests.runner import gate
 from tests.runner.build_folder import File
-from tests.runner.scripts.clones import run_in_clones
 
 # With INTERRUPT, the suite `overload` interrupts the gate, whose process id the build has noted.
 RUN = """#!/bin/sh
@@ -26,7 +24,7 @@ def prepare(clone):
     clone.write("packaging/archive", ARCHIVE)
     for program in ("yeoul", "yeoul-lake"):
         clone.write(f"crates/built/{program}", "#!/bin/sh\necho yeoul 1\n")
-    for name in ("data/sql/__main__.py", "data/lag/__main__.py", "harness/slow_disk.py", "unsteady.md", "nightly.tsv"):
+    for name in ("data/sql/queries.py", "data/lag/queries.py", "harness/slow_disk.py", "unsteady.md", "nightly.tsv"):
         clone.write(f"tests/{name}", "")
     clone.commit()
 
@@ -35,32 +33,31 @@ def started_parts(clone, *parts, **options):
     return sorted(re.findall(r"=== (\S+) writes to", clone.run("tests/nightly", "gate", *parts, **options)))
 
 
-def resumption(clone):
-    """the gate resumes after an interruption, and repeats a part only if its programs or tests have changed"""
+def test_the_gate_resumes_and_repeats_only_changed_parts(clone):
+    """The gate resumes after an interruption, and repeats a part only if its programs or tests have changed."""
     prepare(clone)
-    same(started_parts(clone, code=3, INTERRUPT="overload"), ["lag", "overload", "sql"])
+    assert started_parts(clone, code=3, INTERRUPT="overload") == ["lag", "overload", "sql"]
     clone.write("README.md", "A page")
-    same(started_parts(clone), ["overload"])
+    assert started_parts(clone) == ["overload"]
 
-    clone.write("tests/data/sql/__main__.py", "# A new check")
-    same(started_parts(clone), ["sql"])
+    clone.write("tests/data/sql/queries.py", "# A new check")
+    assert started_parts(clone) == ["sql"]
 
     clone.write("crates/built/yeoul-lake", "#!/bin/sh\necho yeoul 2\n")
-    same(started_parts(clone, "lag", code=3), ["lag"])
+    assert started_parts(clone, "lag", code=3) == ["lag"]
 
 
-def blockers(clone):
-    """a failed part, a failed long run and an unexplained seed each block a release"""
+def test_a_failed_part_a_failed_long_run_and_an_unexplained_seed_each_block_a_release(clone):
     prepare(clone)
     clone.write("tests/nightly.tsv", "2020-01-01T00:00:00Z\tmacos\tabcdef12\t7\t100%\t1\tfailed\n")
     clone.write(
         "tests/failed-seeds.tsv", "date\tcommit\tvariables\tseed\tsymptom\tcause\n2020\tabcdef12\t-\t7\ta gap\t-\n"
     )
     output = clone.run("tests/nightly", "gate", code=1, FAIL="sql")
-    check("block the release: sql, nightly macos, seed 7." in output, output)
+    assert "block the release: sql, nightly macos, seed 7." in output, output
 
 
-def results():
+def test_only_a_pass_and_a_cause_or_three_passes_and_a_row_in_unsteady_md_end_a_failure_in_the_gate():
     """Each run is a word: an old pass, a pass, a failure, a failure with a cause, or no result."""
     runs = {
         "old": ("old", "passed", "-"),
@@ -88,19 +85,19 @@ def results():
             gate.Run("", "sql", "abcdef12", inputs, 1, 1, result, cause)
             for inputs, result, cause in map(runs.get, history.split())
         ]
-        same((history, gate.result_of(rows, "new", unsteady)), (history, expected))
+        assert (history, gate.result_of(rows, "new", unsteady)) == (history, expected)
 
 
-def inputs():
+def test_a_part_of_the_gate_depends_on_the_modules_that_it_imports_and_on_no_page():
     used = {
-        "tests/a/sql/__main__.py": b"from tests.a.lake import tables",
+        "tests/a/sql/queries.py": b"from tests.a.lake import tables",
         "tests/a/lake/tables.py": b"from tests.harness.broker import start",
         "tests/a/lake/page.md": b"",
         "tests/harness/broker.py": b"",
     }
     others = dict.fromkeys(
         [
-            "tests/a/lake/__main__.py",
+            "tests/a/lake/queries.py",
             "tests/harness/wire.py",
             "docs/images/demo.png",
             "tests/README.md",
@@ -110,20 +107,13 @@ def inputs():
         b"",
     )
     files = {name: File(content, False) for name, content in (used | others).items()}
-    same(gate.input_files("sql", files), set(used))
-    same(gate.input_files("kraft", files), {"crates/a/lib.rs"})
+    assert gate.input_files("sql", files) == set(used)
+    assert gate.input_files("kraft", files) == {"crates/a/lib.rs"}
 
 
-def real_parts():
+def test_the_gate_names_only_parts_and_suites_that_exist():
     with contextlib.chdir(REPOSITORY):
         parts = set(gate.nightly("list").split())
-        suites = {main.parent.name for main in Path("tests").glob("*/*/__main__.py")}
-    same({*gate.OUTSIDE, *gate.ALONE, *gate.UNDER_LOAD, *gate.MINUTES, *gate.SUITES} - parts, set())
-    same({suite for part in parts - gate.OUTSIDE for suite in gate.suites_of(part)} - suites, set())
-
-
-def run(suite):
-    run_in_clones(suite, resumption, blockers)
-    suite.step("only a pass and a cause, or three passes and a row in unsteady.md, end a failure in the gate", results)
-    suite.step("a part of the gate depends on the modules that it imports, and on no page", inputs)
-    suite.step("the gate names only parts and suites that exist", real_parts)
+        suites = {package.parent.name for package in Path("tests").glob("*/*/__init__.py")}
+    assert {*gate.OUTSIDE, *gate.ALONE, *gate.UNDER_LOAD, *gate.MINUTES, *gate.SUITES} - parts == set()
+    assert {suite for part in parts - gate.OUTSIDE for suite in gate.suites_of(part)} - suites == set()

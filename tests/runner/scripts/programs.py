@@ -7,8 +7,6 @@ import shutil
 import subprocess
 
 from tests.harness.broker import REPOSITORY
-from tests.harness.checks import check, same
-from tests.runner.scripts.clones import run_in_clones
 
 
 def compilations(*command):
@@ -31,14 +29,13 @@ def compilations(*command):
     return {identity(index) for index in range(len(units))}
 
 
-def shared_build():
+def test_the_tests_reuse_all_that_the_demo_has_compiled():
     demo = compilations("build", "--bin", "yeoul")
-    same(sorted(name for name, _ in demo - compilations("test", "--workspace")), [])
-    check("parquet" not in dict(demo), "the demo waits for the libraries of the lake")
+    assert sorted(name for name, _ in demo - compilations("test", "--workspace")) == []
+    assert "parquet" not in dict(demo), "the demo waits for the libraries of the lake"
 
 
-def installation(clone):
-    """packaging/install copies both programs, and bench/run refuses one that is not optimized"""
+def test_packaging_install_copies_both_programs_and_bench_run_refuses_one_that_is_not_optimized(clone):
     for script in ("packaging/install", "bench/run"):
         (clone.path / script).parent.mkdir()
         shutil.copy(REPOSITORY / script, clone.path / script)
@@ -47,14 +44,8 @@ def installation(clone):
 
     clone.run("packaging/install", "--root", code=2)
     clone.run("packaging/install", "--debug", "--root", "my tools", CARGO_TARGET_DIR="my builds")
-    same(sorted(os.listdir(clone.path / "my tools/bin")), ["yeoul", "yeoul-lake"])
+    assert sorted(os.listdir(clone.path / "my tools/bin")) == ["yeoul", "yeoul-lake"]
 
-    check(
-        "cargo build --release" in clone.run("bench/run", code=2, BEFORE="my tools/bin/yeoul"),
-        "bench/run names no remedy",
+    assert "cargo build --release" in clone.run("bench/run", code=2, BEFORE="my tools/bin/yeoul"), (
+        "bench/run names no remedy"
     )
-
-
-def run(suite):
-    suite.step("the tests reuse all that the demo has compiled", shared_build)
-    run_in_clones(suite, installation)

@@ -3,30 +3,23 @@
 import subprocess
 import sys
 
-from tests.harness.checks import check, same
 from tests.harness.ports import reserve_ports
 from tests.runner.times import grown
 
 
-def ports():
+def test_no_port_is_reserved_twice_in_one_process_or_in_two():
     first = reserve_ports(3)
     second = reserve_ports(100)
     printed = subprocess.check_output(
         [sys.executable, "-c", "from tests.harness.ports import reserve_ports; print(*reserve_ports(100))"]
     )
-    same(len({*first, *second, *map(int, printed.split())}), 203)
-    same(second, list(range(second[0], second[0] + 100)))
+    assert len({*first, *second, *map(int, printed.split())}) == 203
+    assert second == list(range(second[0], second[0] + 100))
 
 
-def growth():
+def test_the_report_names_the_suites_whose_share_of_the_cpu_time_has_grown():
     recorded = {"cluster": 800, "lag": 100, "site": 1, "compile": 10}
-    check(
-        not list(grown(recorded, {"cluster": 1600, "lag": 200, "site": 5, "compile": 900})),
-        "a slower machine or a build is reported",
+    assert not list(grown(recorded, {"cluster": 1600, "lag": 200, "site": 5, "compile": 900})), (
+        "a slower machine or a build is reported"
     )
-    same([step for step, _ in grown(recorded, recorded | {"lag": 130, "new": 20})], ["lag", "new"])
-
-
-def run(suite):
-    suite.step("no port is reserved twice, in one process or in two", ports)
-    suite.step("the report names the suites whose share of the CPU time has grown", growth)
+    assert [step for step, _ in grown(recorded, recorded | {"lag": 130, "new": 20})] == ["lag", "new"]

@@ -1,7 +1,5 @@
 """tests/seeds, on a tiny simulation with a planted bug."""
 
-from tests.harness.checks import check, same
-from tests.runner.scripts.clones import run_in_clones
 from tests.runner.seeds import symptom_of
 
 SIMULATION = """mod cluster { mod tests {
@@ -14,16 +12,14 @@ SIMULATION = """mod cluster { mod tests {
 } }"""
 
 
-def life_of_a_failure(clone):
-    """a failed seed stays listed through later commits, until a replay at its commit explains it"""
+def test_a_failed_seed_stays_listed_through_later_commits_until_a_replay_at_its_commit_explains_it(clone):
     clone.write("tests/simulation.rs", SIMULATION)
     clone.commit()
     clone.run("tests/seeds", "status", code=3)
     clone.write("tests/simulation.rs", SIMULATION.replace("100002", "7"))
-    check(
-        "Seed 100002 fails: lost the record" in clone.run("tests/seeds", "search", "--count=5", code=1, WITNESS="1"),
-        "the bug is not named",
-    )
+    assert "Seed 100002 fails: lost the record" in clone.run(
+        "tests/seeds", "search", "--count=5", code=1, WITNESS="1"
+    ), "the bug is not named"
     clone.commit()
     clone.run("tests/seeds", "search", "--count=3")
     clone.run("tests/seeds", "search", "--count=1", "--first=100002", WITNESS="1")
@@ -31,20 +27,15 @@ def life_of_a_failure(clone):
         (variables, int(first), int(last), int(failures))
         for _, _, variables, first, last, _, failures in clone.rows("tests/seeds.tsv")
     ]
-    same(ranges, [("WITNESS", 100000, 100004, 1), ("-", 100005, 100007, 0), ("WITNESS", 100002, 100002, 0)])
+    assert ranges == [("WITNESS", 100000, 100004, 1), ("-", 100005, 100007, 0), ("WITNESS", 100002, 100002, 0)]
     (advice,) = (line.split() for line in clone.run("tests/seeds", "status", code=1).splitlines() if "replay" in line)
     clone.run("rm", "-r", clone.cache / "seeds/programs")
-    check("lost the record" in clone.run(*advice, code=1), "the replay fails for another reason")
+    assert "lost the record" in clone.run(*advice, code=1), "the replay fails for another reason"
     clone.run("tests/seeds", "explain", "100002", "it passes now", "--commit=HEAD", code=2)
     clone.run("tests/seeds", "explain", "100002", "a planted bug")
     clone.run("tests/seeds", "status")
 
 
-def missing_results():
-    same(symptom_of(0, "running 0 tests"), "exit code 0 without a result")
-    same(symptom_of(-11, ""), "exit code -11 without a result")
-
-
-def run(suite):
-    run_in_clones(suite, life_of_a_failure)
-    suite.step("a seed without a result fails", missing_results)
+def test_a_seed_without_a_result_fails():
+    assert symptom_of(0, "running 0 tests") == "exit code 0 without a result"
+    assert symptom_of(-11, "") == "exit code -11 without a result"

@@ -3,11 +3,10 @@
 import os
 import shutil
 import subprocess
-import tempfile
-from pathlib import Path
+
+import pytest
 
 from tests.harness.broker import REPOSITORY
-from tests.harness.checks import check
 
 MANIFEST = (
     '[package]\nname = "yeoul-server"\nversion = "0.1.0"\nedition = "2024"\n[profile.checked]\ninherits = "dev"\n'
@@ -62,14 +61,13 @@ class Clone:
             text=True,
             timeout=900,
         )
-        check(done.returncode == code, f"{command} exited with {done.returncode}: {done.stdout}")
+        assert done.returncode == code, f"{command} exited with {done.returncode}: {done.stdout}"
         return done.stdout
 
     def rows(self, name):
         return [line.split("\t") for line in (self.path / name).read_text().splitlines()[1:]]
 
 
-def run_in_clones(suite, *checks):
-    for one in checks:
-        with tempfile.TemporaryDirectory(prefix="yeoul-scripts-") as home:
-            suite.step(one.__doc__, one, Clone(Path(home)))
+@pytest.fixture
+def clone(tmp_path):
+    return Clone(tmp_path)

@@ -1,0 +1,1 @@
+"""The scripts that run the checks, in small repositories of their own."""
