@@ -20,6 +20,7 @@ use super::markers::write_marker;
 use crate::coordinators::Coordinators;
 use crate::coordinators::shell::Sender;
 use crate::meters::Meters;
+use crate::node::internal_topics::TRANSACTION_STATE;
 use crate::node::{Node, Phase};
 
 /// Starts the task, which ends when the broker stops.
@@ -171,7 +172,7 @@ async fn write_remotely(writer: &MarkerWriter, leader: i32, batch: MarkerBatch) 
 
 fn report(writer: &MarkerWriter, attempt: &Attempt, outcomes: Vec<(TopicPartition, ErrorCode)>) {
     if let Some((partition, error)) = outcomes.iter().find(|(_, error)| error.is_error() && !error.is_retriable()) {
-        log_rejection(writer, &attempt.marker, partition, *error);
+        note_rejection(writer, attempt, partition, *error);
     }
     writer
         .coordinators
@@ -179,25 +180,52 @@ fn report(writer: &MarkerWriter, attempt: &Attempt, outcomes: Vec<(TopicPartitio
         .report(attempt.sender, Request::MarkerOutcome(Arc::clone(&attempt.marker), outcomes));
 }
 
-fn log_rejection(
-    writer: &MarkerWriter,
-    marker: &Marker,
-    TopicPartition { topic, partition }: &TopicPartition,
-    error: ErrorCode,
-) {
-    if writer.meters.rejected_markers.admit(writer.node.host.clock.monotonic()).is_some() {
-        tracing::warn!(
-            transactional_id = &*marker.transactional_id,
-            %topic,
-            partition,
-            error = error.name(),
-            cause = rejection_cause(error),
-            producer_id = marker.producer.id,
-            producer_epoch = marker.producer.epoch,
-            hint = "compare the epochs in `yeoul transactions describe` and `yeoul transactions describe-producers`",
-            "a partition rejected a transaction marker; the coordinator retries until its leadership ends"
-        );
+/// Logs a rejected marker, at most once a minute.
+fn note_rejection(writer: &MarkerWriter, attempt: &Attempt, partition: &TopicPartition, error: ErrorCode) {
+    if writer.meters.rejected_markers.admit(writer.node.host.clock.monotonic()).is_none() {
+        return;
     }
+    if error != ErrorCode::TransactionCoordinatorFenced {
+        log_rejection(&attempt.marker, partition, error);
+        return;
+    }
+
+    // After an ordinary failover, the former coordinator can send a marker before it learns of its successor.
+    let node = Arc::clone(&writer.node);
+    let sender = attempt.sender;
+    let marker = Arc::clone(&attempt.marker);
+    let partition = partition.clone();
+    writer.node.scheduler.spawn("transaction-markers", Phase::Broker, async move {
+        if still_leads(&node, sender).await {
+            log_rejection(&marker, &partition, error);
+        }
+    });
+}
+
+/// Returns whether the current metadata confirms the leader epoch of a coordinator.
+async fn still_leads(node: &Node, sender: Sender) -> bool {
+    if node.catch_up().await.is_err() {
+        return false;
+    }
+
+    let committed = node.published();
+    let topic = committed.image.topics.by_name(TRANSACTION_STATE);
+    let known = topic.and_then(|topic| topic.partition(sender.partition));
+    known.is_some_and(|known| known.leader_epoch == sender.leader_epoch)
+}
+
+fn log_rejection(marker: &Marker, TopicPartition { topic, partition }: &TopicPartition, error: ErrorCode) {
+    tracing::warn!(
+        transactional_id = &*marker.transactional_id,
+        %topic,
+        partition,
+        error = error.name(),
+        cause = rejection_cause(error),
+        producer_id = marker.producer.id,
+        producer_epoch = marker.producer.epoch,
+        hint = "compare the epochs in `yeoul transactions describe` and `yeoul transactions describe-producers`",
+        "a partition rejected a transaction marker; the coordinator retries until its leadership ends"
+    );
 }
 
 /// Only the coordinator raises the epoch of a transactional producer, so a higher epoch in a partition has another
