@@ -30,11 +30,11 @@ class Life:
         """Creates an admin client, without metadata from before a restart."""
         self.admin = AdminClient({"bootstrap.servers": self.broker.bootstrap})
 
-    def restart(self, topic):
-        """Restarts the broker, and waits until it leads the topic again."""
+    def restart(self, *topics):
+        """Restarts the broker, and waits until it leads these topics again."""
         self.broker.restart()
         self.connect()
-        wait_until(lambda: self.is_led(topic), PATIENCE, "the broker leads its partitions again", 0.1)
+        wait_until(lambda: all(map(self.is_led, topics)), PATIENCE, "the broker leads its partitions again", 0.1)
 
     def is_led(self, topic):
         """Returns whether the broker answers ListOffsets for the topic. Just after a start it may return an error."""

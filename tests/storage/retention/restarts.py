@@ -26,7 +26,7 @@ def test_the_start_and_end_offsets_survive(life, end):
     before = {topic: life.bounds(topic) for topic in STEADY}
 
     end(life.broker)
-    life.restart("old")
+    life.restart(*STEADY)
 
     assert {topic: life.bounds(topic) for topic in STEADY} == before
 
@@ -50,7 +50,7 @@ def stopped(life, bounded, compressed):
     """The broker after a clean stop."""
     life.broker.stop()
     yield life.broker
-    life.restart("old")
+    life.restart(*STEADY)
 
 
 def test_kafkas_dump_tool_reads_all_segments(stopped, jvm):
