@@ -108,6 +108,7 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     items[:] = [test for test in items if test in selected]
 
     # The tests of a suite stay in one process, so that they share its brokers and JVMs.
+    # xdist joins the names of a test's groups, so a suite can divide itself with further markers.
     for test in items:
         test.add_marker(pytest.mark.xdist_group(suite_of(test)))
 
@@ -141,11 +142,12 @@ def pytest_runtest_makereport(
 
 
 def pytest_sessionfinish(session: pytest.Session) -> None:
-    """At night, a test that needs root is no evidence if it was skipped."""
+    """Chooses the exit code for tests/nightly."""
     # pytest's own code for a crash is that of NOT_RUN, which would hide the crash.
     if session.exitstatus == pytest.ExitCode.INTERNAL_ERROR:
         session.exitstatus = pytest.ExitCode.INTERRUPTED
 
+    # At night, a test that needs root is no evidence if it was skipped.
     reporter = session.config.pluginmanager.get_plugin("terminalreporter")
     if NIGHTLY and session.exitstatus == pytest.ExitCode.OK and reporter and reporter.stats.get("skipped"):
         session.exitstatus = NOT_RUN
