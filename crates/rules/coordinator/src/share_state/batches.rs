@@ -59,7 +59,7 @@ pub(super) fn merge(stored: &[StateBatch], written: &[StateBatch], start_offset:
 /// Returns the offset of the oldest incomplete record. The batches are a result of [`merge`].
 ///
 /// An offset without a batch is incomplete, or lies in a gap of the log that the leader has not stored. Only
-/// `complete_count` includes such gaps. If both can be true, this function assumes a gap until the next write.
+/// `complete_count` includes such gaps. If a gap follows the oldest incomplete record, the leader gives it a batch.
 pub(super) fn first_incomplete(batches: &[StateBatch], start_offset: i64, complete_count: i32) -> i64 {
     // A leader moves its start offset past a gap.
     if batches.first().is_none_or(|first| first.first_offset > start_offset) {

@@ -227,6 +227,7 @@ fn the_oldest_incomplete_record_follows_the_leading_complete_batches_and_gaps() 
         ("a dead letter is due", vec![accepted(10, 11), batch(12, 12, 3, 1), accepted(13, 99)], 89, 12),
         ("a member holds a record", vec![accepted(10, 11), accepted(13, 99)], 89, 12),
         ("a member holds the first record, and a gap follows", vec![accepted(11, 19), accepted(30, 39)], 29, 10),
+        ("a member holds a record before a gap", vec![accepted(10, 11), batch(12, 12, 0, 0), accepted(14, 19)], 9, 12),
         ("the log has two gaps", vec![accepted(10, 11), accepted(20, 29)], 25, 35),
     ] {
         assert_eq!(first_incomplete(&batches, 10, complete_count), expected, "{case}");

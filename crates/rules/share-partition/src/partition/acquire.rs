@@ -178,6 +178,8 @@ impl SharePartition {
         self.runs.edit(gaps, |run, ()| {
             if run.is_acquirable() {
                 run.state = State::Archived;
+                // After a delivery, the share coordinator has the records as available.
+                let must_store = must_store || run.deliveries > 0;
                 // The running write does not count the gap as complete, and no acknowledgement may follow.
                 self.must_write |= must_store || self.is_writing;
                 // The start offset of the write covers a leading gap.

@@ -573,6 +573,32 @@ fn the_failed_write_of_a_gap_or_a_drop_repeats() {
     assert_eq!(states(&leader.write(true)), [(10, 29, 4, i16::MAX)]);
 }
 
+/// The share coordinator sees only one number for all gaps. It would assume one at offset 2, and report a later record
+/// as the oldest.
+#[test]
+fn a_write_names_the_oldest_held_record_if_a_gap_follows() {
+    for (has_gap, named) in [(false, None), (true, Some((2, 2, 0, 0)))] {
+        let mut leader = Leader::new();
+        leader.log[1].is_deliverable = !has_gap;
+        leader.fetch("a", 20);
+
+        assert_eq!(leader.acknowledge("a", &[(0..2, Accept), (3..10, Accept)]), Ok(()));
+        let expected: Vec<_> = [Some((0, 1, 2, 1)), named, Some((3, 9, 2, 1))].into_iter().flatten().collect();
+        assert_eq!(states(&leader.write(true)), expected);
+    }
+}
+
+#[test]
+fn a_released_record_that_compaction_has_removed_is_stored_as_archived() {
+    let mut leader = Leader::new();
+    leader.fetch("a", 20);
+    leader.settle(10..20, Release);
+
+    leader.log.remove(1);
+    leader.fetch("b", 10);
+    assert_eq!(states(&leader.write(true)), [(10, 19, 4, 1)]);
+}
+
 #[test]
 fn waiting_records_fill_the_limit_exactly() {
     let mut leader = Leader { mode: AcquireMode::BatchOptimized, ..Leader::retrying(&[100]) };

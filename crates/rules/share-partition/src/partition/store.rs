@@ -100,8 +100,15 @@ impl SharePartition {
         self.must_write = false;
         self.sent_start_offset = Some(self.start_offset());
 
+        let held = self.held_before_gap(settings);
         let mut batches = Vec::new();
         for run in self.runs.all_mut() {
+            // A restore treats this batch like none, and each other state replaces it.
+            if let Some(first_offset) = held.filter(|offset| *offset == run.offsets.start) {
+                let last_offset = first_offset;
+                batches.push(StateBatch { first_offset, last_offset, delivery_state: AVAILABLE, delivery_count: 0 });
+            }
+
             let Some(unstored) = &mut run.unstored else { continue };
             unstored.is_sent = true;
             append(&mut batches, run, settings);
@@ -110,6 +117,21 @@ impl SharePartition {
         let complete: i64 = self.runs.all().iter().filter(|run| run.state.is_complete()).map(Run::len).sum();
         let delivery_complete_count = i32::try_from(complete).unwrap_or(i32::MAX);
         Some(StateWrite { start_offset: self.start_offset(), delivery_complete_count, batches })
+    }
+
+    /// Returns the oldest incomplete offset, if the share coordinator would mistake it for an unstored gap.
+    ///
+    /// It knows only the number of offsets in gaps, and takes the group's lag time from the oldest incomplete record.
+    fn held_before_gap(&self, settings: &Settings) -> Option<i64> {
+        if settings.stores_all_archived() {
+            return None;
+        }
+
+        let mut rest = self.runs.all().iter().skip_while(|run| run.state.is_complete());
+        let oldest = rest.next()?;
+        let is_in_write = oldest.offsets.start == self.start_offset() || oldest.unstored.is_some();
+        let is_gap = |run: &Run| run.state == State::Archived && run.deliveries == 0;
+        (!is_in_write && rest.any(is_gap)).then_some(oldest.offsets.start)
     }
 
     /// Reports the result of the write. After a failure, members hold their acknowledged records again, until the
