@@ -241,11 +241,14 @@ impl LockedSegments<'_> {
         let index = position.start;
         let end_offset = sealed.next_offset();
 
+        // No reader may get the original batches with the new version, or the new index with the old version. Their
+        // aborted records would pass for committed. So the tail loses them first, and the version rises under the lock.
+        self.state.evict_below(end_offset);
         let mut list = self.segments.list.write();
         list.splice(position, [Arc::new(sealed)]);
         assert!(are_ascending(&list), "a rewrite has left the segments of {} out of order", self.state.id);
-        drop(list);
         self.segments.version.count_replacement(&self.destage);
+        drop(list);
 
         // After a crash, some of the segments can still be marked as not flushed.
         let is_original = |segment: &Arc<Segment>| originals.iter().any(|known| Arc::ptr_eq(known, segment));
@@ -254,8 +257,6 @@ impl LockedSegments<'_> {
             self.segments.remove_snapshot(original.base_offset());
         }
 
-        // The tail still contains the original batches.
-        self.state.evict_below(end_offset);
         // No flush may follow. An aborted transaction that outlives its marker would hide later committed records.
         self.state.forget_aborted_below(self.state.offsets.recovery_point());
         self.segments.remove_later(deleted_files(&originals));
