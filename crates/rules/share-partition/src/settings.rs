@@ -30,12 +30,12 @@ impl Settings {
         !self.retry_backoff_ms.is_empty()
     }
 
-    /// Whether the leader stores gaps, and repeats the failed writes of archived records.
+    /// Whether the leader stores all gaps. Otherwise, it stores only those whose records were delivered.
     ///
     /// With key order, the next leader could otherwise deliver such a record after its successor. Its log may still
     /// have the records of a gap, if it compacts later.
     /// With a back-off, each unstored gap would split the stored range of finished records.
-    pub fn stores_all_archived(&self) -> bool {
+    pub(crate) fn stores_all_gaps(&self) -> bool {
         self.orders_keys || self.has_backoff()
     }
 

@@ -168,18 +168,18 @@ impl SharePartition {
                 break;
             }
         }
-        self.archive_gaps(&missing, settings.stores_all_archived());
+        self.archive_gaps(&missing, settings.stores_all_gaps());
     }
 
-    /// Archives the available offsets in the gaps. With `must_store`, the next write contains them.
-    /// [`Settings::stores_all_archived`] gives the reasons.
-    pub(super) fn archive_gaps(&mut self, gaps: &[(Range<i64>, ())], must_store: bool) {
+    /// Archives the available offsets in the gaps. The next write contains those that were delivered, or all with
+    /// `stores_all`. [`Settings::stores_all_gaps`] gives the reasons.
+    pub(super) fn archive_gaps(&mut self, gaps: &[(Range<i64>, ())], stores_all: bool) {
         let start_offset = self.start_offset();
         self.runs.edit(gaps, |run, ()| {
             if run.is_acquirable() {
                 run.state = State::Archived;
                 // After a delivery, the share coordinator has the records as available.
-                let must_store = must_store || run.deliveries > 0;
+                let must_store = stores_all || run.deliveries > 0;
                 // The running write does not count the gap as complete, and no acknowledgement may follow.
                 self.must_write |= must_store || self.is_writing;
                 // The start offset of the write covers a leading gap.
@@ -273,7 +273,7 @@ impl SharePartition {
         // No acknowledgement may follow the running write, so the gap would stay in the lag.
         self.must_write |= self.is_writing;
 
-        if settings.stores_all_archived()
+        if settings.stores_all_gaps()
             && let Some(gap) = self.runs.all_mut().last_mut()
         {
             gap.change(State::Archived, None);

@@ -596,6 +596,7 @@ fn a_released_record_that_compaction_has_removed_is_stored_as_archived() {
 
     leader.log.remove(1);
     leader.fetch("b", 10);
+    assert_eq!(states(&leader.write(false)), [(10, 19, 4, 1)]);
     assert_eq!(states(&leader.write(true)), [(10, 19, 4, 1)]);
 }
 

@@ -76,11 +76,6 @@ impl SharePartition {
             && start_offset.max(end_offset(batches)) >= self.stored_end_offset
     }
 
-    /// Whether the share coordinator has confirmed a start offset.
-    pub fn has_stored_start(&self) -> bool {
-        self.stored_start_offset.is_some()
-    }
-
     /// Makes the next write store the start offset if no record is in flight, because no acknowledgement may follow.
     ///
     /// Returns whether the caller must write.
@@ -100,7 +95,7 @@ impl SharePartition {
         self.must_write = false;
         self.sent_start_offset = Some(self.start_offset());
 
-        let held = self.held_before_gap(settings);
+        let held = self.held_before_gap();
         let mut batches = Vec::new();
         for run in self.runs.all_mut() {
             // A restore treats this batch like none, and each other state replaces it.
@@ -122,16 +117,12 @@ impl SharePartition {
     /// Returns the oldest incomplete offset, if the share coordinator would mistake it for an unstored gap.
     ///
     /// It knows only the number of offsets in gaps, and takes the group's lag time from the oldest incomplete record.
-    fn held_before_gap(&self, settings: &Settings) -> Option<i64> {
-        if settings.stores_all_archived() {
-            return None;
-        }
-
+    fn held_before_gap(&self) -> Option<i64> {
         let mut rest = self.runs.all().iter().skip_while(|run| run.state.is_complete());
         let oldest = rest.next()?;
-        let is_in_write = oldest.offsets.start == self.start_offset() || oldest.unstored.is_some();
-        let is_gap = |run: &Run| run.state == State::Archived && run.deliveries == 0;
-        (!is_in_write && rest.any(is_gap)).then_some(oldest.offsets.start)
+        let is_named = oldest.offsets.start == self.start_offset() || oldest.unstored.is_some();
+        let is_gap = |run: &Run| run.is_finished() && run.deliveries == 0;
+        (!is_named && rest.any(is_gap)).then_some(oldest.offsets.start)
     }
 
     /// Reports the result of the write. After a failure, members hold their acknowledged records again, until the
@@ -145,7 +136,7 @@ impl SharePartition {
             self.stored_end_offset = self.stored_end_offset.max(end_offset(&write.batches));
         }
         // No acknowledgement may follow, so the first write repeats until it succeeds.
-        self.must_write |= !self.has_stored_start();
+        self.must_write |= self.stored_start_offset.is_none();
 
         // Only records that have passed an unfinished one have this count. The advance can remove them.
         let had_overtakers = self.runs.all().iter().any(|run| run.deliveries == FINISHED_COUNT);
@@ -167,7 +158,8 @@ impl SharePartition {
             }
             if let Some(lock) = sent.rollback {
                 run.state = State::Acquired(lock);
-            } else if run.state == State::Archived && (self.keys.is_some() || settings.stores_all_archived()) {
+            } else if run.state == State::Archived {
+                // Otherwise, the records would stay in the lag time, and the next leader could deliver them.
                 run.change(State::Archived, None);
                 self.must_write = true;
             }

@@ -281,8 +281,7 @@ impl Driver {
         self.has_dead_records.notify_one();
 
         // A missing start offset and archived records are written again at once, so a failure needs a pause.
-        let lacks_start = self.delivery.inspect(SharePartition::has_stored_start) == Some(false);
-        if fenced.is_none() && result.is_err() && (lacks_start || self.settings().stores_all_archived()) {
+        if fenced.is_none() && result.is_err() {
             RETRY.wait().await;
         }
         fenced.map_or(Ok(()), Err)

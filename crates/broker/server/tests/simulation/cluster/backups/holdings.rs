@@ -24,7 +24,8 @@ impl Holdings {
             assert!(end >= Some(*old_end), "{title} records: {partition:?} ends at {end:?} instead of {old_end}");
         }
 
-        // That is outside the fault model. Such a coordinator uploads its old state, and the next one corrects it.
+        // A leader from a snapshot is outside the fault model. It uploads its old offsets of groups and its old
+        // schemas, and the next leader corrects them.
         if moment.has_outdated_leader {
             return;
         }
