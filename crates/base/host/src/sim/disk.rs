@@ -286,6 +286,10 @@ impl Disk for SimDisk {
             if !state.names.contains_key(from) {
                 return Err(io::ErrorKind::NotFound.into());
             }
+            // The entries of a directory follow its own name.
+            if state.names.range(to.to_owned()..).nth(1).is_some_and(|(name, _)| name.starts_with(to)) {
+                return Err(io::ErrorKind::DirectoryNotEmpty.into());
+            }
             state.faults.check_rename(to)?;
             state.change_names(NameChange::Rename(from.to_owned(), to.to_owned()));
             Ok(())

@@ -57,6 +57,11 @@ impl OpenDirectory {
         self.dir.log_count() - usize::from(self.dir.log(&TopicPartition::new(METADATA, 0)).is_some())
     }
 
+    /// Whether the partition has a log here, even one that the broker cannot open.
+    fn holds(&self, partition: &TopicPartition) -> bool {
+        self.dir.log(partition).is_some() || self.dir.is_unopened(partition)
+    }
+
     /// Whether the logs reject appends until there is space.
     pub(crate) fn is_full(&self) -> bool {
         self.dir.journal().disk_full_error().is_some()
@@ -77,8 +82,15 @@ pub(crate) enum LogLocation<'a> {
     /// The first directory contains a complete copy that replaces the original.
     /// The second contains the original, if it still exists.
     Copied(&'a OpenDirectory, Option<&'a OpenDirectory>),
-    /// The log does not exist yet and must be created in this directory.
+    /// The log must be created in this directory. If the directory has a log that the broker cannot open, the
+    /// creation fails with the reason.
     New(&'a OpenDirectory),
+}
+
+impl<'a> LogLocation<'a> {
+    fn within(directory: &'a OpenDirectory, partition: &TopicPartition) -> LogLocation<'a> {
+        if directory.dir.log(partition).is_some() { LogLocation::Found(directory) } else { LogLocation::New(directory) }
+    }
 }
 
 /// The records of a partition whose log is in no online directory.
@@ -175,29 +187,19 @@ impl Directories {
         missing: MissingRecords,
         cordoned: &[Uuid],
     ) -> Result<LogLocation<'_>, StorageError> {
-        let find_log = |wanted: Option<Uuid>| {
-            self.online().find(|opened| wanted.is_none_or(|id| id == opened.id) && opened.dir.log(partition).is_some())
-        };
-
         let assigned_directory = self.by_id(assigned);
-        if let Some(found) = find_log(Some(assigned)) {
-            return Ok(LogLocation::Found(found));
+        if let Some(directory) = assigned_directory.filter(|directory| directory.holds(partition)) {
+            return Ok(LogLocation::within(directory, partition));
         }
-        if let Some(copy) =
-            assigned_directory.filter(|directory| has_complete_copy(directory, find_log(None), partition))
-        {
-            return Ok(LogLocation::Copied(copy, find_log(None)));
+
+        let original = self.online().find(|directory| directory.dir.log(partition).is_some());
+        if let Some(copy) = assigned_directory.filter(|directory| has_complete_copy(directory, original, partition)) {
+            return Ok(LogLocation::Copied(copy, original));
         }
-        if let Some(found) = find_log(None).or(assigned_directory) {
-            return Ok(if found.dir.log(partition).is_some() {
-                LogLocation::Found(found)
-            } else {
-                LogLocation::New(found)
-            });
-        }
-        // Creating the log there returns the reason why the existing log cannot be opened.
-        if let Some(unopened) = self.online().find(|opened| opened.dir.is_unopened(partition)) {
-            return Ok(LogLocation::New(unopened));
+
+        let holder = original.or_else(|| self.online().find(|directory| directory.holds(partition)));
+        if let Some(directory) = holder.or(assigned_directory) {
+            return Ok(LogLocation::within(directory, partition));
         }
 
         self.check_cannot_exist(assigned, missing)?;
@@ -252,7 +254,7 @@ impl Directories {
         partition: &'a TopicPartition,
         holder: Uuid,
     ) -> impl Iterator<Item = &'a OpenDirectory> {
-        self.online().filter(move |opened| opened.id != holder && opened.dir.log(partition).is_some())
+        self.online().filter(move |opened| opened.id != holder && opened.holds(partition))
     }
 }
 

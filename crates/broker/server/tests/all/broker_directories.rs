@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use host::sim::{SeededRandom, SimDisk};
+use host::{Disk, OpenMode};
 use net::{SimulatedHost, Sockets};
 use protocol::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
 use protocol::messages::{AlterReplicaLogDirsRequest, DescribeLogDirsRequest, MetadataRequest};
@@ -185,6 +186,56 @@ fn a_replica_that_moves_during_writes_loses_no_record_in_a_power_failure() {
         let found = in_a_process(&disk, read_back(&disk, cut + 1_000, &acknowledged));
         assert!(is_within(&acknowledged.records, &found), "cut at {cut}: {acknowledged:?} is not within {found:?}");
     }
+}
+
+/// Writes one record, and stops the broker. Returns the directory of the log.
+async fn write_and_stop(disk: &SimDisk, sockets: &SimulatedHost) -> String {
+    let (server, mut client) = start(disk, 1, sockets).await.expect("the broker starts");
+    assert_eq!(client.create_topic("t", 1).await, 0);
+    assert_eq!(produce_one(&mut client, "t", 0, "first").await, Some(0));
+
+    // The controller has stored the directory by then.
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    let (dir, _) = replica_dirs(&mut client, "t", 0).await.expect("the broker responds").remove(0);
+    server.stop().await.expect("the broker shuts down cleanly");
+    dir
+}
+
+/// Leaves the mark of a failed recovery, so that the broker cannot open the log.
+fn mark_incomplete(disk: &SimDisk, folder: &Path) {
+    disk.create_dir_all(folder).unwrap();
+    disk.open(&folder.join("incomplete.log.saved"), OpenMode::ReadWrite).unwrap();
+}
+
+/// A crash at the end of a move leaves the original. Under its old name, it would block the move back.
+#[sim::test]
+async fn a_damaged_original_is_set_aside_after_its_move() {
+    let disk = SimDisk::new();
+    let sockets = sockets();
+    let dir = write_and_stop(&disk, &sockets).await;
+    let original = Path::new(other(&dir)).join("t-0");
+    mark_incomplete(&disk, &original);
+
+    let (server, mut client) = start(&disk, 2, &sockets).await.expect("the broker starts");
+    assert_eq!(values(&mut client, "t", 0).await, Ok(vec!["first".to_owned()]));
+    assert!(!disk.exists(&original));
+    assert_eq!(disk.files("-stray/incomplete.log.saved").len(), 1);
+    server.stop().await.expect("the broker shuts down cleanly");
+}
+
+#[sim::test]
+async fn no_empty_log_hides_a_damaged_log_outside_its_assigned_directory() {
+    let disk = SimDisk::new();
+    let sockets = sockets();
+    let dir = write_and_stop(&disk, &sockets).await;
+    let moved = Path::new(other(&dir)).join("t-0");
+    disk.rename(&Path::new(&dir).join("t-0"), &moved).unwrap();
+    mark_incomplete(&disk, &moved);
+
+    let (server, mut client) = start(&disk, 2, &sockets).await.expect("the broker starts");
+    assert_eq!(values(&mut client, "t", 0).await, Err(ErrorCode::KafkaStorageError.code()));
+    assert!(disk.exists(&moved));
+    server.stop().await.expect("the broker shuts down cleanly");
 }
 
 #[sim::test]
