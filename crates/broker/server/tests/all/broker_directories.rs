@@ -208,18 +208,21 @@ fn mark_incomplete(disk: &SimDisk, folder: &Path) {
 }
 
 /// A crash at the end of a move leaves the original. Under its old name, it would block the move back.
+/// The other log belongs to a topic that was deleted while the broker was down.
 #[sim::test]
-async fn a_damaged_original_is_set_aside_after_its_move() {
+async fn damaged_logs_without_a_replica_are_set_aside() {
     let disk = SimDisk::new();
     let sockets = sockets();
     let dir = write_and_stop(&disk, &sockets).await;
-    let original = Path::new(other(&dir)).join("t-0");
-    mark_incomplete(&disk, &original);
+    let folders = ["t-0", "deleted-0"].map(|name| Path::new(other(&dir)).join(name));
+    for folder in &folders {
+        mark_incomplete(&disk, folder);
+    }
 
     let (server, mut client) = start(&disk, 2, &sockets).await.expect("the broker starts");
     assert_eq!(values(&mut client, "t", 0).await, Ok(vec!["first".to_owned()]));
-    assert!(!disk.exists(&original));
-    assert_eq!(disk.files("-stray/incomplete.log.saved").len(), 1);
+    assert!(!folders.iter().any(|folder| disk.exists(folder)));
+    assert_eq!(disk.files("-stray/incomplete.log.saved").len(), 2);
     server.stop().await.expect("the broker shuts down cleanly");
 }
 

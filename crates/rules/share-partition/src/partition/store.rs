@@ -120,9 +120,9 @@ impl SharePartition {
     fn held_before_gap(&self) -> Option<i64> {
         let mut rest = self.runs.all().iter().skip_while(|run| run.state.is_complete());
         let oldest = rest.next()?;
-        let is_named = oldest.offsets.start == self.start_offset() || oldest.unstored.is_some();
+        let is_known = oldest.offsets.start == self.start_offset() || oldest.unstored.is_some();
         let is_gap = |run: &Run| run.is_finished() && run.deliveries == 0;
-        (!is_named && rest.any(is_gap)).then_some(oldest.offsets.start)
+        (!is_known && rest.any(is_gap)).then_some(oldest.offsets.start)
     }
 
     /// Reports the result of the write. After a failure, members hold their acknowledged records again, until the

@@ -368,8 +368,8 @@ impl Publisher {
             return topics.iter().for_each(|topic| self.apply_topic(committed, topic));
         }
 
-        let logs: Vec<_> = self.directories.online().flat_map(|opened| opened.dir.logs()).collect();
-        let stored = logs.iter().map(|log| (&*log.id().topic, log.id().partition));
+        let ids: Vec<_> = self.directories.online().flat_map(|opened| opened.dir.stored_ids()).collect();
+        let stored = ids.iter().map(|id| (&*id.topic, id.partition));
         let assigned = topics.indexed(Index::Broker(self.node_id)).map(|(topic, number, _)| (&*topic.name, number));
         let mut local = BTreeMap::from(self.coordinated_topics().map(|topic| (topic.name(), BTreeSet::new())));
         for (name, number) in stored.chain(assigned) {
@@ -693,11 +693,6 @@ impl Publisher {
             }
         };
 
-        if former.is_none() {
-            for other in self.directories.other_holders(&partition, directory.id) {
-                other.dir.rename_strays(std::slice::from_ref(&partition))?;
-            }
-        }
         identify_log(directory, &id, known.leader == self.node_id)?;
         if let Some(log) = directory.dir.log(&partition).filter(|log| log.has_damaged_producers()) {
             settle_damaged_producers(&directory.dir, &log, replica, self.node_id)?;
@@ -716,6 +711,13 @@ impl Publisher {
             made => made,
         }?;
 
+        // Until this log works, another directory can have the only readable one.
+        if former.is_none() {
+            for other in self.directories.other_holders(&partition, directory.id) {
+                other.dir.rename_strays(std::slice::from_ref(&partition))?;
+            }
+        }
+
         if directory.id != assigned && replica.kind != ReplicaKind::Witness {
             let topic_id = topic.id;
             let partition = number;
@@ -733,10 +735,10 @@ impl Publisher {
         for OpenDirectory { dir, .. } in self.directories.online() {
             let unopened = self.removed_unopened.values().filter(|name| dir.is_unopened(name));
             let strays: Vec<TopicPartition> = dir
-                .logs()
+                .stored_ids()
                 .iter()
-                .filter(|log| &*log.id().topic != METADATA && !is_known(committed, log.id()))
-                .map(|log| log.id().topic_partition())
+                .filter(|id| &*id.topic != METADATA && !is_known(committed, id))
+                .map(TopicIdPartition::topic_partition)
                 .chain(unopened.cloned())
                 .collect();
 

@@ -241,8 +241,8 @@ impl LockedSegments<'_> {
         let index = position.start;
         let end_offset = sealed.next_offset();
 
-        // No reader may get the original batches with the new version, or the new index with the old version. Their
-        // aborted records would pass for committed. So the tail loses them first, and the version rises under the lock.
+        // A reader that pairs the original batches with the new index can take aborted records for committed ones.
+        // So the tail loses these batches first, and the version rises under the lock of the list.
         self.state.evict_below(end_offset);
         let mut list = self.segments.list.write();
         list.splice(position, [Arc::new(sealed)]);

@@ -43,6 +43,15 @@ impl LogDir {
         self.context.unopened.read().contains_key(partition)
     }
 
+    /// Returns the partitions that have a log here, opened or not. An unknown topic id is zero.
+    pub fn stored_ids(&self) -> Vec<TopicIdPartition> {
+        let mut ids: Vec<_> = self.logs().iter().map(|log| log.id().clone()).collect();
+        for (TopicPartition { topic, partition }, log) in self.context.unopened.read().iter() {
+            ids.push(TopicIdPartition::new(topic.clone(), log.topic_id.unwrap_or_default(), *partition));
+        }
+        ids
+    }
+
     /// Records a log that could not be opened.
     pub(super) fn add_unopened(&self, partition: TopicPartition, log: UnopenedLog) {
         let UnopenedLog { dir, error, .. } = &log;

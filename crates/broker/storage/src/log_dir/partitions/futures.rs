@@ -43,6 +43,11 @@ impl LogDir {
         start_offset: i64,
     ) -> Result<Arc<Log>, StorageError> {
         self.check_online()?;
+        // At the end, the copy needs the name of a log that is left here.
+        if self.is_unopened(&id.topic_partition()) {
+            self.rename_strays(&[id.topic_partition()])?;
+        }
+
         let _creating = self.creating_copy.lock();
         if let Some(copy) = self.future_log(&id.topic_partition()).filter(|copy| copy.id() == id) {
             return Ok(copy);
