@@ -203,8 +203,8 @@ async fn write_and_stop(disk: &SimDisk, sockets: &SimulatedHost) -> String {
 
 /// Leaves the mark of a failed recovery, so that the broker cannot open the log.
 fn mark_incomplete(disk: &SimDisk, folder: &Path) {
-    disk.create_dir_all(folder).unwrap();
-    disk.open(&folder.join("incomplete.log.saved"), OpenMode::ReadWrite).unwrap();
+    disk.create_dir_all(folder).expect("the disk works");
+    disk.open(&folder.join("incomplete.log.saved"), OpenMode::ReadWrite).expect("the disk works");
 }
 
 /// A crash at the end of a move leaves the original. Under its old name, it would block the move back.
