@@ -19,6 +19,9 @@ use crate::{Context, Decision};
 
 /// A partition leaves an unreachable or unfit leader once in this time, so that leaders cannot move in circles.
 const MOVE_INTERVAL_MS: i64 = 600_000;
+/// The same for a damaged leader, which names a whole successor. It leads again if that successor fails, and its
+/// clients wait until the next move.
+const REPAIR_MOVE_INTERVAL_MS: i64 = 10_000;
 /// After a move, the periodic election of the preferred leader skips the partition for this time.
 pub const PREFERRED_PAUSE_MS: i64 = 3_600_000;
 
@@ -65,7 +68,8 @@ impl RecentMoves {
             let key = (rules.topic.id, proposal.partition_index, names_successor);
 
             let is_limited = reason != MoveReason::LacksRecords;
-            if is_limited && self.0.get(&key).is_some_and(|at_ms| uptime_ms - at_ms < MOVE_INTERVAL_MS) {
+            let interval_ms = if names_successor { REPAIR_MOVE_INTERVAL_MS } else { MOVE_INTERVAL_MS };
+            if is_limited && self.0.get(&key).is_some_and(|at_ms| uptime_ms - at_ms < interval_ms) {
                 return Err(ErrorCode::ThrottlingQuotaExceeded);
             }
 

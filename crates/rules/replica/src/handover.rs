@@ -4,7 +4,7 @@ use crate::isr::REQUEST_LIFETIME_MS;
 
 /// The time in which the followers must catch up, and the controller must agree.
 const ATTEMPT_MS: i64 = 10_000;
-/// A leader stays for this time after a failed attempt.
+/// A slow leader stays for this time after a failed attempt.
 const PAUSE_MS: i64 = 600_000;
 
 /// An attempt to hand over.
@@ -28,7 +28,9 @@ impl Handover {
         uptime_ms - self.started_ms < ATTEMPT_MS + REQUEST_LIFETIME_MS
     }
 
-    pub(crate) fn can_repeat(&self, uptime_ms: i64) -> bool {
-        uptime_ms - self.started_ms >= PAUSE_MS
+    /// Whether the next attempt can begin. Only a damaged leader names a `successor`. It needs no pause, because its
+    /// repair and its readers wait for the handover.
+    pub(crate) fn can_repeat(&self, uptime_ms: i64, successor: Option<i32>) -> bool {
+        uptime_ms - self.started_ms >= if successor.is_some() { ATTEMPT_MS } else { PAUSE_MS }
     }
 }

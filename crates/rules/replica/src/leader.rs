@@ -170,7 +170,7 @@ impl Leader {
 
     pub(crate) fn hand_over(&mut self, now: Now, successor: Option<i32>) {
         let has_successor = self.in_sync_brokers().next().is_some();
-        if has_successor && self.handover.is_none_or(|last| last.can_repeat(now.uptime_ms)) {
+        if has_successor && self.handover.is_none_or(|last| last.can_repeat(now.uptime_ms, successor)) {
             self.handover = Some(Handover { end_offset: now.log.end, started_ms: now.uptime_ms, successor });
         }
     }

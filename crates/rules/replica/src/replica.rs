@@ -247,7 +247,7 @@ impl Replica {
     }
 
     /// Lets a leader with a corrupt range give the partition to a whole in-sync replica.
-    /// It tries this once in 10 minutes.
+    /// An attempt keeps its successor for 10 seconds.
     pub fn hand_over(&mut self, now: Now, successor: i32) {
         if let Role::Leader(leader) = &mut self.role {
             leader.hand_over(now, Some(successor));

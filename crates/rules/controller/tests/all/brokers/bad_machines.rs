@@ -44,8 +44,8 @@ pub fn fence(shell: &mut Shell, broker_id: i32) -> bool {
 }
 
 #[test]
-fn a_damaged_leader_can_hand_over_although_it_has_just_taken_over() {
-    let mut shell = cluster(&[&[1, 2, 3]], &[]);
+fn a_damaged_leader_can_hand_over_right_after_another_move_and_again_after_ten_seconds() {
+    let mut shell = cluster(&[&[1, 2, 3]], &[("broker.session.timeout.ms", "9000000")]);
     let hand_over = |shell: &mut Shell, successor| {
         let metadata::Partition { leader, leader_epoch, partition_epoch, .. } = *shell.partition(0);
         let mut request = request(shell, leader, Unfit);
@@ -56,6 +56,8 @@ fn a_damaged_leader_can_hand_over_although_it_has_just_taken_over() {
     assert!(ask(&mut shell, 1, Unfit));
     assert_eq!(hand_over(&mut shell, 3), ErrorCode::None);
     assert_eq!(hand_over(&mut shell, 2), ErrorCode::ThrottlingQuotaExceeded);
+    fenced_at(&mut shell, 10_000);
+    assert_eq!(hand_over(&mut shell, 2), ErrorCode::None);
 }
 
 #[test]

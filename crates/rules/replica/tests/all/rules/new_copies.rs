@@ -59,15 +59,21 @@ fn a_follower_does_not_start_anew_from_a_leader_that_is_silent_or_lacks_its_reco
 }
 
 #[test]
-fn a_leader_with_a_corrupt_range_tries_to_hand_over_once_in_ten_minutes() {
-    let mut leader = leader(&[1, 2]);
-    fetched(&mut leader, now(1, 10), fetch(2, 10)).unwrap();
-    let asks = [1, 20_000, 600_001].map(|at_ms| {
-        leader.hand_over(now(at_ms, 10), 2);
+fn a_leader_with_a_corrupt_range_tries_another_successor_after_ten_seconds() {
+    let mut leader = leader(&[1, 2, 3]);
+    for follower in [2, 3] {
+        fetched(&mut leader, now(1, 10), fetch(follower, 10)).unwrap();
+    }
+
+    let successors = [(1, 2), (10_000, 3), (10_001, 3)].map(|(at_ms, successor)| {
+        leader.hand_over(now(at_ms, 10), successor);
         leader.tick(now(at_ms, 10));
-        effects(&mut leader).iter().any(|effect| matches!(effect, Effect::MoveLeader(_)))
+        effects(&mut leader).iter().find_map(|effect| match effect {
+            Effect::MoveLeader(wish) => wish.successor,
+            _ => None,
+        })
     });
-    assert_eq!(asks, [true, false, true]);
+    assert_eq!(successors, [Some(2), Some(2), Some(3)]);
 }
 
 const RECORDS: FetchAnswer = FetchAnswer::Records { empty: false, high_watermark: 20, log_start: 0 };
