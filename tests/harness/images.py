@@ -3,6 +3,7 @@
 For the nightly tests, that is a real Debian, in which the Dockerfile installs its packages. Otherwise it has some programs of this machine.
 """
 
+import fcntl
 import os
 import re
 import shutil
@@ -106,19 +107,22 @@ def debian():
 def bootstrap(*flags):
     """Returns the root directory of a Debian 12 with these flags of mmdebstrap. Only the first call needs the network."""
     root = CACHE / f"debian-bookworm-{zlib.crc32(repr(flags).encode()):x}"
-    if not root.exists():
-        unfinished = root.with_suffix(f".{os.getpid()}")
-        run(
-            "unshare",
-            "--mount",
-            "mmdebstrap",
-            "--variant=apt",
-            "--dpkgopt=path-exclude=/usr/share/doc/*",
-            *flags,
-            "bookworm",
-            unfinished,
-        )
-        unfinished.rename(root)
+    # Several tests can begin together.
+    with open(root.with_suffix(".lock"), "w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not root.exists():
+            unfinished = root.with_suffix(f".{os.getpid()}")
+            run(
+                "unshare",
+                "--mount",
+                "mmdebstrap",
+                "--variant=apt",
+                "--dpkgopt=path-exclude=/usr/share/doc/*",
+                *flags,
+                "bookworm",
+                unfinished,
+            )
+            unfinished.rename(root)
     return root
 
 

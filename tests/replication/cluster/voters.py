@@ -150,7 +150,11 @@ def test_an_apache_kafka_controller_joins_takes_over_and_leaves(cluster):
 
         add(yeoul_quorum, through(first, BROKER), first)
         third.extra["controller.quorum.auto.join.enable"] = "false"
-        replace(third)
+        third.kill()
+        # Apache Kafka can still answer a waiting fetch of the dead node, which then seems to run.
+        wait_for_line(kafka, f"Connection to node {third.id} ")
+        third.replace_disk()
+        run_replacement(third)
         remove(yeoul_quorum, through(kafka, CONTROLLER), kafka)
         wait_for_voters(cluster, 1, 3)
 
