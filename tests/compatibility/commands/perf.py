@@ -181,6 +181,8 @@ def form(answer, case, me):
 
 def line_form(line):
     """A line without its measured values. The total number of records remains: the first number, or the fifth column of the last line."""
+    # Both tools print this rate if all records arrive within a millisecond.
+    line = line.replace("Infinity", "0.0000")
     sent, columns = ALL_SENT.match(line), line.split(", ")
     if sent:
         return sent[1] + masked(sent[2])

@@ -4,6 +4,7 @@ import itertools
 import json
 import random
 import shutil
+import time
 from decimal import Decimal
 from pathlib import Path
 
@@ -49,7 +50,8 @@ class Upserts:
         """Checks both engines, and returns the table's metadata."""
         metadata, rows = self.lake.complete(topic), sorted(rows)
         assert sorted(self.duckdb.sql(f"select {columns} from lake.topics.{topic}").fetchall()) == rows
-        assert self.duckdb.sql(f"select count(*) from lake.topics.{topic}").fetchone() == (len(rows),)
+        # After `fetchone`, the next query would begin in this old transaction.
+        assert self.duckdb.sql(f"select count(*) from lake.topics.{topic}").fetchall() == [(len(rows),)]
         found = self.lake.pyiceberg(topic).scan().to_arrow().select(columns.split(",")).to_pylist()
         assert sorted(tuple(row.values()) for row in found) == rows
         return metadata
@@ -205,8 +207,9 @@ def test_tables_keep_lost_rows_and_get_all_new_ones_after_a_start_from_old_files
 
     def write(keys, number):
         producer = producer_for(broker)
-        for topic, key in itertools.product(topics, keys):
-            send(producer, topic, {"n": number}, key=key)
+        # A fast disk takes several records in a millisecond. They would share the active segment, which is not compacted.
+        for topic, (index, key) in itertools.product(topics, enumerate(keys)):
+            send(producer, topic, {"n": number}, key=key, timestamp=time.time_ns() // 1_000_000 + 2 * index)
 
     for topic, settings in topics.items():
         upserts.create(topic, settings)
