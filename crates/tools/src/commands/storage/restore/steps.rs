@@ -91,7 +91,8 @@ pub(super) fn for_conflict(TierGroup { group_id, offsets }: &TierGroup, flags: &
         "Stop the consumers of group `{group_id}`, and set the backup's offsets. If retention has passed such an \
          offset, delete the group's offset with --delete-offsets instead."
     );
-    let reset = format!("{}{flags} --execute", Command::on_group("groups reset-offsets", group_id, &[]));
+    // The short form refuses a streams group.
+    let reset = format!("yeoul consumer-groups{flags} --reset-offsets --group={} --execute", shell_word(group_id));
     step(
         text,
         offsets.iter().map(|it| format!("{reset} --topic={}:{} --to-offset {}", it.topic, it.partition, it.offset)),
