@@ -305,8 +305,8 @@ impl World {
             self.offsets[offset as usize].ended_without_order |= !takes_effect;
         }
         self.partition.end_write(&write, is_confirmed, &self.settings);
-        let is_released = |batch: &&StateBatch| batch.delivery_state == 0 && batch.delivery_count > 0;
-        for batch in write.batches.iter().filter(|_| is_confirmed).filter(is_released) {
+        let is_released = |batch: &StateBatch| batch.delivery_state == 0 && batch.delivery_count > 0;
+        for batch in write.batches.iter().filter(|batch| is_confirmed && is_released(batch)) {
             let steps_ms = &self.settings.retry_backoff_ms;
             let step_ms = steps_ms.get(batch.delivery_count as usize - 1).or(steps_ms.last()).copied().unwrap_or(0);
             for model in &mut self.offsets[batch.first_offset as usize..=batch.last_offset as usize] {
