@@ -34,3 +34,14 @@ impl Handover {
         uptime_ms - self.started_ms >= if successor.is_some() { ATTEMPT_MS } else { PAUSE_MS }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_slow_leader_tries_to_hand_over_once_in_ten_minutes() {
+        let handover = Handover { end_offset: 10, started_ms: 1, successor: None };
+        assert_eq!([20_000, 600_000, 600_001].map(|at_ms| handover.can_repeat(at_ms, None)), [false, false, true]);
+    }
+}
