@@ -37,8 +37,12 @@ SEPARATE_ROLES = Layout(
 
 def replace(node):
     node.kill()
+    replace_dead(node)
+
+
+def replace_dead(node, *flags):
     node.replace_disk()
-    run_replacement(node)
+    run_replacement(node, *flags)
 
 
 def expect_refusal(node, reason, *flags):
@@ -153,8 +157,7 @@ def test_an_apache_kafka_controller_joins_takes_over_and_leaves(cluster):
         third.kill()
         # Apache Kafka can still answer a waiting fetch of the dead node, which then seems to run.
         wait_for_line(kafka, f"Connection to node {third.id} ")
-        third.replace_disk()
-        run_replacement(third)
+        replace_dead(third)
         remove(yeoul_quorum, through(kafka, CONTROLLER), kafka)
         wait_for_voters(cluster, 1, 3)
 
@@ -187,8 +190,7 @@ def test_replace_refuses_a_running_node_an_unknown_node_and_the_loss_of_a_single
     with producing(Topic(cluster, "replicated", [1, 2])):
         node.kill()
         expect_refusal(node, "single-0")
-        node.replace_disk()
-        run_replacement(node, "--accept-data-loss")
+        replace_dead(node, "--accept-data-loss")
     single.delete()
 
 

@@ -8,6 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use host::sim::{SeededRandom, SimDisk};
 use host::{Disk, OpenMode};
+use metadata::DirectoryId;
 use net::{SimulatedHost, Sockets};
 use protocol::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
 use protocol::messages::{AlterReplicaLogDirsRequest, DescribeLogDirsRequest, MetadataRequest};
@@ -194,11 +195,23 @@ async fn write_and_stop(disk: &SimDisk, sockets: &SimulatedHost) -> String {
     assert_eq!(client.create_topic("t", 1).await, 0);
     assert_eq!(produce_one(&mut client, "t", 0, "first").await, Some(0));
 
-    // The controller has stored the directory by then.
-    tokio::time::sleep(Duration::from_secs(2)).await;
+    let assigned = tokio::time::timeout(TIMEOUT, async {
+        while !has_assigned_directory(&server, "t") {
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+    });
+    assigned.await.expect("the controller stores the directory");
+
     let (dir, _) = replica_dirs(&mut client, "t", 0).await.expect("the broker responds").remove(0);
     server.stop().await.expect("the broker shuts down cleanly");
     dir
+}
+
+/// Whether the metadata names the directory of the topic's first replica.
+fn has_assigned_directory(server: &Server, topic: &str) -> bool {
+    let committed = server.metadata();
+    let partition = committed.image.topics.by_name(topic).and_then(|topic| topic.partition(0));
+    partition.is_some_and(|partition| !DirectoryId::is_reserved(partition.directories[0]))
 }
 
 /// Leaves the mark of a failed recovery, so that the broker cannot open the log.
