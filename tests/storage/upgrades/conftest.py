@@ -1,8 +1,8 @@
-"""With `--store=VERSION`, the suite writes the files of a version instead of running its other tests."""
+"""With `--store=COMMIT`, the suite writes the files of a version instead of running its other tests."""
 
 
 def pytest_addoption(parser):
-    parser.addoption("--store", metavar="VERSION", help="keep the files of the program YEOUL for later upgrades")
+    parser.addoption("--store", metavar="COMMIT", help="keep the files of the program YEOUL for later upgrades")
 
 
 def pytest_ignore_collect(collection_path, config):

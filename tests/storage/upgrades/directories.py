@@ -1,13 +1,21 @@
 """Starts the program on the log directories of earlier versions."""
 
+import hashlib
+
 import pytest
 
 from tests.harness.broker import Broker
 from tests.harness.dump_tool import Dumper, check_names
 from tests.harness.kafka_tools import KafkaTools
 from tests.harness.log_contents import difference
-from tests.storage.upgrades.archives import STATES, VERSIONS, unpack
+from tests.storage.upgrades.archives import FOLDER, STATES, VERSIONS, unpack
 from tests.storage.upgrades.contents import PROPERTIES, Contents
+
+# The SHA-256 of each sample's files, in the order of their names.
+DIGESTS = {
+    "d6339ccc": "50c07fc0e3321476a74092bfcd5c0e4e134051fe289b50ed10ae52d8598014fe",
+    "bbd65005": "9b283f3a1c63141634615579776f66127b3f36e00328219b9f1b80622d460fef",
+}
 
 
 class Upgrade:
@@ -55,6 +63,13 @@ def broker(tmp_path):
     broker = Broker(tmp_path, properties=PROPERTIES)
     yield broker
     broker.kill()
+
+
+def test_no_sample_is_replaced_or_deleted():
+    def digest(version):
+        return hashlib.sha256(b"".join(path.read_bytes() for path in sorted((FOLDER / version).iterdir()))).hexdigest()
+
+    assert {version: digest(version) for version in VERSIONS} == DIGESTS
 
 
 @pytest.mark.parametrize("state", STATES)

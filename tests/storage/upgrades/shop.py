@@ -100,20 +100,23 @@ class Shop:
         self.check_tables(lake)
 
     def check_restore(self, dispatch):
+        """Format 1 has no `dispatch`, and no restore point."""
         with tempfile.TemporaryDirectory(dir=self.cluster.home) as home:
             restored = Shop(single_node(self.cluster, home), self.expected)
             with restored.cluster:
                 report = restore(restored.cluster, self.cluster.store)
-                assert report["momentMs"], f"the store has no restore point: {report}"
-                assert is_consistent(report), f"the restore has not reached one moment: {report}"
+                if dispatch:
+                    assert report["momentMs"], f"the store has no restore point: {report}"
+                    assert is_consistent(report), f"the restore has not reached one moment: {report}"
 
                 restored.check_topics()
                 restored.write("z", "z")
                 restored.check_topics()
 
-                restored_dispatch = Dispatch(restored.cluster, dispatch.values, dispatch.jobs)
-                restored_dispatch.sell()
-                restored_dispatch.check_restored_jobs()
+                if dispatch:
+                    restored_dispatch = Dispatch(restored.cluster, dispatch.values, dispatch.jobs)
+                    restored_dispatch.sell()
+                    restored_dispatch.check_restored_jobs()
 
 
 @contextlib.contextmanager
@@ -161,7 +164,7 @@ def test_the_program_restores_the_store_and_continues_it_and_the_tables(version)
     with empty_shop() as shop:
         listed = unpack(version, "shop", FIXED)
         shop.expected = {topic: listed[topic] for topic in CONFIGS}
-        dispatch = Dispatch(shop.cluster, listed[SHELF], listed[JOBS])
+        dispatch = Dispatch(shop.cluster, listed[SHELF], listed[JOBS]) if SHELF in listed else None
         shutil.copytree(FIXED / "data", shop.node.data)
         shutil.copytree(FIXED / "store", shop.cluster.store.path, dirs_exist_ok=True)
         old_metadata = "".join(path.read_text() for path in FIXED.rglob("*.metadata.json"))
@@ -171,8 +174,9 @@ def test_the_program_restores_the_store_and_continues_it_and_the_tables(version)
         with shop.cluster, shop.lake() as lake:
             shop.check_topics()
             shop.check_tables(lake)
-            dispatch.sell()
-            dispatch.continue_jobs()
+            if dispatch:
+                dispatch.sell()
+                dispatch.continue_jobs()
 
             shop.erase("b")
             shop.continue_all(lake, "gh", "dy")
