@@ -30,6 +30,8 @@ pub struct Sample {
     pub witness: Option<Witness>,
     /// Whether one of two machines has taken over, and the other has not returned.
     pub(crate) is_taken_over: bool,
+    /// `yeoul.topic.replicas.min`.
+    pub(crate) replicas_min: usize,
     /// The active brokers that did not answer.
     pub silent: Vec<SilentBroker>,
     /// The nodes that answer.
@@ -187,6 +189,7 @@ impl Sample {
             brokers: self.brokers.iter().map(|broker| restricted_broker(broker, may)).collect(),
             witness: self.witness.as_ref().map(|witness| restricted_witness(witness, may)),
             is_taken_over: self.is_taken_over,
+            replicas_min: self.replicas_min,
             clients_work: if may.cluster { self.clients_work } else { self.judge_only(&topics) },
             contact: Contact {
                 quorum: if may.cluster { self.contact.quorum.clone() } else { self.contact.quorum.without_voters() },

@@ -141,6 +141,13 @@ pub enum Problem {
         /// The number of its partitions. With a single partition, the cleanup policy is wrong.
         partitions: usize,
     },
+    /// `yeoul.topic.replicas.min` is above the number of brokers, so nobody can create a topic.
+    NewTopicsRefused {
+        /// The value of the setting.
+        replicas_min: usize,
+        /// The number of registered brokers.
+        brokers: usize,
+    },
     /// A log directory is offline.
     DiskFailed {
         /// The id of the broker.
@@ -342,6 +349,7 @@ impl Problem {
             | Problem::WitnessFills { partitions: 0, .. }
             | Problem::TakenOver
             | Problem::RegistryRefusesTopic { .. }
+            | Problem::NewTopicsRefused { .. }
             | Problem::ControllerDown { .. }
             | Problem::ControllerRecovering { .. }
             | Problem::ControllerObserves { .. }
@@ -413,7 +421,7 @@ impl Problem {
             Problem::UnknownLag { .. } | Problem::LostMessages { .. } => (12, 0),
             // The advice for a group covers its first problem and its drops, so the drops must hide no other problem.
             Problem::DroppedMessages { .. } => (13, 0),
-            Problem::SingleCopy { .. } => (14, 0),
+            Problem::SingleCopy { .. } | Problem::NewTopicsRefused { .. } => (14, 0),
         };
         (self.severity(), rank, in_ms)
     }
@@ -442,6 +450,10 @@ pub(crate) fn of_sample(sample: &Sample) -> Vec<Problem> {
     problems.extend(sample.topic("_schemas").and_then(refused_by_registry));
     if sample.is_taken_over {
         problems.push(Problem::TakenOver);
+    }
+    let brokers = sample.brokers.len();
+    if (1..sample.replicas_min).contains(&brokers) {
+        problems.push(Problem::NewTopicsRefused { replicas_min: sample.replicas_min, brokers });
     }
 
     for node in sample.nodes() {

@@ -18,6 +18,8 @@ pub struct Layout {
     pub witness: Option<i32>,
     /// Whether one of two machines has taken over.
     pub is_taken_over: bool,
+    /// `yeoul.topic.replicas.min`.
+    pub replicas_min: usize,
     /// The topics, ordered by name.
     pub topics: Vec<TopicLayout>,
     /// The probes of this sample.

@@ -25,6 +25,9 @@ impl Sample {
             }
             Problem::HiddenFailure => outages::hidden_failure(),
             Problem::RegistryRefusesTopic { partitions } => outages::refused_schemas(*partitions, connection),
+            Problem::NewTopicsRefused { replicas_min, brokers } => {
+                new_topics_refused(*replicas_min, *brokers, connection)
+            }
             Problem::DiskHangs { broker } => outages::hanging_disk(*broker),
             Problem::BrokerIsolated { broker } => outages::isolated(*broker),
             Problem::ControllerDown { controller, up_to_date, voters } => {
@@ -159,6 +162,20 @@ fn producers_fail(partitions: usize, topic: &str, (in_sync, min): (u16, u16), br
         ))
         .because(say!("The leaders reject messages with `acks=all`."))
         .then(if brokers.is_empty() { say!("Lower the setting, or add replicas.") } else { restart(brokers) })
+}
+
+fn new_topics_refused(replicas_min: usize, brokers: usize, connection: &[String]) -> Advice {
+    let lowered = format!("yeoul.topic.replicas.min={brokers}");
+    let lower = Command::new("configs", connection).flag("--alter").option("--add-config", lowered);
+
+    Advice::new(say!("The cluster refuses each new topic"))
+        .because(say_n!(
+            brokers,
+            "`yeoul.topic.replicas.min` is {min}, but the cluster has only {n} broker.",
+            "`yeoul.topic.replicas.min` is {min}, but the cluster has only {n} brokers.",
+            min = count(replicas_min as u64)
+        ))
+        .then(say!("Add brokers, or lower the minimum:").run(lower.flag("--broker-defaults")))
 }
 
 /// `missing` has the number of its partitions, and the in-sync replicas and all replicas of the most affected one.

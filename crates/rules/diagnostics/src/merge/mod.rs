@@ -59,6 +59,7 @@ impl Merger {
         let disk = layout.witness.and_then(|id| readings.get(&id)?.witness);
         sample.witness = witness.map(|node| Witness::of(node, disk, &sample));
         sample.is_taken_over = layout.is_taken_over;
+        sample.replicas_min = layout.replicas_min;
         sample.totals = Totals { produce_latency_ms: self.brokers.produce_latency_ms(&readings), ..Totals::default() };
         sample.clues.dead_letters = layout.dead_letters.clone();
         let mut groups = groups::draft(&mut readings, &sample, &self.previous);

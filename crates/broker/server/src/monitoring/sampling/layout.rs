@@ -24,7 +24,8 @@ pub(super) fn of(committed: &CommittedImage, config: &BrokerConfig) -> Layout {
         prefix: config.share_groups.dead_letter_prefix.clone(),
         needs_upgrade: image.features.level("share.version") < SHARE_VERSION_MIN,
     };
-    Layout { brokers, witness, is_taken_over, topics, dead_letters, ..Layout::default() }
+    let replicas_min = controller::replicas_min(config, image).unsigned_abs().into();
+    Layout { brokers, witness, is_taken_over, replicas_min, topics, dead_letters, ..Layout::default() }
 }
 
 fn of_topic(image: &Image, topic: &Topic, settings: &TopicConfig, is_active: &impl Fn(i32) -> bool) -> TopicLayout {

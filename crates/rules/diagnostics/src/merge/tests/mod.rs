@@ -53,6 +53,7 @@ struct Cluster {
     /// Whether node 3 is a witness. It protects all topics but "loose".
     has_witness: bool,
     is_taken_over: bool,
+    replicas_min: usize,
     /// Replaces the result of each lookup.
     forced_lookup: Option<Lookup>,
     /// The answer of the coordinators for each producer.
@@ -83,6 +84,7 @@ impl Cluster {
             contact: Contact::default(),
             has_witness: false,
             is_taken_over: false,
+            replicas_min: 1,
             forced_lookup: None,
             transaction: None,
             positions: Vec::new(),
@@ -235,6 +237,7 @@ impl Cluster {
             contact: self.contact.clone(),
             witness: self.has_witness.then_some(3),
             is_taken_over: self.is_taken_over,
+            replicas_min: self.replicas_min,
             dead_letters: DeadLetterRules { prefix: "dead.".to_owned(), needs_upgrade: false },
         }
     }

@@ -86,6 +86,18 @@ fn a_dead_witness_is_a_single_warning_before_and_after_it_is_fenced() {
 }
 
 #[test]
+fn a_minimum_of_replicas_above_the_brokers_is_a_problem_and_the_witness_does_not_count() {
+    let mut cluster = pair(&[1, 2], 0, 36 * GB);
+    cluster.replicas_min = 2;
+    assert_eq!(cluster.sample().problems, []);
+
+    cluster.replicas_min = 3;
+    let sample = cluster.sample();
+    assert_eq!(sample.problems, [Problem::NewTopicsRefused { replicas_min: 3, brokers: 2 }]);
+    assert!(text(&sample).contains("--add-config yeoul.topic.replicas.min=2"), "{}", text(&sample));
+}
+
+#[test]
 fn one_of_two_voters_can_take_over_and_then_awaits_the_replacement() {
     let mut cluster = Cluster::new();
     cluster.contact = Contact { quorum: Quorum::Absent(vec![(1, true), (2, false)]), unreachable: vec![2] };
