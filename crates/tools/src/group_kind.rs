@@ -13,6 +13,7 @@ use crate::java::exceptions;
 use crate::java::order::{DEFAULT_CAPACITY, name_hash, sort_as_java_map};
 use crate::terminal::columns::{DEFAULT_WIDTH, line, width};
 use crate::terminal::failure::{Failure, say};
+use crate::terminal::output::{Print, stdout};
 use crate::terminal::progress::Work;
 use crate::terminal::table::Output;
 
@@ -107,7 +108,7 @@ impl GroupKind {
     /// Prints the results of a deletion.
     pub fn print_deletion(self, results: &[GroupResult], output: Output) -> Result<(), Failure> {
         match output {
-            Output::Json => deletion_results::print_json(&deletion_results::group_table(results), &mut io::stdout()),
+            Output::Json => deletion_results::print_json(&deletion_results::group_table(results), &mut stdout()),
             Output::Text => print(deletion_results::group_lines(self.name(), results)),
         }
     }
@@ -152,11 +153,7 @@ pub fn failure(error: ClientError) -> Failure {
 
 /// Prints lines on standard output.
 pub fn print(lines: impl IntoIterator<Item = impl std::fmt::Display>) -> Result<(), Failure> {
-    let mut out = io::stdout().lock();
-    for line in lines {
-        writeln!(out, "{line}")?;
-    }
-    Ok(())
+    Ok(stdout().write_lines(lines)?)
 }
 
 #[cfg(test)]

@@ -25,6 +25,7 @@ use clap::{ArgAction, Parser};
 use yeoul_tools::java::{deprecated_flags, kafka_syntax};
 use yeoul_tools::terminal::failure::{self, EXIT_FAILURE, EXIT_USAGE, Failure};
 use yeoul_tools::terminal::json_log::is_json;
+use yeoul_tools::terminal::output::stdout;
 use yeoul_tools::{HELP, KAFKA_RELEASE, connection, scripts};
 
 use commands::Command;
@@ -157,7 +158,7 @@ fn warn_of_deprecated_flags(line: &[OsString]) -> Result<(), Failure> {
         if prints_json {
             failure::say(format_args!("{warning}"));
         } else {
-            writeln!(io::stdout(), "{warning}")?;
+            writeln!(stdout(), "{warning}")?;
         }
     }
     Ok(())
@@ -167,7 +168,7 @@ fn warn_of_deprecated_flags(line: &[OsString]) -> Result<(), Failure> {
 fn report_unparsed(error: &clap::Error, imitates_kafka: bool) -> ExitCode {
     let printed = match error.kind() {
         // Scripts parse the version, so it must equal the version that Kafka's tools print.
-        ErrorKind::DisplayVersion if imitates_kafka => writeln!(io::stdout(), "{}", KAFKA_RELEASE),
+        ErrorKind::DisplayVersion if imitates_kafka => writeln!(stdout(), "{}", KAFKA_RELEASE),
         ErrorKind::DisplayHelp | ErrorKind::DisplayVersion => error.print(),
         _ if is_json() => {
             failure::say_error(format_args!("{error}"));

@@ -103,9 +103,9 @@ pub enum ClientError {
     /// The request could not be encoded in the negotiated version.
     #[error("cannot encode the request: {0}")]
     Encode(#[from] EncodeError),
-    /// The broker rejected the request.
-    #[error(transparent)]
-    Refused(#[from] ApiError),
+    /// The broker rejected the request. Its message can quote a name that another client has chosen.
+    #[error("{}", text::escaped(.0.message_or_default()))]
+    Refused(ApiError),
     /// Fetched records are corrupt.
     #[error("cannot read the records of {topic}-{partition}: {why}")]
     Corrupt {
@@ -116,6 +116,12 @@ pub enum ClientError {
         /// The reason.
         why: String,
     },
+}
+
+impl From<ApiError> for ClientError {
+    fn from(error: ApiError) -> ClientError {
+        ClientError::Refused(error)
+    }
 }
 
 impl ClientError {

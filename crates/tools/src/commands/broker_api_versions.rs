@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 
 use crate::connection::{Brokers, Nodes, block_on};
 use crate::terminal::failure::Failure;
+use crate::terminal::output::{Print, stdout};
 use crate::terminal::table::{Form, Output};
 
 const EXAMPLES: &str = "\
@@ -41,7 +42,7 @@ pub fn run(args: &BrokerApiVersionsArgs) -> Result<(), Failure> {
 /// As in Kafka, an unreachable node is no failure. Health checks run this tool inside containers, which often cannot
 /// reach the addresses for the host.
 pub fn print_versions(nodes: &Nodes, output: Output) -> Result<(), Failure> {
-    let mut out = io::stdout().lock();
+    let mut out = stdout();
     block_on(async {
         let mut cluster = nodes.connect().await?;
         let mut rows = Vec::new();
@@ -56,7 +57,8 @@ pub fn print_versions(nodes: &Nodes, output: Output) -> Result<(), Failure> {
             let title = format!("{address} (id: {} rack: {rack} isFenced: {fenced})", node.broker_id);
             match (output, &versions) {
                 (Output::Text, Ok(versions)) => {
-                    writeln!(out, "{title} -> (\n{}\n)", lines(versions, listener).join(",\n"))?
+                    writeln!(out, "{title} -> (")?;
+                    out.write_text(lines(versions, listener).join(",\n") + "\n)\n")?
                 }
                 (Output::Text, Err(error)) => writeln!(out, "{title} -> ERROR: {error}")?,
                 (Output::Json, _) => rows.push(json!({

@@ -11,6 +11,7 @@ use super::HELP;
 use crate::connection::{Brokers, block_on};
 use crate::java::uuid::random_uuid;
 use crate::terminal::failure::Failure;
+use crate::terminal::output::{Print, stdout};
 use crate::terminal::table::{Form, Output, Table};
 
 const EXAMPLES: &str = "\
@@ -60,10 +61,10 @@ pub struct ClientMetricsArgs {
 /// Runs the command. Like Kafka's tool, it prints errors of the cluster on standard output.
 pub fn run(args: &ClientMetricsArgs) -> Result<(), Failure> {
     args.check()?;
-    let mut out = io::stdout().lock();
+    let mut out = stdout();
     match block_on(act(args, &mut out)) {
         Err(Failure::Failed(reason)) => {
-            writeln!(out, "Error while executing client metrics command : {reason}")?;
+            out.write_text(format_args!("Error while executing client metrics command : {reason}\n"))?;
             Err(Failure::Reported)
         }
         done => done,
@@ -146,8 +147,9 @@ async fn act(args: &ClientMetricsArgs, out: &mut impl Write) -> Result<(), Failu
         return describe(&mut cluster, args, names, out).await;
     }
     match args.form.output {
-        Output::Json => Ok(write!(out, "{}", table(&names).show(Output::Json))?),
-        Output::Text => Ok(writeln!(out, "{}", names.join("\n"))?),
+        Output::Json => Ok(out.write_text(table(&names).show(Output::Json))?),
+        Output::Text if names.is_empty() => Ok(writeln!(out)?),
+        Output::Text => Ok(out.write_lines(names)?),
     }
 }
 

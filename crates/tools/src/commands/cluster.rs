@@ -6,11 +6,13 @@ use clap::{Args, Subcommand};
 use client::ClientError;
 use protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use serde_json::json;
+use text::escaped;
 
 use super::HELP;
 use super::broker_api_versions;
 use crate::connection::{Nodes, block_on};
 use crate::terminal::failure::Failure;
+use crate::terminal::output::{Print, stdout};
 use crate::terminal::table::{Form, Output, Table};
 
 const EXAMPLES: &str = "\
@@ -75,7 +77,7 @@ pub fn run(args: &ClusterArgs) -> Result<(), Failure> {
     }
 
     let by_controllers = args.nodes.bootstrap_server.is_empty();
-    let mut out = io::stdout().lock();
+    let mut out = stdout();
     match args.action {
         Action::ClusterId(form) => block_on(async {
             let id = args.nodes.connect().await?.describe_nodes(false).await?.cluster_id;
@@ -94,7 +96,7 @@ pub fn run(args: &ClusterArgs) -> Result<(), Failure> {
                 Output::Text => endpoints(&nodes, by_controllers),
                 Output::Json => table(&nodes, by_controllers).show(Output::Json),
             };
-            Ok(write!(out, "{text}")?)
+            Ok(out.write_text(text)?)
         }),
         Action::ApiVersions(form) => broker_api_versions::print_versions(&args.nodes, form.output),
         Action::Unregister { id } => block_on(async {
@@ -134,7 +136,7 @@ fn endpoints(nodes: &[DescribeClusterBroker], are_controllers: bool) -> String {
     let rack_width = nodes.iter().filter_map(|node| Some(node.rack.as_ref()?.len())).max().unwrap_or(10);
     let row = |id: &str, host: &str, port: &str, rack: &str, state: &str, kind: &str| {
         let state = if are_controllers { String::new() } else { format!("{state:<10} ") };
-        format!("{id:<10} {host:<host_width$} {port:<10} {rack:<rack_width$} {state}{kind:<15}\n")
+        escaped(&format!("{id:<10} {host:<host_width$} {port:<10} {rack:<rack_width$} {state}{kind:<15}")) + "\n"
     };
 
     let title = row("ID", "HOST", "PORT", "RACK", "STATE", "ENDPOINT_TYPE");

@@ -9,10 +9,12 @@ use client::{ClientError, Cluster, DelegationToken};
 use data_encoding::BASE64;
 use protocol::{ErrorCode, Principal, Secret};
 use serde_json::json;
+use text::escaped;
 
 use super::HELP;
 use crate::connection::{Brokers, block_on};
 use crate::terminal::failure::Failure;
+use crate::terminal::output::{Print, stdout};
 use crate::terminal::progress::waiting;
 use crate::terminal::table::{Form, Output, Table};
 
@@ -190,7 +192,7 @@ impl DelegationTokensArgs {
             Output::Text => format!("Completed {action} operation. New expiry date : {}", date(expiry_ms)),
             Output::Json => json!([{ "expiryTimestamp": expiry_ms }]).to_string(),
         };
-        Ok(writeln!(io::stdout(), "{shown}")?)
+        Ok(writeln!(stdout(), "{shown}")?)
     }
 
     fn print(&self, heading: &str, tokens: &[DelegationToken]) -> Result<(), Failure> {
@@ -198,7 +200,7 @@ impl DelegationTokensArgs {
             Output::Text => format!("{heading}{}", text(tokens)),
             Output::Json => table(tokens).show(Output::Json),
         };
-        Ok(write!(io::stdout(), "{shown}")?)
+        Ok(stdout().write_text(shown)?)
     }
 }
 
@@ -247,7 +249,7 @@ fn text(tokens: &[DelegationToken]) -> String {
 
     let line = |cells: [String; 8]| {
         let padded: Vec<_> = cells.iter().zip(COLUMNS).map(|(cell, (_, width))| format!("{cell:width$}")).collect();
-        format!("\n{}\n", padded.join(" "))
+        format!("\n{}\n", escaped(&padded.join(" ")))
     };
     [COLUMNS.map(|(title, _)| title.to_owned())].into_iter().chain(rows).map(line).collect()
 }

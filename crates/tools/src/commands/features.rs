@@ -11,6 +11,7 @@ use super::HELP;
 use crate::connection::{Nodes, block_on};
 use crate::feature_levels::{self, level_name, parse_level, parse_release};
 use crate::terminal::failure::Failure;
+use crate::terminal::output::{Print, stdout};
 use crate::terminal::table::{Form, Output, Table};
 
 const EXAMPLES: &str = "\
@@ -113,14 +114,14 @@ struct Change {
 
 /// Runs the command.
 pub fn run(args: &FeaturesArgs) -> Result<(), Failure> {
-    let mut out = io::stdout().lock();
+    let mut out = stdout();
     match &args.action {
         Action::VersionMapping { release_version, form } => {
             let text = feature_levels::version_mapping(release_version.as_deref(), form.output)?;
-            return Ok(write!(out, "{text}")?);
+            return Ok(out.write_text(text)?);
         }
         Action::FeatureDependencies { feature, form } => {
-            return Ok(write!(out, "{}", feature_levels::dependencies(feature, form.output)?)?);
+            return Ok(out.write_text(feature_levels::dependencies(feature, form.output)?)?);
         }
         _ if args.nodes.is_missing_or_ambiguous() => {
             let words = "You must specify either --bootstrap-controller or --bootstrap-server.";
@@ -142,7 +143,7 @@ pub fn run(args: &FeaturesArgs) -> Result<(), Failure> {
                 Output::Text => lines(&described),
                 Output::Json => table(&described).show(Output::Json),
             };
-            Ok(write!(out, "{text}")?)
+            Ok(out.write_text(text)?)
         }),
         (_, Some(change)) => block_on(update(&args.nodes, &change, &mut out)),
         (_, None) => Ok(()),
@@ -165,7 +166,7 @@ async fn update(nodes: &Nodes, change: &Change, out: &mut impl Write) -> Result<
                 writeln!(out, "{line}")?;
             }
         }
-        Output::Json => write!(out, "{}", result_table(change, reason.as_deref()).show(Output::Json))?,
+        Output::Json => out.write_text(result_table(change, reason.as_deref()).show(Output::Json))?,
     }
 
     let count = change.levels.len();

@@ -11,6 +11,7 @@ use crate::connection::{Brokers, block_on};
 use crate::java::order::{DEFAULT_CAPACITY, name_hash, sort_as_java_map};
 use crate::terminal::columns::{line, width};
 use crate::terminal::failure::Failure;
+use crate::terminal::output::{Print, stdout};
 use crate::terminal::suggested_values::SuggestedValues;
 use crate::terminal::table::{Form, Output};
 
@@ -72,14 +73,10 @@ async fn list(args: &GroupsArgs) -> Result<(), Failure> {
     groups.retain(|group| args.includes(group));
     sort_as_java_map(&mut groups, DEFAULT_CAPACITY, |group| name_hash(&group.group_id));
 
-    let mut out = io::stdout().lock();
+    let mut out = stdout();
     match args.form.output {
         Output::Json => writeln!(out, "{}", listing::json(&groups))?,
-        Output::Text => {
-            for line in lines(&groups) {
-                writeln!(out, "{line}")?;
-            }
-        }
+        Output::Text => out.write_lines(lines(&groups))?,
     }
     Ok(())
 }

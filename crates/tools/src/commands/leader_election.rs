@@ -13,6 +13,7 @@ use super::HELP;
 use crate::connection::{Brokers, block_on};
 use crate::java::exceptions::class;
 use crate::terminal::failure::Failure;
+use crate::terminal::output::{Print, stdout};
 use crate::terminal::progress::waiting;
 use crate::terminal::table::{Form, Output, Table};
 
@@ -76,14 +77,14 @@ pub fn run(args: &LeaderElectionArgs) -> Result<(), Failure> {
         Ok(waiting("electing leaders", election).await?)
     })?;
 
-    let mut out = io::stdout().lock();
+    let mut out = stdout();
     match args.form.output {
         Output::Text => {
             for line in lines(if is_unclean { "UNCLEAN" } else { "PREFERRED" }, &outcome) {
                 writeln!(out, "{line}")?;
             }
         }
-        Output::Json => write!(out, "{}", table(&outcome).show(Output::Json))?,
+        Output::Json => out.write_text(table(&outcome).show(Output::Json))?,
     }
 
     match outcome.values().filter(|result| failed(result).is_some()).count() {

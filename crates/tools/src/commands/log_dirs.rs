@@ -12,6 +12,7 @@ use serde::Serialize;
 use crate::connection::{Brokers, block_on};
 use crate::java::order::{DEFAULT_CAPACITY, name_hash, partition_hash, sort_as_java_map};
 use crate::terminal::failure::Failure;
+use crate::terminal::output::stdout;
 use crate::terminal::progress::Work;
 use crate::terminal::table::{Form, Output};
 
@@ -47,7 +48,7 @@ pub fn run(args: &LogDirsArgs) -> Result<(), Failure> {
     if !args.describe {
         return missing("describe");
     }
-    block_on(describe(args, &mut io::stdout().lock()))
+    block_on(describe(args, &mut stdout()))
 }
 
 async fn describe(args: &LogDirsArgs, out: &mut impl Write) -> Result<(), Failure> {

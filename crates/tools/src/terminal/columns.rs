@@ -1,5 +1,7 @@
-//! Formats tables like Kafka's tools: columns with a minimum width, separated by a blank.
+//! Formats tables like Kafka's tools: columns with a minimum width, separated by a blank. Hidden characters in a
+//! cell become escapes.
 
+use text::escaped;
 use unicode_width::UnicodeWidthStr;
 
 /// The default minimum width of a column.
@@ -10,7 +12,7 @@ pub const MISSING: &str = "-";
 
 /// Formats a row. Cells are padded to the width of their column. A width of 0 means no padding.
 pub(crate) fn line(cells: &[(&str, usize)]) -> String {
-    let filled: Vec<String> = cells.iter().map(|(cell, width)| format!("{cell:<width$}")).collect();
+    let filled: Vec<String> = cells.iter().map(|(cell, width)| format!("{:<width$}", escaped(cell))).collect();
     filled.join(" ")
 }
 
@@ -21,12 +23,13 @@ pub(crate) fn paragraph(lines: &[String]) -> String {
 
 /// Returns the width of a column: that of its longest cell, but at least `min`.
 pub(crate) fn width<'a>(cells: impl Iterator<Item = &'a str>, min: usize) -> usize {
-    cells.map(|cell| cell.chars().count()).max().unwrap_or(0).max(min)
+    cells.map(|cell| escaped(cell).chars().count()).max().unwrap_or(0).max(min)
 }
 
 /// Formats a table. Each column is as wide as its longest cell, and two blanks separate the columns.
 pub fn aligned<'a>(titles: impl IntoIterator<Item = &'a str>, rows: impl Iterator<Item = Vec<String>>) -> String {
     let titles = titles.into_iter().map(str::to_owned).collect();
+    let rows = rows.map(|row| row.iter().map(|cell| escaped(cell)).collect());
     let rows: Vec<Vec<String>> = std::iter::once(titles).chain(rows).collect();
     let columns = rows.first().map_or(0, Vec::len);
     let widths: Vec<usize> = (0..columns)
@@ -94,6 +97,13 @@ mod tests {
     fn a_korean_letter_takes_two_columns_of_the_terminal() {
         let rows = [vec!["여울물".to_owned(), "1".to_owned()]];
         assert_eq!(aligned(["NAME", "LAG"], rows.into_iter()), "NAME    LAG\n여울물  1\n");
+    }
+
+    #[test]
+    fn a_cell_stays_on_its_line_and_in_its_column() {
+        let row = ["a\n\tb".to_owned(), "1".to_owned()];
+        assert_eq!(aligned(["NAME", "LAG"], [row.to_vec()].into_iter()), "NAME    LAG\na\\n\\tb  1\n");
+        assert_eq!(table([Column::growing("NAME", 0), Column::fixed("LAG", 0)], [row]), ["NAME   LAG", r"a\n\tb 1"]);
     }
 
     #[test]

@@ -8,6 +8,7 @@ use client::ClientError;
 
 use super::json_log::{is_json, json_line};
 use super::progress;
+use crate::terminal::output::{Print, stderr};
 
 /// The exit code for invalid arguments.
 pub const EXIT_USAGE: u8 = 2;
@@ -76,19 +77,26 @@ impl Failure {
 
 /// Prints a line to standard error. Unlike `eprintln!` it does not panic if standard error is closed.
 pub fn say(line: fmt::Arguments<'_>) {
-    print("INFO", line);
+    print("INFO", [line]);
+}
+
+/// Like [`say`], for a text of several lines. Foreign text in it must have no line break.
+pub fn say_text(text: impl Display) {
+    print("INFO", text.to_string().split('\n'));
 }
 
 /// Prints an error to standard error, in the form that `--log-format` selects.
-pub fn say_error(line: fmt::Arguments<'_>) {
-    print("ERROR", line);
+pub fn say_error(text: fmt::Arguments<'_>) {
+    print("ERROR", text.to_string().split('\n'));
 }
 
-fn print(level: &str, line: fmt::Arguments<'_>) {
-    use std::io::Write;
+fn print(level: &str, lines: impl IntoIterator<Item = impl Display>) {
     progress::hide();
-    let _ =
-        if is_json() { writeln!(io::stderr(), "{}", json_line(level, line)) } else { writeln!(io::stderr(), "{line}") };
+    let mut lines = Vec::from_iter(lines.into_iter().map(|line| line.to_string()));
+    if is_json() {
+        lines = vec![json_line(level, format_args!("{}", lines.join("\n"))).to_string()];
+    }
+    let _ = stderr().write_lines(lines);
 }
 
 impl From<ClientError> for Failure {

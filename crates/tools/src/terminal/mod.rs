@@ -5,6 +5,7 @@ pub mod failure;
 pub mod hints;
 pub mod interrupt;
 pub mod json_log;
+pub mod output;
 pub mod progress;
 pub mod table;
 pub(crate) mod tier_notice;

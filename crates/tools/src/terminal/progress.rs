@@ -11,6 +11,7 @@ use std::sync::mpsc;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use crate::terminal::output::{stderr, stdout};
 use tokio::time::sleep;
 
 const SHOWN_AFTER: Duration = Duration::from_secs(1);
@@ -51,7 +52,7 @@ pub struct Work {
 impl Work {
     /// Starts an operation of one step.
     pub fn new(operation: impl Into<String>) -> Work {
-        let has_terminal = io::stderr().is_terminal();
+        let has_terminal = stderr().is_terminal();
         Work { operation: operation.into(), count: None, begin: Instant::now(), updated: Duration::ZERO, has_terminal }
     }
 
@@ -148,14 +149,15 @@ fn draw(line: &str) {
     let width = line.chars().count();
     let gap = WIDTH.swap(width, Ordering::Relaxed).saturating_sub(width);
     // Ignore errors: the terminal may be closed.
-    let _ = write!(io::stderr(), "\r{line}{:gap$}", "");
+    let _ = stderr().return_cursor();
+    let _ = write!(stderr(), "{line}{:gap$}", "");
 }
 
 /// Removes the progress line, so that the next output starts at the beginning of the line.
 pub fn hide() {
     if WIDTH.load(Ordering::Relaxed) > 0 {
         draw("");
-        let _ = write!(io::stderr(), "\r");
+        let _ = stderr().return_cursor();
     }
 }
 
@@ -170,7 +172,7 @@ pub(crate) struct Watched<W> {
 impl<W: Write> Watched<W> {
     /// Creates a writer for standard output. It shows no progress line if standard output is a terminal.
     pub fn output(writer: W, work: Work) -> Watched<W> {
-        let has_terminal = work.has_terminal && !io::stdout().is_terminal();
+        let has_terminal = work.has_terminal && !stdout().is_terminal();
         Watched { writer, work: Work { has_terminal, ..work } }
     }
 }

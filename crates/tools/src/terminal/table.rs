@@ -5,8 +5,10 @@ use std::io::{self, Write};
 
 use clap::{Args, ValueEnum};
 use serde_json::{Map, Value};
+use text::escaped;
 
 use crate::terminal::failure::{Failure, say_error};
+use crate::terminal::output::{Print, stderr, stdout};
 
 /// The output format of a command.
 #[derive(Args, Clone, Copy, Debug, Default)]
@@ -20,9 +22,14 @@ impl Form {
     /// Prints a line that is not part of the table. With JSON output, it goes to standard error.
     pub fn remark(self, line: impl Display) -> io::Result<()> {
         match self.output {
-            Output::Text => writeln!(io::stdout(), "{line}"),
-            Output::Json => writeln!(io::stderr(), "{line}"),
+            Output::Text => writeln!(stdout(), "{line}"),
+            Output::Json => writeln!(stderr(), "{line}"),
         }
+    }
+
+    /// Like [`Form::remark`], for a text of several lines. Foreign text in it must have no line break.
+    pub fn remark_text(self, text: impl Display) -> io::Result<()> {
+        text.to_string().split('\n').try_for_each(|line| self.remark(line))
     }
 
     /// Prints the last line of a preview.
@@ -54,7 +61,7 @@ impl Report {
     pub fn error(&mut self, message: impl Display) -> io::Result<()> {
         self.has_errors = true;
         if self.is_short_form {
-            say_error(format_args!("{message}"));
+            say_error(format_args!("{}", escaped(&message.to_string())));
             return Ok(());
         }
         self.remark(format_args!("\nError: {message}"))
@@ -81,8 +88,8 @@ impl Output {
     /// Prints a result on standard output: the text or the JSON, and a line break.
     pub fn print(self, text: impl Display, json: &Value) -> io::Result<()> {
         match self {
-            Output::Text => writeln!(io::stdout(), "{text}"),
-            Output::Json => writeln!(io::stdout(), "{json}"),
+            Output::Text => stdout().write_text(format_args!("{text}\n")),
+            Output::Json => writeln!(stdout(), "{json}"),
         }
     }
 }
@@ -159,7 +166,7 @@ impl Table {
 fn cell(value: &Value) -> String {
     match value {
         Value::Null => "None".to_owned(),
-        Value::String(text) => text.clone(),
+        Value::String(text) => escaped(text),
         Value::Array(many) => many.iter().map(cell).collect::<Vec<_>>().join(","),
         other => other.to_string(),
     }

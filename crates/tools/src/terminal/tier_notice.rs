@@ -24,7 +24,7 @@ pub(crate) async fn print(cluster: &mut Cluster, was_first: bool) {
 /// Prints the notice after the deletion of a topic whose copy stays. `flags` connect the printed commands.
 pub(crate) fn print_kept(topic: &str, deadline_ms: i64, flags: &str) {
     let deadline = client::erasure::utc(deadline_ms).unwrap_or_else(|| "you purge it".to_owned());
-    super::failure::say(format_args!(
+    super::failure::say_text(format_args!(
         "The store keeps a copy of topic {topic} until {deadline}.\n  \
          To bring it back: yeoul backup restore{flags} --topic {topic}\n  \
          To purge all copies with this name, start with: yeoul backup purge{flags} --topic {topic}"

@@ -6,6 +6,7 @@ use clap::Args;
 use clap_complete::{Shell, generate};
 use yeoul_tools::HELP;
 use yeoul_tools::terminal::failure::Failure;
+use yeoul_tools::terminal::output::records;
 
 use crate::command_line::program;
 
@@ -26,7 +27,7 @@ pub struct CompletionArgs {
 
 /// Prints the completion script.
 pub fn run(args: &CompletionArgs) -> Result<(), Failure> {
-    Ok(io::stdout().write_all(&script(args.shell))?)
+    Ok(records().write_all(&script(args.shell))?)
 }
 
 fn script(shell: Shell) -> Vec<u8> {

@@ -15,6 +15,7 @@ use yeoul_tools::connection::{Brokers, Settings, block_on};
 use yeoul_tools::schema_registry::RegistryFlag;
 use yeoul_tools::terminal::failure::{Failure, say};
 use yeoul_tools::terminal::hints::{for_conflicts, for_missing};
+use yeoul_tools::terminal::output::{records, stdout};
 use yeoul_tools::terminal::progress::waiting;
 use yeoul_tools::terminal::table::{Form, Output};
 use yeoul_tools::{FieldType, HELP};
@@ -223,7 +224,7 @@ impl<'a> Printer<'a> {
             (Output::Json, _) => self.json(answer.clone()).await?.into_bytes(),
         };
         line.push(b'\n');
-        Ok(io::stdout().write_all(&line)?)
+        Ok(records().write_all(&line)?)
     }
 
     /// Prints an array of all answers, or a table of the keys that have a value.
@@ -233,7 +234,7 @@ impl<'a> Printer<'a> {
             for (_, answer) in rows {
                 objects.push(self.json(answer).await?);
             }
-            return Ok(writeln!(io::stdout(), "[{}]", objects.join(","))?);
+            return Ok(writeln!(stdout(), "[{}]", objects.join(","))?);
         }
 
         let mut cells = Vec::new();
@@ -242,7 +243,7 @@ impl<'a> Printer<'a> {
             let value = self.text(record).await?;
             cells.push((key_cell(&key), cell(&value)));
         }
-        Ok(io::stdout().write_all(table(&cells).as_bytes())?)
+        Ok(records().write_all(table(&cells).as_bytes())?)
     }
 
     async fn json(&mut self, answer: GetValueResponse) -> Result<String, Failure> {

@@ -13,6 +13,7 @@ use server::Server;
 use tokio::io::AsyncWriteExt;
 use yeoul_tools::HELP;
 use yeoul_tools::terminal::failure::Failure;
+use yeoul_tools::terminal::output::stdout;
 
 use super::server::container;
 
@@ -36,7 +37,7 @@ pub fn run() -> Result<(), Failure> {
     })?;
     node.set_read_timeout(Some(ANSWER_WAIT_MAX))?;
     match io::read_to_string(node).unwrap_or_default().as_str() {
-        READY => Ok(writeln!(io::stdout(), "{READY}")?),
+        READY => Ok(writeln!(stdout(), "{READY}")?),
         "" => Err(Failure::failed("the node does not answer: it starts, waits for other nodes, or hangs. See its log")),
         reasons => Err(Failure::failed(reasons)),
     }

@@ -9,6 +9,7 @@ use clap::Args;
 use yeoul_tools::HELP;
 use yeoul_tools::scripts;
 use yeoul_tools::terminal::failure::Failure;
+use yeoul_tools::terminal::output::stdout;
 
 const EXAMPLES: &str = "\
   yeoul install-tools /usr/local/bin
@@ -39,7 +40,7 @@ pub fn run(args: &InstallToolsArgs) -> Result<(), Failure> {
 
     let count = links.len();
     let directory = args.directory.display();
-    Ok(writeln!(io::stdout(), "Created {count} links to {} in {directory}.", program.display())?)
+    Ok(writeln!(stdout(), "Created {count} links to {} in {directory}.", program.display())?)
 }
 
 /// Refuses to replace other files, such as the scripts of Apache Kafka or links to them.

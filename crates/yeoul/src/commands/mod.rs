@@ -105,6 +105,7 @@ impl Command {
     }
 
     /// Returns the stream for the log of a server, and `None` for other commands.
+    #[expect(clippy::disallowed_methods, reason = "the server escapes the names in its log")]
     pub fn server_log(&self) -> Option<Box<dyn std::os::fd::AsFd>> {
         match self {
             Command::Server(args) if args.temporary => Some(Box::new(std::io::stderr())),

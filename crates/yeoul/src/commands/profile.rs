@@ -10,6 +10,7 @@ use serde_json::json;
 use yeoul_tools::HELP;
 use yeoul_tools::connection::{DEFAULT_BROKER, read_properties};
 use yeoul_tools::terminal::failure::{Failure, say};
+use yeoul_tools::terminal::output::{Print, stdout};
 use yeoul_tools::terminal::table::{Form, Table};
 
 use crate::private_files::property_line;
@@ -168,7 +169,7 @@ fn list(profiles: &Profiles, form: Form) -> Result<(), Failure> {
         table.add([json!(name), json!(is_current), json!(servers), json!(protocol), json!(profile.as_ref().err())]);
     }
 
-    write!(io::stdout(), "{}", table.show_plainly(form.output))?;
+    stdout().write_text(table.show_plainly(form.output))?;
     if names.is_empty() {
         say(format_args!("Add a profile with `yeoul profile add NAME --bootstrap-server HOST:PORT`."));
     }

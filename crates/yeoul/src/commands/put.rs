@@ -15,6 +15,7 @@ use text::{shell_word, visible};
 use yeoul_tools::HELP;
 use yeoul_tools::connection::{Brokers, block_on};
 use yeoul_tools::terminal::failure::{Failure, say};
+use yeoul_tools::terminal::output::stdout;
 use yeoul_tools::terminal::table::{Form, Output};
 
 const EXAMPLES: &str = "\
@@ -116,7 +117,7 @@ fn report(args: &PutArgs, response: &PutValuesResponse) -> Result<(), Failure> {
         say(format_args!("{}", describe_refusal(response)));
         if args.form.output == Output::Json {
             // A closed pipe must not turn the refusal into exit code 0.
-            let _ = writeln!(io::stdout(), "{}", serde_json::to_string(&refused).map_err(Failure::failed)?);
+            let _ = writeln!(stdout(), "{}", serde_json::to_string(&refused).map_err(Failure::failed)?);
         }
         return Err(Failure::NoMatch);
     }
@@ -132,10 +133,10 @@ fn report(args: &PutArgs, response: &PutValuesResponse) -> Result<(), Failure> {
 
 fn print_written(output: Output, response: &PutValuesResponse) -> io::Result<()> {
     if output == Output::Json {
-        return writeln!(io::stdout(), "{}", serde_json::to_string(&WrittenPut::new(response))?);
+        return writeln!(stdout(), "{}", serde_json::to_string(&WrittenPut::new(response))?);
     }
     for sum in &response.sums {
-        writeln!(io::stdout(), "{}\t{}", visible(&sum.key), sum.sum)?;
+        writeln!(stdout(), "{}\t{}", visible(&sum.key), sum.sum)?;
     }
     Ok(())
 }

@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 use yeoul_tools::connection::{Brokers, Settings, block_on, connect};
 use yeoul_tools::schema_registry::RegistryFlag;
 use yeoul_tools::terminal::failure::{Failure, say};
+use yeoul_tools::terminal::output::{Print, stdout};
 use yeoul_tools::terminal::table::{Output, Table};
 use yeoul_tools::{HELP, SchemaChoice};
 
@@ -188,7 +189,7 @@ impl Registry {
         for subject in subjects {
             table.add([json!(subject)]);
         }
-        Ok(write!(io::stdout(), "{}", table.show(self.output))?)
+        Ok(stdout().write_text(table.show(self.output))?)
     }
 
     async fn show(&self, subject: &str, number: Option<u32>) -> Result<(), Failure> {

@@ -9,6 +9,7 @@ use config::keys::broker::{BROKER_ID, NODE_ID, PROCESS_ROLES};
 use yeoul_tools::HELP;
 use yeoul_tools::scripts::is_called_as_script;
 use yeoul_tools::terminal::failure::Failure;
+use yeoul_tools::terminal::output::stdout;
 
 use super::running_brokers::{RunningBroker, running_brokers};
 
@@ -84,7 +85,7 @@ pub fn run(args: &StopArgs) -> Result<(), Failure> {
 fn stop_like_kafka(brokers: &[RunningBroker]) -> Result<(), Failure> {
     if brokers.is_empty() {
         // Scripts compare this line.
-        writeln!(io::stdout(), "No kafka server to stop")?;
+        writeln!(stdout(), "No kafka server to stop")?;
         return Err(Failure::Reported);
     }
 
@@ -99,7 +100,7 @@ fn stop(broker: &RunningBroker) -> Result<(), Failure> {
     if !has_ended {
         return Err(Failure::failed(format_args!("the broker has not stopped yet: {broker}. See its log")));
     }
-    Ok(writeln!(io::stdout(), "Stopped the broker: {broker}")?)
+    Ok(writeln!(stdout(), "Stopped the broker: {broker}")?)
 }
 
 fn cannot_stop(broker: &RunningBroker, error: &io::Error) -> Failure {

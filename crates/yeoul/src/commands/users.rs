@@ -14,6 +14,7 @@ use text::shell_word;
 use yeoul_tools::HELP;
 use yeoul_tools::connection::{Brokers, block_on};
 use yeoul_tools::terminal::failure::{Failure, say};
+use yeoul_tools::terminal::output::{Print, stdout};
 use yeoul_tools::terminal::table::{Output, Table};
 
 use super::security::random;
@@ -110,7 +111,7 @@ impl Users {
             let mechanisms: Value = user.iterations.iter().map(|(mechanism, _)| mechanism.name()).collect();
             table.add([json!(user.name), mechanisms]);
         }
-        Ok(write!(io::stdout(), "{}", table.show(self.output))?)
+        Ok(stdout().write_text(table.show(self.output))?)
     }
 
     async fn add(&mut self, login: &Login) -> Result<(), Failure> {

@@ -2,6 +2,7 @@
 
 mod output;
 
+use std::fmt;
 use std::io::{self, IsTerminal};
 use std::os::fd::AsFd;
 use std::sync::{Arc, OnceLock, mpsc};
@@ -11,14 +12,17 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 use config::{LogLevel, LogLevels, is_logger};
 use server::Loggers;
+use tracing::field::Field;
 use tracing::level_filters::LevelFilter;
+use tracing_subscriber::field::MakeExt;
 use tracing_subscriber::filter::Targets;
-use tracing_subscriber::fmt::MakeWriter;
 use tracing_subscriber::fmt::writer::BoxMakeWriter;
+use tracing_subscriber::fmt::{MakeWriter, format};
 use tracing_subscriber::prelude::*;
 use tracing_subscriber::{EnvFilter, reload};
 use yeoul_tools::terminal::failure::say_error;
 use yeoul_tools::terminal::json_log::is_json;
+use yeoul_tools::terminal::output::stderr;
 use yeoul_tools::terminal::progress;
 
 use output::{Line, Output};
@@ -82,7 +86,7 @@ pub fn start(args: &LogArgs, server_log: Option<Box<dyn AsFd>>) -> Result<Logger
         if is_json() {
             std::panic::set_hook(Box::new(|panic| say_error(format_args!("{panic}"))));
         }
-        let style = Style { has_colour: colour && io::stderr().is_terminal(), has_time: false };
+        let style = Style { has_colour: colour && stderr().is_terminal(), has_time: false };
         install(args.log_format, filter, stderr_without_progress, style)
     };
 
@@ -130,9 +134,16 @@ fn log_panic(panic: &std::panic::PanicHookInfo<'_>) {
 }
 
 /// Removes the progress line before a log line is written.
+#[expect(clippy::disallowed_methods, reason = "a log line has colours, and `escaped_field` escapes its text")]
 fn stderr_without_progress() -> io::Stderr {
     progress::hide();
     io::stderr()
+}
+
+/// Writes a field of a command's log line. It can have a name that another client has chosen.
+fn escaped_field(line: &mut format::Writer<'_>, field: &Field, value: &dyn fmt::Debug) -> fmt::Result {
+    let value = text::escaped(&format!("{value:?}"));
+    if field.name() == "message" { write!(line, "{value}") } else { write!(line, "{field}={value}") }
 }
 
 /// Returns the filter directives. A default directive does not apply if there is any other, so the default level is
@@ -224,7 +235,7 @@ where
     let lines = match format {
         LogFormat::Json => lines.json().with_target(true).flatten_event(true).boxed(),
         LogFormat::Text if style.has_time => lines.boxed(),
-        LogFormat::Text => lines.without_time().boxed(),
+        LogFormat::Text => lines.without_time().fmt_fields(format::debug_fn(escaped_field).delimited(" ")).boxed(),
     };
 
     // `object_store` logs each retry, and its lines can contain credentials. The tier reports the failures itself.

@@ -8,6 +8,7 @@ use protocol::messages::DescribeAclsRequest;
 use protocol::messages::create_acls_request::AclCreation;
 use protocol::messages::delete_acls_request::DeleteAclsFilter;
 use protocol::messages::describe_acls_response::{AclDescription, DescribeAclsResource};
+use text::escaped;
 
 /// Entries by their resource pattern.
 pub type Acls = BTreeMap<Pattern, BTreeSet<Entry>>;
@@ -96,13 +97,14 @@ pub fn lines<'a>(entries: impl IntoIterator<Item = &'a Entry>) -> String {
 impl fmt::Display for Pattern {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Pattern { resource, name, pattern } = self;
-        write!(formatter, "ResourcePattern(resourceType={resource}, name={name}, patternType={pattern})")
+        write!(formatter, "ResourcePattern(resourceType={resource}, name={}, patternType={pattern})", escaped(name))
     }
 }
 
 impl fmt::Display for Entry {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Entry { principal, host, operation, permission } = self;
+        let [principal, host] = [principal, host].map(|text| escaped(text));
         write!(formatter, "(principal={principal}, host={host}, operation={operation}, permissionType={permission})")
     }
 }

@@ -16,6 +16,7 @@ use self::mistakes::mistakes;
 use crate::connection::block_on;
 use crate::java::exceptions::exception;
 use crate::terminal::failure::{Failure, say};
+use crate::terminal::output::{Print, stdout};
 use crate::terminal::table::{Output, Table};
 
 /// Runs the command. Like Kafka's tool, it prints errors of the cluster on standard output.
@@ -32,7 +33,7 @@ pub fn run(args: &AclsArgs) -> Result<(), Failure> {
 
     match done {
         Err(Failure::Failed(reason)) if args.form.output == Output::Text => {
-            writeln!(io::stdout(), "Error while executing ACL command: {reason}")?;
+            stdout().write_text(format_args!("Error while executing ACL command: {reason}\n"))?;
             Err(Failure::Reported)
         }
         done => done,
@@ -57,7 +58,7 @@ async fn add(args: &AclsArgs, acls: Acls) -> Result<(), Failure> {
 
         let missing = entries - &known;
         if !missing.is_empty() {
-            args.form.remark(format_args!("Adding ACLs for resource `{pattern}`: \n {}\n", lines(&missing)))?;
+            args.form.remark_text(format_args!("Adding ACLs for resource `{pattern}`: \n {}\n", lines(&missing)))?;
             let creations = missing.iter().map(|entry| pattern.creation(entry)).collect();
             cluster.create_acls(creations).await.map_err(failure)?;
         }
@@ -93,7 +94,7 @@ fn question(pattern: &Pattern, entries: &BTreeSet<Entry>) -> String {
 }
 
 fn confirms(args: &AclsArgs, question: &str) -> Result<bool, Failure> {
-    args.form.remark(question)?;
+    args.form.remark_text(question)?;
     let mut answer = String::new();
     if io::stdin().read_line(&mut answer)? == 0 {
         return Err(Failure::failed(
@@ -140,7 +141,7 @@ async fn list(args: &AclsArgs) -> Result<(), Failure> {
         Output::Text if principals.is_empty() => text(&acls),
         Output::Text => principals.into_iter().map(of_principal).collect(),
     };
-    Ok(write!(io::stdout(), "{output}")?)
+    Ok(stdout().write_text(output)?)
 }
 
 /// Returns the ACLs of some principals, or all ACLs if there is no principal.

@@ -53,7 +53,7 @@ pub async fn describe(
     match output {
         Output::Text => {
             for line in quotas.iter().map(quotas::text).chain(users.iter().map(credentials::text)) {
-                out.write_all(line.as_bytes())?;
+                write!(out, "{line}")?;
             }
             Ok(())
         }

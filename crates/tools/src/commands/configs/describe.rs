@@ -2,6 +2,7 @@
 
 use protocol::messages::describe_configs_response::{DescribeConfigsResourceResult, DescribeConfigsSynonym};
 use serde_json::{Value, json};
+use text::escaped;
 
 use super::entities::{EntityType, Name};
 
@@ -54,19 +55,20 @@ pub fn text(entity: EntityType, name: &Name, configs: &[DescribeConfigsResourceR
         Name::Default => format!("Default configs for {} in the cluster are:\n", entity.name()),
         Name::Named(name) => {
             let kind = if all { "All" } else { "Dynamic" };
-            format!("{kind} configs for {} {name} are:\n", entity.singular())
+            format!("{kind} configs for {} {} are:\n", entity.singular(), escaped(name))
         }
     };
 
     let lines = configs.iter().map(|config| {
         let synonyms: Vec<String> = config.synonyms.iter().map(synonym).collect();
-        format!(
-            "  {}={} sensitive={} synonyms={{{}}}\n",
+        let line = format!(
+            "  {}={} sensitive={} synonyms={{{}}}",
             config.name,
             value(&config.value),
             config.is_sensitive,
             synonyms.join(", ")
-        )
+        );
+        escaped(&line) + "\n"
     });
     std::iter::once(title).chain(lines).collect()
 }

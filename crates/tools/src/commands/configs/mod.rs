@@ -23,6 +23,7 @@ use crate::connection::block_on;
 use crate::java::order::{DEFAULT_CAPACITY, listed_topics, name_hash, sort_as_java_map};
 use crate::terminal::failure::Failure;
 use crate::terminal::hints;
+use crate::terminal::output::{Print, stdout};
 use crate::terminal::table::Output;
 use crate::terminal::tier_notice;
 
@@ -31,7 +32,7 @@ pub fn run(args: &ConfigsArgs) -> Result<(), Failure> {
     let action = args.action()?;
     client_entities::check_addresses(&action)?;
 
-    let mut out = io::stdout().lock();
+    let mut out = stdout();
     match block_on(act(args, &action, &mut out)) {
         Err(Failure::Failed(reason)) if !args.short_form => {
             let line = super::words_of("configs").join(" ");
@@ -124,7 +125,7 @@ async fn describe(
             configs.retain(|config| describe::is_dynamic(kind, name, config.config_source));
         }
         match args.form.output {
-            Output::Text => write!(out, "{}", describe::text(kind, name, &configs, args.all))?,
+            Output::Text => out.write_text(describe::text(kind, name, &configs, args.all))?,
             Output::Json => entities.push(describe::json(kind, name, &configs)),
         }
     }

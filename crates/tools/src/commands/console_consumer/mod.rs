@@ -30,6 +30,7 @@ use crate::java;
 use crate::scripts::{is_called_as_script, is_called_by_short_name};
 use crate::terminal::failure::{Failure, say};
 use crate::terminal::interrupt::{Interrupt, exit_on_second_signal};
+use crate::terminal::output::{records, stdout};
 
 /// The time limit for the last commit and for leaving the group.
 /// Other members wait for the partitions, and the user waits for the prompt.
@@ -65,7 +66,7 @@ async fn consume(plan: Plan) -> Result<(), Failure> {
 
     say(format_args!("Processed a total of {} messages", printer.written));
     if printer.plan.print_shutdown_event {
-        writeln!(io::stdout(), "shutdown_complete")?;
+        writeln!(stdout(), "shutdown_complete")?;
     }
     end
 }
@@ -216,7 +217,7 @@ impl Printer {
 }
 
 fn flush(lines: &mut Vec<u8>) -> io::Result<()> {
-    let mut out = io::stdout().lock();
+    let mut out = records();
     let printed = out.write_all(lines).and_then(|()| out.flush());
     lines.clear();
     printed.inspect_err(|_| say(format_args!("Unable to write to standard out, closing consumer.")))

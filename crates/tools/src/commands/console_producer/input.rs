@@ -10,6 +10,7 @@ use rustix::io::retry_on_intr;
 use tokio::sync::mpsc;
 
 use super::lines::LineSplitter;
+use crate::terminal::output::stdout;
 
 /// The maximum number of bytes for each read.
 const CHUNK_BYTES: usize = 64 * 1024;
@@ -25,7 +26,7 @@ pub type Lines = mpsc::Receiver<io::Result<Vec<Bytes>>>;
 /// Starts to read. If standard input and output are terminals, it prints a prompt for each line.
 pub fn lines() -> io::Result<Lines> {
     let (sender, receiver) = mpsc::channel(CHUNKS_MAX);
-    let is_interactive = io::stdin().is_terminal() && io::stdout().is_terminal();
+    let is_interactive = io::stdin().is_terminal() && stdout().is_terminal();
     thread::Builder::new().name("input".to_owned()).spawn(move || read(&sender, is_interactive))?;
     Ok(receiver)
 }
@@ -69,6 +70,6 @@ fn read(lines: &mpsc::Sender<io::Result<Vec<Bytes>>>, is_interactive: bool) {
 }
 
 fn prompt() {
-    let mut out = io::stdout();
+    let mut out = stdout();
     let _ = out.write_all(b">").and_then(|()| out.flush());
 }

@@ -11,7 +11,7 @@ use text::{escaped, shell_word};
 
 use super::flags::General;
 use crate::scripts::is_called_as_script;
-use crate::terminal::failure::say;
+use crate::terminal::failure::say_text;
 
 const MISSED: &str = "Each has missed the records that the other has read. If it can safely repeat its own records too, stop it, and rewind its group.\n     \
     The next commands count the records. Add --execute to rewind. For the second application, name its new group.";
@@ -33,7 +33,7 @@ pub async fn explain(cluster: &mut Cluster, ids: &BTreeSet<String>, general: &Ge
     };
     for report in reports.unwrap_or_default().iter().filter(|report| ids.contains(&report.group)) {
         for line in lines(report, &general.broker_flags()).iter() {
-            say(format_args!("{line}"));
+            say_text(line);
         }
     }
 }

@@ -6,6 +6,7 @@ use serde_json::json;
 
 use crate::terminal::columns::{DEFAULT_WIDTH, MISSING, line, width};
 use crate::terminal::failure::Failure;
+use crate::terminal::output::Print;
 use crate::terminal::table::{Output, Table};
 
 /// A group, and the error if it was not deleted.
@@ -34,7 +35,7 @@ pub fn offset_table(results: &[OffsetResult]) -> Table {
 
 /// Prints the results as JSON. Fails if there is an error, so that the exit code is not 0.
 pub fn print_json(results: &Table, out: &mut impl Write) -> Result<(), Failure> {
-    write!(out, "{}", results.show(Output::Json))?;
+    out.write_text(results.show(Output::Json))?;
     if results.has("Error") { Err(Failure::Reported) } else { Ok(()) }
 }
 

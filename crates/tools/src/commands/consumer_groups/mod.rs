@@ -40,13 +40,14 @@ use crate::scripts::is_called_as_script;
 use crate::terminal::failure::{Failure, say, say_error};
 use crate::terminal::hints;
 use crate::terminal::interrupt::Interrupt;
+use crate::terminal::output::{Print, stdout};
 use crate::terminal::progress::Work;
 use crate::terminal::table::{Output, Report};
 
 /// Runs the command. Under the name of Kafka's script, it prints errors on standard output and returns 0, unless the
 /// output is JSON.
 pub fn run(args: &ConsumerGroupsArgs) -> Result<(), Failure> {
-    let mut out = io::stdout().lock();
+    let mut out = stdout();
     // Kafka's tool has no such action, so its errors have an exit code.
     if args.skip.skip {
         return block_on(skip::run(&skip::Skip::parse(args)?, &args.general, &mut out));
@@ -63,7 +64,7 @@ pub fn run(args: &ConsumerGroupsArgs) -> Result<(), Failure> {
             Err(Failure::Failed(exceptions::without_class(&reason)))
         }
         Err(Failure::Failed(reason)) if args.general.form.output == Output::Text => {
-            Ok(writeln!(out, "\nError: Executing consumer group command failed due to {reason}")?)
+            Ok(out.write_text(format_args!("\nError: Executing consumer group command failed due to {reason}\n"))?)
         }
         done => done,
     }
@@ -106,7 +107,7 @@ async fn act(args: &ConsumerGroupsArgs, action: Action, out: &mut impl Write) ->
             let plan = reset_groups(&mut cluster, &groups, &reset, &mut report).await?;
             // The lines start with the group, unless the command line names a single one.
             let export = reset.export.then_some(args.group.len() != 1);
-            write!(out, "{}", plan.show(output, export, Plan::lines))?;
+            plan.print(output, export, Plan::lines)?;
             report.finish()?;
             if args.short_form { short_form::end_preview(form, &args.reset) } else { Ok(()) }
         }
@@ -188,7 +189,7 @@ async fn describe(
             None => {}
         }
         if !lines.is_empty() {
-            writeln!(out, "\n{}", lines.join("\n"))?;
+            out.write_text(paragraph(&lines))?;
         }
 
         // Standard output stays equal to that of Kafka's tool.
@@ -290,7 +291,7 @@ async fn print_rates(
 
         match output {
             Output::Json => writeln!(out, "{}", watch::json(&rows))?,
-            Output::Text => writeln!(out, "\n{}", watch::table(&rows).join("\n"))?,
+            Output::Text => out.write_text(paragraph(&watch::table(&rows)))?,
         }
         out.flush()?;
 
@@ -390,10 +391,7 @@ async fn delete(
         return deletion_results::print_json(&deletion_results::group_table(&results), out);
     }
     sort_as_java_map(&mut results, DEFAULT_CAPACITY, |(id, _)| name_hash(id));
-    for line in deletion_results::group_lines("consumer", &results) {
-        writeln!(out, "{line}")?;
-    }
-    Ok(())
+    Ok(out.write_lines(deletion_results::group_lines("consumer", &results))?)
 }
 
 /// Returns the error message for a table or for JSON.
@@ -467,7 +465,8 @@ pub async fn delete_offsets(
     if output == Output::Json {
         return deletion_results::print_json(&deletion_results::offset_table(&results), out);
     }
-    Ok(writeln!(out, "{summary}\n\n{}", deletion_results::offset_lines(&results).join("\n"))?)
+    writeln!(out, "{summary}")?;
+    Ok(out.write_text(paragraph(&deletion_results::offset_lines(&results)))?)
 }
 
 /// Deletes committed offsets. Returns the summary of Kafka's tool, and the result for each partition.

@@ -13,6 +13,7 @@ use text::{escaped, shell_word};
 use super::collision;
 use super::flags::{self, General, ResetFlags, usage};
 use crate::terminal::failure::{Failure, say};
+use crate::terminal::output::Print;
 use crate::terminal::table::Output;
 
 const HEADING: &str = "Reservations";
@@ -144,7 +145,7 @@ pub async fn run(
 
     match general.form.output {
         Output::Json => Ok(writeln!(out, "{}", change.json(&rejected, executes))?),
-        Output::Text => Ok(writeln!(out, "{}", change.lines(&rejected, executes).join("\n"))?),
+        Output::Text => Ok(out.write_lines(change.lines(&rejected, executes))?),
     }
 }
 

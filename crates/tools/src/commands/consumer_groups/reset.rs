@@ -10,6 +10,7 @@ use crate::java::order::{DEFAULT_CAPACITY, name_hash, partition_hash, sort_as_ja
 use crate::java::text::entries;
 use crate::terminal::columns::{DEFAULT_WIDTH, line, paragraph, width};
 use crate::terminal::failure::Failure;
+use crate::terminal::output::{Print, records, stdout};
 use crate::terminal::table::Output;
 
 /// The new offsets of the groups.
@@ -136,13 +137,13 @@ impl Plan {
         })
     }
 
-    /// Formats the plan as JSON or as the table of `lines`.
+    /// Prints the plan as JSON or as the table of `lines`.
     /// For `--export`, `export` says whether each line starts with the group.
-    pub fn show(&self, output: Output, export: Option<bool>, lines: impl Fn(&Plan) -> Vec<String>) -> String {
+    pub fn print(&self, output: Output, export: Option<bool>, lines: impl Fn(&Plan) -> Vec<String>) -> io::Result<()> {
         match (export, output) {
-            (Some(with_groups), _) => format!("{}\n", self.csv(with_groups)),
-            (None, Output::Json) => format!("{}\n", self.json()),
-            (None, Output::Text) => paragraph(&lines(self)),
+            (Some(with_groups), _) => records().write_text(self.csv(with_groups) + "\n"),
+            (None, Output::Json) => writeln!(stdout(), "{}", self.json()),
+            (None, Output::Text) => stdout().write_text(paragraph(&lines(self))),
         }
     }
 

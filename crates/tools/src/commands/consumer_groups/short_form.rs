@@ -18,6 +18,7 @@ use crate::group_kind::if_found;
 use crate::java::exceptions::sentence;
 use crate::terminal::failure::Failure;
 use crate::terminal::hints;
+use crate::terminal::output::Print;
 use crate::terminal::table::{Form, Output, Report, Table};
 
 /// Fails if a named group has a type with its own tool, or if the action needs a group that does not exist.
@@ -156,17 +157,17 @@ pub fn print(
 ) -> Result<(), Failure> {
     let verb = if mode.execute { "Deleted" } else { "Would delete" };
     let mut report = Report::new(form, true);
-    let mut lines = String::new();
+    let mut lines = Vec::new();
     for (name, error) in results {
         match error {
             Some(error) => report.error(format_args!("Cannot delete {name}: {error}"))?,
-            None => lines += &format!("{verb} {name}.\n"),
+            None => lines.push(format!("{verb} {name}.")),
         }
     }
 
     let printed = match form.output {
-        Output::Text => write!(out, "{lines}"),
-        Output::Json => write!(out, "{}", table.show(Output::Json)),
+        Output::Text => out.write_lines(lines),
+        Output::Json => out.write_text(table.show(Output::Json)),
     };
     // A closed pipe counts as a success, so it must not hide an error.
     report.finish()?;

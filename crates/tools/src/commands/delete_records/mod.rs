@@ -14,6 +14,7 @@ use super::HELP;
 use crate::connection::{Brokers, block_on};
 use crate::java::exceptions;
 use crate::terminal::failure::{Failure, say};
+use crate::terminal::output::stdout;
 use crate::terminal::progress::waiting;
 use crate::terminal::table::{Form, Output};
 
@@ -78,7 +79,7 @@ const POLICIES: &str = "A topic refuses the deletion if it is protected, if it i
 
 async fn delete(args: &DeleteRecordsArgs, before: Vec<(TopicPartition, i64)>) -> Result<(), Failure> {
     let mut cluster = args.brokers.connect().await?;
-    let mut out = io::stdout().lock();
+    let mut out = stdout();
     if args.form.output == Output::Text {
         writeln!(out, "Executing records delete operation")?;
     }

@@ -16,6 +16,7 @@ use protocol::records::{BatchHeader, verify};
 use storage::files::{names, snapshot};
 
 use crate::terminal::failure::{Failure, say};
+use crate::terminal::output::records;
 use crate::terminal::progress::{Watched, Work};
 use segment::{Contents, Decoder};
 
@@ -88,7 +89,7 @@ pub fn run(args: &DumpLogArgs) -> Result<(), Failure> {
     let contents = args.contents()?;
 
     let work = Work::of("dumping files", args.files.len());
-    let mut out = BufWriter::new(Watched::output(io::stdout().lock(), work));
+    let mut out = BufWriter::new(Watched::output(records(), work));
     let mut faults = Vec::new();
     for file in &args.files {
         writeln!(out, "Dumping {}", file.display())?;

@@ -14,6 +14,7 @@ use partition_filter::PartitionFilter;
 use super::HELP;
 use crate::connection::{Brokers, block_on};
 use crate::terminal::failure::{Failure, say};
+use crate::terminal::output::stdout;
 use crate::terminal::progress::waiting;
 use crate::terminal::suggested_values::SuggestedValues;
 use crate::terminal::table::{Form, Output};
@@ -74,7 +75,7 @@ async fn get(args: &GetOffsetsArgs) -> Result<(), Failure> {
         partitions.into_iter().map(|partition| (partition, spec)).collect();
     let operation = format!("requesting offsets of {} partitions", requests.len());
     let found = waiting(operation, cluster.list_offsets(requests, false)).await?;
-    Ok(print_offsets(found.into_iter(), args.form.output, &mut io::stdout().lock())?)
+    Ok(print_offsets(found.into_iter(), args.form.output, &mut stdout())?)
 }
 
 fn filter(args: &GetOffsetsArgs) -> Result<PartitionFilter, String> {

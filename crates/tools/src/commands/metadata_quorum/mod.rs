@@ -17,6 +17,7 @@ use self::new_controller::NewController;
 use super::HELP;
 use crate::connection::{Nodes, block_on, now_ms, read_properties};
 use crate::terminal::failure::Failure;
+use crate::terminal::output::{Print, stdout};
 use crate::terminal::table::{Form, Output, Table};
 
 const EXAMPLES: &str = "\
@@ -89,7 +90,7 @@ pub fn run(args: &MetadataQuorumArgs) -> Result<(), Failure> {
         return Err(Failure::Usage(words.to_owned()));
     }
 
-    let mut out = io::stdout().lock();
+    let mut out = stdout();
     match &args.action {
         &Action::Describe { status, replication, human_readable, form } => {
             check_options(DescribeOptions { status, replication, human_readable }).map_err(Failure::failed)?;
@@ -103,7 +104,7 @@ pub fn run(args: &MetadataQuorumArgs) -> Result<(), Failure> {
                     let since = if human_readable { Some(now_ms()) } else { None };
                     table(&quorum, since, form.output).show(form.output)
                 };
-                Ok(write!(out, "{text}")?)
+                Ok(out.write_text(text)?)
             })
         }
         Action::AddController { dry_run } => add(&args.nodes, *dry_run, &mut out),

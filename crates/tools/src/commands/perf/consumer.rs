@@ -18,6 +18,7 @@ use crate::connection::{block_on, connect_in_background};
 use crate::consumer_settings::{consumer_options, group_options};
 use crate::terminal::failure::Failure;
 use crate::terminal::interrupt::{Interrupt, exit_on_second_signal};
+use crate::terminal::output::stdout;
 use crate::terminal::progress::Work;
 use crate::terminal::table::Output;
 use crate::topic_filter;
@@ -112,7 +113,7 @@ async fn consume(plan: Plan) -> Result<(), Failure> {
     if !matches!(end, Err(Failure::Failed(_))) {
         reader.print_total(started)?;
         if reader.plan.flags.print_metrics {
-            reader.plan.flags.form.remark(reader.metrics(started.timestamp_millis()).table())?;
+            reader.plan.flags.form.remark_text(reader.metrics(started.timestamp_millis()).table())?;
         }
     }
 
@@ -156,7 +157,7 @@ impl Reader {
     fn print_total(&self, started: DateTime<FixedOffset>) -> Result<(), Failure> {
         let start = self.plan.flags.date(started)?;
         let end = self.now()?;
-        let mut out = io::stdout();
+        let mut out = stdout();
         match self.plan.flags.form.output {
             Output::Json => writeln!(out, "{}", json!([self.consumed.json(&start, &end)]))?,
             Output::Text if self.plan.flags.interval().is_some() => {}

@@ -11,6 +11,7 @@ use clap::Args;
 use super::date_format::formatted;
 use crate::connection::Settings;
 use crate::terminal::failure::Failure;
+use crate::terminal::output::stdout;
 use crate::terminal::table::{Form, Output};
 
 /// The time limit for leaving the group.
@@ -111,7 +112,7 @@ impl ConsumerFlags {
     pub fn begin_output(&self, header: &str) -> Result<(), Failure> {
         self.warn_of_deprecated_flags()?;
         if !self.hide_header && self.form.output == Output::Text {
-            writeln!(io::stdout(), "{header}")?;
+            writeln!(stdout(), "{header}")?;
         }
         self.date(Local::now().fixed_offset()).map(drop)
     }

@@ -21,6 +21,7 @@ use crate::connection::{Settings, block_on, check_no_transactions, connect, now_
 use crate::consumer_settings::consumer_options;
 use crate::terminal::failure::Failure;
 use crate::terminal::interrupt::Interrupt;
+use crate::terminal::output::{Print, stdout};
 use crate::terminal::table::{Form, Output};
 
 const EXAMPLES: &str = "\
@@ -95,8 +96,8 @@ async fn measure(args: &LatencyArgs) -> Result<(), Failure> {
 
     let figures = Figures::of(&latencies);
     match args.form.output {
-        Output::Text => Ok(writeln!(io::stdout(), "{}", figures.lines())?),
-        Output::Json => Ok(writeln!(io::stdout(), "{}", json!([figures.json()]))?),
+        Output::Text => Ok(stdout().write_lines(figures.lines().lines())?),
+        Output::Json => Ok(writeln!(stdout(), "{}", json!([figures.json()]))?),
     }
 }
 

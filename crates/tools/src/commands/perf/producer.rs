@@ -23,6 +23,7 @@ use crate::connection::{Settings, block_on, connect, now_ms, producer_options, t
 use crate::send_rate::due;
 use crate::terminal::failure::{Failure, say};
 use crate::terminal::interrupt::{Interrupt, exit_on_second_signal};
+use crate::terminal::output::stdout;
 use crate::terminal::table::{Form, Output};
 
 const EXAMPLES: &str = "\
@@ -339,7 +340,7 @@ impl Run {
                 let now = delivery.at - self.begin;
                 let latency = delivery.at - since;
                 if let Some(line) = self.figures.add(now, bytes, latency) {
-                    self.form.remark(line)?;
+                    self.form.remark_text(line)?;
                 }
             }
             Err(error) => {
@@ -364,7 +365,7 @@ impl Run {
         let metrics = plan.print_metrics.then(|| self.metrics(plan));
         let totals = [Some(self.figures.total), self.figures.steady].into_iter().flatten();
 
-        let mut out = io::stdout();
+        let mut out = stdout();
         match self.form.output {
             Output::Text => {
                 for total in totals {
@@ -376,7 +377,7 @@ impl Run {
             }
         }
         if let Some(metrics) = metrics {
-            self.form.remark(metrics.table())?;
+            self.form.remark_text(metrics.table())?;
         }
         Ok(())
     }

@@ -24,6 +24,7 @@ use crate::consumer_settings::share_options;
 use crate::share_consumers::{close, warn_of_failures};
 use crate::terminal::failure::Failure;
 use crate::terminal::interrupt::{Interrupt, exit_on_second_signal};
+use crate::terminal::output::stdout;
 use crate::terminal::progress::waiting;
 use crate::terminal::table::Output;
 
@@ -150,16 +151,16 @@ impl Group {
             self.flags.warn_of_timeout()?;
         }
         match form.output {
-            Output::Text => writeln!(io::stdout(), "{}", self.line(&none, &total)?)?,
+            Output::Text => writeln!(stdout(), "{}", self.line(&none, &total)?)?,
             Output::Json => {
                 let row = total.share_json(&self.date(none.time)?, &self.date(total.time)?);
-                writeln!(io::stdout(), "{}", json!([row]))?;
+                writeln!(stdout(), "{}", json!([row]))?;
             }
         }
 
         if self.flags.print_metrics {
             for member in members {
-                form.remark(self.metrics(member).table())?;
+                form.remark_text(self.metrics(member).table())?;
             }
         }
         Ok(())

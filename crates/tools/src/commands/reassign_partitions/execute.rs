@@ -14,6 +14,7 @@ use super::{exception, fail, live, plural};
 use crate::reassignment::plan::{self, Plan, Replicas, joined};
 use crate::reassignment::throttle::{self, Move};
 use crate::terminal::failure::Failure;
+use crate::terminal::output::Print;
 
 /// The pause before a broker that does not have the replica yet is retried.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -42,7 +43,7 @@ pub async fn run(args: &ReassignPartitionsArgs, plan: &Plan, out: &mut impl Writ
     let current = Current::of_partitions(cluster, &partitions).await?.with_all_of(&partitions)?;
     let log_dirs = current.log_dirs(cluster).await?;
     let assignment = plan::json(&current.replicas, &log_dirs).map_err(Failure::failed)?;
-    writeln!(out, "Current partition replica assignment\n\n{assignment}\n")?;
+    out.write_lines(["Current partition replica assignment", "", &assignment, ""])?;
     writeln!(out, "Save this to use as the --reassignment-json-file option during rollback")?;
 
     let targets = plan.replicas();

@@ -20,6 +20,7 @@ use crate::connection::block_on;
 use crate::java::exceptions::class;
 use crate::reassignment::plan::{self, Plan, Replicas};
 use crate::terminal::failure::Failure;
+use crate::terminal::output::{Print, stdout};
 use crate::terminal::units::plural;
 use arguments::Action;
 pub use arguments::ReassignPartitionsArgs;
@@ -29,10 +30,10 @@ use placement::Candidate;
 /// Runs the command. Like Kafka's tool, it prints errors on standard output.
 pub fn run(args: &ReassignPartitionsArgs) -> Result<(), Failure> {
     let action = args.action()?;
-    let mut out = io::stdout().lock();
+    let mut out = stdout();
     match block_on(act(args, action, &mut out)) {
         Err(Failure::Failed(reason)) => {
-            writeln!(out, "Error: {reason}")?;
+            out.write_text(format_args!("Error: {reason}\n"))?;
             Err(Failure::Reported)
         }
         done => done,
@@ -81,9 +82,9 @@ async fn generate(args: &ReassignPartitionsArgs, out: &mut impl Write) -> Result
     let proposed = propose(&current.replicas, &candidates, random).map_err(Failure::Failed)?;
 
     let current = plan::json(&current.replicas, &log_dirs).map_err(Failure::failed)?;
-    writeln!(out, "Current partition replica assignment\n{current}\n")?;
+    out.write_lines(["Current partition replica assignment", &current, ""])?;
     let proposed = plan::json(&proposed, &BTreeMap::new()).map_err(Failure::failed)?;
-    Ok(writeln!(out, "Proposed partition reassignment configuration\n{proposed}")?)
+    Ok(out.write_lines(["Proposed partition reassignment configuration", &proposed])?)
 }
 
 /// Returns the given brokers that are alive, with their racks if `by_rack` is set.
@@ -138,7 +139,7 @@ fn write_lines(out: &mut impl Write, lines: &[String]) -> Result<(), Failure> {
 
 /// Prints a message and fails without a further error message.
 fn fail(out: &mut impl Write, message: &str) -> Result<(), Failure> {
-    writeln!(out, "{message}")?;
+    out.write_lines(message.lines())?;
     Err(Failure::Reported)
 }
 

@@ -14,6 +14,7 @@ use crate::java::order::{DEFAULT_CAPACITY, name_hash, sort_as_java_map};
 use crate::reassignment::plan::{Plan, joined};
 use crate::reassignment::throttle;
 use crate::terminal::failure::Failure;
+use crate::terminal::output::Print;
 
 /// Prints the progress of a plan. If no reassignment is active, it also removes the throttles.
 pub async fn run(args: &ReassignPartitionsArgs, plan: &Plan, out: &mut impl Write) -> Result<(), Failure> {
@@ -26,7 +27,7 @@ pub async fn run(args: &ReassignPartitionsArgs, plan: &Plan, out: &mut impl Writ
     let replicas: BTreeSet<Replica> = plan.log_dirs.keys().cloned().collect();
     let found = cluster.replica_log_dirs(&replicas).await.map_err(exception)?;
     let lines = progress::of_replicas(&plan.log_dirs, &found);
-    writeln!(out, "{}", lines.join("\n"))?;
+    out.write_text(lines.join("\n") + "\n")?;
 
     if args.preserve_throttles || !ongoing.is_empty() || !found.values().all(progress::is_settled) {
         return Ok(());

@@ -23,6 +23,7 @@ use crate::java::exceptions::{exception, sentence};
 use crate::scripts::is_called_as_script;
 use crate::terminal::columns::paragraph;
 use crate::terminal::failure::{Failure, say, say_error};
+use crate::terminal::output::{Print, stdout};
 use crate::terminal::progress::Work;
 use crate::terminal::table::{Output, Report, Table};
 
@@ -34,7 +35,7 @@ pub fn run(args: &ShareGroupsArgs) -> Result<(), Failure> {
             Err(Failure::Failed(exceptions::without_class(&reason)))
         }
         Err(Failure::Failed(reason)) if args.general.form.output == Output::Text => {
-            print([format!("\nError: Executing share group command failed due to {reason}")])
+            Ok(stdout().write_text(format_args!("\nError: Executing share group command failed due to {reason}\n"))?)
         }
         done => done,
     }
@@ -53,7 +54,7 @@ async fn act(args: &ShareGroupsArgs, action: Action) -> Result<(), Failure> {
             if args.reset.execute {
                 group_kind::delete(cluster, &mut results, Output::Json).await;
             }
-            short_form::print_groups(&results, args.general.form, &args.reset, &mut io::stdout())
+            short_form::print_groups(&results, args.general.form, &args.reset, &mut stdout())
         }
         Action::Delete => {
             let ids = GroupKind::Share.select(cluster, &args.group).await?;
@@ -111,7 +112,7 @@ async fn print_table(cluster: &mut Cluster, group: &DescribedGroup, view: View, 
         say(format_args!("\nShare group '{id}' has no active members."));
     }
     if !lines.is_empty() {
-        write!(io::stdout(), "{}", paragraph(&lines))?;
+        stdout().write_text(paragraph(&lines))?;
     }
     if view == View::State { group_kind::print_last_rebalance(cluster, id).await } else { Ok(()) }
 }
@@ -164,7 +165,7 @@ async fn reset(cluster: &mut Cluster, args: &ShareGroupsArgs, options: &Reset) -
         plan.add(id, offsets);
     }
 
-    write!(io::stdout(), "{}", plan.show(form.output, options.export.then_some(false), Plan::lines))?;
+    plan.print(form.output, options.export.then_some(false), Plan::lines)?;
     report.finish()
 }
 
@@ -224,15 +225,15 @@ async fn delete_offsets(cluster: &mut Cluster, args: &ShareGroupsArgs) -> Result
     }
     if args.short_form {
         let named = results.iter().map(|(topic, error)| (format!("the offsets of {topic}"), error.clone()));
-        return short_form::print(&Vec::from_iter(named), &table, args.general.form, &args.reset, &mut io::stdout());
+        return short_form::print(&Vec::from_iter(named), &table, args.general.form, &args.reset, &mut stdout());
     }
     if args.general.form.output == Output::Json {
-        return deletion_results::print_json(&table, &mut io::stdout());
+        return deletion_results::print_json(&table, &mut stdout());
     }
     if let Some(headline) = topics.iter().find_map(error).and_then(deletion_headline) {
         print([headline])?;
     }
-    Ok(write!(io::stdout(), "{}", paragraph(&tables::deleted_topics(&results)))?)
+    Ok(stdout().write_text(paragraph(&tables::deleted_topics(&results)))?)
 }
 
 /// Returns the line above the table of a failed deletion. An error of a single topic has none.

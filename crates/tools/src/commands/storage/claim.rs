@@ -11,6 +11,7 @@ use super::restore::target::send;
 use crate::commands::HELP;
 use crate::connection::{Brokers, block_on};
 use crate::terminal::failure::Failure;
+use crate::terminal::output::Print;
 use crate::terminal::table::{Form, Output};
 
 /// The arguments of `storage claim`.
@@ -47,5 +48,5 @@ pub fn run(args: &ClaimArgs, out: &mut impl Write) -> Result<(), Failure> {
             "This cluster will claim {url}, unless the other copy still runs. Check `yeoul status` in a minute."
         ),
     };
-    Ok(writeln!(out, "{text}")?)
+    Ok(out.write_text(text + "\n")?)
 }

@@ -12,6 +12,7 @@ use serde_json::json;
 
 use super::directories;
 use crate::terminal::failure::Failure;
+use crate::terminal::output::Print;
 use crate::terminal::table::{Output, Table};
 
 /// The state of a log directory's path.
@@ -41,8 +42,8 @@ pub fn run(host: &Host, config: &BrokerConfig, output: Output, out: &mut impl Wr
 
     let (report, problems) = report(&found);
     match output {
-        Output::Text => write!(out, "{report}{}", recovery_advice(&unrecovered))?,
-        Output::Json => write!(out, "{}", table(&found, &unrecovered).show(output))?,
+        Output::Text => out.write_text(format_args!("{report}{}", recovery_advice(&unrecovered)))?,
+        Output::Json => out.write_text(table(&found, &unrecovered).show(output))?,
     }
     if problems > 0 { Err(Failure::Reported) } else { Ok(()) }
 }

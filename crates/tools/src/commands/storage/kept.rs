@@ -14,6 +14,7 @@ use super::restore::target::{retry, send};
 use crate::commands::HELP;
 use crate::connection::{Brokers, block_on};
 use crate::terminal::failure::Failure;
+use crate::terminal::output::Print;
 use crate::terminal::progress::waiting;
 use crate::terminal::table::{Form, Output, Table};
 
@@ -55,7 +56,7 @@ pub fn show(args: &DeletedArgs, out: &mut impl Write) -> Result<(), Failure> {
     if copies.is_empty() && args.form.output == Output::Text {
         return Ok(writeln!(out, "The store keeps no deleted topic.")?);
     }
-    Ok(write!(out, "{}", table(&copies, false).show(args.form.output))?)
+    Ok(out.write_text(table(&copies, false).show(args.form.output))?)
 }
 
 /// Runs `storage purge`. It succeeds when the brokers have deleted the objects.
@@ -74,7 +75,7 @@ pub fn purge(args: &PurgeArgs, out: &mut impl Write) -> Result<(), Failure> {
         Ok(copies)
     })?;
 
-    write!(out, "{}", table(&copies, args.execute).show(args.form.output))?;
+    out.write_text(table(&copies, args.execute).show(args.form.output))?;
     if !args.execute {
         args.form.remark("Nothing was changed. To delete these copies for good, add --execute.")?;
     }

@@ -26,6 +26,7 @@ use crate::connection::{Brokers, DEFAULT_BROKER, Settings, read_properties, reso
 use crate::feature_levels;
 use crate::java::uuid::random_uuid;
 use crate::terminal::failure::Failure;
+use crate::terminal::output::{Print, stdout};
 use crate::terminal::table::Form;
 
 pub use format::scram_credential;
@@ -153,7 +154,7 @@ struct Levels {
 
 /// Runs the command.
 pub fn run(args: StorageArgs) -> Result<(), Failure> {
-    let mut out = io::stdout().lock();
+    let mut out = stdout();
     match args.action {
         Action::Format(args) => format::run(&Host::real(), &args, &mut out),
         Action::Info(Info { file, form }) => {
@@ -162,10 +163,10 @@ pub fn run(args: StorageArgs) -> Result<(), Failure> {
         Action::RandomUuid => Ok(writeln!(out, "{}", random_uuid(&*Host::real().random))?),
         Action::VersionMapping(Release { release_version, form }) => {
             let text = feature_levels::version_mapping(release_version.as_deref(), form.output)?;
-            Ok(write!(out, "{text}")?)
+            Ok(out.write_text(text)?)
         }
         Action::FeatureDependencies(Levels { feature, form }) => {
-            Ok(write!(out, "{}", feature_levels::dependencies(&feature, form.output)?)?)
+            Ok(out.write_text(feature_levels::dependencies(&feature, form.output)?)?)
         }
         Action::RecoverQuorum(args) => recover_quorum::run(&Host::real(), &args, &mut out),
         Action::Restore(args) => restore::run(&Host::real(), &args, &mut out),

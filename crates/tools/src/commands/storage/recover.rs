@@ -13,6 +13,7 @@ use storage::{LogDirOptions, RecoveryReport, StorageError};
 use super::{directories, read_config};
 use crate::commands::HELP;
 use crate::terminal::failure::Failure;
+use crate::terminal::output::Print;
 use crate::terminal::progress::Work;
 use crate::terminal::table::{Form, Output, Table};
 use crate::terminal::units::counted;
@@ -82,7 +83,7 @@ pub fn run(host: &Host, args: &RecoverArgs, out: &mut impl Write) -> Result<(), 
     }
 
     if matches!(args.form.output, Output::Json) {
-        write!(out, "{}", table.show(Output::Json))?;
+        out.write_text(table.show(Output::Json))?;
     }
 
     if unopened_logs > 0 {

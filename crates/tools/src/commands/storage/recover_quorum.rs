@@ -13,6 +13,7 @@ use super::format::endpoints;
 use super::{ConfigFile, read_config};
 use crate::commands::HELP;
 use crate::terminal::failure::Failure;
+use crate::terminal::output::Print;
 use crate::terminal::progress::Work;
 use crate::terminal::table::{Form, Output, Table};
 
@@ -67,7 +68,7 @@ pub fn run(host: &Host, args: &RecoverQuorumArgs, out: &mut impl Write) -> Resul
     if args.form.output == Output::Json {
         let mut table = Table::new(&["NodeId", "LastEpoch", "EndOffset", "Voters", "Topics", "Executed"]);
         table.add([json!(id), json!(last_epoch), json!(end_offset), json!(voters), json!(topics), json!(args.execute)]);
-        return Ok(write!(out, "{}", table.show(Output::Json))?);
+        return Ok(out.write_text(table.show(Output::Json))?);
     }
 
     writeln!(
@@ -75,17 +76,15 @@ pub fn run(host: &Host, args: &RecoverQuorumArgs, out: &mut impl Write) -> Resul
         "Metadata log of node {id}: last epoch {last_epoch}, end offset {end_offset}, voters {voters:?}, topics: {topics}"
     )?;
     if !args.execute {
-        writeln!(out, "The quorum is unchanged. With --execute, node {id} becomes the only voter.\n\n{STEPS}")?;
+        writeln!(out, "The quorum is unchanged. With --execute, node {id} becomes the only voter.\n")?;
+        out.write_lines(STEPS.lines())?;
         return Ok(());
     }
 
-    writeln!(
-        out,
-        "Node {id} is now the only voter of a dynamic quorum, in epoch {new_epoch}.\n\
-         Start it and the brokers. Then start each other controller with `yeoul server --replace`."
-    )?;
+    writeln!(out, "Node {id} is now the only voter of a dynamic quorum, in epoch {new_epoch}.")?;
+    writeln!(out, "Start it and the brokers. Then start each other controller with `yeoul server --replace`.")?;
     if has_store {
-        writeln!(out, "{CLAIM}")?;
+        out.write_lines(CLAIM.lines())?;
     }
     Ok(())
 }

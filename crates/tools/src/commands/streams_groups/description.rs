@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use protocol::messages::streams_group_describe_response::{
     DescribedGroup, TopologyDescription, TopologyDescriptionNode,
 };
+use text::escaped;
 
 /// The values of `topology_description_status`.
 const NOT_STORED: i8 = 1;
@@ -18,7 +19,7 @@ const SINK: i8 = 3;
 /// # Errors
 /// Kafka's message if the response has no description.
 pub fn text(group: &DescribedGroup) -> Result<String, String> {
-    let id = &group.group_id;
+    let id = escaped(&group.group_id);
     if let Some(description) = &group.topology_description {
         return Ok(topology(description));
     }
@@ -43,24 +44,25 @@ fn topology(description: &TopologyDescription) -> String {
 
 fn section(title: &str, nodes: &[TopologyDescriptionNode]) -> String {
     let lines: Vec<String> = nodes.iter().map(|it| format!("    {}\n", node(it, nodes))).collect();
-    format!("   Sub-topology: {title}\n{}\n", lines.concat())
+    format!("   Sub-topology: {}\n{}\n", escaped(title), lines.concat())
 }
 
 fn node(node: &TopologyDescriptionNode, all: &[TopologyDescriptionNode]) -> String {
     let edge =
         |arrow: &str, names: String| format!("\n      {arrow} {}", if names.is_empty() { "none" } else { &names });
     let name = &node.name;
+    let shown = escaped(name);
     let next = edge("-->", sorted(&node.successors));
     let previous = edge("<--", sorted(all.iter().filter(|it| it.successors.contains(name)).map(|it| &it.name)));
     match node.node_type {
-        SOURCE => format!("Source: {name} (topics: [{}]){next}", sorted(&node.source_topics)),
-        SINK => format!("Sink: {name} (topic: {}){previous}", node.sink_topic.as_deref().unwrap_or("null")),
-        _ => format!("Processor: {name} (stores: [{}]){next}{previous}", sorted(&node.stores)),
+        SOURCE => format!("Source: {shown} (topics: [{}]){next}", sorted(&node.source_topics)),
+        SINK => format!("Sink: {shown} (topic: {}){previous}", escaped(node.sink_topic.as_deref().unwrap_or("null"))),
+        _ => format!("Processor: {shown} (stores: [{}]){next}{previous}", sorted(&node.stores)),
     }
 }
 
 fn sorted<'a>(names: impl IntoIterator<Item = &'a String>) -> String {
-    names.into_iter().map(String::as_str).collect::<BTreeSet<_>>().into_iter().collect::<Vec<_>>().join(", ")
+    names.into_iter().map(|name| escaped(name)).collect::<BTreeSet<_>>().into_iter().collect::<Vec<_>>().join(", ")
 }
 
 #[cfg(test)]

@@ -28,6 +28,7 @@ use crate::java::exceptions::{exception, sentence};
 use crate::java::order::{DEFAULT_CAPACITY, name_hash, sort_as_java_map};
 use crate::scripts::is_called_as_script;
 use crate::terminal::failure::{Failure, say};
+use crate::terminal::output::{Print, stdout};
 use crate::terminal::progress::Work;
 use crate::terminal::table::{Output, Report};
 
@@ -38,7 +39,7 @@ pub fn run(args: &StreamsGroupsArgs) -> Result<(), Failure> {
             Err(Failure::Failed(exceptions::without_class(&reason)))
         }
         Err(Failure::Failed(reason)) if args.general.form.output == Output::Text => {
-            print([format!("\nError: Executing streams group command failed due to {reason}")])?;
+            stdout().write_text(format_args!("\nError: Executing streams group command failed due to {reason}\n"))?;
             Err(Failure::Reported)
         }
         done => done,
@@ -62,9 +63,9 @@ async fn act(args: &StreamsGroupsArgs, action: Action) -> Result<(), Failure> {
                 None => input_partitions(cluster, id).await?.into_iter().map(single_partition).collect(),
             };
             if args.short_form {
-                return short_form::delete_offsets(cluster, id, topics, form, &args.reset, &mut io::stdout()).await;
+                return short_form::delete_offsets(cluster, id, topics, form, &args.reset, &mut stdout()).await;
             }
-            consumer_groups::delete_offsets(cluster, id, topics, form.output, &mut io::stdout()).await?;
+            consumer_groups::delete_offsets(cluster, id, topics, form.output, &mut stdout()).await?;
         }
     }
     report.finish()?;
@@ -88,7 +89,7 @@ async fn describe(
         let (coordinator, group) = cluster.describe_streams_group(id, view == View::Topology).await.map_err(failure)?;
         match (view, args.general.form.output) {
             (View::Topology, output) => match (description::text(&group), output) {
-                (Ok(text), Output::Text) => print([text])?,
+                (Ok(text), Output::Text) => stdout().write_text(text + "\n")?,
                 (Ok(text), Output::Json) => rows.push(serde_json::json!({"group": id, "topology": text})),
                 (Err(message), _) => {
                     report.error(message)?;
@@ -199,8 +200,7 @@ async fn reset(
     }
 
     let export = options.export.then_some(args.group.len() != 1);
-    let text = plan.show(args.general.form.output, export, |plan| plan.lines_with_widths([30, 30, 15]));
-    Ok(write!(io::stdout(), "{text}")?)
+    Ok(plan.print(args.general.form.output, export, |plan| plan.lines_with_widths([30, 30, 15]))?)
 }
 
 /// Returns the new offsets. `None` if a partition has no committed offset, or if the file has no line for the group.
@@ -308,7 +308,7 @@ async fn delete(cluster: &mut Cluster, args: &StreamsGroupsArgs, report: &mut Re
         for topic in topics.iter().flat_map(|(_, topics)| topics) {
             report.remark(format_args!("Would delete topic {topic}."))?;
         }
-        return short_form::print_groups(&results, form, &args.reset, &mut io::stdout());
+        return short_form::print_groups(&results, form, &args.reset, &mut stdout());
     }
 
     group_kind::delete(cluster, &mut results, output).await;
@@ -325,7 +325,7 @@ async fn delete(cluster: &mut Cluster, args: &StreamsGroupsArgs, report: &mut Re
     }
 
     if args.short_form {
-        short_form::print_groups(&results, form, &args.reset, &mut io::stdout())?;
+        short_form::print_groups(&results, form, &args.reset, &mut stdout())?;
     } else {
         GroupKind::Streams.print_deletion(&results, output)?;
     }

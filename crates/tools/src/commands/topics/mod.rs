@@ -23,6 +23,7 @@ use crate::java::order::{DEFAULT_CAPACITY, name_hash, sort_as_java_map};
 use crate::scripts::is_called_as_script;
 use crate::terminal::failure::Failure;
 use crate::terminal::hints;
+use crate::terminal::output::{Print, stdout};
 use crate::terminal::progress::waiting;
 use crate::terminal::table::{Output, Report, Table};
 use crate::terminal::tier_notice;
@@ -35,10 +36,10 @@ const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(3);
 /// Runs the command. Under the name of Kafka's script, it also prints errors on standard output.
 pub fn run(args: TopicsArgs) -> Result<(), Failure> {
     args.check()?;
-    let mut out = io::stdout().lock();
+    let mut out = stdout();
     match block_on(act(&args, &mut out)) {
         Err(Failure::Failed(reason)) if is_called_as_script() => {
-            writeln!(out, "Error while executing topic command : {reason}")?;
+            out.write_text(format_args!("Error while executing topic command : {reason}\n"))?;
             Err(Failure::Failed(reason))
         }
         done => done,
@@ -96,9 +97,9 @@ async fn list(cluster: &mut Cluster, args: &TopicsArgs, out: &mut impl Write) ->
         for name in names.iter() {
             table.add([json!(name)]);
         }
-        return Ok(write!(out, "{}", table.show(Output::Json))?);
+        return Ok(out.write_text(table.show(Output::Json))?);
     }
-    Ok(writeln!(out, "{}", names.join("\n"))?)
+    Ok(out.write_text(names.join("\n") + "\n")?)
 }
 
 async fn delete(cluster: &mut Cluster, args: &TopicsArgs, out: &mut impl Write) -> Result<(), Failure> {

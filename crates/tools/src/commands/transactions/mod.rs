@@ -14,6 +14,7 @@ use super::HELP;
 use crate::connection::{Brokers, block_on, now_ms};
 use crate::java::order::{DEFAULT_CAPACITY, partition_hash, sort_as_java_map};
 use crate::terminal::failure::Failure;
+use crate::terminal::output::{Print, stdout};
 use crate::terminal::table::{Form, Table};
 use hanging::HangingArgs;
 use messages::{failed, format_spec};
@@ -148,7 +149,7 @@ pub fn run(args: &TransactionsArgs) -> Result<(), Failure> {
             Action::Abort(args) => abort(&mut cluster, args).await?,
             Action::ForceTerminate(args) => terminate(&mut cluster, args).await?,
         };
-        Ok(write!(io::stdout().lock(), "{text}")?)
+        Ok(stdout().write_text(text)?)
     })
 }
 

@@ -13,6 +13,7 @@ use std::io::{self, Write};
 use serde::Serialize;
 
 use crate::connection::now_ms;
+use crate::terminal::output::stdout;
 
 /// The JSON object of an event.
 #[derive(Serialize)]
@@ -32,7 +33,7 @@ struct NoFields {}
 fn print_event<T: Serialize>(name: &str, fields: T) -> io::Result<()> {
     let mut line = serde_json::to_vec(&Event { timestamp: now_ms(), name, fields })?;
     line.push(b'\n');
-    let mut out = io::stdout().lock();
+    let mut out = stdout();
     out.write_all(&line)?;
     out.flush()
 }

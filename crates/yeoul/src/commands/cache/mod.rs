@@ -17,6 +17,7 @@ use serde_json::Value;
 use yeoul_tools::HELP;
 use yeoul_tools::connection::{Brokers, block_on, read_properties, resolve_references};
 use yeoul_tools::terminal::failure::Failure;
+use yeoul_tools::terminal::output::{Print, stdout};
 use yeoul_tools::terminal::table::{Form, Output};
 
 use table::{View, tables};
@@ -79,7 +80,7 @@ pub fn run(args: &CacheArgs) -> Result<(), Failure> {
         Output::Json => format!("{}\n", joined(views)),
         Output::Text => text(views)?,
     };
-    io::stdout().lock().write_all(text.as_bytes())?;
+    stdout().write_text(text)?;
     Ok(())
 }
 

@@ -28,6 +28,7 @@ use tokio::time::sleep;
 use yeoul_tools::HELP;
 use yeoul_tools::connection::{block_on, is_default};
 use yeoul_tools::terminal::failure::Failure;
+use yeoul_tools::terminal::output::{Print, stdout};
 use yeoul_tools::terminal::progress::waiting;
 
 use super::health::HealthSocket;
@@ -198,7 +199,7 @@ async fn play(
     let enter = if login.is_some() { login::ENTER } else { "" };
     let has_duckdb = sql::program::find().is_some();
     let text = greeting(&program(), enter, &address, &console, server.registry_url(), data, has_duckdb);
-    io::stdout().write_all(text.as_bytes())?;
+    stdout().write_text(text)?;
 
     tokio::select! {
         never = trade.run() => Ok(never),
@@ -230,6 +231,7 @@ async fn output_closed() {
     let (closed, is_closed) = oneshot::channel();
     std::thread::spawn(move || {
         // Without flags, only an error or a hangup ends the wait.
+        #[expect(clippy::disallowed_methods, reason = "it prints nothing")]
         let stdout = io::stdout();
         let mut polled = [PollFd::new(&stdout, PollFlags::empty())];
         let waited = rustix::io::retry_on_intr(|| rustix::event::poll(&mut polled, None));

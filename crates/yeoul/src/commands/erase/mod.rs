@@ -25,6 +25,7 @@ use yeoul_tools::connection::{Brokers, block_on};
 use yeoul_tools::java::uuid::random_uuid;
 use yeoul_tools::schema_registry::RegistryFlag;
 use yeoul_tools::terminal::failure::{Failure, say};
+use yeoul_tools::terminal::output::{Print, stdout};
 use yeoul_tools::terminal::progress::waiting;
 use yeoul_tools::terminal::table::{Form, Output};
 
@@ -261,7 +262,7 @@ fn check_searched(unsearched: &[Unsearched]) -> Result<(), Failure> {
 
 /// Ignores a closed pipe. Otherwise `yeoul erase --execute | head` would exit with 0 before it has sent the requests.
 fn print(line: impl std::fmt::Display) -> Result<(), Failure> {
-    match writeln!(io::stdout(), "{line}") {
+    match stdout().write_text(format_args!("{line}\n")) {
         Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(error.into()),
         _ => Ok(()),
     }

@@ -86,7 +86,7 @@ pub fn preview(records: usize, rows: &[Row], notices: &[String]) -> String {
         1..=ROWS_MAX => format!("{table}\nSelected {}.", counted(records, "record")),
         _ => format!("{table}\nSelected {records} records. These are the first {ROWS_MAX}."),
     };
-    [&[summary], notices].concat().join("\n")
+    notices.iter().fold(summary, |text, notice| text + "\n" + &text::escaped(notice))
 }
 
 /// Returns the refusal for a timestamp that differs from the log's record.

@@ -17,6 +17,7 @@ use yeoul_tools::HELP;
 use yeoul_tools::connection::{Brokers, block_on};
 use yeoul_tools::terminal::failure::{Failure, say_error};
 use yeoul_tools::terminal::interrupt::Interrupt;
+use yeoul_tools::terminal::output::{Print, control, stdout};
 use yeoul_tools::terminal::progress::Work;
 use yeoul_tools::terminal::table::{Form, Output};
 
@@ -94,8 +95,7 @@ async fn watch(cluster: &mut Cluster, query: &LagQuery, args: &LagArgs) -> Resul
     let mut answer = Ok(settled(cluster, query, Duration::ZERO).await?);
     loop {
         if args.form.output == Output::Text {
-            io::stdout().write_all(if io::stdout().is_terminal() { CLEAR_SCREEN } else { "\n" }.as_bytes())?;
-            io::stdout().flush()?;
+            control(if stdout().is_terminal() { CLEAR_SCREEN } else { "\n" })?;
         }
 
         let printed = match answer {
@@ -157,7 +157,7 @@ async fn print(cluster: &mut Cluster, query: &LagQuery, answer: &Answer, output:
         _ => text::list(report, &query.connection, Language::of_user()),
     };
 
-    io::stdout().lock().write_all(text.as_bytes())?;
+    stdout().write_text(text)?;
     if query.group.is_none() && !report.is_complete {
         return Err(Failure::failed(format_args!("Groups can be missing. {INCOMPLETE}")));
     }

@@ -21,6 +21,7 @@ use tokio::time::{sleep, timeout};
 use yeoul_tools::HELP;
 use yeoul_tools::connection::{block_on, connect};
 use yeoul_tools::terminal::failure::Failure;
+use yeoul_tools::terminal::output::{Print, stdout};
 use yeoul_tools::terminal::progress::waiting;
 use yeoul_tools::terminal::table::{Form, Output, Table};
 
@@ -136,7 +137,7 @@ pub fn run(args: &LocalClusterArgs) -> Result<(), Failure> {
             Action::Add => add(root).await?,
             Action::Remove(args) => remove(root, args.node).await?,
         };
-        Ok(writeln!(io::stdout(), "{result}")?)
+        Ok(stdout().write_lines(result.lines())?)
     })
 }
 
@@ -240,7 +241,7 @@ fn stop_all(status: &Status) -> Result<String, Failure> {
 
 async fn print_status(nodes: &[NodeStatus], output: Output) -> Result<(), Failure> {
     let view = Observer::default().observe(nodes).await;
-    Ok(write!(io::stdout(), "{}", table(nodes, view.as_ref()).show_plainly(output))?)
+    Ok(stdout().write_text(table(nodes, view.as_ref()).show_plainly(output))?)
 }
 
 fn table(nodes: &[NodeStatus], view: Option<&ClusterView>) -> Table {

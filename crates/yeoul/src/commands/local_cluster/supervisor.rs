@@ -7,6 +7,7 @@ use tokio::net::UnixListener;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use yeoul_tools::terminal::failure::Failure;
+use yeoul_tools::terminal::output::{Print, stdout};
 
 use super::control::{self, Operation, Request, Status};
 use super::directory::{PROPERTIES, Root};
@@ -217,5 +218,5 @@ fn print_event(line: &str) {
 
 /// Ignores errors, because the nodes must stop cleanly even if the terminal is closed.
 fn print(text: &str) {
-    let _ = writeln!(io::stdout(), "{text}");
+    let _ = stdout().write_lines(text.split('\n'));
 }

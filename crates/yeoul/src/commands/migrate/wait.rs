@@ -15,6 +15,7 @@ use tokio::time::sleep;
 use yeoul_tools::HELP;
 use yeoul_tools::connection::Brokers;
 use yeoul_tools::terminal::failure::{Failure, say};
+use yeoul_tools::terminal::output::stdout;
 
 use super::{connect, connection_failure, is_unreachable};
 
@@ -59,7 +60,7 @@ enum BrokerState {
 /// Fails after the timeout, and at once if the cluster rejects the client.
 pub async fn run(args: &Wait, brokers: &Brokers) -> Result<(), Failure> {
     let summary = until_healthy(brokers, Instant::now(), Duration::from_secs(args.timeout_seconds)).await?;
-    Ok(writeln!(io::stdout(), "{summary}")?)
+    Ok(writeln!(stdout(), "{summary}")?)
 }
 
 /// Like [`run`], but returns the summary. The time counts from `begin`.

@@ -62,7 +62,7 @@ pub async fn workload(args: &PlanArgs) -> Result<Workload, Failure> {
         )));
     }
 
-    args.form.remark(format_args!(
+    args.form.remark_text(format_args!(
         "Measured for {seconds} s: {}, which store {} without replicas. Producers wrote {}/s.\n\
          The plan counts each active group once. It misses consumers without a group, and idle topics. Flags override the measurements.\n\
          Without flags, the replicas are those of this cluster, and the zones are its racks. For production, give --replicas 3 --zones 3.\n",

@@ -13,6 +13,7 @@ use plan::{BUILT_IN_PRICES, DEFAULT_REGION, MIB, OutOfRange, Plan, Prices, Workl
 use yeoul_tools::HELP;
 use yeoul_tools::connection::{Brokers, block_on};
 use yeoul_tools::terminal::failure::Failure;
+use yeoul_tools::terminal::output::{Print, stdout};
 use yeoul_tools::terminal::table::{Form, Output};
 use yeoul_tools::terminal::units::{parse_hours, parse_rate, size};
 
@@ -127,7 +128,7 @@ impl PlanArgs {
 /// Runs the command.
 pub fn run(args: &PlanArgs) -> Result<(), Failure> {
     if args.print_prices {
-        return Ok(io::stdout().write_all(BUILT_IN_PRICES.as_bytes())?);
+        return Ok(stdout().write_text(BUILT_IN_PRICES)?);
     }
 
     let prices = args.prices.as_deref().map_or_else(|| Ok(Prices::built_in()), read_prices)?;
@@ -148,7 +149,7 @@ pub fn run(args: &PlanArgs) -> Result<(), Failure> {
         Output::Text => text::report(&plan, &today),
         Output::Json => format!("{}\n", json::report(&plan, &today)),
     };
-    Ok(io::stdout().write_all(report.as_bytes())?)
+    Ok(stdout().write_text(report)?)
 }
 
 fn read_prices(file: &Path) -> Result<Prices, Failure> {

@@ -26,6 +26,7 @@ use yeoul_tools::connection::{Brokers, block_on};
 use yeoul_tools::reassignment::plan::json;
 use yeoul_tools::terminal::failure::{Failure, say};
 use yeoul_tools::terminal::interrupt::Interrupt;
+use yeoul_tools::terminal::output::{Print, stdout};
 use yeoul_tools::terminal::progress::{Work, waiting};
 use yeoul_tools::terminal::table::{Form, Output};
 use yeoul_tools::terminal::units::{counted, parse_size};
@@ -168,8 +169,8 @@ async fn show_plan(cluster: &mut Cluster, args: &RebalanceArgs) -> Result<(Plan,
     }
 
     match args.form.output {
-        Output::Text => writeln!(io::stdout(), "{}", report::text(&plan, &rates))?,
-        Output::Json => writeln!(io::stdout(), "{}", report::json(&plan, &rates))?,
+        Output::Text => stdout().write_text(report::text(&plan, &rates) + "\n")?,
+        Output::Json => writeln!(stdout(), "{}", report::json(&plan, &rates))?,
     }
     for warning in plan.warnings.iter() {
         say(format_args!("Warning: {warning}"));

@@ -15,6 +15,7 @@ use tokio::time::sleep;
 use yeoul_tools::HELP;
 use yeoul_tools::connection::{Brokers, block_on};
 use yeoul_tools::terminal::failure::{Failure, say};
+use yeoul_tools::terminal::output::{Print, stdout};
 use yeoul_tools::terminal::table::{Form, Output};
 
 const POLL: Duration = Duration::from_millis(500);
@@ -98,7 +99,7 @@ pub fn run(args: &ScrubArgs) -> Result<(), Failure> {
             Output::Json => serde_json::to_string(&summary).expect("the keys are numbers") + "\n",
             _ => text::summary(&summary, args.status, &args.brokers.words()),
         };
-        let written = io::stdout().lock().write_all(text.as_bytes());
+        let written = stdout().write_text(text);
         let is_whole = summary.omitted.is_empty() && summary.damaged.iter().all(|replica| replica.state.is_whole());
         if is_whole { Ok(written?) } else { Err(Failure::Reported) }
     })

@@ -19,6 +19,7 @@ use tls::{Authority, Curve, Purpose};
 use yeoul_tools::HELP;
 use yeoul_tools::scram_credential;
 use yeoul_tools::terminal::failure::Failure;
+use yeoul_tools::terminal::output::{Print, stdout};
 
 use plan::{AUTHORITY, CLIENT_KEY_STORE, MECHANISMS, NODE_KEY_STORE, NODE_NAME, Node, Plan, SERVER_SETTINGS};
 use services::Services;
@@ -125,7 +126,7 @@ pub fn run(args: &SecurityArgs) -> Result<(), Failure> {
     for node in &plan.nodes {
         format(&host, &plan, node, &cluster_id)?;
     }
-    Ok(write!(io::stdout(), "{}", plan.instructions(&super::server::program()))?)
+    Ok(stdout().write_text(plan.instructions(&super::server::program()))?)
 }
 
 /// Returns bytes for a password, a salt or an id.

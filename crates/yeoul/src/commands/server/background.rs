@@ -10,6 +10,7 @@ use std::process::{Command, ExitStatus};
 use yeoul_tools::scripts::is_called_as_script;
 use yeoul_tools::terminal::failure::Failure;
 use yeoul_tools::terminal::json_log::is_json;
+use yeoul_tools::terminal::output::{Print, stderr, stdout};
 
 use super::ERROR;
 
@@ -49,7 +50,7 @@ pub fn start() -> Result<(), Failure> {
         return Err(failed_start(&path, begin, broker.wait()?));
     };
     let id = broker.id();
-    Ok(writeln!(io::stdout(), "Yeoul runs in the background as process {id}.{remark} Its log is {}.", path.display())?)
+    Ok(writeln!(stdout(), "Yeoul runs in the background as process {id}.{remark} Its log is {}.", path.display())?)
 }
 
 /// Lets [`start`] return, if it has started this process. Returns false otherwise.
@@ -79,7 +80,7 @@ fn failed_start(path: &Path, begin: u64, status: ExitStatus) -> Failure {
     let log = String::from_utf8_lossy(log.get(usize::try_from(begin).unwrap_or(0)..).unwrap_or_default());
     match last_error(&log) {
         Some(error) if is_json() => {
-            let _ = writeln!(io::stderr(), "{error}");
+            let _ = stderr().write_lines(error.lines());
             Failure::Reported
         }
         Some(error) => Failure::failed(error),

@@ -8,6 +8,7 @@ use config::keys::broker::*;
 use config::{BrokerConfig, Listener, Notice, Properties};
 use rustix::fs::{FileType, fstat};
 use server::Server;
+use yeoul_tools::terminal::output::stdout;
 
 /// The records are deleted anyway, so a clean shutdown is not worth a long wait.
 pub const STOP_MAX: Duration = Duration::from_secs(1);
@@ -126,5 +127,5 @@ pub fn announce(server: &Server, config: &BrokerConfig, data: &str) -> Result<()
         "data": data,
         "pid": std::process::id(),
     });
-    writeln!(io::stdout(), "{line}").map_err(|error| format!("cannot print the broker's address: {error}"))
+    writeln!(stdout(), "{line}").map_err(|error| format!("cannot print the broker's address: {error}"))
 }

@@ -12,6 +12,7 @@ use sql::tokens::literal;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::spawn_blocking;
 use yeoul_tools::terminal::failure::{Failure, say};
+use yeoul_tools::terminal::output::{records, stdout};
 
 use super::memory::Budget;
 use super::output::Format;
@@ -56,7 +57,7 @@ impl<'a> DuckDb<'a> {
         let to_file = format.write_to_file(query, &result.path);
         let (stdout, settings) = match &to_file {
             Some(_) => (Stdio::null(), ""),
-            None if io::stdout().is_terminal() => (Stdio::inherit(), ""),
+            None if stdout().is_terminal() => (Stdio::inherit(), ""),
             // DuckDB ignores write errors on its standard output.
             None => (Stdio::piped(), PLAIN_TABLE),
         };
@@ -121,7 +122,7 @@ impl<'a> DuckDb<'a> {
 
 /// Prints on another thread, so that a signal can end the command while the reader of the output waits.
 async fn print(format: Format, result: impl Read + Send + 'static) -> Result<(), Failure> {
-    let printed = spawn_blocking(move || format.print(BufReader::new(result), &mut BufWriter::new(io::stdout())));
+    let printed = spawn_blocking(move || format.print(BufReader::new(result), &mut BufWriter::new(records())));
     Ok(printed.await.map_err(Failure::failed)??)
 }
 

@@ -25,6 +25,7 @@ use yeoul_tools::connection::{Brokers, Settings, block_on};
 use yeoul_tools::schema_registry::RegistryFlag;
 use yeoul_tools::terminal::failure::{Failure, say};
 use yeoul_tools::terminal::interrupt::Interrupt;
+use yeoul_tools::terminal::output::stdout;
 use yeoul_tools::terminal::units::{counted, parse_size, size};
 
 use duckdb::DuckDb;
@@ -100,7 +101,7 @@ impl SqlArgs {
 pub fn run(args: &SqlArgs) -> Result<(), Failure> {
     let program = duckdb::find(args.duckdb.as_deref())?;
     let text = args.query_text()?;
-    args.output.check(text.as_deref(), io::stdout().is_terminal()).map_err(Failure::Usage)?;
+    args.output.check(text.as_deref(), stdout().is_terminal()).map_err(Failure::Usage)?;
 
     // Each topic keeps a few files open.
     host::raise_open_files();

@@ -17,7 +17,8 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use yeoul_tools::HELP;
 use yeoul_tools::connection::{Brokers, block_on, is_default};
-use yeoul_tools::terminal::failure::{Failure, say};
+use yeoul_tools::terminal::failure::{Failure, say, say_text};
+use yeoul_tools::terminal::output::{Print, stdout};
 use yeoul_tools::terminal::progress::waiting;
 use yeoul_tools::terminal::table::{Form, Output};
 
@@ -71,7 +72,7 @@ pub fn run(args: &StatusArgs) -> Result<(), Failure> {
         let (answer, timeout) = if args.wait { wait_or_ask(args).await? } else { (ask(&args.brokers).await?, None) };
         let Some(Answer { report, json }) = answer else { return without_yeoul(args) };
         if args.wait && timeout.is_none() {
-            say(format_args!("{}", text::can_stop(&report)));
+            say_text(text::can_stop(&report));
         }
 
         let text = if args.form.output == Output::Json {
@@ -80,7 +81,7 @@ pub fn run(args: &StatusArgs) -> Result<(), Failure> {
             text::status(&report, args.production, lag::Language::of_user())
         };
         // A script needs the exit code also if it has closed the output.
-        let written = io::stdout().lock().write_all(text.as_bytes());
+        let written = stdout().write_text(text);
         warn_of_unreachable(&report).await;
 
         if let Some(failure) = timeout {

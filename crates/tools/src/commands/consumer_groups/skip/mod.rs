@@ -23,7 +23,8 @@ use self::range::{Extent, Log, Range, name};
 use super::flags::{self, General, reject, usage};
 use super::reset::TopicChoice;
 use super::{ConsumerGroupsArgs, collision, new_offsets};
-use crate::terminal::failure::{Failure, say};
+use crate::terminal::failure::{Failure, say, say_text};
+use crate::terminal::output::Print;
 use crate::terminal::progress::{Work, waiting};
 use crate::terminal::table::Table;
 
@@ -157,7 +158,7 @@ pub async fn run(skip: &Skip, general: &General, out: &mut impl Write) -> Result
     let Plan { group, mut ranges, first_offsets } = plan(&mut cluster, skip).await.map_err(unchanged)?;
     if ranges.is_empty() {
         form.remark(format_args!("Group {} is already there, so there is nothing to skip.", skip.group))?;
-        return Ok(write!(out, "{}", table(skip, &ranges).show(form.output))?);
+        return Ok(out.write_text(table(skip, &ranges).show(form.output))?);
     }
 
     let save_topic = SaveTopic::check(&mut cluster, skip, &group, &ranges, general).await.map_err(unchanged)?;
@@ -172,9 +173,9 @@ pub async fn run(skip: &Skip, general: &General, out: &mut impl Write) -> Result
     }
 
     if !skip.execute {
-        write!(out, "{}", table(skip, &ranges).show(form.output))?;
+        out.write_text(table(skip, &ranges).show(form.output))?;
         let next = skip.command(&ranges, general).map_or("add --execute.".to_owned(), |line| format!("run:\n  {line}"));
-        return Ok(form.remark(format_args!(
+        return Ok(form.remark_text(format_args!(
             "\nThis is a preview. To save these records in {} and skip them, {next}",
             skip.save_to
         ))?);
@@ -205,7 +206,7 @@ pub async fn run(skip: &Skip, general: &General, out: &mut impl Write) -> Result
         say(format_args!("The group has its new offsets, but still rebalances. {}", range::obstacle(&group, &moved)));
     }
 
-    write!(out, "{}", table(skip, &ranges).show(form.output))?;
+    out.write_text(table(skip, &ranges).show(form.output))?;
     Ok(form.remark(format_args!("\n{saved}. Group {} continues after them.", skip.group))?)
 }
 
@@ -325,7 +326,7 @@ async fn move_group(cluster: &mut Cluster, skip: &Skip, offsets: &[(TopicPartiti
 
         if explain_at.take_if(|at| *at <= Instant::now()).is_some() {
             let obstacle = range::obstacle(&cluster.describe_group(&skip.group).await?, &waiting);
-            say(format_args!(
+            say_text(format_args!(
                 "The records are saved. {obstacle}\nThe coordinator completes the skip, also if you stop this command."
             ));
         }

@@ -11,6 +11,7 @@ use serde_json::json;
 use crate::commands::storage::connect;
 use crate::connection::Brokers;
 use crate::terminal::failure::Failure;
+use crate::terminal::output::Print;
 use crate::terminal::table::{Form, Table};
 
 /// With this replica id, followers answer ListOffsets too.
@@ -59,7 +60,7 @@ pub(super) async fn run(brokers: &Brokers, form: Form, out: &mut impl Write) -> 
         )));
     }
 
-    write!(out, "{}", table.show(form.output))?;
+    out.write_text(table.show(form.output))?;
     if !is_complete {
         return Err(Failure::failed(
             "some brokers still need the tier. For one after the other: stop it, run `yeoul storage download` with its \

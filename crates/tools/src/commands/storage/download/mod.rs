@@ -29,6 +29,7 @@ use super::objects::{erased_records, load, read_chunks};
 use crate::commands::HELP;
 use crate::connection::{Brokers, block_on, read_properties};
 use crate::terminal::failure::Failure;
+use crate::terminal::output::Print;
 use crate::terminal::progress::Work;
 use crate::terminal::table::{Form, Table};
 use crate::terminal::units::size;
@@ -104,7 +105,7 @@ pub fn run(host: &Host, args: &DownloadArgs, out: &mut impl Write) -> Result<(),
         Ok(())
     })?;
 
-    write!(out, "{}", table.show(args.form.output))?;
+    out.write_text(table.show(args.form.output))?;
     Ok(args.form.remark("Start this broker. After the last broker, run `yeoul storage download --check`.")?)
 }
 

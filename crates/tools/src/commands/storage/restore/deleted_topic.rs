@@ -19,9 +19,10 @@ use protocol::messages::{
 use protocol::records::ALL_KEYS;
 use protocol::{ErrorCode, Uuid, metadata_record};
 use serde_json::json;
+use text::escaped;
 use tier::backup::DEFAULTS_TOPIC;
 
-use super::report::{PartitionEnd, Report, ends_table, warnings_text};
+use super::report::{PartitionEnd, Report, ends_table, indented, warnings_text};
 use super::source::Source;
 use super::steps::{for_conflict, listed};
 use super::target::{Target, check, retry, send};
@@ -30,6 +31,7 @@ use crate::commands::acls::entries::{Entry, Pattern, described, description};
 use crate::commands::storage::{connect, kept};
 use crate::connection::block_on;
 use crate::terminal::failure::Failure;
+use crate::terminal::output::Print;
 use crate::terminal::progress::{Work, waiting};
 use crate::terminal::table::{Output, with_camel_case};
 use crate::terminal::units::{counted, size};
@@ -300,7 +302,7 @@ impl Restore<'_> {
         self.report.borrow_mut().partitions = ends;
         for conflict in self.groups(groups).await? {
             let step = for_conflict(&conflict, &self.args.brokers.flags());
-            self.note_problem(format!("{}\n    {}", step.text, step.commands.join("\n    ")));
+            self.note_problem(format!("{}\n    {}", escaped(&step.text), step.commands.join("\n    ")));
         }
         Ok(std::mem::take(&mut self.report.borrow_mut().partitions))
     }
@@ -354,7 +356,12 @@ fn print(
         });
         return Ok(writeln!(out, "{}", with_camel_case(report))?);
     }
-    write!(out, "{}\nMissing:\n  {}\n\n{}", ends_table(ends).text(), missing.join("\n  "), warnings_text(&warnings))?;
+    out.write_text(format_args!(
+        "{}\nMissing:\n  {}\n\n{}",
+        ends_table(ends).text(),
+        indented(&missing),
+        warnings_text(&warnings)
+    ))?;
     if args.dry_run {
         return Ok(writeln!(out, "Nothing was changed.")?);
     }
@@ -363,13 +370,12 @@ fn print(
     let groups = counted(*groups, "group");
     let flags = args.brokers.flags();
     let [since, until] = [copy.deleted_ms, copy.deadline_ms].map(|ms| client::erasure::utc(ms).unwrap_or_default());
-    writeln!(
-        out,
+    out.write_text(format_args!(
         "Restored {bytes} as topic {name}.\n\
          The offsets of {groups} have returned. The copy was kept since {since}.\n\
          Reset each other group to a time up to which it had surely read, in the same format:\n  \
-         yeoul groups reset-offsets GROUP{flags} --topic {name} --to-datetime TIME --execute"
-    )?;
+         yeoul groups reset-offsets GROUP{flags} --topic {name} --to-datetime TIME --execute\n"
+    ))?;
     if args.from.is_some() {
         return Ok(());
     }
@@ -381,10 +387,9 @@ fn print(
 
     // After a warning, the copy can have the only records. The command then shows a preview.
     let execute = if warnings.is_empty() { " --execute" } else { "" };
-    Ok(writeln!(
+    writeln!(
         out,
-        "The kept copy stays until {until}, and erasures wait for it. Check the topic, and then purge the copy:\n  \
-         yeoul backup purge{flags} --topic={} --topic-id {id}{execute}",
-        copy.name
-    )?)
+        "The kept copy stays until {until}, and erasures wait for it. Check the topic, and then purge the copy:"
+    )?;
+    Ok(writeln!(out, "  yeoul backup purge{flags} --topic={} --topic-id {id}{execute}", copy.name)?)
 }

@@ -9,11 +9,13 @@ use metadata::{Image, ResourceType, Topic};
 use protocol::messages::TierGroup;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
+use text::escaped;
 
 use super::retention;
 use super::source::Source;
 use super::steps::Step;
 use crate::terminal::failure::Failure;
+use crate::terminal::output::Print;
 use crate::terminal::table::{Output, Table, with_camel_case};
 use crate::terminal::units::{counted, size};
 
@@ -191,7 +193,7 @@ impl Report {
     pub(super) fn print(&self, output: Output, accepts_loss: bool, out: &mut impl Write) -> Result<(), Failure> {
         match output {
             Output::Json => writeln!(out, "{}", with_camel_case(json!(self)))?,
-            Output::Text => write!(out, "{}{}{}", self.text(), warnings_text(&self.warnings), self.steps_text())?,
+            Output::Text => out.write_text(self.text() + &warnings_text(&self.warnings) + &self.steps_text())?,
         }
         let shortfalls = Vec::from_iter(self.losses_text().into_iter().chain(self.off_moment_text()));
         if self.problems.is_empty() && !shortfalls.is_empty() && !accepts_loss {
@@ -202,7 +204,7 @@ impl Report {
             true => "The restore is incomplete. Solve these problems, and repeat the command:",
             false => "The backup has problems:",
         };
-        Err(Failure::Failed(format!("{title}\n  {}", self.problems.join("\n  "))))
+        Err(Failure::Failed(format!("{title}\n  {}", indented(&self.problems))))
     }
 
     fn losses_text(&self) -> Option<String> {
@@ -210,7 +212,7 @@ impl Report {
             true => "All else is restored. With --accept-data-loss, this counts as a success",
             false => "Set `yeoul.backup.enable=true` for the cluster, and `false` for each topic that needs no copy",
         };
-        (!self.losses.is_empty()).then(|| format!("The backup lacks:\n  {}\n{remedy}", self.losses.join("\n  ")))
+        (!self.losses.is_empty()).then(|| format!("The backup lacks:\n  {}\n{remedy}", indented(&self.losses)))
     }
 
     fn off_moment_text(&self) -> Option<String> {
@@ -239,7 +241,7 @@ impl Report {
         };
         let mut text = title.to_owned();
         for (number, step) in (1..).zip(&self.steps) {
-            text += &format!("  {number}. {}\n", step.text);
+            text += &format!("  {number}. {}\n", escaped(&step.text));
             text.extend(step.commands.iter().map(|command| format!("       {command}\n")));
         }
         text
@@ -256,7 +258,7 @@ impl Report {
             time(self.backup_time_ms),
             self.moment_text(),
             ends_table(&self.partitions).text(),
-            self.missing.join("\n  "),
+            indented(&self.missing),
             if self.executed { "Restored" } else { "Nothing was changed. The backup has" },
             Vec::from_iter(counts.map(|(count, noun)| counted(count, noun))).join(", ")
         )
@@ -264,7 +266,12 @@ impl Report {
 }
 
 pub(super) fn warnings_text(warnings: &[String]) -> String {
-    warnings.iter().flat_map(|warning| ["Warning: ", warning, "\n"]).collect()
+    warnings.iter().map(|warning| format!("Warning: {}\n", escaped(warning))).collect()
+}
+
+/// Joins the items of a list, each on its own line. The caller indents the first.
+pub(super) fn indented(items: &[String]) -> String {
+    Vec::from_iter(items.iter().map(|item| escaped(item))).join("\n  ")
 }
 
 pub(super) fn ends_table(ends: &[PartitionEnd]) -> Table {

@@ -36,6 +36,7 @@ use server::Secrets;
 use yeoul_tools::HELP;
 use yeoul_tools::connection::{Brokers, CLUSTER, Settings, read_properties, resolve_references};
 use yeoul_tools::terminal::failure::Failure;
+use yeoul_tools::terminal::output::{Print, stdout};
 use yeoul_tools::terminal::progress::waiting;
 use yeoul_tools::terminal::table::{Form, Output};
 
@@ -93,8 +94,8 @@ pub async fn run(args: &Check, brokers: &Brokers) -> Result<(), Failure> {
 
     let findings = judge(&facts, args.to);
     let printed = match args.form.output {
-        Output::Text => writeln!(io::stdout(), "{}", report::text(&facts, &findings, args.to)),
-        Output::Json => writeln!(io::stdout(), "{}", report::json(&facts, &findings, args.to)),
+        Output::Text => stdout().write_text(report::text(&facts, &findings, args.to) + "\n"),
+        Output::Json => writeln!(stdout(), "{}", report::json(&facts, &findings, args.to)),
     };
     // A closed pipe must not turn a blocker into the exit code 0.
     if findings.blockers() > 0 { Err(Failure::Reported) } else { Ok(printed?) }
