@@ -1,6 +1,5 @@
 //! Converts changes of settings to records.
 
-use config::keys::topic::YEOUL_DELETION_PROTECTION;
 use config::{Kind, Preset, Scope, Setting, setting};
 use metadata::{ConfigResource, Configs, ResourceType};
 use protocol::messages::{ConfigRecord, alter_configs_request, incremental_alter_configs_request};
@@ -98,11 +97,12 @@ pub(super) fn records(configs: &Configs, requested: &RequestedResource<'_>) -> R
 
     if requested.replaces {
         let named = |name: &str| requested.changes.iter().any(|change| change.name == name);
-        // A tool omits the brokers' state because it does not know it.
-        let is_state = |name: &str| setting(Scope::Topic, name).is_some_and(Setting::is_state);
-        let removed = configs.of(resource).filter(|(name, _)| !named(name) && !is_state(name));
-        let is_protected = configs.of_topic(&resource.name).get(YEOUL_DELETION_PROTECTION) == Some(true);
-        let removed = removed.filter(|(name, _)| !(is_protected && *name == YEOUL_DELETION_PROTECTION.name));
+        // DescribeConfigs marks Yeoul's own settings of a topic as read-only, so a tool omits them without meaning to.
+        let is_own = |name: &str| {
+            resource.resource_type == ResourceType::TOPIC
+                && setting(Scope::Topic, name).is_some_and(Setting::is_extension)
+        };
+        let removed = configs.of(resource).filter(|(name, _)| !named(name) && !is_own(name));
         records.extend(removed.map(|(name, _)| record(resource, name, None)));
     }
     Ok(records)

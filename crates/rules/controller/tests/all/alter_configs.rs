@@ -299,7 +299,7 @@ fn a_request_with_validate_only_changes_nothing() {
 }
 
 #[test]
-fn the_older_api_replaces_all_settings_of_a_resource() {
+fn the_older_api_replaces_all_settings_of_a_resource_except_yeouls_own_of_a_topic() {
     let mut cluster = kafka();
     alter_one(
         &mut cluster,
@@ -328,7 +328,7 @@ fn the_older_api_replaces_all_settings_of_a_resource() {
     let null = "Null value not supported for : retention.ms".to_owned();
     assert_eq!(replace((TOPIC, "t1"), &[("retention.ms", None)]), (42, null, some("9"), None));
     assert_eq!(replace((TOPIC, "t1"), &[]), (0, String::new(), None, None));
-    assert_eq!(own.map(|(name, ..)| value(&cluster, (TOPIC, "t1"), name)), [some("1:0:5"), None], "only state stays");
+    assert_eq!(own.map(|(name, ..)| value(&cluster, (TOPIC, "t1"), name)), [some("1:0:5"), some("true")]);
     alter_one(&mut cluster, (BROKER, ""), &[("min.insync.replicas", SET, Some("1"))]);
     let mut replace = |configs| {
         let resources =
