@@ -1,6 +1,7 @@
 """A topic survives a mistaken deletion."""
 
 import json
+import shlex
 
 import pytest
 
@@ -83,6 +84,9 @@ def test_a_restore_names_expired_records_and_differing_acls(cluster):
     topic.delete()
 
     cluster.yeoul("acls", "--add", "--deny-principal", "User:guest", "--topic", "old")
+    refusal = cluster.yeoul("storage", "restore", "--topic", "old", "--as", "new", code=1).stderr
+    cluster.yeoul(*shlex.split(refusal.splitlines()[-1])[1:])
+    cluster.yeoul("acls", "--add", "--allow-principal", "User:guest", "--operation", "Write", "--topic", "old")
     assert "User:guest" in bring_back("--dry-run"), "the command hides the ACL of the old name"
 
     cluster.yeoul("configs", "--alter", "--broker-defaults", "--add-config", "log.retention.ms=1000")

@@ -76,11 +76,30 @@ impl Index {
 
     /// Returns the principals that an ACL allows to write to a topic, from any host. Ignores the ACLs that deny.
     pub fn writers(&self, topic: &str) -> BTreeSet<&str> {
-        let allows = |entry: &Entry| {
-            entry.permission == Permission::Allow && matches!(entry.operation, Operation::Write | Operation::All)
+        self.principals(topic, Permission::Allow, Operation::Write)
+    }
+
+    /// Returns a principal that is denied the topic `source`, but could read a copy of its records in `target`.
+    /// Only a login knows its groups, so any user can be a member of any group.
+    pub fn denial_without_copy(&self, source: &str, target: &str, allows_without_acls: bool) -> Option<&str> {
+        let is_open = allows_without_acls && self.of(ResourceType::Topic).of_name(target).next().is_none();
+        let readers = self.principals(target, Permission::Allow, Operation::Read);
+        let is_one_user = |principal: &str| principal.starts_with("User:") && principal != WILDCARD_PRINCIPAL;
+        let can_read = |denied: &str| {
+            is_open || readers.iter().any(|reader| *reader == denied || !is_one_user(reader) || !is_one_user(denied))
         };
+
+        let denied_copy = self.principals(target, Permission::Deny, Operation::Read);
+        let denied = self.principals(source, Permission::Deny, Operation::Read);
+        denied.difference(&denied_copy).copied().find(|denied| can_read(denied))
+    }
+
+    /// Returns the principals with such an ACL for a topic, from any host.
+    fn principals(&self, topic: &str, permission: Permission, operation: Operation) -> BTreeSet<&str> {
+        let matches =
+            |entry: &Entry| entry.permission == permission && [operation, Operation::All].contains(&entry.operation);
         let principals = self.of(ResourceType::Topic).of_name(topic).flat_map(|pattern| pattern.entries.iter());
-        principals.filter(|(_, entries)| entries.iter().any(allows)).map(|(name, _)| &**name).collect()
+        principals.filter(|(_, entries)| entries.iter().any(matches)).map(|(name, _)| &**name).collect()
     }
 
     pub(crate) fn of(&self, resource: ResourceType) -> &Patterns {

@@ -45,6 +45,31 @@ fn index_of<'a>(acls: impl IntoIterator<Item = &'a Acl<'a>>) -> Index {
     index
 }
 
+#[test]
+fn a_copy_needs_the_denials_of_its_source_if_their_principals_could_read_it() {
+    let read = |permission, principal, name| Acl {
+        resource: ResourceType::Topic,
+        name,
+        pattern: PatternType::Literal,
+        principal,
+        host: "*",
+        operation: Operation::Read,
+        permission,
+    };
+    let denial = read(Permission::Deny, "User:bob", "cards");
+    let leaks = |acls: &[Acl<'_>], allows_without_acls| {
+        index_of(acls).denial_without_copy("cards", "copy", allows_without_acls) == Some("User:bob")
+    };
+
+    for reader in ["User:bob", "User:*", "Group:shop"] {
+        let allowed = read(Permission::Allow, reader, "*");
+        assert!(leaks(&[denial, allowed], false));
+        assert!(!leaks(&[denial, allowed, read(Permission::Deny, "User:bob", "copy")], false));
+    }
+    assert!(!leaks(&[denial, read(Permission::Allow, "User:alice", "copy")], true));
+    assert_eq!([false, true].map(|is_open| leaks(&[denial], is_open)), [false, true]);
+}
+
 fn applies_to(acl: &Acl<'_>, resource: ResourceType, name: &str) -> bool {
     acl.resource == resource
         && match acl.pattern {

@@ -35,6 +35,12 @@ pub fn register_copy(
         return Decision::unchanged(ConfirmErasureResponse { error_code, ..Default::default() });
     };
 
+    if let Some(message) = escaped_denial(image, config, &request.copy_source, &request.copy_target) {
+        let error_code = ErrorCode::PolicyViolation.code();
+        let error_message = Some(message);
+        return Decision::unchanged(ConfirmErasureResponse { error_code, error_message, ..Default::default() });
+    }
+
     let known = sources(image, &target);
     let mut new = sources(image, &source);
     new.insert(&request.copy_source);
@@ -68,6 +74,17 @@ pub fn register_copy(
         records.extend(sources(image, deleted).into_iter().map(|name| record(deleted, name, None)));
     }
     Decision { records, reply: ConfirmErasureResponse::default() }
+}
+
+/// Says who could read the copy, although an ACL denies its source.
+fn escaped_denial(image: &Image, config: &BrokerConfig, source: &str, target: &str) -> Option<String> {
+    let allows_without_acls = config.authorization.as_ref()?.allows_without_acls;
+    image.security.acl_index().denial_without_copy(source, target, allows_without_acls)?;
+    // The requester may lack the permission to see ACLs, so the message names no principal.
+    Some(format!(
+        "An ACL denies Read on {source}, but its principal could read the copy in {target}. Add that denial to {target}. \
+         `yeoul acls --list --topic {source} --resource-pattern-type match` shows it."
+    ))
 }
 
 /// Returns the records that give a restored topic its sources.

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::io::Write;
 
-use authorizer::PatternType;
+use authorizer::{Operation, PatternType, Permission};
 use client::erasure::Pages;
 use client::{ClientError, Cluster};
 use config::keys::topic::{YEOUL_BACKUP_ENABLE, YEOUL_GROWTH_STEPS};
@@ -19,7 +19,7 @@ use protocol::messages::{
 use protocol::records::ALL_KEYS;
 use protocol::{ErrorCode, Uuid, metadata_record};
 use serde_json::json;
-use text::escaped;
+use text::{escaped, shell_word};
 use tier::backup::DEFAULTS_TOPIC;
 
 use super::report::{PartitionEnd, Report, ends_table, indented, warnings_text};
@@ -56,7 +56,7 @@ pub(super) fn run(host: &Host, args: &RestoreArgs, topic: &str, out: &mut impl W
         if let Some(target) = &target
             && name != topic
         {
-            for difference in acl_differences(&target.cluster, topic, name).await? {
+            for difference in acl_differences(&target.cluster, &args.brokers.flags(), topic, name).await? {
                 args.form.remark(difference)?;
             }
         }
@@ -191,10 +191,24 @@ async fn list_erasures(cluster: &mut Cluster) -> Result<Vec<ErasureRecord>, Clie
     Ok(pages.finish().into_iter().map(|it| it.request).collect())
 }
 
-/// ACLs belong to names, so a new name can open the records to other readers.
-async fn acl_differences(cluster: &Cluster, old: &str, new: &str) -> Result<Vec<String>, ClientError> {
+/// ACLs belong to names, so a new name can open the records to other readers. Fails for a lost denial of Read.
+/// `flags` connect the printed command.
+async fn acl_differences(cluster: &Cluster, flags: &str, old: &str, new: &str) -> Result<Vec<String>, Failure> {
     let of_old = acls_of(cluster, old).await?;
     let of_new = acls_of(cluster, new).await?;
+    let denies_read =
+        |acl: &&Entry| acl.permission == Permission::Deny && matches!(acl.operation, Operation::Read | Operation::All);
+    if let Some(denial) = of_old.difference(&of_new).find(denies_read) {
+        return Err(Failure::Failed(format!(
+            "The ACL {denial} covers `{old}`, but not `{new}`. Nothing was restored. First add it for the new name:\n  \
+             yeoul acls{flags} --add --deny-principal {} --deny-host {} --operation {:?} --topic {}",
+            shell_word(&denial.principal),
+            shell_word(&denial.host),
+            denial.operation,
+            shell_word(new)
+        )));
+    }
+
     let lost = of_old.difference(&of_new).map(|acl| (acl, old, new));
     let gained = of_new.difference(&of_old).map(|acl| (acl, new, old));
     let all = lost.chain(gained);
