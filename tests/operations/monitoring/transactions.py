@@ -1,5 +1,6 @@
 """The metrics, the log and the console consumer explain open and failed transactions."""
 
+import json
 import re
 import subprocess
 from contextlib import closing, suppress
@@ -70,6 +71,19 @@ def test_a_hanging_transaction_is_reported_and_its_command_aborts_it(broker):
     [command] = ABORT_COMMAND.findall(broker.log.read_text())
     yeoul(*command.split(), seconds=ANSWER_SECONDS)
     check_transactions(broker, hanging=0)
+
+
+def test_the_command_does_not_abort_a_part_of_a_live_transaction(broker):
+    producer = open_transaction(broker, "live")
+    where = ["--bootstrap-server", broker.bootstrap]
+    partition = ["--topic", TOPIC, "--partition", 1]
+    producers = json.loads(yeoul("transactions", *where, "describe-producers", *partition, "--output", "json").stdout)
+    start = max(it["currentTransactionStartOffset"] or 0 for it in producers)
+
+    refusal = yeoul("transactions", *where, "abort", *partition, "--start-offset", start, code=1).stderr
+
+    assert "forceTerminateTransaction" in refusal
+    producer.commit_transaction(ANSWER_SECONDS)
 
 
 def test_the_log_explains_the_errors_of_transactional_producers(broker):

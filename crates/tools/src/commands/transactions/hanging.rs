@@ -141,7 +141,15 @@ async fn unknown_to_coordinators(
     cluster: &mut Cluster,
     open: Vec<OpenTransaction>,
 ) -> Result<Vec<OpenTransaction>, Failure> {
-    let producers: BTreeSet<i64> = open.iter().map(|it| it.producer.producer_id).collect();
+    let producers = open.iter().map(|it| it.producer.producer_id).collect();
+    Ok(without_known(open, &known_partitions(cluster, producers).await?))
+}
+
+/// Returns the partitions that the coordinators have in the current transaction of each of these producers.
+pub async fn known_partitions(
+    cluster: &mut Cluster,
+    producers: BTreeSet<i64>,
+) -> Result<BTreeMap<i64, Vec<TopicPartition>>, Failure> {
     let filter =
         TransactionFilter { producer_ids: producers.iter().copied().collect(), ..TransactionFilter::default() };
     let listed = cluster
@@ -163,8 +171,7 @@ async fn unknown_to_coordinators(
             }
         }
     }
-
-    Ok(without_known(open, &known))
+    Ok(known)
 }
 
 /// Removes the transactions whose partition the coordinator knows, and sorts the rest in the order of Kafka's tool.

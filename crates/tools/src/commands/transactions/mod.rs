@@ -3,8 +3,6 @@
 mod hanging;
 mod messages;
 
-use std::io::{self, Write};
-
 use clap::{Args, Subcommand};
 use client::{AbortSpec, ClientError, Cluster, DescribedProducer, DescribedTransaction, TransactionFilter};
 use protocol::TopicPartition;
@@ -258,6 +256,18 @@ async fn abort(cluster: &mut Cluster, args: &AbortArgs) -> Result<String, Failur
         Some(offset) => find(cluster, args, offset).await?,
         None => args.spec()?,
     };
+
+    // The producer of a live transaction would not notice this abort, and would commit its other partitions.
+    let known = hanging::known_partitions(cluster, [spec.producer_id].into()).await?;
+    if known.get(&spec.producer_id).is_some_and(|partitions| partitions.contains(&spec.partition)) {
+        return Err(Failure::Failed(format!(
+            "The transaction of producer {} does not hang: its coordinator knows it. An abort in one partition would let \
+             it commit without these records. To end the whole transaction, find its id with `yeoul transactions list`, \
+             and run `yeoul transactions forceTerminateTransaction --transactionalId ID`.",
+            spec.producer_id
+        )));
+    }
+
     let aborted = cluster.abort_transaction(&spec).await;
     aborted.map_err(|error| {
         failed(&format!("abort transaction {}", format_spec(&spec)), &messages::of_abort(&spec, &error))
