@@ -39,6 +39,16 @@ def test_a_correction_follows_its_key_and_a_new_key_follows_the_other_keys_also_
     assert correct(stock, "sku-0") == (5, False)
 
 
+@in_areas("basics")
+def test_keys_in_the_input_lines_follow_the_hash_of_the_topic(cluster):
+    stock = Stock(cluster, "lines", {})
+    stock.write(dict.fromkeys(KEYS, "11"))
+
+    stock.run("produce", stock.name, "--reader-property", "parse.key=true", lines="sku-1\tfrom a line")
+
+    assert partition_of(stock, "from a line") == 4
+
+
 @in_areas("corrections")
 def test_an_unknown_partitioner_and_a_split_key_get_a_warning(cluster):
     """An unknown partitioner and a split key get a warning; a flag and Kafka's script keep their partitions."""

@@ -63,6 +63,11 @@ impl KeySample {
         self.crc32_misses += u64::from(misses(Partitioner::Crc32));
     }
 
+    /// Whether CRC-32 explains the partitions of all other keys, and murmur2 does not.
+    pub fn proves_crc32(&self) -> bool {
+        self.crc32_misses == 0 && self.murmur2_misses > 0
+    }
+
     /// Chooses the partition for the encoded `key`. `is_complete` says that no record outside the sample has this key.
     pub fn place(&self, key: &[u8], is_complete: bool) -> Placement {
         // As in a lookup, the later timestamp wins, and then the higher partition.

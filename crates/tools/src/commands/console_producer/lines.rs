@@ -112,6 +112,11 @@ impl LineFormat {
         Ok(format)
     }
 
+    /// Whether each line has its own key.
+    pub fn parses_key(&self) -> bool {
+        self.parse_key
+    }
+
     /// Gives all lines this key, if any. Fails if the lines have their own keys.
     pub fn with_key(self, key: Option<String>) -> Result<LineFormat, String> {
         if key.is_some() && self.parse_key {

@@ -42,7 +42,7 @@ pub fn run(args: ConsoleProducerArgs) -> Result<(), Failure> {
     block_on(produce(args.plan()?, &brokers))
 }
 
-async fn produce(plan: Plan, brokers: &Brokers) -> Result<(), Failure> {
+async fn produce(mut plan: Plan, brokers: &Brokers) -> Result<(), Failure> {
     let mut interrupt = Interrupt::listen()?;
     exit_on_second_signal(arguments::shutdown_timeout(&plan))?;
 
@@ -56,7 +56,17 @@ async fn produce(plan: Plan, brokers: &Brokers) -> Result<(), Failure> {
     };
 
     // Kafka's tool does not report new topics, and always hashes the key.
-    let lookup = (!is_called_as_script()).then(|| cluster.share_connections());
+    let mut lookup = (!is_called_as_script()).then(|| cluster.share_connections());
+    if let Some(cluster) = &mut lookup
+        && plan.follows_key
+        && plan.format.parses_key()
+    {
+        plan.producer.partitioner = tokio::select! {
+            partitioner = Box::pin(placing::partitioner_of_topic(cluster, &plan.topic)) => partitioner,
+            code = interrupt.exit_code() => return Err(Failure::Interrupted(code)),
+        };
+    }
+
     let counts = Counts::default();
     let linger = plan.producer.linger;
     let describe = format!("yeoul topics --describe --topic {}{}", shell_word(&plan.topic), brokers.flags());

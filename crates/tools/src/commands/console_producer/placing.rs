@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use client::{
-    ClientError, Cluster, ConsumerOptions, ConsumerRecord, KeySample, OffsetSpec, Placement, outranking_timestamp,
-    partition_for_key,
+    ClientError, Cluster, ConsumerOptions, ConsumerRecord, KeySample, OffsetSpec, Partitioner, Placement,
+    outranking_timestamp, partition_for_key,
 };
 use columns::key::{Likeness, Selector};
 use config::keys::topic::YEOUL_GROWTH_STEPS;
@@ -31,6 +31,8 @@ use crate::terminal::hints::for_conflicts;
 const PATIENCE: Duration = Duration::from_secs(3);
 /// The size of the sample, for all partitions together.
 const SAMPLE_OFFSETS_MAX: i64 = 20_000;
+/// Fewer records suffice to tell the two hashes apart.
+const HASH_SAMPLE_OFFSETS_MAX: i64 = 1_000;
 const SAMPLE_BYTES_MAX: usize = 32 << 20;
 
 const AMBIGUOUS: &str = "Cannot tell which bytes this key has in the topic. For a binary number, add --key-format with \
@@ -145,6 +147,30 @@ pub async fn target(cluster: &mut Cluster, plan: &Plan, schemas: &mut Schemas, k
         target.partition = Some(placement.partition());
     }
     Ok(target)
+}
+
+/// Returns the hash for keys in the input lines. With another hash than the topic's producers, a new value or a
+/// tombstone would not replace the key's older record.
+pub async fn partitioner_of_topic(cluster: &mut Cluster, topic: &str) -> Partitioner {
+    let topics = cluster.metadata(Some(&[topic.to_owned()]), false).await.unwrap_or_default().topics;
+    let count = topics.first().map_or(0, |it| it.partitions.len() as i32);
+    if count < 2 {
+        return Partitioner::Murmur2;
+    }
+
+    let mut sample = KeySample::new(count);
+    let (records, _) = newest_records(cluster, topic, |count| HASH_SAMPLE_OFFSETS_MAX / count).await;
+    for record in &records {
+        if let Some(key) = &record.key {
+            sample.add_other(record.partition, key);
+        }
+    }
+    if !sample.proves_crc32() {
+        return Partitioner::Murmur2;
+    }
+
+    say(format_args!("The keys follow crc32, like those of the topic's producers."));
+    Partitioner::Crc32
 }
 
 fn explain(placement: &Placement, obstacle: Option<String>, key: &Bytes, count: i32) {
