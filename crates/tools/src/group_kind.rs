@@ -1,7 +1,6 @@
 //! Lists and deletes the groups of a single type, for `share-groups` and `streams-groups`.
 
 use std::collections::BTreeSet;
-use std::io::{self, Write};
 
 use client::{ClientError, Cluster};
 use protocol::ErrorCode;

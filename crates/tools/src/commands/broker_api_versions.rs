@@ -1,7 +1,7 @@
 //! `yeoul broker-api-versions`: shows the API versions that each broker supports. Replaces `kafka-broker-api-versions`.
 
 use std::fmt::Write as _;
-use std::io::{self, Write};
+use std::io::Write;
 
 use clap::Args;
 use protocol::messages::api_versions_response::ApiVersion;

@@ -1,6 +1,6 @@
 //! `yeoul cluster`: replaces `kafka-cluster`.
 
-use std::io::{self, Write};
+use std::io::Write;
 
 use clap::{Args, Subcommand};
 use client::ClientError;

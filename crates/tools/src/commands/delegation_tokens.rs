@@ -1,7 +1,7 @@
 //! `yeoul delegation-tokens`: creates, renews, expires and describes delegation tokens. Replaces
 //! `kafka-delegation-tokens`.
 
-use std::io::{self, Write};
+use std::io::Write;
 
 use chrono::{DateTime, Local};
 use clap::Args;

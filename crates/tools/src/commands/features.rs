@@ -1,6 +1,6 @@
 //! `yeoul features`: replaces `kafka-features`.
 
-use std::io::{self, Write};
+use std::io::Write;
 
 use clap::{Args, Subcommand};
 use client::{ClientError, DescribedFeatures, UpgradeType};

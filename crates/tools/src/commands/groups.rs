@@ -1,6 +1,6 @@
 //! `yeoul groups`: lists groups of all types. Replaces `kafka-groups`.
 
-use std::io::{self, Write};
+use std::io::Write;
 
 use clap::Args;
 use protocol::messages::list_groups_response::ListedGroup;

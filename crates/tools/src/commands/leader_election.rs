@@ -1,6 +1,6 @@
 //! `yeoul leader-election`: elects partition leaders. Replaces `kafka-leader-election`.
 
-use std::io::{self, Write};
+use std::io::Write;
 use std::path::PathBuf;
 
 use clap::Args;

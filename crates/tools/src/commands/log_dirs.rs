@@ -1,7 +1,7 @@
 //! `yeoul log-dirs`: shows the partitions in the log directories of brokers. Replaces `kafka-log-dirs`.
 
 use std::collections::BTreeSet;
-use std::io::{self, Write};
+use std::io::Write;
 use std::num::ParseIntError;
 
 use clap::Args;

@@ -7,8 +7,8 @@ use std::process::ExitCode;
 use client::ClientError;
 
 use super::json_log::{is_json, json_line};
+use super::output::{Print, stderr};
 use super::progress;
-use crate::terminal::output::{Print, stderr};
 
 /// The exit code for invalid arguments.
 pub const EXIT_USAGE: u8 = 2;

@@ -1,6 +1,6 @@
 //! `yeoul completion`: prints the completion script for a shell.
 
-use std::io::{self, Write};
+use std::io::Write;
 
 use clap::Args;
 use clap_complete::{Shell, generate};

@@ -1,6 +1,6 @@
 //! `yeoul get`: prints the current value of one key, of several keys, or of all keys.
 
-use std::io::{self, Write};
+use std::io::Write;
 
 use bytes::Bytes;
 use client::erasure::with_flags;

@@ -1,6 +1,5 @@
 //! `yeoul profile`: remembers the address and the client settings of a cluster under a name.
 
-use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};

@@ -1,7 +1,5 @@
 //! `yeoul schemas`: the everyday tasks in the cluster's schema registry, or in another one with Confluent's API.
 
-use std::io::{self, Write};
-
 use clap::{Args, Subcommand};
 use client::Cluster;
 use config::closest;

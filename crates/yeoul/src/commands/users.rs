@@ -1,6 +1,6 @@
 //! `yeoul users`: manages the users that log in with SCRAM (KIP-554). No password appears on a command line.
 
-use std::io::{self, Read, Write};
+use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};

@@ -5,7 +5,7 @@ pub(super) mod entries;
 mod mistakes;
 
 use std::collections::BTreeSet;
-use std::io::{self, Write};
+use std::io;
 
 use client::{ClientError, Cluster};
 use serde_json::json;

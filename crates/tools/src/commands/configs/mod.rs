@@ -9,7 +9,7 @@ mod entities;
 mod names;
 mod quotas;
 
-use std::io::{self, Write};
+use std::io::Write;
 
 use client::{ClientError, Cluster, ConfigResource, ConfigResourceType};
 use config::Scope;

@@ -19,7 +19,7 @@ pub mod time;
 mod watch;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{self, Write};
+use std::io::Write;
 use std::time::Duration;
 
 use client::{ClientError, Cluster, Consumer, ConsumerOptions, DescribedGroup, OffsetSpec, Start};
@@ -37,6 +37,7 @@ use crate::connection::{block_on, now_ms};
 use crate::java::exceptions;
 use crate::java::order::{DEFAULT_CAPACITY, name_hash, sort_as_java_map};
 use crate::scripts::is_called_as_script;
+use crate::terminal::columns::paragraph;
 use crate::terminal::failure::{Failure, say, say_error};
 use crate::terminal::hints;
 use crate::terminal::interrupt::Interrupt;

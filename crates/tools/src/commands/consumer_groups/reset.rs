@@ -1,6 +1,7 @@
-//! The selections, files and tables of `--reset-offsets`. [`client::reset`] determines the new offsets. Pure.
+//! The selections, files and tables of `--reset-offsets`. [`client::reset`] determines the new offsets.
 
 use std::collections::BTreeMap;
+use std::io::{self, Write};
 
 pub use client::reset::{PartitionOffsets, Scenario, Target};
 use protocol::TopicPartition;

@@ -2,7 +2,7 @@
 
 mod offsets;
 
-use std::io::{self, Write};
+use std::io::Write;
 use std::path::PathBuf;
 
 use clap::Args;

@@ -1,6 +1,6 @@
 //! `yeoul consumer-perf-test`: measures consumer throughput. Replaces `kafka-consumer-perf-test`.
 
-use std::io::{self, Write};
+use std::io::Write;
 
 use chrono::{DateTime, FixedOffset, Local};
 use clap::Args;

@@ -1,7 +1,7 @@
 //! The flags that `consumer-perf-test` and `share-consumer-perf-test` have in common, and the output that depends only
 //! on them.
 
-use std::io::{self, Write};
+use std::io::Write;
 use std::path::PathBuf;
 use std::time::Duration;
 

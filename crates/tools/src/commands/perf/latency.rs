@@ -1,6 +1,6 @@
 //! `yeoul e2e-latency`: measures the latency from the producer to the consumer. Replaces `kafka-e2e-latency`.
 
-use std::io::{self, Write};
+use std::io::Write;
 use std::path::PathBuf;
 use std::time::Duration;
 

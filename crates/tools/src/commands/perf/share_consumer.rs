@@ -1,7 +1,7 @@
 //! `yeoul share-consumer-perf-test`: measures the throughput of a share group. Replaces
 //! `kafka-share-consumer-perf-test`.
 
-use std::io::{self, Write};
+use std::io::Write;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;

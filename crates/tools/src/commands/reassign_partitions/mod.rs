@@ -9,7 +9,7 @@ mod progress;
 mod verify;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{self, Write};
+use std::io::Write;
 use std::path::Path;
 
 use client::{ClientError, Cluster};

@@ -4,7 +4,6 @@ mod arguments;
 mod tables;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{self, Write};
 
 use client::{ClientError, Cluster, DescribedGroup, SharePartitionOffset};
 use protocol::{ErrorCode, TopicPartition};

@@ -12,7 +12,7 @@ mod recover_quorum;
 mod restore;
 mod scram;
 
-use std::io::{self, Write};
+use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use ::config::keys::client::DEFAULT_API_TIMEOUT_MS;

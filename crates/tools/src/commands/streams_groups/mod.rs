@@ -7,7 +7,6 @@ mod tables;
 pub mod topology;
 
 use std::collections::BTreeSet;
-use std::io::{self, Write};
 
 use client::{ClientError, Cluster, OffsetSpec};
 use protocol::messages::streams_group_describe_response::DescribedGroup;

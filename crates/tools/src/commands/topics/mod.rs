@@ -5,7 +5,7 @@ mod describe;
 mod growth;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{self, Write};
+use std::io::Write;
 use std::time::Duration;
 
 use client::{ClientError, Cluster, DescribedTopic, NewTopic, PartitionReassignment};

@@ -11,7 +11,7 @@ mod shop;
 mod trade;
 
 use std::convert::Infallible;
-use std::io::{self, Write};
+use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;

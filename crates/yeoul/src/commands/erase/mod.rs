@@ -7,7 +7,7 @@ mod requests;
 mod selecting;
 mod text;
 
-use std::io::{self, Write};
+use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 

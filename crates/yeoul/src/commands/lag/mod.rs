@@ -4,7 +4,6 @@
 mod language;
 mod text;
 
-use std::io::{self, IsTerminal, Write};
 use std::time::Duration;
 
 use ::text::printable;

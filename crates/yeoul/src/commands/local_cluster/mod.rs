@@ -10,7 +10,6 @@ mod node;
 mod supervisor;
 mod view;
 
-use std::io::{self, Write};
 use std::path::PathBuf;
 use std::time::Duration;
 

@@ -1,7 +1,6 @@
 //! `yeoul local-cluster start`: starts the nodes, prints their changes, executes requests, and stops the nodes.
 
 use std::convert::Infallible;
-use std::io::{self, Write};
 
 use tokio::net::UnixListener;
 use tokio::sync::watch;

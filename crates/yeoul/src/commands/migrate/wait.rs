@@ -3,7 +3,7 @@
 //! The metadata lists a dead node as healthy until its session expires. Therefore each broker must respond in two
 //! consecutive surveys, and each voter must catch up again between them.
 
-use std::io::{self, Write};
+use std::io::Write;
 use std::time::{Duration, Instant};
 
 use clap::Args;

@@ -5,7 +5,7 @@ mod measure;
 mod text;
 
 use std::fs::File;
-use std::io::{self, Read, Write};
+use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, value_parser};

@@ -3,7 +3,6 @@
 mod text;
 
 use std::collections::BTreeMap;
-use std::io::{self, Write};
 use std::time::{Duration, Instant};
 
 use client::{ClientError, Cluster, ReportKind};

@@ -4,7 +4,6 @@ mod plan;
 mod services;
 
 use std::fs;
-use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 

@@ -4,7 +4,6 @@ pub mod backup;
 mod backup_wait;
 mod text;
 
-use std::io::{self, Write};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;

@@ -23,7 +23,7 @@ mod survey;
 mod tests;
 mod way_back;
 
-use std::io::{self, Write};
+use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
