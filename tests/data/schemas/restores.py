@@ -15,6 +15,11 @@ from tests.harness.tier.histories import History
 from tests.harness.tier.restores import restore, wait_for_backup
 
 
+def delete_schemas(cluster):
+    cluster.yeoul("topics", "alter", "_schemas", "--config", "yeoul.deletion.protection=false")
+    cluster.yeoul("topics", "--delete", "--topic", "_schemas")
+
+
 def register(cluster, name):
     return cluster[1].registry.register(f"{name}-value", record(name, n="int"))
 
@@ -179,7 +184,7 @@ def test_a_restore_adds_to_equal_schemas_and_stops_if_an_id_has_another_schema(c
                 said = target.yeoul("storage", "restore", "--from", cluster.store.url, code=1).stderr
                 assert 'id 1 is version 1 of subject "shared-value"' in said
                 assert "orders" not in target.yeoul("topics", "--list").stdout, said
-                target.yeoul("topics", "--delete", "--topic", "_schemas")
+                delete_schemas(target)
             restore(target, cluster.store)
             check_order(target)
             assert register(target, "shared") == 1
@@ -261,7 +266,7 @@ def test_a_replica_that_leads_without_the_newest_schemas_takes_them_from_the_sto
 @pytest.mark.nightly
 def test_the_ids_of_a_deleted_schemas_stay_unused_after_a_restore(cluster):
     used = register(cluster, "orders")
-    cluster.yeoul("topics", "--delete", "--topic", "_schemas")
+    delete_schemas(cluster)
     History(cluster, "orders")
     wait_for_backup(cluster, ends={"orders": 0})
     cluster.lose_all_disks()

@@ -11,7 +11,7 @@ use metadata::{ConfigResource, Image, ResourceType, Topic};
 use protocol::messages::ConfigRecord;
 use protocol::{ApiError, ErrorCode};
 
-use crate::coordinator_topics::SCHEMAS;
+use crate::coordinator_topics::{SCHEMAS, state_in};
 
 const FROZEN: [&str; 10] = [
     CLEANUP_POLICY.name,
@@ -40,25 +40,27 @@ pub fn joins_partitions(image: &Image, topic: &str) -> bool {
     has_lookups && image.topics.by_name(topic).is_some_and(|topic| topic.partition_count() > 1)
 }
 
-/// Refuses to delete a protected topic. `shown_name` is its name in the message.
+/// Refuses to delete a protected topic. A topic with the cluster's own state is protected by default. `shown_name` is
+/// its name in the message.
 pub(crate) fn check_deletion(image: &Image, topic: &Topic, shown_name: &str) -> Result<(), ApiError> {
     match image.configs.of_topic(&topic.name).get(YEOUL_DELETION_PROTECTION) {
         Some(true) => Err(refusal(shown_name, "it cannot be deleted")),
-        None if image.tiers.has_copies() && has_own_backup(image, topic) => {
-            Err(refusal(shown_name, "it cannot be deleted: the topics in the store need its backup"))
+        None if let Some(state) = cluster_state_in(image, topic) => {
+            Err(refusal(shown_name, &format!("it cannot be deleted: it contains {state}")))
         }
         _ => Ok(()),
     }
 }
 
-/// Whether a topic has a backup that the next topic with its name would replace.
-fn has_own_backup(image: &Image, topic: &Topic) -> bool {
+/// Returns what other topics and their clients would lose with this topic.
+fn cluster_state_in(image: &Image, topic: &Topic) -> Option<&'static str> {
     if &*topic.name != SCHEMAS {
-        return &*topic.name == "__consumer_offsets";
+        return state_in(&topic.name);
     }
 
     // The registry rejects several partitions, but the topic can have grown after a registration.
-    topic.partition_count() == 1 || image.configs.of_topic(SCHEMAS).get(YEOUL_REGISTRY_HIGHEST_ID).is_some()
+    let has_registered = image.configs.of_topic(SCHEMAS).get(YEOUL_REGISTRY_HIGHEST_ID).is_some();
+    (topic.partition_count() == 1 || has_registered).then_some("the schemas that decode the records of other topics")
 }
 
 fn refusal(topic: &str, consequence: &str) -> ApiError {

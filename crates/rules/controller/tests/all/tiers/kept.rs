@@ -106,7 +106,7 @@ fn a_protected_topic_can_begin_its_lookups_but_not_end_them() {
 }
 
 #[test]
-fn the_schemas_and_the_offsets_are_protected_while_the_store_has_a_copy() {
+fn the_schemas_and_the_topics_of_coordinators_are_protected_by_default() {
     let is_deleted = |mut cluster: TestCluster, name: &str, partitions, settings| {
         let topic_id = Uuid([3; 16]);
         cluster.apply(&[TopicRecord { name: name.into(), topic_id }.into()]);
@@ -118,8 +118,8 @@ fn the_schemas_and_the_offsets_are_protected_while_the_store_has_a_copy() {
         let request = DeleteTopicsRequest { topic_names: vec![name.into()], ..Default::default() };
         cluster.run(|context| delete_topics(context, &request, 5)).responses[0].error_code == 0
     };
-    for name in ["_schemas", "__consumer_offsets"] {
-        assert!(is_deleted(cluster(), name, 1, ""));
+    for name in ["_schemas", "__consumer_offsets", "__transaction_state", "__share_group_state"] {
+        assert!(!is_deleted(cluster(), name, 1, ""));
         assert!(!is_deleted(with_backup(), name, 1, ""));
         assert!(!is_deleted(deleted(), name, 1, ""));
         assert!(is_deleted(deleted(), name, 1, "yeoul.deletion.protection=false"));
