@@ -79,11 +79,11 @@ def test_the_way_back_ends_the_puts_for_good_and_then_lowers_the_feature(own_clu
     disable = ["features", "--bootstrap-server", own_cluster.bootstrap, "disable", "--feature", FEATURE]
 
     steps = failure_of(own_cluster, "migrate", "check", "--to", "apache-kafka")
-    assert "yeoul.put.enable=false" in steps
+    assert "yeoul.put.enable=false --execute" in steps
     assert f"disable --feature {FEATURE}" in steps
     yeoul(*disable, code=1)
 
-    own_cluster.yeoul(*alter, "yeoul.put.enable=false")
+    own_cluster.yeoul(*alter, "yeoul.put.enable=false", "--execute")
     own_cluster.until(lambda: produce(stock) is None, "the topic accepts producers")
     stock.put(delivery(pen=1), 409)
     assert "Only a new topic" in failure_of(own_cluster, *alter, "yeoul.put.enable=true")

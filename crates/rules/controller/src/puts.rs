@@ -68,7 +68,7 @@ pub(crate) fn obstacle_to_lowering(image: &Image) -> Option<String> {
     let name = &image.configs.of_type(ResourceType::TOPIC).find(|it| image.configs.has_puts(&it.name))?.name;
     Some(format!(
         "Topic {name} has puts. To end them for good, run `yeoul topics alter {name} --bootstrap-server BROKER \
-         --config yeoul.put.enable=false`."
+         --config yeoul.put.enable=false --execute`."
     ))
 }
 

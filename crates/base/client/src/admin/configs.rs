@@ -1,5 +1,7 @@
 //! Settings of topics, brokers, groups and client metrics.
 
+use config::keys::ValueType;
+use config::keys::topic::{YEOUL_GET_ENABLE, YEOUL_PUT_ENABLE};
 use protocol::messages::describe_configs_request::DescribeConfigsResource;
 use protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
@@ -52,6 +54,20 @@ pub struct ConfigResource {
     pub name: String,
 }
 
+/// Returns what a topic loses for good if a setting that is `true` gets this value. The value `None` deletes the
+/// setting. The commands apply such a change only with `--execute`.
+pub fn lasting_loss(setting: &str, value: Option<&str>) -> Option<&'static str> {
+    if value.and_then(bool::from_text) == Some(true) {
+        None
+    } else if setting == YEOUL_PUT_ENABLE.name {
+        Some("its puts, for good. Producers can then overwrite its values")
+    } else if setting == YEOUL_GET_ENABLE.name {
+        Some("its lookups. Retention can then delete current values, and deleted keys can return")
+    } else {
+        None
+    }
+}
+
 impl Cluster {
     /// Returns one setting of a topic, or an empty text if it has no value.
     ///
@@ -102,6 +118,27 @@ impl Cluster {
         resource: &ConfigResource,
         changes: &[(String, Option<String>)],
     ) -> Result<(), ClientError> {
+        self.send_changes(resource, changes, false).await
+    }
+
+    /// Checks changes like [`Cluster::alter_configs`], but does not apply them.
+    ///
+    /// # Errors
+    /// Those of [`Cluster::alter_configs`].
+    pub async fn validate_configs(
+        &mut self,
+        resource: &ConfigResource,
+        changes: &[(String, Option<String>)],
+    ) -> Result<(), ClientError> {
+        self.send_changes(resource, changes, true).await
+    }
+
+    async fn send_changes(
+        &mut self,
+        resource: &ConfigResource,
+        changes: &[(String, Option<String>)],
+        validate_only: bool,
+    ) -> Result<(), ClientError> {
         let change = |(name, value): &(String, Option<String>)| AlterableConfig {
             name: name.clone(),
             config_operation: if value.is_some() { SET } else { DELETE },
@@ -112,7 +149,7 @@ impl Cluster {
             resource_name: resource.name.clone(),
             configs: changes.iter().map(change).collect(),
         };
-        let request = IncrementalAlterConfigsRequest { resources: vec![altered], validate_only: false };
+        let request = IncrementalAlterConfigsRequest { resources: vec![altered], validate_only };
 
         // Log levels are not in the metadata log.
         let needs_active = resource.kind != ConfigResourceType::BrokerLogger;

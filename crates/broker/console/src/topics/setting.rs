@@ -151,10 +151,13 @@ async fn effects(cx: &Context, topic: &Topic, setting: &'static Setting, value: 
     let [before, after] = [&old, &new].map(|overrides| TopicConfig::resolve(&cx.inspector().config(), overrides));
 
     let command = Command::on_topic(cx, "topics alter", &topic.name);
-    let command = match value {
+    let mut command = match value {
         Some(value) => command.option("--config", format!("{}={value}", setting.name)),
         None => command.option("--delete-config", setting.name),
     };
+    if client::lasting_loss(setting.name, value).is_some() {
+        command = command.flag("--execute");
+    }
 
     let limits = Limits::of(&after).tighter_than(Limits::of(&before));
     Ok(SettingChange {

@@ -94,6 +94,9 @@ pub struct ConfigsArgs {
     /// Include default and static configs
     #[arg(long)]
     pub all: bool,
+    /// Also apply a change that ends the puts or the lookups of a topic
+    #[arg(long, conflicts_with = "describe")]
+    pub execute: bool,
     /// No effect: the command does not ask for confirmation
     #[arg(long, hide = true)]
     pub force: bool,

@@ -70,7 +70,7 @@ pub fn judge(facts: &Facts, findings: &mut Findings) {
             resource.overrides.get(YEOUL_PUT_ENABLE.name).is_some_and(|it| it.trim().eq_ignore_ascii_case("true"));
         if has_puts {
             let problem = "the topic has puts, and Apache Kafka would let producers overwrite its values";
-            let command = facts.alter_command(&resource.entity(), "--add-config yeoul.put.enable=false");
+            let command = facts.alter_command(&resource.entity(), "--add-config yeoul.put.enable=false --execute");
             let remedy = format!("end the puts for good: run {command}. Then delete that setting");
             findings.block(Area::Settings, &resource.subject(), problem, &remedy);
         }
