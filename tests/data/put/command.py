@@ -58,6 +58,14 @@ def test_a_refusal_exits_with_3_and_names_the_key_and_its_value(cluster):
     assert stock.records() == [("pen", "1")]
 
 
+def test_a_negative_value_follows_two_hyphens_and_a_small_delivery_leaves_it_below_0(cluster):
+    stock = Stock(cluster, "debts")
+
+    yeoul("put", "--bootstrap-server", cluster.bootstrap, stock.name, "pen", "--", "-5")
+
+    assert "would stay below 0. Its value is `-5`" in stock.run("put", "pen", "--add", 3, code=3).stderr
+
+
 @pytest.mark.parametrize(
     "words",
     [
@@ -66,6 +74,8 @@ def test_a_refusal_exits_with_3_and_names_the_key_and_its_value(cluster):
         pytest.param(["pen", "1", "--add", "1"], id="two actions"),
         pytest.param(["pen", "1", "--if-absent", "--if-value", "1"], id="two conditions"),
         pytest.param(["pen", "--add", "1.5"], id="a fraction"),
+        pytest.param(["pen", "-2"], id="a subtraction without --add"),
+        pytest.param(["pen", "+2"], id="an addition without --add"),
         pytest.param(["", "1"], id="an empty key"),
         pytest.param(["pen", "--file", "-"], id="a key beside a file"),
         pytest.param(["--file", "-"], id="an unknown field"),

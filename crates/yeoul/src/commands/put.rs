@@ -38,7 +38,7 @@ pub struct PutArgs {
     /// The key, as text
     #[arg(required_unless_present = "file", allow_negative_numbers = true)]
     key: Option<String>,
-    /// The new value, as text
+    /// The new value, as text; a number with a sign must follow --
     #[arg(allow_negative_numbers = true)]
     value: Option<String>,
     /// Add to the stored integer, or to 0 if the key has no value; a negative sum gives exit code 3
@@ -86,6 +86,9 @@ fn writes_of(args: &PutArgs) -> Result<Vec<PutWrite>, Failure> {
         return parse_put(&json).map_err(invalid);
     }
 
+    if let Some(value) = &args.value {
+        check_no_addition(value)?;
+    }
     let writes = vec![PutWrite {
         key: args.key.clone().unwrap_or_default(),
         value: args.value.clone().map(Bytes::from),
@@ -98,6 +101,20 @@ fn writes_of(args: &PutArgs) -> Result<Vec<PutWrite>, Failure> {
     debug_assert_eq!(args.delete, args.value.is_none() && args.add.is_none(), "clap demands one action");
     validate_put(&writes).map_err(invalid)?;
     Ok(writes)
+}
+
+/// Refuses a number with a sign, unless it follows `--`. Without `--add`, it would replace a stock.
+fn check_no_addition(value: &str) -> Result<(), Failure> {
+    let is_signed_number = value.starts_with(['-', '+']) && value.parse::<f64>().is_ok();
+    // The value is the last argument without a flag, so it follows `--` if any word does.
+    let follows_separator = std::env::args_os().skip_while(|word| word != "--").nth(1).is_some();
+    if is_signed_number && !follows_separator {
+        return Err(Failure::Usage(format!(
+            "Nothing was written. To add {value} to the stored number, write `--add {value}`. \
+             To replace the value with {value}, end the command with `-- {value}`."
+        )));
+    }
+    Ok(())
 }
 
 /// Reads one byte more than a put can have.

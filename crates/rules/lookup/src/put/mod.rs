@@ -130,10 +130,12 @@ pub fn decide(writes: &[PutWrite], values: &Values) -> Result<Changes, PutRefusa
 
 /// Returns an English clause about a refusal.
 pub fn explain(refusal: &PutRefusal) -> String {
+    let is_negative = refusal.value.as_deref().and_then(integer).is_some_and(|stored| stored < 0);
     let problem = match refusal.reason.as_str() {
         "exists" => "already has a value",
         "differs" => "does not have the expected value",
         "not_integer" => "has no integer, or its sum exceeds 64 bits",
+        _ if is_negative => "would stay below 0",
         _ => "would fall below 0",
     };
     format!("the key `{}` {problem}", refusal.key)
