@@ -30,8 +30,7 @@ impl TopicFilter {
     /// # Errors
     /// Kafka's message for an invalid regular expression.
     pub fn new(pattern: &str, with_internal: bool) -> Result<TopicFilter, String> {
-        let pattern = pattern.trim().replace(',', "|").replace(' ', "");
-        TopicFilter::exactly(pattern.trim_matches(['"', '\'']), with_internal)
+        TopicFilter::exactly(&as_regex(pattern), with_internal)
     }
 
     /// Creates a filter from an unchanged pattern, like Kafka's consumers.
@@ -55,6 +54,18 @@ impl TopicFilter {
     fn is_match(&self, topic: &str) -> bool {
         matches!(self.regex.is_match(topic), Ok(true))
     }
+}
+
+/// Converts a pattern of Kafka's tools to a regular expression.
+pub fn as_regex(pattern: &str) -> String {
+    pattern.trim().replace(',', "|").replace(' ', "").trim_matches(['"', '\'']).to_owned()
+}
+
+/// Returns the regular expression that matches only this name. `None` if no topic can have the name.
+pub fn regex_for_name(name: &str) -> Option<String> {
+    let is_name = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte));
+    // Of these characters, only the period has another meaning.
+    is_name.then(|| name.replace('.', r"\."))
 }
 
 /// Returns the topics that match a pattern, without internal topics.
@@ -82,6 +93,11 @@ const INTERNAL: [&str; 3] = ["__consumer_offsets", "__transaction_state", "__sha
 /// Returns whether a topic is internal.
 pub fn is_internal(topic: &str) -> bool {
     INTERNAL.contains(&topic)
+}
+
+/// Returns whether a topic is internal, or contains the schemas.
+pub fn has_cluster_state(topic: &str) -> bool {
+    is_internal(topic) || topic == registry::TOPIC
 }
 
 #[cfg(test)]

@@ -9,6 +9,7 @@ use clap::Args;
 use client::{ClientError, Cluster, DescribedMember, OffsetSpec};
 use config::keys::client::{AUTO_OFFSET_RESET, DEFAULT_API_TIMEOUT_MS, ISOLATION_LEVEL};
 use protocol::{ApiError, ErrorCode, TopicPartition};
+use text::visible;
 
 use super::HELP;
 use super::consumer_groups::flags::{self, Distances, Positions, Scenarios};
@@ -18,7 +19,7 @@ use super::streams_groups::{delete_topics, topology};
 use crate::connection::{Brokers, CLUSTER, Settings, block_on, connect, now_ms};
 use crate::group_kind::{failure, if_found, print};
 use crate::java::order::listed_topics;
-use crate::terminal::failure::{Failure, say_error};
+use crate::terminal::failure::{Failure, say, say_error};
 
 const EXAMPLES: &str = "\
   yeoul streams-application-reset --bootstrap-server 127.0.0.1:9092 --application-id delays --input-topics flights --dry-run
@@ -102,6 +103,7 @@ impl<'a> Application<'a> {
     }
 
     async fn reset(mut self, goal: &Goal) -> Result<(), Failure> {
+        let groups: Vec<String> = self.cluster.list_groups().await?.into_iter().map(|group| group.group_id).collect();
         self.stop_classic_members().await?;
 
         let mut topics = self.cluster.metadata(None, false).await?.topics;
@@ -115,7 +117,7 @@ impl<'a> Application<'a> {
         let intermediates = &self.args.intermediate_topics;
         print(positions::announcements(inputs, intermediates, &topics))?;
         self.reset_offsets(goal, &topics).await?;
-        self.delete_internal_topics(&topics).await?;
+        self.delete_internal_topics(&topics, &groups).await?;
 
         let are_all_found = inputs.iter().chain(intermediates).all(|topic| topics.contains(topic));
         if are_all_found { Ok(()) } else { Err(Failure::Reported) }
@@ -230,7 +232,7 @@ impl<'a> Application<'a> {
         Ok(offsets)
     }
 
-    async fn delete_internal_topics(&mut self, existing: &[String]) -> Result<(), Failure> {
+    async fn delete_internal_topics(&mut self, existing: &[String], groups: &[String]) -> Result<(), Failure> {
         let args = self.args;
         let is_user_topic =
             |topic: &String| args.input_topics.contains(topic) || args.intermediate_topics.contains(topic);
@@ -245,12 +247,12 @@ impl<'a> Application<'a> {
         }
 
         let (source, topics) = if args.internal_topics.is_empty() {
-            ("inferred", &inferred)
+            ("inferred", self.without_neighbors(inferred, groups))
         } else {
-            ("specified", &args.internal_topics)
+            ("specified", args.internal_topics.clone())
         };
         print([format!("Deleting {source} internal topics [{}]", topics.join(", "))])?;
-        let failed = if args.dry_run { Vec::new() } else { delete_topics(&mut self.cluster, topics).await };
+        let failed = if args.dry_run { Vec::new() } else { delete_topics(&mut self.cluster, &topics).await };
         for (topic, error) in failed.iter() {
             say_error(format_args!("ERROR: deleting topic {topic}: {error}"));
         }
@@ -260,5 +262,20 @@ impl<'a> Application<'a> {
         } else {
             Err(Failure::failed("Encountered an error deleting one or more topics"))
         }
+    }
+
+    /// Omits the topics of other applications, such as those of `shop-audit` in a reset of `shop`.
+    fn without_neighbors(&self, topics: Vec<String>, groups: &[String]) -> Vec<String> {
+        let mut own = Vec::new();
+        for topic in topics {
+            match topology::owner(&topic, groups.iter().map(String::as_str).chain([self.id])) {
+                Some(owner) if owner != self.id => say(format_args!(
+                    "Keeping topic {topic}, whose name fits the group {}. To delete it, name it in --internal-topics.",
+                    visible(owner)
+                )),
+                _ => own.push(topic),
+            }
+        }
+        own
     }
 }

@@ -47,8 +47,14 @@ pub fn active_partitions(group: &DescribedGroup) -> Vec<TopicPartition> {
 
 /// Returns whether Kafka Streams gives such a name to an internal topic of this application.
 pub fn is_internal_name(topic: &str, application_id: &str) -> bool {
-    let has_prefix = topic.strip_prefix(application_id).is_some_and(|rest| rest.starts_with('-'));
-    has_prefix && (INTERNAL_SUFFIXES.iter().any(|suffix| topic.ends_with(suffix)) || is_of_unnamed_join(topic))
+    // The name of a store or an operator is between the id and the suffix.
+    let Some(rest) = topic.strip_prefix(application_id).and_then(|rest| rest.strip_prefix('-')) else { return false };
+    INTERNAL_SUFFIXES.iter().any(|suffix| rest.ends_with(suffix)) || is_of_unnamed_join(topic)
+}
+
+/// Returns the application of an internal topic: the longest of the `ids` that fits its name.
+pub fn owner<'a>(topic: &str, ids: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
+    ids.into_iter().filter(|id| is_internal_name(topic, id)).max_by_key(|id| id.len())
 }
 
 fn is_of_unnamed_join(topic: &str) -> bool {
@@ -75,6 +81,14 @@ mod tests {
         {
             assert!(!is_internal_name(topic, "app"), "{topic}");
         }
+    }
+
+    #[test]
+    fn a_topic_belongs_to_the_longest_id_that_leaves_a_name_for_its_store() {
+        let ids = ["shop-audit", "shop", "shop-counts"];
+        assert_eq!(owner("shop-audit-totals-changelog", ids), Some("shop-audit"));
+        assert_eq!(owner("shop-counts-changelog", ids), Some("shop"));
+        assert_eq!(owner("shop-changelog", ids), None);
     }
 
     #[test]

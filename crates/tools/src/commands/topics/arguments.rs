@@ -9,7 +9,7 @@ use crate::connection::Brokers;
 use crate::java::text::entries;
 use crate::terminal::failure::{Failure, say};
 use crate::terminal::table::Form;
-use crate::topic_filter::TopicFilter;
+use crate::topic_filter::{TopicFilter, as_regex, has_cluster_state, regex_for_name};
 
 /// The warning about a topic name with a period or an underscore.
 pub const COLLISION_WARNING: &str = "WARNING: Due to limitations in metric names, topics with a period ('.') or underscore ('_') \
@@ -24,8 +24,8 @@ const ALTER_CONFIG_ERROR: &str = "Option combination \"[[config], [bootstrap-ser
      (To alter topic configurations, the kafka-configs tool can be used.)";
 
 /// The error for a short form with configs. The program passes a line without these flags to `configs`.
-const CONFIG_STANDS_ALONE: &str = "A change of configs takes one topic and acts at once. \
-     Use --partitions, --regex and --execute in a separate command.";
+const CONFIG_STANDS_ALONE: &str = "A change of configs takes one topic, and has no --dry-run. \
+     Use --partitions and --regex in a separate command.";
 
 const EXAMPLES: &str = "\
   yeoul topics create flights --partitions 6 --config retention.ms=86400000
@@ -63,10 +63,10 @@ pub struct TopicsArgs {
     #[arg(long, help_heading = "Actions")]
     pub delete: bool,
 
-    /// Topic name; a regular expression with --list, --describe, --alter and --delete
+    /// Topic name, or a regular expression; with --alter and --delete, a valid name matches only itself
     #[arg(long)]
     pub topic: Option<String>,
-    /// Read the name in a short form as a regular expression, as in `topics delete --regex 'test-.*'`
+    /// Read the name as a regular expression, as in `topics delete --regex 'test-.*'`
     #[arg(long, conflicts_with = "create")]
     pub regex: bool,
     /// The action was a plain word, as in `topics delete orders`
@@ -293,21 +293,43 @@ impl TopicsArgs {
         self.dry_run || (self.short_form && !self.execute)
     }
 
-    /// Returns the name of the topic, unless it is a regular expression.
-    pub fn literal_name(&self) -> Option<&str> {
-        if self.short_form && !self.regex { self.topic.as_deref() } else { None }
+    /// Returns the filter for `--topic`.
+    pub fn filter(&self) -> Result<TopicFilter, Failure> {
+        let with_internal = !self.exclude_internal;
+        let (Some(text), None) = (self.topic.as_deref(), self.described_id()) else {
+            return TopicFilter::exactly(".*", with_internal).map_err(Failure::Failed);
+        };
+
+        if self.short_form {
+            let no_name =
+                || Failure::Usage(format!("No topic can have the name '{text}'. For a pattern, add --regex."));
+            let regex = if self.regex { text.to_owned() } else { regex_for_name(text).ok_or_else(no_name)? };
+            // Kafka's tool reads each comma as "or", also the one in `{1,3}`.
+            return TopicFilter::exactly(&regex, with_internal).map_err(Failure::Usage);
+        }
+
+        let as_typed = TopicFilter::new(text, with_internal).map_err(Failure::Failed)?;
+        if self.regex || !self.changes_topics() {
+            return Ok(as_typed);
+        }
+
+        // For Kafka's tool, `a.b` also means `a-b`.
+        let mut parts = Vec::new();
+        for part in as_regex(text).split('|') {
+            parts.push(regex_for_name(part).unwrap_or_else(|| part.to_owned()));
+        }
+        TopicFilter::exactly(&parts.join("|"), with_internal).map_err(Failure::Failed)
     }
 
-    /// Returns the filter for a pattern. A short form changes an internal topic only by its name.
-    pub fn filter(&self, pattern: &str) -> Result<TopicFilter, Failure> {
-        let spares_internal = self.short_form && self.regex && (self.delete || self.alter);
-        let with_internal = !self.exclude_internal && !spares_internal;
-        if self.short_form {
-            // Kafka's tool reads each comma as "or", also the one in `{1,3}`.
-            TopicFilter::exactly(pattern, with_internal).map_err(Failure::Usage)
-        } else {
-            TopicFilter::new(pattern, with_internal).map_err(Failure::Failed)
-        }
+    /// Whether the command skips a topic that its filter selects. It changes the cluster's own topics only by name.
+    pub fn spares(&self, topic: &str) -> bool {
+        let regex = as_regex(self.topic.as_deref().unwrap_or_default());
+        let is_named = !self.regex && regex.split('|').any(|part| part == topic);
+        self.changes_topics() && has_cluster_state(topic) && !is_named
+    }
+
+    fn changes_topics(&self) -> bool {
+        self.delete || self.alter
     }
 
     /// Returns the ID of the topic to describe. Like Kafka's tool, it ignores the flag for other actions.
@@ -437,26 +459,41 @@ mod tests {
         assert!(usage_error("--delete --topic t --execute").contains("act at once"));
     }
 
+    fn selected(line: &str) -> String {
+        let args = parsed(line);
+        let filter = args.filter().unwrap();
+        let topics = ["a.b", "a-b", "c.d", "c-d", "_schemas", "__consumer_offsets"].into_iter();
+        Vec::from_iter(topics.filter(|topic| filter.accepts(topic) && !args.spares(topic))).join(" ")
+    }
+
     #[test]
-    fn a_pattern_in_a_short_form_changes_no_internal_topic() {
-        for (line, is_selected) in [
-            ("--short-form --delete --regex", false),
-            ("--short-form --alter --regex", false),
-            ("--short-form --list --regex", true),
-            ("--short-form --delete", true),
-            ("--delete", true),
-        ] {
-            let filter = parsed(line).filter("__consumer_offsets").unwrap();
-            assert_eq!(filter.accepts("__consumer_offsets"), is_selected, "{line}");
+    fn a_change_selects_only_the_topics_that_it_names() {
+        for action in ["--delete", "--alter"] {
+            for (flags, topics) in [
+                ("--topic a.b", "a.b"),
+                ("--topic a..", ""),
+                ("--topic 'a.b,c.d'", "a.b c.d"),
+                ("--topic a.b|c.*", "a.b c.d c-d"),
+                ("--topic a.b --regex", "a.b a-b"),
+                ("--topic .*s", ""),
+                ("--topic _schemas,a.b", "a.b _schemas"),
+                ("--short-form --topic .*s --regex", ""),
+                ("--short-form --topic __consumer_offsets", "__consumer_offsets"),
+            ] {
+                assert_eq!(selected(&format!("{action} {flags}")), topics, "{action} {flags}");
+            }
         }
     }
 
     #[test]
+    fn a_list_has_the_patterns_of_kafkas_tool() {
+        assert_eq!(selected("--list --topic a.b,.*s"), "a.b a-b _schemas __consumer_offsets");
+    }
+
+    #[test]
     fn a_short_form_reads_a_pattern_as_it_is() {
-        let args = parsed("--short-form --delete --regex");
-        assert!(args.filter("t-[0-9]{1,3}").unwrap().accepts("t-12"));
-        assert!(matches!(args.filter("("), Err(Failure::Usage(_))));
-        assert!(parsed("--delete").filter("a,b").unwrap().accepts("b"));
+        assert_eq!(selected("--short-form --delete --regex --topic a.{1,3}"), "a.b a-b");
+        assert!(matches!(parsed("--short-form --delete --regex --topic (").filter(), Err(Failure::Usage(_))));
     }
 
     #[test]

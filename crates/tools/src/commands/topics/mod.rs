@@ -2,6 +2,7 @@
 
 mod arguments;
 mod describe;
+mod differences;
 mod growth;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,6 +28,7 @@ use crate::terminal::output::{Print, stdout};
 use crate::terminal::progress::waiting;
 use crate::terminal::table::{Output, Report, Table};
 use crate::terminal::tier_notice;
+use crate::topic_filter::has_cluster_state;
 
 /// The source of a config with its default value.
 const DEFAULT_CONFIG: i8 = 5;
@@ -85,7 +87,12 @@ async fn create(
 
     match created {
         Ok(()) => Ok(writeln!(out, "Created topic {}.", topic.name)?),
-        Err(error) if if_not_exists && error.code() == Some(ErrorCode::TopicAlreadyExists) => Ok(()),
+        Err(error) if if_not_exists && error.code() == Some(ErrorCode::TopicAlreadyExists) => {
+            if !is_called_as_script() {
+                differences::warn(cluster, &topic).await;
+            }
+            Ok(())
+        }
         Err(error) => Err(hints::with_config_hints(error, config::Scope::Topic, configs)),
     }
 }
@@ -126,9 +133,9 @@ async fn preview_deletion(cluster: &mut Cluster, names: &[String], args: &Topics
     let mut report = Report::new(args.form, true);
     let protection = YEOUL_DELETION_PROTECTION.name;
     for name in names {
-        // A user who may delete a topic does not need the permission to read its configs.
-        if cluster.topic_setting(name, protection).await.is_ok_and(|value| value.eq_ignore_ascii_case("true")) {
-            report.error(format_args!("Cannot delete topic {name}: it has {protection}=true."))?;
+        if is_protected(cluster, name).await {
+            report
+                .error(format_args!("Cannot delete topic {name}: it is protected until you set {protection}=false."))?;
         } else {
             report.remark(format_args!("Would delete topic {name}."))?;
         }
@@ -136,6 +143,16 @@ async fn preview_deletion(cluster: &mut Cluster, names: &[String], args: &Topics
 
     report.finish()?;
     end_preview(names, args)
+}
+
+async fn is_protected(cluster: &mut Cluster, topic: &String) -> bool {
+    // A user who may delete a topic does not need the permission to read its configs.
+    let configs = cluster.topic_configs(std::slice::from_ref(topic)).await.unwrap_or_default();
+    match configs.iter().flatten().find(|config| config.name == YEOUL_DELETION_PROTECTION.name) {
+        Some(config) if config.config_source == DEFAULT_CONFIG => has_cluster_state(topic),
+        Some(config) => config.value.as_deref().is_some_and(|value| value.eq_ignore_ascii_case("true")),
+        None => false,
+    }
 }
 
 /// With `--dry-run`, the user has asked for the preview, and cannot add `--execute`.
@@ -273,23 +290,10 @@ async fn existing(cluster: &mut Cluster, args: &TopicsArgs) -> Result<Vec<String
 /// Returns the sorted names of the selected topics.
 async fn names(cluster: &mut Cluster, args: &TopicsArgs) -> Result<Vec<String>, Failure> {
     let id = args.described_id();
-    let pattern = match (id, args.literal_name()) {
-        (Some(_), _) => ".*".to_owned(),
-        (None, Some(name)) => pattern_for(name)?,
-        (None, None) => args.topic.as_deref().unwrap_or(".*").to_owned(),
-    };
-    let filter = args.filter(&pattern)?;
+    let filter = args.filter()?;
 
     let topics = cluster.topics().await?.into_iter();
     let selected = topics.filter(|topic| id.is_none_or(|id| id == topic.topic_id));
     let names: BTreeSet<String> = selected.filter_map(|topic| topic.name).collect();
-    Ok(names.into_iter().filter(|name| filter.accepts(name)).collect())
-}
-
-/// Returns the pattern that matches only this name. Of the characters in a name, only the period has another meaning.
-fn pattern_for(name: &str) -> Result<String, Failure> {
-    if !name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte)) {
-        return Err(Failure::Usage(format!("No topic can have the name '{name}'. For a pattern, add --regex.")));
-    }
-    Ok(name.replace('.', r"\."))
+    Ok(names.into_iter().filter(|name| filter.accepts(name) && !args.spares(name)).collect())
 }
