@@ -14,6 +14,7 @@ use config::keys::{Integer, Key, OfClient, ValueType};
 use config::{Properties, SecurityProtocol};
 use protocol::compression::Compression;
 
+use crate::profile_settings;
 use crate::scripts::is_called_as_script;
 use crate::terminal::failure::Failure;
 use crate::terminal::progress::waiting;
@@ -172,6 +173,17 @@ impl Settings {
         }
     }
 
+    /// Refuses a misspelling of a setting that must not be ignored.
+    pub(crate) fn check_spelling(&self, name: &str) -> Result<(), Failure> {
+        for (key, _) in self.properties.iter() {
+            if key != name && config::closest(&key.to_lowercase(), [name]).is_some() {
+                let message = format!("Unknown setting {key}. Did you mean {name}?");
+                return Err(Failure::Usage(self.properties.located(&message)));
+            }
+        }
+        Ok(())
+    }
+
     /// Reads the certificates and the credentials that `security.protocol` requires.
     fn security(&self) -> Result<Security, Failure> {
         let protocol = self.one_of(SECURITY_PROTOCOL, &SECURITY_PROTOCOLS)?.and_then(SecurityProtocol::from_name);
@@ -288,11 +300,16 @@ pub(crate) fn invalid(key: impl Display, value: &str, why: &str) -> Failure {
     Failure::Failed(format!("Invalid value {value} for configuration {key}: {why}"))
 }
 
-/// Reads a properties file, and warns of values in another encoding.
+/// Reads a properties file, and warns of values in another encoding. Of a profile, it returns only the settings that a
+/// profile can have.
 pub fn read_properties(file: &Path) -> Result<Properties, Failure> {
     let fail = |why: &dyn Display| Failure::Failed(format!("{}: {why}", file.display()));
     let content = std::fs::read(file).map_err(|error| fail(&error))?;
-    let properties = Properties::read(file.display().to_string(), &content).map_err(|error| fail(&error))?;
+    let mut properties = Properties::read(file.display().to_string(), &content).map_err(|error| fail(&error))?;
+    if profile_settings::is_profile(file) {
+        properties.retain(profile_settings::is_allowed);
+    }
+
     for warning in properties.encoding_warnings() {
         tracing::warn!("{warning}");
     }

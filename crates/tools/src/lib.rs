@@ -8,6 +8,7 @@
 
 pub mod connection;
 pub mod java;
+pub mod profile_settings;
 mod range_reader;
 pub mod reassignment;
 pub mod schema_registry;

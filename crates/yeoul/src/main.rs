@@ -135,6 +135,9 @@ fn choose_cluster(program: &mut clap::Command, line: &[OsString]) -> Result<Opti
     if scripts::is_called_as_script() {
         return Ok(None);
     }
+    if let Some(folder) = profiles::Profiles::of_user().0 {
+        yeoul_tools::profile_settings::note_folder(&folder);
+    }
 
     // The caller parses an invalid line again, and reports it.
     let Ok(matches) = kafka_syntax::matches(program.clone(), line) else { return Ok(None) };

@@ -35,6 +35,13 @@ def printed(broker, line, code=0, **more):
     return done.stdout
 
 
+def as_script(broker, line):
+    tool, *words = line.split()
+    done = run(f"kafka-{tool}.sh", *words, "--bootstrap-server", broker.bootstrap, executable=yeoul_binary())
+    assert done.returncode == 0, f"{line}: {done}"
+    return done.stdout
+
+
 @pytest.fixture(scope="module")
 def broker(tmp_path_factory):
     properties = {"num.partitions": "1", "yeoul.registry.listener": f"127.0.0.1:{reserve_port()}"}
@@ -93,17 +100,19 @@ def test_the_last_records_and_the_end_of_a_topic(broker):
         producer.flush(SECONDS_MAX)
         end(SECONDS_MAX)
     for flags, expected in (
-        ("-e", "abcd"),
-        ("--last 1 --max-messages 1", "d"),
-        ("--last 2 -e --isolation-level read_committed", "bc"),
+        ("-e", "abc"),
+        ("--last 1 --max-messages 1 --isolation-level read_uncommitted", "d"),
+        ("--last 2 -e", "bc"),
         ("--partition 1 --offset -1 -e --formatter-property print.key=true", "bk"),
-        ("--since 1h -e", "abcd"),
+        ("--since 1h -e", "abc"),
         ("--since 0s -e", ""),
         ("--key k -e", "ab"),
         ("--key k --since 1h --max-messages 2", "ab"),
     ):
         assert sorted(printed(broker, f"consume ends {flags}").split()) == list(expected)
     assert printed(broker, "consume ends --key other -e", 3) == ""
+    assert printed(broker, "consume ends -e --command-property isolation.levl=read_committed", 2) == ""
+    assert as_script(broker, "console-consumer --topic ends --partition 0 --offset 0 --max-messages 2") == "c\nd\n"
 
 
 def test_profiles_select_the_cluster(broker):
@@ -127,6 +136,23 @@ def test_profiles_select_the_cluster(broker):
     done = yeoul("topics", "delete", "victim", "--execute", "--command-config", file)
     assert done.returncode == 0, f"the deletion: {done}"
     assert f"Cluster: {broker.bootstrap}" in done.stderr, f"the deletion: {done}"
+
+
+def test_a_profile_does_not_act_as_the_application_whose_file_it_copies(broker, greetings, tmp_path):
+    environment = {"YEOUL_CONFIG_DIR": str(tmp_path / "config")}
+    original = tmp_path / "app.properties"
+    original.write_text(f"bootstrap.servers={broker.bootstrap}\ngroup.id=billing\ntransactional.id=billing\n")
+    profile = tmp_path / "config/profiles/app.properties"
+
+    added = yeoul("profile", "add", "app", "--command-config", original, environment=environment)
+    assert "omits: group.id, transactional.id" in added.stderr
+    assert "billing" not in profile.read_text()
+
+    # An earlier version has copied all settings.
+    profile.write_text(original.read_text())
+    for flags in ("--profile app", f"--command-config {profile}"):
+        assert printed(broker, f"consume greetings --last 1 -e {flags}", environment=environment) == greetings
+    printed(broker, f"consume greetings --last 1 -e --command-config {original}", 2, environment=environment)
 
 
 def test_users_and_schemas(broker):
@@ -159,7 +185,7 @@ def test_users_and_schemas(broker):
 
 
 def test_literal_names_in_short_forms(broker):
-    """A period is a wildcard only with --regex, or with Kafka's flags."""
+    """A period is a wildcard only with --regex, or in a list with Kafka's flags."""
     for name in ("eu.sales", "eu-sales"):
         printed(broker, f"topics create {name}")
     assert printed(broker, "topics --list --topic eu.sales").split() == ["eu-sales", "eu.sales"]
@@ -172,13 +198,70 @@ def test_literal_names_in_short_forms(broker):
     assert printed(broker, "topics delete --regex eu.* --execute") == "Deleted topic eu-sales.\n"
 
 
+def test_kafkas_script_changes_only_the_topic_that_it_names(broker):
+    for name in ("us.sales", "us-sales"):
+        printed(broker, f"topics create {name}")
+
+    as_script(broker, "topics --alter --topic us.sales --partitions 2")
+    for _ in range(2):
+        as_script(broker, "topics --delete --topic us.sales --if-exists")
+
+    left = json.loads(printed(broker, "topics describe --regex us.* --output json"))
+    assert [(it["topic"], it["partitionCount"]) for it in left] == [("us-sales", 1)]
+
+
+def test_the_reset_of_an_application_keeps_the_topics_of_its_neighbor(broker, greetings):
+    for name in ("shop-counts-changelog", "shop-audit-totals-changelog"):
+        printed(broker, f"topics create {name}")
+    printed(broker, "groups reset-offsets shop-audit --topic greetings --to-earliest --execute")
+    reset = "streams-application-reset --application-id shop"
+
+    assert "topics [shop-counts-changelog]" in as_script(broker, reset)
+    assert printed(broker, "topics list --regex shop-.*").split() == ["shop-audit-totals-changelog"]
+
+    as_script(broker, f"{reset} --internal-topics shop-audit-totals-changelog")
+    assert printed(broker, "topics list --regex shop-.*").split() == []
+
+
+def test_a_creation_names_the_differences_of_an_existing_topic(broker):
+    def warning(flags):
+        done = yeoul(
+            "topics", "create", "twin", "--if-not-exists", *flags.split(), "--bootstrap-server", broker.bootstrap
+        )
+        assert done.returncode == 0
+        return done.stderr
+
+    same = "--partitions 1 --replication-factor 1 --config preallocate=FALSE"
+    assert warning(same) == warning(same) == ""
+
+    said = warning("--partitions 2 --config cleanup.policy=compact")
+    assert "partition count 1 instead of 2; cleanup.policy=delete instead of compact" in said
+
+
+def test_the_end_of_puts_or_lookups_waits_for_execute(broker):
+    settings = "--config cleanup.policy=compact --config yeoul.get.enable=true --config yeoul.put.enable=true"
+    printed(broker, f"topics create till {settings}")
+    end = "topics alter till --config yeoul.put.enable=false"
+
+    assert "for good" in printed(broker, end)
+    printed(broker, "configs --alter --topic till --add-config yeoul.put.enable=FALSE", 1)
+    printed(broker, "topics alter till --delete-config yeoul.put.enable", 1)
+    assert "yeoul.put.enable=true" in printed(broker, "configs till")
+
+    assert "Completed" in printed(broker, f"{end} --execute")
+    assert "Add --execute" in printed(broker, "topics alter till --delete-config yeoul.get.enable")
+    assert "Completed" in as_script(broker, "configs --alter --topic till --delete-config yeoul.get.enable")
+
+
 def test_a_pattern_spares_internal_topics(broker, greetings):
+    printed(broker, "schemas register spared int")
     assert "__consumer_offsets" in printed(broker, "topics list --regex .*")
 
-    preview = printed(broker, "topics delete --regex __.*|greetings")
+    preview = printed(broker, "topics delete --regex _.*|greetings")
 
-    assert "Would delete topic greetings." in preview
-    assert "__consumer_offsets" not in preview
+    assert preview.startswith("Would delete topic greetings.\nNothing was changed.")
+    for line in ("delete _schemas", "delete _schemas --execute", "--delete --topic __consumer_offsets"):
+        printed(broker, f"topics {line}", 1)
 
 
 def test_previews_of_topics(broker):

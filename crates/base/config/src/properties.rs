@@ -129,6 +129,12 @@ impl Properties {
         self.entries.insert(key, value.into());
     }
 
+    /// Removes the properties whose key `keep` rejects.
+    pub fn retain(&mut self, keep: impl Fn(&str) -> bool) {
+        self.entries.retain(|key, _| keep(key));
+        self.lines.retain(|key, _| keep(key));
+    }
+
     /// The value of a setting, without surrounding blanks. It is not checked, and no default applies.
     pub fn text<S, T>(&self, key: Key<S, T>) -> Option<&str> {
         self.get(key.name)

@@ -8,6 +8,7 @@ use config::keys::client::{BOOTSTRAP_SERVERS, SECURITY_PROTOCOL};
 use serde_json::json;
 use yeoul_tools::HELP;
 use yeoul_tools::connection::{DEFAULT_BROKER, read_properties};
+use yeoul_tools::profile_settings::is_allowed;
 use yeoul_tools::terminal::failure::{Failure, say};
 use yeoul_tools::terminal::output::{Print, stdout};
 use yeoul_tools::terminal::table::{Form, Table};
@@ -31,7 +32,7 @@ pub struct ProfileArgs {
 
 #[derive(Debug, Subcommand)]
 enum Action {
-    /// Save an address and a copy of the client settings, in a file that only you can read
+    /// Save an address and a copy of the login, in a file that only you can read
     #[command(help_template = HELP, before_help = EXAMPLES)]
     Add(Add),
     /// Choose the profile of all commands that name no cluster
@@ -63,7 +64,7 @@ struct Add {
     /// Brokers to connect to first [default: bootstrap.servers of --command-config]
     #[arg(long = "bootstrap-server", value_name = "HOST:PORT")]
     servers: Option<String>,
-    /// Properties file with client settings to copy
+    /// Properties file with client settings; those for the connection and the login are copied
     #[arg(long = "command-config", value_name = "FILE")]
     settings: Option<PathBuf>,
     /// Catalog of the cluster's lake; `yeoul sql` sends the profile's login to no other catalog
@@ -99,6 +100,8 @@ fn add(profiles: &Profiles, args: &Add) -> Result<(), Failure> {
     let file = profiles.file(name)?;
 
     let mut settings = args.settings.as_deref().map(read_properties).transpose()?.unwrap_or_default();
+    let omitted = Vec::from_iter(settings.iter().map(|(key, _)| key).filter(|key| !is_allowed(key))).join(", ");
+    settings.retain(is_allowed);
     if let Some(servers) = &args.servers {
         settings.set(BOOTSTRAP_SERVERS.name, servers);
     }
@@ -118,6 +121,12 @@ fn add(profiles: &Profiles, args: &Add) -> Result<(), Failure> {
     }
     profiles.write(name, &content)?;
     say(format_args!("Saved the profile `{name}` in {}", file.display()));
+    if !omitted.is_empty() {
+        say(format_args!(
+            "A profile has only the connection and the login, so it omits: {omitted}. \
+             To use these, give a command the original file with --command-config."
+        ));
+    }
 
     if args.is_used {
         return choose(profiles, Some(name));

@@ -83,7 +83,7 @@ pub struct ConsoleConsumerArgs {
 
     #[command(flatten)]
     pub limits: LimitFlags,
-    /// read_committed or read_uncommitted [default: read_uncommitted]
+    /// read_committed or read_uncommitted [default: read_committed, but read_uncommitted as Kafka's script]
     #[arg(long, value_name = "LEVEL", hide_possible_values = true, value_parser = SuggestedValues(&["read_committed", "read_uncommitted"]))]
     pub isolation_level: Option<String>,
     /// Skip records that cannot be formatted
@@ -229,7 +229,9 @@ impl ConsoleConsumerArgs {
         self.check()?;
 
         let mut settings = Settings::read(self.command_config.as_deref(), &self.command_property)?;
-        settings.flag(ISOLATION_LEVEL, self.isolation_level.as_ref(), None);
+        settings.check_spelling(ISOLATION_LEVEL.name)?;
+        let default_level = if is_called_as_script() { "read_uncommitted" } else { "read_committed" };
+        settings.flag(ISOLATION_LEVEL, self.isolation_level.as_ref(), Some(default_level));
         let reset = self.reset(&settings)?;
         let source = self.source(&settings, reset)?;
         let writer = self.format.writer()?;
@@ -474,6 +476,18 @@ mod tests {
 
     fn plan(line: &str) -> Result<Plan, Failure> {
         flags::<ConsoleConsumerArgs>(&format!("--bootstrap-server h:1 {line}")).plan()
+    }
+
+    #[test]
+    fn only_an_explicit_level_reads_aborted_records() {
+        let is_committed = |line: &str| plan(&format!("--topic t {line}")).map(|plan| plan.consumer.read_committed);
+        assert_eq!(is_committed(""), Ok(true));
+        assert_eq!(is_committed("--isolation-level read_uncommitted"), Ok(false));
+        assert_eq!(is_committed("--command-property isolation.level=read_uncommitted"), Ok(false));
+        for typo in ["isolation.level=read_comitted", "isolation.levl=read_committed", "ISOLATION_LEVEL=read_committed"]
+        {
+            assert!(is_committed(&format!("--command-property {typo}")).is_err(), "{typo}");
+        }
     }
 
     #[test]
