@@ -108,6 +108,8 @@ networkPolicy:
 readyDelaySeconds: 30
 # The pods mount their volumes but start no node, so that you can run `yeoul storage` in them.
 maintenance: false
+# A pod with an empty volume starts even if only its lost volume had all records of some partitions.
+acceptDataLoss: false
 
 podSecurityContext:
   runAsNonRoot: true

@@ -69,6 +69,10 @@ yeoul.console.listener.name=CLIENTS
 {{- if .Values.auth.secretName }}
 {{ include "yeoul.loginSettings" . }}
 {{- end }}
+{{- if .Values.auth.allowAnonymous }}
+{{- /* The cluster can have ACLs from a time with logins. */}}
+authorizer.class.name=
+{{- end }}
 {{- range $key, $value := .Values.settings }}
 {{- if and (eq $key "super.users") $.Values.auth.secretName }}{{ $value = print "User:admin;User:node;" $value }}{{ end }}
 {{- /* JSON has the escapes of a properties file, and writes large numbers without an exponent. */}}

@@ -55,7 +55,7 @@ spec:
           {{- else }}
           command: [yeoul]
           # No variable, such as KAFKA_LOG_DIRS from another chart, may move the logs off the volume.
-          args: [server, /etc/yeoul/settings/$(POD_NAME).properties, --environment, --override, log.dirs=/data/log, --override, metadata.log.dir=/data/log]
+          args: [server, /etc/yeoul/settings/$(POD_NAME).properties, --environment, --override, log.dirs=/data/log, --override, metadata.log.dir=/data/log{{ if .Values.acceptDataLoss }}, --accept-data-loss{{ end }}]
           # A node is live during a recovery and without a quorum, because a restart helps in neither case.
           livenessProbe:
             httpGet: {path: /health/live, port: http, scheme: {{ $scheme }}}

@@ -1,6 +1,7 @@
 //! Dynamic broker settings: which can change at runtime, and Apache Kafka's error messages (KIP-226).
 
 use crate::BrokerConfig;
+use crate::error::ConfigError;
 use crate::keys::broker::*;
 use crate::keys::{Key, OfBroker};
 use crate::layers::{Layers, Overrides};
@@ -44,6 +45,7 @@ pub fn validate_dynamic(broker: &BrokerConfig, proposed: &Overrides, level: Leve
 
     check_listeners(now, proposed)?;
     check_log_dirs(now, proposed)?;
+    check_protections(broker, &layers).map_err(|error| error.to_string().replace("\nhint:", ". Hint:"))?;
     if let Some(error) = crate::broker::check_consistency(&layers).into_iter().next() {
         return Err(format!("requirement failed: {}", error.message));
     }
@@ -129,6 +131,19 @@ fn check_value(name: &str, value: &str) -> Result<(), String> {
         parse(known, value)?;
     }
     Ok(())
+}
+
+/// Refuses what would prevent a start if the file had it. A misspelled key that is stored already blocks no change.
+fn check_protections(broker: &BrokerConfig, proposed: &Layers) -> Result<(), ConfigError> {
+    let now = broker.values();
+    for (before, after) in [(&now.node, &proposed.node), (&now.cluster, &proposed.cluster)] {
+        for (key, value) in after.iter().filter(|(key, value)| before.get(*key) != Some(*value)) {
+            crate::broker::check_spelling(proposed, key, value)?;
+        }
+    }
+
+    let errors = broker.with_dynamic(&proposed.cluster, &proposed.node).client_auth_errors();
+    errors.into_iter().next().map_or(Ok(()), Err)
 }
 
 fn check_listeners(now: &Layers, proposed: &Overrides) -> Result<(), String> {

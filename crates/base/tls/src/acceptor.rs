@@ -42,7 +42,6 @@ pub struct Acceptor {
     mapping: Mapping,
     certificate: Summary,
     secret: Secret,
-    verifies_clients: bool,
 }
 
 /// A connection after its handshake.
@@ -92,7 +91,6 @@ impl Acceptor {
             mapping: mapping(settings)?,
             certificate: identity.summary,
             secret: identity.secret,
-            verifies_clients,
         })
     }
 
@@ -119,11 +117,6 @@ impl Acceptor {
     /// Returns the certificate that the listener presents.
     pub fn certificate(&self) -> &Summary {
         &self.certificate
-    }
-
-    /// Whether the listener asks for client certificates.
-    pub fn verifies_clients(&self) -> bool {
-        self.verifies_clients
     }
 
     /// Checks that `new` can replace this acceptor without locking out a client.

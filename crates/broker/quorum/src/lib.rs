@@ -76,6 +76,7 @@ mod load;
 mod log_writer;
 mod network;
 mod peers;
+mod preview;
 mod quorum;
 mod recovery;
 mod requests;
@@ -98,6 +99,7 @@ pub use format::{
 pub use history::PastBatch;
 pub use listener::{CommittedImage, MetadataListener};
 pub use network::{Address, QuorumNetwork};
+pub use preview::preview_security;
 pub use recovery::Survivor;
 pub use requests::RequestContext;
 pub use settings::QuorumSettings;

@@ -44,7 +44,7 @@ mod schemas;
 
 use broker::Broker;
 pub use controller::is_sasl_setting;
-pub use lifecycle::replacement::Replacement;
+pub use lifecycle::replacement::{Replacement, check_empty_node};
 pub use lifecycle::{Server, ServerOptions};
 pub use lookup::put::{InvalidField, PUT_BYTES_MAX};
 pub use lookups::puts::validate_put;
@@ -54,4 +54,4 @@ pub use lookups::{
 pub use node::listeners::BindError;
 pub use node::loggers::Loggers;
 pub use node::{ChangeError, StartError};
-pub use security::preflight::{Secrets, security_errors};
+pub use security::preflight::{Secrets, check_stored_protections, security_errors};

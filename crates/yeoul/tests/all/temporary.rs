@@ -96,6 +96,9 @@ fn a_wrong_setting_or_a_way_to_lasting_data_fails_the_start() {
     assert!(io::read_to_string(broker.stderr.unwrap()).unwrap().contains("address in `yeoul.http.listener`"));
     for (words, reason) in [
         ("--override num.partition=3", "did you mean `num.partitions`?"),
+        ("--override segment.bytes=1048576", "did you mean `log.segment.bytes`?"),
+        ("--override max.decompressed.message.bytes=1000", "does not reject records"),
+        ("--override group.share.assignors=my.Assignor", "only the assignor `simple`"),
         ("--override num.partitions=many", "num.partitions"),
         ("--override log.dir=lasting", "`log.dir` with --temporary"),
         ("--override log.dirs=lasting", "`log.dirs` with --temporary"),
@@ -114,6 +117,31 @@ fn a_wrong_setting_or_a_way_to_lasting_data_fails_the_start() {
         assert!(String::from_utf8_lossy(&ended.stderr).contains(reason), "{ended:?}");
         assert!(!ended.status.success() && ended.stdout.is_empty() && is_empty(&home), "{ended:?}");
     }
+}
+
+#[test]
+fn the_tuning_of_an_embedded_kafka_is_accepted() {
+    let home = tempdir().unwrap();
+    let mut command = yeoul(&home, "server --temporary");
+    for pair in [
+        "num.io.threads=2",
+        "num.network.threads=2",
+        "background.threads=2",
+        "listener.name.plaintext.num.network.threads=1",
+        "controller.socket.timeout.ms=1000",
+        "replica.high.watermark.checkpoint.interval.ms=9223372036854775807",
+        "log.flush.interval.messages=1",
+        "log.cleaner.dedupe.buffer.size=2097152",
+        "server.max.startup.time.ms=600000",
+        "unstable.feature.versions.enable=true",
+        "zookeeper.session.timeout.ms=10000",
+        "confluent.support.metrics.enable=false",
+    ] {
+        command.args(["--override", pair]);
+    }
+
+    let (broker, _) = start(command.env("KAFKA_LOG_RETENTION_HOURS", "1"));
+    assert!(broker.wait_with_output().unwrap().status.success());
 }
 
 #[test]

@@ -64,6 +64,19 @@ pub(super) fn check(layers: &Layers) -> Vec<ConfigError> {
     errors
 }
 
+/// Only an explicit, empty value shows that the operator wants no authorizer.
+pub(super) fn check_accepts_acls(layers: &Layers) -> Result<(), ConfigError> {
+    if layers.file.text(AUTHORIZER_CLASS_NAME).is_some() {
+        return Ok(());
+    }
+
+    let message = "the cluster has ACLs, but this node has no authorizer, so every client would have all permissions";
+    Err(ConfigError::new(message).with_hint(format!(
+        "set `{AUTHORIZER_CLASS_NAME}={STANDARD_AUTHORIZER}`, and `{SUPER_USERS}` as on the other nodes. To ignore the \
+         ACLs, set `{AUTHORIZER_CLASS_NAME}=` with an empty value"
+    )))
+}
+
 /// Warns about super users without an authorizer, because the file then suggests a protection that does not exist.
 /// With an authorizer, warns about a group among them.
 pub(super) fn notice(layers: &Layers) -> Option<Notice> {

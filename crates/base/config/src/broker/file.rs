@@ -39,7 +39,7 @@ pub(super) fn check(file: &Properties, filled: &Properties) -> (Vec<ConfigError>
             None if key.starts_with("config.providers.") || key.starts_with(super::tier::STORE_PREFIX) => {}
             None if let Some(row) = of_login(key) => errors.extend(parse(row, value).err().map(ConfigError::new)),
             None if let Some(row) = of_listener(key) => errors.extend(parse(row, value).err().map(ConfigError::new)),
-            None => notices.push(unknown(key)),
+            None => notices.push(unknown(file, key)),
         }
     }
 
@@ -135,13 +135,12 @@ fn of_login(key: &str) -> Option<&'static Setting> {
 }
 
 /// The setting behind the prefix of a listener, or of one of its mechanisms.
-fn behind_prefix(key: &str) -> Option<&'static Setting> {
+pub(super) fn behind_prefix(key: &str) -> Option<&'static Setting> {
     let (_, name) = key.strip_prefix("listener.name.")?.split_once('.')?;
     setting(Scope::Broker, name).or_else(|| setting(Scope::Broker, name.split_once('.')?.1))
 }
 
 /// Returns a notice for each prefix that applies to no listener.
-/// A misspelled prefix of `ssl.client.auth` would leave a listener open.
 pub(super) fn unused_prefixes(layers: &Layers) -> Vec<Notice> {
     let mapped = layers.text(LISTENER_SECURITY_PROTOCOL_MAP).unwrap_or_default().split(',');
     let controllers = layers.get(CONTROLLER_LISTENER_NAMES);
@@ -161,15 +160,15 @@ pub(super) fn unused_prefixes(layers: &Layers) -> Vec<Notice> {
     used.into_iter().filter(|name| !known.contains(*name)).map(notice).collect()
 }
 
-// Kafka passes unknown keys to its plugins, so existing files contain them: an unknown key must not prevent the start.
-fn unknown(key: &str) -> Notice {
+// Kafka passes unknown keys to its plugins, so existing files contain them: only a misspelled protection prevents the
+// start.
+fn unknown(file: &Properties, key: &str) -> Notice {
     let plain = |message: String, hint: Option<String>| Notice { key: key.to_owned(), message, hint };
     if key.starts_with("listener.name.") {
         let support = behind_prefix(key).map_or(Support::Missing, |row| row.support);
         return plain(ignored(&[key], support), None);
     }
 
-    let of_topic = setting(Scope::Topic, key).and_then(|row| row.synonyms.first());
-    let meant = of_topic.copied().or_else(|| nearest(Scope::Broker, key));
+    let meant = super::intended_key(file, key);
     plain(format!("unknown setting `{key}`"), meant.map(|name| format!("did you mean `{name}`?")))
 }

@@ -1,8 +1,10 @@
 //! The configuration of a node: typed values from the settings table, and the rules that involve several settings.
 
 mod authorization;
+mod client_auth;
 mod consistency;
 mod file;
+mod misspelling;
 mod monitoring;
 mod network;
 mod node;
@@ -16,6 +18,8 @@ mod unenforced;
 mod zookeeper;
 
 pub use authorization::Authorization;
+pub use client_auth::{check_client_auth, requires_certificate, verifies_clients};
+pub use misspelling::{intended_key, is_protection, lacks_protection};
 pub use monitoring::Monitoring;
 pub use network::Network;
 pub use node::{Node, Roles, Voter};
@@ -27,11 +31,13 @@ pub use tier::Tier;
 pub use transactions::{TransactionTopic, Transactions};
 
 pub(crate) use consistency::check as check_consistency;
+pub(crate) use misspelling::check_line as check_spelling;
 
 use std::path::Path;
 
 use crate::dynamic::{Level, in_effect};
 use crate::error::{ConfigError, Notice};
+use crate::keys::broker::{LOG_DIR, LOG_DIRS, METADATA_LOG_DIR};
 use crate::keys::{Key, OfBroker, ValueType};
 use crate::layers::{Layers, Overrides};
 use crate::properties::Properties;
@@ -87,13 +93,17 @@ impl BrokerConfig {
     }
 
     /// Reads a properties file's settings, and returns all errors together. Settings that are unknown or have no effect
-    /// are notices; rules for clients that Yeoul does not enforce are errors.
+    /// are notices; protections that the node would ignore are errors.
     pub fn new(properties: &Properties) -> Result<(BrokerConfig, Vec<Notice>), Vec<ConfigError>> {
         zookeeper::check(properties)?;
 
         let layers = layers_of(properties);
-        let unenforced = [authorization::check(&layers), unenforced::check(&layers)].concat();
-        match BrokerConfig::of_stopped_node(properties) {
+        let read = BrokerConfig::of_stopped_node(properties);
+        let of_listeners = read.iter().flat_map(|(config, _)| config.client_auth_errors()).collect();
+        let unenforced =
+            [authorization::check(&layers), unenforced::check(&layers), misspelling::check(&layers), of_listeners]
+                .concat();
+        match read {
             Ok((config, _)) if let Some(error) = tier::check(&config) => Err([vec![error], unenforced].concat()),
             Ok(read) if unenforced.is_empty() => Ok(read),
             Ok(_) => Err(unenforced),
@@ -119,6 +129,30 @@ impl BrokerConfig {
         notices.extend(authorization::notice(&config.layers));
         notices.extend(tier::notice(&config.layers));
         Ok((config, notices))
+    }
+
+    /// Returns an error for each listener that would accept more clients than the settings for certificates say.
+    pub fn client_auth_errors(&self) -> Vec<ConfigError> {
+        let listeners = self.network.listeners.iter().chain(&self.network.controller_listeners);
+        listeners.filter_map(|listener| check_client_auth(&self.layers, listener).err()).collect()
+    }
+
+    /// Fails if this node may not be part of a cluster with ACLs. An empty `authorizer.class.name` lets it ignore them.
+    pub fn check_accepts_acls(&self) -> Result<(), ConfigError> {
+        authorization::check_accepts_acls(&self.layers)
+    }
+
+    /// Fails if a format would choose Kafka's default directory, which a restart can empty.
+    pub fn check_names_log_dirs(&self) -> Result<(), ConfigError> {
+        let is_named = |name: &str| self.layers.file.get(name).is_some_and(|text| !text.is_empty());
+        let has_only_metadata = !self.node.roles.broker && is_named(METADATA_LOG_DIR.name);
+        if is_named(LOG_DIRS.name) || is_named(LOG_DIR.name) || has_only_metadata {
+            return Ok(());
+        }
+
+        let default = self.get(LOG_DIR).join(",");
+        let message = format!("`{LOG_DIRS}` is not set, and a restart can delete all records in the default {default}");
+        Err(ConfigError::new(message).with_hint(format!("choose a directory, for example `{LOG_DIRS}=/var/lib/yeoul`")))
     }
 
     /// Returns this configuration with the dynamic settings from the metadata log, for the whole cluster and for this
@@ -155,12 +189,13 @@ impl BrokerConfig {
 
     fn read(layers: Layers) -> Result<BrokerConfig, ConfigError> {
         let node = Node::read(&layers)?;
+        let network = Network::read(&layers, &node)?;
         Ok(BrokerConfig {
-            network: Network::read(&layers, &node)?,
+            monitoring: Monitoring::read(&layers, &network)?,
+            network,
             node,
             authorization: Authorization::read(&layers),
             limits: Limits::read(&layers),
-            monitoring: Monitoring::read(&layers)?,
             tier: Tier::read(&layers),
             topics: Topics::read(&layers),
             logs: Logs::read(&layers),

@@ -251,8 +251,13 @@ fn all_errors_are_returned_at_once() {
 
 #[test]
 fn the_notice_for_an_unknown_setting_suggests_the_closest_name() {
-    let (_, notices) =
-        read(&["num.partition=3", "retention.ms=5", "my.plugin.key=1", "num.io.threads=9", "num.network.threads=3"]);
+    let (_, notices) = read(&[
+        "num.partition=3",
+        "retention.ms=604800000",
+        "my.plugin.key=1",
+        "num.io.threads=9",
+        "num.network.threads=3",
+    ]);
     let messages: Vec<_> =
         notices.iter().filter(|notice| notice.message.starts_with("unknown")).map(Notice::to_string).collect();
     assert_eq!(
@@ -346,7 +351,7 @@ fn tiered_storage_needs_an_address_and_hides_the_settings_of_its_store() {
 
 #[test]
 fn a_prefix_that_applies_to_no_listener_is_a_notice() {
-    let notices = |name: &str| read(&[&format!("listener.name.{name}.ssl.client.auth=required")]).1;
+    let notices = |name: &str| read(&[&format!("listener.name.{name}.max.connections=9")]).1;
     for name in ["CONTROLLER", "controler"] {
         let ([notice], prefix) = (&notices(name)[..], format!("`listener.name.{name}.`")) else { panic!("{name}") };
         assert!(notice.message.contains(&prefix), "{notice:?}");
@@ -354,6 +359,95 @@ fn a_prefix_that_applies_to_no_listener_is_a_notice() {
     assert!(notices("controller").is_empty());
     let map = "listener.security.protocol.map=PLAINTEXT:PLAINTEXT, INSIDE:SSL,CONTROLLER:PLAINTEXT";
     assert!(read(&[map, "listener.name.inside.ssl.client.auth=required"]).1.is_empty());
+}
+
+#[test]
+fn a_misspelled_protection_is_an_error_that_names_the_intended_key() {
+    for (line, intended) in [
+        ("authoriser.class.name=a.B", "authorizer.class.name"),
+        ("Authorizer_Class_Name=a.B", "authorizer.class.name"),
+        ("super.user=User:a", "super.users"),
+        ("retention.ms=-1", "log.retention.ms"),
+        ("retension.ms=-1", "log.retention.ms"),
+        ("retention.hours=720", "log.retention.hours"),
+        ("log.retention.days=365", "log.retention.ms"),
+        ("cleanup.policy=compact", "log.cleanup.policy"),
+        ("offset.retention.minutes=99999", "offsets.retention.minutes"),
+        ("tls.client.auth=required", "ssl.client.auth"),
+        ("listener.name.controler.ssl.client.auth=required", "listener.name.controller.ssl.client.auth"),
+        ("listener.name.CONTROLLER.ssl.client.auth=required", "listener.name.controller.ssl.client.auth"),
+        ("listener.name.plaintext.plain.sasl.jaas.confg=a", "listener.name.plaintext.plain.sasl.jaas.config"),
+    ] {
+        let said = errors(&[line]);
+        assert!(said.len() == 1 && said[0].contains(&format!("so `{intended}` would")), "{line}: {said:?}");
+    }
+}
+
+#[test]
+fn the_key_of_a_plug_in_and_a_misspelling_without_consequence_prevent_no_start() {
+    read(&[
+        "opa.authorizer.class.name=a.B",
+        "ldap.ssl.truststore.location=/a",
+        "s3.retention.ms=5",
+        "security.protocol=SASL_SSL",
+        "logs.dir=/a",
+        "cleanup.policy=delete",
+        "allow.everyone.if.no.acl.foud=false",
+        "listener.name.controler.ssl.client.auth=none",
+    ]);
+    read(&["retention.ms=-1", "log.retention.ms=-1"]);
+    read(&["retention.ms=3600000", "log.retention.hours=1"]);
+}
+
+const SASL_SSL: &str = "listener.security.protocol.map=PLAINTEXT:SASL_SSL,CONTROLLER:PLAINTEXT";
+const SSL: &str = "listener.security.protocol.map=PLAINTEXT:SSL,CONTROLLER:PLAINTEXT";
+const TRUST_STORE: &str = "ssl.truststore.location=/ca.crt";
+const OWN_CERTIFICATES: &str = "listener.name.plaintext.ssl.client.auth=required";
+
+#[test]
+fn a_listener_that_would_accept_more_certificates_than_the_settings_say_is_an_error() {
+    let of_other = "listener.name.old.ssl.client.auth=required";
+    for (lines, reason) in [
+        (&[SSL, "ssl.client.auth=required"][..], "no trust store"),
+        (&[SSL, "ssl.client.auth=requested"], "no trust store"),
+        (&[SASL_SSL, OWN_CERTIFICATES, TRUST_STORE, "listener.name.plaintext.ssl.truststore.location="], "no trust"),
+        (&[SASL_SSL, "ssl.client.auth=required", TRUST_STORE], "does not apply to the SASL_SSL listener"),
+        (&[SSL, of_other, TRUST_STORE], "does not apply to the SSL listener"),
+        (&[OWN_CERTIFICATES, TRUST_STORE], "has no TLS"),
+    ] {
+        assert!(errors(lines)[0].contains(reason), "{lines:?}");
+    }
+
+    read(&[SSL, "ssl.client.auth=required", TRUST_STORE]);
+    read(&[SASL_SSL, "ssl.client.auth=required", "listener.name.plaintext.ssl.client.auth=none"]);
+}
+
+#[test]
+fn a_dynamic_change_cannot_do_what_would_prevent_a_start() {
+    let (config, _) = read(&[SSL]);
+    let error = |config: &BrokerConfig, pairs: &[(&str, &str)]| {
+        let proposed = pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
+        crate::validate_dynamic(config, &proposed, Level::Node).err().unwrap_or_default()
+    };
+    assert!(error(&config, &[("ssl.client.auth", "required")]).contains("no trust store"));
+    assert!(error(&config, &[("retention.ms", "-1")]).contains("`log.retention.ms`"));
+
+    let stored = config.with_dynamic(&Overrides::new(), &[("retention.ms".to_owned(), "-1".to_owned())].into());
+    assert_eq!(error(&stored, &[("retention.ms", "-1"), ("max.connections", "9")]), "");
+}
+
+#[test]
+fn the_logins_of_sasl_ssl_reach_a_remote_console_and_registry_only_through_https() {
+    let uses_tls = |host: &str, lines: &[&str]| {
+        let [http, registry] = ["http", "registry"].map(|name| format!("yeoul.{name}.listener={host}:1"));
+        let (config, _) = read(&[&[http.as_str(), registry.as_str()], lines].concat());
+        [config.monitoring.http_uses_tls, config.monitoring.registry_uses_tls]
+    };
+    assert_eq!(uses_tls("", &[SASL_SSL]), [true, true]);
+    assert_eq!(uses_tls("", &[SASL_SSL, "yeoul.http.ssl.enable=false"]), [false, true]);
+    assert_eq!(uses_tls("127.0.0.1", &[SASL_SSL]), [false, false]);
+    assert_eq!(uses_tls("", &[SSL]), [false, false]);
+    assert_eq!(uses_tls("", &[SASL_SSL, OWN_CERTIFICATES, TRUST_STORE]), [false, false]);
 }
 
 #[test]

@@ -21,7 +21,8 @@ use crate::lifecycle::replacement::{self, Preparation};
 use crate::log_dirs::{journal_watch, log_settings, producer_expiry, producer_memory, retention};
 use crate::membership::heartbeats::Heartbeats;
 use crate::membership::{
-    active_controller, addresses, assignments, health, pings, registration, second_quorum, single_node, voters,
+    Membership, active_controller, addresses, assignments, health, pings, registration, second_quorum, single_node,
+    voters,
 };
 use crate::monitoring::http;
 use crate::monitoring::sampling;
@@ -30,13 +31,13 @@ use crate::network::{Gate, Limits, connection_limits};
 use crate::node::listeners::{Bound, Listeners};
 use crate::node::memory::{MemoryShares, queued_bytes_max, result_bytes_max};
 use crate::node::outgoing::{Outgoing, Route};
-use crate::node::{Phase, Scheduler, StartError};
+use crate::node::{Node, Phase, Scheduler, StartError};
 use crate::partitions::moves::Mover;
 use crate::partitions::{fetch_sessions, replication};
 use crate::security::audit::AuditTrail;
 use crate::security::certificates::{self, Certificates};
 use crate::security::logins::Logins;
-use crate::security::{access, delegation_tokens};
+use crate::security::{delegation_tokens, preflight};
 
 /// The time for which clients can wait in the listen backlog while the node waits for the quorum.
 const BACKLOG_WAIT_MAX: Duration = Duration::from_secs(1);
@@ -184,9 +185,16 @@ impl Server {
         }
         self.catch_up(&mut listeners.clients, options).await?;
 
+        if let Err(error) = node.config().check_accepts_acls() {
+            jobs.spawn(
+                "first-acl",
+                Phase::Membership,
+                stop_at_first_acl(Arc::clone(node), Arc::clone(membership), error),
+            );
+        }
         jobs.spawn("pings", Phase::Membership, pings::run(Arc::clone(node), Arc::clone(membership)));
         // The first client must already get the certificates of the dynamic settings.
-        certificates::follow(node, &broker.security.certificates).await;
+        certificates::follow(node, &broker.security.certificates).await?;
         if roles.broker {
             let checked = controller::check_witness(&node.quorum.image().image, &request());
             checked.map_err(|refusal| StartError::Registration(refusal.into_message()))?;
@@ -230,6 +238,7 @@ impl Server {
         let _ = self.broker.node.published.clone().wait_for(|published| published.offset > 0).await;
 
         let committed = self.broker.node.quorum.image();
+        preflight::check_protections(&self.broker.node.config(), &committed.image)?;
         controller::check_foreign_tiers(&committed.image).map_err(StartError::Join)?;
         self.broker.security.logins.check_other_nodes(&committed.image, self.broker.node.id).map_err(StartError::Join)
     }
@@ -282,7 +291,6 @@ impl Server {
     fn start_broker(&mut self, listeners: Vec<Bound>) -> std::io::Result<()> {
         let broker = Arc::clone(&self.broker);
         let jobs = &broker.node.scheduler;
-        access::warn_at_start(&broker.node, broker.security.authorizer.as_deref());
         broker.security.logins.warn_of_ignored_groups(&broker.node.published().image);
         // The other brokers of a cluster may register later.
         if broker.node.quorum.is_only_voter() {
@@ -360,6 +368,14 @@ impl Server {
             timeout: Duration::from_millis(timeout_ms),
             limits: Arc::new(Limits { request_bytes_max, bytes, ..limits.separate() }),
         })
+    }
+}
+
+/// Other nodes can create the first ACL while a node without an authorizer runs.
+async fn stop_at_first_acl(node: Arc<Node>, membership: Arc<Membership>, error: ConfigError) {
+    let mut published = node.published.clone();
+    if published.wait_for(|published| published.image.security.acls().next().is_some()).await.is_ok() {
+        membership.fail(error.to_string());
     }
 }
 

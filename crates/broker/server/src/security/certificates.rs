@@ -17,6 +17,14 @@ use crate::security::preflight::Secrets;
 /// The interval at which the node compares the content of its key stores and trust stores.
 const CHECK_INTERVAL: Duration = Duration::from_secs(30);
 
+/// The settings that decide which client certificates a listener accepts, and as which principals.
+const CLIENT_RULES: [&str; 4] = [
+    SSL_CLIENT_AUTH.name,
+    SSL_TRUSTSTORE_LOCATION.name,
+    SSL_TRUSTSTORE_CERTIFICATES.name,
+    SSL_PRINCIPAL_MAPPING_RULES.name,
+];
+
 /// The listeners of a node that use TLS.
 #[derive(Default)]
 pub(crate) struct Certificates {
@@ -69,7 +77,7 @@ impl Certificates {
             let failed = |error| StartError::Settings(of_listener(&listener.name, error));
             let settings = settings(config.values(), &listener.name, Some(listener)).map_err(failed)?;
             let acceptor = Acceptor::load(&settings).map_err(failed)?;
-            log_start(listener, &acceptor, config.values(), now_ms);
+            log_start(listener, &acceptor, now_ms);
             let state = State { fingerprint: settings.fingerprint(), failure: None };
             certificates.states.lock().insert(listener.name.clone(), state);
             certificates.listeners.push((listener.clone(), Arc::new(ListenerTls::new(acceptor, handshakes))));
@@ -89,14 +97,34 @@ impl Certificates {
 }
 
 /// Applies the dynamic settings, and then follows the settings and the files until the broker stops.
-pub(crate) async fn follow(node: &Arc<Node>, certificates: &Arc<Certificates>) {
+/// Fails if a listener cannot apply its dynamic rules for client certificates.
+pub(crate) async fn follow(node: &Arc<Node>, certificates: &Arc<Certificates>) -> Result<(), ConfigError> {
     if endpoints(node, certificates, &node.config()).is_empty() {
-        return;
+        return Ok(());
     }
     let known = node.config();
     reload(node, certificates, Stage::Starting).await;
+
+    for (listener, _) in &certificates.listeners {
+        let failure = certificates.states.lock().get(&listener.name).and_then(|state| state.failure.clone());
+        if let Some(error) = failure
+            && has_dynamic_client_rules(known.values(), listener)
+        {
+            return Err(of_listener(&listener.name, error));
+        }
+    }
+
     let work = |success| keep_current(Arc::clone(node), Arc::clone(certificates), known, success);
     node.scheduler.periodic("certificate-reload", Phase::Last, work);
+    Ok(())
+}
+
+/// Whether a listener with only the settings of the file could accept other clients, or give them other names.
+fn has_dynamic_client_rules(layers: &Layers, listener: &Listener) -> bool {
+    let of_file = Layers { file: layers.file.clone(), ..Layers::default() };
+    let text = |layers: &Layers, key: &str| lookup(layers, &listener.name, Some(listener))(key);
+    config::verifies_clients(layers, listener)
+        && CLIENT_RULES.iter().any(|key| text(layers, key) != text(&of_file, key))
 }
 
 async fn keep_current(
@@ -180,6 +208,10 @@ fn endpoints<'a>(node: &'a Node, certificates: &'a Certificates, config: &'a Bro
 impl Endpoint<'_> {
     /// Loads and checks new certificates. None if the settings still have this fingerprint.
     fn prepare(&self, layers: &Layers, known: &[u8], stage: Stage) -> Result<Option<Renewal>, ConfigError> {
+        if let Some((listener, _)) = self.listener {
+            config::check_client_auth(layers, listener)?;
+        }
+
         let settings = settings(layers, self.name, self.listener.map(|(listener, _)| listener))?;
         let fingerprint = settings.fingerprint();
         if fingerprint == known {
@@ -267,7 +299,7 @@ fn of_listener(name: &str, error: ConfigError) -> ConfigError {
     ConfigError { message: format!("TLS of the listener {name}: {}", error.message), ..error }
 }
 
-fn log_start(listener: &Listener, acceptor: &Acceptor, layers: &Layers, now_ms: i64) {
+fn log_start(listener: &Listener, acceptor: &Acceptor, now_ms: i64) {
     let name = listener.name.as_str();
     let certificate = acceptor.certificate();
     let subject = certificate.subject.as_str();
@@ -279,21 +311,5 @@ fn log_start(listener: &Listener, acceptor: &Acceptor, layers: &Layers, now_ms: 
             listener = name,
             subject, expires, "clients will reject the certificate: it has expired or is not valid yet"
         );
-    }
-
-    let is_set = |key| layers.own_text_of_listener(name, key).is_some() || layers.is_set(key);
-    if acceptor.verifies_clients() && !is_set(SSL_TRUSTSTORE_LOCATION) && !is_set(SSL_TRUSTSTORE_CERTIFICATES) {
-        let hint = "set ssl.truststore.location to the certificate of your own authority";
-        warn!(
-            listener = name,
-            hint, "client certificates of every authority that the operating system trusts are accepted"
-        );
-    }
-
-    let is_general =
-        layers.text(SSL_CLIENT_AUTH) != Some("none") && layers.own_text_of_listener(name, SSL_CLIENT_AUTH).is_none();
-    if listener.protocol == SecurityProtocol::SaslSsl && is_general {
-        let hint = format!("set listener.name.{}.{SSL_CLIENT_AUTH}", name.to_lowercase());
-        warn!(listener = name, hint, "{SSL_CLIENT_AUTH} without a prefix does not apply to a SASL_SSL listener");
     }
 }

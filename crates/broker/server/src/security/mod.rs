@@ -8,7 +8,7 @@
 //! | `quotas`, `client_state` | limit the rates of a client, and the memory of its groups, producers, sessions and tokens |
 //! | `shares` | divides a pool of memory or turns among the principals |
 //! | [`audit`] | the audit trail |
-//! | `preflight` | checks the settings of TLS and SASL without a start |
+//! | `preflight` | checks TLS, SASL and the need for an authorizer without a start |
 //!
 //! # A login
 //!

@@ -69,6 +69,10 @@ const SECOND_QUORUM: &str = "warning: with --standalone, this node starts a quor
 pub fn run(host: &Host, args: &FormatArgs, out: &mut impl Write) -> Result<(), Failure> {
     let config = read_config(&args.file.config)?;
     let formatting = formatting(args, &config, &*host.random)?;
+    let node = &config.node;
+    if quorum::load_directories(host, &node.log_dirs, &node.metadata_log_dir, node.id).is_err() {
+        config.check_names_log_dirs().map_err(Failure::failed)?;
+    }
 
     let mut work = Work::new("formatting log directories");
     let done = work.busy_step(|| quorum::format(host, &formatting, args.ignore_formatted));

@@ -10,6 +10,7 @@ use yeoul_tools::connection::{Brokers, block_on};
 use yeoul_tools::terminal::failure::Failure;
 use yeoul_tools::terminal::progress::waiting;
 
+pub(super) use self::check::noticeable_difference;
 pub(super) use self::wait::{not_healthy, until_healthy};
 
 const EXAMPLES: &str = "\

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use config::{Notice, Properties, Scope};
+use config::{BrokerConfig, ConfigError, Notice, Properties, Scope};
 
 /// The keys, and the prefixes of keys, that are not in the table of settings.
 const OTHER_KEYS: [&str; 6] = [
@@ -30,9 +30,18 @@ const FILE_VARIABLES: [(&str, &str); 5] = [
 const CRITICAL: &str = "listener ssl. sasl. security. authorizer super.users .acl. principal token anonymous audit \
     config.providers policy log.dir retention unclean flush rsm.config. remote.log. backup node.id broker.id roles quorum";
 
+/// Clients have most keys that start with `ssl.` or `sasl.` too, but none with these prefixes.
+const BROKER_SECURITY_PREFIXES: &str = "ssl.client. ssl.principal. sasl.enabled. sasl.mechanism. sasl.server. \
+    sasl.oauthbearer.expected. sasl.oauthbearer.jwks.";
+
 /// Returns the setting of a variable. `__` stands for `_`, and `___` for `-`.
 /// Some images write `KAFKA_CFG_` instead of `KAFKA_`.
 fn setting_of(variable: &str) -> Option<String> {
+    // `check_security` reports Bitnami's own variables.
+    if replacement_of(variable).is_some() {
+        return None;
+    }
+
     let name = variable.strip_prefix("KAFKA_")?;
     // Bitnami's image accepts these two listener names with a single `_`.
     let of_bitnami =
@@ -42,7 +51,9 @@ fn setting_of(variable: &str) -> Option<String> {
     // Other variables belong to Java, or to Kubernetes, such as KAFKA_SERVICE_HOST.
     let is_known =
         config::setting(Scope::Broker, &key).is_some() || OTHER_KEYS.iter().any(|other| key.starts_with(other));
-    (is_known || config::nearest(Scope::Broker, &key).is_some()).then_some(key)
+    let means_protection =
+        || config::intended_key(&Properties::new(), &key).is_some_and(|it| config::is_protection(&it));
+    (is_known || config::nearest(Scope::Broker, &key).is_some() || means_protection()).then_some(key)
 }
 
 fn variables() -> impl Iterator<Item = (String, String)> {
@@ -114,8 +125,9 @@ fn refuse_unreadable(variables: &BTreeMap<String, String>, properties: &Properti
 }
 
 fn refuse_bitnami_security(variables: &BTreeMap<String, String>, properties: &Properties) -> Result<(), String> {
-    let is_referenced = |name: &str| properties.iter().any(|(_, value)| value.contains(&format!(":{name}}}")));
-    let unused = variables.iter().filter(|(name, value)| !matches!(value.trim(), "" | "none") && !is_referenced(name));
+    let unused = variables
+        .iter()
+        .filter(|(name, value)| !matches!(value.trim(), "" | "none") && !is_referenced(properties, name));
     let steps: Vec<_> = unused.filter_map(|(name, _)| Some(format!("{name} with {}", replacement_of(name)?))).collect();
     if steps.is_empty() {
         return Ok(());
@@ -127,6 +139,11 @@ fn refuse_bitnami_security(variables: &BTreeMap<String, String>, properties: &Pr
          KAFKA_SASL_ENABLED_MECHANISMS",
         steps.join(", and ")
     ))
+}
+
+/// Whether a setting reads a variable, as in `${env:NAME}`.
+fn is_referenced(properties: &Properties, name: &str) -> bool {
+    properties.iter().any(|(_, value)| value.contains(&format!(":{name}}}")))
 }
 
 /// Each variable of Bitnami has a twin that names a file. `KAFKA_TLS_<LISTENER>_CLIENT_AUTH` applies to one listener.
@@ -232,6 +249,39 @@ pub fn variable(name: &str) -> Option<String> {
     std::env::var(name).ok().filter(|value| !value.is_empty())
 }
 
+/// Fails if a node without `--environment` would ignore a protection in a variable.
+/// `written` are its settings before their references are resolved.
+pub fn check_unused(written: &Properties, config: &BrokerConfig) -> Result<(), ConfigError> {
+    let mut ignored = BTreeMap::new();
+    for (name, text) in variables() {
+        let Some(key) = setting_of(&name).filter(|key| !can_be_of_client(key)) else { continue };
+        let key = config::intended_key(written, &key).unwrap_or(key);
+        let value = unescaped(&text).unwrap_or(text);
+        if !value.is_empty()
+            && !is_referenced(written, &name)
+            && config::lacks_protection(config.values(), &key, &value)
+        {
+            ignored.insert(name, key);
+        }
+    }
+
+    if ignored.is_empty() {
+        return Ok(());
+    }
+    let (names, keys): (Vec<String>, Vec<String>) = ignored.into_iter().unzip();
+    let message = format!("without --environment, the node would ignore {}", names.join(", "));
+    let hint = format!("set `{}` in the properties file or with --override, or unset each variable", keys.join("`, `"));
+    Err(ConfigError::new(message).with_hint(format!("{hint}. To read all variables, add --environment")))
+}
+
+/// Whether an application in the same shell can mean a key: for its connections, or for the topics that it creates.
+fn can_be_of_client(key: &str) -> bool {
+    let is_of_connection = key.starts_with("ssl.") || key.starts_with("sasl.") || key == "security.providers";
+    let is_of_broker = BROKER_SECURITY_PREFIXES.split(' ').any(|prefix| key.starts_with(prefix));
+    let is_of_topic = config::setting(Scope::Topic, key).is_some() && config::setting(Scope::Broker, key).is_none();
+    (is_of_connection && !is_of_broker) || is_of_topic
+}
+
 /// Logs one warning with all variables that would be settings in a container.
 pub fn warn_of_unused() {
     let mut names: Vec<String> = variables().map(|(name, _)| name).collect();
@@ -264,7 +314,9 @@ mod tests {
             ("KAFKA_SUPER_USERS", Some("super.users")),
             ("KAFKA_LISTENER_NAME_SASL_SSL_CLIENT_AUTH", Some("listener.name.sasl.ssl.client.auth")),
             ("KAFKA_CFG_LISTENER_NAME_SASL_SSL_SSL_CLIENT_AUTH", Some("listener.name.sasl_ssl.ssl.client.auth")),
+            ("KAFKA_RETENTION_MS", Some("retention.ms")),
             ("KAFKA_SSL_KEYSTORE_FILENAME", None),
+            ("KAFKA_TLS_CLIENT_AUTH", None),
             ("KAFKA_HEAP_OPTS", None),
             ("KAFKA_OPTS", None),
             ("KAFKA_VERSION", None),

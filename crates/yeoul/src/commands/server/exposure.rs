@@ -136,8 +136,9 @@ mod tests {
         let plain = "sasl.enabled.mechanisms=PLAIN";
         let sasl = "listener.security.protocol.map=PLAINTEXT:SASL_SSL,CONTROLLER:PLAINTEXT";
         assert!(console_problem(&config(&[exposed])).unwrap().contains("shows no data"));
-        assert!(console_problem(&config(&[exposed, sasl, plain])).unwrap().contains("without encryption"));
-        assert_eq!(console_problem(&config(&[exposed, sasl, plain, "yeoul.http.ssl.enable=true"])), None);
+        assert_eq!(console_problem(&config(&[exposed, sasl, plain])), None);
+        let without_tls = config(&[exposed, sasl, plain, "yeoul.http.ssl.enable=false"]);
+        assert!(console_problem(&without_tls).unwrap().contains("without encryption"));
         assert_eq!(console_problem(&config(&[exposed, "yeoul.console.enable=false"])), None);
     }
 }

@@ -4,8 +4,9 @@ mod arenas;
 mod background;
 pub mod container;
 pub mod default_tier;
-mod environment;
+pub mod environment;
 mod exposure;
+mod format;
 mod java;
 mod systemd;
 mod temporary;
@@ -18,14 +19,12 @@ use std::time::Duration;
 
 use config::keys::broker::*;
 use config::{BrokerConfig, ConfigError, HostPort, Listener, Notice, Properties, SecurityProtocol};
-use host::{DeniedDirectory, DirEntry, Disk, Host, OsRandom, RealDisk};
+use host::{DeniedDirectory, Host, OsRandom, RealDisk};
 use net::TcpSockets;
-use protocol::Uuid;
-use quorum::{Formatting, VerifyError};
+use quorum::VerifyError;
 use sd_notify::NotifyState;
 use server::{Loggers, Replacement, Server, ServerOptions, StartError};
 use storage::StorageError;
-use storage::files::{meta_properties, names};
 use tokio::task::JoinHandle;
 use yeoul_tools::HELP;
 use yeoul_tools::connection::{is_default, read_properties, resolve_references};
@@ -34,6 +33,7 @@ use yeoul_tools::terminal::failure::Failure;
 use yeoul_tools::terminal::json_log::is_json;
 
 pub use self::arenas::limit_arenas;
+pub use self::format::format_standalone;
 use super::health::HealthSocket;
 use super::running_brokers::running_brokers;
 use crate::stop_signals::StopSignals;
@@ -107,8 +107,8 @@ pub struct ServerArgs {
     /// the cluster. Also copies a damaged metadata log again
     #[arg(long)]
     replace: bool,
-    /// With --replace, continue even if only the dead node had all records of some partitions
-    #[arg(long, alias = "accept-loss", requires = "replace")]
+    /// With --replace or a lost volume, continue even if only the dead node had all records of some partitions
+    #[arg(long, alias = "accept-loss")]
     accept_data_loss: bool,
     /// Continue alone after the other of exactly two voters has failed.
     /// Switch that machine off first, and bring it back with --replace
@@ -126,6 +126,10 @@ impl ServerArgs {
     /// Whether the node follows the habits of other images.
     fn replaces_image(&self) -> bool {
         self.environment && self.file.is_none() && container::is_inside()
+    }
+
+    fn replacement(&self) -> Replacement {
+        Replacement { accepts_data_loss: self.accept_data_loss }
     }
 
     /// Returns the id for new log directories. With `None`, a single node chooses one.
@@ -159,7 +163,7 @@ pub fn run(args: ServerArgs, loggers: Loggers) -> Result<(), Failure> {
     if args.daemon {
         // Errors in the settings are printed here, where somebody reads them.
         let properties = properties(args).map_err(Failure::Failed)?;
-        read_config(&properties).map_err(Failure::Failed)?;
+        protected_config(args, &properties).map_err(Failure::Failed)?;
         return background::start();
     }
 
@@ -189,10 +193,7 @@ fn serve(args: &ServerArgs, loggers: Loggers) -> Result<(), String> {
     let node_id = config.node.id;
 
     let cluster_id = args.cluster_id(&config);
-    if (is_standalone || cluster_id.is_some()) && !args.replace {
-        format_standalone(&host, &config, cluster_id)
-            .map_err(|reason| format!("{}: {reason}{}", listed(&log_dirs), denied_hint(&log_dirs)))?;
-    }
+    server::check_stored_protections(&config, &*host.disk).map_err(|error| error.to_string())?;
 
     let runtime = tokio::runtime::Runtime::new().map_err(|error| format!("cannot start threads: {error}"))?;
     let served = runtime.block_on(async {
@@ -202,6 +203,14 @@ fn serve(args: &ServerArgs, loggers: Loggers) -> Result<(), String> {
         }
 
         let health = HealthSocket::open();
+        if (is_standalone || cluster_id.is_some()) && !args.replace {
+            tokio::select! {
+                biased;
+                formatted = format::format_or_replace(&host, &config, cluster_id, args.replacement()) => formatted?,
+                _ = signals.next() => return Ok(()),
+            }
+        }
+
         let (server, early_signal) = start(host, config.clone(), options(args, loggers), &mut signals).await;
         let server = match server {
             Err(StartError::Interrupted) => return Ok(()),
@@ -232,18 +241,29 @@ fn serve(args: &ServerArgs, loggers: Loggers) -> Result<(), String> {
 /// Reads the settings, and logs their warnings.
 fn checked_config(args: &ServerArgs) -> Result<BrokerConfig, String> {
     let properties = properties(args)?;
-    let (config, notices) = read_config(&properties)?;
+    let (config, notices) = protected_config(args, &properties)?;
     if args.temporary {
         temporary::refuse_replicas(&properties)?;
         temporary::refuse_foreign_port(&config)?;
+        temporary::refuse_ignored(&properties)?;
+        log_notices(&notices);
         exposure::warn(&config);
-        temporary::refuse_notices(&notices)?;
         return Ok(config);
     }
 
     log_notices(&notices);
     warn_of_setup(args, &config);
     Ok(config)
+}
+
+/// Like [`read_config`], but also fails if the node would ignore a protection in a variable.
+/// The variables around a temporary broker belong to the program under test.
+fn protected_config(args: &ServerArgs, properties: &Properties) -> Result<(BrokerConfig, Vec<Notice>), String> {
+    let (config, notices) = read_config(properties)?;
+    if !args.environment && !args.temporary {
+        environment::check_unused(properties, &config).map_err(|error| error.to_string())?;
+    }
+    Ok((config, notices))
 }
 
 fn explain_start(error: &StartError, has_peers: bool, log_dirs: &[PathBuf]) -> String {
@@ -400,9 +420,8 @@ pub async fn stop_within(
 }
 
 fn options(args: &ServerArgs, loggers: Loggers) -> ServerOptions {
-    let replacement = args.replace.then_some(Replacement { accepts_data_loss: args.accept_data_loss });
     ServerOptions {
-        replacement,
+        replacement: args.replace.then_some(args.replacement()),
         takes_over: args.take_over,
         allows_missing_voters: args.allow_missing_voters,
         loggers: Some(loggers),
@@ -491,9 +510,6 @@ fn properties(args: &ServerArgs) -> Result<Properties, String> {
     }
     if args.environment {
         notices.extend(environment::check_security(&properties)?);
-    }
-    if args.temporary {
-        temporary::refuse_notices(&notices)?;
     }
     log_notices(&notices);
 
@@ -645,69 +661,6 @@ fn log_open_files_limit(limit: u64) {
     } else {
         tracing::debug!(limit, "limit on open files");
     }
-}
-
-/// Fails for a directory that has records, but no valid `meta.properties`.
-/// With a new directory id, its partitions would stay offline.
-fn refuse_lost_identity(disk: &dyn Disk, dir: &Path) -> Result<(), String> {
-    let list = |dir: &Path| disk.list(dir).unwrap_or_default().into_iter();
-    let is_segment = |file: DirEntry| file.name.ends_with(names::LOG) && file.len > 0;
-    let has_records = list(dir)
-        .any(|folder| names::partition_in(&folder.name).is_some() && list(&dir.join(folder.name)).any(is_segment));
-    let path = dir.join(meta_properties::NAME);
-    if !has_records || matches!(meta_properties::load(disk, &path), Ok(Some(_))) {
-        return Ok(());
-    }
-
-    Err(format!(
-        "the directory has records, but {} is missing or unreadable. Nothing was changed. Restore this file, or write it again: \
-         see \"A lost meta.properties\" in docs/concepts/durability.md",
-        path.display()
-    ))
-}
-
-/// Formats the log directories of a broker without a properties file, if they are not formatted yet.
-pub fn format_standalone(host: &Host, config: &BrokerConfig, cluster_id: Option<String>) -> Result<(), String> {
-    let node = &config.node;
-    let is_formatted = || match quorum::load_directories(host, &node.log_dirs, &node.metadata_log_dir, node.id) {
-        Ok(_) => Ok(true),
-        Err(VerifyError::NotFormatted(_) | VerifyError::Damaged(_) | VerifyError::File(_)) => Ok(false),
-        Err(error) => Err(error.to_string()),
-    };
-    if is_formatted()? {
-        return Ok(());
-    }
-
-    for dir in node.log_dirs.iter() {
-        refuse_lost_identity(&*host.disk, dir)?;
-    }
-    let cluster_id = match cluster_id {
-        Some(id) => id,
-        None => new_cluster_id(host, config)?,
-    };
-
-    // Another broker may format the directories at the same time.
-    let locks: Result<Vec<_>, _> = node.log_dirs.iter().map(|dir| storage::lock(host, dir)).collect();
-    let _locks = locks.map_err(|error| error.to_string())?;
-    if is_formatted()? {
-        return Ok(());
-    }
-
-    let formatting = Formatting::of(config, cluster_id);
-    // `format` rejects directories of another node or cluster and does not change them.
-    quorum::format(host, &formatting, false).map(drop).map_err(|error| error.to_string())
-}
-
-/// Only the single voter of a cluster may choose its id. Otherwise each node would choose another id.
-fn new_cluster_id(host: &Host, config: &BrokerConfig) -> Result<String, String> {
-    if !config.node.voters.iter().map(|voter| voter.id).eq([config.node.id]) {
-        return Err("the directory is not formatted, and all nodes of a cluster need the same cluster id. Run `yeoul storage format`, \
-                    or set the variable CLUSTER_ID and add `--environment`".to_owned());
-    }
-
-    let mut bytes = [0; 16];
-    host.random.fill(&mut bytes);
-    Ok(Uuid::from_random(bytes).to_string())
 }
 
 fn log_listeners(server: &Server, is_witness: bool) {
@@ -900,17 +853,6 @@ mod tests {
     }
 
     #[test]
-    fn only_a_single_voter_chooses_a_cluster_id() {
-        let with_voters = |voters| {
-            let mut properties = BrokerConfig::standalone(Path::new("/data"));
-            properties.set("controller.quorum.voters", voters);
-            new_cluster_id(&Host::real(), &read_config(&properties).unwrap().0)
-        };
-        assert!(with_voters("1@a:9093").is_ok());
-        assert!(with_voters("1@a:9093,2@b:9093,3@c:9093").unwrap_err().contains("CLUSTER_ID"));
-    }
-
-    #[test]
     fn the_name_of_a_missing_file_can_be_a_command() {
         assert!(meant_command(Path::new("stop")).is_some_and(|advice| advice.contains("`yeoul stop`")));
         assert!(meant_command(Path::new("start")).is_some_and(|advice| advice.contains("`yeoul server`")));
@@ -947,17 +889,6 @@ mod tests {
             text.contains("=SASL_SSL can connect")
                 && text.contains("topics create greetings --command-config client.properties")
         );
-    }
-
-    #[test]
-    fn only_a_directory_without_records_may_lack_its_identity() {
-        let dir = tempfile::tempdir().unwrap();
-        let segment = dir.path().join("t-0").join(names::of_offset(0, names::LOG));
-        std::fs::create_dir(dir.path().join("t-0")).unwrap();
-        for (bytes, is_refused) in [("", false), ("a batch", true)] {
-            std::fs::write(&segment, bytes).unwrap();
-            assert_eq!(refuse_lost_identity(&RealDisk::DURABLE, dir.path()).is_err(), is_refused);
-        }
     }
 
     #[tokio::test]

@@ -5,10 +5,12 @@ use std::thread;
 use std::time::Duration;
 
 use config::keys::broker::*;
-use config::{BrokerConfig, Listener, Notice, Properties};
+use config::{BrokerConfig, Listener, Properties};
 use rustix::fs::{FileType, fstat};
 use server::Server;
 use yeoul_tools::terminal::output::stdout;
+
+use crate::commands::migrate::noticeable_difference;
 
 /// The records are deleted anyway, so a clean shutdown is not worth a long wait.
 pub const STOP_MAX: Duration = Duration::from_secs(1);
@@ -83,13 +85,25 @@ pub fn refuse_foreign_port(config: &BrokerConfig) -> Result<(), String> {
     Ok(())
 }
 
-/// Fails if a setting has no effect. Nobody reads the warnings of a test that passes.
-pub fn refuse_notices(notices: &[Notice]) -> Result<(), String> {
-    if notices.is_empty() {
+/// Fails for a misspelled key, and for an ignored setting whose absence a client could notice. Nobody reads the
+/// warnings of a test that passes. The tuning of an embedded Kafka, such as its thread counts, is harmless.
+pub fn refuse_ignored(properties: &Properties) -> Result<(), String> {
+    let mut lines = Vec::new();
+    for (key, value) in properties.iter() {
+        if let Some(intended) = config::intended_key(properties, key) {
+            lines.push(format!("unknown setting `{key}`\nhint: did you mean `{intended}`?"));
+        } else if let Some(difference) = noticeable_difference(key, value) {
+            lines.push(format!("`{key}` is set, but {difference}"));
+        }
+    }
+
+    if lines.is_empty() {
         return Ok(());
     }
-    let lines: Vec<String> = notices.iter().map(Notice::to_string).collect();
-    Err(format!("{}\nWith --temporary, each setting must have its effect. Correct it or remove it", lines.join("\n")))
+    Err(format!(
+        "{}\nWith --temporary, a test must not pass without these settings. Correct or remove them",
+        lines.join("\n")
+    ))
 }
 
 /// Sends SIGTERM to this process at the end of standard input, if that is a pipe or a socket.

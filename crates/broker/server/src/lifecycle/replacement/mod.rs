@@ -24,6 +24,7 @@ use tokio::time::sleep;
 
 pub(crate) use completion::{complete, join_voters};
 pub(crate) use preparation::Preparation;
+pub use preparation::check_empty_node;
 use rules::{Obstacle, Survey};
 
 use crate::node::Retry;

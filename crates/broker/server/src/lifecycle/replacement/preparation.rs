@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use client::{ClientOptions, Security};
 use config::BrokerConfig;
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use host::Host;
 use metadata::Delta;
 use net::Sockets;
@@ -28,11 +28,39 @@ use crate::log_dirs::log_settings;
 use crate::membership::voters::{cluster_at, cluster_id_at};
 use crate::node::StartError;
 use crate::node::memory::MemoryShares;
+use crate::node::outgoing::{Outgoing, Route};
+use crate::security::preflight::check_protections;
 
 /// The time in which the other controllers must show a working majority. An election takes much less.
 const QUORUM_WAIT_MAX: Duration = Duration::from_secs(20);
 /// The leader does not count the fetches of this node id.
 const NO_NODE: i32 = -1;
+
+/// Makes the checks of a replacement for a node that formats its empty directories itself, and then formats them.
+/// Does nothing if no other controller leads this cluster, as before its first start.
+///
+/// # Errors
+/// If the node id is in use, or only the lost disks had all records of a partition.
+pub fn check_empty_node<'a>(
+    host: &'a Host,
+    sockets: &'a Arc<dyn Sockets>,
+    config: &'a BrokerConfig,
+    cluster_id: &'a str,
+    replacement: Replacement,
+) -> BoxFuture<'a, Result<(), StartError>> {
+    Box::pin(async move {
+        let security = Outgoing::new(config).map_err(StartError::Join)?.security(Route::Controller);
+        let options = &ServerOptions::default();
+        let preparation = Preparation { host, sockets, security, config, options, replacement };
+
+        let servers = preparation.network().servers_to_ask(&QuorumSettings::of(config, Uuid::ZERO));
+        if preparation.find_leader(&servers, cluster_id).await.is_err() {
+            return Ok(());
+        }
+        tracing::info!("the cluster runs already, so this empty node may replace one that has lost its disk");
+        preparation.run().await
+    })
+}
 
 /// The resources of a node before its start.
 pub(crate) struct Preparation<'a> {
@@ -54,6 +82,7 @@ impl Preparation<'_> {
             return Ok(());
         }
 
+        self.config.check_names_log_dirs()?;
         let network = self.find_cluster().await?;
         let formatting = Formatting::of(self.config, network.cluster_id.clone());
         let remaining = formatting.formatted_directory_ids(self.host)?;
@@ -145,8 +174,10 @@ impl Preparation<'_> {
             error = quorum.ended() => Err(error.into()),
             checked = self.retry(|| self.check(&quorum, remaining)) => checked,
         };
+        let copy = quorum.image();
         quorum.stop().await;
-        checked
+        checked?;
+        Ok(check_protections(self.config, &copy.image)?)
     }
 
     async fn check(&self, quorum: &Quorum, remaining: &[Uuid]) -> Result<(), Obstacle> {
@@ -154,7 +185,11 @@ impl Preparation<'_> {
         let node_id = self.config.node.id;
         let copy = quorum.image();
         survey.check_vacancy(node_id, None)?;
-        survey.check_copy(node_id, &copy)?;
+        match survey.check_copy(node_id, &copy) {
+            // Without --replace, the node can also be new.
+            Err(Obstacle::UnknownNode) if self.options.replacement.is_none() => return Ok(()),
+            checked => checked?,
+        }
         if self.replacement.accepts_data_loss { Ok(()) } else { rules::check_records(&copy.image, node_id, remaining) }
     }
 

@@ -97,7 +97,7 @@ pub(crate) async fn start(
 /// Returns settings with which the console's rules for logins and certificates apply to the registry.
 pub(crate) fn as_http_listener(config: &BrokerConfig) -> BrokerConfig {
     let mut config = config.clone();
-    config.monitoring.http_uses_tls = config.get(YEOUL_REGISTRY_SSL_ENABLE);
+    config.monitoring.http_uses_tls = config.monitoring.registry_uses_tls;
     config
 }
 

@@ -1,8 +1,8 @@
 //! Decides from the settings whether the console needs a login, and which listener provides users and certificate.
 //! Pure.
 
-use config::keys::broker::{SASL_ENABLED_MECHANISMS, SSL_CLIENT_AUTH};
-use config::{BrokerConfig, ConfigError, Listener, SecurityProtocol};
+use config::keys::broker::SASL_ENABLED_MECHANISMS;
+use config::{BrokerConfig, ConfigError, Listener, SecurityProtocol, requires_certificate};
 use protocol::scram::ScramMechanism;
 use sasl::server::Mechanism;
 
@@ -105,7 +105,7 @@ fn token_candidates(config: &BrokerConfig) -> Vec<&Listener> {
     let with_tokens = config.network.listeners.iter().filter(|listener| has_tokens(config, listener));
     with_tokens
         .filter(|listener| config.monitoring.console_listener.as_ref().is_none_or(|name| *name == listener.name))
-        .filter(|listener| !requires_certificate(config, listener) || of_https == Some(&listener.name))
+        .filter(|listener| !requires_certificate(config.values(), listener) || of_https == Some(&listener.name))
         .collect()
 }
 
@@ -129,7 +129,7 @@ pub(super) fn command_listener(config: &BrokerConfig) -> Option<&Listener> {
     own.filter(is_reachable).or_else(|| most_protected(config, reachable)).or(own)
 }
 
-/// Returns the listener whose certificate the HTTP listener presents. `None` without `yeoul.http.ssl.enable`.
+/// Returns the listener whose certificate the HTTP listener presents. `None` without HTTPS.
 pub(crate) fn tls_listener(config: &BrokerConfig) -> Result<Option<&Listener>, ConfigError> {
     if !config.monitoring.http_uses_tls {
         return Ok(None);
@@ -153,20 +153,13 @@ fn has_sasl(listener: &Listener) -> bool {
 }
 
 pub(crate) fn authenticates(config: &BrokerConfig, listener: &Listener) -> bool {
-    has_sasl(listener) || requires_certificate(config, listener)
-}
-
-/// As in Kafka, `ssl.client.auth` without a prefix does not apply to SASL_SSL.
-fn requires_certificate(config: &BrokerConfig, listener: &Listener) -> bool {
-    let own = config.values().own_text_of_listener(&listener.name, SSL_CLIENT_AUTH);
-    let common = if has_sasl(listener) { None } else { config.values().text(SSL_CLIENT_AUTH) };
-    has_tls(listener) && own.or(common).is_some_and(|text| text.trim().eq_ignore_ascii_case("required"))
+    has_sasl(listener) || requires_certificate(config.values(), listener)
 }
 
 /// If the listener requires a certificate too, only HTTPS can demand both.
 fn accepts_passwords(config: &BrokerConfig, listener: &Listener) -> bool {
     mechanisms(config, listener).iter().any(|mechanism| *mechanism != Mechanism::OAuthBearer)
-        && (config.monitoring.http_uses_tls || !requires_certificate(config, listener))
+        && (config.monitoring.http_uses_tls || !requires_certificate(config.values(), listener))
 }
 
 fn mechanisms(config: &BrokerConfig, listener: &Listener) -> Vec<Mechanism> {

@@ -51,18 +51,6 @@ impl Authorizer {
     }
 }
 
-/// Logs a warning if the metadata contains ACLs that this node ignores.
-pub(crate) fn warn_at_start(node: &Node, authorizer: Option<&Authorizer>) {
-    let acls = node.published().image.security.acls().count();
-    if acls > 0 && authorizer.is_none() {
-        tracing::warn!(
-            acls,
-            hint = "set authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-            "the cluster metadata contains ACLs, but this node has no authorizer: every client has all permissions"
-        );
-    }
-}
-
 /// The permissions of a client at one moment. Without an authorizer, and for super users, every check passes at once.
 #[derive(Clone)]
 pub(crate) struct Access(Option<Restricted>);

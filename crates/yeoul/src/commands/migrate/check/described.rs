@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use config::keys::topic::{MAX_MESSAGE_BYTES, MIN_INSYNC_REPLICAS};
-use config::{Kind, Layers, Scope, Setting, Source, parse_value, setting};
+use config::{Kind, Layers, Properties, Scope, Setting, Source, parse_value, setting};
 use protocol::messages::describe_configs_response::DescribeConfigsResourceResult as Row;
 
 use super::facts::{Program, Resource};
@@ -54,8 +54,12 @@ impl NodeSettings {
 }
 
 /// Returns a value that passes all checks, so that a hidden value causes no false blocker.
+/// Only a misspelled protection blocks with any value.
 fn placeholder(key: &str) -> Option<&'static str> {
-    let Some(row) = base_setting(key) else { return Some("") };
+    let Some(row) = base_setting(key) else {
+        // An empty value could pass for the default of the intended setting.
+        return Some(if config::intended_key(&Properties::new(), key).is_some() { "hidden" } else { "" });
+    };
     let value = match row.name {
         "sasl.oauthbearer.jwks.endpoint.url" => "file:hidden",
         "sasl.oauthbearer.expected.audience" | "sasl.oauthbearer.expected.issuer" => "hidden",

@@ -37,6 +37,7 @@ pub struct Facts {
     pub features: BTreeMap<String, i16>,
     pub nodes: BTreeMap<i32, Node>,
     pub files: Vec<NodeFile>,
+    pub acls: Acls,
     pub quorum: Option<PartitionData>,
     pub topics: Vec<MetadataResponseTopic>,
     pub reassignments: Vec<TopicPartition>,
@@ -76,6 +77,16 @@ impl Facts {
             ("all nodes".to_owned(), "--entity-type brokers --entity-default".to_owned(), &layers.cluster),
         ]
     }
+}
+
+/// Whether the metadata of the cluster has ACLs.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Acls {
+    #[default]
+    Absent,
+    Present,
+    /// Only a broker with an authorizer lists them, and the cluster has none.
+    Hidden,
 }
 
 /// A broker, a voter, or both.
@@ -176,6 +187,7 @@ pub enum Part {
     },
     BrokerSettings,
     LogDirs,
+    Acls,
     Quorum,
     Reassignments,
     /// The names of all topics, groups and subscriptions.

@@ -37,6 +37,7 @@ fn judge_gap(facts: &Facts, Gap { part, subject, error }: &Gap, findings: &mut F
         Part::Controller { .. } => ("the settings of the controller", "DescribeConfigs --cluster"),
         Part::BrokerSettings => ("the settings of the broker", "DescribeConfigs --cluster"),
         Part::LogDirs => ("the log directories", "Describe --cluster"),
+        Part::Acls => ("the ACLs", "Describe --cluster"),
         Part::Quorum => ("the metadata quorum", "Describe --cluster"),
         Part::Reassignments => ("the reassignments", "Describe --cluster"),
         Part::Names => ("the lists of topics, groups and subscriptions", "DescribeConfigs --cluster"),

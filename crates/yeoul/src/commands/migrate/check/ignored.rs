@@ -2,6 +2,7 @@
 
 use config::Setting;
 
+use super::described::base_setting;
 use super::findings::{Area, Severity};
 
 const KAFKA_SECURITY_PACKAGE: &str = "org.apache.kafka.common.security.";
@@ -31,6 +32,15 @@ pub fn effect(row: &Setting, value: &str) -> Effect {
         Some((severity, area, text)) => Effect::Difference(severity, area, text),
         None if row.is_supported() => Effect::None,
         None => Effect::Harmless,
+    }
+}
+
+/// Says how a client could notice that Yeoul ignores a broker's setting. The text continues a sentence after "but".
+pub fn noticeable_difference(key: &str, value: &str) -> Option<String> {
+    let row = base_setting(key).filter(|row| !row.is_supported())?;
+    match effect(row, value) {
+        Effect::Difference(_, _, text) => Some(text),
+        Effect::None | Effect::Harmless => None,
     }
 }
 
@@ -90,6 +100,7 @@ fn plugin(name: &str, value: &str) -> Option<&'static str> {
         "group.streams.assignors" | "streams.assignor.name" if has_other(&["sticky"]) => {
             "Yeoul uses only the assignor `sticky`"
         }
+        "group.streams.num.warmup.replicas" if value != "0" => "Yeoul assigns no warm-up tasks",
         "group.streams.topology.description.plugin.class" => "Yeoul runs no Java classes",
         _ => return None,
     })

@@ -2,7 +2,6 @@
 
 use std::fmt::Display;
 
-use config::keys::broker::SSL_CLIENT_AUTH;
 use config::keys::{Key, OfBroker};
 use config::{BrokerConfig, Layers, Listener, SecurityProtocol};
 
@@ -25,12 +24,6 @@ impl ListenerSettings<'_> {
 
     pub fn uses_sasl(&self) -> bool {
         matches!(self.listener.protocol, SecurityProtocol::SaslPlaintext | SecurityProtocol::SaslSsl)
-    }
-
-    /// Whether the listener asks for client certificates. With SASL, only its own setting counts.
-    pub fn verifies_clients(&self) -> bool {
-        let is_general = self.own_text(SSL_CLIENT_AUTH.name).is_none();
-        self.uses_tls() && !(self.uses_sasl() && is_general) && !self.text(SSL_CLIENT_AUTH).eq_ignore_ascii_case("none")
     }
 
     /// Adds the prefix of the listener.

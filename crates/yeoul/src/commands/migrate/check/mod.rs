@@ -32,6 +32,7 @@ use client::ClientOptions;
 use config::Properties;
 use config::keys::broker::*;
 use config::keys::client::{BOOTSTRAP_SERVERS, DEFAULT_API_TIMEOUT_MS, SECURITY_PROTOCOL};
+use host::RealDisk;
 use server::Secrets;
 use yeoul_tools::HELP;
 use yeoul_tools::connection::{Brokers, CLUSTER, Settings, read_properties, resolve_references};
@@ -41,8 +42,10 @@ use yeoul_tools::terminal::progress::waiting;
 use yeoul_tools::terminal::table::{Form, Output};
 
 use super::{connect, connection_failure};
+use crate::commands::server::environment;
 use facts::{Facts, NodeFile, Program};
 use findings::Findings;
+pub use ignored::noticeable_difference;
 use startup::Startup;
 use survey::ControllerAccess;
 
@@ -136,10 +139,14 @@ fn read_file(path: &Path) -> Result<NodeFile, Failure> {
 
     let (properties, reference_error) = match resolve_references(&written) {
         Ok(resolved) => (resolved, None),
-        Err(error) => (written, Some(error)),
+        Err(error) => (written.clone(), Some(error)),
     };
     let secrets = if reference_error.is_none() { Secrets::Readable } else { Secrets::Hidden };
-    let startup = Startup::of(&properties, secrets);
+    let mut startup = Startup::of(&properties, secrets);
+    if let Some(config) = &startup.config {
+        startup.setting_errors.extend(environment::check_unused(&written, config).err());
+        startup.security_errors.extend(server::check_stored_protections(config, &RealDisk::DURABLE).err());
+    }
     Ok(NodeFile { path: path.display().to_string(), properties, reference_error, startup })
 }
 

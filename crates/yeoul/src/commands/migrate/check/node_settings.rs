@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use config::keys::broker::{SSL_TRUSTSTORE_CERTIFICATES, SSL_TRUSTSTORE_LOCATION};
 use config::{
     BrokerConfig, ConfigError, Layers, Properties, ReplicaSelector, Scope, SecurityProtocol, is_sensitive, setting,
 };
@@ -10,7 +9,7 @@ use config::{
 use server::{Secrets, is_sasl_setting, security_errors};
 
 use super::described::{NodeSettings, base_setting};
-use super::facts::{Facts, NodeFile, Program};
+use super::facts::{Acls, Facts, NodeFile, Program};
 use super::findings::{Area, Findings};
 use super::ignored::{Effect, effect};
 use super::listeners::ListenerSettings;
@@ -29,6 +28,7 @@ pub fn judge(facts: &Facts, findings: &mut Findings) {
             findings.block(Area::Plugins, &file.path, &format!("Yeoul would not start: {error}"), remedy);
         }
         judge_file(&file.path, &file.properties, &file.startup, findings);
+        judge_acls(facts.acls, &file.path, &file.startup, findings);
     }
 
     for (id, node) in &facts.nodes {
@@ -37,6 +37,12 @@ pub fn judge(facts: &Facts, findings: &mut Findings) {
             let subject = format!("node {id}");
             let startup = Startup::of(&settings.layers.file, Secrets::Hidden);
             judge_file(&subject, &settings.layers.file, &startup, findings);
+            judge_acls(facts.acls, &subject, &startup, findings);
+            if facts.acls == Acls::Hidden && startup.config.as_ref().is_some_and(|it| it.check_accepts_acls().is_err())
+            {
+                let problem = "not checked: whether the metadata has old ACLs, because no broker has an authorizer";
+                findings.note(Area::Access, &subject, problem, CHECK_FILE);
+            }
             judge_hidden(&subject, settings, startup.config.as_ref(), findings);
         }
         judge_dynamic(facts, *id, &settings.hidden, findings);
@@ -100,6 +106,14 @@ fn judge_file(subject: &str, file: &Properties, startup: &Startup, findings: &mu
     judge_ignored(subject, others, &|key| format!("remove `{key}` from the properties file"), findings);
 }
 
+fn judge_acls(acls: Acls, subject: &str, startup: &Startup, findings: &mut Findings) {
+    if acls == Acls::Present
+        && let Some(Err(error)) = startup.config.as_ref().map(BrokerConfig::check_accepts_acls)
+    {
+        findings.block(Area::Listeners, subject, &would_not_start(&error), &setting_remedy(None, &error));
+    }
+}
+
 /// Finds the differences in a configuration with which Yeoul starts.
 fn judge_config(subject: &str, config: &BrokerConfig, findings: &mut Findings) {
     if matches!(config.replication.selector, ReplicaSelector::Unknown(_)) {
@@ -111,21 +125,6 @@ fn judge_config(subject: &str, config: &BrokerConfig, findings: &mut Findings) {
             problem,
             "set it to org.apache.kafka.common.replica.RackAwareReplicaSelector",
         );
-    }
-
-    for settings in ListenerSettings::all(config).filter(ListenerSettings::verifies_clients) {
-        if settings.text(SSL_TRUSTSTORE_LOCATION).is_empty() && settings.text(SSL_TRUSTSTORE_CERTIFICATES).is_empty() {
-            let problem = format!(
-                "listener {} has no trust store, so Yeoul would accept clients of the operating system's authorities instead of Java's",
-                settings.listener.name
-            );
-            findings.block(
-                Area::Listeners,
-                subject,
-                &problem,
-                &format!("set `{}`", settings.key(SSL_TRUSTSTORE_LOCATION)),
-            );
-        }
     }
 }
 
@@ -241,8 +240,10 @@ fn judge_dynamic(facts: &Facts, id: i32, hidden: &BTreeSet<String>, findings: &m
         judge_ignored(&subject, overrides.iter().map(|(key, value)| (&**key, &**value)), &removal, findings);
     }
 
-    let static_errors = security_errors(&of_file, Secrets::Hidden);
-    for error in security_errors(&config, Secrets::Hidden).iter().filter(|error| !static_errors.contains(error)) {
+    let errors_of =
+        |config: &BrokerConfig| [security_errors(config, Secrets::Hidden), config.client_auth_errors()].concat();
+    let static_errors = errors_of(&of_file);
+    for error in errors_of(&config).iter().filter(|error| !static_errors.contains(error)) {
         let problem = format!("Yeoul rejects the dynamic settings: {}", error.message);
         findings.block(
             Area::Listeners,

@@ -7,18 +7,20 @@ use client::{
     ClientError, ClientOptions, Cluster, ConfigResourceType, Connection, DescribedQuorum, Security,
     api_versions_request,
 };
+use config::keys::broker::AUTHORIZER_CLASS_NAME;
 use config::{HostPort, Scope, SecurityProtocol};
 use metadata::METADATA_VERSION;
 use protocol::ErrorCode;
 use protocol::messages::describe_configs_request::DescribeConfigsResource;
 use protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
 use protocol::messages::{
-    DescribeClusterRequest, DescribeConfigsRequest, DescribeLogDirsRequest, ListConfigResourcesRequest,
+    DescribeAclsRequest, DescribeClusterRequest, DescribeConfigsRequest, DescribeLogDirsRequest,
+    ListConfigResourcesRequest,
 };
 use tokio::task::JoinSet;
 
 use super::described::{NodeSettings, resource};
-use super::facts::{Facts, Gap, Node, Part, Program, subject};
+use super::facts::{Acls, Facts, Gap, Node, Part, Program, subject};
 use super::sampling;
 use super::startup::usable_config;
 
@@ -46,6 +48,7 @@ pub async fn take(cluster: Cluster, controllers: &ControllerAccess, target: Prog
         survey.read_controllers(controllers).await;
         survey.read_resources(target).await;
         if target == Program::Yeoul {
+            survey.read_acls().await;
             sampling::sample(&mut survey.cluster, &mut survey.facts).await;
         }
     }
@@ -170,6 +173,22 @@ impl Survey {
         }
     }
 
+    async fn read_acls(&mut self) {
+        let has_authorizer = |node: &&Node| {
+            let class = node.settings.as_ref().and_then(|settings| settings.layers.file.text(AUTHORIZER_CLASS_NAME));
+            node.is_broker && class.is_some_and(|class| !class.is_empty())
+        };
+        let Some(broker) = self.facts.nodes.values().find(has_authorizer) else {
+            self.facts.acls = Acls::Hidden;
+            return;
+        };
+
+        let found = has_acls(&broker.address, self.cluster.options().clone()).await;
+        if self.or_gap(Part::Acls, "the cluster", found) == Some(true) {
+            self.facts.acls = Acls::Present;
+        }
+    }
+
     async fn read_resources(&mut self, target: Program) {
         self.prefer_source_broker(target).await;
         let topics: Vec<String> = self.facts.topics.iter().filter_map(|topic| topic.name.clone()).collect();
@@ -289,6 +308,22 @@ async fn node_settings(connection: &Connection, id: i32) -> Result<NodeSettings,
     let result = result.ok_or_else(|| ClientError::refused(ErrorCode::UnknownServerError))?;
     succeeded(result.error_code)?;
     Ok(NodeSettings::of(&result.configs))
+}
+
+async fn has_acls(address: &str, options: ClientOptions) -> Result<bool, ClientError> {
+    const ANY: i8 = 1;
+    let filter = DescribeAclsRequest {
+        resource_type_filter: ANY,
+        resource_name_filter: None,
+        pattern_type_filter: ANY,
+        principal_filter: None,
+        host_filter: None,
+        operation: ANY,
+        permission_type: ANY,
+    };
+    let response = Connection::open(address, options).await?.call(&filter).await?;
+    succeeded(response.error_code)?;
+    Ok(!response.resources.is_empty())
 }
 
 /// Requests no partitions, because only the directories matter.

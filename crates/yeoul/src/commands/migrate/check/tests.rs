@@ -14,7 +14,7 @@ use protocol::records::BatchBuilder;
 use protocol::{ErrorCode, TopicPartition};
 
 use super::described::NodeSettings;
-use super::facts::{Gap, Node, Part, Resource, Sample};
+use super::facts::{Acls, Gap, Node, Part, Resource, Sample};
 use super::findings::{Area, Severity};
 use super::*;
 
@@ -155,7 +155,17 @@ fn tls_is_checked_without_its_files() {
 }
 
 #[test]
-fn client_certificates_need_a_trust_store_because_the_default_authorities_differ() {
+fn each_protection_that_a_node_would_ignore_blocks() {
+    assert_blocks(&cluster("authoriser.class.name=?", ""), &["rename it to `authorizer.class.name`"]);
+    assert_blocks(&cluster("retention.ms=?", ""), &["rename it to `log.retention.ms`"]);
+    assert_blocks(&cluster(TLS, "listener.name.plaintext.ssl.client.auth=required"), &["no trust store"]);
+    assert_blocks(&Facts { acls: Acls::Present, ..cluster("", "") }, &["the cluster has ACLs"]);
+    assert_blocks(&Facts { acls: Acls::Present, ..cluster("authorizer.class.name=", "") }, &[]);
+    assert_finds(&Facts { acls: Acls::Hidden, ..cluster("", "") }, Program::Yeoul, Severity::Note, &["old ACLs"]);
+}
+
+#[test]
+fn client_certificates_need_a_trust_store() {
     assert_blocks(&cluster(&format!("{TLS}ssl.client.auth=required"), ""), &["no trust store"]);
     assert_blocks(&cluster(&format!("{TLS}ssl.client.auth=required\nssl.truststore.certificates=?"), ""), &[]);
 }

@@ -163,7 +163,7 @@ fn refuse_secured(dir: &Path) -> Result<(), String> {
     let file = file.display();
     Err(format!(
         "{dir} belongs to a secured node. Start the container with the command `server {file}`. To serve its records without these \
-         logins and ACLs, set KAFKA_LOG_DIRS={dir}"
+         logins and ACLs, set KAFKA_LOG_DIRS={dir} and an empty KAFKA_AUTHORIZER_CLASS_NAME"
     ))
 }
 
