@@ -5,7 +5,7 @@ from collections.abc import Sequence
 
 POLYNOMIAL = 0x82F63B78
 TRANSACTIONAL = 0x10
-# With the default retention, a broker deletes records of this age 30 s after its start. To keep them, set `log.retention.ms=-1`.
+# With the default retention, Apache Kafka deletes records of this age 30 s after its start. To keep them, set `log.retention.ms=-1`.
 WRITTEN_MS = 1_700_000_000_000
 
 

@@ -141,13 +141,34 @@ def test_after_a_growth_a_key_has_its_value_before_and_after_it_moves(cluster):
     old = stock.write(dict.fromkeys(KEYS, "old"))
     said = stock.grow(5)
     assert "keeps its old value" in said
-    assert "yeoul.get.enable" in said
+    assert "keeps the tombstone" in said
     assert "--keep-key-order" not in said
 
     stock.expect(dict.fromkeys(KEYS, "old"))
     new = stock.write(dict.fromkeys(KEYS, "new"))
     stock.expect(dict.fromkeys(KEYS, "new"))
     assert [stock.answer(key)["conflicts"] for key in KEYS] == [list({old[key]} - {new[key]}) for key in KEYS]
+
+
+@in_areas("values", "cluster")
+def test_after_a_growth_only_the_tombstones_of_moved_keys_stay(cluster):
+    settings = {"cleanup.policy": "compact", "segment.ms": 50, "min.cleanable.dirty.ratio": 0, "delete.retention.ms": 0}
+    stock = Stock(cluster, "regrown", settings, partitions=2)
+    old = stock.write(dict.fromkeys(KEYS, "old"))
+    stock.grow(3)
+    short_lived = [f"new-{key}" for key in KEYS]
+    stock.write(dict.fromkeys(short_lived, "new"))
+    new = stock.write(dict.fromkeys(KEYS + short_lived))
+    moved = {key for key in KEYS if old[key] != new[key]}
+
+    def tombstones():
+        for partition in range(3):
+            stock.write({f"filler-{partition}": "1"}, partition=partition)
+        return {it["key"] for it in stock.records() if it["value"] is None}
+
+    cluster.until(lambda: tombstones() <= moved, "the other tombstones expire")
+    assert tombstones() == moved
+    assert "sku-" not in stock.get("--prefix", "").stdout
 
 
 @in_areas("values")

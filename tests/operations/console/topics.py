@@ -421,7 +421,7 @@ def test_a_correction_goes_to_the_partition_of_its_key_or_warns(topics):
     assert "in other partitions: 4." in deleted["warning"]
 
     browser.get(f"{path}?key=sku-1").says("A tombstone has deleted it.", "in other partitions: 4.")
-    browser.get(f"{path}/add-partitions?partitions=12&keys=move").says("keeps its old value", "yeoul.get.enable")
+    browser.get(f"{path}/add-partitions?partitions=12&keys=move").says("keeps its old value", "keeps the tombstone")
     topics.create("moved")
     topics.append("moved", [(1000, b"sku-1", b"11")])
     browser.api("/topics/moved/add-partitions", "POST", {"partitions": 6, "keep_key_order": True})

@@ -13,6 +13,8 @@ SETTINGS = {
     "log.initial.task.delay.ms": "0",
     "log.segment.delete.delay.ms": "1000",
     "log.cleaner.backoff.ms": "200",
+    # These tests age records by their timestamps, as Apache Kafka does.
+    "yeoul.retention.arrival.enable": "false",
 }
 LEVELS = {
     "gzip": ("compression.gzip.level", "9"),

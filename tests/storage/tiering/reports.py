@@ -76,6 +76,7 @@ def test_delete_records_above_the_end_of_the_tier_survives_uploads_and_kill_9(cl
 def test_uploads_and_reads_continue_while_the_manifest_has_only_expired_objects(cluster):
     """See Redpanda #30303."""
     topic = History(cluster, "emptied").add().wait_until_only_in_tier()
+    topic.configure({"yeoul.retention.arrival.enable": "false"})
     topic.configure({"retention.ms": 10 * MINUTE_MS, "file.delete.delay.ms": 10 * MINUTE_MS})
     cluster.until(lambda: topic.offset(EARLIEST) == 200, "all records expire")
 

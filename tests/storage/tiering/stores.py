@@ -121,6 +121,7 @@ def test_without_the_store_retention_ms_still_frees_the_disk_and_unexpired_recor
     node = cluster[1]
 
     node.link.is_down = True
+    topic.configure({"yeoul.retention.arrival.enable": "false"})
     topic.add().add(timestamp=int(time.time() * 1000)).configure({"retention.ms": 3_600_000})
     cluster.until(lambda: topic.segments(node)[0] > 330, "the expired segments are deleted")
     start = topic.offset(EARLIEST)

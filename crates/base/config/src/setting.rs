@@ -200,6 +200,7 @@ impl Setting {
 
         let names = [
             topic::YEOUL_GET_EXPIRED_MS.name,
+            topic::YEOUL_GROWTH_COMPACTED_MS.name,
             topic::YEOUL_GROWTH_ENDS.name,
             topic::YEOUL_GROWTH_STEPS.name,
             topic::YEOUL_REGISTRY_HIGHEST_ID.name,
@@ -258,8 +259,8 @@ mod tests {
                 assert_eq!(setting(scope, row.name), Some(row));
             }
         }
-        assert_eq!(settings(Scope::Broker).len(), 419);
-        assert_eq!(settings(Scope::Topic).len(), 63);
+        assert_eq!(settings(Scope::Broker).len(), 420);
+        assert_eq!(settings(Scope::Topic).len(), 65);
     }
 
     #[test]

@@ -7,6 +7,7 @@
 
 mod api_error;
 mod api_key;
+mod arrival;
 pub mod compression;
 pub mod coordinator_record;
 mod erasure;
@@ -29,6 +30,7 @@ mod writer;
 
 pub use api_error::ApiError;
 pub use api_key::{ApiKey, Listener, VersionRange};
+pub use arrival::Arrival;
 pub use error::{DecodeError, EncodeError};
 pub use error_code::ErrorCode;
 pub use header::{

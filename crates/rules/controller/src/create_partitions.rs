@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use config::keys::topic::YEOUL_GROWTH_COMPACTED_MS;
 use metadata::growth::{self, Growth, Step};
 use metadata::{Image, Partition, ResourceType, Topic};
 use protocol::messages::create_partitions_request::{CreatePartitionsAssignment, CreatePartitionsTopic};
@@ -10,7 +11,7 @@ use protocol::messages::{ConfigRecord, CreatePartitionsRequest, CreatePartitions
 use protocol::{ApiError, ErrorCode};
 
 use crate::coordinator_topics::check_growth;
-use crate::create_topics::PARTITIONS_MAX;
+use crate::create_topics::{PARTITIONS_MAX, config_record};
 use crate::partition_change::{TopicRules, set_initial_elrs};
 use crate::placement::{check_manual, new_partition, place_replicas};
 use crate::replica_minimum::{self, Purpose};
@@ -49,21 +50,25 @@ pub fn create_partitions(
     Decision { records, reply: CreatePartitionsResponse { results, ..Default::default() } }
 }
 
-/// Completes a decision for the topics whose keys must keep their order. Their settings precede the partitions in the
-/// same batch, so no coordinator sees a new partition without them.
+/// Completes a decision for the compacted topics, and for those whose keys must keep their order. Their settings
+/// precede the partitions in the same batch, so no cleaner and no coordinator sees a new partition without them.
 pub fn store_growths(
-    image: &Image,
+    context: &Context<'_>,
     request: &CreatePartitionsRequest,
     now_ms: i64,
     mut decision: Decision<CreatePartitionsResponse>,
 ) -> Decision<CreatePartitionsResponse> {
+    let image = context.image;
     let ordered = request.topics.iter().filter(|topic| topic.key_order_delay_ms >= 0);
     let ordered: BTreeMap<&str, _> = ordered.map(|topic| (&*topic.name, topic)).collect();
     let mut settings = Vec::new();
     for result in decision.reply.results.iter_mut().filter(|result| result.error_code == 0) {
-        let Some(requested) = ordered.get(&*result.name) else { continue };
         let Some(topic) = image.topics.by_name(&result.name) else { continue };
+        if TopicRules::new(context, topic).is_compacted() {
+            settings.push(config_record(&topic.name, YEOUL_GROWTH_COMPACTED_MS.to_string(), now_ms.to_string()));
+        }
 
+        let Some(requested) = ordered.get(&*result.name) else { continue };
         result.keeps_key_order = true;
         let from = i32::try_from(topic.partition_count()).unwrap_or(i32::MAX);
         let step = Step { from, to: requested.count, at_ms: now_ms, delay_ms: requested.key_order_delay_ms };

@@ -312,7 +312,8 @@ fn next_pointer(old: &TierPointer, request: &CommitTierRequest) -> Result<TierPo
     let kept = if keeps_manifest { old } else { new }.clone();
     if start > kept.end {
         // The new start lies behind all tiered records, so the tier is empty.
-        return Ok(TierPointer { start, end: start, last_epoch: -1, max_timestamp: -1, bytes: 0, ..kept });
+        let empty = TierPointer { start, end: start, last_epoch: -1, max_timestamp: -1, bytes: 0, ..kept };
+        return Ok(empty.with_arrival(protocol::Arrival::default()));
     }
     Ok(TierPointer { start, ..kept })
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use protocol::Arrival;
 use protocol::compression::Compression;
 use protocol::messages::{TierEpoch, TierManifest, TierObject, TierPointer};
 use protocol::records::{BatchBuilder, BatchHeader, empty_batch};
@@ -90,6 +91,7 @@ pub fn pointer_to(manifest: &TierManifest, name: ManifestName, start: i64) -> Ti
         bytes: objects.iter().map(|object| object.bytes).fold(0, i64::saturating_add),
         ..empty
     }
+    .with_arrival(objects.iter().map(TierObject::arrival).fold(Arrival::default(), Arrival::join))
 }
 
 /// Keys in the folder of a partition, and the number of the committed manifest.

@@ -1,5 +1,6 @@
 //! When the records of a tiered partition are uploaded, and when they expire. All times are in milliseconds since 1970.
 
+use protocol::Arrival;
 use protocol::messages::{TierManifest, TierPointer};
 
 use crate::objects_from;
@@ -13,13 +14,16 @@ pub struct Extent {
     pub bytes: u64,
     /// No record is newer.
     pub max_timestamp: i64,
+    /// Of the records with old timestamps.
+    pub arrival: Arrival,
 }
 
 impl Extent {
     /// Returns the whole tier as one extent, unless it is empty. It can expire without the store.
     pub fn of_tier(pointer: &TierPointer) -> Option<Extent> {
         let &TierPointer { start, end, bytes, max_timestamp, .. } = pointer;
-        (start < end).then_some(Extent { end_offset: end, bytes: bytes.unsigned_abs(), max_timestamp })
+        let arrival = pointer.arrival();
+        (start < end).then_some(Extent { end_offset: end, bytes: bytes.unsigned_abs(), max_timestamp, arrival })
     }
 
     /// Returns the objects with records from `start` on.
@@ -28,6 +32,7 @@ impl Extent {
             end_offset: object.end_offset,
             bytes: object.bytes.unsigned_abs(),
             max_timestamp: object.max_timestamp,
+            arrival: object.arrival(),
         }))
     }
 }
@@ -43,11 +48,14 @@ pub struct Limits {
     pub ms: Option<i64>,
     /// The size of all later extents.
     pub bytes: Option<u64>,
+    /// Whether the arrival of an extent can hold it beyond that age.
+    pub counts_arrival: bool,
 }
 
 impl Limits {
     fn are_reached(self, extent: &Extent, later_bytes: u64, now_ms: i64) -> bool {
-        self.ms.is_some_and(|ms| now_ms.saturating_sub(extent.max_timestamp) > ms)
+        let is_held = |ms| self.counts_arrival && extent.arrival.holds(ms, now_ms);
+        self.ms.is_some_and(|ms| now_ms.saturating_sub(extent.max_timestamp) > ms && !is_held(ms))
             || self.bytes.is_some_and(|bytes| later_bytes >= bytes)
     }
 }

@@ -2,6 +2,7 @@
 //! (u32).
 
 use bytes::Bytes;
+use protocol::Arrival;
 use protocol::messages::TierTailBackup;
 use protocol::records::BatchError;
 use protocol::{DecodeError, Message, Reader, Writer};
@@ -40,21 +41,23 @@ pub fn seal<M: Message>(message: &M) -> Bytes {
 /// # Panics
 /// `without_batches` has batches, or the runs have 2 GiB or more.
 pub fn seal_tail_backup(without_batches: &TierTailBackup, runs: Vec<Bytes>) -> Vec<Bytes> {
-    // The message ends with its batches, whose length is a varint of the size plus one, and with no tagged fields.
+    // The message ends with its batches, whose length is a varint of the size plus one, and with its tagged fields.
     const NO_TAGS: u8 = 0;
-    let empty = seal(without_batches);
-    let fields = empty[..empty.len() - size_of::<u32>()].strip_suffix(&[1, NO_TAGS]);
+    let body = |sealed: Bytes| sealed.slice(..sealed.len() - size_of::<u32>());
+    let untagged = body(seal(&without_batches.clone().with_arrival(Arrival::default())));
+    let fields = untagged.strip_suffix(&[1, NO_TAGS]).expect("the empty batches are the last field");
+    let tags = body(seal(without_batches)).slice(fields.len() + 1..);
     let len = i32::try_from(runs.iter().map(Bytes::len).sum::<usize>()).expect("a tail backup has few runs");
 
     let mut head = Writer::new();
-    head.raw(fields.expect("the empty batches are the last field"));
+    head.raw(fields);
     head.uvarint(len.cast_unsigned() + 1);
     let mut parts = vec![head.into_bytes()];
     parts.extend(runs);
 
     let crc = parts.iter().fold(0, |crc, part| crc32c::crc32c_append(crc, part));
-    let mut end = vec![NO_TAGS];
-    end.extend(crc32c::crc32c_append(crc, &[NO_TAGS]).to_be_bytes());
+    let mut end = tags.to_vec();
+    end.extend(crc32c::crc32c_append(crc, &tags).to_be_bytes());
     parts.push(end.into());
     parts
 }

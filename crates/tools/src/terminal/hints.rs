@@ -12,7 +12,7 @@ use crate::scripts::is_called_as_script;
 
 /// The risk of a key in several partitions, and the remedy.
 pub(crate) const RETURNING_KEYS: &str = "In a compacted topic, a key that moves keeps its old value in the old \
-    partition. Unless the topic has yeoul.get.enable=true, that value returns when the key's tombstone expires.";
+    partition. Yeoul therefore keeps the tombstone of such a key, but Apache Kafka lets it expire.";
 
 /// Returns the warning for a key with values outside the `partition` of its newest record.
 pub fn for_conflicts(partition: i32, conflicts: &[i32]) -> String {

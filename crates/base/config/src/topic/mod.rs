@@ -75,6 +75,10 @@ pub struct TopicConfig {
     pub has_puts: bool,
     /// `yeoul.get.expired.ms`, since 1970. A former retention can have deleted the records before it.
     pub expired_ms: i64,
+    /// `yeoul.growth.compacted.ms`, since 1970. `None` unless the topic has grown while it was compacted.
+    pub grown_ms: Option<i64>,
+    /// `yeoul.retention.arrival.enable`.
+    pub counts_arrival: bool,
     /// The settings that apply while the topic is tiered.
     pub tier: TopicTier,
     /// `yeoul.key.schema.validation`, `confluent.key.schema.validation`, `confluent.key.subject.name.strategy`:
@@ -162,6 +166,8 @@ impl TopicConfig {
             has_lookups,
             has_puts: topic.get(YEOUL_PUT_ENABLE),
             expired_ms: topic.get(YEOUL_GET_EXPIRED_MS),
+            grown_ms: Some(topic.get(YEOUL_GROWTH_COMPACTED_MS)).filter(|ms| *ms > 0),
+            counts_arrival: topic.get(YEOUL_RETENTION_ARRIVAL_ENABLE),
             tier: TopicTier::read(&topic),
             key_validation: topic.validation(
                 YEOUL_KEY_SCHEMA_VALIDATION,

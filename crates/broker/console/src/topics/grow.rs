@@ -51,7 +51,7 @@ struct TopicGrowth {
     partitions: i32,
     /// The time for which groups at least wait for the new partitions. It is null if keys do not keep their order.
     delay_ms: Option<i64>,
-    /// The risk for a compacted topic, with its remedies. It is null for other topics.
+    /// The effect on a compacted topic. It is null for other topics.
     warning: Option<String>,
     /// The same change as a command line.
     command: String,
@@ -105,7 +105,7 @@ async fn grow(cx: Context, input: Input) -> Result<TopicGrowth> {
 fn compaction_warning(cx: &Context) -> Option<Markup> {
     let text = t!(
         cx,
-        "A key that moves keeps its old value in the old partition. Unless the topic has `yeoul.get.enable`, that value returns when the tombstone of the key expires."
+        "A key that moves keeps its old value in the old partition. The topic therefore keeps the tombstone of such a key."
     );
     is_compacted(cx, cx.name()).then_some(text)
 }
@@ -248,7 +248,7 @@ fn confirmation(cx: &Context, growth: &TopicGrowth, keys: &str, url: &Url) -> Ma
             li.critical { (t!(cx, "Keys move to other partitions. A group can read a new message of a key before the older ones.")) }
         }
         li { (t!(cx, "The messages that exist stay in the old partitions.")) }
-        @if let Some(warning) = compaction_warning(cx) { li.critical { (warning) } }
+        @if let Some(warning) = compaction_warning(cx) { li { (warning) } }
     };
     let fields = html! {
         input type="hidden" name="topic_id" value=(growth.topic_id);

@@ -400,6 +400,7 @@ fn start_cleaner(server: &Server) -> std::io::Result<Option<Arc<Cleaner>>> {
     let settings = move || log_settings::of_cleaner(&config.load(), memory);
     let cleaner = Cleaner::new(broker.node.host.clone(), dirs, settings);
     cleaner.start()?;
+    crate::partitions::live_keys::start(&broker.node, &broker.partitions.served, &cleaner);
     Ok(Some(cleaner))
 }
 

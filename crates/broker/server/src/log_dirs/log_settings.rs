@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use config::keys::broker::YEOUL_JOURNAL_BYTES_MAX;
 use config::{BrokerConfig, CompressionType, Overrides, TimestampType, TopicConfig};
+use metadata::growth::DELAY_DEFAULT_MS;
 use protocol::compression::{Compression, Compressor};
 use storage::{CleanerSettings, CompactionRules, LogConfig, LogDirOptions, RetentionRules};
 
@@ -27,13 +28,16 @@ pub(crate) fn of_topic(name: &str, topic: &TopicConfig, decompressed_bytes: &Ran
 
 /// Returns the rules for the local segments of a tiered topic.
 pub(crate) fn local_retention(topic: &TopicConfig) -> RetentionRules {
+    // Only this rule closes an expired active segment, and the controller cannot see a longer default in a broker's
+    // file.
+    let ms = topic.tier.local_retention_ms.into_iter().chain(topic.retention_ms).min();
     RetentionRules {
         // Downloaded segments must stay as long as their objects.
         delete: topic.cleanup_policy.delete || !topic.tier.is_copy_disabled,
-        // Only this rule closes an expired active segment, and the controller cannot see a longer default in a broker's
-        // file.
-        ms: topic.tier.local_retention_ms.into_iter().chain(topic.retention_ms).min(),
+        ms,
         bytes: topic.tier.local_retention_bytes,
+        // A shorter local retention deletes only copies, so a backfill need not fill the disk.
+        counts_arrival: topic.counts_arrival && ms == topic.retention_ms,
     }
 }
 
@@ -109,6 +113,7 @@ fn of(topic: &TopicConfig) -> LogConfig {
             // A lookup joins all partitions and spellings of a key, so a tombstone can hide a value that stays.
             // A topic with puts has one partition and one spelling, and its deleted keys must leave the index.
             keeps_tombstones: topic.has_lookups && !topic.has_puts,
+            keys_settle_ms: topic.grown_ms.map(|grown_ms| grown_ms.saturating_add(DELAY_DEFAULT_MS)),
             min_cleanable_dirty_ratio: topic.min_cleanable_dirty_ratio,
             min_compaction_lag_ms: topic.min_compaction_lag_ms,
             max_compaction_lag_ms: topic.max_compaction_lag_ms,
@@ -117,6 +122,7 @@ fn of(topic: &TopicConfig) -> LogConfig {
             delete: topic.cleanup_policy.delete,
             ms: topic.retention_ms,
             bytes: topic.retention_bytes,
+            counts_arrival: topic.counts_arrival,
         },
         local_retention: None,
         file_delete_delay_ms: topic.file_delete_delay_ms,

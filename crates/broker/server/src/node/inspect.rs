@@ -46,6 +46,8 @@ pub(crate) enum Kind {
     Point = 12,
     /// A `ForwardedPut` for the leader of its topic, and a `PutValuesResponse` (`lookups::puts`).
     Put = 13,
+    /// A partition, and the end offset of its leader (`partitions::scrub::peer_reads`).
+    LogEnd = 14,
 }
 
 impl Kind {
@@ -66,6 +68,7 @@ impl Kind {
             Kind::MetadataEnd,
             Kind::Point,
             Kind::Put,
+            Kind::LogEnd,
         ];
         all.into_iter().find(|kind| *kind as i8 == code)
     }

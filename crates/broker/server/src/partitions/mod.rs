@@ -8,12 +8,14 @@
 //! | `scrub` | finds damaged records, and repairs them from other replicas |
 //! | `erasures` | hides erased records, removes their bytes, and confirms that |
 //! | `tier` | uploads old records to a store, and reads them from there |
+//! | `live_keys` | reads the keys of compacted topics that have grown, for the cleaner |
 //! | `moves` | moves replicas between log directories |
 //! | `fetch_sessions` | remembers what each client fetches |
 //! | `small_parts` | copies small records out of a received frame |
 
 pub(crate) mod erasures;
 pub(crate) mod fetch_sessions;
+pub(crate) mod live_keys;
 pub(crate) mod moves;
 pub(crate) mod replication;
 pub(crate) mod scrub;

@@ -14,6 +14,7 @@ use super::choice::DirtyPart;
 use super::filter::{CleaningRound, Filter, Outcome};
 use super::grouping::{GroupLimits, Member, group};
 use super::input::{ReadBatch, SegmentReader};
+use super::live_keys::{LiveKeys, MovedKeys};
 use super::offset_map::OffsetMap;
 use super::transactions::CleanedTransactions;
 use crate::error::StorageError;
@@ -77,6 +78,8 @@ pub(super) struct Cleaning<'a> {
     pub(super) rewrite: &'a SegmentRewrite<'a>,
     /// Whether the log had to keep its tombstones and markers after its dirty part was determined.
     pub(super) keeps_deletions: bool,
+    /// The keys of the topic, if it has grown.
+    pub(super) live_keys: Option<Arc<LiveKeys>>,
     pub(super) settings: &'a CleanerSettings,
     /// The current time in milliseconds.
     pub(super) now_ms: i64,
@@ -293,10 +296,16 @@ impl Cleaning<'_> {
         let producers = self.log.last_records();
         let epochs = self.log.epochs();
         let rules = self.log.config().compaction;
+        let moved_keys = rules.keys_settle_ms.map(|settle_ms| MovedKeys {
+            live_keys: self.live_keys.as_deref(),
+            partition: self.log.id().partition,
+            settle_ms,
+        });
         let round = CleaningRound {
             now_ms: self.now_ms,
             delete_retention_ms: rules.delete_retention_ms,
             keeps_tombstones: rules.keeps_tombstones,
+            moved_keys,
             end_offset,
             keeps_deletions: self.keeps_deletions,
         };
@@ -331,16 +340,17 @@ impl Cleaning<'_> {
         let index_len =
             |base_offset, suffix| lens.get(names::of_offset(base_offset, suffix).as_str()).copied().unwrap_or_default();
 
+        let config = self.log.config();
         let member = |(segment, end_offset): &Inactive| Member {
             base_offset: segment.base_offset(),
             end_offset: *end_offset,
             size_bytes: segment.size(),
             offset_index_bytes: index_len(segment.base_offset(), names::OFFSET_INDEX),
             time_index_bytes: index_len(segment.base_offset(), names::TIME_INDEX),
+            is_held: config.retention.holds(self.log.arrival(segment.base_offset()..*end_offset), self.now_ms),
         };
         let members: Vec<Member> = segments.iter().map(member).collect();
 
-        let config = self.log.config();
         let segment_bytes = u64::from(config.segment_bytes);
         let index_bytes = u64::from(config.index_bytes);
         Ok(group(&members, GroupLimits { segment_bytes, index_bytes }))

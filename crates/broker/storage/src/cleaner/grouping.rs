@@ -11,6 +11,8 @@ pub(crate) struct Member {
     pub(crate) size_bytes: u64,
     pub(crate) offset_index_bytes: u64,
     pub(crate) time_index_bytes: u64,
+    /// Whether its arrival holds it. A merge would pass the later arrival on to the older records.
+    pub(crate) is_held: bool,
 }
 
 /// Limits of a merged segment.
@@ -38,7 +40,8 @@ pub(super) fn group(members: &[Member], limits: GroupLimits) -> Vec<Range<usize>
 fn fits(group: &[Member], next: &Member, limits: GroupLimits) -> bool {
     let sum = |of: fn(&Member) -> u64| group.iter().map(of).sum::<u64>().saturating_add(of(next));
     let first = group.first().map_or(next.base_offset, |first| first.base_offset);
-    sum(|member| member.size_bytes) <= limits.segment_bytes
+    !group.iter().chain([next]).any(|member| member.is_held)
+        && sum(|member| member.size_bytes) <= limits.segment_bytes
         && sum(|member| member.offset_index_bytes) <= limits.index_bytes
         && sum(|member| member.time_index_bytes) <= limits.index_bytes
         && next.end_offset - 1 - first <= i64::from(i32::MAX)
@@ -51,7 +54,14 @@ mod tests {
     const LIMITS: GroupLimits = GroupLimits { segment_bytes: 100, index_bytes: 24 };
 
     fn member(base_offset: i64, size_bytes: u64) -> Member {
-        Member { base_offset, end_offset: base_offset + 10, size_bytes, offset_index_bytes: 8, time_index_bytes: 0 }
+        Member {
+            base_offset,
+            end_offset: base_offset + 10,
+            size_bytes,
+            offset_index_bytes: 8,
+            time_index_bytes: 0,
+            is_held: false,
+        }
     }
 
     #[test]

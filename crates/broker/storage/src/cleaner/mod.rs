@@ -15,11 +15,13 @@ mod facts;
 mod filter;
 mod grouping;
 mod input;
+mod live_keys;
 mod offset_map;
 mod settings;
 mod threads;
 mod transactions;
 
 pub use clean::{CleaningReport, UnreadableBatches};
+pub use live_keys::LiveKeys;
 pub use settings::CleanerSettings;
 pub use threads::Cleaner;

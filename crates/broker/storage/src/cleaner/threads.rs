@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use host::threads::{self, Condvar, JoinHandle, Mutex};
 use host::{HashMap, HashSet, Host};
+use protocol::Uuid;
 
 use super::choice::{DirtyPart, LogFacts, filthiest};
 use super::clean::Cleaning;
-use super::{CleanerSettings, CleaningReport, UnreadableBatches};
+use super::{CleanerSettings, CleaningReport, LiveKeys, UnreadableBatches};
 use crate::files::TopicIdPartition;
 use crate::log::{Log, LogVersion};
 use crate::log_dir::LogDir;
@@ -45,6 +46,8 @@ struct State {
     turn: u64,
     /// Unreadable batches that were already reported.
     unreadable: HashMap<TopicIdPartition, UnreadableBatches>,
+    /// By the id of each topic that has grown.
+    live_keys: HashMap<Uuid, Arc<LiveKeys>>,
     threads: Vec<JoinHandle<()>>,
 }
 
@@ -108,6 +111,12 @@ impl Cleaner {
             state.threads.push(threads::spawn(&format!("yeoul-cleaner-{number}"), move || cleaner.work(number))?);
         }
         Ok(())
+    }
+
+    /// Replaces the keys of the topics that have grown, by topic id. Without its keys, such a topic keeps all
+    /// tombstones.
+    pub fn set_live_keys(&self, topics: impl IntoIterator<Item = (Uuid, Arc<LiveKeys>)>) {
+        self.state.lock().live_keys = topics.into_iter().collect();
     }
 
     /// Cancels running cleanings, and stops the threads.
@@ -232,12 +241,14 @@ impl Cleaner {
         let mut secret = [0; 16];
         self.host.random.fill(&mut secret);
         let on_progress = |bytes| self.throttle_or_cancel(&chosen.log, bytes, &settings);
+        let live_keys = self.state.lock().live_keys.get(&chosen.log.id().topic_id).cloned();
         let cleaning = Cleaning {
             dir: chosen.dir,
             log: &chosen.log,
             dirty_part: chosen.dirty_part,
             rewrite,
             keeps_deletions: chosen.log.keeps_deletions(),
+            live_keys,
             settings: &settings,
             now_ms: self.host.clock.now_ms(),
             secret,

@@ -7,6 +7,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use protocol::Arrival;
 use protocol::records::{BatchError, BatchHeader, Batches};
 use thiserror::Error;
 
@@ -61,6 +62,8 @@ pub struct ExportSummary {
     pub epochs: Vec<EpochStart>,
     /// The producer snapshot at the end, in Kafka's format.
     pub producers: Bytes,
+    /// The arrival of the records.
+    pub arrival: Arrival,
 }
 
 impl Export {
@@ -137,9 +140,11 @@ impl Export {
     /// # Errors
     /// See [`ExportError`].
     pub fn finish(self) -> Result<ExportSummary, ExportError> {
+        // Read this first, because the check below shows that the log has not forgotten it.
+        let arrival = self.log.arrival(self.offsets.clone());
         let producers = self.checked(self.log.rebuild_producers(self.offsets.end))?;
         let producers = producer_snapshot::encode(producers.to_full_snapshot(), None).into();
-        Ok(ExportSummary { end_offset: self.next_offset, epochs: self.epochs, producers })
+        Ok(ExportSummary { end_offset: self.next_offset, epochs: self.epochs, producers, arrival })
     }
 
     /// A truncation or a deletion can overtake a read, and then also explains its error.

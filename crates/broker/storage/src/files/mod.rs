@@ -3,6 +3,7 @@
 //! Each module contains the type for one kind of file, and pure functions that encode and decode it. For files that are
 //! read and replaced as a whole, it also contains `load` and `store`. Integers in binary files are big-endian.
 
+pub(crate) mod arrivals;
 pub mod clean_shutdown;
 pub(crate) mod fenced_disk;
 pub(crate) mod flipped_bit;

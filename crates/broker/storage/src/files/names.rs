@@ -22,6 +22,8 @@ pub const RECOVERING_VOTER: &str = "yeoul.blank";
 pub(crate) const METADATA_GUARD: &str = "run-yeoul-storage-recover.log";
 /// The producers of the older records that a replica lacks.
 pub(crate) const PRODUCER_HISTORY: &str = "history.seed";
+/// When the records with old timestamps have arrived. Apache Kafka ignores it.
+pub(crate) const ARRIVALS: &str = "yeoul.arrivals";
 /// Marks a log until it has loaded and flushed its backup.
 pub(crate) const BACKUP_LOADING: &str = "backup.loading";
 /// The producer state of a log with this empty file can come from a damaged header.

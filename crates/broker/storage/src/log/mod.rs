@@ -93,7 +93,7 @@ const DESTAGE_BYTES: usize = 1024 * 1024;
 /// | `tail`, in `state` | the newest batches, and the log end offset | while pointers to batches are added or cloned |
 /// | `list`, in `segments` | the list of segments | during a search or a change of the list |
 /// | `truncations`, in `offsets` | which appends were lost | while ends fall, or the outcome of an append is determined |
-/// | `aborted`, `watchers`, `copy` in `moving` | one list or pointer each | alone: their holder acquires no other lock |
+/// | `aborted`, `arrivals`, `watchers`, `copy` in `moving` | one list or pointer each | alone: their holder acquires no other lock |
 /// | `unlocked_flush` in `destage` | the error of a flush that has released `destage` | for that flush. Its holder acquires no other lock |
 ///
 /// A read acquires neither `frozen` nor `writer`. It waits for `destage` only if it needs segments that can change

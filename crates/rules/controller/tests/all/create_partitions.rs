@@ -30,7 +30,10 @@ fn on(count: i32, assignments: &[&[i32]]) -> CreatePartitionsTopic {
 
 fn ask(cluster: &mut TestCluster, topics: Vec<CreatePartitionsTopic>, validate_only: bool) -> CreatePartitionsResponse {
     let request = CreatePartitionsRequest { topics, validate_only, ..Default::default() };
-    cluster.run(|context| store_growths(context.image, &request, 1000, create_partitions(context, &request)))
+    cluster.run(|context| {
+        let decision = create_partitions(context, &request);
+        store_growths(context, &request, 1000, decision)
+    })
 }
 
 fn count(cluster: &TestCluster) -> usize {
@@ -172,4 +175,21 @@ fn a_topic_grows_again_only_when_all_ends_are_known_and_keeps_the_earlier_step()
     set(&mut cluster, "yeoul.growth.ends", "3:0:5,3:2:0,3:1:9");
     ask(&mut cluster, ordered(12), false);
     assert_eq!((count(&cluster), steps_before(&cluster, 11)), (12, vec![(6, 1500), (3, 1500)]));
+}
+
+#[test]
+fn the_growth_of_a_compacted_topic_is_noted() {
+    let mut cluster = kafka();
+    let noted = |cluster: &TestCluster| {
+        cluster.image().configs.of_topic("t").get(config::keys::topic::YEOUL_GROWTH_COMPACTED_MS)
+    };
+    ask(&mut cluster, vec![to("t", 4)], false);
+    assert_eq!(noted(&cluster), None);
+
+    let (name, value) = ("cleanup.policy".to_owned(), Some("compact".to_owned()));
+    cluster.apply(&[ConfigRecord { resource_type: 2, resource_name: "t".into(), name, value }.into()]);
+    ask(&mut cluster, vec![to("t", 5)], true);
+    assert_eq!(noted(&cluster), None);
+    ask(&mut cluster, vec![to("t", 5)], false);
+    assert_eq!((noted(&cluster), count(&cluster)), (Some(1000), 5));
 }

@@ -48,8 +48,10 @@ fn the_parts_of_a_tail_backup_equal_its_sealed_message() {
     let epochs = vec![TierEpoch { epoch: 2, start_offset: 1 }];
     let fields = TierTailBackup { log_start_offset: 1, high_watermark: 9, time_ms: 5, epochs, ..Default::default() };
     for runs in [vec![], vec![batch(0, 1, 9)], vec![batch(0, 1, 9), batch(2, 1, 100_000)]] {
-        let whole = TierTailBackup { batches: runs.concat().into(), ..fields.clone() };
-        assert_eq!(tier::seal_tail_backup(&fields, runs).concat(), tier::seal(&whole).to_vec());
+        for fields in [fields.clone(), fields.clone().with_arrival(protocol::Arrival::of_batch(0, 7))] {
+            let whole = TierTailBackup { batches: runs.concat().into(), ..fields.clone() };
+            assert_eq!(tier::seal_tail_backup(&fields, runs.clone()).concat(), tier::seal(&whole).to_vec());
+        }
     }
 }
 

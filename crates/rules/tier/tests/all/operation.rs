@@ -32,7 +32,8 @@ impl LeaderLog for Log {
     }
 }
 
-const SEGMENT: Extent = Extent { end_offset: 20, bytes: 100, max_timestamp: 0 };
+const SEGMENT: Extent =
+    Extent { end_offset: 20, bytes: 100, max_timestamp: 0, arrival: protocol::Arrival { last_ms: 0, undated_ms: 0 } };
 /// Each offset just allows the upload.
 const READY: Log = Log {
     start: 10,

@@ -20,7 +20,7 @@ fn name(number: u64) -> ManifestName {
 fn object(name: ManifestName, base_offset: i64) -> TierObject {
     let name = name.object(base_offset).to_string();
     let end_offset = base_offset + 10;
-    TierObject { name, base_offset, end_offset, bytes: 100, max_timestamp: end_offset }
+    TierObject { name, base_offset, end_offset, bytes: 100, max_timestamp: end_offset, ..Default::default() }
 }
 
 /// Manifest 1 is empty, and each further one adds an object. Two objects share a leader epoch.
@@ -43,16 +43,18 @@ fn keys(number: u64) -> Vec<String> {
 
 /// Two closed segments like objects after offset 30, and an active one with 50 bytes.
 fn untiered() -> Untiered {
-    let closed = [40, 50].map(|end_offset| Extent { end_offset, bytes: 100, max_timestamp: end_offset }).to_vec();
+    let closed = [40, 50]
+        .map(|end_offset| Extent { end_offset, bytes: 100, max_timestamp: end_offset, ..Extent::default() })
+        .to_vec();
     Untiered { closed, active_bytes: 50, high_watermark: 55 }
 }
 
 fn by_age(ms: i64) -> Limits {
-    Limits { ms: Some(ms), bytes: None }
+    Limits { ms: Some(ms), bytes: None, counts_arrival: true }
 }
 
 fn by_size(bytes: u64) -> Limits {
-    Limits { ms: None, bytes: Some(bytes) }
+    Limits { ms: None, bytes: Some(bytes), counts_arrival: true }
 }
 
 #[test]
@@ -175,7 +177,7 @@ fn retention_loads_the_manifest_only_if_its_oldest_object_may_have_expired() {
 
 #[test]
 fn either_copy_lag_starts_an_upload() {
-    let due = |ms, bytes, now_ms| untiered().due_for_upload(Limits { ms, bytes }, now_ms).len();
+    let due = |ms, bytes, now_ms| untiered().due_for_upload(Limits { ms, bytes, counts_arrival: false }, now_ms).len();
     assert_eq!([due(Some(0), Some(999), 50), due(Some(999), Some(0), 50), due(None, None, 50)], [2; 3]);
     assert_eq!(
         [due(Some(55), Some(999), 100), due(Some(999), Some(150), 100), due(Some(99), Some(151), 100)],
@@ -220,4 +222,22 @@ fn an_open_segment_is_due_when_its_stable_part_has_100_tail_backups() {
     assert!(backlog.is_due(100) && !backlog.is_due(99));
     backlog.trim(51);
     assert!(!backlog.is_due(150));
+}
+
+#[test]
+fn an_arrival_holds_the_tier_against_its_age_but_not_against_its_size() {
+    let mut manifest = manifest(4);
+    manifest.objects[1] = manifest.objects[1].clone().with_arrival(protocol::Arrival::of_batch(20, 1_000));
+    let whole = Extent::of_tier(&pointer_to(&manifest, name(4), 0));
+    let objects = Extent::of_objects(&manifest, 0);
+    let start = |tiered: &[Extent], limits, now_ms| {
+        Untiered { high_watermark: 99, ..Untiered::default() }.expired_below(tiered, limits, now_ms)
+    };
+
+    assert_eq!(start(whole.as_slice(), by_age(100), 1_100), None);
+    assert_eq!(start(&objects, by_age(100), 1_100), Some(objects[0].end_offset));
+    let end = whole.map(|whole| whole.end_offset);
+    assert_eq!(start(&objects, by_age(100), 1_101), end);
+    assert_eq!(start(&objects, Limits { counts_arrival: false, ..by_age(100) }, 1_100), end);
+    assert_eq!(start(&objects, by_size(0), 1_000), end);
 }

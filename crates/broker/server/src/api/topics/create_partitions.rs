@@ -23,7 +23,7 @@ impl Forwardable for CreatePartitionsRequest {
             let decision = mutations.limit(controller::create_partitions(context, self), |decision, admit| {
                 controller::limit_created_partitions(context.image, self, decision, admit)
             });
-            controller::store_growths(context.image, self, broker.node.host.clock.now_ms(), decision)
+            controller::store_growths(context, self, broker.node.host.clock.now_ms(), decision)
         });
         decided.await
     }

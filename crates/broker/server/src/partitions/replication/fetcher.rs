@@ -24,7 +24,7 @@ use tokio::time::{Instant, timeout};
 
 use super::fetch_plan::{FAILURES_BEFORE_WARNING, FetchPlan, NextFetch, Producers};
 use super::lanes::Lane;
-use super::local_replica::DiskWork;
+use super::local_replica::{DiskWork, FetchedRecords};
 use super::move_throttle::REPORT_INTERVAL;
 use super::{LocalReplica, Replicas, by_topic, truncations};
 use crate::log_dirs::directories::OpenDirectory;
@@ -101,7 +101,7 @@ struct Answered {
     replica: Arc<LocalReplica>,
     position: FetchPosition,
     answer: FetchAnswer,
-    records: Bytes,
+    records: FetchedRecords,
 }
 
 struct Fetcher {
@@ -278,6 +278,7 @@ impl Fetcher {
             return Err(Failure::Unregistered);
         }
         request.replica_state = ReplicaState { replica_id: self.node.id, replica_epoch };
+        request.include_arrivals = true;
 
         for topic in &mut request.topics {
             for partition in &mut topic.partitions {
@@ -342,7 +343,13 @@ impl Fetcher {
                 let position = self.plan.take_answered(id)?;
                 let replica = self.replica(id)?;
                 let answer = answer_in(&data, &replica);
-                Some(Answered { replica, position, answer, records: records_in(data.records, &mut small_parts) })
+                let batches = records_in(data.records, &mut small_parts);
+                Some(Answered {
+                    replica,
+                    position,
+                    answer,
+                    records: FetchedRecords { batches, arrivals: data.arrivals },
+                })
             }));
         }
 
@@ -361,7 +368,7 @@ impl Fetcher {
     /// snapshot from the witness.
     async fn copy_history(&self, answered: &mut Answered) {
         let FetchPosition { offset, last_fetched_epoch, leader_epoch, .. } = answered.position;
-        let Ok(first) = BatchHeader::parse(&answered.records) else { return };
+        let Ok(first) = BatchHeader::parse(&answered.records.batches) else { return };
         if last_fetched_epoch.is_some() || first.base_offset <= offset {
             return;
         }
@@ -371,7 +378,7 @@ impl Fetcher {
             truncations::copy_base_snapshot(&self.node, self.id.leader, &answered.replica, leader_epoch, end).await
         {
             answered.answer = FetchAnswer::Error(error);
-            answered.records = Bytes::new();
+            answered.records = FetchedRecords::default();
         }
     }
 

@@ -10,6 +10,7 @@ use diagnostics::Fault;
 use host::threads::{Mutex, MutexGuard};
 use metadata::Image;
 use protocol::messages::TierPointer;
+use protocol::messages::fetch_response::ArrivalSpan;
 use protocol::{ErrorCode, PartitionId, Uuid};
 use replica::{
     AlteredIsr, Effect, EpochEnd, FetchAnswer, FetchPosition, FirstBatch, FollowerFetch, Gap, LogOffsets, Now,
@@ -28,6 +29,14 @@ use super::truncations::{TruncationKind, TruncationRequest};
 use super::witness::Witness;
 use crate::log_dirs::directories::OpenDirectory;
 use crate::node::internal_topics::is_internal;
+
+/// The records in the answer of a leader.
+#[derive(Default)]
+pub(super) struct FetchedRecords {
+    pub(super) batches: Bytes,
+    /// Apache Kafka sends none.
+    pub(super) arrivals: Vec<ArrivalSpan>,
+}
 
 /// The metadata and the settings that determine the role of a replica.
 pub(crate) struct Role {
@@ -230,7 +239,7 @@ impl LocalReplica {
             self.log().raise_high_watermark(state.rules.high_watermark());
         }
 
-        self.execute(&mut state, &Bytes::new(), Log::raise_high_watermark);
+        self.execute(&mut state, &FetchedRecords::default(), Log::raise_high_watermark);
         self.wake_requests();
         Ok(())
     }
@@ -276,7 +285,7 @@ impl LocalReplica {
         let mut state = self.state.lock();
         let now = self.now(&state);
         let output = input(&mut state.rules, now);
-        let work = self.execute(&mut state, &Bytes::new(), Log::raise_high_watermark);
+        let work = self.execute(&mut state, &FetchedRecords::default(), Log::raise_high_watermark);
         assert!(work.is_none(), "only the answer of a leader appends or truncates");
         output
     }
@@ -303,7 +312,7 @@ impl LocalReplica {
     /// directory on this thread, so the caller must hold no other lock.
     ///
     /// A fetch wakes one task already. If it also woke the task of the log directory, tokio would wake another worker.
-    fn execute_for_fetch(&self, mut state: MutexGuard<'_, State>, records: &Bytes) -> Option<DiskWork> {
+    fn execute_for_fetch(&self, mut state: MutexGuard<'_, State>, records: &FetchedRecords) -> Option<DiskWork> {
         let location = self.location.load_full();
         let mut has_raised = false;
         let work = self.execute(&mut state, records, |log, offset| {
@@ -322,7 +331,7 @@ impl LocalReplica {
     fn execute(
         &self,
         state: &mut State,
-        records: &Bytes,
+        records: &FetchedRecords,
         mut raise_high_watermark: impl FnMut(&Arc<Log>, i64),
     ) -> Option<DiskWork> {
         let mut work = None;
@@ -370,9 +379,9 @@ impl LocalReplica {
         work
     }
 
-    fn append(&self, state: &mut State, records: &Bytes, leader_epoch: i32) -> Option<DiskWork> {
+    fn append(&self, state: &mut State, records: &FetchedRecords, leader_epoch: i32) -> Option<DiskWork> {
         let end = self.log().log_end_offset();
-        match self.log().append_fetched(records.clone(), leader_epoch) {
+        match self.log().append_fetched_with(records.batches.clone(), &records.arrivals, leader_epoch) {
             Ok(pending) if self.log().log_end_offset() > end => {
                 state.failures = 0;
                 return Some(DiskWork::Flush(pending));
@@ -466,7 +475,7 @@ impl LocalReplica {
         &self,
         position: &FetchPosition,
         answer: FetchAnswer,
-        records: &Bytes,
+        records: &FetchedRecords,
     ) -> Option<DiskWork> {
         let mut state = self.state.lock();
         match answer {
@@ -487,13 +496,13 @@ impl LocalReplica {
         let now = self.now(&state);
         if let Some(fetcher) = &mut state.fetcher {
             fetcher.answered(position, answer);
-            if self.location.load().log.is_bulk(records.len()) {
+            if self.location.load().log.is_bulk(records.batches.len()) {
                 fetcher.note_bulk(now.uptime_ms);
             }
         }
 
         let kept_records = state.rules.keeps_records();
-        match self.gap_in(records) {
+        match self.gap_in(&records.batches) {
             Some(gap) => state.rules.gap_fetched(now, position, answer, gap),
             None => state.rules.fetch_answered(now, position, answer),
         }
@@ -573,7 +582,7 @@ impl LocalReplica {
             self.changed.notify_waiters();
         }
 
-        let work = self.execute_for_fetch(state, &Bytes::new());
+        let work = self.execute_for_fetch(state, &FetchedRecords::default());
         assert!(work.is_none(), "only the answer of a leader appends or truncates");
         diverging
     }

@@ -72,6 +72,20 @@ pub(crate) fn answer_base_snapshot(served: &ServedPartitions, request: Bytes) ->
     if lacked_history || partition.log.lacks_history() { Err(LACKS_HISTORY) } else { snapshot }
 }
 
+/// Returns the offset after the last record that a leader has stored.
+pub(crate) async fn log_end(node: &Node, leader: i32, id: PartitionId) -> Result<i64, ErrorCode> {
+    let mut response = node.inspect(leader, Kind::LogEnd, request(id, 0), TIMEOUT).await?;
+    response.try_get_i64().or(Err(ErrorCode::CorruptMessage))
+}
+
+pub(crate) fn answer_log_end(served: &ServedPartitions, request: Bytes) -> Result<Bytes, ErrorCode> {
+    let (partition, _) = requested(served, request)?;
+    if !partition.leads {
+        return Err(ErrorCode::NotLeaderOrFollower);
+    }
+    Ok(Bytes::copy_from_slice(&partition.log.acknowledged_end().to_be_bytes()))
+}
+
 /// Fails if the broker does not answer, is Apache Kafka, or cannot read its replica now.
 pub(crate) async fn ask(
     node: &Node,

@@ -7,6 +7,7 @@ use protocol::records::{
     NO_SEQUENCE, RecordRef, empty_batch, open_batch, read_end_txn, records_with_ranges,
 };
 
+use super::live_keys::MovedKeys;
 use super::offset_map::OffsetMap;
 use super::transactions::CleanedTransactions;
 use crate::files::leader_epochs::EpochStart;
@@ -16,21 +17,23 @@ use crate::producers::LastRecord;
 use crate::segment::is_placeholder;
 
 /// Parameters of one cleaning.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct CleaningRound {
+#[derive(Clone, Copy)]
+pub(super) struct CleaningRound<'a> {
     /// Start time in milliseconds.
     pub(super) now_ms: i64,
     /// `delete.retention.ms`.
     pub(super) delete_retention_ms: i64,
     /// Whether only markers expire.
     pub(super) keeps_tombstones: bool,
+    /// `None` unless the topic has grown.
+    pub(super) moved_keys: Option<MovedKeys<'a>>,
     /// End of the cleaned part, exclusive.
     pub(super) end_offset: i64,
     /// Whether another replica or a copy may still need the tombstones and markers.
     pub(super) keeps_deletions: bool,
 }
 
-impl CleaningRound {
+impl CleaningRound<'_> {
     /// Returns whether the tombstones or the marker of a batch must stay, whatever their age.
     fn keeps(&self, header: &BatchHeader) -> bool {
         self.keeps_deletions || (self.keeps_tombstones && !header.is_control())
@@ -39,6 +42,12 @@ impl CleaningRound {
     /// Returns whether the tombstones or the marker of a batch can be removed.
     fn has_expired(&self, header: &BatchHeader) -> bool {
         !self.keeps(header) && header.delete_horizon_ms().is_some_and(|horizon| horizon <= self.now_ms)
+    }
+
+    /// Returns whether a tombstone in this batch can be removed.
+    fn has_expired_tombstone(&self, header: &BatchHeader, key: &[u8]) -> bool {
+        let horizon_ms = header.delete_horizon_ms().unwrap_or(i64::MAX);
+        self.has_expired(header) && !self.moved_keys.is_some_and(|moved| moved.needs_tombstone(key, horizon_ms))
     }
 
     /// No horizon begins while a replica is behind.
@@ -65,7 +74,7 @@ pub(super) struct Filter<'a> {
     /// The last records of the producers, whose batches must be kept.
     producers: &'a HashMap<i64, LastRecord>,
     epochs: &'a [EpochStart],
-    round: CleaningRound,
+    round: CleaningRound<'a>,
     transactions: CleanedTransactions,
     kept: KeptRecords,
     /// The leader epoch of the previous batch.
@@ -87,7 +96,7 @@ impl<'a> Filter<'a> {
         producers: &'a HashMap<i64, LastRecord>,
         epochs: &'a [EpochStart],
         transactions: CleanedTransactions,
-        round: CleaningRound,
+        round: CleaningRound<'a>,
     ) -> Filter<'a> {
         let kept = KeptRecords::default();
         Filter { map, producers, epochs, round, transactions, kept, leader_epoch: NO_LEADER_EPOCH }
@@ -213,8 +222,9 @@ impl<'a> Filter<'a> {
         }
         let Some(key) = record.key else { return false };
 
-        let is_expired_tombstone =
-            record.value.is_none() && !self.transactions.has_unreadable() && self.round.has_expired(header);
+        let is_expired_tombstone = record.value.is_none()
+            && !self.transactions.has_unreadable()
+            && self.round.has_expired_tombstone(header, key);
         !is_expired_tombstone && self.map.get(key).is_none_or(|last| offset >= last)
     }
 }

@@ -70,6 +70,7 @@ impl Case {
             end_offset: self.end_offset,
             keeps_deletions: self.keeps_deletions,
             keeps_tombstones: self.keeps_tombstones,
+            moved_keys: None,
         };
         let transactions = CleanedTransactions::new(self.aborted.clone());
         let mut filter = Filter::new(

@@ -3,11 +3,13 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use protocol::messages::fetch_response::ArrivalSpan;
 use protocol::records::{BatchError, BatchHeader, Batches, OFFSET_MAX, verify};
 
 use super::PendingAppend;
 use super::validate::CheckedBatch;
 use crate::log::replica::Role;
+use crate::log::retention::Source;
 use crate::log::segments::BOUNDARY_OFFSETS;
 use crate::log::{AppendError, Log};
 
@@ -31,6 +33,19 @@ impl Log {
     /// - `LargerThanJournal`: the first batch alone is too large.
     /// - `Storage`: as for [`append`](Log::append).
     pub fn append_fetched(self: &Arc<Self>, records: Bytes, leader_epoch: i32) -> Result<PendingAppend, AppendError> {
+        self.append_fetched_with(records, &[], leader_epoch)
+    }
+
+    /// Like [`append_fetched`](Log::append_fetched), with the [arrivals](Log::arrivals_from) of the leader.
+    ///
+    /// # Errors
+    /// The same.
+    pub fn append_fetched_with(
+        self: &Arc<Self>,
+        records: Bytes,
+        arrivals: &[ArrivalSpan],
+        leader_epoch: i32,
+    ) -> Result<PendingAppend, AppendError> {
         let mut writer = self.writer.lock();
         writer.leadership.check(Role::Follower, leader_epoch)?;
         self.state.check_usable()?;
@@ -47,9 +62,8 @@ impl Log {
         self.state.check_fits_journal(size)?;
 
         let now_ms = self.state.context.host.clock.now_ms();
-        let pending =
-            self.append_final(&mut writer, records.slice(..size), &batches, &self.state.config.load(), now_ms)?;
-        Ok(pending)
+        let config = self.state.config.load();
+        Ok(self.append_final(&mut writer, records.slice(..size), &batches, Source::Copy(arrivals), &config, now_ms)?)
     }
 
     /// Returns whether an append of `bytes` is so large that the small appends of other logs should not wait for it.

@@ -21,6 +21,7 @@ pub(super) use validate::CheckedBatch;
 
 use super::producer_state::PendingSnapshot;
 use super::replica::Role;
+use super::retention::Source;
 use super::state::TailBatch;
 use super::{AppendError, AppendInfo, AppendResult, Log, LogConfig, Writer};
 use crate::error::StorageError;
@@ -151,7 +152,7 @@ impl Log {
         let base_offset = self.log_end_offset();
         let bytes = assign_offsets(bytes, &mut batches, base_offset, info.leader_epoch);
         let byte_count = bytes.len();
-        let pending = self.append_final(writer, bytes, &batches, config, info.now_ms)?;
+        let pending = self.append_final(writer, bytes, &batches, Source::Producer, config, info.now_ms)?;
 
         let last_offset = batches.last().map_or(base_offset, |batch| batch.header.last_offset());
         self.counts.add(last_offset + 1 - base_offset, byte_count);
@@ -172,6 +173,7 @@ impl Log {
         writer: &mut Writer,
         records: Bytes,
         batches: &[CheckedBatch],
+        source: Source<'_>,
         config: &LogConfig,
         now_ms: i64,
     ) -> Result<PendingAppend, StorageError> {
@@ -182,7 +184,11 @@ impl Log {
 
         // The append is admitted, and only its writer can fail it now. Push to the tail before submitting, so that a
         // reader woken by the flush finds the batch.
+        let spans = source.spans(offset.max(log_end_offset)..last.header.next_offset(), batches, config, now_ms);
+        self.prepare_arrivals(writer, &spans, first.header.max_timestamp, config);
         self.add_batches(writer, records.clone(), batches, config, now_ms);
+        self.add_arrivals(writer, spans);
+
         let append = Entry {
             kind: EntryKind::Append,
             owner: self.clone(),

@@ -45,6 +45,10 @@ impl ActiveFacts {
         ActiveFacts::starting_at(base_offset, now_ms, self.jitter_seed)
     }
 
+    pub(in crate::log) fn base_offset(&self) -> i64 {
+        self.facts.base_offset
+    }
+
     /// Returns a different number for each segment.
     fn draw(&self) -> u64 {
         let mixed = self.jitter_seed ^ self.facts.base_offset.unsigned_abs();

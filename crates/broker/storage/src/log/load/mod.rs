@@ -20,12 +20,12 @@ use super::producer_state::{HeaderCheck, SnapshotSchedule, newest_snapshot, stor
 use super::read::Watchers;
 use super::replica::{Leadership, MoveState};
 use super::segments::{LoadedSegments, crosses_boundary, remove_snapshots_above, snapshot_offsets, unflushed_ends};
-use super::state::{Backlog, LogOffsets, LogState, RecentlyAborted, Status, Tail, TierBounds};
+use super::state::{Arrivals, Backlog, LogOffsets, LogState, RecentlyAborted, Status, Tail, TierBounds};
 use super::{Log, LogConfig, LogSegments, Writer};
 use crate::context::Context;
 use crate::error::StorageError;
 use crate::files::leader_epochs::{self, LeaderEpochs};
-use crate::files::{FileError, TopicIdPartition, names, set_marker};
+use crate::files::{FileError, TopicIdPartition, arrivals, names, set_marker};
 use crate::journal::{EntryKind, Lsn};
 use crate::producers::Producers;
 use crate::segment::{OnDisk, PartitionDir, Segment, SegmentError};
@@ -46,6 +46,8 @@ pub(crate) struct LogFiles {
     pub(crate) was_compacted: bool,
     /// The broker shut down cleanly.
     pub(crate) clean: bool,
+    /// The last write to the journal before a crash, in milliseconds since 1970.
+    pub(crate) crashed_ms: Option<i64>,
     pub(crate) replay: Replay,
 }
 
@@ -74,6 +76,9 @@ struct Loaded {
     epochs: LeaderEpochs,
     /// `None` if the leader epoch file has no checksum.
     epochs_match_checksum: Option<bool>,
+    arrivals: Arrivals,
+    /// The oldest timestamp of a batch above the recovery point, or `i64::MAX`.
+    oldest_unflushed: i64,
     recovery: LogRecovery,
 }
 
@@ -157,6 +162,8 @@ fn load(
         was_compacted: files.was_compacted,
         epochs,
         epochs_match_checksum,
+        arrivals: load_arrivals(files, partition_dir)?,
+        oldest_unflushed: i64::MAX,
         recovery: LogRecovery::default(),
     };
 
@@ -219,6 +226,20 @@ fn load_epochs(
         epochs.truncate_from_end(files.recovery_point);
     }
     Ok((epochs, epochs_match_checksum))
+}
+
+fn load_arrivals(files: &LogFiles, partition_dir: &PartitionDir) -> Result<Arrivals, StorageError> {
+    if files.entries.iter().all(|entry| entry.name != names::ARRIVALS) {
+        return Ok(Arrivals::default());
+    }
+
+    match arrivals::load(partition_dir.disk(), &partition_dir.path.join(names::ARRIVALS)) {
+        Err(error @ FileError::Malformed { .. }) => {
+            tracing::warn!(%error, "the earlier records of this log expire by their timestamps alone");
+            Ok(Arrivals::default())
+        }
+        stored => Ok(Arrivals::new(stored?)),
+    }
 }
 
 /// Returns the producer snapshot that recovery starts with, and its offset.
@@ -324,6 +345,7 @@ impl Opener<'_> {
 
         let producers = &mut loaded.producers;
         let epochs = &mut loaded.epochs;
+        let oldest_unflushed = &mut loaded.oldest_unflushed;
         let mut aborted = Vec::new();
         let mut header_check = self.header_check.clone();
         let mut verified = |header: &protocol::records::BatchHeader, bytes: &[u8]| {
@@ -334,6 +356,7 @@ impl Opener<'_> {
             // The file knows the earlier epochs better, because compaction can have removed their first batches.
             if header.last_offset() >= self.recovery_point {
                 epochs.assign(header.partition_leader_epoch, header.base_offset);
+                *oldest_unflushed = header.max_timestamp.min(*oldest_unflushed);
             }
         };
         let (segment, recovery) = Segment::recover(
@@ -428,6 +451,8 @@ impl Log {
             was_compacted: false,
             epochs: LeaderEpochs::default(),
             epochs_match_checksum: None,
+            arrivals: Arrivals::default(),
+            oldest_unflushed: i64::MAX,
             recovery: LogRecovery::default(),
         };
         let log = Log::assemble(context, id, partition_dir, config, loaded, (start_offset, start_offset));
@@ -481,6 +506,7 @@ impl Log {
             _ => 0,
         };
         let points = (files.recovery_point.max(flushed_min), files_start.max(first));
+        let oldest_unflushed = loaded.oldest_unflushed.min(files.replay.oldest_timestamp(stored_recovery_point));
         let Loaded { producers_end, has_damaged_producers, epochs_match_checksum, .. } = loaded;
         let log = Log::assemble(context, files.id, partition_dir, config, loaded, points);
 
@@ -509,6 +535,12 @@ impl Log {
         }
 
         files.replay.apply(&log, files.recovery_point, &mut recovery)?;
+        // Without a recovery point, records of any age would pass for new ones.
+        if let Some(crashed_ms) = files.crashed_ms
+            && !files.has_lost_recovery_point
+        {
+            log.recover_arrivals(stored_recovery_point, oldest_unflushed, crashed_ms);
+        }
         if !files.clean && (!log.is_flushed() || log.local_log_start_offset() > files_start) {
             log.mark_dirty();
         }
@@ -560,6 +592,7 @@ impl Log {
             tier: TierBounds::default(),
             backup: Default::default(),
             epochs: RwLock::new(epochs),
+            arrivals: Mutex::new(loaded.arrivals),
             tail: RwLock::new(Tail::starting_at(end)),
             offsets,
             aborted: RecentlyAborted::default(),

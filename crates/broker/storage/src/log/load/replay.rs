@@ -139,6 +139,11 @@ impl Replay {
         &self.appends[self.appends.partition_point(|(header, _)| header.base_offset < offset)..]
     }
 
+    /// Returns the oldest timestamp of a batch from an offset on, or `i64::MAX`.
+    pub(super) fn oldest_timestamp(&self, offset: i64) -> i64 {
+        self.appends_from(offset).iter().map(|(header, _)| header.max_timestamp).fold(i64::MAX, i64::min)
+    }
+
     /// Returns the last batch in the journal that starts below an offset.
     fn last_below(&self, end_offset: i64) -> Option<&BatchHeader> {
         let after = self.appends.partition_point(|(header, _)| header.base_offset < end_offset);

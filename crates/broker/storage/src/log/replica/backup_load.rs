@@ -5,6 +5,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use protocol::messages::fetch_response::ArrivalSpan;
 use protocol::records::{BatchError, Batches};
 
 use crate::error::StorageError;
@@ -50,14 +51,14 @@ impl Log {
     ///
     /// # Errors
     /// Those of [`append_fetched`](Log::append_fetched). The log can then lack any of these batches, so begin again.
-    pub fn append_loaded(self: &Arc<Self>, runs: Vec<Bytes>) -> Result<(), AppendError> {
+    pub fn append_loaded(self: &Arc<Self>, runs: Vec<Bytes>, arrivals: &[ArrivalSpan]) -> Result<(), AppendError> {
         let mut appends = Vec::new();
         for run in runs {
             let mut rest = batches_above(&run, self.log_end_offset());
             while !rest.is_empty() {
                 let end_offset = self.log_end_offset();
                 let leader_epoch = self.role_epoch().unwrap_or(0);
-                match self.append_fetched(rest.clone(), leader_epoch) {
+                match self.append_fetched_with(rest.clone(), arrivals, leader_epoch) {
                     // The role has moved to a newer epoch since it was read.
                     Err(AppendError::Leadership(_)) if self.role_epoch() > Some(leader_epoch) => continue,
                     pending => appends.push(pending?),

@@ -5,11 +5,13 @@ use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use host::threads::{Mutex, RwLock};
+use protocol::messages::fetch_response::ArrivalSpan;
 use protocol::records::{BatchError, Batches, read_end_txn, verify};
 
 use crate::error::StorageError;
 use crate::log::append::{CheckedBatch, check_follows};
 use crate::log::read::Load;
+use crate::log::retention::Source;
 use crate::log::segments::LogVersion;
 use crate::log::{AppendError, Log, PendingAppend};
 
@@ -107,7 +109,7 @@ impl Log {
 
             let Some(records) = records else { return Ok(0) };
             self.flush_copied(&records).inspect_err(|error| self.handle_disk_error(error))?;
-            copy.append_copy(&records)?.wait()?;
+            copy.append_copy(&records, &self.arrivals_from(offset))?.wait()?;
             self.check_progress(copy, offset, version)?;
             return Ok(records.len());
         }
@@ -196,7 +198,11 @@ impl Log {
     /// # Errors
     /// `Invalid` if a batch is incomplete, damaged or out of order. `LargerThanJournal` and `Storage` as for
     /// [`append`](Log::append). No batch is appended.
-    pub fn append_copy(self: &Arc<Self>, records: &Bytes) -> Result<PendingAppend, AppendError> {
+    pub fn append_copy(
+        self: &Arc<Self>,
+        records: &Bytes,
+        arrivals: &[ArrivalSpan],
+    ) -> Result<PendingAppend, AppendError> {
         let mut writer = self.writer.lock();
         self.state.check_usable()?;
 
@@ -205,7 +211,14 @@ impl Log {
         self.state.check_fits_journal(records.len())?;
 
         let now_ms = self.state.context.host.clock.now_ms();
-        Ok(self.append_final(&mut writer, records, &batches, &self.state.config.load(), now_ms)?)
+        Ok(self.append_final(
+            &mut writer,
+            records,
+            &batches,
+            Source::Copy(arrivals),
+            &self.state.config.load(),
+            now_ms,
+        )?)
     }
 }
 

@@ -1,12 +1,14 @@
 //! Applies the decisions of retention: advances the log start offset, replaces an expired active segment, and deletes
 //! files.
 
+mod arrivals;
 mod rules;
 mod start;
 mod tiered;
 
 use std::sync::Arc;
 
+pub(super) use arrivals::Source;
 pub(super) use rules::LogBounds;
 pub use rules::{DeletionRefusal, RetentionRules};
 pub use tiered::SegmentPart;
@@ -37,7 +39,10 @@ impl Log {
         // A log without a role must not take all its records for committed.
         let committed_end = self.known_high_watermark();
         let RetentionFacts { segments, unwritten, bounds } = self.segments.retention_facts(committed_end, now_ms);
-        let extents = extents(&segments, &unwritten);
+        let mut extents = extents(&segments, &unwritten);
+        for (extent, segment) in extents.iter_mut().zip(&segments) {
+            extent.arrival = self.arrival(segment.base_offset()..extent.end_offset);
+        }
 
         let is_current = self.state.context.has_current_settings();
         let config = self.state.config.load();
@@ -128,7 +133,7 @@ impl Log {
 
 fn extents(segments: &[Arc<Segment>], unwritten: &UnwrittenBatches) -> Vec<SegmentExtent> {
     let ends = segments.iter().skip(1).map(|segment| segment.base_offset()).chain([unwritten.end_offset]);
-    let extent = |(segment, end_offset): (&Arc<Segment>, i64)| SegmentExtent { size: segment.size(), end_offset };
+    let extent = |(segment, end_offset): (&Arc<Segment>, i64)| SegmentExtent::new(segment.size(), end_offset);
     let mut extents: Vec<SegmentExtent> = segments.iter().zip(ends).map(extent).collect();
 
     if let Some(active) = extents.last_mut() {
@@ -136,7 +141,7 @@ fn extents(segments: &[Arc<Segment>], unwritten: &UnwrittenBatches) -> Vec<Segme
     }
     if unwritten.is_followed {
         // This segment has no files yet, so it cannot be deleted.
-        extents.push(SegmentExtent { size: 0, end_offset: i64::MAX });
+        extents.push(SegmentExtent::new(0, i64::MAX));
     }
     extents
 }

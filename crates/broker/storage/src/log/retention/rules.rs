@@ -2,12 +2,17 @@
 //! (KIP-107). Pure.
 //!
 //! Only whole segments are deleted, from the oldest on, and only if all their records are below the high watermark. If
-//! the active segment has expired too, an empty one replaces it.
+//! the active segment has expired too, an empty one replaces it. Unlike in Kafka, the [`Arrival`] of its records can
+//! hold a segment whose timestamps have expired.
 
-use protocol::ErrorCode;
+use protocol::{Arrival, ErrorCode};
 
 /// Stands for the high watermark in a DeleteRecords request.
 const HIGH_WATERMARK: i64 = -1;
+/// The timestamp of a batch stands for its arrival if it is at most this old, and at most 1% of the retention.
+const ON_TIME_MS_MAX: i64 = 60_000;
+/// Arrivals roll a segment at most this often, however short the retention is.
+const ROLL_MS_MIN: i64 = 1_000;
 
 /// The retention settings of a topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,11 +23,38 @@ pub struct RetentionRules {
     pub ms: Option<i64>,
     /// `retention.bytes`; `None` means no limit.
     pub bytes: Option<u64>,
+    /// `yeoul.retention.arrival.enable`.
+    pub counts_arrival: bool,
 }
 
 impl RetentionRules {
     /// Deletes no segment because of its age or the size of the log.
-    pub const KEEP: RetentionRules = RetentionRules { delete: false, ms: None, bytes: None };
+    pub const KEEP: RetentionRules = RetentionRules { delete: false, ms: None, bytes: None, counts_arrival: false };
+
+    /// Returns the retention if an arrival can prolong it.
+    fn arrival_retention_ms(&self) -> Option<i64> {
+        if self.delete && self.counts_arrival { self.ms } else { None }
+    }
+
+    /// Returns whether records with this arrival cannot expire by age yet.
+    pub(crate) fn holds(&self, arrival: Arrival, now_ms: i64) -> bool {
+        self.arrival_retention_ms().is_some_and(|retention_ms| arrival.holds(retention_ms, now_ms))
+    }
+
+    /// Returns whether a batch is too old for its timestamp to stand for its arrival.
+    pub(super) fn is_late(&self, timestamp: i64, arrival_ms: i64) -> bool {
+        arrival_ms.saturating_sub(timestamp) > self.ms.map_or(ON_TIME_MS_MAX, |ms| ON_TIME_MS_MAX.min(ms / 100))
+    }
+
+    /// Returns whether a batch must start a new segment, `age_ms` after the first late batch of the active one.
+    ///
+    /// A segment rolls when its timestamps are `segment.ms` apart, which takes years if they count seconds. Each batch
+    /// that has already expired would meanwhile hold all earlier ones.
+    pub(super) fn ends_segment(&self, age_ms: i64, segment_ms: i64, timestamp: i64, arrival_ms: i64) -> bool {
+        let Some(retention_ms) = self.arrival_retention_ms() else { return false };
+        let has_expired = arrival_ms.saturating_sub(timestamp) > retention_ms;
+        has_expired && age_ms > segment_ms.min(retention_ms).max(ROLL_MS_MIN)
+    }
 }
 
 /// The size and end of a segment.
@@ -32,6 +64,14 @@ pub(crate) struct SegmentExtent {
     pub(crate) size: u64,
     /// End offset, exclusive: the base offset of the next segment, or the log end offset.
     pub(crate) end_offset: i64,
+    pub(crate) arrival: Arrival,
+}
+
+impl SegmentExtent {
+    /// Returns an extent with an unknown arrival.
+    pub(super) fn new(size: u64, end_offset: i64) -> SegmentExtent {
+        SegmentExtent { size, end_offset, arrival: Arrival::default() }
+    }
 }
 
 /// The size and offsets of a log.
@@ -91,10 +131,10 @@ pub(super) fn expired<E>(
     let mut by_age = 0;
     let mut is_next_in_future = false;
     if let Some(retention_ms) = rules.ms {
-        let old = |number| {
+        let old = |number: usize| {
             let largest = largest_timestamp(number)?;
             is_next_in_future = largest.saturating_sub(now_ms) > FUTURE_TOLERANCE_MS;
-            Ok(now_ms.saturating_sub(largest) > retention_ms)
+            Ok(now_ms.saturating_sub(largest) > retention_ms && !rules.holds(segments[number].arrival, now_ms))
         };
         by_age = count_while(segments, below_start + by_size, bounds, old)?;
     }
@@ -172,11 +212,11 @@ pub(super) fn requested_start(offset: i64, compacted_only: bool, high_watermark:
 mod tests {
     use super::*;
 
-    const DELETE: RetentionRules = RetentionRules { delete: true, ms: None, bytes: None };
+    const DELETE: RetentionRules = RetentionRules { delete: true, ..RetentionRules::KEEP };
 
     /// Four segments of ten records and 100 bytes each. The last one is active.
     fn segments() -> Vec<SegmentExtent> {
-        (1..=4).map(|number| SegmentExtent { size: 100, end_offset: number * 10 }).collect()
+        (1..=4).map(|number| SegmentExtent::new(100, number * 10)).collect()
     }
 
     fn bounds() -> LogBounds {
@@ -250,14 +290,14 @@ mod tests {
 
     #[test]
     fn inactive_segments_below_the_log_start_offset_expire_under_any_policy() {
-        let rules = RetentionRules { delete: false, ms: Some(0), bytes: Some(0) };
+        let rules = RetentionRules { delete: false, ms: Some(0), bytes: Some(0), ..DELETE };
         let at = |log_start| count(rules, LogBounds { log_start, ..bounds() }, 1_000, [0; 4]).count();
         assert_eq!([0, 9, 10, 29, 30, 40].map(at), [0, 0, 1, 2, 3, 3]);
     }
 
     #[test]
     fn an_empty_active_segment_does_not_expire() {
-        let empty = [SegmentExtent { size: 0, end_offset: 10 }];
+        let empty = [SegmentExtent::new(0, 10)];
         let rules = RetentionRules { ms: Some(0), bytes: Some(0), ..DELETE };
         let bounds = LogBounds { log_start: 0, high_watermark: 10, size: 0 };
         let old = |_| Ok::<i64, std::convert::Infallible>(0);

@@ -7,6 +7,8 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use protocol::Arrival;
+
 use crate::error::StorageError;
 use crate::files::producer_snapshot::ProducerEntry;
 use crate::files::{load_whole, names, store_whole};
@@ -25,6 +27,8 @@ pub struct SegmentPart {
     pub bytes: u64,
     /// Of the whole segment, in milliseconds. The time of the last write if no record has a timestamp.
     pub largest_timestamp: i64,
+    /// Of the part's records.
+    pub arrival: Arrival,
 }
 
 impl Log {
@@ -157,7 +161,7 @@ impl Log {
     pub fn parts_from(&self, offset: i64) -> Result<Vec<SegmentPart>, StorageError> {
         self.segments.retry_if_replaced(|| {
             let segments = self.segments.since(offset);
-            let parts = segments.iter().map(|segment| segment.borrow_file(|| part_of(segment, offset)));
+            let parts = segments.iter().map(|segment| segment.borrow_file(|| self.part_of(segment, offset)));
             let mut parts = parts.collect::<Result<Vec<_>, _>>()?;
 
             for (part, next) in parts.iter_mut().zip(segments.iter().skip(1)) {
@@ -171,19 +175,20 @@ impl Log {
             Ok(parts)
         })
     }
-}
 
-fn part_of(segment: &Segment, offset: i64) -> Result<SegmentPart, StorageError> {
-    let (size, end_offset) = segment.extent();
-    let position = if offset > segment.base_offset() {
-        match segment.locate(offset, size) {
-            Ok(first) => first.map_or(size, |first| first.position),
-            // Too many bytes would let retention delete too much. One byte lets the upload meet the damage.
-            Err(_) => size.saturating_sub(1),
-        }
-    } else {
-        0
-    };
-    let largest_timestamp = if size == 0 { -1 } else { segment.largest_timestamp()? };
-    Ok(SegmentPart { end_offset, bytes: size - position, largest_timestamp })
+    fn part_of(&self, segment: &Segment, offset: i64) -> Result<SegmentPart, StorageError> {
+        let (size, end_offset) = segment.extent();
+        let position = if offset > segment.base_offset() {
+            match segment.locate(offset, size) {
+                Ok(first) => first.map_or(size, |first| first.position),
+                // Too many bytes would let retention delete too much. One byte lets the upload meet the damage.
+                Err(_) => size.saturating_sub(1),
+            }
+        } else {
+            0
+        };
+        let largest_timestamp = if size == 0 { -1 } else { segment.largest_timestamp()? };
+        let arrival = self.arrival(offset.max(segment.base_offset())..end_offset);
+        Ok(SegmentPart { end_offset, bytes: size - position, largest_timestamp, arrival })
+    }
 }

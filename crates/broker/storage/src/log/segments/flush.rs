@@ -8,7 +8,7 @@ use host::threads::unlocked;
 
 use super::{LockedSegments, LogSegments};
 use crate::error::StorageError;
-use crate::files::{names, partition_metadata};
+use crate::files::{arrivals, names, partition_metadata};
 use crate::segment::Segment;
 
 /// A log keeps its file open if it has written this much since the last checkpoint. Only some hundred logs can do so
@@ -109,10 +109,31 @@ impl LockedSegments<'_> {
         self.remove_marks(recovery_point)?;
         self.flush_names()?;
         self.flush_epochs()?;
+        self.flush_arrivals()?;
         // The recovery point rises last, because it promises that the other files match these records too.
         self.state.offsets.set_recovery_point(&self.destage, recovery_point);
         self.state.forget_aborted_below(recovery_point);
         Ok(())
+    }
+
+    /// Replaces the file of the arrivals if it is outdated. On a full disk, a later flush does so, because retention
+    /// needs the recovery point to free space.
+    fn flush_arrivals(&mut self) -> Result<(), StorageError> {
+        if !self.state.arrivals.lock().is_changed {
+            return Ok(());
+        }
+
+        let bases = self.segments.base_offsets();
+        let log_start = self.state.offsets.log_start();
+        let mut known = self.state.arrivals.lock();
+        let spans = known.prune(log_start, &bases);
+        known.is_changed = false;
+        drop(known);
+
+        let dir = &self.segments.partition_dir;
+        let Err(error) = arrivals::store(dir.disk(), &dir.path.join(names::ARRIVALS), &spans) else { return Ok(()) };
+        self.state.arrivals.lock().is_changed = true;
+        if error.is_disk_full() { Ok(()) } else { Err(error.into()) }
     }
 
     /// Flushes all segments, and returns the end of their records.

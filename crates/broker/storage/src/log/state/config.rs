@@ -66,7 +66,12 @@ impl Default for LogConfig {
             decompressed_bytes_max: *DECOMPRESSED_BYTES_MAX,
             compacted: false,
             compaction: CompactionRules::default(),
-            retention: RetentionRules { delete: true, ms: Some(7 * 24 * 60 * 60 * 1000), bytes: None },
+            retention: RetentionRules {
+                delete: true,
+                ms: Some(7 * 24 * 60 * 60 * 1000),
+                bytes: None,
+                counts_arrival: true,
+            },
             local_retention: None,
             file_delete_delay_ms: 60 * 1000,
             compression: None,
@@ -121,6 +126,9 @@ pub struct CompactionRules {
     pub delete_retention_ms: i64,
     /// Whether a tombstone stays until its key has a newer record. Markers still expire.
     pub keeps_tombstones: bool,
+    /// For a topic that has grown: the time from which all producers know its partitions, in milliseconds since 1970.
+    /// Only the [`LiveKeys`](crate::LiveKeys) of such a topic let a tombstone expire.
+    pub keys_settle_ms: Option<i64>,
     /// `min.cleanable.dirty.ratio`: the smallest ratio of dirty bytes at which a log is cleaned.
     pub min_cleanable_dirty_ratio: f64,
     /// `min.compaction.lag.ms`: how long a record stays uncompacted at least.
@@ -135,6 +143,7 @@ impl Default for CompactionRules {
         CompactionRules {
             delete_retention_ms: 24 * 60 * 60 * 1000,
             keeps_tombstones: false,
+            keys_settle_ms: None,
             min_cleanable_dirty_ratio: 0.5,
             min_compaction_lag_ms: 0,
             max_compaction_lag_ms: i64::MAX,

@@ -1,6 +1,7 @@
 //! What a log knows without the disk: its newest batches, its offsets, its leader epochs and its settings.
 
 mod aborted;
+mod arrivals;
 mod backlog;
 mod backup_hold;
 mod config;
@@ -18,6 +19,7 @@ use protocol::Uuid;
 use protocol::records::BatchHeader;
 
 pub(super) use aborted::RecentlyAborted;
+pub(super) use arrivals::Arrivals;
 pub(super) use backlog::Backlog;
 pub(super) use backup_hold::BackupHold;
 pub use config::{CompactionRules, DECOMPRESSED_BYTES_MAX, LogConfig};
@@ -42,6 +44,7 @@ pub(super) struct LogState {
     pub(super) tier: TierBounds,
     pub(super) backup: Mutex<BackupHold>,
     pub(super) epochs: RwLock<LeaderEpochs>,
+    pub(super) arrivals: Mutex<Arrivals>,
     pub(super) tail: RwLock<Tail>,
     pub(super) offsets: LogOffsets,
     pub(super) aborted: RecentlyAborted,

@@ -37,6 +37,8 @@ struct LastShutdown {
     clean: bool,
     broker_epoch: Option<i64>,
     journal: Option<JournalContent>,
+    /// The last write to that journal, in milliseconds since 1970.
+    crashed_ms: Option<i64>,
 }
 
 /// The contents of a journal that was found after a crash.
@@ -52,6 +54,7 @@ pub(crate) type Logs = RwLock<HashMap<TopicPartition, Arc<Log>>>;
 /// What the journal and the checkpoint files say about all logs.
 struct Opening<'a> {
     clean: bool,
+    crashed_ms: Option<i64>,
     replays: Replays,
     /// Logs with changes that may be only in the journal.
     journaled: HashSet<TopicPartition>,
@@ -187,6 +190,7 @@ impl LogDir {
         let truncations = replays.truncations(entries);
         let mut opening = Opening {
             clean: last_shutdown.clean,
+            crashed_ms: last_shutdown.crashed_ms,
             journaled,
             replays,
             recovery_points,
@@ -373,6 +377,7 @@ impl LogDir {
             was_compacted: opening.cleaned_offsets.contains_key(&partition),
             knows_log_start: is_served && (has_start || self.is_of_witness()),
             clean: opening.clean,
+            crashed_ms: opening.crashed_ms,
             replay,
         };
 
@@ -482,6 +487,7 @@ impl LogDir {
                 log_start: 0,
                 knows_log_start: false,
                 clean: false,
+                crashed_ms: opening.crashed_ms,
                 replay,
             };
             self.add_log(files, &self.context.logs, opening)?;
@@ -604,6 +610,9 @@ fn open_journal(
         _ => None,
     };
 
+    // Read this time before the journal opens, which renews it.
+    let ring = path.join(names::JOURNAL_DIR).join(names::JOURNAL_RING);
+    let crashed_ms = found.as_ref().and_then(|_| disk.open(&ring, host::OpenMode::Read).ok()?.modified_ms().ok());
     let parts = match found {
         Some(found) => found.open(disk, path)?,
         None => JournalParts::format(disk, path, &*host.random, &options.journal_limits())?,
@@ -622,7 +631,7 @@ fn open_journal(
     // A clean shutdown writes the marker and then removes the journal.
     // A marker next to a journal therefore proves only the epoch.
     let clean = marker.is_some() && journal.is_none();
-    Ok((parts, LastShutdown { clean, broker_epoch: marked_epoch.or(crashed_epoch), journal }))
+    Ok((parts, LastShutdown { clean, broker_epoch: marked_epoch.or(crashed_epoch), journal, crashed_ms }))
 }
 
 fn take_content(found: &mut FoundJournal, directory: &[DirEntry]) -> JournalContent {

@@ -159,6 +159,7 @@ impl LogDir {
             log_start,
             knows_log_start: false,
             clean: true,
+            crashed_ms: None,
             replay: Replay::default(),
         };
         let config = (*finished.config()).clone();

@@ -3,4 +3,5 @@
 mod cleaning;
 mod crashes;
 mod damage;
+mod growth;
 mod unclean_elections;

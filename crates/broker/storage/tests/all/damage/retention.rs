@@ -57,7 +57,7 @@ impl Machine {
     fn new(timestamp_type: TimestampType) -> Machine {
         let disk = SimDisk::new();
         disk.set_now_ms(NOW_MS);
-        let retention = RetentionRules { delete: true, ms: Some(RETENTION_MS), bytes: None };
+        let retention = RetentionRules { delete: true, ms: Some(RETENTION_MS), bytes: None, counts_arrival: false };
         let config = LogConfig {
             retention,
             timestamp_type,

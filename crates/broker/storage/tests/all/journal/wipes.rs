@@ -160,7 +160,7 @@ fn a_deletion_wipes_the_journal_within_seconds_even_after_a_crash() {
         |dir, log| assert!(dir.delete_log(&log.id().topic_partition()).unwrap()),
         |dir, log| dir.journal().wait_durable(log.delete_records(-1).unwrap().unwrap()).unwrap(),
         |dir, log| {
-            let retention = storage::RetentionRules { delete: true, ms: None, bytes: Some(0) };
+            let retention = storage::RetentionRules { delete: true, ms: None, bytes: Some(0), counts_arrival: false };
             dir.create_log(log.id(), LogConfig { retention, ..LogConfig::default() }).unwrap();
             dir.checkpoint().unwrap();
             dir.apply_retention().unwrap();

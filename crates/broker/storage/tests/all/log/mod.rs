@@ -1,6 +1,7 @@
 //! A single log: appends, reads, replication, and the removal of records.
 
 mod append_outcomes;
+mod arrivals;
 mod cold_reads;
 mod exports;
 mod fetchable_end;

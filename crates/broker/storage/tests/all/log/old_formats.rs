@@ -109,7 +109,7 @@ fn a_copy_of_old_messages_has_the_same_offsets() {
     let mut offset = 0;
     let copy = &other.log;
     while let Some(records) = running.log.read_acknowledged(offset).expect("it exists") {
-        let pending = copy.append_copy(&records).expect("the append succeeds");
+        let pending = copy.append_copy(&records, &[]).expect("the append succeeds");
         pending.wait().expect("the disk works");
         offset = copy.log_end_offset();
     }

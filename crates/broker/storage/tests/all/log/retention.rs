@@ -65,7 +65,7 @@ fn keeping(retention: RetentionRules) -> LogConfig {
 }
 
 fn by_age(ms: i64) -> LogConfig {
-    keeping(RetentionRules { delete: true, ms: Some(ms), bytes: None })
+    keeping(RetentionRules { delete: true, ms: Some(ms), bytes: None, counts_arrival: false })
 }
 
 /// Creates a batch of one record with 1,000 bytes and this timestamp.
@@ -128,7 +128,7 @@ fn all_segments_expire_in_order_including_the_active_one_and_offsets_continue() 
 #[sim::test]
 fn retention_by_size_does_not_apply_to_compacted_logs() {
     let mut machine = Machine::new();
-    let by_size = RetentionRules { delete: true, ms: None, bytes: Some(20_000) };
+    let by_size = RetentionRules { delete: true, ms: None, bytes: Some(20_000), counts_arrival: false };
     let (dir, log) = machine.start(keeping(RetentionRules { delete: false, ..by_size }));
     append_hours(&dir, &log, 40);
     dir.apply_retention().expect("the disk works");

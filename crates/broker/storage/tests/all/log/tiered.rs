@@ -16,7 +16,7 @@ use crate::support::*;
 
 /// Each record has expired at once, by both kinds of retention.
 fn tiered() -> LogConfig {
-    let retention = RetentionRules { delete: true, ms: None, bytes: Some(0) };
+    let retention = RetentionRules { delete: true, ms: None, bytes: Some(0), counts_arrival: false };
     LogConfig { retention, local_retention: Some(retention), file_delete_delay_ms: 0, ..small_segments() }
 }
 
@@ -264,7 +264,7 @@ fn a_loaded_log_counts_as_whole_only_after_its_last_step_and_then_keeps_the_give
         log.become_follower(info().leader_epoch).unwrap();
         log.begin_load(5).unwrap();
         if steps > 0 {
-            log.append_loaded([2, 6, 20, 30].map(batch).to_vec()).unwrap();
+            log.append_loaded([2, 6, 20, 30].map(batch).to_vec(), &[]).unwrap();
         }
         if steps > 1 {
             log.set_loaded_producers(Vec::new()).unwrap();

@@ -219,7 +219,7 @@ fn a_damaged_batch_is_not_copied() {
     let future = dir.create_future_log(&id("t", 0), small_segments(), 0).unwrap();
     let mut damaged = batch(1, 1, 10).to_vec();
     damaged[70] ^= 1;
-    assert_eq!(future.append_copy(&damaged.into()).unwrap_err().code(), ErrorCode::CorruptMessage);
+    assert_eq!(future.append_copy(&damaged.into(), &[]).unwrap_err().code(), ErrorCode::CorruptMessage);
     assert_eq!(future.log_end_offset(), 0);
     assert!(dir.log(&id("t", 0).topic_partition()).is_none());
 }
@@ -261,7 +261,7 @@ fn a_copy_survives_a_power_failure_once_its_directory_has_its_final_name() {
     loop {
         let disk = SimDisk::new();
         let to_dir = open_at(&disk, OTHER, 1);
-        to_dir.create_future_log(&id, small_segments(), 0).unwrap().append_copy(&batch(1, 1, 10)).unwrap();
+        to_dir.create_future_log(&id, small_segments(), 0).unwrap().append_copy(&batch(1, 1, 10), &[]).unwrap();
         let given_up = copies(&disk);
         to_dir.delete_future_log(&id.topic_partition()).unwrap();
         disk.cut_power_after(changes, 0);
@@ -331,7 +331,7 @@ fn a_copy_has_no_record_that_its_original_can_lose_in_a_power_failure() {
 fn a_batch_with_a_damaged_offset_is_not_copied() {
     let dir = open_at(&SimDisk::new(), DIR, 1);
     let future = dir.create_future_log(&id("t", 0), small_segments(), 0).unwrap();
-    future.append_copy(&[batch(1, 1, 10), batch(2, 1, 10)].concat().into()).unwrap_err();
+    future.append_copy(&[batch(1, 1, 10), batch(2, 1, 10)].concat().into(), &[]).unwrap_err();
     assert_eq!(future.log_end_offset(), 0);
 }
 
@@ -365,7 +365,7 @@ fn an_empty_copy_whose_start_offset_is_not_stored_has_lost_no_records() {
     let future = dir.create_future_log(&id("t", 0), small_segments(), 51).unwrap();
     dir.checkpoint().unwrap();
     let builder = BatchBuilder::new(51, Compression::None).leader_epoch(3);
-    future.append_copy(&builder.append(NOW_MS, None, None, &[]).build()).unwrap().wait().unwrap();
+    future.append_copy(&builder.append(NOW_MS, None, None, &[]).build(), &[]).unwrap().wait().unwrap();
     disk.kill();
     drop((dir, future));
     disk.remove_file(&Path::new(DIR).join("log-start-offset-checkpoint")).unwrap();
@@ -378,7 +378,7 @@ fn a_new_copy_that_begins_with_a_gap_has_lost_no_records() {
     let (dir, _) = support::open(&disk, 1).unwrap();
     let future = dir.create_future_log(&id("t", 0), small_segments(), 51).unwrap();
     let builder = BatchBuilder::new(53, Compression::None).leader_epoch(3);
-    future.append_copy(&builder.append(NOW_MS, None, None, &[]).build()).unwrap().wait().unwrap();
+    future.append_copy(&builder.append(NOW_MS, None, None, &[]).build(), &[]).unwrap().wait().unwrap();
     disk.kill();
     drop((dir, future));
     assert_eq!(support::open(&disk, 2).unwrap().0.future_logs()[0].log_end_offset(), 54);

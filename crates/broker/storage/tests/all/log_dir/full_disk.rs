@@ -30,7 +30,7 @@ struct Full {
 }
 
 fn keeping(ms: Option<i64>, bytes: Option<u64>) -> LogConfig {
-    LogConfig { retention: RetentionRules { delete: true, ms, bytes }, ..small_segments() }
+    LogConfig { retention: RetentionRules { delete: true, ms, bytes, counts_arrival: true }, ..small_segments() }
 }
 
 fn try_open(disk: &SimDisk, clock: &Arc<ManualClock>, seed: u64) -> Result<Arc<LogDir>, StorageError> {

@@ -59,7 +59,11 @@ pub fn log_config(random: &SeededRandom) -> LogConfig {
         index_interval_bytes: random.one_of(&[0, 256, 4_096]),
         compacted: random.one_in(3),
         compaction,
-        retention: if random.one_in(3) { RetentionRules { delete: true, ms, bytes } } else { RetentionRules::KEEP },
+        retention: if random.one_in(3) {
+            RetentionRules { delete: true, ms, bytes, counts_arrival: true }
+        } else {
+            RetentionRules::KEEP
+        },
         file_delete_delay_ms: random.one_of(&[0, 50, 60_000]),
         ack_from_memory: random.one_in(6),
         ..LogConfig::default()

@@ -50,7 +50,8 @@ fn own(settings: &[RestoredSetting]) -> Overrides {
 /// Retention deletes whole segments, from the oldest one on. So the first object with a timestamp decides.
 pub(super) fn has_expired(objects: &[TierObject], retention_ms: Option<i64>, now_ms: i64) -> bool {
     let Some(oldest) = objects.iter().find(|it| it.max_timestamp >= 0) else { return false };
-    retention_ms.is_some_and(|ms| now_ms.saturating_sub(oldest.max_timestamp) > ms)
+    retention_ms
+        .is_some_and(|ms| now_ms.saturating_sub(oldest.max_timestamp) > ms && !oldest.arrival().holds(ms, now_ms))
 }
 
 /// Names the topics with expired records. `remedy` begins the sentence that ends with the flag.

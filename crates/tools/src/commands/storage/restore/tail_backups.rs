@@ -2,6 +2,7 @@
 //! lost. These records are in the tail backups, and in the objects beyond the last stable offset of a point.
 
 use futures::{StreamExt, TryStreamExt, stream};
+use protocol::Arrival;
 use protocol::messages::{TierAbort, TierEpoch, TierIndex, TierObject, TierTailBackup};
 use protocol::records::{BatchHeader, Batches, end_txn_marker, read_end_txn, set_base_offset_and_epoch};
 use storage::files::{Malformed, producer_snapshot};
@@ -149,12 +150,17 @@ impl Copier<'_> {
 
         let from = &self.from;
         let erased = &self.erased;
-        let read =
-            |key: String| async move { without(erased, &key, load::<TierTailBackup>(store, &key).await?.batches) };
+        let read = |key: String| async move {
+            let tail_backup = load::<TierTailBackup>(store, &key).await?;
+            let arrival = tail_backup.arrival();
+            without(erased, &key, tail_backup.batches).map(|batches| (batches, arrival))
+        };
+        let mut arrival = ending.unstable.iter().map(TierObject::arrival).fold(Arrival::default(), Arrival::join);
         let mut reads = stream::iter(&chain).map(|name| read(name.key(from))).buffered(READS_AHEAD);
         while let Some(read) = reads.next().await
-            && let Some(batches) = unless_damaged(read, &mut self.damage)?
+            && let Some((batches, next_arrival)) = unless_damaged(read, &mut self.damage)?
         {
+            arrival = arrival.join(next_arrival);
             self.write(&mut new, tail.add_all(&batches, ending.limit).into()).await?;
         }
 
@@ -164,7 +170,7 @@ impl Copier<'_> {
         if tail.end > start {
             self.write(&mut new, markers.into()).await?;
             let index = TierIndex { aborted: tail.aborted, ..Default::default() };
-            manifest.objects.push(self.finish(new, tail.end, index).await?);
+            manifest.objects.push(self.finish(new, tail.end, index).await?.with_arrival(arrival));
         }
         manifest.epochs = tail.epochs;
         Ok(end)

@@ -17,7 +17,9 @@ use std::time::Duration;
 
 use authorizer::checks;
 use futures::future::OptionFuture;
-use protocol::messages::fetch_response::{AbortedTransaction, EpochEndOffset, FetchableTopicResponse, PartitionData};
+use protocol::messages::fetch_response::{
+    AbortedTransaction, ArrivalSpan, EpochEndOffset, FetchableTopicResponse, PartitionData,
+};
 use protocol::messages::{FetchRequest, FetchResponse};
 use protocol::{ErrorCode, Records};
 use replica::{EpochEnd, FetchPosition, FollowerFetch};
@@ -553,7 +555,10 @@ impl Fetch {
             let observer = self.note(target, &read, reader.as_ref());
             if changed {
                 let data = match read {
-                    Ok(read) => partition_data(target.key.1, read, observer, &mut files),
+                    Ok(read) => PartitionData {
+                        arrivals: self.arrivals(target, &read),
+                        ..partition_data(target.key.1, read, observer, &mut files)
+                    },
                     Err(error) => refused(target, error),
                 };
                 match &mut self.plan.sessionless {
@@ -575,6 +580,16 @@ impl Fetch {
             notes.subject = self.logs().next().map(|(log, _)| Arc::clone(&log.id().topic));
             notes.awaited = self.awaited;
         })
+    }
+
+    /// Tells a follower when its records have arrived here, so that it keeps them for the same time.
+    fn arrivals(&self, target: &Target, read: &Read) -> Vec<ArrivalSpan> {
+        match &target.partition {
+            Ok(partition) if self.request.include_arrivals && !read.slice.data.is_empty() => {
+                partition.log.arrivals_from(target.requested.fetch_offset)
+            }
+            _ => Vec::new(),
+        }
     }
 
     fn now_seconds(&self) -> u64 {

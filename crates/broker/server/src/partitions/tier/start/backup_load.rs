@@ -14,6 +14,7 @@ use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
 use host::threads::Mutex;
 use protocol::PartitionId;
+use protocol::messages::fetch_response::ArrivalSpan;
 use protocol::messages::{TierChunk, TierObject, TierPointer, TierTailBackup};
 use protocol::records::{end_txn_marker, set_base_offset_and_epoch};
 use storage::{AppendError, Log, StorageError};
@@ -115,8 +116,8 @@ impl BackupLoad {
         done.await.map_err(|_| StorageError::Closed)?
     }
 
-    async fn append(self: &Arc<Self>, runs: Vec<Bytes>) -> Result<(), AppendError> {
-        self.on_disk(|load| load.log.append_loaded(runs)).await
+    async fn append(self: &Arc<Self>, runs: Vec<Bytes>, arrivals: Arc<[ArrivalSpan]>) -> Result<(), AppendError> {
+        self.on_disk(move |load| load.log.append_loaded(runs, &arrivals)).await
     }
 
     /// Frees the space of an earlier attempt.
@@ -141,7 +142,7 @@ impl BackupLoad {
             set_base_offset_and_epoch(&mut marker, marker_offset, leader_epoch);
             Bytes::from(marker)
         });
-        self.log.append_loaded(markers.collect())
+        self.log.append_loaded(markers.collect(), &[])
     }
 
     fn finish(&self) -> Result<(), AppendError> {
@@ -218,7 +219,7 @@ impl BackupLoader {
         self.load_objects(load, objects_from(&manifest, load.log.log_end_offset())).await?;
         let end = load.log.log_end_offset();
         if end < pointer.end {
-            load.append(vec![end_of_gap(&TierPointer { end, ..pointer.clone() }, pointer.end)]).await?;
+            load.append(vec![end_of_gap(&TierPointer { end, ..pointer.clone() }, pointer.end)], Arc::default()).await?;
         }
         if end <= pointer.end {
             load.on_disk(|load| Ok(load.log.set_loaded_producers(producers)?)).await?;
@@ -276,10 +277,12 @@ impl BackupLoader {
             Ok::<(), LoadError>(())
         };
 
+        let span = |object: &TierObject| ArrivalSpan::new(object.base_offset, object.end_offset, object.arrival());
+        let arrivals: Arc<[ArrivalSpan]> = objects.iter().map(span).collect();
         let write = async move {
             let mut runs = Vec::new();
             while receiver.recv_many(&mut runs, CHUNKS_MAX).await > 0 {
-                load.append(std::mem::take(&mut runs)).await?;
+                load.append(std::mem::take(&mut runs), Arc::clone(&arrivals)).await?;
             }
             Ok::<(), LoadError>(())
         };
@@ -335,7 +338,8 @@ impl BackupLoader {
         let mut reads =
             stream::iter(chain).map(|name| self.tail_backup(name.key(&load.folder))).buffered(CHUNKS_MAX).boxed();
         while let Some(tail_backup) = reads.try_next().await? {
-            load.append(vec![tail_backup.batches]).await?;
+            let span = ArrivalSpan::new(0, i64::MAX, tail_backup.arrival());
+            load.append(vec![tail_backup.batches], Arc::new([span])).await?;
         }
 
         // The indexes have the outcomes of the earlier transactions.

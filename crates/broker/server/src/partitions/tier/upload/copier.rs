@@ -305,7 +305,7 @@ impl<'a> Copier<'a> {
         partition: &Partition,
         local_start: i64,
     ) -> Result<(), TierError> {
-        let gap = Extent { end_offset: local_start, bytes: 0, max_timestamp: pointer.max_timestamp };
+        let gap = Extent { end_offset: local_start, max_timestamp: pointer.max_timestamp, ..Extent::default() };
         self.upload(pointer, partition, gap, Some(manifests::end_of_gap(pointer, local_start))).await?;
         tracing::error!(
             log = %partition.log.id(), from = pointer.end, below = local_start,
@@ -421,7 +421,7 @@ impl<'a> Copier<'a> {
         let index =
             TierIndex { chunks, aborted: aborted.into_iter().map(abort).collect(), producers: exported.producers };
         store.put(&folder.index_key(&object), seal_twice(&index)).await?;
-        Ok((object, tier_epochs(&exported.epochs)))
+        Ok((object.with_arrival(exported.arrival), tier_epochs(&exported.epochs)))
     }
 
     /// Applies `remote.log.manager.copy.max.bytes.per.second` to all uploads together.

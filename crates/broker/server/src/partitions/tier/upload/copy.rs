@@ -166,7 +166,7 @@ impl Copier<'_> {
     async fn append(&mut self, pointer: &TierPointer, led: &Partition, limit: i64) -> Result<(), TierError> {
         let end_offset = object_ends(&led.log, pointer.end, limit).await?[0];
         // The log applies retention itself, so the object needs no substitute for missing timestamps.
-        self.upload(pointer, led, Extent { end_offset, bytes: 0, max_timestamp: -1 }, None).await
+        self.upload(pointer, led, Extent { end_offset, max_timestamp: -1, ..Extent::default() }, None).await
     }
 
     async fn copy_fully(&mut self, pointer: &TierPointer, log: &Arc<Log>) -> Result<(), TierError> {

@@ -74,14 +74,18 @@ impl Leader {
         let settings = self.settings(&partition);
         let now_ms = self.node.host.clock.now_ms();
         let untiered = self.survey(Arc::clone(&partition.log), pointer.end).await?;
-        let lag = Limits { ms: settings.tier.copy_lag_ms, bytes: settings.tier.copy_lag_bytes };
+        let lag = Limits { ms: settings.tier.copy_lag_ms, bytes: settings.tier.copy_lag_bytes, counts_arrival: false };
 
         let uploadable = self.uploadable(&untiered, &partition.log, &pointer, now_ms);
         let due = if settings.tier.is_copy_disabled { &[] } else { uploadable.due_for_upload(lag, now_ms) };
         self.progress.lock().set_waiting(due, now_ms);
         self.has_work.notify_one();
 
-        let retention = Limits { ms: settings.retention_ms, bytes: settings.retention_bytes };
+        let retention = Limits {
+            ms: settings.retention_ms,
+            bytes: settings.retention_bytes,
+            counts_arrival: settings.counts_arrival,
+        };
         if settings.cleanup_policy.delete
             && has_current_settings
             && let Some(start) = self.expired_below(&pointer, &untiered, retention, oldest).await?
@@ -117,7 +121,7 @@ impl Leader {
             && backlog.is_due(end_offset)
         {
             let bytes = std::mem::take(&mut uploadable.active_bytes);
-            uploadable.closed.push(Extent { end_offset, bytes, max_timestamp: now_ms });
+            uploadable.closed.push(Extent { end_offset, bytes, max_timestamp: now_ms, ..Extent::default() });
         }
         uploadable
     }
@@ -154,10 +158,11 @@ impl Leader {
 }
 
 fn untiered(log: &Log, end: i64) -> Result<Untiered, StorageError> {
-    let extent = |SegmentPart { end_offset, bytes, largest_timestamp }| Extent {
+    let extent = |SegmentPart { end_offset, bytes, largest_timestamp, arrival }| Extent {
         end_offset,
         bytes,
         max_timestamp: largest_timestamp,
+        arrival,
     };
     let mut closed = Vec::from_iter(log.parts_from(end.max(log.local_log_start_offset()))?.into_iter().map(extent));
     let active_bytes = closed.pop().map_or(0, |active| active.bytes);

@@ -145,7 +145,7 @@ impl Leader {
         Ok(false)
     }
 
-    /// The copy keeps the largest timestamp, so that retention does not change.
+    /// The copy keeps the largest timestamp and the arrival, so that retention does not change.
     async fn store_copy(&self, old: &TierObject, name: ObjectName) -> Result<TierObject, TierError> {
         let store = self.node.tier_store()?;
         let index = self.tier.index(&self.node, &self.folder, old).await?;
@@ -163,7 +163,7 @@ impl Leader {
         store.finish(upload).await?;
         let (copy, chunks) = builder.finish(old.end_offset);
         store.put(&self.folder.index_key(&copy), seal_twice(&TierIndex { chunks, ..TierIndex::clone(&index) })).await?;
-        Ok(TierObject { max_timestamp: old.max_timestamp, ..copy })
+        Ok(TierObject { max_timestamp: old.max_timestamp, ..copy }.with_arrival(old.arrival()))
     }
 
     /// Also returns whether the batches have changed.

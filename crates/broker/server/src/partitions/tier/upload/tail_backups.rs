@@ -275,7 +275,8 @@ fn fill(
     let last = runs.last().and_then(|run| protocol::records::Batches::new(run).map_while(Result::ok).last());
     let end_offset = last.ok_or(ExportError::Changed)?.0.next_offset();
     let last_epoch = tail_backups::epoch_before(&tail_backup.epochs, end_offset);
-    let tail_backup = TierTailBackup { high_watermark: log.high_watermark(), ..tail_backup };
+    let arrival = log.arrival(offsets.start..end_offset);
+    let tail_backup = TierTailBackup { high_watermark: log.high_watermark(), ..tail_backup }.with_arrival(arrival);
     let name = TailBackupName { base_offset: offsets.start, end_offset, last_epoch, leader_epoch };
     Ok((name, seal_tail_backup(&tail_backup, runs)))
 }
