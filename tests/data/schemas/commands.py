@@ -203,6 +203,24 @@ def test_invalid_lines_schemas_and_records_get_a_message_that_says_where_the_mis
     assert consume(shell, "mixed", 4, "--value-format=schema", code=1, says="offset 0 of mixed-0") == b""
 
 
+def test_a_schema_with_a_rule_for_writes_needs_a_flag(shell):
+    rule = {"name": "hide-units", "type": "ENCRYPT", "tags": ["PII"]}
+    idle = [{**rule, "name": "off", "disabled": True}, {**rule, "name": "later", "mode": "READ"}]
+    register, line = shell.broker.registry.register, '{"units": 1}'
+    register("secret-value", UNITS, ruleSet={"domainRules": [*idle, rule]})
+    register("public-value", UNITS, ruleSet={"domainRules": idle})
+
+    for flags in ([], ["--value-schema=latest"], ["--value-schema", json.dumps(UNITS)]):
+        produce(shell, "secret", line, *flags, code=1, says="`hide-units`")
+    schema = {"schema": json.dumps(UNITS), "ruleSet": {"encodingRules": [rule]}}
+    with other_registry(lambda _: (200, schema)) as flag:
+        produce(shell, "secret", line, flag, "--value-schema=900", code=1, says="`hide-units`")
+
+    produce(shell, "secret", '{"units": 2}', "--ignore-schema-rules")
+    produce(shell, "public", '{"units": 2}', says="created it")
+    assert [consume(shell, topic, 1) for topic in ("secret", "public")] == [b'{"units":2}\n'] * 2
+
+
 def test_a_schema_that_was_unknown_for_one_record_decodes_the_next_record(shell):
     number = shell.broker.registry.register("late-value", record("Late")) + 1
     shell.fill("late", [framed(number, b"\2")])

@@ -283,6 +283,14 @@ def test_another_topics_schema_gets_a_mark_or_a_refusal_and_a_key_keeps_its_prod
     assert stored(browser, "bins", 1, "key") == framed(old, b"\x02")
 
 
+def test_a_schema_with_a_rule_for_writes_encodes_no_message(broker):
+    rule = {"name": "adults", "kind": "CONDITION", "mode": "WRITE", "type": "CEL", "expr": "message.age >= 18"}
+    broker.registry.register("people-value", record("Person", age="int"), ruleSet={"domainRules": [rule]})
+    write(broker, "people", (b"a", None))
+
+    assert "adults" in str(Browser(broker).api("/topics/people/messages", "POST", {"value": '{"age": 3}'}, 400))
+
+
 def test_record_types_and_earlier_messages_also_name_the_schema(broker):
     browser, message = Browser(broker), {"value": '{"n": 1}', "partition": 0}
     deposit, withdrawal = (

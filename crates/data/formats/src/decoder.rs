@@ -343,7 +343,7 @@ impl<S> Decoder<S> {
     /// Looks up the schema of a frame. This can remove all other schemas from the cache.
     pub async fn fetch(&mut self, frame: &Frame<'_>) -> Result<(), Unavailable> {
         let (entry, bytes) = match self.client.schema(frame.id, &self.part.subject(&self.topic)).await {
-            Ok(RegisteredSchema { source, subjects }) => {
+            Ok(RegisteredSchema { source, subjects, .. }) => {
                 let bytes = source.references.iter().fold(source.text.len(), |sum, (_, text)| sum + text.len());
                 let relation = self.part.relation(&self.topic, &subjects);
                 if is_misplaced(&self.client, &self.topic, self.part, &subjects).await {

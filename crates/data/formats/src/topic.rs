@@ -80,7 +80,7 @@ pub async fn add_key_versions<F: Future<Output = Result<Option<Outline>, Error>>
             continue;
         }
         let outline = match client.schema(id, &subject).await {
-            Ok(RegisteredSchema { source, subjects }) => {
+            Ok(RegisteredSchema { source, subjects, .. }) => {
                 describe(Origin { id, owner: owner(Part::Key.relation(topic, &subjects)) }, source).await?
             }
             Err(Error::Unknown(_) | Error::Invalid(_)) => None,

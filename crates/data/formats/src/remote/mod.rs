@@ -16,6 +16,7 @@ use registry::wire::SchemaId;
 use registry::{Format, LEVELS_MAX, REFERENCES_MAX, SOURCE_BYTES_MAX, Source};
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
+use serde_json::Value;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -27,6 +28,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 const REFERENCES_TIMEOUT: Duration = Duration::from_secs(60);
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
 const MESSAGE_CHARS_MAX: usize = 2000;
+const RULE_NAME_CHARS_MAX: usize = 100;
 /// Confluent's error code for an unknown schema id.
 const SCHEMA_NOT_FOUND: i64 = 40403;
 
@@ -54,6 +56,9 @@ pub struct RegisteredSchema {
     pub source: Source,
     /// The subjects that contain it, without their context. Empty for a GUID, and if the registry does not list them.
     pub subjects: Vec<String>,
+    /// The name of the first rule that a serializer must execute for each write, such as an encryption or a condition.
+    /// Yeoul executes no rules, so its writers must refuse such a schema.
+    pub write_rule: Option<String>,
 }
 
 /// A registry: that of a Yeoul cluster, or any registry with Confluent's API.
@@ -85,6 +90,8 @@ struct Version {
     schema: String,
     schema_type: Option<Format>,
     references: Option<Vec<Reference>>,
+    #[serde(default)]
+    rule_set: Value,
     /// The context of the references that name none.
     #[serde(skip)]
     context: String,
@@ -191,9 +198,11 @@ impl Client {
         let context = qualified.map(|it| split(it).0).or(contexts.first().map(|it| &*it.context));
         let version = Version { context: context.unwrap_or(DEFAULT_CONTEXT).to_owned(), ..version };
 
+        let write_rule = version.write_rule();
         let late = |_| self.unavailable(format_args!("the references of schema {id} take too long"));
         let source = timeout(REFERENCES_TIMEOUT, self.resolve(version)).await.map_err(late)??;
-        Ok(RegisteredSchema { source, subjects: subjects.iter().map(|it| split(it).1.to_owned()).collect() })
+        let subjects = subjects.iter().map(|it| split(it).1.to_owned()).collect();
+        Ok(RegisteredSchema { source, subjects, write_rule })
     }
 
     /// Follows the references depth first, so that each follows its dependencies.
@@ -229,10 +238,11 @@ impl Client {
         Ok(Source { format, text, references })
     }
 
+    /// Drops the rules, because serializers execute only those of the root.
     async fn referenced(&self, subject: &str, version: i32) -> Result<Version, Error> {
         match self.request(&format!("{}/versions/{version}?deleted=true", subject_path(subject)), None).await {
             Err(Error::Unknown(why)) => Err(Error::Invalid(format!("a reference is missing: {why}"))),
-            version => Ok(Version { context: split(subject).0.to_owned(), ..version? }),
+            version => Ok(Version { context: split(subject).0.to_owned(), rule_set: Value::Null, ..version? }),
         }
     }
 
@@ -407,6 +417,17 @@ impl fmt::Display for Client {
 }
 
 impl Version {
+    /// A rule without a mode applies to writes and reads. Migration rules apply only to readers.
+    fn write_rule(&self) -> Option<String> {
+        if self.rule_set["enableAt"] == "NONE" {
+            return None;
+        }
+
+        let lists = ["domainRules", "encodingRules"].map(|list| self.rule_set[list].as_array());
+        let rule = lists.into_iter().flatten().flatten().find(|it| it["disabled"] != true && it["mode"] != "READ")?;
+        Some(text::excerpt(rule["name"].as_str().unwrap_or_default(), RULE_NAME_CHARS_MAX))
+    }
+
     fn bytes(&self) -> usize {
         let references = self.references.iter().flatten();
         references.fold(self.schema.len() + self.context.len(), |sum, it| {

@@ -62,6 +62,9 @@ pub struct ConsoleProducerArgs {
     /// Like --value-schema, for the keys; without --key, a schema implies parse.key=true
     #[arg(long, value_name = "SCHEMA", value_parser = SchemaChoice::parse)]
     pub key_schema: Option<SchemaChoice>,
+    /// Encode with a schema although it has rules for writes; its fields then stay unencrypted and unchecked
+    #[arg(long)]
+    pub ignore_schema_rules: bool,
     #[command(flatten)]
     pub registry: RegistryFlag,
     /// Partitioner: murmur2 like Kafka's client, crc32 like librdkafka, round-robin, or a partition number
@@ -127,6 +130,8 @@ pub struct Plan {
     pub value_type: FieldType,
     /// For the keys, and for the values.
     pub schemas: [SchemaChoice; 2],
+    /// Whether a schema may have rules for writes.
+    pub ignores_rules: bool,
     pub registry: RegistryFlag,
     pub settings: Settings,
     pub sync: bool,
@@ -160,6 +165,7 @@ impl ConsoleProducerArgs {
             key_type: self.key_format,
             value_type: self.value_format,
             schemas: self.schemas()?,
+            ignores_rules: self.ignore_schema_rules,
             registry: self.registry,
             sync: self.sync,
             has_one_key: self.key.is_some(),

@@ -66,6 +66,7 @@ pub struct Encoder {
     schema: Schema,
     /// Whether no flag has named the schema.
     is_inferred: bool,
+    write_rule: Option<String>,
 }
 
 impl Encoder {
@@ -92,7 +93,8 @@ impl Encoder {
 
         // Readers use the registry's text, in which the messages of Protobuf can have another order.
         let registered = client.schema(id, &part.subject(topic)).await.map_err(explain)?;
-        Ok(Some(Encoder { id, part, schema: Schema::parse(&registered.source)?, is_inferred: false }))
+        let schema = Schema::parse(&registered.source)?;
+        Ok(Some(Encoder { id, part, schema, is_inferred: false, write_rule: registered.write_rule }))
     }
 
     /// Looks up a schema that the topic suggests.
@@ -101,13 +103,23 @@ impl Encoder {
         if is_misplaced(client, topic, part, &registered.subjects).await {
             return Err(format!("the newest records have schema {id}, which belongs to another topic"));
         }
-        Ok(Encoder { id, part, schema: Schema::parse(&registered.source)?, is_inferred: true })
+        let schema = Schema::parse(&registered.source)?;
+        Ok(Encoder { id, part, schema, is_inferred: true, write_rule: registered.write_rule })
+    }
+
+    /// Fails if the schema has a rule for writes, because [`Encoder::encode`] executes none.
+    pub fn check_no_rule(&self) -> Result<(), String> {
+        let Encoder { id, part, write_rule: Some(rule), .. } = self else { return Ok(()) };
+        Err(format!(
+            "Schema {id} of the {part}s has the rule `{rule}`, which can encrypt or reject data, and Yeoul executes no \
+             rules. Use a serializer that does. To write the data without the rules, add --ignore-schema-rules."
+        ))
     }
 
     /// Returns the id and the encoded JSON. A key that is a string needs no quotation marks.
     /// `number` is the line number.
     pub fn encode(&self, text: &[u8], number: u64) -> Result<Bytes, String> {
-        let Encoder { id, part, schema, is_inferred } = self;
+        let Encoder { id, part, schema, is_inferred, .. } = self;
         let invalid = |why: String| {
             let advice =
                 if *is_inferred { format!(". To write it unchanged, add --{part}-schema none") } else { String::new() };

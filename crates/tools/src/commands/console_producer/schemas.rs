@@ -92,10 +92,11 @@ impl Schemas {
             self.encodings[part as usize] = encoder.map_or(Encoding::Plain, Encoding::With);
         }
 
-        match &self.encodings[part as usize] {
-            Encoding::With(encoder) => encoder.encode(&text, number).map_err(Failure::Failed),
-            _ => Ok(text),
+        let Encoding::With(encoder) = &self.encodings[part as usize] else { return Ok(text) };
+        if !plan.ignores_rules {
+            encoder.check_no_rule().map_err(Failure::Failed)?;
         }
+        encoder.encode(&text, number).map_err(Failure::Failed)
     }
 
     /// A producer can put the same schema's id in a header, or write its JSON with spaces.

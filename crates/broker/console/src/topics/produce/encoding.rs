@@ -83,10 +83,22 @@ impl Encoder<'_> {
 
     async fn encode(&self, id: SchemaId, text: &[u8]) -> Result<Vec<u8>> {
         let registered = self.client.schema(id, &self.part.subject(&self.topic.name)).await;
-        let remote::RegisteredSchema { source, subjects } = registered.map_err(|error| self.unreadable(error))?;
+        let remote::RegisteredSchema { source, subjects, write_rule } =
+            registered.map_err(|error| self.unreadable(error))?;
+        let cx = self.cx;
         if is_misplaced(self.client, &self.topic.name, self.part, &subjects).await {
-            let cx = self.cx;
             return Err(Error::invalid(t!(cx, "Schema {id} belongs to another topic.", id = id.to_string())));
+        }
+        if let Some(rule) = write_rule {
+            let id = id.to_string();
+            let url = urls::schema(&id);
+            return Err(Error::invalid(t!(
+                cx,
+                "The message was not produced. [Schema {id}](url) has the rule `{rule}`, which can encrypt or reject data, and the console executes no rules. Use a serializer that does, or `yeoul produce --ignore-schema-rules`.",
+                id = id,
+                url = url,
+                rule = name(&rule)
+            )));
         }
 
         let text = str::from_utf8(text).map_err(|error| self.mismatch(id, &error.to_string()))?;
