@@ -37,6 +37,10 @@ impl Credentials for Accounts {
         None
     }
 
+    fn refusal(&self, _: Mechanism, _: &Login) -> Option<&'static str> {
+        None
+    }
+
     fn signing_keys(&self) -> Arc<KeySet> {
         Arc::new(KeySet::parse(JWKS).unwrap_or_default())
     }

@@ -28,6 +28,8 @@ mod send_rate;
 mod share_consumers;
 mod topic_filter;
 
+pub use commands::acls::deleted_user::UserAcls;
+pub use commands::acls::has_group_denials;
 pub use commands::console_producer::SchemaChoice;
 pub use commands::storage::{BackupAction, OfflineRestore, RestoreArgs, scram_credential};
 pub use commands::{Command, HELP, KAFKA_RELEASE, KAFKA_TOOLS, is_kafka_tool};

@@ -165,7 +165,7 @@ def test_users_and_schemas(broker):
 
     printed(broker, "users add shop", 1)
     assert result("users password shop --password-file -", input="secret\n") == {"user": "shop", "password": None}
-    assert result("users delete shop") == {"user": "shop", "executed": False}
+    assert result("users delete shop") == {"user": "shop", "executed": False, "removedAcls": [], "addedAcls": []}
     assert result("users list") == [{"user": "shop", "mechanisms": ["SCRAM-SHA-256", "SCRAM-SHA-512"]}]
 
     result("users delete shop --execute")

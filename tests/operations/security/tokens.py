@@ -114,9 +114,11 @@ def test_only_owner_and_renewers_change_a_token(node):
         Client(node.login_port, "admin") as admin,
     ):
         token = create(alice, renewers=principals("bob"))
+        of_admin = create(admin)
+        expect(renew(admin, token, -1), "DELEGATION_TOKEN_OWNER_MISMATCH")
         expect(renew(bob, token, -1))
         for change in (renew, expire):
-            expect(change(admin, token, -1), "DELEGATION_TOKEN_OWNER_MISMATCH")
+            expect(change(bob, of_admin, -1), "DELEGATION_TOKEN_OWNER_MISMATCH")
             expect(change(alice, {"hmac": token["hmac"][:-1]}, -1), "DELEGATION_TOKEN_NOT_FOUND")
         expect(
             alice.ask("CreateDelegationToken", 2, {"renewers": principals("bob", kind="Group")}),

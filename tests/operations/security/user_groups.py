@@ -217,7 +217,7 @@ def test_a_broker_without_the_claim_warns_of_denials_for_groups(tmp_path, issuer
         del cluster[2].extra[GROUPS_CLAIM]
         cluster.replace(2, "yeoul")
 
-        assert "the denials for groups do not apply to this listener" in cluster[2].log.read_text()
+        assert "this listener refuses OAuth tokens" in cluster[2].log.read_text()
 
 
 def test_apache_kafka_gets_no_request_with_groups_and_prevents_a_start_with_the_claim(tmp_path, issuer):

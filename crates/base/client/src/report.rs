@@ -32,14 +32,16 @@ pub enum ReportKind {
     /// `ScrubQuery` and `ScrubReport` of the crate `diagnostics`, as JSON.
     /// Each broker checks and reports only its own replicas.
     Scrub = 4,
+    /// The query is empty. The report is this broker's `AccessReport` of the crate `diagnostics`, as JSON.
+    /// It needs `Describe` on the cluster.
+    Access = 5,
 }
 
 impl ReportKind {
     /// Returns `None` for a kind of a later version.
     pub fn from_code(code: i8) -> Option<ReportKind> {
-        [ReportKind::Lag, ReportKind::GroupNames, ReportKind::Cache, ReportKind::Status, ReportKind::Scrub]
-            .into_iter()
-            .find(|kind| *kind as i8 == code)
+        use ReportKind::*;
+        [Lag, GroupNames, Cache, Status, Scrub, Access].into_iter().find(|kind| *kind as i8 == code)
     }
 }
 

@@ -54,4 +54,5 @@ pub use lookups::{
 pub use node::listeners::BindError;
 pub use node::loggers::Loggers;
 pub use node::{ChangeError, StartError};
+pub use security::logins::listeners_lacking_groups;
 pub use security::preflight::{Secrets, check_stored_protections, security_errors};

@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-use protocol::Uuid;
 use protocol::messages::AccessControlEntryRecord;
+use protocol::{UserGroups, Uuid};
 
 /// The name of the only resource of the type [`ResourceType::Cluster`].
 pub const CLUSTER_NAME: &str = "kafka-cluster";
@@ -174,6 +174,11 @@ pub struct Acl<'a> {
 }
 
 impl Acl<'_> {
+    /// Whether it denies something to a group of users.
+    pub fn is_group_denial(&self) -> bool {
+        self.permission == Permission::Deny && self.principal.starts_with(UserGroups::PREFIX)
+    }
+
     /// Returns the metadata record that creates this ACL.
     pub fn to_record(&self, id: Uuid) -> AccessControlEntryRecord {
         AccessControlEntryRecord {

@@ -12,6 +12,7 @@ mod decision;
 mod filter;
 mod hosts;
 mod index;
+mod user_removal;
 
 pub use acl::{Acl, CLUSTER_NAME, Operation, PatternType, Permission, ResourceType, WILDCARD, WILDCARD_PRINCIPAL};
 pub use checks::Check;
@@ -19,3 +20,4 @@ pub use decision::{Subject, Verdict};
 pub use filter::Filter;
 pub use hosts::{Hosts, is_valid_range};
 pub use index::Index;
+pub use user_removal::UserRemoval;

@@ -1,7 +1,10 @@
-//! Delegation tokens (KIP-48, KIP-373), with the rules of Apache Kafka.
+//! Delegation tokens (KIP-48, KIP-373), with the rules of Apache Kafka. Unlike there, a super user can expire any
+//! token, and tokens end with the last SCRAM credential of their owner.
 //!
 //! The metadata contains no secret. The shell derives the HMAC of a token from its id, and finds the id for the HMAC in
 //! a request.
+
+use std::collections::BTreeSet;
 
 use config::BrokerConfig;
 use config::keys::broker::{DELEGATION_TOKEN_EXPIRY_TIME_MS, DELEGATION_TOKEN_MAX_LIFETIME_MS};
@@ -40,6 +43,8 @@ pub struct TokenChange<'a> {
     pub token_id: Option<&'a str>,
     /// The principal of the request.
     pub principal: &'a Principal,
+    /// Whether that principal is in `super.users`.
+    pub is_super_user: bool,
     /// The time from now until the token expires.
     pub period_ms: i64,
 }
@@ -103,10 +108,13 @@ pub fn renew_token(context: &Context<'_>, change: TokenChange<'_>, now_ms: i64) 
 /// Sets the expiry of a token, and returns it. A negative period removes the token at once.
 ///
 /// # Errors
-/// Those of [`renew_token`], but it checks the principal before the expiry, and it can remove an expired token.
+/// Those of [`renew_token`], but it checks the principal before the expiry, it accepts a super user, and it can
+/// remove an expired token.
 pub fn expire_token(context: &Context<'_>, change: TokenChange<'_>, now_ms: i64) -> Result<Decision<i64>, ErrorCode> {
     let token = find(context.image, change)?;
-    check_renewer(token, change.principal)?;
+    if !change.is_super_user {
+        check_renewer(token, change.principal)?;
+    }
     if change.period_ms < 0 {
         return Ok(Decision { records: vec![removal(token)], reply: now_ms });
     }
@@ -119,6 +127,12 @@ pub fn remove_expired_tokens(image: &Image, now_ms: i64) -> Decision<usize> {
     let expired = image.security.tokens().filter(|token| check_unexpired(token, now_ms).is_err());
     let records: Vec<_> = expired.take(REMOVALS_MAX).map(|token| removal(token)).collect();
     Decision { reply: records.len(), records }
+}
+
+/// Returns the removals of all tokens of some owners.
+pub(crate) fn remove_tokens_of(image: &Image, owners: &BTreeSet<String>) -> Vec<MetadataRecord> {
+    let owned = image.security.tokens().filter(|token| owners.contains(&token.owner));
+    owned.map(|token| removal(token)).collect()
 }
 
 fn check_supported(image: &Image) -> Result<(), ErrorCode> {

@@ -1,6 +1,6 @@
 //! AlterUserScramCredentials and DescribeUserScramCredentials (KIP-554), with the rules of Apache Kafka.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use metadata::Image;
 use protocol::messages::alter_user_scram_credentials_request::{ScramCredentialDeletion, ScramCredentialUpsertion};
@@ -13,14 +13,16 @@ use protocol::messages::{
     DescribeUserScramCredentialsResponse, MetadataRecord, RemoveUserScramCredentialRecord, UserScramCredentialRecord,
 };
 use protocol::scram::{ITERATIONS_MAX, ITERATIONS_MIN, ScramMechanism};
-use protocol::{ApiError, ErrorCode};
+use protocol::{ApiError, ErrorCode, Principal};
 
+use crate::delegation_tokens::remove_tokens_of;
 use crate::{Decision, RECORDS_MAX, too_many_records};
 
 type Change = Result<MetadataRecord, ApiError>;
 
 /// Decides a request that sets or deletes credentials.
 /// Each user has a single result, and may occur only once in the request.
+/// Unlike in Kafka, the deletion of a user's last credential also removes its delegation tokens.
 ///
 /// # Errors
 /// POLICY_VIOLATION if the request has too many changes for a batch. No user changes then.
@@ -40,8 +42,23 @@ pub fn alter_scram_credentials(
     }
 
     let results = changes.iter().map(|(user, change)| altered(user, change.as_ref().err())).collect();
-    let records = changes.into_values().flatten().collect();
+    let mut records: Vec<_> = changes.into_values().flatten().collect();
+    records.extend(remove_tokens_of(image, &deleted_users(image, &records)));
     Ok(Decision { records, reply: AlterUserScramCredentialsResponse { results, ..Default::default() } })
+}
+
+/// Returns the principals that lose their last credential. Each user has at most one of the records.
+fn deleted_users(image: &Image, records: &[MetadataRecord]) -> BTreeSet<String> {
+    let mut principals = BTreeSet::new();
+    for record in records {
+        let MetadataRecord::RemoveUserScramCredential(removal) = record else { continue };
+        let has_credential =
+            |mechanism: &&ScramMechanism| image.security.scram(mechanism.code(), &removal.name).is_some();
+        if ScramMechanism::ALL.iter().filter(has_credential).count() == 1 {
+            principals.insert(Principal::user(&removal.name).to_string());
+        }
+    }
+    principals
 }
 
 /// The first error of a user takes precedence.

@@ -48,6 +48,18 @@ pub struct Condition {
     pub tier_error: Option<String>,
     /// `None` unless this broker runs the rounds for the restore points.
     pub point: Option<PointStatus>,
+    /// The listeners that refuse OAuth tokens, because they would ignore a denial for a group.
+    pub refusing_listeners: Vec<String>,
+}
+
+/// The settings of a broker on which the effect of a change of ACLs depends.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct AccessReport {
+    /// `allow.everyone.if.no.acl.found`.
+    pub allows_without_acls: bool,
+    /// The listeners that refuse OAuth tokens while a denial for a group exists.
+    pub listeners_lacking_groups: Vec<String>,
 }
 
 /// The newest restore point.

@@ -32,8 +32,8 @@ mod wire;
 mod witness;
 
 pub use broker::{
-    Broker, BrokerState, Condition, Disk, DiskState, Fault, FullTable, GrowingTopic, PointStatus, Process,
-    ReplicaFault, Shortage,
+    AccessReport, Broker, BrokerState, Condition, Disk, DiskState, Fault, FullTable, GrowingTopic, PointStatus,
+    Process, ReplicaFault, Shortage,
 };
 pub use cause::{Capacity, Client, Diagnosis, HotKey, Quota, Rebalance, RewoundPartition, Trend};
 pub use charts::TrafficLines;

@@ -308,6 +308,13 @@ pub enum Problem {
         /// The budget and its largest holder.
         shortage: Shortage,
     },
+    /// A listener refuses OAuth tokens, because it does not read their groups, and an ACL has a denial for a group.
+    TokensRefused {
+        /// The id of the broker.
+        broker: i32,
+        /// The name of the listener.
+        listener: String,
+    },
     /// A broker refused new state of a client during the last 5 minutes.
     StateRefused {
         /// The id of the broker.
@@ -354,6 +361,7 @@ impl Problem {
             | Problem::ControllerRecovering { .. }
             | Problem::ControllerObserves { .. }
             | Problem::BudgetExhausted { .. }
+            | Problem::TokensRefused { .. }
             | Problem::StateRefused { .. }
             | Problem::TierFails { .. }
             | Problem::BackupLate { .. }
@@ -412,9 +420,10 @@ impl Problem {
             | Problem::ControllerRecovering { .. }
             | Problem::ControllerObserves { .. } => (6, 0),
             Problem::FaultyReplicas { .. } | Problem::TierFails { .. } | Problem::BackupLate { .. } => (7, 0),
-            Problem::BudgetExhausted { .. } | Problem::StateRefused { .. } | Problem::RegistryRefusesTopic { .. } => {
-                (8, 0)
-            }
+            Problem::BudgetExhausted { .. }
+            | Problem::TokensRefused { .. }
+            | Problem::StateRefused { .. }
+            | Problem::RegistryRefusesTopic { .. } => (8, 0),
             Problem::GroupIdCollision { .. } | Problem::TableStalled { .. } => (9, 0),
             Problem::DiskFills { in_ms, .. } | Problem::WitnessFills { in_ms, .. } => (10, *in_ms),
             Problem::LosesMessages { in_ms, .. } => (11, *in_ms),
@@ -472,6 +481,9 @@ pub(crate) fn of_sample(sample: &Sample) -> Vec<Problem> {
         problems.extend(budget_exhausted(broker));
         let full_tables = broker.process.iter().flat_map(|process| process.full_tables.clone());
         problems.extend(full_tables.map(|table| Problem::StateRefused { broker: broker.id, table }));
+        for listener in &broker.condition.refusing_listeners {
+            problems.push(Problem::TokensRefused { broker: broker.id, listener: listener.clone() });
+        }
         if let Some(error) = &broker.condition.tier_error {
             problems.push(Problem::TierFails { broker: broker.id, error: error.clone() });
         }

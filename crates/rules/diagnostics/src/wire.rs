@@ -294,7 +294,7 @@ structures! {
     Drops { group, topic_id, messages, last_ms }
     Waits { topic_id, partition, messages, is_blocking }
     WitnessDisk { partitions, stored_bytes, room_bytes }
-    Condition { failed_checks, has_hanging_disk, is_isolated, is_recovering_controller, is_observing_controller, leads_on_full_disk, faults, tier_error; point }
+    Condition { failed_checks, has_hanging_disk, is_isolated, is_recovering_controller, is_observing_controller, leads_on_full_disk, faults, tier_error; point, refusing_listeners }
     PointStatus { age_ms, is_late, is_partial, delayed_by }
     ReplicaFault { fault, broker, topic, partition, path }
     Process { started_ms, version, connections, shortage; full_tables }
@@ -363,6 +363,7 @@ impl Wire for Reading {
         for share in shares {
             share.first_incomplete.put(out);
         }
+        self.condition.refusing_listeners.put(out);
     }
 
     fn take(input: &mut &[u8]) -> Option<Reading> {
@@ -414,6 +415,11 @@ impl Wire for Reading {
         for share in topics.flat_map(|(_, offsets)| offsets) {
             share.first_incomplete = Wire::take(input)?;
         }
+        if input.is_empty() {
+            return Some(reading);
+        }
+
+        reading.condition.refusing_listeners = Wire::take(input)?;
         Some(reading)
     }
 }

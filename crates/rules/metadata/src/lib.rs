@@ -36,7 +36,7 @@ pub use features::{ELIGIBLE_LEADER_REPLICAS, Features, METADATA_VERSION, Metadat
 pub use image::{Image, ProducerIds};
 pub use indexes::Index;
 pub use loader::Loader;
-pub use security::{ClientQuotas, QuotaEntity, Security, TokenUsage, token_bytes};
+pub use security::{ClientQuotas, QuotaEntity, ScramId, Security, TokenUsage, token_bytes};
 pub use supported::{
     CLEAN_SINCE, ERASURE_VERSION, IGNORES_CASE, KRAFT_VERSION, PUT_VERSION, RECORD_FEATURES, RESTORE_POINTS,
     TAKEOVER_VERSION, TIER_STORE, TIER_VERSION, WITNESS_VERSION, bootstrap_features, check_readable, default_levels,

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use authorizer::Index;
+use authorizer::{Acl, Index};
 use protocol::Uuid;
 use protocol::messages::client_quota_record::EntityData;
 use protocol::messages::{
@@ -35,6 +35,12 @@ fn record_bytes(token: &DelegationTokenRecord) -> usize {
     token_bytes(token.renewers.iter().chain([&token.owner, &token.requester]).map(String::as_str))
 }
 
+/// Identifies a SCRAM credential from its creation to its deletion. A new password keeps the id.
+///
+/// The id is the address of its mechanism and user. So it counts only in images that descend from the same snapshot.
+#[derive(Clone, Debug, PartialEq)]
+pub struct ScramId(Arc<(i8, String)>);
+
 /// ACLs, SCRAM credentials and delegation tokens, each stored as the record that created it.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Security {
@@ -42,7 +48,9 @@ pub struct Security {
     acl_index: Index,
     /// The exclusive or of the ids of all ACLs.
     acl_fingerprint: u128,
-    scram: RedBlackTreeMapSync<(i8, String), Arc<UserScramCredentialRecord>>,
+    /// The number of ACLs that deny something to a group of users.
+    group_denials: usize,
+    scram: RedBlackTreeMapSync<(i8, String), (ScramId, Arc<UserScramCredentialRecord>)>,
     tokens: RedBlackTreeMapSync<String, Arc<DelegationTokenRecord>>,
     /// Contains only owners with tokens.
     token_owners: RedBlackTreeMapSync<String, TokenUsage>,
@@ -65,14 +73,29 @@ impl Security {
         self.acl_fingerprint
     }
 
+    /// Whether an ACL denies something to a group of users.
+    pub fn has_group_denials(&self) -> bool {
+        self.group_denials > 0
+    }
+
     /// Returns the credential of a user for a mechanism: 1 for SCRAM-SHA-256, 2 for SCRAM-SHA-512.
     pub fn scram(&self, mechanism: i8, user: &str) -> Option<&Arc<UserScramCredentialRecord>> {
-        self.scram.get(&(mechanism, user.to_owned()))
+        self.scram.get(&(mechanism, user.to_owned())).map(|(_, record)| record)
+    }
+
+    /// Returns the id of that credential.
+    pub fn scram_id(&self, mechanism: i8, user: &str) -> Option<&ScramId> {
+        self.scram.get(&(mechanism, user.to_owned())).map(|(id, _)| id)
+    }
+
+    /// Whether a credential still exists. False after its deletion, even if the user has a new one.
+    pub fn has_scram(&self, id: &ScramId) -> bool {
+        self.scram.get(&*id.0).is_some_and(|(current, _)| Arc::ptr_eq(&current.0, &id.0))
     }
 
     /// Returns the SCRAM credentials of all users, ordered by mechanism and user.
     pub fn scram_credentials(&self) -> impl Iterator<Item = &Arc<UserScramCredentialRecord>> {
-        self.scram.values()
+        self.scram.values().map(|(_, record)| record)
     }
 
     /// Returns the delegation token with this id.
@@ -106,18 +129,22 @@ impl Security {
         self.acls.insert_mut(record.id, Arc::new(record.clone()));
         self.acl_index.insert(&record.into());
         self.acl_fingerprint ^= u128::from_be_bytes(record.id.0);
+        self.group_denials += usize::from(Acl::from(record).is_group_denial());
     }
 
     pub(crate) fn remove_acl(&mut self, id: Uuid) -> Result<(), ApplyError> {
         if let Some(record) = self.acls.get(&id) {
             self.acl_index.remove(&record.as_ref().into());
             self.acl_fingerprint ^= u128::from_be_bytes(id.0);
+            self.group_denials -= usize::from(Acl::from(record.as_ref()).is_group_denial());
         }
         removed("RemoveAccessControlEntryRecord", self.acls.remove_mut(&id))
     }
 
     pub(crate) fn add_scram(&mut self, record: &UserScramCredentialRecord) {
-        self.scram.insert_mut((record.mechanism, record.name.clone()), Arc::new(record.clone()));
+        let key = (record.mechanism, record.name.clone());
+        let id = self.scram.get(&key).map_or_else(|| ScramId(Arc::new(key.clone())), |(id, _)| id.clone());
+        self.scram.insert_mut(key, (id, Arc::new(record.clone())));
     }
 
     pub(crate) fn remove_scram(&mut self, mechanism: i8, user: &str) -> Result<(), ApplyError> {
@@ -154,7 +181,7 @@ impl Security {
 
     pub(crate) fn write(&self, records: &mut Vec<MetadataRecord>) {
         records.extend(self.acls.values().map(|acl| AccessControlEntryRecord::clone(acl).into()));
-        records.extend(self.scram.values().map(|scram| UserScramCredentialRecord::clone(scram).into()));
+        records.extend(self.scram_credentials().map(|scram| UserScramCredentialRecord::clone(scram).into()));
         records.extend(self.tokens.values().map(|token| DelegationTokenRecord::clone(token).into()));
     }
 }

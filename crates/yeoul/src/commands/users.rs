@@ -11,11 +11,11 @@ use protocol::ErrorCode;
 use protocol::scram::{ITERATIONS_MIN, ScramMechanism};
 use serde_json::{Value, json};
 use text::shell_word;
-use yeoul_tools::HELP;
 use yeoul_tools::connection::{Brokers, block_on};
 use yeoul_tools::terminal::failure::{Failure, say};
 use yeoul_tools::terminal::output::{Print, stdout};
 use yeoul_tools::terminal::table::{Output, Table};
+use yeoul_tools::{HELP, UserAcls};
 
 use super::security::random;
 
@@ -51,7 +51,7 @@ enum Action {
     /// Replace the password of a user
     #[command(help_template = HELP, before_help = "yeoul users password shop")]
     Password(Login),
-    /// Delete the password of a user. Its ACLs stay
+    /// Delete a user with its permissions, delegation tokens and connections
     #[command(help_template = HELP, before_help = "yeoul users delete shop --execute", alias = "remove")]
     Delete {
         /// Name of the user
@@ -153,14 +153,32 @@ impl Users {
 
     async fn delete(&mut self, name: &str, execute: bool) -> Result<(), Failure> {
         let user = self.find(name)?;
-        let text = if execute {
+        // The session would end, or lose its permissions, between the requests.
+        if self.cluster.options().security.scram_user() == Some(name) {
+            return Err(Failure::Failed(format!(
+                "This command logs in as `{name}`, so it could delete only a part of that user. \
+                 Use the --profile or --command-config of another administrator."
+            )));
+        }
+
+        let failed = |error| Failure::Failed(format!("Cannot remove the ACLs of `{name}`, so the user stays: {error}"));
+        let acls = UserAcls::find(&mut self.cluster, name).await.map_err(failed)?;
+        let summary = if execute {
+            // The password goes last. Until then, the command can be repeated.
+            acls.apply(&mut self.cluster).await.map_err(failed)?;
             self.alter(name, user.iterations.iter().map(|it| ScramChange::Delete(it.0)).collect()).await?;
-            let command = format!("yeoul acls{} --list --principal User:{}", self.flags, shell_word(name));
-            format!("Deleted the user `{name}`. Its open connections, delegation tokens and ACLs stay: {command}")
+            format!("Deleted the user `{name}`, and ended its connections and delegation tokens.")
         } else {
-            format!("This is a preview. Add --execute to delete the user `{name}`, whose password then stops working.")
+            format!(
+                "This is a preview. Add --execute to delete the user `{name}`, and to end its connections and \
+                 delegation tokens."
+            )
         };
-        Ok(self.output.print(text, &json!({"user": name, "executed": execute}))?)
+
+        let text = [vec![summary], acls.lines()].concat().join("\n");
+        let [removed, added] = acls.json();
+        let json = json!({"user": name, "executed": execute, "removedAcls": removed, "addedAcls": added});
+        Ok(self.output.print(text, &json)?)
     }
 
     /// A request can change only one credential of a user.

@@ -103,6 +103,11 @@ impl Login {
         })
     }
 
+    pub(super) fn scram_user(&self) -> Option<&str> {
+        let Credentials::Scram(password) = &self.credentials else { return None };
+        Some(password.user())
+    }
+
     pub(crate) fn mechanism(&self) -> &str {
         &self.mechanism
     }

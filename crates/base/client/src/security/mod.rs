@@ -130,6 +130,11 @@ impl Security {
         Ok(Some(login.proof().await?.token()))
     }
 
+    /// Returns the name with which this client logs in. `None` without SCRAM.
+    pub fn scram_user(&self) -> Option<&str> {
+        self.login.as_ref()?.scram_user()
+    }
+
     /// Returns a protection that opens no connection, and fails with this message.
     pub fn unusable(reason: &str) -> Security {
         Security { obstacle: Some(reason.into()), ..Security::default() }

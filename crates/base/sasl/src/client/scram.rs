@@ -37,6 +37,11 @@ impl ScramPassword {
         ScramPassword { mechanism, user: user.to_owned(), password, is_token, salted: Mutex::default() }
     }
 
+    /// Returns the user, or the id of a delegation token.
+    pub fn user(&self) -> &str {
+        &self.user
+    }
+
     /// Returns the user and the password, for a server that passes them to a broker.
     pub fn proof(&self) -> Proof {
         Proof::Password(self.user.clone(), self.password.clone())

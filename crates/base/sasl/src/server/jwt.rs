@@ -221,7 +221,7 @@ impl JwtRules {
 
         let groups = self.groups_claim.as_deref().map(|claim| claims.groups(claim)).transpose();
         let groups = groups.map_err(|cause| JwtError::Invalid(Failure::new(cause).of_user(subject)))?.map(Arc::new);
-        Ok(Login { principal: Principal::user(subject), groups, is_from_token: false, expires_ms: Some(expires_ms) })
+        Ok(Login { principal: Principal::user(subject), groups, token_id: None, expires_ms: Some(expires_ms) })
     }
 
     /// CVE-2026-110952

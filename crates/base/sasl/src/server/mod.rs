@@ -80,6 +80,9 @@ pub trait Credentials {
     /// Returns the owner, the expiry and the SCRAM credential of a delegation token, even of an expired token.
     fn delegation_token(&self, mechanism: ScramMechanism, id: &str) -> Option<(Login, ScramKeys)>;
 
+    /// Returns why the server refuses a login although its credential is valid. The client may know the reason.
+    fn refusal(&self, mechanism: Mechanism, login: &Login) -> Option<&'static str>;
+
     /// Returns the public keys of the OAuth provider.
     fn signing_keys(&self) -> Arc<KeySet>;
 
@@ -97,15 +100,15 @@ pub struct Login {
     pub principal: Principal,
     /// The groups in a JSON Web Token. None unless the listener reads them.
     pub groups: Option<Arc<UserGroups>>,
-    /// Whether the credential is a delegation token.
-    pub is_from_token: bool,
+    /// The id of the delegation token. None for any other credential.
+    pub token_id: Option<String>,
     /// The expiry of the credential, in milliseconds since 1970.
     pub expires_ms: Option<i64>,
 }
 
 impl Login {
     fn of_user(name: &str) -> Login {
-        Login { principal: Principal::user(name), groups: None, is_from_token: false, expires_ms: None }
+        Login { principal: Principal::user(name), groups: None, token_id: None, expires_ms: None }
     }
 }
 

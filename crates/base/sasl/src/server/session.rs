@@ -257,6 +257,9 @@ impl Session {
 
     fn accept(&mut self, login: Login, reply: &str, framing: &Framing, context: &Context<'_>) -> Result<Step, Step> {
         self.check_same_identity(&login).map_err(|failure| self.reject(framing, failure))?;
+        if let Some(reason) = self.mechanism.and_then(|mechanism| context.credentials.refusal(mechanism, &login)) {
+            return Err(self.reject(framing, Failure::public(reason).of_user(login.principal.name())));
+        }
 
         let of_credential = login.expires_ms.map(|expires_ms| expires_ms.saturating_sub(context.now.wall_ms).max(0));
         let of_listener = self.mechanism.and_then(|mechanism| context.rules.session_ms_max.get(&mechanism)).copied();
@@ -273,7 +276,7 @@ impl Session {
     /// password.
     fn check_same_identity(&self, login: &Login) -> Result<(), Failure> {
         let Some(first) = &self.login else { return Ok(()) };
-        if first.principal == login.principal && first.is_from_token == login.is_from_token {
+        if first.principal == login.principal && first.token_id.is_some() == login.token_id.is_some() {
             return Ok(());
         }
 

@@ -28,7 +28,14 @@ impl Credentials for Accounts {
 
     fn delegation_token(&self, mechanism: ScramMechanism, id: &str) -> Option<(Login, ScramKeys)> {
         let expires_ms = Some(NOW_S * 1000 + id.parse::<i64>().ok()?);
-        Some((Login { is_from_token: true, expires_ms, ..Login::of_user("ann") }, self.scram(mechanism, "ann")?))
+        Some((
+            Login { token_id: Some(id.to_owned()), expires_ms, ..Login::of_user("ann") },
+            self.scram(mechanism, "ann")?,
+        ))
+    }
+
+    fn refusal(&self, _: Mechanism, _: &Login) -> Option<&'static str> {
+        None
     }
 
     fn signing_keys(&self) -> Arc<KeySet> {
@@ -230,7 +237,7 @@ fn a_delegation_token_logs_in_its_owner_until_it_expires() {
     let mut connection = Connection::with("SCRAM-SHA-256");
     assert_eq!(response(&connection.scram("700", ",tokenauth=true", "pencil", str::to_owned)).session_lifetime_ms, 700);
     let login = connection.session.login().unwrap();
-    assert_eq!((login.principal.name(), login.is_from_token), ("ann", true));
+    assert_eq!((login.principal.name(), login.token_id.is_some()), ("ann", true));
     assert!(cause(&scram("0", ",tokenauth=true", "pencil")).contains("expired"));
     assert!(cause(&scram("700", "", "pencil")).contains("no credential"));
     assert!(cause(&scram("ann", ",tokenauth=true", "pencil")).contains("no such delegation token"));

@@ -1,5 +1,6 @@
 //! Previews and executes the creation or deletion of an ACL.
 
+use std::collections::BTreeSet;
 use std::fmt::{Debug, Display};
 
 use authorizer::{Acl, CLUSTER_NAME, Hosts, PatternType, Permission, Subject, WILDCARD};
@@ -7,12 +8,13 @@ use protocol::messages::create_acls_request::AclCreation;
 use protocol::messages::delete_acls_request::DeleteAclsFilter;
 use protocol::messages::{CreateAclsRequest, DeleteAclsRequest};
 use protocol::{ErrorCode, UserGroups};
+use server::listeners_lacking_groups;
 
 use super::acl_effects::{Action, SideEffect, side_effects};
 use super::acls::{disabled, resource};
 use super::{ALTER, Consent, Outcome, change_page, choice, has_authorizer, require};
 use crate::prelude::*;
-use crate::topics::{check, only, send, until_published};
+use crate::topics::{check, send, until_published};
 
 pub(super) fn routes(routes: &mut Routes) {
     routes.page("/acls/new", show_creation);
@@ -65,7 +67,7 @@ impl Input {
     }
 }
 
-/// Rejects the mistakes that Kafka accepts, although the ACL then matches nothing.
+/// Rejects the mistakes that Kafka accepts, although the ACL then matches nothing or locks clients out.
 fn check_new(cx: &Context, acl: &Acl) -> Result<()> {
     let is_name = |text: &str| !text.is_empty() && text.trim() == text && (text == WILDCARD || !text.ends_with('*'));
     let is_named = |resource| acl.resource == resource && acl.name != WILDCARD;
@@ -90,6 +92,14 @@ fn check_new(cx: &Context, acl: &Acl) -> Result<()> {
         ("name", t!(cx, "Write the owner of the tokens as `User:NAME`."))
     } else if Hosts::parse(acl.host) == Hosts::Nothing {
         ("host", t!(cx, "Enter an IP address, a range such as `10.1.0.0/16`, or `*`. A host name matches no client."))
+    } else if acl.is_group_denial() && !listeners_lacking_groups(&cx.inspector().config()).is_empty() {
+        (
+            "principal",
+            t!(
+                cx,
+                "A listener does not read the groups in OAuth tokens, so this denial would make it refuse all tokens. Set `yeoul.sasl.oauthbearer.groups.claim` on all nodes first."
+            ),
+        )
     } else if acl.operation != Operation::All && !operations.contains(&acl.operation) {
         let list = Vec::from_iter(operations.iter().map(|operation| format!("{operation:?}"))).join(", ");
         ("operation", t!(cx, "This type of resource has only these operations: {list}.", list = list))
@@ -221,16 +231,16 @@ async fn execute(cx: Context, action: Action, input: Input) -> Result<Outcome> {
 
     outcome.check_lockout(&cx, input.accept_lockout)?;
     match action {
-        Action::Create => create(&cx, &acl).await?,
-        Action::Delete => delete(&cx, &acl).await?,
+        Action::Create => create(&cx, &[acl].into()).await?,
+        Action::Delete => delete(&cx, &[acl].into()).await?,
     }
 
     until_published(&cx, |image| exists(image, &acl) == (action == Action::Create)).await;
     Ok(Outcome { applied: true, ..outcome })
 }
 
-async fn create(cx: &Context, acl: &Acl<'_>) -> Result<()> {
-    let creations = vec![AclCreation {
+pub(super) async fn create(cx: &Context, acls: &BTreeSet<Acl<'_>>) -> Result<()> {
+    let creation = |acl: &Acl| AclCreation {
         resource_type: acl.resource.code(),
         resource_name: acl.name.to_owned(),
         resource_pattern_type: acl.pattern.code(),
@@ -238,14 +248,17 @@ async fn create(cx: &Context, acl: &Acl<'_>) -> Result<()> {
         host: acl.host.to_owned(),
         operation: acl.operation.code(),
         permission_type: acl.permission.code(),
-    }];
+    };
 
-    let result = only(cx, send(cx, &CreateAclsRequest { creations }).await?.results)?;
-    check(&t!(cx, "The change failed."), result.error_code, result.error_message.as_deref())
+    let request = CreateAclsRequest { creations: acls.iter().map(creation).collect() };
+    for result in send(cx, &request).await?.results {
+        check(&t!(cx, "The change failed."), result.error_code, result.error_message.as_deref())?;
+    }
+    Ok(())
 }
 
-async fn delete(cx: &Context, acl: &Acl<'_>) -> Result<()> {
-    let filters = vec![DeleteAclsFilter {
+pub(super) async fn delete(cx: &Context, acls: &BTreeSet<Acl<'_>>) -> Result<()> {
+    let filter = |acl: &Acl| DeleteAclsFilter {
         resource_type_filter: acl.resource.code(),
         resource_name_filter: Some(acl.name.to_owned()),
         pattern_type_filter: acl.pattern.code(),
@@ -253,13 +266,15 @@ async fn delete(cx: &Context, acl: &Acl<'_>) -> Result<()> {
         host_filter: Some(acl.host.to_owned()),
         operation: acl.operation.code(),
         permission_type: acl.permission.code(),
-    }];
+    };
 
-    let result = only(cx, send(cx, &DeleteAclsRequest { filters }).await?.filter_results)?;
+    let request = DeleteAclsRequest { filters: acls.iter().map(filter).collect() };
     let failed = t!(cx, "The change failed.");
-    check(&failed, result.error_code, result.error_message.as_deref())?;
-    for deleted in &result.matching_acls {
-        check(&failed, deleted.error_code, deleted.error_message.as_deref())?;
+    for result in send(cx, &request).await?.filter_results {
+        check(&failed, result.error_code, result.error_message.as_deref())?;
+        for deleted in &result.matching_acls {
+            check(&failed, deleted.error_code, deleted.error_message.as_deref())?;
+        }
     }
     Ok(())
 }

@@ -1,14 +1,18 @@
 //! Creates and deletes users, and changes their passwords.
 //! A password occurs only in the body of a request, and in no response.
 
+use authorizer::{Acl, UserRemoval};
+use metadata::Image;
+use protocol::Principal;
 use protocol::messages::AlterUserScramCredentialsRequest;
 use protocol::messages::alter_user_scram_credentials_request::{ScramCredentialDeletion, ScramCredentialUpsertion};
 use protocol::scram::{ITERATIONS_MIN, ScramMechanism};
 use server::monitoring::inspection::scram_mechanisms;
 use text::is_hidden;
 
+use super::acls::resource;
 use super::users::{credentials, is_super_user};
-use super::{ALTER, Consent, Outcome, change_page, has_authorizer, require};
+use super::{ALTER, Consent, Outcome, acl_change, change_page, has_authorizer, require};
 use crate::prelude::*;
 use crate::sessions::random_secret;
 use crate::topics::{check, only, send, unanswered, until_published};
@@ -29,7 +33,12 @@ pub(super) fn routes(routes: &mut Routes) {
     routes.json(Method::PUT, path, Doc("changePassword", "Replaces all SCRAM passwords of a user."), change_password);
     routes.page("/users/{name}/delete", show_deletion);
     routes.form("/users/{name}/delete", submit_deletion);
-    routes.json(Method::DELETE, "/users/{name}", Doc("deleteUser", "Deletes all SCRAM passwords of a user."), delete);
+    routes.json(
+        Method::DELETE,
+        "/users/{name}",
+        Doc("deleteUser", "Deletes a user with its permissions and delegation tokens."),
+        delete,
+    );
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -150,19 +159,54 @@ fn password_effects(cx: &Context, credentials: &Credentials) -> Outcome {
     Outcome { effects: effects.into_iter().flatten().collect(), command, ..Outcome::default() }
 }
 
-fn deletion_effects(cx: &Context, credentials: &Credentials) -> Outcome {
+/// Returns the changes of ACLs that belong to the deletion of the user in the address.
+fn acl_removal<'a>(cx: &Context, image: &'a Image) -> UserRemoval<'a> {
+    let config = cx.inspector().config();
+    let Some(rules) = &config.authorization else { return UserRemoval::default() };
+    let acls = image.security.acls().map(|record| Acl::from(&**record));
+    UserRemoval::of(acls, Principal::user(cx.name()).as_str(), rules.allows_without_acls)
+}
+
+fn deletion_effects(cx: &Context, removal: &UserRemoval) -> Outcome {
     let locks_out = is_viewer(cx);
     let effects = [
         Some((Tone::Critical, t!(cx, "**Deletes all SCRAM passwords of the user.** You cannot undo this."))),
         locks_out.then(|| (Tone::Critical, t!(cx, "**You lock yourself out:** you are signed in as this user."))),
         node_warning(cx),
-        Some((Tone::Plain, t!(cx, "Its ACLs, quotas, delegation tokens and open connections remain."))),
+        Some((
+            Tone::Plain,
+            t!(
+                cx,
+                "Its open connections and its delegation tokens end. Its quotas and the ACLs that deny it something remain."
+            ),
+        )),
     ];
+    let mut effects = Vec::from_iter(effects.into_iter().flatten());
+    for acl in &removal.grants {
+        let text = t!(
+            cx,
+            "Deletes the ACL that allows `{operation}` on {target}, from host `{host}`.",
+            operation = format!("{:?}", acl.operation),
+            target = resource(cx, acl),
+            host = name(acl.host)
+        );
+        effects.push((Tone::Plain, text));
+    }
+    for acl in &removal.placeholders {
+        let text = t!(
+            cx,
+            "Adds an ACL for `{principal}` on {target}. It matches no client, and keeps the resource closed.",
+            principal = name(acl.principal),
+            target = resource(cx, acl)
+        );
+        effects.push((Tone::Plain, text));
+    }
 
-    let lines =
-        credentials.iter().map(|(it, _)| command(cx, cx.name()).option("--delete-config", it.name()).to_string());
-    let command = Vec::from_iter(lines).join("\n");
-    Outcome { applied: false, effects: effects.into_iter().flatten().collect(), locks_out, command }
+    let mut command = Command::new(cx, "users delete").flag("--execute");
+    if cx.name().starts_with('-') {
+        command = command.flag("--");
+    }
+    Outcome { applied: false, effects, locks_out, command: command.flag(cx.name()).to_string() }
 }
 
 /// Kafka permits a single change of a user in each request, so each mechanism has its own.
@@ -270,7 +314,9 @@ async fn change_password(cx: Context, input: NewPassword) -> Result<Outcome> {
 
 async fn delete(cx: Context, input: UserDeletion) -> Result<Outcome> {
     let all = existing(&cx)?;
-    let outcome = deletion_effects(&cx, &all);
+    let image = cx.inspector().image();
+    let removal = acl_removal(&cx, &image);
+    let outcome = deletion_effects(&cx, &removal);
     if input.dry_run {
         return Ok(outcome);
     }
@@ -281,9 +327,26 @@ async fn delete(cx: Context, input: UserDeletion) -> Result<Outcome> {
         (mechanism, AlterUserScramCredentialsRequest { deletions, upsertions: Vec::new() })
     });
 
-    alter_all(&cx, cx.name(), requests.collect()).await?;
+    // The passwords go last, so that the viewer can repeat the deletion. A viewer's own permissions must outlast them.
+    if outcome.locks_out {
+        alter_all(&cx, cx.name(), requests.collect()).await?;
+        remove_acls(&cx, &removal).await?;
+    } else {
+        remove_acls(&cx, &removal).await?;
+        alter_all(&cx, cx.name(), requests.collect()).await?;
+    }
     until_published(&cx, |image| credentials(image, cx.name()).is_empty()).await;
     Ok(Outcome { applied: true, ..outcome })
+}
+
+async fn remove_acls(cx: &Context, removal: &UserRemoval<'_>) -> Result<()> {
+    if !removal.placeholders.is_empty() {
+        acl_change::create(cx, &removal.placeholders).await?;
+    }
+    if !removal.grants.is_empty() {
+        acl_change::delete(cx, &removal.grants).await?;
+    }
+    Ok(())
 }
 
 fn password_form(cx: &Context, first: Markup, outcome: &Outcome, button: Markup, error: Option<&Error>) -> Markup {
@@ -342,7 +405,9 @@ async fn submit_password(cx: Context, form: Form) -> Result<Response> {
 
 async fn show_deletion(cx: Context, _: NoInput) -> Result<Response> {
     let button = html! { button.delete { (t!(cx, "Delete user")) } };
-    let preview = deletion_effects(&cx, &existing(&cx)?).preview(&cx, button, &urls::users());
+    existing(&cx)?;
+    let image = cx.inspector().image();
+    let preview = deletion_effects(&cx, &acl_removal(&cx, &image)).preview(&cx, button, &urls::users());
     Ok(change_page(&cx, t!(cx, "Delete user {user}", user = name(cx.name())), &ALTER, None, preview))
 }
 

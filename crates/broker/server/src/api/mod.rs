@@ -646,6 +646,9 @@ impl Service for Requests {
         if let Some(RequestInfo { throttle: Some(throttle), .. }) = &ticket {
             started = throttle.measure(started);
         }
+        if let Some(request) = &ticket {
+            started = sasl::guard_wait(&self.broker, peer, request.key, started);
+        }
         (ticket, started)
     }
 

@@ -8,7 +8,7 @@ use authorizer::{Operation, ResourceType, checks};
 use bytes::Bytes;
 use client::{REPORT_CLIENT_ID, ReportKind, ReportRequest, ReportResponse};
 use diagnostics::advice::LagQuery;
-use diagnostics::{ScrubAction, ScrubQuery};
+use diagnostics::{AccessReport, ScrubAction, ScrubQuery};
 use protocol::messages::api_versions_response::ApiVersion;
 use protocol::{ApiKey, ErrorCode, Listener, Message, Reader, Request};
 
@@ -66,6 +66,19 @@ async fn answer(broker: &Arc<Broker>, call: &Call, request: ReportRequest) -> Re
             let group_id = str::from_utf8(&request.query).map_err(|_| ErrorCode::InvalidGroupId)?;
             let _turn = broker.api.reports.acquire().await;
             Ok(diagnostics::encode(&group_names::report(broker, &call.access(broker), group_id)?).into())
+        }
+        ReportKind::Access => {
+            call.access(broker).check_cluster(checks::describe_acls::CLUSTER)?;
+            let report = AccessReport {
+                allows_without_acls: broker
+                    .node
+                    .config()
+                    .authorization
+                    .as_ref()
+                    .is_some_and(|it| it.allows_without_acls),
+                listeners_lacking_groups: broker.security.logins.lacking_groups.clone(),
+            };
+            serde_json::to_vec(&report).map(Bytes::from).map_err(|_| ErrorCode::UnknownServerError)
         }
         ReportKind::Cache => {
             call.access(broker).check_cluster(checks::describe_log_dirs::CLUSTER)?;

@@ -44,7 +44,8 @@ pub(super) async fn log_in<S: Service>(
         write(stream, &response).await?;
 
         if let Some(login) = session.lock().login() {
-            let identity = Identity::new(login.principal.clone(), login.groups.clone(), login.is_from_token);
+            let identity = Identity::new(login.principal.clone(), login.groups.clone(), login.token_id.is_some());
+            *identity.basis.lock() = peer.identity.basis.lock().take();
             let software = OnceLock::clone(&peer.software);
             let session = peer.session.clone();
             let logged_in = Peer::without_connection(peer.address, peer.listener, identity);

@@ -31,6 +31,7 @@ pub use handshake::ListenerTls;
 pub use limits::Limits;
 pub use listener::{Bounds, Network};
 pub use response::{Notes, Response, ResponsePart};
+pub(crate) use service::LoginBasis;
 pub use service::{
     CloseReason, Done, Held, Identity, Peer, Pending, Refusal, Replicating, Service, Shortage, Software, Started,
 };

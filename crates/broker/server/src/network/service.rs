@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use host::threads::Mutex;
+use metadata::ScramId;
 use protocol::{Principal, UserGroups};
 use sasl::server::Session;
 use tokio::time::Instant;
@@ -192,11 +193,24 @@ pub struct Identity {
     /// Whether the client logged in with a delegation token.
     pub is_from_token: bool,
     groups: Mutex<Option<Arc<UserGroups>>>,
+    /// None if only time can end the login. A re-authentication replaces it.
+    pub(crate) basis: Mutex<Option<LoginBasis>>,
+}
+
+/// The fact in the metadata on which a login depends.
+#[derive(Clone, Debug)]
+pub(crate) enum LoginBasis {
+    /// This credential exists.
+    Scram(ScramId),
+    /// The delegation token with this id is valid.
+    DelegationToken(String),
+    /// No denial for a group applies, because the listener has not read the groups in the OAuth token.
+    NoGroupDenials,
 }
 
 impl Identity {
     pub(crate) fn new(principal: Principal, groups: Option<Arc<UserGroups>>, is_from_token: bool) -> Identity {
-        Identity { principal, is_from_token, groups: Mutex::new(groups) }
+        Identity { principal, is_from_token, groups: Mutex::new(groups), basis: Mutex::default() }
     }
 
     /// Returns the identity of a client without authentication.

@@ -22,7 +22,8 @@ fn an_expired_token_can_only_be_removed_and_its_requester_is_no_renewer() {
     let (mut cluster, token) = with_token();
     let owner = Principal::user("ann");
     let requester = Principal::user("bob");
-    let change = TokenChange { token_id: Some(&token.token_id), principal: &owner, period_ms: 1_000 };
+    let change =
+        TokenChange { token_id: Some(&token.token_id), principal: &owner, is_super_user: false, period_ms: 1_000 };
     cluster.run(|context| {
         let renew = |change, now_ms| controller::renew_token(context, change, now_ms).map(|renewed| renewed.reply);
         assert_eq!([100, 101].map(|now_ms| renew(change, now_ms)), [Ok(150), Err(ErrorCode::DelegationTokenExpired)]);

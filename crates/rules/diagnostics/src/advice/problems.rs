@@ -64,6 +64,7 @@ impl Sample {
             Problem::TableStalled { topic } => lake::stalled(topic, connection),
             Problem::TierFails { broker, error } => tier_fails(*broker, error),
             Problem::BudgetExhausted { broker, shortage } => budget_exhausted(*broker, shortage),
+            Problem::TokensRefused { broker, listener } => tokens_refused(*broker, listener),
             Problem::StateRefused { broker, table } => state_refused(*broker, table, connection),
             Problem::LosesMessages { group, topic, in_ms, lag, retention_ms, retention_bytes, is_abandoned } => self
                 .loses_messages(group, *in_ms)
@@ -282,6 +283,15 @@ fn budget_exhausted(id: i32, shortage: &Shortage) -> Advice {
     };
 
     Advice::new(headline).because(holder).then(remedy)
+}
+
+fn tokens_refused(id: i32, listener: &str) -> Advice {
+    let remedy = say!(
+        "Set `yeoul.sasl.oauthbearer.groups.claim`, and restart the broker. To accept tokens without their groups, set `yeoul.sasl.oauthbearer.allow.unverified.groups=true` instead."
+    );
+    Advice::new(say!("The listener `{listener}` of broker {id} refuses OAuth tokens", listener = name(listener), id = number(id)))
+        .because(say!("An ACL has a denial for a group of users, but this listener does not read the groups in a token. Only the tokens of super users work."))
+        .then(remedy)
 }
 
 fn state_refused(id: i32, table: &FullTable, connection: &[String]) -> Advice {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use authorizer::{CLUSTER_NAME, Operation, PatternType, Permission, ResourceType};
+use authorizer::{Acl, CLUSTER_NAME, Operation, PatternType, Permission, ResourceType};
 use protocol::messages::DescribeAclsRequest;
 use protocol::messages::create_acls_request::AclCreation;
 use protocol::messages::delete_acls_request::DeleteAclsFilter;
@@ -35,6 +35,20 @@ impl Pattern {
         Pattern { resource: ResourceType::Cluster, name: CLUSTER_NAME.to_owned(), pattern: PatternType::Literal }
     }
 
+    /// Joins the two halves.
+    pub fn acl<'a>(&'a self, entry: &'a Entry) -> Acl<'a> {
+        let Entry { principal, host, operation, permission } = entry;
+        Acl {
+            resource: self.resource,
+            name: &self.name,
+            pattern: self.pattern,
+            principal,
+            host,
+            operation: *operation,
+            permission: *permission,
+        }
+    }
+
     pub fn creation(&self, entry: &Entry) -> AclCreation {
         AclCreation {
             resource_type: self.resource.code(),
@@ -59,6 +73,18 @@ impl Pattern {
             permission_type: entry.map_or(Permission::Any, |entry| entry.permission).code(),
         }
     }
+}
+
+/// Returns each entry with its pattern.
+pub fn joined(acls: &Acls) -> impl Iterator<Item = Acl<'_>> {
+    acls.iter().flat_map(|(pattern, entries)| entries.iter().map(move |entry| pattern.acl(entry)))
+}
+
+/// The reverse of [`Pattern::acl`].
+pub fn halves(acl: &Acl<'_>) -> (Pattern, Entry) {
+    let Acl { resource, name, pattern, principal, host, operation, permission } = *acl;
+    let entry = Entry { principal: principal.to_owned(), host: host.to_owned(), operation, permission };
+    (Pattern { resource, name: name.to_owned(), pattern }, entry)
 }
 
 /// Returns the request for all entries of a pattern, or of all patterns.

@@ -1,17 +1,21 @@
 //! `yeoul acls`: adds, removes and lists access control lists. Replaces `kafka-acls`.
 
 mod arguments;
+pub(crate) mod deleted_user;
 pub(super) mod entries;
 mod mistakes;
 
 use std::collections::BTreeSet;
 use std::io;
 
-use client::{ClientError, Cluster};
+use bytes::Bytes;
+use client::{ClientError, Cluster, ReportKind};
+use diagnostics::AccessReport;
+use protocol::messages::describe_acls_response::DescribeAclsResource;
 use serde_json::json;
 
 pub use self::arguments::AclsArgs;
-use self::entries::{Acls, Entry, Pattern, described, description, lines};
+use self::entries::{Acls, Entry, Pattern, described, description, joined, lines};
 use self::mistakes::mistakes;
 use crate::connection::block_on;
 use crate::java::exceptions::exception;
@@ -48,8 +52,45 @@ async fn describe(cluster: &mut Cluster, pattern: Option<&Pattern>) -> Result<Ac
     Ok(cluster.describe_acls(&description(pattern)).await.map_err(failure)?.into_iter().map(described).collect())
 }
 
+/// Whether an ACL of a response denies something to a group of users.
+pub fn has_group_denials(resources: Vec<DescribeAclsResource>) -> bool {
+    let acls: Acls = resources.into_iter().map(described).collect();
+    joined(&acls).any(|acl| acl.is_group_denial())
+}
+
+/// Returns the report of each broker, by its id. `None` if a broker does not answer, or is another program.
+async fn access_reports(cluster: &mut Cluster) -> Result<Vec<(i32, Option<AccessReport>)>, ClientError> {
+    let mut reports = Vec::new();
+    for broker in cluster.metadata(Some(&[]), false).await?.brokers {
+        let asked = async { cluster.node(broker.node_id).await?.report(ReportKind::Access, Bytes::new()).await };
+        let json = asked.await.ok().flatten();
+        reports.push((broker.node_id, json.and_then(|json| serde_json::from_slice(&json).ok())));
+    }
+    Ok(reports)
+}
+
+/// Fails if a denial for a group would make a listener refuse OAuth tokens.
+async fn check_groups_are_read(cluster: &mut Cluster) -> Result<(), Failure> {
+    for (id, report) in access_reports(cluster).await.map_err(failure)? {
+        let Some(listener) = report.and_then(|report| report.listeners_lacking_groups.into_iter().next()) else {
+            continue;
+        };
+        return Err(Failure::Failed(format!(
+            "No ACL was added. The listener {listener} of broker {id} does not read the groups in OAuth tokens, so a \
+             denial for a group would make it refuse all tokens. Set yeoul.sasl.oauthbearer.groups.claim on all nodes \
+             first. To exempt a listener from such denials, set yeoul.sasl.oauthbearer.allow.unverified.groups=true."
+        )));
+    }
+    Ok(())
+}
+
 async fn add(args: &AclsArgs, acls: Acls) -> Result<(), Failure> {
     let mut cluster = args.nodes.connect().await?;
+    // Controllers give no reports.
+    if args.nodes.bootstrap_controller.is_empty() && joined(&acls).any(|acl| acl.is_group_denial()) {
+        check_groups_are_read(&mut cluster).await?;
+    }
+
     for (pattern, entries) in &acls {
         let known = describe(&mut cluster, Some(pattern)).await?.remove(pattern).unwrap_or_default();
         for entry in entries.intersection(&known) {

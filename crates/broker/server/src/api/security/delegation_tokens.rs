@@ -35,9 +35,10 @@ const PRINCIPALS_BYTES_MAX: usize = 8 * 1024;
 
 /// A token must not prolong itself, and an anonymous client has no identity to delegate.
 /// A token has no groups, so a member of groups could escape their denials with a new token, or with a described HMAC.
-fn check_login(call: &Call) -> Result<(), ErrorCode> {
+fn check_login(broker: &Broker, call: &Call) -> Result<(), ErrorCode> {
     let identity = &call.peer.identity;
-    let is_allowed = !identity.is_from_token && !identity.principal.is_anonymous() && identity.groups().is_none();
+    let may_have_denials = identity.groups().is_some() && !broker.security.logins.is_super_user(&identity.principal);
+    let is_allowed = !identity.is_from_token && !identity.principal.is_anonymous() && !may_have_denials;
     if is_allowed { Ok(()) } else { Err(ErrorCode::DelegationTokenRequestNotAllowed) }
 }
 
@@ -128,7 +129,7 @@ pub(in crate::api) fn new_token(request: &CreateDelegationTokenRequest, requeste
 }
 
 fn check_creation(token: &NewToken, broker: &Broker, call: &Call) -> Result<(), ErrorCode> {
-    check_login(call)?;
+    check_login(broker, call)?;
     if token.owner != token.requester {
         call.access(broker).check(checks::create_delegation_token::USER, token.owner.as_str())?;
     }
@@ -183,7 +184,7 @@ async fn change_expiry(
     (hmac, period_ms): (&[u8], i64),
     rule: ExpiryRule,
 ) -> Result<(i16, i64), ChangeError> {
-    if let Err(error) = check_login(call) {
+    if let Err(error) = check_login(broker, call) {
         return Ok((error.code(), NO_TIMESTAMP));
     }
     let Ok(key) = enabled_key(broker) else { return Ok((ErrorCode::DelegationTokenAuthDisabled.code(), 0)) };
@@ -191,13 +192,15 @@ async fn change_expiry(
     // A client knows only committed tokens.
     let committed = broker.node.quorum.image();
     let token_id = long_work::run_blocking(|| find_by_hmac(&committed.image, &key, hmac));
-    let change = TokenChange { token_id, principal: &call.peer.identity.principal, period_ms };
+    let principal = &call.peer.identity.principal;
+    let is_super_user = broker.security.logins.is_super_user(principal);
+    let change = TokenChange { token_id, principal, is_super_user, period_ms };
     let changed = commit(broker, |context, now_ms| rule(context, change, now_ms)).await?;
     Ok(changed.map_or_else(|error| (error.code(), 0), |expiry_ms| (0, expiry_ms)))
 }
 
 async fn forward_after_login<R: Forwardable>(request: &R, broker: &Broker, call: &Call) -> R::Response {
-    match check_login(call) {
+    match check_login(broker, call) {
         Ok(()) => forward_change(request, broker, call).await,
         Err(error) => request.refused(call.version, error, None),
     }
@@ -245,7 +248,7 @@ impl Forwardable for ExpireDelegationTokenRequest {
 
 impl Handle for DescribeDelegationTokenRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
-        let (error_code, tokens) = match check_login(&call).and_then(|()| enabled_key(broker)) {
+        let (error_code, tokens) = match check_login(broker, &call).and_then(|()| enabled_key(broker)) {
             Ok(key) => (0, long_work::run_blocking(|| visible_tokens(&self, broker, &call, &key))),
             Err(error) => (error.code(), Vec::new()),
         };

@@ -7,7 +7,7 @@ use host::threads::Mutex;
 use protocol::messages::{
     SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
 };
-use protocol::{ErrorCode, Reader, decode_request_header};
+use protocol::{ApiKey, ErrorCode, Reader, decode_request_header};
 use sasl::server::{Failure, Mechanism, Now, Session, Step};
 
 use crate::Broker;
@@ -35,12 +35,12 @@ impl Handle for SaslAuthenticateRequest {
     }
 }
 
-/// Handles a frame that belongs to a login. None if the client may send ordinary requests, and the frame is one of
-/// them.
+/// Handles a frame that belongs to a login, or that follows the end of one. None if the client may send ordinary
+/// requests, and the frame is one of them.
 pub(in crate::api) fn intercept(broker: &Arc<Broker>, peer: &Arc<Peer>, frame: &Bytes) -> Option<Started> {
     let session = peer.session.as_ref()?;
     if session.lock().permits(frame, || broker.node.host.clock.uptime_ms()) {
-        return None;
+        return closing_if_revoked(broker, peer).map(Started::Done);
     }
 
     let broker = Arc::clone(broker);
@@ -54,6 +54,30 @@ pub(in crate::api) fn intercept(broker: &Arc<Broker>, peer: &Arc<Peer>, frame: &
         let is_renewal = session.lock().login().is_some();
         Exchange { broker: &broker, peer: &peer, session: &session, listener, is_renewal }.answer(frame).await
     })))
+}
+
+/// Drops the response of a waiting request if the login ends meanwhile. Otherwise a deleted user could receive later
+/// records, or a delegation token that outlives its owner.
+pub(in crate::api) fn guard_wait(broker: &Arc<Broker>, peer: &Arc<Peer>, api: ApiKey, started: Started) -> Started {
+    let is_guarded =
+        matches!(api, ApiKey::FETCH | ApiKey::SHARE_FETCH | ApiKey::GET_VALUE | ApiKey::CREATE_DELEGATION_TOKEN);
+    if !is_guarded || peer.identity.basis.lock().is_none() {
+        return started;
+    }
+
+    started.map_pending(|pending| {
+        let broker = Arc::clone(broker);
+        let peer = Arc::clone(peer);
+        Box::pin(async move {
+            let done = pending.await;
+            closing_if_revoked(&broker, &peer).unwrap_or(done)
+        })
+    })
+}
+
+fn closing_if_revoked(broker: &Broker, peer: &Peer) -> Option<Done> {
+    let reason = broker.security.logins.revocation_of(&broker.node, &peer.identity)?;
+    Some(Done::Close(CloseReason(format!("the login has ended: {reason}"))))
 }
 
 /// One request of a login.
@@ -90,12 +114,14 @@ impl Exchange<'_> {
     fn next_step(&self, frame: &Bytes) -> Step {
         let Exchange { broker, listener, .. } = *self;
         let now = Now { wall_ms: broker.node.host.clock.now_ms(), uptime_ms: broker.node.host.clock.uptime_ms() };
-        self.session.lock().receive(
-            frame,
-            &listener.rules,
-            &Accounts { node: &broker.node, logins: &broker.security.logins, listener },
-            now,
-        )
+        let accounts = Accounts::new(&broker.node, &broker.security.logins, listener);
+        let mut session = self.session.lock();
+        let step = session.receive(frame, &listener.rules, &accounts, now);
+
+        if let (Step::Accept(_), Some(mechanism), Some(login)) = (&step, session.mechanism(), session.login()) {
+            *self.peer.identity.basis.lock() = accounts.basis(mechanism, login);
+        }
+        step
     }
 
     fn api_versions(&self, frame: Bytes) -> Result<Done, CloseReason> {

@@ -414,9 +414,11 @@ impl ShareFetch {
         }
     }
 
-    /// Whether the session still exists, and the ACLs are unchanged. Otherwise the next request repeats all checks.
+    /// Whether the session and the login still exist, and the ACLs are unchanged. Otherwise the next request repeats
+    /// all checks.
     fn may_acquire(&self) -> bool {
         self.call.access(&self.broker).fingerprint() == self.acl_fingerprint
+            && self.broker.security.logins.revocation_of(&self.broker.node, &self.call.peer.identity).is_none()
             && self
                 .broker
                 .coordinators

@@ -20,6 +20,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use super::{Inspector, LoginMode, Viewer};
 use crate::Broker;
 use crate::meters::LogPermit;
+use crate::network::LoginBasis;
 use crate::security::logins::{Accounts, Outcome, SaslListener};
 
 /// The value of the header `WWW-Authenticate` in a response that demands an OAuth token.
@@ -80,7 +81,7 @@ enum Basis {
     /// The stored key that the password matched.
     Scram(ScramMechanism, Secret),
     /// The listener drops `keys` when it loads the provider's keys again, which can revoke the token.
-    Token { expires_ms: i64, keys: Weak<KeySet> },
+    Token { expires_ms: i64, keys: Weak<KeySet>, in_metadata: Option<LoginBasis> },
 }
 
 impl Credential {
@@ -92,8 +93,17 @@ impl Credential {
     fn is_current(&self, broker: &Broker) -> bool {
         match &self.basis {
             Basis::Plain => true,
-            Basis::Token { expires_ms, keys } => {
-                broker.node.host.clock.now_ms() < *expires_ms && keys.strong_count() > 0
+            Basis::Token { expires_ms, keys, in_metadata } => {
+                let now_ms = broker.node.host.clock.now_ms();
+                let is_revoked = in_metadata.as_ref().is_some_and(|basis| {
+                    let committed = broker.node.quorum.image();
+                    broker
+                        .security
+                        .logins
+                        .revocation(&committed.image.security, &self.principal, basis, now_ms)
+                        .is_some()
+                });
+                now_ms < *expires_ms && keys.strong_count() > 0 && !is_revoked
             }
             Basis::Scram(mechanism, stored_key) => {
                 let committed = broker.node.quorum.image();
@@ -367,16 +377,25 @@ impl Attempt {
         turn: &Semaphore,
     ) -> Result<Credential, JwtError> {
         let _turn = turn.acquire().await;
-        let keys = Accounts { node: &self.broker.node, logins: &self.broker.security.logins, listener }.signing_keys();
+        let accounts = Accounts::new(&self.broker.node, &self.broker.security.logins, listener);
+        let keys = accounts.signing_keys();
         let login = listener.rules.jwt.verify(token, &keys, self.broker.node.host.clock.now_ms())?;
-        let basis = Basis::Token { expires_ms: login.expires_ms.unwrap_or_default(), keys: Arc::downgrade(&keys) };
+        if let Some(reason) = accounts.refusal(Mechanism::OAuthBearer, &login) {
+            return Err(reason.into());
+        }
+
+        let basis = Basis::Token {
+            expires_ms: login.expires_ms.unwrap_or_default(),
+            keys: Arc::downgrade(&keys),
+            in_metadata: accounts.basis(Mechanism::OAuthBearer, &login),
+        };
         Ok(Credential { principal: login.principal, groups: login.groups, basis })
     }
 
     /// Tries all mechanisms of the listener, and records the result.
     fn check_password(&self, name: &str, password: &Secret) -> Option<Credential> {
         let listener = self.broker.security.logins.listener(self.listener)?;
-        let accounts = Accounts { node: &self.broker.node, logins: &self.broker.security.logins, listener };
+        let accounts = Accounts::new(&self.broker.node, &self.broker.security.logins, listener);
         let basis =
             listener.rules.mechanisms.iter().find_map(|mechanism| verify(name, password, *mechanism, &accounts));
         let credential = basis.map(|basis| Credential { principal: Principal::user(name), groups: None, basis });

@@ -73,6 +73,7 @@ pub(super) async fn take(broker: &Arc<Broker>) -> Reading {
             .concat(),
             tier_error: tier_error(broker),
             point: crate::points::status(&broker.points),
+            refusing_listeners: broker.security.logins.refusing_listeners(&broker.node.quorum.image().image).to_vec(),
         },
     }
 }

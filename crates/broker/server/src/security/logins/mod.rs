@@ -2,11 +2,12 @@
 //!
 //! [`sasl::server`] contains the rules, and `api::security::sasl` executes their steps.
 
+mod revocation;
 mod settings;
 mod signing_keys;
 mod user_groups;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -16,11 +17,13 @@ use config::{BrokerConfig, ConfigError, SecurityProtocol};
 use host::threads::Mutex;
 use protocol::scram::ScramMechanism;
 use protocol::{Principal, Secret};
-use sasl::server::{Credentials, KeySet, Login, Rules, ScramKeys, derived_salt};
+use quorum::CommittedImage;
+use sasl::server::{Credentials, KeySet, Login, Mechanism, Rules, ScramKeys, derived_salt};
 
 use crate::meters::LogLimiter;
 use crate::node::{Node, Phase, Scheduler, long_work};
 use crate::security::delegation_tokens;
+pub use settings::listeners_lacking_groups;
 pub(crate) use settings::{errors, reads_groups};
 use signing_keys::SigningKeys;
 
@@ -46,6 +49,9 @@ pub(crate) struct Logins {
     token_key: Option<Secret>,
     /// The keys of the delegation tokens that clients have used, by mechanism and token id.
     token_keys: Mutex<BTreeMap<(ScramMechanism, String), ScramKeys>>,
+    /// See [`listeners_lacking_groups`].
+    pub(crate) lacking_groups: Vec<String>,
+    super_users: BTreeSet<Principal>,
 }
 
 /// The settings and counters of a listener with SASL.
@@ -81,7 +87,14 @@ impl Logins {
             failure_log: LogLimiter::default(),
             token_key: delegation_tokens::secret_key(config),
             token_keys: Mutex::default(),
+            lacking_groups: listeners_lacking_groups(config),
+            super_users: config.authorization.as_ref().map(|rules| rules.super_users.clone()).unwrap_or_default(),
         })
+    }
+
+    /// False for all principals on a node without an authorizer.
+    pub(crate) fn is_super_user(&self, principal: &Principal) -> bool {
+        self.super_users.contains(principal)
     }
 
     /// Rejects a new dynamic SASL setting on a node with SASL.
@@ -129,12 +142,18 @@ impl SaslListener {
 
 /// The credentials that a listener accepts.
 pub(crate) struct Accounts<'a> {
-    pub(crate) node: &'a Node,
-    pub(crate) logins: &'a Logins,
+    node: &'a Node,
+    logins: &'a Logins,
     pub(crate) listener: &'a SaslListener,
+    /// A login and its basis must come from the same metadata.
+    committed: Arc<CommittedImage>,
 }
 
-impl Accounts<'_> {
+impl<'a> Accounts<'a> {
+    pub(crate) fn new(node: &'a Node, logins: &'a Logins, listener: &'a SaslListener) -> Accounts<'a> {
+        Accounts { node, logins, listener, committed: node.quorum.image() }
+    }
+
     /// Derives the keys at the first login with a token, because each derivation takes milliseconds.
     fn token_keys(&self, mechanism: ScramMechanism, id: &str, security: &metadata::Security) -> Option<ScramKeys> {
         let logins = self.logins;
@@ -154,21 +173,25 @@ impl Accounts<'_> {
 
 impl Credentials for Accounts<'_> {
     fn scram(&self, mechanism: ScramMechanism, user: &str) -> Option<ScramKeys> {
-        let committed = self.node.quorum.image();
-        let record = committed.image.security.scram(mechanism.code(), user)?;
+        let record = self.committed.image.security.scram(mechanism.code(), user)?;
         let stored_key = Secret::from(&record.stored_key[..]);
         let server_key = Secret::from(&record.server_key[..]);
         Some(ScramKeys { salt: record.salt.to_vec(), iterations: record.iterations, stored_key, server_key })
     }
 
     fn delegation_token(&self, mechanism: ScramMechanism, id: &str) -> Option<(Login, ScramKeys)> {
-        let committed = self.node.quorum.image();
-        let token = committed.image.security.token(id)?;
+        let token = self.committed.image.security.token(id)?;
         // Apache Kafka stores owners of any type. Such a token must not log in as the user with that name.
         let principal = Principal::parse(&token.owner).filter(Principal::is_user)?;
         let expires_ms = Some(token.expiration_timestamp.min(token.max_timestamp));
-        let keys = self.token_keys(mechanism, id, &committed.image.security)?;
-        Some((Login { principal, groups: None, is_from_token: true, expires_ms }, keys))
+        let keys = self.token_keys(mechanism, id, &self.committed.image.security)?;
+        Some((Login { principal, groups: None, token_id: Some(id.to_owned()), expires_ms }, keys))
+    }
+
+    fn refusal(&self, mechanism: Mechanism, login: &Login) -> Option<&'static str> {
+        let basis = self.basis(mechanism, login)?;
+        let security = &self.committed.image.security;
+        self.logins.revocation(security, &login.principal, &basis, self.node.host.clock.now_ms())
     }
 
     fn signing_keys(&self) -> Arc<KeySet> {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use client::http::{Endpoint, Url};
 use config::keys::broker::{SASL_OAUTHBEARER_JWKS_ENDPOINT_URL as JWKS_URL, *};
 use config::keys::{Key, OfBroker};
-use config::{ConfigError, Layers};
+use config::{BrokerConfig, ConfigError, Layers, SecurityProtocol};
 use protocol::Secret;
 use sasl::LoginModule;
 use sasl::server::{JwtRules, Mechanism, Rules};
@@ -79,6 +79,31 @@ pub(crate) fn errors(values: &Layers, listener: &str, secrets: Secrets) -> Vec<C
 /// Whether the OAuth logins of a listener have groups.
 pub(crate) fn reads_groups(values: &Layers, listener: &str) -> bool {
     Settings::new(values, listener, Some(Mechanism::OAuthBearer)).text(YEOUL_SASL_OAUTHBEARER_GROUPS_CLAIM).is_some()
+}
+
+/// Returns the names of the listeners that refuse OAuth tokens while a denial for a group exists, because they would
+/// ignore it.
+pub fn listeners_lacking_groups(config: &BrokerConfig) -> Vec<String> {
+    if config.authorization.is_none() {
+        return Vec::new();
+    }
+
+    let values = config.values();
+    let mut names = Vec::new();
+    for listener in config.network.listeners.iter().chain(&config.network.controller_listeners) {
+        let name = &listener.name;
+        let has_sasl = matches!(listener.protocol, SecurityProtocol::SaslPlaintext | SecurityProtocol::SaslSsl);
+        let mechanisms = Settings::new(values, name, None).values.get(SASL_ENABLED_MECHANISMS);
+        let has_tokens = has_sasl && mechanisms.iter().any(|mechanism| mechanism == Mechanism::OAuthBearer.name());
+        let oauth = Settings::new(values, name, Some(Mechanism::OAuthBearer));
+        if has_tokens
+            && !reads_groups(values, name)
+            && !oauth.values.get(YEOUL_SASL_OAUTHBEARER_ALLOW_UNVERIFIED_GROUPS)
+        {
+            names.push(name.clone());
+        }
+    }
+    names
 }
 
 fn is_loopback(url: &str) -> bool {

@@ -1,10 +1,7 @@
-//! Finds logins that would escape the denials for groups of users, when a node starts.
+//! Finds logins that would escape the denials for groups of users.
 
-use authorizer::{Acl, Permission};
 use config::keys::broker::YEOUL_SASL_OAUTHBEARER_GROUPS_CLAIM as GROUPS_CLAIM;
 use metadata::{Image, WITNESS_VERSION};
-use protocol::UserGroups;
-use sasl::server::Mechanism;
 
 use super::Logins;
 
@@ -26,22 +23,18 @@ impl Logins {
         ))
     }
 
-    /// Warns about each listener that accepts tokens without their groups, if an ACL has a denial for a group.
-    pub(crate) fn warn_of_ignored_groups(&self, image: &Image) {
-        let is_for_group = |acl: Acl<'_>| acl.principal.starts_with(UserGroups::PREFIX);
-        let acls = image.security.acls().map(|record| Acl::from(&**record));
-        if !acls.filter(|acl| acl.permission == Permission::Deny).any(is_for_group) {
-            return;
-        }
+    /// Returns the listeners that refuse OAuth tokens now, because they would ignore a denial for a group.
+    pub(crate) fn refusing_listeners(&self, image: &Image) -> &[String] {
+        if image.security.has_group_denials() { &self.lacking_groups } else { &[] }
+    }
 
-        for listener in self.listeners.iter().flatten() {
-            let rules = &listener.rules;
-            if rules.mechanisms.contains(&Mechanism::OAuthBearer) && rules.jwt.groups_claim.is_none() {
-                tracing::warn!(
-                    listener = listener.name,
-                    "the denials for groups do not apply to this listener, because it lacks {GROUPS_CLAIM}"
-                );
-            }
+    /// Warns about each of these listeners.
+    pub(crate) fn warn_of_ignored_groups(&self, image: &Image) {
+        for listener in self.refusing_listeners(image) {
+            tracing::warn!(
+                listener,
+                "this listener refuses OAuth tokens, because a denial for a group exists and it lacks {GROUPS_CLAIM}"
+            );
         }
     }
 }

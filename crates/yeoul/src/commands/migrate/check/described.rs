@@ -64,6 +64,7 @@ fn placeholder(key: &str) -> Option<&'static str> {
         "sasl.oauthbearer.jwks.endpoint.url" => "file:hidden",
         "sasl.oauthbearer.expected.audience" | "sasl.oauthbearer.expected.issuer" => "hidden",
         "sasl.oauthbearer.allow.unverified.audience" | "sasl.oauthbearer.allow.unverified.issuer" => "true",
+        "yeoul.sasl.oauthbearer.allow.unverified.groups" => "true",
         _ if row.kind == Kind::Password => "hidden",
         _ => row.default.value()?,
     };

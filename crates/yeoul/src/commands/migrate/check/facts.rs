@@ -42,6 +42,8 @@ pub struct Facts {
     pub topics: Vec<MetadataResponseTopic>,
     pub reassignments: Vec<TopicPartition>,
     pub resources: Vec<Resource>,
+    /// Whether an ACL denies something to a group of users. False if the cluster does not list its ACLs.
+    pub has_group_denials: bool,
     pub samples: Vec<(TopicPartition, Sample)>,
     /// The number of partitions beyond the limit of the sample.
     pub unsampled: usize,

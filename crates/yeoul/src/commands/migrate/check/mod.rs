@@ -21,6 +21,7 @@ mod startup;
 mod survey;
 #[cfg(test)]
 mod tests;
+mod user_groups;
 mod way_back;
 
 use std::io::Write;
@@ -117,6 +118,7 @@ fn judge(facts: &Facts, target: Program) -> Findings {
             features::judge(facts, &mut findings);
             node_settings::judge(facts, &mut findings);
             resource_settings::judge(facts, &mut findings);
+            user_groups::judge(facts, &mut findings);
             logs::judge(facts, &mut findings);
         }
         Program::ApacheKafka => way_back::judge(facts, &mut findings),

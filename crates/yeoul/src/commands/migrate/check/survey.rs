@@ -11,6 +11,7 @@ use config::keys::broker::AUTHORIZER_CLASS_NAME;
 use config::{HostPort, Scope, SecurityProtocol};
 use metadata::METADATA_VERSION;
 use protocol::ErrorCode;
+use protocol::messages::describe_acls_response::DescribeAclsResource;
 use protocol::messages::describe_configs_request::DescribeConfigsResource;
 use protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
 use protocol::messages::{
@@ -183,10 +184,12 @@ impl Survey {
             return;
         };
 
-        let found = has_acls(&broker.address, self.cluster.options().clone()).await;
-        if self.or_gap(Part::Acls, "the cluster", found) == Some(true) {
+        let found = acls(&broker.address, self.cluster.options().clone()).await;
+        let resources = self.or_gap(Part::Acls, "the cluster", found).unwrap_or_default();
+        if !resources.is_empty() {
             self.facts.acls = Acls::Present;
         }
+        self.facts.has_group_denials = yeoul_tools::has_group_denials(resources);
     }
 
     async fn read_resources(&mut self, target: Program) {
@@ -310,7 +313,7 @@ async fn node_settings(connection: &Connection, id: i32) -> Result<NodeSettings,
     Ok(NodeSettings::of(&result.configs))
 }
 
-async fn has_acls(address: &str, options: ClientOptions) -> Result<bool, ClientError> {
+async fn acls(address: &str, options: ClientOptions) -> Result<Vec<DescribeAclsResource>, ClientError> {
     const ANY: i8 = 1;
     let filter = DescribeAclsRequest {
         resource_type_filter: ANY,
@@ -323,7 +326,7 @@ async fn has_acls(address: &str, options: ClientOptions) -> Result<bool, ClientE
     };
     let response = Connection::open(address, options).await?.call(&filter).await?;
     succeeded(response.error_code)?;
-    Ok(!response.resources.is_empty())
+    Ok(response.resources)
 }
 
 /// Requests no partitions, because only the directories matter.

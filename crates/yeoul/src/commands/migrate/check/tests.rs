@@ -110,6 +110,19 @@ fn ignored_tuning_and_unknown_settings_are_two_notes() {
 }
 
 #[test]
+fn a_denial_for_a_group_warns_of_each_oauth_listener_that_has_not_opted_out() {
+    let authorizer = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n";
+    let warns = |has_group_denials, line: &str| {
+        let facts = Facts { has_group_denials, ..cluster(&format!("{SASL}{OAUTH}{authorizer}{line}"), "") };
+        judge(&facts, Program::Yeoul).iter().any(|(problem, _)| problem.text.contains("PLAINTEXT would refuse OAuth"))
+    };
+
+    assert!(warns(true, ""));
+    assert!(!warns(false, ""));
+    assert!(!warns(true, "yeoul.sasl.oauthbearer.allow.unverified.groups=?"));
+}
+
+#[test]
 fn zookeeper_old_releases_and_unsupported_levels_block() {
     assert_blocks(&Facts::default(), &["ZooKeeper"]);
     let mut facts = cluster("zookeeper.metadata.migration.enable=true", "");
