@@ -141,7 +141,9 @@ def test_an_erasure_of_a_key_leaves_the_other_keys_in_a_kept_copy(cluster):
     cluster.yeoul("erase", "--topic", "old", "--key", "k2", "--execute")
     del topic.expected[2], topic.expected[10]
 
-    cluster.yeoul("storage", "restore", "--topic", "old", "--as", "new")
+    words = "storage", "restore", "--topic", "old", "--as", "new"
+    assert "--revive-erased" in cluster.yeoul(*words, code=1).stderr, "another spelling of the key would return"
+    cluster.yeoul(*words, "--revive-erased")
     topic.name = "new"
     topic.check_records()
 

@@ -16,7 +16,7 @@ use protocol::messages::{
     ConfigRecord, ErasureRecord, KeptTopic, MetadataRecord, PartitionRecord, RestoreTierRequest, TierDeletionRecord,
     TierPointerRecord, TierTopicRecord, TopicRecord,
 };
-use protocol::records::ALL_KEYS;
+use protocol::records::{ALL_KEYS, UNSEEN};
 use protocol::{ErrorCode, Uuid, metadata_record};
 use serde_json::json;
 use text::{escaped, shell_word};
@@ -152,8 +152,9 @@ async fn in_lost_cluster(args: &RestoreArgs, topic: &str, name: &str) -> Result<
 
 /// Fails if the copy can have records that were erased in another topic, such as an earlier restore of the copy.
 /// The restore cannot apply such an erasure, because it names the offsets of that other log.
+/// It also fails if an erasure in the copy's own topic [can miss records](misses_spellings).
 async fn check_later_erasures(found: &Found, target: Option<&Target>) -> Result<(), Failure> {
-    let Found { backup, deletion, copy, .. } = found;
+    let Found { backup, deletion, copy, erasures } = found;
     // The backup can be late, and the cluster lists only the erasures that the principal may see.
     let mut recent = Vec::new();
     if let Some(Target { cluster, .. }) = target {
@@ -170,15 +171,28 @@ async fn check_later_erasures(found: &Found, target: Option<&Target>) -> Result<
     let known = backup.image.erasures.iter().map(|it| &*it.request).chain(&recent);
     let later = known.filter(|it| it.topic_id != deletion.topic_id && it.time_ms >= copy.deleted_ms);
     let related = later.filter(|it| it.topic_id == copy.new_topic_id || names.contains(&it.topic_name));
-    let ids = BTreeSet::from_iter(related.map(|it| it.erasure_id.to_string()));
+    let mut ids = BTreeSet::from_iter(related.map(|it| it.erasure_id.to_string()));
+    for record in erasures {
+        if let MetadataRecord::Erasure(erasure) = record
+            && misses_spellings(erasure, copy)
+        {
+            ids.insert(erasure.erasure_id.to_string());
+        }
+    }
     if ids.is_empty() {
         return Ok(());
     }
     Err(Failure::Failed(format!(
-        "the restore could bring erased records back, because these erasures have not reached the copy: {}. Keep the \
+        "the restore could bring erased records back, because these erasures have not reached all of the copy: {}. Keep the \
          consumers away, add --revive-erased, and then repeat the erasures in the restored topic",
         listed(ids)
     )))
+}
+
+/// Whether an erasure has covered a key in offsets that its search could not read, after the copy was made.
+/// The copy can still have those records, also with spellings of the key that the search has never seen.
+fn misses_spellings(erasure: &ErasureRecord, copy: &KeptTopic) -> bool {
+    erasure.time_ms >= copy.deleted_ms && erasure.entries.iter().any(|it| it.timestamp == UNSEEN)
 }
 
 async fn list_erasures(cluster: &mut Cluster) -> Result<Vec<ErasureRecord>, ClientError> {
@@ -348,7 +362,9 @@ fn warnings(args: &RestoreArgs, old_id: Uuid, new_id: Uuid, ends: &[PartitionEnd
         warnings.push(format!("The copy is damaged or unfinished. {effect}."));
     }
     if args.from.is_some() || args.revive_erased {
-        warnings.push("Repeat each erasure that came after the topic's deletion. None has reached this copy.".into());
+        warnings.push(
+            "Repeat each erasure that came after the topic's deletion. It can have missed records of this copy.".into(),
+        );
     }
     warnings
 }
