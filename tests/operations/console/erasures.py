@@ -135,6 +135,21 @@ def test_older_values_of_a_compacted_key_vanish_too_unless_the_message_is_aborte
     browser.get(preview("latest", 7), 409).says("The key is too long")
 
 
+def test_an_erasure_covers_the_skipped_copies_of_the_message(topics):
+    browser = topics.browser
+    fill(topics, "mails", "a1 a2")
+    topics.commit("sender", "mails", 0)
+    run_command(
+        f"yeoul groups skip sender --bootstrap-server {topics.broker.bootstrap} --to-latest --save-to mails.skipped --execute"
+    )
+
+    page = browser.get(preview("mails", 1)).says("Also erases its copies in mails.skipped: 1.")
+    path = browser.submit(page, BUTTON).path
+
+    wait_until(lambda: browser.api(path)["state"] == "complete", SECONDS_MAX, "the erasure is complete")
+    assert consumed(topics, "mails.skipped") == ["a1"]
+
+
 def test_pages_and_queries_pass_empty_batches(topics):
     browser = topics.browser
     fill(topics, "gaps", *"0123456")

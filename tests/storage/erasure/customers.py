@@ -1,4 +1,4 @@
-"""Erases a key in all its spellings and in all topics, and checks that receipts name the copies that Yeoul has made."""
+"""Erases a key in all its spellings and in all topics, and checks that an erasure covers the copies that Yeoul has made."""
 
 import json
 
@@ -45,40 +45,97 @@ def test_the_flag_key_selects_each_spelling_of_a_key_and_an_empty_selection_exit
         expect_exit(run_erase(cluster, "--topic", "spelled", "--key", '{"id":7}', "--execute", "--wait"), code, words)
 
 
-@on(CUSTOMERS)
-def test_a_receipt_names_skipped_records_and_their_copies_and_the_flag_all_topics_erases_them(cluster):
-    """A receipt names skipped records and their copies, and --all-topics erases them."""
-    fill(cluster, "sales", "first-buyer", "second-buyer")
+def skip(cluster, source, target):
+    """Saves all records of a topic in another one."""
     groups = RawGroups(cluster[1])
-    groups.classic_member("starts-the-skips")
-    for source, target in [("sales", "backlog"), ("backlog", "parked")]:
-        groups.commit(source, source, [0])
-        words = "--skip", "--group", source, "--to-latest", "--save-to", target, "--execute"
-        expect_exit(yeoul("consumer-groups", "--bootstrap-server", cluster.bootstrap, *words), 0, "Saved 2 records")
+    groups.classic_member(f"starts-the-skip-of-{source}")
+    groups.commit(f"skips-{source}", source, [0])
+    words = "--skip", "--group", f"skips-{source}", "--to-latest", "--save-to", target, "--execute"
+    expect_exit(yeoul("consumer-groups", "--bootstrap-server", cluster.bootstrap, *words), 0, "Saved ")
 
-    (erasure,) = erase_json(cluster, "--topic", "sales", "--key", "first-buyer", "--execute", "--wait")["erasures"]
-    assert receipt(cluster, erasure["id"])["deadLetterTopics"] == ["backlog", "parked"]
-    expect_exit(run_erase(cluster, "--list"), 0, "copies in backlog, parked")
 
-    erasures = erase_json(cluster, "--all-topics", "--key", "second-buyer", "--execute", "--wait")["erasures"]
-    named = {it["topic"]: receipt(cluster, it["id"])["deadLetterTopics"] for it in erasures}
-    assert named == {"sales": [], "backlog": [], "parked": []}
-    assert copies(b"second-buyer", cluster[1]) == []
-    expect_exit(run_erase(cluster, "--all-topics", "--key", "second-buyer"), 3, "Selected 0 records")
+def erased(cluster, *words):
+    """Erases, and returns the topic and the offset of each record. All receipts must be complete."""
+    result = erase_json(cluster, *words, "--execute", "--wait")
+    for erasure in result["erasures"]:
+        assert receipt(cluster, erasure["id"])["state"] == "complete"
+    return sorted((row["topic"], row["offset"]) for row in result["selected"])
+
+
+def delete_records(cluster, topic, offset):
+    topics = [{"name": topic, "partitions": [{"partition_index": 0, "offset": offset}]}]
+    response = cluster[1].ask("DeleteRecords", 2, {"topics": topics, "timeout_ms": 30_000})
+    assert response["topics"][0]["partitions"][0]["error_code"] == 0
 
 
 @on(CUSTOMERS)
-def test_a_receipt_names_a_dead_letter_topic_that_its_group_no_longer_uses(cluster):
+def test_an_erasure_covers_skipped_records_and_their_copies_but_not_those_of_another_topic(cluster):
+    fill(cluster, "sales", "first-buyer", "second-buyer", "third-buyer")
+    fill(cluster, "goods", "first-buyer")
+    for source, target in [("sales", "backlog"), ("goods", "backlog"), ("backlog", "parked")]:
+        skip(cluster, source, target)
+
+    for offset, words in enumerate(
+        [("--topic", "sales", "--key", "first-buyer"), position("sales", 1), ("--all-topics", "--key", "third-buyer")]
+    ):
+        assert erased(cluster, *words) == [("backlog", offset), ("parked", offset), ("sales", offset)]
+
+    assert copies(b"second-buyer", cluster[1]) + copies(b"third-buyer", cluster[1]) == []
+    assert erased(cluster, *position("sales", 1)) == []
+    assert erased(cluster, "--topic", "goods", "--key", "first-buyer") == [("backlog", 3), ("goods", 0), ("parked", 3)]
+
+
+@on(CUSTOMERS)
+def test_a_skipped_record_without_its_original_is_erased_only_if_no_other_topic_can_be_its_source(cluster):
+    fill(cluster, "expiring", "early-buyer", "late-buyer")
+    skip(cluster, "expiring", "lasting")
+    delete_records(cluster, "expiring", 2)
+    assert erased(cluster, "--topic", "expiring", "--key", "early-buyer") == [("lasting", 0)]
+
+    fill(cluster, "neighbor", "other-buyer")
+    skip(cluster, "neighbor", "lasting")
+    done = run_erase(cluster, "--topic", "expiring", "--key", "late-buyer", "--execute", "--wait")
+
+    expect_exit(done, 1, "lasting-0 offset 1")
+    assert "is incomplete" in done[1]
+
+
+@on(CUSTOMERS)
+def test_an_erasure_covers_its_own_dead_letters_in_a_topic_that_the_group_no_longer_uses(cluster):
     cluster.create_topic("dlq.jobs", [[1]], ENABLED)
-    source = Source(cluster, "jobs", "dlq.jobs", copy_record_enable="true")
-    source.produce([b"job"])
-    source.settle({0: REJECT})
-    source.expect([source.letter(0, key=b"k0", value=b"job")], 1)
-    configure_group(cluster[1], "jobs", {"errors.deadletterqueue.topic.name": ""})
+    for name in ("jobs", "chores"):
+        source = Source(cluster, name, "dlq.jobs", copy_record_enable="true")
+        source.produce([b"job"] * 3)
+        source.settle(dict.fromkeys(range(3), REJECT))
+        source.await_finished(3)
+        configure_group(cluster[1], name, {"errors.deadletterqueue.topic.name": ""})
+    skip(cluster, "dlq.jobs", "old-letters")
 
-    (erasure,) = erase_json(cluster, *position("jobs", 0), "--execute", "--wait")["erasures"]
+    assert erased(cluster, *position("jobs", 0)) == [("dlq.jobs", 0), ("jobs", 0), ("old-letters", 0)]
+    delete_records(cluster, "jobs", 2)
+    assert erased(cluster, "--topic", "jobs", "--key", "k1") == [("dlq.jobs", 1), ("old-letters", 1)]
 
-    assert receipt(cluster, erasure["id"])["deadLetterTopics"] == ["dlq.jobs"]
+
+@on(CUSTOMERS)
+def test_an_erasure_fails_and_stays_incomplete_if_its_user_may_not_erase_a_copy(cluster):
+    alice = Login(cluster[1], "alice")
+    fill(cluster, "mine", "one-tenant", "other-tenant")
+    skip(cluster, "mine", "theirs")
+    own = acl("alice", "ALL", "TOPIC", "mine")
+
+    for offset, acls, words in [
+        (0, [own], "may not describe"),
+        (1, [own, acl("alice", "READ", "TOPIC", "theirs")], "`theirs`"),
+    ]:
+        with Client(cluster[1].port) as admin:
+            admin.set_acls(*acls)
+        code, output, errors = run_erase(alice, *alice.flags, *position("mine", offset), "--execute", "--wait")
+        assert (code, "is incomplete" in output, words in errors) == (1, True, True), output + errors
+        assert ("theirs" in output + errors) == (len(acls) > 1)
+
+    first, _ = erase_json(cluster, "--list", "--topic", "mine")["erasures"]
+    expect_exit(run_erase(cluster, f"--status={first['id']}"), 1, "theirs")
+    expect_exit(run_erase(cluster, *position("mine", 0)), 1, "nothing identifies")
 
 
 @on(CUSTOMERS)

@@ -116,6 +116,7 @@ fn list_page(cx: &Context, list: &ErasureList) -> Page {
 fn state(cx: &Context, state: State) -> Markup {
     match state {
         State::Complete => t!(cx, "complete"),
+        State::Incomplete => html! { span.warning { (t!(cx, "incomplete")) } },
         State::Erased => t!(cx, "erased"),
         State::Pending => html! { span.warning { (t!(cx, "pending")) } },
         State::NotChecked => html! { span.warning { (t!(cx, "not checked")) } },

@@ -7,11 +7,11 @@ use std::collections::BTreeSet;
 
 use config::BrokerConfig;
 use metadata::{ConfigResource, ERASURE_VERSION, Image, ResourceType};
-use protocol::ErrorCode;
 use protocol::messages::{
     ConfigRecord, ConfirmErasureRequest, ConfirmErasureResponse, EraseRecordsRequest, MetadataRecord,
     RestoreTierRequest,
 };
+use protocol::{ErrorCode, Uuid};
 
 use crate::Decision;
 use crate::topic_name::validate_topic_name;
@@ -110,6 +110,11 @@ pub fn copy_topics(image: &Image, source: &str) -> BTreeSet<String> {
     let is_copy = |it: &&ConfigResource| image.configs.of(it).any(|(name, _)| covers(name, source));
     let copies = image.configs.of_type(ResourceType::COPY).filter(is_copy);
     copies.filter_map(|it| topic_name(image, it)).filter(|name| name != source).collect()
+}
+
+/// Returns the names and prefixes of the topics from which a topic can have copies.
+pub fn copy_sources(image: &Image, topic_id: Uuid) -> Vec<String> {
+    sources(image, &ConfigResource::copy(topic_id)).into_iter().map(str::to_owned).collect()
 }
 
 /// Returns the topics that the receipt of an erasure must name, also those that its user may not describe.

@@ -112,7 +112,7 @@ pub use bootstrap::bootstrap;
 pub use brokers::{Registration, fence_broker, register_broker, unfence_broker};
 pub use client_quotas::{alter_client_quotas, describe_client_quotas, quota_address};
 pub use controllers::{controller_features, controller_registration, unregister_controller};
-pub use copies::{copy_topics, register_copy};
+pub use copies::{copy_sources, copy_topics, register_copy};
 pub use create_partitions::{create_partitions, store_growths};
 pub use create_topics::create_topics;
 pub use defaults::{default_replication_factor, internal_replication_factor, replicas_min, setting_features};

@@ -2,12 +2,14 @@
 //!
 //! 1. A [`Scan`] for each partition reads the wanted records into the [`Selection`] of their topic.
 //! 2. [`Readers`] finds the groups that have passed the records.
-//! 3. [`Selection::requests`] returns the EraseRecords requests.
-//! 4. A [`Receipt`] presents the answer of DescribeErasures.
+//! 3. Further scans read the topics with copies, and [`Originals`] decides which of their records are copies.
+//! 4. [`Selection::requests`] returns the EraseRecords requests.
+//! 5. A [`Receipt`] presents the answer of DescribeErasures.
 //!
 //! The caller sends these requests, because the console has no connections.
 
 mod copies;
+mod originals;
 mod pages;
 mod readers;
 mod receipt;
@@ -16,6 +18,7 @@ mod selection;
 #[cfg(test)]
 mod tests;
 
+pub use originals::Originals;
 pub use pages::Pages;
 pub use readers::{Readers, Transport};
 pub use receipt::{Place, Receipt, ReceiptEntry, State, utc, with_flags};

@@ -39,8 +39,10 @@ const STRAYS: &str = "Other records in the listed stray directories, which no se
 pub enum State {
     /// A confirmation is missing.
     Pending,
-    /// No place of the erasure is pending.
+    /// No place of the erasure is pending, and it has left none of Yeoul's own copies.
     Complete,
+    /// No place of the erasure is pending, but skipped records or dead letters can remain in other topics.
+    Incomplete,
     /// The place has no copy.
     Erased,
     /// The place is an unregistered node or a skipped table, and can have copies.
@@ -64,7 +66,7 @@ pub struct Receipt {
     pub topic: String,
     /// The id of the topic.
     pub topic_id: String,
-    /// `pending` or `complete`.
+    /// `pending`, `complete` or `incomplete`.
     pub state: State,
     /// The number of named records.
     pub records: usize,
@@ -136,6 +138,13 @@ impl Receipt {
         let finished_ms = Some(erasure.completed_ms).filter(|time| *time >= 0);
         let places: Vec<Place> = erasure.places.iter().map(|it| place(it, flags)).collect();
 
+        let leaves_copies = !request.dead_letter_topics.is_empty() || erasure.hides_copy_topics;
+        let state = match finished_ms {
+            None => State::Pending,
+            Some(_) if leaves_copies => State::Incomplete,
+            Some(_) => State::Complete,
+        };
+
         let has_table = places.iter().any(|place| place.kind == "table");
         let has_tier = places.iter().any(|place| place.kind == "tier");
         let has_unchecked = places
@@ -159,7 +168,7 @@ impl Receipt {
             id: request.erasure_id.to_string(),
             topic: request.topic_name.clone(),
             topic_id: request.topic_id.to_string(),
-            state: if finished_ms.is_some() { State::Complete } else { State::Pending },
+            state,
             records: usize::try_from(erasure.record_count).unwrap_or(0),
             principal: request.principal.clone(),
             reason: request.reason.clone(),

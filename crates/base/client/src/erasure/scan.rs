@@ -2,15 +2,17 @@
 
 use std::collections::BTreeSet;
 use std::ops::Range;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use protocol::messages::fetch_response::PartitionData;
 use protocol::messages::{ErasureEntry, FetchRequest, FetchResponse};
-use protocol::records::{BatchError, BatchHeader, NO_TIMESTAMP, Record, records};
+use protocol::records::{BatchError, BatchHeader, NO_TIMESTAMP, Record, TimestampType, records};
 use protocol::{ApiError, ErrorCode};
 
-use super::{Kind, Refusal, Selection};
+use super::originals::Trace;
+use super::{Kind, Originals, Refusal, Selection};
 use crate::consumer::DECOMPRESSED_BYTES_MAX;
 use crate::error::check;
 use crate::{ClientError, FetchedBatch, FetchedBatches};
@@ -30,6 +32,13 @@ pub enum Wanted {
     Key {
         /// The bytes of each encoding of the key.
         encodings: BTreeSet<Bytes>,
+        /// The current leader epoch of the partition.
+        leader_epoch: i32,
+    },
+    /// All records that resemble single records of another topic. [`Originals::narrow`] then keeps the copies.
+    Copies {
+        /// These records.
+        originals: Arc<Originals>,
         /// The current leader epoch of the partition.
         leader_epoch: i32,
     },
@@ -168,6 +177,9 @@ impl Scan {
                 let record = record.map_err(corrupt)?;
                 if (next..self.offsets.end).contains(&record.offset) && self.advance_to(&header, &record, selection)? {
                     selection.add(partition, header.partition_leader_epoch, &record, kind)?;
+                    let mut trace = Trace::of(&record);
+                    trace.has_append_time = header.timestamp_type() == TimestampType::LogAppendTime;
+                    selection.traces.insert((partition, record.offset), trace);
                 }
             }
 
@@ -188,6 +200,12 @@ impl Scan {
         let offsets = match &mut self.wanted {
             Wanted::Key { encodings, .. } => {
                 return Ok(!header.is_control() && record.key.as_ref().is_some_and(|key| encodings.contains(key)));
+            }
+            Wanted::Copies { .. } if header.is_control() => return Ok(false),
+            Wanted::Copies { originals, .. } => {
+                let trace = Trace::of(record);
+                selection.has_records_without_origin |= trace.origin.is_none();
+                return Ok(originals.resembles(&trace));
             }
             Wanted::Offsets(offsets) => offsets,
         };
@@ -223,7 +241,15 @@ impl Scan {
                     selection.add_absent(partition, offset, time, Kind::NotInLog);
                 }
             }
+            // The bytes of deleted copies can still be on a disk.
+            Wanted::Copies { leader_epoch, .. } => {
+                if start > 0 {
+                    let scanned = ErasureEntry { partition, leader_epoch: *leader_epoch, ..Default::default() };
+                    selection.add_unseen(&ErasureEntry { offset: start - 1, ..scanned }, None);
+                }
+            }
             Wanted::Key { encodings, leader_epoch } => {
+                selection.has_removed_records |= start > 0 || (selection.is_compacted && self.records_read < end);
                 // The topic may have been compacted in the past. Without these signs, a gap is only an earlier erasure.
                 let has_key = selection.records.last().is_some_and(|last| last.entry.partition == partition);
                 let has_copy = selection.has_table || selection.is_backed_up;

@@ -1,12 +1,14 @@
 //! The selected records of a topic, and the requests that erase them (pure).
 
-use std::collections::BTreeSet;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::Uuid;
-use protocol::messages::{EraseRecordsRequest, ErasureEntry};
+use protocol::messages::{EraseRecordsRequest, EraseRecordsResponse, ErasureEntry};
 use protocol::records::{ALL_KEYS, NO_LEADER_EPOCH, Record, UNSEEN, key_hash};
 use thiserror::Error;
 
+use super::originals::Trace;
 use super::{Readers, Wanted};
 use crate::ClientError;
 
@@ -110,6 +112,16 @@ pub struct Selection {
     pub copy_topics: Vec<String>,
     /// The topics with copies in which the same command erases. The receipt omits them.
     pub covered_topics: Vec<String>,
+    /// Whether further topics have copies, which the user may not describe.
+    pub hides_copy_topics: bool,
+    /// The topics from which this topic can have copies. A name that ends with `*` stands for several.
+    pub copy_sources: Vec<String>,
+    /// Whether a scan for copies has passed a record that is no dead letter.
+    pub has_records_without_origin: bool,
+    /// Whether a scan for a key has missed offsets, which retention or compaction has removed.
+    pub(super) has_removed_records: bool,
+    /// For each record that a scan has selected, by partition and offset.
+    pub(super) traces: BTreeMap<(i32, i64), Trace>,
     table_key: TableKey,
 }
 
@@ -127,8 +139,57 @@ impl Selection {
             under_replicated: Vec::new(),
             copy_topics: Vec::new(),
             covered_topics: Vec::new(),
+            hides_copy_topics: false,
+            copy_sources: Vec::new(),
+            has_records_without_origin: false,
+            has_removed_records: false,
+            traces: BTreeMap::new(),
             table_key,
         }
+    }
+
+    /// Like [`new`](Self::new), with the controller's answer to an EraseRecords without entries.
+    pub fn described(topic: &str, topic_id: Uuid, facts: EraseRecordsResponse, table_key: TableKey) -> Selection {
+        Selection {
+            is_backed_up: facts.is_backed_up,
+            copy_topics: facts.copy_topics,
+            hides_copy_topics: facts.hides_copy_topics,
+            copy_sources: facts.copy_sources,
+            ..Selection::new(topic, topic_id, facts.is_compacted, facts.has_table, table_key)
+        }
+    }
+
+    /// Removes the results of the scans so far.
+    pub fn clear(&mut self) {
+        self.records.clear();
+        self.traces.clear();
+    }
+
+    /// Sorts a topic before its copies, whose search needs its records.
+    pub fn search_order(&self) -> Reverse<usize> {
+        Reverse(self.copy_topics.len())
+    }
+
+    /// Whether copies of this topic's records can have returned to it.
+    pub fn gets_own_copies(&self) -> bool {
+        self.copy_sources.iter().any(|source| self.copy_topics.contains(source))
+    }
+
+    /// Whether a log of a completely scanned topic starts after offset 0.
+    pub(super) fn has_deleted_records(&self) -> bool {
+        self.records.iter().any(|it| it.entry.key_hash == ALL_KEYS)
+    }
+
+    /// After the search for this topic's copies, lets the receipts name only the `failed` topics.
+    /// This selection gets the longest list of covered topics.
+    pub fn cover(&mut self, copies: &mut [Selection], failed: &BTreeSet<String>, readers: &Readers) {
+        let mut covered = BTreeSet::from_iter(self.remaining_copies(readers));
+        for selection in copies {
+            selection.covered_topics = selection.remaining_copies(readers);
+            selection.covered_topics.retain(|topic| !failed.contains(topic));
+            covered.extend(selection.covered_topics.iter().cloned());
+        }
+        self.covered_topics = covered.difference(failed).cloned().collect();
     }
 
     /// Returns the entries that name a record.
@@ -230,10 +291,16 @@ impl Selection {
         self.records.len() + self.missing.len() < before
     }
 
+    /// Returns the topics whose [`Readers`] the requests need.
+    pub fn with_copy_topics(&self) -> impl Iterator<Item = &String> {
+        [&self.topic].into_iter().chain(&self.copy_topics)
+    }
+
     /// Returns the topics that can keep copies of the records, sorted by name.
     pub fn remaining_copies(&self, readers: &Readers) -> Vec<String> {
-        let mut topics = BTreeSet::from_iter(readers.dead_letter_topics(&self.topic));
+        let mut topics = BTreeSet::from_iter(self.with_copy_topics().flat_map(|it| readers.dead_letter_topics(it)));
         topics.extend(self.copy_topics.iter().cloned());
+        topics.remove(&self.topic);
         topics.into_iter().filter(|topic| !self.covered_topics.contains(topic)).collect()
     }
 

@@ -1,5 +1,6 @@
 //! Erases one message, after a preview that shows it.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use client::erasure::{Kind, Readers, Selection, Transport};
@@ -9,6 +10,7 @@ use protocol::records::Record;
 use protocol::{ErrorCode, Request, Uuid};
 
 use super::create::until_published;
+use super::erase_copies;
 use super::header::{check_partition, find};
 use super::leaders::{check, send};
 use super::loss::preview;
@@ -65,7 +67,12 @@ struct ErasurePlan {
     passed_groups: Vec<String>,
     /// If the message is a tombstone: the groups that will never learn that its key was deleted.
     groups_before_tombstone: Vec<String>,
+    /// The number of its skipped copies and dead letters that vanish too, by topic.
+    erased_copies: BTreeMap<String, usize>,
+    /// The topics in which copies can remain. The erasure then ends as `incomplete`.
     dead_letter_topics: Vec<String>,
+    /// Whether copies can also remain in topics that the viewer may not describe.
+    hides_copy_topics: bool,
     /// If false, these lists can lack names.
     has_all_groups: bool,
     /// Whether the erasure raises `yeoul.erasure.version`, which keeps Apache Kafka nodes out of the cluster.
@@ -76,6 +83,8 @@ struct ErasurePlan {
     message: FoundMessage,
     #[serde(skip)]
     request: EraseRecordsRequest,
+    #[serde(skip)]
+    copy_requests: Vec<EraseRecordsRequest>,
 }
 
 /// An accepted erasure.
@@ -100,11 +109,7 @@ impl Transport for Context {
 async fn plan(mut cx: Context, Query { partition, offset }: Query) -> Result<ErasurePlan> {
     let topic = find(&cx)?;
     check_partition(&cx, &topic, partition)?;
-    let facts = validate(&cx, &topic).await?;
-
-    let mut selection =
-        Selection::new(&topic.name, topic.id, facts.is_compacted, facts.has_table, columns::unwrapped_key);
-    selection.copy_topics = facts.copy_topics;
+    let (mut selection, raises_feature) = open(&cx, &topic).await?;
 
     let read = |encoding| read_one(&cx, topic.clone(), partition, offset, SHOWN_BYTES_MAX, encoding);
     let message = read(Encoding::Stored).await?;
@@ -114,24 +119,32 @@ async fn plan(mut cx: Context, Query { partition, offset }: Query) -> Result<Era
     // The selection needs the stored bytes. The preview shows the decoded message.
     let message = if has_registry(&cx) { read(Encoding::Decoded).await.unwrap_or(message) } else { message };
 
-    let readers = Readers::gather(&mut cx, std::slice::from_ref(&selection.topic)).await;
+    let topics = Vec::from_iter(selection.with_copy_topics().cloned());
+    let readers = Readers::gather(&mut cx, &topics).await;
+    let copies = erase_copies::select(&cx, &topic, &mut selection, &readers).await?;
+    let counts = copies.iter().map(|it| (it.topic.clone(), it.named().count()));
+    let copy_requests = copies.iter().rev().flat_map(|it| it.requests("", &readers, || new_id(&cx))).collect();
     let request = selection.requests("", &readers, || new_id(&cx)).pop().expect("the selection has a record");
     Ok(ErasurePlan {
         fingerprint: fingerprint(selection.topic_id, &request.entries[0]),
         with_older_values: !request.entries[0].key_hash.is_zero(),
         passed_groups: request.passed_groups.clone(),
         groups_before_tombstone: readers.behind_tombstones(&selection),
+        erased_copies: counts.filter(|(_, count)| *count > 0).collect(),
         dead_letter_topics: request.dead_letter_topics.clone(),
+        hides_copy_topics: selection.hides_copy_topics,
         has_all_groups: request.has_all_groups,
-        raises_feature: facts.raised_feature,
+        raises_feature,
         command,
         message,
         request,
+        copy_requests,
     })
 }
 
 /// Asks whether the controller would accept an erasure, so that no preview promises the impossible.
-async fn validate(cx: &Context, topic: &Topic) -> Result<EraseRecordsResponse> {
+/// Returns an empty selection, and whether the erasure raises the feature.
+pub(super) async fn open(cx: &Context, topic: &Topic) -> Result<(Selection, bool)> {
     for (operation, kind, name) in permissions(&topic.name) {
         cx.require(operation, kind, name)?;
     }
@@ -143,7 +156,10 @@ async fn validate(cx: &Context, topic: &Topic) -> Result<EraseRecordsResponse> {
     let erasure_id = new_id(cx);
     let topic_id = topic.id;
     let topic_name = topic.name.to_string();
-    ask(cx, &EraseRecordsRequest { erasure_id, topic_id, topic_name, validate_only: true, ..Default::default() }).await
+    let probe = EraseRecordsRequest { erasure_id, topic_id, topic_name, validate_only: true, ..Default::default() };
+    let facts = ask(cx, &probe).await?;
+    let raises_feature = facts.raised_feature;
+    Ok((Selection::described(&topic.name, topic_id, facts, columns::unwrapped_key), raises_feature))
 }
 
 async fn ask(cx: &Context, request: &EraseRecordsRequest) -> Result<EraseRecordsResponse> {
@@ -197,6 +213,10 @@ async fn erase(cx: Context, Input { partition, offset, fingerprint, reason, .. }
         return Err(Error::conflict(text));
     }
 
+    // The copies come first, because only their original identifies them.
+    for request in plan.copy_requests {
+        ask(&cx, &EraseRecordsRequest { reason: reason.clone(), ..request }).await?;
+    }
     let id = plan.request.erasure_id;
     ask(&cx, &EraseRecordsRequest { reason, ..plan.request }).await?;
     until_published(&cx, |image| image.erasures.get(id).is_some()).await;
@@ -259,7 +279,11 @@ fn effects(cx: &Context, plan: &ErasurePlan) -> Markup {
         @for group in &plan.groups_before_tombstone {
             li.critical { (t!(cx, "Group {group} has not read this tombstone. It will never learn that the key was deleted.", group = name(group))) }
         }
+        @for (topic, count) in &plan.erased_copies {
+            li { (t!(cx, "Also erases its copies in {topic}: {count}.", topic = name(topic), count = cx.count(*count))) }
+        }
         (copies(cx, &plan.passed_groups, &plan.dead_letter_topics))
+        @if plan.hides_copy_topics { li.warning { (t!(cx, "Copies can remain in a topic that you may not see.")) } }
         @if !plan.has_all_groups { li { (t!(cx, "Further groups may have read the message.")) } }
         @if plan.raises_feature {
             li { (t!(cx, "Raises the feature `yeoul.erasure.version`. Apache Kafka nodes cannot join until you disable it.")) }

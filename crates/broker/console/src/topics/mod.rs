@@ -4,6 +4,7 @@ mod create;
 mod delete;
 mod delete_messages;
 mod erase;
+mod erase_copies;
 mod grow;
 mod header;
 mod kept;

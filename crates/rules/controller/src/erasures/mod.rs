@@ -699,6 +699,7 @@ pub fn describe_erasure(
         completed_ms: erasure.completed_ms.unwrap_or(-1),
         places: erasure.places.values().map(explained).collect(),
         hides_key_hashes: false,
+        hides_copy_topics: false,
     }
 }
 

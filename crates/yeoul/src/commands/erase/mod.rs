@@ -1,5 +1,6 @@
 //! `yeoul erase`: selects single records, requests their erasure, and shows the receipts.
 
+mod copies;
 mod dropping;
 mod key;
 mod offsets_file;
@@ -13,7 +14,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use clap::ArgGroup;
-use client::erasure::{Readers, Receipt, Selection, State};
+use client::erasure::{RECORDS_MAX, Readers, Receipt, Refusal, Selection, State};
 use host::Host;
 use protocol::Uuid;
 use protocol::messages::EraseRecordsRequest;
@@ -45,9 +46,9 @@ const EXAMPLES: &str = "\
   yeoul erase --list
   yeoul erase --status 4L6g3nShT-eMCtK--X86sw";
 
-/// Erases single records from all replicas and from the topic's table. All other records keep their offsets. Without
-/// --execute, it only shows the selected records. Needs Yeoul brokers, and Read and Delete on the topic.
-/// Exits with 3 if no record matches.
+/// Erases single records from all replicas and from the topic's table, with their skipped copies and dead letters. All
+/// other records keep their offsets. Without --execute, it only shows the selected records. Needs Yeoul brokers, and
+/// Read and Delete on the topics. Exits with 1 if a copy can remain, and with 3 if no record matches.
 #[derive(Debug, clap::Args)]
 #[command(help_template = HELP, before_help = EXAMPLES)]
 #[command(group(ArgGroup::new("action").required(true).args(["offset", "key", "key_hex", "offsets", "list", "status"])))]
@@ -181,22 +182,35 @@ async fn status(args: &EraseArgs, client: &mut Client, id: Uuid) -> Result<(), F
 
     let json = if args.form.output == Output::Json { serde_json::to_string } else { serde_json::to_string_pretty };
     print(json(&receipt).expect("a receipt has no map"))?;
-    if receipt.finished_ms.is_some() { Ok(()) } else { Err(Failure::NoMatch) }
+    match receipt.state {
+        State::Complete => Ok(()),
+        State::Incomplete => Err(Failure::Failed(text::incomplete(id, &receipt.dead_letter_topics))),
+        _ => Err(Failure::NoMatch),
+    }
 }
 
 async fn erase(args: &EraseArgs, client: &mut Client, offsets: Offsets) -> Result<(), Failure> {
-    let SearchResult { selections, earlier: mut erasures, mut notices, unsearched } =
-        selecting::select(client, args, offsets).await.map_err(rejected)?;
+    let mut found = selecting::select(client, args, offsets).await.map_err(rejected)?;
     if !args.reused_offsets
-        && let Some(reason) = selections.iter().find_map(text::other_record)
+        && let Some(reason) = found.selections.iter().find_map(text::other_record)
     {
         return Err(rejected(Failure::Failed(reason)));
     }
 
-    let topics: Vec<&str> = selections.iter().map(|selection| selection.topic.as_str()).collect();
+    let topics = Vec::from_iter(found.selections.iter().flat_map(Selection::with_copy_topics));
     let readers = waiting("asking for the groups", timeout(GROUPS_TIMEOUT, Readers::gather(client, &topics)))
         .await
         .unwrap_or_default();
+    if args.all_topics {
+        found.cover_all(&readers);
+    } else {
+        copies::select(client, args, &mut found, &readers).await.map_err(rejected)?;
+    }
+
+    let SearchResult { selections, earlier: mut erasures, mut notices, unsearched, .. } = found;
+    if selections.iter().map(|selection| selection.records.len()).sum::<usize>() > RECORDS_MAX {
+        return Err(rejected(Failure::failed(Refusal::TooMany)));
+    }
 
     let reason = args.reason.as_deref().unwrap_or_default();
     let random = Host::real().random;
@@ -230,6 +244,7 @@ async fn erase(args: &EraseArgs, client: &mut Client, offsets: Offsets) -> Resul
         for erasure in &mut erasures {
             let receipt = client.wait(erasure.id).await?;
             erasure.state = receipt.state;
+            erasure.dead_letter_topics.clone_from(&receipt.dead_letter_topics);
             show(&text::progress(&receipt, true))?;
         }
     }
@@ -247,6 +262,10 @@ async fn erase(args: &EraseArgs, client: &mut Client, offsets: Offsets) -> Resul
     // A failure comes last, so that the output names the erasures that were accepted before it.
     outcome?;
     check_searched(&unsearched)?;
+    // Yeoul can have made the first copy into a further topic during the search.
+    if let Some(erasure) = erasures.iter().find(|it| !it.is_earlier && it.state == State::Incomplete) {
+        return Err(Failure::Failed(text::incomplete(erasure.id, &erasure.dead_letter_topics)));
+    }
     // Only offsets prove that an earlier erasure has the wanted records.
     let is_repetition = !args.is_by_key() && !erasures.is_empty();
     if records > 0 || is_repetition { Ok(()) } else { Err(Failure::NoMatch) }
@@ -257,7 +276,7 @@ fn check_searched(unsearched: &[Unsearched]) -> Result<(), Failure> {
         return Ok(());
     }
     let reasons = String::from_iter(unsearched.iter().map(|it| format!("\n  {}", it.reason)));
-    Err(Failure::Failed(format!("The search is incomplete, so records of the key can remain:{reasons}")))
+    Err(Failure::Failed(format!("The search is incomplete, so records or their copies can remain:{reasons}")))
 }
 
 /// Ignores a closed pipe. Otherwise `yeoul erase --execute | head` would exit with 0 before it has sent the requests.

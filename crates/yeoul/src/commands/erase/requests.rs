@@ -229,14 +229,14 @@ impl Client {
         }
     }
 
-    /// Prints each change until the erasure is complete. An outage of any length does not end the wait.
+    /// Prints each change until no place is pending. An outage of any length does not end the wait.
     pub async fn wait(&mut self, id: Uuid) -> Result<Receipt, Failure> {
         let mut shown = String::new();
         let mut known_at = Instant::now();
         let started = Instant::now();
         loop {
             match self.receipts(id, false).await.map(|mut receipts| receipts.pop()) {
-                Ok(Some(receipt)) if receipt.state == State::Complete => return Ok(receipt),
+                Ok(Some(receipt)) if receipt.state != State::Pending => return Ok(receipt),
                 Ok(Some(receipt)) => {
                     let progress = text::progress(&receipt, started.elapsed() >= LAKE_PATIENCE);
                     if progress != shown {

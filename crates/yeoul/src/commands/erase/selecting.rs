@@ -1,14 +1,13 @@
 //! Reads the records that the flags select.
 
 use std::cell::Cell;
-use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
 use std::fs::File;
 use std::io::{self, BufReader};
 use std::path::Path;
 
-use client::erasure::{Kind, RECORDS_MAX, Receipt, Refusal, Scan, Selection, Wanted};
+use client::erasure::{Kind, Originals, Readers, Receipt, Refusal, Scan, Selection, State, Wanted};
 use client::{ClientError, Cluster, OffsetSpec};
 use host::Host;
 use protocol::messages::{EraseRecordsRequest, FetchRequest, FetchResponse, RestoreTierRequest};
@@ -20,6 +19,7 @@ use yeoul_tools::terminal::failure::Failure;
 use yeoul_tools::terminal::hints::for_missing;
 use yeoul_tools::terminal::progress::Work;
 
+use super::copies::Source;
 use super::key::Key;
 use super::offsets_file::{self, Offsets};
 use super::requests::{Client, POLL};
@@ -33,22 +33,24 @@ const FETCH_VERSION: i16 = 12;
 pub struct SearchResult {
     /// A topic precedes its copies.
     pub selections: Vec<Selection>,
+    /// One for each of the first selections. Empty with `--all-topics`, which needs no further search for copies.
+    pub sources: Vec<Source>,
     /// The earlier erasures that can have wanted records.
     pub earlier: Vec<Erasure>,
     pub notices: Vec<String>,
     pub unsearched: Vec<Unsearched>,
 }
 
-/// A topic that can have further records of the key.
+/// A topic that can have further records of the key, or further copies.
 #[derive(Serialize)]
 pub struct Unsearched {
     /// `None` for the topics that the user may not describe.
-    topic: Option<String>,
+    pub topic: Option<String>,
     pub reason: String,
 }
 
 /// The leader epoch of each partition.
-type Epochs = BTreeMap<i32, i32>;
+pub type Epochs = BTreeMap<i32, i32>;
 
 impl SearchResult {
     /// With `--all-topics`, the failure of one topic does not end the search.
@@ -90,6 +92,16 @@ impl SearchResult {
         }
     }
 
+    /// After a complete search of all topics, no receipt needs to name the dead letter topic of a share group.
+    pub fn cover_all(&mut self, readers: &Readers) {
+        if self.unsearched.is_empty() {
+            for selection in &mut self.selections {
+                let remaining = selection.remaining_copies(readers);
+                selection.covered_topics.extend(remaining);
+            }
+        }
+    }
+
     fn matters(selection: &Selection) -> bool {
         !selection.records.is_empty() || !selection.under_replicated.is_empty()
     }
@@ -127,7 +139,7 @@ pub async fn select(client: &mut Client, args: &EraseArgs, offsets: Offsets) -> 
     }
 
     // A topic is read before its copies, so that their keys can follow its key.
-    opened.sort_by_key(|(selection, _)| Reverse(selection.copy_topics.len()));
+    opened.sort_by_key(|(selection, _)| selection.search_order());
     let mut sources: Vec<(Vec<String>, Key)> = Vec::new();
     let mut work = Work::new("reading");
     for (selection, epochs) in opened {
@@ -144,7 +156,7 @@ pub async fn select(client: &mut Client, args: &EraseArgs, offsets: Offsets) -> 
             found.notices.extend(key.warnings());
             let reasons = key.failure().into_iter().chain(text::out_of_sync(&reader.selection));
             found.unsearched.extend(reasons.map(|reason| Unsearched { topic: Some(topic.clone()), reason }));
-            if !reader.selection.copy_topics.is_empty() {
+            if !args.all_topics || !reader.selection.copy_topics.is_empty() {
                 sources.push((reader.selection.copy_topics.clone(), key));
             }
         } else {
@@ -159,7 +171,15 @@ pub async fn select(client: &mut Client, args: &EraseArgs, offsets: Offsets) -> 
         found.narrow();
     }
     for selection in &mut found.selections {
-        found.earlier.extend(subtract_earlier(client, selection, args.is_by_key()).await?);
+        // The dead letters of a record can have survived its earlier erasure.
+        let originals = (!args.all_topics).then(|| Originals::new(selection, args.is_by_key()));
+        let earlier = subtract_earlier(client, selection, args.is_by_key()).await?;
+        if let Some(originals) = originals {
+            let key = sources.pop().map(|(_, key)| key);
+            let lacks_records = key.is_none() && lacks_records(selection, &earlier);
+            found.sources.push(Source { originals, key, lacks_records });
+        }
+        found.earlier.extend(earlier);
     }
     if args.all_topics {
         found.selections.retain(SearchResult::matters);
@@ -167,12 +187,14 @@ pub async fn select(client: &mut Client, args: &EraseArgs, offsets: Offsets) -> 
     if args.is_by_key() {
         found.unsearched.extend(kept_copies(client, args, &found.selections).await);
     }
-
-    let records: usize = found.selections.iter().map(|selection| selection.records.len()).sum();
-    if records > RECORDS_MAX {
-        return Err(Failure::failed(Refusal::TooMany));
-    }
     Ok(found)
+}
+
+/// Whether a wanted record is unreadable, and no erasure has covered its copies.
+fn lacks_records(selection: &Selection, earlier: &[Erasure]) -> bool {
+    !selection.missing.is_empty()
+        || selection.records.iter().any(|it| matches!(it.kind, Kind::NotInLog | Kind::Replaced))
+        || earlier.iter().any(|it| it.state == State::Incomplete || !it.dead_letter_topics.is_empty())
 }
 
 /// Returns the copies of deleted topics for which no new erasure will wait. No search reads them.
@@ -224,20 +246,20 @@ fn probe(topic: &str, topic_id: Uuid) -> EraseRecordsRequest {
 }
 
 /// Fills the selection of one topic.
-struct Reader<'a> {
-    cluster: &'a mut Cluster,
-    work: &'a mut Work,
-    selection: Selection,
-    epochs: Epochs,
+pub struct Reader<'a> {
+    pub cluster: &'a mut Cluster,
+    pub work: &'a mut Work,
+    pub selection: Selection,
+    pub epochs: Epochs,
 }
 
 impl Reader<'_> {
     /// Reads the topic again until it finds no further encoding.
-    async fn read_key(&mut self, key: &mut Key) -> Result<(), Failure> {
+    pub async fn read_key(&mut self, key: &mut Key) -> Result<(), Failure> {
         loop {
             let before = key.state();
             let encodings = key.begin_scan();
-            self.selection.records.clear();
+            self.selection.clear();
             for (partition, leader_epoch) in self.epochs.clone() {
                 self.read(partition, Wanted::Key { encodings: encodings.clone(), leader_epoch }, Some(&mut *key))
                     .await?;
@@ -250,7 +272,7 @@ impl Reader<'_> {
         }
     }
 
-    async fn read(&mut self, partition: i32, wanted: Wanted, key: Option<&mut Key>) -> Result<(), Failure> {
+    pub async fn read(&mut self, partition: i32, wanted: Wanted, key: Option<&mut Key>) -> Result<(), Failure> {
         let topic = self.selection.topic.clone();
         let count = self.epochs.len();
         if !self.epochs.contains_key(&partition) {
@@ -269,8 +291,8 @@ impl Reader<'_> {
     }
 }
 
-/// Returns an empty selection.
-async fn open(client: &mut Client, name: &str, is_by_key: bool) -> Result<(Selection, Epochs), Failure> {
+/// Returns an empty selection. `needs_replicas` is for a search, which can miss the records of a lagging replica.
+pub async fn open(client: &mut Client, name: &str, needs_replicas: bool) -> Result<(Selection, Epochs), Failure> {
     let topic = client.cluster.metadata(Some(&[name.to_owned()]), false).await?.topics.pop().unwrap_or_default();
     if topic.is_internal {
         return Err(Failure::Failed(format!("Topic `{name}` is internal. The brokers need all its records.")));
@@ -295,11 +317,8 @@ async fn open(client: &mut Client, name: &str, is_by_key: bool) -> Result<(Selec
     // DescribeConfigs would need a further permission. This request also reports a refusal before a long scan.
     let settings = client.erase(&probe(name, topic.topic_id)).await?;
     let epochs = topic.partitions.iter().map(|it| (it.partition_index, it.leader_epoch)).collect();
-    let mut selection =
-        Selection::new(name, topic.topic_id, settings.is_compacted, settings.has_table, columns::unwrapped_key);
-    selection.is_backed_up = settings.is_backed_up;
-    selection.copy_topics = settings.copy_topics;
-    if is_by_key {
+    let mut selection = Selection::described(name, topic.topic_id, settings, columns::unwrapped_key);
+    if needs_replicas {
         let doubtful = topic.partitions.iter().filter(|it| it.isr_nodes.len() < it.replica_nodes.len());
         selection.under_replicated.extend(doubtful.map(|it| it.partition_index));
     }
@@ -360,10 +379,10 @@ async fn fetch(
 
 /// A pending erasure hides its records from the scan.
 /// A repeated command must name it, or the user would take the bytes for gone.
-async fn subtract_earlier(
+pub async fn subtract_earlier(
     client: &mut Client,
     selection: &mut Selection,
-    is_by_key: bool,
+    is_search: bool,
 ) -> Result<Vec<Erasure>, Failure> {
     let is_absent = |kind| matches!(kind, Kind::NotInLog | Kind::Replaced | Kind::Unseen);
     let has_absent = !selection.missing.is_empty() || selection.records.iter().any(|it| is_absent(it.kind));
@@ -372,7 +391,7 @@ async fn subtract_earlier(
     let topic_id = selection.topic_id;
     for erasure in client.describe(Uuid::ZERO, has_absent).await?.iter().filter(|it| it.request.topic_id == topic_id) {
         // Most entries do not say which key they have erased.
-        if (has_absent && selection.subtract(&erasure.request.entries)) || (is_by_key && erasure.completed_ms < 0) {
+        if (has_absent && selection.subtract(&erasure.request.entries)) || (is_search && erasure.completed_ms < 0) {
             let Receipt { topic, state, records, dead_letter_topics, .. } = Receipt::new(erasure, "");
             earlier.push(Erasure {
                 id: erasure.request.erasure_id,

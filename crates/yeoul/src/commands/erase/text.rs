@@ -119,6 +119,41 @@ pub fn kept_copy(topic: &str, flags: &str) -> String {
     )
 }
 
+pub fn hidden_copies(topic: &str) -> String {
+    format!(
+        "A topic that you may not describe has skipped records or dead letters of `{topic}`. \
+         Ask a user with Read and Delete on all topics to repeat the command."
+    )
+}
+
+pub fn doubtful_copies(copies: &Selection, places: Vec<(i32, i64)>, flags: &str) -> Option<String> {
+    let topic = &copies.topic;
+    let &(partition, offset) = places.first()?;
+    let places = names(places.iter().map(|(partition, offset)| format!("{topic}-{partition} offset {offset}")))?;
+    Some(format!(
+        "These records can be copies, or come from elsewhere, and stay: {places}. Check each, and erase the copies: \
+         `yeoul erase{flags} --topic {topic} --partition {partition} --offset {offset}`."
+    ))
+}
+
+pub fn copies_in_table(topic: &str) -> String {
+    format!(
+        "The table of `{topic}` can have copies that its log has deleted. Find them with SQL, and erase them there with --offsets."
+    )
+}
+
+pub fn unknown_originals(topic: &str) -> String {
+    format!(
+        "A selected record is no longer readable, so nothing identifies its skipped copies in `{topic}`. \
+         Use --key, or find them with `yeoul sql` and erase them there."
+    )
+}
+
+pub fn incomplete(id: Uuid, copy_topics: &[String]) -> String {
+    let topics = names(copy_topics.to_vec()).unwrap_or_else(|| "a topic that you may not describe".to_owned());
+    format!("Erasure {id} has not covered the skipped records or dead letters in {topics}. Erase there too.")
+}
+
 /// No client can read the records above the high watermark, or those that only a lagging replica has.
 pub fn out_of_sync(selection: &Selection) -> Option<String> {
     let topic = &selection.topic;
@@ -168,7 +203,7 @@ pub fn notices(selection: &Selection, readers: &Readers) -> Vec<String> {
         }),
         names(readers.past(topic, &selection.records)).map(|groups| format!("These groups have passed a record of `{topic}`, and can have copies: {groups}.")),
         names(selection.remaining_copies(readers)).map(|topics| {
-            format!("{WARNING}skipped records or dead letters of `{topic}` can remain in {topics}. Erase there too, or use --key with --all-topics.")
+            format!("{WARNING}skipped records or dead letters of `{topic}` can remain in {topics}.")
         }),
         (!readers.is_complete).then(|| format!("Some groups of `{topic}` can be unknown, because a permission or a coordinator is missing.")),
     ];

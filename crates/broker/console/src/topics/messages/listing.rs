@@ -89,7 +89,12 @@ fn describe(cx: &Context, topic: &Topic) -> ListedTopic {
 }
 
 /// Returns the leader of the partition, and its response.
-async fn fetch(cx: &Context, topic: &Topic, partition: i32, request: &FetchRequest) -> Result<(i32, FetchResponse)> {
+pub(in crate::topics) async fn fetch(
+    cx: &Context,
+    topic: &Topic,
+    partition: i32,
+    request: &FetchRequest,
+) -> Result<(i32, FetchResponse)> {
     let mut failures = Failures::new();
     if let Some((leader, _)) = by_leader(cx, topic, [(partition, ())], &mut failures).pop_first() {
         if let Ok(response) = cx.inspector().send_within(cx.viewer(), leader, request, FETCH_TIMEOUT).await {

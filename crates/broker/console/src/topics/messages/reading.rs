@@ -26,7 +26,7 @@ use crate::topics::leaders::{
     list_offsets, selected, unavailable,
 };
 
-pub(super) const DURATION_MAX: Duration = Duration::from_secs(10);
+pub(in crate::topics) const DURATION_MAX: Duration = Duration::from_secs(10);
 /// A scan finishes its current batch after [`DURATION_MAX`].
 pub(super) const DECODING_DURATION_MAX: Duration = Duration::from_secs(13);
 /// The user's quota can delay a response by 5 s.
@@ -136,9 +136,9 @@ pub(super) fn busy(cx: &Context) -> Error {
 }
 
 /// One of the broker's searches, and the user's only search.
-pub(super) type SearchTurn = (SemaphorePermit<'static>, Option<OwnedSemaphorePermit>);
+pub(in crate::topics) type SearchTurn = (SemaphorePermit<'static>, Option<OwnedSemaphorePermit>);
 
-pub(super) async fn admit_search(cx: &Context) -> Result<SearchTurn> {
+pub(in crate::topics) async fn admit_search(cx: &Context) -> Result<SearchTurn> {
     // Without a login, all viewers have the same principal.
     let turn = if cx.has_login() { Some(admit_user(cx).await?) } else { None };
     Ok((admit(cx, true).await?, turn))

@@ -53,9 +53,16 @@ fn with_topics(
     access: &Access,
 ) -> EraseRecordsResponse {
     let is_visible = |topic: &str| access.allows(describe_erasures::TOPIC, topic);
-    response
-        .copy_topics
-        .extend(controller::copy_topics(image, &request.topic_name).into_iter().filter(|it| is_visible(it)));
+    let (visible, hidden): (Vec<_>, Vec<_>) =
+        controller::copy_topics(image, &request.topic_name).into_iter().partition(|it| is_visible(it));
+    response.copy_topics = visible;
+    response.hides_copy_topics = !hidden.is_empty();
+    // The prefix of all topics stands for a hidden source.
+    let shown = |source: String| if is_visible(&source) { source } else { "*".to_owned() };
+    if image.topics.by_name(&request.topic_name).is_some_and(|topic| topic.id == request.topic_id) {
+        response.copy_sources = controller::copy_sources(image, request.topic_id).into_iter().map(shown).collect();
+    }
+
     let mut names = image.topics.iter().map(|topic| &*topic.name);
     let sees_kept = image.tiers.kept().next().is_none() || access.allows(restore_tier::KEPT, "");
     response.sees_all_topics = request.checks_all_topics
@@ -286,6 +293,8 @@ fn describe(request: &DescribeErasuresRequest, image: &Image, access: &Access) -
 fn restricted(mut erasure: DescribedErasure, access: &Access) -> DescribedErasure {
     let record = &mut erasure.request;
     let names = record.passed_groups.len() + record.dead_letter_topics.len();
+    erasure.hides_copy_topics =
+        record.dead_letter_topics.iter().any(|topic| !access.allows(describe_erasures::TOPIC, topic));
     record.passed_groups.retain(|group| access.allows(describe_erasures::GROUP, group));
     record.dead_letter_topics.retain(|topic| access.allows(describe_erasures::TOPIC, topic));
     record.has_all_groups &= names == record.passed_groups.len() + record.dead_letter_topics.len();
