@@ -1,4 +1,4 @@
-"""`consumer-groups --skip`, and the start of running groups in new partitions."""
+"""`consumer-groups --skip`, and the start of groups in new and empty partitions."""
 
 import json
 import re
@@ -263,6 +263,34 @@ def test_a_failed_copy_skips_nothing_and_its_message_has_the_remedy(broker):
 
         assert case.committed() == 0
         assert case.skip("--to-latest --execute") == [(1, 1)]
+
+
+@side_by_side
+@pytest.mark.parametrize("protocol", ["eager", "consumer"])
+def test_a_member_that_had_an_empty_partition_skips_nothing_after_its_restart(broker, protocol):
+    with Case(broker, f"restarting-{protocol}", 2) as case:
+        case.write(b"old", partition=1)
+        settings = {**PROTOCOLS[protocol], "auto.offset.reset": "latest"}
+        first = case.member(settings)
+        until(lambda: first.partitions, "the member has the partitions")
+        first.close()
+
+        case.write(b"waiting")
+        second = case.member(settings)
+        until(lambda: second.values, "the member reads the record that arrived during its restart")
+        assert second.values == [b"waiting"]
+
+
+@pytest.mark.nightly
+def test_an_explicit_retention_of_offsets_spares_a_group_with_unread_records(tmp_path):
+    properties = {"offsets.retention.minutes": "1", "offsets.retention.check.interval.ms": "1000"}
+    with Broker(tmp_path, properties=properties) as node, Case(node, "behind") as behind, Case(node, "done") as done:
+        for case, offset in ((behind, 1), (done, 2)):
+            case.write(b"first", b"second")
+            case.commit(offset)
+
+        wait_until(lambda: done.committed() < 0, 2 * SECONDS_MAX, "the offset without unread records expires", pause=1)
+        assert behind.committed() == 1
 
 
 @side_by_side

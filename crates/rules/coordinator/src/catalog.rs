@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use config::keys::{Key, OfGroup};
 use metadata::{Image, Topic};
+use protocol::PartitionId;
 use twox_hash::XxHash3_64;
 
 use crate::Growth;
@@ -32,6 +33,12 @@ impl Catalog {
     /// Returns a numeric setting of a group, if the group overrides the broker's default.
     pub fn group_config(&self, group_id: &str, key: Key<OfGroup, i32>) -> Option<i32> {
         self.image.configs.of_group(group_id).get(key)
+    }
+
+    /// Returns the id of a partition, if it exists.
+    pub fn partition_id(&self, topic: &str, partition: i32) -> Option<PartitionId> {
+        let topic = self.image.topics.by_name(topic)?;
+        topic.partition(partition).map(|_| PartitionId::new(topic.id, partition))
     }
 
     /// Hashes the existing topics among these sorted names (KIP-1101). Apache Kafka computes the same number, so a

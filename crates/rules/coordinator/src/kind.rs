@@ -50,6 +50,16 @@ pub(crate) trait AnyGroup {
 
     fn summary(&self, catalog: &Catalog) -> GroupSummary;
 
+    /// The partitions of a member by topic. Empty unless the member is a consumer that can commit offsets.
+    fn assignment_of(&self, _member_id: &str, _catalog: &Catalog) -> Vec<(String, Vec<i32>)> {
+        Vec::new()
+    }
+
+    /// The start of the current state, in milliseconds since 1970, if this coordinator has seen it.
+    fn state_since_ms(&self) -> Option<i64> {
+        None
+    }
+
     fn last_rebalance(&self) -> Option<&Rebalance>;
 
     /// Checks the sender of an OffsetCommit or a TxnOffsetCommit with this version.
@@ -80,7 +90,12 @@ pub(crate) trait AnyGroup {
 
     /// The start of the retention of an offset, in milliseconds since 1970. `None` while the offset is in use.
     fn unused_since(&self, topic: &str, offset: &CommittedOffset) -> Option<i64> {
-        (!self.is_subscribed_to(topic)).then_some(offset.commit_timestamp_ms)
+        if self.is_subscribed_to(topic) {
+            return None;
+        }
+        // The commit of an idle partition can be much older than the stop of the last member.
+        let stopped_ms = if self.is_empty() { self.state_since_ms() } else { None };
+        stopped_ms.max(Some(offset.commit_timestamp_ms))
     }
 
     /// Whether retention removes the group as soon as it has no offsets.

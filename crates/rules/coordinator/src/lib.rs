@@ -36,6 +36,8 @@
 //!   [`MissingTopics`] in its reply.
 //! - **New partitions.** Before a new image, pass each [`Growth`] to [`GroupCoordinatorState::note_growths`] and in a
 //!   [`Request::TopicsGrown`].
+//! - **Logs.** Answer each [`Notice::NeedsLogs`] with a [`Request::LogsFound`]. Before a member gets its assignment, do
+//!   the same for [`GroupCoordinatorState::unstarted_partitions`].
 //! - **Memory.** Call [`GroupCoordinatorState::set_room`] before a request, and count the [`SizeChanges`] after each
 //!   input.
 //! - **Timers.** Each partition has one timer, set by [`Effect::SetTimer`](coordinator_runtime::Effect::SetTimer).
@@ -53,6 +55,7 @@
 //!   OffsetFetch returns the replicated offsets, and the other two can show uncommitted changes.
 //! - Groups start at offset 0 of new partitions, and the coordinator can withhold partitions: see
 //!   `docs/internals/decisions/withheld-partitions.md`.
+//! - Groups start at the end of empty partitions, and offsets stay while their topics keep records.
 //! - `docs/internals/decisions/consumer-groups.md` lists the differences of consumer groups.
 //! - `docs/internals/decisions/share-members.md` lists the differences of share groups.
 //! - `docs/internals/decisions/streams-groups.md` lists the differences of streams groups.
@@ -94,7 +97,8 @@ pub use log::{Loader, LogRecord, to_batches};
 pub use memory::SizeChanges;
 pub use notice::{Cause, GroupType, Notice, Rebalance};
 pub use offsets::{
-    Growth, Offsets, offset_fetch_groups, offset_fetch_response, txn_offset_commit_request, txn_offset_commit_response,
+    Growth, LogQuery, LogReport, LogState, Offsets, offset_fetch_groups, offset_fetch_response,
+    txn_offset_commit_request, txn_offset_commit_response,
 };
 pub use partition::group_partition;
 pub use record::{CommittedOffset, Record};

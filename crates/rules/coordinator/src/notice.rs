@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use diagnostics::{Client, Dropout, GroupIdCollision, Rewind, Side};
 
-use crate::{Denial, StateChange};
+use crate::{Denial, LogQuery, StateChange};
 
 /// Texts from clients are cut after this many characters.
 const TEXT_CHARS_MAX: usize = 255;
@@ -26,8 +26,10 @@ pub enum Notice {
     Withheld(Arc<str>, usize),
     /// A skip has moved a group in this topic and partition to this offset.
     Skipped(Arc<str>, Arc<str>, i32, i64),
-    /// A group lacks offset 0 for the new partitions of this topic, because the memory for groups is full.
+    /// A group lacks start offsets for new or empty partitions of this topic, because the memory for groups is full.
     NoStartOffsets(Arc<str>, Arc<str>),
+    /// The broker must ask the leaders, and answer with [`Request::LogsFound`](crate::Request::LogsFound).
+    NeedsLogs(LogQuery),
     /// The broker must initialize partitions of a share group, and report the outcome with
     /// [`ShareRequest`](crate::ShareRequest).
     ShareState(StateChange),

@@ -19,7 +19,7 @@ use protocol::records::EndTxn;
 use protocol::{ApiError, ErrorCode};
 
 use crate::transactions::Producer;
-use crate::{Growth, MissingTopics, ShareReply, ShareRequest};
+use crate::{Growth, LogReport, MissingTopics, ShareReply, ShareRequest};
 
 /// The sender of a join, a heartbeat or a commit, and a random number for its member id.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -153,12 +153,14 @@ pub enum Request {
     /// | `INCONSISTENT_GROUP_PROTOCOL` | the members are no plain consumers |
     /// | `OPERATION_NOT_ATTEMPTED` | the request [claims](crate::SKIP_CLAIM_OFFSET) a group that another sender has claimed |
     Skip(OffsetCommitRequest),
-    /// Internal request after the loss of the log: commits those offsets of a backup that the group lacks. Neither
-    /// members nor a reservation refuse it. Returns [`Reply::OffsetCommit`].
+    /// Internal request after the loss of the log: commits those offsets of a backup that the group has not
+    /// committed itself. Neither members nor a reservation refuse it. Returns [`Reply::OffsetCommit`].
     RecoverOffsets(OffsetCommitRequest),
     /// Internal request before the metadata with new partitions: commits offset 0 for them in each group that reads
     /// their topic. Returns [`Reply::TopicsGrown`].
     TopicsGrown(Vec<Growth>),
+    /// Internal request with the answer to a [`LogQuery`](crate::LogQuery). Returns [`Reply::LogsFound`].
+    LogsFound(LogReport),
     /// Ends a transaction in all groups of the partition. Returns [`Reply::WriteMarker`].
     /// Before, the broker checks the marker's epochs.
     WriteMarker(Producer, EndTxn),
@@ -210,6 +212,7 @@ impl Request {
             Request::OffsetCommit { request, .. } | Request::TxnOffsetCommit { request, .. } => Some(&request.group_id),
             Request::OffsetFetch { request, .. } => Some(&request.group_id),
             Request::Skip(request) | Request::RecoverOffsets(request) => Some(&request.group_id),
+            Request::LogsFound(report) => Some(&report.query.group_id),
             Request::Share(request) => Some(request.group_id()),
             Request::StreamsGroupHeartbeat { request, .. } => Some(&request.group_id),
             Request::OffsetDelete(request) => Some(&request.group_id),
@@ -251,6 +254,7 @@ pub enum Reply {
     DeleteGroup(DeletableGroupResult),
     TopicsDeleted(ErrorCode),
     TopicsGrown(ErrorCode),
+    LogsFound,
     WriteMarker(ErrorCode),
 }
 

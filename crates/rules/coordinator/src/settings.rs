@@ -19,6 +19,8 @@ pub struct Settings {
     pub offset_metadata_max: usize,
     /// `offsets.retention.minutes`, in milliseconds.
     pub offsets_retention_ms: i64,
+    /// Whether the operator has set `offsets.retention.minutes`.
+    pub is_offsets_retention_explicit: bool,
     /// `offsets.retention.check.interval.ms`
     pub offsets_retention_check_interval_ms: i64,
     /// `max.message.bytes` of `__consumer_offsets`. Changes that do not fit into a batch are rejected.
@@ -47,6 +49,7 @@ impl Default for Settings {
             group_size_max: i32::MAX as usize,
             offset_metadata_max: 4_096,
             offsets_retention_ms: 10_080 * 60_000,
+            is_offsets_retention_explicit: false,
             offsets_retention_check_interval_ms: 600_000,
             batch_bytes_max: 1_048_588,
             compression: Compression::None,

@@ -709,7 +709,8 @@ fn loss(group: &Group, now_ms: i64) -> Option<Problem> {
         Forecast::LostMessages { messages } => (read.progress.forecast.rank(), messages),
         other => (other.rank(), 0),
     };
-    let read = group.topics.iter().max_by_key(urgency)?;
+    let is_dormant = |read: &GroupTopic| group.obstacles.as_ref().is_some_and(|it| it.is_dormant(&read.topic, now_ms));
+    let read = group.topics.iter().filter(|read| !is_dormant(read)).max_by_key(urgency)?;
 
     let is_abandoned = group.members.is_empty() && group.committed_ms().is_none_or(|at_ms| at_ms < now_ms - DAY_MS);
     let group = group.id.clone();

@@ -207,6 +207,9 @@ pub struct Obstacles {
     pub has_dead_letters: bool,
     /// Whether a share group has `yeoul.share.retry.backoff.ms`.
     pub has_backoff: bool,
+    /// The topics whose offsets exist only as a precaution: they have outlived `offsets.retention.minutes`, or the
+    /// group has never committed.
+    pub dormant_topics: Vec<String>,
 }
 
 /// The move of a group by `consumer-groups --skip` in a partition.

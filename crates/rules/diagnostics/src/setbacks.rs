@@ -161,6 +161,12 @@ impl Setbacks {
 }
 
 impl Obstacles {
+    /// Whether nothing shows that the group needs its offsets of a topic.
+    /// Members that drop out again and again may never reach their first commit.
+    pub(crate) fn is_dormant(&self, topic: &str, now_ms: i64) -> bool {
+        self.dormant_topics.iter().any(|it| it == topic) && self.dropout_loop(now_ms).is_none()
+    }
+
     /// Returns the last dropout, if members still drop out again and again.
     pub(crate) fn dropout_loop(&self, now_ms: i64) -> Option<&Dropout> {
         self.setbacks.current_dropouts(now_ms).get(DROPOUTS_MIN - 1..)?.last()

@@ -308,7 +308,7 @@ structures! {
     TierExtent { local_bytes, tiered_bytes, waiting_since_ms }
     Counters { messages, produced_bytes, consumed_bytes }
     GroupReading { id, group_type, state, state_since_ms, protocol_type, members, commits, share_offsets, collision, obstacles }
-    Obstacles { setbacks, rebalance, withheld, skips, is_streams, orders_keys; has_dead_letters, has_backoff }
+    Obstacles { setbacks, rebalance, withheld, skips, is_streams, orders_keys; has_dead_letters, has_backoff, dormant_topics }
     Skip { topic, partition, from_offset, to_offset }
     Setbacks { dropouts, rewind }
     Dropout { event, joined_ms, heard_ms, exceeds_poll_interval; topics }
@@ -364,6 +364,9 @@ impl Wire for Reading {
             share.first_incomplete.put(out);
         }
         self.condition.refusing_listeners.put(out);
+        for obstacles in self.groups.iter().flat_map(|group| &group.obstacles) {
+            obstacles.dormant_topics.put(out);
+        }
     }
 
     fn take(input: &mut &[u8]) -> Option<Reading> {
@@ -420,6 +423,13 @@ impl Wire for Reading {
         }
 
         reading.condition.refusing_listeners = Wire::take(input)?;
+        if input.is_empty() {
+            return Some(reading);
+        }
+
+        for obstacles in reading.groups.iter_mut().flat_map(|group| &mut group.obstacles) {
+            obstacles.dormant_topics = Wire::take(input)?;
+        }
         Some(reading)
     }
 }

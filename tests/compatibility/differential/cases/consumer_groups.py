@@ -49,7 +49,9 @@ def committed(member, epoch, *partitions):
 
 
 def fetched(member, epoch):
-    return offsets_of({"group_id": "g@", "member_id": member, "member_epoch": epoch, "topics": None})
+    """Asks for the partition that the cases commit. Only Yeoul has offsets in the other partitions, which are empty."""
+    topics = [on_topic("shared", partition_indexes=[0])]
+    return offsets_of({"group_id": "g@", "member_id": member, "member_epoch": epoch, "topics": topics})
 
 
 # Member a has given two partitions to member b, in epoch 3.

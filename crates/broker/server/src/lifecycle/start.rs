@@ -324,7 +324,7 @@ impl Server {
             }
         }
 
-        crate::coordinators::groups::start(&broker.node, &broker.meters, &broker.coordinators);
+        crate::coordinators::groups::start(&broker.node, &broker.meters, &broker.partitions, &broker.coordinators);
         crate::coordinators::groups::growth::start(&broker.node, &broker.partitions);
         transactions::start(&broker.node, &broker.meters, &broker.partitions, &broker.coordinators);
         crate::coordinators::share::coordinators::start(

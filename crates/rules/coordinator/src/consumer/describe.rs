@@ -49,8 +49,6 @@ impl ConsumerGroup {
     pub(super) fn summarize(&self, catalog: &Catalog) -> GroupSummary {
         let summary = |(id, member): (&Arc<str>, &Arc<Member>)| {
             let Presence { client_software, principal, joined_ms, heard_ms } = self.sessions.presence(id);
-            let held: Partitions = self.assignment(id).held().copied().collect();
-            let topics = with_names(held, catalog).topic_partitions.into_iter();
             MemberSummary {
                 id: id.to_string(),
                 instance_id: member.instance_id.clone(),
@@ -60,7 +58,7 @@ impl ConsumerGroup {
                 principal,
                 heard_ms,
                 joined_ms,
-                assignment: topics.map(|topic| (topic.topic_name, topic.partitions)).collect(),
+                assignment: self.named_partitions(id, catalog),
             }
         };
 
@@ -72,6 +70,12 @@ impl ConsumerGroup {
             protocol_type: CONSUMER.to_owned(),
             members: self.saved.members.iter().map(summary).collect(),
         }
+    }
+
+    pub(super) fn named_partitions(&self, member_id: &str, catalog: &Catalog) -> Vec<(String, Vec<i32>)> {
+        let held: Partitions = self.assignment(member_id).held().copied().collect();
+        let topics = with_names(held, catalog).topic_partitions.into_iter();
+        topics.map(|topic| (topic.topic_name, topic.partitions)).collect()
     }
 
     fn describe_member(&self, id: &str, member: &Member, catalog: &Catalog) -> DescribedMember {

@@ -198,6 +198,14 @@ impl AnyGroup for ConsumerGroup {
         self.summarize(catalog)
     }
 
+    fn assignment_of(&self, member_id: &str, catalog: &Catalog) -> Vec<(String, Vec<i32>)> {
+        self.named_partitions(member_id, catalog)
+    }
+
+    fn state_since_ms(&self) -> Option<i64> {
+        self.state_since_ms
+    }
+
     fn last_rebalance(&self) -> Option<&Rebalance> {
         self.last_rebalance.as_ref()
     }

@@ -21,6 +21,13 @@ impl Group {
         }
     }
 
+    pub(super) fn named_partitions(&self, member: &Member) -> Vec<(String, Vec<i32>)> {
+        if self.protocol_type.as_deref() != Some(CONSUMER) {
+            return Vec::new();
+        }
+        assigned_partitions(member.assignment.clone()).unwrap_or_default()
+    }
+
     fn describe_member(&self, member: &Member, is_stable: bool) -> DescribedGroupMember {
         DescribedGroupMember {
             member_id: member.id.to_string(),
@@ -33,7 +40,6 @@ impl Group {
     }
 
     pub(super) fn summarize(&self) -> GroupSummary {
-        let is_consumer = self.protocol_type.as_deref() == Some(CONSUMER);
         let summary = |member: &Member| MemberSummary {
             id: member.id.to_string(),
             instance_id: member.instance_id.clone(),
@@ -44,11 +50,7 @@ impl Group {
             // A member cannot send heartbeats while its JoinGroup waits.
             heard_ms: if member.awaiting_join.is_some() { Some(i64::MAX) } else { member.presence.heard_ms },
             joined_ms: member.presence.joined_ms,
-            assignment: if is_consumer {
-                assigned_partitions(member.assignment.clone()).unwrap_or_default()
-            } else {
-                Default::default()
-            },
+            assignment: self.named_partitions(member),
         };
 
         GroupSummary {

@@ -53,6 +53,10 @@ impl AnyGroup for Group {
         self.summarize()
     }
 
+    fn assignment_of(&self, member_id: &str, _: &Catalog) -> Vec<(String, Vec<i32>)> {
+        self.members.get(member_id).map(|member| self.named_partitions(member)).unwrap_or_default()
+    }
+
     fn last_rebalance(&self) -> Option<&Rebalance> {
         self.last_rebalance.as_ref()
     }

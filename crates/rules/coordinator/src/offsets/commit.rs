@@ -53,7 +53,11 @@ impl LiveGroups {
 
         if let Some(saved) = context.saved.get(&request.group_id) {
             for topic in &mut request.topics {
-                topic.partitions.retain(|partition| !saved.has_offset(&topic.name, partition.partition_index));
+                topic.partitions.retain(|partition| {
+                    let committed = saved.offsets.get(&topic.name, partition.partition_index);
+                    committed.is_none_or(CommittedOffset::is_start)
+                        && !saved.is_pending(&topic.name, partition.partition_index)
+                });
             }
         }
         self.append_offsets(&Caller::default(), None, request, context)

@@ -2,8 +2,10 @@
 
 mod commit;
 mod delete;
+mod empty_partitions;
 mod fencing;
 mod fetch;
+mod logs;
 mod memory;
 mod new_partitions;
 mod pending;
@@ -19,6 +21,7 @@ pub(crate) use commit::{commit_error, each_partition};
 pub(crate) use fencing::Committer;
 pub(crate) use fetch::fetch_error;
 pub use fetch::{offset_fetch_groups, offset_fetch_response};
+pub use logs::{LogQuery, LogReport, LogState};
 pub use new_partitions::Growth;
 pub(crate) use new_partitions::start_at_zero;
 pub(crate) use pending::{OffsetKey, OffsetState, PendingOffset};

@@ -13,14 +13,14 @@ use std::ops::Range;
 use metadata::{Image, Topic};
 use protocol::{ErrorCode, Uuid};
 
+use super::logs::LogReport;
 use super::memory::growth;
 use super::own_commit;
 use crate::context::Context;
-use crate::kind::AnyGroup;
 use crate::withholding::PartitionSet;
 use crate::{CommittedOffset, GroupCoordinatorState, GroupType, LiveGroups, Notice, Reply, SavedGroup};
 
-/// The metadata of the offsets that the coordinator commits here.
+/// The metadata of the offsets that the coordinator commits here, and for empty partitions.
 /// OffsetFetch omits it, because some clients parse the metadata.
 pub(super) const START_MARK: &str = "yeoul-start";
 /// A member that commits at all does so within this time. It is the default of `max.poll.interval.ms`.
@@ -93,12 +93,16 @@ pub(crate) fn start_at_zero(
     partitions: impl IntoIterator<Item = i32>,
     context: &mut Context,
 ) {
+    start_at(group_id, topic, partitions.into_iter().map(|partition| (partition, 0)), context);
+}
+
+/// Like [`start_at_zero`], with an offset after each partition.
+pub(super) fn start_at(group_id: &str, topic: &Topic, starts: impl Iterator<Item = (i32, i64)>, context: &mut Context) {
     let saved = context.saved.get(group_id);
-    let missing = partitions
-        .into_iter()
-        .filter(|partition| !saved.is_some_and(|saved| saved.has_offset(&topic.name, *partition)));
+    let now_ms = context.now.wall_ms;
+    let missing = starts.filter(|(partition, _)| !saved.is_some_and(|saved| saved.has_offset(&topic.name, *partition)));
     let records: Vec<_> =
-        missing.map(|partition| own_commit(group_id, topic, partition, 0, START_MARK, context.now.wall_ms)).collect();
+        missing.map(|(partition, offset)| own_commit(group_id, topic, partition, offset, START_MARK, now_ms)).collect();
 
     if context.take_room(0, growth(group_id, &records, context)) {
         for record in records {
@@ -109,26 +113,56 @@ pub(crate) fn start_at_zero(
     }
 }
 
-/// Returns the start offsets that have served their purpose in a group that never commits: members have been reading
-/// from them for a while. Such a group would repeat the new partitions after each restart, and a further growth would
-/// wait for its commits for ever.
-///
-/// A partition without a member keeps its offset, however long the group is stopped or the partition is withheld.
-pub(super) fn used_starts(saved: &SavedGroup, group: &dyn AnyGroup, context: &Context) -> PartitionSet {
-    let mut used = PartitionSet::default();
-    let is_start = |offset: &CommittedOffset| offset.offset == 0 && offset.metadata == START_MARK;
-    if saved.offsets.is_empty() || !saved.pending.is_empty() || !saved.offsets.iter().all(|(.., it)| is_start(it)) {
-        return used;
+impl CommittedOffset {
+    /// Whether the coordinator has committed this offset, so that a group skips no record.
+    pub(super) fn is_start(&self) -> bool {
+        self.metadata == START_MARK
     }
+}
 
-    let summary = group.summary(context.catalog);
-    let changed_ms = summary.state_since_ms.max(group.last_rebalance().map(|last| last.at_ms));
-    if summary.state == "Stable" && changed_ms < Some(context.now.wall_ms - FIRST_COMMIT_MS) {
+impl SavedGroup {
+    /// Whether the group has start offsets, and has never committed.
+    pub(super) fn has_only_starts(&self) -> bool {
+        !self.offsets.is_empty() && self.pending.is_empty() && self.offsets.iter().all(|(.., it)| it.is_start())
+    }
+}
+
+impl LiveGroups {
+    /// Returns the start offsets that have served their purpose in a group that never commits: members have been
+    /// reading from them for a while. Such a group would repeat these partitions after each restart, and a further
+    /// growth would wait for its commits for ever.
+    ///
+    /// A partition keeps its offset while it is empty. So does a partition without a member, however long the group is
+    /// stopped or the partition is withheld.
+    pub(super) fn used_starts(&mut self, saved: &SavedGroup, report: &LogReport, context: &Context) -> PartitionSet {
+        let group_id = &report.query.group_id;
+        let records_seen_ms = self.records_seen_ms.remove(group_id);
+        let Some(group) = self.find(group_id) else { return PartitionSet::default() };
+        if !saved.has_only_starts() {
+            return PartitionSet::default();
+        }
+
+        let summary = group.summary(context.catalog);
+        let changed_ms = summary.state_since_ms.max(group.last_rebalance().map(|last| last.at_ms));
+        let mut with_records = PartitionSet::default();
         for (topic, numbers) in summary.members.iter().flat_map(|member| &member.assignment) {
-            for number in numbers.iter() {
-                used.set(topic, *number, Some(()));
+            for &number in numbers {
+                if report.log(topic, number, context.catalog).is_some_and(|log| !log.offsets.is_empty()) {
+                    with_records.set(topic, number, Some(()));
+                }
             }
         }
+        if with_records.is_empty() {
+            return with_records;
+        }
+
+        // The first record can be so new that a member which does commit has not had its turn yet.
+        let now_ms = context.now.wall_ms;
+        let records_seen_ms = records_seen_ms.unwrap_or(now_ms);
+        if summary.state == "Stable" && changed_ms.max(Some(records_seen_ms)) < Some(now_ms - FIRST_COMMIT_MS) {
+            return with_records;
+        }
+        self.records_seen_ms.insert(group_id.clone(), records_seen_ms);
+        PartitionSet::default()
     }
-    used
 }

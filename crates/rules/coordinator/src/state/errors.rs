@@ -66,6 +66,7 @@ pub(super) fn refusal(request: Request, error: ErrorCode) -> Reply {
         }
         Request::Skip(request) | Request::RecoverOffsets(request) => Reply::OffsetCommit(commit_error(&request, error)),
         Request::TopicsGrown(_) => Reply::TopicsGrown(error),
+        Request::LogsFound(_) => Reply::LogsFound,
         Request::Share(_) => Reply::Share(Err(error.into())),
         Request::OffsetFetch { request, .. } => Reply::OffsetFetch(fetch_error(request, error)),
         Request::OffsetDelete(_) => {
@@ -128,6 +129,7 @@ pub(super) fn failed(reply: Reply, error: ErrorCode) -> Reply {
         Reply::DeleteGroup(reply) => Reply::DeleteGroup(DeletableGroupResult { error_code: code, ..reply }),
         Reply::TopicsDeleted(_) => Reply::TopicsDeleted(of_append(error)),
         Reply::TopicsGrown(_) => Reply::TopicsGrown(of_append(error)),
+        Reply::LogsFound => Reply::LogsFound,
         Reply::WriteMarker(_) => MARKER_FAILED,
     }
 }

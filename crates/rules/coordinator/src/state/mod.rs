@@ -83,6 +83,8 @@ pub struct LiveGroups {
     pub(crate) streams_groups: BTreeMap<Arc<str>, StreamsGroup>,
     pub(crate) watches: Watches,
     pub(crate) logged_denials: LoggedDenials,
+    /// For groups with only start offsets: when a check first found records behind them, in milliseconds since 1970.
+    pub(crate) records_seen_ms: BTreeMap<Arc<str>, i64>,
     /// The broker takes these notes after each input.
     pub resized: SizeChanges,
 }
@@ -114,6 +116,11 @@ pub enum Timer {
     },
     /// The next review of a group for a second application.
     Collision {
+        /// The group id.
+        group: Arc<str>,
+    },
+    /// The next query for the assigned partitions without an offset, after a leader has not answered.
+    Unstarted {
         /// The group id.
         group: Arc<str>,
     },
@@ -216,6 +223,7 @@ impl GroupCoordinatorState {
             Request::Skip(request) => live.skip(&request, context),
             Request::RecoverOffsets(request) => live.recover_offsets(request, context),
             Request::TopicsGrown(growths) => live.start_new_partitions(&growths, context),
+            Request::LogsFound(report) => self.apply_report(live, &report, context),
             Request::WriteMarker(producer, end) => {
                 context.append(Record::Marker(producer, end));
                 Reply::WriteMarker(ErrorCode::None)
@@ -409,6 +417,7 @@ impl ReplicatedState for GroupCoordinatorState {
         live.restore_withheld(&mut context);
         for group_id in self.groups.keys() {
             live.schedule_review(group_id, &mut context);
+            self.ask_for_unstarted(&live, group_id, &mut context);
         }
         context.set_timer(Timer::Retention, self.settings.offsets_retention_check_interval_ms);
         live
@@ -485,6 +494,7 @@ impl ReplicatedState for GroupCoordinatorState {
                 }
             }
             Timer::Collision { group } => live.review_collision(group, &mut context),
+            Timer::Unstarted { group } => self.ask_for_unstarted(live, group, &mut context),
             Timer::Retention => self.expire_offsets(live, &mut context),
         }
 

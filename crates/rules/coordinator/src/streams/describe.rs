@@ -54,7 +54,6 @@ impl StreamsGroup {
     pub(super) fn summarize(&self, catalog: &Catalog) -> GroupSummary {
         let summary = |(id, member): (&Arc<str>, &Arc<Member>)| {
             let Presence { client_software, principal, joined_ms, heard_ms } = self.sessions.presence(id);
-            let [active, ..] = self.input_partitions(roles(&self.saved.assignment(id).assigned), catalog);
             MemberSummary {
                 id: id.to_string(),
                 instance_id: member.instance_id.clone(),
@@ -64,7 +63,7 @@ impl StreamsGroup {
                 principal,
                 heard_ms,
                 joined_ms,
-                assignment: active.into_iter().map(|input| (input.topic, input.partitions)).collect(),
+                assignment: self.named_partitions(id, catalog),
             }
         };
 
@@ -76,6 +75,12 @@ impl StreamsGroup {
             protocol_type: self.protocol_type().to_owned(),
             members: self.saved.members.iter().map(summary).collect(),
         }
+    }
+
+    /// The input partitions of a member's active tasks.
+    pub(super) fn named_partitions(&self, member_id: &str, catalog: &Catalog) -> Vec<(String, Vec<i32>)> {
+        let [active, ..] = self.input_partitions(roles(&self.saved.assignment(member_id).assigned), catalog);
+        active.into_iter().map(|input| (input.topic, input.partitions)).collect()
     }
 
     /// A ready group shows the real sizes of its internal topics.

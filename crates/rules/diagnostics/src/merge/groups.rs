@@ -203,11 +203,15 @@ fn draft_group(
     sample: &Sample,
     before: Option<&Group>,
 ) -> Group {
+    let is_dormant = |claim: &Claim| {
+        let topic = &sample.topics[claim.topic_index].name;
+        reading.obstacles.as_ref().is_some_and(|it| it.is_dormant(topic, sample.at_ms))
+    };
     let at = Observation {
         now_ms: sample.at_ms,
         is_deserted: reading.is_deserted(),
         is_looping: reading.dropout_loop(sample.at_ms).is_some(),
-        has_commits: claims.iter().any(|claim| claim.commit.is_some()),
+        has_commits: claims.iter().any(|claim| claim.commit.is_some() && !is_dormant(claim)),
     };
     let GroupReading { id, group_type, state, state_since_ms, protocol_type, members, collision, obstacles, .. } =
         reading;

@@ -55,6 +55,11 @@ impl Handle for ConsumerGroupHeartbeatRequest {
                     {
                         changes::note_join(&broker, &group_id, &client_id);
                     }
+                    if response.assignment.is_some()
+                        && let Some(member_id) = &response.member_id
+                    {
+                        super::start_empty_partitions(&broker, &group_id, member_id, &holder).await;
+                    }
                     if let Some(regex) = regex {
                         groups::resolve(
                             Arc::clone(&broker.node),

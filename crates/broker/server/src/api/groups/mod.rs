@@ -17,3 +17,14 @@ mod streams_group_describe;
 mod streams_group_heartbeat;
 mod streams_group_topology_description_update;
 mod sync_group;
+
+use quota::Holder;
+
+use crate::Broker;
+use crate::coordinators::groups::log_reports;
+
+/// Call it before each response with an assignment.
+async fn start_empty_partitions(broker: &Broker, group_id: &str, member_id: &str, holder: &Holder) {
+    let Broker { node, partitions, coordinators, .. } = broker;
+    log_reports::start_member(node, partitions, &coordinators.groups, (group_id, member_id), holder).await;
+}

@@ -36,7 +36,8 @@ impl Handle for StreamsGroupHeartbeatRequest {
             return call.done(&StreamsGroupHeartbeatResponse::from(rejection));
         }
 
-        let joined_group = (self.member_epoch == 0).then(|| self.group_id.clone());
+        let group_id = self.group_id.clone();
+        let is_join = self.member_epoch == 0;
         let request = Request::StreamsGroupHeartbeat {
             version: call.version,
             caller: call.caller(broker),
@@ -49,10 +50,11 @@ impl Handle for StreamsGroupHeartbeatRequest {
         call.pipelined(async move {
             match reply.await {
                 Ok(Reply::StreamsGroupHeartbeat(mut response, missing)) => {
-                    if response.error_code == 0
-                        && let Some(group_id) = joined_group
-                    {
+                    if response.error_code == 0 && is_join {
                         changes::note_join(&broker, &group_id, &sender.client_id);
+                    }
+                    if response.active_tasks.is_some() {
+                        super::start_empty_partitions(&broker, &group_id, &response.member_id, &sender.holder()).await;
                     }
                     if let Some(problem) = missing.and_then(|missing| create(&broker, &sender, &missing)) {
                         add_to_status(&mut response, &problem);

@@ -15,12 +15,14 @@
 pub(crate) mod backup;
 pub(crate) mod group_replicas;
 pub(crate) mod growth;
+pub(crate) mod log_reports;
 pub(crate) mod lost_offsets;
 pub(crate) mod share_offsets;
 pub(crate) mod share_progress;
 pub(crate) mod share_state;
 
 mod kept_offsets;
+mod log_offsets;
 mod notices;
 mod resolver;
 
@@ -28,6 +30,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use config::BrokerConfig;
+use config::keys::broker::OFFSETS_RETENTION_MINUTES;
 use coordinator::transactions::Producer;
 use coordinator::{GroupCoordinatorState, Growth, Record, Reply, Request, Settings, ShareRequest, SizeChanges};
 use diagnostics::GroupIdCollision;
@@ -224,6 +227,7 @@ fn settings(broker: &BrokerConfig) -> Settings {
         group_size_max: groups.members_max,
         offset_metadata_max: groups.offset_metadata_max,
         offsets_retention_ms: groups.offsets_retention_ms,
+        is_offsets_retention_explicit: broker.values().is_set(OFFSETS_RETENTION_MINUTES),
         offsets_retention_check_interval_ms: groups.offsets_retention_check_interval_ms,
         compression: codec(broker.offsets_topic.compression_id),
         commit_timeout_ms: broker.offsets_topic.commit_timeout_ms,

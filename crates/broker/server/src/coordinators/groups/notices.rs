@@ -2,29 +2,38 @@
 
 use std::sync::Arc;
 
-use coordinator::Notice;
+use coordinator::{LogQuery, Notice};
 use diagnostics::GroupIdCollision;
 use text::shell_word;
 
+use super::log_reports;
 use crate::coordinators::Coordinators;
 use crate::meters::Meters;
 use crate::node::{Node, Phase};
+use crate::partitions::Partitions;
 
 /// Starts the task that receives the notices.
-pub(crate) fn start(node: &Arc<Node>, meters: &Arc<Meters>, coordinators: &Arc<Coordinators>) {
-    let work = run(Arc::clone(node), Arc::clone(meters), Arc::clone(coordinators));
+pub(crate) fn start(node: &Arc<Node>, meters: &Arc<Meters>, local: &Arc<Partitions>, coordinators: &Arc<Coordinators>) {
+    let work = run(Arc::clone(node), Arc::clone(meters), Arc::clone(local), Arc::clone(coordinators));
     node.scheduler.spawn("group-notices", Phase::Broker, work);
 }
 
-async fn run(node: Arc<Node>, meters: Arc<Meters>, coordinators: Arc<Coordinators>) {
+async fn run(node: Arc<Node>, meters: Arc<Meters>, local: Arc<Partitions>, coordinators: Arc<Coordinators>) {
     loop {
+        let mut queries = Vec::new();
         for (_, notice) in coordinators.groups.messages().await {
-            report(&node, &meters, &coordinators, notice);
+            report(&node, &meters, &coordinators, notice, &mut queries);
+        }
+
+        if !queries.is_empty() {
+            let groups = Arc::clone(&coordinators.groups);
+            let work = log_reports::answer(Arc::clone(&node), Arc::clone(&local), groups, queries);
+            node.scheduler.spawn("group-log-reports", Phase::Broker, work);
         }
     }
 }
 
-fn report(node: &Arc<Node>, meters: &Meters, coordinators: &Coordinators, notice: Notice) {
+fn report(node: &Arc<Node>, meters: &Meters, coordinators: &Coordinators, notice: Notice, queries: &mut Vec<LogQuery>) {
     match notice {
         Notice::Rebalance(group, group_type, rebalance) => {
             meters.rebalances.note(group_type, rebalance.cause);
@@ -49,8 +58,9 @@ fn report(node: &Arc<Node>, meters: &Meters, coordinators: &Coordinators, notice
             group = &*group,
             topic = &*topic,
             hint = "raise yeoul.state.groups.bytes.max",
-            "a group applies auto.offset.reset to new partitions, because the memory for groups is full"
+            "a group applies auto.offset.reset to new or empty partitions, because the memory for groups is full"
         ),
+        Notice::NeedsLogs(query) => queries.push(query),
         Notice::ShareState(change) => drop(super::share_state::start(node, coordinators, change)),
         Notice::Collision(group, collision) => report_collision(&group, &collision),
         Notice::Separated(group) => tracing::info!(group = &*group, "a group no longer shows a second application"),

@@ -1,22 +1,21 @@
 //! Reads the start offsets of share groups from the share coordinators, and the end offsets for their lag from the
 //! partitions' leaders.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use coordinator::share_state::{SharePartitionKey, StateSummary};
 use coordinator::{ShareReply, ShareRequest};
 use metadata::{Image, Topic};
-use protocol::messages::ListOffsetsRequest;
 use protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestTopic as RequestedTopic;
 use protocol::messages::describe_share_group_offsets_response::{
     DescribeShareGroupOffsetsResponseGroup as DescribedGroup,
     DescribeShareGroupOffsetsResponsePartition as DescribedPartition,
     DescribeShareGroupOffsetsResponseTopic as DescribedTopic,
 };
-use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use protocol::{ErrorCode, Uuid};
 
+use super::log_offsets::{Bound, Key, log_offsets};
 use super::share_state;
 use crate::coordinators::Coordinators;
 use crate::coordinators::share::persister::Persister;
@@ -24,15 +23,10 @@ use crate::node::Node;
 use crate::node::long_work::join_many;
 use crate::partitions::Partitions;
 
-/// The timestamp that selects the high watermark.
-const LATEST: i64 = -1;
 /// Stands for a start offset or a count that the share coordinator does not know.
 const UNKNOWN: i32 = -1;
 
-/// A topic name and a partition number.
-type Key<'a> = (&'a str, i32);
 type Summaries<'a> = BTreeMap<Key<'a>, Result<StateSummary, ErrorCode>>;
-type EndOffsets<'a> = BTreeMap<Key<'a>, Result<i64, ErrorCode>>;
 
 /// Describes all initialized partitions of a group. This broker must coordinate the group.
 pub(crate) async fn describe_all(
@@ -69,7 +63,7 @@ pub(crate) async fn describe(
     let summaries = summarize(&coordinators.persister, &published.image, group_id.into(), topics).await;
     let started = summaries.iter().filter(|(_, summary)| summary.as_ref().is_ok_and(has_lag));
     let started: Vec<Key> = started.map(|(key, _)| *key).collect();
-    let ends = end_offsets(node, local, &published.image, started).await;
+    let ends = log_offsets(node, local, &published.image, started, Bound::End).await;
 
     let topics = topics.iter().map(|topic| {
         let partitions = topic.partitions.iter().map(|number| {
@@ -144,52 +138,4 @@ async fn summarize_partition<'a>(
 ) -> (Key<'a>, Result<StateSummary, ErrorCode>) {
     let summary = persister.summarize(&SharePartitionKey { group_id, topic_id: topic.id, partition }).await;
     ((&*topic.name, partition), summary.map_err(|error| error.code))
-}
-
-async fn end_offsets<'a>(node: &Node, local: &Partitions, image: &Image, partitions: Vec<Key<'a>>) -> EndOffsets<'a> {
-    let mut by_leader = BTreeMap::<_, BTreeSet<Key>>::new();
-    for (topic, number) in partitions {
-        let partition = image.topics.by_name(topic).and_then(|topic| topic.partition(number));
-        let leader = partition.map(|partition| partition.leader).filter(|leader| *leader >= 0);
-        by_leader.entry(leader).or_default().insert((topic, number));
-    }
-    let answers: Vec<_> = by_leader.into_iter().map(|(leader, keys)| ask_leader(node, local, leader, keys)).collect();
-    join_many(answers).await.into_iter().flatten().collect()
-}
-
-async fn ask_leader<'a>(
-    node: &Node,
-    local: &Partitions,
-    leader: Option<i32>,
-    keys: BTreeSet<Key<'a>>,
-) -> EndOffsets<'a> {
-    if leader == Some(node.id) {
-        let own_end = |(topic, number)| local.by_name(topic, number).map(|led| led.log.high_watermark());
-        return keys.into_iter().map(|key| (key, own_end(key))).collect();
-    }
-
-    let response = match leader {
-        Some(leader) => node.ask_broker(leader, &list_offsets(&keys)).await,
-        None => Err(ErrorCode::LeaderNotAvailable),
-    };
-
-    let mut found = EndOffsets::new();
-    for topic in response.iter().flat_map(|response| &response.topics) {
-        found.extend(topic.partitions.iter().map(|partition| {
-            let end = if partition.error_code == 0 { Ok(partition.offset) } else { Err(partition.error_code.into()) };
-            ((topic.name.as_str(), partition.partition_index), end)
-        }));
-    }
-    let missing = Err(response.as_ref().err().copied().unwrap_or(ErrorCode::UnknownTopicOrPartition));
-    keys.into_iter().map(|key| (key, found.get(&key).copied().unwrap_or(missing))).collect()
-}
-
-fn list_offsets(keys: &BTreeSet<Key>) -> ListOffsetsRequest {
-    let keys = Vec::from_iter(keys);
-    let partition = |partition_index| ListOffsetsPartition { partition_index, timestamp: LATEST, ..Default::default() };
-    let topics = keys.chunk_by(|first, second| first.0 == second.0).map(|chunk| ListOffsetsTopic {
-        name: chunk[0].0.to_owned(),
-        partitions: chunk.iter().map(|(_, number)| partition(*number)).collect(),
-    });
-    ListOffsetsRequest { replica_id: -1, topics: topics.collect(), ..Default::default() }
 }

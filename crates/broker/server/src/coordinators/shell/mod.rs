@@ -195,6 +195,13 @@ impl<S: CoordinatorState> TopicCoordinators<S> {
         self.partition_of(key).and_then(read).unwrap_or(0)
     }
 
+    /// Whether the state uses at least half of its table.
+    pub(crate) fn is_table_half_full(&self) -> bool {
+        let Some(table) = &self.shared.table else { return false };
+        let bytes_max = table.limit().bytes_max;
+        table.ledger.lock().bytes() >= bytes_max / 2
+    }
+
     /// Passes a request to each partition that is not empty.
     /// A partition that is loading, or that loses the append, repeats it later.
     pub fn announce(&self, request: &S::Request) {

@@ -64,6 +64,12 @@ pub(crate) async fn groups_of(broker: &Broker) -> Vec<GroupOffsets> {
 /// their lag.
 pub(super) async fn with_share_positions(broker: &Arc<Broker>) -> Vec<GroupOffsets> {
     let mut groups = groups_of(broker).await;
+    // Otherwise each console consumer that once had an empty partition would raise the alerts.
+    for group in groups.iter_mut().filter(|group| group.state == "Empty") {
+        let dormant = dormant_topics(broker, &group.id).unwrap_or_default();
+        group.committed.retain(|(topic, ..)| !dormant.contains(topic));
+    }
+
     let mut shares: Vec<_> = groups.iter_mut().filter(|group| group.group_type == GroupType::Share.name()).collect();
     let progress = share_progress::read(
         &broker.node,
@@ -79,6 +85,12 @@ pub(super) async fn with_share_positions(broker: &Arc<Broker>) -> Vec<GroupOffse
         }
     }
     groups
+}
+
+fn dormant_topics(broker: &Broker, group_id: &str) -> Option<Vec<String>> {
+    let groups = &broker.coordinators.groups;
+    let now_ms = broker.node.host.clock.now_ms();
+    groups.peek(groups.partition_of(group_id)?, |state, live| state.dormant_topics(live, group_id, now_ms))
 }
 
 async fn committed_by(broker: &Broker, group_id: &str) -> Vec<(String, i32, i64)> {

@@ -75,6 +75,7 @@ fn slice(broker: &Broker, state: &GroupCoordinatorState, live: &LiveGroups, afte
             withheld: state.withheld_partitions(live, &summary.id, now_ms),
             skips: live.recent_skips(&summary.id),
             is_streams: live.is_classic_streams(&summary.id),
+            dormant_topics: state.dormant_topics(live, &summary.id, now_ms),
             ..Obstacles::default()
         };
         let obstacles = (obstacles != Obstacles::default()).then(|| Box::new(obstacles));

@@ -1,8 +1,10 @@
-//! Tests withheld partitions, skips, and the start offsets of new partitions.
+//! Tests withheld partitions, skips, the start offsets of new and empty partitions, and the retention of offsets.
+
+use std::ops::Range;
 
 use coordinator::transactions::Producer;
 use coordinator::{
-    Growth, Notice, Reply, Request, SKIP_CLAIM_OFFSET, SKIP_MEMBER_ID, SKIP_RELEASE_OFFSET, Settings,
+    Growth, LogState, Notice, Reply, Request, SKIP_CLAIM_OFFSET, SKIP_MEMBER_ID, SKIP_RELEASE_OFFSET, Settings,
     withheld_share_partitions,
 };
 use diagnostics::{ShareOffset, Skip, WithheldPartition};
@@ -20,6 +22,7 @@ use crate::support::TestCoordinator;
 use crate::support::requests::{GROUP, join_request};
 
 const MINUTE_MS: i64 = 60_000;
+const DAY_MS: i64 = 24 * 60 * MINUTE_MS;
 const WAITS: ErrorCode = ErrorCode::RebalanceInProgress;
 const DONE: ErrorCode = ErrorCode::None;
 
@@ -329,10 +332,123 @@ fn only_a_group_that_never_commits_forgets_the_start_offsets_that_it_has_used() 
             leader.commit(&mut group, 0, 0);
         }
         group.advance(5 * MINUTE_MS);
+        group.report_last(false, |_| log(0..9));
         assert!(offsets(&group).contains(&(1, 0)) && !leader.must_join(&mut group));
         group.advance(10 * MINUTE_MS);
+        group.report_last(false, |_| log(0..9));
         assert_eq!(offsets(&group), expected);
     }
+}
+
+fn log(offsets: Range<i64>) -> Option<LogState> {
+    Some(LogState { offsets, retention_ms: None })
+}
+
+/// Does what the broker does before a member gets its assignment.
+fn start_member(group: &mut TestCoordinator, member_id: &str, log_of: impl Fn(i32) -> Option<LogState>) {
+    let query = group.coordinator.state().unstarted_partitions(group.coordinator.live().unwrap(), GROUP, member_id);
+    group.report_logs(query.unwrap(), false, log_of);
+}
+
+fn dormant_topics(group: &TestCoordinator) -> Vec<String> {
+    group.coordinator.state().dormant_topics(group.coordinator.live().unwrap(), GROUP, group.now().wall_ms)
+}
+
+#[test]
+fn a_member_starts_at_the_end_of_its_empty_partitions_also_after_a_silent_leader() {
+    for is_classic in [true, false] {
+        let mut group = with_topic(4);
+        let member_id = if is_classic {
+            let mut leader = Leader::new(&mut group);
+            leader.rebalance(&mut group, &[0, 1, 2, 3]);
+            leader.request.member_id
+        } else {
+            group.beat(joining("a", &["t"]));
+            "a".to_owned()
+        };
+
+        start_member(&mut group, &member_id, |number| [log(0..0), log(0..1), log(7..7), None][number as usize].clone());
+        assert_eq!(offsets(&group), [(0, 0), (2, 7)]);
+        assert_eq!(dormant_topics(&group), ["t"]);
+
+        group.advance(1_000);
+        group.report_last(false, |number| if number == 1 { log(0..1) } else { log(9..9) });
+        assert_eq!(offsets(&group), [(0, 0), (2, 7), (3, 9)]);
+    }
+}
+
+#[test]
+fn a_new_coordinator_starts_the_empty_partitions_of_running_members() {
+    let (mut group, _) = classic();
+    group.restart();
+    group.report_last(false, |_| log(0..0));
+    assert_eq!(offsets(&group), [(0, 10), (1, 0)]);
+}
+
+#[test]
+fn a_start_offset_stays_until_its_partition_has_had_records_for_a_while() {
+    let (mut group, mut leader) = grown();
+    leader.rebalance(&mut group, &[1]);
+    for (records, expected) in [(0, vec![(1, 0)]), (0, vec![(1, 0)]), (1, vec![(1, 0)]), (1, vec![])] {
+        assert!(!leader.must_join(&mut group));
+        group.advance(10 * MINUTE_MS);
+        group.report_last(false, |_| log(0..records));
+        assert_eq!(offsets(&group), expected);
+    }
+}
+
+#[test]
+fn recovered_offsets_replace_only_start_offsets() {
+    let (mut group, leader) = classic();
+    start_member(&mut group, &leader.request.member_id, |_| log(0..0));
+    for partition in [0, 1] {
+        group.call(Request::RecoverOffsets(group.commit_request("", -1, partition, 50)));
+    }
+    assert_eq!(offsets(&group), [(0, 10), (1, 50)]);
+}
+
+#[test]
+fn an_overdue_offset_stays_while_it_can_protect_records_and_memory_lasts() {
+    let log = |offsets, days: Option<i64>| Some(LogState { offsets, retention_ms: days.map(|days| days * DAY_MS) });
+    // The group has committed 10, and pauses for 8 days.
+    for (log, is_explicit, is_half_full, stays) in [
+        (log(0..10, None), false, false, true),
+        (log(0..10, Some(9)), false, false, true),
+        (log(0..10, Some(7)), false, false, false),
+        (log(0..20, Some(7)), false, false, true),
+        (log(15..20, Some(7)), false, false, false),
+        (log(0..20, None), true, false, true),
+        (log(0..10, None), true, false, false),
+        (log(20..20, None), true, false, false),
+        (log(0..20, None), false, true, false),
+        (None, true, false, true),
+        (None, false, true, false),
+    ] {
+        let settings = Settings { is_offsets_retention_explicit: is_explicit, ..Settings::default() };
+        let mut group = TestCoordinator::new(settings);
+        group.grow("t", 1);
+        commit(&mut group, "", -1, 0, 10);
+        group.advance(6 * DAY_MS);
+        group.report_last(is_half_full, |_| log.clone());
+        assert!(offsets(&group) == [(0, 10)] && dormant_topics(&group).is_empty());
+
+        group.advance(2 * DAY_MS);
+        assert_eq!(dormant_topics(&group), ["t"]);
+        group.report_last(is_half_full, |_| log.clone());
+        assert_eq!(group.replayed().group(GROUP).is_some(), stays, "{log:?} {is_explicit} {is_half_full}");
+    }
+}
+
+#[test]
+fn the_retention_of_a_consumer_group_starts_when_its_last_member_leaves() {
+    let mut group = with_topic(1);
+    commit(&mut group, "", -1, 0, 10);
+    group.advance(6 * DAY_MS);
+    group.beat(joining("a", &["t"]));
+    group.beat(staying("a", -1));
+    group.advance(2 * DAY_MS);
+    group.report_last(true, |_| None);
+    assert_eq!(offsets(&group), [(0, 10)]);
 }
 
 #[test]

@@ -7,7 +7,10 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use coordinator::{Coordinator, GroupCoordinatorState, Growth, Loader, Notice, Record, Reply, Request, Settings};
+use coordinator::{
+    Coordinator, GroupCoordinatorState, Growth, Loader, LogQuery, LogReport, LogState, Notice, Record, Reply, Request,
+    Settings,
+};
 use coordinator_runtime::{Effect, Now, Token};
 use metadata::Image;
 use protocol::ErrorCode;
@@ -95,6 +98,21 @@ impl TestCoordinator {
             self.run_effects();
         }
         self.uptime_ms = until_ms;
+    }
+
+    /// Answers a query as the broker does. `log_of` gets the number of a partition, and fails for a silent leader.
+    pub fn report_logs(&mut self, query: LogQuery, is_table_half_full: bool, log_of: impl Fn(i32) -> Option<LogState>) {
+        let logs = query.partitions.iter().filter_map(|id| Some((*id, log_of(id.partition)?)));
+        let logs = Arc::new(logs.collect());
+        self.send(Request::LogsFound(LogReport { query, logs, is_table_half_full }));
+    }
+
+    /// Answers the last query so far, if there is one. The earlier ones are outdated.
+    pub fn report_last(&mut self, is_table_half_full: bool, log_of: impl Fn(i32) -> Option<LogState>) {
+        let last = self.notices.extract_if(.., |notice| matches!(notice, Notice::NeedsLogs(_))).last();
+        if let Some(Notice::NeedsLogs(query)) = last {
+            self.report_logs(query, is_table_half_full, log_of);
+        }
     }
 
     /// The number of requests sent, and of replies that no test has read.

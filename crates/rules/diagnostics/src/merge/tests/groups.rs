@@ -163,6 +163,16 @@ fn the_loss_of_an_abandoned_group_is_only_a_warning() {
 }
 
 #[test]
+fn a_dormant_group_shows_its_lag_but_is_no_problem() {
+    let mut cluster = Cluster::new().with_topic("a", &[20]).with_group("g", "a", &[("", 3_600, 0)]);
+    cluster.topic("a").retention_ms = Some(7 * DAY_MS);
+    cluster.groups[0].obstacles.get_or_insert_default().dormant_topics = vec!["a".to_owned()];
+    let sample = cluster.after_minutes(2);
+    assert!(progress(&sample).messages_behind > Some(0));
+    assert_eq!(sample.problems, []);
+}
+
+#[test]
 fn consumers_that_assign_their_own_partitions_get_a_forecast() {
     let (progress, diagnosis, _) = group_after_minutes(&[("", 3_600, 60)], 10);
     assert_eq!((progress.forecast, diagnosis), (Forecast::CatchesUp { in_ms: 20 * MINUTE_MS }, None));

@@ -34,6 +34,8 @@ enum Verdict {
 fn judge(wanted: &TierGroupOffset, found: Option<i64>, restored: &Restored) -> Verdict {
     match found {
         Some(_) if restored.contains(&entry(wanted)) => Verdict::Keep,
+        // The coordinator commits 0 for a consumer that has found the partition still empty.
+        Some(0) => Verdict::Commit,
         Some(offset) if offset != wanted.offset => Verdict::Conflict,
         _ => Verdict::Commit,
     }
@@ -164,5 +166,6 @@ mod tests {
             |earlier| [None, Some(7), Some(9)].map(|it| judge(&wanted, it, &[("orders".into(), 0, earlier)].into()));
         assert_eq!(after(7), [Verdict::Commit, Verdict::Keep, Verdict::Keep]);
         assert_eq!(after(6), [Verdict::Commit, Verdict::Commit, Verdict::Conflict]);
+        assert_eq!(judge(&wanted, Some(0), &Restored::new()), Verdict::Commit);
     }
 }

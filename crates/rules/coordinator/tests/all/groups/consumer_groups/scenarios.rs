@@ -42,7 +42,12 @@ fn error(group: &mut TestCoordinator, request: ConsumerGroupHeartbeatRequest) ->
 fn causes(group: &mut TestCoordinator) -> Vec<Cause> {
     let cause =
         |notice| if let Notice::Rebalance(_, _, rebalance) = notice { rebalance.cause } else { panic!("{notice:?}") };
-    group.notices.drain(..).filter(|notice| !matches!(notice, Notice::DroppedOut(..))).map(cause).collect()
+    group
+        .notices
+        .drain(..)
+        .filter(|notice| !matches!(notice, Notice::DroppedOut(..) | Notice::NeedsLogs(_)))
+        .map(cause)
+        .collect()
 }
 
 fn settle(group: &mut TestCoordinator, clients: &mut [Client]) -> Vec<usize> {
@@ -314,7 +319,8 @@ fn offsets_expire_and_a_group_is_deleted_only_without_subscribers() {
     group.beat(staying("a", -1));
     assert!(group.replayed().group(GROUP).is_some_and(|saved| !saved.offsets.is_empty()));
     assert_eq!(listed(&mut group), ["consumer Empty"]);
-    group.advance(600_000);
+    group.advance(8 * 24 * 3_600_000);
+    group.report_last(true, |_| None);
     assert!(group.replayed().group(GROUP).is_none() && listed(&mut group).is_empty());
 }
 

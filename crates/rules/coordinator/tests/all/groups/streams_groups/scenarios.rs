@@ -189,6 +189,15 @@ fn only_empty_groups_change_between_classic_and_streams_and_their_offsets_stay()
 }
 
 #[test]
+fn a_member_starts_at_the_end_of_its_empty_input_partitions() {
+    let mut group = coordinator();
+    group.streams_beat(join("a"));
+    let query = group.coordinator.state().unstarted_partitions(group.coordinator.live().unwrap(), GROUP, "a");
+    group.report_logs(query.unwrap(), false, |_| Some(coordinator::LogState { offsets: 3..3, retention_ms: None }));
+    assert_eq!(group.replayed().group(GROUP).unwrap().offsets.get("lines", 1).unwrap().offset, 3);
+}
+
+#[test]
 fn retention_and_deletion_remove_only_an_empty_group() {
     let mut group = coordinator();
     group.streams_beat(join("a"));
@@ -200,6 +209,7 @@ fn retention_and_deletion_remove_only_an_empty_group() {
     group.advance(Settings::default().offsets_retention_ms / 2);
     assert_eq!(group.described_streams().group_state, "Empty");
     group.advance(Settings::default().offsets_retention_ms);
+    group.report_last(true, |_| None);
     assert!(group.replayed().group(GROUP).is_none());
 }
 
