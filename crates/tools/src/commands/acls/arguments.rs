@@ -39,7 +39,7 @@ pub struct AclsArgs {
     /// List only the ACLs of this principal
     #[arg(long, value_name = "TYPE:NAME")]
     pub principal: Vec<String>,
-    /// Remove ACLs without a question
+    /// Remove ACLs without a question, or add a denial that matches nothing
     #[arg(long)]
     pub force: bool,
     /// A topic, or '*' for all topics

@@ -7,33 +7,46 @@ use protocol::UserGroups;
 
 use super::entries::{Entry, Pattern};
 
-/// Returns a warning for each mistake in an ACL.
-pub fn mistakes(pattern: &Pattern, Entry { principal, host, permission, .. }: &Entry) -> impl Iterator<Item = String> {
-    let name = &pattern.name;
-    let is_glob = pattern.resource == ResourceType::Topic && name != WILDCARD && name.contains('*');
-    let is_address = host == WILDCARD || host.parse::<IpAddr>().is_ok() || is_valid_range(host);
-    let is_group = principal.strip_prefix(UserGroups::PREFIX).is_some_and(|group| group != WILDCARD);
-
-    let mut warnings = Vec::new();
-    if is_glob {
-        warnings.push(format!(
-            "`{name}` matches no topic. For a prefix, omit `*` and add --resource-pattern-type prefixed."
-        ));
-    }
-    if !is_address {
-        warnings.push(format!("The host `{host}` matches no client. Use an IP address or a CIDR range."));
-    }
-    if !principal.starts_with("User:") && !is_group {
-        warnings.push(format!(
-            "`{principal}` matches no login of a Yeoul broker. Write `User:NAME`, `Group:NAME`, or `User:*` for all."
-        ));
-    }
-    if is_group && *permission == Permission::Deny {
+/// Returns a warning for each mistake in an ACL, and for the limit of a denial for a group.
+pub fn warnings(pattern: &Pattern, entry: &Entry) -> Vec<String> {
+    let Entry { principal, permission, .. } = entry;
+    let mut warnings = mistakes(pattern, entry);
+    if is_group(principal) && *permission == Permission::Deny {
         warnings.push(format!(
             "The denial for `{principal}` stops only OAuth logins, on nodes with yeoul.sasl.oauthbearer.groups.claim."
         ));
     }
-    warnings.into_iter()
+    warnings
+}
+
+/// Returns each reason why an ACL matches no request.
+pub fn mistakes(pattern: &Pattern, Entry { principal, host, .. }: &Entry) -> Vec<String> {
+    let name = &pattern.name;
+    let names_topic = pattern.resource == ResourceType::Topic && name != WILDCARD;
+    let fits_topic = |character: char| character.is_ascii_alphanumeric() || "._-".contains(character);
+    let is_address = host == WILDCARD || host.parse::<IpAddr>().is_ok() || is_valid_range(host);
+
+    let mut warnings = Vec::new();
+    if names_topic && name.contains('*') {
+        warnings.push(format!(
+            "`{name}` matches no topic. For a prefix, omit `*` and add --resource-pattern-type prefixed."
+        ));
+    } else if names_topic && !name.chars().all(fits_topic) {
+        warnings.push(format!("`{name}` is no name of a topic. Repeat --topic for each topic."));
+    }
+    if !is_address {
+        warnings.push(format!("The host `{host}` matches no client. Use an IP address or a CIDR range."));
+    }
+    if !principal.starts_with("User:") && !is_group(principal) {
+        warnings.push(format!(
+            "`{principal}` matches no login of a Yeoul broker. Write `User:NAME`, `Group:NAME`, or `User:*` for all."
+        ));
+    }
+    warnings
+}
+
+fn is_group(principal: &str) -> bool {
+    principal.strip_prefix(UserGroups::PREFIX).is_some_and(|group| group != WILDCARD)
 }
 
 #[cfg(test)]
@@ -45,7 +58,7 @@ mod tests {
     fn warnings(name: &str, principal: &str, host: &str, permission: Permission) -> Vec<String> {
         let pattern = Pattern { resource: ResourceType::Topic, name: name.into(), pattern: PatternType::Literal };
         let operation = Operation::All;
-        mistakes(&pattern, &Entry { principal: principal.into(), host: host.into(), operation, permission }).collect()
+        super::warnings(&pattern, &Entry { principal: principal.into(), host: host.into(), operation, permission })
     }
 
     fn count(name: &str, principal: &str, host: &str) -> usize {

@@ -8,6 +8,7 @@ mod mistakes;
 use std::collections::BTreeSet;
 use std::io;
 
+use authorizer::Permission;
 use bytes::Bytes;
 use client::{ClientError, Cluster, ReportKind};
 use diagnostics::AccessReport;
@@ -16,9 +17,10 @@ use serde_json::json;
 
 pub use self::arguments::AclsArgs;
 use self::entries::{Acls, Entry, Pattern, described, description, joined, lines};
-use self::mistakes::mistakes;
+use self::mistakes::{mistakes, warnings};
 use crate::connection::block_on;
 use crate::java::exceptions::exception;
+use crate::scripts::is_called_as_script;
 use crate::terminal::failure::{Failure, say};
 use crate::terminal::output::{Print, stdout};
 use crate::terminal::table::{Output, Table};
@@ -84,7 +86,26 @@ async fn check_groups_are_read(cluster: &mut Cluster) -> Result<(), Failure> {
     Ok(())
 }
 
+/// Fails for a denial that would protect nothing.
+fn check_denials(acls: &Acls) -> Result<(), Failure> {
+    for (pattern, entries) in acls {
+        for denial in entries.iter().filter(|entry| entry.permission == Permission::Deny) {
+            if let Some(mistake) = mistakes(pattern, denial).first() {
+                return Err(Failure::Failed(format!(
+                    "No ACL was added, because a denial would stop nobody. {mistake} To add it anyway, use --force."
+                )));
+            }
+        }
+    }
+    Ok(())
+}
+
 async fn add(args: &AclsArgs, acls: Acls) -> Result<(), Failure> {
+    // Apache Kafka can have other types of principals, so its script only warns.
+    if !args.force && !is_called_as_script() {
+        check_denials(&acls)?;
+    }
+
     let mut cluster = args.nodes.connect().await?;
     // Controllers give no reports.
     if args.nodes.bootstrap_controller.is_empty() && joined(&acls).any(|acl| acl.is_group_denial()) {
@@ -110,7 +131,7 @@ async fn add(args: &AclsArgs, acls: Acls) -> Result<(), Failure> {
 }
 
 fn warn_of_mistakes(acls: &Acls) {
-    let all = acls.iter().flat_map(|(pattern, entries)| entries.iter().flat_map(|entry| mistakes(pattern, entry)));
+    let all = acls.iter().flat_map(|(pattern, entries)| entries.iter().flat_map(|entry| warnings(pattern, entry)));
     for mistake in all.collect::<BTreeSet<_>>().iter() {
         say(format_args!("WARNING: {mistake}"));
     }

@@ -1,4 +1,6 @@
-"""Yeoul's own copy of a record does not escape the denials of its topic."""
+"""A denial protects its topic: no typo and no copy of Yeoul's own gets past it."""
+
+import pytest
 
 from tests.harness.broker import Broker
 from tests.harness.commands import yeoul
@@ -7,6 +9,21 @@ AUTHORIZER = {
     "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
     "super.users": "User:ANONYMOUS",
 }
+
+
+@pytest.mark.parametrize(
+    ("flags", "cause"),
+    [
+        ("User:bob --topic cards*", "matches no topic"),
+        ("User:bob --topic cards,wages", "Repeat --topic"),
+        ("user:bob --topic cards", "matches no login"),
+        ("User:bob --topic cards --deny-host laptop", "matches no client"),
+    ],
+)
+def test_a_denial_that_matches_nothing_is_refused_before_any_request(flags, cause):
+    done = yeoul("acls", "--bootstrap-server", "127.0.0.1:1", "--add", "--deny-principal", *flags.split(), code=1)
+
+    assert cause in done.stdout + done.stderr
 
 
 def test_a_skip_saves_records_only_where_the_denials_of_their_topic_apply(tmp_path):
