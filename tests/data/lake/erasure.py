@@ -154,6 +154,21 @@ def test_an_erasure_spares_a_running_query_survives_a_kill_and_leaves_no_copy(tm
 
 
 @pytest.mark.usefixtures("lake")
+def test_a_search_of_all_topics_fails_until_the_table_of_a_deleted_topic_is_forgotten(tmp_path):
+    with Broker(tmp_path, "yeoul") as broker, Lake(broker, *NO_GRACE) as lake:
+        erasures = Erasures(broker, lake)
+        erasures.fill("gone")
+        create_topic(broker, "other")
+        erasures.admin("topics", "--delete", "--topic", "gone")
+        search = ["erase", "--all-topics", "--key", "erased", "--bootstrap-server", broker.bootstrap]
+
+        assert "table of the deleted topic `gone`" in yeoul(*search, code=1).stderr
+
+        erasures.drop("gone", "--execute")
+        erasures.admin("erase", "--topic", "gone", "--drop-receipts", "--forget-tables", "--execute")
+        yeoul(*search, code=3)
+
+
 def test_a_key_is_erased_in_rows_that_only_the_table_has(broker, erasures):
     """The table has the key without its envelope."""
     topic = "t-expired"

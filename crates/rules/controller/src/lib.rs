@@ -126,7 +126,7 @@ pub use disk_health::DiskHealth;
 pub use elections::{elect_leaders, empty_leader};
 pub use erasures::{
     Requester, confirm_erasure, describe_erasure, drop_erasures, erase_records, find_location, offsets_to_check,
-    partitions_to_rewrite, register_table, settle_erasures,
+    partitions_to_rewrite, register_table, settle_erasures, tables_without_topic,
 };
 pub use failure_detector::{FailureDetector, PING_INTERVAL_MS, ping_feature, uses_pings};
 pub use kept::{charge_copies, expired_copies, keep_copies, kept_retention_ms, may_have_missed_load};

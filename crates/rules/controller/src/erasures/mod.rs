@@ -171,6 +171,12 @@ fn acceptance(context: &Context<'_>, request: &EraseRecordsRequest) -> EraseReco
     }
 }
 
+/// Returns the names of the registered tables whose topics are deleted. No erasure reaches their rows.
+pub fn tables_without_topic(image: &Image) -> impl Iterator<Item = &str> {
+    let tables = image.configs.of_type(ResourceType::TABLE).map(|table| table.name.as_str());
+    tables.filter(|name| image.topics.by_name(name).is_none())
+}
+
 /// Returns each location of a topic's table, with the principal that has registered it.
 fn registrations(image: &Image, topic: &str) -> Vec<(String, String)> {
     let table = ConfigResource::table(topic);

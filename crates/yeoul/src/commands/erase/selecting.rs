@@ -134,8 +134,8 @@ pub async fn select(client: &mut Client, args: &EraseArgs, offsets: Offsets) -> 
     for topic in topics.keys() {
         opened.extend(found.tolerate(args, topic, open(client, topic, args.is_by_key()).await)?);
     }
-    if args.all_topics && !sees_all_topics(client, opened.first().map(|(selection, _)| selection)).await? {
-        found.unsearched.push(Unsearched { topic: None, reason: text::HIDDEN_TOPICS.to_owned() });
+    if args.all_topics {
+        found.unsearched.extend(unlisted(client, opened.first().map(|(selection, _)| selection)).await?);
     }
 
     // A topic is read before its copies, so that their keys can follow its key.
@@ -227,11 +227,22 @@ async fn all_topics(client: &mut Client) -> Result<Offsets, Failure> {
     Ok(names.filter(|name| name != registry::TOPIC).map(|name| (name, Default::default())).collect())
 }
 
+/// Returns what the list of all topics omits: hidden topics, and the tables of deleted topics.
 /// Only a user who may erase in some topic can ask the controller.
-async fn sees_all_topics(client: &mut Client, permitted: Option<&Selection>) -> Result<bool, Failure> {
-    let Some(selection) = permitted else { return Ok(false) };
+async fn unlisted(client: &mut Client, permitted: Option<&Selection>) -> Result<Vec<Unsearched>, Failure> {
+    let hidden = Unsearched { topic: None, reason: text::HIDDEN_TOPICS.to_owned() };
+    let Some(selection) = permitted else { return Ok(vec![hidden]) };
     let request = EraseRecordsRequest { checks_all_topics: true, ..probe(&selection.topic, selection.topic_id) };
-    Ok(client.erase(&request).await?.sees_all_topics)
+    let response = client.erase(&request).await?;
+
+    let mut unlisted = Vec::new();
+    for name in response.tables_without_topic {
+        unlisted.push(Unsearched { reason: text::table_without_topic(&name, &client.flags), topic: Some(name) });
+    }
+    if !response.sees_all_topics {
+        unlisted.push(hidden);
+    }
+    Ok(unlisted)
 }
 
 fn probe(topic: &str, topic_id: Uuid) -> EraseRecordsRequest {

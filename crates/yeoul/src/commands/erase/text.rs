@@ -119,6 +119,13 @@ pub fn kept_copy(topic: &str, flags: &str) -> String {
     )
 }
 
+pub fn table_without_topic(topic: &str, flags: &str) -> String {
+    format!(
+        "The lake can have a table of the deleted topic `{topic}`. Delete it with `yeoul lake drop {topic} --execute`. \
+         Then tell the cluster: `yeoul erase{flags} --topic {topic} --drop-receipts --forget-tables --execute`."
+    )
+}
+
 pub fn hidden_copies(topic: &str) -> String {
     format!(
         "A topic that you may not describe has skipped records or dead letters of `{topic}`. \

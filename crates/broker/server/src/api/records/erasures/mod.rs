@@ -63,7 +63,11 @@ fn with_topics(
         response.copy_sources = controller::copy_sources(image, request.topic_id).into_iter().map(shown).collect();
     }
 
-    let mut names = image.topics.iter().map(|topic| &*topic.name);
+    if request.checks_all_topics {
+        let tables = controller::tables_without_topic(image).filter(|name| is_visible(name));
+        response.tables_without_topic = tables.map(str::to_owned).collect();
+    }
+    let mut names = image.topics.iter().map(|topic| &*topic.name).chain(controller::tables_without_topic(image));
     let sees_kept = image.tiers.kept().next().is_none() || access.allows(restore_tier::KEPT, "");
     response.sees_all_topics = request.checks_all_topics
         && sees_kept
