@@ -389,7 +389,7 @@ fn print(
     out.write_text(format_args!(
         "{}\nMissing:\n  {}\n\n{}",
         ends_table(ends).text(),
-        indented(&missing),
+        indented(missing),
         warnings_text(&warnings)
     ))?;
     if args.dry_run {
