@@ -22,7 +22,7 @@ TOPIC, ROUNDS, TARGET, SECONDS_MAX = "jobs", 3, 0.8, 600
 SETTINGS = {"share.auto.offset.reset": "earliest", "share.isolation.level": "read_committed"}
 # The title and the further settings of each case. ShareRetry.java knows the name "failure".
 CASES = {
-    "usual": ("no back-off", {}),
+    "usual": ("no back-off", {BACKOFF: ""}),
     "backoff": ("a back-off, and no failure", {BACKOFF: 60_000}),
     "failure": ("one job waits a minute", {BACKOFF: 60_000}),
 }

@@ -34,9 +34,8 @@ def consumer_group(name):
 
 
 def share_group(name):
-    """The same for a share group. Its start position, its order and its retries are settings of the group."""
+    """The same for a share group. Its order and its retries are settings of the group."""
     changes = {
-        "share.auto.offset.reset": "earliest",
         "share.delivery.count.limit": str(DELIVERIES_MAX),
         "yeoul.share.order": "key",
         "yeoul.share.retry.backoff.ms": "200,500,1000",

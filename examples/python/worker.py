@@ -1,6 +1,6 @@
 """A worker of the share group `workers`. `worker.py N` exits after it has accepted or rejected N jobs.
 
-The back-off, the dead letters and the isolation level are settings of the group: see docs/how-to/develop/share-groups.md.
+The broker retries each released job after a back-off: see docs/how-to/develop/share-groups.md.
 """
 
 import functools

@@ -73,6 +73,7 @@ class Source:
                 "share.auto.offset.reset": "earliest",
                 "share.delivery.count.limit": 2,
                 "errors.deadletterqueue.topic.name": letters,
+                "errors.deadletterqueue.copy.record.enable": "false",
                 **{f"errors.deadletterqueue.{key.replace('_', '.')}": value for key, value in settings.items()},
             },
         )

@@ -68,6 +68,18 @@ class Queue:
         )
         return self
 
+    def subscribe(self) -> Self:
+        """Lets a member join the group, which then writes the state and appears in the reports."""
+        heartbeat = {"group_id": self.name, "member_id": "member", "subscribed_topic_names": [self.name]}
+
+        def is_assigned() -> bool:
+            self.ask("FindCoordinator", 6, {"coordinator_keys": [self.name]})
+            assignment = self.ask("ShareGroupHeartbeat", 1, heartbeat)["assignment"] or {}
+            return any(topic["topic_id"] == self.id for topic in assignment.get("topic_partitions", []))
+
+        wait_until(is_assigned, 30, "the member has the topic")
+        return self
+
     def configure(self, name: str, value: str) -> None:
         """Changes a setting of the group."""
         configs = [{"name": name, "config_operation": 0, "value": value}]
@@ -76,6 +88,12 @@ class Queue:
             1,
             {"resources": [{"resource_type": GROUP_RESOURCE, "resource_name": self.name, "configs": configs}]},
         )
+
+    def retry_like_kafka(self) -> Self:
+        """A failed record returns at once, five times. Apache Kafka refuses the first setting, and needs neither."""
+        self.configure(BACKOFF, "")
+        self.configure("share.delivery.count.limit", "5")
+        return self
 
     def produce(self, values: Iterable[bytes], partition: int = 0, batch_records: int = 10) -> None:
         producer = Producer(self.settings | {"batch.num.messages": batch_records, "linger.ms": 1_000})

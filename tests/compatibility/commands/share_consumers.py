@@ -138,8 +138,11 @@ def call(commands, tool, *words):
 
 
 def from_earliest(commands, group, *configs):
-    """Configures a group that starts at the oldest record, and returns its name."""
-    configs = ",".join(["share.auto.offset.reset=earliest", *configs])
+    """Configures a group that starts at the oldest record and retries as in Kafka, and returns its name."""
+    retries = ["share.delivery.count.limit=5"]
+    if not commands.broker.is_apache_kafka():
+        retries.append("yeoul.share.retry.backoff.ms=[]")
+    configs = ",".join(["share.auto.offset.reset=earliest", *retries, *configs])
     call(commands, "configs", "--alter", "--group", group, "--add-config", configs)
     return group
 
@@ -295,6 +298,7 @@ def test_both_consumers_print_the_same_events(commands, topics, case):
 
     def events_of(me):
         words = case.words(me, commands.broker, commands.home)
+        from_earliest(commands, words[words.index("--group-id") + 1])
         command = java([CLASSES[VERIFIABLE], *words]) if me == "kafka" else commands.yeoul(VERIFIABLE, *words)
         done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=SECONDS_MAX)
         found = events.events(done.stdout)

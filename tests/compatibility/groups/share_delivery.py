@@ -65,7 +65,7 @@ def test_java(java_output, scenario):
 
 
 def test_librdkafkas_consumer_receives_a_released_record_up_to_the_delivery_limit(broker):
-    queue = Queue(broker, "librdkafka")
+    queue = Queue(broker, "librdkafka").retry_like_kafka()
     queue.configure("share.auto.offset.reset", "earliest")
     queue.produce([b"accept", b"release", b"reject"])
     kinds = {b"accept": AcknowledgeType.ACCEPT, b"release": AcknowledgeType.RELEASE, b"reject": AcknowledgeType.REJECT}
@@ -103,6 +103,7 @@ def test_a_late_marker_reaches_no_member_and_leaves_no_lag(broker, backoff):
 
     queue = Queue(broker, f"marked{backoff}").initialize()
     queue.configure(BACKOFF, backoff)
+    queue.configure("share.isolation.level", "read_uncommitted")
     producer = Producer(queue.settings | {"transactional.id": queue.name})
     producer.init_transactions(60)
     producer.begin_transaction()
@@ -137,7 +138,7 @@ def test_an_acknowledgement_wakes_a_fetch_that_waits_for_locks(broker):
 @pytest.mark.yeoul_only
 def test_a_closed_connection_and_a_new_record_wake_a_fetch(broker):
     """The connection times out before the fetch does."""
-    queue = Queue(broker, "wakeups").initialize()
+    queue = Queue(broker, "wakeups").initialize().retry_like_kafka()
     queue.produce([b"x"])
     first, second = Member(queue, "first"), Member(queue, "second")
     first.fetch()
@@ -207,6 +208,7 @@ def test_a_new_member_sees_a_reset_that_keeps_the_state_epoch(broker, start_offs
 @pytest.mark.yeoul_only
 def test_records_wait_for_a_group_that_has_only_fetched_from_an_idle_partition(broker):
     queue = Queue(broker, "idle").initialize(-1)
+    queue.configure("share.auto.offset.reset", "latest")
     queue.produce([b"old"] * 3)
     former = Member(queue, "former")
     assert former.fetch(wait_ms=0) == []
@@ -301,7 +303,7 @@ def test_the_metrics_show_locks_and_acknowledgements(broker, http_address):
 
 def test_acknowledgements_and_delivery_counts_survive_kill_9(broker):
     """After the restart, the records are in files. They fill several reads."""
-    queue = Queue(broker, "crash").initialize()
+    queue = Queue(broker, "crash").initialize().retry_like_kafka()
     values = [b"%04d" % number * 1_000 for number in range(600)]
     queue.produce(values)
     before = Member(queue, "before")

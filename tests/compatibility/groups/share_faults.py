@@ -8,6 +8,7 @@ from confluent_kafka import Producer
 
 from tests.harness.clusters import Cluster
 from tests.harness.dead_letters import ENABLED, configure_group, letters_in
+from tests.harness.share_sessions import BACKOFF
 from tests.harness.share_worker import GROUP, TOPIC, Worker
 
 LETTERS, PARTITIONS = "dlq.jobs", 3
@@ -91,6 +92,8 @@ def cluster(tmp_path):
             "errors.deadletterqueue.topic.name": LETTERS,
             "errors.deadletterqueue.copy.record.enable": "true",
         }
+        if not cluster[1].is_apache_kafka():
+            settings[BACKOFF] = "100"
         configure_group(cluster[1], GROUP, settings)
         cluster.create_topic(TOPIC, [[1, 2, 3], [2, 3, 1], [3, 1, 2]])
         cluster.create_topic(LETTERS, [[2, 3, 1], [3, 1, 2], [3, 2, 1]], ENABLED)

@@ -47,7 +47,7 @@ class Worker(Runner):
     def __init__(self, cluster, client, name, settings):
         self.cluster = cluster
         self.name = name
-        configure_group(cluster[1], name, {"share.auto.offset.reset": "earliest", **settings})
+        configure_group(cluster[1], name, settings)
         cluster.create_topic(name, [[1, 2, 3]])
 
         self.outage = Path(cluster.home, f"{name}.outage")
@@ -141,9 +141,9 @@ def test_a_backoff_keeps_all_jobs_through_an_outage_and_a_killed_leader(cluster,
 
 @pytest.mark.nightly
 @pytest.mark.parametrize("client", COMMANDS)
-def test_without_a_backoff_an_outage_drops_all_jobs_and_the_status_says_so(cluster, client):
+def test_with_kafkas_settings_an_outage_drops_all_jobs_and_the_status_says_so(cluster, client):
     """The leader stays, because it counts the drops in its memory."""
-    with Worker(cluster, client, f"hasty-{client}", {}) as worker:
+    with Worker(cluster, client, f"hasty-{client}", {BACKOFF: "", "share.delivery.count.limit": 5}) as worker:
         worker.produce(JOBS)
         cluster.until(lambda: worker.reported_drops() == [JOBS], "yeoul status reports the dropped jobs")
 

@@ -186,6 +186,7 @@ def test_a_move_to_another_log_directory_brings_no_early_retry(tmp_path):
 def test_other_jobs_pass_a_waiting_job_far_beyond_the_limit_of_locks(broker):
     queue = queue_with(broker, "passing", HOUR_MS)
     queue.configure("share.partition.max.record.locks", "100")
+    queue.configure("share.delivery.count.limit", "5")
     queue.produce([b"x"] * 2_000, batch_records=500)
     member = Member(queue, "member")
     assert member.fetch() == [(0, 99, 1)]

@@ -12,8 +12,7 @@ SETUP = """yeoul server
 python3 -m venv .venv
 yeoul topics --create --topic jobs --partitions 2
 yeoul topics --create --topic dlq.jobs --config errors.deadletterqueue.group.enable=true
-yeoul configs --alter --group workers --add-config share.auto.offset.reset=earliest,\
-errors.deadletterqueue.topic.name=dlq.jobs,errors.deadletterqueue.copy.record.enable=true
+yeoul configs --alter --group workers --add-config errors.deadletterqueue.topic.name=dlq.jobs
 """
 REJECT = """.venv/bin/python examples/python/worker.py 5
 yeoul consume --topic dlq.jobs --from-beginning --max-messages 5

@@ -336,7 +336,7 @@ def test_dropped_messages_the_commands_of_the_report_keep_the_next_failed_job(br
         case.create(1)
         case.yeoul(
             "configs",
-            "--alter --group dropping --add-config share.auto.offset.reset=earliest,share.delivery.count.limit=2",
+            "--alter --group dropping --add-config share.delivery.count.limit=2,yeoul.share.retry.backoff.ms=[]",
         )
         release(3, b"lost")
         report = case.until(
@@ -370,7 +370,7 @@ def test_waiting_retries_that_fill_the_limit_of_locks_get_no_advice_to_add_membe
         case.create(1)
         case.write(250)
         limits = "yeoul.share.retry.backoff.ms=600000,share.partition.max.record.locks=100"
-        case.yeoul("configs", f"--alter --group retrying --add-config share.auto.offset.reset=earliest,{limits}")
+        case.yeoul("configs", f"--alter --group retrying --add-config share.delivery.count.limit=5,{limits}")
         case.background(fail)
 
         report = case.until(
@@ -423,7 +423,6 @@ def test_too_slow_on_a_single_partition_the_commands_continue_it_as_an_ordered_s
         member, report = slow_on_a_partition(case)
         case.follow(report, "yeoul.share.order=key")
         keep_dead_letters(case, report)
-        case.follow(report, BACKOFF)
         member.close()
         case.follow(report, "--from-group")
 

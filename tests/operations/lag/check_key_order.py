@@ -37,7 +37,7 @@ def test_librdkafkas_members_share_a_backlog_and_keep_the_order_of_each_key_thro
 
 
 def ordered_queue(broker, name):
-    queue = Queue(broker, name).initialize()
+    queue = Queue(broker, name).initialize().retry_like_kafka()
     queue.configure("yeoul.share.order", "key")
     return queue
 

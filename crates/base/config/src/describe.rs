@@ -6,12 +6,13 @@
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
-use crate::BrokerConfig;
+use crate::keys::group::{ERRORS_DEADLETTERQUEUE_TOPIC_NAME, SHARE_DELIVERY_COUNT_LIMIT};
 use crate::layers::{Layers, Overrides};
 use crate::logger::LogLevels;
 use crate::setting::{Scope, Setting, Update, setting, settings};
 use crate::topic::inherited;
 use crate::value::parse;
+use crate::{BrokerConfig, ShareGroups};
 
 /// The source of a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -169,7 +170,14 @@ fn group_row(layers: &Layers, overrides: &Overrides, row: &'static Setting) -> C
 
     let synonyms: Vec<Synonym> = own.into_iter().chain(inherited).collect();
     let value = synonyms.first().and_then(|first| first.value.clone());
-    let value = if row.name == ASSIGNOR_OF_STREAMS { value.map(|names| first_of(&names)) } else { value };
+    let has_letters = overrides.get(ERRORS_DEADLETTERQUEUE_TOPIC_NAME.name).is_some_and(|name| !name.trim().is_empty());
+    let value = match value {
+        Some(names) if row.name == ASSIGNOR_OF_STREAMS => Some(first_of(&names)),
+        None if row.name == SHARE_DELIVERY_COUNT_LIMIT.name && has_letters => {
+            Some(ShareGroups::DELIVERIES_BEFORE_LETTER.to_string())
+        }
+        value => value,
+    };
     described(row, value, synonyms, false)
 }
 

@@ -37,6 +37,13 @@ impl<S, T> Key<S, T> {
     }
 }
 
+impl<T> Key<OfGroup, T> {
+    /// Returns the default in the table of settings, or an empty text. The broker's defaults for groups do not count.
+    pub fn default_text(self) -> &'static str {
+        crate::setting(crate::Scope::Group, self.name).and_then(|row| row.default.value()).unwrap_or_default()
+    }
+}
+
 // `derive` would demand these traits of `S` and `T` too.
 impl<S, T> Copy for Key<S, T> {}
 

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::history::{Day, Hour, Point, combined};
 use crate::merge::{CommitRate, Pace, Tenure};
 use crate::topic::{distance, known_sum, known_total, numbered};
-use crate::{BEHIND_MS, DAY_MS, Forecast, GroupIdCollision, Lag, Lookup, Obstacles, Reason, Waits};
+use crate::{BEHIND_MS, DAY_MS, Failing, Forecast, GroupIdCollision, Lag, Lookup, Obstacles, Reason, Waits};
 
 /// The progress of a group in a topic, or in all its topics.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, JsonSchema)]
@@ -189,7 +189,7 @@ pub struct GroupPartition {
     /// The first offset that can hold an unread message. `None` if no sample has seen the log at the committed offset.
     #[serde(skip)]
     pub(crate) first_unread: Option<i64>,
-    /// `None` without a back-off, or if the leader has not loaded the group's state.
+    /// `None` if the leader has not loaded the group's state.
     #[serde(skip)]
     pub(crate) waits: Option<Waits>,
 }
@@ -264,6 +264,13 @@ impl Group {
 
     pub(crate) fn has_backoff(&self) -> bool {
         self.obstacles.as_ref().is_some_and(|obstacles| obstacles.has_backoff)
+    }
+
+    /// Returns the topic and the partition with the worst of the messages that keep failing.
+    pub(crate) fn most_failing(&self) -> Option<(&Arc<str>, i32, Failing)> {
+        let all =
+            self.partitions().filter_map(|(topic, read)| Some((&topic.topic, read.partition, read.waits?.failing?)));
+        all.max_by_key(|(.., failing)| (failing.stops_partition, failing.deliveries))
     }
 
     /// Returns the topic in which a share group has recently dropped the most messages.

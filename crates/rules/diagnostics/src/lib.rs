@@ -48,8 +48,8 @@ pub use lag::{BEHIND_MS, Forecast, Lag, Reason};
 pub use merge::{Draft, Merger};
 pub use problem::{Problem, Severity, Subject};
 pub use reading::{
-    Commit, DeadLetterRules, DiskReading, GroupReading, LARGEST_TOPICS, Layout, LogReading, Lookup, MemberReading,
-    Obstacles, PartitionLayout, Position, Reading, ShareOffset, Skip, TopicLayout, TopicReading, Waits,
+    Commit, DeadLetterRules, DiskReading, Failing, GroupReading, LARGEST_TOPICS, Layout, LogReading, Lookup,
+    MemberReading, Obstacles, PartitionLayout, Position, Reading, ShareOffset, Skip, TopicLayout, TopicReading, Waits,
     WithheldPartition,
 };
 pub use scrub::{DamagedReplica, RepairState, ScrubAction, ScrubQuery, ScrubReport, offset_list};

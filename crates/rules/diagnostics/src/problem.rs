@@ -7,8 +7,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Broker, BrokerState, DAY_MS, Disk, DiskState, Fault, Forecast, FullTable, Group, GroupTopic, GrowingTopic, Lag,
-    Partition, Quorum, ReplicaFault, Sample, Shortage, Topic,
+    Broker, BrokerState, DAY_MS, Disk, DiskState, Failing, Fault, Forecast, FullTable, Group, GroupTopic, GrowingTopic,
+    Lag, Partition, Quorum, ReplicaFault, Sample, Shortage, Topic,
 };
 
 /// A risk that is further away than this is no problem yet.
@@ -233,6 +233,25 @@ pub enum Problem {
         /// Their number in that topic.
         messages: u64,
     },
+    /// A message of a share group has failed several deliveries, and the group still retries it.
+    FailingMessage {
+        /// The group id.
+        group: Arc<str>,
+        /// The topic.
+        topic: Arc<str>,
+        /// The number of the partition.
+        partition: i32,
+        /// The offset of the oldest such message in the partition.
+        offset: i64,
+        /// The number of its failed deliveries.
+        deliveries: i32,
+        /// The number of such messages in the partition.
+        messages: u64,
+        /// Whether a delivery limit will end their retries.
+        has_limit: bool,
+        /// Whether the partition delivers no new message. The problem is then critical.
+        stops_partition: bool,
+    },
     /// The members of a group do not reach their first commit in a partition with messages.
     UnknownLag {
         /// The group id.
@@ -371,6 +390,7 @@ impl Problem {
             | Problem::SingleCopy { .. }
             | Problem::UnknownLag { .. }
             | Problem::DroppedMessages { .. }
+            | Problem::FailingMessage { stops_partition: false, .. }
             | Problem::LosesMessages { is_abandoned: true, .. }
             | Problem::LostMessages { is_abandoned: true, .. } => Severity::Warning,
             Problem::DiskFills { in_ms, .. } | Problem::LosesMessages { in_ms, .. } if *in_ms > CRITICAL_MS => {
@@ -400,6 +420,7 @@ impl Problem {
             | Problem::LostMessages { group, .. }
             | Problem::UnknownLag { group, .. }
             | Problem::DroppedMessages { group, .. }
+            | Problem::FailingMessage { group, .. }
             | Problem::GroupIdCollision { group, .. } => Some(group),
             _ => None,
         }
@@ -428,8 +449,8 @@ impl Problem {
             Problem::DiskFills { in_ms, .. } | Problem::WitnessFills { in_ms, .. } => (10, *in_ms),
             Problem::LosesMessages { in_ms, .. } => (11, *in_ms),
             Problem::UnknownLag { .. } | Problem::LostMessages { .. } => (12, 0),
-            // The advice for a group covers its first problem and its drops, so the drops must hide no other problem.
-            Problem::DroppedMessages { .. } => (13, 0),
+            // The advice for a group covers its first problem and these two, so they must hide no other problem.
+            Problem::DroppedMessages { .. } | Problem::FailingMessage { .. } => (13, 0),
             Problem::SingleCopy { .. } | Problem::NewTopicsRefused { .. } => (14, 0),
         };
         (self.severity(), rank, in_ms)
@@ -491,6 +512,7 @@ pub(crate) fn of_sample(sample: &Sample) -> Vec<Problem> {
     }
 
     problems.extend(sample.groups.iter().filter_map(|group| dropped_messages(group)));
+    problems.extend(sample.groups.iter().filter_map(|group| failing_message(group)));
     problems.extend(sample.groups.iter().filter_map(|group| of_group(group, sample.at_ms)));
 
     problems.sort_by_key(Problem::order);
@@ -682,6 +704,14 @@ fn spare_disk(filling: &Disk, owner: &Broker) -> Option<(String, u64)> {
 fn dropped_messages(group: &Group) -> Option<Problem> {
     let read = group.most_dropped()?;
     Some(Problem::DroppedMessages { group: group.id.clone(), topic: read.topic.clone(), messages: read.dropped })
+}
+
+fn failing_message(group: &Group) -> Option<Problem> {
+    let (topic, partition, Failing { offset, deliveries, messages, has_limit, stops_partition }) =
+        group.most_failing()?;
+    let group = group.id.clone();
+    let topic = topic.clone();
+    Some(Problem::FailingMessage { group, topic, partition, offset, deliveries, messages, has_limit, stops_partition })
 }
 
 /// A group has at most one of these problems. Its diagnosis names a second application as the cause of a loss.

@@ -102,7 +102,7 @@ pub struct Reading {
     pub witness: Option<WitnessDisk>,
     /// The messages that share groups have recently dropped on this broker.
     pub drops: Vec<Drops>,
-    /// The partitions that this broker has loaded for each share group with a back-off.
+    /// The partitions that this broker has loaded for each share group.
     pub waits: Vec<(Arc<str>, Vec<Waits>)>,
 }
 
@@ -117,6 +117,23 @@ pub struct Waits {
     pub messages: u64,
     /// Whether they stop other messages: they block their keys, or fill the limit of locks.
     pub is_blocking: bool,
+    /// `None` unless messages keep failing.
+    pub failing: Option<Failing>,
+}
+
+/// The messages of a partition that keep failing in a share group.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Failing {
+    /// The offset of the oldest one.
+    pub offset: i64,
+    /// The number of its failed deliveries.
+    pub deliveries: i32,
+    /// The number of such messages.
+    pub messages: u64,
+    /// Whether a delivery limit will end their retries.
+    pub has_limit: bool,
+    /// Whether the partition delivers no new message until some of them are complete.
+    pub stops_partition: bool,
 }
 
 /// A log directory.
@@ -205,7 +222,7 @@ pub struct Obstacles {
     pub orders_keys: bool,
     /// Whether a share group writes dead letters.
     pub has_dead_letters: bool,
-    /// Whether a share group has `yeoul.share.retry.backoff.ms`.
+    /// Whether the failed messages of a share group wait for their retry.
     pub has_backoff: bool,
     /// The topics whose offsets exist only as a precaution: they have outlived `offsets.retention.minutes`, or the
     /// group has never committed.

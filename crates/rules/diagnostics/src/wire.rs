@@ -8,11 +8,11 @@ use std::sync::Arc;
 use protocol::Uuid;
 
 use crate::{
-    Client, CollisionKind, Commit, Condition, Counters, DiskReading, DiskState, Dropout, Drops, Fault, FetchDelay,
-    FullTable, GroupIdCollision, GroupReading, GroupType, HotKey, LogExtent, LogReading, Lookup, Member, MemberReading,
-    NameReport, Obstacles, PointStatus, Position, Process, Quota, ReadSource, Reading, Rebalance, ReplicaFault,
-    Retention, Rewind, RewoundPartition, Setbacks, ShareOffset, Shortage, Side, Skip, TierExtent, TopicReading, Waits,
-    WithheldPartition, WitnessDisk,
+    Client, CollisionKind, Commit, Condition, Counters, DiskReading, DiskState, Dropout, Drops, Failing, Fault,
+    FetchDelay, FullTable, GroupIdCollision, GroupReading, GroupType, HotKey, LogExtent, LogReading, Lookup, Member,
+    MemberReading, NameReport, Obstacles, PointStatus, Position, Process, Quota, ReadSource, Reading, Rebalance,
+    ReplicaFault, Retention, Rewind, RewoundPartition, Setbacks, ShareOffset, Shortage, Side, Skip, TierExtent,
+    TopicReading, Waits, WithheldPartition, WitnessDisk,
 };
 
 /// A broker with another version counts as silent, which disturbs a rolling upgrade. Two changes need no new version:
@@ -292,7 +292,8 @@ macro_rules! structures {
 
 structures! {
     Drops { group, topic_id, messages, last_ms }
-    Waits { topic_id, partition, messages, is_blocking }
+    Waits { topic_id, partition, messages, is_blocking; failing }
+    Failing { offset, deliveries, messages, has_limit, stops_partition }
     WitnessDisk { partitions, stored_bytes, room_bytes }
     Condition { failed_checks, has_hanging_disk, is_isolated, is_recovering_controller, is_observing_controller, leads_on_full_disk, faults, tier_error; point, refusing_listeners }
     PointStatus { age_ms, is_late, is_partial, delayed_by }
@@ -367,6 +368,9 @@ impl Wire for Reading {
         for obstacles in self.groups.iter().flat_map(|group| &group.obstacles) {
             obstacles.dormant_topics.put(out);
         }
+        for waits in self.waits.iter().flat_map(|(_, all)| all) {
+            waits.failing.put(out);
+        }
     }
 
     fn take(input: &mut &[u8]) -> Option<Reading> {
@@ -429,6 +433,13 @@ impl Wire for Reading {
 
         for obstacles in reading.groups.iter_mut().flat_map(|group| &mut group.obstacles) {
             obstacles.dormant_topics = Wire::take(input)?;
+        }
+        if input.is_empty() {
+            return Some(reading);
+        }
+
+        for waits in reading.waits.iter_mut().flat_map(|(_, all)| all) {
+            waits.failing = Wire::take(input)?;
         }
         Some(reading)
     }

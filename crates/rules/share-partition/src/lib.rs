@@ -19,8 +19,8 @@ mod settings;
 
 pub use acknowledgements::{AcknowledgeType, AcknowledgementBatch, Acknowledgements};
 pub use partition::{
-    AcquireMode, AcquiredRange, Acquisition, Cause, DeadRecords, Demand, Key, LogBatch, LogKeys, SharePartition,
-    StateBatch, StateWrite,
+    AcquireMode, AcquiredRange, Acquisition, Cause, DeadRecords, Demand, Failures, Key, LogBatch, LogKeys,
+    SharePartition, StateBatch, StateWrite,
 };
 pub use sessions::{Departure, FINAL_EPOCH, INITIAL_EPOCH, Member, Outcome, Sessions};
 pub use settings::{OffsetReset, Settings};

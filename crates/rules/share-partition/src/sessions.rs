@@ -47,16 +47,14 @@ struct Session {
     /// True for the partitions that the next response must contain even without records: the new ones, and those that
     /// have failed.
     partitions: BTreeMap<PartitionId, bool>,
-    /// The last partition that has delivered records. The next fetch starts behind it, so that no partition starves.
+    /// The first partition with records in the last such response. The next fetch starts behind it, so each partition
+    /// comes first in turn. Only then can it deliver a record that must come alone.
     last_served: Option<PartitionId>,
 }
 
 impl Session {
     /// Returns whether the partition was due even without records.
     fn note(&mut self, partition: PartitionId, outcome: Outcome) -> bool {
-        if outcome == Outcome::Records {
-            self.last_served = Some(partition);
-        }
         self.partitions.get_mut(&partition).is_some_and(|is_due| std::mem::replace(is_due, outcome == Outcome::Failed))
     }
 }
@@ -148,9 +146,14 @@ impl Sessions {
     /// It finds the session only once, because a group id can have 32 KiB.
     pub fn reporter(&mut self, member: &Member) -> impl FnMut(PartitionId, Outcome) -> bool + use<'_> {
         let mut session = self.sessions.get_mut(member);
+        let mut has_records = false;
         move |partition, outcome| {
-            let is_due = session.as_mut().is_some_and(|session| session.note(partition, outcome));
-            is_due || outcome != Outcome::Empty
+            let Some(session) = &mut session else { return outcome != Outcome::Empty };
+            if outcome == Outcome::Records && !has_records {
+                has_records = true;
+                session.last_served = Some(partition);
+            }
+            session.note(partition, outcome) || outcome != Outcome::Empty
         }
     }
 
@@ -270,11 +273,13 @@ mod tests {
     }
 
     #[test]
-    fn a_fetch_starts_behind_the_last_partition_with_records() {
+    fn a_fetch_starts_behind_the_first_partition_with_records() {
         let (mut sessions, a) = opened();
         let [p0, p1, p2, p3] = [0, 1, 2, 3].map(|number| PartitionId::new(Uuid::ZERO, number));
         assert_eq!(sessions.update(&a, &[p2, p0, p1], &[]), [(p0, true), (p1, true), (p2, true)]);
-        sessions.reporter(&a)(p0, Outcome::Records);
+        let mut report = sessions.reporter(&a);
+        assert!(report(p0, Outcome::Records) && report(p2, Outcome::Records));
+        drop(report);
         assert_eq!(sessions.update(&a, &[p0, p3], &[p2]), [(p1, false), (p3, true), (p0, false)]);
     }
 

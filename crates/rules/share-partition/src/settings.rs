@@ -5,8 +5,8 @@
 pub struct Settings {
     /// `share.record.lock.duration.ms`.
     pub lock_duration_ms: i32,
-    /// `share.delivery.count.limit`.
-    pub deliveries_max: i16,
+    /// `share.delivery.count.limit`. Without a limit, a failed record returns until a member accepts or rejects it.
+    pub deliveries_max: Option<i16>,
     /// `share.partition.max.record.locks`: the number of offsets from the start offset on that can be in flight.
     /// With a back-off and without key order, only the unfinished ones count.
     pub locks_max: i32,
@@ -44,6 +44,11 @@ impl Settings {
         self.has_backoff() && !self.orders_keys
     }
 
+    /// Whether a record has used all its deliveries.
+    pub(crate) fn is_exhausted(&self, deliveries: i16) -> bool {
+        self.deliveries_max.is_some_and(|limit| deliveries >= limit)
+    }
+
     /// Returns the wait of a record after this number of failed deliveries.
     pub(crate) fn wait_ms(&self, deliveries: i16) -> i64 {
         let steps = self.retry_backoff_ms.iter().take(usize::try_from(deliveries).unwrap_or(0));
@@ -51,12 +56,13 @@ impl Settings {
     }
 }
 
+#[cfg(test)]
 impl Default for Settings {
     /// Kafka's defaults.
     fn default() -> Settings {
         Settings {
             lock_duration_ms: 30_000,
-            deliveries_max: 5,
+            deliveries_max: Some(5),
             locks_max: 2_000,
             allows_renewal: true,
             reads_committed: false,

@@ -1,5 +1,7 @@
 """ShareFetch and ShareAcknowledge (KIP-932). A leader does not check the membership, so the cases only initialize the share state."""
 
+from dataclasses import replace
+
 from tests.compatibility.differential.cases import transactions
 from tests.compatibility.differential.cases.deletion import delete
 from tests.compatibility.differential.cases.logs import produce
@@ -89,9 +91,16 @@ TWELVE = (COORDINATOR, Topic(partitions=2), FOUR, FOUR, FOUR)
 RENEWAL = {"is_renew_ack": True, "max_wait_ms": 0, "min_bytes": 0, "max_bytes": 0, "records": 0}
 
 
+# Apache Kafka refuses the setting of the back-off, and has none.
+KAFKAS_RETRIES = (
+    replace(alter("g@", (0, "yeoul.share.retry.backoff.ms", ""), kind=GROUP_RESOURCE), compared=False),
+    *setting("share.delivery.count.limit", "5"),
+)
+
+
 def case(title, *steps, versions=ONCE):
     """A group that starts at the first of twelve records."""
-    return Case(BOTH, title, *TWELVE, initialize(), *steps, versions=versions)
+    return Case(BOTH, title, *TWELVE, *KAFKAS_RETRIES, initialize(), *steps, versions=versions)
 
 
 def redeliveries(*ranges):

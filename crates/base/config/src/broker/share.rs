@@ -22,8 +22,8 @@ pub struct ShareGroups {
     pub sessions_max: usize,
     /// `group.share.record.lock.duration.ms`.
     pub lock_duration_ms: i32,
-    /// `group.share.delivery.count.limit`.
-    pub deliveries_max: i32,
+    /// `group.share.delivery.count.limit`, if an operator has set it.
+    pub deliveries_max: Option<i32>,
     /// `group.share.partition.max.record.locks`.
     pub locks_max: i32,
     /// `errors.deadletterqueue.auto.create.topics.enable`.
@@ -33,6 +33,9 @@ pub struct ShareGroups {
 }
 
 impl ShareGroups {
+    /// The delivery limit of a group with dead letters, unless a setting gives one. Other groups then have no limit.
+    pub const DELIVERIES_BEFORE_LETTER: i32 = 5;
+
     pub(super) fn read(layers: &Layers) -> ShareGroups {
         ShareGroups {
             session_timeout_ms: layers.get(GROUP_SHARE_SESSION_TIMEOUT_MS),
@@ -52,7 +55,6 @@ impl ShareGroups {
 }
 
 impl Default for ShareGroups {
-    /// Kafka's defaults.
     fn default() -> Self {
         ShareGroups::read(&Layers::default())
     }

@@ -12,6 +12,14 @@ const RECORDED: &str = include_str!("../fixtures/describe-4.4.0.tsv");
 const FILE: &str = include_str!("../fixtures/describe.properties");
 const TYPES: [&str; 10] =
     ["UNKNOWN", "BOOLEAN", "STRING", "INT", "SHORT", "LONG", "DOUBLE", "LIST", "CLASS", "PASSWORD"];
+/// The defaults of share groups that differ from Kafka's.
+const SHARE_DEFAULTS: [(&str, Option<&str>); 5] = [
+    ("errors.deadletterqueue.copy.record.enable", Some("true")),
+    ("share.auto.offset.reset", Some("earliest")),
+    ("share.delivery.count.limit", None),
+    ("share.isolation.level", Some("read_committed")),
+    ("yeoul.share.retry.backoff.ms", Some("1000,5000,30000,60000")),
+];
 
 fn overrides(pairs: &[(&str, &str)]) -> Overrides {
     pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
@@ -62,7 +70,9 @@ fn assert_as_recorded(resource: &str, rows: Vec<ConfigRow>) {
     let yeoul: Vec<String> = rows.map(|row| line(resource, row)).collect();
     let kafka: Vec<&str> = RECORDED.lines().filter(|line| line.split('\t').next() == Some(resource)).collect();
     for (yeoul, kafka) in yeoul.iter().zip(&kafka) {
-        assert_eq!(yeoul, kafka);
+        let is_safer =
+            SHARE_DEFAULTS.iter().any(|(name, _)| kafka.split('\t').nth(1).is_some_and(|it| it.ends_with(name)));
+        assert!(is_safer || yeoul == kafka, "{yeoul}\n{kafka}");
     }
     assert_eq!(yeoul.len(), kafka.len());
 }
@@ -81,6 +91,18 @@ fn topic_rows_equal_those_of_apache_kafka() {
 #[test]
 fn group_rows_equal_those_of_apache_kafka() {
     assert_as_recorded("GROUP", describe_group(&broker(), &Overrides::new()));
+}
+
+#[test]
+fn a_share_group_shows_its_safe_defaults_and_a_limit_only_with_dead_letters() {
+    let value = |own: &[(&str, &str)], name: &str| {
+        describe_group(&broker(), &overrides(own)).into_iter().find(|row| row.name == name).unwrap().value
+    };
+    for (name, default) in SHARE_DEFAULTS {
+        assert_eq!(value(&[], name).as_deref(), default, "{name}");
+    }
+    let letters = [("errors.deadletterqueue.topic.name", "dlq.jobs")];
+    assert_eq!(value(&letters, "share.delivery.count.limit").as_deref(), Some("5"));
 }
 
 /// Name, value, read-only, source, sensitive, synonyms and type, recorded from Apache Kafka 4.3.1.

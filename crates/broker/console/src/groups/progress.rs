@@ -89,6 +89,8 @@ pub(crate) fn cells(cx: &Context, progress: &diagnostics::Progress, problem: Opt
             td.warning { (t!(cx, "two applications share the group")) }
         } @else if let Some(Problem::DroppedMessages { .. }) = problem {
             td.warning { (t!(cx, "dropped messages")) }
+        } @else if let Some(Problem::FailingMessage { .. }) = problem {
+            td.warning { (t!(cx, "failing message")) }
         } @else {
             td class=[loss.unwrap_or(if is_calm { Tone::Quiet } else { Tone::Plain }).class()] { (text) }
         }

@@ -41,6 +41,11 @@ pub(super) trait Forwardable: Request<Response: Send + Sync> + Send + Sync + 'st
         None
     }
 
+    /// Like [`Forwardable::take_denied`], for the checks that need an answer from another broker.
+    fn take_forbidden(&mut self, _: &Broker, _: &Call) -> impl Future<Output = Option<Self::Response>> + Send {
+        std::future::ready(None)
+    }
+
     /// Adds the results of [`Forwardable::take_denied`] to the response for the other items.
     fn add_denied(_response: &mut Self::Response, _denied: Self::Response) {}
 
@@ -72,11 +77,12 @@ impl<R: Forwardable> Handle for R {
         let access = Some(call.access(broker)).filter(Access::is_restricted);
         let denied = access.and_then(|access| self.take_denied(&access, &call));
         call.needing_controller(broker, |broker, call| async move {
+            let forbidden = self.take_forbidden(&broker, &call).await;
             let mut response = match self.security_change(&broker) {
                 Some(change) => Box::pin(answer_security_change(self, change, &broker, &call)).await,
                 None => answer(&self, &broker, &call).await,
             };
-            if let Some(denied) = denied {
+            for denied in [denied, forbidden].into_iter().flatten() {
                 R::add_denied(&mut response, denied);
             }
             call.respond(&response)

@@ -30,7 +30,7 @@ use transactions::{HangingTransactions, Transactions};
 
 use crate::node::Node;
 use crate::partitions::Partitions;
-use crate::security::client_state::ClientState;
+use crate::security::Security;
 
 /// All coordinators of a broker, and the state of the tasks that work for them.
 pub(crate) struct Coordinators {
@@ -50,9 +50,10 @@ pub(crate) struct Coordinators {
 
 impl Coordinators {
     /// Creates the coordinators without a partition. The publisher assigns the partitions.
-    pub(crate) fn new(node: &Arc<Node>, partitions: &Arc<Partitions>, client_state: &ClientState) -> Coordinators {
+    pub(crate) fn new(node: &Arc<Node>, partitions: &Arc<Partitions>, security: &Security) -> Coordinators {
         let config = node.config();
         let host = &node.host;
+        let client_state = &security.client_state;
 
         let groups = Arc::new(Groups::limited(
             host.clone(),
@@ -74,8 +75,7 @@ impl Coordinators {
 
         let topic_creations = Arc::new(TopicCreations::default());
         let persister = Arc::new(Persister::new(node, &share_states, &topic_creations));
-        let deliveries =
-            Deliveries::new(node, partitions, &groups, &persister, &topic_creations, &client_state.share_sessions);
+        let deliveries = Deliveries::new(node, partitions, &groups, &persister, &topic_creations, security);
 
         Coordinators {
             groups,

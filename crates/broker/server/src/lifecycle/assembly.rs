@@ -175,7 +175,7 @@ impl Assembly<'_> {
         let producers = ProducerMemory::new(Arc::clone(&security.client_state.producer_ids));
         let membership = Arc::new(Membership::new(incarnation));
         let partitions = Arc::new(Partitions::new(&node, &directories, &security.client_state));
-        let coordinators = Arc::new(Coordinators::new(&node, &partitions, &security.client_state));
+        let coordinators = Arc::new(Coordinators::new(&node, &partitions, &security));
         let authorizer = security.authorizer.clone();
         let parser = options.schema_parser.clone();
         let schemas = Arc::new(Schemas::new(&node, &membership, &partitions, &coordinators.groups, authorizer, parser));

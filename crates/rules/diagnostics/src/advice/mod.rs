@@ -6,7 +6,7 @@
 //! | `causes` | the advice for each [`Diagnosis`] |
 //! | `conditions` | groups without a diagnosis, and the loss of messages |
 //! | `dead_letters` | the messages that a share group drops, and the steps that keep them |
-//! | `retries` | the failed messages that wait in a share group, and the step that lets them wait |
+//! | `retries` | the messages that wait or keep failing in a share group, and the step that lets them wait |
 //! | `problems` | the advice for each [`Problem`] |
 //! | `outages` | the problems of nodes and replicas that do not work |
 //! | `witness` | the problems of the witness, and a takeover |
@@ -198,7 +198,7 @@ impl Case<'_> {
         if let Some(problem) = problem {
             advice = self.with_problem(advice, problem, diagnosis);
         }
-        self.with_drops(advice).because(self.straggler()).because(self.waiting())
+        self.with_drops(self.with_failing(advice)).because(self.straggler()).because(self.waiting())
     }
 
     fn name(self) -> Value {

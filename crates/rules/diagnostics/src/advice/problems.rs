@@ -5,7 +5,7 @@ use super::conditions::no_commit;
 use super::outages::{self, restart};
 use super::{Advice, Command, Sentence, Step, Value, backup, count, lake, name, number, say, say_n, witness};
 use crate::problem::is_absent;
-use crate::{FullTable, GrowingTopic, Lag, LowMinimum, Problem, Sample, Shortage};
+use crate::{Failing, FullTable, GrowingTopic, Lag, LowMinimum, Problem, Sample, Shortage};
 
 /// The number of topics that get their own command in one advice.
 const COMMANDS_MAX: usize = 10;
@@ -79,6 +79,19 @@ impl Sample {
                 ))
             }
             Problem::DroppedMessages { group, topic, messages } => self.dropped(group, topic, *messages, connection),
+            &Problem::FailingMessage {
+                ref group,
+                ref topic,
+                partition,
+                offset,
+                deliveries,
+                messages,
+                has_limit,
+                stops_partition,
+            } => {
+                let failing = Failing { offset, deliveries, messages, has_limit, stops_partition };
+                self.failing(group, topic, partition, failing, connection)
+            }
             Problem::UnknownLag { group, topic, partition } => {
                 Advice::new(say!("The lag of {group} is unknown", group = name(group)))
                     .because(no_commit(topic, *partition))

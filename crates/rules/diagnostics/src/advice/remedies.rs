@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use super::retries::set_backoff;
 use super::{Action, Case, Command, Page, Step, Value, count, name, number, say, topic};
 use crate::capacity::HEADROOM;
 use crate::{GroupType, Quota, RewoundPartition, TOPIC_NAME_BYTES_MAX};
@@ -85,11 +84,11 @@ impl Case<'_> {
         let id = format!("{}-shared", self.group.id);
         let order = Command::on_group("groups alter", &id, self.connection).option("--config", "yeoul.share.order=key");
         let offsets = Command::on_group("share-groups reset-offsets", &id, self.connection);
-        let create = say!("A share group lets many members read a partition. Create one that keeps the order of each key, and skips aborted messages:")
-            .run(order.option("--config", "share.isolation.level=read_committed"));
+        let create =
+            say!("A share group lets many members read a partition. Create one that keeps the order of each key:")
+                .run(order);
 
         let switch = [
-            set_backoff(&id, self.connection),
             say!("Stop the members of {group}, and copy its offsets to the share group:", group = self.name())
                 .preview(offsets.option("--from-group", &self.group.id)),
             say!("Start the application with share consumers and `group.id={id}`. It can have more members than partitions.", id = name(&id))

@@ -50,6 +50,9 @@ impl SharePartition {
         let mut counts = [0; 5];
         self.runs.edit(&verdicts, |run, kind| {
             counts[*kind as usize] += run.len().unsigned_abs();
+            if *kind == AcknowledgeType::Accept && run.lock().is_some_and(|lock| lock.is_alone) {
+                self.turns.must_yield = false;
+            }
             apply(run, *kind, settings, uptime_ms);
             self.must_write |= run.unstored.is_some();
         });

@@ -3,11 +3,14 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use super::{Lock, Run, SharePartition, State};
+use super::backoff::FINISHED_COUNT;
+use super::{Lock, LogKeys, Run, SharePartition, State, Turns};
 use crate::Settings;
 
 /// Without key order, no offset is blocked.
 static ALL_OFFSETS: Range<i64> = i64::MIN..i64::MAX;
+/// The delivery count stops here, so that the count of a finished record still wins in the share coordinator.
+const DELIVERIES_COUNTED_MAX: i16 = FINISHED_COUNT - 1;
 
 /// The meaning of a fetch's `max_records` (KIP-1206).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,6 +32,8 @@ pub struct Demand {
     pub records_max: i64,
     /// The preferred size of each range of new records. Ranges end with a batch of the log.
     pub batch_size: i64,
+    /// Whether the response already has records, of any partition.
+    pub has_records: bool,
 }
 
 /// A batch of the log.
@@ -59,6 +64,8 @@ pub struct Acquisition {
     /// Whether records near the delivery limit, or the member's fair share, have ended the acquisition. The response
     /// must contain no further records of the partition.
     pub is_throttled: bool,
+    /// Whether the response must contain no other record, of any partition.
+    pub is_alone: bool,
 }
 
 impl Acquisition {
@@ -81,14 +88,19 @@ impl SharePartition {
     ///
     /// With key order, this can also be the first offset with a missing key.
     pub fn next_offset(&self, floor: i64, settings: &Settings) -> Option<i64> {
-        let end_offset = self.runs.end_offset();
-        match self.acquirable(floor..end_offset, settings).next() {
+        match self.acquirable(floor..self.runs.end_offset(), settings).next() {
             Some((offsets, _)) => Some(offsets.start),
-            None if settings.orders_keys => {
-                self.missing_keys(settings).map(|missing| missing.start).filter(|start| floor <= *start)
-            }
-            None => (self.in_flight() < self.in_flight_max(settings) && floor <= end_offset).then_some(end_offset),
+            None => self.next_new_offset(floor, settings),
         }
+    }
+
+    /// Like [`next_offset`](Self::next_offset), without the records in flight.
+    pub(super) fn next_new_offset(&self, floor: i64, settings: &Settings) -> Option<i64> {
+        if settings.orders_keys {
+            return self.missing_keys(settings).map(|missing| missing.start).filter(|start| floor <= *start);
+        }
+        let end_offset = self.runs.end_offset();
+        (self.in_flight() < self.in_flight_max(settings) && floor <= end_offset).then_some(end_offset)
     }
 
     /// Returns the parts of `within` that are in flight and that a member can acquire, ascending, each with its run.
@@ -110,7 +122,7 @@ impl SharePartition {
 
     /// Locks records for a member. `batches` are consecutive batches of the log from a read at `read_offset`.
     ///
-    /// The state can have changed since [`next_offset`](Self::next_offset) returned that offset.
+    /// The state can have changed since [`read_offset`](Self::read_offset) returned that offset.
     pub fn acquire(
         &mut self,
         demand: &Demand,
@@ -128,13 +140,14 @@ impl SharePartition {
             self.keys = None;
         }
         let start_offset = self.start_offset();
-        let lock = Lock {
-            member_id: Arc::clone(&demand.member_id),
-            expires_ms: uptime_ms + i64::from(settings.lock_duration_ms),
-        };
 
         self.archive_missing(read_offset, batches, settings);
         let mut acquisition = self.choose_available(demand, read_offset..last.offsets.end, batches, settings);
+        let lock = Lock {
+            member_id: Arc::clone(&demand.member_id),
+            expires_ms: uptime_ms + i64::from(settings.lock_duration_ms),
+            is_alone: acquisition.is_alone,
+        };
         let chosen: Vec<_> =
             acquisition.ranges.iter().map(|range| (range.offsets.clone(), range.delivery_count)).collect();
         self.runs.edit(&chosen, |run, count| {
@@ -149,8 +162,22 @@ impl SharePartition {
             self.acquire_new(demand, batches, &lock, settings, &mut acquisition);
         }
 
+        match acquisition.ranges.first() {
+            Some(range) if acquisition.is_alone => {
+                self.turns = Turns { must_yield: true, next_offset: range.offsets.end };
+            }
+            Some(_) => self.turns.must_yield = false,
+            None => {}
+        }
         self.must_write |= self.start_offset() > start_offset;
         acquisition
+    }
+
+    /// Archives the available offsets that an erasure or compaction has removed from their batch.
+    ///
+    /// A member that receives no record reports no gap, so such an offset would fail each delivery.
+    pub fn archive_removed(&mut self, read: &LogKeys, settings: &Settings) {
+        self.archive_gaps(&read.gaps_from(read.offsets.start), settings.stores_all_gaps());
     }
 
     /// Archives the available offsets in flight for which the log has no deliverable batch.
@@ -202,7 +229,21 @@ impl SharePartition {
         let mut records_max = demand.records_max;
         let mut mode = demand.mode;
         let mut previous = None;
-        for (offsets, run) in self.acquirable(read, settings) {
+        for (offsets, run) in self.acquirable(read.clone(), settings) {
+            let delivery_count = run.deliveries.saturating_add(1).min(DELIVERIES_COUNTED_MAX);
+            if run.must_come_alone(settings) {
+                // Without a limit, the record must have its turn. Otherwise the later records pass it.
+                if settings.deliveries_max.is_none() && (offsets.start != read.start || demand.has_records) {
+                    continue;
+                }
+                acquisition.is_throttled = true;
+                if acquisition.count == 0 && !demand.has_records && records_max > 0 {
+                    acquisition.add(offsets.start..offsets.start + 1, delivery_count, false);
+                    acquisition.is_alone = true;
+                }
+                break;
+            }
+
             let is_same_batch = previous.replace(&run.batch) == Some(&run.batch);
             let throttle = throttled_size(run, settings);
             let can_join =
@@ -219,7 +260,7 @@ impl SharePartition {
                 mode = AcquireMode::RecordLimit;
             }
             let end = rounded(offsets.start.saturating_add(records_max - acquisition.count), mode, batches);
-            acquisition.add(offsets.start..end.min(offsets.end), run.deliveries.saturating_add(1), is_same_batch);
+            acquisition.add(offsets.start..end.min(offsets.end), delivery_count, is_same_batch);
         }
         acquisition
     }
@@ -309,12 +350,11 @@ fn deliverable_end(batches: &[LogBatch], limit: i64) -> i64 {
 /// Returns the number of records that a member may receive together with this run, if the run has used half of its
 /// deliveries.
 ///
-/// One bad record can fail its whole batch. Each further delivery halves the number, and the last delivery contains a
-/// single record.
+/// One bad record can fail its whole batch. Each further delivery halves the number.
 fn throttled_size(run: &Run, settings: &Settings) -> Option<i64> {
     let deliveries = i32::from(run.deliveries);
-    let limit = i32::from(settings.deliveries_max);
+    let limit = i32::from(settings.deliveries_max?);
     let halvings = u32::try_from(deliveries - ((limit + 1) / 2).max(2)).ok()? + 1;
     let size = (run.batch.end - run.batch.start).checked_shr(halvings).unwrap_or(0);
-    Some(if deliveries + 1 >= limit { 1 } else { size.max(1) })
+    Some(size.max(1))
 }

@@ -5,6 +5,7 @@
 //! Without key order, any number of records can pass a waiting record. Three rules keep the state small:
 //!
 //! 1. The limit of locks counts the unfinished records, and not all offsets in flight.
+//!    Without a delivery limit, hopeless records count only toward [`UNFINISHED_MAX`].
 //! 2. Each write stores finished records and gaps alike, so that the share coordinator joins them to one range.
 //! 3. The leader joins them too, but only after that write. A failed write needs the true delivery count again.
 //!
@@ -19,7 +20,10 @@ use crate::Settings;
 /// can undo this one.
 pub(super) const FINISHED_COUNT: i16 = i16::MAX;
 /// The most offsets in flight. A write counts the complete ones in 32 bits.
-const IN_FLIGHT_MAX: i64 = 1 << 30;
+pub(super) const IN_FLIGHT_MAX: i64 = 1 << 30;
+/// The most unfinished records. Each can cost two stored ranges of 20 bytes, and the state must fit into a message
+/// of 1 MiB.
+pub(super) const UNFINISHED_MAX: i64 = 20_000;
 
 impl SharePartition {
     /// Returns the number of records that wait for their next delivery.
@@ -63,7 +67,8 @@ impl SharePartition {
         }
 
         let finished: i64 = self.runs.all().iter().filter(|run| run.is_finished()).map(Run::len).sum();
-        locks_max.saturating_add(finished).min(IN_FLIGHT_MAX)
+        let unfinished_max = locks_max.saturating_add(self.hopeless(settings)).min(UNFINISHED_MAX);
+        unfinished_max.saturating_add(finished).min(IN_FLIGHT_MAX)
     }
 
     /// Makes the next write contain the records that have finished without a back-off, or with key order.

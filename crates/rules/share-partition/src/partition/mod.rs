@@ -17,6 +17,7 @@
 mod acknowledge;
 mod acquire;
 mod backoff;
+mod failing;
 mod order;
 mod runs;
 #[cfg(test)]
@@ -26,6 +27,8 @@ mod schedules;
 mod store;
 
 pub use acquire::{AcquireMode, AcquiredRange, Acquisition, Demand, LogBatch};
+pub use failing::Failures;
+use failing::Turns;
 use order::Keys;
 pub use order::{Key, LogKeys};
 use runs::{Lock, Run, Runs, State};
@@ -64,6 +67,7 @@ pub struct SharePartition {
     runs: Runs,
     /// `None` unless the group keeps the order of keys.
     keys: Option<Keys>,
+    turns: Turns,
     /// Whether the state has changed since the last write began.
     must_write: bool,
     is_writing: bool,
@@ -84,6 +88,7 @@ impl SharePartition {
         SharePartition {
             runs: Runs::new(start_offset),
             keys: None,
+            turns: Turns::default(),
             must_write: true,
             is_writing: false,
             stored_start_offset: None,
@@ -194,11 +199,13 @@ impl SharePartition {
 }
 
 /// Returns the state of a record after a delivery that did not complete it.
-fn released(deliveries: i16, settings: &Settings, uptime_ms: i64) -> State {
-    if deliveries < settings.deliveries_max {
-        retried(deliveries, settings, uptime_ms)
-    } else {
+///
+/// If the limit was lowered during the delivery, the record may have failed only through a neighbor.
+fn released(deliveries: i16, was_alone: bool, settings: &Settings, uptime_ms: i64) -> State {
+    if was_alone && settings.is_exhausted(deliveries) {
         discarded(Cause::DeliveryCountExceeded, settings)
+    } else {
+        retried(deliveries, settings, uptime_ms)
     }
 }
 

@@ -37,6 +37,20 @@ pub struct LogKeys {
     pub records: Vec<(i64, Key)>,
 }
 
+impl LogKeys {
+    /// Returns the offsets from `next` on that have no record.
+    pub(super) fn gaps_from(&self, mut next: i64) -> Vec<(Range<i64>, ())> {
+        let mut gaps = Vec::new();
+        for offset in self.records.iter().map(|(offset, _)| *offset).chain([self.offsets.end]) {
+            if next < offset {
+                gaps.push((next..offset, ()));
+            }
+            next = next.max(offset.saturating_add(1));
+        }
+        gaps
+    }
+}
+
 /// The keys that the leader has read.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Keys {
@@ -96,26 +110,18 @@ impl SharePartition {
     ///
     /// The state can have changed since [`missing_keys`](Self::missing_keys) returned their offsets.
     pub fn add_keys(&mut self, read: &LogKeys) {
-        let mut next = self.keys_end_offset();
+        let next = self.keys_end_offset();
         let end_offset = read.offsets.end;
         if !read.offsets.contains(&next) {
             return;
         }
 
         let records = &read.records[read.records.partition_point(|(offset, _)| *offset < next)..];
-        let mut gaps = Vec::new();
-        for offset in records.iter().map(|(offset, _)| *offset).chain([end_offset]) {
-            if next < offset {
-                gaps.push((next..offset, ()));
-            }
-            next = offset.saturating_add(1);
-        }
-
         let keys = self.keys.get_or_insert_default();
         keys.unfinished.extend(records.iter().filter(|(_, key)| *key != Key::Null));
         keys.end_offset = end_offset;
         self.runs.extend_to(end_offset, State::Available, 0);
-        self.archive_gaps(&gaps, true);
+        self.archive_gaps(&read.gaps_from(next), true);
         self.unblock();
     }
 

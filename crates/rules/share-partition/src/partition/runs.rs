@@ -11,6 +11,8 @@ use crate::Settings;
 pub(super) struct Lock {
     pub(super) member_id: Arc<str>,
     pub(super) expires_ms: i64,
+    /// Whether the member has received no other record with this one.
+    pub(super) is_alone: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -97,7 +99,8 @@ impl Run {
 
     /// Ends a delivery that did not complete the records.
     pub(super) fn release(&mut self, settings: &Settings, rollback: Option<Lock>, uptime_ms: i64) {
-        self.state = released(self.deliveries, settings, uptime_ms);
+        let was_alone = self.lock().is_some_and(|lock| lock.is_alone);
+        self.state = released(self.deliveries, was_alone, settings, uptime_ms);
         self.unstored = Some(Unstored { is_sent: false, rollback, is_drop: self.state == State::Archived });
     }
 
@@ -162,10 +165,10 @@ impl Runs {
     /// Calls `edit` for exactly the offsets of each range. The ranges ascend and do not overlap.
     /// The time is linear in runs and ranges.
     pub(super) fn edit<T>(&mut self, ranges: &[(Range<i64>, T)], mut edit: impl FnMut(&mut Run, &T)) {
-        if ranges.is_empty() {
-            return;
-        }
-        self.split(ranges.iter().flat_map(|(offsets, _)| [offsets.start, offsets.end]));
+        let bounds = ranges.iter().flat_map(|(offsets, _)| [offsets.start, offsets.end]);
+        let cuts: Vec<i64> = bounds.filter(|offset| self.is_within_run(*offset)).collect();
+        self.split(&cuts);
+
         for (offsets, value) in ranges {
             let indexes = self.indexes(offsets);
             for run in self.list[indexes].iter_mut() {
@@ -174,9 +177,19 @@ impl Runs {
         }
     }
 
-    fn split(&mut self, cuts: impl Iterator<Item = i64>) {
-        let mut cuts = cuts.peekable();
-        for mut run in std::mem::take(&mut self.list) {
+    /// Whether a run contains both this offset and the one before it.
+    fn is_within_run(&self, offset: i64) -> bool {
+        let index = self.list.partition_point(|run| run.offsets.end <= offset);
+        self.list.get(index).is_some_and(|run| run.offsets.start < offset)
+    }
+
+    /// Leaves the runs before the first cut in place, because many failing records can precede the new ones.
+    fn split(&mut self, cuts: &[i64]) {
+        let Some(first_cut) = cuts.first() else { return };
+        let untouched = self.list.partition_point(|run| run.offsets.end <= *first_cut);
+
+        let mut cuts = cuts.iter().copied().peekable();
+        for mut run in self.list.split_off(untouched) {
             while let Some(cut) = cuts.next_if(|cut| *cut < run.offsets.end) {
                 if cut > run.offsets.start {
                     self.list.push(Run { offsets: run.offsets.start..cut, ..run.clone() });

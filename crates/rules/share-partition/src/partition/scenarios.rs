@@ -17,6 +17,8 @@ struct Leader {
     /// The key at an offset, or `None` if compaction has removed the record.
     key: fn(i64) -> Option<Key>,
     members: usize,
+    /// Whether each response already has records of another partition.
+    has_records: bool,
     uptime_ms: i64,
 }
 
@@ -26,7 +28,16 @@ impl Leader {
             (0..100).map(|index| LogBatch { offsets: index * 10..index * 10 + 10, is_deliverable: true }).collect();
         let settings = Settings::default();
         let partition = SharePartition::restore(0, &[], &settings, 0);
-        Leader { partition, log, settings, mode: AcquireMode::BatchOptimized, key: |_| None, members: 1, uptime_ms: 0 }
+        Leader {
+            partition,
+            log,
+            settings,
+            mode: AcquireMode::BatchOptimized,
+            key: |_| None,
+            members: 1,
+            has_records: false,
+            uptime_ms: 0,
+        }
     }
 
     fn ordered(key: fn(i64) -> Option<Key>) -> Leader {
@@ -38,6 +49,30 @@ impl Leader {
         Leader { settings, mode: AcquireMode::RecordLimit, ..Leader::new() }
     }
 
+    /// The defaults of a broker: a back-off, and no delivery limit.
+    fn endless() -> Leader {
+        let mut leader = Leader::retrying(&[1_000, 5_000, 30_000, 60_000]);
+        leader.settings.deliveries_max = None;
+        leader
+    }
+
+    /// Continues from stored ranges of records, each with its number of failed deliveries. Their waits have ended.
+    fn with_failed(mut self, ranges: &[(Range<i64>, i16)]) -> Leader {
+        let batch = |(offsets, delivery_count): &(Range<i64>, i16)| StateBatch {
+            first_offset: offsets.start,
+            last_offset: offsets.end - 1,
+            delivery_state: 0,
+            delivery_count: *delivery_count,
+        };
+        self.partition = SharePartition::restore(0, &Vec::from_iter(ranges.iter().map(batch)), &self.settings, 0);
+        self.wait(60_000);
+        self
+    }
+
+    fn readable(&self) -> Range<i64> {
+        0..self.log.last().map_or(0, |last| last.offsets.end)
+    }
+
     /// Returns the offsets and the delivery count of each range.
     fn fetch(&mut self, member_id: &str, records_max: i64) -> Vec<(Range<i64>, i16)> {
         if let Some(missing) = self.partition.missing_keys(&self.settings) {
@@ -45,9 +80,13 @@ impl Leader {
             let records = offsets.clone().filter_map(|offset| Some((offset, (self.key)(offset)?))).collect();
             self.partition.add_keys(&LogKeys { offsets, records });
         }
-        let Some(offset) = self.partition.next_offset(0, &self.settings) else { return Vec::new() };
+        let has_records = self.has_records;
+        let Some(offset) = self.partition.read_offset(self.readable(), has_records, &self.settings) else {
+            return Vec::new();
+        };
         let batches = &self.log[self.log.partition_point(|batch| batch.offsets.end <= offset)..];
-        let mut demand = Demand { member_id: member_id.into(), mode: self.mode, records_max, batch_size: 20 };
+        let mut demand =
+            Demand { member_id: member_id.into(), mode: self.mode, records_max, batch_size: 20, has_records };
         if self.settings.orders_keys {
             demand = self.partition.fair_share(&demand, self.members, &self.settings);
         }
@@ -211,10 +250,12 @@ fn a_record_becomes_available_if_its_lock_or_its_session_ends_during_a_failing_w
 fn the_next_leader_resumes_the_dead_letters() {
     let mut leader = Leader::new();
     leader.settings.has_dead_letters = true;
-    leader.settings.deliveries_max = 2;
+    leader.settings.deliveries_max = Some(2);
     leader.fetch("a", 10);
     leader.settle(5..10, Release);
-    leader.fetch("a", 5);
+    for _ in 5..10 {
+        leader.fetch("a", 5);
+    }
     assert_eq!(leader.acknowledge("a", &[(0..5, Reject), (5..10, Release)]), Ok(()));
     assert_eq!(leader.partition.dead_records(), []);
     let write = leader.write(true);
@@ -412,10 +453,13 @@ fn a_member_that_holds_keys_waits_longer_the_older_its_locks_are() {
 
 #[test]
 fn a_record_counts_as_dropped_once_and_only_at_the_limit_without_a_dead_letter() {
-    for (deliveries_max, has_dead_letters, expected) in [(1, false, [0, 3, 5]), (1, true, [0; 3]), (2, false, [0; 3])] {
+    for (deliveries_max, has_dead_letters, expected) in [(2, false, [0, 3, 5]), (2, true, [0; 3]), (3, false, [0; 3])] {
         let mut leader = Leader::new();
-        leader.fetch("a", 10);
-        leader.settings = Settings { deliveries_max, has_dead_letters, ..Settings::default() };
+        leader.settings = Settings { deliveries_max: Some(deliveries_max), has_dead_letters, ..Settings::default() };
+        leader = leader.with_failed(&[(0..10, 1)]);
+        for _ in 0..10 {
+            leader.fetch("a", 1);
+        }
         let write = |leader: &mut Leader, is_stored| {
             let write = leader.partition.begin_write(&leader.settings).unwrap();
             leader.partition.end_write(&write, is_stored, &leader.settings)
@@ -563,14 +607,17 @@ fn the_start_offset_is_stored_after_the_last_retry() {
 #[test]
 fn the_failed_write_of_a_gap_or_a_drop_repeats() {
     let mut leader = Leader::retrying(&[100]);
-    leader.settings.deliveries_max = 1;
+    leader.settings.deliveries_max = Some(2);
+    leader = leader.with_failed(&[(0..21, 1)]);
     leader.log[1].is_deliverable = false;
-    leader.fetch("a", 10);
-    leader.fetch("b", 10);
+    for _ in 0..10 {
+        leader.fetch("a", 1);
+    }
+    assert_eq!(leader.fetch("b", 10), [(20..21, 2)]);
     leader.partition.release_member("b", &leader.settings, 0);
 
-    assert_eq!(states(&leader.write(false)), [(10, 29, 4, i16::MAX)]);
-    assert_eq!(states(&leader.write(true)), [(10, 29, 4, i16::MAX)]);
+    assert_eq!(states(&leader.write(false)), [(10, 20, 4, i16::MAX)]);
+    assert_eq!(states(&leader.write(true)), [(10, 20, 4, i16::MAX)]);
 }
 
 /// The share coordinator sees only one number for all gaps. It would assume one at offset 2, and report a later record
@@ -747,4 +794,170 @@ fn with_key_order_a_waiting_record_blocks_its_key_and_then_its_partition() {
 
     leader.wait(100);
     assert_eq!(leader.fetch("a", 100), [(0..1, 2)]);
+}
+
+#[test]
+fn each_last_delivery_has_one_record() {
+    for (limit, failures) in [(2, 1), (3, 2), (10, 9), (2, 4)] {
+        let mut leader = Leader::new().with_failed(&[(0..10, failures)]);
+        leader.settings.deliveries_max = Some(limit);
+
+        leader.has_records = true;
+        assert_eq!(leader.fetch("a", 500), []);
+        leader.has_records = false;
+        assert_eq!(leader.fetch("a", 500), [(0..1, failures + 1)]);
+    }
+}
+
+#[test]
+fn a_limit_that_falls_during_a_delivery_gives_up_no_neighbor() {
+    let mut leader = Leader::new().with_failed(&[(0..10, 1)]);
+    assert_eq!(leader.fetch("a", 10), [(0..10, 2)]);
+
+    leader.settings.deliveries_max = Some(2);
+    assert_eq!(states(&leader.settle(0..10, Release)), [(0, 9, 0, 2)]);
+    assert_eq!(leader.fetch("a", 10), [(0..1, 3)]);
+    assert_eq!(states(&leader.settle(0..1, Release)), [(0, 0, 4, 3)]);
+}
+
+#[test]
+fn a_record_that_kills_its_member_takes_no_neighbor_along_and_is_never_dropped() {
+    let mut leader = Leader::endless();
+    leader.log.truncate(4);
+    let mut done = 0;
+    for _ in 0..100 {
+        let acquired = leader.fetch("a", 500);
+        if acquired.iter().any(|(offsets, _)| offsets.contains(&5)) {
+            leader.partition.release_member("a", &leader.settings, leader.uptime_ms);
+            leader.write(true);
+        } else {
+            for (offsets, _) in acquired {
+                done += offsets.end - offsets.start;
+                leader.settle(offsets, Accept);
+            }
+        }
+        leader.wait(60_000);
+    }
+
+    assert_eq!((done, leader.partition.start_offset()), (39, 5));
+    let failures = leader.partition.failures(0..40, &leader.settings);
+    assert_eq!(failures, Some(Failures { offset: 5, deliveries: 61, records: 1, stop_partition: false }));
+}
+
+#[test]
+fn failing_retries_take_turns_with_each_other_and_with_new_records() {
+    let mut leader = Leader::endless().with_failed(&[(0..2, 9), (2..3, 2)]);
+    let mut firsts = Vec::new();
+    for _ in 0..8 {
+        let (offsets, deliveries) = leader.fetch("a", 10).remove(0);
+        firsts.push(offsets.start);
+        leader.settle(offsets, if deliveries > 3 { Release } else { Accept });
+        leader.wait(60_000);
+    }
+    assert_eq!(firsts, [2, 0, 3, 1, 13, 0, 23, 1]);
+}
+
+#[test]
+fn an_outage_holds_back_new_records_until_the_last_step() {
+    for (failures, expected) in [(3, vec![]), (4, vec![(10..20, 1)])] {
+        let mut leader = Leader { has_records: true, ..Leader::endless() }.with_failed(&[(0..10, failures)]);
+        leader.settings.locks_max = 10;
+        assert_eq!(leader.fetch("a", 10), expected);
+    }
+}
+
+#[test]
+fn the_delivery_count_stops_below_that_of_a_finished_record() {
+    let mut leader = Leader::endless().with_failed(&[(0..1, i16::MAX - 1)]);
+    assert_eq!(leader.fetch("a", 10), [(0..1, i16::MAX - 1)]);
+    assert_eq!(states(&leader.settle(0..1, Release)), [(0, 0, 0, i16::MAX - 1)]);
+}
+
+#[test]
+fn too_many_hopeless_records_pause_their_partition_until_a_limit_moves_them_to_dead_letters() {
+    let mut leader = Leader::endless().with_failed(&[(0..19_999, 4)]);
+    leader.log = vec![LogBatch { offsets: 0..30_000, is_deliverable: true }];
+    leader.has_records = true;
+    let stops = |leader: &Leader| leader.partition.failures(0..30_000, &leader.settings).unwrap().stop_partition;
+    assert_eq!(leader.fetch("a", 500), [(19_999..20_000, 1)]);
+    assert!(!stops(&leader));
+
+    leader = leader.with_failed(&[(0..20_000, 4)]);
+    assert_eq!(leader.fetch("a", 500), []);
+    assert!(stops(&leader));
+
+    leader.has_records = false;
+    leader.settings = Settings { deliveries_max: Some(5), has_dead_letters: true, ..leader.settings };
+    assert_eq!(leader.fetch("a", 500), [(0..1, 5)]);
+    leader.settle(0..1, Release);
+    assert_eq!(leader.partition.dead_records().len(), 1);
+}
+
+#[test]
+fn with_key_order_a_hopeless_record_keeps_the_limit_of_offsets() {
+    let mut leader = Leader { key: |_| Some(Key::Null), ..Leader::endless() }.with_failed(&[(0..1, 9)]);
+    leader.settings = Settings { orders_keys: true, locks_max: 10, ..leader.settings };
+    assert_eq!(leader.fetch("a", 100), [(0..1, 10)]);
+    leader.settle(0..1, Release);
+    assert_eq!(leader.fetch("a", 100), [(1..10, 1)]);
+    leader.settle(1..10, Accept);
+
+    assert_eq!(leader.fetch("a", 100), []);
+    assert!(leader.partition.failures(0..1_000, &leader.settings).unwrap().stop_partition);
+}
+
+#[test]
+fn a_retry_that_its_batch_no_longer_has_is_archived_without_a_letter() {
+    let mut leader = Leader::retrying(&[100]).with_failed(&[(0..3, 1)]);
+    leader.settings.has_dead_letters = true;
+    let read = LogKeys { offsets: 0..3, records: vec![(0, Key::Null), (2, Key::Null)] };
+    leader.partition.archive_removed(&read, &leader.settings);
+
+    assert_eq!(states(&leader.write(true)), [(1, 1, 4, i16::MAX)]);
+    assert_eq!(leader.fetch("a", 2), [(0..1, 2), (2..3, 2)]);
+}
+
+/// The members fetch 80 times a second. That is too slow for all the retries that are due.
+#[test]
+fn ten_thousand_hopeless_records_do_not_stop_a_million_good_ones() {
+    const END: i64 = 1_010_000;
+    let mut leader = Leader::endless();
+    leader.log =
+        (0..END).step_by(500).map(|first| LogBatch { offsets: first..first + 500, is_deliverable: true }).collect();
+
+    // The delivery count and the state of each offset. As in the share coordinator, the higher pair wins.
+    let mut stored = vec![(0, 0); END as usize];
+    let mut done = 0;
+    let mut fetches = 0;
+    let begun = std::time::Instant::now();
+    while done < 1_000_000 {
+        assert!(leader.uptime_ms < 120_000, "only {done} records are done");
+        let mut offsets = Vec::new();
+        for _ in 0..8 {
+            offsets.extend(leader.fetch("a", 500).into_iter().flat_map(|(offsets, _)| offsets));
+            fetches += 1;
+        }
+        offsets.sort_unstable();
+
+        let verdict = |offset: &i64| (*offset..offset + 1, if offset % 101 == 0 { Release } else { Accept });
+        let verdicts = Vec::from_iter(offsets.iter().map(verdict));
+        done += verdicts.iter().filter(|(_, kind)| *kind == Accept).count();
+        if !verdicts.is_empty() {
+            assert_eq!(leader.acknowledge("a", &verdicts), Ok(()));
+            for (first, last, state, count) in states(&leader.write(true)) {
+                for pair in &mut stored[first as usize..=last as usize] {
+                    *pair = (count, state).max(*pair);
+                }
+            }
+        }
+        leader.wait(100);
+    }
+
+    // A stored range has 20 bytes.
+    assert_eq!(stored.chunk_by(|a, b| a == b).count(), 20_000);
+    assert_eq!(stored.iter().filter(|(_, state)| *state == 0).count(), 10_000);
+    assert_eq!(leader.partition.runs.all().len(), 20_000);
+    // A fetch must be linear in the ranges. The bound leaves room for a busy machine.
+    let per_fetch = begun.elapsed() / fetches;
+    assert!(per_fetch.as_millis() < 20, "{per_fetch:?}");
 }

@@ -4,6 +4,7 @@
 //!
 //! - `one_lock`: no member receives a record that another member holds, or whose acceptance was confirmed.
 //! - `counted`: delivery counts stay within the limit, and grow by one under one leader.
+//! - `alone`: a last delivery has one record. Without a limit, so has each delivery from the third on.
 //! - `in_order`: no start offset passes an unfinished record.
 //! - `no_false_reset`: the leader never takes the result of its own writes for a reset.
 //! - `key_order`: with key order, a member receives a record only if no leader can deliver an earlier record with its
@@ -12,7 +13,7 @@
 //!   receives a record before that offset, and it reaches the end of a quiet parent.
 //! - `no_early_retry`: with a back-off, no leader delivers a record before the step of its stored failure has passed.
 //! - `bounded`: if records can pass waiting ones, the leader and the share coordinator keep about two ranges for each
-//!   unfinished record, and these stay within the limit of locks.
+//!   unfinished record, and with a delivery limit these stay within the limit of locks.
 //! - `nothing_lost`: after the faults stop, each record is finished, and each dead record has its letter.
 
 use std::collections::BTreeMap;
@@ -86,7 +87,7 @@ impl World {
         let mut dice = Dice(seed);
         let settings = Settings {
             lock_duration_ms: 100,
-            deliveries_max: 2 + dice.below(5) as i16,
+            deliveries_max: Some(1 + dice.below(6) as i16).filter(|limit| *limit > 1),
             locks_max: 5 + dice.below(40) as i32,
             has_dead_letters: dice.below(2) == 0,
             orders_keys: dice.below(2) == 0,
@@ -157,7 +158,7 @@ impl World {
     fn check_bounded(&self) {
         let runs = self.partition.runs.all();
         let held: i64 = runs.iter().filter(|run| run.lock().is_some() || run.is_waiting()).map(Run::len).sum();
-        assert!(held <= i64::from(self.settings.locks_max), "bounded");
+        assert!(held <= i64::from(self.settings.locks_max) || self.settings.deliveries_max.is_none(), "bounded");
 
         // The share coordinator joins equal neighbors.
         for run in runs.iter().filter(|run| run.is_finished()) {
@@ -200,7 +201,9 @@ impl World {
         if self.settings.orders_keys {
             self.partition.store_idle_start();
         }
-        let Some(offset) = self.partition.next_offset(0, &self.settings) else { return };
+        let has_records = self.dice.below(8) == 0;
+        let readable = 0..self.offsets.len() as i64;
+        let Some(offset) = self.partition.read_offset(readable, has_records, &self.settings) else { return };
         // Other requests and writes can run during the read.
         if self.dice.below(4) == 0 {
             self.end_write(true, true);
@@ -213,6 +216,7 @@ impl World {
             mode,
             records_max: 1 + self.dice.below(15),
             batch_size: self.dice.below(10),
+            has_records,
         };
         if self.settings.orders_keys {
             demand = self.partition.fair_share(&demand, 1 + self.dice.below(3) as usize, &self.settings);
@@ -221,6 +225,8 @@ impl World {
         assert!(mode == AcquireMode::BatchOptimized || acquisition.count <= demand.records_max, "record_limit");
         assert!(acquisition.ranges.is_sorted_by(|a, b| a.offsets.end <= b.offsets.start));
         for AcquiredRange { offsets, delivery_count } in acquisition.ranges {
+            let is_alone = acquisition.count == 1 && !has_records;
+            assert!(is_alone || delivery_count < self.settings.deliveries_max.unwrap_or(3), "alone");
             assert!(offsets.start >= self.log_start && !offsets.is_empty());
             for offset in offsets.clone().filter(|_| self.settings.orders_keys) {
                 assert_eq!(self.predecessors(offset), [], "key_order at {offset}");
@@ -228,13 +234,13 @@ impl World {
             for model in &mut self.offsets[offsets.start as usize..offsets.end as usize] {
                 let is_locked = model.lock.is_some_and(|(_, end_ms)| end_ms > self.uptime_ms);
                 assert!(model.is_deliverable && !is_locked && !model.is_confirmed, "one_lock");
-                assert!(delivery_count <= self.settings.deliveries_max, "counted");
+                assert!(!self.settings.is_exhausted(delivery_count - 1), "counted");
                 assert!(model.deliveries.is_none_or(|before| delivery_count == before + 1), "counted");
                 assert!(self.uptime_ms >= model.retry_ms, "no_early_retry");
                 model.lock = Some((member, self.uptime_ms + 100));
                 model.failed_ms = self.uptime_ms;
                 model.deliveries = Some(delivery_count);
-                model.may_be_dead |= delivery_count == self.settings.deliveries_max;
+                model.may_be_dead |= self.settings.is_exhausted(delivery_count);
             }
         }
     }

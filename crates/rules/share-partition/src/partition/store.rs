@@ -187,7 +187,7 @@ fn end_offset(batches: &[StateBatch]) -> Option<i64> {
 fn restored(batch: &StateBatch, settings: &Settings, elected_ms: i64) -> State {
     match batch.delivery_state {
         ACKNOWLEDGED => State::Acknowledged,
-        ARCHIVING if batch.delivery_count >= settings.deliveries_max => State::Archiving(Cause::DeliveryCountExceeded),
+        ARCHIVING if settings.is_exhausted(batch.delivery_count) => State::Archiving(Cause::DeliveryCountExceeded),
         ARCHIVING => State::Archiving(Cause::Rejected),
         ARCHIVED => State::Archived,
         _ => retried(batch.delivery_count, settings, elected_ms),

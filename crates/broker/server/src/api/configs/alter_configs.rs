@@ -4,14 +4,16 @@
 use std::collections::BTreeMap;
 
 use authorizer::{Check, checks};
+use config::keys::group::YEOUL_SHARE_LETTERS_AUTHOR;
 use config::{Scope, setting};
 use controller::{Precheck, SecurityChange};
 use metadata::ResourceType;
-use protocol::messages::alter_configs_request::AlterConfigsResource;
+use protocol::messages::alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use protocol::messages::alter_configs_response::AlterConfigsResourceResponse;
 use protocol::messages::{AlterConfigsRequest, AlterConfigsResponse};
 use protocol::{ApiError, ErrorCode};
 
+use super::dead_letters::LetterChange;
 use crate::Broker;
 use crate::api::Call;
 use crate::api::forwarding::{Forwardable, forward_change};
@@ -21,10 +23,11 @@ use crate::security::access::Access;
 
 impl Forwardable for AlterConfigsRequest {
     async fn decide(&self, broker: &Broker, call: &Call) -> Result<AlterConfigsResponse, ChangeError> {
+        let request = with_authors(self.clone(), broker, call);
         let response = broker
             .node
             .change_for(call.requester(broker), |context, _| {
-                controller::alter_configs(context, self, call.listener, broker.node.host.clock.now_ms())
+                controller::alter_configs(context, &request, call.listener, broker.node.host.clock.now_ms())
             })
             .await?;
         warn_unsupported_in(self, &response);
@@ -72,6 +75,20 @@ impl Forwardable for AlterConfigsRequest {
         Some(AlterConfigsResponse { responses, ..Default::default() })
     }
 
+    async fn take_forbidden(&mut self, broker: &Broker, call: &Call) -> Option<AlterConfigsResponse> {
+        let mut responses = Vec::new();
+        for resource in std::mem::take(&mut self.resources) {
+            if let Some(change) = letter_change(broker, &resource)
+                && let Err(error) = change.check(broker, call).await
+            {
+                responses.push(result(&resource, error));
+            } else {
+                self.resources.push(resource);
+            }
+        }
+        Some(AlterConfigsResponse { responses, ..Default::default() })
+    }
+
     fn add_denied(response: &mut AlterConfigsResponse, denied: AlterConfigsResponse) {
         response.responses.extend(denied.responses);
     }
@@ -90,6 +107,24 @@ impl Forwardable for AlterConfigsRequest {
         let responses = self.resources.iter().map(|resource| result(resource, error.clone()));
         AlterConfigsResponse { responses: responses.collect(), ..Default::default() }
     }
+}
+
+fn letter_change(broker: &Broker, resource: &AlterConfigsResource) -> Option<LetterChange> {
+    let settings = resource.configs.iter().map(|config| (config.name.as_str(), config.value.as_deref()));
+    LetterChange::of(broker, resource.resource_type, &resource.resource_name, settings)
+}
+
+/// Adds the author to each change of dead letters.
+fn with_authors(mut request: AlterConfigsRequest, broker: &Broker, call: &Call) -> AlterConfigsRequest {
+    let name = YEOUL_SHARE_LETTERS_AUTHOR.name;
+    for resource in &mut request.resources {
+        let Some(change) = letter_change(broker, resource) else { continue };
+        resource.configs.retain(|config| config.name != name);
+        if let Some(author) = change.author(broker, call) {
+            resource.configs.push(AlterableConfig { name: name.to_owned(), value: Some(author) });
+        }
+    }
+    request
 }
 
 fn check_of(resource: &AlterConfigsResource) -> Check {

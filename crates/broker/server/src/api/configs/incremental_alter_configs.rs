@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use authorizer::{Check, checks};
 use config::LogLevel;
+use config::keys::group::YEOUL_SHARE_LETTERS_AUTHOR;
 use controller::SecurityChange;
 use metadata::ResourceType;
 use protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
@@ -13,6 +14,7 @@ use protocol::messages::{IncrementalAlterConfigsRequest, IncrementalAlterConfigs
 use protocol::{ApiError, ErrorCode, Listener};
 
 use super::alter_configs::{merge, undecided, warn_unsupported};
+use super::dead_letters::LetterChange;
 use crate::Broker;
 use crate::api::Call;
 use crate::api::forwarding::{Forwardable, forward_change};
@@ -20,15 +22,18 @@ use crate::api::guards::check_highest_id;
 use crate::node::ChangeError;
 use crate::security::access::Access;
 
+/// Gives a setting a value.
+const SET: i8 = 0;
 /// Removes a setting.
 const DELETE: i8 = 1;
 
 impl Forwardable for IncrementalAlterConfigsRequest {
     async fn decide(&self, broker: &Broker, call: &Call) -> Result<IncrementalAlterConfigsResponse, ChangeError> {
+        let request = with_authors(self.clone(), broker, call);
         let response = broker
             .node
             .change_for(call.requester(broker), |context, _| {
-                controller::incremental_alter_configs(context, self, call.listener, broker.node.host.clock.now_ms())
+                controller::incremental_alter_configs(context, &request, call.listener, broker.node.host.clock.now_ms())
             })
             .await?;
         carry_out(broker, self, &response);
@@ -76,6 +81,20 @@ impl Forwardable for IncrementalAlterConfigsRequest {
         Some(IncrementalAlterConfigsResponse { responses, ..Default::default() })
     }
 
+    async fn take_forbidden(&mut self, broker: &Broker, call: &Call) -> Option<IncrementalAlterConfigsResponse> {
+        let mut responses = Vec::new();
+        for resource in std::mem::take(&mut self.resources) {
+            if let Some(change) = letter_change(broker, &resource)
+                && let Err(error) = change.check(broker, call).await
+            {
+                responses.push(result(&resource, error));
+            } else {
+                self.resources.push(resource);
+            }
+        }
+        Some(IncrementalAlterConfigsResponse { responses, ..Default::default() })
+    }
+
     fn add_denied(response: &mut IncrementalAlterConfigsResponse, denied: IncrementalAlterConfigsResponse) {
         response.responses.extend(denied.responses);
     }
@@ -94,6 +113,31 @@ impl Forwardable for IncrementalAlterConfigsRequest {
         let responses = self.resources.iter().map(|resource| result(resource, error.clone()));
         IncrementalAlterConfigsResponse { responses: responses.collect(), ..Default::default() }
     }
+}
+
+fn letter_change(broker: &Broker, resource: &AlterConfigsResource) -> Option<LetterChange> {
+    let settings = resource.configs.iter().map(|config| match config.config_operation {
+        DELETE => (config.name.as_str(), None),
+        _ => (config.name.as_str(), config.value.as_deref()),
+    });
+    LetterChange::of(broker, resource.resource_type, &resource.resource_name, settings)
+}
+
+/// Adds the author to each change of dead letters.
+fn with_authors(
+    mut request: IncrementalAlterConfigsRequest,
+    broker: &Broker,
+    call: &Call,
+) -> IncrementalAlterConfigsRequest {
+    let name = YEOUL_SHARE_LETTERS_AUTHOR.name;
+    for resource in &mut request.resources {
+        let Some(change) = letter_change(broker, resource) else { continue };
+        let value = change.author(broker, call);
+        let config_operation = if value.is_some() { SET } else { DELETE };
+        resource.configs.retain(|config| config.name != name);
+        resource.configs.push(AlterableConfig { name: name.to_owned(), config_operation, value });
+    }
+    request
 }
 
 fn check_of(resource: &AlterConfigsResource, listener: Listener) -> Check {

@@ -83,7 +83,8 @@ fn demand(request: &ShareFetchRequest, member: &Member, has_acknowledgements: bo
         _ => return Err(ErrorCode::InvalidRequest),
     };
     let member_id = Arc::clone(&member.member_id);
-    Ok(Demand { member_id, mode, records_max: request.max_records.into(), batch_size: request.batch_size.into() })
+    let records_max = request.max_records.into();
+    Ok(Demand { member_id, mode, records_max, batch_size: request.batch_size.into(), has_records: false })
 }
 
 fn take_acknowledgements(request: &mut ShareFetchRequest) -> Requested {
@@ -194,7 +195,8 @@ impl Target {
     }
 
     fn add(&mut self, Delivered { acquisition, batches, end_offset, .. }: Delivered, room: &mut Room) {
-        room.demand.records_max -= acquisition.count;
+        room.demand.records_max = if acquisition.is_alone { 0 } else { room.demand.records_max - acquisition.count };
+        room.demand.has_records |= acquisition.count > 0;
         room.bytes += batches.iter().map(Bytes::len).sum::<usize>();
         self.floor = if acquisition.is_throttled { i64::MAX } else { self.floor.max(end_offset) };
         self.ranges.extend(acquisition.ranges);

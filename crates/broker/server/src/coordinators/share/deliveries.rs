@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
+use config::ShareGroups;
 use config::keys::group::*;
 use coordinator::share_state::SharePartitionKey;
 use diagnostics::{Fault, ReplicaFault};
@@ -24,6 +25,8 @@ use crate::coordinators::topic_creation::TopicCreations;
 use crate::node::Node;
 use crate::partitions::replication::faults;
 use crate::partitions::{Partition, Partitions};
+use crate::security::Security;
+use crate::security::access::Authorizer;
 use crate::security::client_state::{Lease, Table};
 
 /// The number of partitions that can keep a [`Window`](super::window::Window) between two fetches.
@@ -44,6 +47,7 @@ pub(crate) struct Deliveries {
     pub(super) topic_creations: Arc<TopicCreations>,
     /// Counts the sessions, the keys, and the records of groups without sessions for their clients.
     pub(super) session_memory: Arc<Table>,
+    pub(super) authorizer: Option<Arc<Authorizer>>,
     pub(crate) dead_letters: DeadLetters,
     /// Lock it before the state of a [`Delivery`].
     registry: Mutex<Registry>,
@@ -76,7 +80,7 @@ impl Deliveries {
         groups: &Arc<Groups>,
         persister: &Arc<Persister>,
         topic_creations: &Arc<TopicCreations>,
-        session_memory: &Arc<Table>,
+        security: &Security,
     ) -> Deliveries {
         let meters = DeliveryMeters {
             acknowledged: Default::default(),
@@ -90,7 +94,8 @@ impl Deliveries {
             groups: Arc::clone(groups),
             persister: Arc::clone(persister),
             topic_creations: Arc::clone(topic_creations),
-            session_memory: Arc::clone(session_memory),
+            session_memory: Arc::clone(&security.client_state.share_sessions),
+            authorizer: security.authorizer.clone(),
             dead_letters: DeadLetters::default(),
             registry: Mutex::new(Registry::default()),
             window_permits: Arc::new(Semaphore::new(WINDOWS_MAX)),
@@ -250,18 +255,22 @@ pub(crate) fn settings(node: &Node, group_id: &str) -> Settings {
     let defaults = &node.config().share_groups;
     let published = node.published();
     let own = published.image.configs.of_group(group_id);
-    let Settings { allows_renewal, reads_committed, offset_reset, .. } = Settings::default();
-    let deliveries_max = own.get(SHARE_DELIVERY_COUNT_LIMIT).and_then(|limit| i16::try_from(limit).ok());
-    let is_committed = |level: &str| level.eq_ignore_ascii_case("read_committed");
+    let text = |key| own.text(key).unwrap_or_else(|| key.default_text());
+
+    // Unless a user has chosen a limit, only a dead letter may end the retries.
+    let has_dead_letters = dead_letters::is_enabled(node, group_id);
+    let chosen_limit = own.get(SHARE_DELIVERY_COUNT_LIMIT).flatten().or(defaults.deliveries_max);
+    let limit = chosen_limit.or(has_dead_letters.then_some(ShareGroups::DELIVERIES_BEFORE_LETTER));
+
     Settings {
         lock_duration_ms: own.get(SHARE_RECORD_LOCK_DURATION_MS).unwrap_or(defaults.lock_duration_ms),
-        deliveries_max: deliveries_max.unwrap_or(i16::try_from(defaults.deliveries_max).unwrap_or(i16::MAX)),
+        deliveries_max: limit.and_then(|limit| i16::try_from(limit).ok()),
         locks_max: own.get(SHARE_PARTITION_MAX_RECORD_LOCKS).unwrap_or(defaults.locks_max),
-        allows_renewal: own.get(SHARE_RENEW_ACKNOWLEDGE_ENABLE).unwrap_or(allows_renewal),
-        reads_committed: own.text(SHARE_ISOLATION_LEVEL).map_or(reads_committed, is_committed),
-        offset_reset: own.text(SHARE_AUTO_OFFSET_RESET).map_or(offset_reset, parse_offset_reset),
-        has_dead_letters: dead_letters::is_enabled(node, group_id),
+        allows_renewal: own.get(SHARE_RENEW_ACKNOWLEDGE_ENABLE) != Some(false),
+        reads_committed: text(SHARE_ISOLATION_LEVEL).eq_ignore_ascii_case("read_committed"),
+        offset_reset: parse_offset_reset(text(SHARE_AUTO_OFFSET_RESET)),
+        has_dead_letters,
         orders_keys: own.text(YEOUL_SHARE_ORDER) == Some("key"),
-        retry_backoff_ms: own.text(YEOUL_SHARE_RETRY_BACKOFF_MS).and_then(config::backoff_steps_ms).unwrap_or_default(),
+        retry_backoff_ms: config::backoff_steps_ms(text(YEOUL_SHARE_RETRY_BACKOFF_MS)).unwrap_or_default(),
     }
 }

@@ -218,6 +218,11 @@ impl Delivery {
     ///
     /// Returns `None` during a load, while the partition is withheld, and while the group has used all locks.
     pub(crate) fn next_offset(&self, floor: i64, settings: &Settings) -> Option<i64> {
+        self.if_open(settings, |records| records.next_offset(floor, settings))
+    }
+
+    /// Follows the log's start, and then calls `find` if members can acquire records.
+    fn if_open(&self, settings: &Settings, find: impl FnOnce(&SharePartition) -> Option<i64>) -> Option<i64> {
         let state = &mut *self.state.lock();
         if state.must_read {
             return None;
@@ -239,21 +244,21 @@ impl Delivery {
             self.work.notify_one();
         }
 
-        let next = records.next_offset(floor, settings);
-        if settings.orders_keys && state.is_withheld { None } else { next }
+        if settings.orders_keys && state.is_withheld { None } else { find(records) }
     }
 
     /// Estimates the bytes that a member can acquire. Records that have left the memory count as unlimited.
     pub(crate) fn available_bytes(&self, settings: &Settings) -> u64 {
-        let Some(offset) = self.readable_offset(0, settings) else { return 0 };
+        let Some(offset) = self.read_offset(0, false, settings) else { return 0 };
         let log = &self.partition().log;
         let positions = log.bytes_before(log.readable_end(read_limit(settings))).zip(log.bytes_before(offset));
         positions.map_or(u64::MAX, |(end, start)| end.saturating_sub(start))
     }
 
-    fn readable_offset(&self, floor: i64, settings: &Settings) -> Option<i64> {
-        self.next_offset(floor, settings)
-            .filter(|offset| *offset < self.partition().log.readable_end(read_limit(settings)))
+    /// Returns the offset at which a fetch must read the log, if the log has records for it.
+    fn read_offset(&self, floor: i64, has_records: bool, settings: &Settings) -> Option<i64> {
+        let readable = floor..self.partition().log.readable_end(read_limit(settings));
+        self.if_open(settings, |records| records.read_offset(readable, has_records, settings))
     }
 
     /// Reads the log once, and locks records for a member.
@@ -264,19 +269,26 @@ impl Delivery {
         settings: &Settings,
     ) -> Result<Delivered, ErrorCode> {
         let _turn = self.turn.lock().await;
-        let Some(offset) = self.readable_offset(portion.floor, settings) else { return Ok(Delivered::default()) };
+        let read_offset = || self.read_offset(portion.floor, portion.demand.has_records, settings);
+        let Some(offset) = read_offset() else { return Ok(Delivered::default()) };
         let result = if settings.orders_keys {
             self.acquire_in_order(deliveries, &portion, settings).await
         } else {
             self.acquire(deliveries, offset, &portion, settings).await
         };
+        // An old record can be in the tier. A failure of the store must not stop the newer ones.
+        if matches!(result, Err(DOWNLOADING))
+            && let Some(records) = &mut self.state.lock().records
+        {
+            records.postpone_retries();
+        }
         let mut delivered = match result {
             // Retention has overtaken the read, or the members must wait for the store.
             Err(ErrorCode::OffsetOutOfRange | DOWNLOADING) => Delivered::default(),
             result => result?,
         };
 
-        delivered.has_progressed = self.next_offset(portion.floor, settings) != Some(offset);
+        delivered.has_progressed = delivered.acquisition.count > 0 || read_offset() != Some(offset);
         Ok(delivered)
     }
 
@@ -295,7 +307,8 @@ impl Delivery {
         let id = PartitionId::new(self.key.topic_id, self.key.partition);
         let members = deliveries.with_sessions(|sessions| sessions.readers(&self.key.group_id, id));
         let demand = self.inspect(|records| records.fair_share(portion.demand, members, settings));
-        let next = demand.filter(|demand| demand.records_max > 0).zip(self.readable_offset(portion.floor, settings));
+        let offset = self.read_offset(portion.floor, portion.demand.has_records, settings);
+        let next = demand.filter(|demand| demand.records_max > 0).zip(offset);
         let Some((demand, offset)) = next else { return Ok(Delivered::default()) };
 
         let delivered = self.acquire(deliveries, offset, &Portion { demand: &demand, ..*portion }, settings).await?;
@@ -392,9 +405,16 @@ impl Delivery {
     ) -> Result<Delivered, ErrorCode> {
         let window = self.window_at(deliveries, offset, settings).await?;
         let batches = window.batches_from(offset, portion.bytes_max, portion.min_one_batch);
+        let in_flight_end = self.inspect(|records| records.start_offset() + records.in_flight()).unwrap_or(offset);
+        let thinned = window.thinned_keys(deliveries, offset..in_flight_end).await?;
+
         let uptime_ms = deliveries.node.host.clock.uptime_ms();
-        let acquire =
-            |records: &mut SharePartition| records.acquire(portion.demand, offset, batches, settings, uptime_ms);
+        let acquire = |records: &mut SharePartition| {
+            for read in &thinned {
+                records.archive_removed(read, settings);
+            }
+            records.acquire(portion.demand, offset, batches, settings, uptime_ms)
+        };
         let acquisition = {
             let mut state = self.state.lock();
             state.last_holder = Some(Arc::clone(portion.holder));

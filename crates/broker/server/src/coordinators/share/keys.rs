@@ -1,4 +1,4 @@
-//! Opens the batches for a group with key order: reads their keys, and removes the records of other members.
+//! Opens batches: reads their offsets and keys, and removes the records of other members of a group with key order.
 
 use std::borrow::Cow;
 use std::hash::{DefaultHasher, Hasher};
@@ -32,6 +32,11 @@ pub(super) async fn with_opened<T: Send + 'static>(
 
 pub(super) fn is_compressed(batch: &Bytes) -> bool {
     BatchHeader::parse(batch).is_ok_and(|header| header.compression() != Ok(Compression::None))
+}
+
+/// Whether some offsets of the batch have no record.
+pub(super) fn is_thinned(batch: &Bytes) -> bool {
+    BatchHeader::parse(batch).is_ok_and(|header| header.records_count <= header.last_offset_delta)
 }
 
 /// Counts the bytes that one task decompresses.
@@ -128,6 +133,22 @@ pub(super) fn read<'a>(batches: impl Iterator<Item = (&'a LogBatch, &'a Bytes)>,
         }
     }
     LogKeys { offsets: wanted.start..end, records }
+}
+
+/// Reads the `wanted` keys of each batch, given with its offsets. Omits the batches that it cannot read.
+pub(super) fn read_each(batches: &[(Range<i64>, Bytes)], wanted: &Range<i64>) -> Vec<LogKeys> {
+    let mut opener = Opener::default();
+    let mut all = Vec::new();
+    for (offsets, content) in batches {
+        if opener.is_exhausted() {
+            break;
+        }
+        let offsets = offsets.start.max(wanted.start)..offsets.end.min(wanted.end);
+        if let Some(records) = opener.keys(content, &offsets) {
+            all.push(LogKeys { offsets, records });
+        }
+    }
+    all
 }
 
 /// Removes the records that the member has not acquired, from each batch that becomes smaller.

@@ -147,6 +147,26 @@ impl Window {
         keys::with_opened(deliveries, is_compressed, read).await
     }
 
+    /// Reads the `wanted` keys in the batches from which an erasure or compaction has removed records.
+    pub(super) async fn thinned_keys(
+        &self,
+        deliveries: &Deliveries,
+        wanted: Range<i64>,
+    ) -> Result<Vec<LogKeys>, ErrorCode> {
+        if wanted.is_empty() {
+            return Ok(Vec::new());
+        }
+
+        let mut thinned = Vec::new();
+        for (batch, content) in self.batches.iter().zip(&self.contents).skip(self.index_of(wanted.start)) {
+            if batch.offsets.start < wanted.end && batch.is_deliverable && keys::is_thinned(content) {
+                thinned.push((batch.offsets.clone(), content.clone()));
+            }
+        }
+        let is_compressed = thinned.iter().any(|(_, content)| keys::is_compressed(content));
+        keys::with_opened(deliveries, is_compressed, move || keys::read_each(&thinned, &wanted)).await
+    }
+
     /// Returns each batch that contains some of these records, and the offset after the last of them.
     pub(super) fn containing(&self, ranges: &[AcquiredRange]) -> (Vec<Bytes>, i64) {
         let mut contents = Vec::new();

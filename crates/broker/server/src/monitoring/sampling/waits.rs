@@ -1,8 +1,8 @@
-//! Counts the records that wait for a retry in the partitions that this broker delivers to share groups.
+//! Counts the records that wait for a retry or keep failing, in the partitions that this broker delivers to share groups.
 
 use std::sync::Arc;
 
-use diagnostics::Waits;
+use diagnostics::{Failing, Waits};
 use share_partition::Settings;
 
 use crate::Broker;
@@ -17,9 +17,7 @@ pub(super) fn read(broker: &Broker) -> Vec<(Arc<str>, Vec<Waits>)> {
     for of_group in all.chunk_by(|a, b| a.key.group_id == b.key.group_id) {
         let id = &of_group[0].key.group_id;
         let settings = deliveries::settings(&broker.node, id);
-        if settings.has_backoff() {
-            groups.push((Arc::clone(id), of_group.iter().filter_map(|it| of_delivery(it, &settings)).collect()));
-        }
+        groups.push((Arc::clone(id), of_group.iter().filter_map(|it| of_delivery(it, &settings)).collect()));
     }
     groups
 }
@@ -34,5 +32,12 @@ fn of_delivery(delivery: &Delivery, settings: &Settings) -> Option<Waits> {
         partition: delivery.key.partition,
         messages: records.waiting(start_offset),
         is_blocking: records.is_blocked_by_waits(start_offset..end_offset, settings),
+        failing: records.failures(start_offset..end_offset, settings).map(|failures| Failing {
+            offset: failures.offset,
+            deliveries: failures.deliveries.into(),
+            messages: failures.records,
+            has_limit: settings.deliveries_max.is_some(),
+            stops_partition: failures.stop_partition,
+        }),
     })
 }

@@ -122,7 +122,6 @@ impl Member {
 fn a_member_at_a_damaged_batch_causes_no_busy_loop() {
     simulate(async |network| {
         let ([first, _, third], mut servers) = start(network, &[3]).await;
-        set(&first, (GROUP, "g"), "share.auto.offset.reset", "earliest").await;
         write(&third, 3).await;
         stop_all(servers.pop()).await;
         servers.push(third.start().await);
@@ -142,7 +141,6 @@ fn a_member_at_a_damaged_batch_causes_no_busy_loop() {
 fn a_session_of_a_deleted_group_acknowledges_nothing_for_the_new_group() {
     simulate(async |network| {
         let ([first, second, _], servers) = start(network, &[2]).await;
-        set(&first, (GROUP, "g"), "share.auto.offset.reset", "earliest").await;
         write(&second, 3).await;
         let mut old = Member::join("old", &first, &second).await;
         assert_eq!(old.fetch(&[]).await, (0, vec![0, 1, 2]));
@@ -162,7 +160,6 @@ fn a_group_receives_the_records_that_reuse_the_offsets_of_lost_records() {
     for new_records in [0, 1, 5] {
         simulate(async |network| {
             let ([first, second, third], mut servers) = start(network, &[2, 3]).await;
-            set(&first, (GROUP, "g"), "share.auto.offset.reset", "earliest").await;
             write(&second, 2).await;
             stop_all(servers.pop()).await;
             write(&second, 3).await;
@@ -191,7 +188,6 @@ fn a_group_receives_the_records_that_reuse_the_offsets_of_lost_records() {
 fn a_new_leader_with_all_records_delivers_no_finished_record_again() {
     simulate(async |network| {
         let ([first, second, third], mut servers) = start(network, &[3, 2]).await;
-        set(&first, (GROUP, "g"), "share.auto.offset.reset", "earliest").await;
         let mut member = Member::join("a", &first, &third).await;
         write(&third, 1).await;
         assert_eq!(member.drain().await, [0]);
@@ -214,6 +210,7 @@ fn a_group_with_members_replaces_a_lost_state_and_an_empty_group_does_not() {
             let (machines, servers) = start(network, &[leader.into()]).await;
             let first = &machines[0];
             let leader = &machines[usize::from(leader - 1u8)];
+            set(first, (GROUP, "g"), "share.auto.offset.reset", "latest").await;
             write(leader, 2).await;
             let mut member = Member::join("a", first, leader).await;
             let topics =
@@ -242,7 +239,6 @@ fn a_group_with_members_replaces_a_lost_state_and_an_empty_group_does_not() {
 fn rejected_records_wait_for_their_dead_letters_through_a_new_leader_and_their_deletion() {
     simulate(async |network| {
         let ([first, second, third], mut servers) = start(network, &[3, 2]).await;
-        set(&first, (GROUP, "g"), "share.auto.offset.reset", "earliest").await;
         set(&first, (GROUP, "g"), "errors.deadletterqueue.topic.name", "dlq.t").await;
         write(&third, 3).await;
         let mut member = Member { acknowledge_type: REJECT, ..Member::join("a", &first, &third).await };

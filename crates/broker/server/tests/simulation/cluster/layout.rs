@@ -24,7 +24,6 @@ const SETTINGS: &[(&str, &str)] = &[
     ("offsets.topic.num.partitions", "1"),
     ("transaction.state.log.num.partitions", "1"),
     ("share.coordinator.state.topic.num.partitions", "1"),
-    ("group.share.delivery.count.limit", "10"),
     ("group.initial.rebalance.delay.ms", "0"),
     ("replica.selector.class", "org.apache.kafka.common.replica.RackAwareReplicaSelector"),
     // Short times, so that a fault of a few seconds exceeds them.

@@ -1,5 +1,5 @@
 //! The members of a share group (KIP-932) with `read_committed`. They accept records, release them, and let their locks
-//! expire. Half of the runs have key order, and some have a back-off.
+//! expire. Half of the runs have key order, and some have a back-off and no delivery limit.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -62,11 +62,11 @@ impl ShareGroup {
             value: Some(value.into()),
         };
         let order = ("yeoul.share.order", if self.orders_keys.get() { "key" } else { "none" });
-        let mut configs = [("share.auto.offset.reset", "earliest"), ("share.isolation.level", "read_committed"), order]
-            .map(config)
-            .to_vec();
+        let mut configs = vec![config(order)];
         if connections.clients.has(Feature::ShareBackoff) {
             configs.push(config(("yeoul.share.retry.backoff.ms", BACKOFF_MS)));
+        } else {
+            configs.extend([("yeoul.share.retry.backoff.ms", ""), ("share.delivery.count.limit", "10")].map(config));
         }
 
         let resource =

@@ -443,8 +443,10 @@ fn more_partitions_are_the_first_remedy_and_get_a_command_after_a_minute_of_evid
     assert_eq!(listed(&early).remedy.unwrap(), "add partitions");
     let all = commands(&cluster.after(50));
     assert!(all.starts_with("yeoul topics alter a --partitions 4 --keep-key-order") && !all.contains("--dry-run"));
-    assert!(all.contains("share.isolation.level=read_committed") && all.contains("topic.name=dead.a --config"));
-    assert!(all.contains(&format!("groups alter g-shared --config {BACKOFF}")));
+    assert!(
+        all.contains("groups alter g-shared --config yeoul.share.order=key")
+            && all.contains("topic.name=dead.a --config")
+    );
 }
 
 #[test]
@@ -494,7 +496,7 @@ fn retrying() -> Cluster {
 }
 
 fn report_waits(cluster: &mut Cluster, broker: i32, partition: i32, messages: u64, is_blocking: bool) {
-    let waits = Waits { topic_id: cluster.topic("a").id, partition, messages, is_blocking };
+    let waits = Waits { topic_id: cluster.topic("a").id, partition, messages, is_blocking, failing: None };
     cluster.broker(broker).waits = vec![("g".into(), vec![waits])];
 }
 
@@ -546,5 +548,25 @@ fn a_lag_of_waiting_messages_is_the_cause_unless_another_partition_is_slow() {
         report_waits(&mut cluster, 1, 0, other_waiting, false);
         report_waits(&mut cluster, 2, 1, 10_000, false);
         assert_eq!(cause(&cluster.after_minutes(2)), expected);
+    }
+}
+
+#[test]
+fn a_message_that_keeps_failing_is_a_problem_with_its_position_and_the_way_on() {
+    for (has_limit, stops_partition) in [(true, false), (false, false), (false, true)] {
+        let mut cluster = retrying();
+        report_waits(&mut cluster, 2, 1, 1, false);
+        let failing = crate::Failing { offset: 77, deliveries: 9, messages: 1, has_limit, stops_partition };
+        cluster.broker(2).waits[0].1[0].failing = Some(failing);
+        let reading = cluster.reading(2);
+        assert_eq!(crate::decode(&crate::encode(&reading)), Some(reading));
+
+        let sample = cluster.after_minutes(2);
+        let problem = sample.problems.iter().find(|it| matches!(it, Problem::FailingMessage { .. })).unwrap();
+        assert!(matches!(problem, Problem::FailingMessage { partition: 1, offset: 77, deliveries: 9, .. }));
+        assert_eq!(problem.severity() == crate::Severity::Critical, stops_partition);
+        assert!(evidence(&sample).contains("offset 77 of partition 1 has failed 9 deliveries"));
+        assert_eq!(commands(&sample).contains("errors.deadletterqueue.topic.name"), !has_limit);
+        assert!(only_topic(&sample, "b").problems.is_empty());
     }
 }

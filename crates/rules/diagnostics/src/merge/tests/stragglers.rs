@@ -17,7 +17,7 @@ impl Queue {
     fn new(waiting: u64) -> Queue {
         let mut cluster = Cluster::new().with_topic("a", &[RATE; 2]).with_group("g", "a", &[("app", 0, RATE); 2]);
         cluster.groups[0].group_type = GroupType::Share;
-        let waits = Waits { topic_id: cluster.topic("a").id, partition: 0, messages: waiting, is_blocking: false };
+        let waits = Waits { topic_id: cluster.topic("a").id, partition: 0, messages: waiting, ..Waits::default() };
         cluster.broker(1).waits = vec![("g".into(), vec![waits])];
         cluster.sample();
 

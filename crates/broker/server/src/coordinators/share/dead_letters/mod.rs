@@ -3,6 +3,7 @@
 //! Each share partition has at most one batch in flight, so its letters keep their order. A retry can repeat letters.
 //! A record waits until its letter is written, or until its group has no dead letter topic any more.
 
+pub(crate) mod author;
 mod letters;
 mod logs;
 mod topic;
@@ -152,6 +153,7 @@ impl Writer<'_> {
     async fn write_batch(&self, records: &[DeadRecords]) -> Result<Vec<DeadRecords>, WriteError> {
         let mut pauses = PAUSES_SECONDS.into_iter().map(Duration::from_secs);
         loop {
+            self.check_author()?;
             let destination = self.destination(&self.deliveries.node.published())?;
             let error = match self.attempt(&destination, records).await {
                 Err(WriteError::Produce(error)) => error,
@@ -233,6 +235,11 @@ impl Writer<'_> {
             ErrorCode::None => Ok(()),
             error => Err(error),
         }
+    }
+
+    fn check_author(&self) -> Result<(), WriteError> {
+        let image = &self.deliveries.node.published().image;
+        Ok(author::check(self.deliveries, image, &self.key.group_id, &self.source()?.log.id().topic)?)
     }
 
     fn destination(&self, published: &CommittedImage) -> Result<Destination, TopicError> {

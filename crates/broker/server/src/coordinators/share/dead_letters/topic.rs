@@ -1,6 +1,8 @@
 //! Finds and checks the dead letter topic of a share group. Pure.
 
-use config::keys::group::{ERRORS_DEADLETTERQUEUE_COPY_RECORD_ENABLE, ERRORS_DEADLETTERQUEUE_TOPIC_NAME};
+use config::keys::group::{
+    ERRORS_DEADLETTERQUEUE_COPY_RECORD_ENABLE, ERRORS_DEADLETTERQUEUE_TOPIC_NAME, YEOUL_SHARE_LETTERS_AUTHOR,
+};
 use config::keys::topic::{ERRORS_DEADLETTERQUEUE_GROUP_ENABLE, MESSAGE_TIMESTAMP_TYPE};
 use config::{BrokerConfig, TopicConfig};
 use metadata::{ConfigResource, Image};
@@ -29,8 +31,7 @@ pub(super) struct LetterPartition {
     pub(super) batch_bytes_max: usize,
 }
 
-/// The reason why the settings permit no letters. A group's administrator needs no permission for the topic, so the
-/// topic must consent.
+/// The reason why the settings permit no letters.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub(crate) enum TopicError {
     #[error("the group no longer has errors.deadletterqueue.topic.name")]
@@ -46,6 +47,11 @@ pub(crate) enum TopicError {
     Missing(String),
     #[error("the name of the topic {0} does not start with {1}, as errors.deadletterqueue.topic.name.prefix requires")]
     Prefix(String, String),
+    #[error(
+        "the user in {YEOUL_SHARE_LETTERS_AUTHOR} has chosen the topic {0}, but lacks Write on it, or Read on the \
+         group's topic; grant both, or let another user set errors.deadletterqueue.topic.name again"
+    )]
+    Forbidden(String),
 }
 
 /// Returns the name of a group's dead letter topic.
@@ -55,7 +61,7 @@ pub(super) fn name<'a>(image: &'a Image, group_id: &str) -> Option<&'a str> {
 
 /// Whether a group's letters contain the keys and values of their records.
 pub(super) fn copies_records(image: &Image, group_id: &str) -> bool {
-    image.configs.of_group(group_id).get(ERRORS_DEADLETTERQUEUE_COPY_RECORD_ENABLE) == Some(true)
+    image.configs.of_group(group_id).get(ERRORS_DEADLETTERQUEUE_COPY_RECORD_ENABLE) != Some(false)
 }
 
 /// Returns the destination for a partition of the source.
