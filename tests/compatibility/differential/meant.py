@@ -23,6 +23,14 @@ def only_in_yeoul(kafka, yeoul):
     return kafka == "absent" and yeoul["name"].startswith("yeoul.")
 
 
+def is_share_default(kafka, yeoul):
+    """Returns whether this is a setting of share groups with a safer default."""
+    name = (yeoul if kafka == "absent" else kafka)["name"]
+    return name.endswith(
+        (".auto.offset.reset", ".isolation.level", "share.delivery.count.limit", ".copy.record.enable")
+    )
+
+
 def at_another_moment(kafka, yeoul):
     """Returns whether only the range of permitted timestamps differs."""
     bounds = re.compile(r"\[-?\d+, -?\d+\]")
@@ -98,6 +106,13 @@ MEANT = [
         "The response also contains the settings `yeoul.*`. "
         "If a broker's [disk ignores case](../../concepts/durability.md#file-systems-that-ignore-case), Yeoul rejects `Orders` beside `orders`",
         only_in_yeoul,
+    ),
+    Allowed(
+        "DescribeConfigs",
+        "the broker|groups",
+        r".*\.configs\.\*",
+        "A share group has [other defaults](../../how-to/develop/share-groups.md#behave-like-kafka), so that it loses no job",
+        is_share_default,
     ),
     Allowed(
         "Metadata",
