@@ -84,6 +84,7 @@ PRINTED = [
     ),
     of_group(CONSOLE, "transactions", "markers", f"--max-messages 6 {DELIVERIES}", TRANSACTIONAL),
 ]
+UNCOMMITTED = "share.isolation.level=read_uncommitted"
 EARLIEST = "--offset-reset-strategy EARLIEST --max-messages"
 EVENTS = [
     of_group(VERIFIABLE, "automatic acknowledgements", "auto", f"{EARLIEST} {RECORDS} --verbose"),
@@ -280,7 +281,7 @@ def groups(commands, topics):
     """Makes the groups of the compared consumers start at the oldest record."""
     for me in ("kafka", "yeoul"):
         for group in {one.words(me, commands.broker, commands.home)[5] for one in [*PRINTED, *MEASURED, METRICS]}:
-            from_earliest(commands, group)
+            from_earliest(commands, group, UNCOMMITTED)
     yield
     commands.kafka.stop()
 
@@ -298,7 +299,7 @@ def test_both_consumers_print_the_same_events(commands, topics, case):
 
     def events_of(me):
         words = case.words(me, commands.broker, commands.home)
-        from_earliest(commands, words[words.index("--group-id") + 1])
+        from_earliest(commands, words[words.index("--group-id") + 1], UNCOMMITTED)
         command = java([CLASSES[VERIFIABLE], *words]) if me == "kafka" else commands.yeoul(VERIFIABLE, *words)
         done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=SECONDS_MAX)
         found = events.events(done.stdout)
