@@ -22,8 +22,8 @@ fn tombstones(complete_ms: Option<i64>) -> Vec<String> {
     let value = |key: &str| batch().append(NOW_MS, Some(key.as_bytes()), Some(b"x"), &[]).build();
     let deletion = batch().append(NOW_MS, Some(b"gone"), None, &[]).build();
     let may_abort = batch().producer(1, 0, 0).transactional().append(NOW_MS, Some(b"moved"), None, &[]).build();
-    keys.add(0, &value("stayed")).unwrap();
-    keys.add(1, &[value("moved"), value("gone"), deletion, may_abort].concat()).unwrap();
+    keys.add(0, &value("stayed")).expect("the batches are valid");
+    keys.add(1, &[value("moved"), value("gone"), deletion, may_abort].concat()).expect("the batches are valid");
     if let Some(complete_ms) = complete_ms {
         keys.set_complete(complete_ms);
         running.cleaner.set_live_keys([(id("t", 0).topic_id, keys)]);
@@ -33,7 +33,7 @@ fn tombstones(complete_ms: Option<i64>) -> Vec<String> {
     running.append(&mut appended, Compression::None, &["gone", "moved", "new", "stayed"].map(|key| (key.into(), None)));
     for _ in 0..4 {
         running.append(&mut appended, Compression::None, &[("filler".into(), Some("x".repeat(1_500)))]);
-        running.dir.checkpoint().unwrap();
+        running.dir.checkpoint().expect("the disk works");
         running.clean_all();
     }
     read_records(&running.log).into_iter().filter(|(_, _, value)| value.is_none()).map(|(_, key, _)| key).collect()

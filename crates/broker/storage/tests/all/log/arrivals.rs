@@ -1,5 +1,7 @@
 //! Records with old timestamps stay for a while after their arrival, and nothing renews that time.
 
+#![allow(clippy::unwrap_used, reason = "a test may stop here")]
+
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
