@@ -45,11 +45,11 @@ def test_the_flag_key_selects_each_spelling_of_a_key_and_an_empty_selection_exit
         expect_exit(run_erase(cluster, "--topic", "spelled", "--key", '{"id":7}', "--execute", "--wait"), code, words)
 
 
-def skip(cluster, source, target):
+def skip(cluster, source, target, start=0):
     """Saves all records of a topic in another one."""
     groups = RawGroups(cluster[1])
     groups.classic_member(f"starts-the-skip-of-{source}")
-    groups.commit(f"skips-{source}", source, [0])
+    groups.commit(f"skips-{source}", source, [start])
     words = "--skip", "--group", f"skips-{source}", "--to-latest", "--save-to", target, "--execute"
     expect_exit(yeoul("consumer-groups", "--bootstrap-server", cluster.bootstrap, *words), 0, "Saved ")
 
@@ -88,16 +88,29 @@ def test_an_erasure_covers_skipped_records_and_their_copies_but_not_those_of_ano
 @on(CUSTOMERS)
 def test_a_skipped_record_without_its_original_is_erased_only_if_no_other_topic_can_be_its_source(cluster):
     fill(cluster, "expiring", "early-buyer", "late-buyer")
-    skip(cluster, "expiring", "lasting")
+    skip(cluster, "expiring", "expiring.skipped")
     delete_records(cluster, "expiring", 2)
-    assert erased(cluster, "--topic", "expiring", "--key", "early-buyer") == [("lasting", 0)]
+    assert erased(cluster, "--topic", "expiring", "--key", "early-buyer") == [("expiring.skipped", 0)]
 
     fill(cluster, "neighbor", "other-buyer")
-    skip(cluster, "neighbor", "lasting")
+    skip(cluster, "neighbor", "expiring.skipped")
     done = run_erase(cluster, "--topic", "expiring", "--key", "late-buyer", "--execute", "--wait")
 
-    expect_exit(done, 1, "lasting-0 offset 1")
+    expect_exit(done, 1, "expiring.skipped-0 offset 1")
     assert "is incomplete" in done[1]
+
+
+@on(CUSTOMERS)
+def test_an_erasure_leaves_an_applications_own_record_in_a_topic_with_skipped_records(cluster):
+    fill(cluster, "failed", "twin")
+    fill(cluster, "carts", "gone", "skipped")
+    delete_records(cluster, "carts", 1)
+    skip(cluster, "carts", "failed", start=1)
+
+    done = run_erase(cluster, "--topic", "carts", "--key", "twin", "--execute", "--wait")
+
+    expect_exit(done, 1, "failed-0 offset 0")
+    assert copies(b"twin", cluster[1])
 
 
 @on(CUSTOMERS)

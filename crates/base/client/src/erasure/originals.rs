@@ -185,6 +185,11 @@ impl Originals {
         covers_key || !copies.has_table || !copies.has_deleted_records()
     }
 
+    /// Whether a topic is there for this topic's skipped records alone. Any other can have an application's records.
+    fn has_only_own_skips(&self, copies: &Selection) -> bool {
+        copies.topic == format!("{}.skipped", self.topic) && self.other_sources(copies).is_empty()
+    }
+
     fn judge(&self, trace: &Trace, copies: &Selection, topics: &BTreeSet<String>) -> Verdict {
         if self.own.has_original_of(trace) {
             return Verdict::Copy;
@@ -201,8 +206,8 @@ impl Originals {
             }
             // A deleted topic can have passed the record on.
             (Some((topic, ..)), _) if topics.contains(topic) && !self.relatives.contains(topic) => Verdict::Foreign,
-            // A skipped record outlives its original, and no other topic can have supplied this one.
-            (None, Scope::Key { has_removed_records: true }) if self.other_sources(copies).is_empty() => Verdict::Copy,
+            // A skipped record outlives its original.
+            (None, Scope::Key { has_removed_records: true }) if self.has_only_own_skips(copies) => Verdict::Copy,
             (None, Scope::Offsets { .. }) if !trace.has_append_time && !self.has_older(trace) => Verdict::Foreign,
             _ => Verdict::Unknown,
         }
