@@ -91,7 +91,7 @@ impl Index {
 
         let denied_copy = self.principals(target, Permission::Deny, Operation::Read);
         let denied = self.principals(source, Permission::Deny, Operation::Read);
-        denied.difference(&denied_copy).copied().find(|denied| can_read(denied))
+        denied.difference(&denied_copy).copied().find(|denied| *denied != crate::NOBODY && can_read(denied))
     }
 
     /// Returns the principals with such an ACL for a topic, from any host.

@@ -20,4 +20,4 @@ pub use decision::{Subject, Verdict};
 pub use filter::Filter;
 pub use hosts::{Hosts, is_valid_range};
 pub use index::Index;
-pub use user_removal::UserRemoval;
+pub use user_removal::{NOBODY, UserRemoval};

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use crate::{Acl, Operation, Permission, WILDCARD, WILDCARD_PRINCIPAL};
 
 /// No login has a principal of this type.
-const NOBODY: &str = "Nobody:deleted-user";
+pub const NOBODY: &str = "Nobody:deleted-user";
 
 /// The ACLs to create and to delete for a deleted user. Create them first.
 #[derive(Debug, Default, PartialEq, Eq)]

@@ -68,6 +68,9 @@ fn a_copy_needs_the_denials_of_its_source_if_their_principals_could_read_it() {
     }
     assert!(!leaks(&[denial, read(Permission::Allow, "User:alice", "copy")], true));
     assert_eq!([false, true].map(|is_open| leaks(&[denial], is_open)), [false, true]);
+
+    let placeholder = read(Permission::Deny, authorizer::NOBODY, "cards");
+    assert_eq!(index_of(&[placeholder]).denial_without_copy("cards", "copy", true), None);
 }
 
 fn applies_to(acl: &Acl<'_>, resource: ResourceType, name: &str) -> bool {

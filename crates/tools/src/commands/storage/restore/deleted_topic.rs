@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::io::Write;
 
-use authorizer::{Operation, PatternType, Permission};
+use authorizer::{NOBODY, Operation, PatternType, Permission};
 use client::erasure::Pages;
 use client::{ClientError, Cluster};
 use config::keys::topic::{YEOUL_BACKUP_ENABLE, YEOUL_GROWTH_STEPS};
@@ -212,7 +212,7 @@ async fn acl_differences(cluster: &Cluster, flags: &str, old: &str, new: &str) -
     let of_new = acls_of(cluster, new).await?;
     let denies_read =
         |acl: &&Entry| acl.permission == Permission::Deny && matches!(acl.operation, Operation::Read | Operation::All);
-    if let Some(denial) = of_old.difference(&of_new).find(denies_read) {
+    if let Some(denial) = of_old.difference(&of_new).filter(|acl| acl.principal != NOBODY).find(denies_read) {
         return Err(Failure::Failed(format!(
             "The ACL {denial} covers `{old}`, but not `{new}`. Nothing was restored. First add it for the new name:\n  \
              yeoul acls{flags} --add --deny-principal {} --deny-host {} --operation {:?} --topic {}",
