@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use yeoul_tools::connection::{Brokers, Settings, block_on, connect};
 use yeoul_tools::schema_registry::RegistryFlag;
 use yeoul_tools::terminal::failure::{Failure, say};
-use yeoul_tools::terminal::output::{Print, stdout};
+use yeoul_tools::terminal::output::{Print, records, stdout};
 use yeoul_tools::terminal::table::{Output, Table};
 use yeoul_tools::{HELP, SchemaChoice};
 
@@ -199,12 +199,13 @@ impl Registry {
 
         if self.output == Output::Text {
             say(format_args!("{subject}: version {} of {versions:?}, id {}, {format}", found["version"], found["id"]));
+            return Ok(records().write_text(format_args!("{}\n", schema.trim_end()))?);
         }
         let json = json!({
             "subject": subject, "version": found["version"], "versions": versions, "id": found["id"],
             "format": format, "schema": schema,
         });
-        Ok(self.output.print(schema.trim_end(), &json)?)
+        Ok(stdout().write_lines([json])?)
     }
 
     async fn check(&self, subject: &str, source: &Source) -> Result<(), Failure> {

@@ -13,7 +13,7 @@ use protocol::{ApiError, ApiKey, ErrorCode, Request, Uuid};
 use tokio::time::{Instant, sleep, timeout};
 use yeoul_tools::connection::{Brokers, Settings, connect};
 use yeoul_tools::schema_registry::RegistryFlag;
-use yeoul_tools::terminal::failure::{Failure, say};
+use yeoul_tools::terminal::failure::{Failure, say, say_text};
 use yeoul_tools::terminal::progress::waiting;
 
 use super::{Erasure, text};
@@ -240,7 +240,7 @@ impl Client {
                 Ok(Some(receipt)) => {
                     let progress = text::progress(&receipt, started.elapsed() >= LAKE_PATIENCE);
                     if progress != shown {
-                        say(format_args!("{progress}"));
+                        say_text(&progress);
                     }
                     shown = progress;
                     known_at = Instant::now();
