@@ -91,6 +91,7 @@ def test_a_variable_with_a_protection_is_never_ignored(tmp_path):
     assert "`log.retention.ms`" in refusal(broker, "--environment", KAFKA_RETENTION_MS="-1", CLUSTER_ID=CLUSTER_ID)
 
     harmless = {"KAFKA_LOG_RETENTION_HOURS": "24", "KAFKA_SASL_JAAS_CONFIG": "a", "KAFKA_SSL_TRUSTSTORE_LOCATION": "b"}
+    harmless["KAFKA_TOPIC_RETENTION_MS"] = "5"
     assert "would ignore" not in refusal(broker, **harmless), "only the missing format may prevent this start"
 
 

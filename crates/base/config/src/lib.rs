@@ -33,10 +33,10 @@ mod value;
 
 pub use backoff::backoff_steps_ms;
 pub use broker::{
-    Authorization, BrokerConfig, ConsumerGroups, GroupNames, Groups, Limits, Logs, Monitoring, Network, Node,
-    OffsetsTopic, ReplicaSelector, Replication, Roles, ShareGroups, ShareTopic, StreamsGroups, Tier, Topics,
-    TransactionTopic, Transactions, Voter, check_client_auth, intended_key, is_protection, lacks_protection,
-    requires_certificate, verifies_clients,
+    Authorization, BrokerConfig, ConsumerGroups, GroupNames, Groups, LISTENER_PREFIX, Limits, Logs, Monitoring,
+    Network, Node, OffsetsTopic, ReplicaSelector, Replication, Roles, ShareGroups, ShareTopic, StreamsGroups, Tier,
+    Topics, TransactionTopic, Transactions, Voter, check_client_auth, intended_key, is_of_broker, is_of_listener,
+    is_protection, lacks_protection, requires_certificate, verifies_clients,
 };
 pub use client_metrics::{Fault, validate_client_metrics};
 pub use describe::{

@@ -97,6 +97,8 @@ fn a_wrong_setting_or_a_way_to_lasting_data_fails_the_start() {
     for (words, reason) in [
         ("--override num.partition=3", "did you mean `num.partitions`?"),
         ("--override segment.bytes=1048576", "did you mean `log.segment.bytes`?"),
+        ("--override auto.create.topics=false", "did you mean `auto.create.topics.enable`?"),
+        ("--override listener.name.plaintxt.max.connections=1", "names an unknown listener or setting"),
         ("--override max.decompressed.message.bytes=1000", "does not reject records"),
         ("--override group.share.assignors=my.Assignor", "only the assignor `simple`"),
         ("--override num.partitions=many", "num.partitions"),

@@ -1,6 +1,6 @@
 //! The rules for client certificates. A listener does not start if it would accept more clients than the settings say.
 
-use super::misspelling::{has_known_listener, intended_key};
+use super::misspelling::{intended_key, is_of_listener};
 use crate::error::ConfigError;
 use crate::keys::broker::{SSL_CLIENT_AUTH, SSL_TRUSTSTORE_CERTIFICATES, SSL_TRUSTSTORE_LOCATION};
 use crate::layers::Layers;
@@ -66,17 +66,18 @@ fn client_auth<'a>(layers: &'a Layers, listener: &Listener) -> &'a str {
     text.unwrap_or("none").trim()
 }
 
-/// Returns a key that requires certificates without naming a listener: it has no prefix, or an unknown one.
+/// Returns a key that requires certificates without naming a listener: it has no prefix, an unknown one, or a longer name.
 fn stray_requirement(layers: &Layers) -> Option<&str> {
     if layers.text(SSL_CLIENT_AUTH).is_some_and(is_required) {
         return Some(SSL_CLIENT_AUTH.name);
     }
 
     let file = &layers.file;
-    let required = file.iter().filter(|(key, value)| key.ends_with(SSL_CLIENT_AUTH.name) && is_required(value));
-    let mut prefixed = required.map(|(key, _)| key).filter(|key| key.starts_with("listener.name."));
-    // A misspelled prefix has its own error.
-    prefixed.find(|key| !has_known_listener(file, key) && intended_key(file, key).is_none())
+    let required = file.iter().filter(|(key, value)| key.contains(SSL_CLIENT_AUTH.name) && is_required(value));
+    // The key of a plug-in starts with its own word.
+    let mut own = required.map(|(key, _)| key).filter(|key| key.starts_with("listener") || key.starts_with("ssl."));
+    // A slip in the spelling has its own error.
+    own.find(|key| *key != SSL_CLIENT_AUTH.name && !is_of_listener(file, key) && intended_key(file, key).is_none())
 }
 
 fn is_required(text: &str) -> bool {

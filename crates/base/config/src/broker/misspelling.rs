@@ -15,23 +15,31 @@ const PROTECTIONS: &str = "retention cleanup cleaner backup delete.topic ssl. sa
     .acl. principal token policy reauth audit readonly";
 /// The keys with these prefixes are in no table, and their readers check them.
 const OWN_PREFIXES: [&str; 3] = ["yeoul.", "config.providers.", super::tier::STORE_PREFIX];
-const LISTENER_PREFIX: &str = "listener.name.";
+/// The start of each key that applies to a single listener.
+pub const LISTENER_PREFIX: &str = "listener.name.";
 const MECHANISM_PREFIXES: [&str; 4] = ["plain.", "scram-sha-256.", "scram-sha-512.", "oauthbearer."];
 /// So few edits are a slip of the finger in any part of a key.
 const SLIP_EDITS_MAX: usize = 2;
 
 /// Returns the key that an unknown key most likely stands for. `None` for a known key, and for the key of a plug-in.
 pub fn intended_key(file: &Properties, key: &str) -> Option<String> {
-    let is_known = setting(Scope::Broker, key).is_some() || authorization::KEYS.contains(&key);
-    if is_known || OWN_PREFIXES.iter().any(|prefix| key.starts_with(prefix)) {
-        return None;
-    }
-    if key.starts_with(LISTENER_PREFIX) && super::file::behind_prefix(key).is_some() && has_known_listener(file, key) {
+    if is_of_broker(key) || is_of_listener(file, key) {
         return None;
     }
 
     let written = with_dots(key);
     general_key(&written).map(str::to_owned).or_else(|| listener_key(file, &written))
+}
+
+/// Whether a broker reads this key, which has no prefix of a listener.
+pub fn is_of_broker(key: &str) -> bool {
+    let is_known = setting(Scope::Broker, key).is_some() || authorization::KEYS.contains(&key);
+    is_known || OWN_PREFIXES.iter().any(|prefix| key.starts_with(prefix))
+}
+
+/// Whether a key gives a known setting to a known listener.
+pub fn is_of_listener(file: &Properties, key: &str) -> bool {
+    key.starts_with(LISTENER_PREFIX) && super::file::behind_prefix(key).is_some() && has_known_listener(file, key)
 }
 
 /// Whether a node without this line would lack a protection: the key concerns retention, cleanup or security, and the
@@ -64,7 +72,7 @@ pub(crate) fn check_line(layers: &Layers, key: &str, value: &str) -> Result<(), 
 }
 
 /// Whether a key with the prefix of a listener names a listener of this node, or one in its map of protocols.
-pub(super) fn has_known_listener(file: &Properties, key: &str) -> bool {
+fn has_known_listener(file: &Properties, key: &str) -> bool {
     let name = key.split('.').nth(2).unwrap_or_default();
     let lists = [LISTENERS.name, LISTENER_SECURITY_PROTOCOL_MAP.name, CONTROLLER_LISTENER_NAMES.name];
     lists.into_iter().flat_map(|list| listener_names(file, list)).any(|known| known == name)
@@ -81,14 +89,15 @@ fn with_dots(key: &str) -> String {
     key.to_lowercase().replace(['_', '-'], ".")
 }
 
-/// Finds the broker's setting for a misspelled key, for the key of a topic, or for a key without `log.`.
+/// Finds the broker's setting for a misspelled key, for the key of a topic, or for a key without `log.` or `.enable`.
 fn general_key(written: &str) -> Option<&'static str> {
     let names = |scope| settings(scope).iter().map(|row| row.name);
     let default_of = |name: &str| setting(Scope::Topic, name)?.synonyms.first().copied();
-    let with_log = setting(Scope::Broker, &format!("log.{written}")).map(|row| row.name);
+    let known = |key: String| setting(Scope::Broker, &key).map(|row| row.name);
 
     default_of(written)
-        .or(with_log)
+        .or_else(|| known(format!("log.{written}")))
+        .or_else(|| known(format!("{written}.enable")))
         .or_else(|| misspelled(written, names(Scope::Broker).chain(authorization::KEYS)))
         .or_else(|| default_of(misspelled(written, names(Scope::Topic))?))
 }

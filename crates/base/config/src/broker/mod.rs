@@ -19,7 +19,7 @@ mod zookeeper;
 
 pub use authorization::Authorization;
 pub use client_auth::{check_client_auth, requires_certificate, verifies_clients};
-pub use misspelling::{intended_key, is_protection, lacks_protection};
+pub use misspelling::{LISTENER_PREFIX, intended_key, is_of_broker, is_of_listener, is_protection, lacks_protection};
 pub use monitoring::Monitoring;
 pub use network::Network;
 pub use node::{Node, Roles, Voter};

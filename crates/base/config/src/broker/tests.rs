@@ -413,6 +413,8 @@ fn a_listener_that_would_accept_more_certificates_than_the_settings_say_is_an_er
         (&[SASL_SSL, OWN_CERTIFICATES, TRUST_STORE, "listener.name.plaintext.ssl.truststore.location="], "no trust"),
         (&[SASL_SSL, "ssl.client.auth=required", TRUST_STORE], "does not apply to the SASL_SSL listener"),
         (&[SSL, of_other, TRUST_STORE], "does not apply to the SSL listener"),
+        (&[SSL, "listener.name.plaintext.ssl.client.authentication=required"], "does not apply to the SSL listener"),
+        (&[SSL, "listener.plaintext.ssl.client.auth=required"], "does not apply to the SSL listener"),
         (&[OWN_CERTIFICATES, TRUST_STORE], "has no TLS"),
     ] {
         assert!(errors(lines)[0].contains(reason), "{lines:?}");

@@ -257,7 +257,9 @@ pub fn check_unused(written: &Properties, config: &BrokerConfig) -> Result<(), C
         let Some(key) = setting_of(&name).filter(|key| !can_be_of_client(key)) else { continue };
         let key = config::intended_key(written, &key).unwrap_or(key);
         let value = unescaped(&text).unwrap_or(text);
-        if !value.is_empty()
+        // Any other key is an application's.
+        if (config::is_of_broker(&key) || key.starts_with(config::LISTENER_PREFIX))
+            && !value.is_empty()
             && !is_referenced(written, &name)
             && config::lacks_protection(config.values(), &key, &value)
         {

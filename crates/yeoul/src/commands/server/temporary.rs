@@ -92,6 +92,8 @@ pub fn refuse_ignored(properties: &Properties) -> Result<(), String> {
     for (key, value) in properties.iter() {
         if let Some(intended) = config::intended_key(properties, key) {
             lines.push(format!("unknown setting `{key}`\nhint: did you mean `{intended}`?"));
+        } else if key.starts_with(config::LISTENER_PREFIX) && !config::is_of_listener(properties, key) {
+            lines.push(format!("`{key}` names an unknown listener or setting"));
         } else if let Some(difference) = noticeable_difference(key, value) {
             lines.push(format!("`{key}` is set, but {difference}"));
         }

@@ -43,7 +43,7 @@ use yeoul_tools::terminal::progress::waiting;
 use yeoul_tools::terminal::table::{Form, Output};
 
 use super::{connect, connection_failure};
-use crate::commands::server::environment;
+use crate::commands::server::{container, environment};
 use facts::{Facts, NodeFile, Program};
 use findings::Findings;
 pub use ignored::noticeable_difference;
@@ -146,7 +146,10 @@ fn read_file(path: &Path) -> Result<NodeFile, Failure> {
     let secrets = if reference_error.is_none() { Secrets::Readable } else { Secrets::Hidden };
     let mut startup = Startup::of(&properties, secrets);
     if let Some(config) = &startup.config {
-        startup.setting_errors.extend(environment::check_unused(&written, config).err());
+        // The image reads all variables.
+        if !container::is_inside() {
+            startup.setting_errors.extend(environment::check_unused(&written, config).err());
+        }
         startup.security_errors.extend(server::check_stored_protections(config, &RealDisk::DURABLE).err());
     }
     Ok(NodeFile { path: path.display().to_string(), properties, reference_error, startup })
