@@ -91,6 +91,46 @@ def test_a_job_that_must_come_alone_has_no_neighbor_of_another_partition(broker,
     assert [[last - first + 1 for first, last, _ in member.fetch()] for _ in range(4)] == [[1]] * 4
 
 
+def test_new_jobs_do_not_wait_for_the_retries_of_each_other_partition(broker):
+    queue = Queue(broker, "turns", 4).initialize()
+    queue.configure(BACKOFF, "")
+    for number in (1, 2, 3):
+        queue.produce([b"bad"], number)
+    for count in (1, 2):
+        dying, received = Member(queue, f"dying-{count}"), []
+        while len(received) < 3:
+            received += dying.fetch()
+        dying.connection.close()
+    member = Member(queue, "member")
+    assert member.fetch() == [(0, 0, 3)]
+
+    for offset in (0, 1):
+        queue.produce([b"good"], 0)
+        assert member.fetch() == [(offset, offset, 1)]
+        assert member.fetch() == [(0, 0, 3)]
+
+
+def test_a_job_that_kills_each_member_lets_the_backlog_pass_and_is_named_without_members(broker):
+    def failing_groups():
+        problems = json.loads(status(broker, "--output", "json").stdout)["problems"]
+        return [one["facts"]["group"] for one in problems if "deliveries" in one["facts"]]
+
+    queue = Queue(broker, "killer").subscribe()
+    queue.configure(BACKOFF, "")
+    queue.produce([b"kill"])
+    for count in (1, 2, 3):
+        dying = Member(queue, f"dying-{count}")
+        assert dying.fetch() == [(0, 0, count)]
+        if count == 3:
+            queue.produce([b"good"])
+            queue.produce([b"good"])
+        dying.connection.close()
+    wait_until(lambda: queue.name in failing_groups(), 60, "the job is named")
+
+    member = Member(queue, "member")
+    assert [member.fetch(records=1) for _ in range(3)] == [[(1, 1, 1)], [(2, 2, 1)], [(0, 0, 4)]]
+
+
 def test_an_erased_job_that_waits_for_its_retry_frees_its_key(broker):
     queue = Queue(broker, "erased").initialize()
     queue.configure("yeoul.share.order", "key")

@@ -50,6 +50,8 @@ struct Session {
     /// The first partition with records in the last such response. The next fetch starts behind it, so each partition
     /// comes first in turn. Only then can it deliver a record that must come alone.
     last_served: Option<PartitionId>,
+    /// That partition, if its record was a retry that came alone.
+    last_retried: Option<PartitionId>,
 }
 
 impl Session {
@@ -81,7 +83,8 @@ impl Sessions {
             return Err(ErrorCode::ShareSessionLimitReached);
         }
 
-        let session = Session { epoch: 1, connection_id, partitions: BTreeMap::new(), last_served: None };
+        let session =
+            Session { epoch: 1, connection_id, partitions: BTreeMap::new(), last_served: None, last_retried: None };
         let is_new = self.sessions.insert(member.clone(), session).is_none();
         // The connection counts as a user of the group, and so does a new session.
         *self.users.entry(Arc::clone(&member.group_id)).or_default() += 1 + usize::from(is_new);
@@ -155,6 +158,22 @@ impl Sessions {
             }
             session.note(partition, outcome) || outcome != Outcome::Empty
         }
+    }
+
+    /// Notes whether the response that was just reported has a retry that came alone. Call it only if it has records.
+    pub fn note_turn(&mut self, member: &Member, is_alone: bool) {
+        let Some(session) = self.sessions.get_mut(member) else { return };
+        if is_alone {
+            session.last_retried = session.last_served;
+        } else if let Some(retried) = session.last_retried.take() {
+            // The retries continue with the next partition, wherever the other records are.
+            session.last_served = Some(retried);
+        }
+    }
+
+    /// Whether the member's last records were a retry that came alone. The other records of all partitions are then next.
+    pub fn has_retried(&self, member: &Member) -> bool {
+        self.sessions.get(member).is_some_and(|session| session.last_retried.is_some())
     }
 
     /// Ends a session.

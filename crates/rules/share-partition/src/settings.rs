@@ -8,7 +8,7 @@ pub struct Settings {
     /// `share.delivery.count.limit`. Without a limit, a failed record returns until a member accepts or rejects it.
     pub deliveries_max: Option<i16>,
     /// `share.partition.max.record.locks`: the number of offsets from the start offset on that can be in flight.
-    /// With a back-off and without key order, only the unfinished ones count.
+    /// If records [can pass](Settings::passes_waiting) each other, only the unfinished ones count.
     pub locks_max: i32,
     /// `share.renew.acknowledge.enable`.
     pub allows_renewal: bool,
@@ -36,12 +36,12 @@ impl Settings {
     /// have the records of a gap, if it compacts later.
     /// With a back-off, each unstored gap would split the stored range of finished records.
     pub(crate) fn stores_all_gaps(&self) -> bool {
-        self.orders_keys || self.has_backoff()
+        self.orders_keys || self.passes_waiting()
     }
 
-    /// Whether any number of records can pass a waiting record. Key order keeps its limit of offsets.
+    /// Whether any number of records can pass one that waits, or fails without end. Key order keeps its limit of offsets.
     pub fn passes_waiting(&self) -> bool {
-        self.has_backoff() && !self.orders_keys
+        (self.has_backoff() || self.deliveries_max.is_none()) && !self.orders_keys
     }
 
     /// Whether a record has used all its deliveries.

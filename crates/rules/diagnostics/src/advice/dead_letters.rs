@@ -49,8 +49,7 @@ impl Sample {
         let prepare = Command::on_topic(words, &letters, connection).option("--config", ACCEPTS_LETTERS);
         steps.push(say!("Prepare a topic for dead letters. With ACLs, an administrator may have to run this and the next command:").run(prepare));
         let enable = Command::on_group("groups alter", id, connection)
-            .option("--config", format!("errors.deadletterqueue.topic.name={letters}"))
-            .option("--config", "errors.deadletterqueue.copy.record.enable=true");
+            .option("--config", format!("errors.deadletterqueue.topic.name={letters}"));
         steps.push(say!("Only if that has succeeded, send the group's failed messages there. The group would wait for a missing topic:").run(enable));
         steps
     }

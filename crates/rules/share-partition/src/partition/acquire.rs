@@ -10,7 +10,7 @@ use crate::Settings;
 /// Without key order, no offset is blocked.
 static ALL_OFFSETS: Range<i64> = i64::MIN..i64::MAX;
 /// The delivery count stops here, so that the count of a finished record still wins in the share coordinator.
-const DELIVERIES_COUNTED_MAX: i16 = FINISHED_COUNT - 1;
+pub(super) const DELIVERIES_COUNTED_MAX: i16 = FINISHED_COUNT - 1;
 
 /// The meaning of a fetch's `max_records` (KIP-1206).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -164,7 +164,7 @@ impl SharePartition {
 
         match acquisition.ranges.first() {
             Some(range) if acquisition.is_alone => {
-                self.turns = Turns { must_yield: true, next_offset: range.offsets.end };
+                self.turns = Turns { must_yield: true, next_offset: range.offsets.end, ..self.turns };
             }
             Some(_) => self.turns.must_yield = false,
             None => {}

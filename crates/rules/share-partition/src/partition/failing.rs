@@ -23,6 +23,8 @@ pub(super) struct Turns {
     pub(super) must_yield: bool,
     /// The retries from this offset on come before the earlier ones.
     pub(super) next_offset: i64,
+    /// The new records below this offset come before all such retries.
+    pub(super) backlog_end_offset: i64,
 }
 
 /// The records of a partition that keep failing.
@@ -49,7 +51,7 @@ impl Run {
 
     /// Whether the records have reached the last step of the back-off.
     fn repeats_last_step(&self, settings: &Settings) -> bool {
-        usize::try_from(self.failures()).unwrap_or(0) >= settings.retry_backoff_ms.len()
+        usize::try_from(self.failures()).unwrap_or(0) >= settings.retry_backoff_ms.len().max(1)
     }
 
     /// Returns the number of failed deliveries, or 0 if the records need no further delivery.
@@ -88,7 +90,7 @@ impl SharePartition {
 
         if has_records {
             shared()
-        } else if self.turns.must_yield {
+        } else if self.turns.must_yield || self.has_backlog() {
             shared().or_else(alone)
         } else {
             alone().or_else(shared)
@@ -98,6 +100,24 @@ impl SharePartition {
     /// Lets the other records go first, because the log cannot serve a retry yet.
     pub fn postpone_retries(&mut self) {
         self.turns.must_yield = true;
+    }
+
+    /// Whether a member has locked a record that came alone. If its session ends now, that record may have killed it.
+    pub fn holds_lone_record(&self, member_id: &str) -> bool {
+        self.runs.all().iter().filter_map(Run::lock).any(|lock| lock.is_alone && *lock.member_id == *member_id)
+    }
+
+    /// Lets all records that the log has now go first, because the next retry can kill its member.
+    ///
+    /// A member that restarts more slowly than the back-off would otherwise get that retry first, each time.
+    pub fn yield_to_backlog(&mut self, log_end_offset: i64) {
+        self.turns.must_yield = true;
+        self.turns.backlog_end_offset = log_end_offset;
+    }
+
+    /// Whether some records of that backlog are still new.
+    pub fn has_backlog(&self) -> bool {
+        self.runs.end_offset() < self.turns.backlog_end_offset
     }
 
     /// Returns the records that keep failing. Deleted records do not count.

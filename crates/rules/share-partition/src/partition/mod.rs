@@ -11,6 +11,7 @@
 //! | Acquired | reject | Archiving if the group has a dead letter topic, otherwise Archived |
 //! | Acquired | gap | Archived |
 //! | Archiving | the dead letter is written | Archived |
+//! | Archiving, after too many deliveries | the group loses its dead letters, and so its only limit | Available |
 //!
 //! The share coordinator stores Acquired and Waiting as Available, so a new leader delivers acquired records again.
 
@@ -185,6 +186,18 @@ impl SharePartition {
             _ => None,
         };
         self.runs.all().iter().filter_map(dead).collect()
+    }
+
+    /// Makes records available again that wait for their dead letters, because the group no longer has a limit.
+    pub fn retry(&mut self, records: &DeadRecords) {
+        self.runs.edit(&[(records.first_offset..records.last_offset + 1, ())], |run, ()| {
+            if matches!(run.state, State::Archiving(_)) && run.unstored.is_none() {
+                // The share coordinator replaces Archiving only by a higher count.
+                run.deliveries = run.deliveries.saturating_add(1).min(acquire::DELIVERIES_COUNTED_MAX);
+                run.change(State::Available, None);
+                self.must_write = true;
+            }
+        });
     }
 
     /// Completes records whose dead letters are written or given up.

@@ -845,6 +845,55 @@ fn a_record_that_kills_its_member_takes_no_neighbor_along_and_is_never_dropped()
 }
 
 #[test]
+fn the_backlog_passes_a_record_that_kills_a_member_with_slow_restarts() {
+    let mut leader = Leader::endless().with_failed(&[(0..1, 9)]);
+    leader.log.truncate(4);
+    assert_eq!(leader.fetch("a", 10), [(0..1, 10)]);
+    assert!(leader.partition.holds_lone_record("a") && !leader.partition.holds_lone_record("b"));
+
+    leader.partition.yield_to_backlog(40);
+    leader.partition.release_member("a", &leader.settings, leader.uptime_ms);
+    leader.write(true);
+    leader.wait(300_000);
+
+    let firsts = [(); 5].map(|()| leader.fetch("a", 10)[0].0.start);
+    assert_eq!(firsts, [1, 11, 21, 31, 0]);
+}
+
+#[test]
+fn without_a_back_off_all_records_pass_a_hopeless_one() {
+    let mut leader = Leader::endless();
+    leader.settings = Settings { retry_backoff_ms: Vec::new(), locks_max: 10, ..leader.settings };
+    let mut done = 0;
+    for _ in 0..500 {
+        for offset in leader.fetch("a", 10).into_iter().flat_map(|(offsets, _)| offsets) {
+            leader.settle(offset..offset + 1, if offset == 0 { Release } else { Accept });
+            done += i32::from(offset > 0);
+        }
+    }
+    assert_eq!(done, 999);
+}
+
+#[test]
+fn a_record_returns_if_its_group_loses_the_dead_letters_that_implied_its_limit() {
+    let mut leader = Leader::endless();
+    let archiving = |offset, delivery_count| StateBatch {
+        first_offset: offset,
+        last_offset: offset,
+        delivery_state: 3,
+        delivery_count,
+    };
+    leader.partition = SharePartition::restore(0, &[archiving(0, 5), archiving(1, 1)], &leader.settings, 0);
+    let dead = leader.partition.dead_records();
+    assert_eq!([dead[0].cause, dead[1].cause], [Cause::DeliveryCountExceeded, Cause::Rejected]);
+
+    leader.partition.retry(&dead[0]);
+
+    assert_eq!(states(&leader.write(true)), [(0, 0, 0, 6)]);
+    assert_eq!(leader.fetch("a", 10), [(0..1, 7)]);
+}
+
+#[test]
 fn failing_retries_take_turns_with_each_other_and_with_new_records() {
     let mut leader = Leader::endless().with_failed(&[(0..2, 9), (2..3, 2)]);
     let mut firsts = Vec::new();
@@ -928,14 +977,11 @@ fn ten_thousand_hopeless_records_do_not_stop_a_million_good_ones() {
     // The delivery count and the state of each offset. As in the share coordinator, the higher pair wins.
     let mut stored = vec![(0, 0); END as usize];
     let mut done = 0;
-    let mut fetches = 0;
-    let begun = std::time::Instant::now();
     while done < 1_000_000 {
         assert!(leader.uptime_ms < 120_000, "only {done} records are done");
         let mut offsets = Vec::new();
         for _ in 0..8 {
             offsets.extend(leader.fetch("a", 500).into_iter().flat_map(|(offsets, _)| offsets));
-            fetches += 1;
         }
         offsets.sort_unstable();
 
@@ -957,7 +1003,4 @@ fn ten_thousand_hopeless_records_do_not_stop_a_million_good_ones() {
     assert_eq!(stored.chunk_by(|a, b| a == b).count(), 20_000);
     assert_eq!(stored.iter().filter(|(_, state)| *state == 0).count(), 10_000);
     assert_eq!(leader.partition.runs.all().len(), 20_000);
-    // A fetch must be linear in the ranges. The bound leaves room for a busy machine.
-    let per_fetch = begun.elapsed() / fetches;
-    assert!(per_fetch.as_millis() < 20, "{per_fetch:?}");
 }

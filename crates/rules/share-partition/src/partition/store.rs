@@ -9,6 +9,8 @@ const AVAILABLE: i8 = 0;
 const ACKNOWLEDGED: i8 = 2;
 const ARCHIVING: i8 = 3;
 const ARCHIVED: i8 = 4;
+/// The limit of a group that has dead letters, and no limit of its own.
+const DELIVERIES_BEFORE_LETTER: i16 = 5;
 
 /// Consecutive offsets with the same stored state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -188,6 +190,10 @@ fn restored(batch: &StateBatch, settings: &Settings, elected_ms: i64) -> State {
     match batch.delivery_state {
         ACKNOWLEDGED => State::Acknowledged,
         ARCHIVING if settings.is_exhausted(batch.delivery_count) => State::Archiving(Cause::DeliveryCountExceeded),
+        // The dead letters had implied a limit, and are gone.
+        ARCHIVING if settings.deliveries_max.is_none() && batch.delivery_count >= DELIVERIES_BEFORE_LETTER => {
+            State::Archiving(Cause::DeliveryCountExceeded)
+        }
         ARCHIVING => State::Archiving(Cause::Rejected),
         ARCHIVED => State::Archived,
         _ => retried(batch.delivery_count, settings, elected_ms),

@@ -14,6 +14,7 @@ use protocol::{ApiError, ErrorCode, PartitionId, Records};
 use quota::Holder;
 use share_partition::{
     AcknowledgementBatch, AcquireMode, AcquiredRange, Demand, FINAL_EPOCH, INITIAL_EPOCH, Member, Outcome, Settings,
+    SharePartition,
 };
 use tokio::time::{Instant, timeout_at};
 
@@ -196,6 +197,7 @@ impl Target {
 
     fn add(&mut self, Delivered { acquisition, batches, end_offset, .. }: Delivered, room: &mut Room) {
         room.demand.records_max = if acquisition.is_alone { 0 } else { room.demand.records_max - acquisition.count };
+        room.is_alone |= acquisition.is_alone;
         room.demand.has_records |= acquisition.count > 0;
         room.bytes += batches.iter().map(Bytes::len).sum::<usize>();
         self.floor = if acquisition.is_throttled { i64::MAX } else { self.floor.max(end_offset) };
@@ -245,6 +247,8 @@ struct Room {
     holder: Holder,
     bytes_max: usize,
     bytes: usize,
+    /// Whether the response has a record that must come alone.
+    is_alone: bool,
 }
 
 impl Room {
@@ -263,6 +267,8 @@ struct ShareFetch {
     /// The [fingerprint](Access::fingerprint) of the permissions at the start.
     acl_fingerprint: u128,
     targets: Vec<Target>,
+    /// Whether the session's last records were a retry that came alone.
+    has_retried: bool,
     room: Room,
     bytes_min: usize,
     deadline: Instant,
@@ -311,6 +317,7 @@ impl ShareFetch {
             .min(broker.node.config().limits.fetch_bytes_max)
             .min(admitted_max)
             .min(RESPONSE_BYTES_MAX);
+        let has_retried = broker.coordinators.deliveries.with_sessions(|sessions| sessions.has_retried(&member));
         let fetch = ShareFetch {
             broker: Arc::clone(broker),
             call: call.clone(),
@@ -319,7 +326,8 @@ impl ShareFetch {
             settings,
             acl_fingerprint: access.fingerprint(),
             targets,
-            room: Room { demand, holder: call.holder(), bytes_max, bytes: 0 },
+            has_retried,
+            room: Room { demand, holder: call.holder(), bytes_max, bytes: 0, is_alone: false },
             bytes_min: size(request.min_bytes).min(bytes_max),
             deadline,
             awaited: Duration::ZERO,
@@ -434,6 +442,25 @@ impl ShareFetch {
     }
 
     async fn acquire(&mut self) {
+        // A response with records takes no retry that comes alone. So this first round finds only the other records.
+        if !self.room.demand.has_records && self.must_yield() {
+            self.room.demand.has_records = true;
+            self.fill_all().await;
+            if self.room.bytes > 0 {
+                return;
+            }
+            self.room.demand.has_records = false;
+        }
+        self.fill_all().await;
+    }
+
+    /// Whether the other records of all partitions come before the retries without end.
+    fn must_yield(&self) -> bool {
+        let has_backlog = |delivery: &Arc<Delivery>| delivery.inspect(SharePartition::has_backlog) == Some(true);
+        self.settings.deliveries_max.is_none() && (self.has_retried || self.deliveries().any(has_backlog))
+    }
+
+    async fn fill_all(&mut self) {
         for target in &mut self.targets {
             target.fill(&self.broker, &mut self.room, &self.settings, self.deadline + SKIP_WAIT).await;
         }
@@ -473,8 +500,12 @@ impl ShareFetch {
         let results: Vec<_> = targets.filter_map(|target| Some((target.id, target.into_data()?))).collect();
         self.broker.coordinators.deliveries.with_sessions(|sessions| {
             let mut report = sessions.reporter(&self.member);
-            let reported = results.into_iter().filter(|(id, (outcome, _))| report(*id, *outcome));
-            reported.map(|(id, (_, data))| (id, data)).collect()
+            let reported = results.into_iter().filter(move |(id, (outcome, _))| report(*id, *outcome));
+            let reported = reported.map(|(id, (_, data))| (id, data)).collect();
+            if self.room.bytes > 0 {
+                sessions.note_turn(&self.member, self.room.is_alone && self.settings.deliveries_max.is_none());
+            }
+            reported
         })
     }
 }

@@ -148,7 +148,15 @@ impl Deliveries {
             let Some(group) = registry.groups.get(&group_id) else { continue };
             let settings = settings(&self.node, &group_id);
             let uptime_ms = self.node.host.clock.uptime_ms();
+            let holds_retry = |delivery: &Arc<Delivery>| {
+                member_id.as_ref().and_then(|id| delivery.inspect(|records| records.holds_lone_record(id)))
+                    == Some(true)
+            };
+            let may_be_killed = settings.deliveries_max.is_none() && group.values().any(holds_retry);
             for delivery in group.values() {
+                if may_be_killed {
+                    delivery.note_death(uptime_ms);
+                }
                 delivery.note_departure(member_id.as_deref(), &settings, uptime_ms);
             }
         }

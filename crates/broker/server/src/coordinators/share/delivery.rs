@@ -22,6 +22,8 @@ use crate::security::client_state::{Lease, Table};
 
 /// The number of offsets that a group with key order can have in flight, even if its client has no memory left.
 const KEYS_MIN: usize = 16;
+/// Twice the longest pause of Kubernetes between two restarts.
+const KEPT_AFTER_DEATH_MS: i64 = 10 * 60_000;
 
 /// Receives the result of the write that contains some acknowledgements. Closed if the delivery has ended before.
 pub(crate) type Stored = oneshot::Receiver<Result<(), ApiError>>;
@@ -56,6 +58,8 @@ pub(super) struct State {
     /// The requests that wait for the next write.
     pub(super) waiters: Vec<Waiter>,
     pub(super) window: Option<KeptWindow>,
+    /// The uptime until which the delivery stays without members, so that `yeoul status` names the record that kills them.
+    pub(super) kept_until_ms: Option<i64>,
     /// The memory of the keys in `records`.
     keys_lease: Lease,
     /// The memory of `records` while the group has no session.
@@ -108,6 +112,7 @@ impl Delivery {
             letter_error: None,
             waiters: Vec::new(),
             window: None,
+            kept_until_ms: None,
             keys_lease: memory.lease(),
             records_lease: memory.lease(),
             last_holder: None,
@@ -139,7 +144,8 @@ impl Delivery {
     }
 
     pub(super) fn is_idle(&self) -> bool {
-        self.inspect(SharePartition::is_idle).unwrap_or(true)
+        let state = self.state.lock();
+        state.records.as_ref().is_none_or(|records| records.is_idle() && state.kept_until_ms.is_none())
     }
 
     /// Counts the records for their last client while they outlast the sessions of their group.
@@ -170,6 +176,15 @@ impl Delivery {
     pub(crate) fn verify(&self) {
         self.state.lock().must_read = true;
         self.work.notify_one();
+    }
+
+    /// Notes that a retry, in any partition of the group, may have killed its member.
+    pub(super) fn note_death(&self, uptime_ms: i64) {
+        let state = &mut *self.state.lock();
+        if let Some(records) = &mut state.records {
+            records.yield_to_backlog(state.partition.log.high_watermark());
+            state.kept_until_ms = Some(uptime_ms + KEPT_AFTER_DEATH_MS);
+        }
     }
 
     pub(super) fn note_departure(&self, member_id: Option<&str>, settings: &Settings, uptime_ms: i64) {
@@ -288,6 +303,16 @@ impl Delivery {
             result => result?,
         };
 
+        // The member gets only a few records of each batch.
+        let is_endless_retry = delivered.acquisition.is_alone && settings.deliveries_max.is_none();
+        if settings.orders_keys || is_endless_retry {
+            let batches = delivered.batches.clone();
+            let ranges = delivered.acquisition.ranges.clone();
+            let is_compressed = batches.iter().any(keys::is_compressed);
+            let trimmed = keys::with_opened(deliveries, is_compressed, move || keys::trim(batches, &ranges)).await;
+            delivered.batches = trimmed.unwrap_or(delivered.batches);
+        }
+
         delivered.has_progressed = delivered.acquisition.count > 0 || read_offset() != Some(offset);
         Ok(delivered)
     }
@@ -311,12 +336,7 @@ impl Delivery {
         let next = demand.filter(|demand| demand.records_max > 0).zip(offset);
         let Some((demand, offset)) = next else { return Ok(Delivered::default()) };
 
-        let delivered = self.acquire(deliveries, offset, &Portion { demand: &demand, ..*portion }, settings).await?;
-        let batches = delivered.batches.clone();
-        let ranges = delivered.acquisition.ranges.clone();
-        let is_compressed = batches.iter().any(keys::is_compressed);
-        let trimmed = keys::with_opened(deliveries, is_compressed, move || keys::trim(batches, &ranges)).await;
-        Ok(Delivered { batches: trimmed.unwrap_or(delivered.batches), ..delivered })
+        self.acquire(deliveries, offset, &Portion { demand: &demand, ..*portion }, settings).await
     }
 
     /// Reads the log once for missing keys. The kept window stays, because the members need earlier batches.

@@ -10,7 +10,7 @@ use futures::{StreamExt, stream};
 use metadata::Image;
 use metadata::growth::{Growth, Parent};
 use protocol::{ApiError, ErrorCode};
-use share_partition::{DeadRecords, OffsetReset, Settings, SharePartition, StateBatch, StateWrite};
+use share_partition::{Cause, DeadRecords, OffsetReset, Settings, SharePartition, StateBatch, StateWrite};
 use storage::OffsetSpec;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
@@ -112,7 +112,11 @@ impl Driver {
         let due_ms = {
             let state = self.delivery.state.lock();
             let expiry_ms = state.records.as_ref().and_then(|records| records.next_expiry_ms(&settings));
-            expiry_ms.into_iter().chain(state.window.as_ref().map(|kept| kept.expires_ms)).min()
+            expiry_ms
+                .into_iter()
+                .chain(state.window.as_ref().map(|kept| kept.expires_ms))
+                .chain(state.kept_until_ms)
+                .min()
         };
         let delay =
             |due_ms: i64| due_ms.saturating_sub(self.deliveries.node.host.clock.uptime_ms()).max(0).unsigned_abs();
@@ -206,7 +210,12 @@ impl Driver {
         if start_offset < 0 {
             return self.reset_offset(settings.offset_reset).await.map(SharePartition::new);
         }
-        Ok(SharePartition::restore(start_offset, batches, &settings, self.delivery.partition().role_began_ms))
+
+        let partition = self.delivery.partition();
+        let mut records = SharePartition::restore(start_offset, batches, &settings, partition.role_began_ms);
+        // The stored state does not say whether a retry has killed the last member.
+        records.yield_to_backlog(partition.log.high_watermark());
+        Ok(records)
     }
 
     async fn reset_offset(&self, reset: OffsetReset) -> Result<i64, ErrorCode> {
@@ -242,6 +251,7 @@ impl Driver {
         let settings = self.settings();
         let state = &mut *self.delivery.state.lock();
         state.window.take_if(|kept| kept.expires_ms <= uptime_ms);
+        state.kept_until_ms.take_if(|until_ms| *until_ms <= uptime_ms);
 
         let records = state.records.as_mut()?;
         records.expire_locks(&settings, uptime_ms);
@@ -383,11 +393,15 @@ impl Driver {
         let result = if dead.is_empty() { Ok(()) } else { Box::pin(writer.write(&mut remaining, previous)).await };
 
         let unwritten_from = remaining.first().map_or(i64::MAX, |records| records.first_offset);
+        let has_limit = self.settings().deliveries_max.is_some();
         let mut state = self.delivery.state.lock();
         for range in dead.into_iter().filter(|range| range.first_offset < unwritten_from) {
             let written = DeadRecords { last_offset: range.last_offset.min(unwritten_from - 1), ..range };
-            if let Some(records) = &mut state.records {
-                records.archive(&written);
+            match &mut state.records {
+                // The group has lost its dead letters, and nobody has chosen to give these records up.
+                Some(records) if range.cause == Cause::DeliveryCountExceeded && !has_limit => records.retry(&written),
+                Some(records) => records.archive(&written),
+                None => {}
             }
             self.delivery.work.notify_one();
         }
