@@ -57,12 +57,20 @@ impl GroupCoordinatorState {
         let Some(group) = live.find(group_id) else { return };
 
         let now_ms = context.now.wall_ms;
+        // Only classic groups store when their last member stopped. For the others, it can be just before the load.
+        let lacks_stop = group.is_empty() && group.state_since_ms().is_none() && !live.groups.contains_key(group_id);
+        let unused_ms_max = if lacks_stop { now_ms.saturating_sub(live.loaded_ms) } else { i64::MAX };
+
         let is_empty = remove_offsets(group_id, saved, context, |topic, partition, offset| {
             let Some(unused_ms) = self.unused_ms_if_overdue(group, topic, offset, now_ms) else {
                 return used.get(topic, partition).is_some();
             };
+            if report.is_table_half_full {
+                return true;
+            }
             let log = report.log(topic, partition, &self.catalog);
-            report.is_table_half_full || log.is_some_and(|log| !is_needed(offset, unused_ms, log, &self.settings))
+            unused_ms_max >= self.settings.offsets_retention_ms
+                && log.is_some_and(|log| !is_needed(offset, unused_ms.min(unused_ms_max), log, &self.settings))
         });
         if is_empty && group.may_expire() {
             live.remove_group(group_id, context);

@@ -85,6 +85,8 @@ pub struct LiveGroups {
     pub(crate) logged_denials: LoggedDenials,
     /// For groups with only start offsets: when a check first found records behind them, in milliseconds since 1970.
     pub(crate) records_seen_ms: BTreeMap<Arc<str>, i64>,
+    /// When this coordinator took over, in milliseconds since 1970.
+    pub(crate) loaded_ms: i64,
     /// The broker takes these notes after each input.
     pub resized: SizeChanges,
 }
@@ -413,6 +415,7 @@ impl ReplicatedState for GroupCoordinatorState {
             live.groups.insert(id, group);
         }
 
+        live.loaded_ms = now.wall_ms;
         live.repeat_recent_growths(&mut context);
         live.restore_withheld(&mut context);
         for group_id in self.groups.keys() {

@@ -440,6 +440,22 @@ fn an_overdue_offset_stays_while_it_can_protect_records_and_memory_lasts() {
 }
 
 #[test]
+fn a_restart_after_the_stop_of_a_consumer_group_does_not_shorten_its_retention() {
+    let mut group = with_topic(1);
+    commit(&mut group, "", -1, 0, 10);
+    group.advance(6 * DAY_MS);
+    group.beat(joining("a", &["t"]));
+    group.beat(staying("a", -1));
+    group.restart();
+
+    for (days, expected) in [(2, vec![(0, 10)]), (6, vec![])] {
+        group.advance(days * DAY_MS);
+        group.report_last(false, |_| Some(LogState { offsets: 10..10, retention_ms: Some(DAY_MS) }));
+        assert_eq!(offsets(&group), expected);
+    }
+}
+
+#[test]
 fn the_retention_of_a_consumer_group_starts_when_its_last_member_leaves() {
     let mut group = with_topic(1);
     commit(&mut group, "", -1, 0, 10);
