@@ -307,7 +307,7 @@ async fn metadata_version_max(connection: &Connection) -> Result<Option<i16>, Cl
 
 async fn node_settings(connection: &Connection, id: i32) -> Result<NodeSettings, ClientError> {
     let request = describe_request(ConfigResourceType::Broker, &[id.to_string()]);
-    let result = connection.call(&DescribeConfigsRequest { include_synonyms: true, ..request }).await?.results.pop();
+    let result = connection.call(&request).await?.results.pop();
     let result = result.ok_or_else(|| ClientError::refused(ErrorCode::UnknownServerError))?;
     succeeded(result.error_code)?;
     Ok(NodeSettings::of(&result.configs))
@@ -342,7 +342,11 @@ fn describe_request(kind: ConfigResourceType, names: &[String]) -> DescribeConfi
         resource_name: name.clone(),
         configuration_keys: None,
     };
-    DescribeConfigsRequest { resources: names.iter().map(resource).collect(), ..DescribeConfigsRequest::default() }
+    DescribeConfigsRequest {
+        resources: names.iter().map(resource).collect(),
+        include_synonyms: true,
+        ..Default::default()
+    }
 }
 
 /// Converts an error code into a result.

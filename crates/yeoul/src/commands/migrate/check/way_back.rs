@@ -2,7 +2,7 @@
 
 use config::keys::broker::*;
 use config::keys::group::YEOUL_GROUP_OWNER;
-use config::keys::topic::{YEOUL_GROWTH_STEPS, YEOUL_PUT_ENABLE};
+use config::keys::topic::{YEOUL_GROWTH_COMPACTED_MS, YEOUL_GROWTH_STEPS, YEOUL_PUT_ENABLE};
 use config::{Overrides, Properties};
 use metadata::{ERASURE_VERSION, METADATA_VERSION, PUT_VERSION, TAKEOVER_VERSION, TIER_VERSION, WITNESS_VERSION};
 
@@ -63,6 +63,12 @@ pub fn judge(facts: &Facts, findings: &mut Findings) {
             let problem =
                 "the topic has grown with `--keep-key-order`, and Apache Kafka gives groups its new partitions at once";
             let remedy = "first wait until the delay has passed, and all groups read the new partitions";
+            findings.warn(Area::Settings, &resource.subject(), problem, remedy);
+        }
+
+        if resource.overrides.contains_key(YEOUL_GROWTH_COMPACTED_MS.name) {
+            let problem = "the compacted topic has grown, and Apache Kafka lets the tombstones of moved keys expire";
+            let remedy = "raise `delete.retention.ms`, or copy the topic into a new one";
             findings.warn(Area::Settings, &resource.subject(), problem, remedy);
         }
 
@@ -127,7 +133,9 @@ pub fn judge(facts: &Facts, findings: &mut Findings) {
 /// Returns each setting of Yeoul with the remedy that deletes it.
 fn own_settings<'a>(facts: &Facts, entity: &str, overrides: &'a Overrides) -> Vec<(&'a String, String)> {
     let remedy = |key| format!("run {}", facts.alter_command(entity, &format!("--delete-config {}", shell_word(key))));
-    overrides.keys().filter(|key| key.starts_with(OWN_PREFIX)).map(|key| (key, remedy(key))).collect()
+    // The brokers' state is no choice of a user. Where its loss matters, it has its own warning.
+    let is_state = |key: &str| config::setting(config::Scope::Topic, key).is_some_and(config::Setting::is_state);
+    overrides.keys().filter(|key| key.starts_with(OWN_PREFIX) && !is_state(key)).map(|key| (key, remedy(key))).collect()
 }
 
 fn judge_file(subject: &str, file: &Properties, findings: &mut Findings) {
