@@ -18,6 +18,11 @@ const OWN_PREFIXES: [&str; 3] = ["yeoul.", "config.providers.", super::tier::STO
 /// The start of each key that applies to a single listener.
 pub const LISTENER_PREFIX: &str = "listener.name.";
 const MECHANISM_PREFIXES: [&str; 4] = ["plain.", "scram-sha-256.", "scram-sha-512.", "oauthbearer."];
+/// The start of the keys that differ only in their unit, and those that exist.
+const RETENTION_KEYS: [(&str, &str); 2] = [
+    ("log.retention.", "`log.retention.hours`, `log.retention.ms` or `log.retention.bytes`"),
+    ("offsets.retention.", "`offsets.retention.minutes`"),
+];
 /// So few edits are a slip of the finger in any part of a key.
 const SLIP_EDITS_MAX: usize = 2;
 
@@ -66,6 +71,15 @@ pub(crate) fn check_line(layers: &Layers, key: &str, value: &str) -> Result<(), 
         return Ok(());
     }
 
+    // With `log.retention.days=30`, a plain rename would delete all records after 30 milliseconds.
+    let unit = |key: &str| with_dots(key).rsplit('.').next().map(str::to_owned);
+    if let Some((start, keys)) = RETENTION_KEYS.into_iter().find(|(start, _)| intended.starts_with(start))
+        && unit(key) != unit(&intended)
+    {
+        let error = ConfigError::new(format!("unknown setting `{key}`, so no setting `{start}*` would get its value"));
+        return Err(error.with_hint(format!("convert its value to the unit of {keys}, or delete it to change nothing")));
+    }
+
     // A rename can delete records too, so the operator must choose.
     let error = ConfigError::new(format!("unknown setting `{key}`, so `{intended}` would not get its value"));
     Err(error.with_hint(format!("rename it to `{intended}` and check its value, or delete it to change nothing")))
@@ -100,6 +114,8 @@ fn general_key(written: &str) -> Option<&'static str> {
         .or_else(|| known(format!("{written}.enable")))
         .or_else(|| misspelled(written, names(Scope::Broker).chain(authorization::KEYS)))
         .or_else(|| default_of(misspelled(written, names(Scope::Topic))?))
+        .or_else(|| written.starts_with("log.retention.").then_some(LOG_RETENTION_MS.name))
+        .or_else(|| written.starts_with("offsets.retention.").then_some(OFFSETS_RETENTION_MINUTES.name))
 }
 
 /// A plug-in often puts its own word before one of Kafka's keys, as in `ldap.ssl.truststore.location`.

@@ -370,7 +370,6 @@ fn a_misspelled_protection_is_an_error_that_names_the_intended_key() {
         ("retention.ms=-1", "log.retention.ms"),
         ("retension.ms=-1", "log.retention.ms"),
         ("retention.hours=720", "log.retention.hours"),
-        ("log.retention.days=365", "log.retention.ms"),
         ("cleanup.policy=compact", "log.cleanup.policy"),
         ("offset.retention.minutes=99999", "offsets.retention.minutes"),
         ("tls.client.auth=required", "ssl.client.auth"),
@@ -380,6 +379,16 @@ fn a_misspelled_protection_is_an_error_that_names_the_intended_key() {
     ] {
         let said = errors(&[line]);
         assert!(said.len() == 1 && said[0].contains(&format!("so `{intended}` would")), "{line}: {said:?}");
+    }
+}
+
+#[test]
+fn a_retention_with_an_unknown_unit_is_an_error_that_advises_no_plain_rename() {
+    for line in
+        ["log.retention.days=30", "log.retention.weeks=2", "log.retention.seconds=9", "offsets.retention.days=30"]
+    {
+        let said = errors(&[line]);
+        assert!(said.len() == 1 && said[0].contains("so no setting `"), "{line}: {said:?}");
     }
 }
 
