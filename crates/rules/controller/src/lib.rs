@@ -134,7 +134,7 @@ pub use leader_moves::{PREFERRED_PAUSE_MS, leader_move, moves_leaders};
 pub use lifecycle::{BrokerState, Lifecycle, LifecycleRequest};
 pub use mutation_quota::{limit_created_partitions, limit_created_topics, limit_deleted_topics};
 pub use producer_ids::{PRODUCER_ID_BLOCK_SIZE, allocate_producer_ids};
-pub use protection::{is_protected, joins_partitions};
+pub use protection::{is_protected, joins_partitions, refuses_deletion};
 pub use reassignments::{alter_partition_reassignments, list_partition_reassignments};
 pub use restore::{MetadataLog, RESTORED_PRODUCER_ID_STEP, restore_tier, restored_generation, without_shared_defaults};
 pub use scram_credentials::{alter_scram_credentials, describe_scram_credentials};

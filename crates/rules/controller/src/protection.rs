@@ -52,6 +52,11 @@ pub(crate) fn check_deletion(image: &Image, topic: &Topic, shown_name: &str) -> 
     }
 }
 
+/// Whether DeleteTopics refuses a topic, by its setting or by default.
+pub fn refuses_deletion(image: &Image, topic: &str) -> bool {
+    image.topics.by_name(topic).is_some_and(|found| check_deletion(image, found, topic).is_err())
+}
+
 /// Returns what other topics and their clients would lose with this topic.
 fn cluster_state_in(image: &Image, topic: &Topic) -> Option<&'static str> {
     if &*topic.name != SCHEMAS {

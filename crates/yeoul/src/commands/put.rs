@@ -109,9 +109,11 @@ fn check_no_addition(value: &str) -> Result<(), Failure> {
     // The value is the last argument without a flag, so it follows `--` if any word does.
     let follows_separator = std::env::args_os().skip_while(|word| word != "--").nth(1).is_some();
     if is_signed_number && !follows_separator {
+        // Only integers have sums.
+        let add = value.parse::<i64>().map(|_| format!(" To add {value} to the stored number, write `--add {value}`."));
+        let add = add.unwrap_or_default();
         return Err(Failure::Usage(format!(
-            "Nothing was written. To add {value} to the stored number, write `--add {value}`. \
-             To replace the value with {value}, end the command with `-- {value}`."
+            "Nothing was written.{add} To replace the value with {value}, end the command with `-- {value}`."
         )));
     }
     Ok(())

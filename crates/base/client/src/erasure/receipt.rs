@@ -12,7 +12,7 @@ const NOT_COVERED: [&str; 6] = [
     "Free blocks of file systems.",
     "Removed records with other bytes of the key. After --key, only compacted ones with an unknown encoding under a schema, until each replica compacts.",
     "Copies whose offset or leader epoch differs because of undetected disk damage.",
-    "Copies that consumers have made, also in other topics such as dead letter topics. Readers without committed offsets are unknown.",
+    "Copies that consumers have made, also in their own dead letter topics. Readers without committed offsets are unknown.",
     "Offsets, batch timestamps and producer ids, which remain in the log.",
 ];
 const FIELD_NAMES: &str = "The names of JSON fields, which remain in the schema of the table.";

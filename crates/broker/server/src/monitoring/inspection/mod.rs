@@ -208,9 +208,9 @@ impl Inspector {
         controller::replicas_min(&self.config(), &self.image()).unsigned_abs().into()
     }
 
-    /// Returns whether a topic has `yeoul.deletion.protection=true`.
+    /// Returns whether a topic is protected from deletion, by `yeoul.deletion.protection` or by default.
     pub fn is_protected(&self, topic: &str) -> bool {
-        controller::is_protected(&self.image(), topic)
+        controller::refuses_deletion(&self.image(), topic)
     }
 
     /// Whether a topic has lookups and several partitions, so that DeleteRecords could uncover an older value.
