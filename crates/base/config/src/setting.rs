@@ -259,7 +259,7 @@ mod tests {
                 assert_eq!(setting(scope, row.name), Some(row));
             }
         }
-        assert_eq!(settings(Scope::Broker).len(), 420);
+        assert_eq!(settings(Scope::Broker).len(), 421);
         assert_eq!(settings(Scope::Topic).len(), 65);
     }
 

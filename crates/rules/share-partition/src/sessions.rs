@@ -171,7 +171,7 @@ impl Sessions {
         }
     }
 
-    /// Whether the member's last records were a retry that came alone. The other records of all partitions are then next.
+    /// Whether the member's last records were a retry that came alone. All other records are then next.
     pub fn has_retried(&self, member: &Member) -> bool {
         self.sessions.get(member).is_some_and(|session| session.last_retried.is_some())
     }

@@ -39,7 +39,7 @@ impl Settings {
         self.orders_keys || self.passes_waiting()
     }
 
-    /// Whether any number of records can pass one that waits, or fails without end. Key order keeps its limit of offsets.
+    /// Whether any number of records can pass one that waits, or fails without end. Key order keeps its limit.
     pub fn passes_waiting(&self) -> bool {
         (self.has_backoff() || self.deliveries_max.is_none()) && !self.orders_keys
     }

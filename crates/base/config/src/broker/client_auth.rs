@@ -66,7 +66,7 @@ fn client_auth<'a>(layers: &'a Layers, listener: &Listener) -> &'a str {
     text.unwrap_or("none").trim()
 }
 
-/// Returns a key that requires certificates without naming a listener: it has no prefix, an unknown one, or a longer name.
+/// Returns a key that requires certificates of no listener: it has no prefix, an unknown one, or a longer name.
 fn stray_requirement(layers: &Layers) -> Option<&str> {
     if layers.text(SSL_CLIENT_AUTH).is_some_and(is_required) {
         return Some(SSL_CLIENT_AUTH.name);

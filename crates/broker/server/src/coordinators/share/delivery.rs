@@ -58,7 +58,7 @@ pub(super) struct State {
     /// The requests that wait for the next write.
     pub(super) waiters: Vec<Waiter>,
     pub(super) window: Option<KeptWindow>,
-    /// The uptime until which the delivery stays without members, so that `yeoul status` names the record that kills them.
+    /// The uptime until which the delivery stays without members, so that `yeoul status` names what kills them.
     pub(super) kept_until_ms: Option<i64>,
     /// The memory of the keys in `records`.
     keys_lease: Lease,

@@ -1,4 +1,4 @@
-//! Counts the records that wait for a retry or keep failing, in the partitions that this broker delivers to share groups.
+//! Counts the records that wait for a retry or keep failing, in this broker's partitions of share groups.
 
 use std::sync::Arc;
 

@@ -117,7 +117,7 @@ impl Writer<'_> {
         let Err(error) = self.write_all(remaining).await else { return Ok(()) };
         if error == WriteError::Topic(TopicError::Unset) {
             self.count(|counts| counts.dropped += record_count(remaining));
-            self.log(&error, remaining, "archiving records without dead letters");
+            self.log(&error, remaining, "writing no dead letters for these records");
             remaining.clear();
             return Ok(());
         }
