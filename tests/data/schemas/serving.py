@@ -451,6 +451,8 @@ def test_a_truncated_deleted_or_wrong_topic_frees_no_id(broker):
         }
         admin.succeed("AlterConfigs", 2, {"resources": [only_policy]})
         deletion = {"topics": [{"name": TOPIC}], "timeout_ms": 30_000}
+        expect(admin.ask("DeleteTopics", 6, deletion), "POLICY_VIOLATION")
+        expect(alter(admin, {"yeoul.deletion.protection": "false"}))
         admin.succeed("DeleteTopics", 6, deletion)
         assert registry.get("/subjects") == []
 

@@ -88,8 +88,10 @@ AUTHORIZER = (
     + " --override super.users=User:ANONYMOUS \
 --override authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer"
 )
+# The earlier examples have stored ACLs.
+IGNORING_ACLS = SERVER + " --override authorizer.class.name="
 LOGIN = (
-    SERVER
+    IGNORING_ACLS
     + """ --override delegation.token.secret.key=key --override sasl.enabled.mechanisms=PLAIN \
 --override listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT \
 --override 'listener.name.plaintext.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required user_alice="a";'
@@ -205,7 +207,7 @@ GIVEN = [
     (r"^yeoul acls .*User:shop --producer", AUTHORIZER, "a broker with an authorizer"),
     (r"^yeoul delegation-tokens .*--create", LOGIN, "a broker with logins and tokens"),
     (r"^yeoul delegation-tokens .*--hmac", TOKEN, "a token"),
-    (r"^yeoul broker-api-versions", SERVER, "a broker without logins"),
+    (r"^yeoul broker-api-versions", IGNORING_ACLS, "a broker without logins"),
     (r"^yeoul transactions .*--topic orders", ORDERS, "the topic"),
     (r"^yeoul transactions .* describe ", TRANSACTIONAL_ID, "the transactional id"),
     (r"^yeoul verifiable-(share-)?consumer .*--max-messages", NUMBERS, "as many new records"),
@@ -216,7 +218,7 @@ GIVEN = [
     ),
     (r"^yeoul (console-share-consumer|share-consumer-perf-test)", EARLIEST, "a group that reads the existing records"),
     (r"^yeoul dump-log", FILES, "the files of a stopped broker"),
-    (r"^yeoul producer-perf-test .*acks=all", SERVER, "a broker"),
+    (r"^yeoul producer-perf-test .*acks=all", IGNORING_ACLS, "a broker"),
 ]
 
 # (pattern, a part of the error, reason) of examples that fail on a broker of this suite

@@ -82,10 +82,12 @@ def test_a_streams_group_shows_its_tasks_partitions_and_its_lag_and_can_be_reset
     browser.api("/groups/counter/reset", "POST", {"to": "oldest"}, 409)
     raw.leave_streams("counter", "first")
     browser.api("/groups/counter/reset", "POST", {"to": "oldest"})
-    assert raw.offsets("counter") == {("orders", 0): 0, ("orders", 1): 0}
+    # The member has also got two empty partitions.
+    starts = {("counter-words-repartition", 0): 0, ("counter-words-repartition", 1): 0}
+    assert raw.offsets("counter") == {("orders", 0): 0, ("orders", 1): 0} | starts
 
     run_command(command_of(browser.get("/groups/counter/reset?to=newest")))
-    assert raw.offsets("counter") == {("orders", 0): 10, ("orders", 1): 10}
+    assert raw.offsets("counter") == {("orders", 0): 10, ("orders", 1): 10} | starts
 
     raw.streams_member("waiter", "first", "absent", waits=False)
     browser.get("/groups/waiter").says("waiter waits for topics")

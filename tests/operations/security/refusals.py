@@ -10,11 +10,11 @@ from tests.harness.broker import CLUSTER_ID, Broker
 from tests.harness.checks import wait_until
 from tests.harness.clusters import BROKER, COMBINED, Cluster
 from tests.harness.commands import yeoul
+from tests.harness.migration_verdicts import Verdict
 from tests.harness.ports import reserve_port, reserve_ports
 from tests.harness.security.acls import AUTHORIZER, JAAS, SECONDS_MAX, Client, acl
 from tests.harness.security.certificates import Authority
 from tests.harness.security.settings import key_store, of_listener, trust_store, write_settings
-from tests.replication.migration.verdicts import Verdict
 
 pytestmark = pytest.mark.yeoul_only
 

@@ -17,9 +17,9 @@ from tests.harness.checks import wait_until
 from tests.harness.clusters import BROKER, CONTROLLER, Cluster
 from tests.harness.commands import yeoul
 from tests.harness.logs import spawn_logged
+from tests.harness.migration_verdicts import SECONDS_MAX, Verdict
 from tests.harness.mounts import small_tmpfs
 from tests.harness.ports import reserve_port
-from tests.replication.migration.verdicts import SECONDS_MAX, Verdict
 
 PLAIN = "org.apache.kafka.common.security.plain.PlainLoginModule required"
 JAAS = "listener.name.login.plain.sasl.jaas.config"

@@ -12,9 +12,9 @@ import pytest
 from tests.harness.broker import START_SECONDS_MAX, Broker
 from tests.harness.checks import wait_until
 from tests.harness.commands import yeoul
+from tests.harness.migration_verdicts import SECONDS_MAX, Verdict
 from tests.harness.ports import reserve_port
 from tests.harness.scale import NIGHTLY
-from tests.replication.migration.verdicts import SECONDS_MAX, Verdict
 
 FILES = Path(__file__).parent / "properties"
 PACKAGE = "org.apache.kafka.common.security"
