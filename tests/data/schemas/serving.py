@@ -464,6 +464,7 @@ def test_a_truncated_deleted_or_wrong_topic_frees_no_id(broker):
         }
         admin.succeed("CreateTopics", 7, {"topics": [topic], "timeout_ms": 30_000})
         fails(attempt(registry, "refused"), 50001, "2 partitions")
+        expect(alter(admin, {"yeoul.deletion.protection": "false"}))
         admin.succeed("DeleteTopics", 6, deletion)
     broker.kill()
     broker.restart()
