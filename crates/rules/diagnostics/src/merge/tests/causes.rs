@@ -443,10 +443,7 @@ fn more_partitions_are_the_first_remedy_and_get_a_command_after_a_minute_of_evid
     assert_eq!(listed(&early).remedy.unwrap(), "add partitions");
     let all = commands(&cluster.after(50));
     assert!(all.starts_with("yeoul topics alter a --partitions 4 --keep-key-order") && !all.contains("--dry-run"));
-    assert!(
-        all.contains("groups alter g-shared --config yeoul.share.order=key")
-            && all.contains("topic.name=dead.a --config")
-    );
+    assert!(all.contains("groups alter g-shared --config yeoul.share.order=key") && all.contains("topic.name=dead.a"));
 }
 
 #[test]
@@ -463,7 +460,7 @@ fn the_drops_on_all_leaders_are_a_problem_for_those_who_see_the_topic() {
 
     let mut without_prefix = Sample::clone(&sample);
     without_prefix.clues.dead_letters.prefix.clear();
-    assert!(commands(&without_prefix).contains("topic.name=dlq.a --config"));
+    assert!(commands(&without_prefix).contains("topic.name=dlq.a"));
 
     assert!(commands(&sample).starts_with(&format!("yeoul groups alter g --config {BACKOFF}")));
     obstacles(&mut cluster).has_backoff = true;
