@@ -225,6 +225,8 @@ def test_the_flag_key_erases_a_spelling_that_only_a_follower_has(cluster):
 
     topic.forget_secrets()
     assert topic.copies() == []
+    # A follower learns the high watermark with its next fetch.
+    cluster.until(lambda: topic.fetch(cluster[2], topic.end - 1)["records"], "the follower serves the last record")
     assert topic.read(cluster[2]) == topic.expected
 
 
