@@ -30,6 +30,11 @@ impl Settings {
         !self.retry_backoff_ms.is_empty()
     }
 
+    /// Whether a failing record is delivered until a worker completes or rejects it.
+    pub fn retries_without_end(&self) -> bool {
+        self.deliveries_max.is_none()
+    }
+
     /// Whether the leader stores all gaps. Otherwise, it stores only those whose records were delivered.
     ///
     /// With key order, the next leader could otherwise deliver such a record after its successor. Its log may still
@@ -41,7 +46,7 @@ impl Settings {
 
     /// Whether any number of records can pass one that waits, or fails without end. Key order keeps its limit.
     pub fn passes_waiting(&self) -> bool {
-        (self.has_backoff() || self.deliveries_max.is_none()) && !self.orders_keys
+        (self.has_backoff() || self.retries_without_end()) && !self.orders_keys
     }
 
     /// Whether a record has used all its deliveries.

@@ -32,8 +32,8 @@ pub struct Demand {
     pub records_max: i64,
     /// The preferred size of each range of new records. Ranges end with a batch of the log.
     pub batch_size: i64,
-    /// Whether the response already has records, of any partition.
-    pub has_records: bool,
+    /// Whether the fetch takes no retry that must come alone: its response has records, or other records come first.
+    pub skips_lone_retries: bool,
 }
 
 /// A batch of the log.
@@ -233,11 +233,11 @@ impl SharePartition {
             let delivery_count = run.deliveries.saturating_add(1).min(DELIVERIES_COUNTED_MAX);
             if run.must_come_alone(settings) {
                 // Without a limit, the record must have its turn. Otherwise the later records pass it.
-                if settings.deliveries_max.is_none() && (offsets.start != read.start || demand.has_records) {
+                if settings.retries_without_end() && (offsets.start != read.start || demand.skips_lone_retries) {
                     continue;
                 }
                 acquisition.is_throttled = true;
-                if acquisition.count == 0 && !demand.has_records && records_max > 0 {
+                if acquisition.count == 0 && !demand.skips_lone_retries && records_max > 0 {
                     acquisition.add(offsets.start..offsets.start + 1, delivery_count, false);
                     acquisition.is_alone = true;
                 }

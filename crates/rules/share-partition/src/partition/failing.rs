@@ -66,11 +66,10 @@ impl Run {
 
 impl SharePartition {
     /// Returns the offset within `readable` at which a fetch must read the log for [`acquire`](Self::acquire).
-    /// `has_records` says whether its response already has records.
-    pub fn read_offset(&self, readable: Range<i64>, has_records: bool, settings: &Settings) -> Option<i64> {
+    pub fn read_offset(&self, readable: Range<i64>, skips_lone_retries: bool, settings: &Settings) -> Option<i64> {
         let is_readable = |offset: &i64| *offset < readable.end;
         // A limit ends the retries, so they can come first, as in Kafka.
-        if settings.deliveries_max.is_some() {
+        if !settings.retries_without_end() {
             return self.next_offset(readable.start, settings).filter(is_readable);
         }
 
@@ -88,7 +87,7 @@ impl SharePartition {
             next.map(|(offsets, _)| offsets.start)
         };
 
-        if has_records {
+        if skips_lone_retries {
             shared()
         } else if self.turns.must_yield || self.has_backlog() {
             shared().or_else(alone)

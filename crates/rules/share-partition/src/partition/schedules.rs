@@ -158,7 +158,7 @@ impl World {
     fn check_bounded(&self) {
         let runs = self.partition.runs.all();
         let held: i64 = runs.iter().filter(|run| run.lock().is_some() || run.is_waiting()).map(Run::len).sum();
-        assert!(held <= i64::from(self.settings.locks_max) || self.settings.deliveries_max.is_none(), "bounded");
+        assert!(held <= i64::from(self.settings.locks_max) || self.settings.retries_without_end(), "bounded");
 
         // The share coordinator joins equal neighbors.
         for run in runs.iter().filter(|run| run.is_finished()) {
@@ -201,9 +201,9 @@ impl World {
         if self.settings.orders_keys {
             self.partition.store_idle_start();
         }
-        let has_records = self.dice.below(8) == 0;
+        let skips_lone_retries = self.dice.below(8) == 0;
         let readable = 0..self.offsets.len() as i64;
-        let Some(offset) = self.partition.read_offset(readable, has_records, &self.settings) else { return };
+        let Some(offset) = self.partition.read_offset(readable, skips_lone_retries, &self.settings) else { return };
         // Other requests and writes can run during the read.
         if self.dice.below(4) == 0 {
             self.end_write(true, true);
@@ -216,7 +216,7 @@ impl World {
             mode,
             records_max: 1 + self.dice.below(15),
             batch_size: self.dice.below(10),
-            has_records,
+            skips_lone_retries,
         };
         if self.settings.orders_keys {
             demand = self.partition.fair_share(&demand, 1 + self.dice.below(3) as usize, &self.settings);
@@ -225,7 +225,7 @@ impl World {
         assert!(mode == AcquireMode::BatchOptimized || acquisition.count <= demand.records_max, "record_limit");
         assert!(acquisition.ranges.is_sorted_by(|a, b| a.offsets.end <= b.offsets.start));
         for AcquiredRange { offsets, delivery_count } in acquisition.ranges {
-            let is_alone = acquisition.count == 1 && !has_records;
+            let is_alone = acquisition.count == 1 && !skips_lone_retries;
             assert!(is_alone || delivery_count < self.settings.deliveries_max.unwrap_or(3), "alone");
             assert!(offsets.start >= self.log_start && !offsets.is_empty());
             for offset in offsets.clone().filter(|_| self.settings.orders_keys) {

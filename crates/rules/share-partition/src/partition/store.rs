@@ -191,7 +191,7 @@ fn restored(batch: &StateBatch, settings: &Settings, elected_ms: i64) -> State {
         ACKNOWLEDGED => State::Acknowledged,
         ARCHIVING if settings.is_exhausted(batch.delivery_count) => State::Archiving(Cause::DeliveryCountExceeded),
         // The dead letters had implied a limit, and are gone.
-        ARCHIVING if settings.deliveries_max.is_none() && batch.delivery_count >= DELIVERIES_BEFORE_LETTER => {
+        ARCHIVING if settings.retries_without_end() && batch.delivery_count >= DELIVERIES_BEFORE_LETTER => {
             State::Archiving(Cause::DeliveryCountExceeded)
         }
         ARCHIVING => State::Archiving(Cause::Rejected),

@@ -85,7 +85,7 @@ fn demand(request: &ShareFetchRequest, member: &Member, has_acknowledgements: bo
     };
     let member_id = Arc::clone(&member.member_id);
     let records_max = request.max_records.into();
-    Ok(Demand { member_id, mode, records_max, batch_size: request.batch_size.into(), has_records: false })
+    Ok(Demand { member_id, mode, records_max, batch_size: request.batch_size.into(), skips_lone_retries: false })
 }
 
 fn take_acknowledgements(request: &mut ShareFetchRequest) -> Requested {
@@ -198,7 +198,7 @@ impl Target {
     fn add(&mut self, Delivered { acquisition, batches, end_offset, .. }: Delivered, room: &mut Room) {
         room.demand.records_max = if acquisition.is_alone { 0 } else { room.demand.records_max - acquisition.count };
         room.is_alone |= acquisition.is_alone;
-        room.demand.has_records |= acquisition.count > 0;
+        room.demand.skips_lone_retries |= acquisition.count > 0;
         room.bytes += batches.iter().map(Bytes::len).sum::<usize>();
         self.floor = if acquisition.is_throttled { i64::MAX } else { self.floor.max(end_offset) };
         self.ranges.extend(acquisition.ranges);
@@ -442,14 +442,13 @@ impl ShareFetch {
     }
 
     async fn acquire(&mut self) {
-        // A response with records takes no retry that comes alone. So this first round finds only the other records.
-        if !self.room.demand.has_records && self.must_yield() {
-            self.room.demand.has_records = true;
+        if !self.room.demand.skips_lone_retries && self.must_yield() {
+            self.room.demand.skips_lone_retries = true;
             self.fill_all().await;
             if self.room.bytes > 0 {
                 return;
             }
-            self.room.demand.has_records = false;
+            self.room.demand.skips_lone_retries = false;
         }
         self.fill_all().await;
     }
@@ -457,7 +456,7 @@ impl ShareFetch {
     /// Whether the other records of all partitions come before the retries without end.
     fn must_yield(&self) -> bool {
         let has_backlog = |delivery: &Arc<Delivery>| delivery.inspect(SharePartition::has_backlog) == Some(true);
-        self.settings.deliveries_max.is_none() && (self.has_retried || self.deliveries().any(has_backlog))
+        self.settings.retries_without_end() && (self.has_retried || self.deliveries().any(has_backlog))
     }
 
     async fn fill_all(&mut self) {
@@ -503,7 +502,7 @@ impl ShareFetch {
             let reported = results.into_iter().filter(move |(id, (outcome, _))| report(*id, *outcome));
             let reported = reported.map(|(id, (_, data))| (id, data)).collect();
             if self.room.bytes > 0 {
-                sessions.note_turn(&self.member, self.room.is_alone && self.settings.deliveries_max.is_none());
+                sessions.note_turn(&self.member, self.room.is_alone && self.settings.retries_without_end());
             }
             reported
         })

@@ -152,7 +152,7 @@ impl Deliveries {
                 member_id.as_ref().and_then(|id| delivery.inspect(|records| records.holds_lone_record(id)))
                     == Some(true)
             };
-            let may_be_killed = settings.deliveries_max.is_none() && group.values().any(holds_retry);
+            let may_be_killed = settings.retries_without_end() && group.values().any(holds_retry);
             for delivery in group.values() {
                 if may_be_killed {
                     delivery.note_death(uptime_ms);

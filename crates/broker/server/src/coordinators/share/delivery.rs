@@ -271,9 +271,9 @@ impl Delivery {
     }
 
     /// Returns the offset at which a fetch must read the log, if the log has records for it.
-    fn read_offset(&self, floor: i64, has_records: bool, settings: &Settings) -> Option<i64> {
+    fn read_offset(&self, floor: i64, skips_lone_retries: bool, settings: &Settings) -> Option<i64> {
         let readable = floor..self.partition().log.readable_end(read_limit(settings));
-        self.if_open(settings, |records| records.read_offset(readable, has_records, settings))
+        self.if_open(settings, |records| records.read_offset(readable, skips_lone_retries, settings))
     }
 
     /// Reads the log once, and locks records for a member.
@@ -284,7 +284,7 @@ impl Delivery {
         settings: &Settings,
     ) -> Result<Delivered, ErrorCode> {
         let _turn = self.turn.lock().await;
-        let read_offset = || self.read_offset(portion.floor, portion.demand.has_records, settings);
+        let read_offset = || self.read_offset(portion.floor, portion.demand.skips_lone_retries, settings);
         let Some(offset) = read_offset() else { return Ok(Delivered::default()) };
         let result = if settings.orders_keys {
             self.acquire_in_order(deliveries, &portion, settings).await
@@ -304,7 +304,7 @@ impl Delivery {
         };
 
         // The member gets only a few records of each batch.
-        let is_endless_retry = delivered.acquisition.is_alone && settings.deliveries_max.is_none();
+        let is_endless_retry = delivered.acquisition.is_alone && settings.retries_without_end();
         if settings.orders_keys || is_endless_retry {
             let batches = delivered.batches.clone();
             let ranges = delivered.acquisition.ranges.clone();
@@ -332,7 +332,7 @@ impl Delivery {
         let id = PartitionId::new(self.key.topic_id, self.key.partition);
         let members = deliveries.with_sessions(|sessions| sessions.readers(&self.key.group_id, id));
         let demand = self.inspect(|records| records.fair_share(portion.demand, members, settings));
-        let offset = self.read_offset(portion.floor, portion.demand.has_records, settings);
+        let offset = self.read_offset(portion.floor, portion.demand.skips_lone_retries, settings);
         let next = demand.filter(|demand| demand.records_max > 0).zip(offset);
         let Some((demand, offset)) = next else { return Ok(Delivered::default()) };
 

@@ -8,9 +8,9 @@ fn each_last_delivery_has_one_record() {
         let mut leader = Leader::new().with_failed(&[(0..10, failures)]);
         leader.settings.deliveries_max = Some(limit);
 
-        leader.has_records = true;
+        leader.skips_lone_retries = true;
         assert_eq!(leader.fetch("a", 500), []);
-        leader.has_records = false;
+        leader.skips_lone_retries = false;
         assert_eq!(leader.fetch("a", 500), [(0..1, failures + 1)]);
     }
 }
@@ -115,7 +115,7 @@ fn failing_retries_take_turns_with_each_other_and_with_new_records() {
 #[test]
 fn an_outage_holds_back_new_records_until_the_last_step() {
     for (failures, expected) in [(3, vec![]), (4, vec![(10..20, 1)])] {
-        let mut leader = Leader { has_records: true, ..Leader::endless() }.with_failed(&[(0..10, failures)]);
+        let mut leader = Leader { skips_lone_retries: true, ..Leader::endless() }.with_failed(&[(0..10, failures)]);
         leader.settings.locks_max = 10;
         assert_eq!(leader.fetch("a", 10), expected);
     }
@@ -132,7 +132,7 @@ fn the_delivery_count_stops_below_that_of_a_finished_record() {
 fn too_many_hopeless_records_pause_their_partition_until_a_limit_moves_them_to_dead_letters() {
     let mut leader = Leader::endless().with_failed(&[(0..19_999, 4)]);
     leader.log = vec![LogBatch { offsets: 0..30_000, is_deliverable: true }];
-    leader.has_records = true;
+    leader.skips_lone_retries = true;
     let stops = |leader: &Leader| leader.partition.failures(0..30_000, &leader.settings).unwrap().stop_partition;
     assert_eq!(leader.fetch("a", 500), [(19_999..20_000, 1)]);
     assert!(!stops(&leader));
@@ -141,7 +141,7 @@ fn too_many_hopeless_records_pause_their_partition_until_a_limit_moves_them_to_d
     assert_eq!(leader.fetch("a", 500), []);
     assert!(stops(&leader));
 
-    leader.has_records = false;
+    leader.skips_lone_retries = false;
     leader.settings = Settings { deliveries_max: Some(5), has_dead_letters: true, ..leader.settings };
     assert_eq!(leader.fetch("a", 500), [(0..1, 5)]);
     leader.settle(0..1, Release);

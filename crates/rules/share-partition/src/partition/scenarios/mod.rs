@@ -20,7 +20,7 @@ struct Leader {
     key: fn(i64) -> Option<Key>,
     members: usize,
     /// Whether each response already has records of another partition.
-    has_records: bool,
+    skips_lone_retries: bool,
     uptime_ms: i64,
 }
 
@@ -37,7 +37,7 @@ impl Leader {
             mode: AcquireMode::BatchOptimized,
             key: |_| None,
             members: 1,
-            has_records: false,
+            skips_lone_retries: false,
             uptime_ms: 0,
         }
     }
@@ -82,13 +82,13 @@ impl Leader {
             let records = offsets.clone().filter_map(|offset| Some((offset, (self.key)(offset)?))).collect();
             self.partition.add_keys(&LogKeys { offsets, records });
         }
-        let has_records = self.has_records;
-        let Some(offset) = self.partition.read_offset(self.readable(), has_records, &self.settings) else {
+        let skips_lone_retries = self.skips_lone_retries;
+        let Some(offset) = self.partition.read_offset(self.readable(), skips_lone_retries, &self.settings) else {
             return Vec::new();
         };
         let batches = &self.log[self.log.partition_point(|batch| batch.offsets.end <= offset)..];
         let mut demand =
-            Demand { member_id: member_id.into(), mode: self.mode, records_max, batch_size: 20, has_records };
+            Demand { member_id: member_id.into(), mode: self.mode, records_max, batch_size: 20, skips_lone_retries };
         if self.settings.orders_keys {
             demand = self.partition.fair_share(&demand, self.members, &self.settings);
         }
