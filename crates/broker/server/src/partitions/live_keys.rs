@@ -2,7 +2,8 @@
 //!
 //! A broker with a replica of such a topic reads all its partitions from their leaders: after the growth, and again
 //! after a start. It follows the new records only until all producers know the new partitions, because no key moves
-//! later. While the keys are incomplete, the cleaner keeps the tombstones.
+//! later. While the keys are incomplete, the cleaner keeps the tombstones. If the memory suffices for only some keys,
+//! each day has another read, which releases the tombstones of other keys.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,6 +20,7 @@ use crate::node::{Node, Phase};
 const PAUSE_MS_MIN: i64 = 100;
 /// An election explains a few failed rounds.
 const FAILURES_BEFORE_WARNING: u32 = 3;
+const PARTIAL_KEYS_LIFETIME_MS: i64 = 24 * 60 * 60 * 1000;
 
 /// Why a round has not reached the end of a partition.
 #[derive(Debug, Error)]
@@ -27,8 +29,6 @@ enum ScanError {
     Leader(ErrorCode),
     #[error("the batch at offset {0} is unreadable. Run `yeoul scrub --bootstrap-server BROKER`")]
     Unreadable(i64),
-    #[error("the keys need more than {0} bytes. Give the broker more memory")]
-    TooManyKeys(usize),
 }
 
 /// The read of a topic.
@@ -38,6 +38,13 @@ struct Scan {
     positions: BTreeMap<i32, i64>,
     /// The number of rounds that have failed in a row.
     failures: u32,
+}
+
+impl Scan {
+    /// Whether the tombstones of other keys should get their turn.
+    fn has_had_its_turn(&self, now_ms: i64) -> bool {
+        self.keys.is_partial() && (1..now_ms - PARTIAL_KEYS_LIFETIME_MS).contains(&self.keys.complete_ms())
+    }
 }
 
 struct Scanner {
@@ -56,7 +63,8 @@ impl Scanner {
         let mut scans = BTreeMap::<Uuid, Scan>::new();
         loop {
             let grown = self.grown_topics();
-            scans.retain(|topic_id, _| grown.contains_key(topic_id));
+            let now_ms = self.node.host.clock.now_ms();
+            scans.retain(|topic_id, scan| grown.contains_key(topic_id) && !scan.has_had_its_turn(now_ms));
             for topic_id in grown.keys() {
                 scans.entry(*topic_id).or_insert_with(|| self.new_scan());
             }
@@ -140,7 +148,7 @@ impl Scanner {
         let position = scan.positions.entry(id.partition).or_default();
         while *position < end_offset {
             if scan.keys.size_bytes() > bytes_max {
-                return Err(ScanError::TooManyKeys(bytes_max));
+                scan.keys.halve();
             }
 
             let next_offset = match self.read(id, leader, *position).await.map_err(ScanError::Leader)? {

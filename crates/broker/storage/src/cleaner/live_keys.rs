@@ -2,6 +2,9 @@
 //!
 //! A growth moves keys, and the old partition keeps the last value of a moved key. Only the tombstone in the new
 //! partition shows that such a key is deleted, so it must stay. All other tombstones can expire.
+//!
+//! If the memory is too small for all keys, the set knows only those with the lowest hashes. Another secret chooses
+//! other keys.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,9 +23,10 @@ pub struct LiveKeys {
     contents: RwLock<Contents>,
 }
 
-#[derive(Default)]
 struct Contents {
     partitions: BTreeMap<i32, BTreeSet<u64>>,
+    /// Keys with a higher hash are unknown.
+    hash_max: u64,
     /// All records that were committed before this time are included.
     complete_ms: i64,
 }
@@ -30,7 +34,8 @@ struct Contents {
 impl LiveKeys {
     /// Returns an empty set. The secret prevents the construction of colliding keys.
     pub fn new(secret: &[u8; 16]) -> LiveKeys {
-        LiveKeys { hasher: SipHasher13::new_with_key(secret), contents: RwLock::default() }
+        let contents = Contents { partitions: BTreeMap::new(), hash_max: u64::MAX, complete_ms: 0 };
+        LiveKeys { hasher: SipHasher13::new_with_key(secret), contents: RwLock::new(contents) }
     }
 
     /// Adds the next batches of a partition, and returns the offset after the last one, or 0.
@@ -61,6 +66,7 @@ impl LiveKeys {
         }
 
         let mut contents = self.contents.write();
+        changes.retain(|(hash, _)| *hash <= contents.hash_max);
         let hashes = contents.partitions.entry(partition).or_default();
         for (hash, has_value) in changes {
             if has_value {
@@ -70,6 +76,21 @@ impl LiveKeys {
             }
         }
         Ok(end_offset)
+    }
+
+    /// Forgets about half of the keys.
+    pub fn halve(&self) {
+        let mut contents = self.contents.write();
+        contents.hash_max /= 2;
+        let first_unknown = contents.hash_max + 1;
+        for hashes in contents.partitions.values_mut() {
+            hashes.split_off(&first_unknown);
+        }
+    }
+
+    /// Returns whether the set has forgotten some keys.
+    pub fn is_partial(&self) -> bool {
+        self.contents.read().hash_max < u64::MAX
     }
 
     /// Returns the time before which all records are included, in milliseconds since 1970. It is 0 at first.
@@ -108,6 +129,38 @@ impl MovedKeys<'_> {
         }
 
         let hash = live_keys.hasher.hash(key);
-        contents.partitions.iter().any(|(partition, hashes)| *partition != self.partition && hashes.contains(&hash))
+        let mut others = contents.partitions.iter().filter(|(partition, _)| **partition != self.partition);
+        hash > contents.hash_max || others.any(|(_, hashes)| hashes.contains(&hash))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use protocol::compression::Compression;
+    use protocol::records::BatchBuilder;
+
+    use super::*;
+
+    /// Returns the numbers of the tombstones that may expire, after the even keys have got a value elsewhere.
+    fn expiring(secret: u8) -> BTreeSet<u32> {
+        let keys = LiveKeys::new(&[secret; 16]);
+        for number in (0..200_u32).step_by(2) {
+            if number == 100 {
+                keys.halve();
+            }
+            let value = BatchBuilder::new(0, Compression::None).append(0, Some(&number.to_be_bytes()), Some(b"x"), &[]);
+            keys.add(1, &value.build()).expect("the batch is valid");
+        }
+        keys.set_complete(1);
+        assert!(keys.is_partial() && keys.size_bytes() < 70 * KEY_BYTES);
+
+        let moved = MovedKeys { live_keys: Some(&keys), partition: 0, settle_ms: 1 };
+        (0..200_u32).filter(|number| !moved.needs_tombstone(&number.to_be_bytes(), 1)).collect()
+    }
+
+    #[test]
+    fn partial_sets_keep_each_needed_tombstone_and_together_release_all_others() {
+        let released = BTreeSet::from_iter((0..20).flat_map(expiring));
+        assert_eq!(released, (1..200).step_by(2).collect());
     }
 }
