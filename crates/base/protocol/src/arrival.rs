@@ -32,8 +32,13 @@ impl Arrival {
 
     /// Returns whether the records must stay, whatever their timestamps say.
     pub fn holds(self, retention_ms: i64, now_ms: i64) -> bool {
-        let is_within = |since_ms: i64, hold_ms: i64| since_ms > 0 && now_ms.saturating_sub(since_ms) <= hold_ms;
-        is_within(self.last_ms, retention_ms.min(HOLD_MS_MAX)) || is_within(self.undated_ms, retention_ms)
+        self.held_until_ms(retention_ms).is_some_and(|until_ms| now_ms <= until_ms)
+    }
+
+    /// Returns the last time at which the records must stay, or `None` if their arrival is unknown.
+    pub fn held_until_ms(self, retention_ms: i64) -> Option<i64> {
+        let end = |since_ms: i64, hold_ms: i64| (since_ms > 0).then(|| since_ms.saturating_add(hold_ms));
+        end(self.last_ms, retention_ms.min(HOLD_MS_MAX)).max(end(self.undated_ms, retention_ms))
     }
 }
 

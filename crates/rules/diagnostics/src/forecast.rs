@@ -98,7 +98,7 @@ fn age_limit_ms(read: &GroupTopic, growth: f64) -> Option<i64> {
     if left_ms <= 0 && matches!(read.progress.lag, Lag::About { .. }) {
         return None;
     }
-    Some((left_ms.max(0) as f64 / growth) as i64)
+    Some(read.held_ms.max((left_ms.max(0) as f64 / growth) as i64))
 }
 
 /// Returns the time until the unread messages of a partition reach `retention.bytes`, and that setting.

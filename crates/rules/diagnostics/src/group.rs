@@ -78,6 +78,8 @@ pub struct GroupTopic {
     pub topic: Arc<str>,
     /// `retention.ms` of the topic; `None` if it does not delete by age.
     pub retention_ms: Option<i64>,
+    /// The time for which the topic still deletes nothing by age, because its oldest messages have arrived late.
+    pub(crate) held_ms: i64,
     /// The progress in this topic.
     pub progress: Progress,
     /// The partitions with a committed offset or a member, ordered by number. Between two assignments, also others.

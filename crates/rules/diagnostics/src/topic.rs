@@ -63,6 +63,8 @@ pub struct Retention {
     pub bytes: Option<u64>,
     /// Whether `cleanup.policy` contains `compact`.
     pub compacted: bool,
+    /// Until this time, the arrivals of messages with old timestamps keep all partitions from deleting by age.
+    pub held_until_ms: Option<i64>,
 }
 
 impl Retention {

@@ -303,7 +303,7 @@ structures! {
     Shortage { budget, used, max, holder_used, principal, address, client_id }
     DiskReading { path, state, partitions, space, largest_topics }
     TopicReading { id, retention, logs }
-    Retention { ms, bytes, compacted }
+    Retention { ms, bytes, compacted; held_until_ms }
     LogReading { partition, extent, memory_offset, read_source, counters }
     LogExtent { first_offset, next_offset, size_bytes, tier, backup_lag_ms, last_append_ms, in_memory_since_ms }
     TierExtent { local_bytes, tiered_bytes, waiting_since_ms }
@@ -370,6 +370,9 @@ impl Wire for Reading {
         }
         for waits in self.waits.iter().flat_map(|(_, all)| all) {
             waits.failing.put(out);
+        }
+        for topic in &self.topics {
+            topic.retention.held_until_ms.put(out);
         }
     }
 
@@ -440,6 +443,13 @@ impl Wire for Reading {
 
         for waits in reading.waits.iter_mut().flat_map(|(_, all)| all) {
             waits.failing = Wire::take(input)?;
+        }
+        if input.is_empty() {
+            return Some(reading);
+        }
+
+        for topic in &mut reading.topics {
+            topic.retention.held_until_ms = Wire::take(input)?;
         }
         Some(reading)
     }

@@ -246,7 +246,7 @@ fn facts(cx: &Context, header: &Header) -> Vec<Markup> {
 
     let size = header.size_bytes.filter(|size| *size > 0).map(|size| html! { (cx.bytes(size)) });
     let retention = header.retention.map(|retention| match retention {
-        Retention { ms: None, bytes: None, compacted: true } => t!(cx, "compacted"),
+        Retention { ms: None, bytes: None, compacted: true, .. } => t!(cx, "compacted"),
         _ => t!(cx, "retention {limit}", limit = retention_text(cx, retention)),
     });
 

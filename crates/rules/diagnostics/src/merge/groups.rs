@@ -276,11 +276,13 @@ fn draft_topic(topic: &Topic, claims: &[Claim], before: Option<&GroupTopic>, at:
         ));
     }
 
+    let held_until_ms = topic.retention.and_then(|retention| retention.held_until_ms);
     (!partitions.is_empty()).then(|| GroupTopic {
         topic: topic.name.clone(),
         topic_id: topic.id,
         topic_index: claims[0].topic_index,
         retention_ms: topic.retention.and_then(|retention| retention.ms),
+        held_ms: held_until_ms.map_or(0, |until_ms| until_ms.saturating_sub(at.now_ms).max(0)),
         progress: Progress::UNKNOWN,
         partitions,
         further_members: Vec::new(),

@@ -58,7 +58,9 @@ pub(super) fn merge(
         }));
 
         let mut topic = sum(layout, &partitions);
-        topic.retention = led.first().map(|led| led.reading.retention).or_else(|| before?.retention);
+        // The leader that can delete first decides.
+        let retentions = led.iter().map(|led| led.reading.retention);
+        topic.retention = retentions.min_by_key(|retention| retention.held_until_ms).or_else(|| before?.retention);
         topic.known_since_ms = before.map_or(now_ms, |before| before.known_since_ms);
         let history = before.map(|before| before.history.clone()).unwrap_or_default();
         topic.history = history.with(topic.traffic, previous.at_ms, now_ms);

@@ -152,7 +152,7 @@ fn read_logs(broker: &Broker) -> (Vec<TopicReading>, Vec<DiskReading>) {
             }
         }
         if !logs.is_empty() {
-            topics.push(TopicReading { id, retention: retention(&replicas[0].log), logs });
+            topics.push(TopicReading { id, retention: retention(&replicas), logs });
         }
     }
 
@@ -204,11 +204,23 @@ fn read_log(
     }
 }
 
-fn retention(log: &Log) -> Retention {
-    let config = log.config();
+fn retention(replicas: &[Arc<Partition>]) -> Retention {
+    let config = replicas[0].log.config();
     let rules = &config.retention;
     let (ms, bytes) = if rules.delete { (rules.ms, rules.bytes) } else { (None, None) };
-    Retention { ms, bytes, compacted: config.compacted }
+
+    // Retention deletes from the start of a log, so the first message holds all later ones.
+    let held_until_ms = |led: &Arc<Partition>| {
+        let start = led.log_start_offset();
+        led.log.arrival(start..start + 1).held_until_ms(ms.filter(|_| rules.counts_arrival)?)
+    };
+    let with_messages = replicas.iter().filter(|it| it.leads && it.log_start_offset() < it.log.high_watermark());
+    Retention {
+        ms,
+        bytes,
+        compacted: config.compacted,
+        held_until_ms: with_messages.map(held_until_ms).min().flatten(),
+    }
 }
 
 fn read_disk(broker: &Broker, directory: &ConfiguredDirectory) -> DiskReading {

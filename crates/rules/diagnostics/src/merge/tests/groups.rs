@@ -151,6 +151,18 @@ fn a_stopped_group_gets_the_same_warning_as_a_stalled_group() {
 }
 
 #[test]
+fn messages_with_old_timestamps_are_at_risk_only_when_their_arrival_stops_holding_them() {
+    let forecast = |held_until_ms| {
+        let mut cluster = Cluster::new().with_topic("a", &[20]).with_group("g", "a", &[("", 3_600, 0)]);
+        cluster.topic("a").retention_ms = Some(HOUR_MS);
+        cluster.topic("a").held_until_ms = held_until_ms;
+        progress(&cluster.after_minutes(2)).forecast
+    };
+    assert_eq!(forecast(None), Forecast::LosesMessages { in_ms: 0 });
+    assert_eq!(forecast(Some(START_MS + HOUR_MS)), Forecast::LosesMessages { in_ms: 58 * 60_000 });
+}
+
+#[test]
 fn the_loss_of_an_abandoned_group_is_only_a_warning() {
     let mut cluster = Cluster::new().with_topic("a", &[20]).with_group("g", "a", &[("", 3_600, 0)]);
     cluster.topic("a").retention_ms = Some(15 * DAY_MS);

@@ -35,6 +35,7 @@ struct ModelTopic {
     id: Uuid,
     retention_ms: Option<i64>,
     retention_bytes: Option<u64>,
+    held_until_ms: Option<i64>,
     partitions: Vec<ModelPartition>,
 }
 
@@ -100,7 +101,10 @@ impl Cluster {
         };
         let id = Uuid([self.topics.len() as u8 + 1; 16]);
         let partitions = rates.iter().zip(0..).map(partition).collect();
-        self.topics.insert(name, ModelTopic { id, retention_ms: Some(DAY_MS), retention_bytes: None, partitions });
+        self.topics.insert(
+            name,
+            ModelTopic { id, retention_ms: Some(DAY_MS), retention_bytes: None, held_until_ms: None, partitions },
+        );
         self
     }
 
@@ -245,7 +249,12 @@ impl Cluster {
     fn reading(&self, id: i32) -> Reading {
         let led = |topic: &ModelTopic| TopicReading {
             id: topic.id,
-            retention: Retention { ms: topic.retention_ms, bytes: topic.retention_bytes, compacted: false },
+            retention: Retention {
+                ms: topic.retention_ms,
+                bytes: topic.retention_bytes,
+                compacted: false,
+                held_until_ms: topic.held_until_ms,
+            },
             logs: topic.partitions.iter().filter(|led| led.leader == Some(id)).map(|led| led.log).collect(),
         };
         let rest = self.brokers[&id].clone();
