@@ -318,6 +318,14 @@ def test_record_types_and_earlier_messages_also_name_the_schema(broker):
     )
 
 
+def test_the_default_protection_of_the_schemas_covers_their_topic_but_not_its_old_messages():
+    with registry_broker(prepare=add_console) as broker:
+        broker.registry.register("orders-value", ORDER)
+        browser = Browser(broker)
+        assert "protected from deletion" in str(browser.api("/topics/_schemas", "DELETE", status=400))
+        assert "only compacted" in str(browser.api("/topics/_schemas/delete-messages", status=400))
+
+
 def test_a_viewer_sees_only_the_schemas_of_permitted_topics():
     with registry_broker(prepare=lambda broker: add_console(add_logins(broker))) as broker:
         registry = Registry(broker.registry.url, "admin:admin-secret")

@@ -68,7 +68,9 @@ pub(super) fn permission<'a>(cx: &Context, topic: &'a str) -> (Operation, Resour
 async fn effects(cx: &Context, topic: &Topic) -> Result<TopicDeletion> {
     let (operation, kind, resource) = permission(cx, &topic.name);
     cx.require(operation, kind, resource)?;
-    super::kept::check_protection(cx, &topic.name)?;
+    if cx.inspector().is_protected(&topic.name) {
+        return Err(super::kept::protection_error(cx, &topic.name));
+    }
 
     let sample = cx.sample().await?;
     let sampled = sampled(&sample, topic);

@@ -84,7 +84,9 @@ struct MessageDeletion {
 /// Checks the conditions under which the leaders accept DeleteRecords, so that no preview promises the impossible.
 fn check_topic(cx: &Context, topic: &Topic) -> Result<()> {
     cx.require(Operation::Delete, ResourceType::Topic, &topic.name)?;
-    super::kept::check_protection(cx, &topic.name)?;
+    if cx.inspector().protects_messages(&topic.name) {
+        return Err(super::kept::protection_error(cx, &topic.name));
+    }
 
     if is_internal(&topic.name) {
         return Err(Error::kafka(

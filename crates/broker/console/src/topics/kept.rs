@@ -49,16 +49,12 @@ pub(super) fn section(cx: &Context, copies: &[KeptCopy]) -> Markup {
     }
 }
 
-/// Fails for a protected topic, as the cluster would.
-pub(super) fn check_protection(cx: &Context, topic: &str) -> Result<()> {
-    if !cx.inspector().is_protected(topic) {
-        return Ok(());
-    }
-
+/// Returns the refusal that the cluster would give for a protected topic.
+pub(super) fn protection_error(cx: &Context, topic: &str) -> Error {
     let text = t!(
         cx,
         "This topic is protected from deletion. To end that, set `yeoul.deletion.protection` to `false` in [its settings](url).",
         url = urls::topic(topic).join("settings")
     );
-    Err(Error::kafka(ErrorCode::PolicyViolation, text))
+    Error::kafka(ErrorCode::PolicyViolation, text)
 }

@@ -213,6 +213,11 @@ impl Inspector {
         controller::refuses_deletion(&self.image(), topic)
     }
 
+    /// Returns whether `yeoul.deletion.protection` keeps the messages of a topic. No default does.
+    pub fn protects_messages(&self, topic: &str) -> bool {
+        controller::is_protected(&self.image(), topic)
+    }
+
     /// Whether a topic has lookups and several partitions, so that DeleteRecords could uncover an older value.
     pub fn joins_partitions(&self, topic: &str) -> bool {
         controller::joins_partitions(&self.image(), topic)
