@@ -2,13 +2,15 @@
 
 import json
 import random
+import resource
+import subprocess
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from tests.harness.clusters import SECONDS_MAX
-from tests.harness.console.web import Browser
+from tests.harness.clusters import BROKER, CONTROLLER, SECONDS_MAX, Cluster
+from tests.harness.console.web import Browser, add_console, wait_for_console
 from tests.harness.puts import Stock, delivery
 from tests.harness.registries import avro, record
 from tests.harness.scale import NIGHTLY
@@ -76,25 +78,26 @@ def test_several_keys_give_a_table_and_exit_with_3_if_one_is_absent(cluster):
     assert [it["found"] for it in answers] == [True, False]
 
 
-def test_a_list_warns_of_an_open_transaction_and_never_shows_an_aborted_value(cluster):
+def test_a_list_has_the_values_behind_an_open_transaction_and_never_an_aborted_value(cluster):
     cluster.create_topic("transactional", [[1]], COMPACT)
     produce(cluster, "transactional", [("pen", "11")])
     till = cluster.transactional_producer("till")
     till.begin_transaction()
     produce(cluster, "transactional", [("pen", "0"), ("ink", "0")], till)
+    produce(cluster, "transactional", [("pad", "7")])
 
     def is_pending():
         return Browser(cluster[1]).api("/topics/transactional/values")["pending"]
 
     done = cluster.yeoul("get", "transactional")
-    assert rows_of(done) == [["pen", "11"]]
+    assert rows_of(done) == [["pad", "7"], ["pen", "11"]]
     assert "open transaction" in done.stderr
     assert is_pending()
 
     till.abort_transaction(SECONDS_MAX)
     cluster.until(lambda: not is_pending(), "the transaction has ended")
     done = cluster.yeoul("get", "transactional")
-    assert (rows_of(done), done.stderr) == ([["pen", "11"]], "")
+    assert (rows_of(done), done.stderr) == ([["pad", "7"], ["pen", "11"]], "")
 
 
 def test_a_key_in_avro_and_in_json_is_one_key(cluster):
@@ -161,7 +164,53 @@ def test_beyond_8_mib_the_route_names_the_command_and_the_command_lists_all_valu
     assert len(json.loads(cluster.yeoul("get", "large", "--output", "json").stdout)) == 20
 
 
-def test_sql_sums_only_the_current_values_and_the_plain_table_names_them(cluster):
+def test_values_beyond_the_memory_fail_with_the_way_on(cluster):
+    cluster.create_topic("beyond", [[1]], COMPACT)
+    producer = cluster.producer(**{"compression.type": "lz4"})
+    produce(cluster, "beyond", [(str(number), "x" * 500_000) for number in range(140)], producer)
+
+    def limit_memory():
+        resource.setrlimit(resource.RLIMIT_DATA, (256 << 20, 256 << 20))
+
+    shell = Shell(cluster[1])
+    command = shell.command("sql", "from beyond")
+    done = subprocess.run(command, capture_output=True, text=True, env=shell.environment, preexec_fn=limit_memory)
+    assert (done.returncode, done.stdout) == (1, "")
+    assert "of memory. Query history.TOPIC" in done.stderr
+
+
+@pytest.mark.nightly
+def test_without_the_controllers_an_answer_needs_partial(tmp_path):
+    cluster = Cluster(tmp_path, [CONTROLLER, BROKER])
+    add_console(cluster[2])
+    with cluster:
+        wait_for_console(cluster[2])
+        cluster.create_topic("stock", [[2]], COMPACT)
+        shell = Shell(cluster[2])
+        produce(cluster, "stock", [("pen", "11")], shell.producer())
+        cluster[1].pause()
+
+        shell.fails("from stock", says="--partial")
+        assert shell.values("select _value from stock", "--partial", notice="former leader") == [["11"]]
+        assert b"--partial" in shell.yeoul("get", "stock").stderr
+        assert shell.yeoul("get", "stock", "--partial").stdout.split()[2:] == [b"pen", b"11"]
+        assert "former leader" in Browser(cluster[2]).api("/topics/stock/values", status=503)["message"]
+        cluster[1].resume()
+
+
+@pytest.mark.nightly
+def test_the_search_for_a_key_fails_with_the_producer_of_a_transaction_that_stays_open(cluster):
+    cluster.create_topic("awaited", [[1]], COMPACT)
+    till = cluster.transactional_producer("awaited")
+    till.begin_transaction()
+    produce(cluster, "awaited", [("pen", "0")], till)
+
+    assert "transaction of producer" in cluster.yeoul("erase", "awaited", "--key", "pen", code=1).stderr
+    assert "Selected 1 record" in cluster.yeoul("erase", "awaited", "--key", "pen", "--partial").stdout
+    till.abort_transaction(SECONDS_MAX)
+
+
+def test_sql_sums_only_the_current_values_of_a_compacted_topic(cluster):
     shell = Shell(cluster[1])
     cluster.create_topic("units", [[1]] * 3, COMPACT | {"min.compaction.lag.ms": 3_600_000})
     units = [("pen", 5), ("ink", 2), ("pad", 30), ("pen", 4)]
@@ -169,7 +218,8 @@ def test_sql_sums_only_the_current_values_and_the_plain_table_names_them(cluster
 
     assert shell.values("select sum(n)::int from current.units") == [[34]]
     assert shell.values("--newest", "1", "select sum(n)::int from current.units") == [[34]]
-    assert shell.values("select sum(n)::int from units", notice="current.units") == [[41]]
+    assert shell.values("select sum(n)::int from units") == [[34]]
+    assert shell.values("select sum(n)::int from history.units") == [[41]]
 
     cluster.create_topic("current.units", [[1]])
     produce(cluster, "current.units", [("own", '{"n": 7}')])

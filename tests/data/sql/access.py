@@ -47,7 +47,7 @@ def secured_shell(kind, tmp_path):
 
 
 @pytest.mark.usefixtures("parts", "flights", "awkward_names")
-def test_a_user_needs_the_permission_to_read_only_for_the_topics_of_the_query(shell):
+def test_a_user_needs_the_permission_to_read_only_for_the_topics_of_the_query(shell, kind):
     login = shell.settings(
         {
             "security.protocol": "SASL_PLAINTEXT",
@@ -59,8 +59,12 @@ def test_a_user_needs_the_permission_to_read_only_for_the_topics_of_the_query(sh
     with Client(shell.broker.port) as client:
         client.set_acls(acl("alice", "READ", "TOPIC", "parts"), acl("alice", "DESCRIBE", "TOPIC", "flights"))
 
-    rows = shell.rows("select count(*) as flights from parts order by flights -- from flights", login, address=address)
-    assert rows == [{"flights": 2}]
+    query = "select count(*) as flights from history.parts order by flights -- from flights"
+    assert shell.rows(query, login, address=address) == [{"flights": 2}]
+    if kind == "yeoul":
+        assert shell.values("select count(*) from parts", login, address=address) == [[2]]
+    else:
+        shell.fails("from parts", login, address=address, says="whether it is compacted")
 
     shell.fails("from flights", login, address=address, says="Cannot read the topic `flights`")
     shell.fails("from users", login, address=address, says="you may not describe it")

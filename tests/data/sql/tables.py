@@ -131,7 +131,7 @@ def test_an_empty_topic_is_a_table_without_rows(shell):
     assert shell.rows("from empty") == []
 
 
-def test_only_committed_transactions_count_and_an_open_transaction_causes_a_notice(shell):
+def test_only_committed_records_count_also_behind_an_open_transaction(shell):
     shell.create("payments")
     producer = shell.producer(**{"transactional.id": "payments", "retry.backoff.ms": 10})
     producer.init_transactions(SECONDS_MAX)
@@ -145,14 +145,17 @@ def test_only_committed_transactions_count_and_an_open_transaction_causes_a_noti
         send(amount)
         end(SECONDS_MAX)
     send(4)
+    plain = shell.producer()
+    plain.produce("payments", json.dumps({"amount": 8}))
+    assert plain.flush(SECONDS_MAX) == 0
 
     query = "select sum(amount) from payments"
     total = shell.values(query, shell.settings({"isolation.level": "read_uncommitted"}), notice="open transaction")
-    assert total == [[1]]
+    assert total == [[9]]
 
     producer.commit_transaction(SECONDS_MAX)
     wait_until(lambda: not shell.yeoul("sql", query).stderr, SECONDS_MAX, "the broker writes the marker")
-    assert shell.values(query) == [[5]]
+    assert shell.values(query) == [[13]]
 
 
 def test_above_the_limit_the_table_has_the_newest_records_of_each_partition_without_gaps(shell):
@@ -170,12 +173,26 @@ def test_above_the_limit_the_table_has_the_newest_records_of_each_partition_with
     query = "select min(_offset), max(_offset) + 1, count(*) from clicks group by _partition order by _partition"
 
     for (start, end, count), length in zip(
-        shell.values(query, "--newest=300K", notice="--all reads all"), lengths, strict=True
+        shell.values(query, "--newest=300K", notice="only the newest"), lengths, strict=True
     ):
         assert end == length, f"{count} records from {start} to {end}"
         assert count == end - start, f"{count} records from {start} to {end}"
         assert 0.25 < count / length < 0.4, f"{count} records from {start} to {end}"
-    assert shell.values(query, "--all") == [[0, length, length] for length in lengths]
+    assert shell.values(query) == shell.values(query, "--all") == [[0, length, length] for length in lengths]
+    assert shell.values("select count(*) from clicks", "--newest=1", notice="only the newest 0") == [[0]]
+
+
+def test_the_name_of_a_compacted_topic_has_its_current_values_without_offsets(shell):
+    units = [("pen", '{"n": 5}'), ("ink", '{"n": 2}'), ("pen", '{"n": 4}'), ("ink", None)]
+    configs = {"cleanup.policy": "compact", "min.compaction.lag.ms": "3600000"}
+    shell.fill("stock", [{"key": key, "value": value} for key, value in units], configs=configs)
+
+    sums = "select (from stock select sum(n)) a, (from current.stock select sum(n)) b, sum(n) from history.stock"
+    assert shell.values(sums) == [[4, 4, 11]]
+    assert shell.values("select _offset from current.stock") == [[2]]
+    assert "_offset" not in shell.types("stock")
+    shell.fails("select _partition, _offset from stock where n = 5", says="Query history.stock for all records")
+    shell.fails("select nothing from stock order by _partition -- _offset", says='"nothing" not found')
 
 
 @pytest.mark.usefixtures("flights", "awkward_names")
@@ -211,11 +228,9 @@ def test_a_record_can_exceed_duckdbs_default_size_of_a_line(shell):
 
 
 @pytest.mark.nightly
-def test_the_default_limit_is_1_gib(shell):
+def test_a_query_reads_all_of_a_topic_above_1_gib(shell):
     shell.fill("gigabyte", [json.dumps({"text": "x" * 900_000})] * 1_300, **{"compression.type": "lz4"})
 
-    ((count, end),) = shell.values("select count(*), max(_offset) + 1 from gigabyte", notice="--all reads all")
-    assert end == 1_300, f"{count} records before offset {end}"
-    assert 0.99 < count * 900_000 / 2**30 <= 1, f"{count} records before offset {end}"
+    assert shell.values("select count(*) from gigabyte") == [[1_300]]
 
     shell.admin.delete_topics(["gigabyte"])["gigabyte"].result(SECONDS_MAX)

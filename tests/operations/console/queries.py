@@ -149,7 +149,25 @@ def test_a_query_sees_only_committed_transactions(broker, admin):
         if end:
             end(SECONDS_MAX)
 
-    assert admin.api(path("select n from payments"))["rows"] == [["0"], ["2"]]
+    fill(broker, "payments", [{"n": 4}])
+
+    answer = admin.api(path("select n from payments"))
+    assert answer["rows"] == [["0"], ["2"], ["4"]]
+    assert answer["tables"][0]["pending"]
+
+
+def test_a_compacted_topic_has_its_current_values_and_its_history_names_the_compaction(broker, admin):
+    topic = {"name": "stock", "partitions": 1}
+    admin.api("/topics", "POST", topic, 201)
+    change = ["--bootstrap-server", broker.bootstrap, "--config", "cleanup.policy=compact"]
+    subprocess.run([yeoul_binary(), "topics", "alter", "stock", *change], check=True, capture_output=True)
+    for number in (12, 10, 7):
+        fill(broker, "stock", [{"n": number}])
+
+    for table, total in [("stock", "7"), ("current.stock", "7"), ("history.stock", "29")]:
+        assert admin.api(path(f"select sum(n) from {table}"))["rows"] == [[total]]
+    assert "history.stock" in fails(admin, "select _offset from stock")
+    Browser(broker).sign_in("admin").get("/topics/stock?key=k0").says("Compaction removes older values")
 
 
 def test_a_query_has_the_permissions_of_its_viewer(broker):
@@ -228,15 +246,19 @@ def test_another_site_cannot_run_a_query(broker, admin):
     browser.get("/login?" + urlencode({"next": path(query)})).says("comes from a link")
 
 
-def test_a_large_message_has_a_row_without_its_value_and_the_page_says_so(broker, admin):
+def test_a_large_message_fails_a_query_or_on_request_has_a_row_without_its_value(broker, admin):
     fill(
         broker,
         "uneven",
         [{"a": "x" * (5 << 20)}, {"a": "y"}],
         **{"compression.type": "zstd", "message.max.bytes": 10 << 20},
     )
-    assert admin.api(path("select _offset, a from uneven order by 1"))["rows"] == [["0", None], ["1", "y"]]
-    Browser(broker).sign_in("admin").get(path("from uneven")).says("in topic uneven: 1.")
+    assert "yeoul sql" in admin.api(path("from uneven"), status=400)["command"]
+    assert admin.api(path("select _offset, a from uneven order by 1", newest="true"))["rows"] == [
+        ["0", None],
+        ["1", "y"],
+    ]
+    Browser(broker).sign_in("admin").get(path("from uneven", newest="true")).says("in topic uneven: 1.")
 
 
 def test_memory_results_and_the_text_of_a_query_have_limits(admin):
@@ -309,7 +331,7 @@ def test_a_query_ends_after_30_seconds(admin, temporary):
 
 
 @pytest.mark.nightly
-def test_a_large_topic_contributes_its_newest_messages_and_the_page_says_so(broker, admin):
+def test_a_large_topic_has_no_result_but_a_button_for_its_newest_messages(broker, admin):
     fill(
         broker,
         "large",
@@ -323,11 +345,17 @@ def test_a_large_topic_contributes_its_newest_messages_and_the_page_says_so(brok
     query = "select count(*), count(distinct n), max(n) from large " + " ".join(
         f"left join {topic} on true" for topic in others
     )
-    answer = admin.api(path(query))
+    assert "yeoul sql" in admin.api(path(query), status=400)["command"]
+    admin.api(path(query, "/sql/download"), status=400)
+    answer = admin.api(path(query, newest="true"))
     (table,) = [table for table in answer["tables"] if not table["complete"]]
     assert 3000 < table["messages"] < 3200, answer
     assert answer["rows"] == [[str(table["messages"])] * 2 + ["5999"]]
-    Browser(broker).sign_in("admin").get(path(query)).says("only the newest", "yeoul sql")
+
+    browser = Browser(broker).sign_in("admin")
+    refusal = browser.get(path(query), 400)
+    assert not refusal.page.all("table")
+    browser.submit(refusal, "Query the newest part").says("only the newest", "yeoul sql")
 
 
 def test_the_page_names_the_command_that_installs_duckdb_and_works_in_a_read_only_console(tmp_path):

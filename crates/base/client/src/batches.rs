@@ -1,7 +1,7 @@
 //! Splits the fetched records of a partition into verified batches (pure).
 
 use std::cmp::Reverse;
-use std::collections::HashSet;
+use std::collections::HashMap;
 
 use bytes::Bytes;
 use protocol::messages::fetch_response::AbortedTransaction;
@@ -11,15 +11,27 @@ use protocol::records::{BatchError, BatchHeader, Batches, read_end_txn, verify};
 /// of aborted transactions (KIP-98). It decompresses nothing.
 ///
 /// An incomplete last batch is normal, and ends the iteration. An invalid header is an error, and ends it too.
-/// After any other error, the next batch follows. If the invalid batch was a marker, later transactions of its producer
-/// can appear as aborted.
+/// After any other error, the next batch follows.
 #[derive(Debug)]
 pub struct FetchedBatches {
     rest: Bytes,
     /// Aborted transactions after the current offset, by descending first offset.
     aborted_ahead: Vec<AbortedTransaction>,
-    /// The producers whose transactions are aborted at the current offset.
-    aborted_producers: HashSet<i64>,
+    /// The producers whose transactions are aborted at the current offset, unless a damaged marker has ended them.
+    aborted_producers: HashMap<i64, Outcome>,
+}
+
+/// The outcome of the transaction that has written a batch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Outcome {
+    /// Also for a marker, and for a batch without a transaction.
+    Committed,
+    /// Consumers with `read_committed` skip its records.
+    Aborted,
+    /// It has no marker yet. Only a [reading](crate::reading) finds that out.
+    Open,
+    /// The batch belongs to an aborted transaction, or to a later one, because a batch between them is damaged.
+    Unknown,
 }
 
 /// A complete batch with a correct checksum.
@@ -29,8 +41,8 @@ pub struct FetchedBatch {
     pub header: BatchHeader,
     /// The whole batch. It shares the memory of the response.
     pub bytes: Bytes,
-    /// Whether its records belong to an aborted transaction. False for a marker.
-    pub is_aborted: bool,
+    /// The outcome of its transaction, if the fetch had `read_committed`.
+    pub outcome: Outcome,
 }
 
 /// A batch that a reader must not use.
@@ -43,9 +55,9 @@ pub struct InvalidBatch {
 }
 
 impl FetchedBatch {
-    /// Whether an application receives its records: it is neither a control batch nor aborted.
+    /// Whether an application receives its records: it is committed, and no control batch.
     pub fn is_visible(&self) -> bool {
-        !self.header.is_control() && !self.is_aborted
+        !self.header.is_control() && self.outcome == Outcome::Committed
     }
 }
 
@@ -54,7 +66,7 @@ impl FetchedBatches {
     pub fn new(records: Bytes, aborted: Option<Vec<AbortedTransaction>>) -> FetchedBatches {
         let mut aborted_ahead = aborted.unwrap_or_default();
         aborted_ahead.sort_by_key(|transaction| Reverse(transaction.first_offset));
-        FetchedBatches { rest: records, aborted_ahead, aborted_producers: HashSet::new() }
+        FetchedBatches { rest: records, aborted_ahead, aborted_producers: HashMap::new() }
     }
 
     /// Returns the size of the remaining batches in bytes, including an incomplete one.
@@ -63,22 +75,28 @@ impl FetchedBatches {
     }
 
     fn accept(&mut self, header: BatchHeader, bytes: Bytes) -> Result<FetchedBatch, BatchError> {
-        // A damaged marker must not end a transaction.
-        verify(&bytes)?;
+        if let Err(error) = verify(&bytes) {
+            // It can be the marker of any producer, whatever its header says.
+            for outcome in self.aborted_producers.values_mut() {
+                *outcome = Outcome::Unknown;
+            }
+            return Err(error);
+        }
 
         while let Some(begun) = self.aborted_ahead.pop_if(|next| next.first_offset <= header.last_offset()) {
-            self.aborted_producers.insert(begun.producer_id);
+            self.aborted_producers.insert(begun.producer_id, Outcome::Aborted);
         }
 
+        let mut outcome = Outcome::Committed;
+        let known = self.aborted_producers.get(&header.producer_id).copied();
         if header.is_control() {
-            if read_end_txn(&bytes)?.is_some_and(|end| !end.committed) {
+            if read_end_txn(&bytes)?.is_some_and(|end| !end.committed || known == Some(Outcome::Unknown)) {
                 self.aborted_producers.remove(&header.producer_id);
             }
-            return Ok(FetchedBatch { header, bytes, is_aborted: false });
+        } else if header.is_transactional() {
+            outcome = known.unwrap_or(Outcome::Committed);
         }
-
-        let is_aborted = header.is_transactional() && self.aborted_producers.contains(&header.producer_id);
-        Ok(FetchedBatch { header, bytes, is_aborted })
+        Ok(FetchedBatch { header, bytes, outcome })
     }
 }
 
@@ -127,7 +145,8 @@ mod tests {
         let aborted = vec![AbortedTransaction { producer_id: PRODUCER_ID, first_offset: 0 }];
         let describe = |item: Result<FetchedBatch, InvalidBatch>| match item {
             Ok(batch) if batch.is_visible() => "visible",
-            Ok(batch) if batch.is_aborted => "aborted",
+            Ok(batch) if batch.outcome == Outcome::Aborted => "aborted",
+            Ok(batch) if batch.outcome == Outcome::Unknown => "unknown",
             Ok(_) => "marker",
             Err(InvalidBatch { header: Some(_), .. }) => "damaged",
             Err(_) => "no header",
@@ -142,7 +161,7 @@ mod tests {
 
         // The checksum starts at byte 17.
         batches[1][17] ^= 1;
-        assert_eq!(outcomes(&batches), ["aborted", "damaged", "aborted"]);
+        assert_eq!(outcomes(&batches), ["aborted", "damaged", "unknown"]);
     }
 
     #[test]

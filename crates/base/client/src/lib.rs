@@ -19,6 +19,7 @@ pub mod http;
 mod partitioner;
 mod placement;
 mod producer;
+pub mod reading;
 mod report;
 pub mod reset;
 pub mod save_topic;
@@ -33,7 +34,7 @@ pub use admin::{
     ScramUser, SharePartitionOffset, TransactionFilter, UpgradeType, describe_quorum_request, lasting_loss,
 };
 pub use backoff::Backoff;
-pub use batches::{FetchedBatch, FetchedBatches, InvalidBatch};
+pub use batches::{FetchedBatch, FetchedBatches, InvalidBatch, Outcome};
 pub use bootstrap::bootstrap_addresses;
 pub use cluster::{ClientOptions, Cluster, Coordinator, CoordinatorType, OUTDATED_BROKER, Partition};
 pub use connection::{Connection, api_versions_request};

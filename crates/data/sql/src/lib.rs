@@ -6,7 +6,7 @@
 //! # A query
 //!
 //! 1. `query` (pure) finds the topics in the query.
-//!    The caller fetches their committed records, in the steps of `window` (pure).
+//!    The caller reads their committed records or current values. `window` (pure) finds the newest part.
 //! 2. `rows` (pure) turns each record into a line of JSON, and adds it to the profile, which starts from the lake's
 //!    `catalog`. The lines go to temporary files without names.
 //!    If DuckDB would misread them, `fields` (pure) converts them to the final types.

@@ -4,15 +4,51 @@ use std::collections::HashSet;
 
 /// Kafka's limit for the name of a topic.
 const NAME_BYTES_MAX: usize = 249;
-/// The start of the name of the table with a topic's current values.
-pub const CURRENT_PREFIX: &str = "current.";
+const CURRENT_PREFIX: &str = "current.";
+const HISTORY_PREFIX: &str = "history.";
 
-/// Returns the names of all tables: each topic, and `current.TOPIC` unless a topic has that name.
-pub fn with_current(topics: Vec<String>) -> Vec<String> {
+/// The rows that a table has of its topic.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Scope {
+    /// All records.
+    Records,
+    /// The current value of each key.
+    Current,
+    /// The same without `_offset`, for the bare name of a compacted topic. An erasure takes its offsets from a query,
+    /// and must also reach the older versions of a key.
+    CurrentWithoutOffsets,
+}
+
+impl Scope {
+    /// Returns the scope of a topic's own name.
+    pub fn of_bare_name(is_compacted: bool) -> Scope {
+        if is_compacted { Scope::CurrentWithoutOffsets } else { Scope::Records }
+    }
+}
+
+/// Returns the names of all tables: each topic, and `current.TOPIC` and `history.TOPIC` unless a topic has that name.
+pub fn tables(mut topics: Vec<String>) -> Vec<String> {
     let taken: HashSet<String> = topics.iter().map(|topic| topic.to_ascii_lowercase()).collect();
-    let current = topics.iter().map(|topic| format!("{CURRENT_PREFIX}{topic}"));
-    let free: Vec<String> = current.filter(|name| !taken.contains(&name.to_ascii_lowercase())).collect();
-    [topics, free].concat()
+    let prefixed = topics.iter().flat_map(|topic| [CURRENT_PREFIX, HISTORY_PREFIX].map(|it| format!("{it}{topic}")));
+    let free: Vec<String> = prefixed.filter(|name| !taken.contains(&name.to_ascii_lowercase())).collect();
+    topics.extend(free);
+    topics
+}
+
+/// Returns the topic of one of the [`tables`], and the scope if the name tells it.
+pub fn topic_of(table: &str, is_topic: bool) -> (&str, Option<Scope>) {
+    if is_topic {
+        return (table, None);
+    }
+    match table.strip_prefix(CURRENT_PREFIX) {
+        Some(topic) => (topic, Some(Scope::Current)),
+        None => (table.strip_prefix(HISTORY_PREFIX).unwrap_or(table), Some(Scope::Records)),
+    }
+}
+
+/// Returns whether an error of DuckDB says that a table lacks `_offset`. Its later lines quote the query.
+pub fn misses_offset(error: &str) -> bool {
+    error.lines().any(|line| line.contains("Binder Error") && line.contains("_offset"))
 }
 
 /// Returns the topic with exactly this name, or else the only topic whose name differs only by case.
@@ -93,8 +129,9 @@ mod tests {
 
     #[test]
     fn a_topic_outranks_the_current_values_with_its_name() {
-        let tables = with_current(vec!["stock".to_owned(), "Current.Stock".to_owned()]);
-        assert_eq!(tables, ["stock", "Current.Stock", "current.Current.Stock"]);
+        let tables = tables(vec!["stock".to_owned(), "Current.Stock".to_owned()]);
+        assert_eq!(tables[2..], ["history.stock", "current.Current.Stock", "history.Current.Stock"]);
+        assert_eq!(topic_of("history.current.a", false), ("current.a", Some(Scope::Records)));
         assert_eq!(resolve("current.stock", &tables), Some("Current.Stock"));
     }
 

@@ -14,11 +14,12 @@ use columns::{
     Declaration, Layout, Payload, Profile, Reader, SCHEMA_GUID, SCHEMA_ID, SCHEMA_NAME, TypedSchema, property,
 };
 use config::Overrides;
-use config::keys::topic::{CLEANUP_POLICY, YEOUL_TABLE_COLUMNS, YEOUL_TABLE_ENVELOPE, YEOUL_TABLE_MODE};
+use config::keys::topic::{YEOUL_TABLE_COLUMNS, YEOUL_TABLE_ENVELOPE, YEOUL_TABLE_MODE};
 use data_encoding::BASE64;
 
 use super::catalog::LakeTable;
 use super::fields::{Writer, is_plain};
+use super::names::Scope;
 
 const HISTORY: &str =
     "its rows are records, so a key can appear several times. lake.topics.TOPIC has the newest row of each key";
@@ -86,8 +87,8 @@ pub struct Rows {
     undecoded: BTreeMap<String, (u64, String)>,
     /// Whether the topic has an upsert table.
     is_upsert: bool,
-    /// Whether the topic is compacted.
-    pub is_compacted: bool,
+    /// Whether the view hides `_offset`.
+    pub(crate) hides_offsets: bool,
     /// The number of lines.
     pub count: usize,
     pub(crate) line_bytes_max: usize,
@@ -108,14 +109,14 @@ impl Rows {
         profile.admit(&declarations);
 
         let mode = settings.get(YEOUL_TABLE_MODE.name).map(|it| it.trim()).or_else(|| table?.property(property::MODE));
-        let is_compacted = settings.get(CLEANUP_POLICY.name).is_some_and(|policy| policy.contains("compact"));
-        Rows { profile, declarations, is_upsert: mode == Some("upsert"), is_compacted, ..Rows::default() }
+        Rows { profile, declarations, is_upsert: mode == Some("upsert"), ..Rows::default() }
     }
 
-    /// Omits the notice about the history of a key, for a table that has one record of each key.
+    /// Adapts the columns and the notices to a table with this scope.
     #[must_use]
-    pub fn without_history(self) -> Rows {
-        Rows { is_upsert: false, ..self }
+    pub fn with_scope(self, scope: Scope) -> Rows {
+        let is_upsert = self.is_upsert && scope == Scope::Records;
+        Rows { is_upsert, hides_offsets: scope == Scope::CurrentWithoutOffsets, ..self }
     }
 
     /// Determines the columns after the last record. Returns whether all lines must pass through [`Rows::convert`].

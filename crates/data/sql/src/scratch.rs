@@ -39,6 +39,12 @@ impl Scratch {
         &self.directory
     }
 
+    /// Returns the free space for its files in bytes.
+    pub fn free_bytes(&self) -> io::Result<u64> {
+        let volume = rustix::fs::statvfs(&self.directory)?;
+        Ok(volume.f_bavail.saturating_mul(volume.f_frsize))
+    }
+
     /// Creates an empty file.
     pub fn file(&self) -> io::Result<ScratchFile> {
         let mut path = self.directory.join(format!("{:016x}", OsRandom.next_u64()));

@@ -83,6 +83,7 @@ pub fn columns(rows: &Rows) -> Vec<(String, String)> {
         ("_headers", headers.as_str()),
     ];
     let parts = optional.into_iter().flatten().chain(fixed).chain(labels(rows));
+    let parts = parts.filter(|(name, _)| *name != "_offset" || !rows.hides_offsets);
     fields.chain(parts.map(|(name, kind)| (name.to_owned(), kind.to_owned()))).collect()
 }
 
@@ -110,7 +111,8 @@ fn selection(rows: &Rows) -> Vec<String> {
     let value = bytes("header['value']", "header['value:base64']", rows.header_values);
     let header = format!("{{key: header['key'], value: {value}}}");
     columns.extend([
-        "_partition, _offset, make_timestamptz(_timestamp * 1000) AS _timestamp".to_owned(),
+        if rows.hides_offsets { "_partition" } else { "_partition, _offset" }.to_owned(),
+        "make_timestamptz(_timestamp * 1000) AS _timestamp".to_owned(),
         format!("{} AS _key", bytes("_key", "\"_key:base64\"", rows.keys)),
         format!("[{header} FOR header IN coalesce(_headers, [])] AS _headers"),
     ]);

@@ -69,6 +69,7 @@ impl Window {
     }
 
     /// Returns the part of a partition's offsets that belongs to the next step.
+    /// A step of 0 is empty, and marks the start of the window.
     pub fn part(&self, partition: &Range<i64>, step: u64) -> Range<i64> {
         let length = u128::from(length(partition));
         let back = |offsets: u64| (length * u128::from(offsets)).div_ceil(u128::from(self.total.max(1))) as i64;
@@ -88,8 +89,14 @@ impl Window {
     }
 }
 
-/// Returns the number of offsets in a range.
-pub fn length(offsets: &Range<i64>) -> u64 {
+/// Returns the probable size of a whole topic if it exceeds the free space. The first `offsets` of its `total` have
+/// needed `bytes`. A sample below a tenth of the space says too little.
+pub fn excess_size(bytes: u64, offsets: u64, total: u64, free_bytes: u64) -> Option<u64> {
+    let size = (bytes as f64 * total as f64 / offsets.max(1) as f64) as u64;
+    (bytes >= free_bytes / 10 && size > free_bytes).then_some(size)
+}
+
+fn length(offsets: &Range<i64>) -> u64 {
     offsets.end.saturating_sub(offsets.start).max(0).cast_unsigned()
 }
 
@@ -137,6 +144,12 @@ mod tests {
             let (window, steps) = read(&[50_000, 20_000, 3], 1_500_000, size);
             assert!((1_480_000..=1_500_000).contains(&window.bytes()) && steps < 25, "{window:?} after {steps} steps");
         }
+    }
+
+    #[test]
+    fn a_tenth_of_the_space_shows_that_a_topic_does_not_fit() {
+        assert_eq!(excess_size(100, 5, 100, 1000), Some(2000));
+        assert_eq!([excess_size(99, 1, 100, 1000), excess_size(500, 50, 100, 1000)], [None, None]);
     }
 
     #[test]

@@ -1,60 +1,120 @@
 //! Executes a [`Listing`] for `yeoul get` and `yeoul sql`.
 
-use std::collections::BTreeMap;
-use std::time::Duration;
-
-use client::{ClientError, Cluster, ConfigResource, ConfigResourceType, OffsetSpec};
+use client::reading::{Lack, Reading, Remote, Snapshot};
+use client::{ClientError, Cluster, ConfigResource, ConfigResourceType};
 use columns::Reader;
 use config::Overrides;
-use config::keys::topic::DELETE_RETENTION_MS;
+use config::keys::topic::{CLEANUP_POLICY, DELETE_RETENTION_MS};
 use formats::decoder::{Decoded, Decoder, Part};
 use formats::remote::Client;
 use host::Host;
+use protocol::ErrorCode;
+use protocol::messages::GetValueRequest;
 use protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
-use protocol::messages::{FetchRequest, FetchResponse, GetValueRequest};
-use protocol::{ErrorCode, TopicPartition};
+use rustix::process::{Resource, getrlimit};
 use server::{ListedTopic, Listing, ValueList};
-use tokio::time::{Instant, sleep};
 use yeoul_tools::terminal::failure::Failure;
+use yeoul_tools::terminal::units::size;
 
-/// The last version of Fetch that uses topic names.
-const FETCH_VERSION_MAX: i16 = 12;
-const RETRY_PAUSE: Duration = Duration::from_millis(100);
+/// The kept records get a part of the memory, because joining their keys needs as much again.
+const MEMORY_PARTS: u64 = 4;
 /// The source of a topic's own setting in DescribeConfigs.
 const DYNAMIC_TOPIC_CONFIG: i8 = 1;
 const UNKNOWN_EXPIRY: &str = "the broker is too old to tell this user which values have expired. Upgrade the broker, \
                               or ask an administrator for DescribeConfigs on the topic";
 
-/// Reads all committed records, and returns the current value of each key that starts with `prefix`.
-pub async fn read(cluster: &mut Cluster, registry: &Client, name: &str, prefix: &str) -> Result<ValueList, Failure> {
-    let host = Host::real();
-    let topic = describe(cluster, name).await?;
-    let starts = starts(cluster, &topic).await?;
-    let mut listing = Listing::new(topic, &starts, prefix, usize::MAX, host.clock.now_ms());
+/// The lacks that the user has asked to accept.
+#[derive(Clone, Copy, Default)]
+pub struct Tolerance {
+    /// `--partial`.
+    pub former_leader: bool,
+    /// `--newest`.
+    pub limit: bool,
+}
 
-    let mut advanced = Instant::now();
-    while let Some((partition, request)) = listing.next_fetch() {
-        let (reason, is_lasting) = match fetch(cluster, name, partition, &request).await {
-            Ok((leader, response)) => {
-                let Err(obstacle) = listing.accept(leader, response, host.clock.now_ms()) else {
-                    advanced = Instant::now();
-                    continue;
-                };
-                (obstacle.reason, obstacle.is_lasting)
-            }
-            Err(error) => (error.to_string(), !error.is_retriable()),
-        };
-        if is_lasting || advanced.elapsed() >= cluster.options().retry_for {
-            return Err(Failure::Failed(reason));
+impl Tolerance {
+    /// The records of an open transaction are not committed, so an answer is whole without them.
+    pub fn accepts(self, lack: &Lack) -> bool {
+        match lack {
+            Lack::OpenTransaction { .. } => true,
+            Lack::FormerLeader => self.former_leader,
+            Lack::Limit => self.limit,
+            Lack::Removed { .. } | Lack::UnknownOutcome { .. } => false,
         }
-
-        sleep(RETRY_PAUSE).await;
-        cluster.forget(name);
     }
+}
+
+/// Names the way on after a lack that was not accepted.
+pub fn explain(lack: Lack) -> Failure {
+    let way_on = match lack {
+        Lack::FormerLeader => "Check the cluster with `yeoul status`, or accept that with --partial",
+        Lack::UnknownOutcome { .. } => "`yeoul status` names the repair",
+        Lack::Removed { .. } => "Try again. `yeoul sql --newest` avoids the oldest records",
+        Lack::OpenTransaction { .. } | Lack::Limit => "Try again",
+    };
+    Failure::Failed(format!("{lack}. {way_on}"))
+}
+
+/// Returns a sentence about a lack that was accepted.
+pub fn notice(lack: &Lack) -> String {
+    match lack {
+        Lack::OpenTransaction { .. } => format!("the records of an open transaction do not count yet: {lack}"),
+        _ => lack.to_string(),
+    }
+}
+
+/// Reads all committed records, and returns the current value of each key that starts with `prefix`.
+/// `remedy` is for values that exceed the memory.
+pub async fn read(
+    source: &mut Remote,
+    registry: &Client,
+    snapshot: &Snapshot,
+    prefix: &str,
+    tolerance: Tolerance,
+    remedy: &str,
+) -> Result<(ValueList, Vec<Lack>), Failure> {
+    let clock = Host::real().clock;
+    let name = &snapshot.topic;
+    let topic = describe(&mut source.cluster, name).await?;
+    let bytes_max = memory_bytes() / MEMORY_PARTS;
+    let mut listing = Listing::new(topic, prefix, bytes_max as usize, clock.now_ms());
+
+    let mut reading = Reading::of_current_values(snapshot);
+    while let Some(batches) = reading.next(source).await.map_err(Failure::failed)? {
+        let added = batches.iter().try_for_each(|batch| listing.add(batch));
+        if listing.is_too_large() {
+            let size = size(bytes_max);
+            return Err(Failure::Failed(format!("its current values need more than {size} of memory. {remedy}")));
+        }
+        added.and_then(|()| listing.steer(&mut reading, clock.now_ms())).map_err(Failure::Failed)?;
+    }
+    let answer = reading.finish(source, listing).await.map_err(Failure::failed)?;
+    let (listing, lacks) = answer.accept(|lack| tolerance.accepts(lack)).map_err(explain)?;
 
     let texts = key_texts(&listing, Decoder::new(registry.clone(), name, Part::Key)).await?;
-    let topic = describe(cluster, name).await?;
-    listing.finish(texts, &topic, host.clock.now_ms()).map_err(|obstacle| Failure::Failed(obstacle.reason))
+    // A partition that the snapshot lacks can have the newer value of a key.
+    let partition_count = snapshot.extents.len();
+    let topic = describe(&mut source.cluster, name).await?;
+    if topic.partition_count != partition_count {
+        return Err(Failure::failed("the topic has grown during the read. Try again"));
+    }
+    Ok((listing.finish(texts, &topic, clock.now_ms()).map_err(Failure::Failed)?, lacks))
+}
+
+/// Returns the memory that this process may use. Beside a broker, `yeoul sql` has lowered its own limit.
+fn memory_bytes() -> u64 {
+    let limits = [Resource::Data, Resource::As].into_iter().filter_map(|resource| getrlimit(resource).current);
+    limits.fold(host::memory_bytes(), u64::min)
+}
+
+/// Returns `None` if the broker does not tell this user.
+pub async fn is_compacted(cluster: &mut Cluster, topic: &str) -> Result<Option<bool>, Failure> {
+    let visible = visible_settings(cluster, topic).await?;
+    let policy = match visible.into_iter().find(|setting| setting.name == CLEANUP_POLICY.name) {
+        Some(setting) => setting.value,
+        None => expiry_settings(cluster, topic).await?.remove(CLEANUP_POLICY.name),
+    };
+    Ok(policy.map(|policy| policy.contains("compact")))
 }
 
 async fn describe(cluster: &mut Cluster, name: &str) -> Result<ListedTopic, Failure> {
@@ -85,15 +145,13 @@ async fn describe(cluster: &mut Cluster, name: &str) -> Result<ListedTopic, Fail
     })
 }
 
-/// Returns the settings that decide when a value expires. It needs only Read.
+/// Returns the cleanup policy, and the settings that decide when a value expires. It needs only Read.
 async fn expiry_settings(cluster: &mut Cluster, topic: &str) -> Result<Overrides, Failure> {
     let request = GetValueRequest { topic: topic.to_owned(), wait_ms: 0, asks_for_expiry: true, ..Default::default() };
     let response = match cluster.get_value(&request).await {
         // Apache Kafka has no lookups. An older broker ignores the tag, and refuses a topic without lookups.
         Err(ClientError::UnsupportedApi(_)) => return Ok(Overrides::new()),
         Err(error) if error.code() == Some(ErrorCode::InvalidConfig) => return Ok(Overrides::new()),
-        // The first fetch reports that.
-        Err(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => return Ok(Overrides::new()),
         response => response?,
     };
 
@@ -111,37 +169,6 @@ pub async fn visible_settings(
         Err(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => Ok(Vec::new()),
         described => Ok(described?),
     }
-}
-
-async fn starts(cluster: &mut Cluster, topic: &ListedTopic) -> Result<BTreeMap<i32, Option<i64>>, Failure> {
-    let numbers = 0..topic.partition_count as i32;
-    let wanted = numbers.map(|number| (TopicPartition::new(topic.name.as_str(), number), OffsetSpec::Earliest));
-
-    let mut starts = BTreeMap::new();
-    for (TopicPartition { partition, .. }, found) in cluster.list_offsets(wanted.collect(), true).await? {
-        let found = found.map_err(|error| Failure::Failed(format!("partition {partition}: {error}")))?;
-        starts.insert(partition, Some(found.offset));
-    }
-    Ok(starts)
-}
-
-/// Returns the leader of the partition, and its response.
-async fn fetch(
-    cluster: &mut Cluster,
-    name: &str,
-    partition: i32,
-    request: &FetchRequest,
-) -> Result<(i32, FetchResponse), ClientError> {
-    let partitions = cluster.partitions(name, false).await?;
-    let led = partitions.iter().find(|known| known.partition == partition && known.leader >= 0);
-    let leader = led.ok_or_else(|| ClientError::refused(ErrorCode::LeaderNotAvailable))?.leader;
-
-    let response = cluster.node(leader).await?.call_up_to(request, FETCH_VERSION_MAX).await?;
-    // The broker would not read the next request, and it could time out (KIP-219).
-    if let Ok(pause_ms @ 1..) = u64::try_from(response.throttle_time_ms) {
-        sleep(Duration::from_millis(pause_ms)).await;
-    }
-    Ok((leader, response))
 }
 
 /// Fails if the registry is unavailable, because two spellings of a key would then count as two keys.

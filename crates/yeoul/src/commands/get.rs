@@ -4,7 +4,8 @@ use std::io::Write;
 
 use bytes::Bytes;
 use client::erasure::with_flags;
-use client::{ClientError, Cluster, OUTDATED_BROKER};
+use client::reading::{Remote, Snapshot};
+use client::{ClientError, Cluster};
 use console::{CurrentValue, FieldJson};
 use formats::decoder::{Decoded, Decoder, Frame, Part};
 use formats::remote::Client;
@@ -20,7 +21,7 @@ use yeoul_tools::terminal::progress::waiting;
 use yeoul_tools::terminal::table::{Form, Output};
 use yeoul_tools::{FieldType, HELP};
 
-use super::current_values;
+use super::current_values::{self, Tolerance};
 
 /// A longer key shifts only its own value.
 const KEY_WIDTH_MAX: usize = 48;
@@ -45,6 +46,9 @@ pub struct GetArgs {
     /// List only the keys that start with this text
     #[arg(long, value_name = "TEXT", conflicts_with_all = ["keys", "key_flag", "key_hex"])]
     prefix: Option<String>,
+    /// List the values also if no majority of the controllers confirms the leaders; they can be outdated
+    #[arg(long, conflicts_with_all = ["keys", "key_flag", "key_hex"])]
+    partial: bool,
     /// The same as KEY, with the flag of `yeoul produce`
     #[arg(long = "key", value_name = "KEY", conflicts_with_all = ["keys", "key_hex"], allow_hyphen_values = true)]
     key_flag: Option<String>,
@@ -158,20 +162,20 @@ async fn list(args: &GetArgs, cluster: &mut Cluster, registry: &Client) -> Resul
     if let Err(error) = cluster.partitions(topic, false).await {
         return Err(Failure::Failed(explain(error, args, cluster).await));
     }
-    if cluster.metadata(Some(&[]), false).await?.controller_id < 0 {
-        say(format_args!("Warning: the list can lack the newest values, because {OUTDATED_BROKER}."));
-    }
 
     let prefix = args.prefix.as_deref().unwrap_or_default();
-    let read = waiting(format!("reading {topic}"), current_values::read(cluster, registry, topic, prefix)).await;
-    let list = read.map_err(|it| Failure::Failed(format!("Cannot list the topic `{topic}`: {}", it.into_reason())))?;
+    let tolerance = Tolerance { former_leader: args.partial, ..Tolerance::default() };
+    let read = async {
+        let mut source = Remote::new(cluster);
+        let snapshot = Snapshot::take(&mut source, topic, None).await.map_err(Failure::failed)?;
+        current_values::read(&mut source, registry, &snapshot, prefix, tolerance, "Select fewer with --prefix").await
+    };
+    let failed =
+        |failure: Failure| Failure::Failed(format!("Cannot list the topic `{topic}`: {}", failure.into_reason()));
+    let (list, lacks) = waiting(format!("reading {topic}"), read).await.map_err(failed)?;
 
-    if list.unstable_offsets > 0 {
-        say(format_args!(
-            "Warning: the list ends before an open transaction, so it can be outdated. \
-             `yeoul transactions{} list` shows open transactions.",
-            args.brokers.flags()
-        ));
+    for lack in &lacks {
+        say(format_args!("Warning: {}.", current_values::notice(lack)));
     }
     Ok(list.rows)
 }

@@ -660,7 +660,7 @@ fn only_coordinator(response: FindCoordinatorResponse) -> FoundCoordinator {
     response.coordinators.into_iter().next().unwrap_or(old)
 }
 
-fn partitions(topic: &MetadataResponseTopic) -> Vec<Partition> {
+pub(crate) fn partitions(topic: &MetadataResponseTopic) -> Vec<Partition> {
     let mut all: Vec<Partition> = topic
         .partitions
         .iter()

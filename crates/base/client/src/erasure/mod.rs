@@ -1,6 +1,6 @@
 //! The client's part of an erasure, for `yeoul erase` and the console.
 //!
-//! 1. A [`Scan`] for each partition reads the wanted records into the [`Selection`] of their topic.
+//! 1. A [`Scan`] for each partition adds the wanted records of a [reading](crate::reading) to a [`Selection`].
 //! 2. [`Readers`] finds the groups that have passed the records.
 //! 3. Further scans read the topics with copies, and [`Originals`] decides which of their records are copies.
 //! 4. [`Selection::requests`] returns the EraseRecords requests.

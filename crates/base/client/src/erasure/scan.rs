@@ -5,19 +5,14 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use protocol::messages::fetch_response::PartitionData;
-use protocol::messages::{ErasureEntry, FetchRequest, FetchResponse};
-use protocol::records::{BatchError, BatchHeader, NO_TIMESTAMP, Record, TimestampType, records};
-use protocol::{ApiError, ErrorCode};
+use protocol::messages::ErasureEntry;
+use protocol::records::{BatchHeader, NO_TIMESTAMP, Record, TimestampType};
 
 use super::originals::Trace;
 use super::{Kind, Originals, Refusal, Selection};
-use crate::consumer::DECOMPRESSED_BYTES_MAX;
-use crate::error::check;
-use crate::{ClientError, FetchedBatch, FetchedBatches};
+use crate::Outcome;
+use crate::reading::{Batch, PARTITION_BYTES, Reading};
 
-const FETCH_BYTES: i32 = 1 << 20;
 /// If the next wanted offset is further away, a fetch asks for a single batch.
 const NEAR_OFFSETS: i64 = 500;
 /// The start of the year 10000, in milliseconds since 1970.
@@ -44,19 +39,16 @@ pub enum Wanted {
     },
 }
 
-/// Reads a partition, including the records of aborted and open transactions. Send each [request](Scan::request) to the
-/// leader, in version 12, and pass the response to [`Scan::accept`].
+/// Searches the batches of a partition, including those of aborted and open transactions. Call [`Scan::steer`] before
+/// each fetch of the reading, and [`Scan::finish`] with its answer.
 #[derive(Debug)]
 pub struct Scan {
     partition: i32,
     offsets: Range<i64>,
     /// Offsets leave this set when the scan passes them.
     wanted: Wanted,
-    /// The first unread offset. `None` after the end of the scan.
-    position: Option<i64>,
-    /// The last stable offset. The scan uses `read_committed` below it, because only that level says which records are
-    /// aborted.
-    stable_end: i64,
+    /// The first unread offset.
+    position: i64,
     records_read: i64,
     /// Whether a whole batch is missing. An erasure keeps each header, so this is a sign of compaction.
     lacks_batch: bool,
@@ -80,113 +72,51 @@ impl Scan {
             }
         }
 
-        Ok(Scan {
-            partition,
-            offsets,
-            wanted,
-            position: Some(start),
-            stable_end: i64::MAX,
-            records_read: 0,
-            lacks_batch: false,
-        })
+        Ok(Scan { partition, offsets, wanted, position: start, records_read: 0, lacks_batch: false })
     }
 
-    /// Returns the number of offsets after the position.
-    pub fn offsets_left(&self) -> i64 {
-        self.position.map_or(0, |position| self.offsets.end.saturating_sub(position))
-    }
+    /// Moves the reading to the next wanted offset.
+    pub fn steer(&self, reading: &mut Reading) {
+        let Wanted::Offsets(wanted) = &self.wanted else { return };
 
-    /// Returns the offset and the size of the next fetch.
-    fn next_read(&self) -> Option<(i64, i32)> {
-        let position = self.position?;
-        let Wanted::Offsets(wanted) = &self.wanted else { return Some((position, FETCH_BYTES)) };
-
-        let mut offsets = wanted.range((position, None)..).map(|(offset, _)| *offset);
+        let mut offsets = wanted.range((self.position, None)..).map(|(offset, _)| *offset);
         let first = offsets.next().unwrap_or(self.offsets.end);
         let is_second_near = offsets.next().is_some_and(|second| second - first <= NEAR_OFFSETS);
-        Some((first, if is_second_near { FETCH_BYTES } else { 1 }))
+        reading.seek(self.partition, first);
+        reading.partition_bytes = if is_second_near { PARTITION_BYTES } else { 1 };
     }
 
-    /// Returns the next request, or `None` when the selection has all wanted records.
-    pub fn request(&self, selection: &Selection) -> Option<FetchRequest> {
-        let (fetch_offset, partition_max_bytes) = self.next_read()?;
-        let partitions =
-            vec![FetchPartition { partition: self.partition, fetch_offset, partition_max_bytes, ..Default::default() }];
-        Some(FetchRequest {
-            max_bytes: FETCH_BYTES,
-            isolation_level: i8::from(fetch_offset < self.stable_end),
-            topics: vec![FetchTopic { topic: selection.topic.clone(), partitions, ..Default::default() }],
-            ..Default::default()
-        })
-    }
-
-    /// Adds the wanted records of the response to the selection.
+    /// Adds the wanted records of a batch to the selection.
     ///
     /// # Errors
-    /// After [`Refusal::Unreadable`] with a [retriable](ClientError::is_retriable) error, repeat the request.
-    /// All other errors are final.
-    pub fn accept(&mut self, response: FetchResponse, selection: &mut Selection) -> Result<(), Refusal> {
-        let Some((from, _)) = self.next_read() else { return Ok(()) };
-
-        // A quota or a new leader can cause an empty response. It does not prove that the records are gone.
-        let empty = || {
-            ClientError::Refused(ApiError::new(
-                ErrorCode::OffsetNotAvailable,
-                format!("the leader sends nothing for offset {from}"),
-            ))
+    /// Each error is final.
+    pub fn add(&mut self, batch: &Batch, selection: &mut Selection) -> Result<(), Refusal> {
+        let header = &batch.header;
+        let kind = match batch.outcome {
+            Outcome::Committed => Kind::Committed,
+            Outcome::Aborted => Kind::Aborted,
+            Outcome::Open | Outcome::Unknown => Kind::Open,
         };
-        check(response.error_code, None)?;
-        let data = response.responses.into_iter().flat_map(|topic| topic.partitions).next().ok_or_else(empty)?;
-        let has_moved = data.error_code == ErrorCode::OffsetOutOfRange.code();
-        check(data.error_code, has_moved.then_some("the broker has deleted records during the read. Try again"))?;
 
-        let was_stable = from < self.stable_end;
-        let stable_end = data.last_stable_offset;
-        let next = self.read(from, data, selection)?;
-        self.position = Some(next);
-        self.stable_end = stable_end;
-
-        if self.next_read().is_some_and(|(offset, _)| offset >= self.offsets.end) {
-            self.finish(selection);
-        } else if next == from && was_stable == (from < stable_end) {
-            return Err(empty().into());
-        }
-        Ok(())
-    }
-
-    /// Returns the offset after the last complete batch.
-    fn read(&mut self, from: i64, data: PartitionData, selection: &mut Selection) -> Result<i64, Refusal> {
-        let bytes = data.records.into_bytes();
-        let topic = selection.topic.clone();
-        let partition = self.partition;
-        let corrupt =
-            |error: BatchError| ClientError::Corrupt { topic: topic.clone(), partition, why: error.to_string() };
-
-        let mut next = from;
-        for batch in FetchedBatches::new(bytes, data.aborted_transactions) {
-            let FetchedBatch { header, bytes, is_aborted } = batch.map_err(|invalid| corrupt(invalid.error))?;
-            let kind = if is_aborted {
-                Kind::Aborted
-            } else if header.is_transactional() && from >= self.stable_end {
-                Kind::Open
-            } else {
-                Kind::Committed
-            };
-
-            for record in records(&bytes, DECOMPRESSED_BYTES_MAX).map_err(corrupt)? {
-                let record = record.map_err(corrupt)?;
-                if (next..self.offsets.end).contains(&record.offset) && self.advance_to(&header, &record, selection)? {
-                    selection.add(partition, header.partition_leader_epoch, &record, kind)?;
-                    let mut trace = Trace::of(&record);
-                    trace.has_append_time = header.timestamp_type() == TimestampType::LogAppendTime;
-                    selection.traces.insert((partition, record.offset), trace);
-                }
+        for record in batch.records()? {
+            let record = record?;
+            if !self.advance_to(header, &record, selection)? {
+                continue;
             }
+            // A key loses all its values, whatever the outcome.
+            if !matches!(self.wanted, Wanted::Key { .. }) {
+                selection.check_decided(record.offset, kind)?;
+            }
+            selection.add(self.partition, header.partition_leader_epoch, &record, kind)?;
 
-            self.lacks_batch |= header.base_offset > next;
-            next = next.max(header.next_offset());
+            let mut trace = Trace::of(&record);
+            trace.has_append_time = header.timestamp_type() == TimestampType::LogAppendTime;
+            selection.traces.insert((self.partition, record.offset), trace);
         }
-        Ok(next)
+
+        self.lacks_batch |= header.base_offset > batch.offsets.start;
+        self.position = batch.offsets.end;
+        Ok(())
     }
 
     /// Settles the wanted offsets up to this record. Returns whether to select the record.
@@ -230,10 +160,9 @@ impl Scan {
     }
 
     /// Adds the entries for records that the leader no longer has.
-    fn finish(&mut self, selection: &mut Selection) {
+    pub fn finish(self, selection: &mut Selection) {
         let partition = self.partition;
         let Range { start, end } = self.offsets.clone();
-        self.position = None;
 
         match &self.wanted {
             Wanted::Offsets(rest) => {

@@ -10,7 +10,7 @@ use thiserror::Error;
 
 use super::originals::Trace;
 use super::{Readers, Wanted};
-use crate::ClientError;
+use crate::reading::ReadError;
 
 /// The controller keeps at most this number of entries, so a larger selection cannot succeed.
 pub const RECORDS_MAX: usize = 1_000_000;
@@ -43,7 +43,7 @@ pub enum Refusal {
     #[error("more than {RECORDS_MAX} records are selected, which is the limit of a cluster")]
     TooMany,
     #[error("cannot read the records: {0}")]
-    Unreadable(#[from] ClientError),
+    Unreadable(#[from] ReadError),
 }
 
 /// The state of an entry's record at the leader.
@@ -55,7 +55,7 @@ pub enum Kind {
     Tombstone,
     /// A record of an aborted transaction.
     Aborted,
-    /// A record of a transaction, at or above the last stable offset.
+    /// A record of a transaction whose outcome is not known.
     Open,
     /// The leader has no record at this offset. The table or a follower can still have it.
     NotInLog,
@@ -197,19 +197,24 @@ impl Selection {
         self.records.iter().filter(|selected| selected.kind != Kind::Unseen)
     }
 
+    /// Checks a single record before [`Selection::add`].
+    ///
+    /// # Errors
+    /// [`Refusal::OpenTransaction`] in a compacted topic.
+    pub fn check_decided(&self, offset: i64, kind: Kind) -> Result<(), Refusal> {
+        if self.is_compacted && kind == Kind::Open { Err(Refusal::OpenTransaction { offset }) } else { Ok(()) }
+    }
+
     /// Adds a record. In a compacted topic, its entry also covers the older values of the key, which would otherwise
     /// become current.
     ///
     /// # Errors
-    /// [`Refusal::TooMany`], or [`Refusal::OpenTransaction`] in a compacted topic.
+    /// [`Refusal::TooMany`].
     pub fn add(&mut self, partition: i32, leader_epoch: i32, record: &Record, kind: Kind) -> Result<(), Refusal> {
         if self.records.len() >= RECORDS_MAX {
             return Err(Refusal::TooMany);
         }
         let Record { offset, timestamp, .. } = *record;
-        if self.is_compacted && kind == Kind::Open {
-            return Err(Refusal::OpenTransaction { offset });
-        }
 
         let is_tombstone = self.is_compacted && kind == Kind::Committed && record.value.is_none();
         let kind = if is_tombstone { Kind::Tombstone } else { kind };

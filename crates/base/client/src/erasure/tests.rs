@@ -2,13 +2,14 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use protocol::compression::Compression;
-use protocol::messages::fetch_response::{AbortedTransaction, FetchableTopicResponse, PartitionData};
-use protocol::messages::{DescribedErasure, ErasureEntry, ErasurePlace, FetchResponse};
+use protocol::messages::{DescribedErasure, ErasureEntry, ErasurePlace};
 use protocol::records::{BatchBuilder, BatchHeader, empty_batch, end_txn_marker};
-use protocol::{Records, Request, Uuid};
+use protocol::{Request, Uuid};
 
 use super::Kind::*;
 use super::*;
+use crate::reading::tests::{respond, snapshot};
+use crate::reading::{Extent, Reading};
 
 const TIME: i64 = 77;
 const STABLE_END: i64 = 17;
@@ -41,33 +42,23 @@ fn log() -> [Bytes; 9] {
     ]
 }
 
-fn response(data: PartitionData) -> FetchResponse {
-    FetchResponse {
-        responses: vec![FetchableTopicResponse { partitions: vec![data], ..Default::default() }],
-        ..Default::default()
-    }
-}
-
 fn topic(is_compacted: bool, has_table: bool) -> Selection {
     Selection::new("t", Uuid([1; 16]), is_compacted, has_table, |_| None)
 }
 
 /// Runs a scan against a leader that sends two batches at a time.
 fn select_in(offsets: Range<i64>, mut selection: Selection, wanted: Wanted) -> Result<Selection, Refusal> {
+    let extent = Extent { start: offsets.start, stable_end: STABLE_END.min(offsets.end), end: offsets.end };
+    let mut reading = Reading::new(&snapshot(extent));
     let mut scan = Scan::new(0, offsets, wanted)?;
-    while let Some(request) = scan.request(&selection) {
-        let from = request.topics[0].partitions[0].fetch_offset;
-        let is_stable = request.isolation_level == 1;
-        let sent = (10..).zip(log()).filter(|(offset, _)| *offset >= from && (!is_stable || *offset < STABLE_END));
-        let data = PartitionData {
-            records: Records::Bytes(sent.take(2).flat_map(|(_, batch)| batch).collect()),
-            last_stable_offset: STABLE_END,
-            aborted_transactions: (is_stable && from <= 12)
-                .then(|| vec![AbortedTransaction { producer_id: 1, first_offset: 11 }]),
-            ..Default::default()
-        };
-        scan.accept(response(data), &mut selection)?;
+    scan.steer(&mut reading);
+    while let Some((leader, request)) = reading.next_fetch() {
+        for batch in reading.accept(leader, &request, respond(&log(), STABLE_END, &request))? {
+            scan.add(&batch, &mut selection)?;
+        }
+        scan.steer(&mut reading);
     }
+    scan.finish(&mut selection);
     Ok(selection)
 }
 
@@ -160,14 +151,8 @@ fn a_key_also_covers_the_offsets_that_the_leader_no_longer_has() {
 }
 
 #[test]
-fn an_empty_response_is_no_proof_that_a_record_is_gone() {
-    let mut selection = topic(false, false);
-    let mut scan = Scan::new(0, 0..9, offsets(&[5])).unwrap();
-    let request = scan.request(&selection);
-    for empty in [FetchResponse::default(), response(PartitionData { last_stable_offset: 9, ..Default::default() })] {
-        assert!(matches!(scan.accept(empty, &mut selection), Err(Refusal::Unreadable(error)) if error.is_retriable()));
-        assert_eq!(scan.request(&selection), request);
-    }
+fn a_key_loses_also_its_open_record_in_a_compacted_topic() {
+    assert_eq!(found(select(topic(true, false), key("c")))[0], (17, Open, true));
 }
 
 fn readers(next: i64) -> Readers {

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use metadata::Topic;
+use sql::names::Scope;
 use sql::query::Query;
 use sql::sandbox::{self, Export, Failure, Job};
 use sql::{names, pitfalls, program, view};
@@ -16,7 +17,7 @@ use sql::{names, pitfalls, program, view};
 pub(crate) use self::run::{DURATION_MAX, Run};
 use crate::prelude::*;
 use crate::safety::may_be_foreign;
-use crate::topics::{Gaps, is_internal, read_lines};
+use crate::topics::{Gaps, Reach, is_compacted, is_internal, read_lines};
 
 const QUERY_BYTES_MAX: usize = 10_000;
 const TOPICS_MAX: usize = 8;
@@ -27,7 +28,7 @@ const LISTED_MAX: usize = 1000;
 
 pub(crate) fn routes(routes: &mut Routes) {
     routes.page("/sql", page::show);
-    let doc = Doc("query", "Runs a SELECT statement on the newest messages of topics, for at most 30 seconds.");
+    let doc = Doc("query", "Runs a SELECT statement on topics, for at most 30 seconds.");
     routes.json(Method::GET, "/sql", doc, preview);
     let doc = Doc("downloadQuery", "Returns the whole result of a SELECT statement as a file of at most 16 MiB.");
     routes.download("/sql/download", doc, "application/octet-stream", download);
@@ -37,6 +38,8 @@ pub(crate) fn routes(routes: &mut Routes) {
 struct Input {
     /// A statement in DuckDB's SQL. Each topic is a table.
     q: String,
+    /// If it is true, the query reads the newest part of a topic that exceeds the limits. By default, it then fails.
+    newest: Option<bool>,
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -63,10 +66,14 @@ struct ResultColumn {
 #[schemars(rename = "QueryTable")]
 struct Table {
     topic: String,
+    /// Whether the table has only the current value of each key.
+    current: bool,
     messages: usize,
-    /// False if the table has only the newest messages of the topic.
+    /// False if the table has only the newest messages of the topic. That needs `newest`.
     complete: bool,
-    /// The number of messages above 4 MiB. Their rows have no key, no value and no headers.
+    /// Whether the table omits messages of an open transaction. It has all committed messages behind them.
+    pending: bool,
+    /// With `newest`, the number of messages above 4 MiB. Their rows have no key, no value and no headers.
     oversized: usize,
     /// Why messages with a schema id are not decoded, in English. `_key` and `_value` have their bytes.
     undecoded: Option<String>,
@@ -79,7 +86,7 @@ struct Table {
 
 async fn preview(cx: Context, input: Input) -> Result<Answer> {
     let began = Instant::now();
-    let (preview, tables) = execute(&cx, input.q, |job| job.preview()).await?;
+    let (preview, tables) = execute(&cx, input.q, input.newest, |job| job.preview()).await?;
     Ok(Answer {
         columns: preview.columns.into_iter().map(|(name, r#type)| ResultColumn { name, r#type }).collect(),
         rows: preview.rows,
@@ -102,6 +109,8 @@ enum Format {
 struct Download {
     /// A statement in DuckDB's SQL. Each topic is a table.
     q: String,
+    /// As for a query.
+    newest: Option<bool>,
     /// The default is `csv`.
     #[serde(rename = "as")]
     format: Option<Format>,
@@ -113,7 +122,7 @@ async fn download(cx: Context, input: Download) -> Result<Response> {
         Format::Parquet => (Export::Parquet, "parquet"),
     };
     let guarded = move |file: Vec<u8>| if format == Export::Csv { crate::csv::guarded(&file) } else { file };
-    let (content, tables) = execute(&cx, input.q, move |job| job.export(format).map(guarded)).await?;
+    let (content, tables) = execute(&cx, input.q, input.newest, move |job| job.export(format).map(guarded)).await?;
 
     // Only the name of the file can say that messages are missing.
     let newest = if tables.iter().all(|table| table.complete) { "" } else { "-of-newest-messages" };
@@ -137,6 +146,7 @@ fn duckdb(cx: &Context) -> Result<PathBuf> {
 async fn execute<T: Send + 'static>(
     cx: &Context,
     text: String,
+    newest: Option<bool>,
     finish: impl FnOnce(&Job) -> Result<T, Failure> + Send + 'static,
 ) -> Result<(T, Vec<Table>)> {
     if may_be_foreign(&cx.head().headers) {
@@ -149,6 +159,13 @@ async fn execute<T: Send + 'static>(
         return Err(Error::invalid(t!(cx, "Enter a query of at most {size}.", size = size)).field("q"));
     }
 
+    let reach = if newest == Some(true) { Reach::Newest } else { Reach::Whole };
+    let command = command(cx, &text).to_string();
+    // The other errors are no limits of the console, so the command would fail too.
+    let with_command = |error: Error| match error.status {
+        StatusCode::BAD_REQUEST => Error { command: Some(command.clone()), ..error },
+        _ => error,
+    };
     let work = |run: Arc<Run>| async move {
         let planning = cx.clone();
         let running = cx.clone();
@@ -157,9 +174,10 @@ async fn execute<T: Send + 'static>(
         let mut views = String::new();
         let mut inputs = Vec::new();
         let mut tables = Vec::new();
-        for topic in &plan.topics {
-            let lines = read_lines(cx, &run, topic, LINES_BYTES_MAX / plan.topics.len() as u64).await?;
-            views += &view::create(&topic.name, &lines.rows, &lines.paths);
+        let bytes_max = LINES_BYTES_MAX / plan.tables.len().max(1) as u64;
+        for (table, topic, scope) in &plan.tables {
+            let lines = read_lines(cx, &run, topic, *scope, reach, bytes_max).await.map_err(with_command)?;
+            views += &view::create(table, &lines.rows, &lines.paths);
 
             let messages = lines.rows.count;
             let complete = lines.is_complete;
@@ -169,8 +187,10 @@ async fn execute<T: Send + 'static>(
             let compared_as_text = run.block(cx, move |_| Ok(pitfalls::compared_as_text(&layout, &text))).await?;
             tables.push(Table {
                 topic: topic.name.to_string(),
+                current: *scope != Scope::Records,
                 messages,
                 complete,
+                pending: lines.is_pending,
                 oversized: lines.oversized,
                 undecoded: lines.undecoded,
                 gaps: Gaps::new(&lines.rows.misfits, &lines.rows.layout, lines.rows.has_raw_rows()),
@@ -186,17 +206,23 @@ async fn execute<T: Send + 'static>(
             let must_stop = &|| run.must_stop();
             let job =
                 Job { program: &program, directory, views: &views, inputs: &inputs, query: &plan.text, must_stop };
-            finish(&job).map_err(|failure| explain(&running, failure))
+            finish(&job).map_err(|failure| explain(&running, &plan, failure))
         };
         Ok((run.block(cx, query).await?, tables))
     };
     Run::limited(cx, work).await
 }
 
+/// Returns the command that runs a query without the limits.
+fn command(cx: &Context, text: &str) -> Command {
+    Command::new(cx, "sql").flag("--").flag(&text.replace("\r\n", "\n"))
+}
+
 /// A query with the topics that it reads.
 struct Plan {
     text: String,
-    topics: Vec<Arc<Topic>>,
+    /// The name, the topic and the scope of each table.
+    tables: Vec<(String, Arc<Topic>, Scope)>,
     /// The views for SHOW TABLES.
     placeholders: String,
 }
@@ -208,7 +234,8 @@ impl Plan {
         let all = image.topics.iter().map(|topic| topic.name.to_string());
         let visible: Vec<String> =
             all.filter(|name| cx.allows(Operation::Describe, ResourceType::Topic, name)).collect();
-        let query = Query::resolve(text, &visible);
+        let existing = names::tables(visible.clone());
+        let query = Query::resolve(text, &existing);
         if !query.lake_tables.is_empty() {
             return Err(Error::invalid(t!(
                 cx,
@@ -221,18 +248,19 @@ impl Plan {
         if used.len() > TOPICS_MAX {
             return Err(Error::invalid(t!(cx, "A query can read at most {n} topics.", n = TOPICS_MAX)).field("q"));
         }
-        let used = names::select(used.iter(), &visible).map_err(|why| rejected(&why))?;
-        for topic in used.iter() {
+        let mut tables = Vec::new();
+        for table in names::select(used.iter(), &existing).map_err(|why| rejected(&why))? {
+            let (topic, scope) = names::topic_of(&table, visible.contains(&table));
             cx.require(Operation::Read, ResourceType::Topic, topic)?;
+            let scope = scope.unwrap_or_else(|| Scope::of_bare_name(is_compacted(cx, topic)));
+            if let Some(topic) = image.topics.by_name(topic).cloned() {
+                tables.push((table, topic, scope));
+            }
         }
 
         let listed = visible.iter().filter(|topic| !is_internal(topic));
         let listed = listed.take(if query.lists_tables { LISTED_MAX } else { 0 });
-        Ok(Plan {
-            text: query.text,
-            topics: used.iter().filter_map(|topic| image.topics.by_name(topic).cloned()).collect(),
-            placeholders: listed.map(|topic| view::placeholder(topic)).collect(),
-        })
+        Ok(Plan { text: query.text, tables, placeholders: listed.map(|topic| view::placeholder(topic)).collect() })
     }
 }
 
@@ -240,13 +268,21 @@ fn rejected(message: &str) -> Error {
     Error::invalid(html! { span lang="en" { (visible(message)) } }).field("q")
 }
 
-fn explain(cx: &Context, failure: Failure) -> Error {
+fn explain(cx: &Context, plan: &Plan, failure: Failure) -> Error {
+    let compacted = plan.tables.iter().find(|(.., scope)| *scope == Scope::CurrentWithoutOffsets);
+    if let (Failure::Rejected(message), Some((topic, ..))) = (&failure, compacted)
+        && names::misses_offset(message)
+    {
+        return Error::invalid(t!(
+            cx,
+            "Topic {topic} is compacted, so its name means the current values, without `_offset`. Query history.{topic} for all messages, or current.{topic}.",
+            topic = name(topic)
+        ))
+        .field("q");
+    }
+
     match failure {
         Failure::Rejected(message) => match program::missing_table(&message) {
-            Some(table) if table.starts_with(names::CURRENT_PREFIX) => {
-                let text = t!(cx, "This page reads only topics. For `current.TOPIC`, use the command `yeoul sql`.");
-                Error::invalid(text).field("q")
-            }
             Some(topic) => {
                 let topic = name(topic);
                 let all = urls::topics();

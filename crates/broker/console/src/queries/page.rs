@@ -1,6 +1,6 @@
 //! The page with the form for a query, and its result.
 
-use super::{Answer, Input, ResultColumn, Table, duckdb, preview};
+use super::{Answer, Input, ResultColumn, Table, command, duckdb, preview};
 use crate::prelude::*;
 use crate::safety::may_be_foreign;
 use crate::schemas::undecoded_note;
@@ -17,23 +17,24 @@ pub(super) struct Form {
     q: String,
     /// If it is false, the page only fills the form.
     run: Option<bool>,
+    newest: Option<bool>,
 }
 
-pub(super) async fn show(cx: Context, Form { q: text, run }: Form) -> Result<Response> {
+pub(super) async fn show(cx: Context, Form { q: text, run, newest }: Form) -> Result<Response> {
     let page = |body| Page::new(Section::Sql, t!(cx, "SQL"), html! { h1 { (t!(cx, "SQL")) } (body) });
     if let Err(error) = duckdb(&cx) {
         return Ok(page(html! { div { (ui::error_text(&cx, &error)) } }).respond(&cx));
     }
 
     let must_run = !text.is_empty() && run != Some(false) && !may_be_foreign(&cx.head().headers);
-    let outcome = if must_run { Some(preview(cx.clone(), Input { q: text.clone() }).await) } else { None };
+    let outcome = if must_run { Some(preview(cx.clone(), Input { q: text.clone(), newest }).await) } else { None };
     let error = outcome.as_ref().and_then(|outcome| outcome.as_ref().err());
 
     let body = html! {
         (form(&cx, &text, error))
         @match &outcome {
             Some(Ok(answer)) => {
-                (result(&cx, &text, answer))
+                (result(&cx, &text, newest, answer))
                 @for table in &answer.tables { (columns(&cx, table)) }
             }
             Some(Err(_)) => {}
@@ -50,13 +51,15 @@ fn introduction(cx: &Context) -> Markup {
     html! {
         section {
             p { (t!(cx, "Each topic is a table in DuckDB's SQL. `SHOW TABLES` lists the topics, and `DESCRIBE orders` lists the columns of a topic.")) }
+            p { (t!(cx, "A compacted topic has its current values, like `current.TOPIC`. `history.TOPIC` has all messages.")) }
             p.chips { @for topic in readable.take(SUGGESTED_MAX) { a href=(urls::query_of(topic)) { (name(topic)) } " " } }
         }
     }
 }
 
 fn form(cx: &Context, text: &str, error: Option<&Error>) -> Markup {
-    let is_invalid = error.is_some_and(|error| error.field.is_some()).then_some("true");
+    let is_invalid = error.is_some_and(|error| error.field == Some("q")).then_some("true");
+    let is_too_large = error.is_some_and(|error| error.field == Some("newest"));
     // A parser of HTML drops the first line break of a `<textarea>`.
     html! {
         form.fields.tall action=(urls::sql()) {
@@ -66,12 +69,17 @@ fn form(cx: &Context, text: &str, error: Option<&Error>) -> Markup {
             }
             (ui::form_error(error))
             button.main { (t!(cx, "Run query")) }
+            @if is_too_large { " " button name="newest" value="true" { (t!(cx, "Query the newest part")) } }
         }
     }
 }
 
-fn result(cx: &Context, text: &str, answer: &Answer) -> Markup {
-    let download = |format| urls::sql().join("download").api().with("q", text).with("as", format);
+fn result(cx: &Context, text: &str, newest: Option<bool>, answer: &Answer) -> Markup {
+    let mut file = urls::sql().join("download").api().with("q", text);
+    if let Some(newest) = newest {
+        file = file.with("newest", newest);
+    }
+    let download = |format| file.clone().with("as", format);
     let messages =
         tn!(cx, answer.tables.iter().map(|table| table.messages).sum::<usize>(), "{n} message", "{n} messages");
     let rows = tn!(cx, answer.rows.len(), "{n} row", "{n} rows");
@@ -82,6 +90,9 @@ fn result(cx: &Context, text: &str, answer: &Answer) -> Markup {
             h2 #result { (t!(cx, "Result")) }
             @for table in answer.tables.iter().filter(|table| !table.complete) { (incomplete(cx, text, table)) }
             @for table in answer.tables.iter().filter(|table| table.oversized > 0) { (oversized(cx, table)) }
+            @if answer.tables.iter().any(|table| table.pending) {
+                p.note { (t!(cx, "The messages of an open transaction do not count yet.")) }
+            }
             @for table in &answer.tables {
                 (undecoded_note(cx, &table.topic, table.undecoded.as_deref()))
                 (table.gaps.render(cx, &table.topic))
@@ -111,7 +122,7 @@ fn incomplete(cx: &Context, text: &str, table: &Table) -> Markup {
     html! {
         div.note.warning {
             p { (t!(cx, "The query read only the newest {count} messages of topic {topic}. This command reads all messages:", count = count, topic = topic)) }
-            (Command::new(cx, "sql").flag("--all").flag("--").flag(&text.replace("\r\n", "\n")).render(cx))
+            (command(cx, text).render(cx))
         }
     }
 }

@@ -190,9 +190,13 @@ impl Decoding {
 
     /// Returns the fields of each record. The iterator blocks, so it needs a thread for blocking work.
     pub fn fields<'a>(&'a mut self, records: &[RecordRef<'a>]) -> impl Iterator<Item = Fields> + use<'a> {
-        let frames: Vec<_> = records.iter().flat_map(frames_of).collect();
+        self.fields_of(records.iter().flat_map(frames_of).collect())
+    }
+
+    /// The same for frames. Those of keys and values alternate.
+    pub fn fields_of<'a>(&'a mut self, frames: Vec<Option<Frame<'a>>>) -> impl Iterator<Item = Fields> + use<'a> {
         self.worker.ready.clear();
-        (0..records.len()).map(move |record| [2 * record, 2 * record + 1].map(|index| self.field(&frames, index)))
+        (0..frames.len() / 2).map(move |record| [2 * record, 2 * record + 1].map(|index| self.field(&frames, index)))
     }
 
     /// Returns the text of each key that has a schema, as the index of the lookups has it. The iterator blocks.

@@ -176,7 +176,7 @@ fn select(cx: &Context, selection: &mut Selection, message: &FoundMessage) -> Re
 
     let kind = match message.transaction {
         Some(Transaction::Aborted) => Kind::Aborted,
-        Some(Transaction::Pending) => Kind::Open,
+        Some(Transaction::Pending | Transaction::Unknown) => Kind::Open,
         _ => Kind::Committed,
     };
     let [key, value] = [&message.key, &message.value].map(|field| field.as_ref().map(|it| it.bytes.clone()));
@@ -184,7 +184,8 @@ fn select(cx: &Context, selection: &mut Selection, message: &FoundMessage) -> Re
         Record { offset: message.offset, timestamp: message.stored_timestamp, key, value, headers: Vec::new() };
 
     selection
-        .add(message.partition, message.leader_epoch, &record, kind)
+        .check_decided(message.offset, kind)
+        .and_then(|()| selection.add(message.partition, message.leader_epoch, &record, kind))
         .map_err(|refusal| Error::conflict(t!(cx, "Nothing was erased: {reason}.", reason = refusal.to_string())))
 }
 

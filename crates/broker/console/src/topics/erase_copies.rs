@@ -4,12 +4,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use client::erasure::{Originals, Readers, Scan, Selection, Wanted};
+use client::reading::{Reading, Snapshot};
 use metadata::Topic;
 use tokio::time::{Instant, timeout_at};
 
 use super::erase::open;
-use super::leaders::Extents;
-use super::messages::{DURATION_MAX, admit_search, fetch};
+use super::messages::{DURATION_MAX, admit_search};
+use super::source::is_harmless;
 use crate::prelude::*;
 
 /// Returns the selections of the copies, and marks the topics in which no other copy can remain as covered.
@@ -77,14 +78,31 @@ async fn read(
     selection: &mut Selection,
     wanted: impl Fn(i32) -> Wanted,
 ) -> Option<()> {
-    let extents = Extents::list(cx, topic, only).await;
-    for (partition, offsets) in extents.offsets {
-        let mut scan = Scan::new(partition, offsets, wanted(topic.partition(partition)?.leader_epoch)).ok()?;
-        while let Some(request) = scan.request(selection) {
-            let (_, response) = fetch(cx, topic, partition, &request).await.ok()?;
-            scan.accept(response, selection).ok()?;
-            tokio::task::yield_now().await;
+    let mut source = cx.clone();
+    let mut is_complete = true;
+    for (partition, known) in topic.partitions() {
+        if only.is_none_or(|only| only == partition) {
+            is_complete &= scan(&mut source, partition, selection, wanted(known.leader_epoch)).await.is_some();
         }
     }
-    extents.failures.is_empty().then_some(())
+    is_complete.then_some(())
+}
+
+async fn scan(source: &mut Context, partition: i32, selection: &mut Selection, wanted: Wanted) -> Option<()> {
+    let snapshot = Snapshot::take(source, &selection.topic, Some(partition)).await.ok()?;
+    let mut scan = Scan::new(partition, snapshot.extents.get(&partition)?.offsets(), wanted).ok()?;
+
+    let mut reading = Reading::new(&snapshot);
+    scan.steer(&mut reading);
+    while let Some(batches) = reading.next(source).await.ok()? {
+        for batch in &batches {
+            scan.add(batch, selection).ok()?;
+        }
+        scan.steer(&mut reading);
+        tokio::task::yield_now().await;
+    }
+
+    let (scan, _) = reading.finish(source, scan).await.ok()?.accept(is_harmless).ok()?;
+    scan.finish(selection);
+    Some(())
 }

@@ -133,7 +133,7 @@ pub(super) fn find_previewed(cx: &Context, previewed_id: Option<&str>) -> Result
     Ok(topic)
 }
 
-pub(super) fn is_compacted(cx: &Context, topic: &str) -> bool {
+pub(crate) fn is_compacted(cx: &Context, topic: &str) -> bool {
     let image = cx.inspector().image();
     let resource = ConfigResource::topic(topic);
     let overrides: Overrides =

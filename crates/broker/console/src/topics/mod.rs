@@ -18,13 +18,16 @@ mod put;
 mod put_json;
 mod setting;
 mod settings;
+mod source;
 mod table;
 
 pub(crate) use create::{create_with_defaults, until_published};
-pub(crate) use header::{Header, TopicTab, header, page, still_page};
+pub(crate) use header::{Header, TopicTab, header, is_compacted, page, still_page};
 pub(crate) use leaders::{check, only, send, unanswered};
 pub use messages::CurrentValue;
-pub(crate) use messages::{MESSAGE_BYTES_MAX, Searchers, indented_within, is_internal, message_card, read_lines};
+pub(crate) use messages::{
+    MESSAGE_BYTES_MAX, Reach, Searchers, indented_within, is_internal, message_card, read_lines,
+};
 pub(crate) use produce::{PlannedCopy, produce_text};
 pub use put_json::{RefusedPut, WrittenPut, parse_put};
 pub(crate) use setting::{DELETE, SET};

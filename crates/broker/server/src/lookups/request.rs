@@ -22,7 +22,7 @@ use super::replica_index::HEADER_BYTES;
 use super::rounds::{CHANGING, Waiter};
 use super::{Lookups, keys};
 use super::{indexed, is_enabled, newest_metadata};
-use crate::membership::quorum_read::confirm_metadata;
+use crate::membership::quorum_read::{confirm_metadata, confirms_leaders};
 use crate::node::internal_topics::is_internal;
 use crate::node::{Node, Retry, overrides_in, topic_settings};
 use crate::security::shares::{Lease, Shares};
@@ -45,7 +45,7 @@ pub(crate) async fn get(
     request: &GetValueRequest,
 ) -> (GetValueResponse, usize) {
     if request.asks_for_expiry {
-        return (describe_expiry(&lookups.node, &request.topic), 0);
+        return (describe_expiry(lookups, &request.topic).await, 0);
     }
 
     let mut lookup = Lookup { lookups, holder, request, read_bytes: 0 };
@@ -53,8 +53,11 @@ pub(crate) async fn get(
     (response, lookup.read_bytes)
 }
 
-/// Tells a list when the topic's values expire, because its reader may lack DescribeConfigs. It needs no round.
-fn describe_expiry(node: &Node, name: &str) -> GetValueResponse {
+/// Tells a reading when the topic's values expire, because its user may lack DescribeConfigs. It needs no round.
+/// `pending` says that the metadata of this broker can name former leaders.
+async fn describe_expiry(lookups: &Lookups, name: &str) -> GetValueResponse {
+    let node = &lookups.node;
+    let pending = !confirms_leaders(node, &lookups.membership).await;
     let newest = newest_metadata(node);
     if newest.image.topics.by_name(name).is_none() {
         let message = format!("This broker does not know the topic {name:.249}. If the topic is new, try again");
@@ -62,7 +65,9 @@ fn describe_expiry(node: &Node, name: &str) -> GetValueResponse {
     }
 
     let settings = overrides_in(&newest, &ConfigResource::topic(name));
-    GetValueResponse { expiry_settings: Some(expiry_settings(&settings)), ..GetValueResponse::default() }
+    let is_compacted = topic_settings(&newest, &node.config(), name).cleanup_policy.compact;
+    let expiry_settings = Some(expiry_settings(&settings, is_compacted));
+    GetValueResponse { expiry_settings, pending, ..GetValueResponse::default() }
 }
 
 struct Lookup<'a> {

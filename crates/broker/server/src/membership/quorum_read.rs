@@ -17,6 +17,7 @@ use quorum::Address;
 use tokio::time::{sleep, timeout};
 
 use super::Membership;
+use super::health::may_be_outdated;
 use crate::node::Node;
 use crate::node::connection_pool::{ConnectionPool, Destination};
 use crate::node::inspect::{BROKER_CLIENT_ID, InspectRequest, Kind};
@@ -62,6 +63,14 @@ pub(crate) async fn confirm_published(node: &Node, membership: &Membership) -> R
     match timeout(TIMEOUT, node.await_published(offset)).await {
         Ok(Ok(())) => Ok(()),
         _ => Err("this broker has not applied the newest metadata".into()),
+    }
+}
+
+/// Whether the published metadata names no former leader, as far as this broker can ever find out.
+pub(crate) async fn confirms_leaders(node: &Node, membership: &Membership) -> bool {
+    match confirm_published(node, membership).await {
+        Ok(()) => true,
+        Err(obstacle) => obstacle.is_lasting && !may_be_outdated(node),
     }
 }
 

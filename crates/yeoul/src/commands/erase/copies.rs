@@ -136,7 +136,7 @@ impl Search<'_> {
     /// Selects the records that resemble the originals. Also returns why the search for a key can have missed some.
     async fn read(&mut self, selection: Selection, epochs: Epochs) -> Result<(Selection, Option<String>), Failure> {
         let key = Key::of(self.args, &self.client.registry, &selection.topic);
-        let mut reader = Reader { cluster: &mut self.client.cluster, work: &mut self.work, selection, epochs };
+        let mut reader = Reader { source: &mut self.client.source, work: &mut self.work, selection, epochs };
         let Some((mut key, source_key)) = key.zip(self.source.key.as_ref()) else {
             let originals = Arc::new(self.source.originals.clone());
             for (partition, leader_epoch) in reader.epochs.clone() {
@@ -148,7 +148,7 @@ impl Search<'_> {
         };
 
         key.follow(source_key);
-        reader.read_key(&mut key).await?;
+        reader.read_key(&mut key, self.args.partial).await?;
         if let Some(given) = &self.args.key {
             text::name_binary_keys(&mut reader.selection, given);
         }

@@ -7,15 +7,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use client::erasure::{Kind, Selection};
+use client::reading::Batch;
 use columns::key::{Likeness, Members, Readings, Selector, escape, members, wildcard};
 use data_encoding::HEXLOWER;
 use formats::Schema;
 use formats::decoder::{Decoded, Decoder, Frame, Part};
 use formats::remote::{Client, Error};
 use formats::topic::{add_key_versions, outline};
-use protocol::Records;
-use protocol::messages::FetchResponse;
-use protocol::records::{Batches, Record, records};
+use protocol::records::Record;
 use registry::wire::SchemaId;
 
 use super::EraseArgs;
@@ -25,8 +24,6 @@ use super::text::WARNING;
 const ENCODINGS_MAX: usize = 1000;
 /// Binary keys can resemble millions of schema ids.
 const CHECKED_IDS_MAX: usize = 100;
-/// The limit of the scan, which refuses a larger batch.
-const DECOMPRESSED_BYTES_MAX: usize = 256 << 20;
 
 const ONE_ID: &str = "the key seems to start with a schema id. Its records under other ids stay. \
     To select all of them, pass the text of `_key` in `yeoul sql` to --key.";
@@ -264,20 +261,14 @@ impl Key {
         frames.any(|frame| self.decoders.is_empty() || frame.is_plausible())
     }
 
-    /// Adds the encodings in a response. It skips damaged batches, which the scan reports.
-    pub async fn search(&mut self, response: &FetchResponse) -> Result<(), String> {
-        if self.decoders.is_empty() {
+    /// Adds the encodings in a batch. It skips damaged records, which the scan reports.
+    pub async fn search(&mut self, batch: &Batch) -> Result<(), String> {
+        if self.decoders.is_empty() || batch.header.is_control() {
             return Ok(());
         }
 
-        for data in response.responses.iter().flat_map(|topic| &topic.partitions) {
-            let Records::Bytes(bytes) = &data.records else { continue };
-            for (_, batch) in Batches::new(bytes).map_while(Result::ok).filter(|(header, _)| !header.is_control()) {
-                let records = records(&bytes.slice_ref(batch), DECOMPRESSED_BYTES_MAX);
-                for record in records.into_iter().flatten().map_while(Result::ok) {
-                    self.compare(data.partition_index, &record).await?;
-                }
-            }
+        for record in batch.records().into_iter().flatten().map_while(Result::ok) {
+            self.compare(batch.partition, &record).await?;
         }
         Ok(())
     }

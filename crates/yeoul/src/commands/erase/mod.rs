@@ -41,7 +41,7 @@ const EXAMPLES: &str = "\
   yeoul erase --topic orders --partition 0 --offset 42
   yeoul erase --all-topics --key customer-7
   yeoul erase --topic orders --key customer-7 --reason 'ticket 1234' --execute --wait
-  yeoul sql --all --output csv 'select _partition, _offset, _timestamp from orders where customer = 7' > rows.csv
+  yeoul sql --output csv 'select _partition, _offset, _timestamp from history.orders where customer = 7' > rows.csv
   yeoul erase --topic orders --offsets rows.csv
   yeoul erase --list
   yeoul erase --status 4L6g3nShT-eMCtK--X86sw";
@@ -80,6 +80,9 @@ pub struct EraseArgs {
     /// table's row with your timestamp
     #[arg(long, conflicts_with_all = ["offset", "key", "key_hex", "list", "status"])]
     reused_offsets: bool,
+    /// With a key: do not wait for open transactions. The records that they write later stay
+    #[arg(long, conflicts_with_all = ["offset", "offsets", "list", "status"])]
+    partial: bool,
     /// A note for the receipt, such as a ticket number. It stays, so leave out the data that you erase
     #[arg(long, conflicts_with_all = ["list", "status"])]
     reason: Option<String>,

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use client::erasure::{Pages, Receipt, State, Transport, with_flags};
+use client::reading::Remote;
 use client::{ClientError, ClientOptions, Cluster, Connection, REPORT_CLIENT_ID};
 use config::keys::client::DEFAULT_API_TIMEOUT_MS;
 use protocol::messages::{
@@ -30,6 +31,7 @@ const OFFSET_FETCH_VERSION: i16 = 9;
 /// A client that may send Yeoul's own requests.
 pub struct Client {
     pub cluster: Cluster,
+    pub source: Remote,
     pub registry: formats::remote::Client,
     /// The first broker gets the next request. It moves to the end if it fails. `None` stands for any broker.
     routes: Vec<Option<i32>>,
@@ -60,7 +62,8 @@ impl Client {
         // With the addresses of all brokers, the command survives the loss of this one.
         let ids = cluster.metadata(Some(&[]), false).await?.brokers.into_iter().map(|it| Some(it.node_id));
         let registry = registry.client(&settings, &cluster)?;
-        Ok(Client { cluster, registry, routes: ids.chain([None]).rev().collect(), flags: brokers.flags() })
+        let source = Remote::new(&cluster);
+        Ok(Client { cluster, source, registry, routes: ids.chain([None]).rev().collect(), flags: brokers.flags() })
     }
 
     /// Repeats a request while its error is temporary.

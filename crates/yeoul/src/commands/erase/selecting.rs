@@ -6,12 +6,13 @@ use std::error::Error;
 use std::fs::File;
 use std::io::{self, BufReader};
 use std::path::Path;
+use std::time::Duration;
 
-use client::erasure::{Kind, Originals, Readers, Receipt, Refusal, Scan, Selection, State, Wanted};
-use client::{ClientError, Cluster, OffsetSpec};
+use client::erasure::{Kind, Originals, Readers, Receipt, Scan, Selection, State, Wanted};
+use client::reading::{Lack, ReadError, Reading, Remote, Snapshot};
 use host::Host;
-use protocol::messages::{EraseRecordsRequest, FetchRequest, FetchResponse, RestoreTierRequest};
-use protocol::{ErrorCode, TopicPartition, Uuid};
+use protocol::messages::{EraseRecordsRequest, RestoreTierRequest};
+use protocol::{ErrorCode, Uuid};
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 use yeoul_tools::java::uuid::random_uuid;
@@ -25,8 +26,8 @@ use super::offsets_file::{self, Offsets};
 use super::requests::{Client, POLL};
 use super::{EraseArgs, Erasure, text};
 
-/// The last version of Fetch that names topics.
-const FETCH_VERSION: i16 = 12;
+/// How long the search for a key waits for the open transactions of a topic.
+const TRANSACTION_PATIENCE: Duration = Duration::from_secs(10);
 
 /// The result of a search.
 #[derive(Default)]
@@ -144,12 +145,16 @@ pub async fn select(client: &mut Client, args: &EraseArgs, offsets: Offsets) -> 
     let mut work = Work::new("reading");
     for (selection, epochs) in opened {
         let topic = selection.topic.clone();
-        let mut reader = Reader { cluster: &mut client.cluster, work: &mut work, selection, epochs };
+        let mut reader = Reader { source: &mut client.source, work: &mut work, selection, epochs };
         if let Some(mut key) = Key::of(args, &client.registry, &topic) {
             for (_, source) in sources.iter().filter(|(copies, _)| copies.contains(&topic)) {
                 key.follow(source);
             }
-            let Some(()) = found.tolerate(args, &topic, reader.read_key(&mut key).await)? else { continue };
+            let read = reader.read_key(&mut key, args.partial).await;
+            let Some(open) = found.tolerate(args, &topic, read)? else { continue };
+            found
+                .notices
+                .extend(open.map(|lack| format!("{}in `{topic}`, {lack}. Its later records stay.", text::WARNING)));
             if let Some(given) = &args.key {
                 text::name_binary_keys(&mut reader.selection, given);
             }
@@ -258,7 +263,7 @@ fn probe(topic: &str, topic_id: Uuid) -> EraseRecordsRequest {
 
 /// Fills the selection of one topic.
 pub struct Reader<'a> {
-    pub cluster: &'a mut Cluster,
+    pub source: &'a mut Remote,
     pub work: &'a mut Work,
     pub selection: Selection,
     pub epochs: Epochs,
@@ -266,24 +271,49 @@ pub struct Reader<'a> {
 
 impl Reader<'_> {
     /// Reads the topic again until it finds no further encoding.
-    pub async fn read_key(&mut self, key: &mut Key) -> Result<(), Failure> {
+    /// Fails for a transaction that stays open, unless `is_partial`. Then it returns that transaction.
+    pub async fn read_key(&mut self, key: &mut Key, is_partial: bool) -> Result<Option<Lack>, Failure> {
+        let topic = self.selection.topic.clone();
+        let patience = if is_partial { Duration::ZERO } else { TRANSACTION_PATIENCE };
+        let blocked = self.work.wait(blocked_partitions(self.source, &topic, patience)).await;
+        let blocked = blocked.map_err(|why| Failure::Failed(format!("Topic `{topic}`: {why}.")))?;
+
         loop {
             let before = key.state();
             let encodings = key.begin_scan();
+            let mut open = None;
             self.selection.clear();
             for (partition, leader_epoch) in self.epochs.clone() {
-                self.read(partition, Wanted::Key { encodings: encodings.clone(), leader_epoch }, Some(&mut *key))
-                    .await?;
+                let wanted = Wanted::Key { encodings: encodings.clone(), leader_epoch };
+                let lack = self.read(partition, wanted, Some(&mut *key)).await?;
+                // The transactions of the other partitions have begun after the search.
+                if blocked.contains(&partition) {
+                    open = open.or(lack);
+                }
+                if let Some(lack) = open
+                    && !is_partial
+                {
+                    return Err(Failure::Failed(format!(
+                        "Topic `{topic}`: {lack}. It can add records of the key, so try again after its end: see \
+                         `yeoul transactions list`. --partial selects the records that exist now."
+                    )));
+                }
             }
 
             key.end_scan(&self.selection).await;
             if key.state() == before {
-                return Ok(());
+                return Ok(open);
             }
         }
     }
 
-    pub async fn read(&mut self, partition: i32, wanted: Wanted, key: Option<&mut Key>) -> Result<(), Failure> {
+    /// Returns the open transaction of the partition. The scan has seen its records so far.
+    pub async fn read(
+        &mut self,
+        partition: i32,
+        wanted: Wanted,
+        key: Option<&mut Key>,
+    ) -> Result<Option<Lack>, Failure> {
         let topic = self.selection.topic.clone();
         let count = self.epochs.len();
         if !self.epochs.contains_key(&partition) {
@@ -294,7 +324,7 @@ impl Reader<'_> {
 
         let left = Cell::new(0);
         let describe = || format!("reading {topic}, partition {partition} of {count}, {} offsets left", left.get());
-        let scanned = scan(self.cluster, &mut self.selection, partition, wanted, key, &left);
+        let scanned = scan(self.source, &mut self.selection, partition, wanted, key, &left);
         self.work.follow(scanned, describe).await.map_err(|why| {
             let why = why.to_string();
             Failure::Failed(format!("Topic `{topic}`, partition {partition}: {}.", why.trim_end_matches('.')))
@@ -336,56 +366,51 @@ pub async fn open(client: &mut Client, name: &str, needs_replicas: bool) -> Resu
     Ok((selection, epochs))
 }
 
+/// Waits for the transactions that are open now. Returns the partitions in which one of them has not ended in time.
+async fn blocked_partitions(source: &mut Remote, topic: &str, patience: Duration) -> Result<Vec<i32>, ReadError> {
+    let deadline = Instant::now() + patience;
+    let first = Snapshot::take(source, topic, None).await?.extents;
+    let mut later = first.clone();
+    loop {
+        later.retain(|partition, it| first.get(partition).is_some_and(|first| it.stable_end < first.end));
+        if later.is_empty() || Instant::now() >= deadline {
+            return Ok(later.into_keys().collect());
+        }
+        sleep(POLL).await;
+        later = Snapshot::take(source, topic, None).await?.extents;
+    }
+}
+
 async fn scan(
-    cluster: &mut Cluster,
+    source: &mut Remote,
     selection: &mut Selection,
     partition: i32,
     mut wanted: Wanted,
     mut key: Option<&mut Key>,
-    left: &Cell<i64>,
-) -> Result<(), Box<dyn Error>> {
-    let start = offset(cluster, &selection.topic, partition, OffsetSpec::Earliest).await?;
-    let end = offset(cluster, &selection.topic, partition, OffsetSpec::Latest).await?;
-    selection.take_lost_rows(partition, end, &mut wanted);
-    let mut scan = Scan::new(partition, start..end, wanted)?;
+    left: &Cell<u64>,
+) -> Result<Option<Lack>, Box<dyn Error>> {
+    let snapshot = Snapshot::take(source, &selection.topic, Some(partition)).await?;
+    let offsets = snapshot.extents.get(&partition).ok_or(ReadError::Deleted)?.offsets();
+    selection.take_lost_rows(partition, offsets.end, &mut wanted);
+    let mut scan = Scan::new(partition, offsets, wanted)?;
 
-    let mut advanced = Instant::now();
-    while let Some(request) = scan.request(selection) {
-        left.set(scan.offsets_left());
-        let response = fetch(cluster, &selection.topic, partition, &request).await;
-        if let (Some(key), Ok(response)) = (&mut key, &response) {
-            key.search(response).await?;
-        }
-        match response.map_err(Refusal::from).and_then(|response| scan.accept(response, selection)) {
-            Ok(()) => advanced = Instant::now(),
-            Err(Refusal::Unreadable(error))
-                if error.is_retriable() && advanced.elapsed() < cluster.options().retry_for =>
-            {
-                cluster.forget(&selection.topic);
-                sleep(POLL).await;
+    let mut reading = Reading::new(&snapshot);
+    scan.steer(&mut reading);
+    while let Some(batches) = reading.next(source).await? {
+        for batch in &batches {
+            if let Some(key) = &mut key {
+                key.search(batch).await?;
             }
-            Err(refusal) => return Err(refusal.into()),
+            scan.add(batch, selection)?;
         }
+        scan.steer(&mut reading);
+        left.set(reading.offsets_left());
     }
-    Ok(())
-}
 
-async fn offset(cluster: &mut Cluster, topic: &str, partition: i32, spec: OffsetSpec) -> Result<i64, ClientError> {
-    let found =
-        cluster.list_offsets(vec![(TopicPartition::new(topic, partition), spec)], false).await?.into_values().next();
-    Ok(found.ok_or(ClientError::refused(ErrorCode::OffsetNotAvailable))??.offset)
-}
-
-async fn fetch(
-    cluster: &mut Cluster,
-    topic: &str,
-    partition: i32,
-    request: &FetchRequest,
-) -> Result<FetchResponse, ClientError> {
-    let known =
-        cluster.partitions(topic, false).await?.into_iter().find(|it| it.partition == partition && it.leader >= 0);
-    let leader = known.ok_or(ClientError::refused(ErrorCode::LeaderNotAvailable))?.leader;
-    cluster.node(leader).await?.call_up_to(request, FETCH_VERSION).await
+    let answer = reading.finish(source, scan).await?.accept(|lack| matches!(lack, Lack::OpenTransaction { .. }));
+    let (scan, mut lacks) = answer.map_err(|lack| format!("{lack}. Check `yeoul status`, and try again"))?;
+    scan.finish(selection);
+    Ok(lacks.pop())
 }
 
 /// A pending erasure hides its records from the scan.

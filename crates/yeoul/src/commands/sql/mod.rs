@@ -17,6 +17,7 @@ use std::time::Duration;
 
 use clap::Args;
 use sql::catalog::{Catalog, LakeTable};
+use sql::names::Scope;
 use sql::query::Query;
 use sql::scratch::Scratch;
 use sql::{names, pitfalls, view};
@@ -28,6 +29,7 @@ use yeoul_tools::terminal::interrupt::Interrupt;
 use yeoul_tools::terminal::output::stdout;
 use yeoul_tools::terminal::units::{counted, parse_size, size};
 
+use super::current_values::Tolerance;
 use duckdb::DuckDb;
 use output::Format;
 use reader::{ReadError, Reader, Table};
@@ -42,7 +44,7 @@ const EXAMPLES: &str = "\
   yeoul sql 'select carrier, count(*) from flights group by all'
   yeoul sql 'select _offset, _timestamp, _key, dest from flights order by _timestamp desc limit 10'
   yeoul sql --bootstrap-server 127.0.0.1:9092 --output csv 'from flights join shop.orders using (carrier)'
-  yeoul sql --all --output parquet 'from flights' > flights.parquet
+  yeoul sql --output parquet 'from flights' > flights.parquet
   echo 'describe flights' | yeoul sql
   yeoul sql --topic flights";
 
@@ -51,20 +53,25 @@ const EXAMPLES: &str = "\
 #[command(help_template = HELP, before_help = EXAMPLES)]
 pub struct SqlArgs {
     /// Statements in DuckDB's SQL; each topic is a table with its fields, _partition, _offset, _timestamp, _key and
-    /// _headers, and current.TOPIC has the current value of each key [default: standard input, or a prompt on a
-    /// terminal]
+    /// _headers. A compacted topic has its current values, like current.TOPIC, and history.TOPIC has all records
+    /// [default: standard input, or a prompt on a terminal]
     #[arg(value_name = "QUERY")]
     query: Option<String>,
     /// Format of the result
     #[arg(long, alias = "format", value_name = "FORMAT", default_value = "table")]
     output: Format,
-    /// Read only the newest records of each topic, up to this size as JSON
-    #[arg(long, value_name = "SIZE", default_value = "1GiB", value_parser = parse_size)]
-    newest: u64,
-    /// Read all records; they need space in $TMPDIR
-    #[arg(long, conflicts_with = "newest")]
+    /// Read only the newest records of each topic, up to this size as JSON [default: all records, which need space in
+    /// $TMPDIR]
+    #[arg(long, value_name = "SIZE", value_parser = parse_size)]
+    newest: Option<u64>,
+    /// Read all records, which is the default
+    #[arg(long, conflicts_with = "newest", hide = true)]
     all: bool,
-    /// Topics or current.TOPIC for the prompt [default: all topics], or in addition to the topics of the query
+    /// Answer also if no majority of the controllers confirms the leaders; the newest records can be missing
+    #[arg(long)]
+    partial: bool,
+    /// Topics, current.TOPIC or history.TOPIC for the prompt [default: all topics], or in addition to the topics of the
+    /// query
     #[arg(long, value_name = "TOPIC", value_delimiter = ',')]
     topic: Vec<String>,
     /// Catalog of `yeoul lake`; if it answers, topics get the types of their tables, and queries can use
@@ -82,11 +89,6 @@ pub struct SqlArgs {
 }
 
 impl SqlArgs {
-    /// Returns the limit in bytes of JSON lines, or `None` with `--all`.
-    fn bytes_max(&self) -> Option<u64> {
-        (!self.all).then_some(self.newest)
-    }
-
     /// Returns the text of the query, or `None` for the prompt.
     fn query_text(&self) -> Result<Option<String>, Failure> {
         match &self.query {
@@ -121,7 +123,8 @@ pub fn run(args: &SqlArgs) -> Result<(), Failure> {
         let attach = trust + &catalog.attach();
 
         let connect = Reader::connect(&args.brokers, &settings, &args.registry, catalog, &scratch);
-        let reader = interruptible(&mut interrupt, connect).await?;
+        let mut reader = interruptible(&mut interrupt, connect).await?;
+        reader.tolerance = Tolerance { former_leader: args.partial, limit: args.newest.is_some() };
         let Some(text) = text else {
             let tables = interruptible(&mut interrupt, read_for_prompt(args, reader)).await?;
             // A statement with a token must not appear on the screen.
@@ -156,7 +159,7 @@ async fn answer(
     let query = Query::resolve(text, &existing);
     let topics = names::select(args.topic.iter().chain(&query.topics), &existing).map_err(Failure::Failed)?;
 
-    let tables = reader.read_tables(topics, args.bytes_max()).await?;
+    let tables = reader.read_tables(topics, args.newest).await?;
     for notice in tables.iter().flat_map(Table::notices) {
         say(format_args!("{notice}"));
     }
@@ -166,7 +169,7 @@ async fn answer(
         views.extend(reader.user_topic_names().iter().map(|topic| view::placeholder(topic)));
     }
 
-    let mut layouts: Vec<_> = tables.iter().map(|it| ("Topic", &it.topic, it.rows.layout.clone())).collect();
+    let mut layouts: Vec<_> = tables.iter().map(|it| ("Topic", &it.name, it.rows.layout.clone())).collect();
     for name in BTreeSet::from_iter(&query.lake_tables) {
         let table = load_lake_table(catalog, name, &reader.cluster_id).await.map_err(Failure::Failed)?;
         layouts.push(("Table", name, table.layout()));
@@ -182,7 +185,17 @@ async fn answer(
             say(format_args!("{kind} `{name}`: {notice}."));
         }
     }
-    answered
+
+    let compacted = tables.iter().find(|table| table.scope == Scope::CurrentWithoutOffsets);
+    match (&answered, compacted) {
+        (Err(Failure::Failed(error)), Some(Table { name, .. })) if names::misses_offset(error) => {
+            Err(Failure::Failed(format!(
+                "The topic `{name}` is compacted, so its name means the current values, without `_offset`. \
+                 Query history.{name} for all records, as an erasure needs them, or current.{name}"
+            )))
+        }
+        _ => answered,
+    }
 }
 
 /// Loads a table of the lake, and says what it lacks, because DuckDB gives no sign.
@@ -224,10 +237,10 @@ async fn load_lake_table(catalog: Catalog<'_>, name: &str, cluster_id: &str) -> 
 /// Reads the topics for the prompt. DuckDB cannot request a topic later, so the default is all topics.
 async fn read_for_prompt(args: &SqlArgs, mut reader: Reader<'_>) -> Result<Vec<Table>, Failure> {
     let tables = if args.topic.is_empty() {
-        read_user_topics(&mut reader, args.bytes_max()).await?
+        read_user_topics(&mut reader, args.newest).await?
     } else {
         let topics = names::select(args.topic.iter(), &reader.table_names()).map_err(Failure::Failed)?;
-        reader.read_tables(topics, args.bytes_max()).await?
+        reader.read_tables(topics, args.newest).await?
     };
 
     for notice in tables.iter().flat_map(Table::notices) {
@@ -238,8 +251,8 @@ async fn read_for_prompt(args: &SqlArgs, mut reader: Reader<'_>) -> Result<Vec<T
     say(format_args!(
         "Read {topics} ({bytes}). `show tables;` lists them. To see newer records, start the command again."
     ));
-    if args.topic.is_empty() && tables.iter().any(|table| table.rows.is_compacted) {
-        say(format_args!("For a table \"current.NAME\", start the command with --topic current.NAME."));
+    if tables.iter().any(|table| table.scope == Scope::CurrentWithoutOffsets) {
+        say(format_args!("A compacted topic has its current values. For all records, add --topic history.NAME."));
     }
     // An automatic ATTACH would make DuckDB download three extensions before each first prompt.
     if let Some(catalog) = reader.catalog.filter(|catalog| catalog.login.is_none()) {
@@ -256,15 +269,17 @@ async fn read_user_topics(reader: &mut Reader<'_>, mut bytes_left: Option<u64>) 
     }
 
     let skip = |error: ReadError| say(format_args!("{error}. The topic has no table."));
-    let snapshots = reader.snapshots(&topics).await?.into_iter();
-    let mut snapshots: Vec<_> = snapshots.filter_map(|snapshot| snapshot.map_err(skip).ok()).collect();
+    let mut plans = Vec::new();
+    for topic in &topics {
+        plans.extend(reader.plan(topic).await.map_err(skip).ok());
+    }
     // Small topics come first, so that large topics get the unused part of their shares.
-    snapshots.sort_by_key(reader::Snapshot::offsets);
+    plans.sort_by_key(|plan| plan.snapshot.offsets());
 
     let mut tables = Vec::new();
-    for (index, snapshot) in snapshots.iter().enumerate() {
-        let share = bytes_left.map(|bytes| bytes / (snapshots.len() - index) as u64);
-        let Ok(table) = reader.read(snapshot, share).await.map_err(skip) else { continue };
+    for (index, plan) in plans.iter().enumerate() {
+        let share = bytes_left.map(|bytes| bytes / (plans.len() - index) as u64);
+        let Ok(table) = reader.read(plan, share).await.map_err(skip) else { continue };
         bytes_left = bytes_left.map(|bytes| bytes.saturating_sub(table.bytes));
         tables.push(table);
     }
@@ -272,5 +287,5 @@ async fn read_user_topics(reader: &mut Reader<'_>, mut bytes_left: Option<u64>) 
 }
 
 fn views(tables: &[Table]) -> String {
-    tables.iter().map(|table| view::create(&table.topic, &table.rows, &table.paths())).collect()
+    tables.iter().map(|table| view::create(&table.name, &table.rows, &table.paths())).collect()
 }

@@ -3,73 +3,51 @@
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::fmt::{self, Display};
-use std::io::{self, BufReader, BufWriter, Seek, Write};
-use std::ops::Range;
-use std::time::Duration;
+use std::io::{self, BufReader, Seek, Write};
 
-use client::{
-    ByPartition, ClientError, Cluster, Consumer, ConsumerOptions, ConsumerRecord, FoundOffset, OUTDATED_BROKER,
-    OffsetSpec, Start,
-};
+use client::reading::{Batch, Lack, Reading, Remote, Snapshot};
 use config::keys::client::DEFAULT_API_TIMEOUT_MS;
 use formats::remote::Client;
-use protocol::TopicPartition;
 use protocol::messages::ValueRecord;
-use protocol::messages::metadata_response::MetadataResponseTopic;
 use sql::catalog::Catalog;
-use sql::names::{self, CURRENT_PREFIX};
-use sql::rows::{Record, Rows};
+use sql::names::{self, Scope};
+use sql::rows::{Header, Record, Rows};
 use sql::scratch::{self, Scratch, ScratchFile};
-use sql::window::{Window, length};
-use tokio::time::{Instant, timeout_at};
+use sql::window::{Window, excess_size};
 use yeoul_tools::connection::{Brokers, Settings, connect};
 use yeoul_tools::consumer_options;
 use yeoul_tools::schema_registry::RegistryFlag;
-use yeoul_tools::terminal::failure::{Failure, say};
+use yeoul_tools::terminal::failure::Failure;
 use yeoul_tools::terminal::progress::{Work, waiting};
-use yeoul_tools::terminal::units::{counted, size, span};
+use yeoul_tools::terminal::units::{counted, size};
 
 use super::decoding::Decoders;
-use crate::commands::current_values;
+use crate::commands::current_values::{self, Tolerance};
 
-/// The records exist already, so a fetch that waits for new records only delays other partitions.
-const FETCH_WAIT_MAX: Duration = Duration::from_millis(200);
 /// The size of a write to a file.
 const WRITE_BYTES: usize = 1 << 20;
+const UNKNOWN_POLICY: &str = "without DescribeConfigs, the broker does not tell whether it is compacted. \
+                              Query history.TOPIC for all records, or current.TOPIC for the current values";
+const LARGE_VALUES: &str = "Query history.TOPIC with QUALIFY, or an upsert table of the lake, or use a larger machine";
 
-/// The offsets to read in each partition.
-type Ranges = BTreeMap<TopicPartition, Range<i64>>;
-
-/// The offsets of a topic at the start of the command.
-#[derive(Debug)]
-pub struct Snapshot {
-    topic: String,
-    /// From the log start offset to the last stable offset.
-    ranges: Ranges,
-    /// The number of offsets between the last stable offsets and the high watermarks.
-    unstable: u64,
-}
-
-impl Snapshot {
-    /// Returns the number of offsets in all partitions.
-    pub fn offsets(&self) -> u64 {
-        self.ranges.values().map(length).fold(0, u64::saturating_add)
-    }
+/// A table, and the offsets of its topic at the start of the command.
+pub struct Plan {
+    name: String,
+    scope: Scope,
+    pub snapshot: Snapshot,
 }
 
 /// The records of a topic as lines of JSON.
 pub struct Table {
-    /// The name of the topic, or `current.TOPIC`.
-    pub topic: String,
+    /// The name of the topic, `current.TOPIC` or `history.TOPIC`.
+    pub name: String,
+    pub scope: Scope,
     pub rows: Rows,
     /// The size of the files.
     pub bytes: u64,
     /// The newest records are in the first file.
     files: Vec<ScratchFile>,
-    is_complete: bool,
-    unstable: u64,
-    /// The table that has only the current values, if this table has the records of a compacted topic.
-    current: Option<String>,
+    lacks: Vec<Lack>,
 }
 
 impl Table {
@@ -80,28 +58,13 @@ impl Table {
 
     /// Returns a message for each reason why the table lacks records or values.
     pub fn notices(&self) -> Vec<String> {
-        let topic = &self.topic;
         let records = counted(self.rows.count, "record");
-        let bytes = size(self.bytes);
-        let limited =
-            format!("Topic `{topic}`: the table has only the newest {records} ({bytes}). --all reads all records.");
-        let offsets = counted(self.unstable as usize, "offset");
-        let open = format!("Topic `{topic}`: the table ends before an open transaction, and lacks the last {offsets}.");
-        let values = self.rows.notices().into_iter().map(|notice| format!("Topic `{topic}`: {notice}."));
-        let mut notices = Vec::new();
-        if !self.is_complete {
-            notices.push(limited);
-        }
-        if self.unstable > 0 {
-            notices.push(open);
-        }
-        if let Some(current) = &self.current {
-            notices.push(format!(
-                "Topic `{topic}`: its table can have old values of a key. {current} has only the current values."
-            ));
-        }
-        notices.extend(values);
-        notices
+        let describe = |lack: &Lack| match lack {
+            Lack::Limit => format!("the table has only the newest {records} ({})", size(self.bytes)),
+            _ => current_values::notice(lack),
+        };
+        let notices = self.lacks.iter().map(describe).chain(self.rows.notices());
+        notices.map(|notice| format!("Topic `{}`: {notice}.", self.name)).collect()
     }
 }
 
@@ -110,6 +73,12 @@ impl Table {
 pub struct ReadError {
     topic: String,
     reason: String,
+}
+
+impl ReadError {
+    fn new(topic: &str, failure: Failure) -> ReadError {
+        ReadError { topic: topic.to_owned(), reason: failure.into_reason() }
+    }
 }
 
 impl Display for ReadError {
@@ -126,11 +95,13 @@ impl From<ReadError> for Failure {
 
 /// A client that reads topics without a group.
 pub struct Reader<'a> {
-    cluster: Cluster,
+    source: Remote,
     registry: Client,
-    options: ConsumerOptions,
-    /// The topics that the user may describe.
-    topics: BTreeMap<String, MetadataResponseTopic>,
+    /// `max.partition.fetch.bytes`.
+    partition_bytes: i32,
+    /// The topics that the user may describe, and whether each is internal.
+    topics: BTreeMap<String, bool>,
+    pub tolerance: Tolerance,
     scratch: &'a Scratch,
     pub cluster_id: String,
     /// `None` if it does not answer.
@@ -138,7 +109,7 @@ pub struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    /// Connects to the cluster and lists its topics. Warns if each reachable broker may be outdated.
+    /// Connects to the cluster and lists its topics.
     pub async fn connect(
         brokers: &Brokers,
         settings: &Settings,
@@ -146,180 +117,155 @@ impl<'a> Reader<'a> {
         catalog: Catalog<'a>,
         scratch: &'a Scratch,
     ) -> Result<Reader<'a>, Failure> {
-        let options = ConsumerOptions {
-            read_committed: true,
-            creates_topics: false,
-            wait_max: FETCH_WAIT_MAX,
-            ..consumer_options(settings, Start::Fail)?
-        };
-
+        let partition_bytes = consumer_options(settings, client::Start::Fail)?.partition_bytes_max;
         let client = settings.client("yeoul-sql", DEFAULT_API_TIMEOUT_MS)?;
         let mut cluster = connect(&brokers.bootstrap_server, client).await?;
-        let metadata = cluster.metadata(Some(&[]), false).await?;
-        if metadata.controller_id < 0 {
-            say(format_args!("The tables can lack the newest records, because {OUTDATED_BROKER}."));
-        }
+        let cluster_id = cluster.metadata(Some(&[]), false).await?.cluster_id.unwrap_or_default();
+        let topics = cluster.topics().await?.into_iter().filter_map(|it| Some((it.name?, it.is_internal))).collect();
 
-        let topics = cluster.topics().await?.into_iter().filter_map(|topic| Some((topic.name.clone()?, topic)));
-        let cluster_id = metadata.cluster_id.unwrap_or_default();
         let catalog = if catalog.check().await.is_ok() { Some(catalog) } else { None };
         let registry = registry.client(settings, &cluster)?;
-        Ok(Reader { topics: topics.collect(), cluster, registry, options, scratch, cluster_id, catalog })
+        let source = Remote::new(&cluster);
+        let tolerance = Tolerance::default();
+        Ok(Reader { source, registry, partition_bytes, topics, tolerance, scratch, cluster_id, catalog })
     }
 
-    /// Returns the names of all topics, and of the tables with their current values.
+    /// Returns the names of all tables.
     pub fn table_names(&self) -> Vec<String> {
-        names::with_current(self.topics.keys().cloned().collect())
+        names::tables(self.topics.keys().cloned().collect())
     }
 
     /// Returns the names of the topics that are not internal.
     pub fn user_topic_names(&self) -> Vec<String> {
-        self.topics.iter().filter(|(_, topic)| !topic.is_internal).map(|(name, _)| name.clone()).collect()
+        self.topics.iter().filter(|(_, is_internal)| !**is_internal).map(|(name, _)| name.clone()).collect()
     }
 
-    /// Looks up the offsets of all these topics together, so that their tables show nearly the same moment.
-    pub async fn snapshots(&mut self, topics: &[String]) -> Result<Vec<Result<Snapshot, ReadError>>, Failure> {
-        let partitions: Vec<TopicPartition> = topics.iter().flat_map(|topic| self.partitions(topic)).collect();
-        let all = |spec| partitions.iter().map(|partition| (partition.clone(), spec)).collect();
-        // In this order, only an open transaction puts the last stable offset below the high watermark.
-        let watermarks = self.cluster.list_offsets(all(OffsetSpec::Latest), false).await?;
-        let ends = self.cluster.list_offsets(all(OffsetSpec::Latest), true).await?;
-        let starts = self.cluster.list_offsets(all(OffsetSpec::Earliest), true).await?;
-
-        let snapshot = |topic: &String| {
-            let mut snapshot = Snapshot { topic: topic.clone(), ranges: Ranges::new(), unstable: 0 };
-            for partition in self.partitions(topic) {
-                let start = offset(&starts, &partition)?;
-                let end = offset(&ends, &partition)?;
-                snapshot.unstable = snapshot.unstable.saturating_add(length(&(end..offset(&watermarks, &partition)?)));
-                snapshot.ranges.insert(partition, start..end);
-            }
-            if snapshot.ranges.is_empty() {
-                return Err(ReadError { topic: topic.clone(), reason: "the broker lists no partitions".to_owned() });
-            }
-            Ok(snapshot)
-        };
-        Ok(topics.iter().map(snapshot).collect())
-    }
-
-    fn partitions(&self, topic: &str) -> Vec<TopicPartition> {
-        let partitions = self.topics.get(topic).into_iter().flat_map(|topic| &topic.partitions);
-        partitions.map(|partition| TopicPartition::new(topic, partition.partition_index)).collect()
-    }
-
-    /// Reads some of the [tables](Reader::table_names). `bytes_max` does not apply to current values.
+    /// Reads some of the [tables](Reader::table_names).
     pub async fn read_tables(&mut self, names: Vec<String>, bytes_max: Option<u64>) -> Result<Vec<Table>, Failure> {
-        let (topics, lists): (Vec<String>, Vec<String>) =
-            names.into_iter().partition(|name| self.topics.contains_key(name));
+        // All offsets come first, so that the tables show nearly the same moment.
+        let mut plans = Vec::new();
+        for name in &names {
+            plans.push(self.plan(name).await?);
+        }
 
         let mut tables = Vec::new();
-        for snapshot in self.snapshots(&topics).await? {
-            tables.push(self.read(&snapshot?, bytes_max).await?);
-        }
-        for topic in lists.iter().filter_map(|name| name.strip_prefix(CURRENT_PREFIX)) {
-            let read = waiting(format!("reading {topic}"), self.read_current(topic)).await;
-            tables.push(read.map_err(|failure| ReadError { topic: topic.to_owned(), reason: failure.into_reason() })?);
+        for plan in &plans {
+            tables.push(self.read(plan, bytes_max).await?);
         }
         Ok(tables)
     }
 
-    /// Reads the table `current.TOPIC`.
-    async fn read_current(&mut self, topic: &str) -> Result<Table, Failure> {
-        let list = current_values::read(&mut self.cluster, &self.registry, topic, "").await?;
-        let mut rows = self.empty_rows(topic).await?.without_history();
-        let mut decoders = Decoders::new(&self.registry, topic);
-        let mut file = self.scratch.file()?;
+    /// Looks up the offsets and the scope of a table.
+    pub async fn plan(&mut self, name: &str) -> Result<Plan, ReadError> {
+        let (topic, named_scope) = names::topic_of(name, self.topics.contains_key(name));
+        let plan = async {
+            let snapshot = Snapshot::take(&mut self.source, topic, None).await.map_err(Failure::failed)?;
+            let scope = match named_scope {
+                Some(scope) => scope,
+                None => {
+                    let is_compacted = current_values::is_compacted(&mut self.source.cluster, topic).await?;
+                    Scope::of_bare_name(is_compacted.ok_or_else(|| Failure::failed(UNKNOWN_POLICY))?)
+                }
+            };
+            Ok(Plan { name: name.to_owned(), scope, snapshot })
+        };
+        waiting(format!("reading {topic}"), plan).await.map_err(|failure| ReadError::new(topic, failure))
+    }
 
-        let mut writer = BufWriter::with_capacity(WRITE_BYTES, &file.file);
-        let mut line = Vec::new();
-        let mut bytes = 0;
+    /// Reads the newest records up to `bytes_max`, or all records. Current values always need all records.
+    pub async fn read(&mut self, plan: &Plan, bytes_max: Option<u64>) -> Result<Table, ReadError> {
+        let topic = &plan.snapshot.topic;
+        let bytes = Cell::new(0);
+        let describe = || match bytes.get() {
+            0 => format!("reading {topic}"),
+            bytes => format!("reading {topic}, {} so far", size(bytes)),
+        };
+
+        let read = async {
+            let rows = self.empty_rows(topic).await?.with_scope(plan.scope);
+            let name = plan.name.clone();
+            let mut table = Table { name, scope: plan.scope, rows, bytes: 0, files: Vec::new(), lacks: Vec::new() };
+            table = match plan.scope {
+                Scope::Records => self.read_records(&plan.snapshot, table, bytes_max, &bytes).await?,
+                _ => self.read_current(&plan.snapshot, table).await?,
+            };
+
+            if table.rows.finish() {
+                for file in &mut table.files {
+                    *file = self.convert(file, &mut table.rows).await?;
+                }
+            }
+            if table.files.is_empty() {
+                // DuckDB needs a file even for an empty table.
+                table.files.push(self.scratch.file()?);
+            }
+            Ok(table)
+        };
+        Work::new(describe()).follow(read, describe).await.map_err(|failure| ReadError::new(topic, failure))
+    }
+
+    async fn read_current(&mut self, snapshot: &Snapshot, table: Table) -> Result<Table, Failure> {
+        let read = current_values::read(&mut self.source, &self.registry, snapshot, "", self.tolerance, LARGE_VALUES);
+        let (list, lacks) = read.await?;
+
+        let mut decoders = Decoders::new(&self.registry, &snapshot.topic);
+        let mut step = Step::new(table.rows, self.scratch.file()?);
         for record in list.rows.into_iter().filter_map(|(_, answer)| answer.record) {
             let ValueRecord { partition, offset, timestamp, key, value, headers, .. } = record;
             let headers = headers.iter().map(|header| (&*header.key, header.value.as_deref()));
             let record = Record { partition, offset, timestamp, key: Some(&key[..]), value: value.as_deref(), headers };
-
-            line.clear();
-            decoders.write(record, &mut rows, &mut line).await?;
-            writer.write_all(&line).map_err(scratch::explain)?;
-            bytes += line.len() as u64;
-            // The task must also notice signals.
-            tokio::task::coop::consume_budget().await;
+            step.write(record, &mut decoders).await?;
         }
-        writer.flush().map_err(scratch::explain)?;
-        drop(writer);
-
-        if rows.finish() {
-            file = self.convert(&mut file, &mut rows).await?;
-        }
-        let topic = format!("{CURRENT_PREFIX}{topic}");
-        let unstable = list.unstable_offsets;
-        Ok(Table { topic, rows, bytes, files: vec![file], is_complete: true, unstable, current: None })
-    }
-
-    /// Reads the newest records up to `bytes_max`, or all records.
-    pub async fn read(&mut self, snapshot: &Snapshot, bytes_max: Option<u64>) -> Result<Table, ReadError> {
-        let topic = snapshot.topic.clone();
-        let bytes = Cell::new(0);
-        let describe = || format!("reading {topic}, {} so far", size(bytes.get()));
-        let read = Work::new(describe()).follow(self.read_window(snapshot, bytes_max, &bytes), describe).await;
-        read.map_err(|failure| ReadError { topic, reason: failure.into_reason() })
+        step.flush()?;
+        Ok(Table { rows: step.rows, bytes: step.bytes, files: vec![step.file], lacks, ..table })
     }
 
     /// Keeps the size of the lines so far in `progress`.
-    async fn read_window(
+    async fn read_records(
         &mut self,
         snapshot: &Snapshot,
+        mut table: Table,
         bytes_max: Option<u64>,
         progress: &Cell<u64>,
     ) -> Result<Table, Failure> {
-        let mut window = Window::new(snapshot.offsets(), bytes_max);
-        let mut rows = self.empty_rows(&snapshot.topic).await?;
-        let mut files = Vec::new();
+        let total = snapshot.offsets();
+        let free_bytes = self.scratch.free_bytes()?;
+        let mut window = Window::new(total, bytes_max);
         let mut decoders = Decoders::new(&self.registry, &snapshot.topic);
+        let mut reading = Reading::new(snapshot);
+        reading.partition_bytes = self.partition_bytes;
 
         while let Some(offsets) = window.next_step() {
-            let parts = snapshot.ranges.iter().map(|(partition, all)| (partition.clone(), window.part(all, offsets)));
-            let open = parts.filter(|(_, part)| !part.is_empty()).collect();
-            let mut step = Step { open, rows: rows.clone(), file: self.scratch.file()?, bytes: 0 };
-            self.read_step(&mut step, &mut decoders, window.bytes_free(), |bytes| progress.set(window.bytes() + bytes))
-                .await?;
+            reading.select(|all| window.part(all, offsets));
+            let mut step = Step::new(table.rows.clone(), self.scratch.file()?);
+            while step.bytes <= window.bytes_free()
+                && let Some(batches) = reading.next(&mut self.source).await.map_err(Failure::failed)?
+            {
+                step.write_batches(&batches, &mut decoders, window.bytes_free()).await?;
+                progress.set(window.bytes() + step.bytes);
+                if bytes_max.is_none() {
+                    check_space(step.bytes, total.saturating_sub(reading.offsets_left()), total, free_bytes)?;
+                }
+            }
             if step.bytes > window.bytes_free() {
                 window.reject(offsets);
+                reading.select(|all| window.part(all, 0));
                 continue;
             }
 
             window.accept(offsets, step.bytes);
-            rows = step.rows;
-            files.push(step.file);
+            table.rows = step.rows;
+            table.files.push(step.file);
         }
 
-        if rows.finish() {
-            for file in &mut files {
-                *file = self.convert(file, &mut rows).await?;
-            }
-        }
-        if files.is_empty() {
-            // DuckDB needs a file even for an empty table.
-            files.push(self.scratch.file()?);
-        }
-
-        self.check_identity(&snapshot.topic).await?;
-        let topic = snapshot.topic.clone();
-        let unstable = snapshot.unstable;
-        let current = if rows.is_compacted { self.current_table(&topic) } else { None };
-        Ok(Table { topic, rows, bytes: window.bytes(), files, is_complete: window.is_complete(), unstable, current })
-    }
-
-    /// Returns `None` if a topic has taken the name.
-    fn current_table(&self, topic: &str) -> Option<String> {
-        let name = format!("{CURRENT_PREFIX}{topic}");
-        let is_taken = self.topics.keys().any(|other| other.eq_ignore_ascii_case(&name));
-        if is_taken { None } else { Some(name) }
+        let answer = reading.finish(&mut self.source, table).await.map_err(Failure::failed)?;
+        let (table, lacks) = answer.accept(|lack| self.tolerance.accepts(lack)).map_err(current_values::explain)?;
+        Ok(Table { bytes: window.bytes(), lacks, ..table })
     }
 
     /// Looks up the declarations and the profile of a topic.
     async fn empty_rows(&mut self, topic: &str) -> Result<Rows, Failure> {
-        let settings = current_values::visible_settings(&mut self.cluster, topic).await?;
+        let settings = current_values::visible_settings(&mut self.source.cluster, topic).await?;
         let settings = settings.into_iter().filter_map(|setting| Some((setting.name, setting.value?))).collect();
         let Some(catalog) = self.catalog else { return Ok(Rows::new(&settings, None)) };
         Ok(Rows::new(&settings, catalog.peek(topic, &self.cluster_id).await.ok().flatten().as_ref()))
@@ -334,132 +280,75 @@ impl<'a> Reader<'a> {
         }
         Ok(converted)
     }
-
-    /// Reads until the step is complete or exceeds `bytes_max`.
-    async fn read_step(
-        &self,
-        step: &mut Step,
-        decoders: &mut Decoders,
-        bytes_max: u64,
-        report: impl Fn(u64),
-    ) -> Result<(), Failure> {
-        let starts = step.open.iter().map(|(tp, part)| (tp.topic.to_string(), tp.partition, Start::At(part.start)));
-        let mut consumer = Consumer::assign(self.cluster.share_connections(), self.options.clone(), starts.collect());
-        // The consumer would retry for ever.
-        let patience = self.cluster.options().retry_for;
-        let mut deadline = Instant::now() + patience;
-
-        while !step.open.is_empty() && step.bytes <= bytes_max {
-            let records = match timeout_at(deadline, consumer.poll()).await {
-                // A poll that is ready at once passes the timeout even after the deadline.
-                Ok(polled) if Instant::now() < deadline => polled.map_err(explain)?,
-                _ => return Err(step.stalled(patience)),
-            };
-            step.write(&records, decoders, bytes_max).await?;
-            report(step.bytes);
-            if step.advance(&mut consumer) {
-                deadline = Instant::now() + patience;
-            }
-            // Fetched records are often ready at once, and the task must also notice signals.
-            tokio::task::yield_now().await;
-        }
-        Ok(consumer.close().await?)
-    }
-
-    /// Fetch requests contain only the name, so they cannot detect that a topic was deleted and created again.
-    async fn check_identity(&mut self, topic: &str) -> Result<(), Failure> {
-        let now = self.cluster.metadata(Some(&[topic.to_owned()]), false).await?.topics;
-        if now.first().map(|topic| topic.topic_id) != self.topics.get(topic).map(|topic| topic.topic_id) {
-            return Err(Failure::failed("the topic was deleted during the read"));
-        }
-        Ok(())
-    }
 }
 
-fn offset(found: &ByPartition<FoundOffset>, partition: &TopicPartition) -> Result<i64, ReadError> {
-    let reason = match found.get(partition) {
-        Some(Ok(found)) if found.offset >= 0 => return Ok(found.offset),
-        Some(Err(error)) => error.to_string(),
-        _ => "the broker returned no offset".to_owned(),
-    };
-    Err(ReadError {
-        topic: partition.topic.to_string(),
-        reason: format!("partition {}: {reason}", partition.partition),
-    })
+/// Fails before the files fill their disk.
+fn check_space(bytes: u64, offsets: u64, total: u64, free_bytes: u64) -> Result<(), Failure> {
+    let Some(needed) = excess_size(bytes, offsets, total, free_bytes) else { return Ok(()) };
+    Err(Failure::Failed(format!(
+        "it needs about {} in {}, which has {} free. Set TMPDIR to a larger directory, or read less with --newest",
+        size(needed),
+        std::env::temp_dir().display(),
+        size(free_bytes)
+    )))
 }
 
-fn explain(error: ClientError) -> Failure {
-    match error {
-        ClientError::OffsetOutOfRange { partition, offset, .. } => Failure::failed(format_args!(
-            "the broker deleted offset {offset} of partition {partition} during the read. Run the query again, or read less with --newest"
-        )),
-        error => error.into(),
-    }
-}
-
-/// A step of a [`Window`] that is being read.
+/// A file that is being written.
 struct Step {
-    /// The unread offsets of the partitions that are not complete.
-    open: Ranges,
     rows: Rows,
     file: ScratchFile,
+    unwritten: Vec<u8>,
     bytes: u64,
 }
 
 impl Step {
-    /// Writes the records that belong to the step. Stops early above `bytes_max`, because the step is then discarded.
-    async fn write(
+    fn new(rows: Rows, file: ScratchFile) -> Step {
+        Step { rows, file, unwritten: Vec::new(), bytes: 0 }
+    }
+
+    /// Stops early above `bytes_max`, because the step is then discarded.
+    async fn write_batches(
         &mut self,
-        records: &[ConsumerRecord],
+        batches: &[Batch],
         decoders: &mut Decoders,
         bytes_max: u64,
     ) -> Result<(), Failure> {
-        let mut file = BufWriter::with_capacity(WRITE_BYTES, &self.file.file);
-        let mut line = Vec::new();
-        for records in records.chunk_by(|first, second| first.partition == second.partition) {
-            let Some(unread) = self.open.get(&TopicPartition::new(records[0].topic.clone(), records[0].partition))
-            else {
-                continue;
-            };
-            for record in records.iter().filter(|record| record.offset < unread.end) {
-                let ConsumerRecord { partition, offset, timestamp, .. } = *record;
+        for batch in batches.iter().filter(|batch| batch.is_visible()) {
+            for record in batch.records().map_err(Failure::failed)? {
+                let record = record.map_err(Failure::failed)?;
+                let protocol::records::Record { offset, timestamp, .. } = record;
                 let (key, value) = (record.key.as_deref(), record.value.as_deref());
                 let headers = record.headers.iter().map(|header| (&*header.key, header.value.as_deref()));
-                let record = Record { partition, offset, timestamp, key, value, headers };
-
-                line.clear();
-                decoders.write(record, &mut self.rows, &mut line).await?;
-                self.bytes += line.len() as u64;
+                self.write(Record { partition: batch.partition, offset, timestamp, key, value, headers }, decoders)
+                    .await?;
                 if self.bytes > bytes_max {
                     return Ok(());
                 }
-                file.write_all(&line).map_err(scratch::explain)?;
             }
         }
-        Ok(file.flush().map_err(scratch::explain)?)
+        Ok(self.flush()?)
     }
 
-    /// Takes the positions of the consumer, and unassigns the complete partitions.
-    /// Returns whether a position has advanced.
-    fn advance(&mut self, consumer: &mut Consumer) -> bool {
-        let mut has_advanced = false;
-        for (partition, position) in consumer.offsets() {
-            let Some(unread) = self.open.get_mut(&partition) else { continue };
-            has_advanced |= position > unread.start;
-            unread.start = position;
-            if unread.is_empty() {
-                self.open.remove(&partition);
-                consumer.unassign(&partition);
-            }
+    async fn write<'a>(
+        &mut self,
+        record: Record<'a, impl Iterator<Item = Header<'a>> + Clone>,
+        decoders: &mut Decoders,
+    ) -> Result<(), Failure> {
+        let before = self.unwritten.len();
+        decoders.write(record, &mut self.rows, &mut self.unwritten).await?;
+        self.bytes += (self.unwritten.len() - before) as u64;
+
+        if self.unwritten.len() >= WRITE_BYTES {
+            self.flush()?;
+            // The task must also notice signals.
+            tokio::task::yield_now().await;
         }
-        has_advanced
+        Ok(())
     }
 
-    fn stalled(&self, patience: Duration) -> Failure {
-        let partitions = counted(self.open.len(), "partition");
-        let time = span(patience.as_secs_f64());
-        Failure::failed(format_args!(
-            "{partitions} returned no records for {time}. Check the brokers, or raise default.api.timeout.ms in --command-config"
-        ))
+    fn flush(&mut self) -> io::Result<()> {
+        self.file.file.write_all(&self.unwritten).map_err(scratch::explain)?;
+        self.unwritten.clear();
+        Ok(())
     }
 }

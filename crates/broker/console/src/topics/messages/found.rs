@@ -67,6 +67,8 @@ pub(crate) enum Transaction {
     Aborted,
     /// The message is at or after the last stable offset: its transaction, or an earlier transaction, is open.
     Pending,
+    /// A damaged batch precedes the message, so its transaction can be aborted or committed.
+    Unknown,
 }
 
 /// A message, or a batch that cannot be read.

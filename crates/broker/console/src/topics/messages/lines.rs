@@ -1,37 +1,44 @@
-//! Writes the newest committed messages of a topic to files, as lines of JSON for DuckDB.
+//! Writes the committed messages or the current values of a topic to files, as lines of JSON for DuckDB.
 
-use std::collections::BTreeMap;
 use std::fs::{self, File};
-use std::io::{BufReader, BufWriter, Write};
-use std::ops::Range;
+use std::io::{self, BufReader, BufWriter, Write};
 use std::sync::Arc;
+use std::time::Instant;
 
-use client::FetchedBatches;
+use client::reading::{Batch, Lack, Reading, Snapshot};
 use metadata::Topic;
-use protocol::records::{BatchError, BatchHeader, RecordRef, RecordRefs, open_batch};
-use sql::rows::{Record, Rows};
-use sql::window::{Window, length};
+use protocol::messages::ValueRecord;
+use protocol::records::{RecordRefs, open_batch};
+use sql::names::Scope;
+use sql::rows::{Header, Record, Rows};
+use sql::window::Window;
 
 use super::found::offset_of;
-use super::reading::{FETCH_TIMEOUT, RESPONSE_BYTES_MAX, request, sort_out};
-use super::scan::{Answer, DECOMPRESSED_BYTES_MAX, Read};
+use super::listing::{self, Budget};
+use super::scan::DECOMPRESSED_BYTES_MAX;
+use super::value::frames_of;
 use crate::prelude::*;
 use crate::queries::{DURATION_MAX, Run};
-use crate::schemas::{BATCH_RECORDS, Decoding, Output};
-use crate::topics::leaders::{
-    Extents, Failures, LATEST, READ_COMMITTED, by_leader, list_offsets, reasons, selected, unavailable,
-};
+use crate::schemas::{BATCH_RECORDS, Decoding, Fields, Output};
 use crate::topics::setting::overrides;
+use crate::topics::source::{is_harmless, lacking, unread};
 use crate::topics::table::peek;
 
 /// The conversion to the final types may multiply the size of the lines by this factor.
 const GROWTH_MAX: u64 = 3;
-const PARTITION_BYTES_MAX: usize = 1 << 20;
+/// The current values of a query may use this part of the broker's memory.
+const MEMORY_PARTS: u64 = 16;
 /// The conversion of a message can need ten times its size.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 4 << 20;
 
-/// The offsets of each partition.
-type Ranges = BTreeMap<i32, Range<i64>>;
+/// How much of a topic a query reads.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Reach {
+    /// All messages. Above a limit, the query fails.
+    Whole,
+    /// The newest messages within the limits.
+    Newest,
+}
 
 /// The files of a topic.
 pub(crate) struct Lines {
@@ -40,6 +47,8 @@ pub(crate) struct Lines {
     pub paths: Vec<String>,
     /// Whether the files start with the oldest message of the topic.
     pub is_complete: bool,
+    /// Whether they omit messages of an open transaction.
+    pub is_pending: bool,
     /// The number of messages above [`MESSAGE_BYTES_MAX`]. Their lines have no key, no value and no headers.
     pub oversized: usize,
     /// See [`Decoding::undecoded`].
@@ -48,52 +57,110 @@ pub(crate) struct Lines {
 
 /// Reads as the viewer, up to `bytes_max` of JSON.
 /// It fails if a partition is unavailable, because the query's result would be wrong.
-pub(crate) async fn read_lines(cx: &Context, run: &Arc<Run>, topic: &Topic, bytes_max: u64) -> Result<Lines> {
-    let ranges = committed_ranges(cx, topic).await?;
-    let mut window = Window::new(ranges.values().map(length).fold(0, u64::saturating_add), Some(bytes_max));
+pub(crate) async fn read_lines(
+    cx: &Context,
+    run: &Arc<Run>,
+    topic: &Topic,
+    scope: Scope,
+    reach: Reach,
+    bytes_max: u64,
+) -> Result<Lines> {
     let table = peek(cx, topic).await.ok().flatten();
-    let mut rows = Rows::new(&overrides(&cx.inspector().image(), topic), table.as_ref());
-
+    let rows = Rows::new(&overrides(&cx.inspector().image(), topic), table.as_ref()).with_scope(scope);
     // DuckDB needs a file even for an empty table.
-    let mut paths = vec![run.create_file(cx)?.0];
-    let mut oversized = 0;
+    let paths = vec![run.create_file(cx)?.0];
+    let empty = Lines { rows, paths, is_complete: true, is_pending: false, oversized: 0, undecoded: None };
+
+    let lines = match scope {
+        Scope::Records => read_records(cx, run, topic, empty, reach, bytes_max).await?,
+        _ => read_current(cx, run, topic, empty, bytes_max).await?,
+    };
+    if lines.oversized > 0 && reach == Reach::Whole {
+        return Err(Error::invalid(t!(
+            cx,
+            "The query did not run, because topic {topic} has messages above {size}. Use the command `yeoul sql`.",
+            topic = name(&topic.name),
+            size = cx.bytes(MESSAGE_BYTES_MAX)
+        )));
+    }
+    let converting = cx.clone();
+    run.block(cx, move |run| finish(&converting, run, lines, GROWTH_MAX * bytes_max)).await
+}
+
+async fn read_records(
+    cx: &Context,
+    run: &Arc<Run>,
+    topic: &Topic,
+    mut lines: Lines,
+    reach: Reach,
+    bytes_max: u64,
+) -> Result<Lines> {
+    let outcome = incomplete(cx, &topic.name);
+    let unread = |error| unread(cx, &outcome, error);
+    let mut source = cx.clone();
+    let snapshot = Snapshot::take(&mut source, &topic.name, None).await.map_err(unread)?;
+    let mut reading = Reading::new(&snapshot);
+    let mut window = Window::new(snapshot.offsets(), (reach == Reach::Newest).then_some(bytes_max));
     let mut decoding = Decoding::new(cx, &topic.name, Output::Row, DURATION_MAX);
 
     while let Some(offsets) = window.next_step() {
-        let parts = ranges.iter().map(|(partition, all)| (*partition, window.part(all, offsets)));
-        let unread = parts.filter(|(_, part)| !part.is_empty()).collect();
-        let (path, file) = run.create_file(cx)?;
-        let cx = cx.clone();
-        let run = Arc::clone(run);
-        let file = BufWriter::with_capacity(64 << 10, file);
-        let step = Step {
-            cx,
-            run,
-            unread,
-            rows: rows.clone(),
-            decoding,
-            file,
-            oversized: 0,
-            bytes: 0,
-            bytes_max: window.bytes_free(),
-        };
-
-        let step = step.read(topic).await?;
-        if step.is_too_large() {
-            window.reject(offsets);
-            fs::remove_file(path).map_err(|error| Run::file_error(&step.cx, error))?;
-        } else {
-            window.accept(offsets, step.bytes);
-            rows = step.rows;
-            oversized += step.oversized;
-            paths.insert(0, path);
+        reading.select(|all| window.part(all, offsets));
+        let mut step = Step::new(cx, run, topic, &lines, decoding, bytes_max - window.bytes())?;
+        while !step.is_too_large()
+            && let Some(batches) = reading.next(&mut source).await.map_err(unread)?
+        {
+            step = step.on_thread(move |step| batches.iter().try_for_each(|batch| step.write_batch(batch))).await?;
         }
-        decoding = step.decoding;
+
+        if !step.is_too_large() {
+            window.accept(offsets, step.file.bytes);
+            decoding = step.add_to(&mut lines);
+        } else if reach == Reach::Newest {
+            window.reject(offsets);
+            reading.select(|all| window.part(all, 0));
+            fs::remove_file(step.path).map_err(|error| Run::file_error(cx, error))?;
+            decoding = step.decoding;
+        } else {
+            return Err(too_large(cx, topic, bytes_max).field("newest"));
+        }
     }
 
-    let lines = Lines { rows, paths, is_complete: window.is_complete(), oversized, undecoded: decoding.undecoded };
-    let converting = cx.clone();
-    run.block(cx, move |run| finish(&converting, run, lines, GROWTH_MAX * bytes_max)).await
+    let answer = reading.finish(&mut source, lines).await.map_err(unread)?;
+    let answer = answer.accept(|lack| is_harmless(lack) || (*lack == Lack::Limit && reach == Reach::Newest));
+    let (lines, lacks) = answer.map_err(|lack| lacking(cx, &outcome, lack))?;
+    Ok(Lines { is_complete: !lacks.contains(&Lack::Limit), is_pending: lacks.iter().any(is_harmless), ..lines })
+}
+
+async fn read_current(cx: &Context, run: &Arc<Run>, topic: &Topic, mut lines: Lines, bytes_max: u64) -> Result<Lines> {
+    let kept_bytes = bytes_max.min(host::memory_bytes() / MEMORY_PARTS);
+    let budget = Budget {
+        permit: Arc::clone(run),
+        deadline: Instant::now() + DURATION_MAX,
+        bytes_max: kept_bytes as usize,
+        too_large: too_large(cx, topic, kept_bytes),
+    };
+    let keys = Decoding::new(cx, &topic.name, Output::Value, DURATION_MAX);
+    let (list, _) = listing::read(cx, topic, "", keys, &budget).await?;
+
+    lines.is_pending = list.pending;
+    let records = Vec::from_iter(list.rows.into_iter().filter_map(|(_, answer)| answer.record));
+    let decoding = Decoding::new(cx, &topic.name, Output::Row, DURATION_MAX);
+    let write = move |step: &mut Step| records.chunks(BATCH_RECORDS).try_for_each(|some| step.write_values(some));
+    let step = Step::new(cx, run, topic, &lines, decoding, bytes_max)?.on_thread(write).await?;
+    if step.is_too_large() {
+        return Err(too_large(cx, topic, bytes_max));
+    }
+    step.add_to(&mut lines);
+    Ok(lines)
+}
+
+fn too_large(cx: &Context, topic: &Topic, bytes_max: u64) -> Error {
+    Error::invalid(t!(
+        cx,
+        "The query did not run, because topic {topic} exceeds {size}. The command `yeoul sql` reads all of it.",
+        topic = name(&topic.name),
+        size = cx.bytes(bytes_max)
+    ))
 }
 
 /// Determines the columns, and replaces the files if DuckDB would misread them.
@@ -117,173 +184,151 @@ fn finish(cx: &Context, run: &Run, mut lines: Lines, mut bytes_left: u64) -> Res
     Ok(lines)
 }
 
-/// Returns the offsets from the log start offset to the last stable offset.
-async fn committed_ranges(cx: &Context, topic: &Topic) -> Result<Ranges> {
-    let stable = list_offsets(cx, topic, selected(topic, None, LATEST), READ_COMMITTED);
-    let (extents, stable) = futures::join!(Extents::list(cx, topic, None), stable);
-    check(cx, topic, &stable.failures.into_iter().chain(extents.failures).collect())?;
-
-    let range = |(partition, all): (i32, Range<i64>)| {
-        Some((partition, all.start..(*stable.offsets.get(&partition)?)?.max(all.start)))
-    };
-    Ok(extents.offsets.into_iter().filter_map(range).collect())
-}
-
-fn check(cx: &Context, topic: &Topic, failures: &Failures) -> Result<()> {
-    if failures.is_empty() {
-        return Ok(());
-    }
-    let outcome = t!(cx, "The query did not run, because topic {topic} is incomplete.", topic = name(&topic.name));
-    Err(Error::unavailable(html! { (outcome) (reasons(cx, &unavailable(failures))) }))
-}
-
-fn size(record: &RecordRef<'_>) -> usize {
-    let size = |bytes: Option<&[u8]>| 1 + bytes.map_or(0, <[u8]>::len);
-    let headers = record.headers().flatten().map(|(key, value)| size(Some(key)) + size(value));
-    size(record.key) + size(record.value) + headers.sum::<usize>()
-}
-
-/// A step of a [`Window`] that is being read.
+/// A file that is being written.
 struct Step {
     cx: Context,
     run: Arc<Run>,
-    /// The partitions that are not complete.
-    unread: Ranges,
-    rows: Rows,
+    topic: String,
     decoding: Decoding,
-    file: BufWriter<File>,
+    path: String,
+    file: LineFile,
+}
+
+/// The lines of a [`Step`].
+struct LineFile {
+    rows: Rows,
+    writer: BufWriter<File>,
     oversized: usize,
     bytes: u64,
     bytes_max: u64,
 }
 
 impl Step {
+    fn new(
+        cx: &Context,
+        run: &Arc<Run>,
+        topic: &Topic,
+        lines: &Lines,
+        decoding: Decoding,
+        bytes_max: u64,
+    ) -> Result<Step> {
+        let (path, file) = run.create_file(cx)?;
+        let writer = BufWriter::with_capacity(64 << 10, file);
+        let file = LineFile { rows: lines.rows.clone(), writer, oversized: 0, bytes: 0, bytes_max };
+        Ok(Step { cx: cx.clone(), run: Arc::clone(run), topic: topic.name.to_string(), decoding, path, file })
+    }
+
     fn is_too_large(&self) -> bool {
-        self.bytes > self.bytes_max
+        self.file.bytes > self.file.bytes_max
     }
 
-    /// Reads until the step is complete or too large. A thread for blocking work converts the messages.
-    async fn read(mut self, topic: &Topic) -> Result<Step> {
-        while !self.unread.is_empty() && !self.is_too_large() {
-            self.run.check(&self.cx)?;
-            let answers = self.fetch(topic).await?;
-
-            let cx = self.cx.clone();
-            let run = Arc::clone(&self.run);
-            let accept = move |_: &Run| {
-                for answer in answers {
-                    self.accept(answer)?;
-                }
-                self.file.flush().map_err(|error| Run::file_error(&self.cx, error))?;
-                Ok(self)
-            };
-            self = run.block(&cx, accept).await?;
-
-            if let Some(why) = self.decoding.failure() {
-                return Err(Error::unavailable(t!(
-                    cx,
-                    "The query did not run, because messages of topic {topic} cannot be decoded: {reason}.",
-                    topic = name(&topic.name),
-                    reason = why
-                )));
-            }
-        }
-        Ok(self)
+    /// Adds the file, which has older messages than the others.
+    fn add_to(self, lines: &mut Lines) -> Decoding {
+        lines.rows = self.file.rows;
+        lines.oversized += self.file.oversized;
+        lines.undecoded.clone_from(&self.decoding.undecoded);
+        lines.paths.insert(0, self.path);
+        self.decoding
     }
 
-    /// Fetches from a single leader, which limits the memory.
-    async fn fetch(&self, topic: &Topic) -> Result<Vec<Answer>> {
-        let cx = &self.cx;
-        let mut failures = Failures::new();
-        let offsets = self.unread.iter().map(|(partition, unread)| (*partition, unread.start));
+    /// Converts messages on a thread for blocking work.
+    async fn on_thread(mut self, write: impl FnOnce(&mut Step) -> Result<()> + Send + 'static) -> Result<Step> {
+        let cx = self.cx.clone();
+        let run = Arc::clone(&self.run);
+        let work = move |_: &Run| {
+            write(&mut self)?;
+            self.file.writer.flush().map_err(|error| Run::file_error(&self.cx, error))?;
+            Ok(self)
+        };
+        let step = run.block(&cx, work).await?;
 
-        let mut answers = Vec::new();
-        if let Some((leader, offsets)) = by_leader(cx, topic, offsets, &mut failures).pop_first() {
-            let read =
-                |(partition, offset)| Read { partition, offset, bytes_max: PARTITION_BYTES_MAX, is_stable: true };
-            let reads: Vec<Read> = offsets.into_iter().map(read).collect();
-            let request = request(&topic.name, &reads, true, RESPONSE_BYTES_MAX);
-            let response = cx.inspector().send_within(cx.viewer(), leader, &request, FETCH_TIMEOUT).await;
-            answers = sort_out(cx, topic, leader, &reads, response.ok(), &mut failures);
+        if let Some(why) = step.decoding.failure() {
+            return Err(Error::unavailable(t!(
+                cx,
+                "The query did not run, because messages of topic {topic} cannot be decoded: {reason}.",
+                topic = name(&step.topic),
+                reason = why
+            )));
         }
-
-        check(cx, topic, &failures)?;
-        Ok(answers)
+        Ok(step)
     }
 
-    fn accept(&mut self, Answer { read, records, aborted, is_first }: Answer) -> Result<()> {
-        let Some(mut unread) = self.unread.remove(&read.partition) else { return Ok(()) };
-        for batch in FetchedBatches::new(records.clone(), aborted) {
-            if unread.is_empty() || self.is_too_large() {
-                break;
-            }
-            let batch = batch.map_err(|invalid| {
-                let offset = invalid.header.map_or(unread.start, |header| header.base_offset);
-                self.unreadable(read.partition, offset, &invalid.error)
-            })?;
-
-            if batch.is_visible() {
-                self.accept_batch(read.partition, &batch.header, &batch.bytes, &unread)?;
-            }
-            unread.start = unread.start.max(batch.header.next_offset());
+    fn write_batch(&mut self, batch: &Batch) -> Result<()> {
+        self.run.check(&self.cx)?;
+        if !batch.is_visible() || self.is_too_large() {
+            return Ok(());
         }
-
-        // Compaction has removed all messages from here on.
-        let is_removed = is_first && records.is_empty();
-        if !unread.is_empty() && !is_removed {
-            self.unread.insert(read.partition, unread);
-        }
-        Ok(())
-    }
-
-    fn accept_batch(&mut self, partition: i32, header: &BatchHeader, batch: &[u8], wanted: &Range<i64>) -> Result<()> {
-        let opened = open_batch(header, batch, DECOMPRESSED_BYTES_MAX);
-        let (header, payload) = opened.map_err(|error| self.unreadable(partition, header.base_offset, &error))?;
+        let unreadable = |error| unread(&self.cx, &incomplete(&self.cx, &self.topic), batch.damaged(error));
+        let (header, payload) = open_batch(&batch.header, &batch.bytes, DECOMPRESSED_BYTES_MAX).map_err(unreadable)?;
 
         let mut records = RecordRefs::new(header.records_count, &payload).peekable();
         while records.peek().is_some() && !self.is_too_large() {
-            let some = records.by_ref().take(BATCH_RECORDS).collect::<Result<Vec<_>, _>>();
-            let mut some = some.map_err(|error| self.unreadable(partition, header.base_offset, &error))?;
-            some.retain(|record| wanted.contains(&offset_of(&header, record)));
-            self.write(partition, &header, &some)?;
-        }
-        Ok(())
-    }
-
-    fn write(&mut self, partition: i32, header: &BatchHeader, records: &[RecordRef<'_>]) -> Result<()> {
-        let mut line = Vec::new();
-        for (record, fields) in records.iter().zip(self.decoding.fields(records)) {
-            self.run.check(&self.cx)?;
-            let offset = offset_of(header, record);
-            let timestamp = header.timestamp_of(record);
-            let fits = size(record) <= MESSAGE_BYTES_MAX;
-            self.oversized += usize::from(!fits);
-
-            let [key, value] = fields.map(|field| if fits { field?.value.ok() } else { None });
-            let key_text = key.and_then(|key| self.rows.typed_key(&key, &[]).ok());
-            let object = value.and_then(|value| self.rows.typed_value(&value, &[]).ok());
-            let (key, value) = if fits { (record.key, record.value) } else { (None, None) };
-            let headers = record.headers().flatten().take(if fits { usize::MAX } else { 0 });
-            let record = Record { partition, offset, timestamp, key, value, headers };
-
-            line.clear();
-            let written = self.rows.write_decoded(record, key_text, object, &mut line);
-            written.and_then(|()| self.file.write_all(&line)).map_err(|error| Run::file_error(&self.cx, error))?;
-            self.bytes += line.len() as u64;
-            if self.bytes > self.bytes_max {
-                break;
+            let mut some = records.by_ref().take(BATCH_RECORDS).collect::<Result<Vec<_>, _>>().map_err(unreadable)?;
+            some.retain(|record| batch.offsets.contains(&offset_of(&header, record)));
+            for (record, fields) in some.iter().zip(self.decoding.fields(&some)) {
+                self.run.check(&self.cx)?;
+                let record = Record {
+                    partition: batch.partition,
+                    offset: offset_of(&header, record),
+                    timestamp: header.timestamp_of(record),
+                    key: record.key,
+                    value: record.value,
+                    headers: record.headers().flatten(),
+                };
+                self.file.write(record, fields).map_err(|error| Run::file_error(&self.cx, error))?;
             }
         }
         Ok(())
     }
 
-    fn unreadable(&self, partition: i32, offset: i64, error: &BatchError) -> Error {
-        Error::conflict(t!(
-            self.cx,
-            "The query did not run, because the batch at offset {offset} of partition {partition} is unreadable: {reason}.",
-            offset = offset,
-            partition = partition,
-            reason = error.to_string()
-        ))
+    fn write_values(&mut self, records: &[ValueRecord]) -> Result<()> {
+        let frames = records.iter().flat_map(|record| frames_of(Some(record))).collect();
+        for (record, fields) in records.iter().zip(self.decoding.fields_of(frames)) {
+            self.run.check(&self.cx)?;
+            let ValueRecord { partition, offset, timestamp, .. } = *record;
+            let (key, value) = (Some(&record.key[..]), record.value.as_deref());
+            let headers = record.headers.iter().map(|header| (&*header.key, header.value.as_deref()));
+            let record = Record { partition, offset, timestamp, key, value, headers };
+            self.file.write(record, fields).map_err(|error| Run::file_error(&self.cx, error))?;
+        }
+        Ok(())
     }
+}
+
+impl LineFile {
+    /// Writes nothing above the limit, because the file is then discarded.
+    fn write<'a>(
+        &mut self,
+        record: Record<'a, impl Iterator<Item = Header<'a>> + Clone>,
+        fields: Fields,
+    ) -> io::Result<()> {
+        if self.bytes > self.bytes_max {
+            return Ok(());
+        }
+        let size = |bytes: Option<&[u8]>| 1 + bytes.map_or(0, <[u8]>::len);
+        let header_bytes: usize = record.headers.clone().map(|(key, value)| size(Some(key)) + size(value)).sum();
+        let fits = size(record.key) + size(record.value) + header_bytes <= MESSAGE_BYTES_MAX;
+        self.oversized += usize::from(!fits);
+
+        let [key, value] = fields.map(|field| if fits { field?.value.ok() } else { None });
+        let key_text = key.and_then(|key| self.rows.typed_key(&key, &[]).ok());
+        let object = value.and_then(|value| self.rows.typed_value(&value, &[]).ok());
+        let Record { partition, offset, timestamp, .. } = record;
+        let (key, value) = if fits { (record.key, record.value) } else { (None, None) };
+        let headers = record.headers.take(if fits { usize::MAX } else { 0 });
+
+        let mut line = Vec::new();
+        self.rows.write_decoded(
+            Record { partition, offset, timestamp, key, value, headers },
+            key_text,
+            object,
+            &mut line,
+        )?;
+        self.bytes += line.len() as u64;
+        self.writer.write_all(&line)
+    }
+}
+
+fn incomplete(cx: &Context, topic: &str) -> Markup {
+    t!(cx, "The query did not run, because topic {topic} is incomplete.", topic = name(topic))
 }

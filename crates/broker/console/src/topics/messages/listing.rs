@@ -1,29 +1,36 @@
 //! Executes a [`Listing`] as the viewer, within the limits of a search.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::Instant;
 
+use client::reading::{ReadError, Reading, Snapshot};
 use config::TopicConfig;
 use metadata::Topic;
-use protocol::messages::{FetchRequest, FetchResponse};
 use server::{ListedTopic, Listing, ValueList};
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
-use super::reading::{DECODING_DURATION_MAX, DURATION_MAX, FETCH_TIMEOUT, SearchTurn, admit_search};
+use super::reading::{DECODING_DURATION_MAX, DURATION_MAX, admit_search};
 use super::value::frames_of;
 use crate::prelude::*;
 use crate::schemas::{Decoding, Output};
 use crate::topics::header::find;
-use crate::topics::leaders::{
-    EARLIEST, Failure, Failures, READ_COMMITTED, by_leader, list_offsets, reasons, selected, unavailable,
-};
 use crate::topics::setting::overrides;
+use crate::topics::source::{is_harmless, lacking, unread};
 
 /// The limit for the JSON of a list.
 pub(super) const LIST_BYTES_MAX: usize = 8 << 20;
 /// The limit during the read, which also holds tombstones, and values that later records delete.
 const KEPT_BYTES_MAX: usize = 4 * LIST_BYTES_MAX;
-const RETRY_PAUSE: Duration = Duration::from_millis(100);
+
+/// What a list may use.
+pub(super) struct Budget<P> {
+    /// The work on a thread continues after a timeout, so it keeps this permit.
+    pub permit: Arc<P>,
+    pub deadline: Instant,
+    pub bytes_max: usize,
+    /// The error above `bytes_max`.
+    pub too_large: Error,
+}
 
 /// Lists the topic in the address, and passes the values to `present` on a thread for blocking work.
 pub(super) async fn list<T: Send + 'static>(
@@ -33,48 +40,58 @@ pub(super) async fn list<T: Send + 'static>(
 ) -> Result<T> {
     cx.require(Operation::Read, ResourceType::Topic, cx.name())?;
     let topic = find(cx)?;
-    let turn = Arc::new(admit_search(cx).await?);
+    let permit = Arc::new(admit_search(cx).await?);
+    let deadline = Instant::now() + DURATION_MAX;
+    let budget = Budget { permit, deadline, bytes_max: KEPT_BYTES_MAX, too_large: too_large(cx) };
 
-    let mut decoding = Decoding::new(cx, &topic.name, Output::Value, DECODING_DURATION_MAX);
+    let decoding = Decoding::new(cx, &topic.name, Output::Value, DECODING_DURATION_MAX);
     let viewing = cx.clone();
-    let work = async move {
-        let listing = read(cx, &turn, &topic, prefix).await?;
-        let presentation = move || {
-            let values = finish(&viewing, &mut decoding, listing)?;
-            present(&viewing, &mut decoding, values)
-        };
-        on_thread(cx, &turn, presentation).await?
+    let work = async {
+        let (values, mut decoding) = read(cx, &topic, prefix, decoding, &budget).await?;
+        on_thread(cx, &budget.permit, move || present(&viewing, &mut decoding, values)).await?
     };
 
     let outcome = timeout(DURATION_MAX, work).await.unwrap_or_else(|_| Err(too_slow(cx)));
     outcome.map_err(|error| Error { command: Some(command(cx, prefix).to_string()), ..error })
 }
 
-/// Repeats a fetch while a quota, a new leader or the store delays it. The time limit of the list ends the attempts.
-async fn read(cx: &Context, turn: &Arc<SearchTurn>, topic: &Topic, prefix: &str) -> Result<Listing> {
-    let starts = list_offsets(cx, topic, selected(topic, None, EARLIEST), READ_COMMITTED).await;
-    if !starts.failures.is_empty() {
-        return Err(incomplete(cx, &starts.failures));
-    }
+/// Reads the current values. The caller must end it at the deadline.
+pub(super) async fn read<P: Send + Sync + 'static>(
+    cx: &Context,
+    topic: &Topic,
+    prefix: &str,
+    mut decoding: Decoding,
+    budget: &Budget<P>,
+) -> Result<(ValueList, Decoding)> {
+    let outcome = t!(cx, "The current values are unknown.");
+    let unread = |error| unread(cx, &outcome, error);
+    let mut source = cx.clone();
+    let mut listing = Listing::new(describe(cx, topic), prefix, budget.bytes_max, cx.inspector().now_ms());
+    let mut reading =
+        Reading::of_current_values(&Snapshot::take(&mut source, &topic.name, None).await.map_err(unread)?);
 
-    let now_ms = cx.inspector().now_ms();
-    let mut listing = Listing::new(describe(cx, topic), &starts.offsets, prefix, KEPT_BYTES_MAX, now_ms);
-    while let Some((partition, request)) = listing.next_fetch() {
-        let (leader, response) = fetch(cx, topic, partition, &request).await?;
-        let now_ms = cx.inspector().now_ms();
-        let outcome;
-        (outcome, listing) = on_thread(cx, turn, move || (listing.accept(leader, response, now_ms), listing)).await?;
-
-        let Err(obstacle) = outcome else { continue };
+    let deadline = budget.deadline;
+    while let Some(batches) = reading.next(&mut source).await.map_err(unread)? {
+        let add = move || {
+            let added = batches.iter().take_while(|_| Instant::now() < deadline).try_for_each(|it| listing.add(it));
+            (added, listing)
+        };
+        let added;
+        (added, listing) = on_thread(cx, &budget.permit, add).await?;
         if listing.is_too_large() {
-            return Err(too_large(cx));
+            return Err(budget.too_large.clone());
         }
-        if obstacle.is_lasting {
-            return Err(failed(cx, &obstacle.reason));
+        if Instant::now() >= deadline {
+            return Err(too_slow(cx));
         }
-        sleep(RETRY_PAUSE).await;
+        added.and_then(|()| listing.steer(&mut reading, cx.inspector().now_ms())).map_err(|why| failed(cx, &why))?;
     }
-    Ok(listing)
+
+    let answer = reading.finish(&mut source, listing).await.map_err(unread)?;
+    let (listing, _) = answer.accept(is_harmless).map_err(|lack| lacking(cx, &outcome, lack))?;
+    let viewing = cx.clone();
+    let name = topic.name.to_string();
+    on_thread(cx, &budget.permit, move || Ok((finish(&viewing, &name, &mut decoding, listing)?, decoding))).await?
 }
 
 fn describe(cx: &Context, topic: &Topic) -> ListedTopic {
@@ -88,25 +105,8 @@ fn describe(cx: &Context, topic: &Topic) -> ListedTopic {
     }
 }
 
-/// Returns the leader of the partition, and its response.
-pub(in crate::topics) async fn fetch(
-    cx: &Context,
-    topic: &Topic,
-    partition: i32,
-    request: &FetchRequest,
-) -> Result<(i32, FetchResponse)> {
-    let mut failures = Failures::new();
-    if let Some((leader, _)) = by_leader(cx, topic, [(partition, ())], &mut failures).pop_first() {
-        if let Ok(response) = cx.inspector().send_within(cx.viewer(), leader, request, FETCH_TIMEOUT).await {
-            return Ok((leader, response));
-        }
-        failures.insert(partition, Failure { broker: Some(leader), error: None });
-    }
-    Err(incomplete(cx, &failures))
-}
-
 /// Decodes the keys. Blocks.
-fn finish(cx: &Context, decoding: &mut Decoding, listing: Listing) -> Result<ValueList> {
+fn finish(cx: &Context, name: &str, decoding: &mut Decoding, listing: Listing) -> Result<ValueList> {
     let mut frames = Vec::new();
     for record in listing.encoded_records() {
         let [key, _] = frames_of(Some(record));
@@ -118,19 +118,19 @@ fn finish(cx: &Context, decoding: &mut Decoding, listing: Listing) -> Result<Val
         return Err(failed(cx, why));
     }
 
-    let topic = find(cx)?;
-    listing.finish(texts, &describe(cx, &topic), cx.inspector().now_ms()).map_err(|it| failed(cx, &it.reason))
+    let image = cx.inspector().image();
+    let topic = image.topics.by_name(name).ok_or_else(|| failed(cx, &ReadError::Deleted.to_string()))?;
+    listing.finish(texts, &describe(cx, topic), cx.inspector().now_ms()).map_err(|why| failed(cx, &why))
 }
 
-/// The work continues after a timeout, so it keeps the turn.
-async fn on_thread<T: Send + 'static>(
+async fn on_thread<P: Send + Sync + 'static, T: Send + 'static>(
     cx: &Context,
-    turn: &Arc<SearchTurn>,
+    permit: &Arc<P>,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T> {
-    let turn = Arc::clone(turn);
+    let permit = Arc::clone(permit);
     let outcome = tokio::task::spawn_blocking(move || {
-        let _turn = turn;
+        let _permit = permit;
         work()
     });
     outcome.await.map_err(|_| Error::unavailable(t!(cx, "The broker is shutting down.")))
@@ -146,10 +146,6 @@ fn command(cx: &Context, prefix: &str) -> Command {
         command = command.flag("--");
     }
     command.flag(cx.name())
-}
-
-fn incomplete(cx: &Context, failures: &Failures) -> Error {
-    Error::unavailable(html! { (t!(cx, "The current values are unknown.")) (reasons(cx, &unavailable(failures))) })
 }
 
 fn failed(cx: &Context, reason: &str) -> Error {

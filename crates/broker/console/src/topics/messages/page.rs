@@ -11,7 +11,7 @@ use super::scan::Direction;
 use super::{HTML_PAGE_BYTES, Query, current, download};
 use crate::prelude::*;
 use crate::schemas::undecoded_note;
-use crate::topics::header::{Header, TopicTab, find, header, still_page};
+use crate::topics::header::{Header, TopicTab, find, header, is_compacted, still_page};
 use crate::topics::leaders::reasons;
 use crate::topics::put::has_puts;
 
@@ -217,7 +217,12 @@ async fn search(
         (form(cx, query, None))
         (current)
         (PreEscaped("<section>"))
-        @if query.key.is_some() { h2 { (t!(cx, "History of the key")) } }
+        @if query.key.is_some() {
+            h2 { (t!(cx, "History of the key")) }
+            @if is_compacted(cx, &header.name) {
+                p { small { (t!(cx, "Compaction removes older values of a key, so they can be missing here. The setting `min.compaction.lag.ms` keeps them longer.")) } }
+            }
+        }
         p.searching role="status" { (t!(cx, "Searching for at most 10 seconds.")) }
     };
     Ok(still_page(cx, header, TopicTab::Messages, body).stream(cx, parts))

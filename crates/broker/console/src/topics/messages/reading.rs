@@ -30,9 +30,9 @@ pub(in crate::topics) const DURATION_MAX: Duration = Duration::from_secs(10);
 /// A scan finishes its current batch after [`DURATION_MAX`].
 pub(super) const DECODING_DURATION_MAX: Duration = Duration::from_secs(13);
 /// The user's quota can delay a response by 5 s.
-pub(super) const FETCH_TIMEOUT: Duration = Duration::from_secs(7);
+pub(in crate::topics) const FETCH_TIMEOUT: Duration = Duration::from_secs(7);
 /// The limit on the records in all responses of a round. Each response can exceed its share by one batch.
-pub(super) const RESPONSE_BYTES_MAX: usize = 8 << 20;
+const RESPONSE_BYTES_MAX: usize = 8 << 20;
 /// A browser that replaces its search has cancelled the old search only a moment ago.
 const SEARCH_PATIENCE: Duration = Duration::from_millis(300);
 /// Each search can use a whole core. A further search is rejected.
@@ -356,7 +356,7 @@ async fn boundaries(cx: &Context, topic: &Topic, position: &Position, extents: &
     }
 }
 
-pub(super) fn request(topic: &str, reads: &[Read], is_stable: bool, bytes_max: usize) -> FetchRequest {
+fn request(topic: &str, reads: &[Read], is_stable: bool, bytes_max: usize) -> FetchRequest {
     let partition = |read: &Read| FetchPartition {
         partition: read.partition,
         fetch_offset: read.offset,
@@ -376,7 +376,7 @@ pub(super) fn request(topic: &str, reads: &[Read], is_stable: bool, bytes_max: u
 }
 
 /// Divides a response into answers and failures. A throttled response has neither.
-pub(super) fn sort_out(
+fn sort_out(
     cx: &Context,
     topic: &Topic,
     leader: i32,

@@ -138,6 +138,7 @@ impl Rows {
                     @match found.transaction {
                         Some(Transaction::Aborted) => { span.warning { (t!(cx, "aborted")) } " " }
                         Some(Transaction::Pending) => { span.warning { (t!(cx, "pending")) } " " }
+                        Some(Transaction::Unknown) => { span.warning { (t!(cx, "outcome unknown")) } " " }
                         _ => {}
                     }
                     @if lacks_schema(&found.key) { span.warning { (t!(cx, "key lacks the schema")) } " " }
@@ -233,6 +234,7 @@ pub(super) fn notes(cx: &Context, found: &FoundMessage) -> Markup {
         @match found.transaction {
             Some(Transaction::Aborted) => p.more { (t!(cx, "The transaction was aborted. Consumers with `isolation.level=read_committed` skip this message.")) },
             Some(Transaction::Pending) => p.more { (t!(cx, "This transaction or an earlier transaction is open. Consumers with `isolation.level=read_committed` wait for its end.")) },
+            Some(Transaction::Unknown) => p.more { (t!(cx, "A damaged batch precedes this message, so the outcome of its transaction is unknown.")) },
             _ => {}
         }
     }

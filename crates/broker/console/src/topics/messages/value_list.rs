@@ -44,7 +44,7 @@ struct Query {
 struct CurrentValues {
     /// Each key that has a value, sorted by the bytes of the key's text.
     values: Vec<CurrentValue>,
-    /// Whether the list ends before an open transaction. Each value then has `pending` too.
+    /// Whether the list omits messages of an open transaction. Each value then has `pending` too.
     pending: bool,
 }
 
@@ -72,7 +72,7 @@ fn as_json(cx: &Context, decoding: &mut Decoding, listed: ValueList) -> Result<R
         }
         values.push(value);
     }
-    Ok(json(StatusCode::OK, &CurrentValues { values, pending: listed.unstable_offsets > 0 }))
+    Ok(json(StatusCode::OK, &CurrentValues { values, pending: listed.pending }))
 }
 
 #[derive(Deserialize)]
@@ -120,8 +120,8 @@ fn as_table(cx: &Context, decoding: &mut Decoding, listed: &ValueList, from: Opt
 
     let columns = [Column::text(t!(cx, "Key")), Column::text(t!(cx, "Value"))];
     html! {
-        @if listed.unstable_offsets > 0 {
-            p.note.warning { (t!(cx, "The list ends before an open transaction, so it can be outdated.")) }
+        @if listed.pending {
+            p.note { (t!(cx, "The messages of an open transaction do not count yet.")) }
         }
         @if listed.rows.is_empty() {
             p { (t!(cx, "No key has a value.")) }

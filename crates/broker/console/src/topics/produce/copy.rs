@@ -50,6 +50,12 @@ impl PlannedCopy {
                     "An open transaction precedes or contains the message. Wait for its end."
                 )));
             }
+            Some(Transaction::Unknown) => {
+                return Err(Error::conflict(t!(
+                    cx,
+                    "A damaged batch precedes this message, so the outcome of its transaction is unknown."
+                )));
+            }
             Some(Transaction::Committed) | None => {}
         }
 

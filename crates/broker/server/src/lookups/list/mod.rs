@@ -1,33 +1,26 @@
-//! Lists the current values of a topic from the responses to Fetch (pure). A list is complete or fails.
+//! Lists the current values of a topic from the batches of a reading (pure). A list is complete or fails.
 //!
-//! 1. Read each partition with `read_committed`, until a response reaches the last stable offset that it reports.
-//!    With an earlier end, compaction could remove a key's record in favor of one after that end.
+//! 1. Keep the last committed record of each key in each partition.
 //! 2. If a tombstone can have expired during the read, confirm that the values before it still exist.
 //! 3. Join the spellings and the partitions of each key, with the rules of lookups.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Display;
 
 use bytes::Bytes;
-use client::{FetchedBatch, FetchedBatches};
+use client::reading::{Batch, Reading};
 use columns::Reader;
 use config::keys::ValueType;
 use config::keys::topic::{CLEANUP_POLICY, RETENTION_MS, YEOUL_GET_ENABLE, YEOUL_GET_EXPIRED_MS};
 use config::{Overrides, own_retention_ms};
 use lookup::Obstacle;
-use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use protocol::messages::{ExpirySetting, FetchRequest, FetchResponse, GetValueResponse, RoundFinding, ValueRecord};
+use protocol::Uuid;
+use protocol::messages::{ExpirySetting, GetValueResponse, RoundFinding, ValueRecord};
 use protocol::records::{RecordRef, RecordRefs, open_batch};
-use protocol::{ErrorCode, Uuid};
 
 use super::keys::EncodedKey;
 use super::replica_index::{Outcome, checked_size, copy_of};
 
-const FETCH_BYTES: i32 = 1 << 20;
-const READ_COMMITTED: i8 = 1;
-/// After this many inflated bytes, the rest of a response is fetched again. So the caller can obey a time limit.
-const STEP_BYTES: usize = 16 << 20;
 const BATCH_BYTES_MAX: usize = 1 << 30;
 /// The memory that a record needs beside its contents.
 const RECORD_OVERHEAD_BYTES: usize = 256;
@@ -42,7 +35,7 @@ const OVERTAKEN: &str =
 pub struct ListedTopic {
     /// Its name.
     pub name: String,
-    /// Its id. Fetch requests have only the name, so they cannot detect a new topic.
+    /// Its id.
     pub id: Uuid,
     /// The number of its partitions.
     pub partition_count: usize,
@@ -57,85 +50,76 @@ pub struct ListedTopic {
 pub struct ValueList {
     /// The normal form of each key that has a value, with the answer that its lookup would give. Sorted by key.
     pub rows: Vec<(Bytes, GetValueResponse)>,
-    /// The number of offsets that open transactions keep from the list.
-    pub unstable_offsets: u64,
+    /// Whether the list omits records of an open transaction.
+    pub pending: bool,
 }
 
-/// A list in progress. Pass the response for each [fetch](Listing::next_fetch) to [`Listing::accept`].
+/// A list in progress. Add the batches of a [`Reading::of_current_values`], and [steer](Listing::steer) it after each
+/// fetch.
 pub struct Listing {
     topic: ListedTopic,
     /// Before this time, no tombstone can expire whose value the list has read.
     expiry_ms: i64,
-    /// The unfinished partitions. The last one is being read.
-    scans: Vec<Scan>,
+    /// The partitions that have sent a batch.
+    scans: BTreeMap<i32, Scan>,
     collector: Collector,
-    unstable_offsets: u64,
+    pending: bool,
 }
 
 impl Listing {
-    /// Begins a list of the keys that start with `prefix`. `starts` has the log start offset of each partition.
+    /// Begins a list of the keys that start with `prefix`.
     /// `bytes_max` limits the memory of the kept records, and of one batch.
-    pub fn new(
-        topic: ListedTopic,
-        starts: &BTreeMap<i32, Option<i64>>,
-        prefix: &str,
-        bytes_max: usize,
-        now_ms: i64,
-    ) -> Listing {
-        let mut scans = Vec::new();
-        for partition in (0..topic.partition_count as i32).rev() {
-            // A fetch below the start fails, so a missing start can hide no record.
-            let position = starts.get(&partition).copied().flatten().unwrap_or(0);
-            scans.push(Scan { partition, position, ..Scan::default() });
-        }
-
+    pub fn new(topic: ListedTopic, prefix: &str, bytes_max: usize, now_ms: i64) -> Listing {
         let expiry_ms = (now_ms - CLEANING_MS_MAX).saturating_add(topic.delete_retention_ms);
         let keeps_tombstones = topic.partition_count > 1;
         let collector = Collector { prefix: prefix.into(), keeps_tombstones, bytes_max, ..Collector::default() };
-        Listing { topic, expiry_ms, scans, collector, unstable_offsets: 0 }
+        Listing { topic, expiry_ms, scans: BTreeMap::new(), collector, pending: false }
     }
 
-    /// Returns a partition, and the next request for its leader, in version 12. `None` ends the read.
-    pub fn next_fetch(&self) -> Option<(i32, FetchRequest)> {
-        let Scan { partition, position, .. } = *self.scans.last()?;
-        let wanted = FetchPartition {
-            partition,
-            fetch_offset: position,
-            partition_max_bytes: FETCH_BYTES,
-            ..Default::default()
-        };
-        let topics =
-            vec![FetchTopic { topic: self.topic.name.clone(), partitions: vec![wanted], ..Default::default() }];
-        let request =
-            FetchRequest { max_bytes: FETCH_BYTES, isolation_level: READ_COMMITTED, topics, ..Default::default() };
-        Some((partition, request))
-    }
-
-    /// Advances the list with the response of the broker `leader_id`. It can compute for a second.
+    /// Collects or confirms the records of a batch.
     ///
     /// # Errors
-    /// A lasting obstacle ends the list. After any other, repeat the fetch.
-    pub fn accept(&mut self, leader_id: i32, response: FetchResponse, now_ms: i64) -> Result<(), Obstacle> {
-        let Some(scan) = self.scans.last_mut() else { return Ok(()) };
-        scan.advance(leader_id, response, &mut self.collector)?;
-
-        if scan.unconfirmed.is_none() {
-            if scan.position < scan.stable_end {
-                return Ok(());
-            }
-            let unstable = scan.high_watermark.saturating_sub(scan.stable_end).max(0).cast_unsigned();
-            self.unstable_offsets = self.unstable_offsets.saturating_add(unstable);
-
-            // Compaction removes a value before its tombstone. So a value that a second read finds has lost none.
-            let doubtful_end = if now_ms < self.expiry_ms { 0 } else { scan.doubtful_end };
-            scan.unconfirmed = Some(self.collector.values_below(scan.partition, doubtful_end));
-            scan.position = 0;
+    /// The reason why the list fails.
+    pub fn add(&mut self, batch: &Batch) -> Result<(), String> {
+        let Batch { partition, leader, .. } = *batch;
+        let first = || Scan { leader, response_start: batch.offsets.start, ..Scan::default() };
+        let scan = self.scans.entry(partition).or_insert_with(first);
+        // One replica can still have a value whose tombstone another has removed long ago.
+        if scan.leader != leader {
+            return Err(format!("partition {partition} has got a new leader. Try again"));
         }
 
-        match scan.unconfirmed.as_ref().and_then(BTreeSet::first).copied() {
-            Some(offset) if offset < scan.position => return Err(lasting(OVERTAKEN)),
-            Some(offset) => scan.position = offset,
-            None => drop(self.scans.pop()),
+        if batch.is_visible() {
+            scan.read(batch, &mut self.collector).map_err(|error| format!("in partition {partition}, {error}"))?;
+        }
+        if batch.has_gap() {
+            scan.doubtful_end = scan.response_start;
+        }
+        scan.position = batch.offsets.end;
+        self.pending |= batch.outcome == client::Outcome::Open;
+        Ok(())
+    }
+
+    /// Moves the reading of each finished partition to its next doubtful value.
+    ///
+    /// # Errors
+    /// Such a value is gone.
+    pub fn steer(&mut self, reading: &mut Reading, now_ms: i64) -> Result<(), String> {
+        for (&partition, scan) in &mut self.scans {
+            scan.response_start = scan.position;
+            if scan.unconfirmed.is_none() && !reading.is_reading(partition) {
+                // Compaction removes a value before its tombstone. So a value that a second read finds has lost none.
+                let doubtful_end = if now_ms < self.expiry_ms { 0 } else { scan.doubtful_end };
+                scan.unconfirmed = Some(self.collector.values_below(partition, doubtful_end));
+                scan.position = 0;
+            }
+
+            let Some(unconfirmed) = &scan.unconfirmed else { continue };
+            let next = unconfirmed.first().copied().unwrap_or(i64::MAX);
+            if next < scan.position {
+                return Err(OVERTAKEN.to_owned());
+            }
+            reading.seek(partition, next);
         }
         Ok(())
     }
@@ -156,12 +140,12 @@ impl Listing {
     ///
     /// # Errors
     /// If the topic has changed, or if the lookup of a key would fail because of the retention.
-    pub fn finish(self, texts: Vec<Option<String>>, topic: &ListedTopic, now_ms: i64) -> Result<ValueList, Obstacle> {
+    pub fn finish(self, texts: Vec<Option<String>>, topic: &ListedTopic, now_ms: i64) -> Result<ValueList, String> {
         if *topic != self.topic {
-            return Err(lasting("the topic was deleted or changed during the read. Try again"));
+            return Err("the topic was deleted or changed during the read. Try again".to_owned());
         }
 
-        let pending = self.unstable_offsets > 0;
+        let pending = self.pending;
         let mut rows = Vec::new();
         for (key, mut records) in self.collector.into_keys(texts) {
             // In a partition, the higher offset wins.
@@ -172,25 +156,25 @@ impl Listing {
                 lookup::add_record(&mut finding, record);
             }
 
-            apply_retention(&mut finding, topic, now_ms)?;
+            apply_retention(&mut finding, topic, now_ms).map_err(|obstacle| obstacle.reason)?;
             if finding.records.first().is_some_and(|record| record.value.is_some()) {
                 rows.push((Bytes::from(key), lookup::response(finding, pending)));
             }
         }
-        Ok(ValueList { rows, unstable_offsets: self.unstable_offsets })
+        Ok(ValueList { rows, pending })
     }
 }
 
-/// Returns those of a topic's own settings that [`apply_retention`] needs. Each reader may know them, because lookups
-/// show their effect.
-pub(super) fn expiry_settings(settings: &Overrides) -> Vec<ExpirySetting> {
-    if !has_lookups(settings) {
-        return Vec::new();
+/// Returns whether a topic is compacted, and those of its own settings that [`apply_retention`] needs. Each reader may
+/// know them, because fetches and lookups show their effect.
+pub(super) fn expiry_settings(own: &Overrides, is_compacted: bool) -> Vec<ExpirySetting> {
+    let mut told = Overrides::new();
+    told.insert(CLEANUP_POLICY.name.to_owned(), if is_compacted { "compact" } else { "delete" }.to_owned());
+    if has_lookups(own) {
+        let names = [YEOUL_GET_ENABLE.name, YEOUL_GET_EXPIRED_MS.name, CLEANUP_POLICY.name, RETENTION_MS.name];
+        told.extend(own.clone().into_iter().filter(|(name, _)| names.contains(&name.as_str())));
     }
-
-    let names = [YEOUL_GET_ENABLE.name, YEOUL_GET_EXPIRED_MS.name, CLEANUP_POLICY.name, RETENTION_MS.name];
-    let needed = settings.iter().filter(|(name, _)| names.contains(&name.as_str()));
-    needed.map(|(name, value)| ExpirySetting { name: name.clone(), value: value.clone() }).collect()
+    told.into_iter().map(|(name, value)| ExpirySetting { name, value }).collect()
 }
 
 fn has_lookups(settings: &Overrides) -> bool {
@@ -214,13 +198,11 @@ fn apply_retention(finding: &mut RoundFinding, topic: &ListedTopic, now_ms: i64)
 /// The read of one partition.
 #[derive(Default)]
 struct Scan {
-    partition: i32,
     position: i64,
     /// The broker that has sent the records so far.
-    leader_id: Option<i32>,
-    /// The highest last stable offset so far. A leader can report a lower one after its restart.
-    stable_end: i64,
-    high_watermark: i64,
+    leader: i32,
+    /// The position before the current response.
+    response_start: i64,
     /// The start of the last response with a gap. The gap can have had the tombstone of an earlier response's value.
     doubtful_end: i64,
     /// In the second read, the offsets of the doubtful values that it has not found yet.
@@ -228,88 +210,23 @@ struct Scan {
 }
 
 impl Scan {
-    fn advance(&mut self, leader_id: i32, response: FetchResponse, collector: &mut Collector) -> Result<(), Obstacle> {
-        let start = self.position;
-        let mut inflated_bytes = 0;
-        for batch in self.open(response)? {
-            // One replica can still have a value whose tombstone another has removed long ago.
-            if *self.leader_id.get_or_insert(leader_id) != leader_id {
-                return Err(lasting(format!("partition {} has got a new leader. Try again", self.partition)));
-            }
-
-            let batch = batch.map_err(|invalid| self.unreadable(invalid.error))?;
-            if batch.is_visible() {
-                inflated_bytes += self.read(&batch, collector).map_err(|error| self.unreadable(error))?;
-            }
-
-            let header = &batch.header;
-            let has_gap = header.base_offset > self.position || header.records_count <= header.last_offset_delta;
-            if has_gap {
-                self.doubtful_end = start;
-            }
-            self.position = self.position.max(header.next_offset());
-            if inflated_bytes >= STEP_BYTES {
-                break;
-            }
-        }
-
-        if self.position == start && start < self.stable_end { Err(self.stalled()) } else { Ok(()) }
-    }
-
-    /// Notes the ends of the log, and returns the batches.
-    fn open(&mut self, response: FetchResponse) -> Result<FetchedBatches, Obstacle> {
-        self.check(response.error_code)?;
-        let data = response.responses.into_iter().flat_map(|topic| topic.partitions).next();
-        let data = data.ok_or_else(|| self.stalled())?;
-        self.check(data.error_code)?;
-        if data.last_stable_offset < 0 {
-            return Err(self.stalled());
-        }
-
-        self.stable_end = self.stable_end.max(data.last_stable_offset);
-        self.high_watermark = self.high_watermark.max(data.high_watermark);
-        Ok(FetchedBatches::new(data.records.into_bytes(), data.aborted_transactions))
-    }
-
-    /// Collects or confirms the records of a batch. Returns its inflated size.
-    fn read(&mut self, batch: &FetchedBatch, collector: &mut Collector) -> Outcome<usize> {
+    fn read(&mut self, batch: &Batch, collector: &mut Collector) -> Outcome<()> {
         let (header, payload) = open_batch(&batch.header, &batch.bytes, collector.bytes_max.min(BATCH_BYTES_MAX))?;
         for record in RecordRefs::new(header.records_count, &payload) {
             let record = record?;
             let offset = header.base_offset.saturating_add(record.offset_delta.into());
             if let Some(offsets) = &mut self.unconfirmed {
                 offsets.remove(&offset);
-            } else if offset >= self.position
+            } else if batch.offsets.contains(&offset)
                 && let Some(key) = collector.select(&record)
             {
                 // The collector has the key beside the record.
                 let key_bytes = 2 * record.key.map_or(0, <[u8]>::len);
                 let bytes = RECORD_OVERHEAD_BYTES + key_bytes + checked_size(&record, offset)?;
-                collector.add(key, copy_of(&record, &header, self.partition, offset), bytes)?;
+                collector.add(key, copy_of(&record, &header, batch.partition, offset), bytes)?;
             }
         }
-        Ok(payload.len())
-    }
-
-    fn check(&self, error_code: i16) -> Result<(), Obstacle> {
-        match ErrorCode::from(error_code) {
-            ErrorCode::None => Ok(()),
-            ErrorCode::OffsetOutOfRange => Err(lasting("the broker has deleted records during the read. Try again")),
-            ErrorCode::TopicAuthorizationFailed => Err(lasting("this user lacks Read on it. Ask an administrator")),
-            error => {
-                let reason = format!("the leader of partition {} answers {}", self.partition, error.name());
-                Err(Obstacle { reason, is_lasting: !error.is_retriable() })
-            }
-        }
-    }
-
-    /// A quota, a new leader or a slow store can cause an empty response. It does not prove that the records are gone.
-    fn stalled(&self) -> Obstacle {
-        format!("the leader of partition {} sends nothing for offset {}", self.partition, self.position).into()
-    }
-
-    fn unreadable(&self, error: impl Display) -> Obstacle {
-        lasting(format!("in partition {}, {error}", self.partition))
+        Ok(())
     }
 }
 
@@ -383,10 +300,6 @@ impl Collector {
         }
         keys
     }
-}
-
-fn lasting(reason: impl Into<String>) -> Obstacle {
-    Obstacle { reason: reason.into(), is_lasting: true }
 }
 
 #[cfg(test)]

@@ -1,5 +1,8 @@
+use client::Partition;
+use client::reading::{Extent, Leaders, Snapshot};
 use protocol::Records;
 use protocol::compression::Compression;
+use protocol::messages::FetchResponse;
 use protocol::messages::fetch_response::{AbortedTransaction, FetchableTopicResponse, PartitionData};
 use protocol::records::{BatchBuilder, Header};
 
@@ -19,9 +22,21 @@ fn topic(partition_count: usize, settings: &[(&str, &str)]) -> ListedTopic {
     ListedTopic { name: "t".to_owned(), id: Uuid([1; 16]), partition_count, settings, delete_retention_ms: DAY_MS }
 }
 
-fn begin(topic: ListedTopic, prefix: &str, start: i64) -> Listing {
-    let starts: BTreeMap<i32, Option<i64>> = (0..3).map(|partition| (partition, Some(start))).collect();
-    Listing::new(topic, &starts, prefix, BYTES_MAX, NOW_MS)
+/// A list with its reading.
+struct Run {
+    listing: Listing,
+    reading: Reading,
+}
+
+/// Each partition has its own leader, so that each fetch has one partition.
+fn begin(topic: ListedTopic, prefix: &str, start: i64) -> Run {
+    let numbers = 0..topic.partition_count as i32;
+    let led = |partition| Partition { partition, leader: partition, leader_epoch: 0 };
+    let leaders = Leaders { topic_id: topic.id, partitions: numbers.clone().map(led).collect() };
+    let extent = Extent { start, stable_end: start + 1, end: start + 1 };
+    let extents = numbers.map(|partition| (partition, extent)).collect();
+    let snapshot = Snapshot { topic: topic.name.clone(), leaders, is_confirmed: true, extents };
+    Run { listing: Listing::new(topic, prefix, BYTES_MAX, NOW_MS), reading: Reading::of_current_values(&snapshot) }
 }
 
 fn nullable(text: &str) -> Option<&[u8]> {
@@ -42,23 +57,32 @@ fn response(data: PartitionData) -> FetchResponse {
     FetchResponse { responses: vec![topic], ..Default::default() }
 }
 
-fn accept(listing: &mut Listing, data: PartitionData) -> Result<(), Obstacle> {
-    listing.accept(1, response(data), NOW_MS)
+fn accept_from(run: &mut Run, leader: i32, data: PartitionData, now_ms: i64) -> Result<(), String> {
+    let (_, request) = run.reading.next_fetch().unwrap();
+    let partition_index = request.topics[0].partitions[0].partition;
+    for batch in run.reading.accept(leader, &request, response(PartitionData { partition_index, ..data })).unwrap() {
+        run.listing.add(&batch)?;
+    }
+    run.listing.steer(&mut run.reading, now_ms)
 }
 
-fn position(listing: &Listing) -> Option<i64> {
-    listing.next_fetch().map(|(_, request)| request.topics[0].partitions[0].fetch_offset)
+fn accept(run: &mut Run, data: PartitionData) -> Result<(), String> {
+    accept_from(run, 1, data, NOW_MS)
+}
+
+fn position(run: &Run) -> Option<i64> {
+    run.reading.next_fetch().map(|(_, request)| request.topics[0].partitions[0].fetch_offset)
 }
 
 /// Each encoded key means `pen`.
-fn finish(listing: Listing) -> Result<ValueList, Obstacle> {
-    assert_eq!(position(&listing), None);
-    let texts = vec![Some("pen".to_owned()); listing.encoded_records().len()];
-    let topic = listing.topic.clone();
-    listing.finish(texts, &topic, NOW_MS)
+fn finish(run: Run) -> Result<ValueList, String> {
+    assert_eq!(position(&run), None);
+    let texts = vec![Some("pen".to_owned()); run.listing.encoded_records().len()];
+    let topic = run.listing.topic.clone();
+    run.listing.finish(texts, &topic, NOW_MS)
 }
 
-fn shown(listing: Listing) -> String {
+fn shown(listing: Run) -> String {
     let mut pairs = Vec::new();
     for (key, answer) in finish(listing).unwrap().rows {
         let value = answer.record.unwrap().value.unwrap();
@@ -68,7 +92,7 @@ fn shown(listing: Listing) -> String {
 }
 
 /// Reads each partition in one response.
-fn read(prefix: &str, settings: &[(&str, &str)], partitions: &[&[Record]]) -> Listing {
+fn read(prefix: &str, settings: &[(&str, &str)], partitions: &[&[Record]]) -> Run {
     let mut listing = begin(topic(partitions.len(), settings), prefix, 0);
     for records in partitions {
         accept(&mut listing, data(0, records, records.len() as i64)).unwrap();
@@ -77,10 +101,10 @@ fn read(prefix: &str, settings: &[(&str, &str)], partitions: &[&[Record]]) -> Li
 }
 
 /// Reads `pen` and `ink`, and after `duration_ms` a gap that can have had a tombstone.
-fn read_across_a_gap(delete_retention_ms: i64, duration_ms: i64) -> Listing {
+fn read_across_a_gap(delete_retention_ms: i64, duration_ms: i64) -> Run {
     let mut listing = begin(ListedTopic { delete_retention_ms, ..topic(1, &[]) }, "", 0);
     accept(&mut listing, data(0, &[(1, "pen", "a"), (1, "ink", "b")], 4)).unwrap();
-    listing.accept(1, response(data(3, &[(1, "cap", "c")], 4)), NOW_MS + duration_ms).unwrap();
+    accept_from(&mut listing, 1, data(3, &[(1, "cap", "c")], 4), NOW_MS + duration_ms).unwrap();
     listing
 }
 
@@ -111,7 +135,7 @@ fn spellings_are_one_key_and_the_prefix_applies_to_the_normal_form() {
 #[test]
 fn replaced_and_deleted_values_need_no_memory() {
     let listing = read("", &[], &[&[(1, "pen", "10"), (1, "order", "long"), (1, "pen", "9"), (1, "order", "")]]);
-    assert_eq!(listing.collector.bytes, read("", &[], &[&[(1, "pen", "9")]]).collector.bytes);
+    assert_eq!(listing.listing.collector.bytes, read("", &[], &[&[(1, "pen", "9")]]).listing.collector.bytes);
 }
 
 #[test]
@@ -121,7 +145,7 @@ fn empty_headers_count_toward_the_memory() {
 
     let mut listing = begin(topic(1, &[]), "", 0);
     let outcome = accept(&mut listing, PartitionData { records: Records::Bytes(batch), ..data(0, &[], 1) });
-    assert!(outcome.unwrap_err().is_lasting && listing.is_too_large());
+    assert!(outcome.is_err() && listing.listing.is_too_large());
 }
 
 #[test]
@@ -149,7 +173,7 @@ fn a_list_fails_if_a_tombstone_has_expired_before_the_read_reached_it() {
     for (delete_retention_ms, duration_ms) in [(1000, 0), (0, 0), (DAY_MS, DAY_MS)] {
         let mut listing = read_across_a_gap(delete_retention_ms, duration_ms);
         assert_eq!(position(&listing), Some(0));
-        assert!(accept(&mut listing, data(1, &[(1, "ink", "b")], 4)).unwrap_err().is_lasting);
+        assert_eq!(accept(&mut listing, data(1, &[(1, "ink", "b")], 4)).unwrap_err(), OVERTAKEN);
     }
 }
 
@@ -170,21 +194,7 @@ fn a_list_within_the_retention_of_tombstones_reads_once() {
 fn a_list_does_not_mix_the_records_of_two_replicas() {
     let mut listing = begin(topic(1, &[]), "", 0);
     accept(&mut listing, data(0, &[(1, "pen", "a")], 3)).unwrap();
-    assert!(listing.accept(2, response(data(2, &[(1, "ink", "b")], 3)), NOW_MS).unwrap_err().is_lasting);
-}
-
-#[test]
-fn an_empty_response_ends_a_partition_only_at_the_highest_stable_end() {
-    let mut empty = begin(topic(1, &[]), "", 5);
-    accept(&mut empty, data(5, &[], 5)).unwrap();
-    assert_eq!(shown(empty), "");
-
-    let mut listing = begin(topic(1, &[]), "", 0);
-    assert!(!listing.accept(1, FetchResponse::default(), NOW_MS).unwrap_err().is_lasting);
-    for stable_end in [-1, 2, 0] {
-        assert!(!accept(&mut listing, data(0, &[], stable_end)).unwrap_err().is_lasting);
-        assert_eq!(position(&listing), Some(0));
-    }
+    assert!(accept_from(&mut listing, 2, data(2, &[(1, "ink", "b")], 3), NOW_MS).unwrap_err().contains("new leader"));
 }
 
 #[test]
@@ -195,27 +205,33 @@ fn a_list_omits_deleted_records_and_records_without_a_key() {
 }
 
 #[test]
-fn a_list_omits_an_aborted_transaction_and_counts_the_offsets_of_an_open_one() {
-    let builder = BatchBuilder::new(0, Compression::None).producer(7, 0, 0).transactional();
-    let records = Records::Bytes(builder.append(1, Some(b"k"), Some(b"v"), &[]).build());
+fn a_list_omits_an_aborted_and_an_open_transaction_and_has_the_values_behind_them() {
+    let of_producer = |id, offset| {
+        let builder = BatchBuilder::new(offset, Compression::None).producer(id, 0, 0).transactional();
+        Records::Bytes(builder.append(1, Some(b"k"), Some(b"v"), &[]).build())
+    };
     let aborted_transactions = Some(vec![AbortedTransaction { producer_id: 7, first_offset: 0 }]);
+    let empty = PartitionData { high_watermark: 3, ..data(0, &[], 1) };
 
     let mut listing = begin(topic(1, &[]), "", 0);
-    accept(&mut listing, PartitionData { records, aborted_transactions, high_watermark: 4, ..data(0, &[], 1) })
-        .unwrap();
-    let list = finish(listing).unwrap();
-    assert!(list.rows.is_empty());
-    assert_eq!(list.unstable_offsets, 3);
+    accept(&mut listing, PartitionData { records: of_producer(7, 0), aborted_transactions, ..empty.clone() }).unwrap();
+    // The first pass looks for markers.
+    for _ in 0..2 {
+        accept(&mut listing, PartitionData { records: of_producer(8, 1), ..empty.clone() }).unwrap();
+        accept(&mut listing, data(2, &[(1, "pen", "a")], 1)).unwrap();
+    }
+    assert!(listing.listing.pending);
+    assert_eq!(shown(listing), "pen=a");
 }
 
 #[test]
 fn a_list_fails_if_another_topic_has_taken_the_name() {
     let other = ListedTopic { id: Uuid([2; 16]), ..topic(1, &[]) };
-    assert!(read("", &[], &[&[(1, "pen", "a")]]).finish(Vec::new(), &other, NOW_MS).is_err());
+    assert!(read("", &[], &[&[(1, "pen", "a")]]).listing.finish(Vec::new(), &other, NOW_MS).is_err());
 }
 
 #[test]
-fn a_reader_learns_only_the_settings_of_the_expiry_and_only_with_lookups() {
+fn a_reader_learns_only_the_policy_and_with_lookups_the_settings_of_the_expiry() {
     let told = |has_lookups: &str| -> Vec<String> {
         let settings = [
             ("cleanup.policy", "compact,delete"),
@@ -224,8 +240,8 @@ fn a_reader_learns_only_the_settings_of_the_expiry_and_only_with_lookups() {
             ("yeoul.get.enable", has_lookups),
             ("yeoul.get.expired.ms", "9"),
         ];
-        expiry_settings(&topic(1, &settings).settings).into_iter().map(|setting| setting.name).collect()
+        expiry_settings(&topic(1, &settings).settings, true).into_iter().map(|setting| setting.name).collect()
     };
     assert_eq!(told("true"), ["cleanup.policy", "retention.ms", "yeoul.get.enable", "yeoul.get.expired.ms"]);
-    assert!(told("false").is_empty());
+    assert_eq!(told("false"), ["cleanup.policy"]);
 }

@@ -17,6 +17,7 @@ use super::{Inspector, Viewer};
 use crate::Broker;
 use crate::coordinators::shell::partition_in;
 use crate::lookups::puts::not_written;
+use crate::membership::quorum_read::confirms_leaders;
 use crate::network::envelope::{decode_response, encode_request, seal};
 use crate::network::{CloseReason, Peer};
 use crate::node::broker_channel::NOT_SENT;
@@ -120,6 +121,12 @@ impl Inspector {
         let response = exchange(&broker, viewer, node_id, frame, time_limit).await;
         broker.monitoring.sampler.note_request(R::API_KEY);
         decode_response::<R>(response?, version).map_err(|_| SendError::Unanswered { node_id })
+    }
+
+    /// Returns whether the [image](Inspector::image) has each change of a leader that was committed before the call.
+    pub async fn confirms_leaders(&self) -> bool {
+        let Some(broker) = self.broker() else { return false };
+        confirms_leaders(&broker.node, &broker.membership).await
     }
 
     /// Sends a request for one partition to its leader.

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
 use bytes::Bytes;
-use client::{FetchedBatch, FetchedBatches, InvalidBatch};
+use client::{FetchedBatch, FetchedBatches, InvalidBatch, Outcome};
 use protocol::messages::fetch_response::AbortedTransaction;
 use protocol::records::{BatchError, BatchHeader, RecordRef, RecordRefs, open_batch};
 
@@ -449,28 +449,20 @@ impl Lane {
 /// Returns the complete batches of an answer, up to the batch that reaches the offset `end`.
 fn complete_batches(records: Bytes, aborted: Option<Vec<AbortedTransaction>>, read: Read, end: i64) -> Vec<Batch> {
     let aborted = if read.is_stable { aborted } else { None };
-    let mut has_damaged_marker = false;
     let mut batches = Vec::new();
     for fetched in FetchedBatches::new(records, aborted) {
         let batch = match fetched {
-            Ok(FetchedBatch { header, bytes, is_aborted }) => {
-                // A damaged marker may have ended the aborted transaction.
-                let is_unknown = is_aborted && has_damaged_marker;
-                let transaction = if !header.is_transactional() || is_unknown {
-                    None
-                } else if is_aborted {
-                    Some(Transaction::Aborted)
-                } else if read.is_stable {
-                    Some(Transaction::Committed)
-                } else {
-                    Some(Transaction::Pending)
+            Ok(FetchedBatch { header, bytes, outcome }) => {
+                let transaction = match outcome {
+                    _ if !header.is_transactional() => None,
+                    Outcome::Committed if read.is_stable => Some(Transaction::Committed),
+                    Outcome::Committed | Outcome::Open => Some(Transaction::Pending),
+                    Outcome::Aborted => Some(Transaction::Aborted),
+                    Outcome::Unknown => Some(Transaction::Unknown),
                 };
                 Batch { header, bytes: Ok(bytes), transaction }
             }
-            Err(InvalidBatch { header: Some(header), error }) => {
-                has_damaged_marker |= header.is_control();
-                Batch { header, bytes: Err(error), transaction: None }
-            }
+            Err(InvalidBatch { header: Some(header), error }) => Batch { header, bytes: Err(error), transaction: None },
             // The partition fails when an answer starts with this header.
             Err(InvalidBatch { header: None, .. }) => break,
         };

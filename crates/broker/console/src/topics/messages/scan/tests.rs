@@ -210,7 +210,10 @@ fn a_damaged_marker_is_reported_and_decides_no_outcome() {
 
     let entries: Vec<_> =
         found.iter().map(|found| (found.offset, found.unreadable.is_some(), found.transaction)).collect();
-    assert_eq!(entries, [(0, false, Some(Transaction::Aborted)), (1, true, None), (2, false, None)]);
+    assert_eq!(
+        entries,
+        [(0, false, Some(Transaction::Aborted)), (1, true, None), (2, false, Some(Transaction::Unknown))]
+    );
 }
 
 #[test]
