@@ -49,7 +49,8 @@ pub use lifecycle::{Server, ServerOptions};
 pub use lookup::put::{InvalidField, PUT_BYTES_MAX};
 pub use lookups::puts::validate_put;
 pub use lookups::{
-    AwaitedSchema, EncodedKey, KeyDecoder, KeyText, ListedTopic, Listing, OwnRegistry, ValueList, is_large_record,
+    AwaitedSchema, EncodedKey, KeyDecoder, KeyText, ListedTopic, Listing, OwnRegistry, ValueList, expiry_settings,
+    is_large_record,
 };
 pub use node::listeners::BindError;
 pub use node::loggers::Loggers;

@@ -4,7 +4,7 @@ use client::reading::{Lack, Reading, Remote, Snapshot};
 use client::{ClientError, Cluster, ConfigResource, ConfigResourceType};
 use columns::Reader;
 use config::Overrides;
-use config::keys::topic::{CLEANUP_POLICY, DELETE_RETENTION_MS};
+use config::keys::topic::{CLEANUP_POLICY, DELETE_RETENTION_MS, YEOUL_GROWTH_COMPACTED_MS};
 use formats::decoder::{Decoded, Decoder, Part};
 use formats::remote::Client;
 use host::Host;
@@ -77,7 +77,7 @@ pub async fn read(
     let name = &snapshot.topic;
     let topic = describe(&mut source.cluster, name).await?;
     let bytes_max = memory_bytes() / MEMORY_PARTS;
-    let mut listing = Listing::new(topic, prefix, bytes_max as usize, clock.now_ms());
+    let mut listing = Listing::new(topic, snapshot, prefix, bytes_max as usize, clock.now_ms());
 
     let mut reading = Reading::of_current_values(snapshot);
     while let Some(batches) = reading.next(source).await.map_err(Failure::failed)? {
@@ -129,12 +129,13 @@ async fn describe(cluster: &mut Cluster, name: &str) -> Result<ListedTopic, Fail
     let visible = visible_settings(cluster, name).await?;
     let retention = visible.iter().find(|setting| setting.name == DELETE_RETENTION_MS.name);
     let delete_retention_ms = retention.and_then(|it| it.value.as_deref()?.parse::<i64>().ok()).unwrap_or(0);
-    let settings: Overrides = if visible.is_empty() {
-        expiry_settings(cluster, name).await?
-    } else {
-        let own = visible.into_iter().filter(|setting| setting.config_source == DYNAMIC_TOPIC_CONFIG);
-        own.filter_map(|setting| Some((setting.name, setting.value?))).collect()
-    };
+    let is_denied = visible.is_empty();
+    let own = visible.into_iter().filter(|setting| setting.config_source == DYNAMIC_TOPIC_CONFIG);
+    let mut settings: Overrides = own.filter_map(|setting| Some((setting.name, setting.value?))).collect();
+    // In a topic that has grown, the default retention counts too.
+    if is_denied || settings.contains_key(YEOUL_GROWTH_COMPACTED_MS.name) {
+        settings = expiry_settings(cluster, name).await?;
+    }
 
     Ok(ListedTopic {
         name: name.to_owned(),

@@ -37,7 +37,7 @@ use tokio::sync::{Semaphore, mpsc};
 
 pub use awaited::AwaitedSchema;
 pub use keys::{EncodedKey, KeyDecoder, KeyText, OwnRegistry};
-pub use list::{ListedTopic, Listing, ValueList};
+pub use list::{ListedTopic, Listing, ValueList, expiry_settings};
 pub use request::is_large_record;
 pub(crate) use request::{get, refusal};
 pub(crate) use rounds::answer;

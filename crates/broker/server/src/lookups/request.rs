@@ -9,7 +9,7 @@ use config::keys::topic::REMOTE_STORAGE_ENABLE;
 use lookup::Obstacle;
 use metadata::growth::Growth;
 use metadata::{ConfigResource, Topic};
-use protocol::messages::{GetValueRequest, GetValueResponse, RoundFinding, ValueRecord};
+use protocol::messages::{ExpirySetting, GetValueRequest, GetValueResponse, RoundFinding, ValueRecord};
 use protocol::{ApiError, ErrorCode};
 use quorum::CommittedImage;
 use quota::Holder;
@@ -65,8 +65,8 @@ async fn describe_expiry(lookups: &Lookups, name: &str) -> GetValueResponse {
     }
 
     let settings = overrides_in(&newest, &ConfigResource::topic(name));
-    let is_compacted = topic_settings(&newest, &node.config(), name).cleanup_policy.compact;
-    let expiry_settings = Some(expiry_settings(&settings, is_compacted));
+    let told = expiry_settings(&settings, &topic_settings(&newest, &node.config(), name));
+    let expiry_settings = Some(told.into_iter().map(|(name, value)| ExpirySetting { name, value }).collect());
     GetValueResponse { expiry_settings, pending, ..GetValueResponse::default() }
 }
 

@@ -66,9 +66,10 @@ pub(super) async fn read<P: Send + Sync + 'static>(
     let outcome = t!(cx, "The current values are unknown.");
     let unread = |error| unread(cx, &outcome, error);
     let mut source = cx.clone();
-    let mut listing = Listing::new(describe(cx, topic), prefix, budget.bytes_max, cx.inspector().now_ms());
-    let mut reading =
-        Reading::of_current_values(&Snapshot::take(&mut source, &topic.name, None).await.map_err(unread)?);
+    let described = describe(cx, topic);
+    let snapshot = Snapshot::take(&mut source, &topic.name, None).await.map_err(unread)?;
+    let mut listing = Listing::new(described, &snapshot, prefix, budget.bytes_max, cx.inspector().now_ms());
+    let mut reading = Reading::of_current_values(&snapshot);
 
     let deadline = budget.deadline;
     while let Some(batches) = reading.next(&mut source).await.map_err(unread)? {
@@ -95,13 +96,14 @@ pub(super) async fn read<P: Send + Sync + 'static>(
 }
 
 fn describe(cx: &Context, topic: &Topic) -> ListedTopic {
-    let settings = overrides(&cx.inspector().image(), topic);
+    let own = overrides(&cx.inspector().image(), topic);
+    let effective = TopicConfig::resolve(&cx.inspector().config(), &own);
     ListedTopic {
         name: topic.name.to_string(),
         id: topic.id,
         partition_count: topic.partition_count(),
-        delete_retention_ms: TopicConfig::resolve(&cx.inspector().config(), &settings).delete_retention_ms,
-        settings,
+        delete_retention_ms: effective.delete_retention_ms,
+        settings: server::expiry_settings(&own, &effective),
     }
 }
 

@@ -6,16 +6,20 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
 
 use bytes::Bytes;
-use client::reading::{Batch, Reading};
+use client::reading::{Batch, Reading, Snapshot};
 use columns::Reader;
 use config::keys::ValueType;
-use config::keys::topic::{CLEANUP_POLICY, RETENTION_MS, YEOUL_GET_ENABLE, YEOUL_GET_EXPIRED_MS};
-use config::{Overrides, own_retention_ms};
+use config::keys::topic::{
+    CLEANUP_POLICY, RETENTION_MS, YEOUL_GET_ENABLE, YEOUL_GET_EXPIRED_MS, YEOUL_GROWTH_COMPACTED_MS,
+};
+use config::{Overrides, TopicConfig, own_retention_ms};
 use lookup::Obstacle;
+use metadata::growth::DELAY_DEFAULT_MS;
 use protocol::Uuid;
-use protocol::messages::{ExpirySetting, GetValueResponse, RoundFinding, ValueRecord};
+use protocol::messages::{GetValueResponse, RoundFinding, ValueRecord};
 use protocol::records::{RecordRef, RecordRefs, open_batch};
 
 use super::keys::EncodedKey;
@@ -39,7 +43,7 @@ pub struct ListedTopic {
     pub id: Uuid,
     /// The number of its partitions.
     pub partition_count: usize,
-    /// Its own settings, without defaults. Without DescribeConfigs, only those that decide when a value expires.
+    /// At least its [`expiry_settings`].
     pub settings: Overrides,
     /// `delete.retention.ms`, or 0 if the reader may not see it.
     pub delete_retention_ms: i64,
@@ -64,16 +68,19 @@ pub struct Listing {
     scans: BTreeMap<i32, Scan>,
     collector: Collector,
     pending: bool,
+    /// Whether a partition starts after offset 0.
+    lacks_old_records: bool,
 }
 
 impl Listing {
     /// Begins a list of the keys that start with `prefix`.
     /// `bytes_max` limits the memory of the kept records, and of one batch.
-    pub fn new(topic: ListedTopic, prefix: &str, bytes_max: usize, now_ms: i64) -> Listing {
+    pub fn new(topic: ListedTopic, snapshot: &Snapshot, prefix: &str, bytes_max: usize, now_ms: i64) -> Listing {
         let expiry_ms = (now_ms - CLEANING_MS_MAX).saturating_add(topic.delete_retention_ms);
         let keeps_tombstones = topic.partition_count > 1;
         let collector = Collector { prefix: prefix.into(), keeps_tombstones, bytes_max, ..Collector::default() };
-        Listing { topic, expiry_ms, scans: BTreeMap::new(), collector, pending: false }
+        let lacks_old_records = snapshot.extents.values().any(|extent| extent.start > 0);
+        Listing { topic, expiry_ms, scans: BTreeMap::new(), collector, pending: false, lacks_old_records }
     }
 
     /// Collects or confirms the records of a batch.
@@ -146,6 +153,7 @@ impl Listing {
         }
 
         let pending = self.pending;
+        let outdated = 0..outdated_ms(&topic.settings, now_ms).filter(|_| self.lacks_old_records).unwrap_or(0);
         let mut rows = Vec::new();
         for (key, mut records) in self.collector.into_keys(texts) {
             // In a partition, the higher offset wins.
@@ -156,8 +164,10 @@ impl Listing {
                 lookup::add_record(&mut finding, record);
             }
 
-            apply_retention(&mut finding, topic, now_ms).map_err(|obstacle| obstacle.reason)?;
-            if finding.records.first().is_some_and(|record| record.value.is_some()) {
+            if has_lookups(&topic.settings) {
+                apply_retention(&mut finding, topic, now_ms).map_err(|obstacle| obstacle.reason)?;
+            }
+            if finding.records.first().is_some_and(|it| it.value.is_some() && !outdated.contains(&it.timestamp)) {
                 rows.push((Bytes::from(key), lookup::response(finding, pending)));
             }
         }
@@ -165,34 +175,49 @@ impl Listing {
     }
 }
 
-/// Returns whether a topic is compacted, and those of its own settings that [`apply_retention`] needs. Each reader may
-/// know them, because fetches and lookups show their effect.
-pub(super) fn expiry_settings(own: &Overrides, is_compacted: bool) -> Vec<ExpirySetting> {
+/// Returns whether a topic is compacted, and the settings that decide when a value expires. Each reader may know them,
+/// because fetches and lookups show their effect. `own` has no defaults, unlike `effective`.
+pub fn expiry_settings(own: &Overrides, effective: &TopicConfig) -> Overrides {
     let mut told = Overrides::new();
-    told.insert(CLEANUP_POLICY.name.to_owned(), if is_compacted { "compact" } else { "delete" }.to_owned());
+    let mut tell = |name: &str, value: &dyn Display| told.insert(name.to_owned(), value.to_string());
+    tell(CLEANUP_POLICY.name, &if effective.cleanup_policy.compact { "compact" } else { "delete" });
+
     if has_lookups(own) {
         let names = [YEOUL_GET_ENABLE.name, YEOUL_GET_EXPIRED_MS.name, CLEANUP_POLICY.name, RETENTION_MS.name];
-        told.extend(own.clone().into_iter().filter(|(name, _)| names.contains(&name.as_str())));
+        for (name, value) in own.iter().filter(|(name, _)| names.contains(&name.as_str())) {
+            tell(name, value);
+        }
+    } else if effective.cleanup_policy.delete
+        && let Some((grown_ms, retention_ms)) = effective.grown_ms.zip(effective.retention_ms)
+    {
+        tell(YEOUL_GROWTH_COMPACTED_MS.name, &grown_ms);
+        tell(RETENTION_MS.name, &retention_ms);
     }
-    told.into_iter().map(|(name, value)| ExpirySetting { name, value }).collect()
+    told
+}
+
+fn number(settings: &Overrides, name: &str) -> Option<i64> {
+    i64::from_text(settings.get(name)?)
+}
+
+/// Returns the time before which a value of a topic that has grown is outdated, if retention has deleted records. Each
+/// partition deletes at its own time, so the newer record of a moved key can have left before the old value.
+fn outdated_ms(settings: &Overrides, now_ms: i64) -> Option<i64> {
+    let settle_ms = number(settings, YEOUL_GROWTH_COMPACTED_MS.name)?.saturating_add(DELAY_DEFAULT_MS);
+    Some(settle_ms.min(now_ms.saturating_sub(number(settings, RETENTION_MS.name)?)))
 }
 
 fn has_lookups(settings: &Overrides) -> bool {
     settings.get(YEOUL_GET_ENABLE.name).and_then(|text| bool::from_text(text)) == Some(true)
 }
 
-/// In a topic without lookups, a value counts as long as consumers receive it.
+/// Applies the expiry of lookups.
 fn apply_retention(finding: &mut RoundFinding, topic: &ListedTopic, now_ms: i64) -> Result<(), Obstacle> {
     let settings = &topic.settings;
-    if !has_lookups(settings) {
-        return Ok(());
-    }
-
     if let Some(retention_ms) = own_retention_ms(settings) {
         lookup::drop_expired(finding, now_ms.saturating_sub(retention_ms), topic.partition_count)?;
     }
-    let expired_ms = settings.get(YEOUL_GET_EXPIRED_MS.name).and_then(|text| i64::from_text(text));
-    lookup::check_former_retention(finding, expired_ms.unwrap_or(0))
+    lookup::check_former_retention(finding, number(settings, YEOUL_GET_EXPIRED_MS.name).unwrap_or(0))
 }
 
 /// The read of one partition.

@@ -22,6 +22,12 @@ fn topic(partition_count: usize, settings: &[(&str, &str)]) -> ListedTopic {
     ListedTopic { name: "t".to_owned(), id: Uuid([1; 16]), partition_count, settings, delete_retention_ms: DAY_MS }
 }
 
+fn told_settings(settings: &[(&str, &str)]) -> Overrides {
+    let (broker, _) = config::BrokerConfig::new(&config::BrokerConfig::standalone("/data".as_ref())).unwrap();
+    let own = topic(1, settings).settings;
+    expiry_settings(&own, &TopicConfig::resolve(&broker, &own))
+}
+
 /// A list with its reading.
 struct Run {
     listing: Listing,
@@ -36,7 +42,10 @@ fn begin(topic: ListedTopic, prefix: &str, start: i64) -> Run {
     let extent = Extent { start, stable_end: start + 1, end: start + 1 };
     let extents = numbers.map(|partition| (partition, extent)).collect();
     let snapshot = Snapshot { topic: topic.name.clone(), leaders, is_confirmed: true, extents };
-    Run { listing: Listing::new(topic, prefix, BYTES_MAX, NOW_MS), reading: Reading::of_current_values(&snapshot) }
+    Run {
+        listing: Listing::new(topic, &snapshot, prefix, BYTES_MAX, NOW_MS),
+        reading: Reading::of_current_values(&snapshot),
+    }
 }
 
 fn nullable(text: &str) -> Option<&[u8]> {
@@ -240,8 +249,24 @@ fn a_reader_learns_only_the_policy_and_with_lookups_the_settings_of_the_expiry()
             ("yeoul.get.enable", has_lookups),
             ("yeoul.get.expired.ms", "9"),
         ];
-        expiry_settings(&topic(1, &settings).settings, true).into_iter().map(|setting| setting.name).collect()
+        told_settings(&settings).into_keys().collect()
     };
     assert_eq!(told("true"), ["cleanup.policy", "retention.ms", "yeoul.get.enable", "yeoul.get.expired.ms"]);
     assert_eq!(told("false"), ["cleanup.policy"]);
+}
+
+#[test]
+fn the_old_value_of_a_moved_key_does_not_return_when_retention_has_deleted_its_tombstone() {
+    let listed = |policy, start| {
+        let settings = told_settings(&[("cleanup.policy", policy), ("yeoul.growth.compacted.ms", "2")]);
+        let mut run = begin(ListedTopic { settings, ..topic(1, &[]) }, "", start);
+        accept(&mut run, data(start, &[(1, "moved", "a"), (DAY_MS, "later", "b")], start + 2)).unwrap();
+
+        let topic = run.listing.topic.clone();
+        let rows = run.listing.finish(Vec::new(), &topic, 9 * DAY_MS).unwrap().rows;
+        Vec::from_iter(rows.into_iter().map(|(key, _)| key))
+    };
+    assert_eq!(listed("compact,delete", 5), ["later"]);
+    assert_eq!(listed("compact,delete", 0), ["later", "moved"], "nothing was deleted");
+    assert_eq!(listed("compact", 5), ["later", "moved"]);
 }
