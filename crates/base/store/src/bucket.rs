@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -10,6 +11,7 @@ use object_store::buffered::BufWriter;
 use object_store::path::Path;
 use object_store::{Error, GetOptions, ObjectStore, ObjectStoreExt, PutPayload, RetryConfig};
 use tokio::io::AsyncWriteExt;
+use tokio::sync::OnceCell;
 
 use crate::options::Origin;
 use crate::secrets::Secrets;
@@ -29,14 +31,21 @@ pub(crate) struct Bucket {
     access: Access,
     /// GCS gives each object a version, also if it keeps no old versions.
     always_has_versions: bool,
+    /// GCS and Azure can keep deleted objects where no request for an object shows them.
+    can_soft_delete: bool,
+    is_versioned: Arc<AtomicBool>,
+    /// Has a value after a put or a probe.
+    first_write: Arc<OnceCell<()>>,
 }
 
 impl Bucket {
     pub(crate) fn new(url: &str, options: &[(String, String)], access: Access) -> Result<Bucket, StoreError> {
         let settings = providers::settings(url, options);
         let mut options = options.to_vec();
-        let is_plain =
-            settings.iter().any(|(name, value)| name.contains("endpoint") && value.to_lowercase().starts_with("http:"));
+        let has_endpoint = |part| {
+            settings.iter().any(|(name, value)| name.contains("endpoint") && value.to_lowercase().contains(part))
+        };
+        let is_plain = has_endpoint("http://");
         // SHA-256 of the content costs more CPU than the rest of an upload, so it only replaces the protection of TLS.
         if url.starts_with("s3") && !is_plain && !settings.iter().any(|(name, _)| name.ends_with("unsigned_payload")) {
             options.push(("unsigned_payload".into(), "true".into()));
@@ -50,7 +59,15 @@ impl Bucket {
             secrets: Arc::new(Secrets::of(&settings)),
             access,
             always_has_versions: url.starts_with("gs"),
+            can_soft_delete: !url.starts_with("s3") || has_endpoint("storage.googleapis.com"),
+            is_versioned: Arc::default(),
+            first_write: Arc::default(),
         })
+    }
+
+    /// The caller's own write reports a store that fails.
+    async fn probe_once(&self) {
+        self.first_write.get_or_init(|| async { _ = self.keeps_versions().await }).await;
     }
 
     fn path(&self, key: &str) -> Result<Path, StoreError> {
@@ -72,6 +89,7 @@ impl Bucket {
                     StoreError::NotFound(key.into())
                 }
                 _ if says(["401 Unauthorized", "403 Forbidden"]) => StoreError::Denied(why),
+                _ if why.contains("400 Bad Request") => StoreError::Refused(why),
                 _ => StoreError::Failed(why),
             }
         })
@@ -106,11 +124,21 @@ impl Store for Bucket {
     async fn put_parts(&self, key: &str, parts: Vec<Bytes>) -> Result<(), StoreError> {
         self.access.check_write()?;
         let content = PutPayload::from_iter(parts);
-        self.call(key, content.content_length(), self.objects.put(&self.path(key)?, content)).await.map(drop)
+        let written = self.call(key, content.content_length(), self.objects.put(&self.path(key)?, content)).await?;
+
+        if self.always_has_versions {
+            self.probe_once().await;
+        } else {
+            self.is_versioned.store(written.version.is_some_and(|it| it != "null"), Ordering::Relaxed);
+            _ = self.first_write.set(());
+        }
+        Ok(())
     }
 
     async fn upload(&self, key: &str) -> Result<Box<dyn Upload>, StoreError> {
         self.access.check_write()?;
+        // Only a put finds out whether the bucket needs checksums.
+        self.probe_once().await;
         let writer = BufWriter::with_capacity(self.objects.clone(), self.path(key)?, PART_BYTES);
         let writer = Some(writer.with_max_concurrency(PARTS_IN_FLIGHT_MAX));
         Ok(Box::new(BucketUpload { bucket: self.clone(), key: key.into(), writer }))
@@ -153,16 +181,21 @@ impl Store for Bucket {
     async fn keeps_versions(&self) -> Result<bool, StoreError> {
         self.access.check_write()?;
         let path = self.path(PROBE)?;
-        let version = self.call(PROBE, 0, self.objects.put(&path, Bytes::new().into())).await?.version;
+        self.call(PROBE, 0, self.objects.put(&path, Bytes::new().into())).await?;
+        // While versioning is suspended, S3 names the version `null` only in the response to a read.
+        let version = self.call(PROBE, 0, self.objects.head(&path)).await?.version;
         self.delete(&[PROBE.into()]).await?;
 
-        if !self.always_has_versions {
-            return Ok(version.is_some_and(|version| version != "null"));
+        if self.always_has_versions {
+            let options = GetOptions { version: version.clone(), ..GetOptions::default() };
+            let old = self.call(PROBE, 0, self.objects.get_opts(&path, options)).await;
+            self.is_versioned.store(old.is_ok(), Ordering::Relaxed);
         }
-        match self.call(PROBE, 0, self.objects.get_opts(&path, GetOptions { version, ..GetOptions::default() })).await {
-            Err(StoreError::NotFound(_)) => Ok(false),
-            old => old.map(|_| true),
-        }
+        Ok(version.is_some() || self.can_soft_delete)
+    }
+
+    fn is_versioned(&self) -> bool {
+        self.is_versioned.load(Ordering::Relaxed)
     }
 }
 

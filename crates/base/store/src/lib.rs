@@ -4,6 +4,7 @@
 //! so it uses [`connect`] and [`throttled`] directly.
 
 mod bucket;
+mod checksums;
 mod directory;
 mod http;
 mod options;
@@ -19,7 +20,7 @@ pub use async_trait::async_trait;
 use bytes::Bytes;
 use object_store::path::Path;
 pub use providers::connect;
-pub use secrets::printable;
+pub use secrets::{printable, printable_error};
 
 /// Why a call has failed. No message contains a credential.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -33,6 +34,9 @@ pub enum StoreError {
     /// The store has rejected the credentials.
     #[error("the store denies access: {0}. Check the credentials and their permissions")]
     Denied(String),
+    /// The store has answered that it does not accept the request, and why.
+    #[error("the store refuses a request: {0}")]
+    Refused(String),
     /// The call for this key took too long. A write can still complete later.
     #[error("the request for `{0}` timed out. Check that the store is running and reachable")]
     TimedOut(String),
@@ -96,9 +100,14 @@ pub trait Store: Send + Sync {
     /// Deletes the objects that exist, durably and in any order.
     async fn delete(&self, keys: &[String]) -> Result<(), StoreError>;
 
-    /// Returns whether the bucket keeps deleted objects as old versions.
-    /// It finds out by writing and deleting an empty object.
+    /// Returns whether the bucket can keep deleted objects: as old versions, also while versioning is suspended, or by
+    /// soft delete. It finds out by writing and deleting an empty object.
     async fn keeps_versions(&self) -> Result<bool, StoreError>;
+
+    /// Whether this client's writes have shown that the bucket has versioning. It sends no request.
+    fn is_versioned(&self) -> bool {
+        false
+    }
 }
 
 impl std::fmt::Debug for dyn Store {

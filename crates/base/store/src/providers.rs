@@ -9,6 +9,7 @@ use object_store::azure::MicrosoftAzureBuilder;
 use object_store::gcp::GoogleCloudStorageBuilder;
 use object_store::{ObjectStore, RetryConfig};
 
+use crate::checksums::ChecksumsOnDemand;
 use crate::options::{Options, Origin, plain_name};
 use crate::secrets::Secrets;
 use crate::{StoreError, http, printable};
@@ -41,7 +42,7 @@ pub(crate) fn build(
 
     // The builders have the same methods, but no common trait.
     macro_rules! build {
-        ($builder:ty) => {{
+        ($builder:ty, $finish:expr) => {{
             let mut builder = <$builder>::from_env().with_url(url).with_http_connector(client).with_retry(retry);
             for (name, value) in options.iter().filter(|(name, _)| !tls::http::is_setting(&plain_name(provider, name)))
             {
@@ -49,13 +50,13 @@ pub(crate) fn build(
             }
             // Only the client applies this option: see its `connect`.
             builder = builder.with_config(option("allow_http")?, "false");
-            Ok(Arc::new(builder.build().map_err(|why| StoreError::Invalid(Secrets::of(&settings).hide(&why)))?))
+            Ok(Arc::new($finish(builder).map_err(|why| StoreError::Invalid(Secrets::of(&settings).hide(&why)))?))
         }};
     }
     match provider {
-        "AWS_" => build!(AmazonS3Builder),
-        "GOOGLE_" => build!(GoogleCloudStorageBuilder),
-        _ => build!(MicrosoftAzureBuilder),
+        "AWS_" => build!(AmazonS3Builder, ChecksumsOnDemand::new),
+        "GOOGLE_" => build!(GoogleCloudStorageBuilder, GoogleCloudStorageBuilder::build),
+        _ => build!(MicrosoftAzureBuilder, MicrosoftAzureBuilder::build),
     }
 }
 

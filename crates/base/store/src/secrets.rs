@@ -1,6 +1,9 @@
 //! Keeps credentials out of messages.
 
+use crate::providers;
+
 const HIDDEN: &str = "[hidden]";
+const WORD_BYTES_MAX: usize = 150;
 
 /// Returns a URL without the parts that can contain a credential: the user, the password and the query.
 pub fn printable(url: &str) -> String {
@@ -17,6 +20,12 @@ pub fn printable(url: &str) -> String {
     format!("{scheme}://{}", rest.split('?').next().unwrap_or_default())
 }
 
+/// Returns an error of a client from [`connect`](crate::connect) as one line without credentials.
+pub fn printable_error(error: &dyn std::fmt::Display) -> String {
+    let variables = ["s3://", "gs://", "az://"].map(|url| providers::settings(url, &[]));
+    Secrets::of(&variables.concat()).hide(error)
+}
+
 /// The values of the settings that are credentials.
 pub(crate) struct Secrets(Vec<String>);
 
@@ -30,13 +39,24 @@ impl Secrets {
         Secrets(values)
     }
 
-    /// Returns a provider's error as one line. Only the code of a response remains, because S3 repeats the request's
-    /// token in it.
+    /// Returns a provider's error as one line. Only the explanation and the code of a response remain, because S3
+    /// repeats the request's token in the rest.
     pub(crate) fn hide(&self, error: &dyn std::fmt::Display) -> String {
-        let text = error.to_string();
+        let text = self.0.iter().fold(error.to_string(), |text, secret| text.replace(secret, HIDDEN));
         let (head, response) = text.split_at(text.find(['<', '{']).unwrap_or(text.len()));
-        let code = response.split_once("<Code>").and_then(|(_, rest)| rest.split('<').next()).unwrap_or_default();
-        let text = self.0.iter().fold(format!("{head} {code}"), |text, secret| text.replace(secret, HIDDEN));
-        text.split_whitespace().take(100).map(printable).collect::<Vec<_>>().join(" ")
+        let mut words = Vec::from_iter(head.split_whitespace().take(100).map(printable));
+
+        // The settings lack the token of a role. An explanation that quotes it has a parameter or a very long word.
+        for word in element(response, "<Message>").unwrap_or_default().split_whitespace().take(100) {
+            let can_be_secret = word.contains('=') || word.len() > WORD_BYTES_MAX;
+            words.push(if can_be_secret { HIDDEN.to_owned() } else { printable(word) });
+        }
+        words.extend(element(response, "<Code>").map(|code| format!("({code})")));
+        words.join(" ")
     }
+}
+
+/// Returns the first line of an XML element. Azure's further lines differ for each request.
+fn element<'a>(xml: &'a str, tag: &str) -> Option<&'a str> {
+    xml.split_once(tag)?.1.split(['<', '\n']).next()
 }

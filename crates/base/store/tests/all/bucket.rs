@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use store::{Store, StoreError, printable};
-use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpListener;
 
 const S3: &str = "s3://bucket/prefix";
@@ -13,20 +13,108 @@ fn open(url: &str, options: &[(&str, &str)]) -> Result<Arc<dyn Store>, StoreErro
     store::open(url, &Vec::from_iter(options.iter().map(|&(name, value)| (name.into(), value.into()))))
 }
 
-/// Returns a store whose server answers with an error that repeats the request.
-async fn failing(url: &str, login: &[(&str, &str)], status: u16, code: &'static str) -> Arc<dyn Store> {
-    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
-    let endpoint = format!("http://{}", listener.local_addr().expect("an address"));
+/// `respond` turns the head of each request into the end of a status line, headers and a body.
+fn serve(listener: TcpListener, respond: impl Fn(&str) -> String + Send + 'static) {
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
             let mut stream = BufReader::new(stream);
             let mut request = String::new();
             while stream.read_line(&mut request).await.is_ok_and(|bytes| bytes > 2) {}
-            let response = format!("HTTP/1.0 {status} No\r\n\r\n<Error><Code>{code}</Code>{request}</Error>");
+            let length = request.lines().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
+            let _ = stream.read_exact(&mut vec![0; length.unwrap_or(0)]).await;
+            let response = format!("HTTP/1.0 {}", respond(&request));
             let _ = stream.write_all(response.as_bytes()).await;
         }
     });
+}
+
+async fn served(
+    url: &str,
+    login: &[(&str, &str)],
+    respond: impl Fn(&str) -> String + Send + 'static,
+) -> Arc<dyn Store> {
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+    let endpoint = format!("http://{}", listener.local_addr().expect("an address"));
+    serve(listener, respond);
     open(url, &[login, &[("endpoint", &endpoint), ("allow.http", "true")]].concat()).expect("the options are valid")
+}
+
+/// Returns a store whose server answers with an error that repeats the request.
+async fn failing(url: &str, login: &[(&str, &str)], status: u16, code: &'static str) -> Arc<dyn Store> {
+    served(url, login, move |it| format!("{status} No\r\n\r\n<Error><Code>{code}</Code>{it}</Error>")).await
+}
+
+/// Accepts each request of S3, and adds these headers.
+fn accept(request: &str, headers: &str) -> String {
+    let body = match request.split(' ').take(2).collect::<Vec<_>>()[..] {
+        ["POST", path] if path.contains("?delete") => {
+            "<Result><Deleted><Key>prefix/versions.probe</Key></Deleted></Result>"
+        }
+        ["POST", _] => "<Result><UploadId>1</UploadId><ETag>1</ETag></Result>",
+        _ => "",
+    };
+    let date = "Thu, 01 Jan 2026 00:00:00 GMT";
+    format!("200 OK\r\netag: 1\r\nlast-modified: {date}\r\ncontent-length: {}\r\n{headers}\r\n{body}", body.len())
+}
+
+#[tokio::test]
+async fn a_bucket_with_object_lock_accepts_the_first_put_and_the_first_upload_in_parts() {
+    let locked = |request: &str| {
+        if request.starts_with("PUT") && !request.contains("x-amz-checksum-sha256") {
+            return "400 No\r\n\r\n<Message>Content-MD5 OR x-amz-checksum- HTTP header is required</Message>"
+                .to_owned();
+        }
+        accept(request, "")
+    };
+    served(S3, &LOGIN, locked).await.put("a", "abc".into()).await.unwrap();
+
+    let mut upload = served(S3, &LOGIN, locked).await.upload("a").await.unwrap();
+    upload.write(vec![0; 8 << 20].into()).await.unwrap();
+    upload.finish().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_bucket_with_suspended_versioning_keeps_versions_but_does_not_grow() {
+    for (of_put, of_read, expected) in [("", "", [false; 2]), ("", "null", [true, false]), ("v1", "v1", [true; 2])] {
+        let store = served(S3, &LOGIN, move |request| {
+            assert!(!request.starts_with("PUT") || !request.contains("x-amz-checksum"));
+            match if request.starts_with("PUT") { of_put } else { of_read } {
+                "" => accept(request, ""),
+                version => accept(request, &format!("x-amz-version-id: {version}\r\n")),
+            }
+        });
+        let store = store.await;
+        store.put("a", "abc".into()).await.unwrap();
+        assert_eq!([store.keeps_versions().await.unwrap(), store.is_versioned()], expected);
+    }
+}
+
+#[tokio::test]
+async fn gcs_can_keep_a_deleted_object_that_no_request_finds() {
+    for is_versioned in [false, true] {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let base = listener.local_addr().unwrap();
+        serve(listener, move |request| {
+            if request.starts_with("GET") && !is_versioned {
+                return "404 No\r\n\r\n".to_owned();
+            }
+            accept(request, "x-goog-generation: 1\r\n")
+        });
+        let login = r#""private_key":"","private_key_id":"","client_email":"","disable_oauth":true"#;
+        let account = format!(r#"{{"gcs_base_url":"http://{base}",{login}}}"#);
+        let store = open("gs://bucket/prefix", &[("service.account.key", &account)]).unwrap();
+        store.put("a", "abc".into()).await.unwrap();
+        assert_eq!([store.is_versioned(), store.keeps_versions().await.unwrap()], [is_versioned, true]);
+    }
+}
+
+#[tokio::test]
+async fn a_refusal_has_the_explanation_of_the_provider_without_credentials() {
+    let token = "SECRET".repeat(50);
+    let message = format!("The region is wrong for SECRET1 sig=SECRET {token}\nRequestId:1");
+    let response = format!("400 No\r\n\r\n<Error><Code>Malformed</Code><Message>{message}</Message></Error>");
+    let why = served(S3, &LOGIN, move |_| response.clone()).await.put("a", "".into()).await.unwrap_err().to_string();
+    assert!(why.ends_with("The region is wrong for [hidden] [hidden] [hidden] (Malformed)"), "{why}");
 }
 
 #[tokio::test]
