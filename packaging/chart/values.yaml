@@ -79,6 +79,9 @@ lake:
   resources:
     requests: {cpu: 250m, memory: 2Gi}
   serviceAccountName: ""
+  # Azure's workload identity needs the label azure.workload.identity/use: "true".
+  podLabels: {}
+  podAnnotations: {}
   nodeSelector: {}
   tolerations: []
   # Further flags of `yeoul lake`, such as --catalog.

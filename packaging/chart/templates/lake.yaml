@@ -72,9 +72,10 @@ spec:
     matchLabels: {{- $labels | nindent 6 }}
   template:
     metadata:
-      labels: {{- $labels | nindent 8 }}
+      labels: {{- merge (fromYaml $labels) $lake.podLabels | toYaml | nindent 8 }}
       annotations:
         yeoul/settings: {{ list $protocol $lake.user $lake.mechanism | join " " | quote }}
+        {{- with $lake.podAnnotations }}{{ toYaml . | nindent 8 }}{{ end }}
     spec:
       enableServiceLinks: false
       automountServiceAccountToken: false

@@ -145,6 +145,14 @@ def test_the_lakes_pods_get_only_their_own_secrets():
     refused("lake.location", rendered, lake={"enabled": True})
 
 
+def test_the_lakes_pods_take_labels_and_annotations():
+    identity = {"azure.workload.identity/use": "true"}
+    values = {"enabled": True, "location": "az://tables/lake", "podLabels": identity, "podAnnotations": {"a": "b"}}
+    spec = rendered(lake=values)["StatefulSet/yeoul-lake"]["spec"]
+    metadata = spec["template"]["metadata"]
+    assert metadata["labels"] == spec["selector"]["matchLabels"] | identity and metadata["annotations"]["a"] == "b"
+
+
 @pytest.mark.parametrize(
     ("reason", "values"),
     [
