@@ -50,6 +50,8 @@ pub struct Condition {
     pub point: Option<PointStatus>,
     /// The listeners that refuse OAuth tokens, because they would ignore a denial for a group.
     pub refusing_listeners: Vec<String>,
+    /// Whether its writes have shown that the tier's bucket has versioning.
+    pub has_versioned_store: bool,
 }
 
 /// The settings of a broker on which the effect of a change of ACLs depends.

@@ -295,7 +295,7 @@ structures! {
     Waits { topic_id, partition, messages, is_blocking; failing }
     Failing { offset, deliveries, messages, has_limit, stops_partition }
     WitnessDisk { partitions, stored_bytes, room_bytes }
-    Condition { failed_checks, has_hanging_disk, is_isolated, is_recovering_controller, is_observing_controller, leads_on_full_disk, faults, tier_error; point, refusing_listeners }
+    Condition { failed_checks, has_hanging_disk, is_isolated, is_recovering_controller, is_observing_controller, leads_on_full_disk, faults, tier_error; point, refusing_listeners, has_versioned_store }
     PointStatus { age_ms, is_late, is_partial, delayed_by }
     ReplicaFault { fault, broker, topic, partition, path }
     Process { started_ms, version, connections, shortage; full_tables }
@@ -374,6 +374,7 @@ impl Wire for Reading {
         for topic in &self.topics {
             topic.retention.held_until_ms.put(out);
         }
+        self.condition.has_versioned_store.put(out);
     }
 
     fn take(input: &mut &[u8]) -> Option<Reading> {
@@ -451,6 +452,11 @@ impl Wire for Reading {
         for topic in &mut reading.topics {
             topic.retention.held_until_ms = Wire::take(input)?;
         }
+        if input.is_empty() {
+            return Some(reading);
+        }
+
+        reading.condition.has_versioned_store = Wire::take(input)?;
         Some(reading)
     }
 }

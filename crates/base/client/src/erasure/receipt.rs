@@ -29,8 +29,8 @@ const COPIES: &str =
 const UNCHECKED_DISKS: &str = "The places that are not checked: unregistered nodes, or a skipped table.";
 const RESTORED: &str = "Records in the listed restored topics, which no selection has seen.";
 const OTHER_COPIES: &str = "The listed other copies: the source of a restore, or kept copies of other topics.";
-const OLD_VERSIONS: &str =
-    "Old versions of the tier's objects, which this bucket keeps. Delete them with a lifecycle rule.";
+const TIER_VERSIONS: &str = "Deleted objects of the tier, which this bucket keeps or can keep: old versions, also locked ones, and soft delete on GCS and Azure. Expire noncurrent versions, and switch soft delete off.";
+const TABLE_VERSIONS: &str = "Deleted files of the table, which the lake's bucket can keep: old versions, also locked ones, and soft delete on GCS and Azure. Expire noncurrent versions, and switch soft delete off.";
 const STRAYS: &str = "Other records in the listed stray directories, which no selection has seen.";
 
 /// The state of an erasure, or of one of its places. Text and JSON use the same words.
@@ -150,6 +150,7 @@ impl Receipt {
         let has_unchecked = places
             .iter()
             .any(|place| place.state == State::NotChecked && (place.node_id.is_some() || place.kind == "table"));
+        let keeps_versions = |id| erasure.places.iter().any(|place| place.node_id == id && place.keeps_versions);
         let limits = [
             Some(if has_table { FIELD_NAMES } else { NO_TABLE }),
             has_table.then_some(CATALOG_FILES),
@@ -161,7 +162,8 @@ impl Receipt {
             places.iter().any(|place| place.kind == "restored topic").then_some(RESTORED),
             places.iter().any(|place| place.kind == "other copies").then_some(OTHER_COPIES),
             places.iter().any(|place| !place.strays.is_empty()).then_some(STRAYS),
-            erasure.places.iter().any(|place| place.keeps_versions).then_some(OLD_VERSIONS),
+            keeps_versions(ErasurePlace::TIER).then_some(TIER_VERSIONS),
+            keeps_versions(ErasurePlace::TABLE).then_some(TABLE_VERSIONS),
         ];
 
         Receipt {

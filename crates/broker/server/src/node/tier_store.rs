@@ -31,6 +31,10 @@ impl StoreState {
             rounds: watch::channel(Ok(())).0,
         }
     }
+
+    pub(crate) fn is_versioned(&self) -> bool {
+        self.objects.get().is_some_and(|store| store.is_versioned())
+    }
 }
 
 impl Node {

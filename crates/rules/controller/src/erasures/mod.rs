@@ -15,7 +15,7 @@ use protocol::messages::{
     EraseRecordsResponse, ErasureChangeRecord, ErasureEntry, ErasurePlace, ErasureRecord, FeatureLevelRecord,
     MetadataRecord, PartitionChangeRecord, RemoveErasureRecord,
 };
-use protocol::{ApiError, ErrorCode, Uuid};
+use protocol::{ApiError, ErrorCode};
 
 pub use self::dropping::drop_erasures;
 pub use self::room::Requester;
@@ -263,20 +263,22 @@ pub fn find_location(image: &Image, location: &str) -> ConfirmErasureResponse {
 fn registration(image: &Image, topic: &str, location: &str, principal: &str) -> Vec<MetadataRecord> {
     let pending = image.erasures.iter().filter(|it| it.request.topic_name == topic && it.completed_ms.is_none());
     let changes = pending.filter_map(|erasure| {
-        let confirmed_locations = match erasure.places.get(&ErasurePlace::TABLE) {
+        let known = match erasure.places.get(&ErasurePlace::TABLE) {
             Some(it) if it.state != ErasurePlace::ERASED || it.is_confirmed_at(location) => return None,
-            known => known.map(|it| it.confirmed_locations.clone()).unwrap_or_default(),
+            known => known.cloned().unwrap_or_default(),
         };
-        Some(change(&erasure.request, vec![pending_table(confirmed_locations)], None))
+        Some(change(&erasure.request, vec![pending_table(known)], None))
     });
     changes.chain([location_record(topic, location, Some(principal))]).collect()
 }
 
-fn pending_table(confirmed_locations: Vec<Uuid>) -> ErasurePlace {
+/// Keeps what the locations have confirmed.
+fn pending_table(ErasurePlace { confirmed_locations, keeps_versions, .. }: ErasurePlace) -> ErasurePlace {
     ErasurePlace {
         node_id: ErasurePlace::TABLE,
         state: ErasurePlace::PENDING,
         confirmed_locations,
+        keeps_versions,
         ..Default::default()
     }
 }
@@ -488,7 +490,7 @@ fn confirmation(
     let mut text_bytes = 0;
     for erasure in &erasures {
         let place = match reported.node_id {
-            ErasurePlace::TABLE => table_after(image, erasure, reported.clone(), &request.location),
+            ErasurePlace::TABLE => table_after(image, erasure, reported.clone(), request),
             ErasurePlace::TIER => tier_after(image, erasure, request, &reported),
             _ => is_news(erasure, &reported).then(|| reported.clone()),
         };
@@ -534,9 +536,16 @@ fn reveals_table(reported: &ErasurePlace, location: &str) -> bool {
 
 /// Returns the table's place after the report of one location, if it changes. It is erased when all registered
 /// locations have confirmed.
-fn table_after(image: &Image, erasure: &Erasure, mut place: ErasurePlace, location: &str) -> Option<ErasurePlace> {
+fn table_after(
+    image: &Image,
+    erasure: &Erasure,
+    mut place: ErasurePlace,
+    request: &ConfirmErasureRequest,
+) -> Option<ErasurePlace> {
+    let location = &*request.location;
     let known = erasure.places.get(&ErasurePlace::TABLE);
     place.confirmed_locations = known.map(|it| it.confirmed_locations.clone()).unwrap_or_default();
+    place.keeps_versions = request.keeps_versions || known.is_some_and(|it| it.keeps_versions);
     let was_overlooked = known.is_some_and(|it| it.state == ErasurePlace::ERASED && !it.is_confirmed_at(location));
     if !(is_news(erasure, &place) || (was_overlooked && reveals_table(&place, location))) {
         return None;
@@ -550,8 +559,13 @@ fn table_after(image: &Image, erasure: &Erasure, mut place: ErasurePlace, locati
     if place.state == ErasurePlace::ERASED && !missing_locations(image, &erasure.request.topic_name, &place).is_empty()
     {
         place = match known.filter(|it| !it.is_pending()) {
-            Some(skipped) => ErasurePlace { confirmed_locations: place.confirmed_locations, ..skipped.clone() },
-            None => pending_table(place.confirmed_locations),
+            Some(skipped) => ErasurePlace {
+                state: skipped.state,
+                time_ms: skipped.time_ms,
+                obstacle: skipped.obstacle.clone(),
+                ..place
+            },
+            None => pending_table(place),
         };
     }
 

@@ -361,6 +361,15 @@ fn each_registered_location_must_confirm_and_the_obstacle_names_the_missing_ones
 }
 
 #[test]
+fn the_receipt_remembers_that_any_location_keeps_versions() {
+    let cluster = &mut waiting_for(&["/lake", "s3://versioned"]);
+    report(cluster, &ConfirmErasureRequest { keeps_versions: true, ..at("s3://versioned") });
+    report(cluster, &confirmation(TABLE, "busy"));
+    report(cluster, &at("/lake"));
+    assert!(confirm(cluster, &[]) && receipt(cluster).places[0].keeps_versions);
+}
+
+#[test]
 fn a_location_that_registers_before_the_completion_must_have_confirmed() {
     for (location, is_complete) in [("/early", true), ("/late", false)] {
         let cluster = &mut waiting_for(&["/lake"]);

@@ -74,6 +74,7 @@ pub(super) async fn take(broker: &Arc<Broker>) -> Reading {
             tier_error: tier_error(broker),
             point: crate::points::status(&broker.points),
             refusing_listeners: broker.security.logins.refusing_listeners(&broker.node.quorum.image().image).to_vec(),
+            has_versioned_store: broker.node.tier_store.is_versioned(),
         },
     }
 }

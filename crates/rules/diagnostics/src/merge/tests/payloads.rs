@@ -20,9 +20,9 @@ fn a_payload_must_be_complete_and_have_this_version() {
     let payload = encode(&reading);
     assert_eq!(decode(&payload), Some(reading.clone()));
 
-    // The only valid prefixes are the payloads of five older brokers.
+    // The only valid prefixes are the payloads of six older brokers.
     let prefixes = Vec::from_iter((0..payload.len()).filter_map(|len| decode::<Reading>(&payload[..len])));
-    assert_eq!(prefixes, vec![reading; 5]);
+    assert_eq!(prefixes, vec![reading; 6]);
     assert_eq!(decode::<Reading>(&[&[payload[0] + 1], &payload[1..]].concat()), None);
 }
 
@@ -37,8 +37,8 @@ fn the_oldest_incomplete_message_follows_all_that_an_older_broker_reads_and_send
     let payload = encode(&with(Some(5)));
     assert_eq!(decode(&payload), Some(with(Some(5))));
 
-    // The option and its value have a byte each, and so have the empty list and the option behind them.
-    assert_eq!(decode(&payload[..payload.len() - 4]), Some(with(None)));
+    // The option and its value have a byte each, and so have the empty list, the option and the flag behind them.
+    assert_eq!(decode(&payload[..payload.len() - 5]), Some(with(None)));
 }
 
 #[test]
