@@ -18,7 +18,7 @@ pub enum OpenMode {
     /// I/O if the file system does not support it: see [`File::is_direct`].
     Direct,
     /// Like [`Direct`](OpenMode::Direct), and every write is on stable storage when it returns, even without direct
-    /// I/O.
+    /// I/O. A new file is overwritten in place, also on btrfs.
     DirectSync,
 }
 
@@ -47,7 +47,8 @@ pub struct Space {
 /// # Errors
 /// Each method returns the error of its system call, and a simulated disk imitates them. A full disk
 /// ([`io::ErrorKind::StorageFull`]) is temporary. A method with several steps, such as the removal of a tree, may have
-/// done some of them.
+/// done some of them. No method fails for lack of a file descriptor: a real disk closes idle files, or waits. If such a
+/// file is removed, its next use fails with [`io::ErrorKind::NotFound`].
 #[expect(clippy::missing_errors_doc, reason = "the trait documents the errors that all its methods share")]
 pub trait Disk: Send + Sync {
     /// Opens a file.

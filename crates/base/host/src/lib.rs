@@ -8,6 +8,7 @@
 mod access;
 mod aligned;
 mod clock;
+mod descriptors;
 mod disk;
 mod hash;
 mod memory;
@@ -25,6 +26,7 @@ use std::sync::Arc;
 pub use access::DeniedDirectory;
 pub use aligned::{AlignedBuffer, BLOCK_BYTES};
 pub use clock::{Clock, SystemClock};
+pub use descriptors::{OPEN_FILES_ADVICE, check_spare_descriptors};
 pub use disk::{DirEntry, Disk, File, FileLock, OpenMode, Space};
 pub use hash::{HashMap, HashSet, HashState};
 pub use memory::{cores, has_memory_limit, memory_bytes};

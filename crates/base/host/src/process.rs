@@ -32,8 +32,13 @@ pub fn process_usage() -> Option<ProcessUsage> {
         disk_write_bytes: io_count("write_bytes:"),
         resident_bytes: resident_bytes(&status)?,
         open_files: os::open_descriptors().ok()?.len() as u64,
-        open_files_max: getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX),
+        open_files_max: open_files_max(),
     })
+}
+
+/// Returns the current limit of open files.
+pub(crate) fn open_files_max() -> u64 {
+    getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)
 }
 
 /// Raises the limit of open files to the maximum that the system allows, and returns it.

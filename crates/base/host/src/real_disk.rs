@@ -1,11 +1,11 @@
 //! The file systems of the machine.
 
-use std::fs::{self, OpenOptions};
+use std::fs;
 use std::io::{self, IoSlice};
 use std::mem;
 use std::ops::Range;
 use std::os::fd::AsRawFd;
-use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::UNIX_EPOCH;
@@ -14,6 +14,7 @@ use rustix::fs::{OFlags, statvfs};
 use rustix::io::{Errno, pwritev};
 
 use crate::aligned::{AlignedBuffer, BLOCK_BYTES};
+use crate::descriptors::{self, Descriptor, change_name, with_descriptor};
 use crate::disk::{DirEntry, Disk, File, FileLock, OpenMode, Space};
 use crate::os::{self, CacheHint};
 use crate::residency;
@@ -38,7 +39,7 @@ impl RealDisk {
 
 /// An open file.
 struct RealFile {
-    file: fs::File,
+    descriptor: Arc<Descriptor>,
     is_durable: bool,
     direct: bool,
     /// Flush after every write, because the file system does not support synchronous direct I/O.
@@ -48,8 +49,26 @@ struct RealFile {
 }
 
 impl RealFile {
-    fn new(file: fs::File, direct: bool, sync_each: bool) -> RealFile {
-        RealFile { file, is_durable: true, direct, sync_each, past_the_cache: OnceLock::new() }
+    /// The flags are those of direct I/O, or empty.
+    fn new(file: fs::File, path: &Path, mode: OpenMode, flags: OFlags) -> RealFile {
+        if mode == OpenMode::DirectSync && file.metadata().is_ok_and(|metadata| metadata.len() == 0) {
+            os::disable_copy_on_write(&file);
+        }
+
+        let descriptor = Descriptor::new(file, path, mode, flags);
+        let direct = !flags.is_empty();
+        let sync_each = mode == OpenMode::DirectSync && !direct;
+        RealFile { descriptor, is_durable: true, direct, sync_each, past_the_cache: OnceLock::new() }
+    }
+
+    fn file_to_change(&self) -> io::Result<Arc<fs::File>> {
+        if self.is_durable { self.descriptor.file_to_change() } else { self.descriptor.file() }
+    }
+
+    fn advise(&self, hint: CacheHint) {
+        if let Ok(file) = self.descriptor.file() {
+            os::advise(&file, hint);
+        }
     }
 
     /// Reserves disk space. Returns whether the file system supports that.
@@ -58,13 +77,14 @@ impl RealFile {
             return Ok(false);
         }
 
-        let len_before = self.file.metadata()?.len();
-        match os::reserve(&self.file, at, len, keeps_size) {
+        let file = self.file_to_change()?;
+        let len_before = file.metadata()?.len();
+        match os::reserve(&file, at, len, keeps_size) {
             Err(Errno::OPNOTSUPP | Errno::NOSYS) => Ok(false),
             Err(error) => {
                 // After an error, ext4 keeps the blocks that it has already reserved.
                 // Truncating the file to its size before releases them.
-                self.file.set_len(len_before)?;
+                file.set_len(len_before)?;
                 Err(error.into())
             }
             Ok(()) => Ok(true),
@@ -73,9 +93,11 @@ impl RealFile {
 
     /// Opens the file again through its descriptor, because it may have been renamed or removed.
     fn reopen_direct(&self) -> Option<Arc<RealFile>> {
-        let path = os::proc_path(&format!("self/fd/{}", self.file.as_raw_fd())).ok()?;
-        let file = open_with(&path, OpenMode::Read, os::DIRECT?).ok()?;
-        Some(Arc::new(RealFile::new(file, true, false)))
+        let flags = os::DIRECT?;
+        let cached = self.descriptor.file().ok()?;
+        let path = os::proc_path(&format!("self/fd/{}", cached.as_raw_fd())).ok()?;
+        let file = open_with(&path, OpenMode::Read, flags).ok()?;
+        Some(Arc::new(RealFile::new(file, &self.descriptor.path(), OpenMode::Read, flags)))
     }
 
     fn open(path: &Path, mode: OpenMode) -> io::Result<RealFile> {
@@ -89,33 +111,30 @@ impl RealFile {
             match open_with(path, mode, flags) {
                 // tmpfs and some other file systems do not support direct I/O.
                 Err(error) if error.raw_os_error() == Some(Errno::INVAL.raw_os_error()) => {}
-                file => return Ok(RealFile::new(file?, true, false)),
+                file => return Ok(RealFile::new(file?, path, mode, flags)),
             }
         }
-        Ok(RealFile::new(open_with(path, mode, OFlags::empty())?, false, mode == OpenMode::DirectSync))
+        Ok(RealFile::new(open_with(path, mode, OFlags::empty())?, path, mode, OFlags::empty()))
     }
 }
 
 fn open_with(path: &Path, mode: OpenMode, flags: OFlags) -> io::Result<fs::File> {
-    let write = mode != OpenMode::Read;
-    let create = !matches!(mode, OpenMode::Read | OpenMode::Existing);
-    let mut options = OpenOptions::new();
-    options.read(true).write(write).create(create).custom_flags(flags.bits().cast_signed());
-    options.open(path)
+    with_descriptor(|| descriptors::options(mode, flags).open(path))
 }
 
 impl File for RealFile {
     fn len(&self) -> io::Result<u64> {
-        Ok(self.file.metadata()?.len())
+        Ok(self.descriptor.file()?.metadata()?.len())
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        self.file.set_len(len)
+        self.file_to_change()?.set_len(len)
     }
 
     fn read_at(&self, buf: &mut [u8], at: u64) -> io::Result<usize> {
+        let file = self.descriptor.file()?;
         loop {
-            match self.file.read_at(buf, at) {
+            match file.read_at(buf, at) {
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 read => return read,
             }
@@ -123,25 +142,27 @@ impl File for RealFile {
     }
 
     fn read_cached_at(&self, buf: &mut [u8], at: u64) -> Option<bool> {
-        os::read_cached_at(&self.file, buf, at)
+        let Some(file) = self.descriptor.file_if_open() else { return Some(false) };
+        os::read_cached_at(&file, buf, at)
     }
 
     fn prefetch(&self, range: Range<u64>) -> bool {
         let before = thread_read_bytes();
         for start in range.clone().step_by(PREFETCH_BYTES_MIN) {
-            os::advise(&self.file, CacheHint::Load(start..range.end));
+            self.advise(CacheHint::Load(start..range.end));
         }
         before.is_none() || thread_read_bytes() != before
     }
 
     fn stream(&self, range: Range<u64>) -> u64 {
+        let Ok(file) = self.descriptor.file() else { return 0 };
         let before = thread_read_bytes();
-        os::stream(&self.file, range);
+        os::stream(&file, range);
         thread_read_bytes().zip(before).map_or(0, |(after, before)| after - before)
     }
 
     fn disable_read_ahead(&self) {
-        os::advise(&self.file, CacheHint::NoReadAhead);
+        self.advise(CacheHint::NoReadAhead);
     }
 
     fn read_uncached_at(&self, buf: &mut [u8], at: u64) -> io::Result<usize> {
@@ -152,8 +173,8 @@ impl File for RealFile {
     }
 
     fn write_all_at(&self, buf: &[u8], at: u64) -> io::Result<()> {
-        self.file.write_all_at(buf, at)?;
-        if self.sync_each { self.file.sync_data() } else { Ok(()) }
+        self.file_to_change()?.write_all_at(buf, at)?;
+        if self.sync_each { self.sync_data() } else { Ok(()) }
     }
 
     fn write_buffers_at(&self, buffers: &[&[u8]], mut at: u64) -> io::Result<()> {
@@ -161,8 +182,9 @@ impl File for RealFile {
         let mut rest = &mut slices[..];
         IoSlice::advance_slices(&mut rest, 0);
 
+        let file = self.file_to_change()?;
         while !rest.is_empty() {
-            match pwritev(&self.file, &rest[..rest.len().min(BUFFERS_MAX)], at) {
+            match pwritev(&*file, &rest[..rest.len().min(BUFFERS_MAX)], at) {
                 Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
                 Ok(written) => {
                     at += written as u64;
@@ -172,29 +194,30 @@ impl File for RealFile {
                 Err(error) => return Err(error.into()),
             }
         }
-        if self.sync_each { self.file.sync_data() } else { Ok(()) }
+        if self.sync_each { self.sync_data() } else { Ok(()) }
     }
 
     fn evict_pages(&self, range: Range<u64>) {
-        os::advise(&self.file, CacheHint::Evict(range));
+        self.advise(CacheHint::Evict(range));
     }
 
     fn extend(&self, len: u64) -> io::Result<()> {
-        let before = self.file.metadata()?.len();
+        let before = self.len()?;
         if len <= before {
             return Ok(());
         }
         let is_supported = self.reserve(before, len - before, false)?;
-        if is_supported { Ok(()) } else { self.file.set_len(len) }
+        if is_supported { Ok(()) } else { self.set_len(len) }
     }
 
     fn modified_ms(&self) -> io::Result<i64> {
-        let since = self.file.metadata()?.modified()?.duration_since(UNIX_EPOCH).unwrap_or_default();
+        let modified = self.descriptor.file()?.metadata()?.modified()?;
+        let since = modified.duration_since(UNIX_EPOCH).unwrap_or_default();
         Ok(i64::try_from(since.as_millis()).unwrap_or(i64::MAX))
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        if self.is_durable { self.file.sync_data() } else { Ok(()) }
+        if self.is_durable { self.descriptor.sync_data() } else { Ok(()) }
     }
 
     fn allocate(&self, at: u64, len: u64) -> io::Result<()> {
@@ -252,15 +275,15 @@ impl Disk for RealDisk {
     }
 
     fn remove_file(&self, path: &Path) -> io::Result<()> {
-        fs::remove_file(path)
+        change_name(path, None, || fs::remove_file(path))
     }
 
     fn remove_dir_all(&self, path: &Path) -> io::Result<()> {
-        fs::remove_dir_all(path)
+        with_descriptor(|| change_name(path, None, || fs::remove_dir_all(path)))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        fs::rename(from, to)
+        change_name(from, Some(to), || fs::rename(from, to))
     }
 
     fn hard_link(&self, from: &Path, to: &Path) -> io::Result<()> {
@@ -268,11 +291,12 @@ impl Disk for RealDisk {
     }
 
     fn list(&self, path: &Path) -> io::Result<Vec<DirEntry>> {
-        fs::read_dir(path)?.filter_map(|entry| entry.and_then(|entry| describe(&entry)).transpose()).collect()
+        let entries = with_descriptor(|| fs::read_dir(path))?;
+        entries.filter_map(|entry| entry.and_then(|entry| describe(&entry)).transpose()).collect()
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
-        if self.is_durable { fs::File::open(path)?.sync_all() } else { Ok(()) }
+        if self.is_durable { with_descriptor(|| fs::File::open(path))?.sync_all() } else { Ok(()) }
     }
 
     fn exists(&self, path: &Path) -> bool {

@@ -123,13 +123,14 @@ impl Acceptor {
     /// Waits for the next stream. None if no more will arrive.
     pub async fn accept(&mut self) -> Option<io::Result<(Stream, SocketAddr)>> {
         match self {
-            Acceptor::Tcp(listener) => Some(listener.accept().await.map(|(tcp, peer)| {
+            Acceptor::Tcp(listener) => Some(listener.accept().await.and_then(|(tcp, peer)| {
+                host::check_spare_descriptors(&tcp)?;
                 // Responses are written as a whole, so Nagle's algorithm would only delay them.
                 let _ = tcp.set_nodelay(true);
                 // Keepalive detects clients that disappeared without closing the connection.
                 let _ = rustix::net::sockopt::set_socket_keepalive(&tcp, true);
                 // A socket for both families reports an IPv4 client as `::ffff:a.b.c.d`.
-                (Stream::Tcp(tcp), SocketAddr::new(peer.ip().to_canonical(), peer.port()))
+                Ok((Stream::Tcp(tcp), SocketAddr::new(peer.ip().to_canonical(), peer.port())))
             })),
             Acceptor::Simulated { streams, .. } => streams.recv().await.map(Ok),
         }

@@ -9,7 +9,12 @@ use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{Advice, FallocateFlags, FlockOperation, OFlags, fadvise, fallocate, fcntl_lock, flock};
+use nix::fcntl::{FcntlArg, fcntl};
+use nix::libc;
+use rustix::fs::{
+    Advice, FallocateFlags, FlockOperation, IFlags, OFlags, fadvise, fallocate, fcntl_lock, flock, ioctl_getflags,
+    ioctl_setflags,
+};
 use rustix::io::{Errno, ReadWriteFlags, preadv2};
 use rustix::process::{Signal, set_parent_process_death_signal};
 use rustix::thread::{sched_getaffinity, sched_setaffinity};
@@ -64,11 +69,24 @@ pub(crate) fn stream(file: &File, Range { mut start, end }: Range<u64>) {
     advise(file, CacheHint::NoReadAhead);
 }
 
-/// Takes both kinds of locks. Apache Kafka uses POSIX locks, which do not exclude other users of the same process.
-/// `flock` does, but ignores POSIX locks.
+/// Lets btrfs overwrite the blocks of an empty file in place, so that a later overwrite needs no free space.
+pub(crate) fn disable_copy_on_write(file: &File) {
+    // Other file systems reject the flag.
+    let _ = ioctl_getflags(file).and_then(|flags| ioctl_setflags(file, flags | IFlags::NOCOW));
+}
+
+/// Takes a lock of the open file description. It excludes the POSIX lock of Apache Kafka, and other users of the same
+/// process. A `flock` with a POSIX lock does the same, but on NFS and SMB these two exclude each other.
 pub(crate) fn lock_exclusively(file: &File) -> io::Result<()> {
-    flock(file, FlockOperation::NonBlockingLockExclusive)?;
-    fcntl_lock(file, FlockOperation::NonBlockingLockExclusive).map_err(|error| match error {
+    let whole_file =
+        libc::flock { l_type: libc::F_WRLCK as i16, l_whence: libc::SEEK_SET as i16, l_start: 0, l_len: 0, l_pid: 0 };
+    let locked = match fcntl(file, FcntlArg::F_OFD_SETLK(&whole_file)) {
+        // Some emulations of Linux lack this kind of lock.
+        Err(nix::Error::EINVAL) => flock(file, FlockOperation::NonBlockingLockExclusive)
+            .and_then(|()| fcntl_lock(file, FlockOperation::NonBlockingLockExclusive)),
+        locked => locked.map(drop).map_err(|error| Errno::from_raw_os_error(error as i32)),
+    };
+    locked.map_err(|error| match error {
         Errno::ACCESS => io::ErrorKind::WouldBlock.into(),
         other => other.into(),
     })
@@ -145,6 +163,20 @@ pub fn refuse_shared_port(_host: &str, _port: u16) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_lock_excludes_a_posix_lock_in_both_orders_and_takes_no_flock() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let posix_lock = |file: &File| fcntl_lock(file, FlockOperation::NonBlockingLockExclusive);
+        let (first, second) = (file.reopen().unwrap(), file.reopen().unwrap());
+        posix_lock(&first).unwrap();
+        assert_eq!(lock_exclusively(&second).unwrap_err().kind(), io::ErrorKind::WouldBlock);
+
+        fcntl_lock(&first, FlockOperation::Unlock).unwrap();
+        lock_exclusively(&second).unwrap();
+        assert_eq!(posix_lock(&first), Err(Errno::AGAIN));
+        flock(&first, FlockOperation::NonBlockingLockExclusive).unwrap();
+    }
 
     #[test]
     fn ignored_signals_are_read_from_the_mask() {

@@ -42,6 +42,8 @@ pub fn advise(_file: &File, _hint: CacheHint) {}
 
 pub(crate) fn stream(_file: &File, _range: Range<u64>) {}
 
+pub(crate) fn disable_copy_on_write(_file: &File) {}
+
 /// On macOS, `flock` also excludes POSIX locks: that of Apache Kafka, and a second lock of this process.
 pub(crate) fn lock_exclusively(file: &File) -> io::Result<()> {
     Ok(flock(file, FlockOperation::NonBlockingLockExclusive)?)

@@ -86,6 +86,9 @@ where
             sleep(ACCEPT_PAUSE).await;
             continue;
         };
+        if host::check_spare_descriptors(&socket).is_err() {
+            continue;
+        }
 
         while tasks.try_join_next().is_some() {}
         while !connections.make_room(limits.connections_max) {

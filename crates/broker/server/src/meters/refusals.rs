@@ -76,7 +76,8 @@ impl Refusals {
             return;
         };
         if let Refusal::AcceptFailed(error) = refusal {
-            return tracing::warn!(listener, %error, suppressed, "{}", message(refusal));
+            let hint = format!("if the process lacks file descriptors, {}", host::OPEN_FILES_ADVICE);
+            return tracing::warn!(listener, %error, suppressed, hint, "{}", message(refusal));
         }
 
         let reason = match refusal {

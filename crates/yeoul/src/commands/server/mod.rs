@@ -57,7 +57,9 @@ const RUNTIME_STOP_MAX: Duration = Duration::from_secs(2);
 
 /// The limit on open files below which the broker logs a warning.
 /// It suffices for some thousand connections and segments.
-const OPEN_FILES_MIN: u64 = 16_384;
+const OPEN_FILES_ADVISED: u64 = 16_384;
+/// Below this limit, the broker would have no descriptor for a client.
+const OPEN_FILES_MIN: u64 = 64;
 
 const LOST_DISK_HINT: &str =
     "\nhint: if this node has lost a disk or replaces a dead machine, do not format: add --replace";
@@ -183,7 +185,7 @@ fn serve(args: &ServerArgs, loggers: Loggers) -> Result<(), String> {
     }
 
     let config = checked_config(args)?;
-    log_open_files_limit(host::raise_open_files());
+    check_open_files_limit(host::raise_open_files())?;
     let disk = if args.temporary { RealDisk::TEMPORARY } else { RealDisk::DURABLE };
     let host = Host { disk: Arc::new(disk), ..Host::real() };
     let log_dirs = config.node.log_dirs.clone();
@@ -651,16 +653,19 @@ fn log_notices(notices: &[Notice]) {
     }
 }
 
-/// Logs the limit on open files. A connection needs one file, a segment that is being read up to two.
-fn log_open_files_limit(limit: u64) {
+/// A connection needs one file, a segment that is being read up to two.
+fn check_open_files_limit(limit: u64) -> Result<(), String> {
+    let advice = host::OPEN_FILES_ADVICE;
     if limit < OPEN_FILES_MIN {
-        tracing::warn!(
-            limit,
-            "the limit on open files is low for a broker: raise it, for example with `ulimit -n 100000`"
-        );
+        return Err(format!("the broker may open only {limit} files, but needs at least {OPEN_FILES_MIN}: {advice}"));
+    }
+
+    if limit < OPEN_FILES_ADVISED {
+        tracing::warn!(limit, "the limit on open files is low for a broker: {advice}");
     } else {
         tracing::debug!(limit, "limit on open files");
     }
+    Ok(())
 }
 
 fn log_listeners(server: &Server, is_witness: bool) {

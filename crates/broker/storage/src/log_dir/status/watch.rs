@@ -7,6 +7,9 @@ use meter::HistogramReading;
 use crate::context::Context;
 use crate::log_dir::LogDir;
 
+const STALL_ADVICE: &str =
+    "Check the disk of this log directory, unless the broker is waiting for a free file descriptor";
+
 impl LogDir {
     /// Logs an error if appends are waiting, and the journal or the segment writers have made no progress for some
     /// time. The broker calls this at least every second. Returns the time without progress, which is zero for an idle
@@ -22,7 +25,7 @@ impl LogDir {
             self.context.journal.count_stall();
             tracing::error!(
                 dir = %self.context.dir.display(),
-                "the disk has not finished a write to a segment for {} s, and appends wait for it. Check the disk of this log directory",
+                "a write to a segment has not finished for {} s, and appends wait for it. {STALL_ADVICE}",
                 lasts.as_secs()
             );
         }
@@ -41,7 +44,7 @@ impl LogDir {
         tracing::error!(
             dir = %self.context.dir.display(),
             appends = stall.entries,
-            "the journal has made no progress for {} s: appends wait for {}. Check the disk of this log directory",
+            "the journal has made no progress for {} s: appends wait for {}. {STALL_ADVICE}",
             stall.lasts.as_secs(),
             stall.waits_for
         );
