@@ -78,6 +78,14 @@ def small_ext4(path: Path | str, image: Path) -> Mounted:
     return Mounted(path, "-o", "loop", str(image))
 
 
+def small_btrfs(path: Path | str, image: Path) -> Mounted:
+    """A disk that copies on write."""
+    with open(image, "wb") as file:
+        file.truncate(256 << 20)
+    subprocess.run(["mkfs.btrfs", "-q", str(image)], check=True, capture_output=True)
+    return Mounted(path, "-o", "loop", str(image))
+
+
 def repaired_ext4(path: Path | str, image: Path) -> Mounted:
     """A working disk with the content of a failed one."""
     return Mounted(path, "-o", "loop", str(copy_of_failed(image)))

@@ -8,7 +8,7 @@ from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, C
 
 from tests.harness.broker import STOP_SECONDS_MAX, Broker, TwoDirectories
 from tests.harness.checks import wait_until
-from tests.harness.mounts import mount, small_tmpfs
+from tests.harness.mounts import mount, small_btrfs, small_tmpfs
 from tests.storage.directories.partitions import (
     PARTITIONS,
     STORAGE_ERROR,
@@ -127,6 +127,25 @@ def test_space_is_freed_on_a_full_disk(tmp_path, free_space):
             done.result(30)
         wait_until(lambda: produce(broker, "new", 0, bytes(700_000))[0] == 0, 30, "records are accepted again")
         assert count_records(broker, "new", 0) == taken + 1, "records are missing"
+        broker.stop()
+
+
+@pytest.mark.nightly
+@pytest.mark.parametrize("free_space", [delete_topic, delete_records, shorten_retention])
+def test_space_is_freed_on_a_full_btrfs(tmp_path, free_space):
+    """By default, btrfs needs free space even to overwrite the journal."""
+    broker = Broker(tmp_path, properties={"log.segment.bytes": "2000000"})
+    with small_btrfs(broker.data, tmp_path / "btrfs.img"), broker:
+        create(broker, "old", 1)
+        create(broker, "new", 1)
+        for value_bytes in (700_000, 20_000):
+            while produce(broker, "old", 0, bytes(value_bytes))[0] == 0:
+                pass
+
+        admin = AdminClient({"bootstrap.servers": broker.bootstrap})
+        for done in free_space(admin).values():
+            done.result(30)
+        wait_until(lambda: produce(broker, "new", 0, bytes(700_000))[0] == 0, 90, "records are accepted again")
         broker.stop()
 
 

@@ -105,7 +105,7 @@ pub(crate) struct Context<L: Member> {
     pub(crate) settings_lease: OnceLock<Box<dyn Fn() -> bool + Send + Sync>>,
     pub(crate) witness_mark: witness::WitnessMark,
     pub(crate) space_limits: SpaceLimits,
-    pub(crate) reserve: Reserve,
+    pub(crate) reserve: Arc<Reserve>,
     pub(crate) budget: Budget,
     pub(crate) removals: Removals,
     pub(crate) rebuilds: Rebuilds,
@@ -137,7 +137,9 @@ pub(crate) struct Context<L: Member> {
 impl<L: Member> Context<L> {
     /// Creates a context without logs, and connects the journal to its queues. Starts no thread.
     pub(crate) fn new(host: Host, path: &Path, limits: Limits, parts: JournalParts) -> Self {
-        let reserve = Reserve::new(&*host.disk, path.join(names::RESERVE), limits.space.reserve_bytes);
+        let reserve = Arc::new(Reserve::new(&*host.disk, path.join(names::RESERVE), limits.space.reserve_bytes));
+        let journal_reserve = reserve.clone();
+        let disk = host.disk.clone();
 
         let work = Arc::new(Work::default());
         let destage_work = work.clone();
@@ -149,6 +151,7 @@ impl<L: Member> Context<L> {
         let large_writes = Arc::new(LargeWrites::new(limits.large_write_bytes));
         let journal_writes = large_writes.clone();
         let callbacks = JournalCallbacks {
+            release_reserve: Box::new(move || journal_reserve.release(&*disk)),
             needs_space: Box::new(move || destage_work.journal_needs_space()),
             needs_wipe: Box::new(move || wipe_work.journal_needs_wipe()),
             written: Box::new(move |bytes, took| {

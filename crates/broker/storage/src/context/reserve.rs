@@ -1,4 +1,5 @@
 //! A file that reserves disk space. A checkpoint on a full disk deletes it to get space for its own files.
+//! So does the journal if it cannot write a deletion.
 //!
 //! A checkpoint replaces files with new ones of about the same size, so the space can soon be reserved again.
 

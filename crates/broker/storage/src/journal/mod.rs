@@ -105,8 +105,10 @@ pub struct Journal {
     callbacks: JournalCallbacks,
 }
 
-/// Functions that the journal calls. They must not block.
+/// Functions that the journal calls. Only `release_reserve` may block.
 pub(crate) struct JournalCallbacks {
+    /// Called when the disk has no space for entries that free space. Returns whether it has freed any.
+    pub(crate) release_reserve: Box<dyn Fn() -> bool + Send + Sync>,
     /// Called when the ring is at least half full, must grow, or has failed.
     pub(crate) needs_space: Box<dyn Fn() + Send + Sync>,
     /// Called when a deletion is on disk, or a wipe has failed.

@@ -55,6 +55,7 @@ fn append(number: u8, value_bytes: usize) -> Entry {
 
 fn no_callbacks() -> JournalCallbacks {
     JournalCallbacks {
+        release_reserve: Box::new(|| false),
         needs_wipe: Box::new(|| {}),
         needs_space: Box::new(|| {}),
         written: Box::new(|_, _| {}),

@@ -17,6 +17,7 @@ use super::queue::{Queue, QueuedEntry};
 use super::ring::FrameMark;
 use super::{Journal, Lsn};
 use crate::error::StorageError;
+use crate::files::is_full;
 
 /// The right to write the journal, with the buffers for it.
 pub(super) struct JournalWriter {
@@ -196,7 +197,15 @@ impl Journal {
         let position = self.complete_header(bytes, &mut header)?;
 
         let begun = clock.monotonic();
-        let written = self.with_file(|file| file.write_all_at(frame.finish(header), position));
+        let blocks = frame.finish(header);
+        let write = || self.with_file(|file| file.write_all_at(blocks, position));
+        let written = match write() {
+            // A file system that copies on write needs new blocks, although the ring has space.
+            Err(error) if is_full(error.kind()) && group.is_essential() && (self.callbacks.release_reserve)() => {
+                write()
+            }
+            written => written,
+        };
         written.map_err(|source| StorageError::io(&self.path, source))?;
         self.written_bytes.fetch_add(bytes, Ordering::Relaxed);
 

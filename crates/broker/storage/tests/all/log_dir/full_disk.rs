@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use host::Disk;
-use host::sim::{ManualClock, SeededRandom, SimDisk};
+use host::sim::{DiskFault, ManualClock, SeededRandom, SimDisk};
 use storage::{Log, LogConfig, LogDir, LogDirOptions, RetentionRules, StorageError};
 
 use crate::support;
@@ -289,4 +289,25 @@ fn a_fast_producer_never_fills_the_disk_if_retention_keeps_a_quarter_of_it() {
             assert!(append(&log, batch(number, 1, 20_000)), "seed {seed}, batch {number}");
         }
     }
+}
+
+/// On a file system that copies on write, even the ring of the journal needs free space.
+#[sim::test]
+fn the_journal_repeats_a_deletion_with_the_space_of_the_reserve() {
+    let mut repeated = 0;
+    for seed in 0..16 {
+        let disk = SimDisk::new();
+        let (dir, _) = open(&disk, seed).unwrap();
+        let log = dir.lead_log(&id("t", 0), small_segments()).unwrap();
+        assert!(append(&log, batch(0, 3, 10)));
+
+        disk.fail_at_random(DiskFault::ShortWrite, "yeoul.journal", 2, seed);
+        let deleted = log.advance_log_start(2);
+        if disk.fault_count(DiskFault::ShortWrite) == 1 {
+            assert!(deleted.is_ok(), "seed {seed}: {deleted:?}");
+            repeated += 1;
+        }
+        disk.heal();
+    }
+    assert!(repeated > 0);
 }
