@@ -198,8 +198,12 @@ impl Directories {
         }
 
         let holder = original.or_else(|| self.online().find(|directory| directory.holds(partition)));
-        if let Some(directory) = holder.or(assigned_directory) {
+        if let Some(directory) = holder {
             return Ok(LogLocation::within(directory, partition));
+        }
+        if let Some(directory) = assigned_directory {
+            self.check_no_partial_copy(directory, partition, missing)?;
+            return Ok(LogLocation::New(directory));
         }
 
         self.check_cannot_exist(assigned, missing)?;
@@ -218,6 +222,33 @@ impl Directories {
         self.preferred.lock().retain(|partition, _| &*partition.topic != topic);
     }
 
+    /// The original of an unfinished move has records that neither its copy nor a new log has.
+    fn check_no_partial_copy(
+        &self,
+        directory: &OpenDirectory,
+        partition: &TopicPartition,
+        missing: MissingRecords,
+    ) -> Result<(), StorageError> {
+        let Some(copy) = directory.dir.future_log(partition) else { return Ok(()) };
+        if missing == MissingRecords::None || self.can_fetch_again(missing) {
+            return Ok(());
+        }
+
+        let reason = format!(
+            "it is the copy of an unfinished move, and can lack the records from offset {} on. Start the broker with the \
+             log directory that has the original. If that is lost for good, stop the broker cleanly, and rename the \
+             copy's directory to `{partition}`",
+            copy.log_end_offset()
+        );
+        Err(StorageError::Unopened { dir: copy.dir().to_owned(), reason: reason.into() })
+    }
+
+    /// Whether the leader has the missing records, and no offline directory can have them too.
+    fn can_fetch_again(&self, missing: MissingRecords) -> bool {
+        let is_at_leader = matches!(missing, MissingRecords::AtLeader | MissingRecords::NotCopied);
+        is_at_leader && self.online().count() == self.configured.len()
+    }
+
     fn check_cannot_exist(&self, assigned: Uuid, missing: MissingRecords) -> Result<(), StorageError> {
         let is_assigned = !DirectoryId::is_reserved(assigned) || assigned == DirectoryId::LOST;
         let offline = self
@@ -226,9 +257,7 @@ impl Directories {
             .find(|directory| if is_assigned { directory.id == Some(assigned) } else { directory.online().is_none() });
 
         let is_new = matches!(missing, MissingRecords::None | MissingRecords::NotCopied);
-        let is_at_leader = matches!(missing, MissingRecords::AtLeader | MissingRecords::NotCopied);
-        let is_replaced = is_at_leader && self.online().count() == self.configured.len();
-        if is_replaced || (!is_assigned && (is_new || offline.is_none())) {
+        if self.can_fetch_again(missing) || (!is_assigned && (is_new || offline.is_none())) {
             return Ok(());
         }
 
@@ -261,6 +290,9 @@ impl Directories {
 /// Whether the copy contains everything up to the original's end.
 /// It may not: Kafka assigns the new directory before the copy is complete.
 fn has_complete_copy(directory: &OpenDirectory, original: Option<&OpenDirectory>, partition: &TopicPartition) -> bool {
-    let end = original.and_then(|original| original.dir.log(partition)).map(|log| log.log_end_offset());
-    directory.dir.future_log(partition).is_some_and(|copy| end.is_none_or(|end| copy.log_end_offset() >= end))
+    let Some(copy) = directory.dir.future_log(partition) else { return false };
+    match original.and_then(|original| original.dir.log(partition)) {
+        Some(original) => copy.log_end_offset() >= original.log_end_offset(),
+        None => directory.dir.is_future_log_finished(partition),
+    }
 }

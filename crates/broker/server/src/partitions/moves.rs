@@ -1,9 +1,9 @@
 //! Moves replicas between log directories while they are written to (KIP-113, KIP-858).
 //!
 //! A thread copies the records below the high watermark, about 1 MiB at a time. When the copy has nearly caught up, the
-//! thread blocks appends to the original, copies the rest, and reports the new directory to the controller. This
-//! commits the move: the publisher then replaces the original with the copy, at once or after a crash. A truncation of
-//! the original also reaches the copy.
+//! thread blocks appends to the original, copies the rest, marks the copy as finished, and reports the new directory to
+//! the controller. This commits the move: the publisher then replaces the original with the copy, at once or after a
+//! crash. A truncation of the original also reaches the copy.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -318,6 +318,8 @@ impl Mover {
         }
 
         let copy = self.copy_of(&original.log, to)?;
+        // A crash can have interrupted the switch, and the original accepts appends again.
+        to.dir.mark_future_log(&copy, false)?;
         match original.log.copy_to(&copy)? {
             copied @ FINAL_COPY_BYTES_MAX.. => Ok(Some(copied)),
             // A further step deletes the copy if the replica leaves this broker before the publisher uses it.
@@ -386,12 +388,15 @@ impl Mover {
             while original.copy_to(copy)? > 0 {}
             copy.advance_log_start(original.local_log_start_offset())?;
             to.dir.checkpoint()?;
+            to.dir.mark_future_log(copy, true)?;
             self.assign(original, to)
         };
 
         let switched = complete();
         // If the outcome is unknown, the copy can still replace the original, and would lack later appends.
         if switched.as_ref().is_err_and(|error| !error.is_undecided()) {
+            // After a failure, the next step of the move removes the mark or the copy.
+            let _ = to.dir.mark_future_log(copy, false);
             original.thaw();
         }
         switched

@@ -178,15 +178,18 @@ fn a_replica_that_moves_during_writes_loses_no_record_in_a_power_failure() {
         acknowledged.moving_to.is_some() && acknowledged.records.last().is_some_and(|last| last == "after"),
         "{acknowledged:?}"
     );
+    let mut marked_copies = 0;
     for cut in acknowledged.move_started_at..whole.changes() {
         let disk = SimDisk::new();
         let random = SeededRandom::new(cut);
         disk.cut_power_after(cut, random.below(9_000) as usize);
         let acknowledged = in_a_process(&disk, run_broker(&disk, cut));
         disk.lose_power(&random);
+        marked_copies += disk.files("-future/").iter().filter(|file| file.ends_with("yeoul.copied")).count();
         let found = in_a_process(&disk, read_back(&disk, cut + 1_000, &acknowledged));
         assert!(is_within(&acknowledged.records, &found), "cut at {cut}: {acknowledged:?} is not within {found:?}");
     }
+    assert!(marked_copies > 0, "a move marks its finished copy");
 }
 
 /// Writes one record, and stops the broker. Returns the directory of the log.
@@ -251,6 +254,26 @@ async fn no_empty_log_hides_a_damaged_log_outside_its_assigned_directory() {
     let (server, mut client) = start(&disk, 2, &sockets).await.expect("the broker starts");
     assert_eq!(values(&mut client, "t", 0).await, Err(ErrorCode::KafkaStorageError.code()));
     assert!(disk.exists(&moved));
+    server.stop().await.expect("the broker shuts down cleanly");
+}
+
+/// Apache Kafka assigns the new directory before the copy is complete.
+#[sim::test]
+async fn without_its_original_only_a_finished_copy_becomes_the_log() {
+    let disk = SimDisk::new();
+    let sockets = sockets();
+    let dir = write_and_stop(&disk, &sockets).await;
+    let copy = Path::new(&dir).join(format!("t-0.{:032x}-future", 7));
+    disk.rename(&Path::new(&dir).join("t-0"), &copy).unwrap();
+
+    let (server, mut client) = start(&disk, 2, &sockets).await.expect("the broker starts");
+    assert_eq!(values(&mut client, "t", 0).await, Err(ErrorCode::KafkaStorageError.code()));
+    server.stop().await.expect("the broker shuts down cleanly");
+
+    disk.open(&copy.join("yeoul.copied"), OpenMode::ReadWrite).expect("the copy still exists");
+    let (server, mut client) = start(&disk, 3, &sockets).await.expect("the broker starts");
+    assert_eq!(values(&mut client, "t", 0).await, Ok(vec!["first".to_owned()]));
+    assert!(disk.files("yeoul.copied").is_empty());
     server.stop().await.expect("the broker shuts down cleanly");
 }
 

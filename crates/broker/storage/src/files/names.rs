@@ -24,6 +24,8 @@ pub(crate) const METADATA_GUARD: &str = "run-yeoul-storage-recover.log";
 pub(crate) const PRODUCER_HISTORY: &str = "history.seed";
 /// When the records with old timestamps have arrived. Apache Kafka ignores it.
 pub(crate) const ARRIVALS: &str = "yeoul.arrivals";
+/// Marks the copy of a move between log directories while it has all records. Apache Kafka ignores it.
+pub(crate) const FINISHED_COPY: &str = "yeoul.copied";
 /// Marks a log until it has loaded and flushed its backup.
 pub(crate) const BACKUP_LOADING: &str = "backup.loading";
 /// The producer state of a log with this empty file can come from a damaged header.

@@ -12,7 +12,7 @@ use protocol::TopicPartition;
 
 use super::delete::unique_name;
 use crate::error::StorageError;
-use crate::files::{TopicIdPartition, names, partition_metadata};
+use crate::files::{TopicIdPartition, names, partition_metadata, set_marker};
 use crate::log::{Log, LogConfig, LogFiles, Replay};
 use crate::log_dir::LogDir;
 
@@ -90,6 +90,22 @@ impl LogDir {
         Ok(unfinished)
     }
 
+    /// Returns whether the copy of a partition's log is [marked](LogDir::mark_future_log) as finished.
+    pub fn is_future_log_finished(&self, partition: &TopicPartition) -> bool {
+        let is_marked = |copy: Arc<Log>| self.context.host.disk.exists(&copy.dir().join(names::FINISHED_COPY));
+        self.future_log(partition).is_some_and(is_marked)
+    }
+
+    /// Stores whether a copy has flushed all records of its frozen original. If the original is lost, nothing else
+    /// shows that. Blocks on disk I/O.
+    ///
+    /// # Errors
+    /// A disk error.
+    pub fn mark_future_log(&self, copy: &Log, is_finished: bool) -> Result<(), StorageError> {
+        let disk = copy.segments().partition_dir().disk();
+        Ok(set_marker(disk, &copy.dir().join(names::FINISHED_COPY), is_finished)?)
+    }
+
     /// Deletes a copy, and returns whether it existed. A crash does not bring it back. Works on a full disk.
     /// Blocks on disk I/O.
     ///
@@ -136,6 +152,8 @@ impl LogDir {
         let dir = self.context.dir.join(future.id().dir_name());
         future.delete(|| disk.rename(future.dir(), &dir).map_err(|source| StorageError::io(&dir, source)))?;
         disk.sync_dir(&self.context.dir).map_err(|source| StorageError::io(&self.context.dir, source))?;
+        // The mark means nothing in a log, so it may stay.
+        let _ = disk.remove_file(&dir.join(names::FINISHED_COPY));
         self.open_again(future, future.id().clone(), dir)
     }
 
