@@ -37,6 +37,26 @@ def test_the_systemd_unit(tmp_path):
         run("systemd-analyze", "security", "--offline=yes", f"--threshold={EXPOSURE_MAX}", "--no-pager", unit)
 
 
+def test_the_unit_does_not_start_without_the_data_of_a_dynamic_user(tmp_path):
+    """systemd cannot move a mount point. At the second attempt, it would start the broker on an empty directory."""
+    unit = UNITS[0].read_text().replace("\\\n", " ")
+    assert not re.search("^DynamicUser=", unit, re.MULTILINE), "no disk can be mounted at /var/lib/yeoul"
+    command = re.search(r"^ExecStartPre=\+(.*)", unit, re.MULTILINE)[1]
+    command = command.replace("$$", "$").replace("/var/lib", str(tmp_path))
+
+    def starts():
+        return subprocess.run(command, shell=True, capture_output=True, timeout=60).returncode == 0
+
+    old = tmp_path / "private/yeoul"
+    assert starts(), "a new installation"
+    old.mkdir(parents=True)
+    assert starts(), "the disk was mounted elsewhere"
+    (old / "meta.properties").touch()
+    assert not starts()
+    (tmp_path / "yeoul").symlink_to(old)
+    assert starts(), "a drop-in keeps DynamicUser=yes"
+
+
 @pytest.mark.parametrize("kind", ["a file", "an abstract socket"])
 def test_messages_to_systemd(tmp_path, kind):
     """The broker reports to systemd when it serves clients, and when it stops. An address with `@` is abstract."""
