@@ -79,7 +79,7 @@ pub async fn read(
     let bytes_max = memory_bytes() / MEMORY_PARTS;
     let mut listing = Listing::new(topic, snapshot, prefix, bytes_max as usize, clock.now_ms());
 
-    let mut reading = Reading::of_current_values(snapshot);
+    let mut reading = Reading::across_compaction(snapshot);
     while let Some(batches) = reading.next(source).await.map_err(Failure::failed)? {
         let added = batches.iter().try_for_each(|batch| listing.add(batch));
         if listing.is_too_large() {

@@ -81,7 +81,7 @@ pub(super) struct Cursor {
     pub(super) partition: i32,
     pub(super) extent: Extent,
     pub(super) position: i64,
-    /// Whether the responses below the last stable offset move the ends.
+    /// Whether a gap moves the ends.
     pub(super) follows_end: bool,
     /// The number of the last response that has advanced this cursor.
     pub(super) turn: u64,
@@ -144,12 +144,6 @@ impl Cursor {
         if data.error_code == ErrorCode::OffsetOutOfRange.code() {
             return Ok(Some(Lack::Removed { partition, offset }));
         }
-        if self.follows_end && phase == Phase::Stable {
-            // A leader can report lower ends after its restart.
-            self.extent.stable_end = self.extent.stable_end.max(data.last_stable_offset);
-            self.extent.end = self.extent.end.max(data.high_watermark).max(self.extent.stable_end);
-            self.selected.end = self.extent.end;
-        }
 
         let (end, aborted) = match phase {
             Phase::Stable => (self.extent.stable_end.min(self.selected.end), data.aborted_transactions),
@@ -179,11 +173,14 @@ impl Cursor {
                 self.add_marker(&batch)?;
                 continue;
             }
-            if phase == Phase::Unstable {
-                // The transaction has ended, so compaction can have replaced a value with one that the read omits.
-                if self.follows_end && batch.has_gap() && batch.offsets.start < data.last_stable_offset {
+            if self.follows_end && batch.has_gap() && batch.offsets.start < data.last_stable_offset {
+                // The record that has replaced the missing one can belong to the transaction that this read omits.
+                if phase == Phase::Unstable {
                     return Ok(Some(Lack::Removed { partition, offset: batch.offsets.start }));
                 }
+                self.extend(data.last_stable_offset, data.high_watermark);
+            }
+            if phase == Phase::Unstable {
                 batch.outcome = self.outcome_of(&header);
             }
             if batch.outcome == Outcome::Open && header.base_offset < end {
@@ -194,6 +191,13 @@ impl Cursor {
             batches.push(batch);
         }
         Ok(lack)
+    }
+
+    /// A leader can report lower ends after its restart.
+    fn extend(&mut self, stable_end: i64, end: i64) {
+        self.extent.stable_end = self.extent.stable_end.max(stable_end);
+        self.extent.end = self.extent.end.max(end).max(stable_end);
+        self.selected.end = self.extent.end;
     }
 
     fn add_marker(&mut self, batch: &Batch) -> Result<(), ReadError> {

@@ -136,9 +136,9 @@ impl Reading {
         }
     }
 
-    /// Like [`Reading::new`], but reads each partition until a response reaches the end that it reports. With an
-    /// earlier end, compaction could remove a key's record in favor of one after that end.
-    pub fn of_current_values(snapshot: &Snapshot) -> Reading {
+    /// Like [`Reading::new`], but a gap in a partition moves its end to the leader's current one. Compaction can have
+    /// removed a key's record during the read, in favor of one after the earlier end. It allows no smaller parts.
+    pub fn across_compaction(snapshot: &Snapshot) -> Reading {
         let mut reading = Reading::new(snapshot);
         for cursor in reading.cursors.values_mut() {
             cursor.follows_end = true;

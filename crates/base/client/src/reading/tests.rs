@@ -143,8 +143,9 @@ async fn the_markers_tell_the_committed_records_behind_an_open_transaction() {
 #[test]
 fn a_transaction_that_commits_during_the_read_is_whole_or_absent() {
     let log = [log(), vec![record(11, Some(7)), marker(12, 7, true), marker(13, 5, false)]].concat();
-    assert_eq!(read(&mut Reading::new(&snapshot(EXTENT)), &log, 14), [0, 3, 4, 8]);
-    assert_eq!(read(&mut Reading::of_current_values(&snapshot(EXTENT)), &log, 14), [0, 2, 3, 4, 8, 11]);
+    assert_eq!(read(&mut Reading::across_compaction(&snapshot(EXTENT)), &log, 14), [0, 3, 4, 8]);
+    // Compaction has removed offset 0, perhaps in favor of offset 11.
+    assert_eq!(read(&mut Reading::across_compaction(&snapshot(EXTENT)), &log[1..], 14), [2, 3, 4, 8, 11]);
 }
 
 #[tokio::test]
@@ -175,7 +176,7 @@ async fn a_damaged_marker_leaves_the_outcome_unknown() {
 #[tokio::test]
 async fn current_values_lack_a_record_that_compaction_removes_behind_an_ended_transaction() {
     let log = [record(0, Some(7)), record(2, None), record(3, Some(7)), marker(4, 7, true)];
-    let mut reading = Reading::of_current_values(&snapshot(Extent { start: 0, stable_end: 0, end: 3 }));
+    let mut reading = Reading::across_compaction(&snapshot(Extent { start: 0, stable_end: 0, end: 3 }));
     read(&mut reading, &log, 5);
     assert_eq!(lacks(reading).await[0], Lack::Removed { partition: 0, offset: 1 });
 }

@@ -232,7 +232,8 @@ impl<'a> Reader<'a> {
         let free_bytes = self.scratch.free_bytes()?;
         let mut window = Window::new(total, bytes_max);
         let mut decoders = Decoders::new(&self.registry, &snapshot.topic);
-        let mut reading = Reading::new(snapshot);
+        let mut reading =
+            if bytes_max.is_some() { Reading::new(snapshot) } else { Reading::across_compaction(snapshot) };
         reading.partition_bytes = self.partition_bytes;
 
         while let Some(offsets) = window.next_step() {

@@ -99,8 +99,10 @@ async fn read_records(
     let unread = |error| unread(cx, &outcome, error);
     let mut source = cx.clone();
     let snapshot = Snapshot::take(&mut source, &topic.name, None).await.map_err(unread)?;
-    let mut reading = Reading::new(&snapshot);
-    let mut window = Window::new(snapshot.offsets(), (reach == Reach::Newest).then_some(bytes_max));
+    let (mut reading, mut window) = match reach {
+        Reach::Whole => (Reading::across_compaction(&snapshot), Window::new(snapshot.offsets(), None)),
+        Reach::Newest => (Reading::new(&snapshot), Window::new(snapshot.offsets(), Some(bytes_max))),
+    };
     let mut decoding = Decoding::new(cx, &topic.name, Output::Row, DURATION_MAX);
 
     while let Some(offsets) = window.next_step() {

@@ -69,7 +69,7 @@ pub(super) async fn read<P: Send + Sync + 'static>(
     let described = describe(cx, topic);
     let snapshot = Snapshot::take(&mut source, &topic.name, None).await.map_err(unread)?;
     let mut listing = Listing::new(described, &snapshot, prefix, budget.bytes_max, cx.inspector().now_ms());
-    let mut reading = Reading::of_current_values(&snapshot);
+    let mut reading = Reading::across_compaction(&snapshot);
 
     let deadline = budget.deadline;
     while let Some(batches) = reading.next(&mut source).await.map_err(unread)? {

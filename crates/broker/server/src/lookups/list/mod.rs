@@ -58,7 +58,7 @@ pub struct ValueList {
     pub pending: bool,
 }
 
-/// A list in progress. Add the batches of a [`Reading::of_current_values`], and [steer](Listing::steer) it after each
+/// A list in progress. Add the batches of a [`Reading::across_compaction`], and [steer](Listing::steer) it after each
 /// fetch.
 pub struct Listing {
     topic: ListedTopic,

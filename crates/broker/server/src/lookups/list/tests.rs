@@ -31,20 +31,21 @@ fn told_settings(settings: &[(&str, &str)]) -> Overrides {
 /// A list with its reading.
 struct Run {
     listing: Listing,
+    snapshot: Snapshot,
     reading: Reading,
 }
 
 /// Each partition has its own leader, so that each fetch has one partition.
-fn begin(topic: ListedTopic, prefix: &str, start: i64) -> Run {
+fn begin(topic: ListedTopic, prefix: &str, start: i64, ends: &[i64]) -> Run {
     let numbers = 0..topic.partition_count as i32;
     let led = |partition| Partition { partition, leader: partition, leader_epoch: 0 };
     let leaders = Leaders { topic_id: topic.id, partitions: numbers.clone().map(led).collect() };
-    let extent = Extent { start, stable_end: start + 1, end: start + 1 };
-    let extents = numbers.map(|partition| (partition, extent)).collect();
+    let extents = numbers.zip(ends.iter().map(|&end| Extent { start, stable_end: end, end })).collect();
     let snapshot = Snapshot { topic: topic.name.clone(), leaders, is_confirmed: true, extents };
     Run {
         listing: Listing::new(topic, &snapshot, prefix, BYTES_MAX, NOW_MS),
-        reading: Reading::of_current_values(&snapshot),
+        reading: Reading::across_compaction(&snapshot),
+        snapshot,
     }
 }
 
@@ -102,7 +103,8 @@ fn shown(listing: Run) -> String {
 
 /// Reads each partition in one response.
 fn read(prefix: &str, settings: &[(&str, &str)], partitions: &[&[Record]]) -> Run {
-    let mut listing = begin(topic(partitions.len(), settings), prefix, 0);
+    let ends = Vec::from_iter(partitions.iter().map(|records| records.len() as i64));
+    let mut listing = begin(topic(partitions.len(), settings), prefix, 0, &ends);
     for records in partitions {
         accept(&mut listing, data(0, records, records.len() as i64)).unwrap();
     }
@@ -111,7 +113,7 @@ fn read(prefix: &str, settings: &[(&str, &str)], partitions: &[&[Record]]) -> Ru
 
 /// Reads `pen` and `ink`, and after `duration_ms` a gap that can have had a tombstone.
 fn read_across_a_gap(delete_retention_ms: i64, duration_ms: i64) -> Run {
-    let mut listing = begin(ListedTopic { delete_retention_ms, ..topic(1, &[]) }, "", 0);
+    let mut listing = begin(ListedTopic { delete_retention_ms, ..topic(1, &[]) }, "", 0, &[4]);
     accept(&mut listing, data(0, &[(1, "pen", "a"), (1, "ink", "b")], 4)).unwrap();
     accept_from(&mut listing, 1, data(3, &[(1, "cap", "c")], 4), NOW_MS + duration_ms).unwrap();
     listing
@@ -152,7 +154,7 @@ fn empty_headers_count_toward_the_memory() {
     let headers = vec![Header { key: Bytes::new(), value: None }; 1000];
     let batch = BatchBuilder::new(0, Compression::None).append(1, Some(b"k"), Some(b"v"), &headers).build();
 
-    let mut listing = begin(topic(1, &[]), "", 0);
+    let mut listing = begin(topic(1, &[]), "", 0, &[1]);
     let outcome = accept(&mut listing, PartitionData { records: Records::Bytes(batch), ..data(0, &[], 1) });
     assert!(outcome.is_err() && listing.listing.is_too_large());
 }
@@ -168,7 +170,7 @@ fn only_a_topic_with_lookups_has_their_rules_for_the_retention() {
 
 #[test]
 fn a_list_follows_a_key_that_compaction_moves_past_the_first_end() {
-    let mut listing = begin(topic(1, &[]), "", 0);
+    let mut listing = begin(topic(1, &[]), "", 0, &[3]);
     accept(&mut listing, data(0, &[(1, "a", "1")], 3)).unwrap();
     // Offset 3 has replaced offset 1.
     accept(&mut listing, data(2, &[(1, "c", "1")], 4)).unwrap();
@@ -201,14 +203,14 @@ fn a_list_within_the_retention_of_tombstones_reads_once() {
 
 #[test]
 fn a_list_does_not_mix_the_records_of_two_replicas() {
-    let mut listing = begin(topic(1, &[]), "", 0);
+    let mut listing = begin(topic(1, &[]), "", 0, &[3]);
     accept(&mut listing, data(0, &[(1, "pen", "a")], 3)).unwrap();
     assert!(accept_from(&mut listing, 2, data(2, &[(1, "ink", "b")], 3), NOW_MS).unwrap_err().contains("new leader"));
 }
 
 #[test]
 fn a_list_omits_deleted_records_and_records_without_a_key() {
-    let mut listing = begin(topic(1, &[]), "", 1);
+    let mut listing = begin(topic(1, &[]), "", 1, &[3]);
     accept(&mut listing, data(0, &[(1, "a", "1"), (1, "b", "1"), (1, "", "1")], 3)).unwrap();
     assert_eq!(shown(listing), "b=1");
 }
@@ -222,7 +224,11 @@ fn a_list_omits_an_aborted_and_an_open_transaction_and_has_the_values_behind_the
     let aborted_transactions = Some(vec![AbortedTransaction { producer_id: 7, first_offset: 0 }]);
     let empty = PartitionData { high_watermark: 3, ..data(0, &[], 1) };
 
-    let mut listing = begin(topic(1, &[]), "", 0);
+    let mut listing = begin(topic(1, &[]), "", 0, &[3]);
+    listing.reading = Reading::new(&Snapshot {
+        extents: [(0, Extent { start: 0, stable_end: 1, end: 3 })].into(),
+        ..listing.snapshot.clone()
+    });
     accept(&mut listing, PartitionData { records: of_producer(7, 0), aborted_transactions, ..empty.clone() }).unwrap();
     // The first pass looks for markers.
     for _ in 0..2 {
@@ -259,7 +265,7 @@ fn a_reader_learns_only_the_policy_and_with_lookups_the_settings_of_the_expiry()
 fn the_old_value_of_a_moved_key_does_not_return_when_retention_has_deleted_its_tombstone() {
     let listed = |policy, start| {
         let settings = told_settings(&[("cleanup.policy", policy), ("yeoul.growth.compacted.ms", "2")]);
-        let mut run = begin(ListedTopic { settings, ..topic(1, &[]) }, "", start);
+        let mut run = begin(ListedTopic { settings, ..topic(1, &[]) }, "", start, &[start + 2]);
         accept(&mut run, data(start, &[(1, "moved", "a"), (DAY_MS, "later", "b")], start + 2)).unwrap();
 
         let topic = run.listing.topic.clone();
