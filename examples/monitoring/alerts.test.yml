@@ -693,7 +693,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: lake, instance: "a:8181"}
             exp_annotations:
-              summary: "Tables of the lake at a:8181 get no new rows"
+              summary: "Tables of the lake at a:8181 get no new rows, or have a loss"
               description: "Its log names the topics and the reasons."
 
   - interval: 1m

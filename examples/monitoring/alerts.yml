@@ -411,7 +411,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "Tables of the lake at {{ $labels.instance }} get no new rows"
+          summary: "Tables of the lake at {{ $labels.instance }} get no new rows, or have a loss"
           description: "Its log names the topics and the reasons."
 
       - alert: YeoulLakeBehind

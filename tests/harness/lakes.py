@@ -4,8 +4,10 @@ import importlib.util
 import json
 import os
 import subprocess
+import urllib.error
 import urllib.request
 from collections.abc import Mapping
+from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -16,6 +18,7 @@ from duckdb import DuckDBPyConnection
 
 from tests.harness.broker import Broker, Runner, default_kind, yeoul_binary
 from tests.harness.checks import check, wait_until
+from tests.harness.commands import yeoul
 from tests.harness.logs import spawn_logged
 from tests.harness.ports import reserve_port
 
@@ -93,8 +96,32 @@ class Lake(Runner):
             return json.load(response)
 
     def metadata(self, table: str) -> dict[str, Any]:
-        """Loads a table, which makes the lake commit."""
-        return self.get(f"namespaces/topics/tables/{table}")["metadata"]
+        """Loads a table, which makes the lake commit. Of an incomplete table, it returns the last commit."""
+        try:
+            return self.get(f"namespaces/topics/tables/{table}")["metadata"]
+        except urllib.error.HTTPError as error:
+            if error.code == 503:
+                with suppress(urllib.error.HTTPError):
+                    return self.get(f"namespaces/snapshots/tables/{table}")["metadata"]
+            raise
+
+    def refusal(self, table: str) -> str | None:
+        """The message with which the catalog refuses an incomplete table, or `None` if it serves the table."""
+        try:
+            self.get(f"namespaces/topics/tables/{table}")
+        except urllib.error.HTTPError as error:
+            check(error.code == 503, f"the catalog answers {error.code}")
+            return json.load(error)["error"]["message"]
+        return None
+
+    def accept(self, topic: str, *flags: str) -> str:
+        """Runs `yeoul lake accept`, and returns its output."""
+        return yeoul("lake", "accept", topic, "--location", self.location, *flags, environment=self.environment).stdout
+
+    def accept_recreation(self, topic: str, *flags: str) -> None:
+        """Waits until a table has paused for a new topic with its name, and lets it continue."""
+        wait_until(lambda: "created again" in (self.refusal(topic) or ""), PATIENCE_SECONDS, f"{topic} pauses")
+        self.accept(topic, "--execute", *flags)
 
     def complete(self, table: str) -> dict[str, Any]:
         """Waits until the catalog calls the table complete and no column widens, and returns its metadata."""
@@ -115,11 +142,11 @@ class Lake(Runner):
         connection.execute(f"attach 'yeoul' as lake (type iceberg, endpoint '{self.url}', authorization_type 'none')")
         return connection
 
-    def pyiceberg(self, table: str, **properties: Any) -> "Table":
+    def pyiceberg(self, table: str, namespace: str = "topics", **properties: Any) -> "Table":
         """Loads a table with PyIceberg. `properties` are those of its catalog."""
         from pyiceberg.catalog.rest import RestCatalog
 
-        return RestCatalog("lake", uri=self.url, **properties).load_table(("topics", table))
+        return RestCatalog("lake", uri=self.url, **properties).load_table((namespace, table))
 
 
 def duckdb_with_iceberg() -> DuckDBPyConnection:

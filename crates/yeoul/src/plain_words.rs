@@ -13,7 +13,7 @@ use yeoul_tools::java::kafka_syntax::{SortedWords, sort_words};
 pub const SHORT_FORM: &str = "--short-form";
 
 /// The commands that accept words, and the flag that a name stands for.
-const NAME_FLAGS: [(&str, &str); 16] = [
+const NAME_FLAGS: [(&str, &str); 17] = [
     ("console-producer", "--topic"),
     ("console-consumer", "--topic"),
     ("console-share-consumer", "--topic"),
@@ -23,6 +23,7 @@ const NAME_FLAGS: [(&str, &str); 16] = [
     ("cache", "--topic"),
     ("scrub", "--topic"),
     ("drop", "--topic"),
+    ("accept", "--topic"),
     ("purge", "--topic"),
     ("restore", "--topic"),
     ("verify", "--topic"),

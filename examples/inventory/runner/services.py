@@ -78,7 +78,7 @@ class Site:
             with without_proxy.open(
                 f"{self.catalog_url}/v1/namespaces/topics/tables/{self.events_topic}", timeout=30
             ) as response:
-                return json.load(response)["metadata"]["properties"]["yeoul.complete"] == "true"
+                return "metadata" in json.load(response)
         except OSError:
             return False
 

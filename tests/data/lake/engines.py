@@ -1,13 +1,18 @@
-"""The widening of columns with Spark and ClickHouse, with row groups that a rewrite copies, and with long waits."""
+"""The widening of columns with Spark and ClickHouse, with row groups that a rewrite copies, and with long waits.
+
+Spark also reads tables behind open transactions, and incomplete tables.
+"""
 
 import json
 from contextlib import chdir
 
 import pytest
 
+from tests.data.lake.completeness import python_engines, query_behind_transactions
 from tests.data.lake.widening import PRICES, TOTALS, Prices, block_rewrite, engines_of, killed, open_transaction
 from tests.harness import lake_engines
-from tests.harness.lakes import Lake
+from tests.harness.commands import yeoul
+from tests.harness.lakes import Lake, create_topic, producer_for, send
 
 pytestmark = pytest.mark.nightly
 
@@ -22,7 +27,13 @@ def shared_lake(broker):
 
 
 @pytest.fixture(scope="module")
-def engines(broker, shared_lake):
+def spark(broker, shared_lake):
+    with lake_engines.session(broker, shared_lake) as spark:
+        yield spark
+
+
+@pytest.fixture(scope="module")
+def engines(broker, shared_lake, spark):
     def clickhouse_totals(topic, column):
         count, total = str(clickhouse.query(TOTALS.format(column, f"lake.`topics.{topic}`"), "TSV")).split()
         return int(count), 0 if total == "\\N" else total
@@ -31,11 +42,7 @@ def engines(broker, shared_lake):
         return spark.sql(TOTALS.format(column, f"lake.topics.`{topic}`")).first()
 
     # The embedded ClickHouse reads only files below its working directory.
-    with (
-        lake_engines.session(broker, shared_lake) as spark,
-        chdir(broker.home),
-        lake_engines.clickhouse_session(shared_lake) as clickhouse,
-    ):
+    with chdir(broker.home), lake_engines.clickhouse_session(shared_lake) as clickhouse:
         yield {**engines_of(shared_lake), "ClickHouse": clickhouse_totals, "Spark": spark_totals}
 
 
@@ -67,3 +74,28 @@ def test_each_sum_of_all_engines_is_right_or_fails_while_columns_widen_and_the_l
 
 def test_an_old_transaction_of_duckdb_has_the_right_sum_or_fails_after_a_widening(broker, lake, engines):
     open_transaction(Prices(broker, lake, "t-engines-open_transaction", engines), age_seconds=BACKDATE_SECONDS + 2)
+
+
+def test_no_query_of_any_engine_fails_behind_transactions_that_stay_open_for_over_a_minute(broker, lake, spark):
+    def count(space, topic):
+        return spark.sql(f"select count(n) from lake.{space}.`{topic}`").first()[0]
+
+    all_engines = {**python_engines(lake), "Spark": count}
+    query_behind_transactions(broker, lake, "t-engines-steady", all_engines, seconds=BACKDATE_SECONDS + 2)
+
+
+@pytest.mark.yeoul_only
+def test_spark_names_the_reason_for_an_incomplete_table_and_reads_its_snapshots(broker, lake, spark):
+    topic = "t-engines-recreated"
+    create_topic(broker, topic)
+    send(producer_for(broker), topic, {"n": 1})
+    first = lake.complete(topic)["current-snapshot-id"]
+    send(producer_for(broker), topic, {"n": 2})
+    lake.complete(topic)
+    yeoul("topics", "--delete", "--topic", topic, "--bootstrap-server", broker.bootstrap)
+    create_topic(broker, topic)
+
+    with pytest.raises(Exception, match="deleted and created again"):
+        spark.sql(f"select * from lake.topics.`{topic}`").collect()
+    assert topic in [table.tableName for table in spark.sql("show tables in lake.topics").collect()]
+    assert spark.sql(f"select sum(n) from lake.snapshots.`{topic}` version as of {first}").first()[0] == 1

@@ -51,7 +51,9 @@ class Erasures:
         }
 
     def rows(self, topic):
-        query = 'select to_json(t) from lake.topics."{}" t'
+        """A disabled table has no newer rows than its last commit."""
+        space = "snapshots" if "not fill" in (self.lake.refusal(topic) or "") else "topics"
+        query = f'select to_json(t) from lake.{space}."{{}}" t'
         return sorted(
             row for table in (topic, f"{topic}.errors") for (row,) in self.duckdb.sql(query.format(table)).fetchall()
         )
@@ -77,7 +79,7 @@ class Erasures:
         wait_for_table(self.broker, self.lake, erasure)
         assert self.copies(topic) == set()
         assert self.rows(topic) == kept
-        scan = self.lake.pyiceberg(topic, **self.properties).scan(row_filter="text = 'last' and price > 2")
+        scan = self.lake.pyiceberg(topic, "snapshots", **self.properties).scan(row_filter="text = 'last' and price > 2")
         assert scan.to_arrow()["_offset"].to_pylist() == [10]
 
     def grace(self, topic):
@@ -191,6 +193,7 @@ def test_a_lake_that_was_down_erases_for_new_disabled_deleted_and_recreated_topi
     create_topic(broker, "t-again")
     send(producer_for(broker), "t-again", *[{"text": "reused"}] * 3, key="erased")
     lake.start()
+    lake.accept_recreation("t-again")
     lake.complete("t-again")
 
     reused = [row for row in erasures.rows("t-again") if "reused" in row]
@@ -318,4 +321,4 @@ def test_a_disabled_table_loses_the_rows_that_a_start_from_old_files_has_lost(br
     wait_for_table(broker, lake, erasure)
 
     assert erasures.copies(topic) == set()
-    assert lake.pyiceberg(topic).scan().to_arrow()["text"].to_pylist() == ["first"]
+    assert lake.pyiceberg(topic, "snapshots").scan().to_arrow()["text"].to_pylist() == ["first"]

@@ -88,6 +88,7 @@ def test_the_lake_and_yeoul_sql_believe_no_former_leader_even_if_no_other_node_r
         assert deletion["responses"][0]["error_code"] == 0
 
         cluster.create_topic("t-recreated", [[2, 3]], TABLE)
+        lake.accept_recreation("t-recreated")
         for topic in topics:
             extend(lake, cluster[2], topic, range(10, 30))
         cluster[2].kill()

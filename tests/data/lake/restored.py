@@ -62,5 +62,10 @@ def test_a_table_gets_no_row_twice_when_a_restore_brings_its_topic_back(tmp_path
                 assert done.returncode == 0, done.stderr
             else:
                 create_topic(broker, TOPIC)
+                lake.accept_recreation(TOPIC)
+            if number == 5:
+                # The table no longer has the fingerprints with which it could compare the shorter log.
+                assert "cannot tell" in lake.refusal(TOPIC)
+                lake.accept(TOPIC, "--execute")
             add(number)
             delete()

@@ -109,9 +109,11 @@ def test_new_fields_become_columns_and_other_values_go_to_the_error_table(broker
 
 def test_values_that_are_not_json_stay_unchanged(broker, producer, rows):
     create_topic(broker, "t-raw")
-    send(producer, "t-raw", b"1,UA", b"\x00\xff")
+    send(producer, "t-raw", "1,여울")
+    assert rows("t-raw", "_value") == [("1,여울",)]
 
-    assert rows("t-raw", "_value") == [(b"1,UA",), (b"\x00\xff",)]
+    send(producer, "t-raw", b"\x00\xff")
+    assert rows("t-raw", "_value") == [("1,여울".encode(),), (b"\x00\xff",)]
 
 
 @pytest.mark.yeoul_only
@@ -140,7 +142,6 @@ def test_a_table_has_only_committed_transactions(broker, lake, rows):
             end(PATIENCE_SECONDS)
 
     assert rows("t-transactions", "n") == [(0,), (2,)]
-    assert lake.metadata("t-transactions")["properties"]["yeoul.complete"] == "true"
 
     producer.abort_transaction(PATIENCE_SECONDS)
 
@@ -156,9 +157,11 @@ def test_a_table_follows_new_partitions_and_outlives_its_topic(broker, lake, pro
 
     admin.delete_topics(["t-changes"])["t-changes"].result(30)
     assert rows("t-changes", "n") == [(0,), (1,)]
+    lake.complete("t-changes")
 
     create_topic(broker, "t-changes")
     send(producer_for(broker), "t-changes", {"n": 2})
+    lake.accept_recreation("t-changes")
     assert sorted(rows("t-changes", "n, _offset")) == [(0, 0), (1, 0), (2, 0)]
 
 
@@ -304,17 +307,20 @@ def test_the_catalog_refuses_writes_foreign_hosts_and_unknown_tables(broker, lak
     assert "plain" not in names, f"the catalog lists {names}"
 
 
-def test_without_a_broker_the_properties_say_that_the_table_is_incomplete(broker, lake, producer):
+def test_without_a_broker_the_catalog_serves_only_the_last_commit(broker, lake, producer):
     create_topic(broker, "t-outage")
     send(producer, "t-outage", *({"n": number} for number in range(20)))
     lake.complete("t-outage")
 
     broker.kill()
 
-    metadata = lake.metadata("t-outage")
-    assert metadata["properties"]["yeoul.complete"] == "false"
-    assert summary(metadata)["total-records"] == "20"
-    assert "cannot read the topic" in metadata["properties"]["yeoul.incomplete-reason"], f"{metadata['properties']}"
+    assert "cannot read the topic" in lake.refusal("t-outage")
+
+    lake.kill()
+    lake.start()
+    table = lake.pyiceberg("t-outage", "snapshots")
+    assert (table.properties["yeoul.complete"], table.scan().to_arrow().num_rows) == ("false", 20)
+    assert lake.duckdb().execute('select count(*) from lake.snapshots."t-outage"').fetchall() == [(20,)]
 
     broker.restart()
     send(producer, "t-outage", {"n": 20})

@@ -294,7 +294,7 @@ def test_tables_keep_lost_rows_and_get_new_ones_with_old_timestamps_after_a_star
         PATIENCE_SECONDS,
         "the table doubts its rows",
     )
-    assert sorted(upserts.duckdb.sql("select _key from lake.topics.traceless").fetchall()) == list(zip("abcde"))
+    assert sorted(upserts.duckdb.sql("select _key from lake.snapshots.traceless").fetchall()) == list(zip("abcde"))
 
     write("traceless", "bcd")
     upserts.expect("traceless", "_key", zip("abcde"))

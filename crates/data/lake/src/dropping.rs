@@ -1,15 +1,13 @@
 //! `yeoul lake drop`: deletes the table of a topic and its error table.
 
 use std::error::Error;
-use std::io::{ErrorKind, Write};
 
 use serde_json::json;
 
 use crate::error::{LakeError, Result};
-use crate::flags::DropFlags;
+use crate::flags::TableFlags;
 use crate::store::Store;
 use crate::table::names;
-use crate::topics::is_topic_name;
 use crate::worker::tables::Kind;
 use crate::writer::{Entry, TOMBSTONE, dropped_version, newest_version, stored_versions};
 
@@ -18,14 +16,9 @@ const ATTEMPTS_MAX: usize = 100;
 const CHECK_CATALOG: &str = "Check --catalog, --namespace, and `warehouse` in --catalog-config. \
     If one is wrong, deleting the files leaves a broken entry. A drop with the right flags removes it.";
 
-pub async fn run(store: &Store, flags: &DropFlags) -> std::result::Result<(), Box<dyn Error>> {
+/// Returns the text for the user.
+pub async fn run(store: &Store, flags: &TableFlags) -> std::result::Result<String, Box<dyn Error>> {
     let topic = &flags.topic;
-    if !is_topic_name(topic) {
-        return Err(
-            format!("`{topic}` is not the name of a topic. A name has only letters, digits, `.`, `_` and `-`").into()
-        );
-    }
-
     let location = store.location();
     let mut folders = Vec::new();
     let mut warnings = String::new();
@@ -69,18 +62,13 @@ pub async fn run(store: &Store, flags: &DropFlags) -> std::result::Result<(), Bo
          the table."
     );
     let summary = format!("{files} files with {bytes} bytes in {}.\n{note}", folders.join(" and "));
-    let text = match (&*flags.output, flags.execute) {
+    Ok(match (&*flags.output, flags.execute) {
         ("json", dropped) => {
             json!({"topic": topic, "folders": folders, "files": files, "bytes": bytes, "dropped": dropped, "note": note}).to_string()
         }
         (_, true) => format!("Deleted {summary}"),
         (_, false) => format!("The table has {summary}\nNothing was deleted. A drop loses the rows that the topic lacks. Add --execute to delete these files for good."),
-    };
-
-    match writeln!(std::io::stdout(), "{text}") {
-        Err(error) if error.kind() != ErrorKind::BrokenPipe => Err(error.into()),
-        _ => Ok(()),
-    }
+    })
 }
 
 /// The tombstone of the topic's table is the first file written and the last file deleted.

@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use client::ClientError;
+use client::reading::{Lack, ReadError};
 use parquet::errors::ParquetError;
 use protocol::records::BatchError;
 use thiserror::Error;
@@ -59,7 +60,8 @@ pub enum LakeError {
     TwoTables(String, String),
     #[error(
         "the upsert table is paused, because it has more than {0} keys. Each key needs about 80 bytes of memory. \
-         Start the lake with a higher --upsert-keys-max"
+         Start the lake with a higher --upsert-keys-max. Or set yeoul.table.mode=append, which has no such limit, \
+         and run `yeoul lake drop` to fill a new table. That loses the rows that the topic lacks"
     )]
     TooManyKeys(usize),
     #[error(
@@ -88,6 +90,10 @@ pub enum LakeError {
     Registry(#[from] formats::decoder::Unavailable),
     #[error("cannot read the topic: {0}")]
     Client(#[from] ClientError),
+    #[error("cannot read the topic: {0}")]
+    Reading(#[from] ReadError),
+    #[error("{0}")]
+    Lack(#[from] Lack),
     #[error(
         "partition {partition} has an invalid batch at offset {offset}: {why}. Skip it with `yeoul delete-records`"
     )]
@@ -96,6 +102,11 @@ pub enum LakeError {
     Truncated(i32),
     #[error("the topic was deleted and created again")]
     Recreated,
+    #[error(
+        "the topic was deleted and created again, and the table has the rows of the earlier topic. It is paused until \
+         `yeoul lake drop` deletes these rows, or `yeoul lake accept` keeps them beside the new ones"
+    )]
+    EarlierTopic,
     #[error(
         "the table contains the topic of cluster {stored}, but the brokers belong to cluster {connected}. \
          Set another --location. Or delete the table's folder to fill it from this cluster, which loses the other cluster's rows"
@@ -145,6 +156,7 @@ impl LakeError {
         use LakeError::*;
         matches!(self, Registry(_) | TooManyKeys(_) | Unmounted(_) | NeedsMaintenance(_) | Catalog { .. })
             || matches!(self, Foreign(_) | ForeignFile(_) | OtherCatalog(_) | NotInCatalog | OnlyInCatalog)
+            || matches!(self, EarlierTopic)
     }
 
     /// Returns a function that adds the path of a local file to its error.

@@ -12,6 +12,9 @@ pub const EXAMPLES: &str = "\
 const DROP_EXAMPLES: &str = "\
   yeoul lake drop --topic flights
   yeoul lake drop --topic flights --location ./lake --execute";
+const ACCEPT_EXAMPLES: &str = "\
+  yeoul lake accept --topic flights
+  yeoul lake accept --topic flights --location ./lake --execute";
 
 #[derive(Debug, Args)]
 pub struct Flags {
@@ -74,15 +77,18 @@ pub struct Flags {
 pub enum Action {
     /// Delete the table of a topic and its error table, with all their files
     #[command(help_template = HELP, before_help = DROP_EXAMPLES)]
-    Drop(DropFlags),
+    Drop(TableFlags),
+    /// Accept a loss that cannot be repaired, so that the catalog serves the table again
+    #[command(help_template = HELP, before_help = ACCEPT_EXAMPLES)]
+    Accept(TableFlags),
 }
 
 #[derive(Debug, Args)]
-pub struct DropFlags {
-    /// Topic whose table to delete. The topic itself does not change
+pub struct TableFlags {
+    /// Topic whose table to change. The topic itself does not change
     #[arg(long, value_name = "NAME")]
     pub topic: String,
-    /// Delete the files. Without this flag, the command only counts them
+    /// Change the table. Without this flag, the command only shows what it would do
     #[arg(long)]
     pub execute: bool,
     /// Output format

@@ -6,6 +6,7 @@
 //! 2. The worker reads up to the last stable offsets. `rows` (pure) adds or widens columns, and encodes a Parquet file.
 //! 3. `table` (pure) plans the snapshot, and `writer` commits it together with the offsets. Then the catalog responds.
 
+mod accepting;
 mod arguments;
 mod catalog;
 mod dropping;
@@ -27,6 +28,7 @@ mod worker;
 mod writer;
 
 use std::error::Error;
+use std::io::{self, Write};
 use std::net::SocketAddr;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -90,8 +92,8 @@ fn main() -> ExitCode {
 }
 
 async fn run(flags: Flags, selection: Selection, cores: usize) -> Result<(), Box<dyn Error>> {
-    if let Some(Action::Drop(dropped)) = &flags.action {
-        return dropping::run(&flags.store()?, dropped).await;
+    if let Some(action) = &flags.action {
+        return change_table(flags.store()?, action).await;
     }
 
     let mut terminate = signal(SignalKind::terminate())?;
@@ -152,6 +154,26 @@ async fn run(flags: Flags, selection: Selection, cores: usize) -> Result<(), Box
         () = stop_signal() => {}
     }
     Ok(())
+}
+
+/// Runs a subcommand, and prints its result.
+async fn change_table(store: Store, action: &Action) -> Result<(), Box<dyn Error>> {
+    let (Action::Drop(flags) | Action::Accept(flags)) = action;
+    let topic = &flags.topic;
+    if !topics::is_topic_name(topic) {
+        return Err(
+            format!("`{topic}` is not the name of a topic. A name has only letters, digits, `.`, `_` and `-`").into()
+        );
+    }
+
+    let text = match action {
+        Action::Drop(_) => dropping::run(&store, flags).await?,
+        Action::Accept(_) => accepting::run(&store, flags).await?,
+    };
+    match writeln!(io::stdout(), "{text}") {
+        Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(error.into()),
+        _ => Ok(()),
+    }
 }
 
 /// Warns of missing credentials. The lake continues, because the failure of a bucket can be temporary.

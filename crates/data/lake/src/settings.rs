@@ -18,8 +18,8 @@ const RETENTION: &str = YEOUL_TABLE_RETENTION_MS.name;
 pub const ORIGINS: &str = YEOUL_RESTORE_ORIGINS.name;
 /// All settings of a table.
 pub const KEYS: [&str; 8] = [ENABLE, MODE, FORMAT, COLUMNS, ENVELOPE, RETENTION, PARTITION_BY, MAINTENANCE];
-/// The settings of a topic that say when its tombstones vanish.
-pub const CLEANUP_KEYS: [&str; 2] = [CLEANUP_POLICY.name, DELETE_RETENTION_MS.name];
+/// The other settings of a topic that its table depends on.
+pub const TOPIC_KEYS: [&str; 3] = [CLEANUP_POLICY.name, DELETE_RETENTION_MS.name, YEOUL_PUT_ENABLE.name];
 
 /// How the lake reads values.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -31,6 +31,16 @@ pub enum Format {
     Raw,
 }
 
+/// Which rows a table has.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Mode {
+    /// See [`Settings::wants_upsert`].
+    #[default]
+    Auto,
+    Append,
+    Upsert,
+}
+
 /// The settings of a topic's table.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Settings {
@@ -39,9 +49,10 @@ pub struct Settings {
     /// A valid value of `yeoul.table.columns`.
     pub declarations: String,
     pub keeps_envelopes: bool,
-    pub is_upsert: bool,
+    pub mode: Mode,
     pub is_debezium: bool,
     pub is_compacted: bool,
+    pub has_puts: bool,
     pub tombstone_retention_ms: i64,
     /// `None` keeps all rows.
     pub retention_ms: Option<i64>,
@@ -66,7 +77,9 @@ impl Settings {
             FORMAT if value == "raw" => self.format = Format::Raw,
             FORMAT => self.format = Format::Auto,
             COLUMNS => self.declarations = value.to_owned(),
-            MODE => self.is_upsert = value == "upsert",
+            MODE if value == "append" => self.mode = Mode::Append,
+            MODE if value == "upsert" => self.mode = Mode::Upsert,
+            MODE => self.mode = Mode::Auto,
             ENVELOPE => {
                 self.keeps_envelopes = value == "none";
                 self.is_debezium = value == "debezium";
@@ -80,9 +93,19 @@ impl Settings {
         Ok(())
     }
 
+    /// Whether the table should be an upsert table. `is_upsert` is `None` until it has rows.
+    pub fn wants_upsert(&self, is_upsert: Option<bool>) -> bool {
+        let needs_append =
+            self.retention_ms.is_some() || self.period.is_some() || self.maintenance == Maintenance::External;
+        match self.mode {
+            Mode::Auto => !needs_append && is_upsert.unwrap_or(self.is_compacted),
+            mode => mode == Mode::Upsert,
+        }
+    }
+
     /// Checks the combination of the settings. The broker cannot, because it does not know `--topic-config`.
     pub fn check(&self) -> Result<(), String> {
-        if self.is_upsert {
+        if self.mode == Mode::Upsert {
             config::validate_upsert_table(self.period.is_some(), self.maintenance == Maintenance::External)
         } else {
             Ok(())
@@ -93,6 +116,21 @@ impl Settings {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_new_table_of_a_compacted_topic_defaults_to_upsert() {
+        let compacted = Settings { is_compacted: true, ..Settings::default() };
+        assert_eq!([None, Some(false), Some(true)].map(|it| compacted.wants_upsert(it)), [true, false, true]);
+        assert_eq!([None, Some(true)].map(|it| Settings::default().wants_upsert(it)), [false, true]);
+
+        let of_append =
+            [(MODE, "append"), (RETENTION, "1"), (PARTITION_BY, "day(_timestamp)"), (MAINTENANCE, "external")];
+        for (key, value) in of_append {
+            let mut settings = compacted.clone();
+            settings.set(key, value).unwrap();
+            assert!(!settings.wants_upsert(None), "{key}");
+        }
+    }
 
     #[test]
     fn declared_columns_need_a_known_type() {

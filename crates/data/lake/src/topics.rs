@@ -53,6 +53,7 @@ pub struct Workers {
     pub peer_problems: Mutex<Vec<String>>,
     /// The time of the last successful discovery, and the number of its problems.
     pub discovered: Mutex<Option<(Instant, usize)>>,
+    cluster: Cluster,
     handles: Mutex<BTreeMap<String, Handle>>,
     discoveries: mpsc::Sender<oneshot::Sender<()>>,
 }
@@ -75,6 +76,17 @@ impl Workers {
     pub async fn discover(&self) {
         let (done, finished) = oneshot::channel();
         let _ = timeout(DISCOVERY_WAIT_MAX, async { (self.discoveries.send(done).await, finished.await) }).await;
+    }
+
+    /// Whether a broker confirms that the topic of a table does not exist.
+    pub async fn is_deleted(&self, topic: &str, table: &Metadata) -> bool {
+        let mut cluster = self.cluster.share_connections();
+        let names = [topic.to_owned()];
+        let answer = timeout(DISCOVERY_WAIT_MAX, cluster.confirmed_metadata(Some(&names))).await;
+        let Ok(Ok((_, metadata))) = answer else { return false };
+
+        let is_unknown = metadata.topics.iter().any(|it| it.error_code == ErrorCode::UnknownTopicOrPartition.code());
+        is_unknown && check_cluster(table, &metadata.cluster_id.unwrap_or_default()).is_ok()
     }
 
     /// Lets all workers commit their records, and waits until they have ended.
@@ -157,6 +169,7 @@ impl Supervisor {
             elsewhere: Mutex::default(),
             peer_problems: Mutex::default(),
             discovered: Mutex::default(),
+            cluster: cluster.share_connections(),
             handles: Mutex::default(),
             discoveries,
         });
@@ -315,7 +328,8 @@ impl Supervisor {
         let value = |key: &str| result.configs.iter().find(|it| it.name == key)?.value.as_deref();
         let first_origin = Origin::parse_list(value(settings::ORIGINS).unwrap_or_default()).next();
         settings.first_topic_id = first_origin.map(|origin| origin.topic_id.to_string());
-        let [policy, retention] = settings::CLEANUP_KEYS.map(value);
+        let [policy, retention, puts] = settings::TOPIC_KEYS.map(value);
+        settings.has_puts = puts.is_some_and(|puts| puts.trim().eq_ignore_ascii_case("true"));
         settings.is_compacted = policy.is_none_or(|policy| policy.contains("compact"));
         settings.tombstone_retention_ms = retention.and_then(|it| it.parse().ok()).unwrap_or(0);
         settings.is_enabled |= self.selection.pattern.is_some();
@@ -437,7 +451,7 @@ fn denial(topic: &str) -> String {
 }
 
 fn settings_request<'a>(topics: impl Iterator<Item = &'a String>) -> DescribeConfigsRequest {
-    let keys = || settings::KEYS.into_iter().chain(settings::CLEANUP_KEYS).chain([settings::ORIGINS]);
+    let keys = || settings::KEYS.into_iter().chain(settings::TOPIC_KEYS).chain([settings::ORIGINS]);
     let resource = |name: &String| DescribeConfigsResource {
         resource_type: ConfigResourceType::Topic.code(),
         resource_name: name.clone(),

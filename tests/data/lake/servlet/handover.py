@@ -43,7 +43,7 @@ def server(broker):
 
 @pytest.mark.parametrize("name", ["built-in", "external"])
 def test_s3_a_pause_recreated_topics_and_a_kill_leave_each_row_once(request, broker, server, name):
-    flags = ("--catalog", request.getfixturevalue("servlet").url) if name == "external" else ()
+    catalog = ("--catalog", request.getfixturevalue("servlet").url) if name == "external" else ()
     environment, secret = logins(server)
     prices = []
 
@@ -83,7 +83,7 @@ def test_s3_a_pause_recreated_topics_and_a_kill_leave_each_row_once(request, bro
         producer.init_transactions()
         return producer
 
-    producer, flags = create(), ("--topics", f"{name}-.*", *OFTEN, *flags)
+    producer, flags = create(), ("--topics", f"{name}-.*", *OFTEN, *catalog)
     with ExitStack() as stack:
         first, second = (
             stack.enter_context(Lake(broker, *flags, location=f"{server.url}/{name}", environment=environment))
@@ -102,6 +102,8 @@ def test_s3_a_pause_recreated_topics_and_a_kill_leave_each_row_once(request, bro
         for kind in KINDS:
             yeoul("topics", "--bootstrap-server", broker.bootstrap, "--delete", "--topic", f"{name}-{kind}")
         write(producer := create(), 2)
+        for kind in KINDS:
+            second.accept_recreation(f"{name}-{kind}", *catalog)
         verify(second)
         first.process.send_signal(signal.SIGCONT)
         write(producer, 3)

@@ -185,8 +185,6 @@ class Shop:
 
     def check_table(self, lake, topic, time):
         table = lake.pyiceberg(topic)
-        if table.properties["yeoul.complete"] != "true":
-            raise Unavailable(table.properties["yeoul.incomplete-reason"])
         rows = [
             (it["_key"], number_in(it["_key"], it), (it["_partition"], it["_offset"]))
             for it in table.scan().to_arrow().to_pylist()

@@ -35,7 +35,7 @@ struct TableState {
     complete_as_of_ms: Option<i64>,
     /// The number of offsets that the table lacked at its last commit.
     missing_offsets: u64,
-    /// Why the lake cannot bring the table up to date for a query, in English.
+    /// Why the table can lack messages, in English. Queries fail, unless an open transaction is the reason.
     delay: Option<String>,
     /// The lasting reasons why the rows differ from the topic, in English.
     warnings: Vec<String>,
@@ -205,11 +205,11 @@ fn freshness(cx: &Context, table: &TableState) -> Markup {
         }
         @if let Some(delay) = &table.delay {
             div.note.warning {
-                p { (t!(cx, "Queries can miss newer messages. Missing offsets at the last commit: {count}.", count = cx.count(table.missing_offsets))) }
+                p { (t!(cx, "The table can lack messages. Missing offsets at the last commit: {count}.", count = cx.count(table.missing_offsets))) }
                 p lang="en" { (visible(delay)) }
             }
         } @else {
-            p { (t!(cx, "The lake adds the newest messages before each query.")) }
+            p { (t!(cx, "The lake adds the newest messages before each query, up to the first open transaction of each partition.")) }
         }
     }
 }

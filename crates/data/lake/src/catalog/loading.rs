@@ -7,15 +7,17 @@ use std::time::{Duration, Instant};
 
 use columns::PARTITION_ALIAS;
 use columns::property::{COMPLETE_AS_OF, INCOMPLETE_REASON, MISSING_OFFSETS};
+use hyper::StatusCode;
 use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout};
 
 use super::{Caller, Refusal, owners};
 use crate::error::LakeError;
 use crate::iceberg::schema::Schema;
+use crate::registration::without_credentials;
 use crate::topics::{Workers, is_topic_name};
 use crate::worker::tables::Kind;
-use crate::worker::{Problem, Status};
+use crate::worker::{Problem, Status, WAIT_MAX};
 use crate::writer::{Version, newest_version};
 
 pub const ERRORS_SUFFIX: &str = ".errors";
@@ -24,11 +26,12 @@ const COMPLETE: &str = "yeoul.complete";
 const MISSING: &str = "this process does not see the last commit of the table's owner. \
     If they write to different storages, give each storage its own --group";
 const UNFILLED: &str =
-    "this process does not fill the table: the topic is deleted, not selected or hidden by ACLs, or no broker answers";
+    "the lake does not fill the table: no broker answers, or the topic is not selected, or ACLs hide it";
 
 /// What the process that fills a table knows about its missing records.
 #[derive(Default, Serialize, Deserialize)]
 pub struct Freshness {
+    /// Whether the table has reached the last stable offsets. An open transaction can still give it a `reason`.
     is_fresh: bool,
     /// Whether the stored table belongs to another cluster.
     is_foreign: bool,
@@ -42,11 +45,13 @@ pub struct Freshness {
 impl Freshness {
     pub fn of(status: &Status, asked: Instant) -> Freshness {
         let versions = status.records.iter().chain(&status.errors);
+        let is_covered = status.covers(asked);
+        let open = status.complete_as_of.and_then(|coverage| coverage.open);
         Freshness {
-            is_fresh: status.covers(asked),
+            is_fresh: is_covered && open.is_none_or(|open| !open.is_overdue),
             is_foreign: status.problem.as_ref().is_some_and(|problem| problem.is_foreign),
-            reason: (!status.covers(asked)).then(|| reason(status).to_owned()),
-            complete_as_of: status.complete_as_of.map(|moment| moment.text()),
+            reason: if is_covered { open.map(|open| open.to_string()) } else { Some(reason(status).to_owned()) },
+            complete_as_of: status.complete_as_of.and_then(|coverage| coverage.time()),
             missing_offsets: Some(status.missing_offsets),
             commits: versions.map(|it| (it.metadata.table_uuid.clone(), it.number)).collect(),
         }
@@ -56,10 +61,10 @@ impl Freshness {
     pub fn without_commit(status: &Status) -> Freshness {
         let freshness = Freshness::of(status, Instant::now());
         if status.problem.is_some() || status.is_backfilling {
-            freshness
-        } else {
-            Freshness { reason: None, ..freshness }
+            return freshness;
         }
+        let open = status.complete_as_of.and_then(|coverage| coverage.open);
+        Freshness { reason: open.map(|open| open.to_string()), ..freshness }
     }
 
     /// Withdraws the verdict for a table that was dropped meanwhile, is in another storage, or comes from a cache.
@@ -75,9 +80,16 @@ impl Freshness {
 
 type Result<T> = std::result::Result<T, Refusal>;
 
+/// What a request needs of a table.
+#[derive(Clone, Copy)]
+pub(super) enum Need {
+    /// All records that were acknowledged before this time, up to the first open transaction of each partition.
+    Complete(Instant),
+    LastCommit,
+}
+
 /// Returns the names of the tables whose topics the caller may describe, including the tables of deleted topics.
 pub(super) async fn list(caller: &mut Caller, workers: &Workers) -> Result<Vec<String>> {
-    workers.discover().await;
     let mut names = known_names(workers).await?;
     let visible = caller.describable(names.values().cloned().collect()).await?;
     names.retain(|_, topic| visible.contains(topic));
@@ -98,41 +110,26 @@ async fn known_names(workers: &Workers) -> Result<BTreeMap<String, String>> {
 
 /// Returns a table with properties that say whether it is complete. `None` if the caller may not read its topic.
 /// The table of a topic hides an error table of the same name.
-pub(super) async fn load(name: &str, caller: &mut Caller, workers: &Workers) -> Result<Option<Version>> {
-    let asked = Instant::now();
-    if !workers.is_filled(name) {
+pub(super) async fn load(name: &str, need: Need, caller: &mut Caller, workers: &Workers) -> Result<Option<Version>> {
+    if matches!(need, Need::Complete(_)) && !workers.is_filled(name) {
         workers.discover().await;
     }
 
-    if let Some(table) = load_exactly(name, asked, caller, workers).await? {
+    if let Some(table) = load_exactly(name, need, caller, workers).await? {
         return Ok(Some(table));
     }
 
     // SQL ignores the case of names, and Trino sends them in lower case.
     let similar = Vec::from_iter(known_names(workers).await?.into_keys().filter(|it| it.eq_ignore_ascii_case(name)));
     match &similar[..] {
-        [only] if only != name => load_exactly(only, asked, caller, workers).await,
+        [only] if only != name => load_exactly(only, need, caller, workers).await,
         _ => Ok(None),
     }
 }
 
-/// Returns the last commit of a table that a process fills, without causing a commit.
-pub(super) async fn peek(topic: &str, workers: &Workers) -> Result<Option<Version>> {
-    if let Some(worker) = workers.get(topic) {
-        let status = worker.status.borrow();
-        return Ok(status.records.as_deref().map(|table| table.clone().with(Freshness::without_commit(&status))));
-    }
-
-    let Some(answer) = owners::ask(topic, true, workers).await else { return Ok(None) };
-    let freshness = answer.unwrap_or_else(|why| Freshness::unknown(&why));
-    let store = &workers.shared.store;
-    let table = newest_version(store, &Kind::Records.location(store, topic)).await?;
-    Ok(table.map(|table| table.with(freshness)))
-}
-
-async fn load_exactly(name: &str, asked: Instant, caller: &mut Caller, workers: &Workers) -> Result<Option<Version>> {
-    match (load_kind(name, Kind::Records, asked, caller, workers).await?, name.strip_suffix(ERRORS_SUFFIX)) {
-        (None, Some(topic)) => load_kind(topic, Kind::Errors, asked, caller, workers).await,
+async fn load_exactly(name: &str, need: Need, caller: &mut Caller, workers: &Workers) -> Result<Option<Version>> {
+    match (load_kind(name, Kind::Records, need, caller, workers).await?, name.strip_suffix(ERRORS_SUFFIX)) {
+        (None, Some(topic)) => load_kind(topic, Kind::Errors, need, caller, workers).await,
         (table, _) => Ok(table),
     }
 }
@@ -140,7 +137,7 @@ async fn load_exactly(name: &str, asked: Instant, caller: &mut Caller, workers: 
 async fn load_kind(
     topic: &str,
     kind: Kind,
-    asked: Instant,
+    need: Need,
     caller: &mut Caller,
     workers: &Workers,
 ) -> Result<Option<Version>> {
@@ -148,16 +145,21 @@ async fn load_kind(
         return Ok(None);
     }
 
-    let (status, freshness) = refresh(topic, asked, workers).await;
+    let (status, mut freshness) = match need {
+        Need::Complete(asked) => refresh(topic, asked, workers).await,
+        Need::LastCommit => peek(topic, workers).await,
+    };
     let store = &workers.shared.store;
-    let failure = || Err(io::Error::other(freshness.reason.as_deref().unwrap_or(MISSING)).into());
     if freshness.is_foreign {
-        return failure();
+        return match need {
+            Need::Complete(_) => Err(io::Error::other(freshness.reason.unwrap_or_default()).into()),
+            Need::LastCommit => Ok(None),
+        };
     }
 
     // After a problem, another process may have committed newer versions.
-    let current =
-        status.as_ref().filter(|status| status.records.is_some() && (status.covers(asked) || status.problem.is_none()));
+    let has_problem = status.as_ref().is_some_and(|status| status.problem.is_some());
+    let current = status.as_ref().filter(|status| status.records.is_some() && (freshness.is_fresh || !has_problem));
     let table = match current {
         Some(status) if kind == Kind::Records => status.records.as_deref().cloned(),
         Some(status) => status.errors.as_deref().cloned(),
@@ -166,11 +168,46 @@ async fn load_kind(
             version => version?,
         },
     };
-
-    if table.is_none() && kind == Kind::Records && workers.is_filled(topic) {
-        return failure();
+    if matches!(need, Need::LastCommit) {
+        return Ok(table.map(|table| table.with(freshness)));
     }
-    Ok(table.map(|table| table.with(freshness)))
+
+    let name = if kind == Kind::Records { topic.to_owned() } else { format!("{topic}{ERRORS_SUFFIX}") };
+    let refuse = |reason: &str| {
+        let message = format!("The table is incomplete, because {reason}. snapshots.{name} has its last commit");
+        Err(Refusal(StatusCode::SERVICE_UNAVAILABLE, "ServiceUnavailableException", message))
+    };
+    let Some(table) = table else {
+        let is_awaited = kind == Kind::Records && workers.is_filled(topic);
+        return if is_awaited { refuse(freshness.reason.as_deref().unwrap_or(MISSING)) } else { Ok(None) };
+    };
+
+    freshness = freshness.about(&table);
+    // A deleted topic gets no further records.
+    if !freshness.is_fresh && !has_problem && workers.is_deleted(topic, &table.metadata).await {
+        freshness = Freshness { is_fresh: true, ..Freshness::default() };
+    }
+    if let Some(loss) = table.metadata.properties.get(INCOMPLETE_REASON) {
+        let location = without_credentials(store.location());
+        let accept = format!("yeoul lake accept --topic {topic} --location {location} --execute");
+        return refuse(&format!("{loss}. To use the table as it is, run `{accept}`"));
+    }
+    if !freshness.is_fresh {
+        return refuse(freshness.reason.as_deref().unwrap_or(MISSING));
+    }
+    Ok(Some(table.with(freshness)))
+}
+
+/// Returns what the table's owner knows, without causing a commit. Only an own worker has a status.
+async fn peek(topic: &str, workers: &Workers) -> (Option<Status>, Freshness) {
+    if let Some(worker) = workers.get(topic) {
+        let status = worker.status.borrow().clone();
+        let freshness = Freshness::without_commit(&status);
+        return (Some(status), freshness);
+    }
+
+    let answer = owners::ask(topic, true, workers).await.unwrap_or_else(|| Err(UNFILLED.to_owned()));
+    (None, answer.unwrap_or_else(|why| Freshness::unknown(&why)))
 }
 
 /// Requests a commit from the table's owner, which can change meanwhile. Only an own worker has a status.
@@ -183,7 +220,7 @@ async fn refresh(topic: &str, asked: Instant, workers: &Workers) -> (Option<Stat
 
         match owners::ask(topic, false, workers).await {
             Some(Ok(freshness)) => return (None, freshness),
-            Some(Err(why)) if asked.elapsed() >= workers.shared.wait_max() => return (None, Freshness::unknown(&why)),
+            Some(Err(why)) if asked.elapsed() >= WAIT_MAX => return (None, Freshness::unknown(&why)),
             None if !workers.is_filled(topic) => return (None, Freshness::unknown(UNFILLED)),
             _ => sleep(Duration::from_millis(100)).await,
         }
@@ -192,9 +229,8 @@ async fn refresh(topic: &str, asked: Instant, workers: &Workers) -> (Option<Stat
 
 /// Asks the topic's worker for a commit, and returns its status afterwards. `None` if the topic has no worker.
 pub async fn wait_for_commit(topic: &str, asked: Instant, workers: &Workers) -> Option<Status> {
-    let wait_max = workers.shared.wait_max();
     // A small table widens while the query waits. A long rewrite must not delay the queries of the other columns.
-    let widens = |status: &Status| status.widening_since.is_some_and(|since| since.elapsed() < wait_max);
+    let widens = |status: &Status| status.widening_since.is_some_and(|since| since.elapsed() < WAIT_MAX);
     let is_settled = |status: &Status| (status.covers(asked) && !widens(status)) || status.is_backfilling;
 
     let wait = async {
@@ -206,7 +242,7 @@ pub async fn wait_for_commit(topic: &str, asked: Instant, workers: &Workers) -> 
             let status = handle.status.wait_for(|it| is_settled(it) || has_failed(it)).await.ok().map(|it| it.clone());
 
             let is_stuck = |problem: &Problem| {
-                let patience = if problem.is_paused { wait_max / 5 } else { wait_max };
+                let patience = if problem.is_paused { WAIT_MAX / 5 } else { WAIT_MAX };
                 problem.is_foreign || problem.last - problem.first >= patience
             };
             match status {
@@ -219,7 +255,7 @@ pub async fn wait_for_commit(topic: &str, asked: Instant, workers: &Workers) -> 
         }
     };
 
-    timeout(wait_max, wait).await.unwrap_or_else(|_| workers.get(topic).map(|handle| handle.status.borrow().clone()))
+    timeout(WAIT_MAX, wait).await.unwrap_or_else(|_| workers.get(topic).map(|handle| handle.status.borrow().clone()))
 }
 
 fn reason(status: &Status) -> &str {
@@ -233,15 +269,18 @@ fn reason(status: &Status) -> &str {
 
 impl Version {
     fn with(mut self, freshness: Freshness) -> Version {
-        let freshness = freshness.about(&self);
         self.metadata.properties.remove(crate::worker::tables::FINGERPRINTS);
 
         // A table stores a reason if it has missed records for good.
-        let is_complete = freshness.is_fresh && !self.metadata.properties.contains_key(INCOMPLETE_REASON);
+        let loss = self.metadata.properties.remove(INCOMPLETE_REASON);
+        let stored_as_of = self.metadata.properties.remove(COMPLETE_AS_OF);
+        let complete_as_of = if loss.is_none() { freshness.complete_as_of.or(stored_as_of) } else { None };
+        let reason = loss.or(freshness.reason);
+        let is_complete = freshness.is_fresh && reason.is_none();
         let properties = [
             (COMPLETE, Some(is_complete.to_string())),
-            (INCOMPLETE_REASON, freshness.reason),
-            (COMPLETE_AS_OF, freshness.complete_as_of),
+            (INCOMPLETE_REASON, reason),
+            (COMPLETE_AS_OF, complete_as_of),
             (MISSING_OFFSETS, freshness.missing_offsets.map(|count| count.to_string())),
         ];
         for (key, value) in properties {

@@ -1,4 +1,5 @@
 //! A read-only Iceberg REST catalog. It commits a topic's new records before it answers a request for the table.
+//! If the table is still incomplete, it answers with status 503.
 
 pub mod listener;
 mod loading;
@@ -10,10 +11,11 @@ pub mod tokens;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::time::Instant;
 
 use bytes::Bytes;
 use hyper::StatusCode;
-use hyper::header::HOST;
+use hyper::header::{HOST, HeaderValue, RETRY_AFTER};
 use hyper::http::request::Parts;
 use hyper::http::uri::Authority;
 use sasl::http::Proof;
@@ -22,10 +24,13 @@ use serde_json::{Value, json};
 use crate::error::LakeError;
 use crate::topics::{Workers, is_topic_name};
 use listener::{JSON, Reply, reply};
+use loading::Need;
 use logins::{Caller, Logins};
 
-/// The only namespace.
+/// The namespace of the complete tables.
 pub const NAMESPACE: &str = "topics";
+/// The namespace with the last commit of the same tables.
+const SNAPSHOTS: &str = "snapshots";
 const NO_LOGIN: &str = "The catalog needs the login of a Kafka user. Set credential=NAME:PASSWORD, or send a token";
 const INVALID_TOKEN: &str = "The token has expired, or has another key. Connect again with the password. \
     DuckDB renews its token only with the option oauth2_server_uri 'https://HOST:PORT/v1/oauth/tokens'. \
@@ -91,7 +96,13 @@ fn response(request: &Parts, answer: Result<Value, Refusal>) -> Reply {
             (status, json!({"error": {"message": message, "type": kind, "code": status.as_u16()}}).to_string())
         }
     };
-    reply(status, JSON, body)
+
+    let mut response = reply(status, JSON, body);
+    // With this header, Iceberg's Java library repeats the request.
+    if status == StatusCode::SERVICE_UNAVAILABLE {
+        response.headers_mut().insert(RETRY_AFTER, HeaderValue::from_static("1"));
+    }
+    response
 }
 
 async fn admit(call: &Call, logins: Option<&Arc<Logins>>) -> Result<Caller, Refusal> {
@@ -194,14 +205,21 @@ async fn route(request: &Parts, caller: &mut Caller, workers: &Workers) -> Resul
             Ok(json!({"defaults": {"token-exchange-enabled": "false"}, "overrides": {}, "endpoints": ENDPOINTS}))
         }
         (_, ["v1", "namespaces"]) if has_parent => Ok(json!({"namespaces": []})),
-        (_, ["v1", "namespaces"]) => Ok(json!({"namespaces": [[NAMESPACE]]})),
-        (_, ["v1", "namespaces", NAMESPACE]) => Ok(json!({"namespace": [NAMESPACE], "properties": {}})),
-        (_, ["v1", "namespaces", NAMESPACE, "tables"]) => {
-            let identifier = |name| json!({"namespace": [NAMESPACE], "name": name});
+        (_, ["v1", "namespaces"]) => Ok(json!({"namespaces": [[NAMESPACE], [SNAPSHOTS]]})),
+        (_, ["v1", "namespaces", namespace @ (NAMESPACE | SNAPSHOTS)]) => {
+            Ok(json!({"namespace": [namespace], "properties": {}}))
+        }
+        (_, ["v1", "namespaces", namespace @ (NAMESPACE | SNAPSHOTS), "tables"]) => {
+            if *namespace == NAMESPACE {
+                workers.discover().await;
+            }
+            let identifier = |name| json!({"namespace": [namespace], "name": name});
             let names = loading::list(caller, workers).await?;
             Ok(json!({"identifiers": Vec::from_iter(names.into_iter().map(identifier))}))
         }
-        (_, ["v1", "namespaces", NAMESPACE, "tables", name]) => load(request, name, caller, workers).await,
+        (_, ["v1", "namespaces", namespace @ (NAMESPACE | SNAPSHOTS), "tables", name]) => {
+            load(request, namespace, name, caller, workers).await
+        }
         (_, ["v1", "namespaces", _, "tables", _]) => Err(not_found("NoSuchTableException", only_namespace())),
         (_, ["v1", "namespaces", ..]) => Err(not_found("NoSuchNamespaceException", only_namespace())),
         _ => Err(not_found("NotFoundException", "This is an Iceberg REST catalog. See /v1/config".to_owned())),
@@ -210,20 +228,28 @@ async fn route(request: &Parts, caller: &mut Caller, workers: &Workers) -> Resul
 
 fn only_namespace() -> String {
     format!(
-        "All tables are in the namespace `{NAMESPACE}`. Quote a table name with dots: {NAMESPACE}.\"a.b\" in SQL, \
+        "All tables are in the namespaces `{NAMESPACE}` and `{SNAPSHOTS}`. Quote a table name with dots: {NAMESPACE}.\"a.b\" in SQL, \
          or (\"{NAMESPACE}\", \"a.b\") in PyIceberg"
     )
 }
 
-async fn load(request: &Parts, name: &str, caller: &mut Caller, workers: &Workers) -> Result<Value, Refusal> {
+async fn load(
+    request: &Parts,
+    namespace: &str,
+    name: &str,
+    caller: &mut Caller,
+    workers: &Workers,
+) -> Result<Value, Refusal> {
     let peeks = request.uri.query() == Some("commit=false");
-    let table = if !peeks {
-        loading::load(name, caller, workers).await?
-    } else if caller.may_read(name).await? {
-        loading::peek(name, workers).await?
-    } else {
-        None
-    };
+    let mut need = if peeks || namespace == SNAPSHOTS { Need::LastCommit } else { Need::Complete(Instant::now()) };
+    // An incomplete table exists too.
+    if request.method == "HEAD" && loading::load(name, Need::LastCommit, caller, workers).await?.is_some() {
+        need = Need::LastCommit;
+    }
+
+    // The console and `yeoul sql` peek for the columns of a topic, which an abandoned table does not know.
+    let is_abandoned = !workers.is_filled(name) && workers.discovered.lock().is_some();
+    let table = if peeks && is_abandoned { None } else { loading::load(name, need, caller, workers).await? };
 
     let Some(mut table) = table else {
         // The refusal is the same whether or not the table exists.
@@ -233,7 +259,7 @@ async fn load(request: &Parts, name: &str, caller: &mut Caller, workers: &Worker
             return Err(forbidden(&format!("You need Read on the topic. An administrator can run `{grant}`")));
         }
         let hint = "Give a topic a table with `yeoul topics alter NAME --bootstrap-server BROKER --config yeoul.table.enable=true`";
-        return Err(not_found("NoSuchTableException", format!("Table does not exist: {NAMESPACE}.{name}. {hint}")));
+        return Err(not_found("NoSuchTableException", format!("Table does not exist: {namespace}.{name}. {hint}")));
     };
 
     // Spark refuses to read a column with the name of a metadata column of Iceberg's Java library.

@@ -33,14 +33,14 @@ pub fn answer(path: &str, workers: &Workers) -> Option<Reply> {
 
 fn metrics(is_ready: bool, problems: usize, tables: &[Status]) -> String {
     let count = |test: fn(&&Status) -> bool| tables.iter().filter(test).count() as u64;
-    let age = tables.iter().filter_map(|it| Some(it.complete_as_of?.instant.elapsed().as_secs())).max();
+    let age = tables.iter().filter_map(|it| Some(it.complete_as_of?.asked.elapsed().as_secs())).max();
     let missing = tables.iter().map(|it| it.missing_offsets.unsigned_abs()).fold(0, u64::saturating_add);
 
     let gauges = [
         ("ready", "Whether the lake can list the topics", u64::from(is_ready)),
         ("discovery_problems", "Unusable settings of topics, unreachable processes, and the like", problems as u64),
         ("tables", "Topics whose tables this process fills", tables.len() as u64),
-        ("failing_tables", "Tables that have failed or are paused", count(|it| it.problem.is_some())),
+        ("failing_tables", "Tables that have failed, are paused or have a loss", count(|it| it.is_failing())),
         ("filling_tables", "Tables that have not been complete yet", count(|it| it.complete_as_of.is_none())),
         ("table_age_seconds", "The longest time since a table was complete", age.unwrap_or(0)),
         ("missing_offsets", "The lag of all tables at their last commits", missing),

@@ -12,6 +12,7 @@ use tokio::time::sleep;
 use super::loading::{Freshness, wait_for_commit};
 use crate::group::plan::Contact;
 use crate::topics::{DISCOVERY_INTERVAL, Workers};
+use crate::worker::WAIT_MAX;
 
 /// Returns the owner's verdict after a commit, or at once if it only `peeks`. `None` if no other process has the topic.
 pub async fn ask(topic: &str, peeks: bool, workers: &Workers) -> Option<Result<Freshness, String>> {
@@ -24,7 +25,7 @@ pub async fn ask(topic: &str, peeks: bool, workers: &Workers) -> Option<Result<F
     Some(request(&owner, action, topic, workers).await.map_err(failed))
 }
 
-/// Checks the addresses of the other processes, because engines give no sign of an incomplete table. Never returns.
+/// Checks the addresses of the other processes, so that the log warns before a query fails. Never returns.
 pub async fn watch(workers: &Workers) {
     loop {
         sleep(DISCOVERY_INTERVAL).await;
@@ -37,7 +38,7 @@ pub async fn watch(workers: &Workers) {
 async fn problem_of(peer: &Contact, workers: &Workers) -> Option<String> {
     let why = request(peer, "ping", "", workers).await.err()?;
     Some(format!(
-        "queries can miss new records, because the lake process at {} does not answer. If it runs, correct its \
+        "queries can fail, because the lake process at {} does not answer. If it runs, correct its \
          --advertised-url. The error: {why}",
         peer.url
     ))
@@ -46,7 +47,7 @@ async fn problem_of(peer: &Contact, workers: &Workers) -> Option<String> {
 async fn request(owner: &Contact, action: &str, topic: &str, workers: &Workers) -> io::Result<Freshness> {
     let url = Url::parse(&format!("{}/owner/{}/{action}/{topic}", owner.url, owner.id));
     let url = url.ok_or(io::ErrorKind::InvalidInput)?;
-    let commit_wait = if action == "peek" { Duration::ZERO } else { workers.shared.wait_max() };
+    let commit_wait = if action == "peek" { Duration::ZERO } else { WAIT_MAX };
     let timeout = Duration::from_secs(1) + commit_wait;
     let endpoint = Endpoint { url, timeout, ..workers.peer_client.clone() };
     let response = endpoint.get_as(&format!("Bearer {}", workers.group.secret).into()).await?;

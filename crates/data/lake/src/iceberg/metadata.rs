@@ -144,6 +144,16 @@ pub struct Progress {
     pub partitions: BTreeMap<i32, Position>,
     /// The number of offsets that the broker deleted before the lake read them.
     pub skipped_offsets: i64,
+    /// The number of offsets that compaction removed before an append table had them.
+    #[serde(default)]
+    pub compacted_offsets: i64,
+    /// How many of the skipped and compacted offsets `yeoul lake accept` has accepted.
+    #[serde(default)]
+    pub accepted_offsets: i64,
+    /// The end that each partition had when the table began, until the table has reached it.
+    /// What the log lacks before that end is no loss.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub first_ends: BTreeMap<i32, i64>,
     /// The number of offsets that the broker truncated after the lake had read them.
     pub truncated_offsets: i64,
     /// The number of batches in or before which compaction or an erasure had removed records.
@@ -169,6 +179,12 @@ pub struct Progress {
     /// The deleted topics that have filled the table before this one, oldest first. A restore can bring them back.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub former_topics: Vec<FormerTopic>,
+    /// The lineage of another topic with the same name, for which the table has paused.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub successor: Option<String>,
+    /// The successor after `yeoul lake accept`, until the table reads it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub accepted_successor: Option<String>,
 }
 
 /// How far the lake had read a topic when another one took its name. The fields are those of [`Progress`].
@@ -187,6 +203,18 @@ impl Progress {
     /// Returns the id that a topic shares with all topics that were restored from it.
     pub fn lineage(&self) -> &str {
         self.first_topic_id.as_deref().unwrap_or(&self.topic_id)
+    }
+
+    /// Whether the rows of a lineage may join those that the table has.
+    pub fn admits(&self, lineage: &str) -> bool {
+        self.lineage() == lineage
+            || self.accepted_successor.as_deref() == Some(lineage)
+            || self.former_topics.iter().any(|former| former.lineage == lineage)
+    }
+
+    /// Returns the number of offsets that the broker removed before the lake read them.
+    pub fn missed_offsets(&self) -> i64 {
+        self.skipped_offsets + self.compacted_offsets
     }
 
     /// Notes that the log no longer has the records that the lake has read at these offsets.

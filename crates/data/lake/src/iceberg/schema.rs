@@ -20,6 +20,8 @@ pub mod id {
     pub const SCHEMA_ID: i32 = 13;
     pub const SCHEMA_NAME: i32 = 14;
     pub const SCHEMA_GUID: i32 = 15;
+    /// `_value` while all values are UTF-8. Otherwise, it has the id [`VALUE`].
+    pub const TEXT_VALUE: i32 = 16;
     /// The value's fields have higher ids.
     pub const RESERVED_MAX: i32 = 20;
 }
@@ -79,6 +81,11 @@ impl Field {
         Field::primitive(id::VALUE, "_value", Primitive::Binary)
     }
 
+    /// Returns the column for the unchanged value, if all values are UTF-8.
+    pub fn text_value() -> Field {
+        Field::primitive(id::TEXT_VALUE, "_value", Primitive::String)
+    }
+
     /// Returns the column for the unchanged bytes of decoded keys. An erasure knows only their hash.
     pub fn key_bytes() -> Field {
         Field::primitive(id::KEY_BYTES, "_key_bytes", Primitive::Binary)
@@ -132,6 +139,11 @@ impl Schema {
             Field::new(id::HEADERS, "_headers", Type::list(id::HEADER, Type::structure(header))),
         ];
         Schema { id: 0, fields: first.into_iter().chain(fields).collect() }
+    }
+
+    /// Whether the table has the column `_value`.
+    pub fn has_raw_value(&self) -> bool {
+        self.has(id::VALUE) || self.has(id::TEXT_VALUE)
     }
 
     /// Whether the table has the top-level column with this id.

@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use bytes::Bytes;
 use client::{Connection, FetchedBatches};
@@ -26,6 +27,15 @@ const TOO_MANY_HEADERS: &str = "the record has more than 100,000 headers, and `_
 /// An offset for each partition.
 pub type Offsets = BTreeMap<i32, i64>;
 
+/// Offsets that the cursor has passed without their records.
+pub struct Gap {
+    pub partition: i32,
+    /// The number of missing records.
+    pub count: i64,
+    /// The batch that lacks them. `None` if whole batches are missing, which no erasure causes.
+    pub batch: Option<Range<i64>>,
+}
+
 pub struct Cursor {
     /// The positions after `rows`.
     pub progress: Progress,
@@ -36,6 +46,8 @@ pub struct Cursor {
     pub loss_ends: Offsets,
     /// Whether the table has ever reached the end of all partitions.
     pub was_complete: bool,
+    /// The gaps among the records that are younger than the table. The caller removes them.
+    pub gaps: Vec<Gap>,
     rows: Vec<Row>,
     /// This many rows have their schemas.
     pub(super) resolved: usize,
@@ -58,6 +70,7 @@ impl Cursor {
             bytes_max,
             loss_ends: Offsets::new(),
             was_complete: false,
+            gaps: Vec::new(),
             rows: Vec::new(),
             resolved: 0,
             bytes: 0,
@@ -90,6 +103,8 @@ impl Cursor {
         }
         self.progress.topic_id = topic_id;
         self.progress.first_topic_id = first_topic_id;
+        self.progress.successor = None;
+        self.progress.accepted_successor = None;
     }
 
     fn leave_topic(&mut self) {
@@ -103,6 +118,7 @@ impl Cursor {
         );
         self.fingerprints = Fingerprints::default();
         progress.shortened.clear();
+        progress.first_ends.clear();
         let partitions = std::mem::take(&mut progress.partitions);
         for (partition, position) in &partitions {
             progress.lose(*partition, 0..position.offset);
@@ -125,6 +141,32 @@ impl Cursor {
     fn set_position(&mut self, partition: i32, position: Position) {
         if self.progress.partitions.insert(partition, position).is_none() {
             self.progress.timestamps_max.insert(partition, -1);
+            if !self.was_added(partition) {
+                self.progress.first_ends.insert(partition, self.ends.get(&partition).copied().unwrap_or(0));
+            }
+        }
+        if self.progress.first_ends.get(&partition).is_some_and(|end| *end <= position.offset) {
+            self.progress.first_ends.remove(&partition);
+        }
+    }
+
+    /// Whether a partition without a position is younger than the table, and so began at 0.
+    /// After a loss, it can be a restored partition instead.
+    fn was_added(&self, partition: i32) -> bool {
+        self.was_complete && self.progress.losses.last(partition).is_none()
+    }
+
+    /// Notes what is missing between the position and the end of a batch.
+    fn note_gaps(&mut self, partition: i32, header: &BatchHeader, must_be_whole: bool) {
+        let first_end = self.progress.first_ends.get(&partition).copied().unwrap_or(0);
+        let from = self.position(partition).offset.max(first_end);
+        if from < header.base_offset {
+            self.gaps.push(Gap { partition, count: header.base_offset - from, batch: None });
+        }
+
+        let count = i64::from(header.last_offset_delta) + 1 - i64::from(header.records_count);
+        if must_be_whole && from <= header.base_offset && count > 0 {
+            self.gaps.push(Gap { partition, count, batch: Some(header.base_offset..header.next_offset()) });
         }
     }
 
@@ -253,16 +295,19 @@ impl Cursor {
             let is_whole = i64::from(header.records_count) >= offsets;
             self.raise_timestamp(partition, header.max_timestamp);
             self.fingerprints.add(partition, &header, &self.rows[first_row..]);
-            if header.records_count == 0 && !header.has_producer_id() && header.base_sequence == LOST_SEQUENCE {
+            let is_accepted_loss =
+                header.records_count == 0 && !header.has_producer_id() && header.base_sequence == LOST_SEQUENCE;
+            if is_accepted_loss {
                 self.loss_ends.insert(partition, next);
             }
             if !is_whole {
                 self.progress.gaps += 1;
+                self.note_gaps(partition, &header, batch.is_visible() && !is_accepted_loss);
                 // Another replica can still have the compacted records.
                 self.raise_timestamp(partition, chrono::Utc::now().timestamp_millis());
             }
 
-            self.progress.partitions.insert(partition, Position { epoch, offset: next });
+            self.set_position(partition, Position { epoch, offset: next });
             self.batches += 1;
             self.turns.insert(partition, self.batches);
         }
@@ -316,9 +361,7 @@ impl Cursor {
             return self.rewind(partition, Position { epoch: -1, offset: end });
         }
 
-        // A partition that is younger than the table began at 0. After a loss, it can be a restored partition instead.
-        let was_added = self.was_complete && self.progress.losses.last(partition).is_none();
-        if offset < start && (self.progress.partitions.contains_key(&partition) || was_added) {
+        if offset < start && (self.progress.partitions.contains_key(&partition) || self.was_added(partition)) {
             warn!(
                 "the table lacks offsets {offset} to {} of partition {partition}, which the broker has deleted. Raise retention.ms",
                 start - 1
@@ -472,6 +515,19 @@ mod tests {
             cursor.add(PartitionData { records, ..PartitionData::default() }).unwrap();
             assert_eq!(cursor.progress.gaps, gaps);
         }
+    }
+
+    #[test]
+    fn only_the_gaps_after_the_first_end_of_a_partition_are_losses() {
+        let mut cursor = Cursor::new(Progress::default(), 10_000);
+        for (offset, last_stable_offset) in [(3, 6), (8, 9), (11, 12)] {
+            let mut builder = BatchBuilder::new(offset, Compression::None);
+            builder.push(0, None, None, &[]);
+            let records = Records::Bytes(builder.build());
+            cursor.add(PartitionData { records, last_stable_offset, ..PartitionData::default() }).unwrap();
+        }
+        assert_eq!(Vec::from_iter(cursor.gaps.iter().map(|gap| gap.count)), [2, 2]);
+        assert!(cursor.progress.first_ends.is_empty());
     }
 
     #[test]

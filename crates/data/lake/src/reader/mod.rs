@@ -1,7 +1,7 @@
 //! Reads the committed records of a topic.
 //!
 //! The client's consumer hides leader epochs and its position after transaction markers.
-//! The lake needs both, so it sends its own fetches.
+//! The lake needs both, so it sends its own fetches. The ends and the outcome of each batch come from the shared reading.
 
 mod cursor;
 mod history;
@@ -10,14 +10,15 @@ pub mod lookup;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use client::{ClientError, Cluster, Connection, OffsetSpec, Partition};
+use client::reading::{Lack, Remote, Snapshot};
+use client::{ClientError, Cluster, Connection, OffsetSpec, Partition, TransactionFilter};
 use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use protocol::messages::fetch_response::PartitionData;
 use protocol::messages::{FetchRequest, MetadataResponse};
 use protocol::{ApiError, ErrorCode, Records, TopicPartition, Uuid};
 
 use crate::error::{LakeError, Result};
-pub use cursor::{Cursor, Offsets};
+pub use cursor::{Cursor, Gap, Offsets};
 use history::Comparison;
 pub use history::Fingerprints;
 
@@ -29,6 +30,8 @@ const BYTES_PER_MICROSECOND: u128 = 256;
 const BYTES_PER_PARTITION: u128 = 4 << 10;
 /// How long a comparison waits for batches that only the tier has.
 const TIER_WAIT_MS: i32 = 500;
+/// A confirmation of the leaders would wait a minute for a broker that has frozen.
+const SNAPSHOT_WAIT_MAX: Duration = Duration::from_secs(6);
 /// The first version of Fetch that names topics by id, and the version before it.
 const FETCH_BY_ID: i16 = 13;
 const FETCH_BY_NAME: i16 = 12;
@@ -39,6 +42,22 @@ pub struct Topic {
     pub name: String,
     pub id: Uuid,
     pub cluster_id: String,
+}
+
+/// The ends of a topic's partitions.
+pub struct Ends {
+    /// The last stable offsets.
+    pub stable: Offsets,
+    /// The high watermarks of a moment before. Only an open transaction keeps a last stable offset below them.
+    pub high: Offsets,
+}
+
+/// What its coordinator knows about an open transaction.
+#[derive(Clone, Copy)]
+pub struct Transaction {
+    /// `None` if the transaction hangs: only the partition considers it open.
+    pub start_ms: Option<i64>,
+    pub timeout_ms: i64,
 }
 
 pub struct Reader {
@@ -80,10 +99,41 @@ impl Reader {
         Ok(())
     }
 
-    /// Returns the last stable offset of each partition.
-    pub async fn ends(&mut self) -> Result<Offsets> {
+    /// Returns the ends that confirmed leaders report.
+    pub async fn ends(&mut self) -> Result<Ends> {
         self.confirm_leaders().await?;
-        self.list_offsets(self.partitions.iter().map(|it| it.partition).collect(), OffsetSpec::Latest).await
+        let mut source = Remote::new(&self.cluster);
+        let snapshot =
+            tokio::time::timeout(SNAPSHOT_WAIT_MAX, Snapshot::take(&mut source, &self.topic.name, None)).await;
+        let snapshot = snapshot.map_err(|_| ClientError::refused(ErrorCode::RequestTimedOut))??;
+        if !snapshot.is_confirmed {
+            return Err(Lack::FormerLeader.into());
+        }
+        if snapshot.leaders.topic_id != self.topic.id {
+            return Err(LakeError::Recreated);
+        }
+        self.partitions = snapshot.leaders.partitions;
+
+        // The snapshot's last stable offsets are older than its ends, so new records alone can set them apart.
+        let high = Offsets::from_iter(snapshot.extents.iter().map(|(partition, extent)| (*partition, extent.end)));
+        if snapshot.extents.values().all(|extent| extent.stable_end == extent.end) {
+            return Ok(Ends { stable: high.clone(), high });
+        }
+        let stable = self.list_offsets(high.keys().copied().collect(), OffsetSpec::Latest).await?;
+        Ok(Ends { stable, high })
+    }
+
+    /// Returns the transaction that begins at an offset. `None` if it has ended, or if the lake may not describe it.
+    pub async fn transaction(&mut self, partition: i32, offset: i64) -> Option<Transaction> {
+        let tp = TopicPartition::new(self.topic.name.as_str(), partition);
+        let producers = self.cluster.describe_producers(std::slice::from_ref(&tp), None).await.ok()?.remove(&tp)?;
+        let producer = producers.iter().find(|it| it.current_txn_start_offset == offset)?;
+
+        let filter = TransactionFilter { producer_ids: vec![producer.producer_id], ..TransactionFilter::default() };
+        let listed = self.cluster.list_transactions(&filter).await.ok()?.into_values().flatten().next()?;
+        let described = self.cluster.describe_transaction(&listed.transactional_id).await.ok()?;
+        let start_ms = if described.partitions.contains(&tp) { described.start_ms } else { None };
+        Some(Transaction { start_ms, timeout_ms: described.timeout_ms.into() })
     }
 
     /// Returns the first offset of each partition.

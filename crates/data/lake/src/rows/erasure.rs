@@ -2,6 +2,7 @@
 
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::ops::Range;
 
 use bytes::Bytes;
 use columns::key::wildcard;
@@ -30,11 +31,14 @@ impl Erasure {
         Erasure { by_partition: ErasedRecords::by_partition(request.topic_id, &request.entries), request }
     }
 
+    /// Whether the erasure can name a record at these offsets.
+    pub fn overlaps(&self, partition: i32, offsets: Range<i64>) -> bool {
+        self.by_partition.get(&partition).is_some_and(|erased| erased.overlaps(offsets))
+    }
+
     /// Whether the erasure can name a record at or after these offsets of partitions.
     pub fn reaches(&self, starts: &BTreeMap<i32, i64>) -> bool {
-        self.by_partition
-            .iter()
-            .any(|(at, erased)| starts.get(at).is_some_and(|start| erased.overlaps(*start..i64::MAX)))
+        starts.iter().any(|(partition, start)| self.overlaps(*partition, *start..i64::MAX))
     }
 }
 

@@ -26,6 +26,7 @@ const UPSERT_PREFIX: &str = "upsert ";
 
 const NEW_DECLARATIONS: &str = "a change of yeoul.table.columns";
 const NEW_SCHEMA: &str = "another version of the schema, which fills older rows";
+const BINARY_VALUE: &str = "a value that is not UTF-8";
 const FROZEN_FORMAT: &str = "the table has rows, so it ignores the change of yeoul.table.format to or from `raw`. To apply the change, \
     stop the lake and delete the folders topics/TOPIC and errors/TOPIC. That loses the rows that the topic no longer has";
 
@@ -76,6 +77,9 @@ pub struct Columns {
     pub has_rows: bool,
     #[serde(default)]
     pub is_upsert: bool,
+    /// Whether `_value` is hidden, because it has become binary and some files still have it as text.
+    #[serde(default)]
+    pub hides_value: bool,
     /// Whether the rows have the format `raw`. `None` before the first conversion.
     pub is_raw: Option<bool>,
     /// The fields whose stored values a new schema changes. The next [`Columns::evolve`] replaces their columns.
@@ -107,8 +111,12 @@ impl Columns {
             let left = files.iter().filter(|file| lacks(file)).count();
             (stored.column.name.clone(), json!({"cause": stored.cause, "files-left": left}))
         });
-        let raw_rows: i64 =
-            if self.current.is_empty() { 0 } else { files.iter().filter_map(|file| file.values(id::VALUE)).sum() };
+        let widening_value = self.hides_value.then(|| {
+            let left = files.iter().filter(|file| has_text_value(file)).count();
+            (Field::raw_value().name, json!({"cause": BINARY_VALUE, "files-left": left}))
+        });
+        let raw_values = files.iter().filter_map(|file| file.values(id::VALUE).or(file.values(id::TEXT_VALUE)));
+        let raw_rows: i64 = if self.current.is_empty() { 0 } else { raw_values.sum() };
 
         let values = [
             (STATE, format!("{}{}", if self.is_upsert { UPSERT_PREFIX } else { "" }, json!(self))),
@@ -117,7 +125,7 @@ impl Columns {
             (property::MISFITS, serde_json::Value::from_iter(misfits).to_string()),
             (property::SCHEMA_WARNINGS, self.profile.writers.warnings().join("\n")),
             (property::RAW_ROWS, raw_rows.to_string()),
-            (property::WIDENING, serde_json::Value::from_iter(widening).to_string()),
+            (property::WIDENING, serde_json::Value::from_iter(widening.chain(widening_value)).to_string()),
         ];
         for (key, value) in values {
             if matches!(&*value, "" | "{}" | "0") {
@@ -136,6 +144,10 @@ impl Columns {
     pub fn schema(&self, earlier: &Schema) -> Schema {
         let others = earlier.fields.iter().filter(|field| !field.is_from_value());
         let mut fields = Vec::from_iter(self.current.iter().map(|stored| &stored.field).chain(others).cloned());
+        if let Some(value) = fields.iter_mut().find(|field| field.id == id::VALUE) {
+            value.name =
+                if self.hides_value { format!("{HIDDEN_PREFIX}{}", id::VALUE) } else { Field::raw_value().name };
+        }
 
         let writers = &self.profile.writers;
         if !writers.is_empty() && !earlier.has(id::SCHEMA_ID) {
@@ -155,7 +167,21 @@ impl Columns {
     /// Returns a test of whether a file must be rewritten.
     pub fn needs_rewrite(&self) -> impl Fn(&DataFile) -> bool {
         let tests = Vec::from_iter(self.hidden().map(Stored::lacked_by));
-        move |file| tests.iter().any(|lacks| lacks(file))
+        let hides_value = self.hides_value;
+        move |file| tests.iter().any(|lacks| lacks(file)) || (hides_value && has_text_value(file))
+    }
+
+    /// Returns the schema in which `_value` is binary instead of text.
+    pub fn widen_value(&mut self, mut schema: Schema) -> Schema {
+        for field in schema.fields.iter_mut().filter(|field| field.id == id::TEXT_VALUE) {
+            *field = Field::raw_value();
+        }
+        self.hides_value = true;
+        self.warnings.push(format!(
+            "the column `_value` becomes binary, because of {BINARY_VALUE}. \
+             Queries of this column fail until the lake has rewritten the table's files"
+        ));
+        self.schema(&schema)
     }
 
     /// Applies the settings as far as the existing rows allow, and returns the format for new rows.
@@ -293,6 +319,10 @@ impl Columns {
                 published.push(stored.column.name.clone());
             }
         }
+        if self.hides_value && !files.iter().copied().any(has_text_value) {
+            self.hides_value = false;
+            published.push(Field::raw_value().name);
+        }
 
         let hidden = BTreeSet::from_iter(self.hidden().map(|stored| stored.column.field.clone()));
         self.retired.retain(|retired| hidden.contains(&retired.column.field));
@@ -314,6 +344,10 @@ impl Columns {
             *stored.misfits.entry(path).or_default() += misfit.count;
         }
     }
+}
+
+fn has_text_value(file: &DataFile) -> bool {
+    file.columns.iter().any(|column| column.id == id::TEXT_VALUE)
 }
 
 fn widening_warning(column: &Column, cause: &str) -> String {

@@ -26,6 +26,7 @@ use columns::{Change, Profile, Reader};
 use formats::decoder::Part;
 use protocol::records::Record;
 
+use crate::iceberg::metadata::Maintenance;
 use crate::iceberg::schema::{Field, Schema, id};
 use crate::settings::{Format, Settings};
 use crate::upsert::Effect;
@@ -105,7 +106,7 @@ pub fn convert(
     rows: &mut [Row],
 ) -> Converted {
     let format = columns.apply(settings);
-    let mut schema = prepare(schema, columns, format, has_errors, rows);
+    let mut schema = prepare(schema, columns, settings, format, has_errors, rows);
 
     // Most batches change no profile, and need a single pass. A profile cannot grow for ever with the same rows.
     loop {
@@ -138,17 +139,28 @@ pub fn convert(
     }
 }
 
-/// Returns the schema of the columns, with `_value` if the topic does not contain JSON, and `_key_bytes` if keys have
-/// schemas.
-fn prepare(schema: &Schema, columns: &Columns, format: Format, has_errors: bool, rows: &[Row]) -> Schema {
+/// Returns the schema of the columns, with `_value` if the topic has other values than JSON objects, and `_key_bytes`
+/// if keys have schemas.
+fn prepare(
+    schema: &Schema,
+    columns: &mut Columns,
+    settings: &Settings,
+    format: Format,
+    has_errors: bool,
+    rows: &[Row],
+) -> Schema {
     let mut schema = columns.schema(schema);
 
     let is_raw = || match format {
-        Format::Auto => !has_errors && columns.current.is_empty() && lacks_json(rows),
+        Format::Auto => settings.has_puts || (!has_errors && columns.current.is_empty() && lacks_json(rows)),
         format => format == Format::Raw,
     };
-    if !schema.has(id::VALUE) && is_raw() {
-        schema.fields.insert(columns.current.len(), Field::raw_value());
+    if !schema.has_raw_value() && is_raw() {
+        // With external maintenance, no column can widen later.
+        let is_binary = settings.maintenance == Maintenance::External || has_binary_value(rows, format);
+        schema.fields.insert(columns.current.len(), if is_binary { Field::raw_value() } else { Field::text_value() });
+    } else if schema.has(id::TEXT_VALUE) && has_binary_value(rows, format) {
+        schema = columns.widen_value(schema);
     }
     if !schema.has(id::KEY_BYTES) && rows.iter().any(|row| row.has_schema(Part::Key)) {
         schema.fields.push(Field::key_bytes());
@@ -156,15 +168,29 @@ fn prepare(schema: &Schema, columns: &Columns, format: Format, has_errors: bool,
     schema
 }
 
-/// Whether the rows have values, but none is a JSON object or has a schema.
+/// Returns the rows that can enter the table, with their values.
+fn with_values(rows: &[Row]) -> impl Iterator<Item = (&Row, &Bytes)> {
+    rows.iter().filter(|row| row.error.is_none()).filter_map(|row| Some((row, row.value()?)))
+}
+
+/// Whether a value is a JSON object or has a schema.
+fn has_fields(row: &Row, value: &[u8]) -> bool {
+    row.has_schema(Part::Value) || Document::parse(&config::as_utf8(value), &mut Vec::new()).is_ok()
+}
+
+/// Whether the rows have values, but none has fields.
 fn lacks_json(rows: &[Row]) -> bool {
-    let mut tokens = Vec::new();
-    let mut values =
-        rows.iter().filter(|row| row.error.is_none()).filter_map(|row| Some((row, row.value()?))).peekable();
-    values.peek().is_some()
-        && values.all(|(row, value)| {
-            !row.has_schema(Part::Value) && Document::parse(&config::as_utf8(value), &mut tokens).is_err()
-        })
+    with_values(rows).next().is_some() && with_values(rows).all(|(row, value)| !has_fields(row, value))
+}
+
+/// Whether `_value` would get bytes that are not UTF-8.
+fn has_binary_value(rows: &[Row], format: Format) -> bool {
+    let mut binary = with_values(rows).filter(|(_, value)| str::from_utf8(value).is_err());
+    match format {
+        Format::Auto => binary.any(|(row, value)| !has_fields(row, value)),
+        Format::Raw => binary.next().is_some(),
+        Format::Json => false,
+    }
 }
 
 /// For each top-level field whose profile has changed: the last record that widened it, or else the first that changed

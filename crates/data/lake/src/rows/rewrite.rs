@@ -149,6 +149,9 @@ impl<'a> Source<'a> {
     pub fn widen(&self, columns: &Columns, misfits: &mut Misfits, added: &mut usize) -> Result<HashMap<i32, Column>> {
         let lacking = Vec::from_iter(columns.hidden().filter(|it| !self.has(it)));
         let mut filled = HashMap::new();
+        if columns.hides_value && self.chunks.contains_key(&id::TEXT_VALUE) {
+            filled.insert(id::VALUE, self.read(&Leaf::top_level(id::TEXT_VALUE, Primitive::Binary), &[])?);
+        }
         if lacking.is_empty() {
             return Ok(filled);
         }

@@ -46,7 +46,7 @@ impl<'a> Shredder<'a> {
             root: Members::new(layout, Levels::default(), 0),
             others: leaves.iter().map(|leaf| leaf.id).zip(0..).filter(|(id, _)| *id <= id::RESERVED_MAX).collect(),
             reads_json: format != Format::Raw,
-            has_raw_value: schema.has(id::VALUE) && format != Format::Json,
+            has_raw_value: schema.has_raw_value() && format != Format::Json,
             is_error_table: schema.has(id::ERROR),
             is_upsert,
             group: RowGroup::new(&leaves),
@@ -193,7 +193,7 @@ impl<'a> Shredder<'a> {
                 id::KEY => columns[0].push_bytes(key.take(), 1, 0),
                 id::KEY_BYTES if row.has_schema(Part::Key) => columns[0].push_bytes(record.key.clone(), 1, 0),
                 id::REST => columns[0].push_bytes(rest.take().map(Bytes::from), 1, 0),
-                id::VALUE => columns[0].push_bytes(raw_value.cloned(), 1, 0),
+                id::VALUE | id::TEXT_VALUE => columns[0].push_bytes(raw_value.cloned(), 1, 0),
                 id::ERROR => columns[0].push_bytes(row.error.as_ref().map(|why| why.to_string().into()), 1, 0),
                 id::SCHEMA_ID | id::SCHEMA_NAME | id::SCHEMA_GUID => match label.and_then(|it| label_cell(id, it)) {
                     Some(cell) => columns[0].push(cell, None, 1, 0),

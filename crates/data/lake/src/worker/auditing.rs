@@ -3,7 +3,7 @@
 use columns::property::COMPLETE_AS_OF;
 use tracing::info;
 
-use super::{Moment, SHORT_PAUSE, Session, Worker, sleep};
+use super::{Coverage, SHORT_PAUSE, Session, Worker, sleep};
 use crate::error::Result;
 use crate::iceberg::metadata::Progress;
 use crate::reader::Cursor;
@@ -16,11 +16,11 @@ impl Worker {
         &mut self,
         session: &mut Session,
         settings: &Settings,
-        complete: Option<Moment>,
+        complete: Option<Coverage>,
     ) -> Result<()> {
         // An idle table has not stored this time.
-        if let Some(earlier) = self.status.borrow().complete_as_of {
-            session.tables.set_property(COMPLETE_AS_OF, earlier.text());
+        if let Some(earlier) = self.status.borrow().complete_as_of.and_then(Coverage::time) {
+            session.tables.set_property(COMPLETE_AS_OF, earlier);
         }
 
         let audit = if complete.is_some() {
@@ -43,7 +43,7 @@ impl Worker {
     /// Returns `None` if the worker must stop.
     async fn audit(&mut self, mut audit: Audit, session: &mut Session, settings: &Settings) -> Result<Option<Audit>> {
         info!("the topic has gaps in its offsets, so the lake reads it again to find the keys that were deleted there");
-        let ends = self.reader.ends().await?;
+        let ends = self.reader.ends().await?.stable;
         let mut cursor = Cursor::new(Progress::default(), session.cursor.bytes_max);
 
         while !cursor.has_reached(&ends) {
@@ -53,6 +53,7 @@ impl Worker {
 
             let before = cursor.progress.clone();
             self.reader.fetch(&mut cursor).await?;
+            cursor.gaps.clear();
             for row in cursor.take_rows().iter() {
                 audit.add_record(row.partition, row.record.offset, row.record.timestamp);
             }

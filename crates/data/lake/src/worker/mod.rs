@@ -2,6 +2,7 @@
 //! collected enough.
 
 mod auditing;
+mod coverage;
 mod merges;
 mod standby;
 pub mod tables;
@@ -11,9 +12,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use chrono::{DateTime, SecondsFormat, Utc};
 use client::ClientError;
-use columns::property::{COMPLETE_AS_OF, MISSING_OFFSETS};
+use columns::property::{COMPLETE_AS_OF, INCOMPLETE_REASON, MISSING_OFFSETS};
 use parking_lot::Mutex;
 use protocol::{ApiError, ErrorCode};
 use tokio::sync::{Semaphore, watch};
@@ -23,16 +23,20 @@ use tracing::{Instrument, debug, info, info_span, warn};
 use crate::erasures::Backoff;
 use crate::error::{LakeError, Result};
 use crate::reader::lookup::Lookup;
-use crate::reader::{Cursor, Offsets, Reader, Topic};
+use crate::reader::{Cursor, Gap, Offsets, Reader, Topic};
 use crate::registration::{Registrar, check_mounted};
 use crate::rows::erasure::Erasure;
 use crate::settings::Settings;
 use crate::store::Store;
+use crate::topics::DISCOVERY_INTERVAL;
 use crate::upsert::audit::Audit;
 use crate::writer::{Version, newest_version};
+use coverage::{Coverage, Watermarks};
 use standby::Patience;
 use tables::{Kind, Tables};
 
+/// How long the catalog waits for a commit. DuckDB's four attempts must fit into the minute of its backdating.
+pub const WAIT_MAX: Duration = Duration::from_secs(10);
 /// The pause between fetches when the lake has read all records.
 const IDLE_PAUSE: Duration = Duration::from_secs(1);
 /// The pause after an error, and while a merge runs.
@@ -83,11 +87,6 @@ impl Shared {
         self.erasures.lock().get(topic).cloned().unwrap_or_default()
     }
 
-    /// Returns how long the catalog waits for a commit.
-    pub fn wait_max(&self) -> Duration {
-        Duration::from_secs(if self.store.is_bucket() { 2 } else { 10 })
-    }
-
     /// Returns the time after the start of a commit in which queries cause no other commit.
     fn query_spacing(&self) -> Duration {
         Duration::from_secs(self.store.is_bucket().into())
@@ -114,30 +113,13 @@ pub struct Control {
     pub is_moved: bool,
 }
 
-/// A time on both clocks.
-#[derive(Clone, Copy)]
-pub struct Moment {
-    pub instant: Instant,
-    time: DateTime<Utc>,
-}
-
-impl Moment {
-    fn now() -> Moment {
-        Moment { time: Utc::now(), instant: Instant::now() }
-    }
-
-    pub fn text(self) -> String {
-        self.time.to_rfc3339_opts(SecondsFormat::Millis, true)
-    }
-}
-
 /// The committed state of a topic's tables.
 #[derive(Clone, Default)]
 pub struct Status {
     pub records: Option<Arc<Version>>,
     pub errors: Option<Arc<Version>>,
-    /// The tables have all records that were acknowledged before this time.
-    pub complete_as_of: Option<Moment>,
+    /// The last ends of the topic that the tables have reached.
+    pub complete_as_of: Option<Coverage>,
     pub missing_offsets: i64,
     /// Whether the missing records take longer than a query waits.
     pub is_backfilling: bool,
@@ -180,8 +162,15 @@ impl Problem {
 }
 
 impl Status {
+    /// Whether the catalog refuses the table for another reason than a delay.
+    pub fn is_failing(&self) -> bool {
+        let has_loss = self.records.as_ref().is_some_and(|it| it.metadata.properties.contains_key(INCOMPLETE_REASON));
+        let is_overdue = self.complete_as_of.and_then(|it| it.open).is_some_and(|open| open.is_overdue);
+        self.problem.is_some() || has_loss || is_overdue
+    }
+
     pub fn covers(&self, time: Instant) -> bool {
-        self.complete_as_of.is_some_and(|complete| complete.instant >= time)
+        self.complete_as_of.is_some_and(|complete| complete.asked >= time)
     }
 }
 
@@ -236,8 +225,9 @@ struct Session {
     tables: Tables,
     cursor: Cursor,
     lookup: Option<Lookup>,
-    /// The offsets that the next complete commit must reach, and the time before the broker reported them.
-    target: Option<(Moment, Offsets)>,
+    /// The offsets that the next complete commit must reach, and what they cover.
+    target: Option<(Coverage, Offsets)>,
+    watermarks: Watermarks,
     /// When the next commit is due without a query.
     due: Instant,
     /// When the last commit began.
@@ -286,7 +276,7 @@ impl Worker {
                 LakeError::Dropped => break,
                 LakeError::Conflict => self.stand_by(&mut patience).await,
                 LakeError::Outdated => self.pause(SHORT_PAUSE).await,
-                LakeError::NeedsMaintenance(_) => self.wait_for_remedy(&error).await,
+                LakeError::NeedsMaintenance(_) | LakeError::EarlierTopic => self.wait_for_remedy(&error).await,
                 _ => self.pause(REOPEN_PAUSE).await,
             }
             if self.control.borrow().is_stopping {
@@ -295,7 +285,7 @@ impl Worker {
         }
     }
 
-    /// Waits for other settings or a drop. Each further attempt would only add an empty snapshot.
+    /// Waits for other settings, a drop, or the end of a pause for an earlier topic. Each further attempt would only add an empty snapshot.
     async fn wait_for_remedy(&mut self, error: &LakeError) {
         let location = Kind::Records.location(&self.shared.store, &self.topic.name);
         let refused = self.control.borrow().settings.clone();
@@ -303,10 +293,18 @@ impl Worker {
         let mut is_over = self.control.has_changed().unwrap_or(true);
         while !is_over {
             self.pause(REOPEN_PAUSE).await;
-            let is_dropped = matches!(newest_version(&self.shared.store, &location).await, Ok(None));
+            let has_work = match newest_version(&self.shared.store, &location).await {
+                Ok(Some(Version { metadata, .. })) if matches!(error, LakeError::EarlierTopic) => {
+                    let is_accepted = metadata.snapshot().is_none_or(|it| it.summary.progress.successor.is_none());
+                    is_accepted || self.lacks_erasure(&metadata)
+                }
+                version => matches!(version, Ok(None)),
+            };
             let control = self.control.borrow().clone();
-            is_over = is_dropped || control.is_stopping || control.settings != refused;
-            self.report(error);
+            is_over = has_work || control.is_stopping || control.settings != refused;
+            if !is_over {
+                self.report(error);
+            }
         }
 
         self.pause(SHORT_PAUSE).await;
@@ -385,13 +383,16 @@ impl Worker {
         }
 
         check_mounted(&mut self.registrar.cluster, &self.shared.store, &self.topic.name).await?;
-        let maintenance = self.control.borrow().settings.maintenance;
-        let tables = Tables::open_with(self.shared.clone(), &self.topic, maintenance).await?;
+        let settings = self.control.borrow().settings.clone();
+        let maintenance = settings.maintenance;
+        let mut tables = Tables::open_with(self.shared.clone(), &self.topic, maintenance).await?;
+        tables.pause_if_recreated(self.topic.id.to_string(), &settings).await?;
         info!("writing {}", Kind::Records.location(&self.shared.store, &self.topic.name));
 
-        let cursor = tables.cursor(self.topic.id.to_string(), self.control.borrow().settings.first_topic_id.clone());
+        let cursor = tables.cursor(self.topic.id.to_string(), settings.first_topic_id);
         let now = Instant::now();
         let mut session = Session {
+            watermarks: Watermarks::new(tables.complete_as_of_ms()),
             tables,
             cursor,
             lookup: self.shared.registry.as_ref().map(|registry| Lookup::new(registry, &self.topic.name)),
@@ -473,7 +474,7 @@ impl Worker {
 
         // A failed read ends the target too, but does not complete the table.
         let reached = session.target.take_if(|(_, ends)| read.is_err() || session.cursor.has_reached(ends));
-        let complete = if read.is_ok() { reached.map(|(moment, _)| moment) } else { None };
+        let complete = if read.is_ok() { reached.map(|(coverage, _)| coverage) } else { None };
         // The partitions that are available reach the table even if others fail.
         if complete.is_some() || (is_due && read.is_err()) || self.has_upkeep(session, settings) {
             session.stage(settings).await?;
@@ -510,18 +511,44 @@ impl Worker {
         let mut asked = Ok(());
         if is_due && session.target.is_none() {
             sleep(self.shared.query_spacing().saturating_sub(session.since_commit())).await;
-            let moment = Moment::now();
-            match self.reader.ends().await {
-                Ok(ends) => session.target = Some((moment, ends)),
+            match session.watermarks.next_target(&mut self.reader).await {
+                Ok(target) => session.target = Some(target),
                 Err(error) => asked = Err(error),
             }
         }
 
         let fetched = self.reader.fetch(&mut session.cursor).await;
+        self.count_gaps(session, settings).await;
         if needs_schemas && let Some(lookup) = &mut session.lookup {
             lookup.complete(&mut session.cursor).await?;
         }
         asked.and(fetched)
+    }
+
+    /// Counts the records that compaction has kept from an append table. An erasure leaves similar gaps.
+    async fn count_gaps(&self, session: &mut Session, settings: &Settings) {
+        let gaps = std::mem::take(&mut session.cursor.gaps);
+        if !settings.is_compacted || session.tables.is_upsert() {
+            return;
+        }
+
+        // The broker hides erased records before the next discovery lists their erasure.
+        let deadline = Instant::now() + DISCOVERY_INTERVAL * 3 / 2;
+        let progress = &mut session.cursor.progress;
+        for gap in gaps {
+            let can_wait = gap.batch.is_some() && progress.missed_offsets() == progress.accepted_offsets;
+            while can_wait && !self.is_erased(&gap) && Instant::now() < deadline {
+                sleep(SHORT_PAUSE).await;
+            }
+            if !self.is_erased(&gap) {
+                progress.compacted_offsets += gap.count;
+            }
+        }
+    }
+
+    fn is_erased(&self, gap: &Gap) -> bool {
+        let Some(batch) = &gap.batch else { return false };
+        self.shared.erasures_of(&self.topic.name).iter().any(|erasure| erasure.overlaps(gap.partition, batch.clone()))
     }
 
     /// During a backfill, upkeep joins the commits of the rows.
@@ -542,17 +569,17 @@ impl Worker {
         }
 
         let lag = session.cursor.lag() as f64;
-        let needs_long = began.elapsed().as_secs_f64() * lag > self.shared.wait_max().as_secs_f64() * count as f64;
+        let needs_long = began.elapsed().as_secs_f64() * lag > WAIT_MAX.as_secs_f64() * count as f64;
         self.status.send_modify(|status| status.is_backfilling = needs_long);
         Ok(())
     }
 
-    /// Commits the staged rows, if necessary. `complete` is the time of the target that the cursor has reached.
-    async fn commit(&self, session: &mut Session, settings: &Settings, complete: Option<Moment>) -> Result<()> {
+    /// Commits the staged rows, if necessary. `complete` belongs to the target that the cursor has reached.
+    async fn commit(&self, session: &mut Session, settings: &Settings, complete: Option<Coverage>) -> Result<()> {
         let Session { tables, cursor, .. } = session;
         if tables.staged_bytes() > 0 || tables.lacks(&cursor.progress) || tables.needs_upkeep(settings) {
-            if let Some(complete) = complete {
-                tables.set_property(COMPLETE_AS_OF, complete.text());
+            if let Some(time) = complete.and_then(Coverage::time) {
+                tables.set_property(COMPLETE_AS_OF, time);
             }
             tables.set_property(MISSING_OFFSETS, cursor.lag().to_string());
             let began = Instant::now();

@@ -75,7 +75,7 @@ impl Worker {
         }
     }
 
-    fn lacks_erasure(&self, table: &Metadata) -> bool {
+    pub(super) fn lacks_erasure(&self, table: &Metadata) -> bool {
         let marks = marks::load(table);
         let erasures = self.shared.erasures_of(&self.topic.name);
         table.maintenance() == Maintenance::Lake

@@ -13,6 +13,7 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use columns::property::INCOMPLETE_REASON;
 use futures::future::{TryFutureExt, try_join_all};
 use host::{OsRandom, Random};
 
@@ -219,7 +220,10 @@ impl Writer {
 
     /// Fails if the table was dropped, or has changed in an external catalog.
     pub async fn check_exists(&self) -> Result<()> {
+        // An idle writer must notice the commit of `yeoul lake accept`.
+        let has_loss = self.table.metadata.properties.contains_key(INCOMPLETE_REASON);
         match &self.point {
+            CommitPoint::Files(files) if has_loss && files.has_successor().await => Err(LakeError::Conflict),
             CommitPoint::Files(files) => files.check(&self.table.metadata.table_uuid).await,
             CommitPoint::External(external) => external.check().await,
         }

@@ -161,7 +161,7 @@ async fn a_topic_neither_opens_nor_drops_the_table_of_a_name_with_another_case()
     // Both names lead to one folder, as on a file system that ignores case.
     std::os::unix::fs::symlink("orders", directory.folder.path().join("topics/Orders")).unwrap();
     assert!(matches!(directory.open("topics/Orders").await, Err(LakeError::OtherCase(_))));
-    let flags = crate::flags::DropFlags { topic: "Orders".into(), execute: true, output: "json".into() };
+    let flags = crate::flags::TableFlags { topic: "Orders".into(), execute: true, output: "json".into() };
     crate::dropping::run(&directory.store, &flags).await.unwrap_err();
     append(&mut writer, 1).await.unwrap();
 }

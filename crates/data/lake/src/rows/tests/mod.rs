@@ -237,15 +237,23 @@ fn a_timestamp_of_debezium_fits_a_declared_zone_in_old_and_new_rows() {
 }
 
 #[test]
+fn a_value_that_is_not_utf_8_makes_the_earlier_texts_binary() {
+    let record =
+        Record { offset: 1, timestamp: -1, key: None, value: Some(Bytes::from_static(b"\xff")), headers: Vec::new() };
+    let files = Files::new(&[]).add(&["x"]).add_rows(vec![Row::new(0, 0, record)]);
+    assert_eq!(files.rows(), ["_widening_10=[120]", "_widening_10=[255]"]);
+}
+
+#[test]
 fn values_that_are_not_json_are_errors_only_in_a_topic_with_json() {
     let json = Files::new(&[]).add(&[""]).add(&["x", r#"{"a":1}"#]).add(&["[1]"]);
     assert_eq!(json.rows(), ["", "a=1"]);
     assert_eq!(json.errors, ["the value is not valid JSON", "the value is not a JSON object"]);
     let mut mixed = Files::new(&[]).add(&["x"]).add(&[r#"{"a":1}"#]);
-    assert_eq!(mixed.rows(), ["_value=[120]", "a=1"]);
+    assert_eq!(mixed.rows(), [r#"_value="x""#, "a=1"]);
     mixed.settings.set("yeoul.table.format", "json").unwrap();
     assert_eq!(mixed.add(&["y", "{}"]).errors.len(), 1);
-    assert_eq!(Files::new(&[("yeoul.table.format", "raw")]).add(&["{}"]).rows(), ["_value=[123, 125]"]);
+    assert_eq!(Files::new(&[("yeoul.table.format", "raw")]).add(&["{}"]).rows(), [r#"_value="{}""#]);
     assert_eq!(Files::new(&[("yeoul.table.format", "json")]).add(&["x", ""]).errors.len(), 1);
 }
 

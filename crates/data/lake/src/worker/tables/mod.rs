@@ -116,6 +116,7 @@ impl Maintained {
                     hidden.column.name
                 )
             }
+            None if self.columns.hides_value => "the column `_value` must become binary. Remove the setting".to_owned(),
             None if self.columns.is_upsert => "it is an upsert table. Remove the setting".to_owned(),
             None if settings.retention_ms.is_some() => "also yeoul.table.retention.ms. Remove one of them".to_owned(),
             None => return Ok(()),
@@ -394,7 +395,29 @@ impl Tables {
     }
 
     pub fn is_widening(&self) -> bool {
-        self.records.columns.hidden().next().is_some()
+        self.records.columns.hidden().next().is_some() || self.records.columns.hides_value
+    }
+
+    pub fn is_upsert(&self) -> bool {
+        self.records.upserts.is_some()
+    }
+
+    /// Pauses the table if it has the rows of another topic with the same name. Erasures still reach these rows.
+    pub async fn pause_if_recreated(&mut self, topic_id: String, settings: &Settings) -> Result<()> {
+        let mut progress = self.progress();
+        let lineage = settings.first_topic_id.as_ref().unwrap_or(&topic_id);
+        let is_empty = self.each().all(|table| table.writer.table.files().next().is_none());
+        if is_empty || progress.topic_id == topic_id || progress.admits(lineage) {
+            return Ok(());
+        }
+
+        // The settings of the new topic must not delete rows of the earlier one.
+        progress.successor = Some(lineage.clone());
+        self.commit(&progress, &Settings::default()).await?;
+        if self.needs_erasing() {
+            self.erase_without_reader().await?;
+        }
+        Err(LakeError::EarlierTopic)
     }
 
     pub fn progress(&self) -> Progress {
@@ -421,8 +444,14 @@ impl Tables {
         let mut cursor = Cursor::new(self.progress(), 0);
         cursor.fingerprints = self.fingerprints();
         cursor.was_complete = self.was_complete();
-        cursor.follow(topic_id, first_topic_id, self.records.upserts.is_some());
+        cursor.follow(topic_id, first_topic_id, self.is_upsert());
         cursor
+    }
+
+    /// Returns the stored `yeoul.complete-as-of` in milliseconds since 1970.
+    pub fn complete_as_of_ms(&self) -> Option<i64> {
+        let text = self.records.writer.table.metadata.properties.get(COMPLETE_AS_OF)?;
+        Some(chrono::DateTime::parse_from_rfc3339(text).ok()?.timestamp_millis())
     }
 
     pub fn was_complete(&self) -> bool {

@@ -6,8 +6,7 @@ mod tests;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use chrono::DateTime;
-use columns::property::{COLUMN_WARNING_PREFIX, COMPLETE_AS_OF, INCOMPLETE_REASON, MODE, WARNINGS};
+use columns::property::{COLUMN_WARNING_PREFIX, INCOMPLETE_REASON, MODE, WARNINGS};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tracing::warn;
@@ -30,6 +29,8 @@ use crate::writer::Writer;
 
 /// The property with [`Saved`] as JSON.
 const STATE: &str = "yeoul.upsert-state";
+/// The property with the reason that `yeoul lake accept` has last accepted.
+const ACCEPTED_LOSS: &str = "yeoul.accepted-loss";
 /// Each version of the metadata repeats these offsets.
 const VANISHED_OFFSETS_MAX: usize = 1000;
 
@@ -42,10 +43,11 @@ const VANISHED: &str = "the topic lacks the records of some rows, \
 const REUSED: &str = "a broker has lost records, and the lake cannot tell from where on it has reused offsets, so the table can lack new records";
 const WHOLE_EVENTS: &str = "the rows seem to be change events of Debezium, so deleted rows can remain. Set \
      yeoul.table.envelope=debezium for the rows of the source table, or yeoul.table.envelope=none to keep the events";
-const FROZEN_MODE: &str = "the table has rows, so it ignores the change of yeoul.table.mode or yeoul.table.envelope";
+const FROZEN_MODE: &str = "the table has rows, so it keeps its yeoul.table.mode and yeoul.table.envelope, \
+    and ignores the settings that need another mode";
 const MISSED: &str =
     "the broker deleted records before the lake read them, so the table can also have outdated or deleted rows";
-const SKIPPED: &str = "the broker deleted records before the lake read them";
+const SKIPPED: &str = "retention or compaction deleted records before the lake read them";
 const LOST: &str = "the broker lost records that the table has already applied";
 const RECREATED: &str = "the topic was deleted and created again, and the table still has rows of the earlier topic";
 const EARLIER_ROWS: &str = "the topic has lost records, or was deleted and created again. The table keeps the rows \
@@ -70,6 +72,9 @@ struct Saved {
     /// If they were too many to store, an audit finds them again.
     #[serde(default, skip_serializing_if = "are_too_many")]
     vanished_offsets: BTreeSet<(i32, i64)>,
+    /// Whether `yeoul lake accept` has accepted all of them.
+    #[serde(default)]
+    is_vanishing_accepted: bool,
     /// The columns that have had Debezium's placeholder.
     incomplete_columns: BTreeSet<String>,
     has_tie: bool,
@@ -87,12 +92,23 @@ fn skipped_warning(count: i64) -> Option<String> {
     ))
 }
 
+fn compacted_warning(count: i64) -> Option<String> {
+    if count <= 0 {
+        return None;
+    }
+    Some(format!(
+        "the table lacks the records of {count} offsets, which compaction removed before the lake read them. \
+         Keep the lake running, or raise the topic's min.compaction.lag.ms and max.compaction.lag.ms"
+    ))
+}
+
 fn are_too_many(offsets: &BTreeSet<(i32, i64)>) -> bool {
     offsets.len() > VANISHED_OFFSETS_MAX
 }
 
 impl Saved {
     fn set_vanished(&mut self, rows: &[Origin]) {
+        self.is_vanishing_accepted &= rows.iter().all(|row| self.can_have_vanished(*row));
         self.vanished = Losses::default();
         for row in rows {
             self.vanished.add(row.partition, row.offset..row.offset + 1, row.timestamp);
@@ -271,14 +287,15 @@ impl Upserts {
 impl Maintained {
     /// A table follows the settings until it has rows.
     pub(super) fn apply_mode(&mut self, settings: &Settings) {
-        let stores_after = settings.is_upsert && settings.is_debezium && settings.format != Format::Raw;
+        let is_upsert = settings.wants_upsert(self.columns.has_rows.then_some(self.columns.is_upsert));
+        let stores_after = is_upsert && settings.is_debezium && settings.format != Format::Raw;
         if !self.columns.has_rows {
-            self.columns.is_upsert = settings.is_upsert;
+            self.columns.is_upsert = is_upsert;
             self.columns.profile.stores_after = stores_after;
-            self.upserts = if settings.is_upsert { Some(self.upserts.take().unwrap_or_default()) } else { None };
+            self.upserts = if is_upsert { Some(self.upserts.take().unwrap_or_default()) } else { None };
         }
 
-        let differs = (settings.is_upsert, stores_after) != (self.columns.is_upsert, self.columns.profile.stores_after);
+        let differs = (is_upsert, stores_after) != (self.columns.is_upsert, self.columns.profile.stores_after);
         // The table of a deleted topic has no settings.
         self.ignores_mode = differs && settings.is_enabled;
         self.has_new_properties |= self.save_mode();
@@ -311,6 +328,7 @@ impl Maintained {
         let progress = self.writer.table.progress();
         let mut warnings = saved.map(|saved| saved.warnings(&progress)).unwrap_or_default();
         warnings.extend(skipped_warning(progress.skipped_offsets));
+        warnings.extend(compacted_warning(progress.compacted_offsets));
         if saved.is_none() && !progress.losses.is_empty() {
             warnings.push(EARLIER_ROWS.to_owned());
         }
@@ -321,9 +339,10 @@ impl Maintained {
             warnings.push(WHOLE_EVENTS.to_owned());
         }
 
+        let is_skipping = progress.missed_offsets() > progress.accepted_offsets;
         let missed = if progress.has_missed_history {
             Some(format!("{REUSED}. {REFILL}"))
-        } else if saved.is_some_and(|saved| saved.may_lack_tombstones || progress.skipped_offsets > 0) {
+        } else if saved.is_some_and(|saved| saved.may_lack_tombstones || is_skipping) {
             Some(format!("{MISSED}. {REFILL}"))
         } else {
             None
@@ -334,13 +353,18 @@ impl Maintained {
             }
         }
 
-        let vanished = saved.filter(|saved| !saved.vanished.is_empty()).map(|_| VANISHED.to_owned());
-        let skipped = (progress.skipped_offsets > 0).then(|| SKIPPED.to_owned());
+        let has_vanished = saved.is_some_and(|saved| !saved.vanished.is_empty() && !saved.is_vanishing_accepted);
+        let losses = [
+            progress.successor.as_ref().map(|_| LakeError::EarlierTopic.to_string()),
+            missed.or(is_skipping.then(|| SKIPPED.to_owned())),
+            has_vanished.then(|| VANISHED.to_owned()),
+        ];
+        let losses = Vec::from_iter(losses.into_iter().flatten());
         let values = [
             (MODE, saved.map(|_| "upsert".to_owned())),
             (STATE, saved.map(|saved| json!(saved).to_string())),
             (WARNINGS, (!warnings.is_empty()).then(|| json!(warnings).to_string())),
-            (INCOMPLETE_REASON, missed.or(vanished).or(skipped)),
+            (INCOMPLETE_REASON, (!losses.is_empty()).then(|| losses.join(". Also, "))),
         ];
 
         let properties = &mut self.writer.table.metadata.properties;
@@ -371,6 +395,25 @@ impl Maintained {
 }
 
 impl Tables {
+    /// Commits that the table counts as complete despite its losses so far.
+    pub async fn accept_losses(&mut self) -> Result<()> {
+        if let Some(reason) = self.records.writer.table.metadata.properties.get(INCOMPLETE_REASON) {
+            self.set_property(ACCEPTED_LOSS, reason.clone());
+        }
+        if let Some(Upserts { saved, .. }) = &mut self.records.upserts {
+            saved.may_lack_tombstones = false;
+            saved.is_vanishing_accepted = true;
+        }
+
+        let mut progress = self.progress();
+        progress.accepted_offsets = progress.missed_offsets();
+        progress.has_missed_history = false;
+        if let Some(successor) = progress.successor.take() {
+            progress.accepted_successor = Some(successor);
+        }
+        self.commit(&progress, &Settings::default()).await
+    }
+
     /// Reads the keys of a further file after a start. Returns whether the table can take rows.
     pub async fn load_keys(&mut self) -> Result<bool> {
         let Maintained { upserts: Some(upserts), writer, .. } = &mut self.records else { return Ok(true) };
@@ -426,8 +469,7 @@ impl Tables {
 
     /// Whether a tombstone had the time to vanish since the table was last complete.
     fn can_have_missed_tombstones(&self, settings: &Settings) -> bool {
-        let complete = self.records.writer.table.metadata.properties.get(COMPLETE_AS_OF);
-        let complete_ms = complete.and_then(|it| DateTime::parse_from_rfc3339(it).ok()).map(|it| it.timestamp_millis());
+        let complete_ms = self.complete_as_of_ms();
         let is_late = complete_ms.is_none_or(|since_ms| now_ms() - since_ms >= settings.tombstone_retention_ms);
         settings.is_compacted && is_late
     }

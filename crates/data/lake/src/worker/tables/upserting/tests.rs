@@ -1,6 +1,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use columns::property::COMPLETE_AS_OF;
 use parquet::file::reader::{FileReader, SerializedFileReader};
 use protocol::Uuid;
 use protocol::messages::{ErasureEntry, ErasureRecord};
@@ -13,6 +14,7 @@ use crate::iceberg::metadata::{Position, Snapshot};
 use crate::reader::{Cursor, Topic};
 use crate::rows::Row;
 use crate::rows::erasure::Erasure;
+use crate::settings::Mode;
 use crate::store::Store;
 use crate::table::{expiry, names};
 use crate::worker::Shared;
@@ -50,6 +52,10 @@ fn scan(snapshot: &Snapshot) -> BTreeMap<String, Fields> {
     by_key
 }
 
+fn mode(is_upsert: bool) -> Mode {
+    if is_upsert { Mode::Upsert } else { Mode::Append }
+}
+
 /// A topic with two partitions, and its table.
 struct Lake {
     _folder: tempfile::TempDir,
@@ -66,7 +72,7 @@ impl Lake {
         let shared = Shared::new(Store::open(folder.path().to_str().unwrap()).unwrap(), Duration::MAX, 1);
         let topic = Topic { name: "t".into(), id: TOPIC_ID, cluster_id: "c".into() };
         let tables = Tables::open(Arc::new(Shared { keys_max, ..shared }), &topic).await.unwrap();
-        let settings = Settings { is_enabled: true, is_upsert: true, format: Format::Json, ..Settings::default() };
+        let settings = Settings { is_enabled: true, mode: Mode::Upsert, format: Format::Json, ..Settings::default() };
         let progress = Progress { topic_id: TOPIC_ID.to_string(), ..Progress::default() };
         Lake { _folder: folder, topic, tables, settings, log: Default::default(), progress }
     }
@@ -337,7 +343,7 @@ async fn a_table_with_too_many_keys_pauses_but_still_erases() {
 async fn a_table_of_each_mode_warns_of_skipped_and_of_lost_offsets() {
     for (is_upsert, of_loss) in [(false, EARLIER_ROWS), (true, LOST)] {
         let mut lake = Lake::new(9).await;
-        lake.settings.is_upsert = is_upsert;
+        lake.settings.mode = mode(is_upsert);
         lake.produce(0, "a", "{}");
         lake.complete().await;
         lake.progress.skipped_offsets = 10;
@@ -347,7 +353,14 @@ async fn a_table_of_each_mode_warns_of_skipped_and_of_lost_offsets() {
         lake.crash().await;
         let warnings = lake.property(WARNINGS);
         assert!(warnings.contains("10 offsets") && warnings.contains(of_loss) && !warnings.contains("drop"));
-        assert!(lake.property(INCOMPLETE_REASON).contains(SKIPPED));
+        assert!(lake.property(INCOMPLETE_REASON).contains("deleted records before the lake read them"));
+
+        lake.tables.accept_losses().await.unwrap();
+        assert_eq!(lake.property(INCOMPLETE_REASON), "");
+        lake.progress = lake.tables.progress();
+        lake.progress.skipped_offsets += 1;
+        lake.commit().await;
+        assert_ne!(lake.property(INCOMPLETE_REASON), "");
     }
 }
 
@@ -355,9 +368,9 @@ async fn a_table_of_each_mode_warns_of_skipped_and_of_lost_offsets() {
 async fn a_table_with_rows_keeps_its_mode_and_says_so() {
     for is_upsert in [false, true] {
         let mut lake = Lake::new(9).await;
-        for (mode, rows) in [(!is_upsert, 0), (is_upsert, 1), (!is_upsert, 1)] {
+        for (wants_upsert, rows) in [(!is_upsert, 0), (is_upsert, 1), (!is_upsert, 1)] {
             assert_eq!(lake.property(WARNINGS), "");
-            lake.settings.is_upsert = mode;
+            lake.settings.mode = mode(wants_upsert);
             for _ in 0..rows {
                 lake.produce(0, "a", "{}");
             }
@@ -482,6 +495,39 @@ async fn a_table_is_incomplete_until_the_key_of_a_vanished_record_changes() {
     lake.produce(0, "last", "{}");
     lake.complete().await;
     assert_eq!((lake.property(INCOMPLETE_REASON), lake.property(WARNINGS)), ("", ""));
+}
+
+#[tokio::test]
+async fn accepted_rows_without_records_stay_accepted_until_a_further_record_vanishes() {
+    let mut lake = Lake::new(9).await;
+    for key in &["vanished", "later", "intact"] {
+        lake.produce(0, key, "{}");
+    }
+    lake.complete().await;
+    lake.audit(&[1, 2], i64::MAX).await;
+    lake.tables.accept_losses().await.unwrap();
+    lake.audit(&[1, 2], i64::MAX).await;
+    assert_eq!(lake.property(INCOMPLETE_REASON), "");
+    lake.audit(&[2], i64::MAX).await;
+    assert_eq!(lake.property(INCOMPLETE_REASON), VANISHED);
+}
+
+#[tokio::test]
+async fn a_table_with_rows_pauses_for_another_topic_but_not_for_a_restored_one() {
+    let mut lake = Lake::new(9).await;
+    let restored = Settings { first_topic_id: Some(TOPIC_ID.to_string()), ..Settings::default() };
+    let pauses = async |lake: &mut Lake, id: &str| {
+        matches!(lake.tables.pause_if_recreated(id.into(), &lake.settings).await, Err(LakeError::EarlierTopic))
+    };
+    assert!(!pauses(&mut lake, "second").await);
+
+    lake.produce(0, "a", "{}");
+    lake.complete().await;
+    lake.tables.pause_if_recreated("restored".into(), &restored).await.unwrap();
+    assert!(pauses(&mut lake, "second").await);
+    lake.tables.accept_losses().await.unwrap();
+    assert!(!pauses(&mut lake, "second").await);
+    assert!(pauses(&mut lake, "third").await);
 }
 
 #[tokio::test]
