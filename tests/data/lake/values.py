@@ -241,11 +241,22 @@ def test_yeoul_sql_and_the_console_count_the_records_that_a_stopped_lake_has_mis
     )
 
     assert lake.metadata("overtaken")["properties"]["yeoul.complete"] == "false"
-    assert shell.values("select count(*) from lake.topics.overtaken", values.catalog, notice="of 5 offsets") == [[2]]
+    shell.fails("from lake.topics.overtaken", values.catalog, says="yeoul lake accept")
+    assert shell.values("select count(*) from lake.snapshots.overtaken", values.catalog, notice="of 5 offsets") == [[2]]
 
     page = values.get("/topics/overtaken/table")
     assert "of 5 offsets" in page, "the console hides the gap"
     assert "has all messages" not in page, "the console hides the gap"
+
+    lake.accept("overtaken", "--execute")
+    assert shell.values("select count(*) from lake.topics.overtaken", values.catalog, notice="of 5 offsets") == [[2]]
+
+
+def test_yeoul_sql_reads_the_last_commit_without_a_broker(lake, shell, values):
+    values.fill("outage", {"n": 1})
+
+    query, nowhere = "select n from lake.snapshots.outage", f"127.0.0.1:{reserve_port()}"
+    assert shell.values(query, values.catalog, address=nowhere, notice="only the lake's tables") == [[1]]
 
 
 def test_yeoul_sql_starts_from_the_tables_profile_and_queries_the_lakes_tables(lake, shell, values):

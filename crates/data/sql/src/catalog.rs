@@ -55,15 +55,18 @@ impl Catalog<'_> {
     /// Those of [`Catalog::check`], or the response is not a table.
     /// [`io::ErrorKind::InvalidData`] has the catalog's reason for a refusal.
     pub async fn peek(self, topic: &str, cluster_id: &str) -> io::Result<Option<LakeTable>> {
-        Ok(self.table(&format!("{topic}?commit=false"), TIMEOUT).await?.filter(|table| !table.is_foreign(cluster_id)))
+        Ok(self
+            .table("topics", &format!("{topic}?commit=false"), TIMEOUT)
+            .await?
+            .filter(|table| !table.is_foreign(cluster_id)))
     }
 
-    /// Returns a table after a commit, as an engine sees it. `None` if it does not exist.
+    /// Returns a table as an engine sees it. `None` if it does not exist.
     ///
     /// # Errors
     /// Those of [`Catalog::peek`], with a limit of 30 seconds.
-    pub async fn load(self, name: &str) -> io::Result<Option<LakeTable>> {
-        self.table(name, COMMIT_TIMEOUT).await
+    pub async fn load(self, namespace: &str, name: &str) -> io::Result<Option<LakeTable>> {
+        self.table(namespace, name, COMMIT_TIMEOUT).await
     }
 
     /// Returns the statement that gives DuckDB the tables as `lake.topics.NAME`. It contains the secret token.
@@ -73,13 +76,13 @@ impl Catalog<'_> {
         format!("ATTACH 'yeoul' AS lake (TYPE iceberg, ENDPOINT {endpoint}, {login});\n")
     }
 
-    async fn table(self, name: &str, timeout: Duration) -> io::Result<Option<LakeTable>> {
+    async fn table(self, namespace: &str, name: &str, timeout: Duration) -> io::Result<Option<LakeTable>> {
         #[derive(Deserialize)]
         struct Loaded {
             metadata: LakeTable,
         }
 
-        let response = self.get(&format!("namespaces/topics/tables/{name}"), timeout).await?;
+        let response = self.get(&format!("namespaces/{namespace}/tables/{name}"), timeout).await?;
         if response.status == 404 {
             return Ok(None);
         }

@@ -34,7 +34,9 @@ const FUNCTIONS_WITH_FROM: [&str; 4] = ["extract", "overlay", "substring", "trim
 /// The databases that exist without ATTACH.
 const DATABASES: [&str; 3] = ["memory", "system", "temp"];
 
-const LAKE_PREFIX: &str = "lake.topics.";
+/// The lake's namespace with the last commit of each table. It needs no broker.
+pub const SNAPSHOTS: &str = "snapshots";
+const LAKE_NAMESPACES: [&str; 2] = ["topics", SNAPSHOTS];
 
 /// A query and its topics.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -43,8 +45,8 @@ pub struct Query {
     pub text: String,
     /// The topics, in the order of their use. A topic can occur several times.
     pub topics: Vec<String>,
-    /// The tables that the query names as `lake.topics.NAME`, unless it attaches `lake` itself.
-    pub lake_tables: Vec<String>,
+    /// The tables that the query names as `lake.NAMESPACE.NAME`, unless it attaches `lake` itself.
+    pub lake_tables: Vec<(&'static str, String)>,
     /// Whether the query has SHOW TABLES or SHOW ALL TABLES, or uses `information_schema`.
     pub lists_tables: bool,
 }
@@ -66,10 +68,11 @@ impl Query {
             }
             let topic = names::resolve(name, existing);
             // A topic can have the whole name.
-            let in_lake = lake_table(text, range.start, &tokens).filter(|(end, _)| topic.is_none() || *end > range.end);
-            if !attaches_lake && let Some((end, table)) = in_lake {
-                query.lake_tables.push(table.to_owned());
-                query.text.extend([&text[copied..range.start], LAKE_PREFIX, &identifier(table)]);
+            let in_lake =
+                lake_table(text, range.start, &tokens).filter(|(end, ..)| topic.is_none() || *end > range.end);
+            if !attaches_lake && let Some((end, namespace, table)) = in_lake {
+                query.lake_tables.push((namespace, table.to_owned()));
+                query.text.extend([&text[copied..range.start], "lake.", namespace, ".", &identifier(table)]);
                 copied = end;
                 continue;
             }
@@ -88,13 +91,15 @@ impl Query {
     }
 }
 
-/// Returns the end and the last part of `lake.topics.NAME`. Each part can have quotes.
-fn lake_table<'a>(text: &'a str, start: usize, tokens: &'a [Token]) -> Option<(usize, &'a str)> {
+/// Returns the end and the last parts of `lake.NAMESPACE.NAME`. Each part can have quotes.
+fn lake_table<'a>(text: &'a str, start: usize, tokens: &'a [Token]) -> Option<(usize, &'static str, &'a str)> {
     let [prefix @ .., last] = tokens[tokens.partition_point(|token| token.start < start)..].first_chunk::<5>()?;
-    let is_lake =
-        prefix.iter().zip(["lake", ".", "topics", "."]).all(|(it, part)| it.unquoted().eq_ignore_ascii_case(part));
+    let is_in = |namespace: &&str| {
+        prefix.iter().zip(["lake", ".", namespace, "."]).all(|(it, part)| it.unquoted().eq_ignore_ascii_case(part))
+    };
+    let namespace = LAKE_NAMESPACES.into_iter().find(is_in)?;
     let (range, name) = table_name(text, last);
-    (is_lake && !name.is_empty()).then_some((range.end, name))
+    (!name.is_empty()).then_some((range.end, namespace, name))
 }
 
 /// Returns whether a name without quotes cannot be a table of DuckDB. A name of three parts starts with a database.
@@ -274,9 +279,10 @@ mod tests {
 
     #[test]
     fn a_table_of_the_lake_is_not_read_as_a_topic() {
-        let query = resolve(r#"from lake.topics.a, Lake.topics.x-y.z join lake.topics."b" t on true, c"#);
-        assert_eq!(query.text, r#"from lake.topics."a", lake.topics."x-y.z" join lake.topics."b" t on true, "c""#);
-        assert_eq!((query.lake_tables.join(" "), query.topics.join(" ")), ("a x-y.z b".into(), "c".into()));
+        let query = resolve(r#"from lake.topics.a, Lake.Snapshots.x-y.z join lake.topics."b" t on true, c"#);
+        assert_eq!(query.text, r#"from lake.topics."a", lake.snapshots."x-y.z" join lake.topics."b" t on true, "c""#);
+        assert_eq!(query.lake_tables, [("topics", "a".into()), (SNAPSHOTS, "x-y.z".into()), ("topics", "b".into())]);
+        assert_eq!(query.topics, ["c"]);
         for text in [r#"from "lake"."topics"."a""#, r#"from lake."topics".a"#] {
             assert_eq!(resolve(text).text, r#"from lake.topics."a""#);
         }

@@ -18,7 +18,7 @@ use std::time::Duration;
 use clap::Args;
 use sql::catalog::{Catalog, LakeTable};
 use sql::names::Scope;
-use sql::query::Query;
+use sql::query::{Query, SNAPSHOTS};
 use sql::scratch::Scratch;
 use sql::{names, pitfalls, view};
 use yeoul_tools::HELP;
@@ -123,7 +123,15 @@ pub fn run(args: &SqlArgs) -> Result<(), Failure> {
         let attach = trust + &catalog.attach();
 
         let connect = Reader::connect(&args.brokers, &settings, &args.registry, catalog, &scratch);
-        let mut reader = interruptible(&mut interrupt, connect).await?;
+        let without_topics = Query::resolve(text.as_deref().unwrap_or_default(), &[]);
+        let has_snapshots = without_topics.lake_tables.iter().any(|(namespace, _)| *namespace == SNAPSHOTS);
+        let mut reader = match interruptible(&mut interrupt, connect).await {
+            Err(failure) if has_snapshots && !matches!(failure, Failure::Interrupted(_)) => {
+                let answer = answer_without_broker(args, &without_topics, catalog, &attach, &duckdb);
+                return interruptible(&mut interrupt, answer).await;
+            }
+            reader => reader?,
+        };
         reader.tolerance = Tolerance { former_leader: args.partial, limit: args.newest.is_some() };
         let Some(text) = text else {
             let tables = interruptible(&mut interrupt, read_for_prompt(args, reader)).await?;
@@ -170,8 +178,9 @@ async fn answer(
     }
 
     let mut layouts: Vec<_> = tables.iter().map(|it| ("Topic", &it.name, it.rows.layout.clone())).collect();
-    for name in BTreeSet::from_iter(&query.lake_tables) {
-        let table = load_lake_table(catalog, name, &reader.cluster_id).await.map_err(Failure::Failed)?;
+    for (namespace, name) in BTreeSet::from_iter(&query.lake_tables) {
+        let table =
+            load_lake_table(catalog, namespace, name, Some(&reader.cluster_id)).await.map_err(Failure::Failed)?;
         layouts.push(("Table", name, table.layout()));
     }
     if !query.lake_tables.is_empty() {
@@ -198,10 +207,30 @@ async fn answer(
     }
 }
 
+/// Prints the result of a query of the lake's last commits.
+async fn answer_without_broker(
+    args: &SqlArgs,
+    query: &Query,
+    catalog: Catalog<'_>,
+    attach: &str,
+    duckdb: &DuckDb<'_>,
+) -> Result<(), Failure> {
+    say(format_args!("Cannot use the brokers, so the query has only the lake's tables."));
+    for (namespace, name) in &query.lake_tables {
+        load_lake_table(catalog, namespace, name, None).await.map_err(Failure::Failed)?;
+    }
+    duckdb.query(attach, &query.text, args.output, &[]).await
+}
+
 /// Loads a table of the lake, and says what it lacks, because DuckDB gives no sign.
-async fn load_lake_table(catalog: Catalog<'_>, name: &str, cluster_id: &str) -> Result<LakeTable, String> {
+async fn load_lake_table(
+    catalog: Catalog<'_>,
+    namespace: &str,
+    name: &str,
+    cluster_id: Option<&str>,
+) -> Result<LakeTable, String> {
     let url = catalog.url;
-    let table = match catalog.load(name).await {
+    let table = match catalog.load(namespace, name).await {
         Ok(table) => table,
         Err(why) => {
             let is_running = why.kind() == io::ErrorKind::InvalidData || catalog.check().await.is_ok();
@@ -222,7 +251,7 @@ async fn load_lake_table(catalog: Catalog<'_>, name: &str, cluster_id: &str) -> 
              With ACLs, the lake needs Read and DescribeConfigs on it"
         )
     })?;
-    if table.is_foreign(cluster_id) {
+    if cluster_id.is_some_and(|id| table.is_foreign(id)) {
         return Err(format!(
             "The table `{name}` at {url} belongs to another cluster. Check --catalog and --bootstrap-server"
         ));
