@@ -304,8 +304,7 @@ pub(crate) fn invalid(key: impl Display, value: &str, why: &str) -> Failure {
 /// profile can have.
 pub fn read_properties(file: &Path) -> Result<Properties, Failure> {
     let fail = |why: &dyn Display| Failure::Failed(format!("{}: {why}", file.display()));
-    let content = std::fs::read(file).map_err(|error| fail(&error))?;
-    let mut properties = Properties::read(file.display().to_string(), &content).map_err(|error| fail(&error))?;
+    let mut properties = Properties::open(file).map_err(|error| fail(&error))?;
     if profile_settings::is_profile(file) {
         properties.retain(profile_settings::is_allowed);
     }

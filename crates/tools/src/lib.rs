@@ -21,6 +21,7 @@ mod consumer_settings;
 mod feature_levels;
 mod field_type;
 mod group_kind;
+mod input_files;
 mod json_fields;
 #[cfg(test)]
 mod line;
@@ -35,3 +36,4 @@ pub use commands::storage::{BackupAction, OfflineRestore, RestoreArgs, scram_cre
 pub use commands::{Command, HELP, KAFKA_RELEASE, KAFKA_TOOLS, is_kafka_tool};
 pub use consumer_settings::consumer_options;
 pub use field_type::FieldType;
+pub use input_files::EncodingFlag;

@@ -1,7 +1,8 @@
-//! The encodings of Unicode that programs on Windows write.
+//! The encodings in which Kafka Connect accepts the JSON of a record. Files have [other rules](crate::file).
 
 use std::borrow::Cow;
-use std::io;
+
+use encoding_rs::{Encoding, UTF_16BE, UTF_16LE};
 
 const BYTE_ORDER_MARK: char = '\u{feff}';
 
@@ -14,25 +15,15 @@ pub fn as_utf8(bytes: &[u8]) -> Cow<'_, [u8]> {
         [0xef, 0xbb, 0xbf, rest @ ..] => return rest.into(),
         [0xff, 0xfe, 0, 0, ..] | [b'{' | b' ' | b'\t'..=b'\r', 0, 0, 0, ..] => utf32(bytes, u32::from_le_bytes),
         [0, 0, 0xfe, 0xff, ..] | [0, 0, 0, b'{' | b' ' | b'\t'..=b'\r', ..] => utf32(bytes, u32::from_be_bytes),
-        [0xff, 0xfe, ..] | [b'{' | b' ' | b'\t'..=b'\r', 0, ..] => utf16(bytes, u16::from_le_bytes),
-        [0xfe, 0xff, ..] | [0, b'{' | b' ' | b'\t'..=b'\r', ..] => utf16(bytes, u16::from_be_bytes),
+        [0xff, 0xfe, ..] | [b'{' | b' ' | b'\t'..=b'\r', 0, ..] => utf16(bytes, UTF_16LE),
+        [0xfe, 0xff, ..] | [0, b'{' | b' ' | b'\t'..=b'\r', ..] => utf16(bytes, UTF_16BE),
         _ => None,
     };
     converted.map_or(Cow::Borrowed(bytes), |text| Cow::Owned(text.trim_start_matches(BYTE_ORDER_MARK).into()))
 }
 
-/// Returns the text of a file that a user has written.
-///
-/// # Errors
-/// The content is in no encoding of [`as_utf8`].
-pub fn file_text(content: Vec<u8>) -> io::Result<String> {
-    String::from_utf8(as_utf8(&content).into_owned())
-        .map_err(|_| io::Error::new(io::ErrorKind::InvalidData, "the text is not UTF-8. Save it in that encoding"))
-}
-
-fn utf16(bytes: &[u8], number: fn([u8; 2]) -> u16) -> Option<String> {
-    let (units, []) = bytes.as_chunks::<2>() else { return None };
-    char::decode_utf16(units.iter().copied().map(number)).map(Result::ok).collect()
+fn utf16(bytes: &[u8], encoding: &'static Encoding) -> Option<String> {
+    encoding.decode_without_bom_handling_and_without_replacement(bytes).map(Cow::into_owned)
 }
 
 fn utf32(bytes: &[u8], number: fn([u8; 4]) -> u32) -> Option<String> {
@@ -55,16 +46,15 @@ mod tests {
                 text.chars().map(u32::from).flat_map(u32::to_be_bytes).collect(),
             ];
             for content in contents {
-                assert_eq!(file_text(content).unwrap(), text.trim_start_matches(BYTE_ORDER_MARK));
+                assert_eq!(as_utf8(&content), text.trim_start_matches(BYTE_ORDER_MARK).as_bytes());
             }
         }
     }
 
     #[test]
-    fn other_bytes_stay_and_are_no_text() {
+    fn other_bytes_stay() {
         for bytes in [&b"\xbf\xa9\xbf\xef"[..], b"\xff\xfea", b"\xff\xfe\0\xd8", b"\0\0\0\0\x82"] {
             assert_eq!(as_utf8(bytes), bytes);
-            assert!(file_text(bytes.to_vec()).is_err());
         }
     }
 }

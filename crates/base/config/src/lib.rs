@@ -3,6 +3,8 @@
 //! [`Properties`] is a parsed file, [`BrokerConfig`] the configuration of a node, and [`TopicConfig`] the configuration
 //! of a topic. [`describe_topic`] and [`describe_broker`] return the rows of DescribeConfigs responses.
 //!
+//! [`file`](mod@file) opens the other files that users name, and [`table`] splits those with rows.
+//!
 //! Code reads a setting by its constant in [`keys`]. A name that comes from a file or a request stays a string:
 //! [`setting`], [`Layers::lookup`] and [`Properties::get`] take such names, and return an `Option`.
 
@@ -14,6 +16,7 @@ mod duration;
 mod dynamic;
 mod encoding;
 mod error;
+pub mod file;
 mod group;
 mod http;
 pub mod keys;
@@ -26,6 +29,7 @@ mod properties;
 mod providers;
 mod reference;
 mod setting;
+pub mod table;
 mod table_columns;
 mod throttled_replicas;
 mod topic;
@@ -45,7 +49,7 @@ pub use describe::{
 };
 pub use duration::iso_duration_ms;
 pub use dynamic::{Level, validate_dynamic};
-pub use encoding::{as_utf8, file_text};
+pub use encoding::as_utf8;
 pub use error::{ConfigError, Notice};
 pub use group::{Assignor, MigrationPolicy, validate_group_configs};
 pub use http::{CATALOG_URL, CONSOLE_REGISTRY_PREFIX, is_http_setting};

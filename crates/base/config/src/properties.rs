@@ -1,14 +1,15 @@
 //! The format of Java's properties files, as documented for `java.util.Properties`.
 
-use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::iter::Peekable;
+use std::path::Path;
 use std::str::Chars;
 
+use encoding_rs::mem::decode_latin1;
+use encoding_rs::{Encoding, UTF_8};
 use thiserror::Error;
 
-use crate::encoding::as_utf8;
 use crate::keys::Key;
 
 /// The keys and values of a properties file. If a key occurs twice, the last value is used.
@@ -19,8 +20,8 @@ pub struct Properties {
     file: Option<String>,
     /// The line on which each key is set.
     lines: BTreeMap<String, usize>,
-    /// Whether the file seems to have characters of several bytes.
-    is_multibyte: bool,
+    /// The keys whose lines have a character beyond ASCII that is not an escape.
+    non_ascii: BTreeSet<String>,
 }
 
 /// Prints only the keys, because the values include passwords.
@@ -42,6 +43,9 @@ pub enum PropertiesError {
     /// An override without `=`.
     #[error("`{0}` is not of the form key=value")]
     NotAPair(String),
+    /// The file cannot be read, or is invalid UTF-16.
+    #[error("{0}")]
+    Unreadable(String),
 }
 
 impl Properties {
@@ -50,16 +54,26 @@ impl Properties {
         Properties::default()
     }
 
+    /// Opens a file, and returns the result of [`Properties::read`].
+    pub fn open(file: &Path) -> Result<Properties, PropertiesError> {
+        let content = std::fs::read(file).map_err(|error| PropertiesError::Unreadable(error.to_string()))?;
+        Properties::read(file.display().to_string(), &content)
+    }
+
     /// Reads the content of a file as Java does, as ISO 8859-1.
     ///
     /// A byte order mark, which some editors write, is skipped. Java would make it part of the first key.
     /// Java cannot read UTF-16, which Windows PowerShell writes, so such a file keeps its characters.
     pub fn read(file: impl Into<String>, content: &[u8]) -> Result<Properties, PropertiesError> {
-        let text: String = match as_utf8(content) {
-            Cow::Borrowed(bytes) => bytes.iter().map(|byte| char::from(*byte)).collect(),
-            Cow::Owned(converted) => String::from_utf8_lossy(&converted).into_owned(),
+        let properties = match Encoding::for_bom(content) {
+            None => Properties::parse(&decode_latin1(content))?,
+            Some((encoding, mark)) if encoding == UTF_8 => Properties::parse(&decode_latin1(&content[mark..]))?,
+            Some(_) => {
+                let text = crate::file::decode(content).map_err(|it| PropertiesError::Unreadable(it.to_string()))?;
+                Properties { non_ascii: BTreeSet::new(), ..Properties::parse(&text)? }
+            }
         };
-        Ok(Properties { file: Some(file.into()), is_multibyte: seems_multibyte(&text), ..Properties::parse(&text)? })
+        Ok(Properties { file: Some(file.into()), ..properties })
     }
 
     /// Adds the file to an error message, and the line that sets the first key that the message contains. A message
@@ -78,13 +92,12 @@ impl Properties {
         }
     }
 
-    /// Returns a warning for each value that [`Properties::read`] has probably turned into other characters.
+    /// Returns a warning for each value in which [`Properties::read`] has found a byte above 127.
     pub fn encoding_warnings(&self) -> impl Iterator<Item = String> {
-        let misread = self.iter().filter(|(_, value)| self.is_multibyte && seems_multibyte(value));
-        misread.map(|(key, _)| {
+        self.non_ascii.iter().filter(|key| self.lines.contains_key(*key)).map(|key| {
             self.located(&format!(
-                "`{key}` seems to be in UTF-8 or CP949, but Yeoul reads properties files as ISO 8859-1, like Apache \
-                 Kafka: write each such character as an escape sequence, for example \\uac00 for 가"
+                "`{key}` has a byte above 127, and Yeoul reads properties files as ISO 8859-1, like Apache Kafka. If \
+                 the file is in UTF-8 or CP949, write each such character as an escape, for example \\uac00 for 가"
             ))
         })
     }
@@ -109,6 +122,9 @@ impl Properties {
             }
 
             let (key, value) = pair(&logical).ok_or(PropertiesError::MalformedUnicode { line: at + 1 })?;
+            if !logical.is_ascii() {
+                properties.non_ascii.insert(key.clone());
+            }
             properties.lines.insert(key.clone(), at + 1);
             properties.entries.insert(key, value);
         }
@@ -159,11 +175,6 @@ impl<K: Into<String>, V: Into<String>> FromIterator<(K, V)> for Properties {
 }
 
 const BLANK: [char; 3] = [' ', '\t', '\u{c}'];
-
-/// Whether two bytes above 127 follow each other, which is rare in ISO 8859-1.
-fn seems_multibyte(text: &str) -> bool {
-    text.split(|c| !('\u{80}'..='\u{ff}').contains(&c)).any(|run| run.chars().count() > 1)
-}
 
 /// Whether a line ends with an odd number of backslashes.
 fn continues(line: &str) -> bool {
@@ -283,7 +294,7 @@ mod tests {
     fn a_file_is_read_as_iso_8859_1() {
         let latin = Properties::read("f", b"# f\xfcr\nbroker.rack=z\xfcrich\n").unwrap();
         assert_eq!(latin.get("broker.rack"), Some("zürich"));
-        assert_eq!(latin.encoding_warnings().count(), 0);
+        assert!(latin.encoding_warnings().collect::<String>().contains("ISO 8859-1"));
         let utf8 = Properties::read("f", "\u{feff}broker.rack=zürich\nnode.id=1".as_bytes()).unwrap();
         assert_eq!(utf8.get("broker.rack"), Some("zÃ¼rich"));
         assert!(utf8.encoding_warnings().collect::<String>().starts_with("f: line 1: `broker.rack`"));
@@ -294,6 +305,8 @@ mod tests {
         assert_eq!(Properties::read("f", b"a=\xb0\xa1").unwrap().encoding_warnings().count(), 1);
         assert_eq!(Properties::read("f", br"a=\u00f6\u00df").unwrap().encoding_warnings().count(), 0);
         assert_eq!(Properties::read("f", b"\xff\xfea\0=\0\0\xac").unwrap().get("a"), Some("가"));
+        assert_eq!(Properties::read("f", b"\xff\xfea\0=\0\xfc\0").unwrap().encoding_warnings().count(), 0);
+        assert_eq!(Properties::read("f", b"a=\x8c\x63").unwrap().encoding_warnings().count(), 1);
     }
 
     #[test]

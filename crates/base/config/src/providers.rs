@@ -101,8 +101,8 @@ impl Resolver<'_> {
             return Err(format!("{} is not in `config.providers.{provider}.param.allowed.paths`", path.display()));
         }
 
-        let content = (self.sources.file)(path).map_err(|error| format!("{}: {error}", path.display()))?;
-        crate::file_text(content).map_err(|_| format!("{} is not UTF-8", path.display()))
+        let text = (self.sources.file)(path).and_then(|content| crate::file::decode(&content));
+        text.map_err(|error| format!("{}: {error}", path.display()))
     }
 }
 

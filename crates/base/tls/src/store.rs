@@ -68,7 +68,11 @@ impl StoreReader<'_> {
             _ if content.starts_with(&jks::MAGIC) => self.jks(content),
             // In a text, no byte above 127 follows the digit 0.
             [SEQUENCE, 0x80..=0x84, ..] => self.pkcs12(content),
-            _ => self.pem(&String::from_utf8_lossy(content)),
+            // PEM is ASCII, and the comments between its sections can have any encoding.
+            _ if content.windows(BEGIN.len()).any(|it| it == BEGIN.as_bytes()) => {
+                self.pem(&String::from_utf8_lossy(content))
+            }
+            _ => self.pem(&config::file::decode(content).unwrap_or_default()),
         }
     }
 

@@ -191,8 +191,7 @@ impl Flags {
 
 pub fn read_properties(file: &Path) -> Result<Properties, String> {
     let fail = |why: &dyn std::fmt::Display| format!("{}: {why}", file.display());
-    let content = std::fs::read(file).map_err(|error| fail(&error))?;
-    let properties = Properties::read(file.display().to_string(), &content).map_err(|error| fail(&error))?;
+    let properties = Properties::open(file).map_err(|error| fail(&error))?;
     for warning in properties.encoding_warnings() {
         tracing::warn!("{warning}");
     }

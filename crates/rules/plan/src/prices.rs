@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use config::table::{self, Row};
+
 /// The prices that the program contains, in the format of [`Prices::parse`].
 pub const BUILT_IN_PRICES: &str = include_str!("../prices.tsv");
 /// The region with the most complete prices.
@@ -48,8 +50,8 @@ impl Price {
         self.date.split_at_checked(4).and_then(next_year).is_none_or(|expiry| expiry.as_str() < today)
     }
 
-    fn parse(line: &str) -> Result<Price, String> {
-        let cells: Vec<&str> = line.split('\t').map(str::trim).collect();
+    fn parse(row: &Row) -> Result<Price, String> {
+        let cells: Vec<&str> = row.cells.iter().map(String::as_str).collect();
         let [item, provider, region, unit, price, currency, date, source] = cells[..] else {
             return Err(format!("expected {} columns with tabs between them, found {}", COLUMNS.len(), cells.len()));
         };
@@ -89,20 +91,17 @@ impl Prices {
     }
 
     fn read(text: &str, known: &Prices) -> Result<Prices, String> {
-        let is_skipped = |line: &str| line.trim().is_empty() || line.starts_with('#') || line.starts_with("reference.");
-        // Spreadsheets write a byte order mark.
-        let mut lines = text.trim_start_matches('\u{feff}').lines().zip(1..).filter(|(line, _)| !is_skipped(line));
-        if !lines.next().is_some_and(|(titles, _)| titles.split('\t').map(str::trim).eq(COLUMNS)) {
-            return Err(format!(
-                "the first line must have these titles, with tabs between them: {}",
-                COLUMNS.join(" ")
-            ));
+        let is_comment = |row: &Row| row.cells[0].starts_with('#') || row.cells[0].starts_with("reference.");
+        let mut rows = table::rows(text.as_bytes(), b'\t').filter(|row| !row.as_ref().is_ok_and(is_comment));
+        let titles = rows.next().ok_or("the file is empty")??;
+        if titles.cells != COLUMNS {
+            return Err(titles.error(&format!("expected these titles, with tabs between them: {}", COLUMNS.join(" "))));
         }
 
         let mut prices = Prices::default();
-        for (line, number) in lines {
-            let added = Price::parse(line).and_then(|price| prices.add(price, known));
-            added.map_err(|reason| format!("line {number}: {reason}"))?;
+        for row in rows {
+            let row = row?;
+            Price::parse(&row).and_then(|price| prices.add(price, known)).map_err(|reason| row.error(&reason))?;
         }
         Ok(prices)
     }

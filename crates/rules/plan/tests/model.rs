@@ -263,7 +263,7 @@ fn nonsense_names_its_input() {
 fn a_wrong_line_of_prices_is_an_error() {
     let titles = BUILT_IN_PRICES.lines().next().unwrap();
     let valid = "staff\ton-premises\tany\thour\t75\tUSD\t2026-12-26\tour payroll";
-    assert!(Prices::parse(&format!("\u{feff}{titles}\r\n# a comment\r\n\r\n{valid}\r\n")).is_ok());
+    assert!(Prices::parse(&format!("{titles}\n# a comment\n\n\t\t\n{valid}\n")).is_ok());
     let twice = format!("payroll\n{valid}");
     let mistakes = [("75", "-1"), ("75", "NaN"), ("USD", "KRW"), ("hour", "day"), ("2026-12-26", ""), ("\t", " ")];
     for (right, wrong) in mistakes.into_iter().chain([("payroll", twice.as_str())]) {

@@ -11,6 +11,7 @@ use serde_json::json;
 
 use super::HELP;
 use crate::connection::{Brokers, block_on};
+use crate::input_files::EncodingFlag;
 use crate::java::exceptions::class;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::{Print, stdout};
@@ -45,6 +46,8 @@ pub struct LeaderElectionArgs {
     /// JSON file with the partitions
     #[arg(long, value_name = "FILE")]
     path_to_json_file: Option<PathBuf>,
+    #[command(flatten)]
+    encoding: EncodingFlag,
     /// All partitions that need an election
     #[arg(long)]
     all_topic_partitions: bool,
@@ -127,10 +130,7 @@ impl LeaderElectionArgs {
             return Ok(Some(vec![TopicPartition::new(topic.as_str(), partition)]));
         }
         let Some(file) = &self.path_to_json_file else { return Ok(None) };
-        let text = std::fs::read(file)
-            .and_then(config::file_text)
-            .map_err(|error| Failure::Failed(format!("Unable to read file {}: {error}", file.display())))?;
-        let file: File = serde_json::from_str(&text).map_err(Failure::failed)?;
+        let file: File = self.encoding.parse(file, |text| serde_json::from_str(text).map_err(|it| it.to_string()))?;
         Ok(Some(file.partitions.into_iter().map(|entry| TopicPartition::new(entry.topic, entry.partition)).collect()))
     }
 }

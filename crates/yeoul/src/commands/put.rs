@@ -1,6 +1,5 @@
 //! `yeoul put`: writes several keys or none, if their conditions hold.
 
-use std::fs::File;
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 
@@ -12,11 +11,11 @@ use protocol::ErrorCode;
 use protocol::messages::{PutValuesRequest, PutValuesResponse, PutWrite};
 use server::{InvalidField, PUT_BYTES_MAX, validate_put};
 use text::{shell_word, visible};
-use yeoul_tools::HELP;
 use yeoul_tools::connection::{Brokers, block_on};
 use yeoul_tools::terminal::failure::{Failure, say};
 use yeoul_tools::terminal::output::stdout;
 use yeoul_tools::terminal::table::{Form, Output};
+use yeoul_tools::{EncodingFlag, HELP};
 
 const EXAMPLES: &str = "\
   yeoul put stock pen --add 12
@@ -57,6 +56,8 @@ pub struct PutArgs {
     #[arg(long, value_name = "FILE", conflicts_with_all = ["key", "if_absent", "if_value"])]
     file: Option<PathBuf>,
     #[command(flatten)]
+    encoding: EncodingFlag,
+    #[command(flatten)]
     form: Form,
     #[command(flatten)]
     brokers: Brokers,
@@ -79,11 +80,14 @@ pub fn run(args: &PutArgs) -> Result<(), Failure> {
 fn writes_of(args: &PutArgs) -> Result<Vec<PutWrite>, Failure> {
     let invalid = |it: InvalidField| Failure::Usage(format!("The put is invalid: {}.", visible(&it.message)));
     if let Some(path) = &args.file {
-        let json = read_json(path).map_err(|error| unsent(&format!("cannot read {}: {error}", path.display())))?;
+        let json = read_json(path, args.encoding);
+        let json = json.map_err(|error| unsent(&format!("cannot read {}: {error}", path.display())))?;
         if json.len() > PUT_BYTES_MAX {
             return Err(unsent("the put exceeds 64 KiB"));
         }
-        return parse_put(&json).map_err(invalid);
+        let located =
+            |it: InvalidField| InvalidField { message: format!("{} (in {})", it.message, path.display()), ..it };
+        return parse_put(&json).map_err(located).map_err(invalid);
     }
 
     if let Some(value) = &args.value {
@@ -120,10 +124,9 @@ fn check_no_addition(value: &str) -> Result<(), Failure> {
 }
 
 /// Reads one byte more than a put can have.
-fn read_json(path: &Path) -> io::Result<Vec<u8>> {
-    let input: Box<dyn Read> = if path == Path::new("-") { Box::new(io::stdin()) } else { Box::new(File::open(path)?) };
+fn read_json(path: &Path, encoding: EncodingFlag) -> io::Result<Vec<u8>> {
     let mut json = Vec::new();
-    input.take(PUT_BYTES_MAX as u64 + 1).read_to_end(&mut json)?;
+    encoding.open(path)?.take(PUT_BYTES_MAX as u64 + 1).read_to_end(&mut json)?;
     Ok(json)
 }
 

@@ -12,7 +12,7 @@ use yeoul_tools::schema_registry::RegistryFlag;
 use yeoul_tools::terminal::failure::{Failure, say};
 use yeoul_tools::terminal::output::{Print, records, stdout};
 use yeoul_tools::terminal::table::{Output, Table};
-use yeoul_tools::{HELP, SchemaChoice};
+use yeoul_tools::{EncodingFlag, HELP, SchemaChoice};
 
 const EXAMPLES: &str = "\
   yeoul schemas register orders order.avsc
@@ -105,13 +105,18 @@ struct Proposal {
     subject: Subject,
     /// A file with Avro, Protobuf or JSON Schema, or the text of a schema
     schema: String,
+    #[command(flatten)]
+    encoding: EncodingFlag,
 }
 
 impl Proposal {
     fn source(&self) -> Result<Source, Failure> {
-        match SchemaChoice::parse(&self.schema) {
+        match SchemaChoice::parse(&self.schema, self.encoding.encoding) {
             Ok(SchemaChoice::Text(source)) => Ok(source),
-            _ => Err(Failure::Failed(format!("`{}` is neither a readable file nor a schema.", self.schema))),
+            Ok(_) => Err(Failure::Failed(format!("`{}` is neither a readable file nor a schema.", self.schema))),
+            Err(why) => {
+                Err(Failure::Failed(format!("`{}` is neither a readable file nor a schema: {why}.", self.schema)))
+            }
         }
     }
 }

@@ -1,6 +1,5 @@
 //! `yeoul users`: manages the users that log in with SCRAM (KIP-554). No password appears on a command line.
 
-use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
@@ -15,7 +14,7 @@ use yeoul_tools::connection::{Brokers, block_on};
 use yeoul_tools::terminal::failure::{Failure, say};
 use yeoul_tools::terminal::output::{Print, stdout};
 use yeoul_tools::terminal::table::{Output, Table};
-use yeoul_tools::{HELP, UserAcls};
+use yeoul_tools::{EncodingFlag, HELP, UserAcls};
 
 use super::security::random;
 
@@ -69,6 +68,8 @@ struct Login {
     /// File with the password, or `-` for standard input [default: print a random password]
     #[arg(long, value_name = "FILE")]
     password_file: Option<PathBuf>,
+    #[command(flatten)]
+    encoding: EncodingFlag,
 }
 
 /// Runs the command.
@@ -132,7 +133,7 @@ impl Users {
 
     async fn set_password(&mut self, login: &Login, credentials: Vec<(ScramMechanism, i32)>) -> Result<(), Failure> {
         let host = Host::real();
-        let given = login.password_file.as_deref().map(read_password).transpose()?;
+        let given = login.password_file.as_deref().map(|file| read_password(file, login.encoding)).transpose()?;
         let password = given.unwrap_or_else(|| HEXLOWER.encode(&random(&host)));
 
         let change = |(mechanism, iterations): (ScramMechanism, i32)| {
@@ -193,12 +194,10 @@ impl Users {
     }
 }
 
-fn read_password(file: &Path) -> Result<String, Failure> {
-    let content = if file == Path::new("-") { io::stdin().lock().bytes().collect() } else { std::fs::read(file) };
-    let text =
-        content.and_then(config::file_text).map_err(|error| Failure::Failed(format!("{}: {error}", file.display())))?;
-    match Vec::from_iter(text.lines())[..] {
-        [password] if !password.is_empty() => Ok(password.to_owned()),
+fn read_password(file: &Path, encoding: EncodingFlag) -> Result<String, Failure> {
+    let text = encoding.read(file)?;
+    match Vec::from_iter(text.lines().filter(|line| !line.is_empty()))[..] {
+        [password] => Ok(password.to_owned()),
         _ => Err(Failure::failed("--password-file must contain exactly one line, with the password.")),
     }
 }

@@ -190,7 +190,7 @@ pub fn jaas_file() -> Result<JaasFile, String> {
     let options = std::env::var("KAFKA_OPTS").unwrap_or_default();
     let Some(path) = JaasFile::path_in(&options) else { return Ok(JaasFile::default()) };
     let fail = |why: &dyn std::fmt::Display| format!("cannot read the JAAS file {path} that KAFKA_OPTS names: {why}");
-    let text = std::fs::read(path).and_then(config::file_text).map_err(|error| fail(&error))?;
+    let text = config::file::read(path.as_ref(), Default::default()).map_err(|error| fail(&error))?;
     JaasFile::parse(&text, &options).map_err(|error| fail(&error))
 }
 

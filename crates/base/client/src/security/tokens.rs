@@ -101,7 +101,7 @@ fn millis(settings: Lookup<'_>, key: Key<OfClient, i32>) -> Result<Duration, Str
 }
 
 fn read_token(path: &Path) -> io::Result<AccessToken> {
-    let content = Secret::from(std::fs::read(path)?);
+    let content = Secret::from(config::file::read(path, Default::default())?.into_bytes());
     AccessToken::parse(content.expose()).ok_or_else(|| io::Error::other("the file contains no token"))
 }
 

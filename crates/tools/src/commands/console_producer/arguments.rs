@@ -57,10 +57,10 @@ pub struct ConsoleProducerArgs {
     pub value_format: FieldType,
     /// Encode the JSON of each value with Avro, Protobuf or JSON Schema: a file or a text to register, an id,
     /// `latest` or `none` [default: the topic's schema for `yeoul produce`, else none]
-    #[arg(long, value_name = "SCHEMA", value_parser = SchemaChoice::parse)]
+    #[arg(long, value_name = "SCHEMA", value_parser = SchemaChoice::of_flag)]
     pub value_schema: Option<SchemaChoice>,
     /// Like --value-schema, for the keys; without --key, a schema implies parse.key=true
-    #[arg(long, value_name = "SCHEMA", value_parser = SchemaChoice::parse)]
+    #[arg(long, value_name = "SCHEMA", value_parser = SchemaChoice::of_flag)]
     pub key_schema: Option<SchemaChoice>,
     /// Encode with a schema although it has rules for writes; its fields then stay unencrypted and unchecked
     #[arg(long)]

@@ -1,6 +1,9 @@
 //! Encodes JSON with a schema, which is the topic's own unless `--key-schema` or `--value-schema` names one.
 
+use std::path::Path;
+
 use bytes::Bytes;
+use config::file::{self, Encoding};
 use formats::Schema;
 use formats::decoder::{Frame, Part, is_misplaced};
 use formats::remote::{Client, Error};
@@ -28,17 +31,25 @@ pub enum SchemaChoice {
 }
 
 impl SchemaChoice {
-    /// Parses the value of a flag. Fails if it names a file that cannot be read.
-    pub fn parse(word: &str) -> Result<SchemaChoice, String> {
+    /// Parses a flag of the producer, whose `--encoding` describes the records.
+    pub(super) fn of_flag(word: &str) -> Result<SchemaChoice, String> {
+        SchemaChoice::parse(word, Encoding::default()).map_err(|error| {
+            format!(
+                "{error}. Give a file, the text of a schema, an id, `latest` or `none`. For a file in another \
+                 encoding, use `yeoul schemas register --encoding`"
+            )
+        })
+    }
+
+    /// Fails if the word names a file that cannot be read.
+    pub fn parse(word: &str, encoding: Encoding) -> Result<SchemaChoice, String> {
         let text = match (word, word.parse()) {
             ("none", _) => return Ok(SchemaChoice::None),
             ("latest", _) => return Ok(SchemaChoice::Latest),
             (_, Ok(id)) => return Ok(SchemaChoice::Id(id)),
             _ if AVRO_PRIMITIVES.contains(&word) => format!("\"{word}\""),
             _ if word.contains(['{', '"']) => word.to_owned(),
-            _ => std::fs::read(word)
-                .and_then(config::file_text)
-                .map_err(|error| format!("{error}. Give a file, the text of a schema, an id, `latest` or `none`"))?,
+            _ => file::read(Path::new(word), encoding).map_err(|error| error.to_string())?,
         };
 
         let format = if word.ends_with(".avsc") { Format::Avro } else { format_of(&formats::without_comments(&text)) };

@@ -1,6 +1,6 @@
 //! The flags that the tools for groups have in common, and Kafka's messages about invalid combinations.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
@@ -9,6 +9,7 @@ use client::Cluster;
 use super::reset::{FilePlan, Goal, Scenario, TopicChoice};
 use super::time::{parse_datetime, parse_duration};
 use crate::connection::{Brokers, connect};
+use crate::input_files::EncodingFlag;
 use crate::terminal::failure::Failure;
 use crate::terminal::table::Form;
 
@@ -68,6 +69,8 @@ pub struct Positions {
     /// Offsets from a CSV file with topic,partition,offset or group,topic,partition,offset
     #[arg(long, value_name = "FILE", help_heading = NEW_OFFSETS)]
     pub from_file: Option<PathBuf>,
+    #[command(flatten)]
+    pub encoding: EncodingFlag,
 }
 
 /// The flags for relative offsets. The tool for share groups does not have them.
@@ -196,7 +199,7 @@ impl Scenarios<'_> {
     /// Returns the new offsets, if a flag chooses them. Reads the file of `--from-file`.
     pub fn goal(&self, now_ms: i64) -> Result<Option<Goal>, Failure> {
         match &self.positions.from_file {
-            Some(file) => Ok(Some(Goal::File(read_plan(file)?))),
+            Some(file) => Ok(Some(Goal::File(self.positions.encoding.parse(file, FilePlan::parse)?))),
             None => Ok(self.scenario(now_ms).map_err(Failure::Failed)?.map(Goal::AllPartitions)),
         }
     }
@@ -218,13 +221,6 @@ impl Scenarios<'_> {
             _ => self.to_current.then_some(Scenario::ToCurrent),
         })
     }
-}
-
-fn read_plan(file: &Path) -> Result<FilePlan, Failure> {
-    let text = std::fs::read(file)
-        .and_then(config::file_text)
-        .map_err(|error| Failure::Failed(format!("Unable to read file {}: {error}", file.display())))?;
-    FilePlan::parse(&text).map_err(Failure::Failed)
 }
 
 /// Parses topics with optional partitions.

@@ -73,12 +73,11 @@ pub async fn determine(
     finished: Finished,
     report: &Report,
 ) -> Result<Vec<(TopicPartition, i64)>, Failure> {
-    let known = known(cluster, &wanted, committed, false).await?;
-
     // The last line of a file for a partition applies.
     let scenarios: BTreeMap<TopicPartition, Scenario> = wanted.iter().cloned().collect();
     let mut listed = BTreeSet::new();
     wanted.retain(|(partition, _)| listed.insert(partition.clone()));
+    let known = known(cluster, &wanted, committed, false).await?;
 
     let mut targets = Vec::new();
     for (partition, _) in wanted {

@@ -81,23 +81,23 @@ impl FilePlan {
     /// Parses lines of `topic,partition,offset` or `group,topic,partition,offset`, the format of `--export`.
     ///
     /// # Errors
-    /// Fails if a line has another format or a negative offset.
+    /// Names the line that has another format or a negative offset.
     pub fn parse(text: &str) -> Result<FilePlan, String> {
         let mut plan = FilePlan::default();
-        for (number, line) in (1..).zip(text.lines()).filter(|(_, line)| !line.trim().is_empty()) {
-            let invalid =
-                || format!("line {number} must be topic,partition,offset or group,topic,partition,offset: {line}");
-            let cells = cells(line);
-            let (group, [topic, partition, offset]) = match &cells[..] {
+        for row in config::table::rows(text.as_bytes(), b',') {
+            let row = row?;
+            let (group, [topic, partition, offset]) = match &row.cells[..] {
                 [topic, partition, offset] => (None, [topic, partition, offset]),
                 [group, topic, partition, offset] => (Some(group.clone()), [topic, partition, offset]),
-                _ => return Err(invalid()),
+                _ => return Err(row.error("expected topic,partition,offset or group,topic,partition,offset")),
             };
 
-            let partition = TopicPartition::new(topic.as_str(), partition.trim().parse().map_err(|_| invalid())?);
-            let offset: i64 = offset.trim().parse().map_err(|_| invalid())?;
+            let invalid = |name, cell| row.error(&format!("the {name} `{cell}` is not a number"));
+            let number = partition.parse().map_err(|_| invalid("partition", partition))?;
+            let partition = TopicPartition::new(topic.as_str(), number);
+            let offset: i64 = offset.parse().map_err(|_| invalid("offset", offset))?;
             if offset < 0 {
-                return Err("Invalid negative offset".to_owned());
+                return Err(row.error("Invalid negative offset"));
             }
 
             plan.groups.entry(group).or_default().push((partition, offset));
@@ -187,12 +187,6 @@ impl Plan {
     }
 }
 
-/// Splits a line of a CSV file into cells.
-fn cells(line: &str) -> Vec<String> {
-    let reader = csv::ReaderBuilder::new().has_headers(false).from_reader(line.trim().as_bytes());
-    reader.into_deserialize().next().and_then(Result::ok).unwrap_or_default()
-}
-
 /// The maximum length of a cell without quotes.
 const PLAIN_BYTES_MAX: usize = 24;
 
@@ -262,8 +256,8 @@ mod tests {
 
     #[test]
     fn an_invalid_line_is_reported_with_its_number() {
-        assert_eq!(FilePlan::parse("t,0,-1"), Err("Invalid negative offset".to_owned()));
-        assert!(FilePlan::parse("t,0,1\nt,x,1").unwrap_err().starts_with("line 2 "));
+        assert_eq!(FilePlan::parse("t,0,1\nt,0,-1"), Err("line 2: Invalid negative offset".to_owned()));
+        assert!(FilePlan::parse("t,0,1\nt,x,1").unwrap_err().starts_with("line 2: the partition `x`"));
         assert!(FilePlan::parse("t").is_err());
     }
 

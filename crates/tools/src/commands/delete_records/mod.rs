@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 
 use super::HELP;
 use crate::connection::{Brokers, block_on};
+use crate::input_files::EncodingFlag;
 use crate::java::exceptions;
 use crate::terminal::failure::{Failure, say};
 use crate::terminal::output::stdout;
@@ -33,6 +34,8 @@ pub struct DeleteRecordsArgs {
     /// JSON file with the first offset to keep in each partition; -1 deletes all records
     #[arg(long, value_name = "FILE", conflicts_with = "topic")]
     pub offset_json_file: Option<PathBuf>,
+    #[command(flatten)]
+    pub encoding: EncodingFlag,
     /// Topic, instead of the file
     #[arg(long, requires_all = ["partition", "before_offset"])]
     pub topic: Option<String>,
@@ -65,10 +68,7 @@ impl DeleteRecordsArgs {
         let Some(file) = &self.offset_json_file else {
             return Err(Failure::Usage("Missing required argument \"[offset-json-file]\"".to_owned()));
         };
-        let text = std::fs::read(file)
-            .and_then(config::file_text)
-            .map_err(|error| Failure::Failed(format!("Unable to read file {}: {error}", file.display())))?;
-        offsets::parse(&text).map_err(Failure::Failed)
+        self.encoding.parse(file, offsets::parse)
     }
 }
 

@@ -34,8 +34,8 @@ impl Payload {
     }
 
     /// Splits a text at the delimiter. Empty parts at the end are removed.
-    pub fn split(text: &str, delimiter: &str) -> Result<Payload, String> {
-        Ok(Payload::OneOf(Separator::new(delimiter)?.split(&Bytes::copy_from_slice(text.as_bytes()))))
+    pub fn split(text: impl Into<Bytes>, delimiter: &str) -> Result<Payload, String> {
+        Ok(Payload::OneOf(Separator::new(delimiter)?.split(&text.into())))
     }
 
     /// Returns the number of values to choose from.

@@ -20,6 +20,8 @@ use super::producer_figures::{Total, Window};
 use super::transactions::{Sender, Transactions};
 use crate::commands::HELP;
 use crate::connection::{Settings, block_on, connect, now_ms, producer_options, transaction_options};
+use crate::input_files::EncodingFlag;
+use crate::scripts::is_called_as_script;
 use crate::send_rate::due;
 use crate::terminal::failure::{Failure, say};
 use crate::terminal::interrupt::{Interrupt, exit_on_second_signal};
@@ -61,6 +63,8 @@ pub struct ProducerPerfArgs {
     /// Send randomly chosen parts of this file
     #[arg(long, value_name = "FILE", group = "payload")]
     pub payload_file: Option<PathBuf>,
+    #[command(flatten)]
+    pub encoding: EncodingFlag,
     /// Send the numbers of the records
     #[arg(long, group = "payload")]
     pub payload_monotonic: bool,
@@ -213,11 +217,12 @@ impl ProducerPerfArgs {
 
         if let Some(file) = &self.payload_file {
             self.form.remark(format_args!("Reading payloads from: {}", file.display()))?;
-            let text = config::file_text(fs::read(file).unwrap_or_default())?;
+            let is_exact = is_called_as_script() || !file.exists();
+            let text = if is_exact { fs::read(file).unwrap_or_default() } else { self.encoding.read(file)?.into() };
             if text.is_empty() {
                 return Err(Failure::failed("File does not exist or empty file provided."));
             }
-            let payload = Payload::split(&text, &self.payload_delimiter).map_err(Failure::Usage)?;
+            let payload = Payload::split(text, &self.payload_delimiter).map_err(Failure::Usage)?;
             self.form.remark(format_args!("Number of records read: {}", payload.choices()))?;
             return Ok(payload);
         }

@@ -7,6 +7,7 @@ use clap::Args;
 
 use crate::commands::HELP;
 use crate::connection::Nodes;
+use crate::input_files::EncodingFlag;
 use crate::terminal::failure::Failure;
 
 const EXAMPLES: &str = "\
@@ -46,6 +47,8 @@ pub struct ReassignPartitionsArgs {
     /// JSON file with the topics for --generate
     #[arg(long, value_name = "FILE")]
     pub topics_to_move_json_file: Option<PathBuf>,
+    #[command(flatten)]
+    pub encoding: EncodingFlag,
     /// IDs of the brokers for --generate
     #[arg(long, value_name = "IDS")]
     pub broker_list: Option<String>,

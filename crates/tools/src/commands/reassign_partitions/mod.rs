@@ -10,7 +10,6 @@ mod verify;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
-use std::path::Path;
 
 use client::{ClientError, Cluster};
 use host::Host;
@@ -51,15 +50,8 @@ async fn act(args: &ReassignPartitionsArgs, action: Action, out: &mut impl Write
     }
 }
 
-fn read(file: Option<&Path>) -> Result<String, Failure> {
-    let file = file.unwrap_or(Path::new(""));
-    std::fs::read(file)
-        .and_then(config::file_text)
-        .map_err(|error| Failure::Failed(format!("Unable to read file {}: {error}", file.display())))
-}
-
 fn read_plan(args: &ReassignPartitionsArgs) -> Result<Plan, Failure> {
-    Plan::parse(&read(args.reassignment_json_file.as_deref())?).map_err(Failure::Failed)
+    args.encoding.parse(&args.reassignment_json_file.clone().unwrap_or_default(), Plan::parse)
 }
 
 async fn list(cluster: &mut Cluster, out: &mut impl Write) -> Result<(), Failure> {
@@ -70,7 +62,7 @@ async fn list(cluster: &mut Cluster, out: &mut impl Write) -> Result<(), Failure
 /// Prints the current replicas of the topics, and a proposed assignment to the given brokers.
 async fn generate(args: &ReassignPartitionsArgs, out: &mut impl Write) -> Result<(), Failure> {
     let brokers = plan::brokers(args.broker_list.as_deref().unwrap_or_default()).map_err(Failure::Failed)?;
-    let topics = plan::topics(&read(args.topics_to_move_json_file.as_deref())?).map_err(Failure::Failed)?;
+    let topics = args.encoding.parse(&args.topics_to_move_json_file.clone().unwrap_or_default(), plan::topics)?;
 
     let mut cluster = args.nodes.connect().await?;
     let cluster = &mut cluster;

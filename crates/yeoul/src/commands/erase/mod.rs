@@ -21,7 +21,6 @@ use protocol::messages::EraseRecordsRequest;
 use serde::Serialize;
 use serde_json::json;
 use tokio::time::timeout;
-use yeoul_tools::HELP;
 use yeoul_tools::connection::{Brokers, block_on};
 use yeoul_tools::java::uuid::random_uuid;
 use yeoul_tools::schema_registry::RegistryFlag;
@@ -29,6 +28,7 @@ use yeoul_tools::terminal::failure::{Failure, say};
 use yeoul_tools::terminal::output::{Print, stdout};
 use yeoul_tools::terminal::progress::waiting;
 use yeoul_tools::terminal::table::{Form, Output};
+use yeoul_tools::{EncodingFlag, HELP};
 
 use self::offsets_file::Offsets;
 use self::requests::Client;
@@ -76,6 +76,8 @@ pub struct EraseArgs {
     /// _partition, _offset and _timestamp, or has lines `partition,offset` or `topic,partition,offset`
     #[arg(long, value_name = "FILE")]
     offsets: Option<PathBuf>,
+    #[command(flatten)]
+    encoding: EncodingFlag,
     /// With --offsets: if an offset has a record with another timestamp, or is beyond the log's end, erase only the
     /// table's row with your timestamp
     #[arg(long, conflicts_with_all = ["offset", "key", "key_hex", "list", "status"])]

@@ -3,9 +3,6 @@
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
-use std::fs::File;
-use std::io::{self, BufReader};
-use std::path::Path;
 use std::time::Duration;
 
 use client::erasure::{Kind, Originals, Readers, Receipt, Scan, Selection, State, Wanted};
@@ -112,19 +109,12 @@ impl SearchResult {
 pub fn offsets(args: &EraseArgs) -> Result<Offsets, Failure> {
     if let Some(path) = &args.offsets {
         let failed = |reason| Failure::Failed(format!("--offsets {}: {reason}.", path.display()));
-        return read(path, args.topic.as_deref()).map_err(failed);
+        let text = args.encoding.open(path).map_err(|error| failed(error.to_string()))?;
+        return offsets_file::parse(text, args.topic.as_deref()).map_err(failed);
     }
 
     let single = args.partition.zip(args.offset).map(|(partition, offset)| (partition, [(offset, None)].into()));
     Ok([(args.topic.clone().unwrap_or_default(), single.into_iter().collect())].into())
-}
-
-fn read(path: &Path, topic: Option<&str>) -> Result<Offsets, String> {
-    if path == Path::new("-") {
-        return offsets_file::parse(io::stdin().lock(), topic);
-    }
-    let file = File::open(path).map_err(|error| error.to_string())?;
-    offsets_file::parse(BufReader::new(file), topic)
 }
 
 /// Searches the topics of the flags.

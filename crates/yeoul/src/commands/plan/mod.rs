@@ -4,18 +4,17 @@ mod json;
 mod measure;
 mod text;
 
-use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, value_parser};
 use plan::{BUILT_IN_PRICES, DEFAULT_REGION, MIB, OutOfRange, Plan, Prices, Workload};
-use yeoul_tools::HELP;
 use yeoul_tools::connection::{Brokers, block_on};
 use yeoul_tools::terminal::failure::Failure;
 use yeoul_tools::terminal::output::{Print, stdout};
 use yeoul_tools::terminal::table::{Form, Output};
 use yeoul_tools::terminal::units::{parse_hours, parse_rate, size};
+use yeoul_tools::{EncodingFlag, HELP};
 
 const PRICES_BYTES_MAX: u64 = 1 << 20;
 
@@ -80,6 +79,8 @@ pub struct PlanArgs {
     /// Replace all built-in prices with this file, in the format of --print-prices
     #[arg(long, value_name = "FILE")]
     prices: Option<PathBuf>,
+    #[command(flatten)]
+    encoding: EncodingFlag,
     /// Print the built-in prices with their dates and sources, separated by tabs
     #[arg(long, conflicts_with_all = ["write", "events_per_day", "prices", "output"])]
     print_prices: bool,
@@ -131,7 +132,8 @@ pub fn run(args: &PlanArgs) -> Result<(), Failure> {
         return Ok(stdout().write_text(BUILT_IN_PRICES)?);
     }
 
-    let prices = args.prices.as_deref().map_or_else(|| Ok(Prices::built_in()), read_prices)?;
+    let prices =
+        args.prices.as_deref().map_or_else(|| Ok(Prices::built_in()), |file| read_prices(file, args.encoding))?;
     let market = prices.market(&args.region).ok_or_else(|| unknown_region(&args.region, &prices))?;
     let base = if !args.brokers.bootstrap_server.is_empty() {
         block_on(measure::workload(args))?
@@ -152,9 +154,9 @@ pub fn run(args: &PlanArgs) -> Result<(), Failure> {
     Ok(stdout().write_text(report)?)
 }
 
-fn read_prices(file: &Path) -> Result<Prices, Failure> {
+fn read_prices(file: &Path, encoding: EncodingFlag) -> Result<Prices, Failure> {
     let mut text = String::new();
-    let prices = match File::open(file).and_then(|file| file.take(PRICES_BYTES_MAX + 1).read_to_string(&mut text)) {
+    let prices = match encoding.open(file).and_then(|file| file.take(PRICES_BYTES_MAX + 1).read_to_string(&mut text)) {
         Ok(bytes) if bytes as u64 > PRICES_BYTES_MAX => Err("the file is larger than 1 MiB".to_owned()),
         Ok(_) => Prices::parse(&text),
         Err(error) => Err(error.to_string()),

@@ -234,8 +234,7 @@ fn of_file(variable: &str, path: &Path) -> Result<String, String> {
         return Ok(path.display().to_string());
     }
     // The error omits the path, because operators often write the password itself into the variable.
-    std::fs::read(path)
-        .and_then(config::file_text)
+    config::file::read(path, Default::default())
         .map_err(|error| format!("cannot read the file in {SECRETS} that {variable} names: {error}"))
 }
 

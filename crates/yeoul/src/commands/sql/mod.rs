@@ -11,7 +11,7 @@ mod output;
 mod reader;
 
 use std::collections::BTreeSet;
-use std::io::{self, IsTerminal, Read};
+use std::io::{self, IsTerminal};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -21,13 +21,13 @@ use sql::names::Scope;
 use sql::query::{Query, SNAPSHOTS};
 use sql::scratch::Scratch;
 use sql::{names, pitfalls, view};
-use yeoul_tools::HELP;
 use yeoul_tools::connection::{Brokers, Settings, block_on};
 use yeoul_tools::schema_registry::RegistryFlag;
 use yeoul_tools::terminal::failure::{Failure, say};
 use yeoul_tools::terminal::interrupt::Interrupt;
 use yeoul_tools::terminal::output::stdout;
 use yeoul_tools::terminal::units::{counted, parse_size, size};
+use yeoul_tools::{EncodingFlag, HELP};
 
 use super::current_values::Tolerance;
 use duckdb::DuckDb;
@@ -83,6 +83,8 @@ pub struct SqlArgs {
     #[arg(long, value_name = "FILE")]
     duckdb: Option<PathBuf>,
     #[command(flatten)]
+    encoding: EncodingFlag,
+    #[command(flatten)]
     registry: RegistryFlag,
     #[command(flatten)]
     brokers: Brokers,
@@ -93,7 +95,7 @@ impl SqlArgs {
     fn query_text(&self) -> Result<Option<String>, Failure> {
         match &self.query {
             None if io::stdin().is_terminal() => Ok(None),
-            None => Ok(Some(config::file_text(io::stdin().lock().bytes().collect::<io::Result<_>>()?)?)),
+            None => Ok(Some(self.encoding.read("-".as_ref())?)),
             Some(text) => Ok(Some(text.clone())),
         }
     }

@@ -53,7 +53,7 @@ fn explain(error: std::io::Error) -> String {
 }
 
 fn read_file(path: &Path) -> Result<KeySet, String> {
-    parse(&std::fs::read(path).map_err(|error| error.to_string())?)
+    parse(config::file::read(path, Default::default()).map_err(|error| error.to_string())?.as_bytes())
 }
 
 fn parse(json: &[u8]) -> Result<KeySet, String> {
