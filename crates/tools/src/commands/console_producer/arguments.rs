@@ -1,5 +1,6 @@
 //! The flags of `yeoul console-producer` and the options that follow from them.
 
+use std::ffi::OsStr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,12 +10,13 @@ use client::{ClientOptions, Partitioner, ProducerOptions};
 use config::keys::client::*;
 
 use super::encoding::SchemaChoice;
+use super::input::InputEncoding;
 use super::lines::LineFormat;
 use crate::commands::HELP;
 use crate::connection::{Settings, check_no_transactions, parse_pairs, producer_options, read_properties};
 use crate::field_type::FieldType;
 use crate::schema_registry::RegistryFlag;
-use crate::scripts::is_called_by_short_name;
+use crate::scripts::{is_called_by_short_name, is_script};
 use crate::terminal::failure::Failure;
 use crate::terminal::suggested_values::SuggestedValues;
 
@@ -49,6 +51,10 @@ pub struct ConsoleProducerArgs {
     /// Properties file with reader properties
     #[arg(long, value_name = "FILE")]
     pub reader_config: Option<PathBuf>,
+    /// Encoding of an input without a byte order mark, such as cp949; binary keeps all lines and their bytes
+    /// [default: utf-8; binary for Kafka's script]
+    #[arg(long, value_name = "NAME")]
+    pub encoding: Option<InputEncoding>,
     /// Data type of the keys
     #[arg(long, value_name = "TYPE", default_value = "string")]
     pub key_format: FieldType,
@@ -125,6 +131,9 @@ pub struct ConsoleProducerArgs {
 pub struct Plan {
     pub servers: Vec<String>,
     pub topic: Arc<str>,
+    pub encoding: InputEncoding,
+    /// Whether each line is a record, as in Kafka, even if it is empty or a part of indented JSON.
+    pub takes_each_line: bool,
     pub format: LineFormat,
     pub key_type: FieldType,
     pub value_type: FieldType,
@@ -161,6 +170,8 @@ impl ConsoleProducerArgs {
         Ok(Plan {
             error: check_no_transactions(&settings, &topic).err(),
             topic: topic.into(),
+            encoding: self.encoding()?,
+            takes_each_line: self.takes_each_line(),
             format: self.format()?,
             key_type: self.key_format,
             value_type: self.value_format,
@@ -178,6 +189,20 @@ impl ConsoleProducerArgs {
             servers: self.bootstrap_server,
             settings,
         })
+    }
+
+    fn encoding(&self) -> Result<InputEncoding, Failure> {
+        // The script's name is that of the program, or the word after `yeoul`.
+        let mut names = std::env::args_os().take(2).map(PathBuf::from);
+        let is_kafkas = names.any(|path| path.file_name().and_then(OsStr::to_str).is_some_and(is_script));
+        let default = if is_kafkas { "binary" } else { "utf-8" };
+        self.encoding.map_or_else(|| default.parse().map_err(Failure::Usage), Ok)
+    }
+
+    fn takes_each_line(&self) -> bool {
+        let has_own_flag = self.key.is_some() || self.key_schema.is_some() || self.value_schema.is_some();
+        let is_own_form = has_own_flag || self.value_format == FieldType::Schema || is_called_by_short_name("produce");
+        !is_own_form || self.encoding == Some(InputEncoding::Binary)
     }
 
     fn schemas(&self) -> Result<[SchemaChoice; 2], Failure> {

@@ -2,9 +2,13 @@
 
 use bytes::Bytes;
 use protocol::records::Header;
+use serde::de::IgnoredAny;
 
 use crate::field_type::FieldType;
 use crate::java::regex::Separator;
+
+/// The advice for a user whose input is right as it is.
+pub const KEEP_BYTES: &str = "To write each line as it is, add --encoding binary.";
 
 /// Splits chunks of the input into lines, which end with `\n`, `\r\n` or `\r`, as in Java.
 #[derive(Debug, Default)]
@@ -35,6 +39,11 @@ impl LineSplitter {
             chunk = &chunk[end + 1..];
         }
         lines
+    }
+
+    /// The size of the line that has not ended yet.
+    pub fn unfinished_bytes(&self) -> usize {
+        self.rest.len()
     }
 
     /// Returns the last line if it has no line break.
@@ -72,6 +81,20 @@ pub struct Parts {
 }
 
 impl Parts {
+    /// Fails if the value is only the start of a JSON object or array. `number` is the line number, from 1.
+    pub fn check_not_indented(&self, number: u64) -> Result<(), String> {
+        let value = self.value.as_deref().unwrap_or_default().trim_ascii();
+        let is_open = matches!(value, [b'{' | b'[', ..])
+            && serde_json::from_slice::<IgnoredAny>(value).is_err_and(|error| error.is_eof());
+        if is_open {
+            return Err(format!(
+                "The JSON on line number {number} does not end there, but each line is one record. Put indented JSON \
+                 on one line with `jq -c .`, or each element of an array with `jq -c '.[]'`. {KEEP_BYTES}"
+            ));
+        }
+        Ok(())
+    }
+
     /// Converts the texts of key and value to bytes. `number` is the line number, from 1.
     ///
     /// # Errors
@@ -115,6 +138,11 @@ impl LineFormat {
     /// Whether each line has its own key.
     pub fn parses_key(&self) -> bool {
         self.parse_key
+    }
+
+    /// Whether a line has only blanks, and is not the null marker.
+    pub fn is_empty(&self, line: &Bytes) -> bool {
+        line.trim_ascii().is_empty() && self.unless_null(line.clone()).is_some()
     }
 
     /// Gives all lines this key, if any. Fails if the lines have their own keys.
@@ -333,6 +361,13 @@ mod tests {
         assert!(error.starts_with("Invalid key on line number 3: `x` is not a number from -2147483648"), "{error}");
         let deleted = Parts { value: None, ..parts("7", "") };
         assert_eq!(deleted.typed(FieldType::Text, FieldType::Long, 1).unwrap().value, None);
+    }
+
+    #[test]
+    fn only_json_that_continues_on_the_next_line_is_indented() {
+        let is_indented = |value| Parts { value: some(value), ..Parts::default() }.check_not_indented(1).is_err();
+        assert_eq!(["{", " [ ", r#"{"a": 1,"#, r#"[{"a": 1},"#].map(is_indented), [true; 4]);
+        assert_eq!(["{}", "[INFO] {", "{name}", "\"open", "[1] ["].map(is_indented), [false; 5]);
     }
 
     #[test]

@@ -22,6 +22,7 @@ use tokio::time::sleep;
 pub use arguments::ConsoleProducerArgs;
 use arguments::Plan;
 pub use encoding::SchemaChoice;
+use lines::KEEP_BYTES;
 use placing::Target;
 use schemas::Schemas;
 use stall::Counts;
@@ -29,8 +30,9 @@ use stall::Counts;
 use crate::automatic_topics::create_if_missing;
 use crate::connection::{Brokers, block_on, connect, now_ms};
 use crate::scripts::is_called_as_script;
-use crate::terminal::failure::Failure;
+use crate::terminal::failure::{Failure, say};
 use crate::terminal::interrupt::{Interrupt, exit_on_second_signal};
+use crate::terminal::units::counted;
 
 /// How long the first record may wait for the topic's metadata after a stop signal.
 const LOOKUP_GRACE: Duration = Duration::from_secs(1);
@@ -75,7 +77,7 @@ async fn produce(mut plan: Plan, brokers: &Brokers) -> Result<(), Failure> {
 
     let send = async {
         let end = sender.send_input(&mut interrupt).await;
-        sender.finish().await.and(end)
+        sender.finish(end).await
     };
     tokio::select! {
         end = send => end,
@@ -93,15 +95,18 @@ struct Sender<'a> {
     plan: Plan,
     schemas: Schemas,
     counts: &'a Counts,
-    receipts: VecDeque<(RecordSize, Receipt)>,
+    receipts: VecDeque<(RecordFacts, Receipt)>,
+    /// The number of the current line, from 1.
+    line_number: u64,
     failed: u64,
     last_error: Option<String>,
     /// Whether other records would fail too.
     is_fatal: bool,
 }
 
-/// The sizes that the error message about a record contains.
-struct RecordSize {
+/// The facts that the error message about a record contains.
+struct RecordFacts {
+    line_number: u64,
     key_bytes: Option<usize>,
     value_bytes: Option<usize>,
 }
@@ -122,6 +127,7 @@ impl<'a> Sender<'a> {
             schemas,
             counts,
             receipts: VecDeque::new(),
+            line_number: 0,
             failed: 0,
             last_error: None,
             is_fatal: false,
@@ -130,7 +136,7 @@ impl<'a> Sender<'a> {
 
     /// Sends lines until the input ends or a signal arrives.
     async fn send_input(&mut self, interrupt: &mut Interrupt) -> Result<(), Failure> {
-        let mut input = input::lines()?;
+        let mut input = input::lines(self.plan.encoding, self.plan.producer.request_bytes_max)?;
         let mut interrupted = Ok(());
         let mut interrupt_of_first = Interrupt::listen()?;
         while !self.is_fatal {
@@ -152,6 +158,11 @@ impl<'a> Sender<'a> {
 
     async fn send_lines(&mut self, lines: &[Bytes], interrupt: &mut Interrupt) -> Result<(), Failure> {
         for line in lines {
+            self.line_number += 1;
+            if !self.plan.takes_each_line && self.plan.format.is_empty(line) {
+                continue;
+            }
+
             self.counts.lines.update(|lines| lines + 1);
             if self.counts.lines.get() == 1 {
                 self.send_first(line, interrupt).await?;
@@ -189,8 +200,13 @@ impl<'a> Sender<'a> {
             return Err(error);
         }
 
-        let number = self.counts.lines.get();
+        let number = self.line_number;
         let parts = self.plan.format.parse(line, number).map_err(Failure::Failed)?;
+        // A part of indented JSON would replace the value of its key. Later lines without a key can be those of a log.
+        if !self.plan.takes_each_line && (parts.key.is_some() || self.counts.lines.get() == 1) {
+            parts.check_not_indented(number).map_err(Failure::Failed)?;
+        }
+
         let mut parts = parts.typed(self.plan.key_type, self.plan.value_type, number).map_err(Failure::Failed)?;
         if let Some(value) = parts.value {
             parts.value = Some(self.schemas.encode(&self.plan, Part::Value, value, &parts.headers, number).await?);
@@ -209,7 +225,8 @@ impl<'a> Sender<'a> {
             parts.key = Some(self.schemas.encode(&self.plan, Part::Key, key, &parts.headers, number).await?);
         }
 
-        let size = RecordSize {
+        let facts = RecordFacts {
+            line_number: number,
             key_bytes: parts.key.as_ref().map(Bytes::len),
             value_bytes: parts.value.as_ref().map(Bytes::len),
         };
@@ -222,7 +239,7 @@ impl<'a> Sender<'a> {
             timestamp: now_ms().max(self.target.as_ref().map_or(0, |it| it.timestamp_ms_min)),
         };
         let receipt = self.producer.send(record).await;
-        self.receipts.push_back((size, receipt));
+        self.receipts.push_back((facts, receipt));
 
         if self.plan.sync {
             self.producer.flush().await;
@@ -246,23 +263,24 @@ impl<'a> Sender<'a> {
 
     fn handle_first(&mut self, result: DeliveryResult) {
         self.counts.results.update(|results| results + 1);
-        let size = self.receipts.pop_front().map(|(size, _)| size);
-        self.handle(size, result.err());
+        let facts = self.receipts.pop_front().map(|(facts, _)| facts);
+        self.handle(facts, result.err());
     }
 
-    fn handle(&mut self, size: Option<RecordSize>, error: Option<Arc<ClientError>>) {
-        let (Some(size), Some(error)) = (size, error) else { return };
+    fn handle(&mut self, facts: Option<RecordFacts>, error: Option<Arc<ClientError>>) {
+        let (Some(facts), Some(error)) = (facts, error) else { return };
         let error_text = error.to_string();
 
         // All records of a batch have the same error, so it is logged once.
         // `finish` reports the number of failed records.
         if self.last_error.as_ref() != Some(&error_text) {
             let text = |bytes: Option<usize>| bytes.map_or("null".to_owned(), |bytes| format!("{bytes} bytes"));
+            let line = if is_called_as_script() { String::new() } else { format!(" (line {})", facts.line_number) };
             tracing::error!(
-                "Error when sending message to topic {} with key: {}, value: {} with error: {error_text}",
+                "Error when sending message to topic {} with key: {}, value: {} with error: {error_text}{line}",
                 self.plan.topic,
-                text(size.key_bytes),
-                text(size.value_bytes),
+                text(facts.key_bytes),
+                text(facts.value_bytes),
             );
             self.last_error = Some(error_text);
         }
@@ -271,8 +289,8 @@ impl<'a> Sender<'a> {
         self.is_fatal |= self.plan.sync || !is_about_the_record(&error);
     }
 
-    /// Waits for the results of all records.
-    async fn finish(mut self) -> Result<(), Failure> {
+    /// Waits for the results of all records. `end` is the reason why the input has ended.
+    async fn finish(mut self, end: Result<(), Failure>) -> Result<(), Failure> {
         while let Some((_, receipt)) = self.receipts.front() {
             let result = tokio::select! {
                 biased;
@@ -282,12 +300,37 @@ impl<'a> Sender<'a> {
             self.handle_first(result);
         }
 
+        let result = self.report(end);
         self.producer.close().await;
-        let failed = self.failed;
-        if failed > 0 {
-            return Err(Failure::Failed(format!("{failed} of {} records were not delivered", self.counts.lines.get())));
+        result
+    }
+
+    /// Tells a user who repairs the input which records must not be sent again.
+    fn report(&self, end: Result<(), Failure>) -> Result<(), Failure> {
+        let records = self.counts.lines.get();
+        let skipped = self.line_number - records;
+        let undelivered = format!("{} of {records} records were not delivered", self.failed);
+        match end {
+            Err(Failure::Failed(reason)) if !is_called_as_script() => {
+                let written = self.counts.results.get() - self.failed;
+                let outcome = match (written, self.failed) {
+                    (0, 0) => "Nothing was written".to_owned(),
+                    (1, 0) => "1 record was written, the first one".to_owned(),
+                    (_, 0) => format!("The first {written} records were written"),
+                    _ => format!("{undelivered}, and {written} written"),
+                };
+                Err(Failure::Failed(format!("{reason}\n{outcome}.")))
+            }
+            _ if self.failed > 0 => Err(Failure::Failed(undelivered)),
+            Ok(()) if records == 0 && skipped > 0 => {
+                Err(Failure::Failed(format!("Nothing was written, because each line is empty. {KEEP_BYTES}")))
+            }
+            Ok(()) if skipped > 0 => {
+                say(format_args!("Skipped {}.", counted(skipped as usize, "empty line")));
+                Ok(())
+            }
+            end => end,
         }
-        Ok(())
     }
 }
 
