@@ -1,4 +1,7 @@
 //! Writes JSON in the binary encoding. It also accepts times as numbers, and unions as `{"TYPE": value}`.
+//!
+//! Avro's own JSON has such labels too, but it writes bytes and decimals as ISO 8859-1, so that `"09"` is 123.45.
+//! A value that has another meaning there is refused.
 
 use chrono::{NaiveTime, Timelike};
 use columns::json::{Document, Kind as Json};
@@ -28,6 +31,8 @@ struct Value<'a> {
     index: usize,
     depth: usize,
     origin: Origin,
+    /// Whether the value is inside a label that only Avro's own JSON needs.
+    is_labeled: bool,
 }
 
 impl<'a> Value<'a> {
@@ -45,6 +50,7 @@ enum Problem {
     Missing,
     Unknown,
     Limit,
+    Ambiguous,
 }
 
 struct Misfit {
@@ -68,15 +74,22 @@ struct Encoder<'a> {
     nodes: &'a [Node],
     out: Vec<u8>,
     steps: usize,
+    /// Whether the JSON has a label that only Avro's own JSON needs.
+    has_label: bool,
 }
 
 pub fn value(schema: &Avro, json: &str) -> Result<Vec<u8>, String> {
     let mut tokens = Vec::new();
     let root = &schema.nodes[schema.root];
     let document = Document::parse_value(json.as_bytes(), &mut tokens)?;
-    let mut encoder = Encoder { nodes: &schema.nodes, out: Vec::new(), steps: 0 };
-    let value = Value { document, index: 0, depth: 0, origin: Origin::User };
+    let mut encoder = Encoder::new(&schema.nodes);
+    let value = Value { document, index: 0, depth: 0, origin: Origin::User, is_labeled: false };
     encoder.value(schema.root, value).map_err(|misfit| explain(schema, misfit))?;
+    // A label also casts doubt on the fields before it.
+    if encoder.has_label {
+        encoder = Encoder { has_label: true, ..Encoder::new(&schema.nodes) };
+        encoder.value(schema.root, value).map_err(|misfit| explain(schema, misfit))?;
+    }
     Ok(match root.kind {
         Kind::Bytes => binary(root.meaning, value).unwrap_or_default(),
         _ => encoder.out,
@@ -84,7 +97,7 @@ pub fn value(schema: &Avro, json: &str) -> Result<Vec<u8>, String> {
 }
 
 pub fn wrong_defaults(schema: &Avro) -> impl Iterator<Item = String> {
-    let mut encoder = Encoder { nodes: &schema.nodes, out: Vec::new(), steps: 0 };
+    let mut encoder = Encoder::new(&schema.nodes);
     let fields = schema.nodes[schema.first_own..].iter().flat_map(Node::fields);
     let wrong = fields.filter(move |it| it.notes.default.is_some() && encoder.default(it, 0, Origin::Check).is_err());
     wrong.map(|Field { name, id, .. }| {
@@ -97,7 +110,7 @@ pub fn wrong_defaults(schema: &Avro) -> impl Iterator<Item = String> {
 
 /// Returns the bytes of a field's valid default. `steps` counts the work for all defaults of the schema.
 pub fn default(schema: &Avro, field: &Field, steps: &mut usize) -> Option<Vec<u8>> {
-    let mut encoder = Encoder { nodes: &schema.nodes, out: Vec::new(), steps: *steps };
+    let mut encoder = Encoder { steps: *steps, ..Encoder::new(&schema.nodes) };
     let written = encoder.default(field, 0, Origin::Default);
     *steps = encoder.steps;
     written.ok().map(|()| encoder.out)
@@ -111,6 +124,10 @@ fn explain(schema: &Avro, Misfit { problem, mut path }: Misfit) -> String {
         Problem::Missing => format!("{place} is missing, and has no usable default"),
         Problem::Unknown => format!("{place} is not in the schema"),
         Problem::Limit => "the value is too large or too deep for its schema".to_owned(),
+        Problem::Ambiguous => format!(
+            "{place} has another meaning in Avro's own JSON. Write a decimal as a number without quotation marks, and \
+             all unions without their labels. A map that looks like a label needs {{\"map\": …}} around it"
+        ),
     }
 }
 
@@ -144,7 +161,11 @@ fn expectation(schema: &Avro, id: Id) -> String {
     }
 }
 
-impl Encoder<'_> {
+impl<'a> Encoder<'a> {
+    fn new(nodes: &'a [Node]) -> Encoder<'a> {
+        Encoder { nodes, out: Vec::new(), steps: 0, has_label: false }
+    }
+
     fn long(&mut self, value: i64) {
         let mut zigzag = (value << 1 ^ value >> 63).cast_unsigned();
         while zigzag >= 0x80 {
@@ -170,6 +191,7 @@ impl Encoder<'_> {
             (Kind::Union(branches), _) => self.union(id, branches, value),
             (Kind::Record { .. }, Json::Object) => self.record(node, value),
             (Kind::Array(inner), Json::Array) | (Kind::Map(inner), Json::Object) => self.block(*inner, value),
+            _ if is_ambiguous(node, value, self.has_label) => Err(Misfit::of(Problem::Ambiguous)),
             _ => self.scalar(node, value).ok_or(Misfit::of(Problem::Type(id))),
         }
     }
@@ -220,8 +242,8 @@ impl Encoder<'_> {
         let mut tokens = Vec::new();
         self.steps += json.len() / 4;
         let document = Document::parse_value(json.as_bytes(), &mut tokens).ok();
-        let written =
-            document.and_then(|document| self.value(field.id, Value { document, index: 0, depth, origin }).ok());
+        let value = document.map(|document| Value { document, index: 0, depth, origin, is_labeled: false });
+        let written = value.and_then(|value| self.value(field.id, value).ok());
         written.ok_or(Misfit::of(if self.steps > STEPS_MAX { Problem::Limit } else { Problem::Missing }))
     }
 
@@ -230,32 +252,48 @@ impl Encoder<'_> {
         let nodes = self.nodes;
         let document = value.document;
         let members = if value.kind() == Json::Object { document.members(value.index).collect() } else { Vec::new() };
-        let mut attempts = Vec::from_iter((0..branches.len()).map(|position| (position, value.index)));
+        let mut attempts = Vec::from_iter((0..branches.len()).map(|position| (position, value.at(value.index))));
         attempts.sort_by_key(|(position, _)| rank(&nodes[branches[*position].id], value, members.len()));
 
+        let mut labeled = None;
         if let ([only], Origin::User) = (&members[..], value.origin) {
             let label = document.text(only - 1);
             let names = || branches.iter().map(|it| &*nodes[it.id].name);
             let position =
                 names().position(|it| it == label).or_else(|| names().position(|it| split_name(it).1 == label));
             if let Some(position) = position {
-                attempts.push((position, *only));
+                let is_labeled = value.is_labeled || !branches[position].is_labeled;
+                labeled = Some((position, Value { is_labeled, ..value.at(*only) }));
             }
         }
 
         self.steps += members.len();
         let start = self.out.len();
         let mut deepest = Misfit::of(Problem::Type(id));
-        for (position, index) in attempts {
+        for (position, inner) in attempts.into_iter().chain(labeled) {
+            let is_label = inner.index != value.index;
             self.long(position as i64);
-            match self.value(branches[position].id, value.at(index)) {
-                done @ (Ok(()) | Err(Misfit { problem: Problem::Limit, .. })) => return done,
-                Err(misfit) if misfit.path.len() > deepest.path.len() || index != value.index => deepest = misfit,
+            match self.value(branches[position].id, inner) {
+                Ok(()) if !is_label && labeled.is_some_and(|(other, it)| self.fits(branches[other].id, it)) => {
+                    return Err(Misfit::of(Problem::Ambiguous));
+                }
+                done @ (Ok(()) | Err(Misfit { problem: Problem::Limit | Problem::Ambiguous, .. })) => {
+                    self.has_label |= inner.is_labeled;
+                    return done;
+                }
+                Err(misfit) if misfit.path.len() > deepest.path.len() || is_label => deepest = misfit,
                 Err(_) => {}
             }
             self.out.truncate(start);
         }
         Err(deepest)
+    }
+
+    fn fits(&mut self, id: Id, value: Value) -> bool {
+        let start = self.out.len();
+        let written = self.value(id, value);
+        self.out.truncate(start);
+        matches!(written, Ok(()) | Err(Misfit { problem: Problem::Limit | Problem::Ambiguous, .. }))
     }
 
     fn scalar(&mut self, node: &Node, value: Value) -> Option<()> {
@@ -296,6 +334,27 @@ impl Encoder<'_> {
         }
         Some(())
     }
+}
+
+/// Whether a text is valid bytes in Avro's own JSON, and another value in ours. Without a label, our reading counts
+/// for base64, and for a decimal with digits around its point.
+fn is_ambiguous(node: &Node, value: Value, has_label: bool) -> bool {
+    if value.origin != Origin::User || !value.document.is_string(value.index) {
+        return false;
+    }
+
+    let text = value.document.text(value.index);
+    let fits = match (&node.kind, node.meaning) {
+        (Kind::Bytes, Meaning::Plain) => {
+            return has_label && !text.is_empty() && BASE64.decode(text.as_bytes()).is_ok();
+        }
+        // A byte holds 2.4 digits.
+        (Kind::Bytes, Meaning::Decimal { precision, .. }) => text.len() <= precision.saturating_mul(5) / 12 + 1,
+        (Kind::Fixed(size), Meaning::Decimal { .. }) => text.len() == *size,
+        _ => false,
+    };
+    let has_point = text.trim_matches(['.', '-']).contains('.');
+    fits && (has_label || !has_point) && decimal(&text, None, usize::MAX).is_some()
 }
 
 /// Orders the branches of a union. Those that would round the value, add defaults, or print it differently come last.
@@ -345,7 +404,7 @@ fn binary(meaning: Meaning, value @ Value { document, index, .. }: Value) -> Opt
         Meaning::Decimal { precision, scale } => Some(decimal(&text, Some(scale), precision)?.0),
         Meaning::BigDecimal => {
             let (unscaled, scale) = decimal(&text, None, usize::MAX)?;
-            let mut inner = Encoder { nodes: &[], out: Vec::new(), steps: 0 };
+            let mut inner = Encoder::new(&[]);
             inner.bytes(&unscaled);
             inner.long(scale.into());
             Some(inner.out)
@@ -356,7 +415,7 @@ fn binary(meaning: Meaning, value @ Value { document, index, .. }: Value) -> Opt
         }
         _ if !document.is_string(index) => None,
         Meaning::Uuid => parse_guid(&text).map(Vec::from),
-        _ if value.origin == Origin::User => BASE64.decode(text.as_bytes()).ok(),
+        _ if value.origin == Origin::User && !value.is_labeled => BASE64.decode(text.as_bytes()).ok(),
         _ => text.chars().map(|it| u8::try_from(it).ok()).collect(),
     }
 }

@@ -3,7 +3,7 @@
 use chrono::{Datelike, NaiveDate, NaiveTime, TimeDelta, Timelike};
 use columns::json::{Document, Kind as Json};
 use columns::{DAY_NS, Number, SCHEMA_NAME};
-use data_encoding::BASE64;
+use data_encoding::BASE64URL_NOPAD;
 use prost_reflect::prost::Message;
 use prost_reflect::prost::encoding::encode_varint;
 use prost_reflect::{DynamicMessage, FieldDescriptor, FileDescriptor, Kind, MessageDescriptor, Value};
@@ -141,13 +141,18 @@ fn scalar(kind: &Kind, json: &Document, at: usize) -> Option<Value> {
         Kind::Double => Value::F64(text.parse().ok().filter(|it: &f64| it.is_infinite() == is_infinite)?),
         Kind::Bool => Value::Bool(text.parse().ok()?),
         Kind::String if json.is_string(at) => Value::String(text.into_owned()),
-        Kind::Bytes if json.is_string(at) => Value::Bytes(BASE64.decode(text.as_bytes()).ok()?.into()),
+        Kind::Bytes if json.is_string(at) => Value::Bytes(base64(&text)?.into()),
         Kind::Enum(all) => {
             let value = all.get_value_by_name(&text).or_else(|| all.values().find(|it| declared(it.name()) == text));
             Value::EnumNumber(value.map(|it| it.number()).or(text.parse().ok())?)
         }
         _ => return None,
     })
+}
+
+/// Protobuf's JSON allows the standard and the URL-safe alphabet, with or without padding.
+fn base64(text: &str) -> Option<Vec<u8>> {
+    BASE64URL_NOPAD.decode(text.trim_end_matches('=').replace('+', "-").replace('/', "_").as_bytes()).ok()
 }
 
 fn known(field: &FieldDescriptor, kind: MessageDescriptor, json: &Document, at: usize) -> Option<DynamicMessage> {

@@ -142,6 +142,39 @@ fn a_union_takes_the_branch_that_keeps_the_value() {
 }
 
 #[test]
+fn avros_own_json_gives_the_same_value_or_names_the_field() {
+    let optional = |kind: &str| format!("['null',{kind}]");
+    let encode = |kind: &str, text: &str| {
+        let schema = schema(&record("R", &[("a", kind), ("b", &optional("'string'"))]));
+        schema.encode(&json(text)).and_then(|bytes| schema.to_json(&bytes))
+    };
+    let fixed = "{'type':'fixed','name':'F','size':2,'logicalType':'decimal','precision':4}";
+    let map = "['string',{'type':'map','values':'string'}]";
+
+    for (kind, text) in [
+        (optional(MONEY).as_str(), "{'a':{'bytes':'09'}}"),
+        (&optional(MONEY), "{'a':{'bytes':'1.5'}}"),
+        (&optional(fixed), "{'a':{'F':'09'}}"),
+        (&optional("'bytes'"), "{'a':{'bytes':'abcd'}}"),
+        (MONEY, "{'a':'09','b':null}"),
+        (MONEY, "{'a':'1.5','b':{'string':'pen'}}"),
+        ("'bytes'", "{'a':'abcd','b':{'string':'pen'}}"),
+        (map, "{'a':{'string':'x'}}"),
+    ] {
+        assert!(encode(kind, text).unwrap_err().starts_with("the field `a` has another meaning"), "{text}");
+    }
+    for (kind, text, meant) in [
+        (MONEY, "{'a':1.5,'b':{'string':'pen'}}", "{'a':1.50,'b':'pen'}"),
+        (MONEY, "{'a':'1.5'}", "{'a':1.50,'b':null}"),
+        ("'bytes'", "{'a':'abcd','b':'pen'}", "{'a':'abcd','b':'pen'}"),
+        ("['string','bytes']", "{'a':{'bytes':'\\u00ff'}}", "{'a':'/w==','b':null}"),
+        (map, "{'a':{'map':{'string':'x'}}}", "{'a':{'string':'x'},'b':null}"),
+    ] {
+        assert_eq!(encode(kind, text), Ok(json(meant)));
+    }
+}
+
+#[test]
 fn unusual_values_lose_nothing() {
     let events = schema(&format!(
         "[{},{},{}]",

@@ -428,3 +428,11 @@ fn parts_that_the_library_copies_many_times_are_limited() {
     let text = format!("{text} option (m) = {{ n: [{zeros}0] }};");
     assert!(schema(&text).parsed(true).unwrap().text == text, "the options are printed");
 }
+
+#[test]
+fn bytes_can_be_in_both_alphabets_of_base64_and_need_no_padding() {
+    let schema = proto3("message A { bytes a = 1; }");
+    for text in ["+/8=", "+/8", "-_8=", "-_8"] {
+        assert_eq!(schema.encode(&format!(r#"{{"a":"{text}"}}"#)), Ok(vec![0, 10, 2, 0xfb, 0xff]), "{text}");
+    }
+}
