@@ -104,9 +104,13 @@ async fn gather(cx: Context, query: Query) -> Result<ChangeList> {
 }
 
 async fn show(cx: Context, query: Query) -> Result<Response> {
-    if cx.query::<Format>()?.r#as.as_deref() == Some("csv") {
-        let changes = matching(&cx, &query, false).await.changes;
-        return Ok(attachment("changes.csv", "text/csv; charset=utf-8", csv(&cx, &changes)));
+    if let Some(format @ ("csv" | "xlsx")) = cx.query::<Format>()?.r#as.as_deref() {
+        let rows = table(&cx, &matching(&cx, &query, false).await.changes);
+        if format == "csv" {
+            return Ok(attachment("changes.csv", "text/csv; charset=utf-8", crate::csv::of_rows(&rows)));
+        }
+        let file = sql::workbook::of_texts(&rows).map_err(Error::invalid)?;
+        return Ok(attachment("changes.xlsx", "application/octet-stream", file));
     }
 
     let filter = query.q.clone();
@@ -150,6 +154,7 @@ fn render(cx: &Context, list: &ChangeList, filter: Option<&str>) -> Page {
                     " "
                 }
                 a href=(cx.here().without("from").with("as", "csv")) download { (t!(cx, "Download as CSV")) }
+                " " a href=(cx.here().without("from").with("as", "xlsx")) download { (t!(cx, "Download for Excel")) }
             }
         }
     };
@@ -350,16 +355,16 @@ fn value_text(cx: &Locale, key: &str, value: Option<&str>) -> Markup {
     }
 }
 
-fn csv(cx: &Locale, changes: &[DescribedChange]) -> String {
-    let mut file = "time,change,by,topic,group\r\n".to_owned();
+/// Returns the titles and the rows of a download.
+fn table(cx: &Locale, changes: &[DescribedChange]) -> Vec<Vec<String>> {
+    let mut rows = vec![["time", "change", "by", "topic", "group"].map(str::to_owned).into()];
     for row in changes {
         let time = cx.iso(row.change.time_ms);
         let event = &row.change.event;
         let fields = [Some(time.as_str()), Some(&row.text), row.user(), event.topic(), event.group()];
-        file += &fields.map(|field| crate::csv::field(field.unwrap_or_default())).join(",");
-        file += "\r\n";
+        rows.push(fields.map(|field| field.unwrap_or_default().to_owned()).into());
     }
-    file
+    rows
 }
 
 #[cfg(test)]

@@ -2,6 +2,9 @@
 
 use text::visible;
 
+/// Without it, Excel reads a file in the code page of Windows.
+const BYTE_ORDER_MARK: &str = "\u{feff}";
+
 /// Returns the text that must precede a value. A negative number remains a number.
 fn guard(value: &str) -> &'static str {
     let is_formula = value.trim_start().starts_with(['=', '+', '-', '@']);
@@ -10,18 +13,28 @@ fn guard(value: &str) -> &'static str {
 }
 
 /// Quotes and guards a field.
-pub(crate) fn field(text: &str) -> String {
+fn field(text: &str) -> String {
     format!("\"{}{}\"", guard(text), visible(text).replace('"', "\"\""))
 }
 
-/// Guards each field of a file whose lines end with a line feed.
+/// Returns a file with these rows.
+pub(crate) fn of_rows(rows: &[Vec<String>]) -> String {
+    let mut file = BYTE_ORDER_MARK.to_owned();
+    for row in rows {
+        file += &Vec::from_iter(row.iter().map(|text| field(text))).join(",");
+        file += "\r\n";
+    }
+    file
+}
+
+/// Guards each field of a file whose lines end with a line feed, and adds the byte order mark.
 pub(crate) fn guarded(file: &[u8]) -> Vec<u8> {
     let mut is_quoted = false;
     let ends_field = |byte: &u8| {
         is_quoted ^= *byte == b'"';
         !is_quoted && matches!(byte, b',' | b'\n')
     };
-    let mut result = Vec::with_capacity(file.len());
+    let mut result = Vec::from(BYTE_ORDER_MARK);
     for field in file.split_inclusive(ends_field) {
         let (quote, rest) = field.split_at(usize::from(field.starts_with(b"\"")));
         let guard = guard(String::from_utf8_lossy(rest).trim_end_matches([',', '\n']));
@@ -44,7 +57,7 @@ mod tests {
     #[test]
     fn a_file_gets_a_guard_for_each_formula_and_keeps_all_other_values() {
         let file = "=a,b\n-1.5,-1+1\n\"=1,\"\"2\"\"\",\"x\"\",=1\n=2\"\n,\"\n+A1\"\n";
-        let expected = "'=a,b\n-1.5,'-1+1\n\"'=1,\"\"2\"\"\",\"x\"\",=1\n=2\"\n,\"'\n+A1\"\n";
+        let expected = "\u{feff}'=a,b\n-1.5,'-1+1\n\"'=1,\"\"2\"\"\",\"x\"\",=1\n=2\"\n,\"'\n+A1\"\n";
         assert_eq!(guarded(file.as_bytes()), expected.as_bytes());
     }
 }

@@ -27,3 +27,4 @@ pub mod scratch;
 pub mod tokens;
 pub mod view;
 pub mod window;
+pub mod workbook;

@@ -14,6 +14,7 @@ use serde::de::DeserializeOwned;
 
 use crate::confinement;
 use crate::tokens::literal;
+use crate::workbook;
 
 /// The limit for the memory that DuckDB manages. The process can use twice as much.
 pub const MEMORY_BYTES_MAX: u64 = 512 << 20;
@@ -63,6 +64,8 @@ pub enum Export {
     Csv,
     /// Parquet with zstd compression.
     Parquet,
+    /// The input of [`workbook::of_result`].
+    Cells,
 }
 
 /// The first rows of a result.
@@ -120,11 +123,12 @@ impl Job<'_> {
 
     /// Runs the query, and returns its whole result. Blocks until DuckDB has ended.
     pub fn export(&self, format: Export) -> Result<Vec<u8>, Failure> {
-        let format = match format {
-            Export::Csv => "csv, HEADER",
-            Export::Parquet => "parquet, COMPRESSION zstd",
+        let (select, format) = match format {
+            Export::Csv => ("", "csv, HEADER"),
+            Export::Parquet => ("", "parquet, COMPRESSION zstd"),
+            Export::Cells => (workbook::SELECT, workbook::FORMAT),
         };
-        self.run(&self.copy("FROM query(getvariable('query'))", RESULT, format))?;
+        self.run(&self.copy(&format!("{select}FROM query(getvariable('query'))"), RESULT, format))?;
         Ok(fs::read(self.directory.join(RESULT))?)
     }
 

@@ -102,6 +102,7 @@ async fn preview(cx: Context, input: Input) -> Result<Answer> {
 enum Format {
     #[default]
     Csv,
+    Xlsx,
     Parquet,
 }
 
@@ -119,16 +120,25 @@ struct Download {
 async fn download(cx: Context, input: Download) -> Result<Response> {
     let (format, extension) = match input.format.unwrap_or_default() {
         Format::Csv => (Export::Csv, "csv"),
+        Format::Xlsx => (Export::Cells, "xlsx"),
         Format::Parquet => (Export::Parquet, "parquet"),
     };
-    let guarded = move |file: Vec<u8>| if format == Export::Csv { crate::csv::guarded(&file) } else { file };
-    let (content, tables) = execute(&cx, input.q, input.newest, move |job| job.export(format).map(guarded)).await?;
+    let (content, tables) = execute(&cx, input.q, input.newest, move |job| file(job, format)).await?;
 
     // Only the name of the file can say that messages are missing.
     let newest = if tables.iter().all(|table| table.complete) { "" } else { "-of-newest-messages" };
     let small = if tables.iter().all(|table| table.oversized == 0) { "" } else { "-without-large-messages" };
     let fitting = if tables.iter().all(|table| table.gaps.misfits.is_empty()) { "" } else { "-without-misfits" };
     Ok(attachment(&format!("result{newest}{small}{fitting}.{extension}"), "application/octet-stream", content))
+}
+
+fn file(job: &Job, format: Export) -> Result<Vec<u8>, Failure> {
+    let result = job.export(format)?;
+    match format {
+        Export::Csv => Ok(crate::csv::guarded(&result)),
+        Export::Cells => sql::workbook::of_result(&result[..]).map_err(Failure::Rejected),
+        Export::Parquet => Ok(result),
+    }
 }
 
 /// Returns DuckDB's program, or an error with the command that installs it.

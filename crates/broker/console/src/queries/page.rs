@@ -109,6 +109,7 @@ fn result(cx: &Context, text: &str, newest: Option<bool>, answer: &Answer) -> Ma
                     @if answer.truncated { " " b { (t!(cx, "The result has more rows. The downloads contain them.")) } }
                 }
                 " " a href=(download("csv")) { (t!(cx, "Download as CSV")) }
+                " " a href=(download("xlsx")) { (t!(cx, "Download for Excel")) }
                 " " a href=(download("parquet")) { (t!(cx, "Download as Parquet")) }
             }
             div.result tabindex="0" role="group" aria-labelledby="result" { (table(answer)) }

@@ -5,6 +5,7 @@ use std::io::{self, BufRead, Write};
 use clap::ValueEnum;
 use sql::query::split_last_statement;
 use sql::tokens::{literal, tokens};
+use sql::workbook;
 
 /// The first tokens of the statements that COPY can write to a file.
 const QUERIES: [&str; 12] =
@@ -19,6 +20,7 @@ pub enum Format {
     Json,
     Jsonl,
     Parquet,
+    Xlsx,
 }
 
 impl Format {
@@ -29,6 +31,8 @@ impl Format {
             Some(None) => "The query is empty. Pass it as an argument or on standard input",
             None if self == Format::Parquet => "--output parquet needs a query",
             _ if self == Format::Parquet && is_terminal => "Parquet is binary. Redirect the output: > result.parquet",
+            None if self == Format::Xlsx => "--output xlsx needs a query",
+            _ if self == Format::Xlsx && is_terminal => "A workbook is binary. Redirect the output: > result.xlsx",
             Some(Some((_, last))) if self != Format::Table && !is_query(last) => {
                 let first = tokens(last).first().map(|first| first.text.to_lowercase()).unwrap_or_default();
                 match config::closest(&first, QUERIES) {
@@ -44,7 +48,7 @@ impl Format {
     /// Returns the commands that select the format at DuckDB's prompt.
     pub fn prompt_commands(self) -> &'static str {
         match self {
-            Format::Table | Format::Parquet => "",
+            Format::Table | Format::Parquet | Format::Xlsx => "",
             Format::Csv => ".mode csv\n.nullvalue ''\n",
             Format::Json => ".mode json\n",
             Format::Jsonl => ".mode jsonlines\n",
@@ -59,11 +63,16 @@ impl Format {
             Format::Csv => "csv, HEADER",
             Format::Json | Format::Jsonl => "json",
             Format::Parquet => "parquet, COMPRESSION zstd",
+            Format::Xlsx => workbook::FORMAT,
         };
+        let select = if self == Format::Xlsx { workbook::SELECT } else { "" };
         let (before, last) = split_last_statement(query)?;
         // FROM lets COPY accept DESCRIBE and SHOW.
         // The statement has its own lines, because DuckDB's errors quote a line.
-        Some(format!("{before}COPY (FROM (\n{last}\n)) TO {} (FORMAT {format}, USE_TMP_FILE false);", literal(path)))
+        Some(format!(
+            "{before}COPY ({select}FROM (\n{last}\n)) TO {} (FORMAT {format}, USE_TMP_FILE false);",
+            literal(path)
+        ))
     }
 
     /// Prints the output of DuckDB. Like the other commands, `--output json` prints one line.
@@ -75,6 +84,8 @@ impl Format {
                 out.write_all(&row?)?;
             }
             out.write_all(b"]\n")?;
+        } else if self == Format::Xlsx {
+            out.write_all(&workbook::of_result(result).map_err(io::Error::other)?)?;
         } else {
             io::copy(&mut result, out)?;
         }
@@ -85,6 +96,11 @@ impl Format {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_terminal_gets_no_workbook() {
+        assert!(Format::Xlsx.check(Some("select 1"), true).unwrap_err().ends_with("> result.xlsx"));
+    }
 
     #[test]
     fn a_misspelled_query_is_not_blamed_on_the_format() {
