@@ -4,12 +4,17 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
+use crate::scripts::is_called_as_script;
+
 /// The only version of these files.
 const VERSION: i64 = 1;
 
 /// Parses a JSON object. Its version is optional, but must be 1.
 pub fn versioned(text: &str) -> Result<Value, String> {
-    let file: Value = serde_json::from_str(text).map_err(|_| "The input string is not a valid JSON".to_owned())?;
+    let file: Value = serde_json::from_str(text).map_err(|error| {
+        let cause = if is_called_as_script() { String::new() } else { format!(": {error}") };
+        format!("The input string is not a valid JSON{cause}")
+    })?;
     object(&file)?;
     match file.get("version").map(integer).transpose()? {
         None => Ok(file),

@@ -49,6 +49,17 @@ pub fn imitates_kafka(typed: &[OsString], line: &[OsString]) -> bool {
     line[at].to_str().is_some_and(is_kafka_tool) && !has_short_name && !has_verb
 }
 
+/// Fails if a short form has an unknown verb. `line` is the result of [`normalized`]. Kafka's scripts have no verbs.
+pub fn check_verb(line: &[OsString]) -> Result<(), String> {
+    let Some(at) = command_at(line) else { return Ok(()) };
+    if is_called_as_script() || !line[at].to_str().is_some_and(is_kafka_tool) {
+        return Ok(());
+    }
+
+    let program = program();
+    program.find_subcommand(&line[at]).map_or(Ok(()), |tool| plain_words::check_verb(&program, tool, &line[at + 1..]))
+}
+
 /// Whether the user has typed `yeoul help all`.
 pub fn asks_for_all_commands(typed: &[OsString]) -> bool {
     matches!(typed, [_, first, second] if first == "help" && second == "all")

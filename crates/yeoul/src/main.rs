@@ -102,6 +102,10 @@ fn main() -> ExitCode {
         }
     };
 
+    if let Err(reason) = command_line::check_verb(&line) {
+        return Failure::Usage(reason).report(false);
+    }
+
     if cli.command.is_server() {
         commands::limit_arenas();
     }

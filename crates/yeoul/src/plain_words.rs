@@ -120,14 +120,33 @@ pub fn names_group(program: &Command, words: &[OsString]) -> bool {
     !given.into_iter().any(is_action) && plain.first().is_some_and(|word| word != "list")
 }
 
+/// Fails if `words` have plain words but no action, even after [`as_flags`].
+pub fn check_verb(program: &Command, tool: &Command, words: &[OsString]) -> Result<(), String> {
+    let verbs = Vec::from_iter(verbs(tool));
+    if verbs.is_empty() || !NAME_FLAGS.iter().any(|(name, _)| *name == tool.get_name()) {
+        return Ok(());
+    }
+
+    let SortedWords { given, plain, .. } = sort_words(program, tool, words);
+    match plain.first() {
+        Some(word) if !given.into_iter().any(is_action) && verb(tool, word).is_none() => {
+            Err(format!("Unknown verb `{}`. The first word must be one of: {}.", word.display(), verbs.join(", ")))
+        }
+        _ => Ok(()),
+    }
+}
+
 fn is_action(flag: &Arg) -> bool {
     flag.get_help_heading() == Some("Actions")
 }
 
-/// Returns the action of `tool` that a word names.
+/// Returns the actions of `tool` that a word can name.
+fn verbs(tool: &Command) -> impl Iterator<Item = &str> {
+    tool.get_arguments().filter(|flag| is_action(flag) && !flag.get_action().takes_values()).filter_map(Arg::get_long)
+}
+
 fn verb<'a>(tool: &'a Command, word: &OsStr) -> Option<&'a str> {
-    let switches = tool.get_arguments().filter(|flag| is_action(flag) && !flag.get_action().takes_values());
-    switches.filter_map(Arg::get_long).find(|name| word == *name)
+    verbs(tool).find(|name| word == *name)
 }
 
 /// Takes the action from the first word. Without one, a single name means `describe`, and no name means `list`.

@@ -72,6 +72,17 @@ impl KeyWrite {
         };
         let integer = |json: Value| integer_of(&json).ok_or_else(|| invalid("add", "must be an integer of 64 bits"));
 
+        let optional = [
+            ("value", &self.value),
+            ("delete", &self.delete),
+            ("add", &self.add),
+            ("if_absent", &self.if_absent),
+            ("if_value", &self.if_value),
+        ];
+        if let Some((field, _)) = optional.into_iter().find(|(_, json)| **json == Some(Value::Null)) {
+            return Err(invalid(field, "is null: omit null fields"));
+        }
+
         let key = text("key", self.key)?;
         let value = self.value.map(|json| text("value", json)).transpose()?;
         let deletes = flag("delete", self.delete)?;
@@ -189,6 +200,7 @@ mod tests {
             (r#""key": "a""#, "exactly one of"),
             (r#""key": "a", "add": 1, "delete": true"#, "exactly one of"),
             (r#""key": "a", "value": null"#, "`writes[0].value`"),
+            (r#""key": "a", "value": "x", "add": null"#, "omit null fields"),
             (r#""key": "a", "value": 5"#, "`writes[0].value`"),
             (r#""key": "a", "delete": false"#, "`writes[0].delete`"),
             (r#""key": "a", "add": 1.5"#, "`writes[0].add`"),

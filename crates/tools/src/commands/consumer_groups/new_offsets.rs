@@ -3,12 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use client::{ClientError, Cluster, OffsetSpec};
-use protocol::{ErrorCode, TopicPartition};
+use protocol::{ApiError, ErrorCode, TopicPartition};
 
 use super::reset::{self, Goal, PartitionOffsets, Scenario, Target, TopicChoice};
+use crate::java::exceptions::sentence;
 use crate::java::order::{name_hash, sort_as_java_map};
 use crate::scripts::is_called_as_script;
 use crate::terminal::failure::{Failure, say};
+use crate::terminal::hints::for_missing;
 use crate::terminal::table::Report;
 
 /// An offset for each partition.
@@ -222,7 +224,15 @@ pub async fn partitions(cluster: &mut Cluster, topics: &[TopicChoice]) -> Result
 }
 
 async fn all_partitions(cluster: &mut Cluster, topic: &str) -> Result<Vec<i32>, ClientError> {
-    let topics = cluster.describe_topics(&[topic.to_owned()]).await?;
+    let topics = match cluster.describe_topics(&[topic.to_owned()]).await {
+        Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) && !is_called_as_script() => {
+            let all = cluster.topics().await?;
+            let hint = for_missing(topic, all.iter().filter_map(|it| it.name.as_deref()), "topics list");
+            let message = Some(format!("{} Topic '{topic}' does not exist. {hint}", sentence(&error)));
+            return Err(ClientError::Refused(ApiError { code: ErrorCode::UnknownTopicOrPartition, message }));
+        }
+        described => described?,
+    };
     let partitions = topics.into_iter().flat_map(|topic| topic.partitions);
     Ok(partitions.map(|partition| partition.partition).collect())
 }

@@ -42,7 +42,7 @@ mod tests {
     #[test]
     fn an_invalid_file_is_rejected_with_kafkas_message() {
         for (text, words) in [
-            ("nonsense", "The input string is not a valid JSON"),
+            ("nonsense", "The input string is not a valid JSON: expected ident at line 1 column 2"),
             ("{}", "Missing partitions field"),
             (r#"{"partitions": [], "version": 2}"#, "Not supported version field value 2"),
             (r#"{"partitions": [{"topic": "t", "partition": 0}]}"#, "No such field exists: `offset`"),
