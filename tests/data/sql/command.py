@@ -19,6 +19,7 @@ import pytest
 from tests.harness.broker import Runner
 from tests.harness.checks import wait_until
 from tests.harness.sql_shell import DUCKDB, SECONDS_MAX
+from tests.harness.workbooks import cells
 
 # It creates the file `running`, and then does not end.
 ENDLESS = "copy (select 1) to 'running'; select count(*) from range(1_000_000_000_000_000);"
@@ -138,6 +139,25 @@ def test_a_result_is_a_table_csv_json_or_parquet_whatever_duckdbrc_says(request,
     assert table.count("x" * 300) == 100, f"the table is shortened or has colors: {table}"
     assert "│" in table, f"the table is shortened or has colors: {table}"
     assert "\x1b" not in table, f"the table is shortened or has colors: {table}"
+
+
+def test_a_workbook_has_text_as_text(shell):
+    query = "select '여울' as \"=이름\", '007' b, '=1+1' c, -1.5 d, 9007199254740993 e, null f, 7 g"
+    found = cells(shell.output("--output=xlsx", query))
+
+    assert found["A1"] == "=이름"
+    assert [found.get(f"{column}2") for column in "ABCDEFG"] == [
+        "여울",
+        "007",
+        "=1+1",
+        -1.5,
+        "9007199254740993",
+        None,
+        7,
+    ]
+    assert cells(shell.output("--output=xlsx", "from (values (null), ('')) t(a) union all select 'x'"))["A4"] == "x"
+    assert cells(shell.output("--output=xlsx", "select 1 as a where false")) == {"A1": "a"}
+    shell.fails("select repeat('x', 32768)", "--output=xlsx", says="32,767 characters")
 
 
 @pytest.mark.usefixtures("parts")

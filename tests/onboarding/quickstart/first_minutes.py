@@ -148,7 +148,7 @@ def test_a_topic_with_more_replicas_than_brokers(tmp_path):
         assert done.returncode == 1, f"it exited with {done.returncode} after {took:.0f} s"
         assert took < WRONG_ADDRESS_SECONDS_MAX, f"it exited with {done.returncode} after {took:.0f} s"
         assert "default.replication.factor=1" in done.stderr, f"it said {done.stderr}"
-        assert len(done.stderr.splitlines()) == 1, f"it said {done.stderr}"
+        assert done.stderr.splitlines()[1:] == ["Nothing was written."], f"it said {done.stderr}"
 
 
 def test_a_mistyped_topic(tmp_path):

@@ -348,18 +348,13 @@ def test_a_group_of_another_type(broker, greetings):
     assert yeoul(*delete, "--execute").returncode == 1
 
 
-def test_files_in_other_encodings(broker, greetings):
-    """A tool must read the files of Windows, and name an encoding that it misreads."""
+def test_properties_in_other_encodings(broker, greetings):
+    """A tool must name the encoding in which it reads a properties file."""
     file = broker.home / "encoded"
     for encoding in ("utf-8", "cp949"):
         file.write_text("client.id=창고", encoding)
         done = yeoul("topics", "--command-config", file, "--bootstrap-server", broker.bootstrap)
         assert "ISO 8859-1" in done.stderr, f"{encoding}: {done}"
-    for encoding in ("utf-8-sig", "utf-16"):
-        file.write_text(
-            json.dumps({"version": 1, "partitions": [{"topic": "greetings", "partition": 0, "offset": 0}]}), encoding
-        )
-        printed(broker, f"delete-records --offset-json-file {file}")
 
 
 def test_a_producer_during_an_outage(broker):

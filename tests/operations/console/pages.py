@@ -17,6 +17,7 @@ from tests.harness.clusters import BROKER, CONTROLLER, Cluster
 from tests.harness.console.members import commit
 from tests.harness.console.web import SECONDS_MAX, Browser, add_console, console_broker, wait_for_console
 from tests.harness.security.acls import Client
+from tests.harness.workbooks import cells
 
 PAGES = [
     "/",
@@ -166,8 +167,9 @@ def test_changes_can_be_filtered_paged_and_downloaded(broker):
     assert [row[1:] for row in filtered] == [[change, "–"]]
 
     browser.submit(page, "Filter changes", q="nothing").says("No change contains “nothing”")
-    rows = list(csv.DictReader(io.StringIO(browser.get("/changes?q=retention&as=csv").body.decode())))
+    rows = list(csv.DictReader(io.StringIO(browser.get("/changes?q=retention&as=csv").body.decode("utf-8-sig"))))
     assert [(row["change"], row["topic"]) for row in rows] == [(change, "orders")], rows
+    assert cells(browser.get("/changes?q=retention&as=xlsx").body)["B2"] == change
 
     everything, second = browser.api("/changes"), browser.api("/changes?from=2&limit=1")
     assert second["changes"] == everything["changes"][1:2], second

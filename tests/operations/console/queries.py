@@ -22,6 +22,7 @@ from tests.harness.broker import yeoul_binary
 from tests.harness.checks import wait_until
 from tests.harness.console.web import SECONDS_MAX, Browser, basic, console_broker, wait_for_console
 from tests.harness.security.acls import Client, acl
+from tests.harness.workbooks import cells
 
 ENDLESS = "select sleep_ms(600000)"
 SECRET = "a secret of the broker"
@@ -95,12 +96,15 @@ def test_a_query_shows_its_rows_its_downloads_and_its_errors(broker, admin):
     assert [heading["data-type"] for heading in page.page.all("th")] == ["VARCHAR", "BIGINT", "HUGEINT", "VARCHAR"]
     assert page.page.one("table").rows() == [["<b>", "1500", "2250000", "NULL"], ["서울", "1500", "2248500", "NULL"]]
 
-    csv, parquet = (browser.get(link["href"]).body for link in page.page.all("a") if link.text.startswith("Download"))
-    assert csv.decode() == "city,orders,sum(total),note\n<b>,1500,2250000,\n서울,1500,2248500,\n"
+    csv, workbook, parquet = (
+        browser.get(link["href"]).body for link in page.page.all("a") if link.text.startswith("Download")
+    )
+    assert csv.decode() == "\ufeffcity,orders,sum(total),note\n<b>,1500,2250000,\n서울,1500,2248500,\n"
+    assert [cells(workbook)[place] for place in ("A1", "A3", "B3")] == ["city", "서울", 1500]
     assert parquet[:4] == b"PAR1"
 
     formulas = admin.get("/api/v1/sql/download?" + urlencode({"q": """select '=1+1' as "@a", -1 as b, '+1,2' as c"""}))
-    assert formulas.body.decode() == """'@a,b,c\n'=1+1,-1,"'+1,2"\n"""
+    assert formulas.body.decode() == """\ufeff'@a,b,c\n'=1+1,-1,"'+1,2"\n"""
 
     answer = admin.api(path("select _key, _headers[1].value from shop.new-orders order by total"))
     assert len(answer["rows"]) == 1000
