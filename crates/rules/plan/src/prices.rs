@@ -47,7 +47,9 @@ impl Price {
     /// Whether the price is older than a year, or has no date. `today` has the form `2026-12-26`.
     pub fn is_old(&self, today: &str) -> bool {
         let next_year = |(year, rest): (&str, &str)| Some(format!("{:04}{rest}", year.parse::<u16>().ok()? + 1));
-        self.date.split_at_checked(4).and_then(next_year).is_none_or(|expiry| expiry.as_str() < today)
+        // A spreadsheet can turn a date into a number such as 45718.
+        let parts = self.date.split_at_checked(4).filter(|(_, rest)| rest.is_empty() || rest.starts_with('-'));
+        parts.and_then(next_year).is_none_or(|expiry| expiry.as_str() < today)
     }
 
     fn parse(row: &Row) -> Result<Price, String> {

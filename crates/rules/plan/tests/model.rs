@@ -277,7 +277,7 @@ fn a_price_is_old_after_a_year_or_without_a_date() {
     let prices = Prices::built_in();
     let price = plan(three_days(1.0), &prices).prices()[0];
     let is_old = |date: &str| plan::Price { date: date.to_owned(), ..price.clone() }.is_old("2026-12-26");
-    assert_eq!(["2025-12-25", "2025-11", "unknown", "몰라요"].map(is_old), [true; 4]);
+    assert_eq!(["2025-12-25", "2025-11", "unknown", "몰라요", "45718"].map(is_old), [true; 5]);
     assert_eq!(["2025-12-26", "2026-09"].map(is_old), [false; 2]);
 }
 

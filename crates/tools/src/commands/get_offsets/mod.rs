@@ -13,6 +13,7 @@ use partition_filter::PartitionFilter;
 
 use super::HELP;
 use crate::connection::{Brokers, block_on};
+use crate::scripts::is_called_as_script;
 use crate::terminal::failure::{Failure, say};
 use crate::terminal::output::stdout;
 use crate::terminal::progress::waiting;
@@ -68,7 +69,12 @@ async fn get(args: &GetOffsetsArgs) -> Result<(), Failure> {
     let mut cluster = args.brokers.connect().await?;
     let partitions = partitions(&mut cluster, &filter).await?;
     if partitions.is_empty() {
-        return Err(Failure::failed("Could not match any topic-partitions with the specified filters"));
+        let topics = args.topic.as_ref().or(args.topic_partitions.as_ref());
+        let cause = match topics {
+            Some(topics) if !is_called_as_script() => format!(": {topics}"),
+            _ => String::new(),
+        };
+        return Err(Failure::Failed(format!("Could not match any topic-partitions with the specified filters{cause}")));
     }
 
     let requests: Vec<(TopicPartition, OffsetSpec)> =
