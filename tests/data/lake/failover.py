@@ -98,7 +98,7 @@ def test_the_lake_and_yeoul_sql_believe_no_former_leader_even_if_no_other_node_r
             assert [lake.metadata(topic)["properties"]["yeoul.complete"] for topic in topics] == ["false", "false"]
             lake.kill()
             lake.start()
-        Shell(cluster[1]).output("from t-elected", notice="can lack the newest records")
+        Shell(cluster[1]).output("from t-elected", "--partial", notice="can lack the newest records")
         cluster.start(2, 3)
         for topic in topics:
             extend(lake, cluster[2], topic, range(30, 31))

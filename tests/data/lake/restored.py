@@ -64,8 +64,7 @@ def test_a_table_gets_no_row_twice_when_a_restore_brings_its_topic_back(tmp_path
                 create_topic(broker, TOPIC)
                 lake.accept_recreation(TOPIC)
             if number == 5:
-                # The table no longer has the fingerprints with which it could compare the shorter log.
-                assert "cannot tell" in lake.refusal(TOPIC)
-                lake.accept(TOPIC, "--execute")
+                # Without this topic's fingerprints, the lake must see the shorter log before it grows again.
+                lake.complete(TOPIC)
             add(number)
             delete()
