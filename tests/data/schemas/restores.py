@@ -72,10 +72,10 @@ def test_a_restored_record_finds_its_schema_and_an_id_that_the_backup_lacks_stay
     registry.ok("PUT", "/config/orders-value", {"compatibility": "FULL"})
     write_order(cluster)
     wait_for_backup(cluster, schemas=1, topics=2, ends={"orders": 1})
-    early = {path: path.read_bytes() for path in cluster.store.path.rglob("schemas.*")}
+    early = {path: path.read_bytes() for path in cluster.store.path.rglob("*schemas.*")}
     lost = register(cluster, "late")
     cluster.lose_all_disks()
-    for path in list(cluster.store.path.rglob("schemas.*")):
+    for path in list(cluster.store.path.rglob("*schemas.*")):
         path.unlink()
     for path, data in early.items():
         path.write_bytes(data)

@@ -33,10 +33,13 @@ pub enum Subject {
     Schemas,
     /// A sealed `TierPoint`.
     Point,
+    /// A sealed `TierSchemas`, with the schemas of the points from its number on.
+    PointSchemas,
 }
 
 /// `metadata.<epoch>.<offset>`, `schemas.<epoch>.<offset>` or `groups-<partition>.<epoch>.<offset>`.
-/// A point copies no log, so its name is `point.0.<number of its round>`. The order is that of the fields.
+/// A point copies no log, so its name is `point.0.<number of its round>`, and its schemas are in
+/// `point-schemas.0.<number of their first round>`. The order is that of the fields.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct BackupName {
     /// The contents.
@@ -60,6 +63,7 @@ impl BackupName {
             "metadata" => Subject::Metadata,
             "schemas" => Subject::Schemas,
             "point" => Subject::Point,
+            "point-schemas" => Subject::PointSchemas,
             other => Subject::Groups(other.strip_prefix("groups-")?.parse().ok()?),
         };
         Some(BackupName { subject, epoch: parts.next()?.parse().ok()?, offset: parts.next()?.parse().ok()? })
@@ -72,6 +76,7 @@ impl fmt::Display for BackupName {
             Subject::Metadata => write!(f, "metadata.{}.{}", self.epoch, self.offset),
             Subject::Schemas => write!(f, "schemas.{}.{}", self.epoch, self.offset),
             Subject::Point => write!(f, "point.{}.{}", self.epoch, self.offset),
+            Subject::PointSchemas => write!(f, "point-schemas.{}.{}", self.epoch, self.offset),
             Subject::Groups(partition) => write!(f, "groups-{partition}.{}.{}", self.epoch, self.offset),
         }
     }

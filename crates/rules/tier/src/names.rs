@@ -27,6 +27,11 @@ impl Folder {
         Folder(format!("{}/groups", Folder::of_topic(cluster_id, topic_id, generation)).into())
     }
 
+    /// Like [`of_kept_offsets`](Folder::of_kept_offsets), for the start offsets of share groups. It has one file.
+    pub fn of_kept_start_offsets(cluster_id: &str, topic_id: Uuid, generation: i64) -> Folder {
+        Folder(format!("{}/share-groups", Folder::of_topic(cluster_id, topic_id, generation)).into())
+    }
+
     /// Returns the parent of the partitions' folders, without a trailing slash.
     pub fn of_topic(cluster_id: &str, topic_id: Uuid, generation: i64) -> String {
         match generation {

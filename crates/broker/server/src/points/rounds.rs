@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use metadata::Image;
-use protocol::messages::{TierPartitionId, TierPoint, TierPointPart, TierRoundQuestion, TierRoundReply};
+use protocol::messages::{TierPartitionId, TierPoint, TierPointPart, TierRoundQuestion, TierRoundReply, TierSchemas};
 use protocol::{Message, PartitionId, Reader};
 use store::StoreError;
 use tier::backup::{BackupName, Subject};
@@ -15,6 +15,7 @@ use tier::{Folder, seal};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{Findings, HOLD_MAX, Points, Step, answers, encode, runs_rounds};
+use crate::coordinators::groups::kept_offsets;
 use crate::membership::quorum_read::confirm_metadata;
 use crate::node::inspect::Kind;
 use crate::node::{LastSuccess, long_work};
@@ -109,6 +110,8 @@ struct Caretaker<'a> {
     newest: (String, TierPoint),
     /// It spares an idle cluster a request to the store.
     stored_schemas: schemas::backup::Confirmation,
+    /// Its value in the last successful round.
+    schemas_of_point: schemas::backup::Confirmation,
     /// The highest number of a round that any broker has reported.
     highest_number: i64,
     /// The start of the first round after the last successful one.
@@ -122,6 +125,7 @@ impl<'a> Caretaker<'a> {
             grace,
             newest: Default::default(),
             stored_schemas: None,
+            schemas_of_point: None,
             highest_number: 0,
             trying_since: None,
         }
@@ -229,13 +233,18 @@ impl<'a> Caretaker<'a> {
         let confirmed = node.quorum.image();
         round.omit_changed(&point::leaders(&confirmed.image))?;
 
-        round.collect(self.grace).await?;
-
         // The records wait only briefly for their schemas, and a restore could not decode them.
         let late_schemas = schemas::backup::late_partition(&points.schemas, &mut self.stored_schemas).await?;
         if late_schemas.is_some_and(|id| !round.may_omit(&id)) {
             return Err(Obstacle { partition: late_schemas, ..Obstacle::lasting("its backup is late") });
         }
+        // The wait for the records can be long, so the schemas are read before it.
+        let mut new_schemas = None;
+        if self.schemas_of_point != self.stored_schemas {
+            new_schemas = schemas::backup::changed_since_point(node, folder).await?;
+        }
+
+        round.collect(self.grace).await?;
 
         let parts = std::mem::take(&mut round.parts);
         let (key, newest) = &self.newest;
@@ -245,20 +254,32 @@ impl<'a> Caretaker<'a> {
 
         // The time alone is no reason to store a new point.
         let point = TierPoint { time_ms: newest.time_ms, ..point };
-        if key.is_empty() || point != *newest {
+        if key.is_empty() || point != *newest || new_schemas.is_some() {
             node.await_published(confirmed.offset).await.map_err(|_| Obstacle::lasting("the broker is stopping"))?;
-            self.store(folder, round.number, TierPoint { time_ms, ..point }).await?;
+            self.store(folder, round.number, TierPoint { time_ms, ..point }, new_schemas).await?;
         }
+        self.schemas_of_point.clone_from(&self.stored_schemas);
         *points.findings.lock() = Findings { omitted, ..Default::default() };
         Ok(())
     }
 
-    async fn store(&mut self, folder: &Folder, number: i64, point: TierPoint) -> Result<(), StoreError> {
+    async fn store(
+        &mut self,
+        folder: &Folder,
+        number: i64,
+        point: TierPoint,
+        new_schemas: Option<TierSchemas>,
+    ) -> Result<(), StoreError> {
         let points = self.points;
         let node = &points.node;
         let tier = &points.partitions.tier;
         // The metadata comes first, because a restore takes the topics from there.
         backup::store_metadata(node, tier).await?;
+        kept_offsets::store_start_offsets(node, &self.newest.1).await?;
+        if let Some(schemas) = new_schemas {
+            let name = BackupName { subject: Subject::PointSchemas, ..BackupName::of_point(number) };
+            node.tier_store()?.put(&folder.key(name), long_work::run_blocking(|| seal(&schemas))).await?;
+        }
 
         let key = folder.key(BackupName::of_point(number));
         let sealed = long_work::run_blocking(|| seal(&point));

@@ -93,6 +93,15 @@ pub(crate) async fn late_partition(
     Ok(is_late.then_some(PartitionId::new(topic.id, 0)))
 }
 
+/// Returns the newest backup, unless the points have these schemas already.
+/// A point needs its own copy, because later backups lack the schemas that are deleted after its moment.
+pub(crate) async fn changed_since_point(node: &Node, folder: &Folder) -> Result<Option<TierSchemas>, StoreError> {
+    let Some((_, current)) = newest::<TierSchemas>(node, folder, Subject::Schemas).await? else { return Ok(None) };
+    let of_point = newest::<TierSchemas>(node, folder, Subject::PointSchemas).await?;
+    let is_equal = of_point.is_some_and(|(_, it)| it.topic_id == current.topic_id && it.records == current.records);
+    Ok(if is_equal { None } else { Some(current) })
+}
+
 /// Waits until the store has all acknowledged schemas. Returns whether their backup is still late.
 /// It gives up if only the registry fails, because that must not stop the tier.
 async fn await_backup(schemas: &Schemas, confirmed: &mut Confirmation) -> Result<bool, StoreError> {

@@ -15,13 +15,13 @@
 pub(crate) mod backup;
 pub(crate) mod group_replicas;
 pub(crate) mod growth;
+pub(crate) mod kept_offsets;
 pub(crate) mod log_reports;
 pub(crate) mod lost_offsets;
 pub(crate) mod share_offsets;
 pub(crate) mod share_progress;
 pub(crate) mod share_state;
 
-mod kept_offsets;
 mod log_offsets;
 mod notices;
 mod resolver;
