@@ -275,8 +275,10 @@ pub(crate) fn describe(
 pub(crate) fn check_restore(image: &Image, request: &RestoreTierRequest) -> Result<Vec<MetadataRecord>, ApiError> {
     let (deletion, kept) = find(image, request.topic_id)?;
     if let Some(Topic { name, .. }) = image.topics.by_id(request.topic_id).map(|it| &**it) {
-        let message =
-            format!("An earlier restore of this copy has created topic {name}. Finish it with `--as {name}`.");
+        let message = format!(
+            "An earlier restore of this copy has created topic {name}. To restore the copy under another name, first \
+             delete topic {name}. If that restore was interrupted, finish it with `--as {name}`."
+        );
         return Err(ApiError::new(ErrorCode::TopicAlreadyExists, message));
     }
     if image.topics.by_name(&request.topic_name).is_some() {
