@@ -72,5 +72,4 @@ def commands_of(report: Report) -> list[str]:
 def check_needs_no_reset(report: Report) -> None:
     """The restore has reached one moment. No step has a command for an application."""
     check(report["momentMs"] and is_consistent(report), f"the restore has not reached one moment: {report}")
-    check("state.dir" in report["steps"][0]["text"], f"the steps are {report['steps']}")
     same(commands_of(report), [])

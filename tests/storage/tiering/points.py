@@ -103,7 +103,7 @@ def test_a_restore_names_a_partition_that_cannot_return_to_the_moment(cluster):
     """A restore names a partition that cannot return to the moment, restores all the same, and exits with 1."""
     orders = History(cluster, "orders", configs=UNTIERED).add(10)
     paused = History(cluster, "paused").add(10)
-    wait_for_copy(cluster, orders, paused)
+    wait_for_copy(cluster, orders, paused, History(cluster, "billing-sums-changelog", configs=UNTIERED))
     paused.configure(READ_ONLY)
     wait_for_omission(cluster, "paused-0")
     wait_for_status(cluster, isPartial=True, delayedBy=["paused", 0])

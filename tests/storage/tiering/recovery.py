@@ -53,7 +53,7 @@ def test_a_single_node_restores_a_live_cluster_and_repeats_without_undoing_anyth
     wait_for_backup(cluster, ends={"old": 210, "recent": 25}, groups=1, acls=1)
 
     # This default would delete the restored records at once.
-    with single_node(cluster, "new", {"log.retention.ms": 1_000}) as new:
+    with single_node(cluster, "new", {"log.retention.ms": 1_000} | AUTHORIZER) as new:
         old.cluster = recent.cluster = new
         taken, early = History(new, "taken"), new.producer()
         taken.send(early, 1)
@@ -68,7 +68,6 @@ def test_a_single_node_restores_a_live_cluster_and_repeats_without_undoing_anyth
         assert len(report["problems"]) == 1, str(report)
         assert "`taken`" in report["problems"][0], str(report)
         assert "replicas of topic `old`" in str(report["missing"]), str(report)
-        assert "no authorizer" in str(report["missing"]), str(report)
         assert old.offset(EARLIEST) == 15
         assert committed(new, "old") == (50, "note")
 

@@ -141,7 +141,7 @@ def test_the_printed_steps_replace_a_topic_that_a_client_has_created_and_set_the
     """
     orders = History(cluster, "new.orders", configs=UNTIERED).add()
     cluster.yeoul("configs", "--alter", "--user", "the shop", "--add-config", "SCRAM-SHA-512=[password=secret]")
-    # The new cluster rejects the ACL, so its restore never becomes final.
+    # The new cluster rejects the ACL, so its restore always fails, and never becomes final.
     cluster.yeoul("acls", "--add", "--allow-principal", "User:shop", "--topic", "other")
     commit(cluster, orders.name, 50)
     wait_for_copy(cluster, orders, groups=1, acls=1)
@@ -156,7 +156,7 @@ def test_the_printed_steps_replace_a_topic_that_a_client_has_created_and_set_the
         follow_steps(report, new.home)
         assert "early" in Path(new.home, "new.orders.txt").read_text(), "the new record was not saved"
 
-        report = restore(new, cluster.store)
+        report = restore(new, cluster.store, code=1)
         assert committed(new, orders.check_records().name)[0] == 50
         follow_steps(report, new.home)
         assert "SCRAM-SHA-512" in new.yeoul("configs", "--describe", "--user", "the shop").stdout, (
@@ -164,7 +164,7 @@ def test_the_printed_steps_replace_a_topic_that_a_client_has_created_and_set_the
         )
 
         commit(new, orders.name, 0)
-        restore(new, cluster.store)
+        restore(new, cluster.store, code=1)
         assert committed(new, orders.name)[0] == 0
         assert new.yeoul("topics", "--list", "--exclude-internal").stdout.split() == ["new-orders", "new.orders"]
 
@@ -253,6 +253,7 @@ def test_the_offsets_of_a_streams_group_return_with_its_state(cluster):
     state.check_records()
     assert committed(cluster, "orders")[0] == 50
     check_needs_no_reset(report)
+    assert "state.dir" in str(report["steps"])
     heartbeat(join)
     assert committed(cluster, "orders")[0] == 50
 

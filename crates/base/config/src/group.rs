@@ -27,6 +27,17 @@ pub fn validate_group_configs(broker: &BrokerConfig, overrides: &Overrides) -> R
     Ok(())
 }
 
+/// Returns the names of the broker's settings that limit a setting of a group.
+pub fn group_bounds(name: &str) -> Vec<String> {
+    let names = ["min", "max"].into_iter().filter_map(|side| bound_name(name, side));
+    names.filter(|bound| setting(Scope::Broker, bound).is_some()).collect()
+}
+
+fn bound_name(name: &str, side: &str) -> Option<String> {
+    let (kind, rest) = name.split_once('.')?;
+    Some(format!("group.{kind}.{side}.{}", rest.trim_start_matches("num.")))
+}
+
 /// A rule that distributes partitions among the members of a consumer group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Assignor {
@@ -136,8 +147,7 @@ impl Group<'_> {
 
     /// The broker setting that limits a group setting, and its value.
     fn bound(&self, name: &str, side: &str) -> Option<(String, i64)> {
-        let (kind, rest) = name.split_once('.')?;
-        let bound = format!("group.{kind}.{side}.{}", rest.trim_start_matches("num."));
+        let bound = bound_name(name, side)?;
         let value = self.number_of_broker(&bound)?;
         Some((bound, value))
     }

@@ -51,7 +51,7 @@ pub use duration::iso_duration_ms;
 pub use dynamic::{Level, validate_dynamic};
 pub use encoding::as_utf8;
 pub use error::{ConfigError, Notice};
-pub use group::{Assignor, MigrationPolicy, validate_group_configs};
+pub use group::{Assignor, MigrationPolicy, group_bounds, validate_group_configs};
 pub use http::{CATALOG_URL, CONSOLE_REGISTRY_PREFIX, is_http_setting};
 pub use keys::Key;
 pub use layers::{Layers, Overrides};

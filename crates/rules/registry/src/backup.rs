@@ -104,6 +104,32 @@ impl Compacted {
         Ok(missing)
     }
 
+    /// Adds a later state of the same topic, but keeps what was deleted since. So the ids of both states stay known.
+    ///
+    /// A deleted subject begins at version 1 again. The later schema of such a version moves to `SUBJECT.later`.
+    pub fn with_later(self, later: &Compacted) -> Compacted {
+        let mut records = Vec::from_iter(self.records());
+        for (name, entry) in later.in_order() {
+            if self.entries.get(name).is_some_and(|earlier| earlier.id != entry.id) {
+                records.extend(entry.renamed(|subject| Some(format!("{subject}.later"))));
+            } else {
+                records.push((entry.key.clone(), entry.value.clone()));
+            }
+        }
+        Compacted::of(records.into_iter())
+    }
+
+    /// Returns the subjects of the topic `old` with their settings, under the names that they have for the topic `new`.
+    pub fn of_renamed_topic(&self, old: &str, new: &str) -> Compacted {
+        let rename = |subject: &str| {
+            let (context, name) = subject::split(subject);
+            let suffix = name.strip_prefix(old)?;
+            let is_of_topic = ["-key", "-value"].contains(&suffix) || subject::names_record_of(name, old);
+            is_of_topic.then(|| subject::qualify(context, &format!("{new}{suffix}")))
+        };
+        Compacted::of(self.in_order().into_iter().filter_map(|(_, entry)| entry.renamed(rename)))
+    }
+
     /// Returns the records that make other registries continue after `id`, in each context.
     /// They do not read the topic's setting.
     pub fn reservations(&self, id: i32) -> Vec<Record> {
@@ -123,6 +149,18 @@ impl Compacted {
 }
 
 impl Entry {
+    /// Returns the key and the value with another subject. `None` without a subject, or without a new name for it.
+    fn renamed(&self, rename: impl Fn(&str) -> Option<String>) -> Option<(Bytes, Bytes)> {
+        let mut key: Map<String, Value> = serde_json::from_slice(&self.key).ok()?;
+        let subject = json!(rename(key.get("subject")?.as_str()?)?);
+        let mut value = parse(&self.value);
+        if let Some(field) = value.get_mut("subject") {
+            *field = subject.clone();
+        }
+        key.insert("subject".to_owned(), subject);
+        Some((plain_key(&key), value.to_string().into()))
+    }
+
     /// Some registries omit the defaults.
     fn schema(&self) -> [Option<Value>; 3] {
         let fields = parse(&self.value);

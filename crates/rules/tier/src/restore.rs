@@ -49,6 +49,14 @@ impl Plan {
         let stored_end = end_of(&manifest).max(known.end).max(tail_backups_end);
         Plan { name, manifest, tail_backups, newest_tail_backup, stored_end }
     }
+
+    /// Returns the offset up to which the objects and the tail backups have no gap.
+    pub fn gapless_end(&self) -> i64 {
+        let start = end_of(&self.manifest).max(self.manifest.log_start_offset);
+        let last_epoch = if self.manifest.objects.is_empty() { -1 } else { epoch_before(&self.manifest.epochs, start) };
+        let chain = tail_backups::chain(&self.tail_backups, start, last_epoch, &self.newest_tail_backup.epochs);
+        chain.last().map_or(start, |last| last.end_offset)
+    }
 }
 
 /// Returns a name whose number and leader epoch are above all of the lost cluster. `keys` is the listing of the folder.

@@ -68,3 +68,25 @@ fn a_reservation_raises_the_next_id_and_leaves_no_schema() {
     assert_eq!((state.highest_id(), state.subjects_of(SchemaId::Number(100_005)).count()), (100_005, 0));
     assert_eq!(highest_lost_id(i32::MAX - 10), i32::MAX - 5);
 }
+
+#[test]
+fn the_schemas_of_a_moment_keep_their_ids_beside_later_ones() {
+    let moment = topic(&[schema("deleted", 1, "a"), schema("replaced", 2, "b"), schema("same", 3, "c")]);
+    let later = topic(&[schema("same", 3, "c"), schema("replaced", 4, "d"), schema("new", 5, "e")]);
+
+    let union = moment.with_later(&later);
+
+    let subjects =
+        [("deleted", 1, "a"), ("replaced", 2, "b"), ("same", 3, "c"), ("replaced.later", 4, "d"), ("new", 5, "e")];
+    assert_eq!(texts(&union), subjects.map(|(subject, id, text)| schema(subject, id, text)));
+}
+
+#[test]
+fn a_renamed_topic_gets_only_its_own_subjects() {
+    let all =
+        ["a-key", "a-shop.Refund", ":.other:a-value", "a-b-value", "ab-value"].map(|subject| schema(subject, 1, "s"));
+
+    let renamed = topic(&all).of_renamed_topic("a", "z");
+
+    assert_eq!(texts(&renamed), ["z-key", "z-shop.Refund", ":.other:z-value"].map(|subject| schema(subject, 1, "s")));
+}

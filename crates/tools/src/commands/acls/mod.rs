@@ -71,19 +71,19 @@ async fn access_reports(cluster: &mut Cluster) -> Result<Vec<(i32, Option<Access
     Ok(reports)
 }
 
-/// Fails if a denial for a group would make a listener refuse OAuth tokens.
-async fn check_groups_are_read(cluster: &mut Cluster) -> Result<(), Failure> {
-    for (id, report) in access_reports(cluster).await.map_err(failure)? {
+/// Returns the reason and the remedy if a denial for a group makes a listener refuse OAuth tokens.
+pub(crate) async fn obstacle_to_group_denials(cluster: &mut Cluster) -> Result<Option<String>, ClientError> {
+    for (id, report) in access_reports(cluster).await? {
         let Some(listener) = report.and_then(|report| report.listeners_lacking_groups.into_iter().next()) else {
             continue;
         };
-        return Err(Failure::Failed(format!(
-            "No ACL was added. The listener {listener} of broker {id} does not read the groups in OAuth tokens, so a \
-             denial for a group would make it refuse all tokens. Set yeoul.sasl.oauthbearer.groups.claim on all nodes \
-             first. To exempt a listener from such denials, set yeoul.sasl.oauthbearer.allow.unverified.groups=true."
+        return Ok(Some(format!(
+            "The listener {listener} of broker {id} does not read the groups in OAuth tokens, so a denial for a group \
+             makes it refuse all tokens. Set yeoul.sasl.oauthbearer.groups.claim on all nodes first. To exempt a \
+             listener from such denials, set yeoul.sasl.oauthbearer.allow.unverified.groups=true."
         )));
     }
-    Ok(())
+    Ok(None)
 }
 
 /// Fails for a denial that would protect nothing.
@@ -108,8 +108,11 @@ async fn add(args: &AclsArgs, acls: Acls) -> Result<(), Failure> {
 
     let mut cluster = args.nodes.connect().await?;
     // Controllers give no reports.
-    if args.nodes.bootstrap_controller.is_empty() && joined(&acls).any(|acl| acl.is_group_denial()) {
-        check_groups_are_read(&mut cluster).await?;
+    if args.nodes.bootstrap_controller.is_empty()
+        && joined(&acls).any(|acl| acl.is_group_denial())
+        && let Some(obstacle) = obstacle_to_group_denials(&mut cluster).await.map_err(failure)?
+    {
+        return Err(Failure::Failed(format!("No ACL was added. {obstacle}")));
     }
 
     for (pattern, entries) in &acls {

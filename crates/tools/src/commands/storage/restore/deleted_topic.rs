@@ -9,24 +9,28 @@ use std::io::Write;
 use authorizer::{NOBODY, Operation, PatternType, Permission};
 use client::erasure::Pages;
 use client::{ClientError, Cluster};
-use config::keys::topic::{YEOUL_BACKUP_ENABLE, YEOUL_GROWTH_STEPS};
+use config::keys::topic::{
+    CONFLUENT_KEY_SCHEMA_VALIDATION, CONFLUENT_VALUE_SCHEMA_VALIDATION, YEOUL_BACKUP_ENABLE, YEOUL_GROWTH_STEPS,
+    YEOUL_KEY_SCHEMA_VALIDATION, YEOUL_VALUE_SCHEMA_VALIDATION,
+};
 use host::Host;
 use metadata::{ConfigResource, Delta, Image, ResourceType, Topic};
 use protocol::messages::{
     ConfigRecord, ErasureRecord, KeptTopic, MetadataRecord, PartitionRecord, RestoreTierRequest, TierDeletionRecord,
-    TierPointerRecord, TierTopicRecord, TopicRecord,
+    TierGroup, TierPointerRecord, TierTopicRecord, TopicRecord,
 };
-use protocol::records::{ALL_KEYS, UNSEEN};
+use protocol::records::ALL_KEYS;
 use protocol::{ErrorCode, Uuid, metadata_record};
-use serde_json::json;
-use text::{escaped, shell_word};
+use serde_json::{Value, json};
+use text::shell_word;
+use tier::Folder;
 use tier::backup::DEFAULTS_TOPIC;
 
 use super::report::{PartitionEnd, Report, ends_table, indented, warnings_text};
-use super::source::Source;
-use super::steps::{for_conflict, listed};
+use super::source::{Source, misses_spellings};
+use super::steps::{self, Usage, listed};
 use super::target::{Target, check, retry, send};
-use super::{Restore, RestoreArgs, retention, space, store_settings};
+use super::{Restore, RestoreArgs, retention, schemas, space, store_settings};
 use crate::commands::acls::entries::{Entry, Pattern, described, description};
 use crate::commands::storage::{connect, kept};
 use crate::connection::block_on;
@@ -48,8 +52,8 @@ struct Found {
 
 pub(super) fn run(host: &Host, args: &RestoreArgs, topic: &str, out: &mut impl Write) -> Result<(), Failure> {
     let name = args.new_name.as_deref().unwrap_or(topic);
-    let (copy, ends, report) = block_on(async {
-        let (found, mut target) = match args.from {
+    let (copy, outcome, report) = block_on(async {
+        let (mut found, mut target) = match args.from {
             Some(_) => waiting("looking for the copy", in_lost_cluster(args, topic, name)).await?,
             None => waiting("looking for the copy", in_own_cluster(args, topic)).await?,
         };
@@ -67,24 +71,25 @@ pub(super) fn run(host: &Host, args: &RestoreArgs, topic: &str, out: &mut impl W
 
         let image = image_of(&found, name)?;
         // The other topics have continued, so the copy keeps its newest records.
-        let source = Source { image, point: None, former_topic_id: Some(found.deletion.topic_id), ..found.backup };
+        let share_groups = found.backup.point.take().map(|(_, point)| point.share_groups).unwrap_or_default();
+        let source = Source { image, former_topic_id: Some(found.deletion.topic_id), ..found.backup };
         let restore = Restore::new(host, args, source, target);
         restore.report.borrow_mut().missing = vec!["the records after the last upload".to_owned()];
         if let Some(target) = &dry_run_target {
             restore.check_creation(target).await?;
         }
         let describe = || restore.progress();
-        let ends = Work::new(describe()).follow(restore.deleted_topic(), describe).await;
-        Ok(((found.deletion.topic_id, found.copy), ends, restore.report.into_inner()))
+        let outcome = Work::new(describe()).follow(restore.deleted_topic(topic, share_groups), describe).await;
+        Ok(((found.deletion.topic_id, found.copy), outcome, restore.report.into_inner()))
     })?;
     let mut problems = report.problems.clone();
-    match ends {
-        Ok(ends) => print(args, name, &copy, &ends, &report, out)?,
+    match outcome {
+        Ok(()) => print(args, name, &copy, &report, out)?,
         Err(failure) => {
             problems.insert(0, format!("the restore of topic `{name}` has failed: {}", failure.into_reason()))
         }
     }
-    if problems.is_empty() { Ok(()) } else { Err(Failure::Failed(problems.join("\n  "))) }
+    if problems.is_empty() { Ok(()) } else { Err(Failure::Failed(indented(&problems))) }
 }
 
 /// Returns the copy's new topic id.
@@ -146,8 +151,35 @@ async fn in_lost_cluster(args: &RestoreArgs, topic: &str, name: &str) -> Result<
         if present.iter().any(|it| it.name.as_deref() == Some(name) && it.topic_id != copy.new_topic_id) {
             return Err(Failure::Failed(format!("topic `{name}` exists. Choose another name with `--as NAME`")));
         }
+        if !args.accept_loss {
+            check_cluster_was_restored(&backup, target).await?;
+        }
     }
     Ok((Found { backup, deletion, copy, erasures }, target))
+}
+
+/// A topic relies on parts that only the restore of its cluster brings back.
+async fn check_cluster_was_restored(backup: &Source, target: &Target) -> Result<(), Failure> {
+    let mut needed = Vec::new();
+    if backup.image.security.acls().next().is_some() {
+        needed.push(("acls".to_owned(), "ACLs"));
+    }
+    if backup.image.configs.of_type(ResourceType::GROUP).next().is_some() {
+        needed.push(("settings".to_owned(), "settings of groups"));
+    }
+    if let Some(stored) = backup.schemas().await?.0.filter(|it| !it.records.is_empty()) {
+        needed.push((schemas::receipt_name(stored.time_ms), "schemas"));
+    }
+
+    for (receipt, part) in needed {
+        if target.receipt::<Value>(&receipt).await?.is_none() {
+            return Err(Failure::Failed(format!(
+                "this cluster lacks the {part} of the lost one, so nothing was restored. First restore the cluster: \
+                 run this command without --topic. To take the topic without them, add --accept-data-loss"
+            )));
+        }
+    }
+    Ok(())
 }
 
 /// Fails if the copy can have records that were erased in another topic, such as an earlier restore of the copy.
@@ -187,12 +219,6 @@ async fn check_later_erasures(found: &Found, target: Option<&Target>) -> Result<
          consumers away, add --revive-erased, and then repeat the erasures in the restored topic",
         listed(ids)
     )))
-}
-
-/// Whether an erasure has covered a key in offsets that its search could not read, after the copy was made.
-/// The copy can still have those records, also with spellings of the key that the search has never seen.
-fn misses_spellings(erasure: &ErasureRecord, copy: &KeptTopic) -> bool {
-    erasure.time_ms >= copy.deleted_ms && erasure.entries.iter().any(|it| it.timestamp == UNSEEN)
 }
 
 async fn list_erasures(cluster: &mut Cluster) -> Result<Vec<ErasureRecord>, ClientError> {
@@ -299,20 +325,46 @@ fn settings(copy: &KeptTopic, old_id: Uuid, name: &str) -> Vec<MetadataRecord> {
 }
 
 impl Restore<'_> {
-    async fn deleted_topic(&self) -> Result<Vec<PartitionEnd>, Failure> {
+    /// `share_groups` are those of the newest point.
+    async fn deleted_topic(&self, old_name: &str, share_groups: Vec<TierGroup>) -> Result<(), Failure> {
         let topic =
             self.source.topics().next().ok_or_else(|| Failure::failed("the name is that of an internal topic"))?;
-        let Some(target) = &self.target else { return Ok(self.partitions(topic).await?.1) };
+        let Some(target) = &self.target else {
+            let (_, ends) = self.partitions(topic).await?;
+            self.report.borrow_mut().partitions = ends;
+            return Ok(());
+        };
         space::check(&self.source, &target.cluster).await?;
         let request = if self.args.from.is_some() { self.topic_request(topic) } else { self.kept_request(topic) };
         let ends = self.topic(topic, request).await?;
+        self.report.borrow_mut().partitions = ends;
+
+        let present = retry(&target.cluster, async |cluster| cluster.topics().await).await?;
+        if *topic.name != *old_name && self.validates_schemas(topic) {
+            let copied = schemas::copy_subjects(&target.cluster, old_name, &topic.name).await;
+            self.note_damage(copied.err().into_iter().map(|failure| {
+                format!(
+                    "the subjects of topic `{old_name}`: {}. Without subjects, topic `{}` rejects each record. \
+                     Register its schemas, and repeat the command with --accept-data-loss",
+                    failure.into_reason(),
+                    topic.name
+                )
+            }));
+        }
 
         // If only its backup has ended, the groups still read the original.
-        let present = retry(&target.cluster, async |cluster| cluster.topics().await).await?;
-        if !present.iter().any(|it| it.topic_id == self.source.stored_id(topic)) {
-            return self.kept_offsets(topic, ends).await;
+        if present.iter().any(|it| it.topic_id == self.source.stored_id(topic)) {
+            return Ok(());
         }
-        Ok(ends)
+        self.kept_offsets(topic, share_groups).await
+    }
+
+    fn validates_schemas(&self, topic: &Topic) -> bool {
+        let keys = [YEOUL_KEY_SCHEMA_VALIDATION, YEOUL_VALUE_SCHEMA_VALIDATION];
+        let synonyms = [CONFLUENT_KEY_SCHEMA_VALIDATION, CONFLUENT_VALUE_SCHEMA_VALIDATION];
+        keys.into_iter()
+            .chain(synonyms)
+            .any(|key| self.source.image.configs.of_topic(&topic.name).get(key) == Some(true))
     }
 
     /// Fails if the cluster would refuse the topic, for example because of its name.
@@ -323,16 +375,24 @@ impl Restore<'_> {
         Ok(())
     }
 
-    /// Commits the groups' offsets. Returns the ends again.
-    async fn kept_offsets(&self, topic: &Topic, ends: Vec<PartitionEnd>) -> Result<Vec<PartitionEnd>, Failure> {
-        let (groups, damage) = self.source.kept_groups(topic).await?;
+    /// Restores the offsets of the groups, and notes the operator's steps.
+    async fn kept_offsets(&self, topic: &Topic, share_groups: Vec<TierGroup>) -> Result<(), Failure> {
+        let source = &self.source;
+        let (groups, mut damage) = source.groups().await?;
+        let mut groups = source.kept_groups(topic, groups, Folder::of_kept_offsets, &mut damage).await?;
+        let share_groups = source.kept_groups(topic, share_groups, Folder::of_kept_start_offsets, &mut damage).await?;
         self.note_damage(damage.into_iter());
-        self.report.borrow_mut().partitions = ends;
-        for conflict in self.groups(groups).await? {
-            let step = for_conflict(&conflict, &self.args.brokers.flags());
-            self.note_problem(format!("{}\n    {}", escaped(&step.text), step.commands.join("\n    ")));
+
+        groups.retain(|it| !it.offsets.is_empty());
+        let usage = Usage::of(&source.image, &groups);
+        let mut steps = self.all_groups(groups, share_groups).await?;
+        steps.extend(steps::for_applications(&usage, false, &self.args.cluster_flags()));
+        // Under another name, the topic gets a new table.
+        if self.args.new_name.is_none() {
+            steps.extend(self.step_for_tables());
         }
-        Ok(std::mem::take(&mut self.report.borrow_mut().partitions))
+        self.report.borrow_mut().steps = steps;
+        Ok(())
     }
 
     /// The topic returns to the same cluster, so it inherits its retention again.
@@ -373,16 +433,17 @@ fn print(
     args: &RestoreArgs,
     name: &str,
     (old_id, copy): &kept::Listed,
-    ends: &[PartitionEnd],
-    Report { groups, missing, problems, .. }: &Report,
+    report: &Report,
     out: &mut impl Write,
 ) -> Result<(), Failure> {
+    let Report { partitions: ends, groups, share_groups, missing, problems, steps, .. } = report;
     let id = copy.new_topic_id.to_string();
     let warnings = warnings(args, *old_id, copy.new_topic_id, ends);
     if args.form.output == Output::Json {
         let report = json!({
             "topic": name, "topic_id": id, "executed": !args.dry_run, "partitions": ends, "missing": missing,
-            "warnings": warnings, "groups": (!args.dry_run).then_some(groups)
+            "warnings": warnings, "groups": (!args.dry_run).then_some(groups),
+            "share_groups": (!args.dry_run).then_some(share_groups), "steps": steps
         });
         return Ok(writeln!(out, "{}", with_camel_case(report))?);
     }
@@ -397,7 +458,7 @@ fn print(
     }
 
     let bytes = size(ends.iter().map(|it| it.bytes as u64).fold(0, u64::saturating_add));
-    let groups = counted(*groups, "group");
+    let groups = counted(groups + share_groups, "group");
     let flags = args.brokers.flags();
     let [since, until] = [copy.deleted_ms, copy.deadline_ms].map(|ms| client::erasure::utc(ms).unwrap_or_default());
     out.write_text(format_args!(
@@ -406,6 +467,7 @@ fn print(
          Reset each other group to a time up to which it had surely read, in the same format:\n  \
          yeoul groups reset-offsets GROUP{flags} --topic {name} --to-datetime TIME --execute\n"
     ))?;
+    out.write_text(report.steps_text())?;
     if args.from.is_some() {
         return Ok(());
     }

@@ -8,8 +8,10 @@ use protocol::messages::{TierGroup, TierGroupOffset};
 use protocol::{ErrorCode, TopicPartition};
 
 use super::Restore;
+use super::steps::{self, Step};
 use super::target::{Target, retry};
 use crate::terminal::failure::Failure;
+use crate::terminal::units::counted;
 
 const RECEIPT: &str = "offsets";
 const SHARE_RECEIPT: &str = "share-offsets";
@@ -51,9 +53,38 @@ fn remedy(error: &ClientError) -> &'static str {
 }
 
 impl Restore<'_> {
-    /// Returns the offsets of the backup for which the new cluster has others.
-    pub(super) async fn groups(&self, groups: Vec<TierGroup>) -> Result<Vec<TierGroup>, Failure> {
-        let groups = self.limited(groups);
+    /// Restores all kinds of groups. Returns the steps that set the offsets which it could not restore.
+    pub(super) async fn all_groups(
+        &self,
+        groups: Vec<TierGroup>,
+        share_groups: Vec<TierGroup>,
+    ) -> Result<Vec<Step>, Failure> {
+        for group in groups.iter().chain(&share_groups) {
+            self.note_deleted_records(group);
+        }
+        let mut resets = self.groups(self.limited(groups)).await?;
+        resets.extend(self.share_groups(self.limited(share_groups)).await?);
+        Ok(resets)
+    }
+
+    /// An offset below the start of its partition rises, so the new cluster shows no sign of that loss.
+    fn note_deleted_records(&self, group: &TierGroup) {
+        let mut report = self.report.borrow_mut();
+        let limited = report.limit(group.clone(), &self.source.image);
+        let stored = BTreeMap::from_iter(group.offsets.iter().map(|it| ((&it.topic, it.partition), it.offset)));
+        for TierGroupOffset { topic, partition, offset, .. } in &limited.offsets {
+            let old = stored[&(topic, *partition)];
+            if old < *offset {
+                report.missing.push(format!(
+                    "{} of {topic}-{partition} that group `{}` had not read. Its offset rises from {old} to {offset}",
+                    counted((offset - old) as usize, "record"),
+                    group.group_id
+                ));
+            }
+        }
+    }
+
+    async fn groups(&self, groups: Vec<TierGroup>) -> Result<Vec<Step>, Failure> {
         let Some(target) = &self.target else {
             self.report.borrow_mut().groups = groups.len();
             return Ok(Vec::new());
@@ -67,7 +98,7 @@ impl Restore<'_> {
                 Ok(offsets) if offsets.is_empty() => self.report.borrow_mut().groups += 1,
                 Ok(offsets) => {
                     self.note_problem(format!("group `{group_id}` has other offsets than the backup. See the steps"));
-                    conflicts.push(TierGroup { group_id, offsets });
+                    conflicts.push(steps::for_conflict(&TierGroup { group_id, offsets }, &self.args.cluster_flags()));
                 }
                 Err(error) => self.note_problem(format!("group `{group_id}`: {error}. {}", remedy(&error))),
             }
@@ -76,26 +107,29 @@ impl Restore<'_> {
         Ok(conflicts)
     }
 
-    /// Only a point has share groups. They repeat the records from their start offsets on.
-    pub(super) async fn share_groups(&self) -> Result<(), Failure> {
-        let groups = self.limited(self.source.point().map(|it| it.share_groups.clone()).unwrap_or_default());
+    /// Share groups repeat the records from their start offsets on.
+    async fn share_groups(&self, groups: Vec<TierGroup>) -> Result<Vec<Step>, Failure> {
         let target = match &self.target {
             Some(target) if !groups.is_empty() => target,
             _ => {
                 self.report.borrow_mut().share_groups = groups.len();
-                return Ok(());
+                return Ok(Vec::new());
             }
         };
 
         let mut receipt: Receipt = target.receipt(SHARE_RECEIPT).await?.unwrap_or_default();
+        let mut resets = Vec::new();
         for group in groups {
-            let group_id = group.group_id.clone();
-            match restore_share_group(target, group, receipt.entry(group_id.clone()).or_default()).await {
+            match restore_share_group(target, &group, receipt.entry(group.group_id.clone()).or_default()).await {
                 Ok(()) => self.report.borrow_mut().share_groups += 1,
-                Err(error) => self.note_problem(format!("share group `{group_id}`: {error}. {}", remedy(&error))),
+                Err(error) => {
+                    self.note_problem(format!("share group `{}`: {error}. {}", group.group_id, remedy(&error)));
+                    resets.push(steps::for_share_group(&group, &self.args.cluster_flags()));
+                }
             }
         }
-        target.store_receipt(SHARE_RECEIPT, &receipt).await
+        target.store_receipt(SHARE_RECEIPT, &receipt).await?;
+        Ok(resets)
     }
 
     /// Notes the groups whose offsets in the backup have changed since a finished restore.
@@ -140,7 +174,7 @@ async fn restore(
 }
 
 /// Replaces the start offset of an early consumer too, because that can be beyond the restored records.
-async fn restore_share_group(target: &Target, group: TierGroup, restored: &mut Restored) -> Result<(), ClientError> {
+async fn restore_share_group(target: &Target, group: &TierGroup, restored: &mut Restored) -> Result<(), ClientError> {
     let wanted = group.offsets.iter().filter(|it| !restored.contains(&entry(it)));
     let wanted = Vec::from_iter(wanted.map(|it| (TopicPartition::new(it.topic.as_str(), it.partition), it.offset)));
     if wanted.is_empty() {

@@ -29,7 +29,7 @@ mod tail_backups;
 pub(super) mod target;
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
@@ -46,9 +46,11 @@ use tokio::sync::Semaphore;
 
 use self::report::{PartitionEnd, Report};
 use self::source::Source;
+use self::steps::{Step, Usage};
 use self::target::{Phase, Target};
 use super::connect;
 use crate::commands::HELP;
+use crate::commands::acls::obstacle_to_group_denials;
 use crate::connection::{Brokers, block_on, read_properties, resolve_references};
 use crate::terminal::failure::Failure;
 use crate::terminal::progress::{Work, waiting};
@@ -233,7 +235,7 @@ impl<'a> Restore<'a> {
         }
 
         let image = &self.source.image;
-        let mut settings = target.once("settings", target.restore_settings(image, Phase::First)).await?;
+        let mut refusals = target.once("settings", target.restore_settings(image, Phase::First)).await?;
         if let Some(report) = finished {
             self.compare(target, report).await?;
         } else {
@@ -244,23 +246,23 @@ impl<'a> Restore<'a> {
 
         // These rules also refuse a super user, and so the repetition. The ACLs cannot wait: they guard the records.
         if self.report.borrow().problems.is_empty() {
-            settings.extend(target.once("quotas", target.restore_quotas(image)).await?);
-            settings.extend(target.once("limits", target.restore_settings(image, Phase::Last)).await?);
+            refusals.extend(target.once("quotas", target.restore_quotas(image)).await?);
+            refusals.extend(target.once("limits", target.restore_settings(image, Phase::Last)).await?);
         } else {
-            settings
-                .push("quotas, reservations and most settings of the brokers, until the problems are solved".into());
+            let postponed = "quotas, reservations and most settings of the brokers, until the problems are solved";
+            self.report.borrow_mut().missing.push(postponed.into());
         }
-        let acls = target.once("acls", target.restore_acls(image)).await?;
-        if settings.is_empty() && acls.is_empty() {
-            return self.store_if_complete(target, "report").await;
+        if image.security.has_group_denials() {
+            refusals.extend(target::retry(&target.cluster, obstacle_to_group_denials).await?);
+        }
+        let refused_acls = target.once("acls", target.restore_acls(image)).await?;
+        if !refused_acls.is_empty() {
+            self.report.borrow_mut().acls = 0;
         }
 
-        let mut report = self.report.borrow_mut();
-        if !acls.is_empty() {
-            report.acls = 0;
-        }
-        report.missing.extend(settings.into_iter().chain(acls));
-        Ok(())
+        // A refused setting can have protected records, so not even --accept-data-loss accepts it.
+        self.report.borrow_mut().problems.extend(refusals.into_iter().chain(refused_acls));
+        self.store_if_complete(target, "report").await
     }
 
     /// Continues with the report of an earlier run, and notes what that run has not restored.
@@ -352,8 +354,9 @@ impl<'a> Restore<'a> {
         self.report.borrow_mut().partitions.sort();
 
         self.judge_moment().await?;
-        let conflicts = self.groups(groups).await?;
-        self.share_groups().await?;
+        let usage = Usage::of(&self.source.image, &groups);
+        let share_groups = self.source.point().map(|it| it.share_groups.clone()).unwrap_or_default();
+        let resets = self.all_groups(groups, share_groups).await?;
 
         let recreated = self.recreated().await?;
         let users = self.present_users().await;
@@ -363,14 +366,20 @@ impl<'a> Restore<'a> {
         report.warn_of_retention();
 
         let flags = &self.args.cluster_flags();
-        if recreated.is_empty() && conflicts.is_empty() {
-            report.steps = steps::for_applications(report.is_at_moment(), flags);
+        if recreated.is_empty() && resets.is_empty() {
+            report.steps = steps::for_applications(&usage, report.is_at_moment(), flags);
+            report.steps.extend(self.step_for_tables());
             report.steps.extend(steps::for_passwords(&self.source.backup.omitted, &users, flags));
             report.steps.extend(steps::for_kept(&self.source.image, &(self.args.store_flags(&self.source) + flags)));
         } else {
-            report.steps = steps::for_early_clients(&recreated, &conflicts, flags);
+            report.steps = steps::for_early_clients(&recreated, resets, flags);
         }
         Ok(())
+    }
+
+    fn step_for_tables(&self) -> Option<Step> {
+        let new_id = self.target.as_ref().map_or("NEW_CLUSTER_ID", Target::cluster_id);
+        steps::for_tables(&self.source.image, Some(new_id).filter(|id| *id != self.source.cluster_id))
     }
 
     /// Returns no user after an error. The advice then names all, and `users add` refuses those that exist.
@@ -384,8 +393,8 @@ impl<'a> Restore<'a> {
     async fn recreated(&self) -> Result<BTreeSet<String>, Failure> {
         let Some(target) = &self.target else { return Ok(BTreeSet::new()) };
         let present = target::retry(&target.cluster, async |cluster| cluster.topics().await).await?;
-        let is_taken =
-            |old: &&Topic| present.iter().any(|it| it.topic_id != old.id && it.name.as_deref() == Some(&*old.name));
+        let ids = BTreeMap::from_iter(present.iter().map(|it| (it.name.as_deref(), it.topic_id)));
+        let is_taken = |old: &&Topic| ids.get(&Some(&*old.name)).is_some_and(|id| *id != old.id);
         let topics = self.source.topics().filter(|it| !self.source.is_registry(it));
         Ok(topics.filter(is_taken).map(|it| it.name.to_string()).collect())
     }
@@ -427,16 +436,14 @@ impl<'a> Restore<'a> {
 
     /// Copies the records of a topic. A topic without a copy has no ends.
     async fn partitions(&self, topic: &Topic) -> Result<(Vec<RestoredPartition>, Vec<PartitionEnd>), Failure> {
-        let Some(generation) = self.source.image.tiers.generation(topic.id) else {
+        if self.source.image.tiers.generation(topic.id).is_none() {
             return Ok((self.source.request(topic).partitions, Vec::new()));
-        };
+        }
 
-        let copies =
-            try_join_all(topic.partitions().map(|(number, _)| partition::copy(self, topic, generation, number)))
-                .await?;
+        let copies = try_join_all(topic.partitions().map(|(number, _)| partition::copy(self, topic, number))).await?;
 
         // Missing objects and tail backups count only if the store is still there.
-        self.source.backups().await?;
+        self.source.check_presence().await?;
         for partition::Copied { end, damage, .. } in &copies {
             self.note_damage(
                 damage.iter().map(|reason| format!("records of {}-{}: {reason}", end.topic, end.partition)),
@@ -454,6 +461,10 @@ impl<'a> Restore<'a> {
 
     fn note_problem(&self, problem: String) {
         self.report.borrow_mut().problems.push(problem);
+    }
+
+    fn warn(&self, warning: String) {
+        self.report.borrow_mut().warnings.push(warning);
     }
 
     fn note_newer(&self, parts: impl IntoIterator<Item = String>) {

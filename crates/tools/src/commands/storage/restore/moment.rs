@@ -8,6 +8,8 @@
 //! The time is only a label: the broker that ran the round read its clock just before the leaders held their requests.
 //! A round that finds no change stores no point, so the moment of an idle cluster can be old although nothing is lost.
 
+use std::collections::BTreeSet;
+
 use metadata::Topic;
 use protocol::PartitionId;
 use protocol::messages::{TierCut, TierPoint};
@@ -64,7 +66,9 @@ impl Restore<'_> {
             self.warn_of_topics(point);
             self.warn_of_later_records(point);
             let (schemas, _) = source.schemas().await?;
-            if let Some(warning) = schemas.and_then(|it| schemas_warning(it.time_ms, point.time_ms)) {
+            if let Some(warning) = schemas.and_then(|it| schemas_warning(it.time_ms, point.time_ms))
+                && source.name_of_point_schemas(&source.backups().await?).is_none()
+            {
                 self.warn(warning);
             }
         }
@@ -101,7 +105,8 @@ impl Restore<'_> {
         }
 
         let copied = self.source.topics().filter(|it| image.tiers.generation(it.id).is_some());
-        let created = copied.filter(|topic| !point.topics.iter().any(|it| it.topic_id == topic.id));
+        let known = BTreeSet::from_iter(point.topics.iter().map(|it| it.topic_id));
+        let created = copied.filter(|topic| !known.contains(&topic.id));
         let created = listed(created.map(|it| &*it.name));
         if !created.is_empty() {
             self.warn(format!(
@@ -122,14 +127,10 @@ impl Restore<'_> {
             ));
         }
     }
-
-    fn warn(&self, warning: String) {
-        self.report.borrow_mut().warnings.push(warning);
-    }
 }
 
-/// The store has only the newest schemas, and no trace of a deleted one. Their upload follows each change, so only an
-/// upload after the moment can lack a schema that existed then.
+/// The points of an older version have no schemas. Their upload follows each change, so only an upload after the moment
+/// can lack a schema that existed then.
 fn schemas_warning(uploaded_ms: i64, moment_ms: i64) -> Option<String> {
     if uploaded_ms <= moment_ms {
         return None;

@@ -55,8 +55,7 @@ impl<'a> OfflineRestore<'a> {
         number: i32,
         to: (&dyn Store, Folder),
     ) -> Result<(RestoredPartition, i64, bool, Vec<String>), Failure> {
-        let generation = self.image().tiers.generation(topic.id).unwrap_or_default();
-        let copied = partition::copy_to(&self.0, topic, generation, number, Some(to)).await?;
+        let copied = partition::copy_to(&self.0, topic, number, Some(to)).await?;
         Ok((copied.partition, copied.end.end_offset, copied.end.moment_ms.is_some(), copied.damage))
     }
 }

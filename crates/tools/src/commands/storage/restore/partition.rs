@@ -17,7 +17,7 @@ use tier::{Folder, ManifestName, ObjectBuilder, seal_twice};
 
 use super::former_producers::{retired_id, with_retired_ids};
 use super::report::PartitionEnd;
-use super::source::Source;
+use super::source::{Source, StoredCopy};
 use super::tail_backups::Ending;
 use super::{Restore, retention};
 use crate::commands::storage::objects::{Fault, erased_records, load, read_chunks, unless_damaged};
@@ -36,7 +36,12 @@ pub(super) struct Copied {
 
 pub(super) struct Copier<'a> {
     pub(super) restore: &'a Restore<'a>,
+    stored: StoredCopy,
     pub(super) from: Folder,
+    /// For a kept copy, the folder of the current one. Its tail backups can continue the kept records.
+    successor: Option<Folder>,
+    /// The keys of the tail backups in the last plan.
+    pub(super) tail_backup_keys: BTreeMap<TailBackupName, String>,
     to: Option<(&'a dyn Store, Folder)>,
     pub(super) erased: ErasedRecords,
     /// The files that an interrupted command has copied.
@@ -46,29 +51,26 @@ pub(super) struct Copier<'a> {
     pub(super) damage: Vec<String>,
 }
 
-pub(super) async fn copy(
-    restore: &Restore<'_>,
-    topic: &Topic,
-    generation: i64,
-    partition: i32,
-) -> Result<Copied, Fault> {
+pub(super) async fn copy(restore: &Restore<'_>, topic: &Topic, partition: i32) -> Result<Copied, Fault> {
     let to = restore.target.as_ref().map(|it| (&*it.store, it.folder(topic.id, partition)));
-    copy_to(restore, topic, generation, partition, to).await
+    copy_to(restore, topic, partition, to).await
 }
 
 pub(super) async fn copy_to(
     restore: &Restore<'_>,
     topic: &Topic,
-    generation: i64,
     partition: i32,
     to: Option<(&dyn Store, Folder)>,
 ) -> Result<Copied, Fault> {
     let _permit = restore.copies.acquire().await;
-    let source = &restore.source;
     let present = if let Some((store, folder)) = &to { list(*store, folder).await? } else { Listing::new() };
-    let mut copier = Copier { to, present, ..Copier::reading(restore, topic, generation, partition) };
+    let mut copier = Copier { to, present, ..Copier::of_best_copy(restore, topic, partition).await? };
+    if copier.successor.is_some() {
+        let name = &topic.name;
+        restore.warn(format!("The new upload of {name}-{partition} is unfinished, so the restore uses its kept copy."));
+    }
 
-    let mut listing = list(&*source.store, &copier.from).await?;
+    let mut listing = copier.list_source().await?;
     let mut attempts = 1..ATTEMPTS_MAX;
     loop {
         let outcome = copier.attempt(&listing, topic, partition).await;
@@ -81,7 +83,7 @@ pub(super) async fn copy_to(
         }
 
         // If no file has changed, the damage is real.
-        let newer = list(&*source.store, &copier.from).await?;
+        let newer = copier.list_source().await?;
         if newer == listing {
             return outcome;
         }
@@ -92,10 +94,10 @@ pub(super) async fn copy_to(
 
 /// Returns the offset that the uploads of a partition have reached, or 0 without a copy. It reads no object.
 pub(super) async fn stored_end(restore: &Restore<'_>, topic: &Topic, partition: i32) -> Result<i64, Fault> {
-    let Some(generation) = restore.source.image.tiers.generation(topic.id) else { return Ok(0) };
-    let mut copier = Copier::reading(restore, topic, generation, partition);
-    let listing = list(&*restore.source.store, &copier.from).await?;
-    Ok(copier.plan(&listing, &TierPointer::default(), 0).await?.stored_end)
+    if restore.source.image.tiers.generation(topic.id).is_none() {
+        return Ok(0);
+    }
+    Ok(Copier::of_best_copy(restore, topic, partition).await?.preview().await?.stored_end)
 }
 
 /// Estimates the size of a restored partition. The pointer in the backup of the metadata can be much older.
@@ -125,18 +127,77 @@ fn has_object(listing: &Listing, folder: &Folder, object: &TierObject) -> bool {
 }
 
 impl<'a> Copier<'a> {
-    fn reading(restore: &'a Restore<'a>, topic: &Topic, generation: i64, partition: i32) -> Copier<'a> {
+    fn reading(restore: &'a Restore<'a>, topic: &Topic, stored: StoredCopy, partition: i32) -> Copier<'a> {
         let source = &restore.source;
-        let from = Folder::new(&source.cluster_id, source.stored_id(topic), generation, partition);
+        let from = Folder::new(&source.cluster_id, source.stored_id(topic), stored.generation, partition);
         let erased = erased_records(&source.image, source.stored_id(topic), partition);
-        Copier { restore, from, to: None, erased, present: Listing::new(), copied: BTreeMap::new(), damage: Vec::new() }
+        Copier {
+            restore,
+            stored,
+            from,
+            successor: None,
+            tail_backup_keys: BTreeMap::new(),
+            to: None,
+            erased,
+            present: Listing::new(),
+            copied: BTreeMap::new(),
+            damage: Vec::new(),
+        }
+    }
+
+    /// A switch between backup and tier begins a new copy. Until that is complete, a kept one can have more records.
+    /// The best copy can return to the moment. Otherwise it is the one that reaches the highest offset.
+    async fn of_best_copy(restore: &'a Restore<'a>, topic: &Topic, partition: i32) -> Result<Copier<'a>, Fault> {
+        let mut best = Copier::reading(restore, topic, restore.source.current_copy(topic, partition), partition);
+        let kept_copies = restore.source.kept_copies(topic, partition);
+        if kept_copies.is_empty() {
+            return Ok(best);
+        }
+
+        let cut = restore.wanted_cut(topic, partition);
+        let rank = |plan: &Plan| match &cut {
+            Some(cut) if point::can_return(plan, cut) => i64::MAX,
+            _ => plan.gapless_end(),
+        };
+        let current_folder = best.from.clone();
+        let current = best.preview().await?;
+        let mut best_rank = rank(&current);
+        for mut kept in kept_copies {
+            // The records that were deleted since the switch must not return, and missing later ones count as damage.
+            kept.pointer.start = kept.pointer.start.max(current.manifest.log_start_offset);
+            kept.pointer.end = kept.pointer.end.max(current.stored_end).max(current.manifest.first_copy_end);
+            let successor = Some(current_folder.clone());
+            let mut copier = Copier { successor, ..Copier::reading(restore, topic, kept, partition) };
+            let kept_rank = rank(&copier.preview().await?);
+            if kept_rank > best_rank {
+                best = copier;
+                best_rank = kept_rank;
+            }
+        }
+        Ok(best)
+    }
+
+    async fn list_source(&self) -> Result<Listing, Fault> {
+        let store = &*self.restore.source.store;
+        let mut listing = list(store, &self.from).await?;
+        if let Some(successor) = &self.successor {
+            listing.extend(list(store, successor).await?);
+        }
+        Ok(listing)
+    }
+
+    /// Returns the plan for a new listing. The copy itself reports the damage.
+    async fn preview(&mut self) -> Result<Plan, Fault> {
+        let listing = self.list_source().await?;
+        let plan = self.plan(&listing, 0).await;
+        self.damage.clear();
+        plan
     }
 
     /// Copies the partition up to its cut. Without a cut that the store can serve, it copies the newest records.
     async fn attempt(&mut self, listing: &Listing, topic: &Topic, partition: i32) -> Result<Copied, Fault> {
-        let known = self.restore.source.image.tiers.pointer(topic.id, partition).cloned().unwrap_or_default();
         let known_epoch = topic.partition(partition).map_or(0, |it| it.leader_epoch);
-        let mut plan = self.plan(listing, &known, known_epoch).await?;
+        let mut plan = self.plan(listing, known_epoch).await?;
         // `narrow` replaces `stored_end` with the cut's end, but the report needs the end of the uploads.
         let newest_end = plan.stored_end;
 
@@ -175,9 +236,8 @@ impl<'a> Copier<'a> {
             first_copy_end: manifest.first_copy_end,
             ..Default::default()
         };
-        let tiers = &self.restore.source.image.tiers;
-        let generation = tiers.generation(topic.id).unwrap_or_default();
-        if cut.is_none() && tiers.is_backed_up(topic.id) && tier::copy::is_first_copy_unfinished(generation, &stored) {
+        let StoredCopy { generation, is_backup, .. } = self.stored;
+        if cut.is_none() && is_backup && tier::copy::is_first_copy_unfinished(generation, &stored) {
             self.damage.push(format!("the first copy is unfinished, and ends at offset {end_offset}"));
         }
 
@@ -211,9 +271,11 @@ impl<'a> Copier<'a> {
         Ok(Copied { partition, end, damage: std::mem::take(&mut self.damage) })
     }
 
-    async fn plan(&mut self, listing: &Listing, known: &TierPointer, known_epoch: i32) -> Result<Plan, Fault> {
+    async fn plan(&mut self, listing: &Listing, known_epoch: i32) -> Result<Plan, Fault> {
         let store = &*self.restore.source.store;
-        let mut tail_backups: Vec<_> = listing.keys().filter_map(|key| TailBackupName::parse(key)).collect();
+        self.tail_backup_keys =
+            listing.keys().filter_map(|key| Some((TailBackupName::parse(key)?, key.clone()))).collect();
+        let mut tail_backups = Vec::from_iter(self.tail_backup_keys.keys().copied());
         let name = next_name(&self.from, listing.keys(), known_epoch, self.restore.host.random.next_u64());
         let mut manifests = Vec::new();
         for name in listing.keys().filter_map(|key| ManifestName::parse(self.from.file(key)?)) {
@@ -224,7 +286,7 @@ impl<'a> Copier<'a> {
         }
 
         let newest_tail_backup = self.newest_tail_backup(&mut tail_backups).await?;
-        Ok(Plan::new(name, known, manifests, tail_backups, newest_tail_backup, |object| {
+        Ok(Plan::new(name, &self.stored.pointer, manifests, tail_backups, newest_tail_backup, |object| {
             has_object(listing, &self.from, object)
         }))
     }

@@ -98,6 +98,11 @@ impl Report {
         let brokers = image.configs.of_type(ResourceType::BROKER).filter(|it| !it.name.is_empty());
         missing.extend(brokers.map(|it| format!("the dynamic settings of broker {}", it.name)));
         missing.extend(image.tiers.restorable().map(|(_, kept)| format!("the kept copy of topic `{}`", kept.name)));
+        let tables = image.configs.of_type(ResourceType::TABLE);
+        missing.extend(tables.map(|it| format!("the registration of table `{}`, until its lake runs again", it.name)));
+        if image.erasures.iter().any(|it| image.tiers.generation(it.request.topic_id).is_none()) {
+            missing.push("the receipts of erasures in deleted topics, and in topics without a copy".to_owned());
+        }
         missing.extend(backup.omitted.iter().cloned());
         let cluster_id = cluster_id.clone();
         let backup_id = id.to_string();
@@ -233,7 +238,7 @@ impl Report {
         }
     }
 
-    fn steps_text(&self) -> String {
+    pub(super) fn steps_text(&self) -> String {
         let title = match self.executed {
             _ if self.steps.is_empty() => "",
             true => "\nBefore the clients start:\n",

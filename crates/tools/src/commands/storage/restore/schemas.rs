@@ -8,6 +8,7 @@ use registry::backup::{Compacted, highest_lost_id};
 use registry::{BODY_BYTES_MAX, Record, TOPIC};
 
 use super::Restore;
+use super::source::compacted;
 use super::target::{Target, retry};
 use crate::range_reader::RangeReader;
 use crate::terminal::failure::Failure;
@@ -21,13 +22,13 @@ impl Restore<'_> {
         let (backup, damage) = self.source.schemas().await?;
         let Some(topic) = self.request(backup.as_ref()) else { return Ok(damage) };
         let backup = backup.unwrap_or_default();
-        let schemas = Compacted::of(backup.records.into_iter().map(|it| (it.key, it.value)));
+        let schemas = compacted(backup.records);
         self.report.borrow_mut().schemas = (!backup.topic_id.is_zero()).then(|| schemas.schema_count());
 
         let Some(target) = &self.target else { return Ok(damage) };
         let step =
             restore(target, topic, &schemas, highest_lost_id(backup.highest_id.max(self.saved_id().unwrap_or(0))));
-        target.once(&format!("schemas-{}", backup.time_ms), async { step.await.map(|()| Vec::new()) }).await?;
+        target.once(&receipt_name(backup.time_ms), async { step.await.map(|()| Vec::new()) }).await?;
         Ok(damage)
     }
 
@@ -50,6 +51,17 @@ impl Restore<'_> {
             ..Default::default()
         })
     }
+}
+
+/// `time_ms` is that of the backup of the schemas.
+pub(super) fn receipt_name(time_ms: i64) -> String {
+    format!("schemas-{time_ms}")
+}
+
+/// Registers the schemas of the topic `old` for the topic `new` too, with their ids.
+pub(super) async fn copy_subjects(cluster: &Cluster, old: &str, new: &str) -> Result<(), Failure> {
+    let own = read(cluster).await?;
+    append(cluster, own.of_renamed_topic(old, new).missing_in(&own).map_err(Failure::Failed)?).await
 }
 
 pub(super) fn setting(name: impl ToString, value: impl ToString) -> RestoredSetting {
@@ -80,7 +92,10 @@ async fn restore(
         records.extend(schemas.reservations(highest_id));
     }
     records.extend(missing(schemas, &own)?);
+    append(&cluster, records).await
+}
 
+async fn append(cluster: &Cluster, records: Vec<Record>) -> Result<(), Failure> {
     let producer = Producer::new(
         cluster.duplicate().await?,
         ProducerOptions { request_bytes_max: BATCH_BYTES_MAX, ..Default::default() },

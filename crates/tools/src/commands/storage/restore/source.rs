@@ -11,9 +11,11 @@ use config::keys::topic::{
 use metadata::{ConfigResource, Image, Topic};
 use protocol::Uuid;
 use protocol::messages::{
-    ErasureRecord, RestoreTierRequest, RestoredPartition, RestoredSetting, TierGroup, TierGroups, TierMetadata,
-    TierPoint, TierSchemas,
+    ErasureRecord, KeptTopic, RestoreTierRequest, RestoredPartition, RestoredSetting, TierGroup, TierGroups,
+    TierMetadata, TierPoint, TierPointer, TierSchemaRecord, TierSchemas,
 };
+use protocol::records::UNSEEN;
+use registry::backup::Compacted;
 use store::{Store, StoreError};
 use tier::Folder;
 use tier::backup::{self, BackupName, Subject};
@@ -39,6 +41,14 @@ pub(super) struct Source {
     pub(super) former_topic_id: Option<Uuid>,
     /// The newer backups of the metadata, and the newer points, that are unusable.
     pub(super) damage: Vec<String>,
+}
+
+/// One of the folders with the records of a partition.
+pub(super) struct StoredCopy {
+    pub(super) generation: i64,
+    pub(super) is_backup: bool,
+    /// The folder can have newer records.
+    pub(super) pointer: TierPointer,
 }
 
 impl Source {
@@ -125,6 +135,30 @@ impl Source {
         self.former_topic_id.unwrap_or(topic.id)
     }
 
+    /// Returns the copy to which the partition's leader has uploaded last.
+    pub(super) fn current_copy(&self, topic: &Topic, partition: i32) -> StoredCopy {
+        let tiers = &self.image.tiers;
+        StoredCopy {
+            generation: tiers.generation(topic.id).unwrap_or_default(),
+            is_backup: tiers.is_backed_up(topic.id),
+            pointer: tiers.pointer(topic.id, partition).cloned().unwrap_or_default(),
+        }
+    }
+
+    /// Returns the earlier copies of the same log, except those from which erased records could return.
+    pub(super) fn kept_copies(&self, topic: &Topic, partition: i32) -> Vec<StoredCopy> {
+        let mut copies = Vec::new();
+        for (deletion, kept) in self.image.tiers.restorable().filter(|(it, _)| it.topic_id == topic.id) {
+            if let Some(RestoredPartition { pointer, .. }) = kept.partitions.get(partition as usize)
+                && !self.erasures(topic).any(|it| misses_spellings(&it, kept))
+            {
+                let generation = deletion.generation;
+                copies.push(StoredCopy { generation, is_backup: kept.is_backup, pointer: pointer.clone() });
+            }
+        }
+        copies
+    }
+
     fn choice(&self) -> String {
         let topics = counted(self.topics().count(), "topic");
         let time = time(self.backup.time_ms);
@@ -135,16 +169,16 @@ impl Source {
         self.image.topics.iter().map(AsRef::as_ref).filter(|topic| !is_internal(&topic.name))
     }
 
-    /// Returns the names of the backups, newest first.
-    /// Fails without any, because a bare mount point must not pass for a loss.
+    /// Returns the names of the backups, newest first. Fails without any.
     pub(super) async fn backups(&self) -> Result<Vec<BackupName>, Fault> {
         let names = newest_first(&*self.store, &backup::prefix(&self.cluster_id, self.id)).await?;
-        if names.is_empty() {
-            return Err(Fault::Store(StoreError::Failed(
-                "the backup has vanished, as if its volume was unmounted".into(),
-            )));
-        }
-        Ok(names)
+        if names.is_empty() { Err(vanished()) } else { Ok(names) }
+    }
+
+    /// Fails without the folder of the backups. It does not list that folder, which can have a receipt for each topic.
+    pub(super) async fn check_presence(&self) -> Result<(), Fault> {
+        let ids = self.store.folders(&format!("{}/backup", self.cluster_id)).await?;
+        if ids.contains(&self.id.to_string()) { Ok(()) } else { Err(vanished()) }
     }
 
     pub(super) fn point(&self) -> Option<&TierPoint> {
@@ -184,20 +218,25 @@ impl Source {
         Ok((groups, damage))
     }
 
-    /// Returns the offsets in a deleted topic, with its new name and id, and the damage.
-    pub(super) async fn kept_groups(&self, topic: &Topic) -> Result<(Vec<TierGroup>, Vec<String>), Fault> {
-        // The offsets move from the backup to the copy, so this order misses none.
-        let (mut groups, mut damage) = self.groups().await?;
+    /// Returns the offsets in a deleted topic, with its new name and id. A `folder` of its copy has those that the
+    /// `backed_up` groups have lost. Read the backup first: the offsets move from there, so this order misses none.
+    pub(super) async fn kept_groups(
+        &self,
+        topic: &Topic,
+        mut backed_up: Vec<TierGroup>,
+        folder: fn(&str, Uuid, i64) -> Folder,
+        damage: &mut Vec<String>,
+    ) -> Result<Vec<TierGroup>, Fault> {
         let old_id = self.stored_id(topic);
         let generation = self.image.tiers.generation(topic.id).unwrap_or_default();
-        let files = self.store.list(Folder::of_kept_offsets(&self.cluster_id, old_id, generation).as_str()).await?;
+        let files = self.store.list(folder(&self.cluster_id, old_id, generation).as_str()).await?;
         for file in files.iter().filter(|it| !it.key.contains('#')) {
-            let kept = unless_damaged::<TierGroups>(load(&*self.store, &file.key).await, &mut damage)?;
-            groups.extend(kept.unwrap_or_default().groups);
+            let kept = unless_damaged::<TierGroups>(load(&*self.store, &file.key).await, damage)?;
+            backed_up.extend(kept.unwrap_or_default().groups);
         }
 
         let mut by_id = BTreeMap::new();
-        for mut group in groups {
+        for mut group in backed_up {
             group.offsets.retain(|it| it.topic_id == old_id);
             for offset in &mut group.offsets {
                 offset.topic = topic.name.to_string();
@@ -205,19 +244,45 @@ impl Source {
             }
             by_id.insert(group.group_id.clone(), group);
         }
-        Ok((by_id.into_values().collect(), damage))
+        Ok(by_id.into_values().collect())
     }
 
-    /// Returns the newest intact backup of the schemas, and the damage.
+    /// Returns the newest intact backup of the schemas with those of the moment, and the damage.
     pub(super) async fn schemas(&self) -> Result<(Option<TierSchemas>, Vec<String>), Fault> {
-        let prefix = backup::prefix(&self.cluster_id, self.id);
+        let names = self.backups().await?;
         let mut damage = Vec::new();
-        for name in self.backups().await?.iter().filter(|it| it.subject == Subject::Schemas) {
-            if let Some(backup) = unless_damaged(load(&*self.store, &format!("{prefix}/{name}")).await, &mut damage)? {
-                return Ok((Some(backup), damage));
+        let newest = names.iter().filter(|it| it.subject == Subject::Schemas);
+        let Some(mut backup) = self.first_intact(newest, &mut damage).await? else { return Ok((None, damage)) };
+
+        let of_point = self.first_intact(self.name_of_point_schemas(&names).into_iter(), &mut damage).await?;
+        let is_erased_since = |time_ms| {
+            self.image.erasures.iter().any(|it| it.request.topic_id == backup.topic_id && it.request.time_ms >= time_ms)
+        };
+        if let Some(of_point) = of_point.filter(|it| it.topic_id == backup.topic_id && !is_erased_since(it.time_ms)) {
+            let union = compacted(of_point.records).with_later(&compacted(backup.records));
+            backup.records = union.records().map(|(key, value)| TierSchemaRecord { key, value }).collect();
+        }
+        Ok((Some(backup), damage))
+    }
+
+    /// The `names` are those of [`Source::backups`].
+    pub(super) fn name_of_point_schemas<'a>(&self, names: &'a [BackupName]) -> Option<&'a BackupName> {
+        let (point, _) = self.point.as_ref()?;
+        names.iter().find(|it| it.subject == Subject::PointSchemas && it.offset <= point.offset)
+    }
+
+    async fn first_intact(
+        &self,
+        names: impl Iterator<Item = &BackupName>,
+        damage: &mut Vec<String>,
+    ) -> Result<Option<TierSchemas>, Fault> {
+        let prefix = backup::prefix(&self.cluster_id, self.id);
+        for name in names {
+            if let Some(backup) = unless_damaged(load(&*self.store, &format!("{prefix}/{name}")).await, damage)? {
+                return Ok(Some(backup));
             }
         }
-        Ok((None, damage))
+        Ok(None)
     }
 
     /// Whether the backup of the schemas has the topic's records.
@@ -303,6 +368,21 @@ impl Source {
         let value = Origin { backup_id: self.id, topic_id: self.stored_id(topic) }.appended_to(earlier);
         Some(RestoredSetting { name: YEOUL_RESTORE_ORIGINS.name.into(), value, is_inherited: false })
     }
+}
+
+/// A bare mount point must not pass for a loss.
+fn vanished() -> Fault {
+    Fault::Store(StoreError::Failed("the backup has vanished, as if its volume was unmounted".into()))
+}
+
+pub(super) fn compacted(records: Vec<TierSchemaRecord>) -> Compacted {
+    Compacted::of(records.into_iter().map(|it| (it.key, it.value)))
+}
+
+/// Whether an erasure has covered a key in offsets that its search could not read, after the copy was made.
+/// The copy can still have those records, also with spellings of the key that the search has never seen.
+pub(super) fn misses_spellings(erasure: &ErasureRecord, copy: &KeptTopic) -> bool {
+    erasure.time_ms >= copy.deleted_ms && erasure.entries.iter().any(|it| it.timestamp == UNSEEN)
 }
 
 async fn newest_first(store: &dyn Store, prefix: &str) -> Result<Vec<BackupName>, Fault> {

@@ -1,6 +1,6 @@
 //! The disks of the new cluster. Each replica of a backed-up topic loads its whole copy.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use client::{ClientError, Cluster};
 use futures::{StreamExt, TryStreamExt, stream};
@@ -45,8 +45,8 @@ pub(super) fn loaded_bytes(source: &Image, directories: impl Iterator<Item = Des
 /// Fails if a broker lacks the space for its share of the topics that the cluster does not have yet.
 pub(super) async fn check(source: &Source, cluster: &Cluster) -> Result<(), Failure> {
     let present = retry(cluster, async |cluster| cluster.topics().await).await?;
-    let is_wanted =
-        |topic: &&Topic| source.image.tiers.is_backed_up(topic.id) && present.iter().all(|it| it.topic_id != topic.id);
+    let present = BTreeSet::from_iter(present.iter().map(|it| it.topic_id));
+    let is_wanted = |topic: &&Topic| source.image.tiers.is_backed_up(topic.id) && !present.contains(&topic.id);
     let mut needs = Vec::new();
     for topic in source.topics().filter(is_wanted) {
         needs.extend(topic.partitions().map(move |(number, it)| async move {

@@ -2,11 +2,15 @@
 
 use std::collections::BTreeSet;
 
+use config::keys::topic::{CLEANUP_POLICY, YEOUL_TABLE_ENABLE};
+use data_encoding::BASE64;
 use diagnostics::advice::Command;
-use metadata::Image;
+use metadata::{ConfigResource, Image, Topic};
 use protocol::messages::TierGroup;
 use serde::{Deserialize, Serialize};
 use text::shell_word;
+
+use crate::topic_filter::is_internal;
 
 /// An instruction. A word in capitals in a command is for the operator to replace.
 #[derive(Clone, Serialize, Deserialize)]
@@ -23,30 +27,96 @@ pub(super) fn listed(names: impl IntoIterator<Item = impl AsRef<str>>) -> String
     Vec::from_iter(names.into_iter().map(|name| format!("`{}`", name.as_ref()))).join(", ")
 }
 
-/// The backup does not say which programs have used the cluster, so each restore has these steps.
-/// `flags` connect a command to the new cluster.
-pub(super) fn for_applications(is_at_moment: bool, flags: &str) -> Vec<Step> {
-    let state = "Delete `state.dir` on each instance of Kafka Streams, because its local state is newer than the \
-        restored topics. An application whose internal topics had no copy also needs a reset.";
-    let lake = "Tables of the lake keep the rows of later records. For clean tables, give the lake a new --location.";
-    let outside = "Only the cluster is restored. Rewind the file of offsets of each standalone worker of Kafka \
-        Connect, or it skips rows. Databases that consumers fill can have the effects of lost records, so fill \
-        them again.";
-    let mut steps = vec![step(state, []), step(outside, [])];
+/// The traces that applications have left in a backup.
+#[derive(Default)]
+pub(super) struct Usage {
+    has_streams: bool,
+    has_connect: bool,
+    topics_with_puts: Vec<String>,
+}
 
-    if !is_at_moment {
+impl Usage {
+    pub(super) fn of(image: &Image, groups: &[TierGroup]) -> Usage {
+        let mut usage = Usage {
+            has_streams: groups.iter().flat_map(|it| &it.offsets).any(|it| is_commit_of_streams(&it.metadata)),
+            has_connect: groups.iter().any(|it| it.group_id.starts_with("connect-")),
+            ..Usage::default()
+        };
+        for Topic { name, .. } in image.topics.iter().map(AsRef::as_ref).filter(|it| !is_internal(&it.name)) {
+            let settings = image.configs.of_topic(name);
+            usage.has_streams |= name.ends_with("-changelog") || name.ends_with("-repartition");
+            usage.has_connect |= name.contains("offset") && settings.text(CLEANUP_POLICY) == Some("compact");
+            if image.configs.has_puts(name) {
+                usage.topics_with_puts.push(name.to_string());
+            }
+        }
+        usage
+    }
+}
+
+/// Kafka Streams commits a version and a time of 8 bytes, in base64. That reveals state without a changelog too.
+fn is_commit_of_streams(metadata: &str) -> bool {
+    BASE64.decode(metadata.as_bytes()).is_ok_and(|bytes| bytes.len() > 8 && matches!(bytes[0], 1 | 2))
+}
+
+/// `flags` connect a command to the new cluster.
+pub(super) fn for_applications(usage: &Usage, is_at_moment: bool, flags: &str) -> Vec<Step> {
+    let mut steps = Vec::new();
+    if usage.has_streams {
+        let state = "Delete `state.dir` on each instance of Kafka Streams, because its local state is newer than the \
+            restored topics. An application whose internal topics had no copy also needs a reset.";
+        steps.push(step(state, []));
+    }
+    if usage.has_streams && !is_at_moment {
         let streams = "The cluster is not at one moment, so Kafka Streams can count wrongly. Reset each affected \
             application. That repeats all its output, so first delete and create its output topics, and empty the \
             databases that they fill. Keep any output that other programs share, or whose input is gone. If the input \
             lacks old records, a reset also loses their part of the state.";
         let reset = format!("yeoul streams-application-reset{flags} --application-id ID --input-topics TOPICS");
+        steps.push(step(streams, [reset]));
+    }
+    if usage.has_connect && !is_at_moment {
         let connect = "Source connectors of Kafka Connect can skip rows. Stop each one, and delete or rewind its \
             offsets before you resume it.";
-        steps.extend([step(streams, [reset]), step(connect, [])]);
+        steps.push(step(connect, []));
+    }
+    if !usage.topics_with_puts.is_empty() {
+        let topics = listed(&usage.topics_with_puts);
+        steps.push(step(format!("The last puts to {topics} can be lost. Count the stock before you sell again."), []));
     }
 
-    steps.push(step(lake, []));
+    // Such programs, like a standalone worker of Connect, leave no trace.
+    let outside = "State outside the cluster is newer than the restored records. Rewind each producer that keeps its \
+        position in a file, or it skips rows. If consumers fill a database, fill it again.";
+    steps.push(step(outside, []));
     steps
+}
+
+/// A table belongs to one cluster id. `new_id` is `None` if that stays the same.
+pub(super) fn for_tables(image: &Image, new_id: Option<&str>) -> Option<Step> {
+    let has_table = |name: &&str| image.configs.of_topic(name).get(YEOUL_TABLE_ENABLE) == Some(true);
+    let topics = Vec::from_iter(image.topics.iter().map(|it| &*it.name).filter(has_table));
+    if topics.is_empty() {
+        return None;
+    }
+
+    let lost_rows = "A table that has rows of later records keeps them, and the catalog refuses it until you run \
+        `yeoul lake accept` for them.";
+    let Some(new_id) = new_id else {
+        return Some(step(format!("The tables of the lake continue in their --location. {lost_rows}"), []));
+    };
+
+    let text = "To continue the tables of the lake, keep their --location, stop the lost cluster's lake, and give each \
+        table to this cluster. In a rehearsal, give the lake a new --location instead.";
+    let accept = |topic: &str| {
+        let table = ConfigResource::table(topic);
+        let location = match Vec::from_iter(image.configs.of(&table))[..] {
+            [(only, _)] => shell_word(only).to_string(),
+            _ => "LOCATION".to_owned(),
+        };
+        format!("yeoul lake accept --topic={topic} --cluster-id={} --location={location} --execute", shell_word(new_id))
+    };
+    Some(step(format!("{text} {lost_rows}"), topics.into_iter().map(accept)))
 }
 
 /// `omitted` is the list in the backup of the metadata. The `present` users have a password in the new cluster.
@@ -79,24 +149,34 @@ pub(super) fn for_kept(image: &Image, flags: &str) -> Option<Step> {
 }
 
 /// For the topics that clients have created, and the offsets that they have committed, before the restore could.
-pub(super) fn for_early_clients(topics: &BTreeSet<String>, conflicts: &[TierGroup], flags: &str) -> Vec<Step> {
+pub(super) fn for_early_clients(topics: &BTreeSet<String>, resets: Vec<Step>, flags: &str) -> Vec<Step> {
     let mut steps = if topics.is_empty() { Vec::new() } else { for_recreated(topics, flags) };
-    steps.extend(conflicts.iter().map(|group| for_conflict(group, flags)));
+    steps.extend(resets);
     steps.push(step("Repeat the restore, and follow its steps. Only then let the clients in, and restart them.", []));
     steps
 }
 
-pub(super) fn for_conflict(TierGroup { group_id, offsets }: &TierGroup, flags: &str) -> Step {
+pub(super) fn for_conflict(group: &TierGroup, flags: &str) -> Step {
+    let group_id = &group.group_id;
     let text = format!(
         "Stop the consumers of group `{group_id}`, and set the backup's offsets. If retention has passed such an \
          offset, delete the group's offset with --delete-offsets instead."
     );
     // The short form refuses a streams group.
-    let reset = format!("yeoul consumer-groups{flags} --reset-offsets --group={} --execute", shell_word(group_id));
-    step(
-        text,
-        offsets.iter().map(|it| format!("{reset} --topic={}:{} --to-offset {}", it.topic, it.partition, it.offset)),
-    )
+    step(text, resets("consumer-groups", group, flags))
+}
+
+pub(super) fn for_share_group(group: &TierGroup, flags: &str) -> Step {
+    let text = format!("Stop the workers of share group `{}`, and set the backup's start offsets.", group.group_id);
+    step(text, resets("share-groups", group, flags))
+}
+
+fn resets(command: &str, TierGroup { group_id, offsets }: &TierGroup, flags: &str) -> Vec<String> {
+    let reset = format!("yeoul {command}{flags} --reset-offsets --group={} --execute", shell_word(group_id));
+    offsets
+        .iter()
+        .map(|it| format!("{reset} --topic={}:{} --to-offset {}", it.topic, it.partition, it.offset))
+        .collect()
 }
 
 fn for_recreated(topics: &BTreeSet<String>, flags: &str) -> Vec<Step> {
@@ -117,24 +197,48 @@ fn for_recreated(topics: &BTreeSet<String>, flags: &str) -> Vec<Step> {
 mod tests {
     use super::*;
 
-    #[test]
-    fn each_restore_names_the_state_of_streams_but_only_one_without_a_moment_asks_for_a_reset() {
-        let [exact, inexact] = [true, false].map(|is_at_moment| for_applications(is_at_moment, ""));
-        assert!(exact[0].text.contains("`state.dir`") && inexact[0].text.contains("`state.dir`"));
-        assert!(exact.iter().all(|it| it.commands.is_empty()));
-        assert!(inexact[2].commands[0].starts_with("yeoul streams-application-reset"));
+    fn steps_after_commit(group_id: &str, metadata: &str, is_at_moment: bool) -> String {
+        let offset = protocol::messages::TierGroupOffset { metadata: metadata.into(), ..Default::default() };
+        let usage = Usage::of(&Image::default(), &[TierGroup { group_id: group_id.into(), offsets: vec![offset] }]);
+        serde_json::json!(for_applications(&usage, is_at_moment, "")).to_string()
     }
 
     #[test]
-    fn the_step_that_deletes_output_names_the_output_that_must_stay() {
-        let reset = &for_applications(false, "")[2].text;
-        assert!(reset.contains("first delete") && reset.contains("other programs share, or whose input is gone"));
+    fn streams_always_loses_its_local_state_but_needs_a_reset_only_without_a_moment() {
+        let [exact, inexact] =
+            [true, false].map(|is_at_moment| steps_after_commit("shop", "AgAAAYr0xJ4A", is_at_moment));
+        assert!(exact.contains("`state.dir`") && inexact.contains("`state.dir`"));
+        assert!(!exact.contains("streams-application-reset") && inexact.contains("streams-application-reset"));
+        assert!(inexact.contains("first delete") && inexact.contains("other programs share, or whose input is gone"));
     }
 
     #[test]
-    fn also_a_restore_to_one_moment_names_the_newer_state_outside_the_cluster() {
-        let steps = for_applications(true, "");
-        assert!(steps.iter().any(|it| it.text.contains("standalone worker") && it.text.contains("Databases")));
+    fn the_steps_name_only_the_programs_that_have_used_the_cluster() {
+        let plain = steps_after_commit("billing", "note", false);
+        assert!(["Streams", "Connect", "stock"].iter().all(|word| !plain.contains(word)), "{plain}");
+        assert!(plain.contains("State outside the cluster"));
+        assert!(steps_after_commit("connect-sink", "", false).contains("Source connectors"));
+    }
+
+    #[test]
+    fn only_a_table_of_another_cluster_id_needs_a_command() {
+        use protocol::messages::{ConfigRecord, MetadataRecord, TopicRecord};
+
+        let setting = |resource_type, name: &str| {
+            let value = Some("true".to_owned());
+            ConfigRecord { resource_type, resource_name: "stock".into(), name: name.into(), value }.into()
+        };
+        let topic = TopicRecord { name: "stock".into(), topic_id: protocol::Uuid([2; 16]) };
+        let records: [MetadataRecord; 3] = [topic.into(), setting(2, "yeoul.table.enable"), setting(0, "/lake")];
+        let mut image = Image::default();
+        for record in &records {
+            image.apply(record, &mut metadata::Delta::default()).unwrap();
+        }
+
+        assert!(for_tables(&Image::default(), Some("new")).is_none());
+        assert!(for_tables(&image, None).unwrap().commands.is_empty());
+        let accept = "yeoul lake accept --topic=stock --cluster-id=new --location=/lake --execute";
+        assert_eq!(for_tables(&image, Some("new")).unwrap().commands, [accept]);
     }
 
     #[test]

@@ -120,7 +120,10 @@ impl Copier<'_> {
         names: &mut Vec<TailBackupName>,
     ) -> Result<TierTailBackup, Fault> {
         while let Some(name) = tail_backups::newest(names) {
-            match unless_damaged(load(&*self.restore.source.store, &name.key(&self.from)).await, &mut self.damage)? {
+            match unless_damaged(
+                load(&*self.restore.source.store, &self.tail_backup_keys[&name]).await,
+                &mut self.damage,
+            )? {
                 Some(tail_backup) => return Ok(tail_backup),
                 None => names.retain(|it| *it != name),
             }
@@ -148,7 +151,7 @@ impl Copier<'_> {
             None => Vec::new(),
         };
 
-        let from = &self.from;
+        let keys = &self.tail_backup_keys;
         let erased = &self.erased;
         let read = |key: String| async move {
             let tail_backup = load::<TierTailBackup>(store, &key).await?;
@@ -156,7 +159,7 @@ impl Copier<'_> {
             without(erased, &key, tail_backup.batches).map(|batches| (batches, arrival))
         };
         let mut arrival = ending.unstable.iter().map(TierObject::arrival).fold(Arrival::default(), Arrival::join);
-        let mut reads = stream::iter(&chain).map(|name| read(name.key(from))).buffered(READS_AHEAD);
+        let mut reads = stream::iter(&chain).map(|name| read(keys[name].clone())).buffered(READS_AHEAD);
         while let Some(read) = reads.next().await
             && let Some((batches, next_arrival)) = unless_damaged(read, &mut self.damage)?
         {

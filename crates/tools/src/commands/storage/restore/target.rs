@@ -22,6 +22,7 @@ use super::access_failure;
 use super::report::PartitionEnd;
 use super::source::Source;
 use super::space::{disks, loaded_bytes};
+use super::steps::listed;
 use crate::terminal::failure::Failure;
 
 const POLL: Duration = Duration::from_millis(100);
@@ -153,6 +154,10 @@ impl Target {
         Ok(send(&self.cluster, &RestoreTierRequest { backup_id: self.backup_id, ..request }).await?)
     }
 
+    pub(super) fn cluster_id(&self) -> &str {
+        &self.described.cluster_id
+    }
+
     pub(super) fn folder(&self, topic_id: Uuid, partition: i32) -> Folder {
         Folder::new(&self.described.cluster_id, topic_id, self.described.generation, partition)
     }
@@ -180,7 +185,7 @@ impl Target {
         Ok(self.store.put(&self.receipt_key(name), serde_json::json!(receipt).to_string().into()).await?)
     }
 
-    /// Runs a step unless it has a receipt. Returns what stays missing, as the step does.
+    /// Runs a step unless it has a receipt. Returns its problems, as the step does.
     pub(super) async fn once(
         &self,
         name: &str,
@@ -190,11 +195,11 @@ impl Target {
             return Ok(Vec::new());
         }
 
-        let missing = step.await?;
-        if missing.is_empty() {
+        let problems = step.await?;
+        if problems.is_empty() {
             self.store_receipt(name, &true).await?;
         }
-        Ok(missing)
+        Ok(problems)
     }
 
     /// Waits until a `read_committed` consumer can read each partition to its end.
@@ -286,19 +291,51 @@ impl Target {
         check(code(&cluster.call_group_coordinator(group_id, &request, COMMIT_BY_NAME_MAX, code).await?.1), None)
     }
 
-    /// Returns the settings that the cluster rejects.
+    /// Returns a problem for each setting that the cluster refuses.
     pub(super) async fn restore_settings(&self, image: &Image, phase: Phase) -> Result<Vec<String>, Failure> {
-        let mut missing = Vec::new();
+        let mut problems = Vec::new();
         for (resource, owner, changes) in phase.settings(image) {
-            let altered = retry(&self.cluster, async |cluster| cluster.alter_configs(&resource, &changes).await).await;
-            missing.extend(altered.err().map(|error| format!("the settings of {owner}: {error}")));
+            for (name, error) in self.alter_all(&resource, changes).await? {
+                let bounds = config::group_bounds(&name);
+                let mut problem = format!("the setting `{name}` of {owner}: {error}");
+                if resource.kind == ConfigResourceType::Group && !bounds.is_empty() {
+                    problem += &format!(" Copy {} from the files of the old brokers, and restart", listed(bounds));
+                }
+                problems.push(problem);
+            }
         }
-        Ok(missing)
+        Ok(problems)
     }
 
-    /// Returns the quotas that the cluster rejects.
+    /// Applies each change that the cluster accepts. Returns the names of the others, with their refusals.
+    async fn alter_all(
+        &self,
+        resource: &ConfigResource,
+        mut changes: Changes,
+    ) -> Result<Vec<(String, ClientError)>, ClientError> {
+        let alter = async |changes: &[(String, Option<String>)]| {
+            refusal(retry(&self.cluster, async |cluster| cluster.alter_configs(resource, changes).await).await)
+        };
+        if alter(&changes).await?.is_none() {
+            return Ok(Vec::new());
+        }
+
+        // A setting can need another one, so the refused ones get further attempts while any succeeds.
+        loop {
+            let mut refused = Vec::new();
+            for change in &changes {
+                refused.extend(alter(std::slice::from_ref(change)).await?.map(|error| (change.0.clone(), error)));
+            }
+            if refused.len() == changes.len() {
+                return Ok(refused);
+            }
+            changes.retain(|(name, _)| refused.iter().any(|(other, _)| other == name));
+        }
+    }
+
+    /// Returns the quotas that the cluster refuses.
     pub(super) async fn restore_quotas(&self, image: &Image) -> Result<Vec<String>, Failure> {
-        let mut missing = Vec::new();
+        let mut problems = Vec::new();
         for (entity, key, value) in image.quotas.iter() {
             let kinds = [QuotaEntityType::User, QuotaEntityType::ClientId, QuotaEntityType::Ip];
             let typed = entity
@@ -308,15 +345,15 @@ impl Target {
             let changes = [(key.to_owned(), Some(value))];
             let altered =
                 retry(&self.cluster, async |cluster| cluster.alter_client_quotas(&typed, &changes).await).await;
-            missing.extend(
-                altered.err().map(|error| format!("the quota {key} of {}: {error}", serde_json::json!(entity))),
+            problems.extend(
+                refusal(altered)?.map(|error| format!("the quota {key} of {}: {error}", serde_json::json!(entity))),
             );
         }
-        Ok(missing)
+        Ok(problems)
     }
 
     /// The ACLs of the cluster itself come in the last request, because they can forbid a further one.
-    /// Returns what stays missing.
+    /// Returns the refusals. The cluster judges each ACL of a request by itself.
     pub(super) async fn restore_acls(&self, image: &Image) -> Result<Vec<String>, Failure> {
         let creations = image.security.acls().map(|acl| AclCreation {
             resource_type: acl.resource_type,
@@ -330,17 +367,24 @@ impl Target {
         let mut creations: Vec<_> = creations.collect();
         creations.sort_by_key(|acl| acl.resource_name == authorizer::CLUSTER_NAME);
 
+        let mut problems = Vec::new();
         for part in creations.rchunks(ACLS_PER_REQUEST).rev() {
-            match retry(&self.cluster, async |cluster| cluster.create_acls(part.to_vec()).await).await {
-                Err(error) if error.code() == Some(ErrorCode::SecurityDisabled) => {
-                    let remedy = "Set `authorizer.class.name`, and repeat the command";
-                    return Ok(vec![format!(
-                        "the ACLs: this cluster has no authorizer, so everyone can read. {remedy}"
-                    )]);
-                }
-                created => created.map_err(|error| Failure::Failed(format!("cannot restore the ACLs: {error}")))?,
+            let created = retry(&self.cluster, async |cluster| cluster.create_acls(part.to_vec()).await).await;
+            let Some(error) = refusal(created)? else { continue };
+            if error.code() == Some(ErrorCode::SecurityDisabled) {
+                let remedy = "Set `authorizer.class.name`";
+                return Ok(vec![format!("the ACLs: this cluster has no authorizer, so everyone can read. {remedy}")]);
             }
+            problems.push(format!("an ACL: {error}"));
         }
-        Ok(Vec::new())
+        Ok(problems)
+    }
+}
+
+/// Returns the cluster's lasting refusal of a change. Other errors, such as a timeout, stay errors.
+fn refusal(result: Result<(), ClientError>) -> Result<Option<ClientError>, ClientError> {
+    match result {
+        Err(error) if error.code().is_some() && !error.is_retriable() => Ok(Some(error)),
+        result => result.map(|()| None),
     }
 }

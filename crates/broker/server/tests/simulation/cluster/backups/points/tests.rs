@@ -642,11 +642,11 @@ fn the_points_displace_no_backup_of_a_topic_that_becomes_tiered() {
         let last_copy = tail_backups();
         assert!(!last_copy.is_empty());
 
-        // The new tier stays empty, and no restore may take that for the moment.
+        // The new tier stays empty, so only the kept copy has the moment.
         clients.tiers.bucket.state().outages.insert(3, (Outage::Fails, Duration::MAX, 1));
         script.configure_events(TIERED);
         script.cluster.run_for(SETTLING);
-        assert_eq!(script.restore_now().events_at_moment(), None);
+        assert_eq!(script.restore_now().events_at_moment().as_deref(), Some("a"));
 
         clients.tiers.bucket.state().outages.clear();
         script.write_event(3, "b");
