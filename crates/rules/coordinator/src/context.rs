@@ -1,12 +1,12 @@
 //! The context of a decision.
 
 use std::cell::Cell;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use coordinator_runtime::{Decision, Now, Token};
 use diagnostics::{DROPOUT_WINDOW_MS, Dropout};
 use protocol::messages::{JoinGroupResponse, SyncGroupResponse};
+use rpds::RedBlackTreeMapSync;
 
 use crate::catalog::Catalog;
 use crate::sessions::Presence;
@@ -17,7 +17,7 @@ pub(crate) struct Context<'a> {
     pub settings: &'a Settings,
     pub catalog: &'a Catalog,
     /// The stored groups, without the records of this decision.
-    pub saved: &'a BTreeMap<String, SavedGroup>,
+    pub saved: &'a RedBlackTreeMapSync<String, SavedGroup>,
     /// The bytes by which the decision may still enlarge its group.
     pub room: Cell<usize>,
     pub lacked_room: Cell<bool>,

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use coordinator::GroupCoordinatorState;
 use coordinator::share_state::ShareCoordinatorState;
 use coordinator::transactions::{Phase, TransactionCoordinatorState};
-use coordinator::{GroupCoordinatorState, Offsets};
 use metadata::Image;
 use protocol::messages::{
     TierGroup, TierGroupOffset, TierPartitionId, TierPendingOffset, TierPointPart, TierRoundQuestion, TierRoundReply,
@@ -28,7 +28,9 @@ const SILENCE_MAX: Duration = Duration::from_secs(3);
 const DELETION_WAIT_MAX: Duration = Duration::from_secs(5);
 /// The longest wait of a single Collect.
 const COLLECT_WAIT_MAX: Duration = Duration::from_secs(1);
+/// The pause between two checks of the waiting cuts, for each [`CUTS_PER_CHECK_INTERVAL`] of them.
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
+const CUTS_PER_CHECK_INTERVAL: usize = 200;
 
 const BUSY: &str = "another round has precedence";
 const EXPIRED: &str = "the hold has expired before its release";
@@ -61,29 +63,12 @@ struct JoinedRound {
 
 /// The state of a partition's coordinator during the hold. It is empty for other partitions.
 #[derive(Default)]
-struct Snapshot {
-    /// The committed offsets by group. They are cheap to clone, but their conversion would prolong the hold.
-    offsets: Vec<(String, Offsets)>,
-    rest: TierPointPart,
-}
+struct Snapshot(Option<Box<dyn FnOnce() -> TierPointPart + Send>>);
 
 impl Snapshot {
+    /// Takes time in proportion to the state, so it must come after the hold.
     fn into_part(self) -> TierPointPart {
-        let Snapshot { offsets, rest } = self;
-        if offsets.is_empty() {
-            return rest;
-        }
-
-        let groups = offsets
-            .into_iter()
-            .map(|(group_id, offsets)| TierGroup { group_id, offsets: offsets.iter().map(backup::copy).collect() });
-        TierPointPart { groups: long_work::run_blocking(|| groups.collect()), ..rest }
-    }
-}
-
-impl From<TierPointPart> for Snapshot {
-    fn from(rest: TierPointPart) -> Snapshot {
-        Snapshot { offsets: Vec::new(), rest }
+        self.0.map(long_work::run_blocking).unwrap_or_default()
     }
 }
 
@@ -201,47 +186,53 @@ fn read_partition(
 ) -> Option<(LedCut, Snapshot)> {
     let led = points.partitions.served.get(topic_id, number)?;
     let coordinators = &points.coordinators;
-    let snapshot = match &*led.log.id().topic {
+    let state = match &*led.log.id().topic {
         CONSUMER_OFFSETS if lost_offsets::may_be_missing(&points.partitions.tier, &led) => return None,
-        CONSUMER_OFFSETS => peek(&coordinators.groups, number, offsets)?,
-        TRANSACTION_STATE => peek(&coordinators.transactions, number, commits)?,
-        SHARE_GROUP_STATE => peek(&coordinators.share_states, number, start_offsets)?,
+        CONSUMER_OFFSETS => snapshot(&coordinators.groups, number, offsets)?,
+        TRANSACTION_STATE => snapshot(&coordinators.transactions, number, commits)?,
+        SHARE_GROUP_STATE => snapshot(&coordinators.share_states, number, start_offsets)?,
         _ => Snapshot::default(),
     };
 
     // The end comes after the state, so that the commit of the log up to there confirms that state.
-    Some((LedCut::read(image, &led), snapshot))
+    Some((LedCut::read(image, &led), state))
 }
 
-fn peek<S: CoordinatorState>(
+fn snapshot<S: CoordinatorState>(
     coordinators: &TopicCoordinators<S>,
     number: i32,
-    read: fn(&S) -> Snapshot,
+    convert: fn(&S) -> TierPointPart,
 ) -> Option<Snapshot> {
     // A partition without a coordinator yields the default, which must not pass for an empty partition.
     if !coordinators.partitions_led().contains(&number) {
         return None;
     }
-    coordinators.peek(number, |state, _| read(state))
+    coordinators.peek(number, |state, _| {
+        let state = state.clone();
+        Snapshot(Some(Box::new(move || convert(&state))))
+    })
 }
 
-fn offsets(state: &GroupCoordinatorState) -> Snapshot {
-    let offsets = state.committed_offsets().map(|(group_id, offsets)| (group_id.to_owned(), offsets.clone())).collect();
+fn offsets(state: &GroupCoordinatorState) -> TierPointPart {
+    let groups = state.committed_offsets().map(|(group_id, offsets)| TierGroup {
+        group_id: group_id.to_owned(),
+        offsets: offsets.iter().map(backup::copy).collect(),
+    });
 
     let mut pending_offsets = Vec::new();
     state.visit_pending_offsets(|group_id, producer_id, offset| {
         let offset = backup::copy(offset);
         pending_offsets.push(TierPendingOffset { group_id: group_id.to_owned(), producer_id, offset });
     });
-    Snapshot { offsets, rest: TierPointPart { pending_offsets, ..Default::default() } }
+    TierPointPart { groups: groups.collect(), pending_offsets, ..Default::default() }
 }
 
-fn commits(state: &TransactionCoordinatorState) -> Snapshot {
+fn commits(state: &TransactionCoordinatorState) -> TierPointPart {
     let committing = state.transactions().values().filter(|it| it.phase == Phase::PrepareCommit);
-    TierPointPart { committing_producers: committing.map(|it| it.producer.id).collect(), ..Default::default() }.into()
+    TierPointPart { committing_producers: committing.map(|it| it.producer.id).collect(), ..Default::default() }
 }
 
-fn start_offsets(state: &ShareCoordinatorState) -> Snapshot {
+fn start_offsets(state: &ShareCoordinatorState) -> TierPointPart {
     let groups = state.start_offsets().map(|(key, offset)| TierGroup {
         group_id: key.group_id.to_string(),
         offsets: vec![TierGroupOffset {
@@ -251,7 +242,7 @@ fn start_offsets(state: &ShareCoordinatorState) -> Snapshot {
             ..Default::default()
         }],
     });
-    TierPointPart { share_groups: groups.collect(), ..Default::default() }.into()
+    TierPointPart { share_groups: groups.collect(), ..Default::default() }
 }
 
 /// Adds each part to one reply only. A cut that is lost appears in none.
@@ -263,7 +254,9 @@ async fn collect(points: &Points, number: i64, reply: &mut TierRoundReply) -> Re
         if reply.waiting.is_empty() || begun.elapsed() >= COLLECT_WAIT_MAX {
             return Ok(());
         }
-        sleep(CHECK_INTERVAL).await;
+        // In a first backup, thousands of cuts wait for minutes.
+        let intervals = reply.waiting.len().div_ceil(CUTS_PER_CHECK_INTERVAL) as u32;
+        sleep((CHECK_INTERVAL * intervals).min(COLLECT_WAIT_MAX)).await;
     }
 }
 

@@ -108,9 +108,11 @@ impl GroupCoordinatorState {
     pub(crate) fn set_offset_state(&mut self, key: &OffsetKey, OffsetState { committed, pending }: OffsetState) {
         let previous = self.groups.get(&key.group_id).and_then(|saved| saved.pending.get(&key.topic, key.partition));
         for previous in previous.into_iter().flatten() {
-            self.pending_keys.remove(&(previous.producer_id, key.clone()));
+            self.pending_keys.remove_mut(&(previous.producer_id, key.clone()));
         }
-        self.pending_keys.extend(pending.iter().map(|pending| (pending.producer_id, key.clone())));
+        for offset in &pending {
+            self.pending_keys.insert_mut((offset.producer_id, key.clone()));
+        }
 
         let saved = self.entry(&key.group_id);
         saved.bytes -= saved.offset_bytes_at(key);
@@ -118,5 +120,38 @@ impl GroupCoordinatorState {
         saved.pending.set(&key.topic, key.partition, Some(pending).filter(|pending| !pending.is_empty()));
         saved.bytes += saved.offset_bytes_at(key);
         self.remove_if_empty(&key.group_id);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Settings;
+
+    fn offset(offset: i64) -> Option<CommittedOffset> {
+        Some(CommittedOffset {
+            offset,
+            leader_epoch: -1,
+            metadata: String::new(),
+            commit_timestamp_ms: 0,
+            expire_timestamp_ms: None,
+            topic_id: protocol::Uuid::ZERO,
+        })
+    }
+
+    #[test]
+    fn a_clone_copies_no_group_and_keeps_its_offsets_when_a_transaction_commits() {
+        let key = OffsetKey::new("g", "t", 0);
+        let mut state = GroupCoordinatorState::new(Settings::default());
+        state.apply_offset(&key, offset(1), None);
+        state.apply_offset(&key, offset(2), Some(Producer::new(7, 0)));
+
+        let clone = state.clone();
+        assert!(clone.groups.ptr_eq(&state.groups) && clone.pending_keys.ptr_eq(&state.pending_keys));
+
+        state.end_transaction(7, true);
+        assert_eq!(state.offset_state(&key).committed, offset(2));
+        assert_eq!(clone.offset_state(&key).committed, offset(1));
+        assert_eq!(clone.keys_of_transaction(7).count(), 1);
     }
 }

@@ -1,6 +1,5 @@
 //! The share coordinator as a replicated state: applies records, and keeps its log short.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -10,6 +9,7 @@ use metadata::Image;
 use protocol::compression::Compression;
 use protocol::records::BatchBuilder;
 use protocol::{EncodeError, ErrorCode, Uuid};
+use rpds::RedBlackTreeMapSync;
 
 use super::batches::merge;
 use super::{Change, Operation, Outcome, Prune, Record, Reply, Request, SharePartitionKey, Snapshot, Update};
@@ -17,7 +17,7 @@ use crate::log::fill_batches;
 use crate::state::of_append;
 
 /// The share partitions of one partition of `__share_group_state`. Change the public fields with
-/// [`configure`](coordinator_runtime::Runtime::configure).
+/// [`configure`](coordinator_runtime::Runtime::configure). A clone takes constant time, for the restore points.
 #[derive(Clone, Debug)]
 pub struct ShareCoordinatorState {
     /// The settings.
@@ -26,7 +26,7 @@ pub struct ShareCoordinatorState {
     pub batch_bytes_max: usize,
     /// The metadata that decides which partitions exist.
     pub image: Arc<Image>,
-    pub(super) partitions: BTreeMap<SharePartitionKey, Arc<SharePartition>>,
+    pub(super) partitions: RedBlackTreeMapSync<SharePartitionKey, Arc<SharePartition>>,
     /// The offset of the next record. The log has no gaps, so counting is exact.
     /// A skipped record can only make it too low.
     pub(super) next_offset: i64,
@@ -127,7 +127,7 @@ impl ShareCoordinatorState {
     /// Writes the old snapshots again, so that the records behind them can be deleted.
     /// Rests while the log contains nothing else.
     fn snapshot_cold(&self, now: Now, decision: &mut Decision<Self>) {
-        if usize::try_from(self.next_offset - self.needed_offset()) == Ok(self.partitions.len()) {
+        if usize::try_from(self.next_offset - self.needed_offset()) == Ok(self.partitions.size()) {
             return;
         }
 
@@ -154,10 +154,11 @@ impl ShareCoordinatorState {
     }
 
     fn store(&mut self, key: &SharePartitionKey, partition: Option<Arc<SharePartition>>) {
-        match partition {
-            Some(partition) => self.partitions.insert(key.clone(), partition),
-            None => self.partitions.remove(key),
-        };
+        if let Some(partition) = partition {
+            self.partitions.insert_mut(key.clone(), partition);
+        } else {
+            self.partitions.remove_mut(key);
+        }
     }
 }
 

@@ -387,7 +387,7 @@ proptest! {
         }
         let (replayed, live) = (leader.replayed(), leader.runtime.state());
         prop_assert_eq!(stored(replayed.state()), stored(live));
-        prop_assert_eq!((live.next_offset, live.partitions.len()), (leader.log_end_offset, model.len()));
+        prop_assert_eq!((live.next_offset, live.partitions.size()), (leader.log_end_offset, model.len()));
         for (partition, (start_offset, batches)) in model {
             let progress = &live.partitions[&key(partition)].current.progress;
             prop_assert_eq!(progress.start_offset, start_offset);

@@ -2,7 +2,7 @@
 
 mod errors;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use config::BrokerConfig;
@@ -12,6 +12,7 @@ use protocol::ErrorCode;
 use protocol::messages::{
     GroupMetadataValue, HeartbeatRequest, HeartbeatResponse, LeaveGroupRequest, SyncGroupRequest,
 };
+use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
 
 pub(crate) use errors::{deletion, of_append};
 
@@ -34,13 +35,15 @@ use crate::{
 const SYNC_NAMES_PROTOCOL_FROM: i16 = 5;
 
 /// The groups of one partition, as stored in the log.
+///
+/// A clone must take constant time, because a restore point makes one while clients wait.
 #[derive(Debug, Clone, PartialEq)]
 pub struct GroupCoordinatorState {
     pub(crate) settings: Settings,
     pub(crate) catalog: Catalog,
-    pub(crate) groups: BTreeMap<String, SavedGroup>,
+    pub(crate) groups: RedBlackTreeMapSync<String, SavedGroup>,
     /// The keys of all pending offsets, after their producer ids. A marker names only the producer.
-    pub(crate) pending_keys: BTreeSet<(i64, OffsetKey)>,
+    pub(crate) pending_keys: RedBlackTreeSetSync<(i64, OffsetKey)>,
     /// The bytes by which a decision may enlarge a group.
     pub(crate) room: usize,
 }
@@ -136,8 +139,8 @@ impl GroupCoordinatorState {
         GroupCoordinatorState {
             settings,
             catalog: Catalog::default(),
-            groups: BTreeMap::new(),
-            pending_keys: BTreeSet::new(),
+            groups: RedBlackTreeMapSync::new_sync(),
+            pending_keys: RedBlackTreeSetSync::new_sync(),
             room: usize::MAX,
         }
     }
@@ -309,14 +312,14 @@ impl GroupCoordinatorState {
 
     pub(crate) fn entry(&mut self, group_id: &str) -> &mut SavedGroup {
         if !self.groups.contains_key(group_id) {
-            self.groups.insert(group_id.to_owned(), SavedGroup::default());
+            self.groups.insert_mut(group_id.to_owned(), SavedGroup::default());
         }
         self.groups.get_mut(group_id).expect("it was there or has just been inserted")
     }
 
     pub(crate) fn remove_if_empty(&mut self, group_id: &str) {
         if self.groups.get(group_id) == Some(&SavedGroup::default()) {
-            self.groups.remove(group_id);
+            self.groups.remove_mut(group_id);
         }
     }
 }

@@ -165,9 +165,9 @@ impl StreamsGroup {
 impl LiveGroups {
     /// Whether the live streams groups are the stored streams groups, and have no records of another kind; for tests.
     pub(crate) fn streams_groups_match(&self, state: &GroupCoordinatorState) -> bool {
-        let stored = state.groups.iter().filter(|(_, saved)| saved.streams.is_some());
-        stored.clone().map(|(id, _)| id.as_str()).eq(self.streams_groups.keys().map(|id| &**id))
-            && stored.zip(self.streams_groups.values()).all(|((_, saved), group)| {
+        let stored = || state.groups.iter().filter(|(_, saved)| saved.streams.is_some());
+        stored().map(|(id, _)| id.as_str()).eq(self.streams_groups.keys().map(|id| &**id))
+            && stored().zip(self.streams_groups.values()).all(|((_, saved), group)| {
                 saved.metadata.is_none()
                     && saved.consumer.is_none()
                     && saved.share.is_none()

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use coordinator_runtime::{Decision, Now, ReplicatedState, Token};
 use protocol::ErrorCode;
+use rpds::RedBlackTreeMapSync;
 
 use super::held::HeldRequest;
 use super::leader::Leader;
@@ -13,12 +14,12 @@ use super::{Message, Record, Reply, Request, Settings, Transaction};
 use crate::SizeChanges;
 use crate::state::of_append;
 
-/// The transactional ids of one partition, as stored in the log.
+/// The transactional ids of one partition, as stored in the log. A clone takes constant time, for the restore points.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TransactionCoordinatorState {
     /// The settings. Change them with [`configure`](coordinator_runtime::Runtime::configure).
     pub settings: Settings,
-    pub(super) transactions: BTreeMap<Arc<str>, Arc<Transaction>>,
+    pub(super) transactions: RedBlackTreeMapSync<Arc<str>, Arc<Transaction>>,
     /// The bytes by which a request may enlarge the state.
     pub(super) room: usize,
 }
@@ -52,11 +53,11 @@ pub enum Timer {
 impl TransactionCoordinatorState {
     /// Creates the state of an empty log.
     pub fn new(settings: Settings) -> Self {
-        TransactionCoordinatorState { settings, transactions: BTreeMap::new(), room: usize::MAX }
+        TransactionCoordinatorState { settings, transactions: RedBlackTreeMapSync::new_sync(), room: usize::MAX }
     }
 
     /// Returns the state of each transactional id.
-    pub fn transactions(&self) -> &BTreeMap<Arc<str>, Arc<Transaction>> {
+    pub fn transactions(&self) -> &RedBlackTreeMapSync<Arc<str>, Arc<Transaction>> {
         &self.transactions
     }
 }
@@ -71,10 +72,11 @@ impl ReplicatedState for TransactionCoordinatorState {
     type Live = LiveTransactions;
 
     fn apply(&mut self, Record { transactional_id, value }: &Record) {
-        match value {
-            Some(value) => self.transactions.insert(transactional_id.clone(), value.clone()),
-            None => self.transactions.remove(transactional_id),
-        };
+        if let Some(value) = value {
+            self.transactions.insert_mut(transactional_id.clone(), value.clone());
+        } else {
+            self.transactions.remove_mut(transactional_id);
+        }
     }
 
     fn inverse(&self, Record { transactional_id, .. }: &Record) -> Record {

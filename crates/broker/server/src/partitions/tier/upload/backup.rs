@@ -106,7 +106,8 @@ pub(crate) async fn run(node: Arc<Node>, tier: Arc<Tier>, success: LastSuccess) 
         if compares_all {
             compared_at = Instant::now();
         }
-        let is_outdated = |old: &Image| backup::is_urgent(old, &seen.image) || (compares_all && *old != seen.image);
+        // An unchanged image compares in constant time, so an idle cluster visits no topic.
+        let is_outdated = |old: &Image| *old != seen.image && (compares_all || backup::is_urgent(old, &seen.image));
         if stored.as_ref().is_none_or(is_outdated) {
             stored = store_metadata(&node, &tier).await.ok().map(|()| seen.image.clone());
         }

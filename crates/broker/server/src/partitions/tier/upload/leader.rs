@@ -33,8 +33,9 @@ use crate::partitions::tier::{Quota, Tier, TierError};
 use crate::partitions::{Partition, Partitions, ServedPartitions};
 
 /// Each upload changes the metadata. The search for new leaderships visits all tiered partitions, so it pauses in
-/// between.
+/// between: this long for each [`TERMS_PER_PAUSE`] of its partitions.
 const SEARCH_PAUSE: Duration = Duration::from_millis(100);
+const TERMS_PER_PAUSE: usize = 1000;
 /// The logs whose segments the leaders examine at once. Each needs a thread.
 const SURVEYS_MAX: usize = 8;
 /// An error that usually ends by itself is reported after this many attempts.
@@ -135,7 +136,7 @@ async fn follow_terms(node: Arc<Node>, tier: Arc<Tier>, served: Arc<ServedPartit
 
         permits = resize(&tier.leaders.operations, permits, node.config().tier.uploads_max);
         if published.get().image.tiers.topics().next().is_some() {
-            sleep(SEARCH_PAUSE).await;
+            sleep(SEARCH_PAUSE * (1 + tasks.len() / TERMS_PER_PAUSE) as u32).await;
         }
         let Ok(()) = published.changed().await else { return };
     }
