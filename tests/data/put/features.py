@@ -142,6 +142,22 @@ def test_a_restore_has_whole_baskets_and_the_topic_still_accepts_only_puts(own_c
     assert stock.put(order(50, ink=1))["sums"] == {"ink": str(99 - sold)}
 
 
+def test_a_shop_that_deletes_its_old_orders_stays_within_its_budget(own_cluster):
+    def orders(hundred, **action):
+        return [{"key": f"order/{hundred * 100 + it}", **action} for it in range(100)]
+
+    # It has room for 8,000 keys.
+    own_cluster.yeoul("configs", "--alter", "--broker-defaults", "--add-config", "yeoul.get.bytes.max=200000")
+    stock = Stock(own_cluster, "stock")
+    for hundred in range(150):
+        stock.put(orders(hundred, value="paid", if_absent=True))
+        if hundred >= 50:
+            stock.put(orders(hundred - 50, delete=True))
+
+    assert stock.decide(order(10_000))["reason"] == "exists"
+    stock.put(order(7))
+
+
 def test_without_memory_for_the_index_a_put_gets_503_and_no_key_counts_as_absent(own_cluster):
     def limit(size):
         own_cluster.yeoul("configs", "--alter", "--broker-defaults", "--add-config", f"yeoul.get.bytes.max={size}")

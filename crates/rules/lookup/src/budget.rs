@@ -66,6 +66,11 @@ impl Budget {
         self.evicted.keys().copied().collect()
     }
 
+    /// Returns the number of those topics.
+    pub fn evicted_count(&self) -> usize {
+        self.evicted.len()
+    }
+
     /// Whether a topic has lost its index.
     pub fn is_evicted(&self, topic_id: Uuid) -> bool {
         self.evicted.contains_key(&topic_id)

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use protocol::records::{BatchError, BatchHeader, Batches, RecordRef, RecordRefs, open_batch};
 
-use crate::table::{KeyHash, Table};
+use crate::table::{Floors, KeyHash, Table};
 
 /// A scan ends after the batch with which it has inflated this much.
 const SCAN_BYTES: usize = 512 << 10;
@@ -12,9 +12,7 @@ const SCAN_BYTES: usize = 512 << 10;
 const KEPT_BYTES: usize = 1 << 20;
 /// No request can name a longer key, not even without its envelope.
 const KEY_BYTES_MAX: usize = 1 << 20;
-const REBUILD_AGE_MS: i64 = 24 * 3_600_000;
-/// A smaller index is not worth an early rebuild.
-const REBUILD_BYTES_MIN: usize = 64 << 10;
+const OUTLIVED_AGE_MS: i64 = 24 * 3_600_000;
 
 /// The offsets of a log. Read them in this order.
 #[derive(Clone, Copy, Debug, Default)]
@@ -114,15 +112,17 @@ pub struct Index {
     start: i64,
     stable_end: i64,
     end: i64,
-    may_have_dead_keys: bool,
-    /// The uptime and the size at which the index first lacked nothing.
-    loaded: Option<(i64, usize)>,
+    /// Whether a deleted key may leave the index. That needs a topic with one partition, and one spelling of each key.
+    pub forgets_deleted_keys: bool,
+    has_start_moved: bool,
+    /// The uptime at which the index first lacked nothing.
+    loaded_ms: Option<i64>,
 }
 
 impl Index {
     /// Returns the next records to read, or `None` if the index has reached `ends`.
     pub fn next_span(&mut self, ends: Ends, uptime_ms: i64) -> Option<Span> {
-        self.may_have_dead_keys |= ends.start > self.start && self.end > 0;
+        self.has_start_moved |= ends.start > self.start && self.end > 0;
         self.start = ends.start;
         self.stable_end = self.stable_end.max(ends.start);
         self.end = self.end.max(ends.start);
@@ -130,20 +130,21 @@ impl Index {
         let stable = Span { offsets: self.stable_end..ends.stable.min(ends.high_watermark), is_stable: true };
         let unstable = Span { offsets: self.end..ends.high_watermark, is_stable: false };
         let next = [stable, unstable].into_iter().find(|span| !span.offsets.is_empty());
-        if next.is_none() && self.loaded.is_none() {
-            self.loaded = Some((uptime_ms, self.bytes()));
+        if next.is_none() && self.loaded_ms.is_none() {
+            self.loaded_ms = Some(uptime_ms);
         }
         next
     }
 
     /// Adds all writes of a scan, in any order.
     pub fn apply(&mut self, scanned: Scanned, writes: &[(KeyHash, Write)]) {
+        let floors = self.floors();
+        let undecided_floors = Floors { all: self.stable_end, tombstones: 0 };
         for (hash, write) in writes {
-            self.may_have_dead_keys |= write.is_tombstone;
             if write.is_decided {
-                self.committed.raise(*hash, write.offset, 0);
+                self.committed.raise(*hash, write.offset, write.is_tombstone, floors);
             } else {
-                self.undecided.raise(*hash, write.offset, self.stable_end);
+                self.undecided.raise(*hash, write.offset, write.is_tombstone, undecided_floors);
             }
         }
 
@@ -174,14 +175,30 @@ impl Index {
 
     /// Whether the index has ever lacked nothing.
     pub fn is_loaded(&self) -> bool {
-        self.loaded.is_some()
+        self.loaded_ms.is_some()
     }
 
-    /// Whether a new index is due, to drop the keys that have left the log: daily, and when the size has doubled.
-    pub fn wants_rebuild(&self, uptime_ms: i64) -> bool {
-        let Some((loaded_ms, loaded_bytes)) = self.loaded else { return false };
-        let has_doubled = self.committed.bytes() >= REBUILD_BYTES_MIN.max(2 * loaded_bytes);
-        self.may_have_dead_keys && (has_doubled || uptime_ms - loaded_ms >= REBUILD_AGE_MS)
+    /// Whether the index is a day old, and has read records that have left the log since.
+    pub fn has_outlived_records(&self, uptime_ms: i64) -> bool {
+        self.has_start_moved && self.loaded_ms.is_some_and(|loaded_ms| uptime_ms - loaded_ms >= OUTLIVED_AGE_MS)
+    }
+
+    /// Whether [`drop_dead_keys`](Index::drop_dead_keys) has work.
+    pub fn has_dead_keys(&self) -> bool {
+        self.committed.shard_with_dead_keys(self.floors()).is_some()
+    }
+
+    /// Frees the memory of some expired and deleted keys. It needs no second index.
+    pub fn drop_dead_keys(&mut self) {
+        let floors = self.floors();
+        if let Some(shard) = self.committed.shard_with_dead_keys(floors) {
+            self.committed.resize(shard, floors);
+        }
+    }
+
+    /// A later scan can repeat the writes from `stable_end` on, so the tombstones that hide them must stay.
+    fn floors(&self) -> Floors {
+        Floors { all: self.start, tombstones: if self.forgets_deleted_keys { self.stable_end } else { 0 } }
     }
 
     /// Returns the memory of the index.

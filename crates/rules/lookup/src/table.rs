@@ -4,11 +4,15 @@ use siphasher::sip128::SipHasher13;
 
 /// An index holds only offsets below this one.
 pub const OFFSET_END: i64 = (1 << 48) - 1;
-const OFFSET_MASK: u128 = OFFSET_END as u128;
+/// The bits of a slot after its hash.
+const ENTRY_MASK: u128 = (1 << 49) - 1;
+const TOMBSTONE_BIT: u128 = 1;
+/// A smaller shard has little to free, so it gets no sweep and keeps its tombstones.
+const SWEPT_SLOTS_MIN: usize = 64;
 /// The shards grow one at a time, so only a small part of the table exists twice.
 const SHARDS: usize = 64;
 
-/// Stands for a key. A table uses 86 of its bits.
+/// Stands for a key. A table uses 85 of its bits.
 #[derive(Clone, Copy, Debug)]
 pub struct KeyHash(u128);
 
@@ -23,6 +27,15 @@ impl KeyHash {
     }
 }
 
+/// The entries that a table may forget.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Floors {
+    /// All entries below this offset, which must not be negative.
+    pub(crate) all: i64,
+    /// The tombstones below this offset.
+    pub(crate) tombstones: i64,
+}
+
 /// The highest offset of each hash.
 #[derive(Default)]
 pub(crate) struct Table {
@@ -30,11 +43,16 @@ pub(crate) struct Table {
     slot_count: usize,
 }
 
-/// Uses linear probing. A slot has 80 bits of the hash, and then the offset plus 1. An empty slot is 0.
+/// Uses linear probing. A slot has 79 bits of the hash, the offset plus 1, and the bit of a tombstone.
+/// An empty slot is 0.
 #[derive(Default)]
 struct Shard {
     slots: Vec<u128>,
     used: usize,
+    /// The tombstones that it has received since its last resize.
+    new_tombstones: usize,
+    /// [`Floors::all`] at that time.
+    floor: i64,
 }
 
 impl Table {
@@ -43,16 +61,30 @@ impl Table {
         Some(offset_in(shard.slots[shard.place_of(hash.0)])).filter(|offset| *offset >= 0)
     }
 
-    /// The table may forget the offsets below `floor`, which must not be negative.
-    pub(crate) fn raise(&mut self, hash: KeyHash, offset: i64, floor: i64) {
+    pub(crate) fn raise(&mut self, hash: KeyHash, offset: i64, is_tombstone: bool, floors: Floors) {
         self.shards.resize_with(SHARDS, Shard::default);
-        let shard = &mut self.shards[hash.shard()];
-        if shard.used >= shard.slots.len() * 7 / 8 {
-            self.slot_count -= shard.slots.len();
-            *shard = shard.resized(floor);
-            self.slot_count += shard.slots.len();
+        let number = hash.shard();
+        if self.shards[number].used >= self.shards[number].slots.len() * 7 / 8 {
+            self.resize(number, floors);
         }
-        shard.raise((hash.0 & !OFFSET_MASK) | (offset + 1) as u128);
+
+        let shard = &mut self.shards[number];
+        shard.new_tombstones += usize::from(is_tombstone);
+        shard.raise((hash.0 & !ENTRY_MASK) | (((offset + 1) as u128) << 1) | u128::from(is_tombstone));
+    }
+
+    /// Returns a shard that a resize can make smaller.
+    pub(crate) fn shard_with_dead_keys(&self, floors: Floors) -> Option<usize> {
+        let has_many_tombstones = |shard: &Shard| floors.tombstones > 0 && shard.new_tombstones > shard.used / 4;
+        self.shards.iter().position(|it| it.is_swept() && (it.floor < floors.all || has_many_tombstones(it)))
+    }
+
+    /// Drops the dead keys of a shard, and gives it room for further keys.
+    pub(crate) fn resize(&mut self, number: usize, floors: Floors) {
+        let shard = &mut self.shards[number];
+        self.slot_count -= shard.slots.len();
+        *shard = shard.resized(floors);
+        self.slot_count += shard.slots.len();
     }
 
     pub(crate) fn bytes(&self) -> usize {
@@ -64,7 +96,7 @@ impl Shard {
     fn place_of(&self, hash: u128) -> usize {
         // The places keep the order of the hashes, so a resize passes through the memory in order.
         let mut place = (((hash >> 64) * self.slots.len() as u128) >> 64) as usize;
-        while self.slots[place] != 0 && (self.slots[place] ^ hash) > OFFSET_MASK {
+        while self.slots[place] != 0 && (self.slots[place] ^ hash) > ENTRY_MASK {
             place = if place + 1 == self.slots.len() { 0 } else { place + 1 };
         }
         place
@@ -76,9 +108,17 @@ impl Shard {
         self.slots[place] = self.slots[place].max(slot);
     }
 
-    fn resized(&self, floor: i64) -> Shard {
-        let kept = self.slots.iter().filter(|slot| offset_in(**slot) >= floor);
-        let mut resized = Shard { slots: vec![0; kept.clone().count() * 10 / 7 + 4], used: 0 };
+    fn is_swept(&self) -> bool {
+        self.slots.len() >= SWEPT_SLOTS_MIN
+    }
+
+    fn resized(&self, floors: Floors) -> Shard {
+        let tombstone_floor = if self.is_swept() { floors.tombstones.max(floors.all) } else { floors.all };
+        let floor_of = |slot: u128| if slot & TOMBSTONE_BIT == 0 { floors.all } else { tombstone_floor };
+        let kept = self.slots.iter().filter(|slot| offset_in(**slot) >= floor_of(**slot));
+
+        let slots = vec![0; kept.clone().count() * 10 / 7 + 4];
+        let mut resized = Shard { slots, used: 0, new_tombstones: 0, floor: floors.all };
         for slot in kept {
             resized.raise(*slot);
         }
@@ -87,5 +127,5 @@ impl Shard {
 }
 
 fn offset_in(slot: u128) -> i64 {
-    (slot & OFFSET_MASK) as i64 - 1
+    ((slot & ENTRY_MASK) >> 1) as i64 - 1
 }

@@ -9,7 +9,7 @@ use protocol::messages::{
 use protocol::records::{BatchBuilder, BatchHeader};
 
 use super::*;
-use crate::table::Table;
+use crate::table::{Floors, Table};
 
 const PLAIN: i64 = -1;
 const COMMITTING: i64 = 1;
@@ -59,10 +59,10 @@ fn state(index: &Index) -> (Option<i64>, Option<i64>) {
 fn a_growing_table_keeps_each_offset_in_less_than_25_bytes() {
     let mut table = Table::default();
     for key in 0..50_000 {
-        table.raise(hash(key), key, 0);
+        table.raise(hash(key), key, false, Floors::default());
         assert!(table.bytes() < 8192 + 23 * key as usize, "{key}");
     }
-    table.raise(hash("last"), OFFSET_END - 1, 0);
+    table.raise(hash("last"), OFFSET_END - 1, false, Floors::default());
     assert!((0..50_000).all(|key| table.get(hash(key)) == Some(key)));
     assert_eq!([table.get(hash("last")), table.get(hash("absent"))], [Some(OFFSET_END - 1), None]);
 }
@@ -71,7 +71,7 @@ fn a_growing_table_keeps_each_offset_in_less_than_25_bytes() {
 fn overlapping_transactions_do_not_fill_the_memory() {
     let mut table = Table::default();
     for key in 100..50_000 {
-        table.raise(hash(key), key, key - 100);
+        table.raise(hash(key), key, false, Floors { all: key - 100, tombstones: 0 });
     }
     assert!(table.bytes() < 20_000);
     assert!((49_899..50_000).all(|key| table.get(hash(key)) == Some(key)));
@@ -125,12 +125,86 @@ fn a_key_whose_record_is_gone_is_absent_only_while_its_entry_is_unchanged() {
 }
 
 #[test]
-fn only_an_index_that_can_have_dead_keys_is_rebuilt_daily() {
+fn an_index_outlives_its_records_only_after_a_day_and_a_new_log_start() {
     let mut index = Index::default();
     catch_up(&mut index, &[(0, PLAIN, "k")], ends(1, 1));
-    assert!(!index.wants_rebuild(DAY_MS));
+    assert!(!index.has_outlived_records(DAY_MS));
     catch_up(&mut index, &[], Ends { start: 1, ..ends(1, 1) });
-    assert_eq!([index.wants_rebuild(DAY_MS - 1), index.wants_rebuild(DAY_MS)], [false, true]);
+    assert_eq!([index.has_outlived_records(DAY_MS - 1), index.has_outlived_records(DAY_MS)], [false, true]);
+}
+
+/// Appends a record for each key, and returns the size of the index. `stable` limits the last stable offset.
+fn write(index: &mut Index, end: &mut i64, keys: std::ops::Range<i64>, value: Option<&[u8]>, stable: i64) -> usize {
+    let mut batch = BatchBuilder::new(*end, Compression::None);
+    for key in keys {
+        batch.push(0, Some(key.to_string().as_bytes()), value, &[]);
+        *end += 1;
+    }
+    let batch = batch.build();
+
+    while let Some(span) = index.next_span(ends(stable.min(*end), *end), 0) {
+        let mut writes = Vec::new();
+        let visit = |record: &protocol::records::RecordRef<'_>, write| {
+            writes.push((hash(String::from_utf8_lossy(record.key.unwrap_or_default())), write));
+            0
+        };
+        let scanned = span.scan(&batch, 1 << 20, |_| false, visit).expect("the batch is valid");
+        index.apply(scanned, &writes);
+    }
+    index.bytes()
+}
+
+fn drop_all_dead_keys(index: &mut Index) {
+    while index.has_dead_keys() {
+        index.drop_dead_keys();
+    }
+}
+
+fn index_with_puts() -> Index {
+    let mut index = Index::default();
+    index.forgets_deleted_keys = true;
+    index
+}
+
+#[test]
+fn a_shop_that_deletes_its_old_orders_needs_only_the_memory_of_the_others() {
+    const KEPT: i64 = 10_000;
+    let mut index = index_with_puts();
+    let mut end = 0;
+    for first in (0..5 * KEPT).step_by(100) {
+        assert!(write(&mut index, &mut end, first..first + 100, Some(b"paid"), i64::MAX) < 28 * KEPT as usize);
+        write(&mut index, &mut end, first - KEPT..first - KEPT + 100, None, i64::MAX);
+    }
+    assert!((4 * KEPT..5 * KEPT).all(|key| index.newest(&[hash(key)], &[]).is_some()));
+
+    // The memory also returns without further orders.
+    write(&mut index, &mut end, 4 * KEPT..5 * KEPT, None, i64::MAX);
+    drop_all_dead_keys(&mut index);
+    assert!(index.bytes() < 10_000);
+}
+
+#[test]
+fn a_tombstone_stays_in_a_small_index_without_puts_and_above_the_last_stable_offset() {
+    for (mut index, keys, stable) in
+        [(index_with_puts(), 100, i64::MAX), (Index::default(), 10_000, i64::MAX), (index_with_puts(), 10_000, 1)]
+    {
+        let mut end = 0;
+        write(&mut index, &mut end, 0..keys, Some(b"paid"), stable);
+        write(&mut index, &mut end, 0..keys, None, stable);
+        drop_all_dead_keys(&mut index);
+        assert!((0..keys).all(|key| index.newest(&[hash(key)], &[]) == Some(keys + key)));
+    }
+}
+
+#[test]
+fn expired_keys_leave_the_index_without_a_rebuild() {
+    let mut index = Index::default();
+    let before = write(&mut index, &mut 0, 0..10_000, Some(b"paid"), i64::MAX);
+    index.next_span(Ends { start: 9_000, ..ends(10_000, 10_000) }, 0);
+    drop_all_dead_keys(&mut index);
+
+    assert!(index.bytes() < before / 5);
+    assert!((0..10_000).all(|key| index.newest(&[hash(key)], &[]).is_some() == (key >= 9_000)));
 }
 
 #[test]

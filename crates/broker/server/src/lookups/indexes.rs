@@ -10,7 +10,9 @@ use lookup::{KeyHash, Obstacle};
 use metadata::Topic;
 use protocol::Uuid;
 use protocol::messages::{RoundFinding, RoundKey};
+use tokio::sync::Notify;
 
+use super::idle::IdleWatch;
 use super::keys::Keys;
 use super::pools::owner;
 use super::replica_index::{Outcome, ReplicaIndex, Source};
@@ -44,17 +46,24 @@ pub(super) struct Indexes {
     eviction: Option<Obstacle>,
     /// The turn for large batches, while a scan or a round has it.
     large_turn: Option<Turn>,
+    /// Wakes the idle job.
+    wake: Arc<Notify>,
 }
 
 /// Keeps the indexes near the ends of their logs, until the topic or its setting is gone.
 pub(super) async fn follow(lookups: &Arc<Lookups>, topic: &IndexedTopic) {
     let mut pause = PAUSE;
     let mut warnings = PAUSE;
+    let wake = Arc::clone(&topic.indexes.lock().await.wake);
+    let mut watch = None::<IdleWatch>;
     loop {
         let newest = newest_metadata(&lookups.node);
         let known = newest.image.topics.by_id(topic.id).filter(|it| is_enabled(&newest.image, &it.name));
         let Some(known) = known else { return };
-        let due = topic.indexes.lock().await.due_partitions(lookups, known);
+        let mut indexes = topic.indexes.lock().await;
+        let due = indexes.due_partitions(lookups, known);
+        let is_idle = due.is_empty() && indexes.has_all_replicas(lookups, known);
+        drop(indexes);
 
         let mut is_loading = false;
         let mut failure = None;
@@ -88,6 +97,14 @@ pub(super) async fn follow(lookups: &Arc<Lookups>, topic: &IndexedTopic) {
         if !is_loading {
             pause.wait().await;
         }
+
+        // The job sleeps only after a pass that began after the watch, so that it misses no change.
+        drop(newest);
+        match watch.take() {
+            Some(watch) if is_idle => watch.changed().await,
+            None if is_idle => watch = Some(IdleWatch::begin(lookups, topic.id, &wake)),
+            _ => {}
+        }
     }
 }
 
@@ -117,6 +134,7 @@ impl Indexes {
             spare_bytes: 0,
             eviction: None,
             large_turn: None,
+            wake: Arc::default(),
         }
     }
 
@@ -153,12 +171,20 @@ impl Indexes {
         due
     }
 
+    /// False after an eviction, and while a log is not open yet. No watch reports the end of these states.
+    fn has_all_replicas(&self, lookups: &Lookups, known: &Topic) -> bool {
+        let assigned = known.partitions().filter(|(_, it)| it.replicas.contains(&lookups.node.id));
+        assigned.count() == self.replicas.len()
+    }
+
     /// Returns whether a partition has work.
     fn plan(&mut self, partition: &Partition, uptime_ms: i64) -> bool {
         let number = partition.log.id().partition;
         let replica = self.replicas.entry(number).or_default();
         let is_behind = replica.observe(&partition.log, uptime_ms).is_some();
-        let is_outdated = replica.precedes_erasure || replica.index.wants_rebuild(uptime_ms);
+        // Only a rebuild shows which of the missing schemas the remaining keys need.
+        let awaits_old_schemas = !replica.awaited.is_empty() && replica.index.has_outlived_records(uptime_ms);
+        let is_outdated = replica.precedes_erasure || awaits_old_schemas;
         if is_outdated && replica.index.is_loaded() && self.rebuild.is_none() {
             // A new table with the same keys can be a quarter larger.
             if replica.bytes() * 5 / 4 <= self.spare_bytes {
@@ -168,7 +194,9 @@ impl Indexes {
                 return true;
             }
         }
-        is_behind || self.rebuild.as_ref().is_some_and(|(rebuilt, _)| *rebuilt == number)
+        is_behind
+            || replica.index.has_dead_keys()
+            || self.rebuild.as_ref().is_some_and(|(rebuilt, _)| *rebuilt == number)
     }
 
     /// Does a limited part of a partition's work. Returns whether none is left.
@@ -177,6 +205,9 @@ impl Indexes {
         let Some(replica) = self.replicas.get_mut(&number) else { return Ok(true) };
         let mut source = Source { lookups, partition, keys: &mut self.keys, large_turn: &mut self.large_turn };
         let mut is_done = replica.catch_up(&mut source)?;
+        replica.index.drop_dead_keys();
+        is_done &= !replica.index.has_dead_keys();
+
         if let Some((_, next)) = self.rebuild.as_mut().filter(|(rebuilt, _)| *rebuilt == number) {
             if next.catch_up(&mut source)? {
                 *replica = std::mem::take(next);
@@ -190,6 +221,12 @@ impl Indexes {
     }
 
     fn obey_budget(&mut self, lookups: &Lookups) {
+        // The index may fit without its rebuild.
+        if self.rebuild.is_some() && lookups.budget.lock().is_evicted(self.topic_id) {
+            self.rebuild = None;
+            lookups.budget.lock().remove(self.topic_id);
+        }
+
         let bytes_max = lookups.bytes_max(&lookups.node);
         let mut bytes = self.keys.bytes() + self.replicas.values().map(ReplicaIndex::bytes).sum::<usize>();
         let room = lookups.budget.lock().room(self.topic_id, bytes_max);
@@ -203,11 +240,19 @@ impl Indexes {
         if !needs_index(&lookups.node, self.topic_id) {
             return;
         }
-        if budget.admit(self.topic_id, owner, bytes, bytes_max, uptime_ms) {
+        let others_evicted = budget.evicted_count() - usize::from(budget.is_evicted(self.topic_id));
+        let is_admitted = budget.admit(self.topic_id, owner, bytes, bytes_max, uptime_ms);
+        let has_evicted_others = budget.evicted_count() - usize::from(!is_admitted) > others_evicted;
+        drop(budget);
+
+        // An idle job must free the memory that its topic has lost.
+        if has_evicted_others {
+            lookups.wake_all.send_replace(());
+        }
+        if is_admitted {
             self.eviction = None;
             return;
         }
-        drop(budget);
 
         let reason = format!(
             "the indexes exceed yeoul.get.bytes.max ({bytes_max} bytes), and this topic had the largest index of the \
@@ -229,6 +274,8 @@ impl Indexes {
         led: &[Arc<Partition>],
         keys: &[RoundKey],
     ) -> Result<Vec<RoundFinding>, Obstacle> {
+        // A round can discard an index, which only the job loads again.
+        self.wake.notify_one();
         // Rounds also add keys, and the job can be waiting for a thread.
         self.obey_budget(lookups);
         self.eviction.clone().map_or(Ok(()), Err)?;

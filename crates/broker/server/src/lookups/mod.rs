@@ -1,6 +1,6 @@
 //! Layer 10: the current value of a key, for topics with `yeoul.get.enable`. The crate `lookup` has the rules.
 //!
-//! 1. Each such topic has its own job. It keeps an index for each local replica (`indexes`, `replica_index`).
+//! 1. Each such topic has its own job. It keeps an index for each local replica (`indexes`, `replica_index`, `idle`).
 //! 2. A request turns its key into normal forms (`keys`), and waits for the topic's next round (`rounds`).
 //! 3. The round confirms its metadata (`membership::quorum_read`). Each leader indexes up to its high watermark, and
 //!    reads the record.
@@ -12,6 +12,7 @@
 pub(crate) mod puts;
 
 mod awaited;
+mod idle;
 mod indexes;
 mod keys;
 mod list;
@@ -33,6 +34,7 @@ use lookup::Budget;
 use metadata::{Image, ResourceType, Topic};
 use protocol::Uuid;
 use quorum::CommittedImage;
+use tasks::watch;
 use tokio::sync::{Semaphore, mpsc};
 
 pub use awaited::AwaitedSchema;
@@ -71,6 +73,8 @@ pub(crate) struct Lookups {
     loads_advanced_ms: AtomicI64,
     /// The jobs take turns, so that thousands of topics leave cores for other work.
     turns: Semaphore,
+    /// Wakes the idle jobs, after an eviction or a change of the metadata.
+    wake_all: watch::Sender<()>,
     /// The requests with an answer.
     pub(crate) answered: AtomicU64,
     /// The valid requests without a proven answer.
@@ -112,6 +116,7 @@ impl Lookups {
             loads_began_ms: AtomicI64::new(0),
             loads_advanced_ms: AtomicI64::new(0),
             turns: Semaphore::new(TURNS),
+            wake_all: watch::channel(()).0,
             answered: AtomicU64::new(0),
             unavailable: AtomicU64::new(0),
             put_counts: puts::PutCounts::default(),
@@ -139,13 +144,24 @@ pub(crate) fn start(lookups: &Arc<Lookups>) {
         loop {
             // A change of a topic's settings also replaces its served partitions.
             let generation = served.generation();
+            let seen = published.get();
             discover(&owned);
+            owned.wake_all.send_replace(());
+
             tokio::time::sleep(DISCOVERY_PAUSE).await;
-            if published.wait_for(|_| served.generation() != generation).await.is_err() {
+            let has_changed = |image: &Image| served.generation() != generation || affects_indexes(&seen.image, image);
+            if published.wait_for(|newer| has_changed(&newer.image)).await.is_err() {
                 return;
             }
         }
     });
+}
+
+/// The settings have the budget, and the ACLs have the owners. Uploads change the metadata far more often.
+fn affects_indexes(before: &Image, image: &Image) -> bool {
+    before.configs != image.configs
+        || before.erasures != image.erasures
+        || before.security.acl_fingerprint() != image.security.acl_fingerprint()
 }
 
 /// Returns the number of topics for whose indexes a start still waits. A load that fails does not count.

@@ -203,6 +203,7 @@ impl ReplicaIndex {
 
         let (scanned, mut writes) = outcome?;
         writes.decode(source, &mut self.awaited)?;
+        self.index.forgets_deleted_keys = source.partition.has_puts;
         self.index.apply(scanned, &writes.hashed);
         Ok(scanned.has_gap)
     }
