@@ -142,7 +142,7 @@ mod pacing;
 mod repair;
 mod rewrite;
 
-pub use cleaner::{Cleaner, CleanerSettings, CleaningReport, LiveKeys, UnreadableBatches};
+pub use cleaner::{Cleaner, CleanerSettings, CleaningReport, LiveKeys, Tables, UnreadableBatches};
 pub use context::{ErasedTopic, ReadCheck, overhead_bytes};
 pub use erasure::{ErasureError, erase_in_logs};
 pub use error::{LostOffsets, LostRecords, StorageError};

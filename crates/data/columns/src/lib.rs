@@ -39,6 +39,16 @@ pub use resolution::{Completion, Resolution};
 pub use scalar::{Cell, DAY_NS, Form, MILLIS, MILLISECOND_NS, Scalar, parse_time, type_name};
 pub use writers::Writers;
 
+/// The metadata of the offsets that the lake commits. The brokers read it to let compaction wait for a table.
+pub mod commit_mark {
+    /// An append table of a topic with `yeoul.table.enable=true`.
+    pub const APPEND: &str = "yeoul-table:append";
+    /// An append table of a topic that matches `--topics`, whatever that setting says.
+    pub const APPEND_BY_PATTERN: &str = "yeoul-table:append-by-pattern";
+    /// An upsert table.
+    pub const UPSERT: &str = "yeoul-table:upsert";
+}
+
 /// The properties of a table that the lake writes and SQL reads.
 pub mod property {
     /// The cluster whose topic the table contains.

@@ -15,6 +15,7 @@ mod error;
 mod flags;
 mod group;
 mod iceberg;
+mod offsets;
 mod priority;
 mod reader;
 mod registration;
@@ -36,7 +37,6 @@ use std::time::Duration;
 use clap::Parser;
 use clap::error::ErrorKind;
 use client::{ClientOptions, Cluster, REPORT_CLIENT_ID};
-use futures::FutureExt;
 use rustix::fs::Mode;
 use rustix::process::umask;
 use tokio::signal::unix::{SignalKind, signal};
@@ -52,6 +52,8 @@ use store::Store;
 use topics::{Selection, Supervisor};
 use worker::Shared;
 use worker::tables::Kind;
+
+const LAST_REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A cluster with many topics needs seconds to list them with their settings.
 const LISTING_TIMEOUT: Duration = Duration::from_secs(15);
@@ -125,7 +127,7 @@ async fn run(flags: Flags, selection: Selection, cores: usize) -> Result<(), Box
     }
 
     let registrar = Registrar::new(private.share_connections(), store.location());
-    let group_cluster = lister.share_connections();
+    let mut offsets = offsets::OffsetReporter::new(lister.share_connections(), &flags.group, flags.topics.is_some());
     let (advertised_url, peer_client) = flags.contact(&url, &properties)?;
     let mut member = Member::new(&cluster, flags.sharing_group(&store), address, advertised_url);
     let mut shared = Shared::new(store, flags.commit_interval(), cores);
@@ -145,12 +147,19 @@ async fn run(flags: Flags, selection: Selection, cores: usize) -> Result<(), Box
         () = member.run() => {}
         () = catalog::owners::watch(&workers) => {}
         () = serve(listener, service, workers.clone()) => {}
-        () = topics::report_offsets(group_cluster, &flags.group, &workers) => {}
+        () = offsets.run(&workers) => {}
         () = stop_signal() => info!("committing the last records. A second signal stops at once, and loses nothing"),
     }
 
+    let tables = workers.all();
+    let stop = async {
+        workers.stop().await;
+        // Compaction needs the last offsets, but an absent broker must not delay the stop.
+        let _ = tokio::time::timeout(LAST_REPORT_TIMEOUT, offsets.report(&tables)).await;
+        member.leave().await;
+    };
     tokio::select! {
-        () = workers.stop().then(|()| member.leave()) => {}
+        () = stop => {}
         () = stop_signal() => {}
     }
     Ok(())

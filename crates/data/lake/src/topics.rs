@@ -6,17 +6,17 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use client::http::Endpoint;
-use client::{ClientError, Cluster, ConfigResourceType, OffsetSpec};
+use client::{ClientError, Cluster, ConfigResourceType};
 use columns::property::{CLUSTER_ID, DECLARATIONS, WIDENING};
 use config::{Origin, Pattern};
 use parking_lot::Mutex;
+use protocol::ErrorCode;
 use protocol::messages::DescribeConfigsRequest;
 use protocol::messages::describe_configs_request::DescribeConfigsResource;
 use protocol::messages::describe_configs_response::DescribeConfigsResult;
-use protocol::{ErrorCode, TopicPartition};
 use tokio::sync::{mpsc, oneshot, watch};
-use tokio::time::{sleep, timeout};
-use tracing::{debug, warn};
+use tokio::time::timeout;
+use tracing::warn;
 
 use crate::erasures::Listing;
 use crate::error::LakeError;
@@ -27,7 +27,7 @@ use crate::reader::Topic;
 use crate::registration::Registrar;
 use crate::settings::{self, Settings};
 use crate::worker::tables::{Kind, check_cluster};
-use crate::worker::{self, Control, Handle, Shared, Status};
+use crate::worker::{self, Control, Handle, Shared};
 use crate::writer::newest_version;
 
 pub const DISCOVERY_INTERVAL: Duration = Duration::from_secs(5);
@@ -464,74 +464,4 @@ fn settings_request<'a>(topics: impl Iterator<Item = &'a String>) -> DescribeCon
 pub fn is_topic_name(name: &str) -> bool {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
     !matches!(name, "" | "." | "..") && name.len() <= 249 && name.bytes().all(is_allowed)
-}
-
-/// Copies the tables' offsets to a group, so that the usual tools show their lag. The lake never reads these offsets.
-/// Never returns.
-pub async fn report_offsets(mut cluster: Cluster, group: &str, workers: &Workers) {
-    let mut has_warned = false;
-    loop {
-        sleep(DISCOVERY_INTERVAL).await;
-        match update_group(&mut cluster, group, workers).await {
-            Ok(()) => {}
-            Err(error) if error.code() == Some(ErrorCode::GroupAuthorizationFailed) && !has_warned => {
-                has_warned = true;
-                warn!(
-                    "`yeoul lag` and `yeoul status` cannot see the lag of the tables. An administrator can run \
-                     `yeoul acls --add --allow-principal User:NAME --operation Read --group {group} \
-                     --resource-pattern-type prefixed`"
-                );
-            }
-            Err(error) => debug!("cannot commit offsets for group {group}: {error}"),
-        }
-    }
-}
-
-/// Asks the group each time, because a late request of a former owner can overwrite its offsets.
-async fn update_group(cluster: &mut Cluster, group: &str, workers: &Workers) -> Result<(), ClientError> {
-    let mut offsets: Vec<(TopicPartition, i64)> = workers.all().iter().flat_map(committed_offsets).collect();
-    let mut failed = workers.all();
-    failed.retain(|handle| matches!(*handle.status.borrow(), Status { problem: Some(_), complete_as_of: None, .. }));
-    if offsets.is_empty() && failed.is_empty() {
-        return Ok(());
-    }
-
-    let known = cluster.group_offsets(group).await?;
-    offsets.retain(|(partition, offset)| known.get(partition).is_none_or(|it| it.offset != *offset));
-    failed.retain(|handle| known.keys().all(|it| *it.topic != handle.topic.name));
-    let altered = cluster.alter_group_offsets(group, &offsets).await;
-    let reported = report_failed_starts(cluster, group, failed).await;
-    altered.and(reported)
-}
-
-/// Gives a table that has never worked the first offsets of its topic, so that `yeoul status` sees its lag.
-async fn report_failed_starts(cluster: &mut Cluster, group: &str, failed: Vec<Handle>) -> Result<(), ClientError> {
-    for Handle { topic, .. } in failed {
-        let partitions = cluster.partitions(&topic.name, false).await?;
-        let wanted = partitions
-            .iter()
-            .map(|it| (TopicPartition::new(topic.name.as_str(), it.partition), OffsetSpec::Earliest))
-            .collect();
-        let found = cluster.list_offsets(wanted, false).await?.into_iter();
-        let starts = Vec::from_iter(found.filter_map(|(partition, start)| Some((partition, start.ok()?.offset))));
-        cluster.alter_group_offsets(group, &starts).await?;
-    }
-    Ok(())
-}
-
-fn committed_offsets(handle: &Handle) -> Vec<(TopicPartition, i64)> {
-    let status = handle.status.borrow();
-    if status.problem.is_some() {
-        return Vec::new();
-    }
-    let Some(snapshot) = status.records.as_ref().and_then(|it| it.metadata.snapshot()) else { return Vec::new() };
-    let progress = &snapshot.summary.progress;
-    if progress.topic_id != handle.topic.id.to_string() {
-        return Vec::new();
-    }
-
-    let positions = progress.partitions.iter();
-    positions
-        .map(|(partition, position)| (TopicPartition::new(handle.topic.name.as_str(), *partition), position.offset))
-        .collect()
 }

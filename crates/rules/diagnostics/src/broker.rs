@@ -52,6 +52,19 @@ pub struct Condition {
     pub refusing_listeners: Vec<String>,
     /// Whether its writes have shown that the tier's bucket has versioning.
     pub has_versioned_store: bool,
+    /// The tables for which the compaction of its replicas waits.
+    pub awaited_tables: Vec<AwaitedTable>,
+}
+
+/// An append table that holds back the compaction of its topic.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AwaitedTable {
+    /// The name of the topic.
+    pub topic: Arc<str>,
+    /// The group with the offsets of the table. `None` if no lake has reported any.
+    pub group: Option<String>,
+    /// How long compaction has waited.
+    pub waited_ms: i64,
 }
 
 /// The settings of a broker on which the effect of a change of ACLs depends.

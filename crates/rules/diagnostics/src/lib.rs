@@ -32,8 +32,8 @@ mod wire;
 mod witness;
 
 pub use broker::{
-    AccessReport, Broker, BrokerState, Condition, Disk, DiskState, Fault, FullTable, GrowingTopic, PointStatus,
-    Process, ReplicaFault, Shortage,
+    AccessReport, AwaitedTable, Broker, BrokerState, Condition, Disk, DiskState, Fault, FullTable, GrowingTopic,
+    PointStatus, Process, ReplicaFault, Shortage,
 };
 pub use cause::{Capacity, Client, Diagnosis, HotKey, Quota, Rebalance, RewoundPartition, Trend};
 pub use charts::TrafficLines;
@@ -46,7 +46,7 @@ pub use group::{Group, GroupPartition, GroupTopic, GroupType, Member, Progress, 
 pub use history::Point;
 pub use lag::{BEHIND_MS, Forecast, Lag, Reason};
 pub use merge::{Draft, Merger};
-pub use problem::{Problem, Severity, Subject};
+pub use problem::{Problem, Severity, Subject, is_nearly_full};
 pub use reading::{
     Commit, DeadLetterRules, DiskReading, Failing, GroupReading, LARGEST_TOPICS, Layout, LogReading, Lookup,
     MemberReading, Obstacles, PartitionLayout, Position, Reading, ShareOffset, Skip, TopicLayout, TopicReading, Waits,

@@ -320,6 +320,13 @@ pub enum Problem {
         /// The first such topic.
         topic: Arc<str>,
     },
+    /// Compaction waits for an append table, while no lake runs or for over 10 minutes.
+    CompactionWaits {
+        /// The topic of the table.
+        topic: Arc<str>,
+        /// The group with the offsets of the table. `None` if no lake has reported any, or if the viewer may not see it.
+        table_group: Option<String>,
+    },
     /// Clients exhausted a budget of a broker during the last 5 minutes.
     BudgetExhausted {
         /// The id of the broker.
@@ -385,6 +392,7 @@ impl Problem {
             | Problem::TierFails { .. }
             | Problem::BackupLate { .. }
             | Problem::TableStalled { .. }
+            | Problem::CompactionWaits { .. }
             | Problem::DiskNearlyFull { .. }
             | Problem::GroupIdCollision { .. }
             | Problem::SingleCopy { .. }
@@ -407,6 +415,7 @@ impl Problem {
             | Problem::ProducersFail { .. }
             | Problem::PartitionsLost { .. }
             | Problem::SingleCopy { .. }
+            | Problem::CompactionWaits { .. }
             | Problem::TableStalled { .. } => Subject::Topics,
             _ if self.group().is_some() => Subject::Groups,
             _ => Subject::Brokers,
@@ -445,7 +454,7 @@ impl Problem {
             | Problem::TokensRefused { .. }
             | Problem::StateRefused { .. }
             | Problem::RegistryRefusesTopic { .. } => (8, 0),
-            Problem::GroupIdCollision { .. } | Problem::TableStalled { .. } => (9, 0),
+            Problem::GroupIdCollision { .. } | Problem::TableStalled { .. } | Problem::CompactionWaits { .. } => (9, 0),
             Problem::DiskFills { in_ms, .. } | Problem::WitnessFills { in_ms, .. } => (10, *in_ms),
             Problem::LosesMessages { in_ms, .. } => (11, *in_ms),
             Problem::UnknownLag { .. } | Problem::LostMessages { .. } => (12, 0),
@@ -477,6 +486,7 @@ pub(crate) fn of_sample(sample: &Sample) -> Vec<Problem> {
     problems.extend(faulty_replicas(sample));
     problems.extend(sample.late_backup());
     problems.extend(sample.stalled_table());
+    problems.extend(sample.awaited_tables());
     problems.extend(sample.topic("_schemas").and_then(refused_by_registry));
     if sample.is_taken_over {
         problems.push(Problem::TakenOver);
@@ -684,9 +694,15 @@ fn of_disk(disk: &Disk, owner: &Broker) -> Option<Problem> {
     })
 }
 
+/// Whether a file system has so little room that its state is a problem.
+pub fn is_nearly_full(total_bytes: u64, free_bytes: u64) -> bool {
+    let used_share = total_bytes.saturating_sub(free_bytes) as f64 / total_bytes as f64;
+    free_bytes < NEARLY_FULL_FREE_BYTES && used_share >= NEARLY_FULL_SHARE
+}
+
 fn nearly_full(disk: &Disk) -> Option<Problem> {
-    let free_bytes = disk.free_bytes.filter(|free| *free < NEARLY_FULL_FREE_BYTES)?;
-    (disk.used_share()? >= NEARLY_FULL_SHARE).then(|| Problem::DiskNearlyFull {
+    let free_bytes = disk.free_bytes?;
+    is_nearly_full(disk.total_bytes?, free_bytes).then(|| Problem::DiskNearlyFull {
         broker: disk.broker,
         path: disk.path.clone(),
         free_bytes,

@@ -8,11 +8,11 @@ use std::sync::Arc;
 use protocol::Uuid;
 
 use crate::{
-    Client, CollisionKind, Commit, Condition, Counters, DiskReading, DiskState, Dropout, Drops, Failing, Fault,
-    FetchDelay, FullTable, GroupIdCollision, GroupReading, GroupType, HotKey, LogExtent, LogReading, Lookup, Member,
-    MemberReading, NameReport, Obstacles, PointStatus, Position, Process, Quota, ReadSource, Reading, Rebalance,
-    ReplicaFault, Retention, Rewind, RewoundPartition, Setbacks, ShareOffset, Shortage, Side, Skip, TierExtent,
-    TopicReading, Waits, WithheldPartition, WitnessDisk,
+    AwaitedTable, Client, CollisionKind, Commit, Condition, Counters, DiskReading, DiskState, Dropout, Drops, Failing,
+    Fault, FetchDelay, FullTable, GroupIdCollision, GroupReading, GroupType, HotKey, LogExtent, LogReading, Lookup,
+    Member, MemberReading, NameReport, Obstacles, PointStatus, Position, Process, Quota, ReadSource, Reading,
+    Rebalance, ReplicaFault, Retention, Rewind, RewoundPartition, Setbacks, ShareOffset, Shortage, Side, Skip,
+    TierExtent, TopicReading, Waits, WithheldPartition, WitnessDisk,
 };
 
 /// A broker with another version counts as silent, which disturbs a rolling upgrade. Two changes need no new version:
@@ -295,7 +295,8 @@ structures! {
     Waits { topic_id, partition, messages, is_blocking; failing }
     Failing { offset, deliveries, messages, has_limit, stops_partition }
     WitnessDisk { partitions, stored_bytes, room_bytes }
-    Condition { failed_checks, has_hanging_disk, is_isolated, is_recovering_controller, is_observing_controller, leads_on_full_disk, faults, tier_error; point, refusing_listeners, has_versioned_store }
+    Condition { failed_checks, has_hanging_disk, is_isolated, is_recovering_controller, is_observing_controller, leads_on_full_disk, faults, tier_error; point, refusing_listeners, has_versioned_store, awaited_tables }
+    AwaitedTable { topic, group, waited_ms }
     PointStatus { age_ms, is_late, is_partial, delayed_by }
     ReplicaFault { fault, broker, topic, partition, path }
     Process { started_ms, version, connections, shortage; full_tables }
@@ -375,6 +376,7 @@ impl Wire for Reading {
             topic.retention.held_until_ms.put(out);
         }
         self.condition.has_versioned_store.put(out);
+        self.condition.awaited_tables.put(out);
     }
 
     fn take(input: &mut &[u8]) -> Option<Reading> {
@@ -457,6 +459,7 @@ impl Wire for Reading {
         }
 
         reading.condition.has_versioned_store = Wire::take(input)?;
+        reading.condition.awaited_tables = Wire::take(input)?;
         Some(reading)
     }
 }

@@ -120,6 +120,7 @@ async fn answer(broker: &Arc<Broker>, sender: &Peer, request: InspectRequest) ->
         Kind::Repair => peer_reads::answer(&broker.node, &broker.partitions.served, request.payload).await,
         Kind::BaseSnapshot => peer_reads::answer_base_snapshot(&broker.partitions.served, request.payload),
         Kind::LogEnd => peer_reads::answer_log_end(&broker.partitions.served, request.payload),
+        Kind::TableOffsets => broker.coordinators.tables.answer(&request.payload),
         Kind::SchemaFeed => schemas::feed::answer(&broker.schemas, request.payload).await,
         Kind::SchemaWrite => {
             let (client, request) = open(request.payload, sender).ok_or(ErrorCode::InvalidRequest)?;

@@ -20,6 +20,7 @@ use std::sync::Arc;
 
 use coordinator::share_state::ShareCoordinatorState;
 
+use groups::tables::TableProgress;
 use groups::{Groups, RegexResolver};
 use share::coordinators::ShareStates;
 use share::deliveries::Deliveries;
@@ -46,6 +47,7 @@ pub(crate) struct Coordinators {
     persister: Arc<Persister>,
     pub(crate) deliveries: Arc<Deliveries>,
     pub(crate) topic_creations: Arc<TopicCreations>,
+    pub(crate) tables: Arc<TableProgress>,
 }
 
 impl Coordinators {
@@ -78,6 +80,7 @@ impl Coordinators {
         let deliveries = Deliveries::new(node, partitions, &groups, &persister, &topic_creations, security);
 
         Coordinators {
+            tables: Arc::new(TableProgress::new(node, &groups)),
             groups,
             regex_resolver: Default::default(),
             transactions,

@@ -399,6 +399,8 @@ fn start_cleaner(server: &Server) -> std::io::Result<Option<Arc<Cleaner>>> {
     let memory = broker.node.memory;
     let settings = move || log_settings::of_cleaner(&config.load(), memory);
     let cleaner = Cleaner::new(broker.node.host.clone(), dirs, settings);
+    cleaner.wait_for(broker.coordinators.tables.clone());
+    broker.coordinators.tables.start(&broker.partitions.served);
     cleaner.start()?;
     crate::partitions::live_keys::start(&broker.node, &broker.partitions.served, &cleaner);
     Ok(Some(cleaner))

@@ -48,6 +48,9 @@ pub(crate) enum Kind {
     Put = 13,
     /// A partition, and the end offset of its leader (`partitions::scrub::peer_reads`).
     LogEnd = 14,
+    /// Partitions of `__consumer_offsets`, and a `TierGroups` with the offsets of tables there
+    /// (`coordinators::groups::tables`).
+    TableOffsets = 15,
 }
 
 impl Kind {
@@ -69,6 +72,7 @@ impl Kind {
             Kind::Point,
             Kind::Put,
             Kind::LogEnd,
+            Kind::TableOffsets,
         ];
         all.into_iter().find(|kind| *kind as i8 == code)
     }

@@ -66,6 +66,14 @@ impl LogFacts {
         DirtyPart { first_dirty_offset, first_uncleanable_offset, ratio, is_due }
     }
 
+    /// Returns the facts for a log whose records from `offset` on must wait for a table.
+    /// The maximum compaction lag ends that wait.
+    pub(crate) fn held_at(self, offset: i64, now_ms: i64) -> LogFacts {
+        let last_late = self.segments.iter().rfind(|segment| self.exceeds_lag(segment, now_ms));
+        let limit = last_late.map_or(offset, |segment| segment.end_offset.max(offset));
+        LogFacts { settled_offset: self.settled_offset.min(limit), ..self }
+    }
+
     /// Returns the end of the segments that are settled, and either already clean or old enough.
     fn cleanable_end(&self, first_dirty_offset: i64, now_ms: i64) -> i64 {
         let lag_ms = self.rules.min_compaction_lag_ms;
@@ -80,10 +88,13 @@ impl LogFacts {
 
     /// Returns whether the oldest dirty record has exceeded the maximum compaction lag.
     fn is_late(&self, first_dirty_offset: i64, now_ms: i64) -> bool {
-        let dirty = self.segments.iter().filter(|segment| segment.end_offset > first_dirty_offset);
-        let oldest = dirty.filter_map(|segment| segment.first_timestamp).filter(|first| *first > 0).min();
+        let mut dirty = self.segments.iter().filter(|segment| segment.end_offset > first_dirty_offset);
+        dirty.any(|segment| self.exceeds_lag(segment, now_ms))
+    }
+
+    fn exceeds_lag(&self, segment: &InactiveSegment, now_ms: i64) -> bool {
         let lag_ms = self.rules.max_compaction_lag_ms.max(0);
-        oldest.is_some_and(|oldest| oldest < now_ms.saturating_sub(lag_ms))
+        segment.first_timestamp.is_some_and(|first| first > 0 && first < now_ms.saturating_sub(lag_ms))
     }
 }
 
@@ -166,6 +177,16 @@ mod tests {
             CompactionRules { min_cleanable_dirty_ratio: 1.0, max_compaction_lag_ms: 50, ..CompactionRules::default() };
         let facts = LogFacts { rules, cleaned_offset: Some(300), ..log(4) };
         assert!(!facts.dirty_part(81).is_due && facts.dirty_part(82).is_due);
+    }
+
+    #[test]
+    fn a_table_holds_its_unread_segments_until_the_maximum_lag() {
+        assert_eq!([0, 199, 200, 999].map(|offset| offsets(&log(4).held_at(offset, 99), 99).1), [0, 100, 200, 400]);
+        assert!(!LogFacts { cleaned_offset: Some(200), ..log(4) }.held_at(100, 99).dirty_part(99).is_due);
+
+        let rules = CompactionRules { max_compaction_lag_ms: 50, ..CompactionRules::default() };
+        let end = |now_ms| offsets(&LogFacts { rules, ..log(4) }.held_at(100, now_ms), now_ms).1;
+        assert_eq!([52, 61, 62, 82].map(end), [100, 100, 200, 400]);
     }
 
     #[test]

@@ -24,4 +24,4 @@ mod transactions;
 pub use clean::{CleaningReport, UnreadableBatches};
 pub use live_keys::LiveKeys;
 pub use settings::CleanerSettings;
-pub use threads::Cleaner;
+pub use threads::{Cleaner, Tables};

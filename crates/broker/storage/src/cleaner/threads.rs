@@ -23,6 +23,15 @@ const YIELDED_TURNS: u64 = 100;
 /// Returns the current settings. Called before each cleaning.
 type Settings = Box<dyn Fn() -> CleanerSettings + Send + Sync>;
 
+/// The tables that need each record of a log before compaction removes it. The cleaner's threads call it.
+pub trait Tables: Send + Sync {
+    /// Returns the first offset that compaction must leave for a table. `None` if it need not wait.
+    fn unread_from(&self, dir: &LogDir, log: &Log) -> Option<i64>;
+
+    /// Receives all logs that would be due for a cleaning, but wait for a table.
+    fn note_held(&self, logs: Vec<TopicIdPartition>);
+}
+
 /// Cleans the compacted logs of the log directories.
 pub struct Cleaner {
     host: Host,
@@ -48,6 +57,7 @@ struct State {
     unreadable: HashMap<TopicIdPartition, UnreadableBatches>,
     /// By the id of each topic that has grown.
     live_keys: HashMap<Uuid, Arc<LiveKeys>>,
+    tables: Option<Arc<dyn Tables>>,
     threads: Vec<JoinHandle<()>>,
 }
 
@@ -119,6 +129,11 @@ impl Cleaner {
         self.state.lock().live_keys = topics.into_iter().collect();
     }
 
+    /// Lets compaction wait for these tables. Call it before [`start`](Cleaner::start).
+    pub fn wait_for(&self, tables: Arc<dyn Tables>) {
+        self.state.lock().tables = Some(tables);
+    }
+
     /// Cancels running cleanings, and stops the threads.
     /// Dropping the cleaner cannot do this, because each thread keeps it alive.
     pub fn stop(&self) {
@@ -186,6 +201,7 @@ impl Cleaner {
         };
 
         let mut due = Vec::new();
+        let mut held = Vec::new();
         for dir in &self.dirs {
             if dir.failure().is_some() || !dir.has_current_settings() {
                 continue;
@@ -214,11 +230,22 @@ impl Cleaner {
                 let closed_end = facts.segments.last().map_or(0, |last| last.end_offset);
                 let settled_offset =
                     facts.settled_offset.min(log.cleaner_limit(closed_end, self.host.clock.uptime_ms()));
-                let dirty_part = LogFacts { settled_offset, ..facts }.dirty_part(now_ms);
+                let facts = LogFacts { settled_offset, ..facts };
+                if !facts.dirty_part(now_ms).is_due {
+                    continue;
+                }
+
+                let unread_from = state.tables.as_ref().and_then(|tables| tables.unread_from(dir, &log));
+                let dirty_part = facts.held_at(unread_from.unwrap_or(i64::MAX), now_ms).dirty_part(now_ms);
                 if dirty_part.is_due {
                     due.push(((dir, log, version), dirty_part));
+                } else {
+                    held.push(log.id().clone());
                 }
             }
+        }
+        if let Some(tables) = &state.tables {
+            tables.note_held(held);
         }
 
         let turns_min = due.iter().map(|((_, log, _), _)| state.turns_to_yield(log)).min()?;

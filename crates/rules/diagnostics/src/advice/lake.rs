@@ -1,10 +1,14 @@
-//! Tables that get no rows. The brokers know the lake only through its group.
+//! Tables that get no rows, or hold compaction back. The brokers know the lake only through its group.
+
+use std::collections::BTreeMap;
 
 use super::{Advice, Command, name, say};
 use crate::{GroupPartition, MINUTE_MS, Problem, Sample};
 
 /// The default of `yeoul lake --group`.
 const GROUP: &str = "yeoul-lake";
+/// The protocol of the group in which the running lake processes share the topics.
+const PROTOCOL_TYPE: &str = "lake";
 /// A working lake commits each minute by default.
 const SILENCE_MS_MAX: i64 = 10 * MINUTE_MS;
 
@@ -20,14 +24,46 @@ impl Sample {
         let (read, _) = group.partitions().find(|(_, read)| is_stalled(read))?;
         Some(Problem::TableStalled { topic: read.topic.clone() })
     }
+
+    /// Reports each table that holds compaction back. A running lake gets time for its next commit.
+    pub(crate) fn awaited_tables(&self) -> Vec<Problem> {
+        let runs = self.groups.iter().any(|group| &*group.protocol_type == PROTOCOL_TYPE && !group.members.is_empty());
+        let is_visible = |id: &String| self.groups.iter().any(|group| *group.id == **id);
+
+        let mut problems = BTreeMap::new();
+        for table in self.brokers.iter().flat_map(|broker| &broker.condition.awaited_tables) {
+            if self.topic(&table.topic).is_some() && (!runs || table.waited_ms > SILENCE_MS_MAX) {
+                let table_group = table.group.clone().filter(is_visible);
+                problems.insert(&table.topic, Problem::CompactionWaits { topic: table.topic.clone(), table_group });
+            }
+        }
+        problems.into_values().collect()
+    }
 }
 
 pub(super) fn stalled(topic: &str, connection: &[String]) -> Advice {
-    let delete = Command::new("consumer-groups", connection).flag("--delete-offsets");
-    let delete = delete.option("--group", GROUP).option("--topic", topic);
-
     Advice::new(say!("The table of {topic} gets no new rows", topic = name(topic)))
         .because(say!("Messages wait, but the lake does not run, or reports no progress."))
         .then(say!("Start `yeoul lake`. If it runs, its log has the reason."))
-        .then(say!("If you no longer need the table, delete its offsets.").run(delete))
+        .then(
+            say!("If you no longer need the table, delete its offsets.").run(delete_offsets(topic, GROUP, connection)),
+        )
+}
+
+pub(super) fn awaited(topic: &str, group: Option<&str>, connection: &[String]) -> Advice {
+    let disable = Command::new("configs", connection).flag("--alter").option("--topic", topic);
+    let disable = disable.option("--add-config", "yeoul.table.enable=false");
+
+    let advice = Advice::new(say!("The table of {topic} holds compaction back", topic = name(topic)))
+        .because(say!("The topic keeps its old values until the table has them, so it grows."))
+        .then(say!("Start `yeoul lake`. If it runs, its log has the reason."))
+        .then(say!("If you no longer need the table, turn it off.").run(disable));
+    let Some(group) = group else { return advice };
+    let delete = delete_offsets(topic, group, connection);
+    advice.then(say!("If its lake had `--topics`, or now has another `--group`, delete its offsets.").run(delete))
+}
+
+fn delete_offsets(topic: &str, group: &str, connection: &[String]) -> Command {
+    let delete = Command::new("consumer-groups", connection).flag("--delete-offsets");
+    delete.option("--group", group).option("--topic", topic)
 }

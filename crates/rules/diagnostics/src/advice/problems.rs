@@ -62,6 +62,7 @@ impl Sample {
             }
             Problem::BackupLate { topic, lag_ms } => backup::late(topic, *lag_ms),
             Problem::TableStalled { topic } => lake::stalled(topic, connection),
+            Problem::CompactionWaits { topic, table_group } => lake::awaited(topic, table_group.as_deref(), connection),
             Problem::TierFails { broker, error } => tier_fails(*broker, error),
             Problem::BudgetExhausted { broker, shortage } => budget_exhausted(*broker, shortage),
             Problem::TokensRefused { broker, listener } => tokens_refused(*broker, listener),

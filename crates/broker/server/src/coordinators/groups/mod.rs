@@ -21,6 +21,7 @@ pub(crate) mod lost_offsets;
 pub(crate) mod share_offsets;
 pub(crate) mod share_progress;
 pub(crate) mod share_state;
+pub(crate) mod tables;
 
 mod log_offsets;
 mod notices;

@@ -492,3 +492,17 @@ fn a_lake_that_is_silent_for_ten_minutes_is_a_problem_but_a_backfill_is_none() {
     assert!(is_stalled("yeoul-lake", 0, 11));
     assert!(!is_stalled("yeoul-lake", 0, 9) && !is_stalled("yeoul-lake", 30, 11) && !is_stalled("g", 0, 11));
 }
+
+#[test]
+fn a_table_that_holds_compaction_back_is_a_problem_unless_a_running_lake_is_about_to_commit() {
+    let is_reported = |protocol_type: &str, waited_ms| {
+        let mut cluster = Cluster::new().with_topic("a", &[20]).with_group("g", "a", &[("app", 0, 20)]);
+        cluster.groups[0].protocol_type = protocol_type.into();
+        let table = crate::AwaitedTable { topic: "a".into(), group: Some("g".to_owned()), waited_ms };
+        cluster.broker(1).condition.awaited_tables = vec![table];
+        let problem = Problem::CompactionWaits { topic: "a".into(), table_group: Some("g".to_owned()) };
+        cluster.after_minutes(1).problems.contains(&problem)
+    };
+    assert!(is_reported("consumer", 0) && is_reported("lake", 660_000));
+    assert!(!is_reported("lake", 540_000));
+}

@@ -37,8 +37,8 @@ fn the_oldest_incomplete_message_follows_all_that_an_older_broker_reads_and_send
     let payload = encode(&with(Some(5)));
     assert_eq!(decode(&payload), Some(with(Some(5))));
 
-    // The option and its value have a byte each, and so have the empty list, the option and the flag behind them.
-    assert_eq!(decode(&payload[..payload.len() - 5]), Some(with(None)));
+    // The option and its value have a byte each, and so have the four later fields behind them.
+    assert_eq!(decode(&payload[..payload.len() - 6]), Some(with(None)));
 }
 
 #[test]
