@@ -407,7 +407,8 @@ impl Tables {
         let mut progress = self.progress();
         let lineage = settings.first_topic_id.as_ref().unwrap_or(&topic_id);
         let is_empty = self.each().all(|table| table.writer.table.files().next().is_none());
-        if is_empty || progress.topic_id == topic_id || progress.admits(lineage) {
+        // The error table commits first, so after a crash it can have rows before any progress is stored.
+        if is_empty || progress.partitions.is_empty() || progress.topic_id == topic_id || progress.admits(lineage) {
             return Ok(());
         }
 

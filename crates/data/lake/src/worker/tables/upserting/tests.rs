@@ -519,7 +519,10 @@ async fn a_table_with_rows_pauses_for_another_topic_but_not_for_a_restored_one()
     let pauses = async |lake: &mut Lake, id: &str| {
         matches!(lake.tables.pause_if_recreated(id.into(), &lake.settings).await, Err(LakeError::EarlierTopic))
     };
-    assert!(!pauses(&mut lake, "second").await);
+    lake.produce(0, "a", "broken");
+    lake.read(0).await;
+    lake.crash().await;
+    assert!(!pauses(&mut lake, &TOPIC_ID.to_string()).await);
 
     lake.produce(0, "a", "{}");
     lake.complete().await;
