@@ -18,6 +18,11 @@ pub enum LakeError {
          and the permission Read on the groups with that prefix"
     )]
     Conflict,
+    #[error(
+        "another lake process uses this --location. Its storage ignores conditional writes, so two processes would \
+         damage the tables. Run only one process, or use a server that supports `If-None-Match` on PUT"
+    )]
+    SecondProcess,
     #[error("the table or its maintenance has changed, so the lake loads it again")]
     Outdated,
     #[error("cannot use the catalog: {why}")]
@@ -80,7 +85,7 @@ pub enum LakeError {
     Unconfirmed(String),
     #[error("cannot register the table, which needs a controller and the permission Read on the topic: {0}")]
     Unregistered(ClientError),
-    #[error("the storage failed: {0}")]
+    #[error("the storage failed: {}", store::printable_error(.0))]
     Storage(#[from] object_store::Error),
     #[error("the storage failed: cannot write `{path}`: {why}")]
     Write { path: String, why: std::io::Error },

@@ -32,6 +32,7 @@ use std::error::Error;
 use std::io::{self, Write};
 use std::net::SocketAddr;
 use std::process::ExitCode;
+use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Parser;
@@ -48,7 +49,7 @@ use erasures::Finisher;
 use flags::{Action, Flags};
 use group::Member;
 use registration::Registrar;
-use store::Store;
+use store::{Lease, Store};
 use topics::{Selection, Supervisor};
 use worker::Shared;
 use worker::tables::Kind;
@@ -114,7 +115,10 @@ async fn run(flags: Flags, selection: Selection, cores: usize) -> Result<(), Box
     let listener = bind(flags.listen, "--listen").await?;
     // For 0.0.0.0, the socket reports `::`, which a machine without an IPv6 address cannot reach.
     let address = SocketAddr::new(flags.listen.ip(), listener.local_addr()?.port());
-    let store = flags.store()?;
+    let mut store = flags.store()?;
+    if store.is_bucket() && store.catalog.is_none() {
+        store.lease = Some(Arc::new(Lease::new()));
+    }
 
     let is_open = flags.listener_config.is_none();
     let url = format!("{}://{}", if is_open { "http" } else { "https" }, address);
@@ -141,7 +145,12 @@ async fn run(flags: Flags, selection: Selection, cores: usize) -> Result<(), Box
     }
     Finisher::spawn(private.share_connections(), workers.clone(), flags.erasure_grace_ms.into())?;
 
+    let mut refusal = Box::pin(workers.shared.store.keep_lease());
     tokio::select! {
+        error = &mut refusal => {
+            member.leave().await;
+            return Err(error.into());
+        }
         () = supervisor.run(private) => {}
         () = registrar.run() => {}
         () = member.run() => {}
@@ -159,9 +168,11 @@ async fn run(flags: Flags, selection: Selection, cores: usize) -> Result<(), Box
         member.leave().await;
     };
     tokio::select! {
+        error = &mut refusal => return Err(error.into()),
         () = stop => {}
-        () = stop_signal() => {}
+        () = stop_signal() => return Ok(()),
     }
+    workers.shared.store.release_lease().await;
     Ok(())
 }
 

@@ -18,7 +18,7 @@ use crate::registration::without_credentials;
 use crate::topics::{Workers, is_topic_name};
 use crate::worker::tables::Kind;
 use crate::worker::{Problem, Status, WAIT_MAX};
-use crate::writer::{Version, newest_version};
+use crate::writer::{Version, has_table, newest_version};
 
 pub const ERRORS_SUFFIX: &str = ".errors";
 /// `true` if the table has all records that were acknowledged before the request.
@@ -93,7 +93,16 @@ pub(super) async fn list(caller: &mut Caller, workers: &Workers) -> Result<Vec<S
     let mut names = known_names(workers).await?;
     let visible = caller.describable(names.values().cloned().collect()).await?;
     names.retain(|_, topic| visible.contains(topic));
-    Ok(names.into_keys().collect())
+
+    let store = &workers.shared.store;
+    let mut tables = Vec::new();
+    for (name, topic) in names {
+        let kind = if name == topic { Kind::Records } else { Kind::Errors };
+        if workers.is_filled(&name) || has_table(store, &kind.location(store, &topic)).await? {
+            tables.push(name);
+        }
+    }
+    Ok(tables)
 }
 
 /// Returns the topic for the name of each table.

@@ -445,6 +445,7 @@ impl Finisher {
             node_id: ErasurePlace::TABLE,
             obstacle,
             location: if names_location { self.location.clone() } else { String::new() },
+            keeps_versions: confirms && self.workers.shared.store.keeps_versions().await,
             ..Default::default()
         };
         let why = match self.cluster.call_any(&request).await {

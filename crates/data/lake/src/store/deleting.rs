@@ -42,7 +42,13 @@ impl Store {
         Ok(())
     }
 
-    /// The catalog lists each folder as a table. A folder stays if a new table already uses it.
+    /// Whether the bucket can keep the files that the lake has deleted. In doubt, it can.
+    pub async fn keeps_versions(&self) -> bool {
+        let probe = async { store::open(self.location(), &[])?.keeps_versions().await };
+        self.is_bucket() && probe.await.unwrap_or(true)
+    }
+
+    /// A folder stays if a new table already uses it.
     pub fn delete_empty_folders(&self, folders: impl IntoIterator<Item = String>) {
         if self.is_bucket() {
             return;

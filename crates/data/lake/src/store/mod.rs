@@ -3,6 +3,7 @@
 
 mod catalog;
 mod deleting;
+mod lease;
 mod upload;
 
 use std::io;
@@ -19,6 +20,7 @@ use store::throttled::{self, ThrottledFile};
 
 use crate::error::{LakeError, Result};
 pub use catalog::Catalog;
+pub use lease::Lease;
 use upload::Upload;
 
 /// A directory, or a prefix in a bucket.
@@ -32,6 +34,8 @@ pub struct Store {
     was_missing: bool,
     /// The external catalog that has the metadata of the tables. Without it, the store has that too.
     pub catalog: Option<Arc<Catalog>>,
+    /// `None` if the process fills no tables, or if its commits rely on no condition of a bucket.
+    pub lease: Option<Arc<Lease>>,
 }
 
 impl Store {
@@ -49,6 +53,7 @@ impl Store {
             location: location.trim_end_matches('/').into(),
             was_missing: false,
             catalog: None,
+            lease: None,
         })
     }
 
@@ -58,7 +63,7 @@ impl Store {
         let path = std::fs::canonicalize(path)?;
         let location: Arc<str> = path.to_str().ok_or_else(|| io::Error::other("the path is not UTF-8"))?.into();
         let objects = Arc::new(LocalFileSystem::new_with_prefix(&path)?.with_fsync(true));
-        Ok(Store { objects, base: location.clone(), location, was_missing, catalog: None })
+        Ok(Store { objects, base: location.clone(), location, was_missing, catalog: None, lease: None })
     }
 
     /// Whether this process has created the directory, and its parent has other files now. An absent volume leaves an
@@ -137,6 +142,13 @@ impl Store {
 
     /// Like [`Store::put`], but fails with [`LakeError::Conflict`] if the file exists. Returns the ETag.
     pub async fn create(&self, path: &str, content: Bytes) -> Result<Option<String>> {
+        if let Some(lease) = &self.lease {
+            lease.check(self).await?;
+        }
+        self.create_unchecked(path, content).await
+    }
+
+    async fn create_unchecked(&self, path: &str, content: Bytes) -> Result<Option<String>> {
         match self.objects.put_opts(&self.key(path)?, content.into(), PutMode::Create.into()).await {
             Err(Error::AlreadyExists { .. } | Error::Precondition { .. }) => Err(LakeError::Conflict),
             created => Ok(created?.e_tag),

@@ -24,7 +24,11 @@ impl Upload {
     /// Publishes the file atomically and durably.
     pub async fn finish(self) -> Result<()> {
         match self {
-            Upload::Bucket(mut writer) => Ok(writer.shutdown().await?),
+            Upload::Bucket(mut writer) => {
+                let failure =
+                    |why: std::io::Error| object_store::Error::Generic { store: "upload", source: why.into() };
+                Ok(writer.shutdown().await.map_err(failure)?)
+            }
             Upload::Directory(file) => file.finish().map_err(LakeError::writing(file.path())),
         }
     }

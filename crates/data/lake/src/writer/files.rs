@@ -6,8 +6,6 @@
 
 use std::collections::VecDeque;
 
-use tracing::warn;
-
 use super::{TOMBSTONE, Version, read};
 use crate::error::{LakeError, Result};
 use crate::iceberg::metadata::Metadata;
@@ -28,6 +26,12 @@ pub async fn stored_versions(store: &Store, location: &str) -> Result<Vec<u64>> 
         None if files.contains(&names::claim(location)) => Err(LakeError::OtherCatalog("an external catalog. Set")),
         _ => Ok(versions),
     }
+}
+
+/// Whether a folder has a metadata file or a claim. With a hierarchical namespace, a folder outlives its files.
+pub async fn has_table(store: &Store, location: &str) -> Result<bool> {
+    let files = store.files(&format!("{location}/{}", names::METADATA)).await?;
+    Ok(files.iter().any(|path| names::version_of(path).is_some() || *path == names::claim(location)))
 }
 
 /// Returns the highest version that a dropped table of this folder can still write, or 0.
@@ -120,21 +124,6 @@ impl Files {
             return Err(LakeError::Reappeared(names::drop_notes(self.store.location(), &self.location)));
         }
         Ok(None)
-    }
-
-    /// Warns if the store lets two writers create the same file, because some servers ignore the condition of a PUT.
-    /// The test creates the newest file again with the same content, so it does no harm on such a server.
-    pub async fn check_exclusion(&self, newest: &Metadata) -> Result<()> {
-        match self.store.create(&self.path(self.newest()), newest.to_json().to_string().into()).await {
-            Err(LakeError::Conflict) => Ok(()),
-            Err(error) => Err(error),
-            Ok(_) => {
-                warn!(
-                    "the storage ignores conditional writes, so two lake processes would damage the table. Run only a single process"
-                );
-                Ok(())
-            }
-        }
     }
 
     /// Fails if the last known version is gone: with `Dropped` if the folder has no version, or else with `Conflict`.

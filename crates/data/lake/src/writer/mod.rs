@@ -32,7 +32,7 @@ use crate::table::names::{self, Names};
 use external::External;
 pub use external::{Entry, check_own_files};
 use files::Files;
-pub use files::{dropped_version, stored_versions};
+pub use files::{dropped_version, has_table, stored_versions};
 
 /// The number of files that a commit writes at a time.
 const WRITES_MAX: usize = 32;
@@ -181,9 +181,6 @@ impl Writer {
         let mut writer = Writer { store: store.clone(), table, point, file: String::new(), unwritten: Vec::new() };
         // This empty commit fences the earlier writers.
         writer.commit(now_ms).await?;
-        if let CommitPoint::Files(files) = &writer.point {
-            files.check_exclusion(&writer.table.metadata).await?;
-        }
         // A lake with the other kind of catalog can have created its table at the same time.
         stored_versions(store, writer.table.names.location()).await?;
 
