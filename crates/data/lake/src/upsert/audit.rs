@@ -4,6 +4,8 @@
 //! row is still current after the lake has read to the end again, that newer record was a tombstone.
 //!
 //! This does not hold for a record that the broker has lost. Its row is the last copy, and stays until its key changes.
+//!
+//! The broker can also lose a tombstone that the table has applied. So after a truncation, an audit *replays* the topic.
 
 use super::keys::{Keys, Origin};
 use crate::iceberg::metadata::{OffsetRanges, Progress};
@@ -30,10 +32,12 @@ pub struct Audit {
     pub has_unchecked_rows: bool,
     /// The end of each partition's last accepted loss.
     pub loss_ends: Offsets,
+    /// Whether the table must get the records again, for the keys that it lacks.
+    pub is_replay: bool,
 }
 
 impl Audit {
-    pub fn new(keys: &Keys, progress: &Progress) -> Audit {
+    pub fn new(keys: &Keys, progress: &Progress, is_replay: bool) -> Audit {
         let missing =
             |Origin { partition, offset, timestamp }| AuditedRow { partition, offset, timestamp, is_missing: true };
         let mut rows = Vec::from_iter(keys.origins().map(missing));
@@ -45,6 +49,7 @@ impl Audit {
             unconfirmed: progress.unconfirmed.clone(),
             has_unchecked_rows: false,
             loss_ends: Offsets::new(),
+            is_replay,
         }
     }
 

@@ -35,13 +35,26 @@ impl Origin {
     }
 
     /// Whether this record is newer than a record that the lake has read before it.
-    fn supersedes(self, earlier: Origin) -> bool {
-        self.partition == earlier.partition || self > earlier
+    fn supersedes(self, earlier: Origin, pass: Pass) -> bool {
+        if self.partition != earlier.partition {
+            return self > earlier;
+        }
+        pass == Pass::First || self.offset > earlier.offset
     }
 
     fn ties_with(self, other: Origin) -> bool {
         self.partition != other.partition && self.timestamp == other.timestamp
     }
+}
+
+/// Whether the lake reads records for the first time.
+#[derive(Clone, Copy, Default, PartialEq)]
+pub enum Pass {
+    /// A record replaces each row of its partition, because offsets can repeat.
+    #[default]
+    First,
+    /// A record replaces only older rows, so it matters only if the table lacks its key.
+    Replay,
 }
 
 /// The hashes of the normal forms of a `_key`.
@@ -102,6 +115,7 @@ pub struct Keys {
     pub truncation: Option<Origin>,
     /// Whether the order of a truncate event and a row was unknown.
     pub has_tie: bool,
+    pub pass: Pass,
 }
 
 impl Keys {
@@ -121,11 +135,7 @@ impl Keys {
             let current = self.live.entry(key).or_insert((origin, slot));
             // An earlier version of the lake has kept a row for each spelling.
             if current.1 != slot {
-                let is_newer = if origin.partition == current.0.partition {
-                    origin.offset > current.0.offset
-                } else {
-                    origin > current.0
-                };
+                let is_newer = origin.supersedes(current.0, Pass::Replay);
                 let outdated = if is_newer { std::mem::replace(current, (origin, slot)).1 } else { slot };
                 deletes.delete(outdated, State::Dead);
             }
@@ -158,7 +168,8 @@ impl Keys {
         }
 
         let newest = |key: &Uuid| self.live.get(key).map(|it| it.0).or_else(|| self.deleted.get(key).map(|it| it.0));
-        let is_newest = row.key.hashes().filter_map(newest).chain(self.truncation).all(|it| origin.supersedes(it));
+        let is_newest =
+            row.key.hashes().filter_map(newest).chain(self.truncation).all(|it| origin.supersedes(it, self.pass));
         self.has_tie |= self.truncation.is_some_and(|truncation| origin.ties_with(truncation));
         if effect == Effect::Truncate || !is_newest {
             deletes.delete(slot, State::Dead);
@@ -186,7 +197,14 @@ impl Keys {
     fn truncate(&mut self, origin: Origin, deletes: &mut Deletes) {
         self.has_tie |= self.live.values().any(|(row, _)| origin.ties_with(*row));
         self.truncation = self.truncation.max(Some(origin));
-        self.delete_if(|row| origin.supersedes(row), deletes);
+        let pass = self.pass;
+        self.delete_if(|row| origin.supersedes(row, pass), deletes);
+    }
+
+    /// Lets a replay bring deleted keys back. It deletes them again if the topic still has their tombstones.
+    pub fn forget_deletions(&mut self, losses: &Losses) {
+        self.deleted.clear();
+        self.truncation.take_if(|event| event.can_be_in(losses));
     }
 
     pub fn delete_if(&mut self, is_gone: impl Fn(Origin) -> bool, deletes: &mut Deletes) {

@@ -42,7 +42,7 @@ impl Worker {
 
     /// Returns `None` if the worker must stop.
     async fn audit(&mut self, mut audit: Audit, session: &mut Session, settings: &Settings) -> Result<Option<Audit>> {
-        info!("the topic has gaps in its offsets, so the lake reads it again to find the keys that were deleted there");
+        info!("the topic has gaps or has lost records, so the lake reads it again to compare the keys");
         let ends = self.reader.ends().await?.stable;
         let mut cursor = Cursor::new(Progress::default(), session.cursor.bytes_max);
 
@@ -54,8 +54,20 @@ impl Worker {
             let before = cursor.progress.clone();
             self.reader.fetch(&mut cursor).await?;
             cursor.gaps.clear();
-            for row in cursor.take_rows().iter() {
+            let needs_schemas = audit.is_replay && !session.tables.stays_raw(settings);
+            if needs_schemas && let Some(lookup) = &mut session.lookup {
+                lookup.complete(&mut cursor).await?;
+            }
+
+            let rows = cursor.take_rows();
+            for row in &rows {
                 audit.add_record(row.partition, row.record.offset, row.record.timestamp);
+            }
+            if audit.is_replay {
+                session.tables.replay(rows, &session.cursor, settings).await?;
+            }
+            if session.tables.staged_bytes() > cursor.bytes_max {
+                self.commit(session, settings, None).await?;
             }
             self.erase(session, settings).await?;
             if cursor.progress == before {

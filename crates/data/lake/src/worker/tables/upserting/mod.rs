@@ -15,15 +15,16 @@ use super::{Maintained, Tables, now_ms};
 use crate::error::{LakeError, Result};
 use crate::iceberg::manifest::DataFile;
 use crate::iceberg::metadata::Progress;
+use crate::reader::Cursor;
 use crate::rows::file::FileWriter;
 use crate::rows::toast::{Incomplete, incomplete_columns};
-use crate::rows::{Converted, positions};
+use crate::rows::{Converted, Row, positions};
 use crate::settings::{Format, Settings};
 use crate::table::losses::Losses;
 use crate::upsert::Slot;
 use crate::upsert::audit::Audit;
 use crate::upsert::deletes::{Deletes, Moves};
-use crate::upsert::keys::{Keys, Origin};
+use crate::upsert::keys::{Keys, Origin, Pass};
 use crate::worker::merges::Merged;
 use crate::writer::Writer;
 
@@ -61,6 +62,9 @@ const TIE: &str = "a truncate event and a row in another partition have the same
 struct Saved {
     truncation: Option<Origin>,
     audited_gaps: u64,
+    /// The truncated offsets at the last audit.
+    #[serde(default)]
+    audited_truncations: i64,
     /// Whether offsets can name the records of an earlier topic.
     is_recreated: bool,
     may_lack_tombstones: bool,
@@ -251,6 +255,7 @@ impl Upserts {
         let has_unchecked_rows = audit.has_unchecked_rows || keys.origins().any(is_lost);
         saved.may_lack_tombstones |= is_late && has_unchecked_rows;
         saved.audited_gaps = audit.progress.gaps;
+        saved.audited_truncations = audit.progress.truncated_offsets;
     }
 
     /// Prepares the delete files of the next snapshot.
@@ -299,6 +304,12 @@ impl Maintained {
         // The table of a deleted topic has no settings.
         self.ignores_mode = differs && settings.is_enabled;
         self.has_new_properties |= self.save_mode();
+    }
+
+    fn set_pass(&mut self, pass: Pass) {
+        if let Some(upserts) = &mut self.upserts {
+            upserts.keys.pass = pass;
+        }
     }
 
     /// Adds the snapshot with the staged rows and deletes.
@@ -436,6 +447,19 @@ impl Tables {
         Ok(false)
     }
 
+    /// Stages the rows of an audit whose keys the table lacks. `read` is the table's own cursor.
+    /// The error table already has the records that fail.
+    pub async fn replay(&mut self, mut rows: Vec<Row>, read: &Cursor, settings: &Settings) -> Result<()> {
+        rows.retain(|row| row.record.offset < read.position(row.partition).offset);
+        self.filter(&mut rows, &read.progress.topic_id);
+
+        let _permit = self.shared.conversions.acquire().await;
+        self.records.set_pass(Pass::Replay);
+        let staged = self.records.stage(&mut rows, settings, self.errors.is_some()).await;
+        self.records.set_pass(Pass::First);
+        staged
+    }
+
     /// Ends an audit, after the lake has read to the end of the topic again and has staged these records.
     /// Returns the next audit if the table can still lack a tombstone. Otherwise, the table is complete.
     pub fn settle(&mut self, done: Option<Audit>, progress: &Progress, settings: &Settings) -> Option<Audit> {
@@ -454,8 +478,12 @@ impl Tables {
         let has_doubts = done.is_none() && !progress.unconfirmed.is_empty();
         let has_unconfirmed_rows = has_doubts && keys.origins().any(|row| row.is_in(&progress.unconfirmed));
         let lacks_offsets = !saved.vanished.is_empty() && saved.vanished_offsets.is_empty();
-        if saved.audited_gaps != progress.gaps || has_unconfirmed_rows || lacks_offsets {
-            return Some(Audit::new(keys, progress));
+        let is_replay = saved.audited_truncations != progress.truncated_offsets;
+        if is_replay {
+            keys.forget_deletions(&progress.losses);
+        }
+        if is_replay || saved.audited_gaps != progress.gaps || has_unconfirmed_rows || lacks_offsets {
+            return Some(Audit::new(keys, progress, is_replay));
         }
 
         if !saved.vanished.is_empty() && !keys.origins().any(|row| saved.can_have_vanished(row)) {

@@ -11,8 +11,7 @@ use super::*;
 use crate::erasures::purge;
 use crate::iceberg::manifest::decode_list;
 use crate::iceberg::metadata::{Position, Snapshot};
-use crate::reader::{Cursor, Topic};
-use crate::rows::Row;
+use crate::reader::Topic;
 use crate::rows::erasure::Erasure;
 use crate::settings::Mode;
 use crate::store::Store;
@@ -191,7 +190,28 @@ impl Lake {
         for record in self.log[0][end as usize..].iter_mut() {
             record.timestamp += 100;
         }
-        self.complete().await;
+        self.read(0).await;
+        self.read(1).await;
+        self.replay().await;
+    }
+
+    /// Returns the audit that follows a truncation, after it has read this many records of partition 0.
+    async fn begin_replay(&mut self, count: usize) -> Audit {
+        let mut audit = self.tables.settle(None, &self.progress, &self.settings).unwrap();
+        assert!(audit.is_replay);
+        let rows = Vec::from_iter(self.log[0][..count].iter().map(|it| Row::new(0, 0, it.clone())));
+        for row in &rows {
+            audit.add_record(0, row.record.offset, row.record.timestamp);
+        }
+        self.tables.replay(rows, &Cursor::new(self.progress.clone(), 0), &self.settings).await.unwrap();
+        audit
+    }
+
+    async fn replay(&mut self) {
+        let mut audit = self.begin_replay(self.log[0].len()).await;
+        audit.finish(&[(0, 0)].into(), &[(0, i64::MAX)].into());
+        assert!(self.tables.settle(Some(audit), &self.progress, &self.settings).is_none());
+        self.commit().await;
     }
 
     fn column(&self, name: &str) -> Vec<String> {
@@ -421,6 +441,31 @@ async fn an_audit_keeps_the_rows_of_an_earlier_history_and_still_finds_other_del
     assert!(lake.property(INCOMPLETE_REASON).contains(MISSED), "a lost key can have had a tombstone too");
     lake.erase_key(1, "lost3").await;
     assert_eq!(lake.column("_offset"), ["lost1=1", "lost2=2", "new=2"]);
+}
+
+#[tokio::test]
+async fn a_key_returns_if_the_topic_has_lost_its_tombstone_also_after_a_crash_in_the_replay() {
+    for replayed_before_crash in 0..=5 {
+        let mut lake = Lake::new(99).await;
+        let kept = [("pen", "{}"), ("gone", "{}"), ("pen", "{}"), ("gone", ""), ("ink", "{}")];
+        for (key, value) in kept.into_iter().chain([("pen", "")]) {
+            lake.produce(0, key, value);
+        }
+        lake.complete().await;
+
+        let mut cursor = Cursor::new(lake.progress.clone(), 0);
+        assert!(cursor.reset(0, 0, 5).is_err());
+        lake.progress = cursor.progress;
+        lake.log[0].truncate(5);
+        lake.begin_replay(replayed_before_crash).await;
+        lake.commit().await;
+        lake.crash().await;
+
+        lake.read(0).await;
+        lake.replay().await;
+        assert_eq!(lake.column("_offset"), ["ink=4", "pen=2"]);
+        assert_eq!(lake.property(INCOMPLETE_REASON), "");
+    }
 }
 
 #[tokio::test]
