@@ -123,6 +123,11 @@ class Lake(Runner):
         wait_until(lambda: "created again" in (self.refusal(topic) or ""), PATIENCE_SECONDS, f"{topic} pauses")
         self.accept(topic, "--execute", *flags)
 
+    def accept_lost_rows(self, topic: str) -> None:
+        """Waits until the catalog refuses a table for the rows of lost records, and accepts them."""
+        wait_until(lambda: "has lost" in (self.refusal(topic) or ""), PATIENCE_SECONDS, f"{topic} has lost rows")
+        self.accept(topic, "--execute")
+
     def complete(self, table: str) -> dict[str, Any]:
         """Waits until the catalog calls the table complete and no column widens, and returns its metadata."""
 

@@ -128,5 +128,5 @@ def test_a_running_lake_follows_a_node_that_returns_from_a_snapshot_with_older_l
         cluster.start(1)
         assert cluster.partition(topic).epoch < lost_epoch, "the leader epoch has not gone back"
 
-        lake.complete(topic)
+        lake.accept_lost_rows(topic)
         extend(lake, node, topic, range(20, 21))

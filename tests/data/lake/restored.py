@@ -1,6 +1,9 @@
-"""A table continues when `yeoul storage restore --topic` brings its topic back."""
+"""A table continues when a restore brings its topic back, also in a new cluster."""
 
 import json
+import shutil
+import urllib.error
+from unittest.mock import patch
 
 import pytest
 from confluent_kafka.admin import AdminClient
@@ -68,3 +71,55 @@ def test_a_table_gets_no_row_twice_when_a_restore_brings_its_topic_back(tmp_path
                 lake.complete(TOPIC)
             add(number)
             delete()
+
+
+def test_the_tables_continue_in_a_new_cluster_after_the_operator_has_accepted_it(tmp_path_factory):
+    """The backup lacks a row of `t-log`, and a tombstone of `t-stock`."""
+    first, second, store, backup, tables = (tmp_path_factory.mktemp("restored") for _ in range(5))
+
+    def send_each(broker, value):
+        for topic in "t-log", "t-stock":
+            send(producer_for(broker), topic, value, key="pen")
+
+    with (
+        Broker(first, "yeoul", BACKUP | {"rsm.config.url": f"file://{store}"}) as broker,
+        Lake(broker, location=str(tables)) as lake,
+    ):
+        create_topic(broker, "t-log")
+        create_topic(broker, "t-stock", mode="upsert")
+        send_each(broker, {"n": 1})
+        wait_until(lambda: stored_ends(broker, store) == [1, 1], PATIENCE_SECONDS, "the store has both", pause=0.5)
+        broker.stop()
+        shutil.copytree(store, backup, dirs_exist_ok=True)
+        broker.restart()
+        send(producer_for(broker), "t-log", {"n": 2})
+        send(producer_for(broker), "t-stock", None, key="pen")
+        for topic in "t-log", "t-stock":
+            lake.complete(topic)
+
+    cluster_id = "YW5vdGhlci1jbHVzdGVyIQ"
+    with (
+        patch("tests.harness.broker.CLUSTER_ID", cluster_id),
+        Broker(second, "yeoul", BACKUP | {"rsm.config.url": f"file://{second}/store"}) as broker,
+    ):
+        done = storage(broker, "restore", "--from", backup)
+        assert done.returncode == 0, done.stderr
+
+        with Lake(broker, location=str(tables)) as lake:
+            assert "Nothing was changed" in lake.accept("t-log", "--cluster-id", cluster_id)
+            with pytest.raises(urllib.error.HTTPError) as refusal:
+                lake.metadata("t-log")
+            assert f"accept --topic t-log --cluster-id {cluster_id}" in refusal.value.read().decode()
+
+            lake.stop()
+            for topic in "t-log", "t-stock":
+                lake.accept(topic, "--cluster-id", cluster_id, "--execute")
+            lake.start()
+            lake.complete("t-stock")
+            assert ordered_rows(lake.duckdb(), "t-stock", "n") == [(1,)]
+
+            lake.accept_lost_rows("t-log")
+            send_each(broker, {"n": 3})
+            for topic, numbers in ("t-log", [1, 2, 3]), ("t-stock", [3]):
+                lake.complete(topic)
+                assert sorted(ordered_rows(lake.duckdb(), topic, "n")) == [(n,) for n in numbers]

@@ -105,9 +105,8 @@ def test_a_table_that_is_ahead_of_its_restored_topic_gets_each_new_record(cluste
     with Lake(cluster[1]) as lake:
         found = {}
         for topic in counts:
-            cluster.until(
-                lambda topic=topic: truncated_offsets(lake, topic), f"the lake notices the loss in {topic.name}"
-            )
+            lake.accept_lost_rows(topic.name)
+            lake.complete(topic.name)
             rows = lake.duckdb().execute(f"select count(*), count(distinct n) from lake.topics.{topic.name}").fetchone()
             found[topic.name] = (*rows, truncated_offsets(lake, topic))
         assert found == {topic.name: (topic.count, topic.count, 30) for topic in counts}

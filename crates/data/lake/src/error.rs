@@ -114,9 +114,10 @@ pub enum LakeError {
     EarlierTopic,
     #[error(
         "the table contains the topic of cluster {stored}, but the brokers belong to cluster {connected}. \
-         Set another --location. Or delete the table's folder to fill it from this cluster, which loses the other cluster's rows"
+         Set another --location. Or, if a restore has replaced that cluster with this one, continue the table with \
+         `yeoul lake accept --topic {topic} --cluster-id {connected} --location LOCATION --execute`"
     )]
-    OtherCluster { stored: String, connected: String },
+    OtherCluster { topic: String, stored: String, connected: String },
     #[error(
         "the data file `{0}` is missing or has a wrong checksum, so queries can fail or return wrong values. \
          Stop the lake. Restore the file, or delete the table's folder to fill the table again, \

@@ -78,9 +78,15 @@ pub enum Action {
     /// Delete the table of a topic and its error table, with all their files
     #[command(help_template = HELP, before_help = DROP_EXAMPLES)]
     Drop(TableFlags),
-    /// Accept a loss that cannot be repaired, so that the catalog serves the table again
+    /// Accept a loss that cannot be repaired, or a restored cluster, so that the catalog serves the table again
     #[command(help_template = HELP, before_help = ACCEPT_EXAMPLES)]
-    Accept(TableFlags),
+    Accept {
+        #[command(flatten)]
+        table: TableFlags,
+        /// Give the table to this cluster, into which a backup was restored. That accepts no loss
+        #[arg(long, value_name = "ID", allow_hyphen_values = true)]
+        cluster_id: Option<String>,
+    },
 }
 
 #[derive(Debug, Args)]

@@ -178,7 +178,7 @@ async fn run(flags: Flags, selection: Selection, cores: usize) -> Result<(), Box
 
 /// Runs a subcommand, and prints its result.
 async fn change_table(store: Store, action: &Action) -> Result<(), Box<dyn Error>> {
-    let (Action::Drop(flags) | Action::Accept(flags)) = action;
+    let (Action::Drop(flags) | Action::Accept { table: flags, .. }) = action;
     let topic = &flags.topic;
     if !topics::is_topic_name(topic) {
         return Err(
@@ -188,7 +188,7 @@ async fn change_table(store: Store, action: &Action) -> Result<(), Box<dyn Error
 
     let text = match action {
         Action::Drop(_) => dropping::run(&store, flags).await?,
-        Action::Accept(_) => accepting::run(&store, flags).await?,
+        Action::Accept { cluster_id, .. } => accepting::run(&store, flags, cluster_id.as_deref()).await?,
     };
     match writeln!(io::stdout(), "{text}") {
         Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(error.into()),

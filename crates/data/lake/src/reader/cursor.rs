@@ -107,6 +107,18 @@ impl Cursor {
         self.progress.accepted_successor = None;
     }
 
+    /// A restored topic lacks the partitions that were added after its backup, so no fetch finds their loss.
+    pub fn lose_other_partitions(&mut self, existing: &Offsets) {
+        let others = self.progress.partitions.extract_if(.., |partition, _| !existing.contains_key(partition));
+        for (partition, position) in Vec::from_iter(others) {
+            self.fingerprints.truncate(partition, 0);
+            if position.offset > 0 {
+                self.progress.truncated_offsets += position.offset;
+                self.progress.lose(partition, 0..position.offset);
+            }
+        }
+    }
+
     fn leave_topic(&mut self) {
         let progress = &mut self.progress;
         if progress.partitions.is_empty() {
@@ -556,6 +568,15 @@ mod tests {
             assert_eq!(cursor.position(0).offset, 100);
             assert!(cursor.progress.losses.is_empty());
         }
+    }
+
+    #[test]
+    fn a_partition_that_a_restored_topic_lacks_is_lost_and_begins_again() {
+        let mut cursor = at(100);
+        cursor.reset(1, 7, 9).unwrap();
+        cursor.lose_other_partitions(&[(0, 0)].into());
+        assert_eq!([0, 1].map(|partition| cursor.position(partition).offset), [100, 0]);
+        assert!(cursor.progress.truncated_offsets == 7 && cursor.progress.losses.last(1).is_some());
     }
 
     #[test]

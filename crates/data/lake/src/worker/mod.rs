@@ -389,7 +389,13 @@ impl Worker {
         tables.pause_if_recreated(self.topic.id.to_string(), &settings).await?;
         info!("writing {}", Kind::Records.location(&self.shared.store, &self.topic.name));
 
-        let cursor = tables.cursor(self.topic.id.to_string(), settings.first_topic_id);
+        let mut cursor = tables.cursor(self.topic.id.to_string(), settings.first_topic_id);
+        let is_restored =
+            !cursor.progress.partitions.is_empty() && cursor.progress.topic_id != tables.progress().topic_id;
+        if is_restored {
+            cursor.lose_other_partitions(&self.reader.starts().await?);
+        }
+
         let now = Instant::now();
         let mut session = Session {
             watermarks: Watermarks::new(tables.complete_as_of_ms()),

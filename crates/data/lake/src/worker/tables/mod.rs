@@ -278,7 +278,8 @@ impl Maintained {
 pub fn check_cluster(metadata: &Metadata, cluster_id: &str) -> Result<()> {
     match metadata.properties.get(CLUSTER_ID) {
         Some(stored) if stored != cluster_id => {
-            Err(LakeError::OtherCluster { stored: stored.clone(), connected: cluster_id.to_owned() })
+            let topic = metadata.location.rsplit('/').next().unwrap_or_default().to_owned();
+            Err(LakeError::OtherCluster { topic, stored: stored.clone(), connected: cluster_id.to_owned() })
         }
         _ => Ok(()),
     }
@@ -400,6 +401,12 @@ impl Tables {
 
     pub fn is_upsert(&self) -> bool {
         self.records.upserts.is_some()
+    }
+
+    /// Commits that the table belongs to this cluster.
+    pub async fn change_cluster(&mut self, cluster_id: &str) -> Result<()> {
+        self.set_property(CLUSTER_ID, cluster_id.to_owned());
+        self.commit(&self.progress(), &Settings::default()).await
     }
 
     /// Pauses the table if it has the rows of another topic with the same name. Erasures still reach these rows.

@@ -32,6 +32,8 @@ use crate::writer::Writer;
 const STATE: &str = "yeoul.upsert-state";
 /// The property with the reason that `yeoul lake accept` has last accepted.
 const ACCEPTED_LOSS: &str = "yeoul.accepted-loss";
+/// The property with the number of truncated offsets whose rows are accepted, or have been replaced.
+const SETTLED_TRUNCATIONS: &str = "yeoul.settled-truncations";
 /// Each version of the metadata repeats these offsets.
 const VANISHED_OFFSETS_MAX: usize = 1000;
 
@@ -50,6 +52,8 @@ const MISSED: &str =
     "the broker deleted records before the lake read them, so the table can also have outdated or deleted rows";
 const SKIPPED: &str = "retention or compaction deleted records before the lake read them";
 const LOST: &str = "the broker lost records that the table has already applied";
+const LOST_ROWS: &str = "it has the rows of records that the topic has lost, for example in a restore. \
+    They can contradict the topic, or repeat records that a producer has sent again";
 const RECREATED: &str = "the topic was deleted and created again, and the table still has rows of the earlier topic";
 const EARLIER_ROWS: &str = "the topic has lost records, or was deleted and created again. The table keeps the rows \
     that the lake had read until then, so `_partition` and `_offset` can repeat";
@@ -369,6 +373,7 @@ impl Maintained {
             progress.successor.as_ref().map(|_| LakeError::EarlierTopic.to_string()),
             missed.or(is_skipping.then(|| SKIPPED.to_owned())),
             has_vanished.then(|| VANISHED.to_owned()),
+            self.has_lost_rows().then(|| LOST_ROWS.to_owned()),
         ];
         let losses = Vec::from_iter(losses.into_iter().flatten());
         let values = [
@@ -387,6 +392,11 @@ impl Maintained {
             }
         }
         has_changed
+    }
+
+    fn has_lost_rows(&self) -> bool {
+        let settled = self.writer.table.metadata.properties.get(SETTLED_TRUNCATIONS).and_then(|it| it.parse().ok());
+        self.writer.table.progress().truncated_offsets > settled.unwrap_or(0)
     }
 
     fn has_whole_events(&self) -> bool {
@@ -419,6 +429,7 @@ impl Tables {
         let mut progress = self.progress();
         progress.accepted_offsets = progress.missed_offsets();
         progress.has_missed_history = false;
+        self.set_property(SETTLED_TRUNCATIONS, progress.truncated_offsets.to_string());
         if let Some(successor) = progress.successor.take() {
             progress.accepted_successor = Some(successor);
         }
@@ -464,6 +475,7 @@ impl Tables {
     /// Returns the next audit if the table can still lack a tombstone. Otherwise, the table is complete.
     pub fn settle(&mut self, done: Option<Audit>, progress: &Progress, settings: &Settings) -> Option<Audit> {
         let is_late = self.can_have_missed_tombstones(settings);
+        let had_lost_rows = self.records.has_lost_rows();
         let upserts = self.records.upserts.as_mut()?;
         upserts.note_copies(progress);
 
@@ -492,6 +504,10 @@ impl Tables {
         }
         deletes.release_tombstones();
         keys.sweep(self.shared.keys_max, now_ms());
+        if had_lost_rows && !keys.origins().any(|row| row.can_be_in(&progress.losses)) {
+            self.set_property(SETTLED_TRUNCATIONS, progress.truncated_offsets.to_string());
+            self.records.has_new_properties = true;
+        }
         None
     }
 

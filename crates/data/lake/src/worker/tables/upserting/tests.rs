@@ -433,6 +433,8 @@ async fn an_audit_keeps_the_rows_of_an_earlier_history_and_still_finds_other_del
     }
     lake.complete().await;
     lake.restore(1, &["deleted", "new"]).await;
+    assert_eq!(lake.property(INCOMPLETE_REASON), LOST_ROWS);
+    lake.tables.accept_losses().await.unwrap();
     lake.audit(&[0, 1, 2], i64::MAX).await;
     assert_eq!(lake.property(INCOMPLETE_REASON), "");
     assert_eq!(lake.property(WARNINGS), json!([format!("{LOST}. {ONLY_COPY}")]).to_string());
@@ -441,6 +443,21 @@ async fn an_audit_keeps_the_rows_of_an_earlier_history_and_still_finds_other_del
     assert!(lake.property(INCOMPLETE_REASON).contains(MISSED), "a lost key can have had a tombstone too");
     lake.erase_key(1, "lost3").await;
     assert_eq!(lake.column("_offset"), ["lost1=1", "lost2=2", "new=2"]);
+}
+
+#[tokio::test]
+async fn a_table_is_incomplete_until_the_key_of_a_lost_record_changes() {
+    let mut lake = Lake::new(9).await;
+    lake.produce(0, "pen", "{}");
+    lake.produce(0, "pen", "{}");
+    lake.complete().await;
+    lake.restore(1, &[]).await;
+    assert_eq!((lake.column("_offset").join(" "), lake.property(INCOMPLETE_REASON)), ("pen=1".into(), LOST_ROWS));
+
+    lake.produce(0, "pen", "{}");
+    lake.log[0][1].timestamp = 100;
+    lake.complete().await;
+    assert_eq!(lake.property(INCOMPLETE_REASON), "");
 }
 
 #[tokio::test]
