@@ -77,6 +77,10 @@ def test_a_store_without_conditional_writes_refuses_a_second_process_but_not_a_s
             command[command.index("--listen") + 1] = f"127.0.0.1:{reserve_port()}"
             second = subprocess.run(command, env=lake.environment, capture_output=True, text=True, timeout=60)
             assert second.returncode == 1 and "another lake process uses this --location" in second.stderr
+        drop = yeoul(
+            "lake", "drop", "t-alone", "--location", lake.location, "--execute", environment=lake.environment, code=1
+        )
+        assert "another lake process" in drop.stderr
         assert add_row(broker, lake, "t-alone") == 2
 
         lake.kill()

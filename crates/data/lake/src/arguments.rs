@@ -72,6 +72,9 @@ impl Flags {
         let location = self.location()?;
         let mut store = Store::open(&location).map_err(|error| format!("cannot use --location {location}: {error}"))?;
         store.catalog = catalog;
+        if store.is_bucket() && store.catalog.is_none() {
+            store.lease = Some(Default::default());
+        }
         Ok(store)
     }
 

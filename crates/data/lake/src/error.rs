@@ -20,7 +20,7 @@ pub enum LakeError {
     Conflict,
     #[error(
         "another lake process uses this --location. Its storage ignores conditional writes, so two processes would \
-         damage the tables. Run only one process, or use a server that supports `If-None-Match` on PUT"
+         damage the tables. Stop the other process, or use a server that supports `If-None-Match` on PUT"
     )]
     SecondProcess,
     #[error("the table or its maintenance has changed, so the lake loads it again")]

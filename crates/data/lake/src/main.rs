@@ -32,7 +32,6 @@ use std::error::Error;
 use std::io::{self, Write};
 use std::net::SocketAddr;
 use std::process::ExitCode;
-use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Parser;
@@ -49,7 +48,7 @@ use erasures::Finisher;
 use flags::{Action, Flags};
 use group::Member;
 use registration::Registrar;
-use store::{Lease, Store};
+use store::Store;
 use topics::{Selection, Supervisor};
 use worker::Shared;
 use worker::tables::Kind;
@@ -96,7 +95,10 @@ fn main() -> ExitCode {
 
 async fn run(flags: Flags, selection: Selection, cores: usize) -> Result<(), Box<dyn Error>> {
     if let Some(action) = &flags.action {
-        return change_table(flags.store()?, action).await;
+        let store = flags.store()?;
+        let changed = change_table(store.clone(), action).await;
+        store.release_lease().await;
+        return changed;
     }
 
     let mut terminate = signal(SignalKind::terminate())?;
@@ -115,10 +117,7 @@ async fn run(flags: Flags, selection: Selection, cores: usize) -> Result<(), Box
     let listener = bind(flags.listen, "--listen").await?;
     // For 0.0.0.0, the socket reports `::`, which a machine without an IPv6 address cannot reach.
     let address = SocketAddr::new(flags.listen.ip(), listener.local_addr()?.port());
-    let mut store = flags.store()?;
-    if store.is_bucket() && store.catalog.is_none() {
-        store.lease = Some(Arc::new(Lease::new()));
-    }
+    let store = flags.store()?;
 
     let is_open = flags.listener_config.is_none();
     let url = format!("{}://{}", if is_open { "http" } else { "https" }, address);

@@ -25,6 +25,12 @@ pub struct Lease {
     is_held: OnceCell<bool>,
 }
 
+impl Default for Lease {
+    fn default() -> Lease {
+        Lease { id: format!("{:016x}", OsRandom.next_u64()), is_held: OnceCell::new() }
+    }
+}
+
 impl Store {
     /// Renews the lease. Returns only if another process has it.
     pub async fn keep_lease(&self) -> LakeError {
@@ -50,10 +56,6 @@ impl Store {
 }
 
 impl Lease {
-    pub fn new() -> Lease {
-        Lease { id: format!("{:016x}", OsRandom.next_u64()), is_held: OnceCell::new() }
-    }
-
     /// Fails with `SecondProcess` if another process has the lease. Returns whether this one has it.
     pub(super) async fn check(&self, store: &Store) -> Result<bool> {
         let is_held = *self.is_held.get_or_try_init(|| self.acquire(store)).await?;

@@ -20,7 +20,7 @@ use store::throttled::{self, ThrottledFile};
 
 use crate::error::{LakeError, Result};
 pub use catalog::Catalog;
-pub use lease::Lease;
+use lease::Lease;
 use upload::Upload;
 
 /// A directory, or a prefix in a bucket.
@@ -34,7 +34,7 @@ pub struct Store {
     was_missing: bool,
     /// The external catalog that has the metadata of the tables. Without it, the store has that too.
     pub catalog: Option<Arc<Catalog>>,
-    /// `None` if the process fills no tables, or if its commits rely on no condition of a bucket.
+    /// `None` unless commits rely on the conditional writes of a bucket.
     pub lease: Option<Arc<Lease>>,
 }
 
