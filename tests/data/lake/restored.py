@@ -48,6 +48,9 @@ def test_a_table_gets_no_row_twice_when_a_restore_brings_its_topic_back(tmp_path
 
         def add(number):
             send(producer_for(broker), TOPIC, {"n": number})
+            if number == 3:
+                # The copy lacks the record that followed its last restore.
+                lake.accept_lost_rows(TOPIC)
             assert sorted(ordered_rows(duckdb, TOPIC, "n")) == [(n,) for n in range(number + 1)]
 
         def delete():
@@ -68,6 +71,7 @@ def test_a_table_gets_no_row_twice_when_a_restore_brings_its_topic_back(tmp_path
                 lake.accept_recreation(TOPIC)
             if number == 5:
                 # Without this topic's fingerprints, the lake must see the shorter log before it grows again.
+                lake.accept_lost_rows(TOPIC)
                 lake.complete(TOPIC)
             add(number)
             delete()
