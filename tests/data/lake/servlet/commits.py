@@ -265,7 +265,8 @@ def test_an_erasure_waits_for_foreign_files_leaves_no_copy_and_names_the_catalog
         get=lake.get,
         complete=lake.complete,
         duckdb=servlet.duckdb,
-        pyiceberg=servlet.pyiceberg,
+        refusal=lake.refusal,
+        pyiceberg=lambda table, _namespace: servlet.pyiceberg(table),
     )
     # The default statement has a result, which would keep a transaction of DuckDB open.
     erasures = Erasures(broker, engines, secret="set threads = 1")
