@@ -41,6 +41,9 @@ static OPEN: Mutex<BTreeMap<u64, Weak<Descriptor>>> = Mutex::new(BTreeMap::new()
 static CLOSED: Mutex<BTreeMap<u64, PathBuf>> = Mutex::new(BTreeMap::new());
 /// Renames and removals share it. Its writer relies on a path, to close a file or to open it again.
 static NAMES: RwLock<()> = RwLock::new(());
+/// The errors of the flushes before a close, by device and inode. The kernel reports each only once, and the file's next
+/// flush can come through another [`Descriptor`].
+static FLUSH_FAILURES: Mutex<BTreeMap<(u64, u64), io::Error>> = Mutex::new(BTreeMap::new());
 static LAST_REPORT: Mutex<Option<Instant>> = Mutex::new(None);
 
 /// The descriptor of a file, which can be closed between two uses.
@@ -49,8 +52,6 @@ pub(crate) struct Descriptor {
     flags: OFlags,
     /// Whether the file has changed through the current descriptor.
     has_changed: AtomicBool,
-    /// The error of the flush before a close. The kernel reports it only once.
-    flush_failure: Mutex<Option<io::Error>>,
     state: RwLock<State>,
 }
 
@@ -70,7 +71,6 @@ impl Descriptor {
             is_writable: mode != OpenMode::Read,
             flags,
             has_changed: AtomicBool::new(false),
-            flush_failure: Mutex::new(None),
             state: RwLock::new(State { id, path: path.to_owned(), file: Some(Arc::new(file)) }),
         });
 
@@ -119,8 +119,13 @@ impl Descriptor {
     /// Flushes the file. Also fails if a flush before a close has failed since the last call.
     pub(crate) fn sync_data(self: &Arc<Self>) -> io::Result<()> {
         let file = self.file()?;
-        let failure = self.flush_failure.lock().take();
-        failure.map_or_else(|| file.sync_data(), Err)
+        if !FLUSH_FAILURES.lock().is_empty() {
+            let identity = identity(&file.metadata()?);
+            if let Some(failure) = FLUSH_FAILURES.lock().remove(&identity) {
+                return Err(failure);
+            }
+        }
+        file.sync_data()
     }
 
     fn reopen(&self, id: u64) -> io::Result<(Arc<File>, PathBuf)> {
@@ -137,17 +142,19 @@ impl Descriptor {
         let Some(mut guard) = self.state.try_write() else { return false };
         let state = &mut *guard;
         let Some(file) = state.file.as_mut().and_then(Arc::get_mut) else { return false };
+        let Ok(opened) = file.metadata().map(|opened| identity(&opened)) else { return false };
 
         // The kernel can forget a lost write when the last descriptor closes.
         if self.has_changed.swap(false, Ordering::AcqRel)
             && let Err(error) = file.sync_data()
         {
-            *self.flush_failure.lock() = Some(error);
+            tracing::error!(path = %state.path.display(), %error, "cannot flush an idle file");
+            FLUSH_FAILURES.lock().insert(opened, error);
         }
 
-        let _names = NAMES.write();
-        let (Ok(opened), Ok(named)) = (file.metadata(), fs::metadata(&state.path)) else { return false };
-        if (opened.dev(), opened.ino()) != (named.dev(), named.ino()) {
+        // Behind a removal on a slow disk, a waiting writer would stop the renames of all disks.
+        let Some(_names) = NAMES.try_write() else { return false };
+        if !fs::metadata(&state.path).is_ok_and(|named| identity(&named) == opened) {
             return false;
         }
 
@@ -164,6 +171,10 @@ impl Drop for Descriptor {
         OPEN.lock().remove(&id);
         CLOSED.lock().remove(&id);
     }
+}
+
+fn identity(file: &fs::Metadata) -> (u64, u64) {
+    (file.dev(), file.ino())
 }
 
 /// Returns the options that open a file in this mode.
@@ -187,7 +198,7 @@ pub(crate) fn with_descriptor<T>(call: impl Fn() -> io::Result<T>) -> io::Result
             result => return result,
         };
         if !close_oldest_idle_file() {
-            report_wait(&error);
+            report_lack_of_descriptors(&error);
             std::thread::sleep(RETRY_PAUSE);
         }
     }
@@ -197,7 +208,9 @@ pub(crate) fn with_descriptor<T>(call: impl Fn() -> io::Result<T>) -> io::Result
 fn close_oldest_idle_file() -> bool {
     let first_from = |id: u64| OPEN.lock().range(id..).next().map(|(id, open)| (*id, Weak::clone(open)));
     let mut next_id = 0;
-    while let Some((id, open)) = first_from(next_id) {
+    while !NAMES.is_locked()
+        && let Some((id, open)) = first_from(next_id)
+    {
         if open.upgrade().is_some_and(|descriptor| descriptor.close()) {
             return true;
         }
@@ -206,7 +219,8 @@ fn close_oldest_idle_file() -> bool {
     false
 }
 
-fn report_wait(error: &io::Error) {
+/// Logs the repair, at most once in some seconds.
+pub fn report_lack_of_descriptors(error: &io::Error) {
     let mut last = LAST_REPORT.lock();
     if last.is_none_or(|last| last.elapsed() >= REPORT_INTERVAL) {
         *last = Some(Instant::now());
@@ -323,10 +337,14 @@ mod tests {
     #[cfg(target_os = "linux")]
     fn the_next_flush_reports_a_flush_that_failed_before_a_close() {
         // Linux cannot flush this device.
-        let descriptor = closed(Path::new("/dev/null"), "lost");
-        assert!(descriptor.flush_failure.lock().is_some());
-        assert!(descriptor.sync_data().is_err());
-        assert!(descriptor.flush_failure.lock().is_none());
+        let path = Path::new("/dev/null");
+        let is_unreported = || FLUSH_FAILURES.lock().contains_key(&identity(&fs::metadata(path).unwrap()));
+        drop(closed(path, "lost"));
+        assert!(is_unreported());
+
+        let successor = Descriptor::new(File::open(path).unwrap(), path, OpenMode::Read, OFlags::empty());
+        assert!(successor.sync_data().is_err());
+        assert!(!is_unreported());
     }
 
     #[test]

@@ -26,7 +26,7 @@ use std::sync::Arc;
 pub use access::DeniedDirectory;
 pub use aligned::{AlignedBuffer, BLOCK_BYTES};
 pub use clock::{Clock, SystemClock};
-pub use descriptors::{OPEN_FILES_ADVICE, check_spare_descriptors};
+pub use descriptors::{OPEN_FILES_ADVICE, check_spare_descriptors, report_lack_of_descriptors};
 pub use disk::{DirEntry, Disk, File, FileLock, OpenMode, Space};
 pub use hash::{HashMap, HashSet, HashState};
 pub use memory::{cores, has_memory_limit, memory_bytes};

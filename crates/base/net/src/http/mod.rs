@@ -86,7 +86,8 @@ where
             sleep(ACCEPT_PAUSE).await;
             continue;
         };
-        if host::check_spare_descriptors(&socket).is_err() {
+        if let Err(error) = host::check_spare_descriptors(&socket) {
+            host::report_lack_of_descriptors(&error);
             continue;
         }
 
