@@ -77,6 +77,9 @@ impl Index {
     /// Returns the principals that an ACL allows to write to a topic, from any host. Ignores the ACLs that deny.
     pub fn writers(&self, topic: &str) -> BTreeSet<&str> {
         self.principals(topic, Permission::Allow, Operation::Write)
+            .into_iter()
+            .map(|(principal, _)| principal)
+            .collect()
     }
 
     /// Returns a principal that is denied the topic `source`, but could read a copy of its records in `target`.
@@ -86,20 +89,30 @@ impl Index {
         let readers = self.principals(target, Permission::Allow, Operation::Read);
         let is_one_user = |principal: &str| principal.starts_with("User:") && principal != WILDCARD_PRINCIPAL;
         let can_read = |denied: &str| {
-            is_open || readers.iter().any(|reader| *reader == denied || !is_one_user(reader) || !is_one_user(denied))
+            is_open
+                || readers.iter().any(|(reader, _)| *reader == denied || !is_one_user(reader) || !is_one_user(denied))
         };
 
         let denied_copy = self.principals(target, Permission::Deny, Operation::Read);
-        let denied = self.principals(source, Permission::Deny, Operation::Read);
-        denied.difference(&denied_copy).copied().find(|denied| *denied != crate::NOBODY && can_read(denied))
+        let is_copied = |&(principal, hosts): &(&str, Hosts)| {
+            denied_copy.contains(&(principal, hosts)) || denied_copy.contains(&(principal, Hosts::All))
+        };
+        let mut lost =
+            self.principals(source, Permission::Deny, Operation::Read).into_iter().filter(|denial| !is_copied(denial));
+        lost.find(|(denied, _)| *denied != crate::NOBODY && can_read(denied)).map(|(denied, _)| denied)
     }
 
-    /// Returns the principals with such an ACL for a topic, from any host.
-    fn principals(&self, topic: &str, permission: Permission, operation: Operation) -> BTreeSet<&str> {
-        let matches =
-            |entry: &Entry| entry.permission == permission && [operation, Operation::All].contains(&entry.operation);
-        let principals = self.of(ResourceType::Topic).of_name(topic).flat_map(|pattern| pattern.entries.iter());
-        principals.filter(|(_, entries)| entries.iter().any(matches)).map(|(name, _)| &**name).collect()
+    /// Returns the principal and the hosts of each such ACL for a topic.
+    fn principals(&self, topic: &str, permission: Permission, operation: Operation) -> BTreeSet<(&str, Hosts)> {
+        let mut found = BTreeSet::new();
+        for (principal, entries) in self.of(ResourceType::Topic).of_name(topic).flat_map(|it| it.entries.iter()) {
+            for entry in entries.iter() {
+                if entry.permission == permission && [operation, Operation::All].contains(&entry.operation) {
+                    found.insert((&**principal, entry.hosts));
+                }
+            }
+        }
+        found
     }
 
     pub(crate) fn of(&self, resource: ResourceType) -> &Patterns {

@@ -64,7 +64,9 @@ fn a_copy_needs_the_denials_of_its_source_if_their_principals_could_read_it() {
     for reader in ["User:bob", "User:*", "Group:shop"] {
         let allowed = read(Permission::Allow, reader, "*");
         assert!(leaks(&[denial, allowed], false));
-        assert!(!leaks(&[denial, allowed, read(Permission::Deny, "User:bob", "copy")], false));
+        let copied = read(Permission::Deny, "User:bob", "copy");
+        assert!(!leaks(&[denial, allowed, copied], false));
+        assert!(leaks(&[denial, allowed, Acl { host: "10.0.0.1", ..copied }], false));
     }
     assert!(!leaks(&[denial, read(Permission::Allow, "User:alice", "copy")], true));
     assert_eq!([false, true].map(|is_open| leaks(&[denial], is_open)), [false, true]);
