@@ -179,7 +179,7 @@ def test_binary_and_kafkas_script_keep_each_line_and_its_bytes(shell):
         ("--key k", indented(limit=5), "line number 1 .*jq -c", 0),
         ("", json.dumps([1, 2], indent=2), "line number 1 .*jq -c", 0),
         ("--key k", "\n", "each line is empty", 0),
-        ("--value-schema long", "1\n\n2\nx\n3\n", "line number 4.*\n.* 2 records were written", 2),
+        ("--value-schema long", "1\n\n2\nx\n3\n", "line number 4.*\n.* 2 records were written, up to line 3", 2),
         ("", "a\nb\n" + "x" * (33 << 20), "Line 3 is longer.*\n.* 2 records were written", 2),
     ],
     ids=["indented", "array", "empty", "invalid", "endless"],

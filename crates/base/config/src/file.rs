@@ -78,7 +78,8 @@ impl Decoder {
         } else {
             "Save the file as UTF-8"
         };
-        let message = format!("line {} is not text in {}. {advice}", self.line, self.decoder.encoding().name());
+        let cause = if nul.is_some() { ": it has a NUL byte, like binary data or UTF-16 without a mark" } else { "" };
+        let message = format!("line {} is not text in {}{cause}. {advice}", self.line, self.decoder.encoding().name());
         Err(io::Error::new(io::ErrorKind::InvalidData, message))
     }
 }

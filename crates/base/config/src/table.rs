@@ -20,11 +20,18 @@ pub struct Row {
 }
 
 impl Row {
+    /// Returns the cells without the empty ones at the end, which a spreadsheet adds for each column that was used.
+    pub fn filled_cells(&self) -> &[String] {
+        let count = self.cells.iter().rposition(|cell| !cell.is_empty()).map_or(0, |last| last + 1);
+        &self.cells[..count]
+    }
+
     /// Returns the message about an invalid row. It names the habits of spreadsheets that can be the cause.
     pub fn error(&self, reason: &str) -> String {
+        let has_number = self.cells.iter().any(|cell| cell.parse::<i64>().is_ok());
         let hint = match self.cells.first() {
             Some(cell) if cell.contains(';') => ". Semicolons do not separate cells",
-            _ if self.is_first => ". If this is a title row, remove it",
+            _ if self.is_first && !has_number => ". If this is a title row, remove it",
             _ => "",
         };
         format!("line {}: {reason}{hint}", self.line)
@@ -137,6 +144,7 @@ mod tests {
         let rows = read("\n,,\n a , \" b,\"\"c\"\"\n\" ,5\" disk\n \n\"\",\nlast,").unwrap();
         assert_eq!(rows[0].cells, ["a", " b,\"c\"\n", "5\" disk"]);
         assert_eq!(rows[1].cells, ["last", ""]);
+        assert_eq!(rows[1].filled_cells(), ["last"]);
         assert_eq!(Vec::from_iter(rows.iter().map(|row| row.line)), [3, 7]);
     }
 
@@ -151,6 +159,7 @@ mod tests {
     fn an_error_names_semicolons_and_a_title_row() {
         let errors = Vec::from_iter(read("March\na;b\nc").unwrap().iter().map(|row| row.error("no")));
         assert!(errors[0].contains("title row") && errors[1].contains("Semicolons") && errors[2] == "line 3: no");
+        assert_eq!(read("t,0,x").unwrap()[0].error("no"), "line 1: no");
         assert!(read("\"a\";\"b\"").unwrap_err().contains("semicolons"));
     }
 }

@@ -98,6 +98,8 @@ struct Sender<'a> {
     receipts: VecDeque<(RecordFacts, Receipt)>,
     /// The number of the current line, from 1.
     line_number: u64,
+    /// The line of the last record with a result.
+    finished_line: u64,
     failed: u64,
     last_error: Option<String>,
     /// Whether other records would fail too.
@@ -128,6 +130,7 @@ impl<'a> Sender<'a> {
             counts,
             receipts: VecDeque::new(),
             line_number: 0,
+            finished_line: 0,
             failed: 0,
             last_error: None,
             is_fatal: false,
@@ -268,7 +271,9 @@ impl<'a> Sender<'a> {
     }
 
     fn handle(&mut self, facts: Option<RecordFacts>, error: Option<Arc<ClientError>>) {
-        let (Some(facts), Some(error)) = (facts, error) else { return };
+        let Some(facts) = facts else { return };
+        self.finished_line = self.finished_line.max(facts.line_number);
+        let Some(error) = error else { return };
         let error_text = error.to_string();
 
         // All records of a batch have the same error, so it is logged once.
@@ -315,8 +320,8 @@ impl<'a> Sender<'a> {
                 let written = self.counts.results.get() - self.failed;
                 let outcome = match (written, self.failed) {
                     (0, 0) => "Nothing was written".to_owned(),
-                    (1, 0) => "1 record was written, the first one".to_owned(),
-                    (_, 0) => format!("The first {written} records were written"),
+                    (1, 0) => format!("1 record was written, from line {}", self.finished_line),
+                    (_, 0) => format!("The first {written} records were written, up to line {}", self.finished_line),
                     _ => format!("{undelivered}, and {written} written"),
                 };
                 Err(Failure::Failed(format!("{reason}\n{outcome}.")))

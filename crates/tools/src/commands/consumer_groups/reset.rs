@@ -86,7 +86,7 @@ impl FilePlan {
         let mut plan = FilePlan::default();
         for row in config::table::rows(text.as_bytes(), b',') {
             let row = row?;
-            let (group, [topic, partition, offset]) = match &row.cells[..] {
+            let (group, [topic, partition, offset]) = match row.filled_cells() {
                 [topic, partition, offset] => (None, [topic, partition, offset]),
                 [group, topic, partition, offset] => (Some(group.clone()), [topic, partition, offset]),
                 _ => return Err(row.error("expected topic,partition,offset or group,topic,partition,offset")),

@@ -217,7 +217,8 @@ impl ProducerPerfArgs {
 
         if let Some(file) = &self.payload_file {
             self.form.remark(format_args!("Reading payloads from: {}", file.display()))?;
-            let is_exact = is_called_as_script() || !file.exists();
+            let is_missing = file.as_os_str() != "-" && !file.exists();
+            let is_exact = is_called_as_script() || is_missing;
             let text = if is_exact { fs::read(file).unwrap_or_default() } else { self.encoding.read(file)?.into() };
             if text.is_empty() {
                 return Err(Failure::failed("File does not exist or empty file provided."));

@@ -39,8 +39,9 @@ pub fn parse(text: impl BufRead, topic: Option<&str>) -> Result<Offsets, String>
             continue;
         }
 
-        let columns = header.or(Columns::plain(row.cells.len())).ok_or(FORMS);
-        columns.and_then(|columns| columns.add(&row.cells, topic, &mut offsets)).map_err(|why| row.error(why))?;
+        let cells = if header.is_some() { &row.cells } else { row.filled_cells() };
+        let columns = header.or(Columns::plain(cells.len())).ok_or(FORMS);
+        columns.and_then(|columns| columns.add(cells, topic, &mut offsets)).map_err(|why| row.error(why))?;
         rows += 1;
         if rows > RECORDS_MAX {
             return Err(Refusal::TooMany.to_string());
