@@ -202,7 +202,9 @@ def test_the_table_of_a_recreated_topic_pauses_but_erases_until_it_is_dropped(br
     for key in ("new", "erased"):
         send(producer_for(broker), "t-again", {"n": 2}, key=key)
 
-    assert "deleted and created again" in lake.refusal("t-again")
+    refusal = lake.refusal("t-again")
+    assert "deleted and created again" in refusal
+    assert refusal.index("yeoul lake drop --topic t-again") < refusal.index("yeoul lake accept --topic t-again")
 
     wait_for_table(broker, lake, erase(broker, "t-again", "--key", "erased"))
     assert query(lake, 'select _key from lake.snapshots."t-again"') == [("kept",)]

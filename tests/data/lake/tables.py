@@ -314,7 +314,7 @@ def test_without_a_broker_the_catalog_serves_only_the_last_commit(broker, lake, 
 
     broker.kill()
 
-    assert "cannot read the topic" in lake.refusal("t-outage")
+    assert "because the lake cannot read the topic" in lake.refusal("t-outage")
 
     lake.kill()
     lake.start()

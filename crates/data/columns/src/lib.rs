@@ -57,6 +57,8 @@ pub mod property {
     pub const COMPLETE_AS_OF: &str = "yeoul.complete-as-of";
     /// Why the table lacks records that were acknowledged before the request.
     pub const INCOMPLETE_REASON: &str = "yeoul.incomplete-reason";
+    /// Present while the table is paused, because its rows belong to a deleted topic with the same name.
+    pub const EARLIER_TOPIC: &str = "yeoul.earlier-topic";
     /// `upsert` if the table has the newest row of each key.
     pub const MODE: &str = "yeoul.mode";
     /// A JSON array with a sentence for each reason why the table can differ from the current state of its topic.

@@ -25,7 +25,7 @@ pub enum LakeError {
     SecondProcess,
     #[error("the table or its maintenance has changed, so the lake loads it again")]
     Outdated,
-    #[error("cannot use the catalog: {why}")]
+    #[error("the lake cannot use the catalog: {why}")]
     Catalog { status: Option<u16>, why: String },
     #[error("the table is paused, because {0}")]
     Foreign(#[from] Foreign),
@@ -81,9 +81,9 @@ pub enum LakeError {
     Replaced(String),
     #[error("the merge was cancelled")]
     Cancelled,
-    #[error("cannot report to the cluster: {0}")]
+    #[error("the lake cannot report to the cluster: {0}")]
     Unconfirmed(String),
-    #[error("cannot register the table, which needs a controller and the permission Read on the topic: {0}")]
+    #[error("the lake cannot register the table, which needs a controller and the permission Read on the topic: {0}")]
     Unregistered(ClientError),
     #[error("the storage failed: {}", store::printable_error(.0))]
     Storage(#[from] object_store::Error),
@@ -93,9 +93,9 @@ pub enum LakeError {
     Read { path: String, why: std::io::Error },
     #[error("the table is paused until the lake can read a schema: {0}")]
     Registry(#[from] formats::decoder::Unavailable),
-    #[error("cannot read the topic: {0}")]
+    #[error("the lake cannot read the topic: {0}")]
     Client(#[from] ClientError),
-    #[error("cannot read the topic: {0}")]
+    #[error("the lake cannot read the topic: {0}")]
     Reading(#[from] ReadError),
     #[error("{0}")]
     Lack(#[from] Lack),
@@ -124,7 +124,7 @@ pub enum LakeError {
          which loses the rows that the topic lacks"
     )]
     Damaged(String),
-    #[error("cannot encode or decode Parquet: {0}")]
+    #[error("the lake cannot encode or decode Parquet: {0}")]
     Parquet(#[from] ParquetError),
     #[error(
         "`{0}` is damaged, or another program wrote it. Delete the table's folder to fill the table again, \

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use columns::PARTITION_ALIAS;
-use columns::property::{COMPLETE_AS_OF, INCOMPLETE_REASON, MISSING_OFFSETS};
+use columns::property::{COMPLETE_AS_OF, EARLIER_TOPIC, INCOMPLETE_REASON, MISSING_OFFSETS};
 use hyper::StatusCode;
 use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout};
@@ -198,8 +198,12 @@ async fn load_kind(
     }
     if let Some(loss) = table.metadata.properties.get(INCOMPLETE_REASON) {
         let location = without_credentials(store.location());
-        let accept = format!("yeoul lake accept --topic {topic} --location {location} --execute");
-        return refuse(&format!("{loss}. To use the table as it is, run `{accept}`"));
+        let flags = format!("--topic {topic} --location {location} --execute");
+        let mut reason = loss.clone();
+        if table.has_earlier_topic() {
+            reason += &format!(". To fill a new table, run `yeoul lake drop {flags}`");
+        }
+        return refuse(&format!("{reason}. To use the table as it is, run `yeoul lake accept {flags}`"));
     }
     if !freshness.is_fresh {
         return refuse(freshness.reason.as_deref().unwrap_or(MISSING));
@@ -277,6 +281,10 @@ fn reason(status: &Status) -> &str {
 }
 
 impl Version {
+    fn has_earlier_topic(&self) -> bool {
+        self.metadata.snapshot().is_some_and(|snapshot| snapshot.summary.progress.successor.is_some())
+    }
+
     fn with(mut self, freshness: Freshness) -> Version {
         self.metadata.properties.remove(crate::worker::tables::FINGERPRINTS);
 
@@ -290,6 +298,7 @@ impl Version {
             (COMPLETE, Some(is_complete.to_string())),
             (INCOMPLETE_REASON, reason),
             (COMPLETE_AS_OF, complete_as_of),
+            (EARLIER_TOPIC, self.has_earlier_topic().then(|| true.to_string())),
             (MISSING_OFFSETS, freshness.missing_offsets.map(|count| count.to_string())),
         ];
         for (key, value) in properties {
