@@ -252,6 +252,24 @@ def test_yeoul_sql_and_the_console_count_the_records_that_a_stopped_lake_has_mis
     assert shell.values("select count(*) from lake.topics.overtaken", values.catalog, notice="of 5 offsets") == [[2]]
 
 
+def test_neither_a_replaced_value_nor_a_deleted_topic_gives_a_column_its_type(broker, lake, shell, values):
+    create_topic(broker, "replaced")
+    send(values.producer, "replaced", {"u": "n/a"}, {"u": 4}, key="pen")
+    lake.complete("replaced")
+    assert shell.values("select sum(u)::int from current.replaced", values.catalog) == [[4]]
+
+    admin = AdminClient({"bootstrap.servers": broker.bootstrap, "log_level": 0})
+    admin.delete_topics(["replaced"])["replaced"].result(30)
+    create_topic(broker, "replaced")
+    send(producer_for(broker), "replaced", {"u": 9}, {"u": 10})
+    assert "created again" in lake.refusal("replaced")
+
+    query = "select max(u) from replaced"
+    assert shell.values(query, values.catalog) == [[10]]
+    assert json.loads(values.get("/api/v1/sql?" + urllib.parse.urlencode({"q": query})))["rows"] == [["10"]]
+    assert "created again" in values.get("/topics/replaced/table")
+
+
 def test_yeoul_sql_reads_the_last_commit_without_a_broker(lake, shell, values):
     values.fill("outage", {"n": 1})
 

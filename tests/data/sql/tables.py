@@ -193,6 +193,21 @@ def test_the_name_of_a_compacted_topic_has_its_current_values_without_offsets(sh
     assert "_offset" not in shell.types("stock")
     shell.fails("select _partition, _offset from stock where n = 5", says="Query history.stock for all records")
     shell.fails("select nothing from stock order by _partition -- _offset", says='"nothing" not found')
+    shell.fails("select utc_offset from stock", says='"utc_offset" not found')
+
+    shell.fill("good", [{"key": "pen", "value": "{}"}])
+    shell.fails("select count(*) from good where _offset in (select _offset from stock)", says="Query history.stock")
+    assert shell.values("select o._offset, n from good o join stock using (_key)") == [[0, 4]]
+
+
+def test_a_notice_counts_the_records_that_have_no_current_value_because_they_have_no_key(shell):
+    shell.fill("late", ['{"n": 1}', '{"n": 2}', {"key": "pen", "value": '{"n": 4}'}])
+    compact = "--add-config=cleanup.policy=compact,min.compaction.lag.ms=3600000"
+    assert shell.yeoul("configs", "--alter", "--topic=late", compact).returncode == 0
+
+    notice = "2 records have no key, so they have no current value. history.late has them"
+    for table in ("late", "current.late"):
+        assert shell.values(f"select n from {table}", notice=notice) == [[4]]
 
 
 @pytest.mark.usefixtures("flights", "awkward_names")

@@ -163,6 +163,9 @@ def test_a_query_sees_only_committed_transactions(broker, admin):
 def test_a_compacted_topic_has_its_current_values_and_its_history_names_the_compaction(broker, admin):
     topic = {"name": "stock", "partitions": 1}
     admin.api("/topics", "POST", topic, 201)
+    producer = Producer({"bootstrap.servers": broker.bootstrap, "log_level": 0})
+    producer.produce("stock", '{"n": 0}')
+    assert producer.flush(SECONDS_MAX) == 0
     change = ["--bootstrap-server", broker.bootstrap, "--config", "cleanup.policy=compact"]
     subprocess.run([yeoul_binary(), "topics", "alter", "stock", *change], check=True, capture_output=True)
     for number in (12, 10, 7):
@@ -171,6 +174,8 @@ def test_a_compacted_topic_has_its_current_values_and_its_history_names_the_comp
     for table, total in [("stock", "7"), ("current.stock", "7"), ("history.stock", "29")]:
         assert admin.api(path(f"select sum(n) from {table}"))["rows"] == [[total]]
     assert "history.stock" in fails(admin, "select _offset from stock")
+    assert "history.stock" in fails(admin, "from history.stock where _offset in (select _offset from stock)")
+    Browser(broker).sign_in("admin").get(path("from stock")).says("1 message has no key", "history.stock has it")
     Browser(broker).sign_in("admin").get("/topics/stock?key=k0").says("Compaction removes older values")
 
 
@@ -262,7 +267,9 @@ def test_a_large_message_fails_a_query_or_on_request_has_a_row_without_its_value
         ["0", None],
         ["1", "y"],
     ]
-    Browser(broker).sign_in("admin").get(path("from uneven", newest="true")).says("in topic uneven: 1.")
+    browser = Browser(broker).sign_in("admin")
+    browser.submit(browser.get(path("from uneven"), 400), "Query the newest part").says("in topic uneven: 1.")
+    assert "history.uneven" in fails(admin, "from current.uneven")
 
 
 def test_memory_results_and_the_text_of_a_query_have_limits(admin):
@@ -330,7 +337,9 @@ def test_kill_9_of_the_broker_ends_its_queries_and_its_next_start_removes_their_
 
 @pytest.mark.nightly
 def test_a_query_ends_after_30_seconds(admin, temporary):
-    assert "30 seconds" in fails(admin, ENDLESS), "the query has no time limit"
+    error = admin.api(path(ENDLESS), status=400)
+    assert "30 seconds" in error["message"], "the query has no time limit"
+    assert "yeoul sql" in error["command"]
     wait_until(lambda: not processes(temporary), SECONDS_MAX, "DuckDB has ended")
 
 

@@ -48,7 +48,8 @@ pub fn topic_of(table: &str, is_topic: bool) -> (&str, Option<Scope>) {
 
 /// Returns whether an error of DuckDB says that a table lacks `_offset`. Its later lines quote the query.
 pub fn misses_offset(error: &str) -> bool {
-    error.lines().any(|line| line.contains("Binder Error") && line.contains("_offset"))
+    let mut lines = error.lines().filter(|line| line.contains("Binder Error") && !line.contains("Ambiguous"));
+    lines.any(|line| line.to_ascii_lowercase().contains("\"_offset\""))
 }
 
 /// Returns the topic with exactly this name, or else the only topic whose name differs only by case.

@@ -220,6 +220,53 @@ fn defined_table(before: &[Token]) -> Option<String> {
     words.next().map(|name| name.unquoted().to_owned())
 }
 
+/// What the text between a pair of round brackets contains, apart from its subqueries.
+#[derive(Default)]
+struct Brackets {
+    is_query: bool,
+    /// Whether it has `_offset` alone, or behind the alias of a table that lacks it.
+    has_doubtful_offset: bool,
+    /// For each table, whether it has `_offset`.
+    tables: Vec<bool>,
+}
+
+/// Returns whether a subquery can mean the `_offset` of a table that lacks it. DuckDB would silently take the column of
+/// the outer query. A table that WITH defines can lack it too.
+pub fn borrows_offset(text: &str, without_offsets: &[&str]) -> bool {
+    let tokens = tokens(text);
+    let tables = tables(text, &tokens);
+    let mut aliases = Vec::new();
+    for (range, _) in tables.iter().filter(|(_, name)| without_offsets.contains(name)) {
+        aliases.extend(tokens.iter().find(|it| it.start >= range.end && !it.is(&["as"])).map(Token::unquoted));
+    }
+
+    let mut inner = Brackets::default();
+    let mut outer = Vec::new();
+    for index in 1..tokens.len() {
+        let (previous, token) = (tokens[index - 1], tokens[index]);
+        if previous.is(&["("]) {
+            outer.push(std::mem::take(&mut inner));
+        }
+        if token.is(&[")"]) {
+            let closed = std::mem::replace(&mut inner, outer.pop().unwrap_or_default());
+            if !closed.is_query {
+                inner.has_doubtful_offset |= closed.has_doubtful_offset;
+                inner.tables.extend(closed.tables);
+            } else if closed.has_doubtful_offset && (closed.tables.is_empty() || closed.tables.contains(&false)) {
+                return !without_offsets.is_empty();
+            }
+        } else if let Some((_, name)) = tables.iter().find(|(range, _)| range.start == token.start) {
+            inner.tables.push(!without_offsets.contains(name));
+        }
+        inner.is_query |= token.is(&["select"]) || (previous.is(&["("]) && token.is(&["from"]));
+
+        let is_offset = token.text.trim_matches('"').eq_ignore_ascii_case("_offset");
+        let follows_alias = previous.is(&["."]) && tokens[index.saturating_sub(2)].is(&aliases);
+        inner.has_doubtful_offset |= is_offset && (follows_alias || !previous.is(&[".", "as"]));
+    }
+    false
+}
+
 /// Splits a text into its last statement, without the semicolon, and the text before it.
 /// Returns `None` if it has no statement.
 pub fn split_last_statement(text: &str) -> Option<(&str, &str)> {
@@ -287,6 +334,23 @@ mod tests {
             assert_eq!(resolve(text).text, r#"from lake.topics."a""#);
         }
         assert!(resolve("attach 'yeoul' as lake (type iceberg); from lake.topics.a").lake_tables.is_empty());
+    }
+
+    #[test]
+    fn a_subquery_must_not_take_the_offset_of_an_outer_table() {
+        for (text, borrows) in [
+            ("from a where _offset in (select _offset from b)", true),
+            (r#"from a where exists (from "b" where abs("_OFFSET") > 1 and k in (select k from a))"#, true),
+            ("from a where _offset in ((select 1) union select max(_offset) from b)", true),
+            ("with c as (from b) from a where _offset in (select _offset from c)", true),
+            ("from a t where t._offset in (select t._offset from b as t)", true),
+            ("select count(*), max(_offset) from a where k in (select k from b)", false),
+            ("from (select o._offset, utc_offset, '_offset', 1 as _offset from a o join b using (k))", false),
+            ("from b, (select _offset from a where k in (select k from b))", false),
+        ] {
+            assert_eq!(borrows_offset(text, &["b"]), borrows, "{text}");
+            assert!(!borrows_offset(text, &[]));
+        }
     }
 
     #[test]

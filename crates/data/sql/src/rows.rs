@@ -96,27 +96,30 @@ pub struct Rows {
 
 impl Rows {
     /// Starts with the settings of a topic, and with the profile of its table, so that both have the same columns.
-    pub fn new(settings: &Overrides, table: Option<&LakeTable>) -> Rows {
+    pub fn new(settings: &Overrides, table: Option<&LakeTable>, scope: Scope) -> Rows {
+        let table = table.filter(|table| table.property(property::EARLIER_TOPIC).is_none());
         let own = settings.get(YEOUL_TABLE_COLUMNS.name).map(String::as_str).filter(|text| !text.is_empty());
         let declared = own.or_else(|| table?.property(property::DECLARATIONS)).unwrap_or_default();
         let mut empty = Profile::default();
         empty.keeps_envelopes = settings.get(YEOUL_TABLE_ENVELOPE.name).is_some_and(|value| value.trim() == "none");
 
         // The topic has whole change events, also if its table has only their `after`.
-        let mut profile =
-            table.and_then(LakeTable::profile).filter(|it| it.has_fields() && !it.stores_after).unwrap_or(empty);
+        let mut profile = match table.and_then(LakeTable::profile).filter(|it| it.has_fields() && !it.stores_after) {
+            Some(stored) if scope == Scope::Records => stored,
+            // The table's types also cover replaced values, which must not break a query of the current values.
+            Some(stored) => {
+                empty.keeps_envelopes = stored.keeps_envelopes;
+                empty
+            }
+            None => empty,
+        };
         let declarations = Declaration::parse_list(declared).unwrap_or_default();
         profile.admit(&declarations);
 
         let mode = settings.get(YEOUL_TABLE_MODE.name).map(|it| it.trim()).or_else(|| table?.property(property::MODE));
-        Rows { profile, declarations, is_upsert: mode == Some("upsert"), ..Rows::default() }
-    }
-
-    /// Adapts the columns and the notices to a table with this scope.
-    #[must_use]
-    pub fn with_scope(self, scope: Scope) -> Rows {
-        let is_upsert = self.is_upsert && scope == Scope::Records;
-        Rows { is_upsert, hides_offsets: scope == Scope::CurrentWithoutOffsets, ..self }
+        let is_upsert = mode == Some("upsert") && scope == Scope::Records;
+        let hides_offsets = scope == Scope::CurrentWithoutOffsets;
+        Rows { profile, declarations, is_upsert, hides_offsets, ..Rows::default() }
     }
 
     /// Determines the columns after the last record. Returns whether all lines must pass through [`Rows::convert`].

@@ -101,3 +101,19 @@ pub fn explain(error: io::Error) -> io::Error {
         directory.display()
     ))
 }
+
+/// Like [`explain`], for the files with the records of `yeoul sql`.
+pub fn explain_for_command(error: io::Error) -> io::Error {
+    io::Error::other(format!("{}, or read less with --newest", explain(error)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_full_disk_names_both_remedies() {
+        let message = explain_for_command(io::ErrorKind::StorageFull.into()).to_string();
+        assert!(message.contains("Set TMPDIR") && message.ends_with("--newest"), "{message}");
+    }
+}

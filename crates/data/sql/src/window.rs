@@ -89,11 +89,12 @@ impl Window {
     }
 }
 
-/// Returns the probable size of a whole topic if it exceeds the free space. The first `offsets` of its `total` have
-/// needed `bytes`. A sample below a tenth of the space says too little.
+/// Returns the probable space for a whole topic, unless it is below the free space. The first `offsets` of its `total`
+/// have needed `bytes`. A sample below a tenth of the space says too little.
 pub fn excess_size(bytes: u64, offsets: u64, total: u64, free_bytes: u64) -> Option<u64> {
-    let size = (bytes as f64 * total as f64 / offsets.max(1) as f64) as u64;
-    (bytes >= free_bytes / 10 && size > free_bytes).then_some(size)
+    // The conversion to the final types writes a second copy.
+    let size = (2.0 * bytes as f64 * total as f64 / offsets.max(1) as f64) as u64;
+    (bytes >= free_bytes / 10 && size >= free_bytes).then_some(size)
 }
 
 fn length(offsets: &Range<i64>) -> u64 {
@@ -148,8 +149,9 @@ mod tests {
 
     #[test]
     fn a_tenth_of_the_space_shows_that_a_topic_does_not_fit() {
-        assert_eq!(excess_size(100, 5, 100, 1000), Some(2000));
-        assert_eq!([excess_size(99, 1, 100, 1000), excess_size(500, 50, 100, 1000)], [None, None]);
+        assert_eq!(excess_size(100, 5, 100, 1000), Some(4000));
+        assert_eq!(excess_size(100, 20, 100, 1000), Some(1000), "half of the space is too much");
+        assert_eq!([excess_size(99, 1, 100, 1000), excess_size(249, 50, 100, 1000)], [None, None]);
     }
 
     #[test]

@@ -10,7 +10,7 @@ use std::time::Instant;
 
 use metadata::Topic;
 use sql::names::Scope;
-use sql::query::Query;
+use sql::query::{Query, borrows_offset};
 use sql::sandbox::{self, Export, Failure, Job};
 use sql::{names, pitfalls, program, view};
 
@@ -75,6 +75,8 @@ struct Table {
     pending: bool,
     /// With `newest`, the number of messages above 4 MiB. Their rows have no key, no value and no headers.
     oversized: usize,
+    /// With `current`, the number of messages without a key. They have no rows.
+    keyless: usize,
     /// Why messages with a schema id are not decoded, in English. `_key` and `_value` have their bytes.
     undecoded: Option<String>,
     #[serde(flatten)]
@@ -171,11 +173,6 @@ async fn execute<T: Send + 'static>(
 
     let reach = if newest == Some(true) { Reach::Newest } else { Reach::Whole };
     let command = command(cx, &text).to_string();
-    // The other errors are no limits of the console, so the command would fail too.
-    let with_command = |error: Error| match error.status {
-        StatusCode::BAD_REQUEST => Error { command: Some(command.clone()), ..error },
-        _ => error,
-    };
     let work = |run: Arc<Run>| async move {
         let planning = cx.clone();
         let running = cx.clone();
@@ -186,7 +183,7 @@ async fn execute<T: Send + 'static>(
         let mut tables = Vec::new();
         let bytes_max = LINES_BYTES_MAX / plan.tables.len().max(1) as u64;
         for (table, topic, scope) in &plan.tables {
-            let lines = read_lines(cx, &run, topic, *scope, reach, bytes_max).await.map_err(with_command)?;
+            let lines = read_lines(cx, &run, topic, *scope, reach, bytes_max).await?;
             views += &view::create(table, &lines.rows, &lines.paths);
 
             let messages = lines.rows.count;
@@ -202,6 +199,7 @@ async fn execute<T: Send + 'static>(
                 complete,
                 pending: lines.is_pending,
                 oversized: lines.oversized,
+                keyless: lines.keyless,
                 undecoded: lines.undecoded,
                 gaps: Gaps::new(&lines.rows.misfits, &lines.rows.layout, lines.rows.has_raw_rows()),
                 compared_as_text,
@@ -220,7 +218,11 @@ async fn execute<T: Send + 'static>(
         };
         Ok((run.block(cx, query).await?, tables))
     };
-    Run::limited(cx, work).await
+    Run::limited(cx, work).await.map_err(|error| {
+        // After any other error, the command would fail too.
+        let is_limit = error.status == StatusCode::BAD_REQUEST && error.field != Some("q");
+        if is_limit { Error { command: Some(command), ..error } } else { error }
+    })
 }
 
 /// Returns the command that runs a query without the limits.
@@ -268,6 +270,12 @@ impl Plan {
             }
         }
 
+        let compacted = tables.iter().filter(|(.., scope)| *scope == Scope::CurrentWithoutOffsets);
+        let compacted = Vec::from_iter(compacted.map(|(table, ..)| table.as_str()));
+        if borrows_offset(&query.text, &compacted) {
+            return Err(missing_offset(cx, compacted[0]));
+        }
+
         let listed = visible.iter().filter(|topic| !is_internal(topic));
         let listed = listed.take(if query.lists_tables { LISTED_MAX } else { 0 });
         Ok(Plan { text: query.text, tables, placeholders: listed.map(|topic| view::placeholder(topic)).collect() })
@@ -278,17 +286,21 @@ fn rejected(message: &str) -> Error {
     Error::invalid(html! { span lang="en" { (visible(message)) } }).field("q")
 }
 
+fn missing_offset(cx: &Context, topic: &str) -> Error {
+    Error::invalid(t!(
+        cx,
+        "Topic {topic} is compacted, so its name means the current values, without `_offset`. Query history.{topic} for all messages, or current.{topic}. For the column of another table, write `TABLE._offset`.",
+        topic = name(topic)
+    ))
+    .field("q")
+}
+
 fn explain(cx: &Context, plan: &Plan, failure: Failure) -> Error {
     let compacted = plan.tables.iter().find(|(.., scope)| *scope == Scope::CurrentWithoutOffsets);
     if let (Failure::Rejected(message), Some((topic, ..))) = (&failure, compacted)
         && names::misses_offset(message)
     {
-        return Error::invalid(t!(
-            cx,
-            "Topic {topic} is compacted, so its name means the current values, without `_offset`. Query history.{topic} for all messages, or current.{topic}.",
-            topic = name(topic)
-        ))
-        .field("q");
+        return missing_offset(cx, topic);
     }
 
     match failure {

@@ -90,6 +90,7 @@ fn result(cx: &Context, text: &str, newest: Option<bool>, answer: &Answer) -> Ma
             h2 #result { (t!(cx, "Result")) }
             @for table in answer.tables.iter().filter(|table| !table.complete) { (incomplete(cx, text, table)) }
             @for table in answer.tables.iter().filter(|table| table.oversized > 0) { (oversized(cx, table)) }
+            @for table in answer.tables.iter().filter(|table| table.keyless > 0) { (keyless(cx, table)) }
             @if answer.tables.iter().any(|table| table.pending) {
                 p.note { (t!(cx, "The messages of an open transaction do not count yet.")) }
             }
@@ -137,6 +138,17 @@ fn oversized(cx: &Context, table: &Table) -> Markup {
             p { (t!(cx, "Messages above {size} in topic {topic}: {count}. Their rows have no key, value or headers. Use the command `yeoul sql`.", size = size, topic = topic, count = count)) }
         }
     }
+}
+
+fn keyless(cx: &Context, table: &Table) -> Markup {
+    let text = tn!(
+        cx,
+        table.keyless,
+        "{n} message has no key, so it has no current value. history.{topic} has it.",
+        "{n} messages have no key, so they have no current value. history.{topic} has them.",
+        topic = name(&table.topic)
+    );
+    html! { div.note.warning { p { (text) } } }
 }
 
 fn table(answer: &Answer) -> Markup {

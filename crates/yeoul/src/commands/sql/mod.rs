@@ -18,7 +18,7 @@ use std::time::Duration;
 use clap::Args;
 use sql::catalog::{Catalog, LakeTable};
 use sql::names::Scope;
-use sql::query::{Query, SNAPSHOTS};
+use sql::query::{Query, SNAPSHOTS, borrows_offset};
 use sql::scratch::Scratch;
 use sql::{names, pitfalls, view};
 use yeoul_tools::connection::{Brokers, Settings, block_on};
@@ -174,6 +174,12 @@ async fn answer(
         say(format_args!("{notice}"));
     }
 
+    let compacted = tables.iter().filter(|table| table.scope == Scope::CurrentWithoutOffsets);
+    let compacted = Vec::from_iter(compacted.map(|table| table.name.as_str()));
+    if borrows_offset(&query.text, &compacted) {
+        return Err(missing_offset(compacted[0]));
+    }
+
     let mut views = views(&tables);
     if query.lists_tables {
         views.extend(reader.user_topic_names().iter().map(|topic| view::placeholder(topic)));
@@ -197,16 +203,18 @@ async fn answer(
         }
     }
 
-    let compacted = tables.iter().find(|table| table.scope == Scope::CurrentWithoutOffsets);
-    match (&answered, compacted) {
-        (Err(Failure::Failed(error)), Some(Table { name, .. })) if names::misses_offset(error) => {
-            Err(Failure::Failed(format!(
-                "The topic `{name}` is compacted, so its name means the current values, without `_offset`. \
-                 Query history.{name} for all records, as an erasure needs them, or current.{name}"
-            )))
-        }
+    match (&answered, compacted.first()) {
+        (Err(Failure::Failed(error)), Some(topic)) if names::misses_offset(error) => Err(missing_offset(topic)),
         _ => answered,
     }
+}
+
+fn missing_offset(topic: &str) -> Failure {
+    Failure::Failed(format!(
+        "The topic `{topic}` is compacted, so its name means the current values, without `_offset`. \
+         Query history.{topic} for all records, as an erasure needs them, or current.{topic}. \
+         For the column of another table, write TABLE._offset"
+    ))
 }
 
 /// Prints the result of a query of the lake's last commits.

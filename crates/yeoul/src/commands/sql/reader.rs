@@ -48,6 +48,8 @@ pub struct Table {
     /// The newest records are in the first file.
     files: Vec<ScratchFile>,
     lacks: Vec<Lack>,
+    /// Says that the current values omit records without a key.
+    keyless_notice: Option<String>,
 }
 
 impl Table {
@@ -63,7 +65,7 @@ impl Table {
             Lack::Limit => format!("the table has only the newest {records} ({})", size(self.bytes)),
             _ => current_values::notice(lack),
         };
-        let notices = self.lacks.iter().map(describe).chain(self.rows.notices());
+        let notices = self.lacks.iter().map(describe).chain(self.keyless_notice.clone()).chain(self.rows.notices());
         notices.map(|notice| format!("Topic `{}`: {notice}.", self.name)).collect()
     }
 }
@@ -182,9 +184,17 @@ impl<'a> Reader<'a> {
         };
 
         let read = async {
-            let rows = self.empty_rows(topic).await?.with_scope(plan.scope);
+            let rows = self.empty_rows(topic, plan.scope).await?;
             let name = plan.name.clone();
-            let mut table = Table { name, scope: plan.scope, rows, bytes: 0, files: Vec::new(), lacks: Vec::new() };
+            let mut table = Table {
+                name,
+                scope: plan.scope,
+                rows,
+                bytes: 0,
+                files: Vec::new(),
+                lacks: Vec::new(),
+                keyless_notice: None,
+            };
             table = match plan.scope {
                 Scope::Records => self.read_records(&plan.snapshot, table, bytes_max, &bytes).await?,
                 _ => self.read_current(&plan.snapshot, table).await?,
@@ -208,16 +218,29 @@ impl<'a> Reader<'a> {
         let read = current_values::read(&mut self.source, &self.registry, snapshot, "", self.tolerance, LARGE_VALUES);
         let (list, lacks) = read.await?;
 
-        let mut decoders = Decoders::new(&self.registry, &snapshot.topic);
+        let topic = &snapshot.topic;
+        let keyless_notice = match list.keyless {
+            0 => None,
+            1 => Some(format!("1 record has no key, so it has no current value. history.{topic} has it")),
+            count => Some(format!(
+                "{} have no key, so they have no current value. history.{topic} has them",
+                counted(count, "record")
+            )),
+        };
+
+        let total = list.rows.len() as u64;
+        let free_bytes = self.scratch.free_bytes()?;
+        let mut decoders = Decoders::new(&self.registry, topic);
         let mut step = Step::new(table.rows, self.scratch.file()?);
         for record in list.rows.into_iter().filter_map(|(_, answer)| answer.record) {
             let ValueRecord { partition, offset, timestamp, key, value, headers, .. } = record;
             let headers = headers.iter().map(|header| (&*header.key, header.value.as_deref()));
             let record = Record { partition, offset, timestamp, key: Some(&key[..]), value: value.as_deref(), headers };
             step.write(record, &mut decoders).await?;
+            check_space(step.bytes, step.rows.count as u64, total, free_bytes)?;
         }
         step.flush()?;
-        Ok(Table { rows: step.rows, bytes: step.bytes, files: vec![step.file], lacks, ..table })
+        Ok(Table { rows: step.rows, bytes: step.bytes, files: vec![step.file], lacks, keyless_notice, ..table })
     }
 
     /// Keeps the size of the lines so far in `progress`.
@@ -244,9 +267,9 @@ impl<'a> Reader<'a> {
             {
                 step.write_batches(&batches, &mut decoders, window.bytes_free()).await?;
                 progress.set(window.bytes() + step.bytes);
-                if bytes_max.is_none() {
-                    check_space(step.bytes, total.saturating_sub(reading.offsets_left()), total, free_bytes)?;
-                }
+                // With a limit, the number of offsets to read is unknown.
+                let done = if bytes_max.is_some() { total } else { total.saturating_sub(reading.offsets_left()) };
+                check_space(progress.get(), done, total, free_bytes)?;
             }
             if step.bytes > window.bytes_free() {
                 window.reject(offsets);
@@ -265,18 +288,18 @@ impl<'a> Reader<'a> {
     }
 
     /// Looks up the declarations and the profile of a topic.
-    async fn empty_rows(&mut self, topic: &str) -> Result<Rows, Failure> {
+    async fn empty_rows(&mut self, topic: &str, scope: Scope) -> Result<Rows, Failure> {
         let settings = current_values::visible_settings(&mut self.source.cluster, topic).await?;
         let settings = settings.into_iter().filter_map(|setting| Some((setting.name, setting.value?))).collect();
-        let Some(catalog) = self.catalog else { return Ok(Rows::new(&settings, None)) };
-        Ok(Rows::new(&settings, catalog.peek(topic, &self.cluster_id).await.ok().flatten().as_ref()))
+        let Some(catalog) = self.catalog else { return Ok(Rows::new(&settings, None, scope)) };
+        Ok(Rows::new(&settings, catalog.peek(topic, &self.cluster_id).await.ok().flatten().as_ref(), scope))
     }
 
     async fn convert(&self, lines: &mut ScratchFile, rows: &mut Rows) -> io::Result<ScratchFile> {
         lines.file.rewind()?;
         let mut lines = BufReader::with_capacity(WRITE_BYTES, &lines.file);
         let mut converted = self.scratch.file()?;
-        while rows.convert(&mut lines, &mut converted.file).map_err(scratch::explain)? > 0 {
+        while rows.convert(&mut lines, &mut converted.file).map_err(scratch::explain_for_command)? > 0 {
             tokio::task::yield_now().await;
         }
         Ok(converted)
@@ -348,7 +371,7 @@ impl Step {
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        self.file.file.write_all(&self.unwritten).map_err(scratch::explain)?;
+        self.file.file.write_all(&self.unwritten).map_err(scratch::explain_for_command)?;
         self.unwritten.clear();
         Ok(())
     }

@@ -51,6 +51,8 @@ pub(crate) struct Lines {
     pub is_pending: bool,
     /// The number of messages above [`MESSAGE_BYTES_MAX`]. Their lines have no key, no value and no headers.
     pub oversized: usize,
+    /// The number of messages that have no key, and so no current value.
+    pub keyless: usize,
     /// See [`Decoding::undecoded`].
     pub undecoded: Option<String>,
 }
@@ -66,22 +68,23 @@ pub(crate) async fn read_lines(
     bytes_max: u64,
 ) -> Result<Lines> {
     let table = peek(cx, topic).await.ok().flatten();
-    let rows = Rows::new(&overrides(&cx.inspector().image(), topic), table.as_ref()).with_scope(scope);
+    let rows = Rows::new(&overrides(&cx.inspector().image(), topic), table.as_ref(), scope);
     // DuckDB needs a file even for an empty table.
     let paths = vec![run.create_file(cx)?.0];
-    let empty = Lines { rows, paths, is_complete: true, is_pending: false, oversized: 0, undecoded: None };
+    let empty = Lines { rows, paths, is_complete: true, is_pending: false, oversized: 0, keyless: 0, undecoded: None };
 
     let lines = match scope {
         Scope::Records => read_records(cx, run, topic, empty, reach, bytes_max).await?,
         _ => read_current(cx, run, topic, empty, bytes_max).await?,
     };
     if lines.oversized > 0 && reach == Reach::Whole {
-        return Err(Error::invalid(t!(
+        let reason = t!(
             cx,
             "The query did not run, because topic {topic} has messages above {size}. Use the command `yeoul sql`.",
             topic = name(&topic.name),
             size = cx.bytes(MESSAGE_BYTES_MAX)
-        )));
+        );
+        return Err(above_limit(cx, topic, scope, reason));
     }
     let converting = cx.clone();
     run.block(cx, move |run| finish(&converting, run, lines, GROWTH_MAX * bytes_max)).await
@@ -123,7 +126,7 @@ async fn read_records(
             fs::remove_file(step.path).map_err(|error| Run::file_error(cx, error))?;
             decoding = step.decoding;
         } else {
-            return Err(too_large(cx, topic, bytes_max).field("newest"));
+            return Err(too_large(cx, topic, Scope::Records, bytes_max));
         }
     }
 
@@ -139,30 +142,41 @@ async fn read_current(cx: &Context, run: &Arc<Run>, topic: &Topic, mut lines: Li
         permit: Arc::clone(run),
         deadline: Instant::now() + DURATION_MAX,
         bytes_max: kept_bytes as usize,
-        too_large: too_large(cx, topic, kept_bytes),
+        too_large: too_large(cx, topic, Scope::Current, kept_bytes),
     };
     let keys = Decoding::new(cx, &topic.name, Output::Value, DURATION_MAX);
     let (list, _) = listing::read(cx, topic, "", keys, &budget).await?;
 
     lines.is_pending = list.pending;
+    lines.keyless = list.keyless;
     let records = Vec::from_iter(list.rows.into_iter().filter_map(|(_, answer)| answer.record));
     let decoding = Decoding::new(cx, &topic.name, Output::Row, DURATION_MAX);
     let write = move |step: &mut Step| records.chunks(BATCH_RECORDS).try_for_each(|some| step.write_values(some));
     let step = Step::new(cx, run, topic, &lines, decoding, bytes_max)?.on_thread(write).await?;
     if step.is_too_large() {
-        return Err(too_large(cx, topic, bytes_max));
+        return Err(too_large(cx, topic, Scope::Current, bytes_max));
     }
     step.add_to(&mut lines);
     Ok(lines)
 }
 
-fn too_large(cx: &Context, topic: &Topic, bytes_max: u64) -> Error {
-    Error::invalid(t!(
+fn too_large(cx: &Context, topic: &Topic, scope: Scope, bytes_max: u64) -> Error {
+    let reason = t!(
         cx,
         "The query did not run, because topic {topic} exceeds {size}. The command `yeoul sql` reads all of it.",
         topic = name(&topic.name),
         size = cx.bytes(bytes_max)
-    ))
+    );
+    above_limit(cx, topic, scope, reason)
+}
+
+/// Offers the newest part of the messages. Current values have no such part.
+fn above_limit(cx: &Context, topic: &Topic, scope: Scope, reason: Markup) -> Error {
+    if scope == Scope::Records {
+        return Error::invalid(reason).field("newest");
+    }
+    let way_on = t!(cx, "This page can read the newest part of history.{topic}.", topic = name(&topic.name));
+    Error::invalid(html! { (reason) " " (way_on) })
 }
 
 /// Determines the columns, and replaces the files if DuckDB would misread them.

@@ -56,6 +56,8 @@ pub struct ValueList {
     pub rows: Vec<(Bytes, GetValueResponse)>,
     /// Whether the list omits records of an open transaction.
     pub pending: bool,
+    /// The number of records without a key. A topic can have them from before it was compacted.
+    pub keyless: usize,
 }
 
 /// A list in progress. Add the batches of a [`Reading::across_compaction`], and [steer](Listing::steer) it after each
@@ -153,6 +155,7 @@ impl Listing {
         }
 
         let pending = self.pending;
+        let keyless = self.collector.keyless;
         let outdated = 0..outdated_ms(&topic.settings, now_ms).filter(|_| self.lacks_old_records).unwrap_or(0);
         let mut rows = Vec::new();
         for (key, mut records) in self.collector.into_keys(texts) {
@@ -171,7 +174,7 @@ impl Listing {
                 rows.push((Bytes::from(key), lookup::response(finding, pending)));
             }
         }
-        Ok(ValueList { rows, pending })
+        Ok(ValueList { rows, pending, keyless })
     }
 }
 
@@ -272,13 +275,15 @@ struct Collector {
     records: BTreeMap<(i32, StoredKey), (ValueRecord, usize)>,
     /// Whether a tombstone can hide the value of another partition, or of an encoded key.
     keeps_tombstones: bool,
+    keyless: usize,
     bytes: usize,
     bytes_max: usize,
 }
 
 impl Collector {
-    /// Returns the key of a record, if it can start with the prefix.
+    /// Returns the key of a record, if it can start with the prefix. Counts the records without a key.
     fn select(&mut self, record: &RecordRef<'_>) -> Option<StoredKey> {
+        self.keyless += usize::from(record.key.is_none());
         if let Some(key) = EncodedKey::of_record(record) {
             return Some(StoredKey::Encoded(key));
         }
