@@ -60,6 +60,7 @@ fn now_ms() -> i64 {
 
 /// A table with its upkeep.
 struct Maintained {
+    kind: Kind,
     writer: Writer,
     merges: Merges,
     columns: Columns,
@@ -86,6 +87,7 @@ impl Maintained {
             Columns { last_id: metadata.last_column_id, ..Columns::default() }
         };
         Ok(Maintained {
+            kind,
             marks: marks::load(metadata),
             upserts: if columns.is_upsert { Some(Upserts::open(&writer).await?) } else { None },
             ignores_mode: false,

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tracing::warn;
 
-use super::{Maintained, Tables, now_ms};
+use super::{Kind, Maintained, Tables, now_ms};
 use crate::error::{LakeError, Result};
 use crate::iceberg::manifest::DataFile;
 use crate::iceberg::metadata::Progress;
@@ -394,9 +394,10 @@ impl Maintained {
         has_changed
     }
 
+    /// An error table has no loss to accept. It counts truncations only to take the records with reused offsets.
     fn has_lost_rows(&self) -> bool {
         let settled = self.writer.table.metadata.properties.get(SETTLED_TRUNCATIONS).and_then(|it| it.parse().ok());
-        self.writer.table.progress().truncated_offsets > settled.unwrap_or(0)
+        self.kind == Kind::Records && self.writer.table.progress().truncated_offsets > settled.unwrap_or(0)
     }
 
     fn has_whole_events(&self) -> bool {
