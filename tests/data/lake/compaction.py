@@ -68,6 +68,7 @@ def test_compaction_waits_for_an_append_table_before_the_lake_has_run_and_after_
         versions = Versions(cluster, sales=APPEND, stock={**TABLE, "yeoul.table.mode": "upsert"}, late=late)
         first = versions.write()
         versions.await_hold(first, "sales")
+        assert "remove the topic's settings that ask for an append table" in " ".join(versions.status().split())
         versions.await_compaction(first, "stock", "late")
 
         with start_lake(cluster) as lake:
@@ -88,7 +89,7 @@ def test_compaction_waits_for_an_append_table_before_the_lake_has_run_and_after_
 @pytest.mark.nightly
 def test_each_replica_waits_for_a_lake_with_a_pattern_and_its_own_group(tmp_path):
     flags = ("--topics", "sales", "--group", "other", "--topic-config", "yeoul.table.mode=append")
-    with Cluster(tmp_path, properties=SETTINGS) as cluster:
+    with Cluster(tmp_path, properties={**SETTINGS, "offsets.topic.replication.factor": 1}) as cluster:
         versions = Versions(cluster, sales=COMPACTED)
         send(producer_for(cluster), "sales", {"v": "first"}, key="pen", timestamp=1)
         with start_lake(cluster, *flags) as lake:
@@ -102,3 +103,9 @@ def test_each_replica_waits_for_a_lake_with_a_pattern_and_its_own_group(tmp_path
             lake.complete("sales")
             assert sorted(lake.pyiceberg("sales").scan().to_arrow()["_offset"].to_pylist()) == [0, 1, 2, 3]
             versions.await_compaction(first, "sales")
+            lake.stop()
+
+        cluster[3].stop()
+        cluster.until(
+            lambda: "until each group coordinator answers" in cluster[1].log.read_text(), "the log has the cause"
+        )

@@ -43,7 +43,7 @@ pub use writers::Writers;
 pub mod commit_mark {
     /// An append table of a topic with `yeoul.table.enable=true`.
     pub const APPEND: &str = "yeoul-table:append";
-    /// An append table of a topic that matches `--topics`, whatever that setting says.
+    /// An append table of a topic that matches `--topics`, which needs no such setting.
     pub const APPEND_BY_PATTERN: &str = "yeoul-table:append-by-pattern";
     /// An upsert table.
     pub const UPSERT: &str = "yeoul-table:upsert";

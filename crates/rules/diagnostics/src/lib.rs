@@ -60,6 +60,9 @@ pub use topic::{
 pub use wire::{Wire, decode, encode};
 pub use witness::{Witness, WitnessDisk, WitnessRole, WitnessState};
 
+/// The default of `yeoul lake --group`.
+pub const LAKE_GROUP: &str = "yeoul-lake";
+
 const MINUTE_MS: i64 = 60_000;
 const HOUR_MS: i64 = 60 * MINUTE_MS;
 const DAY_MS: i64 = 24 * HOUR_MS;

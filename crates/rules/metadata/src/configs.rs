@@ -2,7 +2,7 @@
 
 use std::marker::PhantomData;
 
-use config::keys::topic::YEOUL_PUT_ENABLE;
+use config::keys::topic::{YEOUL_PUT_ENABLE, YEOUL_TABLE_ENABLE};
 use config::keys::{Key, OfBroker, OfGroup, OfTopic, ValueType};
 use protocol::Uuid;
 use protocol::messages::{ConfigRecord, MetadataRecord};
@@ -121,6 +121,16 @@ impl Configs {
     /// Whether a topic has `yeoul.put.enable=true`.
     pub fn has_puts(&self, topic: &str) -> bool {
         self.of_topic(topic).get(YEOUL_PUT_ENABLE) == Some(true)
+    }
+
+    /// Whether a lake has registered a table of a topic. It does so before the table's first row.
+    pub fn has_registered_table(&self, topic: &str) -> bool {
+        self.by_resource.contains_key(&ConfigResource::table(topic))
+    }
+
+    /// Whether a topic has `yeoul.table.enable=true` or a registered table. A lake with `--topics` needs no setting.
+    pub fn may_have_table(&self, topic: &str) -> bool {
+        self.has_registered_table(topic) || self.of_topic(topic).get(YEOUL_TABLE_ENABLE) == Some(true)
     }
 
     /// Returns the settings of a group.

@@ -7,7 +7,6 @@ mod room;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use config::keys::topic::YEOUL_TABLE_ENABLE;
 use config::{BrokerConfig, TopicConfig};
 use metadata::{ConfigResource, ERASURE_VERSION, Erasure, Image, ResourceType, Topic};
 use protocol::messages::{
@@ -165,8 +164,7 @@ fn acceptance(context: &Context<'_>, request: &EraseRecordsRequest) -> EraseReco
         raised_feature: context.image.features.level(ERASURE_VERSION) == 0,
         is_compacted: TopicConfig::resolve(context.config, &overrides).cleanup_policy.compact,
         is_backed_up: topic.is_some_and(|topic| context.image.tiers.is_backed_up(topic.id)),
-        has_table: configs.of_topic(&request.topic_name).get(YEOUL_TABLE_ENABLE) == Some(true)
-            || !locations(context.image, &request.topic_name).is_empty(),
+        has_table: configs.may_have_table(&request.topic_name),
         ..Default::default()
     }
 }

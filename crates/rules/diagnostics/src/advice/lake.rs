@@ -3,10 +3,8 @@
 use std::collections::BTreeMap;
 
 use super::{Advice, Command, name, say};
-use crate::{GroupPartition, MINUTE_MS, Problem, Sample};
+use crate::{GroupPartition, LAKE_GROUP, MINUTE_MS, Problem, Sample};
 
-/// The default of `yeoul lake --group`.
-const GROUP: &str = "yeoul-lake";
 /// The protocol of the group in which the running lake processes share the topics.
 const PROTOCOL_TYPE: &str = "lake";
 /// A working lake commits each minute by default.
@@ -15,7 +13,7 @@ const SILENCE_MS_MAX: i64 = 10 * MINUTE_MS;
 impl Sample {
     /// Reports the first topic in which messages have waited for long, while the lake has committed nothing.
     pub(crate) fn stalled_table(&self) -> Option<Problem> {
-        let group = self.groups.iter().find(|group| &*group.id == GROUP)?;
+        let group = self.groups.iter().find(|group| &*group.id == LAKE_GROUP)?;
 
         let is_stalled = |read: &GroupPartition| {
             let is_silent = read.committed_ms.is_some_and(|at_ms| at_ms < self.at_ms - SILENCE_MS_MAX);
@@ -46,7 +44,8 @@ pub(super) fn stalled(topic: &str, connection: &[String]) -> Advice {
         .because(say!("Messages wait, but the lake does not run, or reports no progress."))
         .then(say!("Start `yeoul lake`. If it runs, its log has the reason."))
         .then(
-            say!("If you no longer need the table, delete its offsets.").run(delete_offsets(topic, GROUP, connection)),
+            say!("If you no longer need the table, delete its offsets.")
+                .run(delete_offsets(topic, LAKE_GROUP, connection)),
         )
 }
 
@@ -58,7 +57,11 @@ pub(super) fn awaited(topic: &str, group: Option<&str>, connection: &[String]) -
         .because(say!("The topic keeps its old values until the table has them, so it grows."))
         .then(say!("Start `yeoul lake`. If it runs, its log has the reason."))
         .then(say!("If you no longer need the table, turn it off.").run(disable));
-    let Some(group) = group else { return advice };
+    let Some(group) = group else {
+        return advice.then(say!("If a broker is down or runs an older version, start or upgrade it.")).then(say!(
+            "If it is an upsert table, remove the topic's settings that ask for an append table: `yeoul.table.mode`, `yeoul.table.retention.ms`, `yeoul.table.partition.by` and `yeoul.table.maintenance`."
+        ));
+    };
     let delete = delete_offsets(topic, group, connection);
     advice.then(say!("If its lake had `--topics`, or now has another `--group`, delete its offsets.").run(delete))
 }

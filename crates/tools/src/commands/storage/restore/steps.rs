@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use config::keys::topic::{CLEANUP_POLICY, YEOUL_TABLE_ENABLE};
+use config::keys::topic::CLEANUP_POLICY;
 use data_encoding::BASE64;
 use diagnostics::advice::Command;
 use metadata::{ConfigResource, Image, Topic};
@@ -94,7 +94,7 @@ pub(super) fn for_applications(usage: &Usage, is_at_moment: bool, flags: &str) -
 
 /// A table belongs to one cluster id. `new_id` is `None` if that stays the same.
 pub(super) fn for_tables(image: &Image, new_id: Option<&str>) -> Option<Step> {
-    let has_table = |name: &&str| image.configs.of_topic(name).get(YEOUL_TABLE_ENABLE) == Some(true);
+    let has_table = |name: &&str| image.configs.may_have_table(name);
     let topics = Vec::from_iter(image.topics.iter().map(|it| &*it.name).filter(has_table));
     if topics.is_empty() {
         return None;
@@ -229,7 +229,7 @@ mod tests {
             ConfigRecord { resource_type, resource_name: "stock".into(), name: name.into(), value }.into()
         };
         let topic = TopicRecord { name: "stock".into(), topic_id: protocol::Uuid([2; 16]) };
-        let records: [MetadataRecord; 3] = [topic.into(), setting(2, "yeoul.table.enable"), setting(0, "/lake")];
+        let records: [MetadataRecord; 2] = [topic.into(), setting(0, "/lake")];
         let mut image = Image::default();
         for record in &records {
             image.apply(record, &mut metadata::Delta::default()).unwrap();

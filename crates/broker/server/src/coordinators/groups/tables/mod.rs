@@ -18,6 +18,7 @@ use protocol::{ErrorCode, PartitionId};
 use storage::files::TopicIdPartition;
 use storage::{Log, LogDir};
 use tier::{seal, unseal};
+use tracing::warn;
 
 use self::rules::{Hold, Progress};
 use super::{Groups, backup};
@@ -28,6 +29,8 @@ use crate::partitions::ServedPartitions;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 const PAUSE_MS_MIN: i64 = 1000;
+/// Fewer failures in a row are usual after a start, and while a coordinator moves.
+const FAILURES_FOR_WARNING: u64 = 5;
 
 /// What this broker knows about the tables of its compacted topics.
 pub(crate) struct TableProgress {
@@ -51,14 +54,27 @@ impl TableProgress {
     }
 
     async fn run(self: Arc<Self>, served: Arc<ServedPartitions>) {
+        let mut failures = 0;
         loop {
             let mut pause_ms = self.node.config().log_cleaner.backoff_ms;
-            if !self.has_tables(&served) {
-                *self.progress.lock() = None;
-            } else if let Ok(progress) = self.ask_coordinators().await {
-                *self.progress.lock() = Some(progress);
-            } else {
-                pause_ms = PAUSE_MS_MIN;
+            let answer = if self.has_tables(&served) { self.ask_coordinators().await.map(Some) } else { Ok(None) };
+            match answer {
+                Ok(progress) => {
+                    *self.progress.lock() = progress;
+                    failures = 0;
+                }
+                Err((coordinator, error)) => {
+                    pause_ms = PAUSE_MS_MIN;
+                    failures += 1;
+                    if failures == FAILURES_FOR_WARNING {
+                        warn!(
+                            coordinator,
+                            ?error,
+                            "the compaction of topics with a table waits until each group coordinator answers. \
+                             Start the missing brokers, and upgrade those with an older version"
+                        );
+                    }
+                }
             }
 
             tokio::time::sleep(Duration::from_millis(pause_ms.max(PAUSE_MS_MIN).unsigned_abs())).await;
@@ -68,10 +84,11 @@ impl TableProgress {
     fn has_tables(&self, served: &ServedPartitions) -> bool {
         let published = self.node.published();
         let mut compacted = served.all().into_iter().filter(|it| it.log.config().compacted);
-        compacted.any(|it| rules::may_have_table(&published.image, &it.log.id().topic))
+        compacted.any(|it| rules::may_wait(&published.image, &it.log.id().topic))
     }
 
-    async fn ask_coordinators(&self) -> Result<Progress, ErrorCode> {
+    /// An error has the id of the coordinator, which is -1 for a partition without a leader.
+    async fn ask_coordinators(&self) -> Result<Progress, (i32, ErrorCode)> {
         let published = self.node.published();
         let mut by_leader = BTreeMap::<i32, Vec<u8>>::new();
         for (number, known) in published.image.topics.by_name(CONSUMER_OFFSETS).iter().flat_map(|it| it.partitions()) {
@@ -81,11 +98,12 @@ impl TableProgress {
         let mut groups = Vec::new();
         for (leader, numbers) in by_leader {
             let answer = if leader == self.node.id {
-                self.answer(&numbers)?
+                self.answer(&numbers)
             } else {
-                self.node.inspect(leader, Kind::TableOffsets, numbers.into(), TIMEOUT).await?
+                self.node.inspect(leader, Kind::TableOffsets, numbers.into(), TIMEOUT).await
             };
-            groups.extend(unseal::<TierGroups>(answer).or(Err(ErrorCode::CorruptMessage))?.groups);
+            let answer = answer.and_then(|bytes| unseal::<TierGroups>(bytes).or(Err(ErrorCode::CorruptMessage)));
+            groups.extend(answer.map_err(|error| (leader, error))?.groups);
         }
         Ok(Progress::new(&published.image, groups))
     }

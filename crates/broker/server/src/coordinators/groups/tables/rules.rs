@@ -6,14 +6,12 @@ use columns::commit_mark::{APPEND, APPEND_BY_PATTERN, UPSERT};
 use config::keys::topic::{
     YEOUL_TABLE_ENABLE, YEOUL_TABLE_MAINTENANCE, YEOUL_TABLE_MODE, YEOUL_TABLE_PARTITION_BY, YEOUL_TABLE_RETENTION_MS,
 };
-use metadata::{ConfigResource, Image};
+use diagnostics::LAKE_GROUP;
+use metadata::Image;
 use protocol::messages::TierGroup;
 use protocol::{PartitionId, Uuid};
 
-/// The offsets of earlier versions have no mark, so only the default group of the lake reveals them.
-const DEFAULT_GROUP: &str = "yeoul-lake";
-
-/// The tables that have reported offsets, by topic id and group.
+/// The registered tables that have reported offsets, by topic id and group.
 pub(super) struct Progress(BTreeMap<Uuid, BTreeMap<String, Table>>);
 
 #[derive(Default)]
@@ -27,7 +25,7 @@ struct Table {
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Hold {
     pub(super) offset: i64,
-    /// `None` if no table has reported offsets.
+    /// `None` if no append table has reported offsets.
     pub(super) group: Option<String>,
 }
 
@@ -36,7 +34,8 @@ impl Progress {
         let mut topics = BTreeMap::<Uuid, BTreeMap<String, Table>>::new();
         for TierGroup { group_id, offsets } in groups {
             for offset in offsets {
-                let topic = image.topics.by_name(&offset.topic);
+                let topic =
+                    image.topics.by_name(&offset.topic).filter(|it| image.configs.has_registered_table(&it.name));
                 let Some(topic) = topic.filter(|it| offset.topic_id.is_zero() || offset.topic_id == it.id) else {
                     continue;
                 };
@@ -52,35 +51,27 @@ impl Progress {
 }
 
 /// Whether a committed offset with this metadata is the progress of a table.
+/// The offsets of earlier versions have no mark, so only the default group of the lake reveals them.
 pub(super) fn is_of_table(group_id: &str, metadata: &str) -> bool {
-    group_id == DEFAULT_GROUP || [APPEND, APPEND_BY_PATTERN, UPSERT].contains(&metadata)
+    group_id == LAKE_GROUP || [APPEND, APPEND_BY_PATTERN, UPSERT].contains(&metadata)
 }
 
-/// A lake with `--topics` needs no setting, but registers each table before its first row.
-pub(super) fn may_have_table(image: &Image, topic: &str) -> bool {
-    let is_registered = image.configs.of(&ConfigResource::table(topic)).next().is_some();
-    is_registered || image.configs.of_topic(topic).get(YEOUL_TABLE_ENABLE) == Some(true)
+/// `yeoul.table.enable=false` ends each wait, also for a lake with `--topics`.
+pub(super) fn may_wait(image: &Image, topic: &str) -> bool {
+    image.configs.may_have_table(topic) && image.configs.of_topic(topic).get(YEOUL_TABLE_ENABLE) != Some(false)
 }
 
 /// Returns `None` if no table needs the old records of a partition. Without `progress`, any table may need them.
 pub(super) fn hold(image: &Image, progress: Option<&Progress>, id: PartitionId) -> Option<Hold> {
     let whole_log = Some(Hold { offset: 0, group: None });
-    let topic = image.topics.by_id(id.topic_id).filter(|topic| may_have_table(image, &topic.name))?;
+    let topic = image.topics.by_id(id.topic_id).filter(|topic| may_wait(image, &topic.name))?;
     let Some(Progress(topics)) = progress else { return whole_log };
 
     let settings = image.configs.of_topic(&topic.name);
     let is_enabled = settings.get(YEOUL_TABLE_ENABLE) == Some(true);
     let mode = settings.text(YEOUL_TABLE_MODE);
-    let Some(tables) = topics.get(&id.topic_id) else {
-        // Only an append table obeys these settings. Without them, a compacted topic gets an upsert table.
-        let needs_append = settings.get(YEOUL_TABLE_RETENTION_MS).is_some_and(|ms| ms >= 0)
-            || settings.text(YEOUL_TABLE_PARTITION_BY).is_some_and(|period| period != "none")
-            || settings.text(YEOUL_TABLE_MAINTENANCE) == Some("external");
-        let will_append = mode.map_or(needs_append, |mode| mode == "append");
-        return if is_enabled && will_append { whole_log } else { None };
-    };
 
-    // A table with rows keeps its mode, so its mark counts, and not the setting.
+    // A table with rows keeps its mode, so an append table counts whatever mode the topic has.
     let is_awaited = |table: &Table| match table.mark.as_str() {
         APPEND_BY_PATTERN => true,
         APPEND => is_enabled,
@@ -91,7 +82,17 @@ pub(super) fn hold(image: &Image, progress: Option<&Progress>, id: PartitionId) 
         offset: table.offsets.get(&id.partition).copied().unwrap_or(0),
         group: Some(group.clone()),
     };
-    tables.iter().filter(|(_, table)| is_awaited(table)).map(hold_of).min()
+    let tables = topics.get(&id.topic_id).into_iter().flatten();
+    if let Some(slowest) = tables.filter(|(_, table)| is_awaited(table)).map(hold_of).min() {
+        return Some(slowest);
+    }
+
+    // Only an append table obeys these settings. Any group can commit the mark of an upsert table, so it ends no wait.
+    let needs_append = settings.get(YEOUL_TABLE_RETENTION_MS).is_some_and(|ms| ms >= 0)
+        || settings.text(YEOUL_TABLE_PARTITION_BY).is_some_and(|period| period != "none")
+        || settings.text(YEOUL_TABLE_MAINTENANCE) == Some("external");
+    let asks_for_append = mode.map_or(needs_append, |mode| mode == "append");
+    if is_enabled && asks_for_append { whole_log } else { None }
 }
 
 #[cfg(test)]
@@ -103,6 +104,7 @@ mod tests {
 
     const TOPIC_ID: Uuid = Uuid([1; 16]);
     const ENABLED: (&str, &str) = ("yeoul.table.enable", "true");
+    const DISABLED: (&str, &str) = ("yeoul.table.enable", "false");
     /// A name that is a location stands for a registration.
     const REGISTERED: (&str, &str) = ("/lake", "User:lake");
 
@@ -146,24 +148,33 @@ mod tests {
     #[test]
     fn each_possible_table_holds_the_log_until_the_coordinators_have_answered() {
         let is_held = |settings| hold(&image(settings), None, PartitionId::new(TOPIC_ID, 0)).is_some();
-        assert!(is_held(&[ENABLED]) && is_held(&[REGISTERED]) && !is_held(&[]));
+        assert!(is_held(&[ENABLED]) && is_held(&[REGISTERED]) && !is_held(&[]) && !is_held(&[REGISTERED, DISABLED]));
     }
 
     #[test]
     fn the_slowest_append_table_counts_and_a_new_partition_is_unread() {
         let marks = [(APPEND, 7), (APPEND_BY_PATTERN, 5), (UPSERT, 1)];
-        assert_eq!([0, 1].map(|partition| held_at(&[ENABLED], &marks, partition)), [Some(5), Some(0)]);
+        assert_eq!([0, 1].map(|partition| held_at(&[ENABLED, REGISTERED], &marks, partition)), [Some(5), Some(0)]);
     }
 
     #[test]
-    fn the_mark_overrides_the_mode_of_the_topic_unless_an_earlier_version_has_written_none() {
-        let with = |mode, mark| held_at(&[ENABLED, ("yeoul.table.mode", mode)], &[(mark, 7)], 0);
-        assert_eq!([with("upsert", APPEND), with("append", UPSERT)], [Some(7), None]);
-        assert_eq!([held_at(&[ENABLED], &[("", 7)], 0), with("upsert", "")], [Some(7), None]);
+    fn only_the_mark_of_an_append_table_overrides_the_mode_of_the_topic() {
+        let with = |mode, mark| held_at(&[ENABLED, REGISTERED, ("yeoul.table.mode", mode)], &[(mark, 7)], 0);
+        assert_eq!([with("upsert", APPEND), with("append", UPSERT)], [Some(7), Some(0)]);
+        assert_eq!([held_at(&[ENABLED, REGISTERED], &[("", 7)], 0), with("upsert", "")], [Some(7), None]);
     }
 
     #[test]
-    fn a_table_that_is_turned_off_holds_nothing_unless_a_pattern_selects_it() {
+    fn marks_count_only_for_a_registered_table() {
+        for mark in [APPEND, APPEND_BY_PATTERN, UPSERT, ""] {
+            assert_eq!(held_at(&[ENABLED], &[(mark, 7)], 0), None);
+            assert_eq!(held_at(&[ENABLED, ("yeoul.table.mode", "append")], &[(mark, 7)], 0), Some(0));
+        }
+    }
+
+    #[test]
+    fn a_table_of_a_pattern_needs_no_setting_but_can_be_turned_off() {
+        assert_eq!(held_at(&[REGISTERED, DISABLED], &[(APPEND_BY_PATTERN, 7)], 0), None);
         assert_eq!([APPEND, APPEND_BY_PATTERN].map(|mark| held_at(&[REGISTERED], &[(mark, 7)], 0)), [None, Some(7)]);
     }
 }
