@@ -9,7 +9,7 @@ import pytest
 from confluent_kafka.admin import AdminClient
 
 from tests.data.lake.tables import ordered_rows
-from tests.harness.broker import Broker
+from tests.harness.broker import CLUSTER_ID, Broker
 from tests.harness.checks import wait_until
 from tests.harness.commands import yeoul
 from tests.harness.lakes import PATIENCE_SECONDS, Lake, create_topic, producer_for, send
@@ -78,7 +78,7 @@ def test_a_table_gets_no_row_twice_when_a_restore_brings_its_topic_back(tmp_path
 
 
 def test_the_tables_continue_in_a_new_cluster_after_the_operator_has_accepted_it(tmp_path_factory):
-    """The backup lacks a row of `t-log`, and a tombstone of `t-stock`."""
+    """The backup lacks a row and a bad record of `t-log`, and a tombstone of `t-stock`."""
     first, second, store, backup, tables = (tmp_path_factory.mktemp("restored") for _ in range(5))
 
     def send_each(broker, value):
@@ -96,7 +96,7 @@ def test_the_tables_continue_in_a_new_cluster_after_the_operator_has_accepted_it
         broker.stop()
         shutil.copytree(store, backup, dirs_exist_ok=True)
         broker.restart()
-        send(producer_for(broker), "t-log", {"n": 2})
+        send(producer_for(broker), "t-log", {"n": 2}, "lost")
         send(producer_for(broker), "t-stock", None, key="pen")
         for topic in "t-log", "t-stock":
             lake.complete(topic)
@@ -111,19 +111,25 @@ def test_the_tables_continue_in_a_new_cluster_after_the_operator_has_accepted_it
 
         with Lake(broker, location=str(tables)) as lake:
             assert "Nothing was changed" in lake.accept("t-log", "--cluster-id", cluster_id)
+            for wrong in "", "ID":
+                refused = yeoul("lake", "accept", "t-log", "--location", tables, "--cluster-id", wrong, code=2)
+                assert "expected the id of the restored cluster" in refused.stderr
             with pytest.raises(urllib.error.HTTPError) as refusal:
                 lake.metadata("t-log")
             assert f"accept --topic t-log --cluster-id {cluster_id}" in refusal.value.read().decode()
 
             lake.stop()
             for topic in "t-log", "t-stock":
-                lake.accept(topic, "--cluster-id", cluster_id, "--execute")
+                assert f"no longer to {CLUSTER_ID}" in lake.accept(topic, "--cluster-id", cluster_id, "--execute")
             lake.start()
             lake.complete("t-stock")
             assert ordered_rows(lake.duckdb(), "t-stock", "n") == [(1,)]
 
             lake.accept_lost_rows("t-log")
+            send(producer_for(broker), "t-log", "new")
             send_each(broker, {"n": 3})
             for topic, numbers in ("t-log", [1, 2, 3]), ("t-stock", [3]):
                 lake.complete(topic)
                 assert sorted(ordered_rows(lake.duckdb(), topic, "n")) == [(n,) for n in numbers]
+            assert lake.refusal("t-log.errors") is None
+            assert sorted(lake.pyiceberg("t-log.errors").scan().to_arrow()["_value"].to_pylist()) == [b"lost", b"new"]

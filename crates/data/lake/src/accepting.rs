@@ -60,8 +60,13 @@ async fn hand_over(
 
     Ok(if flags.output == "json" {
         json!({"topic": flags.topic, "formerClusterId": former, "accepted": flags.execute}).to_string()
-    } else if flags.execute || former == cluster_id {
-        format!("The table belongs to cluster {cluster_id}. It keeps its rows, and continues with the restored topic.")
+    } else if former == cluster_id {
+        format!("The table already belongs to cluster {cluster_id}.")
+    } else if flags.execute {
+        format!(
+            "The table now belongs to cluster {cluster_id}, and no longer to {former}.\n\
+             It keeps its rows, and continues with the restored topic."
+        )
     } else {
         format!("The table belongs to cluster {former}, whose lake would lose it.\nNothing was changed. Add --execute.")
     })

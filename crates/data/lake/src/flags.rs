@@ -60,7 +60,7 @@ pub struct Flags {
     #[arg(long, value_name = "COUNT", default_value_t = 20_000_000)]
     pub upsert_keys_max: usize,
     /// Group whose offsets show the lag of the tables. Processes share the topics in a group with this prefix
-    #[arg(long, value_name = "ID", default_value = "yeoul-lake")]
+    #[arg(long, value_name = "ID", default_value = diagnostics::LAKE_GROUP)]
     pub group: String,
     /// Brokers to connect to first
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:9092")]
@@ -84,7 +84,7 @@ pub enum Action {
         #[command(flatten)]
         table: TableFlags,
         /// Give the table to this cluster, into which a backup was restored. That accepts no loss
-        #[arg(long, value_name = "ID", allow_hyphen_values = true)]
+        #[arg(long, value_name = "ID", allow_hyphen_values = true, value_parser = cluster_id)]
         cluster_id: Option<String>,
     },
 }
@@ -100,6 +100,14 @@ pub struct TableFlags {
     /// Output format
     #[arg(long, value_name = "FORMAT", default_value = "text", value_parser = ["text", "json"])]
     pub output: String,
+}
+
+/// An unset variable or the placeholder of the docs would give the table to no cluster.
+fn cluster_id(text: &str) -> Result<String, &'static str> {
+    match text.trim() {
+        "" | "ID" => Err("expected the id of the restored cluster, which `yeoul cluster cluster-id` prints"),
+        id => Ok(id.to_owned()),
+    }
 }
 
 fn address(text: &str) -> Result<SocketAddr, &'static str> {
