@@ -9,6 +9,7 @@ import pytest
 from tests.harness.erasures import erase_offsets, receipt
 from tests.harness.isolation import read_committed
 from tests.harness.layouts import on
+from tests.harness.mounts import small_tmpfs
 from tests.harness.puts import Stock, delivery, order
 from tests.harness.raw_groups import RawGroups
 from tests.harness.registries import add_registry, avro, record
@@ -17,7 +18,7 @@ from tests.harness.security.oauth import SigningKey
 from tests.harness.tier.clusters import single_node
 from tests.harness.tier.histories import TIERED, UNTIERED, History
 from tests.harness.tier.offsets import commit, committed, wait_for_offsets
-from tests.harness.tier.restores import PROPERTIES, restore, wait_for_backup
+from tests.harness.tier.restores import PROPERTIES, commands_of, restore, wait_for_backup
 from tests.harness.topics import expect
 from tests.storage.tiering.layouts import AUTHORIZER, SINGLE, Layout
 from tests.storage.tiering.restores import follow_steps, wait_for_copy
@@ -161,6 +162,22 @@ def delete(cluster, *topics):
     cluster.wait_for_point()
 
 
+def points_of(cluster):
+    return {path: path.read_bytes() for path in cluster.store.path.rglob("point*.*")}
+
+
+def replace_points(cluster, points):
+    for path in points_of(cluster):
+        path.unlink()
+    for path, content in points.items():
+        path.write_bytes(content)
+
+
+def delete_subject(cluster, subject):
+    for query in ("", "?permanent=true"):
+        cluster[1].registry.ok("DELETE", f"/subjects/{subject}{query}")
+
+
 @on(Layout("comparison", SINGLE, properties=SECURED))
 def test_a_cluster_its_restore_the_restore_of_that_and_its_restored_topics_are_equal_in_each_kind(cluster):
     with_registry(cluster).restart()
@@ -205,16 +222,12 @@ def test_a_refused_setting_takes_no_other_along_and_the_restore_names_each_loss(
     store_all(cluster)
 
     cluster.stop()
-    moment = {path: path.read_bytes() for path in cluster.store.path.rglob("point*.*")}
+    moment = points_of(cluster)
     cluster.start().wait_until_in_sync()
-    for query in ("", "?permanent=true"):
-        cluster[1].registry.ok("DELETE", f"/subjects/orders-value{query}")
+    delete_subject(cluster, "orders-value")
     wait_for_backup(cluster, schemas=0)
     cluster.kill()
-    for path in list(cluster.store.path.rglob("point*.*")):
-        path.unlink()
-    for path, content in moment.items():
-        path.write_bytes(content)
+    replace_points(cluster, moment)
 
     with with_registry(single_node(cluster, "new")) as new:
         report = restore(new, cluster.store, "--accept-data-loss", code=1)
@@ -227,10 +240,147 @@ def test_a_refused_setting_takes_no_other_along_and_the_restore_names_each_loss(
         assert committed(new, "orders")[0] == 60
         assert json.loads(new[1].registry.get(f"/schemas/ids/{schema_id}")["schema"]) == ORDER
 
+        configure(new, "yeoul.share.retry.backoff.ms=5000", "--group", "workers")
         new[1].extra |= AUTHORIZER | {"group.share.max.delivery.count.limit": 25}
         new.restart()
         assert restore(new, cluster.store)["acls"] == 1
-        assert "count.limit=20" in new.yeoul("configs", "--describe", "--group", "workers").stdout
+        settings = new.yeoul("configs", "--describe", "--group", "workers").stdout
+        assert "count.limit=20" in settings
+        assert "backoff.ms=5000" in settings
+
+
+@pytest.mark.nightly
+@on(Layout("comparison, own value", SINGLE, properties=PROPERTIES | {"group.share.max.delivery.count.limit": 25}))
+def test_another_value_solves_a_refused_setting_and_admits_the_kept_copies(cluster):
+    History(cluster, "jobs", configs=UNTIERED).add(10)
+    configure(cluster, "share.delivery.count.limit=20", "--group", "workers")
+    store_all(cluster)
+    delete(cluster, "jobs")
+    cluster.kill()
+
+    with single_node(cluster, "new") as new:
+        (command,) = commands_of(restore(new, cluster.store, code=1))
+        assert (
+            "Finish the cluster's restore"
+            in new.yeoul("backup", "restore", "jobs", "--from", cluster.store.url, code=1).stderr
+        )
+        configure(new, "share.delivery.count.limit=9", "--group", "workers")
+        report = restore(new, cluster.store)
+        assert "count.limit=9" in new.yeoul("configs", "--describe", "--group", "workers").stdout
+        assert commands_of(report) == [command]
+        follow_steps(report, new.home)
+
+
+@pytest.mark.nightly
+@on(Layout("comparison, refused ACL", SINGLE, properties=SECURED))
+def test_the_repetition_after_a_refused_acl_adds_no_removed_one(cluster):
+    guest = ["--deny-principal", "User:guest", "--topic", "orders"]
+    upgrade = ["features", "upgrade", "--release-version", "4.4"]
+    History(cluster, "orders", configs=UNTIERED)
+    cluster.yeoul(*upgrade)
+    cluster.yeoul("acls", "--add", *guest)
+    cluster.yeoul("acls", "--add", "--deny-principal", "User:far", "--deny-host", "10.0.0.0/8", "--topic", "orders")
+    store_all(cluster)
+    cluster.kill()
+
+    new = single_node(cluster, "new", AUTHORIZER)
+    new[1].format_flags = ["--release-version", "4.3"]
+    with new:
+        assert "CIDR" in str(restore(new, cluster.store, code=1)["problems"])
+        new.yeoul("acls", "--remove", "--force", *guest)
+        new.yeoul(*upgrade)
+        restore(new, cluster.store)
+        assert re.findall(r"User:\w+", new.yeoul("acls", "--list").stdout) == ["User:far"]
+
+
+@pytest.mark.nightly
+@on(Layout("comparison, erased schema", SINGLE, properties=PROPERTIES))
+def test_an_erasure_in_the_schemas_loses_no_other_schema_in_silence(cluster):
+    with_registry(cluster).restart()
+    History(cluster, "orders", configs=UNTIERED).add(10)
+    schema_id = cluster[1].registry.register("orders-value", ORDER)
+    cluster[1].registry.register("secret", record("Secret", password="string"))
+    store_all(cluster)
+    with_secret = points_of(cluster)
+    delete_subject(cluster, "secret")
+    store_all(cluster)
+
+    # No compacted record changes, because the deletion has removed this key already.
+    keys = {it.offset(): json.loads(it.key()) for it in read_committed(cluster.bootstrap, "_schemas")}
+    offsets = [offset for offset, key in keys.items() if (key["keytype"], key.get("subject")) == ("SCHEMA", "secret")]
+    (erasure_id,) = erase_offsets(cluster[1], "_schemas", offsets)
+    cluster.until(lambda: receipt(cluster[1], erasure_id).get("state") == "complete", "the erasure is complete")
+    store_all(cluster)
+    cluster.stop()
+    after_erasure = points_of(cluster)
+    cluster.start().wait_until_in_sync()
+    delete_subject(cluster, "orders-value")
+    wait_for_backup(cluster, schemas=0)
+    cluster.kill()
+
+    replace_points(cluster, after_erasure)
+    assert restore(cluster, cluster.store, "--dry-run")["schemas"] == 1
+    replace_points(cluster, with_secret)
+    report = restore(cluster, cluster.store, "--dry-run", code=1)
+    assert f"the ids [{schema_id}]" in str(report["problems"])
+    assert "after the moment" in str(report["warnings"])
+
+
+@pytest.mark.nightly
+@on(Layout("comparison, used name", SINGLE, properties=PROPERTIES))
+def test_a_second_topic_under_one_name_meets_the_subject_of_the_first(cluster):
+    with_registry(cluster).restart()
+    for name in ("a", "b"):
+        cluster[1].registry.register(f"{name}-value", record(name, n="int"))
+        History(cluster, name, configs=UNTIERED).add(1).configure({"yeoul.value.schema.validation": "true"})
+    store_all(cluster)
+    delete(cluster, "a", "b")
+
+    said = cluster.yeoul("backup", "restore", "a", "--as", "look").stdout
+    assert "`look-value`" in said
+    assert "Before the clients start" not in said
+    assert "\n\nThe kept copy stays" in said
+    cluster.yeoul("topics", "delete", "look", "--execute")
+
+    second = ["backup", "restore", "b", "--as", "look"]
+    assert "`look-value` exists with other schemas" in cluster.yeoul(*second, code=1).stderr
+    delete_subject(cluster, "look-value")
+    cluster.yeoul(*second)
+    assert json.loads(cluster[1].registry.get("/subjects/look-value/versions/1")["schema"])["name"] == "b"
+
+
+@pytest.mark.nightly
+@on(Layout("comparison, young queue", SINGLE, properties=PROPERTIES))
+def test_a_share_group_without_stored_start_offsets_fails_the_restore_if_it_would_skip_jobs(cluster):
+    groups = RawGroups(cluster[1])
+    for topic in ("jobs", "mails", "other"):
+        History(cluster, topic, configs=UNTIERED).add(10)
+    for group in ("idle", "running", "mailers", "others", "unborn"):
+        configure(cluster, "share.auto.offset.reset=latest", "--group", group)
+    groups.start_offsets("mailers", "mails", [3])
+    groups.start_offsets("others", "other", [3])
+    groups.start_offsets("running", "other", [3])
+    groups.start_offsets("idle", "jobs", [3])
+    store_all(cluster)
+    delete(cluster, "mails", "jobs")
+    # An earlier version has kept no start offsets.
+    for path in list(cluster.store.path.rglob("share-groups/*")):
+        if b"idle" in path.read_bytes():
+            path.unlink()
+    member = {"group_id": "running", "member_id": "first"}
+    groups.ask("ShareGroupHeartbeat", 1, member | {"member_epoch": 0, "subscribed_topic_names": ["jobs"]})
+
+    refused = cluster.yeoul("backup", "restore", "jobs", "--output", "json", code=1)
+    assert re.findall(r"share group `(\w+)`", refused.stderr) == ["idle", "running"]
+    groups.ask("ShareGroupHeartbeat", 1, member | {"member_epoch": -1})
+    follow_steps(json.loads(refused.stdout), cluster.home)
+    assert [groups.offsets(group)["jobs", 0] for group in ("idle", "running")] == [0, 0]
+
+    said = cluster.yeoul("backup", "restore", "jobs").stdout
+    (reset,) = re.findall(r"yeoul share-groups .*", said)
+    (since,) = re.findall(r"kept since (\S+)\.", said)
+    follow_steps({"steps": [{"commands": [reset.replace("GROUP", "idle").replace("TIME", since)]}]}, cluster.home)
+    assert groups.offsets("idle")["jobs", 0] == 10
 
 
 @pytest.mark.nightly
@@ -287,8 +437,31 @@ def test_a_restore_joins_the_kept_backup_and_the_newest_records_of_a_topic_whose
 
     with single_node(cluster, "new") as orders.cluster:
         for _ in range(2):
-            assert "kept copy" in str(restore(orders.cluster, cluster.store)["warnings"])
+            report = restore(orders.cluster, cluster.store)
+            assert "kept copy" in str(report["warnings"])
+            assert "kept copy" not in str(report["missing"])
+            assert commands_of(report) == []
         orders.check_records()
+
+
+@pytest.mark.nightly
+@on(Layout("comparison, space", SINGLE, properties=PROPERTIES))
+def test_the_check_of_free_space_measures_the_chosen_copy(cluster):
+    History(cluster, "remaining", configs=UNTIERED)
+    orders = History(cluster, "orders", configs=UNTIERED).add(1500, padding_bytes=50_000)
+    wait_for_copy(cluster, orders)
+    first = set(orders.objects())
+    for value in ("false", "true"):
+        orders.configure({"yeoul.backup.enable": value})
+    cluster.until(lambda: set(orders.objects()) - first, "the second upload has begun")
+    cluster.wait_for_point()
+    cluster.kill()
+    for key in set(orders.objects()) - first:
+        (cluster.store.path / key).unlink()
+
+    small = single_node(cluster, "small")
+    with small_tmpfs(small[1].data, 64), small:
+        assert "is too small" in small.yeoul("backup", "restore", "--from", cluster.store.url, code=1).stderr
 
 
 @pytest.mark.nightly

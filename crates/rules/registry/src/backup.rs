@@ -76,6 +76,17 @@ impl Compacted {
         self.by_id().len()
     }
 
+    /// Returns the ids that `other` lacks.
+    pub fn ids_missing_in(&self, other: &Compacted) -> Vec<i32> {
+        let known = other.by_id();
+        self.by_id().into_keys().filter(|id| !known.contains_key(id)).map(|(_, id)| *id).collect()
+    }
+
+    /// Returns the subjects that have a schema or a setting.
+    pub fn subjects(&self) -> BTreeSet<String> {
+        self.entries.values().filter_map(|entry| Some(parse(&entry.key)["subject"].as_str()?.to_owned())).collect()
+    }
+
     /// Returns the records that `target` lacks. Its own records stay as they are.
     ///
     /// # Errors

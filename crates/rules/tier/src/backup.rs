@@ -9,7 +9,7 @@ use std::fmt;
 use config::keys::topic::{CLEANUP_POLICY, DELETE_RETENTION_MS, MAX_COMPACTION_LAG_MS, MIN_COMPACTION_LAG_MS};
 use config::{BrokerConfig, Scope, TopicConfig};
 use metadata::{Delta, Image, ResourceType};
-use protocol::messages::{ConfigRecord, MetadataRecord, TierMetadata, TierMetadataRecord};
+use protocol::messages::{ConfigRecord, MetadataRecord, TierMetadata, TierMetadataRecord, TierSchemas};
 use protocol::{EncodeError, Uuid, metadata_record};
 
 /// The backups that stay for each subject. A running restore can have listed the older one.
@@ -107,6 +107,11 @@ pub fn is_urgent(stored: &Image, image: &Image) -> bool {
         (image.tiers.id_record(), image.security.acl_fingerprint(), topics, erasures)
     };
     outline(stored) != outline(image) || stored.configs != image.configs || stored.quotas != image.quotas
+}
+
+/// Whether a backup of the schemas is older than an erasure in their topic, and so can have erased records.
+pub fn is_erased_since(image: &Image, schemas: &TierSchemas) -> bool {
+    image.erasures.iter().any(|it| it.request.topic_id == schemas.topic_id && it.request.time_ms >= schemas.time_ms)
 }
 
 /// Returns the backup of an image. It has no nodes, no credentials and no secret settings.

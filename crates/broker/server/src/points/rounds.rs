@@ -9,7 +9,7 @@ use metadata::Image;
 use protocol::messages::{TierPartitionId, TierPoint, TierPointPart, TierRoundQuestion, TierRoundReply, TierSchemas};
 use protocol::{Message, PartitionId, Reader};
 use store::StoreError;
-use tier::backup::{BackupName, Subject};
+use tier::backup::{BackupName, Subject, is_erased_since};
 use tier::point::{self, Leadership, PATIENCE_MS};
 use tier::{Folder, seal};
 use tokio::time::{Instant, sleep, timeout};
@@ -243,6 +243,8 @@ impl<'a> Caretaker<'a> {
         if self.schemas_of_point != self.stored_schemas {
             new_schemas = schemas::backup::changed_since_point(node, folder).await?;
         }
+        // The backup after an erasure can keep its name, so no round waits for it. The next one looks again.
+        let is_outdated = new_schemas.as_ref().is_some_and(|it| is_erased_since(&node.quorum.image().image, it));
 
         round.collect(self.grace).await?;
 
@@ -258,7 +260,7 @@ impl<'a> Caretaker<'a> {
             node.await_published(confirmed.offset).await.map_err(|_| Obstacle::lasting("the broker is stopping"))?;
             self.store(folder, round.number, TierPoint { time_ms, ..point }, new_schemas).await?;
         }
-        self.schemas_of_point.clone_from(&self.stored_schemas);
+        self.schemas_of_point = if is_outdated { None } else { self.stored_schemas.clone() };
         *points.findings.lock() = Findings { omitted, ..Default::default() };
         Ok(())
     }

@@ -17,7 +17,7 @@ use registry::backup::{Compacted, highest_lost_id};
 use registry::{Outcome, Record, Response, TOPIC};
 use storage::Log;
 use store::StoreError;
-use tier::backup::{BackupName, Subject, image_of};
+use tier::backup::{BackupName, Subject, image_of, is_erased_since};
 use tier::{Folder, seal};
 use tokio::time::{Instant, sleep};
 
@@ -95,9 +95,11 @@ pub(crate) async fn late_partition(
 
 /// Returns the newest backup, unless the points have these schemas already.
 /// A point needs its own copy, because later backups lack the schemas that are deleted after its moment.
+/// A restore rejects a copy from before an erasure, so that needs a successor even with equal records.
 pub(crate) async fn changed_since_point(node: &Node, folder: &Folder) -> Result<Option<TierSchemas>, StoreError> {
     let Some((_, current)) = newest::<TierSchemas>(node, folder, Subject::Schemas).await? else { return Ok(None) };
     let of_point = newest::<TierSchemas>(node, folder, Subject::PointSchemas).await?;
+    let of_point = of_point.filter(|(_, it)| !is_erased_since(&node.quorum.image().image, it));
     let is_equal = of_point.is_some_and(|(_, it)| it.topic_id == current.topic_id && it.records == current.records);
     Ok(if is_equal { None } else { Some(current) })
 }

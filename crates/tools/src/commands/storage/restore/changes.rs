@@ -33,7 +33,7 @@ async fn parts(source: &Source) -> Result<Vec<Part>, Failure> {
     let settings = |phase: Phase| phase.settings(image).into_iter().map(|(_, owner, changes)| (owner, changes));
     let acls = image.security.acls().map(|it| it.id.to_string());
     let erasures = source.topics().flat_map(|it| source.erasures(it)).map(|it| it.erasure_id.to_string());
-    let schemas = source.schemas().await?.0.unwrap_or_default().records;
+    let schemas = source.schemas().await?.backup.unwrap_or_default().records;
 
     let mut parts = vec![
         part("settings", "settings", settings(Phase::First)),

@@ -29,8 +29,8 @@ use tier::backup::DEFAULTS_TOPIC;
 use super::report::{PartitionEnd, Report, ends_table, indented, warnings_text};
 use super::source::{Source, misses_spellings};
 use super::steps::{self, Usage, listed};
-use super::target::{Target, check, retry, send};
-use super::{Restore, RestoreArgs, retention, schemas, space, store_settings};
+use super::target::{Target, attempts_receipt, check, retry, send};
+use super::{Restore, RestoreArgs, lost_starts, retention, schemas, space, store_settings};
 use crate::commands::acls::entries::{Entry, Pattern, described, description};
 use crate::commands::storage::{connect, kept};
 use crate::connection::block_on;
@@ -69,6 +69,12 @@ pub(super) fn run(host: &Host, args: &RestoreArgs, topic: &str, out: &mut impl W
         }
         let dry_run_target = target.take_if(|_| args.dry_run);
 
+        // A running worker takes a new start offset as soon as the topic exists.
+        let lost_starts = match &target {
+            Some(target) => lost_starts::find(&found.backup, &target.cluster, name, args.from.is_some()).await?,
+            None => Vec::new(),
+        };
+
         let image = image_of(&found, name)?;
         // The other topics have continued, so the copy keeps its newest records.
         let share_groups = found.backup.point.take().map(|(_, point)| point.share_groups).unwrap_or_default();
@@ -79,7 +85,8 @@ pub(super) fn run(host: &Host, args: &RestoreArgs, topic: &str, out: &mut impl W
             restore.check_creation(target).await?;
         }
         let describe = || restore.progress();
-        let outcome = Work::new(describe()).follow(restore.deleted_topic(topic, share_groups), describe).await;
+        let work = restore.deleted_topic(topic, share_groups, lost_starts);
+        let outcome = Work::new(describe()).follow(work, describe).await;
         Ok(((found.deletion.topic_id, found.copy), outcome, restore.report.into_inner()))
     })?;
     let mut problems = report.problems.clone();
@@ -167,15 +174,19 @@ async fn check_cluster_was_restored(backup: &Source, target: &Target) -> Result<
     if backup.image.configs.of_type(ResourceType::GROUP).next().is_some() {
         needed.push(("settings".to_owned(), "settings of groups"));
     }
-    if let Some(stored) = backup.schemas().await?.0.filter(|it| !it.records.is_empty()) {
+    if let Some(stored) = backup.schemas().await?.backup.filter(|it| !it.records.is_empty()) {
         needed.push((schemas::receipt_name(stored.time_ms), "schemas"));
     }
 
     for (receipt, part) in needed {
         if target.receipt::<Value>(&receipt).await?.is_none() {
+            let remedy = match target.receipt::<Value>(&attempts_receipt(&receipt)).await? {
+                Some(_) => "Finish the cluster's restore: run this command without --topic, and solve its problems",
+                None => "First restore the cluster: run this command without --topic",
+            };
             return Err(Failure::Failed(format!(
-                "this cluster lacks the {part} of the lost one, so nothing was restored. First restore the cluster: \
-                 run this command without --topic. To take the topic without them, add --accept-data-loss"
+                "this cluster lacks the {part} of the lost one, or some of them, so nothing was restored. {remedy}. To \
+                 take the topic without them, add --accept-data-loss"
             )));
         }
     }
@@ -325,8 +336,13 @@ fn settings(copy: &KeptTopic, old_id: Uuid, name: &str) -> Vec<MetadataRecord> {
 }
 
 impl Restore<'_> {
-    /// `share_groups` are those of the newest point.
-    async fn deleted_topic(&self, old_name: &str, share_groups: Vec<TierGroup>) -> Result<(), Failure> {
+    /// `share_groups` are those of the newest point. `lost_starts` is the result of [`lost_starts::find`].
+    async fn deleted_topic(
+        &self,
+        old_name: &str,
+        share_groups: Vec<TierGroup>,
+        lost_starts: Vec<String>,
+    ) -> Result<(), Failure> {
         let topic =
             self.source.topics().next().ok_or_else(|| Failure::failed("the name is that of an internal topic"))?;
         let Some(target) = &self.target else {
@@ -334,29 +350,22 @@ impl Restore<'_> {
             self.report.borrow_mut().partitions = ends;
             return Ok(());
         };
-        space::check(&self.source, &target.cluster).await?;
+        space::check(self, &target.cluster).await?;
         let request = if self.args.from.is_some() { self.topic_request(topic) } else { self.kept_request(topic) };
         let ends = self.topic(topic, request).await?;
         self.report.borrow_mut().partitions = ends;
 
         let present = retry(&target.cluster, async |cluster| cluster.topics().await).await?;
         if *topic.name != *old_name && self.validates_schemas(topic) {
-            let copied = schemas::copy_subjects(&target.cluster, old_name, &topic.name).await;
-            self.note_damage(copied.err().into_iter().map(|failure| {
-                format!(
-                    "the subjects of topic `{old_name}`: {}. Without subjects, topic `{}` rejects each record. \
-                     Register its schemas, and repeat the command with --accept-data-loss",
-                    failure.into_reason(),
-                    topic.name
-                )
-            }));
+            let copied = self.copy_subjects(&target.cluster, old_name, &topic.name).await;
+            self.note_damage(copied.err().into_iter());
         }
 
         // If only its backup has ended, the groups still read the original.
         if present.iter().any(|it| it.topic_id == self.source.stored_id(topic)) {
             return Ok(());
         }
-        self.kept_offsets(topic, share_groups).await
+        self.kept_offsets(topic, share_groups, lost_starts).await
     }
 
     fn validates_schemas(&self, topic: &Topic) -> bool {
@@ -376,7 +385,12 @@ impl Restore<'_> {
     }
 
     /// Restores the offsets of the groups, and notes the operator's steps.
-    async fn kept_offsets(&self, topic: &Topic, share_groups: Vec<TierGroup>) -> Result<(), Failure> {
+    async fn kept_offsets(
+        &self,
+        topic: &Topic,
+        share_groups: Vec<TierGroup>,
+        mut lost_starts: Vec<String>,
+    ) -> Result<(), Failure> {
         let source = &self.source;
         let (groups, mut damage) = source.groups().await?;
         let mut groups = source.kept_groups(topic, groups, Folder::of_kept_offsets, &mut damage).await?;
@@ -385,10 +399,22 @@ impl Restore<'_> {
 
         groups.retain(|it| !it.offsets.is_empty());
         let usage = Usage::of(&source.image, &groups);
+        let flags = self.args.cluster_flags();
+        lost_starts.retain(|id| share_groups.iter().all(|it| it.group_id != *id || it.offsets.is_empty()));
         let mut steps = self.all_groups(groups, share_groups).await?;
-        steps.extend(steps::for_applications(&usage, false, &self.args.cluster_flags()));
-        // Under another name, the topic gets a new table.
+
+        self.note_damage(lost_starts.iter().map(|group_id| {
+            format!(
+                "the start offsets of share group `{group_id}`: no restore point has them, so its \
+                 `share.auto.offset.reset` would skip the waiting jobs. See the steps. If the group does not read this \
+                 topic, add --accept-data-loss"
+            )
+        }));
+        steps.extend(lost_starts.iter().map(|group_id| steps::for_lost_start(group_id, &topic.name, &flags)));
+
+        // The applications and the table belong to the old name.
         if self.args.new_name.is_none() {
+            steps.extend(steps::for_applications(&usage, false, &flags));
             steps.extend(self.step_for_tables());
         }
         self.report.borrow_mut().steps = steps;
@@ -436,14 +462,14 @@ fn print(
     report: &Report,
     out: &mut impl Write,
 ) -> Result<(), Failure> {
-    let Report { partitions: ends, groups, share_groups, missing, problems, steps, .. } = report;
+    let Report { partitions: ends, groups, share_groups, missing, problems, steps, subjects, .. } = report;
     let id = copy.new_topic_id.to_string();
     let warnings = warnings(args, *old_id, copy.new_topic_id, ends);
     if args.form.output == Output::Json {
         let report = json!({
             "topic": name, "topic_id": id, "executed": !args.dry_run, "partitions": ends, "missing": missing,
             "warnings": warnings, "groups": (!args.dry_run).then_some(groups),
-            "share_groups": (!args.dry_run).then_some(share_groups), "steps": steps
+            "share_groups": (!args.dry_run).then_some(share_groups), "subjects": subjects, "steps": steps
         });
         return Ok(writeln!(out, "{}", with_camel_case(report))?);
     }
@@ -464,14 +490,20 @@ fn print(
     out.write_text(format_args!(
         "Restored {bytes} as topic {name}.\n\
          The offsets of {groups} have returned. The copy was kept since {since}.\n\
-         Reset each other group to a time up to which it had surely read, in the same format:\n  \
-         yeoul groups reset-offsets GROUP{flags} --topic {name} --to-datetime TIME --execute\n"
+         Reset each other group to a time up to which it had surely read, in the same format. A share group needs the \
+         second command:\n  \
+         yeoul groups reset-offsets GROUP{flags} --topic {name} --to-datetime TIME --execute\n  \
+         yeoul share-groups{flags} --reset-offsets --group GROUP --topic {name} --to-datetime TIME --execute\n"
     ))?;
+    if !subjects.is_empty() {
+        writeln!(out, "Copied the subjects {}. They stay if you delete the topic.", listed(subjects))?;
+    }
     out.write_text(report.steps_text())?;
     if args.from.is_some() {
         return Ok(());
     }
 
+    out.write_text("\n")?;
     // The copy can have the only offsets of a group.
     if !problems.is_empty() {
         return Ok(writeln!(out, "Keep the copy. Solve the problems below, and repeat this command before {until}.")?);

@@ -16,6 +16,7 @@ mod changes;
 mod deleted_topic;
 mod former_producers;
 mod groups;
+mod lost_starts;
 mod moment;
 pub(super) mod offline;
 mod partition;
@@ -230,12 +231,13 @@ impl<'a> Restore<'a> {
         // The operator can have reset an application since. Its old state and offsets must not return then.
         let finished = target.receipt::<Report>("topics").await?;
         if finished.is_none() {
-            space::check(&self.source, &target.cluster).await?;
+            space::check(self, &target.cluster).await?;
             self.schemas().await?;
         }
 
         let image = &self.source.image;
-        let mut refusals = target.once("settings", target.restore_settings(image, Phase::First)).await?;
+        let mut refusals =
+            target.once("settings", async |it| target.restore_settings(image, Phase::First, it).await).await?;
         if let Some(report) = finished {
             self.compare(target, report).await?;
         } else {
@@ -246,8 +248,9 @@ impl<'a> Restore<'a> {
 
         // These rules also refuse a super user, and so the repetition. The ACLs cannot wait: they guard the records.
         if self.report.borrow().problems.is_empty() {
-            refusals.extend(target.once("quotas", target.restore_quotas(image)).await?);
-            refusals.extend(target.once("limits", target.restore_settings(image, Phase::Last)).await?);
+            refusals.extend(target.once("quotas", async |it| target.restore_quotas(image, it).await).await?);
+            refusals
+                .extend(target.once("limits", async |it| target.restore_settings(image, Phase::Last, it).await).await?);
         } else {
             let postponed = "quotas, reservations and most settings of the brokers, until the problems are solved";
             self.report.borrow_mut().missing.push(postponed.into());
@@ -255,7 +258,7 @@ impl<'a> Restore<'a> {
         if image.security.has_group_denials() {
             refusals.extend(target::retry(&target.cluster, obstacle_to_group_denials).await?);
         }
-        let refused_acls = target.once("acls", target.restore_acls(image)).await?;
+        let refused_acls = target.once("acls", async |it| target.restore_acls(image, it).await).await?;
         if !refused_acls.is_empty() {
             self.report.borrow_mut().acls = 0;
         }
@@ -370,7 +373,7 @@ impl<'a> Restore<'a> {
             report.steps = steps::for_applications(&usage, report.is_at_moment(), flags);
             report.steps.extend(self.step_for_tables());
             report.steps.extend(steps::for_passwords(&self.source.backup.omitted, &users, flags));
-            report.steps.extend(steps::for_kept(&self.source.image, &(self.args.store_flags(&self.source) + flags)));
+            report.steps.extend(steps::for_kept(&self.source, &(self.args.store_flags(&self.source) + flags)));
         } else {
             report.steps = steps::for_early_clients(&recreated, resets, flags);
         }

@@ -65,9 +65,9 @@ impl Restore<'_> {
             missed.extend(point::stuck_internal_partitions(point));
             self.warn_of_topics(point);
             self.warn_of_later_records(point);
-            let (schemas, _) = source.schemas().await?;
-            if let Some(warning) = schemas.and_then(|it| schemas_warning(it.time_ms, point.time_ms))
-                && source.name_of_point_schemas(&source.backups().await?).is_none()
+            let schemas = source.schemas().await?;
+            if !schemas.has_moment
+                && let Some(warning) = schemas.backup.and_then(|it| schemas_warning(it.time_ms, point.time_ms))
             {
                 self.warn(warning);
             }
@@ -129,8 +129,8 @@ impl Restore<'_> {
     }
 }
 
-/// The points of an older version have no schemas. Their upload follows each change, so only an upload after the moment
-/// can lack a schema that existed then.
+/// For a point without usable schemas. Their upload follows each change, so only an upload after the moment can lack a
+/// schema that existed then.
 fn schemas_warning(uploaded_ms: i64, moment_ms: i64) -> Option<String> {
     if uploaded_ms <= moment_ms {
         return None;

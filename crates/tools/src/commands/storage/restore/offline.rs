@@ -44,7 +44,8 @@ impl<'a> OfflineRestore<'a> {
 
     /// Returns the stored schemas.
     pub async fn schemas(&self) -> Result<(Option<TierSchemas>, Vec<String>), Failure> {
-        Ok(self.0.source.schemas().await?)
+        let schemas = self.0.source.schemas().await?;
+        Ok((schemas.backup, schemas.damage))
     }
 
     /// Copies a partition into a folder. Returns its part of the request, the end of its records, and whether that

@@ -17,7 +17,7 @@ use tier::{Folder, ManifestName, ObjectBuilder, seal_twice};
 
 use super::former_producers::{retired_id, with_retired_ids};
 use super::report::PartitionEnd;
-use super::source::{Source, StoredCopy};
+use super::source::StoredCopy;
 use super::tail_backups::Ending;
 use super::{Restore, retention};
 use crate::commands::storage::objects::{Fault, erased_records, load, read_chunks, unless_damaged};
@@ -101,20 +101,20 @@ pub(super) async fn stored_end(restore: &Restore<'_>, topic: &Topic, partition: 
 }
 
 /// Estimates the size of a restored partition. The pointer in the backup of the metadata can be much older.
-pub(super) async fn stored_bytes(source: &Source, topic: &Topic, partition: i32) -> Result<u64, Fault> {
-    let generation = source.image.tiers.generation(topic.id).unwrap_or_default();
-    let folder = Folder::new(&source.cluster_id, source.stored_id(topic), generation, partition);
-
-    let listing = list(&*source.store, &folder).await?;
+pub(super) async fn stored_bytes(restore: &Restore<'_>, topic: &Topic, partition: i32) -> Result<u64, Fault> {
+    let best = Copier::of_best_copy(restore, topic, partition).await?;
+    let folder = &best.from;
+    let listing = best.list_source().await?;
     let newest = listing.keys().filter_map(|key| ManifestName::parse(folder.file(key)?)).max_by_key(|it| it.number);
     let Some(newest) = newest else { return Ok(0) };
 
     // The copy reports the damage.
-    let manifest = unless_damaged(load(&*source.store, &folder.key(newest)).await, &mut Vec::new())?;
+    let manifest = unless_damaged(load(&*restore.source.store, &folder.key(newest)).await, &mut Vec::new())?;
     let manifest: TierManifest = manifest.unwrap_or_default();
     let is_needed = |key: &str| TailBackupName::parse(key).is_some_and(|it| it.end_offset > end_of(&manifest));
     let tail = listing.iter().filter(|(key, _)| is_needed(key)).map(|(_, bytes)| *bytes);
-    Ok(manifest.objects.iter().map(|it| it.bytes as u64).chain(tail).fold(0, u64::saturating_add))
+    let objects = manifest.objects.iter().filter(|it| it.end_offset > best.stored.pointer.start);
+    Ok(objects.map(|it| it.bytes as u64).chain(tail).fold(0, u64::saturating_add))
 }
 
 async fn list(store: &dyn Store, folder: &Folder) -> Result<Listing, Fault> {

@@ -38,6 +38,9 @@ pub(super) struct Report {
     erasures: usize,
     /// `None` without a backup of the registry.
     pub(super) schemas: Option<usize>,
+    /// The subjects that a topic has received with its new name.
+    #[serde(skip)]
+    pub(super) subjects: BTreeSet<String>,
     pub(super) partitions: Vec<PartitionEnd>,
     empty_topics: BTreeSet<String>,
     pub(super) missing: Vec<String>,
@@ -84,11 +87,8 @@ impl PartitionEnd {
 }
 
 impl Report {
-    pub(super) fn of(
-        Source { cluster_id, id, backup, image, point, .. }: &Source,
-        executed: bool,
-        is_newest: bool,
-    ) -> Report {
+    pub(super) fn of(source: &Source, executed: bool, is_newest: bool) -> Report {
+        let Source { cluster_id, id, backup, image, point, .. } = source;
         let later = if point.is_some() && !is_newest { "moment" } else { "last upload" };
         let share_state = if point.is_some() { "share groups beyond their start offsets" } else { "share groups" };
         let mut missing = vec![format!("the records and the group offsets after the {later}")];
@@ -97,7 +97,7 @@ impl Report {
         missing.extend(states.map(|(_, what)| format!("the state of {what}")));
         let brokers = image.configs.of_type(ResourceType::BROKER).filter(|it| !it.name.is_empty());
         missing.extend(brokers.map(|it| format!("the dynamic settings of broker {}", it.name)));
-        missing.extend(image.tiers.restorable().map(|(_, kept)| format!("the kept copy of topic `{}`", kept.name)));
+        missing.extend(source.left_copies().map(|kept| format!("the kept copy of topic `{}`", kept.name)));
         let tables = image.configs.of_type(ResourceType::TABLE);
         missing.extend(tables.map(|it| format!("the registration of table `{}`, until its lake runs again", it.name)));
         if image.erasures.iter().any(|it| image.tiers.generation(it.request.topic_id).is_none()) {

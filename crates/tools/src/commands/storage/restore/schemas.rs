@@ -8,7 +8,8 @@ use registry::backup::{Compacted, highest_lost_id};
 use registry::{BODY_BYTES_MAX, Record, TOPIC};
 
 use super::Restore;
-use super::source::compacted;
+use super::source::{StoredSchemas, compacted};
+use super::steps::listed;
 use super::target::{Target, retry};
 use crate::range_reader::RangeReader;
 use crate::terminal::failure::Failure;
@@ -19,7 +20,7 @@ impl Restore<'_> {
     /// Returns the damage of newer backups. A conflict ends the whole restore, because readers would decode records
     /// with wrong schemas.
     pub(super) async fn schemas(&self) -> Result<Vec<String>, Failure> {
-        let (backup, damage) = self.source.schemas().await?;
+        let StoredSchemas { backup, damage, .. } = self.source.schemas().await?;
         let Some(topic) = self.request(backup.as_ref()) else { return Ok(damage) };
         let backup = backup.unwrap_or_default();
         let schemas = compacted(backup.records);
@@ -28,8 +29,32 @@ impl Restore<'_> {
         let Some(target) = &self.target else { return Ok(damage) };
         let step =
             restore(target, topic, &schemas, highest_lost_id(backup.highest_id.max(self.saved_id().unwrap_or(0))));
-        target.once(&receipt_name(backup.time_ms), async { step.await.map(|()| Vec::new()) }).await?;
+        target.once(&receipt_name(backup.time_ms), async |_| step.await.map(|()| Vec::new())).await?;
         Ok(damage)
+    }
+
+    /// Registers the schemas of the topic `old` for the topic `new` too, with their ids. Returns the problem.
+    pub(super) async fn copy_subjects(&self, cluster: &Cluster, old: &str, new: &str) -> Result<(), String> {
+        let not_copied = |failure: Failure| {
+            format!(
+                "the subjects of topic `{old}`: {}. Without subjects, topic `{new}` rejects each record. Register its \
+                 schemas, and repeat the command with --accept-data-loss",
+                failure.into_reason()
+            )
+        };
+        let own = read(cluster).await.map_err(not_copied)?;
+        let copies = own.of_renamed_topic(old, new);
+        let records = copies.missing_in(&own).map_err(|_| {
+            format!(
+                "the subject {} exists with other schemas, perhaps from an earlier restore under this name. Topic \
+                 `{new}` validates new records against those. If no record needs them, delete the subject permanently, \
+                 and repeat the command. To keep it, add --accept-data-loss",
+                listed(copies.subjects().intersection(&own.subjects()))
+            )
+        })?;
+        append(cluster, records).await.map_err(not_copied)?;
+        self.report.borrow_mut().subjects = copies.subjects();
+        Ok(())
     }
 
     fn saved_id(&self) -> Option<i32> {
@@ -56,12 +81,6 @@ impl Restore<'_> {
 /// `time_ms` is that of the backup of the schemas.
 pub(super) fn receipt_name(time_ms: i64) -> String {
     format!("schemas-{time_ms}")
-}
-
-/// Registers the schemas of the topic `old` for the topic `new` too, with their ids.
-pub(super) async fn copy_subjects(cluster: &Cluster, old: &str, new: &str) -> Result<(), Failure> {
-    let own = read(cluster).await?;
-    append(cluster, own.of_renamed_topic(old, new).missing_in(&own).map_err(Failure::Failed)?).await
 }
 
 pub(super) fn setting(name: impl ToString, value: impl ToString) -> RestoredSetting {

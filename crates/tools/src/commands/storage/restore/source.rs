@@ -1,6 +1,6 @@
 //! The backups of the lost cluster's metadata, groups and schemas, and its newest point.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use config::Origin;
@@ -14,7 +14,7 @@ use protocol::messages::{
     ErasureRecord, KeptTopic, RestoreTierRequest, RestoredPartition, RestoredSetting, TierGroup, TierGroups,
     TierMetadata, TierPoint, TierPointer, TierSchemaRecord, TierSchemas,
 };
-use protocol::records::UNSEEN;
+use protocol::records::{UNSEEN, key_hash};
 use registry::backup::Compacted;
 use store::{Store, StoreError};
 use tier::Folder;
@@ -49,6 +49,16 @@ pub(super) struct StoredCopy {
     pub(super) is_backup: bool,
     /// The folder can have newer records.
     pub(super) pointer: TierPointer,
+}
+
+/// The schemas to restore.
+#[derive(Default)]
+pub(super) struct StoredSchemas {
+    /// `None` without an intact backup.
+    pub(super) backup: Option<TierSchemas>,
+    /// Whether the backup includes the point's copy.
+    pub(super) has_moment: bool,
+    pub(super) damage: Vec<String>,
 }
 
 impl Source {
@@ -159,6 +169,20 @@ impl Source {
         copies
     }
 
+    /// Returns the kept copies that a restore leaves behind. The backup of a topic that has moved into its tier is none
+    /// of them, because its records return with the topic.
+    pub(super) fn left_copies(&self) -> impl Iterator<Item = &KeptTopic> {
+        let tiers = &self.image.tiers;
+        let returns = move |topic: &Topic, kept: &KeptTopic| {
+            let is_tiered = tiers.generation(topic.id).is_some() && !tiers.is_backed_up(topic.id);
+            kept.is_backup && is_tiered && !self.erasures(topic).any(|it| misses_spellings(&it, kept))
+        };
+        tiers.restorable().filter_map(move |(deletion, kept)| match self.image.topics.by_id(deletion.topic_id) {
+            Some(topic) if returns(topic, kept) => None,
+            _ => Some(kept),
+        })
+    }
+
     fn choice(&self) -> String {
         let topics = counted(self.topics().count(), "topic");
         let time = time(self.backup.time_ms);
@@ -229,11 +253,7 @@ impl Source {
     ) -> Result<Vec<TierGroup>, Fault> {
         let old_id = self.stored_id(topic);
         let generation = self.image.tiers.generation(topic.id).unwrap_or_default();
-        let files = self.store.list(folder(&self.cluster_id, old_id, generation).as_str()).await?;
-        for file in files.iter().filter(|it| !it.key.contains('#')) {
-            let kept = unless_damaged::<TierGroups>(load(&*self.store, &file.key).await, damage)?;
-            backed_up.extend(kept.unwrap_or_default().groups);
-        }
+        backed_up.extend(self.groups_in(&folder(&self.cluster_id, old_id, generation), damage).await?);
 
         let mut by_id = BTreeMap::new();
         for mut group in backed_up {
@@ -247,26 +267,71 @@ impl Source {
         Ok(by_id.into_values().collect())
     }
 
-    /// Returns the newest intact backup of the schemas with those of the moment, and the damage.
-    pub(super) async fn schemas(&self) -> Result<(Option<TierSchemas>, Vec<String>), Fault> {
+    async fn groups_in(&self, folder: &Folder, damage: &mut Vec<String>) -> Result<Vec<TierGroup>, Fault> {
+        let mut groups = Vec::new();
+        for file in self.store.list(folder.as_str()).await?.iter().filter(|it| !it.key.contains('#')) {
+            let kept = unless_damaged::<TierGroups>(load(&*self.store, &file.key).await, damage)?;
+            groups.extend(kept.unwrap_or_default().groups);
+        }
+        Ok(groups)
+    }
+
+    /// Returns the share groups that have start offsets in the point or in any kept copy.
+    pub(super) async fn stored_share_groups(&self) -> Result<BTreeSet<String>, Fault> {
+        let mut groups = self.point().map(|it| it.share_groups.clone()).unwrap_or_default();
+        for (deletion, _) in self.image.tiers.restorable() {
+            let folder = Folder::of_kept_start_offsets(&self.cluster_id, deletion.topic_id, deletion.generation);
+            // The restore of that copy reports the damage.
+            groups.extend(self.groups_in(&folder, &mut Vec::new()).await?);
+        }
+        Ok(groups.into_iter().map(|it| it.group_id).collect())
+    }
+
+    /// Returns the newest intact backup of the schemas, with those of the moment.
+    pub(super) async fn schemas(&self) -> Result<StoredSchemas, Fault> {
         let names = self.backups().await?;
         let mut damage = Vec::new();
         let newest = names.iter().filter(|it| it.subject == Subject::Schemas);
-        let Some(mut backup) = self.first_intact(newest, &mut damage).await? else { return Ok((None, damage)) };
+        let Some(mut backup) = self.first_intact(newest, &mut damage).await? else {
+            return Ok(StoredSchemas { damage, ..Default::default() });
+        };
 
         let of_point = self.first_intact(self.name_of_point_schemas(&names).into_iter(), &mut damage).await?;
-        let is_erased_since = |time_ms| {
-            self.image.erasures.iter().any(|it| it.request.topic_id == backup.topic_id && it.request.time_ms >= time_ms)
-        };
-        if let Some(of_point) = of_point.filter(|it| it.topic_id == backup.topic_id && !is_erased_since(it.time_ms)) {
-            let union = compacted(of_point.records).with_later(&compacted(backup.records));
-            backup.records = union.records().map(|(key, value)| TierSchemaRecord { key, value }).collect();
+        let mut has_moment = false;
+        match of_point.filter(|it| it.topic_id == backup.topic_id) {
+            Some(of_point) if backup::is_erased_since(&self.image, &of_point) => {
+                damage.extend(self.lost_schemas(of_point, &backup));
+            }
+            Some(of_point) => {
+                let union = compacted(of_point.records).with_later(&compacted(backup.records));
+                backup.records = union.records().map(|(key, value)| TierSchemaRecord { key, value }).collect();
+                has_moment = true;
+            }
+            None => {}
         }
-        Ok((Some(backup), damage))
+        Ok(StoredSchemas { backup: Some(backup), has_moment, damage })
+    }
+
+    /// Names the schemas that only the `rejected` copy has, except the erased ones.
+    fn lost_schemas(&self, mut rejected: TierSchemas, newest: &TierSchemas) -> Option<String> {
+        let erasures = self.image.erasures.iter().map(|it| &it.request);
+        let later = erasures.filter(|it| it.topic_id == rejected.topic_id && it.time_ms >= rejected.time_ms);
+        let erased_keys = BTreeSet::from_iter(later.flat_map(|it| &it.entries).map(|it| it.key_hash));
+        rejected.records.retain(|it| !erased_keys.contains(&key_hash(rejected.topic_id, &it.key)));
+
+        let lost = compacted(rejected.records).ids_missing_in(&compacted(newest.records.clone()));
+        (!lost.is_empty()).then(|| {
+            format!(
+                "the schemas with the ids {lost:?}: they were deleted after the moment, and their last copy is older \
+                 than an erasure in `{}`. Records that use them are unreadable. Repeat the command with \
+                 --accept-data-loss, and then import these schemas with their old ids",
+                registry::TOPIC
+            )
+        })
     }
 
     /// The `names` are those of [`Source::backups`].
-    pub(super) fn name_of_point_schemas<'a>(&self, names: &'a [BackupName]) -> Option<&'a BackupName> {
+    fn name_of_point_schemas<'a>(&self, names: &'a [BackupName]) -> Option<&'a BackupName> {
         let (point, _) = self.point.as_ref()?;
         names.iter().find(|it| it.subject == Subject::PointSchemas && it.offset <= point.offset)
     }

@@ -7,9 +7,8 @@ use futures::{StreamExt, TryStreamExt, stream};
 use metadata::{Image, Topic};
 use protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
 
-use super::source::Source;
 use super::target::retry;
-use super::{PARALLEL_COPIES, partition};
+use super::{PARALLEL_COPIES, Restore, partition};
 use crate::terminal::failure::Failure;
 use crate::terminal::units::size;
 
@@ -43,7 +42,8 @@ pub(super) fn loaded_bytes(source: &Image, directories: impl Iterator<Item = Des
 }
 
 /// Fails if a broker lacks the space for its share of the topics that the cluster does not have yet.
-pub(super) async fn check(source: &Source, cluster: &Cluster) -> Result<(), Failure> {
+pub(super) async fn check(restore: &Restore<'_>, cluster: &Cluster) -> Result<(), Failure> {
+    let source = &restore.source;
     let present = retry(cluster, async |cluster| cluster.topics().await).await?;
     let present = BTreeSet::from_iter(present.iter().map(|it| it.topic_id));
     let is_wanted = |topic: &&Topic| source.image.tiers.is_backed_up(topic.id) && !present.contains(&topic.id);
@@ -51,7 +51,7 @@ pub(super) async fn check(source: &Source, cluster: &Cluster) -> Result<(), Fail
     for topic in source.topics().filter(is_wanted) {
         needs.extend(topic.partitions().map(move |(number, it)| async move {
             let replicas = it.target_replicas().len();
-            partition::stored_bytes(source, topic, number).await.map(|bytes| Need { bytes, replicas })
+            partition::stored_bytes(restore, topic, number).await.map(|bytes| Need { bytes, replicas })
         }));
     }
     if needs.is_empty() {

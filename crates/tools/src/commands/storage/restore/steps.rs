@@ -10,6 +10,7 @@ use protocol::messages::TierGroup;
 use serde::{Deserialize, Serialize};
 use text::shell_word;
 
+use super::source::Source;
 use crate::topic_filter::is_internal;
 
 /// An instruction. A word in capitals in a command is for the operator to replace.
@@ -134,8 +135,9 @@ pub(super) fn for_passwords(omitted: &[String], present: &[String], flags: &str)
 }
 
 /// A restore revives no deleted topic by itself. `flags` name the backup and the new cluster.
-pub(super) fn for_kept(image: &Image, flags: &str) -> Option<Step> {
-    let commands = Vec::from_iter(image.tiers.restorable().map(|(_, kept)| {
+pub(super) fn for_kept(source: &Source, flags: &str) -> Option<Step> {
+    let image = &source.image;
+    let commands = Vec::from_iter(source.left_copies().map(|kept| {
         let name = &kept.name;
         let has_twin = image.tiers.restorable().filter(|(_, it)| it.name == *name).count() > 1;
         let mut command = format!("yeoul backup restore{flags} --topic={name} --topic-id {}", kept.new_topic_id);
@@ -171,8 +173,20 @@ pub(super) fn for_share_group(group: &TierGroup, flags: &str) -> Step {
     step(text, resets("share-groups", group, flags))
 }
 
+pub(super) fn for_lost_start(group_id: &str, topic: &str, flags: &str) -> Step {
+    let text = format!(
+        "Stop the workers of share group `{group_id}`, and reset it. It then repeats its finished jobs. To avoid that, \
+         use --to-datetime instead."
+    );
+    step(text, [format!("{} --topic={topic} --to-earliest", reset("share-groups", group_id, flags))])
+}
+
+fn reset(command: &str, group_id: &str, flags: &str) -> String {
+    format!("yeoul {command}{flags} --reset-offsets --group={} --execute", shell_word(group_id))
+}
+
 fn resets(command: &str, TierGroup { group_id, offsets }: &TierGroup, flags: &str) -> Vec<String> {
-    let reset = format!("yeoul {command}{flags} --reset-offsets --group={} --execute", shell_word(group_id));
+    let reset = reset(command, group_id, flags);
     offsets
         .iter()
         .map(|it| format!("{reset} --topic={}:{} --to-offset {}", it.topic, it.partition, it.offset))

@@ -1,6 +1,7 @@
 //! The new cluster and its store.
 
 use std::cell::Cell;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,11 +10,12 @@ use metadata::{Image, ResourceType, Topic};
 use protocol::messages::create_acls_request::AclCreation;
 use protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use protocol::messages::{
-    OffsetCommitRequest, OffsetCommitResponse, RestoreTierRequest, RestoreTierResponse, TierGroupOffset,
+    CreateAclsRequest, OffsetCommitRequest, OffsetCommitResponse, RestoreTierRequest, RestoreTierResponse,
+    TierGroupOffset,
 };
 use protocol::{ApiError, ErrorCode, TopicPartition, Uuid};
-use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use store::{Store, StoreError};
 use tier::Folder;
 use tokio::time::{Instant, sleep};
@@ -34,6 +36,17 @@ const COMMIT_BY_NAME_MAX: i16 = 9;
 const ACLS_PER_REQUEST: usize = 5000;
 
 type Changes = Vec<(String, Option<String>)>;
+
+/// The receipt of an unfinished step. A repetition skips the applied items, because the operator can have changed them.
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct Attempts {
+    applied: BTreeSet<String>,
+    refused_settings: BTreeSet<String>,
+}
+
+pub(super) fn attempts_receipt(step: &str) -> String {
+    format!("{step}-attempts")
+}
 
 /// When a setting returns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -189,17 +202,19 @@ impl Target {
     pub(super) async fn once(
         &self,
         name: &str,
-        step: impl Future<Output = Result<Vec<String>, Failure>>,
+        step: impl AsyncFnOnce(&mut Attempts) -> Result<Vec<String>, Failure>,
     ) -> Result<Vec<String>, Failure> {
         if self.receipt::<bool>(name).await?.is_some() {
             return Ok(Vec::new());
         }
 
-        let problems = step.await?;
-        if problems.is_empty() {
-            self.store_receipt(name, &true).await?;
+        let mut attempts = self.receipt(&attempts_receipt(name)).await?.unwrap_or_default();
+        let outcome = step(&mut attempts).await;
+        match &outcome {
+            Ok(problems) if problems.is_empty() => self.store_receipt(name, &true).await?,
+            _ => self.store_receipt(&attempts_receipt(name), &attempts).await?,
         }
-        Ok(problems)
+        outcome
     }
 
     /// Waits until a `read_committed` consumer can read each partition to its end.
@@ -291,20 +306,53 @@ impl Target {
         check(code(&cluster.call_group_coordinator(group_id, &request, COMMIT_BY_NAME_MAX, code).await?.1), None)
     }
 
-    /// Returns a problem for each setting that the cluster refuses.
-    pub(super) async fn restore_settings(&self, image: &Image, phase: Phase) -> Result<Vec<String>, Failure> {
+    /// Returns a problem for each setting that the cluster refuses, until the operator gives it another value.
+    pub(super) async fn restore_settings(
+        &self,
+        image: &Image,
+        phase: Phase,
+        attempts: &mut Attempts,
+    ) -> Result<Vec<String>, Failure> {
         let mut problems = Vec::new();
-        for (resource, owner, changes) in phase.settings(image) {
-            for (name, error) in self.alter_all(&resource, changes).await? {
+        for (resource, owner, mut changes) in phase.settings(image) {
+            let item = |change: &(String, Option<String>)| serde_json::json!([owner, change]).to_string();
+            changes.retain(|it| !attempts.applied.contains(&item(it)));
+            if changes.iter().any(|it| attempts.refused_settings.contains(&item(it))) {
+                let own = self.own_settings(&resource).await?;
+                changes.retain(|(name, _)| !own.contains(name));
+            }
+            if changes.is_empty() {
+                continue;
+            }
+
+            let refused = self.alter_all(&resource, changes.clone()).await?;
+            for change in &changes {
+                let is_refused = refused.iter().any(|(name, _)| *name == change.0);
+                let items = if is_refused { &mut attempts.refused_settings } else { &mut attempts.applied };
+                items.insert(item(change));
+            }
+            for (name, error) in refused {
                 let bounds = config::group_bounds(&name);
-                let mut problem = format!("the setting `{name}` of {owner}: {error}");
+                let mut problem =
+                    format!("the setting `{name}` of {owner}: {}.", error.to_string().trim_end_matches('.'));
                 if resource.kind == ConfigResourceType::Group && !bounds.is_empty() {
-                    problem += &format!(" Copy {} from the files of the old brokers, and restart", listed(bounds));
+                    problem += &format!(" Copy {} from the files of the old brokers, and restart.", listed(bounds));
                 }
-                problems.push(problem);
+                problems.push(problem + " A repetition also accepts another value that you set with `yeoul configs`");
             }
         }
         Ok(problems)
+    }
+
+    /// Returns the names of the settings that a resource does not inherit.
+    async fn own_settings(&self, resource: &ConfigResource) -> Result<BTreeSet<String>, ClientError> {
+        let own = match resource.kind {
+            ConfigResourceType::Group => config::Source::Group,
+            ConfigResourceType::ClientMetrics => config::Source::ClientMetrics,
+            _ => config::Source::DynamicDefaultBroker,
+        };
+        let described = retry(&self.cluster, async |cluster| cluster.describe_configs(resource).await).await?;
+        Ok(described.into_iter().filter(|it| it.config_source == own.code()).map(|it| it.name).collect())
     }
 
     /// Applies each change that the cluster accepts. Returns the names of the others, with their refusals.
@@ -334,9 +382,14 @@ impl Target {
     }
 
     /// Returns the quotas that the cluster refuses.
-    pub(super) async fn restore_quotas(&self, image: &Image) -> Result<Vec<String>, Failure> {
+    pub(super) async fn restore_quotas(&self, image: &Image, attempts: &mut Attempts) -> Result<Vec<String>, Failure> {
         let mut problems = Vec::new();
         for (entity, key, value) in image.quotas.iter() {
+            let item = serde_json::json!([entity, key, value]).to_string();
+            if attempts.applied.contains(&item) {
+                continue;
+            }
+
             let kinds = [QuotaEntityType::User, QuotaEntityType::ClientId, QuotaEntityType::Ip];
             let typed = entity
                 .iter()
@@ -345,38 +398,53 @@ impl Target {
             let changes = [(key.to_owned(), Some(value))];
             let altered =
                 retry(&self.cluster, async |cluster| cluster.alter_client_quotas(&typed, &changes).await).await;
-            problems.extend(
-                refusal(altered)?.map(|error| format!("the quota {key} of {}: {error}", serde_json::json!(entity))),
-            );
+            if let Some(error) = refusal(altered)? {
+                problems.push(format!("the quota {key} of {}: {error}", serde_json::json!(entity)));
+            } else {
+                attempts.applied.insert(item);
+            }
         }
         Ok(problems)
     }
 
     /// The ACLs of the cluster itself come in the last request, because they can forbid a further one.
     /// Returns the refusals. The cluster judges each ACL of a request by itself.
-    pub(super) async fn restore_acls(&self, image: &Image) -> Result<Vec<String>, Failure> {
-        let creations = image.security.acls().map(|acl| AclCreation {
-            resource_type: acl.resource_type,
-            resource_name: acl.resource_name.clone(),
-            resource_pattern_type: acl.pattern_type,
-            principal: acl.principal.clone(),
-            host: acl.host.clone(),
-            operation: acl.operation,
-            permission_type: acl.permission_type,
-        });
-        let mut creations: Vec<_> = creations.collect();
-        creations.sort_by_key(|acl| acl.resource_name == authorizer::CLUSTER_NAME);
+    pub(super) async fn restore_acls(&self, image: &Image, attempts: &mut Attempts) -> Result<Vec<String>, Failure> {
+        let mut acls =
+            Vec::from_iter(image.security.acls().filter(|it| !attempts.applied.contains(&it.id.to_string())));
+        acls.sort_by_key(|acl| acl.resource_name == authorizer::CLUSTER_NAME);
 
         let mut problems = Vec::new();
-        for part in creations.rchunks(ACLS_PER_REQUEST).rev() {
-            let created = retry(&self.cluster, async |cluster| cluster.create_acls(part.to_vec()).await).await;
-            let Some(error) = refusal(created)? else { continue };
-            if error.code() == Some(ErrorCode::SecurityDisabled) {
-                let remedy = "Set `authorizer.class.name`";
-                return Ok(vec![format!("the ACLs: this cluster has no authorizer, so everyone can read. {remedy}")]);
+        for part in acls.rchunks(ACLS_PER_REQUEST).rev() {
+            let creations = part.iter().map(|acl| AclCreation {
+                resource_type: acl.resource_type,
+                resource_name: acl.resource_name.clone(),
+                resource_pattern_type: acl.pattern_type,
+                principal: acl.principal.clone(),
+                host: acl.host.clone(),
+                operation: acl.operation,
+                permission_type: acl.permission_type,
+            });
+            let request = CreateAclsRequest { creations: creations.collect() };
+            let refusals = retry(&self.cluster, async |cluster| {
+                let results = cluster.call_any(&request).await?.results.into_iter();
+                results.map(|it| refusal(check(it.error_code, it.error_message))).collect::<Result<Vec<_>, _>>()
+            });
+            for (acl, refusal) in part.iter().zip(refusals.await?) {
+                let Some(error) = refusal else {
+                    attempts.applied.insert(acl.id.to_string());
+                    continue;
+                };
+                if error.code() == Some(ErrorCode::SecurityDisabled) {
+                    let remedy = "Set `authorizer.class.name`";
+                    return Ok(vec![format!(
+                        "the ACLs: this cluster has no authorizer, so everyone can read. {remedy}"
+                    )]);
+                }
+                problems.push(format!("an ACL: {error}"));
             }
-            problems.push(format!("an ACL: {error}"));
         }
+        problems.dedup();
         Ok(problems)
     }
 }
