@@ -24,12 +24,12 @@ def test_a_visitor_buys_whole_baskets_in_both_languages_and_a_lost_answer_sells_
 
     with chromium(address_of(demo)) as browser:
         perform(browser, "openShop", "shopHas 10 5 3", "examine")
-        perform(browser, "fillBasket 2 1 0", "shopButton buy", "shopSays Sold.", "shopHas 8 4 3", "examine")
+        perform(browser, "fillBasket 2 1 0", "buyTwice", "shopButton buy", "shopSays Sold.", "shopHas 8 4 3", "examine")
         perform(browser, "fillBasket 1 5 1", "shopButton buy", "shopSays Ink: only 4 in stock", "shopHas 8 4 3")
         assert orders_of(demo) == ["2 pen, 1 ink", "rejected"]
 
         perform(browser, "fillBasket 0 0 3", "loseNextPut", "shopButton buy", "shopSays not confirmed", "shopHas 8 4 0")
-        perform(browser, "shopButton buy", "shopSays Sold.", "shopHas 8 4 0")
+        perform(browser, "openShop", "shopSays not confirmed", "shopButton buy", "shopSays Sold.", "shopHas 8 4 0")
         assert orders_of(demo) == ["2 pen, 1 ink", "3 paper", "rejected"]
 
         perform(browser, "chooseKorean", "openShop", "shopButton deliver", "shopSays 입고되었습니다", "shopHas 13 9 5")

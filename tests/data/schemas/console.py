@@ -217,6 +217,22 @@ def test_pages_show_subjects_versions_and_differences(broker):
         browser.get(f"/schemas/{path}", 404)
 
 
+def test_a_form_shows_a_value_with_a_schema_as_json_and_an_edit_keeps_its_other_fields(broker):
+    browser = Browser(broker)
+    schema_id = broker.registry.register("corrected-value", NEW_ORDER)
+    original = order(1) | {"points": 5}
+    write(broker, "corrected", (b"a", avro(schema_id, NEW_ORDER, original)))
+
+    form = browser.get("/topics/corrected/produce?partition=0&offset=0")
+    text = form.page.one("textarea", name="value").text
+    browser.submit(form, "Produce message")
+    browser.submit(form, "Produce message", value=text.replace("울산", "부산"))
+
+    assert [stored(browser, "corrected", offset) for offset in (1, 2)] == [
+        avro(schema_id, NEW_ORDER, original | {"city": city}) for city in ("울산", "부산")
+    ]
+
+
 def test_a_new_message_gets_the_topics_schema_and_one_without_it_gets_a_mark(broker):
     browser, register = Browser(broker), broker.registry.register
     item = record("Item", n="long")

@@ -203,8 +203,9 @@ def test_a_page_and_its_command_create_and_delete_exactly_the_previewed_acl(brok
     assert totals == [2, 1, 2, 1]
 
     deletion = open_link(admin, "/acls", "Delete ACL").says("User:*")
+    other_tab = admin.get(deletion.path)
     admin.submit(deletion, "Delete ACL")
-    admin.submit(deletion, "Delete ACL", 404)
+    admin.submit(other_tab, "Delete ACL", 404)
     assert admin.api("/acls")["acls"] == [RULE | {"host": "*", "pattern_type": "LITERAL", "permission": "ALLOW"}]
 
 

@@ -370,11 +370,16 @@ def check_resets(setup, group, apply):
         assert setup.offsets(group) == expected
 
 
+def confirm_reset(browser, preview, status=200):
+    (button,) = [it.text for it in preview.page.all("button") if it.text.startswith("Reset offsets")]
+    return browser.submit(preview, button, status)
+
+
 def test_each_kind_of_reset_applies_its_preview(setup):
     check_resets(
         setup,
         "by-form",
-        lambda preview: setup.browser.submit(preview, "Reset offsets").says("You can start the consumers now"),
+        lambda preview: confirm_reset(setup.browser, preview).says("You can start the consumers now"),
     )
 
 
@@ -387,15 +392,16 @@ def test_a_reset_applies_exactly_the_previewed_offsets_or_nothing(setup):
     commit(setup.broker, group, {("wide", index): 0 for index in range(120)})
     setup.produce({("wide", 119): 2})
     preview = browser.get("/groups/exact/reset?to=newest").says("Skips 2 unread messages", "1 to 50 of 120")
+    other_tab = browser.get(preview.path)
     setup.produce({("wide", 119): 5})
-    browser.submit(preview, "Reset offsets").says("The offsets of 120 partitions were reset")
+    browser.submit(preview, "Reset offsets and skip 2 messages").says("The offsets of 120 partitions were reset")
     assert setup.offsets(group)["wide", 119] == 2
 
     commit(setup.broker, group, {("wide", 119): 4})
-    browser.submit(preview, "Reset offsets", 409).says("the committed offsets differ from the preview")
+    confirm_reset(browser, other_tab, 409).says("the committed offsets differ from the preview")
     preview = browser.get("/groups/exact/reset?to=oldest")
     form_group(setup.broker, group, [("returned-1", {"wide": [119]})])
-    browser.submit(preview, "Reset offsets", 409).says("the group has members")
+    confirm_reset(browser, preview, 409).says("the group has members")
     assert setup.offsets(group)["wide", 119] == 4
 
 
@@ -461,7 +467,7 @@ def test_any_id_works_in_addresses_pages_and_commands(setup, group):
     assert b"<script>alert" not in setup.browser.get(path).body, "an id is not escaped"
     assert setup.browser.api(path)["id"] == group
 
-    setup.browser.submit(setup.browser.get(f"{path}/reset?to=oldest"), "Reset offsets")
+    confirm_reset(setup.browser, setup.browser.get(f"{path}/reset?to=oldest"))
     assert setup.offsets(group) == orders(0, 0)
 
     run_command(command_of(setup.browser.get(f"{path}/delete")))
@@ -595,8 +601,9 @@ def test_a_skip_moves_a_group_by_exactly_the_previewed_message(setup):
     assert setup.offsets("skipper") == orders(4, 10)
     assert "orders.skipped" not in setup.admin.list_topics(timeout=SECONDS_MAX).topics
 
+    other_tab = browser.get(path)
     browser.submit(preview, "Skip with a copy").says("has saved a copy", "has skipped")
-    browser.submit(preview, "Skip with a copy", 409).says("Nothing was skipped")
+    browser.submit(other_tab, "Skip with a copy", 409).says("Nothing was skipped")
     browser.submit(preview, "Skip with a copy", 409, partition="1", offset="10")
     assert setup.offsets("skipper") == orders(5, 10)
 
@@ -616,13 +623,15 @@ def test_simultaneous_skips_save_a_single_copy(setup):
     setup.admin.create_topics([NewTopic("raced", 1, 1), NewTopic("raced.skipped", 1, 1)])["raced"].result(SECONDS_MAX)
     setup.produce({("raced", 0): 2})
     commit(setup.broker, "racers", {("raced", 0): 0})
-    form = browser.get(f"{path}?topic=raced&partition=0&offset=0").page.one("form", action=path)
+    forms = [
+        browser.get(f"{path}?topic=raced&partition=0&offset=0").page.one("form", action=path) for _ in range(people)
+    ]
 
     with ThreadPoolExecutor(people) as pool:
-        statuses = sorted(pool.map(lambda _: browser.post(path, form.fields()).status, range(people)))
+        statuses = sorted(pool.map(lambda form: browser.post(path, form.fields()).status, forms))
 
     assert len(browser.api("/topics/raced.skipped/messages")["messages"]) == 1
-    assert statuses == [200] + [409] * (people - 1)
+    assert statuses == [303] + [409] * (people - 1)
     assert setup.offsets("racers") == {("raced", 0): 1}
 
 
@@ -706,7 +715,7 @@ def test_each_node_of_a_cluster_resets_and_deletes_a_group(cluster):
         start = ConsumerGroupTopicPartitions("billing", [TopicPartition("orders", index, 0) for index in range(3)])
         admin.alter_consumer_group_offsets([start])["billing"].result(SECONDS_MAX)
         browser = Browser(node)
-        browser.submit(browser.get("/groups/billing/reset?to=newest").says("Skips 6 unread messages"), "Reset offsets")
+        confirm_reset(browser, browser.get("/groups/billing/reset?to=newest").says("Skips 6 unread messages"))
         assert committed(admin, "billing") == {("orders", index): index + 1 for index in range(3)}
         browser.submit(browser.get("/groups/billing/delete"), "Delete group")
         browser.get("/groups/billing", 404)

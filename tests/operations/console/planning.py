@@ -143,6 +143,8 @@ def test_plan_draws_each_choice_and_agrees_with_yeoul_plan(broker):
     assert [row[-1] for row in daily.page.one("table", id="choices").rows()] == [f"${total:,}" for total in expected], (
         daily.text
     )
+    browser.submit(daily, "Compare costs", **{"event-size": "1024"}).says("a write rate of 1.0 MB/s")
+    assert "events a day are" not in browser.submit(daily, "Compare costs", write="5").text
 
     seoul = browser.submit(answer, "Compare costs", region="ap-northeast-2").says("Amazon MSK Express has no total")
     assert len(seoul.page.one("svg", role="img").all("polyline")) == 5, "a choice without a total has no curve"

@@ -490,10 +490,11 @@ def test_a_setting_changes_as_its_preview_and_its_command_say(topics):
     )
     assert topics.config("events", "retention.ms") == "604800000"
 
+    other_tab = browser.get(preview.path)
     browser.submit(preview, "Delete messages after 8 h").says("retention.ms 28800000 8 h topic")
     assert topics.config("events", "retention.ms") == "28800000"
 
-    browser.submit(preview, "Delete messages after 8 h", 409).says("changed after the preview")
+    browser.submit(other_tab, "Delete messages after 8 h", 409).says("changed after the preview")
     browser.submit(browser.get(link(browser.get(form.path), "Reset to the default")), "Reset setting")
     assert topics.config("events", "retention.ms") == "604800000"
 

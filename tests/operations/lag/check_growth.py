@@ -305,7 +305,7 @@ def test_the_console_adds_partitions_with_the_same_rules(broker):
     browser.get(f"/topics/{topic.name}/partitions").page.one("a", href=path)
     browser.request("GET", f"{path}?partitions=5&keys=keep").expect(400).says("multiple of 2")
     browser.get(f"{path}?partitions=5&keys=move").says("Keys move to other partitions")
-    browser.submit(browser.submit(browser.get(path), "Preview").says("after 11 min"), "Add partitions")
+    browser.submit(browser.submit(browser.get(path), "Preview").says("after 11 min"), "Add 2 partitions")
     assert topic.count() == 4
 
     browser.api(path, "POST", {"partitions": 8, "keep_key_order": True}, 409)

@@ -29,7 +29,19 @@ on("click", ".copy", button => {
 
 // A preview confirms the values that it shows, so it disappears when they are edited.
 
-on("input", "form:has(+ .preview)", form => form.nextElementSibling.hidden = true)
+const CHOICE = "main form:not([method=post])", POST = "main form[method=post]"
+const previews = document.querySelectorAll(`[data-preview], main section:has(form[method=post]), ${POST}`)
+on("input", CHOICE, () => previews.forEach(preview => preview.hidden = true))
+// After Back, a browser would restore edited values beside the preview of the old ones.
+if (previews.length) document.querySelectorAll(CHOICE).forEach(form => form.autocomplete = "off")
+
+// The server applies a form once for each token. Back loads the page again, so the form gets back the token that it sent.
+
+on("submit", POST, form => history.replaceState({ token: form.elements.token?.value }, ""))
+const isBack = performance.getEntriesByType("navigation")[0]?.type === "back_forward"
+if (isBack && history.state?.token && find(POST)) find(POST).elements.token.value = history.state.token
+// The second half of a double click can land on the next page.
+on("click", `${POST} :is(button, .check)`, (_, e) => e.detail > 1 && !edited && e.preventDefault())
 
 // Updates: the server renders the page again, and each part marked data-live takes the place of the old one.
 
@@ -53,9 +65,11 @@ async function update() {
     const isInUse = edited || !getSelection().isCollapsed || find(":focus-visible, main table [open]")
     if (layout(page) !== layout(document) && !isInUse) return location.reload()
     liveParts(page).forEach(exchange)
-    // A restarted broker has a new token.
+    // The tokens of a restarted broker have a new secret behind the dot.
     const token = page.querySelector("[name=token]")?.value
-    if (token) document.querySelectorAll("[name=token]").forEach(field => field.value = token)
+    for (const field of document.querySelectorAll("[name=token]")) {
+      if (token && !field.value.endsWith(token.split(".")[1])) field.value = token
+    }
     document.title = page.title
     offline.hidden = true
   } catch {

@@ -5,6 +5,7 @@
   const STOCK = "stock/"
   const REJECTED = "rejected"
   const DELIVERY_ITEMS = 5
+  const OPEN_ORDER = "open-order"
 
   const shop = document.querySelector("#shop")
   const outcome = document.querySelector("#outcome")
@@ -19,7 +20,10 @@
   }))
 
   // The order without a decision. A repetition sends the same key, so the basket is sold at most once.
-  let order = null
+  // The tab stores it, so that it survives a reload.
+  let order = JSON.parse(sessionStorage.getItem(OPEN_ORDER))
+  // A sale empties the basket. Until the buyer fills it again, a further click repeats the confirmation.
+  let isSold = false
   // The numbers of the last list that was requested, and of the last one that was shown.
   let requestedList = 0
   let shownList = 0
@@ -82,20 +86,25 @@
     // After `exists`, the stored value decides.
     const exists = answer.reason === "exists"
     if (exists && answer.value === REJECTED) return { text: texts.rejected, tone: "warning", isDecided: true }
-    if (exists || answer.status === 200) return { text: texts.sold, isDecided: true }
+    if (exists || answer.status === 200) return { text: texts.sold, isDecided: true, isSold: true }
     return { text: `${texts.undecided} ${answer.message ?? ""}`, tone: "critical", isDecided: false }
   }
 
   async function buy() {
     order ??= newOrder()
-    if (!order) return { text: texts.empty, tone: "warning" }
+    if (!order) return isSold ? { text: texts.sold } : { text: texts.empty, tone: "warning" }
 
+    sessionStorage.setItem(OPEN_ORDER, JSON.stringify(order))
     for (const item of items) item.quantity.disabled = true
     const result = await decide(order)
     if (!result.isDecided) return result
 
     order = null
-    for (const item of items) item.quantity.disabled = false
+    isSold = result.isSold
+    for (const item of items) {
+      item.quantity.disabled = false
+      if (isSold) item.quantity.value = 0
+    }
     return result
   }
 
@@ -112,20 +121,34 @@
     outcome.hidden = true
     log.textContent = ""
 
-    const { text, tone = "" } = await action()
+    const result = await action()
     await showStock()
 
+    show(result)
+    if (!order) sessionStorage.removeItem(OPEN_ORDER)
+    shop.ariaBusy = "false"
+  }
+
+  function show({ text, tone = "" }) {
     outcome.className = `note ${tone}`
     outcome.hidden = false
     outcome.textContent = text
-    shop.ariaBusy = "false"
+  }
+
+  if (order) {
+    for (const item of items) {
+      item.quantity.value = -(order.writes.find(write => write.key === item.key)?.add ?? 0)
+      item.quantity.disabled = true
+    }
+    show({ text: texts.undecided, tone: "critical" })
   }
 
   shop.addEventListener("submit", event => {
     event.preventDefault()
     act(buy)
   })
-  document.querySelector("#deliver").addEventListener("click", () => act(deliver))
+  shop.addEventListener("input", () => isSold = false)
+  document.querySelector("#deliver").addEventListener("click", event => event.detail > 1 || act(deliver))
 
   // Other buyers change the stock too.
   setInterval(() => {

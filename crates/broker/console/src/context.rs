@@ -19,6 +19,7 @@ use crate::names::name;
 use crate::preferences::Preferences;
 use crate::routes::{Routes, malformed};
 use crate::sessions::{Sessions, random_secret};
+use crate::submissions::Submissions;
 use crate::texts::t;
 use crate::topics::Searchers;
 use crate::ui::Command;
@@ -32,6 +33,7 @@ pub(crate) struct Console {
     pub(crate) inspector: Inspector,
     pub(crate) routes: Routes,
     pub(crate) sessions: Mutex<Sessions<Credential>>,
+    pub(crate) submissions: Mutex<Submissions>,
     pub(crate) searchers: Mutex<Searchers>,
     /// The users whose SQL query runs or waits.
     pub(crate) queriers: Mutex<Searchers>,
@@ -48,6 +50,7 @@ impl Console {
             inspector,
             routes,
             sessions: Mutex::default(),
+            submissions: Mutex::default(),
             searchers: Mutex::default(),
             queriers: Mutex::default(),
             external_registry: OnceLock::new(),
@@ -142,7 +145,7 @@ impl Context {
         &self.0.viewer
     }
 
-    /// Returns the token that protects forms against cross-site requests.
+    /// Returns the secret part of the tokens of forms, which protects them against cross-site requests.
     pub(crate) fn token(&self) -> &str {
         &self.0.token
     }

@@ -13,9 +13,9 @@ use subtle::ConstantTimeEq;
 use crate::context::Console;
 use crate::prelude::*;
 use crate::responses::{json, response, with_header};
-use crate::routes::{Access, Route, has_body, malformed};
+use crate::routes::{Access, Call, Route, has_body, malformed};
 use crate::safety::{has_media_type, is_cross_origin, is_embedded, protect};
-use crate::{assets, login};
+use crate::{assets, login, submissions};
 
 /// The largest body of a request without a login.
 const PUBLIC_BODY_BYTES_MAX: usize = 64 * 1024;
@@ -77,9 +77,26 @@ async fn serve(cx: &mut Context, body: Body) -> Result<Response> {
         cx.sample().await.ok();
     }
 
-    let parameters = parameters(cx, route, path).await?;
+    let segments = route.parameters(path).unwrap_or_default();
+    let segments = segments.into_iter().map(|(key, segment)| (key.to_owned(), segment.to_owned())).collect();
+    let handling = handle(cx.clone(), Arc::clone(&route.call), segments, body.clone());
+    if cx.is_api() || route.access == Access::Public || !has_body(&route.method) {
+        return handling.await;
+    }
+
+    match form_serial(cx, &body) {
+        Some(serial) if route.access == Access::Change => {
+            submissions::apply_once(cx, serial, &body, Box::pin(handling)).await
+        }
+        Some(_) => handling.await,
+        None => Ok(submissions::expired_page(cx, &body)),
+    }
+}
+
+async fn handle(mut cx: Context, call: Call, segments: Vec<(String, String)>, body: Bytes) -> Result<Response> {
+    let parameters = parameters(&cx, segments).await?;
     cx.set_parameters(parameters);
-    (route.call)(cx.clone(), body).await
+    call(cx, body).await
 }
 
 fn check_origin(cx: &Context) -> Result<()> {
@@ -187,7 +204,15 @@ struct Token {
     token: String,
 }
 
-/// Reads the body. A form must have the token. The API demands JSON, which no form of another site can send.
+/// Returns the serial number of a form, if its token has the viewer's secret.
+fn form_serial(cx: &Context, body: &[u8]) -> Option<u64> {
+    let Token { token } = serde_urlencoded::from_bytes(body).ok()?;
+    let (serial, secret) = token.split_once('.')?;
+    let is_ours = !cx.token().is_empty() && bool::from(secret.as_bytes().ct_eq(cx.token().as_bytes()));
+    if is_ours { serial.parse().ok() } else { None }
+}
+
+/// Reads the body. The API demands JSON, which no form of another site can send.
 async fn checked_body(cx: &Context, route: &Route, body: Body) -> Result<Bytes> {
     if !has_body(&route.method) {
         return Ok(Bytes::new());
@@ -198,31 +223,24 @@ async fn checked_body(cx: &Context, route: &Route, body: Body) -> Result<Bytes> 
     }
 
     let limit = if route.access == Access::Public { PUBLIC_BODY_BYTES_MAX } else { route.body_bytes_max };
-    let body = net::http::read_body(body, limit, BODY_TIMEOUT).await.map_err(|_| {
+    net::http::read_body(body, limit, BODY_TIMEOUT).await.map_err(|_| {
         let message = t!(cx, "The request is incomplete or larger than {size}.", size = cx.bytes(limit));
         Error::new(StatusCode::PAYLOAD_TOO_LARGE, message)
-    })?;
-
-    let is_ours =
-        |sent: Token| !cx.token().is_empty() && bool::from(sent.token.as_bytes().ct_eq(cx.token().as_bytes()));
-    if cx.is_api() || route.access == Access::Public || serde_urlencoded::from_bytes(&body).is_ok_and(is_ours) {
-        return Ok(body);
-    }
-    Err(Error::forbidden(t!(cx, "The form has expired, so nothing was changed. Load its page again.")))
+    })
 }
 
 /// Decodes the names in the path. Only the id of a group can be so long that the path contains its digest.
-async fn parameters(cx: &Context, route: &Route, path: &str) -> Result<Vec<(String, String)>> {
+async fn parameters(cx: &Context, segments: Vec<(String, String)>) -> Result<Vec<(String, String)>> {
     let mut parameters = Vec::new();
-    for (key, segment) in route.parameters(path).unwrap_or_default() {
-        let value = if urls::is_digest(segment) {
+    for (key, segment) in segments {
+        let value = if urls::is_digest(&segment) {
             let sample = cx.sample().await?;
-            sample.groups.iter().find(|group| urls::is_digest_of(segment, &group.id)).map(|group| group.id.to_string())
+            sample.groups.iter().find(|group| urls::is_digest_of(&segment, &group.id)).map(|group| group.id.to_string())
         } else {
-            urls::name_in(segment)
+            urls::name_in(&segment)
         };
         let unknown = || Error::not_found(t!(cx, "There is no topic or group with this name."));
-        parameters.push((key.to_owned(), value.ok_or_else(unknown)?));
+        parameters.push((key, value.ok_or_else(unknown)?));
     }
     Ok(parameters)
 }

@@ -33,6 +33,7 @@ mod schemas;
 mod search;
 mod sessions;
 pub mod shop;
+mod submissions;
 mod texts;
 mod topics;
 mod ui;
@@ -94,6 +95,7 @@ fn routes() -> Routes {
         search::routes,
         preferences::routes,
         login::routes,
+        submissions::routes,
         openapi::routes,
     ];
 

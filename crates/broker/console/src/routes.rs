@@ -38,7 +38,7 @@ where
     }
 }
 
-type Call = Arc<dyn Fn(Context, Bytes) -> BoxFuture<'static, Result<Response>> + Send + Sync>;
+pub(crate) type Call = Arc<dyn Fn(Context, Bytes) -> BoxFuture<'static, Result<Response>> + Send + Sync>;
 
 /// The conditions under which a route answers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

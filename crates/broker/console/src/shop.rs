@@ -41,7 +41,7 @@ fn form(cx: &Context) -> Markup {
     let undecided = t!(cx, "The order is not confirmed. Select Buy to repeat it. It is sold at most once.");
 
     html! {
-        form #shop action=(urls::topic(TOPIC).join("values").api())
+        form #shop autocomplete="off" action=(urls::topic(TOPIC).join("values").api())
             data-unknown=(t!(cx, "unknown"))
             data-empty=(t!(cx, "The basket is empty."))
             data-sold=(t!(cx, "Sold. Thank you for your order."))

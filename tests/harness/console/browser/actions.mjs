@@ -8,7 +8,7 @@ import { flaws, launch, variants, watch } from "./chromium.mjs"
 const [base, option] = process.argv.slice(2)
 const browser = await launch()
 const context = await browser.newContext({ baseURL: base, locale: "en", timezoneId: "Asia/Seoul" })
-const page = await context.newPage()
+let page = await context.newPage()
 const findings = []
 // The label and the border of each state that the stock page has shown.
 const stockLooks = new Map()
@@ -21,6 +21,7 @@ const control = (role, name) => page.locator("main").getByRole(role, { name, exa
 const shows = text => page.locator("main").getByText(text).filter({ visible: true }).first().waitFor()
 const andLoad = action => Promise.all([page.waitForEvent("load"), action()])
 const click = (role, name) => andLoad(() => control(role, name).click())
+const pause = ms => new Promise(resolve => setTimeout(resolve, ms))
 const enter = () => andLoad(() => page.keyboard.press("Enter"))
 
 async function tabTo(target) {
@@ -40,6 +41,14 @@ async function type(label, text) {
 async function press(role, name) {
   await tabTo(control(role, name))
   await enter()
+}
+
+// Playwright's `dblclick` is faster than a person, and its `click` waits for the next page.
+async function clickTwice(button) {
+  await button.scrollIntoViewIfNeeded()
+  const { x, y, width, height } = await button.boundingBox()
+  const once = () => page.mouse.click(x + width / 2, y + height / 2)
+  await Promise.all([once(), pause(150).then(once)])
 }
 
 // For the pages that no link leads to.
@@ -156,7 +165,7 @@ const actions = {
     await page.getByText("Same change from a terminal").click()
     await control("button", "Copy").click()
     assert.match(await page.evaluate(() => navigator.clipboard.readText()), /^yeoul .* --to-datetime 2100-01-01T09:00:00.000\+09:00 --execute$/)
-    await press("button", "Reset offsets")
+    await press("button", "Reset offsets and skip 2 messages")
     await shows("You can start the consumers now")
     await examine()
   },
@@ -264,6 +273,52 @@ const actions = {
     await shows("producer_byte_rate")
   },
 
+  async signInSlowly() {
+    // The fake clock of the first page hides the type and the status of a navigation.
+    page = await browser.newPage({ baseURL: base, locale: "en" })
+    page.on("pageerror", error => findings.push(error.message))
+    await page.goto("/login")
+    await field("Name").fill("admin")
+    await field("Password").fill("admin-secret")
+    await enter()
+    const session = await page.context().newCDPSession(page)
+    await session.send("Network.enable")
+    await session.send("Network.emulateNetworkConditions", { offline: false, latency: 200, downloadThroughput: -1, uploadThroughput: -1 })
+  },
+
+  // Takes a case of forms.py.
+  async confirmTwice(encoded) {
+    const { page: path, button, result, typed, edit } = JSON.parse(decodeURIComponent(encoded))
+    const named = name => page.locator(`main [name="${name}"]:visible`)
+    const hasSucceeded = async () => {
+      await shows(result)
+      assert.equal(await page.locator("#form-error").count(), 0)
+      assert.ok(await page.evaluate(() => performance.getEntriesByType("navigation")[0].responseStatus === 200), "an error page")
+    }
+
+    await page.goto(path)
+    if (edit) {
+      const previewed = await named(edit).inputValue()
+      await named(edit).fill("9")
+      assert.equal(await page.locator("main :is(.effects, form[method=post]):visible").count(), 0, "an outdated preview stays")
+      await page.goto("/preferences")
+      await page.goBack()
+      assert.equal(await named(edit).inputValue(), previewed, "Back shows the preview beside other values")
+    }
+
+    for (const [name, value] of Object.entries(typed)) await named(name).fill(value)
+    await andLoad(() => clickTwice(control("button", button)))
+    await hasSucceeded()
+    await page.reload()
+    await hasSucceeded()
+
+    // Only these forms look the same after their change.
+    if (!["/topics/new", "/topics/walk/produce"].includes(path)) return
+    await page.goBack()
+    await click("button", button)
+    await hasSucceeded()
+  },
+
   async chooseKorean() {
     await page.goto("/preferences")
     await field("Language").selectOption({ label: "한국어" })
@@ -287,6 +342,11 @@ const actions = {
     await page.locator("#shop[aria-busy=false]").waitFor()
     // Chromium logs a refusal and a lost answer as errors.
     findings.splice(0, Infinity, ...findings.filter(text => !/status of 412|ERR_FAILED/.test(text)))
+  },
+
+  async buyTwice() {
+    await clickTwice(page.locator("#buy"))
+    await page.locator("#shop[aria-busy=false]").waitFor()
   },
 
   // The broker gets the put, but the page gets no answer. The page's lists have a query.

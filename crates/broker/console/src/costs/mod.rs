@@ -23,6 +23,8 @@ struct Form {
     event_size: Option<u64>,
     local_retention: Option<f64>,
     write: Option<f64>,
+    /// The write rate that the previous answer computed from the events.
+    computed_write: Option<f64>,
     read: Option<f64>,
     retention: Option<f64>,
     replicas: Option<u32>,
@@ -41,10 +43,16 @@ impl Form {
             zones: self.zones.unwrap_or(default.zones),
             ..default
         };
-        match self.events_per_day {
+        match self.events() {
             Some(events) => typed.at(plan::rate_of_events(events as f64, self.event_bytes() as f64)),
             None => typed,
         }
+    }
+
+    /// Returns the events of a day, unless the user has replaced their write rate.
+    fn events(&self) -> Option<u64> {
+        let is_replaced = self.computed_write.is_some() && self.computed_write != self.write;
+        if is_replaced { None } else { self.events_per_day }
     }
 
     fn event_bytes(&self) -> u64 {
@@ -69,7 +77,7 @@ async fn show(cx: Context, input: Form) -> Result<Response> {
         section {
             (form(&cx, &input, &prices, market.map_or(DEFAULT_REGION, |market| market.region), error))
             (ui::form_error(error))
-            @if let Some(events) = input.events_per_day {
+            @if let Some(events) = input.events() {
                 p { (t!(cx, "{count} events a day are a write rate of {rate}.", count = cx.count(events), rate = cx.byte_rate(workload.write * MIB))) }
             }
             @if let Some(traffic) = traffic.filter(|traffic| traffic.produced_bytes_per_second >= 2.0) {
@@ -103,8 +111,8 @@ fn form(cx: &Context, input: &Form, prices: &Prices, region: &str, error: Option
     html! {
         form.fields.numbers action=(urls::plan()) {
             (number(t!(cx, "Write, MiB/s"), "write", workload.write, "any"))
-            // The answer has the events as a write rate. If they stayed here, they would override the next rate.
-            (optional(t!(cx, "Or events a day"), "events-per-day", None))
+            @if input.events().is_some() { input type="hidden" name="computed-write" value=(workload.write.to_string()); }
+            (optional(t!(cx, "Or events a day"), "events-per-day", input.events().map(|events| events as f64)))
             (number(t!(cx, "Bytes per event"), "event-size", input.event_bytes() as f64, "1"))
             (number(t!(cx, "Read, MiB/s"), "read", workload.read, "any"))
             (number(t!(cx, "Retention, hours"), "retention", workload.retention_hours, "any"))

@@ -84,7 +84,7 @@ fn members_note(cx: &Context, view: &ResetPreview) -> Markup {
 
 fn preview(cx: &Context, view: &ResetPreview, plan: &ResetPlan) -> Markup {
     html! {
-        section {
+        section data-preview {
             h2 { (t!(cx, "Preview")) }
             ul.effects { (effects(cx, plan)) }
             @if view.members > 0 { (members_note(cx, view)) }
@@ -143,10 +143,17 @@ fn confirmation(cx: &Context, plan: &ResetPlan) -> Markup {
     let group = (Operation::Read, ResourceType::Group, cx.name());
     let topics = topics(plan).map(|topic| (Operation::Read, ResourceType::Topic, topic));
     let needed: Vec<_> = [group].into_iter().chain(topics).collect();
+    let label = if plan.skipped > 0 {
+        tn!(cx, plan.skipped, "Reset offsets and skip {n} message", "Reset offsets and skip {n} messages")
+    } else if plan.repeated > 0 {
+        tn!(cx, plan.repeated, "Reset offsets and repeat {n} message", "Reset offsets and repeat {n} messages")
+    } else {
+        t!(cx, "Reset offsets")
+    };
     ui::obstacle(cx, &needed).unwrap_or_else(|| {
         let fields = html! {
             input type="hidden" name="offsets" value=(plan::encode(&plan.partitions));
-            button class=(if plan.skipped > 0 { "delete" } else { "main" }) { (t!(cx, "Reset offsets")) }
+            button class=(if plan.skipped > 0 { "delete" } else { "main" }) { (label) }
             a href=(urls::group(cx.name())) { (t!(cx, "Cancel")) }
         };
         ui::post_form(cx, &urls::group(cx.name()).join("reset"), "row", fields)

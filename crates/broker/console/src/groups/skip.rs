@@ -171,10 +171,7 @@ pub(super) async fn confirm(cx: Context, message: Message) -> Result<Response> {
     let text = if message.without_copy.is_some() {
         move_group(&cx, &message).await?
     } else {
-        // A double click closes the first request. That must neither stop the skip halfway, nor leave its claim.
-        let task_cx = cx.clone();
-        let task = tokio::spawn(async move { skip_under_claim(&task_cx, &message).await });
-        task.await.map_err(|error| Error::unavailable(error.to_string()))??
+        skip_under_claim(&cx, &message).await?
     };
     Ok(page(&cx, html! { p.note role="status" { (text) } }))
 }

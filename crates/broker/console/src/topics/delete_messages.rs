@@ -303,7 +303,7 @@ fn confirmation(cx: &Context, deletion: &MessageDeletion) -> Markup {
         (cancel(cx, &deletion.topic))
     };
     html! {
-        section {
+        section data-preview {
             h2 { (t!(cx, "Preview")) }
             (preview(cx, deletion.loss.effects(cx), deletion.command.as_deref()))
             @if !deletion.offsets.is_empty() { (ui::post_form(cx, &urls::topic(&deletion.topic).join("delete-messages"), "row", fields)) }

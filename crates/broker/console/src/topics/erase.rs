@@ -235,27 +235,36 @@ fn earlier(cx: &Context, offset: i64, previewed: &str) -> Option<StartedErasure>
 }
 
 async fn submit(cx: Context, input: Input) -> Result<Response> {
-    let started = erase(cx, input).await?;
-    Ok(redirect(urls::erasures().join(&started.id)))
+    let query = Query { partition: input.partition, offset: input.offset };
+    let reason = input.reason.clone();
+    match erase(cx.clone(), input).await {
+        Ok(started) => Ok(redirect(urls::erasures().join(&started.id))),
+        Err(error) => render(&cx, query, &reason, Some(&error)).await.map_err(|_| error),
+    }
 }
 
 async fn show(cx: Context, query: Query) -> Result<Response> {
-    let topic = find(&cx)?;
-    let content = match ui::obstacle(&cx, &permissions(&topic.name)) {
-        Some(obstacle) => obstacle,
-        None => confirmation(&cx, query, &plan(cx.clone(), query).await?),
-    };
-    let title = t!(cx, "Erase a message of {topic}", topic = ui::topic_link(&topic.name));
-    Ok(Page::new(Section::Topics, plain(&title), html! { h1 { (title) } (content) }).respond(&cx))
+    render(&cx, query, "", None).await
 }
 
-fn confirmation(cx: &Context, Query { partition, offset }: Query, plan: &ErasurePlan) -> Markup {
+async fn render(cx: &Context, query: Query, reason: &str, error: Option<&Error>) -> Result<Response> {
+    let topic = find(cx)?;
+    let content = match ui::obstacle(cx, &permissions(&topic.name)) {
+        Some(obstacle) => obstacle,
+        None => html! { (ui::form_error(error)) (confirmation(cx, query, &plan(cx.clone(), query).await?, reason)) },
+    };
+    let title = t!(cx, "Erase a message of {topic}", topic = ui::topic_link(&topic.name));
+    let status = error.map_or(StatusCode::OK, |error| error.status);
+    Ok(Page::new(Section::Topics, plain(&title), html! { h1 { (title) } (content) }).status(status).respond(cx))
+}
+
+fn confirmation(cx: &Context, Query { partition, offset }: Query, plan: &ErasurePlan, reason: &str) -> Markup {
     let topic = urls::topic(cx.name());
     let fields = html! {
         input type="hidden" name="partition" value=(partition);
         input type="hidden" name="offset" value=(offset);
         input type="hidden" name="fingerprint" value=(plan.fingerprint);
-        (ui::input(t!(cx, "Reason for the receipt, without personal data"), "reason", "", None).class("wide"))
+        (ui::input(t!(cx, "Reason for the receipt, without personal data"), "reason", reason, None).class("wide"))
         div.row {
             button.delete { (t!(cx, "Erase message")) } " "
             a href=(topic.clone().with("partition", partition).with("offset", offset)) { (t!(cx, "Cancel")) }

@@ -250,11 +250,12 @@ fn confirmation(cx: &Context, growth: &TopicGrowth, keys: &str, url: &Url) -> Ma
         li { (t!(cx, "The messages that exist stay in the old partitions.")) }
         @if let Some(warning) = compaction_warning(cx) { li { (warning) } }
     };
+    let added = i64::from(growth.partitions) - growth.old_partitions as i64;
     let fields = html! {
         input type="hidden" name="topic_id" value=(growth.topic_id);
         input type="hidden" name="partitions" value=(growth.partitions);
         input type="hidden" name="keys" value=(keys);
-        button.main { (t!(cx, "Add partitions")) }
+        button.main { (tn!(cx, added, "Add {n} partition", "Add {n} partitions")) }
     };
     html! { section { (preview(cx, effects, Some(&growth.command))) (ui::post_form(cx, url, "fields", fields)) } }
 }

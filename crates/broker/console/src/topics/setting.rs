@@ -318,7 +318,7 @@ async fn editor(cx: &Context, topic: &Topic, setting: &'static Setting, query: &
     let content = html! {
         section {
             p.more lang="en" { (untranslated(&setting.doc())) }
-            form.fields action=(url) { (fields(cx, setting, &shown, error)) button { (t!(cx, "Preview")) } }
+            form.fields action=(url) { (fields(cx, setting, &shown, query, error)) button { (t!(cx, "Preview")) } }
             @if overrides.contains_key(setting.name) && query.reset.is_none() {
                 p { a href=(url.clone().with("reset", "yes")) { (t!(cx, "Reset to the default")) } }
             }
@@ -329,7 +329,7 @@ async fn editor(cx: &Context, topic: &Topic, setting: &'static Setting, query: &
     (content, error.map_or(StatusCode::OK, |error| error.status))
 }
 
-fn fields(cx: &Context, setting: &Setting, value: &str, error: Option<&Error>) -> Markup {
+fn fields(cx: &Context, setting: &Setting, value: &str, query: &Query, error: Option<&Error>) -> Markup {
     if setting.kind == Kind::Boolean {
         return ui::select(
             t!(cx, "Value"),
@@ -342,7 +342,10 @@ fn fields(cx: &Context, setting: &Setting, value: &str, error: Option<&Error>) -
         return html! { (ui::input(t!(cx, "Value"), "value", value, error).required()) };
     }
 
-    let (number, unit) = in_unit(value);
+    let (number, unit) = match (&query.value, &query.unit) {
+        (Some(typed), Some(unit)) => (typed.clone(), unit.as_str()),
+        _ => in_unit(value),
+    };
     let labels = [t!(cx, "days"), t!(cx, "hours"), t!(cx, "minutes"), t!(cx, "milliseconds")];
     html! {
         (ui::input(t!(cx, "Delete messages after"), "value", number, error).required().attribute("size", 10))

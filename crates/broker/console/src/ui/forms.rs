@@ -8,15 +8,16 @@ use crate::error::Error;
 use crate::texts::t;
 use crate::urls::Url;
 
-/// The name of the form field with the token against cross-site requests.
-const TOKEN_FIELD: &str = "token";
+/// The name of the form field with the token: a serial number, a dot, and the secret against cross-site requests.
+pub(crate) const TOKEN_FIELD: &str = "token";
 const ERROR_ID: &str = "form-error";
 
-/// Returns a form that sends a POST request with the token.
+/// Returns a form that sends a POST request with a new token. [`crate::submissions`] applies it once.
 pub(crate) fn post_form(cx: &Context, action: &Url, classes: &str, fields: Markup) -> Markup {
+    let serial = cx.console().submissions.lock().issue_serial();
     html! {
         form class=[(!classes.is_empty()).then_some(classes)] method="post" action=(action) {
-            input type="hidden" name=(TOKEN_FIELD) value=(cx.token());
+            input type="hidden" name=(TOKEN_FIELD) value={ (serial) "." (cx.token()) };
             (fields)
         }
     }

@@ -98,6 +98,11 @@ impl Excerpt {
         Some((u32::from_be_bytes([a, b, c, d]), json.to_owned()))
     }
 
+    /// Returns the bytes as [`Format::Number`] shows them.
+    pub fn number(&self) -> Option<i64> {
+        number(&self.bytes)
+    }
+
     /// Returns the text for the bytes, and whether it consists of hexadecimal digits.
     pub fn shown(&self, format: Format) -> (String, bool) {
         let text = match format {

@@ -84,7 +84,8 @@ fn message(cx: &Context, found: &FoundMessage, format: Format) -> Markup {
     let found = FoundMessage { value: found.value.as_ref().map(|value| value.cut(HTML_PAGE_BYTES)), ..found.clone() };
     let at = |url: Url| url.with("partition", found.partition).with("offset", found.offset);
     let accepts_producers = !has_puts(cx, cx.name());
-    let correction = html! { a.button href=(at(urls::topic(cx.name()).join("produce"))) { (t!(cx, "Correct value")) } };
+    let form = produce_url(cx, &found, format).with("correct", "yes");
+    let correction = html! { a.button href=(form) { (t!(cx, "Correct value")) } };
     html! {
         @if let Some(value) = &found.value { (shown(cx, value, format)) }
         @else { p { (t!(cx, "This key has no value. A tombstone has deleted it.")) } }
@@ -98,6 +99,13 @@ fn message(cx: &Context, found: &FoundMessage, format: Format) -> Markup {
         }
         @if accepts_producers { p { (computed_topic_hint(cx)) } }
     }
+}
+
+/// Returns the address of a form that starts with a message, and shows its value as this page does.
+pub(super) fn produce_url(cx: &Context, found: &FoundMessage, format: Format) -> Url {
+    let url = urls::topic(cx.name()).join("produce").with("partition", found.partition).with("offset", found.offset);
+    let is_decoded = found.value.as_ref().is_some_and(|value| value.decoded_with().is_some());
+    if format == Format::Number && !is_decoded { url.with("notation", "number") } else { url }
 }
 
 /// The console cannot tell whether an application computes a topic from its own state.

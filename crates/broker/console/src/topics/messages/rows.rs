@@ -201,7 +201,7 @@ impl Rows {
         };
         html! {
             a href=(url) { (t!(cx, "Link to message")) }
-            @if may(Operation::Write) && !has_puts(cx, cx.name()) { " " a href=(at(self.topic.clone().join("produce"))) { (t!(cx, "Produce again")) } }
+            @if may(Operation::Write) && !has_puts(cx, cx.name()) { " " a href=(super::current::produce_url(cx, found, self.format)) { (t!(cx, "Produce again")) } }
             @if found.value.is_some() { " " a href=(url.clone().with("raw", "value")) download { (t!(cx, "Download value")) } }
             @if found.key.as_ref().is_some_and(|key| key.size > LINE_CHARACTERS_MAX || key.schema.is_some() || key.readable().is_none()) {
                 " " a href=(url.with("raw", "key")) download { (t!(cx, "Download key")) }

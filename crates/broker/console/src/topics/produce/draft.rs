@@ -84,6 +84,12 @@ impl Draft {
         Fields { key, value, headers, tombstone: self.value.is_none().then(String::new) }
     }
 
+    /// Whether a form that started with this message has both a tombstone and a newly typed value.
+    pub fn discards_value(&self, fields: &Fields) -> bool {
+        let value = with_line_feeds(&fields.value);
+        fields.tombstone.is_some() && !value.is_empty() && value != self.fields().value
+    }
+
     /// Returns the message of a form that started with this message.
     /// The error is the number of an invalid line of headers.
     pub fn edited(mut self, fields: &Fields) -> Result<Draft, usize> {

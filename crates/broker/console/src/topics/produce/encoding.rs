@@ -18,7 +18,7 @@ use crate::schemas::{self, Registry};
 use crate::topics::messages::recent_schemas;
 
 /// The choice that leaves a key or a value unchanged.
-const NO_SCHEMA: &str = "none";
+pub(super) const NO_SCHEMA: &str = "none";
 
 /// Encodes the key and the value, unless they already name a schema.
 /// A choice is an id, [`NO_SCHEMA`], or empty for the topic's schema.
@@ -35,7 +35,7 @@ pub(super) async fn encoded(cx: &Context, topic: &Arc<Topic>, mut draft: Draft, 
     Ok(draft)
 }
 
-fn names_schema(part: Part, bytes: &[u8], headers: &[protocol::records::Header]) -> bool {
+pub(super) fn names_schema(part: Part, bytes: &[u8], headers: &[protocol::records::Header]) -> bool {
     Frame::of(part, bytes, headers.iter().map(|header| (&*header.key, header.value.as_deref()))).is_some()
 }
 

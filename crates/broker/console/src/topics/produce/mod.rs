@@ -3,6 +3,7 @@
 mod copy;
 mod draft;
 mod encoding;
+mod original;
 
 use std::sync::Arc;
 
@@ -19,6 +20,7 @@ use protocol::records::{BatchBuilder, Header};
 pub(crate) use self::copy::PlannedCopy;
 use self::draft::{Draft, Fields};
 use self::encoding::encoded;
+use self::original::{Notation, Original};
 use super::header::{check_partition, find, find_previewed, parse_partition};
 use super::leaders::{CHANGE_TIMEOUT_MS, Failures, by_leader, check, only, reasons, unanswered, unavailable};
 use super::messages::{
@@ -139,7 +141,7 @@ async fn create(cx: Context, new: NewMessage) -> Result<ProducedMessage> {
 pub(crate) async fn produce_text(cx: &Context, topic: &Arc<Topic>, value: String) -> Result<()> {
     check_topic(cx, topic)?;
     let form = Form { fields: Fields { value, ..Fields::default() }, ..Form::default() };
-    produce_form(cx, topic, &form, Draft::default()).await.map(drop)
+    produce_form(cx, topic, &form, &Original::default()).await.map(drop)
 }
 
 fn draft_of(cx: &Context, new: NewMessage) -> Result<Draft> {
@@ -282,6 +284,9 @@ struct Query {
     offset: Option<i64>,
     /// The form has just produced the message at this place.
     produced: Option<String>,
+    /// The user wants to replace the value.
+    correct: Option<String>,
+    notation: Option<Notation>,
 }
 
 #[derive(Default, Deserialize)]
@@ -295,6 +300,7 @@ struct Form {
     topic_id: Option<String>,
     /// `partition-offset` of the message that the form started with.
     original: Option<String>,
+    notation: Notation,
     /// The text of the warning that the user has accepted. Another warning stops the form again.
     accepted: Option<String>,
 }
@@ -310,19 +316,29 @@ async fn show(cx: Context, query: Query) -> Result<Response> {
     let topic = find(&cx)?;
     let place = query.partition.zip(query.offset).map(|(partition, offset)| Place { partition, offset });
     let produced = if query.produced.is_some() { place } else { None };
-    let draft = match place {
+    let notation = query.notation.unwrap_or(Notation::Json);
+    let original = match place {
         // A user who may only write gets an empty form after each message.
-        Some(place) if produced.is_some() => original(&cx, &topic, place).await.ok(),
-        Some(place) => Some(original(&cx, &topic, place).await?),
+        Some(place) if produced.is_some() => Original::read(&cx, &topic, place, notation).await.ok(),
+        Some(place) => Some(Original::read(&cx, &topic, place, notation).await?),
         None => None,
     };
 
     let mut form = Form::default();
-    if let Some((draft, Place { partition, offset })) = draft.as_ref().zip(place) {
-        form.fields = draft.fields();
+    if let Some((original, Place { partition, offset })) = original.as_ref().zip(place) {
+        form.fields = original.shown.fields();
+        form.notation = original.notation;
         form.original = Some(format!("{partition}-{offset}"));
-        if draft.key.is_none() && produced.is_none() {
+        // The next message is a new one, which gets the topic's schema.
+        if produced.is_none() || original.notation == Notation::Number {
+            form.value_schema = original.value_schema.clone();
+        }
+        if original.shown.key.is_none() && produced.is_none() {
             form.partition = partition.to_string();
+        }
+        // Only "Produce again" repeats a tombstone.
+        if produced.is_some() || query.correct.is_some() {
+            form.fields.tombstone = None;
         }
     }
 
@@ -332,7 +348,7 @@ async fn show(cx: Context, query: Query) -> Result<Response> {
                 offset = cx.count(offset), url = urls::topic(&topic.name).with("partition", partition).with("offset", offset))) }
         }
     };
-    Ok(render(&cx, &topic, notice, fields(&cx, &topic, &form, draft.as_ref(), None)).respond(&cx))
+    Ok(render(&cx, &topic, notice, fields(&cx, &topic, &form, original.as_ref(), None)).respond(&cx))
 }
 
 async fn submit(cx: Context, mut form: Form) -> Result<Response> {
@@ -340,27 +356,26 @@ async fn submit(cx: Context, mut form: Form) -> Result<Response> {
     check_topic(&cx, &topic)?;
 
     let started_with = match form.original() {
-        Some(place) => original(&cx, &topic, place).await.map(Some),
+        Some(place) => Original::read(&cx, &topic, place, form.notation).await.map(Some),
         None => Ok(None),
     };
     let outcome = match &started_with {
-        Ok(draft) => produce_form(&cx, &topic, &form, draft.clone().unwrap_or_default()).await,
+        Ok(original) => produce_form(&cx, &topic, &form, &original.clone().unwrap_or_default()).await,
         Err(error) => Err(error.clone()),
     };
 
     // If the original is gone, the form keeps the user's text and becomes a form for a new message.
     if started_with.as_ref().is_err_and(|error| error.status == StatusCode::NOT_FOUND) {
         form.original = None;
+        form.notation = Notation::Stored;
     }
 
     Ok(match outcome {
-        Ok(Place { partition, offset }) => redirect(
-            urls::topic(&topic.name)
-                .join("produce")
-                .with("partition", partition)
-                .with("offset", offset)
-                .with("produced", "yes"),
-        ),
+        Ok(Place { partition, offset }) => {
+            let url = urls::topic(&topic.name).join("produce").with("partition", partition).with("offset", offset);
+            let url = url.with("produced", "yes");
+            redirect(if form.notation == Notation::Number { url.with("notation", "number") } else { url })
+        }
         Err(error) => {
             let fields = fields(&cx, &topic, &form, started_with.ok().flatten().as_ref(), Some(&error));
             render(&cx, &topic, ui::form_error(Some(&error)), fields).status(error.status).respond(&cx)
@@ -368,7 +383,7 @@ async fn submit(cx: Context, mut form: Form) -> Result<Response> {
     })
 }
 
-async fn produce_form(cx: &Context, topic: &Arc<Topic>, form: &Form, started_with: Draft) -> Result<Place> {
+async fn produce_form(cx: &Context, topic: &Arc<Topic>, form: &Form, started_with: &Original) -> Result<Place> {
     let invalid = |line| {
         let text = t!(
             cx,
@@ -381,9 +396,15 @@ async fn produce_form(cx: &Context, topic: &Arc<Topic>, form: &Form, started_wit
         return Err(invalid(HEADERS_MAX + 1));
     }
 
-    let original_key = started_with.key.clone();
-    let draft = started_with.edited(&form.fields).map_err(invalid)?;
-    let origin = if draft.key == original_key { form.original().map(|place| place.partition) } else { None };
+    let shown = &started_with.shown;
+    if shown.discards_value(&form.fields) {
+        let text = t!(cx, "A tombstone deletes the key, and has no value. Clear either the value or the checkbox.");
+        return Err(Error::invalid(text).field("value"));
+    }
+
+    let mut draft = shown.clone().edited(&form.fields).map_err(invalid)?;
+    draft.value = draft.value.map(|text| started_with.value_of(cx, text)).transpose()?;
+    let origin = if draft.key == shown.key { form.original().map(|place| place.partition) } else { None };
     let typed = draft.key_text();
     let draft = encoded(cx, topic, draft, [&form.key_schema, &form.value_schema]).await?;
 
@@ -412,7 +433,8 @@ fn render(cx: &Context, topic: &Topic, notice: Markup, fields: Markup) -> Page {
     Page::new(Section::Topics, plain(&title), body)
 }
 
-fn fields(cx: &Context, topic: &Topic, form: &Form, original: Option<&Draft>, error: Option<&Error>) -> Markup {
+fn fields(cx: &Context, topic: &Topic, form: &Form, original: Option<&Original>, error: Option<&Error>) -> Markup {
+    let original = original.map(|original| &original.shown);
     let [hides_key, hides_value, hides_headers] =
         original.map_or([false; 3], |draft| draft.texts().map(|text| text.is_none()));
     let kept = |is_hidden: bool| {
@@ -433,6 +455,14 @@ fn fields(cx: &Context, topic: &Topic, form: &Form, original: Option<&Draft>, er
         (kept(hides_key))
         label.wide { (t!(cx, "Value")) " " textarea name="value" rows="7" spellcheck="false" { "\n" (form.fields.value) } }
         (kept(hides_value))
+        @match form.notation {
+            Notation::Stored => {},
+            Notation::Json => { input type="hidden" name="notation" value="json"; },
+            Notation::Number => {
+                input type="hidden" name="notation" value="number";
+                small { (t!(cx, "The console writes this value as a binary integer of the same size.")) }
+            },
+        }
         @if original.is_some_and(|draft| draft.key.is_some()) { (computed_topic_hint(cx)) }
         (schema(t!(cx, "Key schema"), "key_schema", &form.key_schema))
         (schema(t!(cx, "Value schema"), "value_schema", &form.value_schema))

@@ -1,0 +1,85 @@
+//! The message that a form starts with. The form shows its value as the page did, and writes an edit in the same type.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use formats::decoder::Part;
+use metadata::Topic;
+
+use super::draft::Draft;
+use super::encoding::{NO_SCHEMA, names_schema};
+use super::{COPY_BYTES_MAX, Place, original};
+use crate::prelude::*;
+use crate::topics::messages::{Encoding, Excerpt, read_one};
+
+/// The text that stands for a value.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Notation {
+    #[default]
+    Stored,
+    /// The value as its schema decodes it.
+    Json,
+    /// A signed big-endian integer.
+    Number,
+}
+
+#[derive(Clone, Default)]
+pub(super) struct Original {
+    /// The message, with its value in the notation.
+    pub shown: Draft,
+    pub notation: Notation,
+    /// The choice of a schema that keeps the type of the value.
+    pub value_schema: String,
+    stored_value: Option<Bytes>,
+}
+
+impl Original {
+    /// Uses [`Notation::Stored`] if the value does not have the wanted notation.
+    pub async fn read(cx: &Context, topic: &Arc<Topic>, place: Place, wanted: Notation) -> Result<Original> {
+        let stored = original(cx, topic, place).await?;
+        let converted = match (&stored.value, wanted) {
+            (Some(value), Notation::Number) => {
+                let number = Excerpt::new(value, COPY_BYTES_MAX).number();
+                number.map(|number| (Bytes::from(number.to_string()), NO_SCHEMA.to_owned()))
+            }
+            (Some(value), Notation::Json) if names_schema(Part::Value, value, &stored.headers) => {
+                decoded(cx, topic, place).await
+            }
+            _ => None,
+        };
+
+        let stored_value = stored.value.clone();
+        let Some((text, value_schema)) = converted else {
+            return Ok(Original { shown: stored, stored_value, ..Original::default() });
+        };
+        Ok(Original { shown: Draft { value: Some(text), ..stored }, notation: wanted, value_schema, stored_value })
+    }
+
+    /// Converts the value of the form back from the notation. JSON stays, because the schema encodes it later.
+    pub fn value_of(&self, cx: &Context, text: Bytes) -> Result<Bytes> {
+        match &self.stored_value {
+            Some(stored) if self.shown.value.as_ref() == Some(&text) => Ok(stored.clone()),
+            Some(stored) if self.notation == Notation::Number => integer(&text, stored.len()).ok_or_else(|| {
+                let text = t!(cx, "Enter an integer that fits into {size}.", size = cx.bytes(stored.len()));
+                Error::invalid(text).field("value")
+            }),
+            _ => Ok(text),
+        }
+    }
+}
+
+/// Returns the decoded value, and the id of its schema.
+async fn decoded(cx: &Context, topic: &Arc<Topic>, Place { partition, offset }: Place) -> Option<(Bytes, String)> {
+    let found = read_one(cx, Arc::clone(topic), partition, offset, COPY_BYTES_MAX, Encoding::Decoded).await.ok()?;
+    let value = found.value.filter(|value| !value.is_cut)?;
+    let id = value.decoded_with()?;
+    Some((value.bytes, id.to_string()))
+}
+
+/// Returns a number in `len` bytes, if it fits.
+fn integer(text: &[u8], len: usize) -> Option<Bytes> {
+    let number: i64 = str::from_utf8(text).ok()?.trim().parse().ok()?;
+    let bytes = Bytes::copy_from_slice(&number.to_be_bytes()[size_of::<i64>() - len..]);
+    (Excerpt::new(&bytes, len).number() == Some(number)).then_some(bytes)
+}
