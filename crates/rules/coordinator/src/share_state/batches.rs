@@ -85,6 +85,18 @@ pub(super) fn first_incomplete(batches: &[StateBatch], start_offset: i64, comple
     offset.saturating_add(gaps)
 }
 
+/// Returns the offset below which the batches prove each record complete. They are a result of [`merge`].
+pub(super) fn complete_below(batches: &[StateBatch], start_offset: i64) -> i64 {
+    let mut offset = start_offset;
+    for batch in batches {
+        if batch.first_offset > offset || !batch.is_complete() {
+            break;
+        }
+        offset = offset.max(batch.last_offset.saturating_add(1));
+    }
+    offset
+}
+
 fn push_joined(merged: &mut Vec<StateBatch>, batch: StateBatch) {
     let value = |batch: &StateBatch| (batch.delivery_state, batch.delivery_count);
     match merged.last_mut() {

@@ -11,7 +11,7 @@ use protocol::records::BatchBuilder;
 use protocol::{EncodeError, ErrorCode, Uuid};
 use rpds::RedBlackTreeMapSync;
 
-use super::batches::merge;
+use super::batches::{complete_below, merge};
 use super::{Change, Operation, Outcome, Prune, Record, Reply, Request, SharePartitionKey, Snapshot, Update};
 use crate::log::fill_batches;
 use crate::state::of_append;
@@ -101,10 +101,12 @@ impl ShareCoordinatorState {
         ShareCoordinatorState { settings, batch_bytes_max: usize::MAX, image, partitions, next_offset: 0 }
     }
 
-    /// Returns the start offset of each share partition that has one.
+    /// Returns the offset at which each share partition can start anew, if it has started. The stored start offset is
+    /// one acknowledgement behind.
     pub fn start_offsets(&self) -> impl Iterator<Item = (&SharePartitionKey, i64)> {
-        let all = self.partitions.iter().map(|(key, partition)| (key, partition.current.progress.start_offset));
-        all.filter(|(_, offset)| *offset >= 0)
+        let all = self.partitions.iter().map(|(key, partition)| (key, &partition.current.progress));
+        let started = all.filter(|(_, progress)| progress.start_offset >= 0);
+        started.map(|(key, progress)| (key, complete_below(&progress.batches, progress.start_offset)))
     }
 
     /// Builds the batches to append for an [`Effect::Append`](coordinator_runtime::Effect::Append). `now_ms` is the

@@ -12,7 +12,7 @@ use proptest::prelude::*;
 use protocol::messages::{PartitionRecord, TopicRecord};
 use protocol::{ErrorCode, Uuid};
 
-use super::batches::{first_incomplete, merge};
+use super::batches::{complete_below, first_incomplete, merge};
 use super::*;
 use crate::Loader;
 
@@ -215,6 +215,16 @@ fn a_late_write_changes_neither_the_start_offset_nor_newer_states() {
     let batches = vec![batch(5, 6, 0, 1), batch(7, 8, 2, 2), batch(9, 9, 0, 1)];
     let state = StoredState { state_epoch: 0, start_offset: 5, batches, ..StoredState::default() };
     assert_eq!(leader.ask(0, read(0)), Ok(Outcome::State(state)));
+}
+
+#[test]
+fn a_restore_starts_behind_the_accepted_records_but_skips_no_unknown_one() {
+    let accepted = |first_offset, last_offset| batch(first_offset, last_offset, 2, 1);
+    let start = |batches: &[StateBatch]| complete_below(batches, 10);
+    assert_eq!(start(&[]), 10);
+    assert_eq!(start(&[accepted(10, 14), batch(15, 19, 4, 1)]), 20);
+    assert_eq!(start(&[accepted(10, 11), accepted(13, 99)]), 12);
+    assert_eq!(start(&[accepted(10, 11), batch(12, 12, 3, 1), accepted(13, 99)]), 12);
 }
 
 #[test]
