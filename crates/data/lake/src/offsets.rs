@@ -14,6 +14,7 @@ use tracing::{debug, warn};
 
 use crate::topics::{DISCOVERY_INTERVAL, Workers};
 use crate::worker::Handle;
+use crate::worker::tables::check_cluster;
 
 /// Later versions identify topics by id.
 const COMMIT_BY_NAME_MAX: i16 = 9;
@@ -61,8 +62,10 @@ impl OffsetReporter {
         }
 
         let known = self.cluster.group_offsets(&self.group).await?;
+        let cluster_id = self.cluster.metadata(Some(&[]), false).await?.cluster_id.unwrap_or_default();
         let mut outcome = Ok(());
-        for table in tables {
+        // A restore fills a new cluster at the same address, and would take these offsets for a consumer's.
+        for table in tables.iter().filter(|table| is_of_cluster(table, &cluster_id)) {
             let name = table.topic.name.as_str();
             let mark = if is_upsert(table) { UPSERT } else { self.append_mark };
             let mut offsets = committed_offsets(table);
@@ -113,6 +116,11 @@ impl OffsetReporter {
         self.marks.insert(topic.to_owned(), mark);
         Ok(())
     }
+}
+
+fn is_of_cluster(table: &Handle, cluster_id: &str) -> bool {
+    let status = table.status.borrow();
+    status.records.as_ref().is_none_or(|version| check_cluster(&version.metadata, cluster_id).is_ok())
 }
 
 /// A table with a commit keeps its mode, whatever the settings say.
