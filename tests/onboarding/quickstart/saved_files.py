@@ -173,6 +173,9 @@ def test_binary_and_kafkas_script_keep_each_line_and_its_bytes(shell):
     assert succeed(shell, "consume raw -e --value-format hex").splitlines() == ["efbbbf7b", "", "b0a1"] * 2
 
 
+BY_COMMA = "--reader-property parse.key=true --reader-property key.separator=,"
+
+
 @pytest.mark.parametrize(
     ("flags", "content", "says", "written"),
     [
@@ -181,8 +184,11 @@ def test_binary_and_kafkas_script_keep_each_line_and_its_bytes(shell):
         ("--key k", "\n", "each line is empty", 0),
         ("--value-schema long", "1\n\n2\nx\n3\n", "line number 4.*\n.* 2 records were written, up to line 3", 2),
         ("", "a\nb\n" + "x" * (33 << 20), "Line 3 is longer.*\n.* 2 records were written", 2),
+        (BY_COMMA, 'a,1\n,\n,,\n"pen, blue",4\n', "Line number 4 .*CSV.*\n1 record was written, from line 1", 1),
+        (BY_COMMA, 'pen,"{""units"": 4}"\n', "Line number 1 .*CSV", 0),
+        ("", "PK\x03\x04\x14\0", "workbook", 0),
     ],
-    ids=["indented", "array", "empty", "invalid", "endless"],
+    ids=["indented", "array", "empty", "invalid", "endless", "quoted-key", "quoted-json", "workbook"],
 )
 def test_a_bad_line_is_not_written_and_the_error_counts_the_records(request, shell, flags, content, says, written):
     topic = request.node.callspec.id

@@ -13,6 +13,7 @@ use encoding_rs::DecoderResult;
 /// Windows' names of encodings, and their labels in the Encoding Standard.
 const CODE_PAGES: [(&str, &str); 5] =
     [("cp932", "shift_jis"), ("cp936", "gbk"), ("cp949", "euc-kr"), ("ms949", "euc-kr"), ("cp950", "big5")];
+const ZIP_START: &[u8] = b"PK\x03\x04";
 
 /// The encoding of a file without a byte order mark. The default is UTF-8, for a file that no `--encoding` applies to.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -71,6 +72,11 @@ impl Decoder {
         self.line += text.matches('\n').count();
         if result == DecoderResult::InputEmpty && nul.is_none() {
             return Ok(text);
+        }
+
+        if self.line == 1 && chunk.starts_with(ZIP_START) {
+            let message = "this is a workbook or a zip file, and no text. Save the sheet as CSV UTF-8";
+            return Err(io::Error::new(io::ErrorKind::Unsupported, message));
         }
 
         let advice = if self.has_flag {

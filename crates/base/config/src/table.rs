@@ -31,6 +31,7 @@ impl Row {
         let has_number = self.cells.iter().any(|cell| cell.parse::<i64>().is_ok());
         let hint = match self.cells.first() {
             Some(cell) if cell.contains(';') => ". Semicolons do not separate cells",
+            Some(cell) if cell.contains('\t') => ". Tabs do not separate cells",
             _ if self.is_first && !has_number => ". If this is a title row, remove it",
             _ => "",
         };

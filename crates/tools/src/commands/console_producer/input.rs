@@ -56,7 +56,10 @@ impl Reader {
         let mut lines = match &mut self.decoder {
             None => self.splitter.push(chunk),
             Some(decoder) => {
-                let explain = |why| io::Error::other(format!("Standard input: {why}. {KEEP_BYTES}"));
+                let explain = |why: io::Error| match why.kind() {
+                    io::ErrorKind::Unsupported => io::Error::other(format!("Standard input: {why}")),
+                    _ => io::Error::other(format!("Standard input: {why}. {KEEP_BYTES}")),
+                };
                 self.splitter.push(decoder.decode(chunk, chunk.is_empty()).map_err(explain)?.as_bytes())
             }
         };

@@ -95,6 +95,19 @@ impl Parts {
         Ok(())
     }
 
+    /// Fails if the line has the quoting of CSV: the separator has split a quoted key, or JSON has doubled quotes.
+    pub fn check_not_quoted(&self, number: u64) -> Result<(), String> {
+        let is_split = matches!(self.key.as_deref(), Some([b'"', rest @ ..]) if !rest.contains(&b'"'));
+        let is_doubled = self.value.as_deref().is_some_and(|value| value.starts_with(br#""{"""#));
+        if is_split || is_doubled {
+            return Err(format!(
+                "Line number {number} has the quotation marks of CSV, which would stay in the record. Remove them, and \
+                 choose a separator that no key contains. {KEEP_BYTES}"
+            ));
+        }
+        Ok(())
+    }
+
     /// Converts the texts of key and value to bytes. `number` is the line number, from 1.
     ///
     /// # Errors
@@ -140,9 +153,15 @@ impl LineFormat {
         self.parse_key
     }
 
-    /// Whether a line has only blanks, and is not the null marker.
+    /// Whether a line has only blanks and key separators, like a spreadsheet's empty row, and is not the null marker.
     pub fn is_empty(&self, line: &Bytes) -> bool {
-        line.trim_ascii().is_empty() && self.unless_null(line.clone()).is_some()
+        let mut rest = line.trim_ascii();
+        while self.parse_key
+            && let Some(shorter) = rest.strip_prefix(self.key_separator.as_bytes()).filter(|it| it.len() < rest.len())
+        {
+            rest = shorter.trim_ascii();
+        }
+        rest.is_empty() && self.unless_null(line.clone()).is_some()
     }
 
     /// Gives all lines this key, if any. Fails if the lines have their own keys.

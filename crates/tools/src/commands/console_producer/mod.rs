@@ -207,7 +207,7 @@ impl<'a> Sender<'a> {
         let parts = self.plan.format.parse(line, number).map_err(Failure::Failed)?;
         // A part of indented JSON would replace the value of its key. Later lines without a key can be those of a log.
         if !self.plan.takes_each_line && (parts.key.is_some() || self.counts.lines.get() == 1) {
-            parts.check_not_indented(number).map_err(Failure::Failed)?;
+            parts.check_not_indented(number).and_then(|()| parts.check_not_quoted(number)).map_err(Failure::Failed)?;
         }
 
         let mut parts = parts.typed(self.plan.key_type, self.plan.value_type, number).map_err(Failure::Failed)?;
