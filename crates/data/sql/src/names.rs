@@ -93,6 +93,9 @@ pub fn explain_missing(name: &str, existing: &[String]) -> String {
              A query cannot change a topic: use `yeoul produce`"
         );
     }
+    if name.strip_prefix(crate::query::SNAPSHOTS).is_some_and(|rest| rest.starts_with('.')) {
+        return format!("There is no topic `{name}`. Did you mean the lake's table `lake.{name}`?");
+    }
     match nearest(name, existing) {
         Some(topic) => format!("There is no topic `{name}`. Did you mean `{topic}`?"),
         None => {

@@ -205,8 +205,14 @@ fn freshness(cx: &Context, table: &TableState) -> Markup {
         }
         @if let Some(delay) = &table.delay {
             div.note.warning {
-                p { (t!(cx, "The table can lack messages. Missing offsets at the last commit: {count}.", count = cx.count(table.missing_offsets))) }
+                p {
+                    (t!(cx, "The table can differ from the topic."))
+                    @if table.missing_offsets > 0 {
+                        " " (t!(cx, "Missing offsets at the last commit: {count}.", count = cx.count(table.missing_offsets)))
+                    }
+                }
                 p lang="en" { (visible(delay)) }
+                p { (t!(cx, "Queries fail, unless an open transaction is the reason. `yeoul lake accept` accepts a loss that cannot be repaired.")) }
             }
         } @else {
             p { (t!(cx, "The lake adds the newest messages before each query, up to the first open transaction of each partition.")) }

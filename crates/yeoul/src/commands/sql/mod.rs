@@ -132,6 +132,10 @@ pub fn run(args: &SqlArgs) -> Result<(), Failure> {
                 let answer = answer_without_broker(args, &without_topics, catalog, &attach, &duckdb);
                 return interruptible(&mut interrupt, answer).await;
             }
+            Err(Failure::Failed(reason)) if !without_topics.lake_tables.is_empty() => {
+                let way_on = format!("Without a broker, lake.{SNAPSHOTS}.TOPIC has the last commit of a table.");
+                return Err(Failure::Failed(format!("{reason}\n{way_on}")));
+            }
             reader => reader?,
         };
         reader.tolerance = Tolerance { former_leader: args.partial, limit: args.newest.is_some() };
