@@ -171,10 +171,19 @@ def test_a_new_topic_appears_at_once_and_counts_its_first_message(broker):
     assert before_ms <= log["last_append_ms"] <= now_ms(), f"wrong time of the last message: {log}"
 
 
+def test_a_backfill_is_at_risk_only_a_retention_after_its_arrival(broker):
+    browser, start_ms = Browser(broker), now_ms()
+    create(broker, "backfill", 1, {"retention.ms": 5 * HOUR_MS})
+    produce(broker, "backfill", 0, messages(start_ms - 100 * HOUR_MS))
+    commit(broker, "importer", {("backfill", 0): 0})
+    group = until(browser, "/groups/importer", lambda group: "in_ms" in group["forecast"], "a loss is forecast")
+    assert 4 * HOUR_MS < group["forecast"]["in_ms"] <= 5 * HOUR_MS
+
+
 def test_the_lag_is_the_age_of_the_next_message(broker):
     browser, start_ms = Browser(broker), now_ms()
     times = [start_ms - hours * HOUR_MS for hours in (21, 20, 2)]
-    create(broker, "payments", 1, {"retention.ms": 24 * HOUR_MS})
+    create(broker, "payments", 1, {"retention.ms": 24 * HOUR_MS, "yeoul.retention.arrival.enable": "false"})
     produce(broker, "payments", 0, messages(*times))
     commit(broker, "export", {("payments", 0): 1})
     group = until(

@@ -64,7 +64,7 @@ class Setup:
         self.broker, self.browser = broker, PatientBrowser(broker)
         self.begin_ms = int(time.time()) * 1000 - HOUR_MS
         self.admin, self.producer = (kind({"bootstrap.servers": broker.bootstrap}) for kind in (AdminClient, Producer))
-        retention = {"short-lived": {"retention.ms": 3 * HOUR_MS}}
+        retention = {"short-lived": {"retention.ms": 3 * HOUR_MS, "yeoul.retention.arrival.enable": "false"}}
         topics = [
             NewTopic(name, count, 1, config=retention.get(name, {"retention.ms": -1}))
             for name, count in {**OLD_TOPICS, "wide": 120}.items()

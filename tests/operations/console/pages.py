@@ -69,7 +69,7 @@ def starting_page(node):
 @pytest.fixture(scope="module")
 def broker():
     """A broker whose group order-mails has not read 8 old messages of orders."""
-    with console_broker() as broker:
+    with console_broker({"yeoul.retention.arrival.enable": "false"}) as broker:
         now_ms = Browser(broker).api("/overview")["sampled_ms"]
         with Client(broker.port) as client:
             client.create_topic("orders")

@@ -35,7 +35,9 @@ class Shop:
     def __enter__(self):
         self.create_topics(
             [
-                NewTopic(name, count, 1, config={"retention.ms": hours * HOUR_MS})
+                NewTopic(
+                    name, count, 1, config={"retention.ms": hours * HOUR_MS, "yeoul.retention.arrival.enable": "false"}
+                )
                 for name, (count, hours, _) in TOPICS.items()
             ]
         )

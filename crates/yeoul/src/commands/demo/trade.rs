@@ -25,6 +25,8 @@ const ROUNDS_PER_CHECK: usize = 4;
 const BATCH_BYTES: usize = 4_096;
 /// The time for which the running shop repeats a record that fails.
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(5);
+/// The shop writes its history at the start, and that must age as if it had arrived in time.
+const BACKDATED: [(&str, &str); 1] = [("yeoul.retention.arrival.enable", "false")];
 /// Lookups need compaction. The lag keeps a day of changes, like the other topics.
 const STOCK_SETTINGS: [(&str, &str); 3] =
     [("cleanup.policy", "compact"), ("min.compaction.lag.ms", "86400000"), ("yeoul.get.enable", "true")];
@@ -78,7 +80,7 @@ impl Trade {
     pub async fn open(address: &str, host: &Host) -> Result<Trade, Failure> {
         let mut cluster = connect(address, "shop").await?;
         for name in TOPICS {
-            create_topic(&mut cluster, name, if name == STOCK { &STOCK_SETTINGS } else { &[] }).await?;
+            create_topic(&mut cluster, name, if name == STOCK { &STOCK_SETTINGS } else { &BACKDATED }).await?;
         }
 
         let layout = watch::Sender::new(Layout::new());
