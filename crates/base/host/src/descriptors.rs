@@ -41,8 +41,8 @@ static OPEN: Mutex<BTreeMap<u64, Weak<Descriptor>>> = Mutex::new(BTreeMap::new()
 static CLOSED: Mutex<BTreeMap<u64, PathBuf>> = Mutex::new(BTreeMap::new());
 /// Renames and removals share it. Its writer relies on a path, to close a file or to open it again.
 static NAMES: RwLock<()> = RwLock::new(());
-/// The errors of the flushes before a close, by device and inode. The kernel reports each only once, and the file's next
-/// flush can come through another [`Descriptor`].
+/// The errors of the flushes before a close, by device and inode. The kernel reports each only once, and the file's
+/// next flush can come through another [`Descriptor`].
 static FLUSH_FAILURES: Mutex<BTreeMap<(u64, u64), io::Error>> = Mutex::new(BTreeMap::new());
 static LAST_REPORT: Mutex<Option<Instant>> = Mutex::new(None);
 

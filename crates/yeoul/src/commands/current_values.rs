@@ -11,7 +11,6 @@ use host::Host;
 use protocol::ErrorCode;
 use protocol::messages::GetValueRequest;
 use protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
-use rustix::process::{Resource, getrlimit};
 use server::{ListedTopic, Listing, ValueList};
 use yeoul_tools::terminal::failure::Failure;
 use yeoul_tools::terminal::units::size;
@@ -76,7 +75,7 @@ pub async fn read(
     let clock = Host::real().clock;
     let name = &snapshot.topic;
     let topic = describe(&mut source.cluster, name).await?;
-    let bytes_max = memory_bytes() / MEMORY_PARTS;
+    let bytes_max = sql::confinement::memory_bytes() / MEMORY_PARTS;
     let mut listing = Listing::new(topic, snapshot, prefix, bytes_max as usize, clock.now_ms());
 
     let mut reading = Reading::across_compaction(snapshot);
@@ -99,12 +98,6 @@ pub async fn read(
         return Err(Failure::failed("the topic has grown during the read. Try again"));
     }
     Ok((listing.finish(texts, &topic, clock.now_ms()).map_err(Failure::Failed)?, lacks))
-}
-
-/// Returns the memory that this process may use. Beside a broker, `yeoul sql` has lowered its own limit.
-fn memory_bytes() -> u64 {
-    let limits = [Resource::Data, Resource::As].into_iter().filter_map(|resource| getrlimit(resource).current);
-    limits.fold(host::memory_bytes(), u64::min)
 }
 
 /// Returns `None` if the broker does not tell this user.

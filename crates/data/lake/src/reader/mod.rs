@@ -1,7 +1,7 @@
 //! Reads the committed records of a topic.
 //!
 //! The client's consumer hides leader epochs and its position after transaction markers.
-//! The lake needs both, so it sends its own fetches. The ends and the outcome of each batch come from the shared reading.
+//! The lake needs both, so it sends its own fetches. The shared reading gives the ends and the outcomes.
 
 mod cursor;
 mod history;

@@ -5,7 +5,7 @@
 //!
 //! This does not hold for a record that the broker has lost. Its row is the last copy, and stays until its key changes.
 //!
-//! The broker can also lose a tombstone that the table has applied. So after a truncation, an audit *replays* the topic.
+//! The broker can also lose a tombstone that the table has applied. So an audit *replays* a truncated topic.
 
 use super::keys::{Keys, Origin};
 use crate::iceberg::metadata::{OffsetRanges, Progress};

@@ -130,6 +130,12 @@ pub fn limit_growth(bytes: u64) -> io::Result<()> {
     Ok(setrlimit(Resource::Data, Rlimit { current, ..before })?)
 }
 
+/// Returns the memory that this process may use. Beside a broker, `yeoul sql` has lowered its own limit.
+pub fn memory_bytes() -> u64 {
+    let limits = [Resource::Data, Resource::As].into_iter().filter_map(|resource| getrlimit(resource).current);
+    limits.fold(host::memory_bytes(), u64::min)
+}
+
 fn data_bytes(status: &str) -> Option<u64> {
     let line = status.lines().find_map(|line| line.strip_prefix("VmData:"))?;
     line.trim().strip_suffix("kB")?.trim().parse::<u64>().ok().map(|kib| kib * 1024)

@@ -31,7 +31,7 @@ use crate::{CommittedOffset, GroupCoordinatorState, Record, SavedGroup};
 
 /// The offsets of a group, by topic and partition.
 ///
-/// A clone shares the partitions of each topic until they change. The first commit after a restore point clones its group.
+/// A clone shares the partitions of each topic until they change. After a restore point, a commit clones its group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Offsets<T = CommittedOffset>(BTreeMap<String, Arc<BTreeMap<i32, T>>>);
 
