@@ -217,3 +217,7 @@ def test_a_corrected_number_keeps_its_size(broker):
 
     stored = [browser.get(f"/topics/counts?partition=0&offset={offset}&raw=value").body for offset in (1, 2)]
     assert stored == [(42).to_bytes(8), b"\xff" * 8]
+
+    browser.submit(correction(browser, "counts", "key=a&as=number"), "Produce message", tombstone="yes")
+    browser.submit(correction(browser, "counts", "key=a&as=number"), "Produce message", value="5")
+    assert browser.get("/topics/counts?partition=0&offset=4&raw=value").body == (5).to_bytes(8)

@@ -35,11 +35,13 @@ on("input", CHOICE, () => previews.forEach(preview => preview.hidden = true))
 // After Back, a browser would restore edited values beside the preview of the old ones.
 if (previews.length) document.querySelectorAll(CHOICE).forEach(form => form.autocomplete = "off")
 
-// The server applies a form once for each token. Back loads the page again, so the form gets back the token that it sent.
+// The server applies a form once for each token. Back loads the page again, so a form that appends a message gets back the token that it sent.
+// Each other form shows the current state, and is a new request.
 
 on("submit", POST, form => history.replaceState({ token: form.elements.token?.value }, ""))
 const isBack = performance.getEntriesByType("navigation")[0]?.type === "back_forward"
-if (isBack && history.state?.token && find(POST)) find(POST).elements.token.value = history.state.token
+const appending = find(`${POST}.appends`)
+if (isBack && history.state?.token && appending) appending.elements.token.value = history.state.token
 // The second half of a double click can land on the next page.
 on("click", `${POST} :is(button, .check)`, (_, e) => e.detail > 1 && !edited && e.preventDefault())
 

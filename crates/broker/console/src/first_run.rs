@@ -93,7 +93,7 @@ fn form(cx: &Context, message: &FirstMessage, error: Option<&Error>) -> Markup {
         (ui::input(t!(cx, "Message"), "value", &message.value, error).required().class("grow"))
         button.main { (t!(cx, "Produce message")) }
     };
-    ui::post_form(cx, &Url::new(FIRST_MESSAGE), "fields", fields)
+    ui::post_form(cx, &Url::new(FIRST_MESSAGE), "fields appends", fields)
 }
 
 /// Returns the overview of a cluster without topics.

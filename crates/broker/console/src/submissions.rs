@@ -18,6 +18,9 @@ const RESULTS: &str = "/results";
 const SUBMISSIONS_MAX: usize = 1024;
 /// A change continues when its browser leaves, so the limit for requests does not cover it.
 const RUNNING_MAX: usize = 32;
+const RUNNING_PER_USER_MAX: usize = 16;
+/// No form has more.
+const FIELDS_MAX: usize = 256;
 
 type Answer = Result<Response<Bytes>>;
 
@@ -62,8 +65,9 @@ impl Submissions {
         self.recent.iter().find(|it| it.id == id && it.user == user).map(|it| it.state.clone())
     }
 
-    fn is_busy(&self) -> bool {
-        self.recent.iter().filter(|it| matches!(it.state, State::Running(_))).count() >= RUNNING_MAX
+    fn is_busy(&self, user: &str) -> bool {
+        let running = || self.recent.iter().filter(|it| matches!(it.state, State::Running(_)));
+        running().count() >= RUNNING_MAX || running().filter(|it| it.user == user).count() >= RUNNING_PER_USER_MAX
     }
 
     fn add(&mut self, submission: Submission) {
@@ -130,7 +134,7 @@ fn find_or_start(
     if earlier.is_some() || !submissions.covers(serial) {
         return Ok(earlier);
     }
-    if submissions.is_busy() {
+    if submissions.is_busy(user) {
         return Err(Error::unavailable(t!(cx, "Too many changes are in progress. Reload this page to try again.")));
     }
 
@@ -164,17 +168,22 @@ async fn show_result(cx: Context, _: NoInput) -> Result<Response> {
 
 /// Returns the answer to a form whose token is invalid or too old.
 pub(crate) fn expired_page(cx: &Context, body: &[u8]) -> Response {
-    let text = t!(cx, "The form has expired, so nothing was changed. Load its page again.");
+    let text = t!(
+        cx,
+        "The form has expired, so this request changed nothing. If you sent it before, that can have taken effect."
+    );
     resend_page(cx, &Error::forbidden(text), body)
 }
 
 /// Keeps the user's input in a form with a new token.
 fn resend_page(cx: &Context, error: &Error, body: &[u8]) -> Response {
-    let mut fields: Vec<(String, String)> = serde_urlencoded::from_bytes(body).unwrap_or_default();
+    let is_form = body.iter().filter(|byte| **byte == b'&').count() < FIELDS_MAX;
+    let mut fields: Vec<(String, String)> =
+        if is_form { serde_urlencoded::from_bytes(body).unwrap_or_default() } else { Vec::new() };
     fields.retain(|(key, _)| key != ui::TOKEN_FIELD);
     // No page may contain a password, or offer a change that another site has chosen.
     let has_password = fields.iter().any(|(key, _)| key == "password");
-    let may_resend = !has_password && !crate::safety::may_be_foreign(&cx.head().headers);
+    let may_resend = is_form && !has_password && !crate::safety::may_be_foreign(&cx.head().headers);
 
     let title = t!(cx, "The request failed");
     let controls = html! {
@@ -208,7 +217,7 @@ mod tests {
         for count in 1..SUBMISSIONS_MAX {
             submit(&mut table, &count.to_string());
         }
-        assert!(table.is_busy() && table.covers(first) && table.find("mina", "first").is_some());
+        assert!(table.is_busy("jun") && table.covers(first) && table.find("mina", "first").is_some());
 
         let last = submit(&mut table, "last");
         assert_eq!(table.recent.len(), SUBMISSIONS_MAX);

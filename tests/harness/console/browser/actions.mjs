@@ -312,8 +312,8 @@ const actions = {
     await page.reload()
     await hasSucceeded()
 
-    // Only these forms look the same after their change.
-    if (!["/topics/new", "/topics/walk/produce"].includes(path)) return
+    // Only this form could repeat its change after Back.
+    if (path !== "/topics/walk/produce") return
     await page.goBack()
     await click("button", button)
     await hasSucceeded()

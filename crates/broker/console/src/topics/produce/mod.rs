@@ -403,7 +403,8 @@ async fn produce_form(cx: &Context, topic: &Arc<Topic>, form: &Form, started_wit
     }
 
     let mut draft = shown.clone().edited(&form.fields).map_err(invalid)?;
-    draft.value = draft.value.map(|text| started_with.value_of(cx, text)).transpose()?;
+    draft.value = draft.value.map(|text| started_with.value_of(cx, text, &form.value_schema)).transpose()?;
+    let changes_other_fields = started_with.changes_other_fields(cx, topic, &draft).await;
     let origin = if draft.key == shown.key { form.original().map(|place| place.partition) } else { None };
     let typed = draft.key_text();
     let draft = encoded(cx, topic, draft, [&form.key_schema, &form.value_schema]).await?;
@@ -411,7 +412,13 @@ async fn produce_form(cx: &Context, topic: &Arc<Topic>, form: &Form, started_wit
     let requested = parse_partition(cx, topic, Some(&form.partition))?;
     let Destination { partition, timestamp_ms, warning } =
         choose_destination(cx, topic, requested, origin, &draft, typed).await?;
-    let warning = warning.map(|warning| html! { b { (t!(cx, "The message was not produced.")) } " " (warning) });
+    let warning = (warning.is_some() || changes_other_fields).then(|| html! {
+        b { (t!(cx, "The message was not produced.")) }
+        @if let Some(warning) = warning { " " (warning) }
+        @if changes_other_fields {
+            " " (t!(cx, "The JSON of the original gives other bytes than the original has. So fields that you did not edit can change, for example to another type of their union."))
+        }
+    });
     if let Some(warning) = warning.filter(|warning| form.accepted != Some(plain(warning))) {
         return Err(Error::conflict(warning).field("accepted"));
     }
@@ -427,7 +434,7 @@ fn render(cx: &Context, topic: &Topic, notice: Markup, fields: Markup) -> Page {
         h1 { (title) }
         @if let Some(obstacle) = obstacle { (obstacle) } @else {
             (notice)
-            (ui::post_form(cx, &urls::topic(&topic.name).join("produce"), "fields tall", fields))
+            (ui::post_form(cx, &urls::topic(&topic.name).join("produce"), "fields tall appends", fields))
         }
     };
     Page::new(Section::Topics, plain(&title), body)

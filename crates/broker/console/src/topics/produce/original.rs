@@ -7,7 +7,7 @@ use formats::decoder::Part;
 use metadata::Topic;
 
 use super::draft::Draft;
-use super::encoding::{NO_SCHEMA, names_schema};
+use super::encoding::{NO_SCHEMA, encoded, names_schema};
 use super::{COPY_BYTES_MAX, Place, original};
 use crate::prelude::*;
 use crate::topics::messages::{Encoding, Excerpt, read_one};
@@ -43,6 +43,11 @@ impl Original {
                 let number = Excerpt::new(value, COPY_BYTES_MAX).number();
                 number.map(|number| (Bytes::from(number.to_string()), NO_SCHEMA.to_owned()))
             }
+            // A deleted key has no value that could show the size.
+            (None, Notation::Number) => {
+                let value_schema = NO_SCHEMA.to_owned();
+                return Ok(Original { shown: stored, notation: wanted, value_schema, stored_value: None });
+            }
             (Some(value), Notation::Json) if names_schema(Part::Value, value, &stored.headers) => {
                 decoded(cx, topic, place).await
             }
@@ -57,15 +62,30 @@ impl Original {
     }
 
     /// Converts the value of the form back from the notation. JSON stays, because the schema encodes it later.
-    pub fn value_of(&self, cx: &Context, text: Bytes) -> Result<Bytes> {
+    pub fn value_of(&self, cx: &Context, text: Bytes, value_schema: &str) -> Result<Bytes> {
+        let keeps_schema = value_schema.is_empty() || value_schema == self.value_schema;
         match &self.stored_value {
-            Some(stored) if self.shown.value.as_ref() == Some(&text) => Ok(stored.clone()),
-            Some(stored) if self.notation == Notation::Number => integer(&text, stored.len()).ok_or_else(|| {
-                let text = t!(cx, "Enter an integer that fits into {size}.", size = cx.bytes(stored.len()));
-                Error::invalid(text).field("value")
-            }),
+            Some(stored) if self.shown.value.as_ref() == Some(&text) && keeps_schema => Ok(stored.clone()),
+            stored if self.notation == Notation::Number => {
+                let len = stored.as_ref().map_or(size_of::<i64>(), Bytes::len);
+                integer(&text, len).ok_or_else(|| {
+                    let text = t!(cx, "Enter an integer that fits into {size}.", size = cx.bytes(len));
+                    Error::invalid(text).field("value")
+                })
+            }
             _ => Ok(text),
         }
+    }
+
+    /// Whether a draft has edited JSON, and the unedited JSON would not give the stored bytes. JSON does not show which
+    /// branch of a union has a value.
+    pub async fn changes_other_fields(&self, cx: &Context, topic: &Arc<Topic>, edited: &Draft) -> bool {
+        if self.notation != Notation::Json || edited.value.is_none() || edited.value == self.stored_value {
+            return false;
+        }
+        let unedited = Draft { key: None, ..self.shown.clone() };
+        let again = encoded(cx, topic, unedited, [NO_SCHEMA, &self.value_schema]).await;
+        again.is_ok_and(|again| again.value != self.stored_value)
     }
 }
 
