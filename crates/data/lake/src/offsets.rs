@@ -1,4 +1,4 @@
-//! Copies the tables' offsets to a group. The usual tools then show their lag, and compaction waits for an append table.
+//! Copies the tables' offsets to a group. The usual tools then show their lag, and compaction can wait for them.
 //! The lake never reads these offsets.
 
 use std::collections::BTreeMap;

@@ -285,7 +285,8 @@ impl Worker {
         }
     }
 
-    /// Waits for other settings, a drop, or the end of a pause for an earlier topic. Each further attempt would only add an empty snapshot.
+    /// Waits for other settings, a drop, or the end of a pause for an earlier topic.
+    /// Each further attempt would only add an empty snapshot.
     async fn wait_for_remedy(&mut self, error: &LakeError) {
         let location = Kind::Records.location(&self.shared.store, &self.topic.name);
         let refused = self.control.borrow().settings.clone();
