@@ -75,7 +75,7 @@ REPLACEMENTS = [
     (r"^(yeoul verifiable-producer (?!.*--max-messages).*)", r"until_ctrl_c \1", "it writes until Ctrl-C"),
     (r"^(yeoul (consumer-groups|lag) .*--watch.*)", r"until_ctrl_c \1", "it prints until Ctrl-C"),
     (
-        r"^(yeoul lake\b(?! drop).*)",
+        r"^(yeoul lake\b(?! drop| accept).*)",
         r"""until_ctrl_c bash -c 'exec "$@" 2>&1' - \1 --listen 127.0.0.1:0 --bootstrap-server 127.0.0.1:{port}""",
         "it serves until Ctrl-C",
     ),
@@ -187,7 +187,7 @@ GIVEN = [
     (r"basket\.json", BASKET, "the file"),
     (r"^yeoul sql 'select carrier", JSON_TOPICS, "topics with JSON"),
     (r"^yeoul erase .*(--offset 42|--key customer-7)|where customer = 7", CUSTOMERS, "records to erase"),
-    (r"^yeoul lake drop --topic flights$", TABLES, "a table in both locations"),
+    (r"^yeoul lake (drop|accept) --topic flights$", TABLES, "a table in both locations"),
     (r"^yeoul plan --bootstrap-server", WRITING, "traffic"),
     (r"^yeoul completion", SHELLS, "the directories of the shells"),
     (r"^kafka-topics\.sh", "PATH={home}/usr/local/bin:$PATH", "links in a directory of the PATH"),
