@@ -233,6 +233,16 @@ def test_a_form_shows_a_value_with_a_schema_as_json_and_an_edit_keeps_its_other_
     ]
 
 
+def test_a_correction_warns_if_its_json_would_change_the_type_of_another_field(broker):
+    browser = Browser(broker)
+    schema_id = broker.registry.register("united-value", record("United", note="string", n=["int", "long"]))
+    write(broker, "united", (b"a", framed(schema_id, b"\2a\2\x0a")))
+
+    form = browser.get("/topics/united/produce?partition=0&offset=0")
+    warned = browser.submit(form, "Produce message", 409, value='{"note": "b", "n": 5}').says("did not edit")
+    browser.submit(warned, "Produce anyway").says("offset 1")
+
+
 def test_a_new_message_gets_the_topics_schema_and_one_without_it_gets_a_mark(broker):
     browser, register = Browser(broker), broker.registry.register
     item = record("Item", n="long")

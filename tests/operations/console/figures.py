@@ -179,6 +179,9 @@ def test_a_backfill_is_at_risk_only_a_retention_after_its_arrival(broker):
     group = until(browser, "/groups/importer", lambda group: "in_ms" in group["forecast"], "a loss is forecast")
     assert 4 * HOUR_MS < group["forecast"]["in_ms"] <= 5 * HOUR_MS
 
+    commit(broker, "importer", {("backfill", 0): 1})
+    until(browser, "/problems", lambda found: "importer" not in str(found), "the group has no problem")
+
 
 def test_the_lag_is_the_age_of_the_next_message(broker):
     browser, start_ms = Browser(broker), now_ms()

@@ -36,7 +36,13 @@ pub(super) async fn encoded(cx: &Context, topic: &Arc<Topic>, mut draft: Draft, 
 }
 
 pub(super) fn names_schema(part: Part, bytes: &[u8], headers: &[protocol::records::Header]) -> bool {
-    Frame::of(part, bytes, headers.iter().map(|header| (&*header.key, header.value.as_deref()))).is_some()
+    payload(part, bytes, headers).is_some()
+}
+
+/// Returns the bytes without the id of their schema, if they name one.
+pub(super) fn payload(part: Part, bytes: &[u8], headers: &[protocol::records::Header]) -> Option<Vec<u8>> {
+    let frame = Frame::of(part, bytes, headers.iter().map(|header| (&*header.key, header.value.as_deref())))?;
+    Some(frame.payload.into_owned())
 }
 
 struct Encoder<'a> {

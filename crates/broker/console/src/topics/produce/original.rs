@@ -7,7 +7,7 @@ use formats::decoder::Part;
 use metadata::Topic;
 
 use super::draft::Draft;
-use super::encoding::{NO_SCHEMA, encoded, names_schema};
+use super::encoding::{NO_SCHEMA, encoded, names_schema, payload};
 use super::{COPY_BYTES_MAX, Place, original};
 use crate::prelude::*;
 use crate::topics::messages::{Encoding, Excerpt, read_one};
@@ -83,9 +83,16 @@ impl Original {
         if self.notation != Notation::Json || edited.value.is_none() || edited.value == self.stored_value {
             return false;
         }
-        let unedited = Draft { key: None, ..self.shown.clone() };
+
+        let stored = self.stored_value.as_deref().and_then(|value| payload(Part::Value, value, &self.shown.headers));
+        // A value of JSON Schema is its own JSON.
+        if stored.as_deref().is_some_and(|stored| serde_json::from_slice::<serde::de::IgnoredAny>(stored).is_ok()) {
+            return false;
+        }
+
+        let unedited = Draft { value: self.shown.value.clone(), ..Draft::default() };
         let again = encoded(cx, topic, unedited, [NO_SCHEMA, &self.value_schema]).await;
-        again.is_ok_and(|again| again.value != self.stored_value)
+        again.is_ok_and(|again| again.value.and_then(|value| payload(Part::Value, &value, &[])) != stored)
     }
 }
 
