@@ -128,6 +128,27 @@ impl Context {
         &self.0.console.inspector
     }
 
+    /// Returns a client whose requests run inside the broker, with the viewer's permissions.
+    #[allow(dead_code)]
+    pub(crate) fn cluster(&self) -> client::Cluster {
+        self.inspector().cluster(self.viewer())
+    }
+
+    /// Returns the error for a failed request of [`Context::cluster`].
+    #[allow(dead_code)]
+    pub(crate) fn failed(&self, error: &client::ClientError) -> Error {
+        let reason = error.to_string();
+        match error.code() {
+            Some(code) => Error::kafka(code, t!(self, "Cause: {reason}.", reason = reason.trim_end_matches('.'))),
+            None => Error::unavailable(t!(
+                self,
+                "A broker did not answer: {reason}. Check the [brokers](url), then try again.",
+                reason = reason,
+                url = crate::urls::brokers()
+            )),
+        }
+    }
+
     /// Returns the method, the address and the headers.
     pub(crate) fn head(&self) -> &Parts {
         &self.0.head

@@ -175,7 +175,12 @@ impl Cluster {
     /// A retry does not help.
     pub async fn of(bootstrap: &str, options: ClientOptions) -> Result<Cluster, ClientError> {
         let bootstrap = bootstrap::servers(bootstrap, &*options.sockets).await?;
-        Ok(Cluster {
+        Ok(Cluster::at(bootstrap, options))
+    }
+
+    /// Like [`Cluster::of`], for addresses that need no check.
+    pub fn at(bootstrap: Vec<String>, options: ClientOptions) -> Cluster {
+        Cluster {
             options,
             bootstrap,
             addresses: HashMap::new(),
@@ -185,7 +190,7 @@ impl Cluster {
             coordinators: HashMap::new(),
             unreachable: Unreachable::default(),
             warnings: Warnings::default(),
-        })
+        }
     }
 
     /// Connects to the first server of `host:port,host:port` that responds. Retries for [`ClientOptions::connect_for`].

@@ -15,6 +15,7 @@
 mod login;
 mod login_mode;
 mod send;
+mod sockets;
 
 use std::net::SocketAddr;
 use std::sync::Arc;

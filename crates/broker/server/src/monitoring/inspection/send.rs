@@ -28,7 +28,7 @@ use crate::schemas::STORE_ERROR;
 
 /// The client id of all requests of the console, for quotas and the audit trail.
 pub const CLIENT_ID: &str = "yeoul-console";
-const TIMEOUT: Duration = Duration::from_secs(15);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(15);
 /// The pauses before further attempts, in milliseconds.
 const RETRY_PAUSES_MS: [u64; 6] = [10, 40, 150, 300, 500, 1000];
 const COORDINATOR_ERRORS: [ErrorCode; 3] =
@@ -279,7 +279,7 @@ impl Broker {
     }
 }
 
-fn exchange<'a>(
+pub(super) fn exchange<'a>(
     broker: &'a Arc<Broker>,
     viewer: &Viewer,
     node_id: i32,

@@ -1,0 +1,18 @@
+//! Each operation that changes a cluster, once.
+//!
+//! An operation has two functions. `plan` reads the cluster, and returns what will change and who loses what. `apply`
+//! takes that plan, and refuses if the cluster has changed in a way that makes it untrue. A plan fixes its offsets, so
+//! new records alone do not.
+//!
+//! Commands print a plan, and the console renders it. Both pass a [`client::Cluster`]: over TCP, or inside the broker
+//! as the console's user.
+
+pub mod access;
+
+pub mod groups;
+
+pub mod topics;
+
+mod failure;
+
+pub use failure::Failure;
