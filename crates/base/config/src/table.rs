@@ -6,7 +6,7 @@
 use std::io::{BufRead, Bytes};
 
 /// The reader keeps only this much of a cell, and adds an ellipsis. No name in Kafka's protocol is longer.
-const CELL_BYTES_MAX: usize = 32 << 10;
+pub const CELL_BYTES_MAX: usize = 32 << 10;
 const COLUMNS_MAX: usize = 100_000;
 
 /// A row in which at least one cell has text.
@@ -15,7 +15,7 @@ pub struct Row {
     /// The cells, without the blanks around them.
     pub cells: Vec<String>,
     /// The line on which the row starts, from 1.
-    line: u64,
+    pub line: u64,
     is_first: bool,
 }
 
