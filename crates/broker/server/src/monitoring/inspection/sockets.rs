@@ -53,7 +53,7 @@ impl ViewerSockets {
         }
 
         let config = node.config();
-        let listener = &config.network.listeners[node.inter_broker_listener()?].name;
+        let listener = &config.network.inter_broker_listener;
         let image = self.inspector.image();
         for broker in image.cluster.brokers().filter(|broker| !broker.fenced) {
             let endpoint = broker.end_points.iter().find(|endpoint| endpoint.name == *listener);
