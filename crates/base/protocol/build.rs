@@ -61,7 +61,7 @@ const FILES: &[&str] = &[
 ];
 
 /// Yeoul's own messages. They join the enums of Kafka's requests, responses and metadata records.
-const OWN_FILES: &[&str] = &["erasure", "get", "registry", "tier"];
+const OWN_FILES: &[&str] = &["erasure", "get", "nodes", "registry", "reports", "tier"];
 
 fn generate(schemas: &Path) -> String {
     let files: Vec<(&str, Vec<Message>)> = FILES
@@ -70,7 +70,7 @@ fn generate(schemas: &Path) -> String {
         .map(|name| (*name, schema::parse(&read(schemas, &format!("{name}.txt")))))
         .collect();
 
-    let modules: String = files.iter().map(|(_, messages)| messages::modules(messages)).collect();
+    let modules = messages::modules(&Vec::from_iter(files.iter().flat_map(|(_, messages)| messages)));
     let enums = ENUMS.iter().map(|(file, kind, name, doc, suffix)| {
         let joins = |known: &str| OWN_FILES.contains(&known) && ["messages", "metadata-records"].contains(file);
         let of_file =

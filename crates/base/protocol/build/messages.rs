@@ -4,13 +4,13 @@ use crate::schema::{Kind, Message};
 use crate::structs;
 
 /// Generates a module for each message and re-exports the messages.
-pub fn modules(messages: &[Message]) -> String {
+pub fn modules(messages: &[&Message]) -> String {
     let mut text = String::new();
     for message in messages {
         let module = snake(&message.name);
         text += &format!("/// `{}` and the structs inside it.\npub mod {module} {{\nuse super::*;\n", message.name);
         for def in &message.structs {
-            let is_other_message = |other: &Message| other.name == def.name && other.name != message.name;
+            let is_other_message = |other: &&Message| other.name == def.name && other.name != message.name;
             if def.fields.is_empty() && messages.iter().any(is_other_message) {
                 text += &format!("pub use super::{};\n", def.name);
             } else {
@@ -33,7 +33,7 @@ fn traits(message: &Message) -> String {
         message.versions.min,
         message.versions.max,
         message.flexible_from,
-        throttle_time_methods(message)
+        accessors(message)
     );
 
     match message.kind {
@@ -51,13 +51,16 @@ fn traits(message: &Message) -> String {
     text
 }
 
-fn throttle_time_methods(message: &Message) -> &'static str {
-    let mut fields = message.structs.iter().filter(|def| def.name == message.name).flat_map(|def| &def.fields);
-    if !fields.any(|field| field.name == "throttle_time_ms") {
-        return "";
+/// Generates the methods of `Message` for the fields that many responses share.
+fn accessors(message: &Message) -> String {
+    let mut text = String::new();
+    for (name, ty) in [("throttle_time_ms", "i32"), ("error_code", "i16")] {
+        if message.structs[0].fields.iter().any(|field| field.name == name) {
+            text += &format!("fn {name}(&self) -> {ty} {{ self.{name} }}\n");
+            text += &format!("fn set_{name}(&mut self, value: {ty}) {{ self.{name} = value; }}\n");
+        }
     }
-    "fn throttle_time_ms(&self) -> i32 { self.throttle_time_ms }\n\
-     fn set_throttle_time_ms(&mut self, ms: i32) { self.throttle_time_ms = ms; }\n"
+    text
 }
 
 fn response_name(request: &Message) -> String {

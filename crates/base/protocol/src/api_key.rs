@@ -61,6 +61,21 @@ impl ApiKey {
         self.0 >= 29_000
     }
 
+    /// Returns the keys of Yeoul's own APIs in ascending order.
+    pub fn private() -> impl Iterator<Item = ApiKey> {
+        FACTS.iter().map(|facts| ApiKey(facts.key)).filter(|key| key.is_private())
+    }
+
+    /// Whether the key is in the range of `schemas/reports.txt`: the findings for Yeoul's commands.
+    pub const fn is_report(self) -> bool {
+        matches!(self.0, 29_200..29_300)
+    }
+
+    /// Whether the key is in the range of `schemas/nodes.txt`: the requests that only Yeoul's nodes may send.
+    pub const fn is_between_nodes(self) -> bool {
+        matches!(self.0, 29_300..29_400)
+    }
+
     /// Returns Kafka's name, for example `OffsetForLeaderEpoch`, or `Unknown` if Kafka 4.4 does not have this key.
     pub fn name(self) -> &'static str {
         self.facts().map_or("Unknown", |facts| facts.name)

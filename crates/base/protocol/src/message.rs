@@ -42,6 +42,14 @@ pub trait Message: Struct {
     /// Sets the throttle time of a response. Does nothing if the message has no such field.
     fn set_throttle_time_ms(&mut self, _ms: i32) {}
 
+    /// Returns the error code of a response as a whole, or 0 if the message has no such field.
+    fn error_code(&self) -> i16 {
+        0
+    }
+
+    /// Sets the error code of a response as a whole. Does nothing if the message has no such field.
+    fn set_error_code(&mut self, _code: i16) {}
+
     /// Decodes a message. Bytes after it remain in the reader.
     ///
     /// # Errors
