@@ -260,7 +260,7 @@ mod tests {
             }
         }
         assert_eq!(settings(Scope::Broker).len(), 421);
-        assert_eq!(settings(Scope::Topic).len(), 65);
+        assert_eq!(settings(Scope::Topic).len(), 66);
     }
 
     #[test]

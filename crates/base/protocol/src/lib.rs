@@ -14,6 +14,7 @@ mod erasure;
 mod error;
 mod error_code;
 mod header;
+pub mod ledger;
 mod message;
 pub mod messages;
 pub mod metadata_record;

@@ -65,7 +65,7 @@ pub struct PutArgs {
 
 /// Prints the sums on standard output. Each failure says whether the put may be written.
 pub fn run(args: &PutArgs) -> Result<(), Failure> {
-    let request = PutValuesRequest { topic: args.topic.clone(), writes: writes_of(args)? };
+    let request = PutValuesRequest { topic: args.topic.clone(), ..put_of(args)? };
 
     block_on(async {
         let mut cluster = args.brokers.connect().await.map_err(|error| unsent(&error.into_reason()))?;
@@ -77,7 +77,7 @@ pub fn run(args: &PutArgs) -> Result<(), Failure> {
     })
 }
 
-fn writes_of(args: &PutArgs) -> Result<Vec<PutWrite>, Failure> {
+fn put_of(args: &PutArgs) -> Result<PutValuesRequest, Failure> {
     let invalid = |it: InvalidField| Failure::Usage(format!("The put is invalid: {}.", visible(&it.message)));
     if let Some(path) = &args.file {
         let json = read_json(path, args.encoding);
@@ -100,11 +100,13 @@ fn writes_of(args: &PutArgs) -> Result<Vec<PutWrite>, Failure> {
         addend: args.add.unwrap_or(0),
         if_absent: args.if_absent,
         if_value: args.if_value.clone().map(Bytes::from),
+        ..PutWrite::default()
     }];
     // A write without a value and without an addition is a deletion.
     debug_assert_eq!(args.delete, args.value.is_none() && args.add.is_none(), "clap demands one action");
-    validate_put(&writes).map_err(invalid)?;
-    Ok(writes)
+    let put = PutValuesRequest { writes, ..Default::default() };
+    validate_put(&put).map_err(invalid)?;
+    Ok(put)
 }
 
 /// Refuses a number with a sign, unless it follows `--`. Without `--add`, it would replace a stock.

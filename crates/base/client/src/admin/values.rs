@@ -38,7 +38,8 @@ impl Cluster {
     /// Sends a put to any broker. Repeats it only if it was not sent, or if a stopping broker has not appended it.
     ///
     /// The caller must check the response. Its error is REQUEST_TIMED_OUT if the put may be written, also after a lost
-    /// connection. POLICY_VIOLATION comes with a refusal.
+    /// connection. POLICY_VIOLATION comes with a refusal. UNSUPPORTED_VERSION means that a field needs a higher level of
+    /// `yeoul.put.version`, and DUPLICATE_RESOURCE that the id belongs to other writes.
     ///
     /// # Errors
     /// Only if nothing was written, such as [`ClientError::UnsupportedApi`] from Apache Kafka.
@@ -56,6 +57,15 @@ impl Cluster {
     /// Fails only before it sends the request.
     async fn put_values_once(&mut self, request: &PutValuesRequest) -> Result<PutValuesResponse, ClientError> {
         let broker = self.current_connection().await?.open_as(REPORT_CLIENT_ID).await?;
+        // An older broker would skip a new condition, because it has a tag.
+        if request.needs_ledger() && broker.version::<PutValuesRequest>(i16::MAX)? == 0 {
+            return Ok(PutValuesResponse {
+                error_code: ErrorCode::UnsupportedVersion.code(),
+                error_message: Some("Nothing was written: this broker is too old for a field of the put".to_owned()),
+                ..PutValuesResponse::default()
+            });
+        }
+
         match broker.call_within(request, i16::MAX, self.options().request_timeout + HOLD_MAX).await {
             Ok(response) => Ok(response),
             Err(error @ (ClientError::UnsupportedApi(_) | ClientError::Encode(_))) => Err(error),

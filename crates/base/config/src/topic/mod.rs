@@ -73,6 +73,8 @@ pub struct TopicConfig {
     pub has_lookups: bool,
     /// `yeoul.put.enable`.
     pub has_puts: bool,
+    /// `yeoul.put.id.retention.ms`.
+    pub put_id_retention_ms: i64,
     /// `yeoul.get.expired.ms`, since 1970. A former retention can have deleted the records before it.
     pub expired_ms: i64,
     /// `yeoul.growth.compacted.ms`, since 1970. `None` unless the topic has grown while it was compacted.
@@ -165,6 +167,7 @@ impl TopicConfig {
             acks_flush: topic.get(YEOUL_ACKS_FLUSH),
             has_lookups,
             has_puts: topic.get(YEOUL_PUT_ENABLE),
+            put_id_retention_ms: topic.get(YEOUL_PUT_ID_RETENTION_MS),
             expired_ms: topic.get(YEOUL_GET_EXPIRED_MS),
             grown_ms: Some(topic.get(YEOUL_GROWTH_COMPACTED_MS)).filter(|ms| *ms > 0),
             counts_arrival: topic.get(YEOUL_RETENTION_ARRIVAL_ENABLE),

@@ -108,6 +108,16 @@ impl ErasedRecords {
         sorted_from(&self.records, (offset, i64::MIN, i32::MIN)).next().map(|(offset, ..)| *offset)
     }
 
+    /// Returns whether each entry also covers the older records of its key, so that none of them becomes current.
+    pub fn covers_older_values(&self) -> bool {
+        self.records.is_empty()
+    }
+
+    /// Returns the offsets of the entries with a key hash. Not each of them has an erased record.
+    pub fn key_offsets(&self) -> impl Iterator<Item = i64> {
+        self.keys.iter().map(|(_, offset, _)| *offset)
+    }
+
     /// Returns whether one of these offsets can have an erased record.
     pub fn overlaps(&self, offsets: Range<i64>) -> bool {
         self.next_from(offsets.start).is_some_and(|offset| offset < offsets.end)

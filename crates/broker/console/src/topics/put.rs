@@ -47,12 +47,12 @@ async fn answer(cx: Context, body: Bytes) -> Result<Response> {
         let message = t!(cx, "Nothing was written. This user has too many lookups and puts in progress.");
         return Err(Error::unavailable(message));
     }
-    let writes = parse_put(&body).map_err(|invalid| {
+    let put = parse_put(&body).map_err(|invalid| {
         Error::invalid(t!(cx, "The request is invalid: {reason}.", reason = name(&invalid.message)))
             .field(invalid.field)
     })?;
 
-    let request = PutValuesRequest { topic: cx.name().to_owned(), writes };
+    let request = PutValuesRequest { topic: cx.name().to_owned(), ..put };
     let response = cx.inspector().put_values(cx.viewer(), request).await;
     if let Some(refused) = RefusedPut::of(&response) {
         return Ok(json(StatusCode::PRECONDITION_FAILED, &refused));

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use protocol::messages::{PutValuesResponse, PutWrite};
+use protocol::messages::{PutValuesRequest, PutValuesResponse, PutWrite};
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
@@ -101,12 +101,13 @@ impl KeyWrite {
             addend: addend.unwrap_or(0),
             if_absent,
             if_value: if_value.map(Bytes::from),
+            ..PutWrite::default()
         })
     }
 }
 
-/// Returns the writes in the JSON of a put. Fails unless they are valid.
-pub fn parse_put(json: &[u8]) -> Result<Vec<PutWrite>, InvalidField> {
+/// Returns the put in a JSON text, without a topic. Fails unless it is valid.
+pub fn parse_put(json: &[u8]) -> Result<PutValuesRequest, InvalidField> {
     let put: Put = serde_json::from_slice(json).map_err(|error| InvalidField {
         field: "writes",
         message: format!("{error}. A put is an object with the list `writes`"),
@@ -122,8 +123,9 @@ pub fn parse_put(json: &[u8]) -> Result<Vec<PutWrite>, InvalidField> {
     for (index, write) in put.writes.into_iter().enumerate() {
         writes.push(write.convert(index)?);
     }
-    validate_put(&writes)?;
-    Ok(writes)
+    let request = PutValuesRequest { writes, ..Default::default() };
+    validate_put(&request)?;
+    Ok(request)
 }
 
 /// A put that is written.
@@ -182,12 +184,12 @@ mod tests {
             PutWrite { is_addition: true, addend: -2, ..write("pen") },
             PutWrite { if_value: Some("open".into()), ..write("hold") },
         ];
-        assert_eq!(parse_put(json).unwrap(), expected);
+        assert_eq!(parse_put(json).unwrap().writes, expected);
     }
 
     #[test]
     fn a_negated_zero_adds_nothing() {
-        let writes = parse_put(br#"{"writes": [{"key": "pen", "add": -0}]}"#).unwrap();
+        let writes = parse_put(br#"{"writes": [{"key": "pen", "add": -0}]}"#).unwrap().writes;
         assert_eq!((writes[0].is_addition, writes[0].addend), (true, 0));
     }
 

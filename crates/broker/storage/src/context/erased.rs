@@ -19,6 +19,11 @@ impl ErasedTopic {
         Arc::new(ErasedTopic { partitions, may_be_stored: AtomicBool::new(true) })
     }
 
+    /// Returns the erased records of a partition.
+    pub fn of_partition(&self, partition: i32) -> Option<&ErasedRecords> {
+        self.partitions.get(&partition)
+    }
+
     /// Lets reads skip the filter. Call it after [`erase_in_logs`](crate::erase_in_logs) has succeeded for all these
     /// records in all directories.
     pub fn note_removed(&self) {

@@ -123,7 +123,12 @@ pub fn decide(writes: &[PutWrite], values: &Values) -> Result<Changes, PutRefusa
     }
 
     match failures.into_iter().min_by_key(|(reason, _)| *reason) {
-        Some((reason, key)) => Err(PutRefusal { reason: reason.name().to_owned(), value: values[&key].clone(), key }),
+        Some((reason, key)) => Err(PutRefusal {
+            reason: reason.name().to_owned(),
+            value: values[&key].clone(),
+            key,
+            further_failures: Vec::new(),
+        }),
         None => Ok(changes),
     }
 }

@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use lookup::Obstacle;
 use lookup::put::InvalidField;
 use protocol::ErrorCode;
-use protocol::messages::{PutValuesResponse, PutWrite};
+use protocol::messages::{PutValuesRequest, PutValuesResponse};
 
 pub(crate) use request::{answer_forwarded, put};
 pub(super) use rounds::{Waiter, run};
@@ -53,9 +53,9 @@ impl PutCounts {
 ///
 /// # Errors
 /// The first invalid field.
-pub fn validate_put(writes: &[PutWrite]) -> Result<(), InvalidField> {
+pub fn validate_put(request: &PutValuesRequest) -> Result<(), InvalidField> {
     let mut reader = columns::Reader::default();
-    lookup::put::validate(writes, |key| *reader.normal_key(key.as_bytes()) == *key.as_bytes())
+    lookup::put::validate(&request.writes, |key| *reader.normal_key(key.as_bytes()) == *key.as_bytes())
 }
 
 /// Returns the response for a put that is certain not to be written. `reason` is an English clause.

@@ -27,7 +27,7 @@ const ATTEMPT_TIME_MIN: Duration = Duration::from_millis(250);
 
 /// Answers a request whose sender may read and write the topic.
 pub(crate) async fn put(lookups: &Arc<Lookups>, holder: &Holder, request: &PutValuesRequest) -> PutValuesResponse {
-    if let Err(invalid) = validate_put(&request.writes) {
+    if let Err(invalid) = validate_put(request) {
         return not_written(ErrorCode::InvalidRequest, &invalid.message);
     }
     if size_bytes(&request.writes) > PUT_BYTES_MAX {
@@ -84,7 +84,8 @@ async fn attempt(lookups: &Arc<Lookups>, holder: &Holder, request: &PutValuesReq
     let view = view_of(lookups, &image.cluster, topic)?;
     let leader_id = *view.nodes.first().ok_or(CHANGING)?;
     let view = Bytes::copy_from_slice(&view.digest);
-    let put = ForwardedPut { topic_id: topic.id, view, timeout_ms: 0, writes: request.writes.clone() };
+    let put =
+        ForwardedPut { topic_id: topic.id, view, timeout_ms: 0, writes: request.writes.clone(), ..Default::default() };
     let response = if leader_id == node.id {
         submit(lookups, put, deadline).await?
     } else {
@@ -141,7 +142,9 @@ async fn forward(lookups: &Lookups, topic: &Topic, leader_id: i32, put: Forwarde
 /// Answers the put that another broker has forwarded. An obstacle travels as `LEADER_NOT_AVAILABLE`.
 pub(crate) async fn answer_forwarded(lookups: &Arc<Lookups>, payload: Bytes) -> Result<Bytes, ErrorCode> {
     let put = ForwardedPut::decode(&mut Reader::new(payload), 0).or(Err(ErrorCode::InvalidRequest))?;
-    if validate_put(&put.writes).is_err() || size_bytes(&put.writes) > PUT_BYTES_MAX {
+    if validate_put(&PutValuesRequest { writes: put.writes.clone(), ..Default::default() }).is_err()
+        || size_bytes(&put.writes) > PUT_BYTES_MAX
+    {
         return Err(ErrorCode::InvalidRequest);
     }
 

@@ -94,7 +94,9 @@ pub async fn request(
     broker: i32,
     writes: Vec<PutWrite>,
 ) -> Option<PutValuesResponse> {
-    let response = connections.request(broker, &PutValuesRequest { topic: SHOP_TOPIC.to_owned(), writes }, 0).await?;
+    let response = connections
+        .request(broker, &PutValuesRequest { topic: SHOP_TOPIC.to_owned(), writes, ..Default::default() }, 0)
+        .await?;
     let explained = [
         ErrorCode::None,
         ErrorCode::PolicyViolation,

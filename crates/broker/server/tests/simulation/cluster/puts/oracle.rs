@@ -210,7 +210,12 @@ fn fails(values: &Values, write: &PutWrite, reason: &str) -> bool {
 fn apply(values: &Values, writes: &[PutWrite]) -> Result<Values, PutRefusal> {
     for reason in REASONS {
         if let Some(PutWrite { key, .. }) = writes.iter().find(|write| fails(values, write, reason)) {
-            return Err(PutRefusal { reason: reason.to_owned(), key: key.clone(), value: values.get(key).cloned() });
+            return Err(PutRefusal {
+                reason: reason.to_owned(),
+                key: key.clone(),
+                value: values.get(key).cloned(),
+                ..Default::default()
+            });
         }
     }
 

@@ -335,7 +335,7 @@ fn a_backup_with_the_record_of_a_producer_has_the_end_of_the_puts() {
         let mut topic = creatable(-1, &[(backups::ENABLE, "true"), ("min.compaction.lag.ms", "3600000")]);
         topic.name = "ended".to_owned();
         script.create_topic(topic, &[3]);
-        let request = PutValuesRequest { topic: "ended".to_owned(), writes: vec![add("pen", 1)] };
+        let request = PutValuesRequest { topic: "ended".to_owned(), writes: vec![add("pen", 1)], ..Default::default() };
         script
             .retry(async move |connections| connections.request(3, &request, 0).await.filter(|it| it.error_code == 0));
         script.cluster.run_for(SETTLING);
@@ -407,7 +407,8 @@ fn only_puts_change_the_topic_until_an_operator_ends_them() {
         script.cluster.run_for(SETTLING);
         assert_eq!(produce_record(script).error_code, 0);
         for (topic, expected) in [(SHOP_TOPIC, "INVALID_CONFIG"), ("missing", "UNKNOWN_TOPIC_OR_PARTITION")] {
-            let request = PutValuesRequest { topic: topic.to_owned(), writes: vec![add("pen", 1)] };
+            let request =
+                PutValuesRequest { topic: topic.to_owned(), writes: vec![add("pen", 1)], ..Default::default() };
             let response = script.retry(async move |connections| connections.request(5, &request, 0).await);
             assert_eq!(outcome(&response), expected);
         }
