@@ -1,5 +1,7 @@
 //! Counts, sizes, durations and times in the language and the time zone of a reader.
 
+use std::str::FromStr;
+
 use chrono::{DateTime, Datelike, FixedOffset, NaiveDateTime, Offset, SecondsFormat, Utc};
 use diagnostics::advice::{self, ENGLISH_UNITS, grouped, sized};
 use maud::{Markup, Render, html};
@@ -180,9 +182,35 @@ impl Locale {
     }
 }
 
+/// Reads a typed number, also as the pages show it: `−1,440.5`. A comma must separate thousands, because `1,5` can
+/// mean 1.5.
+pub(crate) fn parse_number<T: FromStr>(text: &str) -> Option<T> {
+    let text = text.trim().replace('−', "-");
+    let unsigned = text.trim_start_matches(['+', '-']);
+    let (whole, fraction) = unsigned.split_once('.').unwrap_or((unsigned, ""));
+    let is_grouped = match whole.split_once(',') {
+        Some((first, rest)) => matches!(first.parse(), Ok(1..=999)) && rest.split(',').all(|group| group.len() == 3),
+        None => true,
+    };
+
+    let plain = text.replace(',', "");
+    let is_finite = plain.parse().is_ok_and(f64::is_finite);
+    if is_grouped && is_finite && !fraction.contains(',') { plain.parse().ok() } else { None }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_typed_number_can_have_commas_only_between_thousands() {
+        let integers = ["1440", " 1,440 ", "1,000,000", "−1,440", "+7"].map(parse_number::<i64>);
+        assert_eq!(integers, [1440, 1440, 1_000_000, -1440, 7].map(Some));
+        assert_eq!(parse_number("1,440.5"), Some(1440.5));
+        for text in ["1,5", "0,500", "1234,567", "1,,000", ",100", "1.000,5", "1 000", "inf", "NaN", ""] {
+            assert_eq!(parse_number::<f64>(text), None, "{text}");
+        }
+    }
 
     /// 18 December 2026, 14:32:10 in Seoul.
     const NOW_MS: i64 = 1_797_571_930_000;

@@ -10,7 +10,7 @@ pub(crate) use text::visible;
 
 pub(crate) use crate::context::Context;
 pub(crate) use crate::error::{Error, Result};
-pub(crate) use crate::locale::{Locale, Precision};
+pub(crate) use crate::locale::{Locale, Precision, parse_number};
 pub(crate) use crate::names::{contains, name};
 pub(crate) use crate::openapi::Doc;
 pub(crate) use crate::page::{Freshness, Page, Section};

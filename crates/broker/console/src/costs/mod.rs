@@ -1,6 +1,9 @@
 //! The page Plan: the monthly cost of a workload on premises and in a cloud, against the write rate.
 //! The crate `plan` has the model.
 
+use std::collections::BTreeMap;
+use std::str::FromStr;
+
 use plan::{BreakEven, Choice, DEFAULT_REGION, Estimate, MIB, OutOfRange, Plan, Prices, Resource, Workload};
 
 use crate::prelude::*;
@@ -15,59 +18,74 @@ pub(crate) fn routes(routes: &mut Routes) {
     routes.page("/plan", show);
 }
 
-/// The fields have the names of the flags of `yeoul plan`. Rates are MiB/s, and the retention is in hours.
-#[derive(Deserialize)]
-#[serde(rename_all = "kebab-case")]
-struct Form {
-    events_per_day: Option<u64>,
-    event_size: Option<u64>,
-    local_retention: Option<f64>,
-    write: Option<f64>,
-    /// The write rate that the previous answer computed from the events.
-    computed_write: Option<f64>,
-    read: Option<f64>,
-    retention: Option<f64>,
-    replicas: Option<u32>,
-    zones: Option<u32>,
-    region: Option<String>,
+/// The typed texts. The fields have the names of the flags of `yeoul plan`. Rates are MiB/s, and the retention is in
+/// hours.
+type Fields = BTreeMap<String, String>;
+
+/// The numbers of the form.
+struct Input {
+    workload: Workload,
+    /// The events of a day, if they determine the write rate.
+    events: Option<u64>,
+    event_bytes: u64,
 }
 
-impl Form {
-    fn workload(&self) -> Workload {
-        let default = Workload::new(self.write.unwrap_or(10.0));
-        let typed = Workload {
-            local_retention_hours: self.local_retention,
-            read: self.read.unwrap_or(default.read),
-            retention_hours: self.retention.unwrap_or(default.retention_hours),
-            replicas: self.replicas.unwrap_or(default.replicas),
-            zones: self.zones.unwrap_or(default.zones),
+impl Input {
+    fn read(cx: &Context, fields: &Fields) -> Result<Input> {
+        let write = number(cx, fields, "write")?;
+        let default = Workload::new(write.unwrap_or(10.0));
+        let mut workload = Workload {
+            local_retention_hours: number(cx, fields, "local-retention")?,
+            read: number(cx, fields, "read")?.unwrap_or(default.read),
+            retention_hours: number(cx, fields, "retention")?.unwrap_or(default.retention_hours),
+            replicas: number(cx, fields, "replicas")?.unwrap_or(default.replicas),
+            zones: number(cx, fields, "zones")?.unwrap_or(default.zones),
             ..default
         };
-        match self.events() {
-            Some(events) => typed.at(plan::rate_of_events(events as f64, self.event_bytes() as f64)),
-            None => typed,
+
+        // The previous answer has computed this rate from the events. Another rate is the user's, and replaces them.
+        let computed: Option<f64> = number(cx, fields, "computed-write")?;
+        let is_replaced = computed.is_some() && write.is_some() && computed != write;
+        let events = if is_replaced { None } else { number::<u64>(cx, fields, "events-per-day")? };
+        let event_bytes = number(cx, fields, "event-size")?.unwrap_or(DEFAULT_EVENT_BYTES);
+        if let Some(events) = events {
+            workload = workload.at(plan::rate_of_events(events as f64, event_bytes as f64));
         }
+        Ok(Input { workload, events, event_bytes })
     }
 
-    /// Returns the events of a day, unless the user has replaced their write rate.
-    fn events(&self) -> Option<u64> {
-        let is_replaced = self.computed_write.is_some() && self.computed_write != self.write;
-        if is_replaced { None } else { self.events_per_day }
-    }
-
-    fn event_bytes(&self) -> u64 {
-        self.event_size.unwrap_or(DEFAULT_EVENT_BYTES)
+    fn fields(&self) -> Fields {
+        let Input { workload, events, event_bytes } = self;
+        let numbers = [
+            ("write", Some(workload.write)),
+            ("computed-write", events.and(Some(workload.write))),
+            ("events-per-day", events.map(|events| events as f64)),
+            ("event-size", Some(*event_bytes as f64)),
+            ("read", Some(workload.read)),
+            ("retention", Some(workload.retention_hours)),
+            ("local-retention", workload.local_retention_hours),
+            ("replicas", Some(workload.replicas.into())),
+            ("zones", Some(workload.zones.into())),
+        ];
+        numbers.into_iter().filter_map(|(key, number)| Some((key.to_owned(), number?.to_string()))).collect()
     }
 }
 
-async fn show(cx: Context, input: Form) -> Result<Response> {
+fn number<T: FromStr>(cx: &Context, fields: &Fields, key: &'static str) -> Result<Option<T>> {
+    let invalid = || Error::invalid(t!(cx, "The marked field needs a number, such as 3 or 1,440.")).field(key);
+    fields.get(key).map(|text| parse_number(text).ok_or_else(invalid)).transpose()
+}
+
+async fn show(cx: Context, typed: Fields) -> Result<Response> {
     let prices = Prices::built_in();
-    let workload = input.workload();
-    let market = prices.market(input.region.as_deref().unwrap_or(DEFAULT_REGION));
-    let plan = match market {
-        Some(market) => Plan::new(workload, market).map_err(|range| out_of_range(&cx, range)),
-        None => Err(Error::invalid(t!(cx, "There are no prices for this region. Select another region."))),
+    let input = Input::read(&cx, &typed);
+    let market = prices.market(typed.get("region").map_or(DEFAULT_REGION, String::as_str));
+    let plan = match (&input, market) {
+        (Err(error), _) => Err(error.clone()),
+        (Ok(input), Some(market)) => Plan::new(input.workload, market).map_err(|range| out_of_range(&cx, range)),
+        (_, None) => Err(Error::invalid(t!(cx, "There are no prices for this region. Select another region."))),
     };
+    let fields = input.as_ref().map_or(typed, Input::fields);
 
     let title = t!(cx, "On premises or in a cloud?");
     let error = plan.as_ref().err();
@@ -75,9 +93,9 @@ async fn show(cx: Context, input: Form) -> Result<Response> {
     let body = html! {
         h1 { (title) }
         section {
-            (form(&cx, &input, &prices, market.map_or(DEFAULT_REGION, |market| market.region), error))
+            (form(&cx, &fields, &prices, market.map_or(DEFAULT_REGION, |market| market.region), error))
             (ui::form_error(error))
-            @if let Some(events) = input.events() {
+            @if let Ok(Input { events: Some(events), workload, .. }) = input {
                 p { (t!(cx, "{count} events a day are a write rate of {rate}.", count = cx.count(events), rate = cx.byte_rate(workload.write * MIB))) }
             }
             @if let Some(traffic) = traffic.filter(|traffic| traffic.produced_bytes_per_second >= 2.0) {
@@ -95,30 +113,22 @@ fn out_of_range(cx: &Context, OutOfRange { input, min, max, .. }: OutOfRange) ->
     Error::invalid(text).field(input)
 }
 
-fn form(cx: &Context, input: &Form, prices: &Prices, region: &str, error: Option<&Error>) -> Markup {
-    let workload = input.workload();
-    let optional = |label: Markup, name: &str, value: Option<f64>| {
-        ui::input(label, name, value.map(|it| it.to_string()).unwrap_or_default(), error)
-            .kind("number")
-            .attribute("min", 0)
-    };
-    let number = |label: Markup, name: &str, value: f64, step: &str| {
-        ui::input(label, name, value, error).kind("number").attribute("min", 0).attribute("step", step)
-    };
+fn form(cx: &Context, fields: &Fields, prices: &Prices, region: &str, error: Option<&Error>) -> Markup {
+    let number = |label, key| ui::input(label, key, fields.get(key).map_or("", String::as_str), error).numeric();
     let seoul = prices.market("seoul").map(|market| market.region);
     let label = |region: &str| html! { (region) @if seoul == Some(region) { " (" (t!(cx, "Seoul")) ")" } };
 
     html! {
         form.fields.numbers action=(urls::plan()) {
-            (number(t!(cx, "Write, MiB/s"), "write", workload.write, "any"))
-            @if input.events().is_some() { input type="hidden" name="computed-write" value=(workload.write.to_string()); }
-            (optional(t!(cx, "Or events a day"), "events-per-day", input.events().map(|events| events as f64)))
-            (number(t!(cx, "Bytes per event"), "event-size", input.event_bytes() as f64, "1"))
-            (number(t!(cx, "Read, MiB/s"), "read", workload.read, "any"))
-            (number(t!(cx, "Retention, hours"), "retention", workload.retention_hours, "any"))
-            (optional(t!(cx, "Local retention, hours"), "local-retention", workload.local_retention_hours).attribute("step", "any"))
-            (number(t!(cx, "Replicas"), "replicas", workload.replicas.into(), "1"))
-            (number(t!(cx, "Zones"), "zones", workload.zones.into(), "1"))
+            (number(t!(cx, "Write, MiB/s"), "write"))
+            @if let Some(write) = fields.get("computed-write") { input type="hidden" name="computed-write" value=(write); }
+            (number(t!(cx, "Or events a day"), "events-per-day"))
+            (number(t!(cx, "Bytes per event"), "event-size"))
+            (number(t!(cx, "Read, MiB/s"), "read"))
+            (number(t!(cx, "Retention, hours"), "retention"))
+            (number(t!(cx, "Local retention, hours"), "local-retention"))
+            (number(t!(cx, "Replicas"), "replicas"))
+            (number(t!(cx, "Zones"), "zones"))
             (ui::select(t!(cx, "Region"), "region", region, prices.regions().into_iter().map(|region| (region, label(region)))))
             button.main { (t!(cx, "Compare costs")) }
         }

@@ -153,7 +153,7 @@ fn is_similar(typed: &str, other: &str) -> bool {
 /// Reads the number of a partition from a form. An empty text is `None`.
 pub(super) fn parse_partition(cx: &Context, topic: &Topic, text: Option<&str>) -> Result<Option<i32>> {
     let Some(text) = text.map(str::trim).filter(|text| !text.is_empty()) else { return Ok(None) };
-    check_partition(cx, topic, text.replace(',', "").parse().unwrap_or(-1)).map(Some)
+    check_partition(cx, topic, parse_number(text).unwrap_or(-1)).map(Some)
 }
 
 pub(super) fn check_partition(cx: &Context, topic: &Topic, partition: i32) -> Result<i32> {
@@ -167,9 +167,9 @@ pub(super) fn check_partition(cx: &Context, topic: &Topic, partition: i32) -> Re
     Err(Error::invalid(text).field("partition"))
 }
 
-/// Reads an offset, also with the commas that the pages show.
+/// Reads an offset from a form.
 pub(super) fn parse_offset(cx: &Context, text: Option<&str>) -> Result<i64> {
-    let offset = text.and_then(|text| text.trim().replace(',', "").parse().ok()).filter(|offset| *offset >= 0);
+    let offset = text.and_then(parse_number).filter(|offset| *offset >= 0);
     offset.ok_or_else(|| Error::invalid(t!(cx, "Enter an offset: a whole number, 0 or greater.")).field("offset"))
 }
 

@@ -56,6 +56,11 @@ impl Input {
         self.attribute("type", kind)
     }
 
+    /// Asks a phone for its keys with digits. The type `number` would refuse `1,440`, in the browser's language.
+    pub(crate) fn numeric(self) -> Input {
+        self.attribute("inputmode", "decimal")
+    }
+
     pub(crate) fn required(self) -> Input {
         self.attribute("required", "")
     }

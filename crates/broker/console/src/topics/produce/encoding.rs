@@ -61,7 +61,7 @@ impl Encoder<'_> {
             return Ok(None);
         }
         if !choice.is_empty() {
-            let id = choice.parse().ok().map(SchemaId::Number).or_else(|| parse_guid(choice).map(SchemaId::Guid));
+            let id = parse_number(choice).map(SchemaId::Number).or_else(|| parse_guid(choice).map(SchemaId::Guid));
             return id.map(Some).ok_or_else(|| {
                 invalid(t!(cx, "A schema must be an id or `none`. Leave it empty for the topic's schema."))
             });

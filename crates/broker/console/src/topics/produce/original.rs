@@ -106,7 +106,7 @@ async fn decoded(cx: &Context, topic: &Arc<Topic>, Place { partition, offset }: 
 
 /// Returns a number in `len` bytes, if it fits.
 fn integer(text: &[u8], len: usize) -> Option<Bytes> {
-    let number: i64 = str::from_utf8(text).ok()?.trim().parse().ok()?;
+    let number: i64 = parse_number(str::from_utf8(text).ok()?)?;
     let bytes = Bytes::copy_from_slice(&number.to_be_bytes()[size_of::<i64>() - len..]);
     (Excerpt::new(&bytes, len).number() == Some(number)).then_some(bytes)
 }
