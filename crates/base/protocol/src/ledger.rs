@@ -40,6 +40,11 @@ pub fn is_id_key(key: &[u8]) -> bool {
     key.starts_with(ID_KEY_PREFIX.as_bytes())
 }
 
+/// Whether the record of an id with this timestamp is still within `yeoul.put.id.retention.ms`.
+pub fn is_remembered(timestamp: i64, retention_ms: i64, now_ms: i64) -> bool {
+    now_ms.saturating_sub(timestamp) < retention_ms
+}
+
 /// Returns the value of a record's header.
 pub fn header<'a>(record: &RecordRef<'a>, name: &str) -> Option<&'a [u8]> {
     record.headers().flatten().find(|(key, _)| *key == name.as_bytes())?.1
