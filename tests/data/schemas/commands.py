@@ -170,7 +170,7 @@ def test_the_names_of_kafkas_tool_print_the_bytes(shell):
 def test_big_endian_keys_stay_bytes_even_if_a_schema_of_another_topic_could_decode_them(shell, numbers):
     keys = numbers
 
-    assert shell.values("select hex(_key) from numbers order by _offset") == [[key.hex().upper()] for key in keys]
+    assert shell.values("select hex(_key_bytes) from numbers order by _offset") == [[key.hex().upper()] for key in keys]
 
     paths = []
     with other_registry(lambda request: paths.append(request.path) or (404, {"error_code": 40403})) as flag:

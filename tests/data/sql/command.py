@@ -256,6 +256,20 @@ def test_the_prompt_has_all_topics_and_ctrl_c_cancels_only_the_query(shell, new_
         running.ends(0)
 
 
+def test_in_the_prompt_a_subquery_of_current_values_takes_no_offset_of_the_outer_table(shell, new_terminal):
+    shell.create("shelf", 1, **{"cleanup.policy": "compact"})
+    shell.fill("shelf", [{"key": "pen", "value": units} for units in "543"])
+
+    terminal = new_terminal()
+    with Running(shell, "--topic=shelf,history.shelf", **terminal.streams()) as running:
+        terminal.expect("memory.* D ")
+        terminal.type('select count(*) from "history.shelf" where _offset in (select _offset from shelf);\r')
+        terminal.expect("(Binder|Conversion) Error")
+        terminal.expect("memory.* D ")
+        terminal.type("\x04")
+        running.process.wait(SECONDS_MAX)
+
+
 def test_the_progress_line_of_a_long_read_shows_its_size(shell, new_terminal):
     shell.fill("crawling", ["x" * 1_000] * 3_000, **{"batch.size": 10_000})
 

@@ -52,8 +52,19 @@ def test_binary_keys_values_and_headers_keep_their_bytes(shell):
     parts = [b"\xff\0\\x41", "é\\x41".encode()]
     shell.fill("binary", [{"key": part, "value": part, "headers": [("h", part)]} for part in parts])
 
-    rows = shell.values("select hex(_key), hex(_value), hex(_headers[1].value) from binary")
-    assert rows == [[part.hex().upper()] * 3 for part in parts]
+    rows = shell.values("select hex(_key_bytes), hex(_value) from binary")
+    assert rows == [[part.hex().upper()] * 2 for part in parts]
+    texts = shell.values("select _key, _headers[1].value, typeof(_key) from binary")
+    assert texts == [[text, text, "VARCHAR"] for text in (r"\xFF\x00\x5Cx41", r"é\x41")]
+
+
+def test_the_erasure_names_the_bytes_of_a_key_as_duckdb_draws_it(shell):
+    shell.fill("drawn", [{"key": b"\0\t\x1b\x05", "value": "x"}])
+    drawn = shell.yeoul("sql", "select _key from drawn").stdout.splitlines()[-2].strip("│ ")
+
+    done = shell.yeoul("erase", "drawn", "--key", drawn)
+    assert done.returncode == 1
+    assert "--key-hex 00091b05" in done.stderr
 
 
 def test_types_fit_all_records_also_the_oldest_and_the_newest_of_many(shell):

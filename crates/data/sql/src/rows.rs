@@ -9,6 +9,7 @@ use std::io::{self, BufRead, Write};
 use std::sync::Arc;
 
 use columns::json::{Document, quote};
+use columns::key::as_text;
 use columns::outline::Label;
 use columns::{
     Declaration, Layout, Payload, Profile, Reader, SCHEMA_GUID, SCHEMA_ID, SCHEMA_NAME, TypedSchema, property,
@@ -36,6 +37,18 @@ pub(crate) enum Content {
     Text,
     /// Some values are not UTF-8. The lines contain those in the field `NAME:base64`.
     Binary,
+}
+
+/// The form of `_offset` in a view.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Offsets {
+    #[default]
+    Shown,
+    /// See [`Scope::CurrentWithoutOffsets`].
+    Hidden,
+    /// In a struct, which neither an erasure nor a comparison with an offset accepts.
+    /// Without any such column, a subquery would take that of the outer table.
+    Wrapped,
 }
 
 pub(crate) const OTHER_VALUES: &str =
@@ -77,8 +90,8 @@ pub struct Rows {
     pub layout: Layout,
     /// The number of values that did not fit a declared type, by the path of their column.
     pub misfits: BTreeMap<String, u64>,
-    pub(crate) keys: Content,
-    pub(crate) header_values: Content,
+    /// Whether a key is not UTF-8, so that the view needs `_key_bytes`.
+    pub(crate) has_escaped_keys: bool,
     /// The values that are not JSON objects.
     pub(crate) other_values: Content,
     /// Whether the columns lack a value.
@@ -87,8 +100,7 @@ pub struct Rows {
     undecoded: BTreeMap<String, (u64, String)>,
     /// Whether the topic has an upsert table.
     is_upsert: bool,
-    /// Whether the view hides `_offset`.
-    pub(crate) hides_offsets: bool,
+    pub(crate) offsets: Offsets,
     /// The number of lines.
     pub count: usize,
     pub(crate) line_bytes_max: usize,
@@ -118,8 +130,15 @@ impl Rows {
 
         let mode = settings.get(YEOUL_TABLE_MODE.name).map(|it| it.trim()).or_else(|| table?.property(property::MODE));
         let is_upsert = mode == Some("upsert") && scope == Scope::Records;
-        let hides_offsets = scope == Scope::CurrentWithoutOffsets;
-        Rows { profile, declarations, is_upsert, hides_offsets, ..Rows::default() }
+        let offsets = if scope == Scope::CurrentWithoutOffsets { Offsets::Hidden } else { Offsets::Shown };
+        Rows { profile, declarations, is_upsert, offsets, ..Rows::default() }
+    }
+
+    /// Prepares the view for queries that no one checks with [`borrows_offset`](crate::query::borrows_offset).
+    pub fn wrap_hidden_offsets(&mut self) {
+        if self.offsets == Offsets::Hidden {
+            self.offsets = Offsets::Wrapped;
+        }
     }
 
     /// Determines the columns after the last record. Returns whether all lines must pass through [`Rows::convert`].
@@ -235,9 +254,14 @@ impl Rows {
         }
 
         if let Some(key) = record.key.and_then(|bytes| self.reader.key_text(bytes, key, &self.profile)) {
-            self.keys = self.keys.max(write_bytes("_key", &key, lines)?);
+            let text = as_text(&key);
+            write_text("_key", &text, lines)?;
+            if text.as_bytes() != &*key {
+                self.has_escaped_keys = true;
+                write_bytes("_key", &key, lines)?;
+            }
         }
-        self.write_headers(record.headers, lines)?;
+        write_headers(record.headers, lines)?;
         if let Some(object) = object {
             if let Some(label) = &object.label {
                 write_label(label, lines)?;
@@ -250,21 +274,6 @@ impl Rows {
         lines.extend_from_slice(b"}\n");
         self.count += 1;
         self.line_bytes_max = self.line_bytes_max.max(lines.len() - start);
-        Ok(())
-    }
-
-    fn write_headers<'a>(&mut self, headers: impl Iterator<Item = Header<'a>>, lines: &mut Vec<u8>) -> io::Result<()> {
-        let start = lines.len();
-        for (index, (key, value)) in headers.enumerate() {
-            lines.extend_from_slice(if index == 0 { b",\"_headers\":[{\"key\":" } else { b"},{\"key\":" });
-            serde_json::to_writer(&mut *lines, &String::from_utf8_lossy(key))?;
-            if let Some(value) = value {
-                self.header_values = self.header_values.max(write_bytes("value", value, lines)?);
-            }
-        }
-        if lines.len() > start {
-            lines.extend_from_slice(b"}]");
-        }
         Ok(())
     }
 
@@ -281,6 +290,21 @@ pub(crate) fn misfit_notice((path, count): (&String, &u64)) -> String {
     format!(
         "the column `{path}` is null for {count} of its values, because they do not fit its type in yeoul.table.columns. `_rest` has them"
     )
+}
+
+fn write_headers<'a>(headers: impl Iterator<Item = Header<'a>>, lines: &mut Vec<u8>) -> io::Result<()> {
+    let start = lines.len();
+    for (index, (key, value)) in headers.enumerate() {
+        lines.extend_from_slice(if index == 0 { b",\"_headers\":[{\"key\":" } else { b"},{\"key\":" });
+        serde_json::to_writer(&mut *lines, &as_text(key))?;
+        if let Some(value) = value {
+            write_text("value", &as_text(value), lines)?;
+        }
+    }
+    if lines.len() > start {
+        lines.extend_from_slice(b"}]");
+    }
+    Ok(())
 }
 
 fn write_label(label: &Label, lines: &mut Vec<u8>) -> io::Result<()> {
@@ -316,9 +340,13 @@ fn write_bytes(name: &str, bytes: &[u8], lines: &mut Vec<u8>) -> io::Result<Cont
         write!(lines, ",\"{name}:base64\":\"{}\"", BASE64.encode(bytes))?;
         return Ok(Content::Binary);
     };
-    write!(lines, ",\"{name}\":")?;
-    serde_json::to_writer(lines, text)?;
+    write_text(name, text, lines)?;
     Ok(Content::Text)
+}
+
+fn write_text(name: &str, text: &str, lines: &mut Vec<u8>) -> io::Result<()> {
+    write!(lines, ",\"{name}\":")?;
+    Ok(serde_json::to_writer(lines, text)?)
 }
 
 #[cfg(test)]

@@ -2,12 +2,13 @@
 
 use columns::{Column, Primitive, SCHEMA_GUID, SCHEMA_ID, SCHEMA_NAME, Type};
 
-use super::rows::{Content, Rows};
+use super::rows::{Content, Offsets, Rows};
 use super::tokens::{identifier, literal};
 
 /// DuckDB's default for the size of the longest line.
 const LINE_BYTES: usize = 16 << 20;
 const TIME: &str = "TIMESTAMP WITH TIME ZONE";
+const HEADERS: &str = "STRUCT(key VARCHAR, value VARCHAR)[]";
 
 /// The names and types of the record's own parts in the files.
 const PARTS: [(&str, &str); 9] = [
@@ -19,7 +20,7 @@ const PARTS: [(&str, &str); 9] = [
     ("_timestamp", "BIGINT"),
     ("_key", "VARCHAR"),
     ("_key:base64", "VARCHAR"),
-    ("_headers", "STRUCT(key VARCHAR, value VARCHAR, \"value:base64\" VARCHAR)[]"),
+    ("_headers", HEADERS),
 ];
 
 /// Returns the statement that creates the view of a topic.
@@ -28,12 +29,13 @@ pub fn create(topic: &str, rows: &Rows, paths: &[String]) -> String {
     let types = fields.chain(PARTS.into_iter().chain(labels(rows)).map(|(name, sql)| (name, sql.to_owned())));
     let types: Vec<String> = types.map(|(name, sql)| format!("{}: {}", identifier(name), literal(&sql))).collect();
     let paths: Vec<String> = paths.iter().map(|path| literal(path)).collect();
+    let selection = Vec::from_iter(selection(rows).iter().map(|it| format!("{} AS {}", it.sql, identifier(&it.name))));
 
     format!(
         "CREATE VIEW {} AS SELECT {} FROM read_json([{}], format = 'newline_delimited', records = true, \
          compression = 'uncompressed', hive_partitioning = false, maximum_object_size = {}, columns = {{{}}});\n",
         identifier(topic),
-        selection(rows).join(", "),
+        selection.join(", "),
         paths.join(", "),
         LINE_BYTES.max(rows.line_bytes_max + 1),
         types.join(", "),
@@ -70,21 +72,7 @@ pub fn placeholder(topic: &str) -> String {
 
 /// Returns the names and DuckDB's types of the columns in the view of a topic.
 pub fn columns(rows: &Rows) -> Vec<(String, String)> {
-    let of = |content: Content| if content == Content::Binary { "BLOB" } else { "VARCHAR" };
-    let fields = rows.layout.columns().iter().map(|column| (column.name.clone(), sql_type(&column.kind, "BLOB")));
-    let optional =
-        [has_value(rows).then_some(("_value", of(rows.other_values))), rows.has_rest.then_some(("_rest", "VARCHAR"))];
-    let headers = format!("STRUCT(key VARCHAR, value {})[]", of(rows.header_values));
-    let fixed = [
-        ("_partition", "INTEGER"),
-        ("_offset", "BIGINT"),
-        ("_timestamp", TIME),
-        ("_key", of(rows.keys)),
-        ("_headers", headers.as_str()),
-    ];
-    let parts = optional.into_iter().flatten().chain(fixed).chain(labels(rows));
-    let parts = parts.filter(|(name, _)| *name != "_offset" || !rows.hides_offsets);
-    fields.chain(parts.map(|(name, kind)| (name.to_owned(), kind.to_owned()))).collect()
+    selection(rows).into_iter().map(|column| (column.name, column.kind)).collect()
 }
 
 /// Returns the names and types of the columns that identify the schemas of the values.
@@ -94,43 +82,61 @@ fn labels<'a>(rows: &Rows) -> impl Iterator<Item = (&'a str, &'a str)> {
     common.into_iter().flatten().chain(writers.has_guids().then_some((SCHEMA_GUID, "VARCHAR")))
 }
 
-fn has_value(rows: &Rows) -> bool {
-    rows.other_values != Content::Null || rows.layout.columns().is_empty()
+/// A column of a view.
+struct Selected {
+    name: String,
+    kind: String,
+    /// Its expression over the columns of the files.
+    sql: String,
 }
 
-fn selection(rows: &Rows) -> Vec<String> {
-    let mut columns: Vec<String> = rows.layout.columns().iter().map(field).collect();
-    if has_value(rows) {
-        columns.push(format!("{} AS _value", bytes("_value", "\"_value:base64\"", rows.other_values)));
-    }
-    if rows.has_rest {
-        columns.push("_rest".to_owned());
+impl Selected {
+    fn new(name: &str, kind: &str, sql: &str) -> Selected {
+        Selected { name: name.to_owned(), kind: kind.to_owned(), sql: sql.to_owned() }
     }
 
-    // `header.key` would refer to a column named `header`.
-    let value = bytes("header['value']", "header['value:base64']", rows.header_values);
-    let header = format!("{{key: header['key'], value: {value}}}");
-    columns.extend([
-        if rows.hides_offsets { "_partition" } else { "_partition, _offset" }.to_owned(),
-        "make_timestamptz(_timestamp * 1000) AS _timestamp".to_owned(),
-        format!("{} AS _key", bytes("_key", "\"_key:base64\"", rows.keys)),
-        format!("[{header} FOR header IN coalesce(_headers, [])] AS _headers"),
-    ]);
-    columns.extend(labels(rows).map(|(name, _)| name.to_owned()));
+    fn plain(name: &str, kind: &str) -> Selected {
+        Selected::new(name, kind, &identifier(name))
+    }
+
+    /// The files have bytes as text if they are UTF-8, and else in `NAME:base64`.
+    fn bytes(name: &str, part: &str) -> Selected {
+        Selected::new(name, "BLOB", &format!("coalesce(from_base64(\"{part}:base64\"), encode({part}))"))
+    }
+}
+
+fn selection(rows: &Rows) -> Vec<Selected> {
+    let mut columns: Vec<Selected> = rows.layout.columns().iter().map(field).collect();
+    match rows.other_values {
+        Content::Null if !rows.layout.columns().is_empty() => {}
+        Content::Null | Content::Text => columns.push(Selected::plain("_value", "VARCHAR")),
+        Content::Binary => columns.push(Selected::bytes("_value", "_value")),
+    }
+    if rows.has_rest {
+        columns.push(Selected::plain("_rest", "VARCHAR"));
+    }
+
+    columns.push(Selected::plain("_partition", "INTEGER"));
+    match rows.offsets {
+        Offsets::Shown => columns.push(Selected::plain("_offset", "BIGINT")),
+        Offsets::Hidden => {}
+        Offsets::Wrapped => columns.push(Selected::new("_offset", "STRUCT(newest BIGINT)", "{newest: _offset}")),
+    }
+    columns.push(Selected::new("_timestamp", TIME, "make_timestamptz(_timestamp * 1000)"));
+    columns.push(Selected::plain("_key", "VARCHAR"));
+    columns.push(Selected::new("_headers", HEADERS, "coalesce(_headers, [])"));
+
+    columns.extend(labels(rows).map(|(name, kind)| Selected::plain(name, kind)));
+    if rows.has_escaped_keys {
+        columns.push(Selected::bytes("_key_bytes", "_key"));
+    }
     columns
 }
 
 /// Only a cast decodes the `\xNN` of bytes. `read_json` does not.
-fn field(column: &Column) -> String {
-    let name = identifier(&column.name);
+fn field(column: &Column) -> Selected {
     let kind = sql_type(&column.kind, "BLOB");
-    if kind.contains("BLOB") { format!("{name}::{kind} AS {name}") } else { name }
-}
-
-/// Returns the expression for a column of bytes: VARCHAR if all its values are UTF-8, or else BLOB.
-fn bytes(text: &str, base64: &str, content: Content) -> String {
-    match content {
-        Content::Null | Content::Text => text.to_owned(),
-        Content::Binary => format!("coalesce(encode({text}), from_base64({base64}))"),
-    }
+    let name = identifier(&column.name);
+    let sql = if kind.contains("BLOB") { format!("{name}::{kind}") } else { name };
+    Selected { name: column.name.clone(), kind, sql }
 }

@@ -150,6 +150,25 @@ pub fn escape(bytes: &[u8]) -> String {
     escaped
 }
 
+/// Returns the content of `_key` or of a header: UTF-8 unchanged, and other bytes [escaped](escape).
+pub fn as_text(bytes: &[u8]) -> Cow<'_, str> {
+    str::from_utf8(bytes).map_or_else(|_| escape(bytes).into(), Cow::Borrowed)
+}
+
+/// Returns a text as DuckDB draws it in a table, where the byte 5 is `\5`. Several texts can have one result.
+fn as_drawn(text: &[u8]) -> Vec<u8> {
+    let mut drawn = Vec::new();
+    for &byte in text {
+        match byte {
+            7..=13 => drawn.extend([b'\\', b"abtnvfr"[usize::from(byte - 7)]]),
+            27 => drawn.extend(br"\e"),
+            ..b' ' => drawn.extend(format!("\\{byte}").bytes()),
+            _ => drawn.push(byte),
+        }
+    }
+    drawn
+}
+
 /// The reverse of [`escape`]. `None` for a text without a valid `\xNN`.
 pub fn unescape(escaped: &str) -> Option<Vec<u8>> {
     let (start, rest) = escaped.split_once("\\x")?;
@@ -214,8 +233,7 @@ impl Selector {
     /// Any text is valid.
     pub fn new(text: &str) -> Selector {
         let mut reader = Reader::default();
-        // A single binary key makes SQL escape all keys of its topic.
-        // But it escapes no letter, so the path `dir\x64` must not select the key `dird`.
+        // DuckDB escapes no letter of a BLOB, so the path `dir\x64` must not select the key `dird`.
         let escapes_punctuation = [r"\x22", r"\x27", r"\x5C", r"\x5c"].iter().any(|it| text.contains(it));
         let unescaped = unescape(text).filter(|it| escapes_punctuation || !it.is_ascii() || is_binary(it));
         let mut literals = BTreeSet::from_iter(unescaped.into_iter().chain([Vec::from(text)]));
@@ -269,9 +287,10 @@ impl Selector {
 
         let normal = self.reader.normal_key(key);
         let is_in = |forms: &[Vec<u8>]| forms.iter().any(|it| it[..] == normal[..] || it[..] == key[..]);
+        let is_drawn = || self.given.iter().any(|it| it.contains(&b'\\') && *it == as_drawn(&normal));
         if self.literals.contains(key) || self.normal_forms.contains(&*normal) || is_in(&self.readings.likely) {
             Likeness::Same
-        } else if is_in(&self.readings.doubtful) || (self.is_incomplete && normal.starts_with(b"{")) {
+        } else if is_in(&self.readings.doubtful) || is_drawn() || (self.is_incomplete && normal.starts_with(b"{")) {
             Likeness::Doubtful
         } else {
             Likeness::Other
@@ -441,6 +460,13 @@ mod tests {
         for text in [r"C:\bin\x64", r"C:\x5Cbin\x5Cx64"] {
             assert!(Selector::new(text).matches(br"C:\bin\x64"), "{text}");
         }
+    }
+
+    #[test]
+    fn a_key_as_duckdb_draws_it_is_doubtful() {
+        let mut selector = Selector::new(r"\0\t\14");
+        assert_eq!([b"\0\t\x0e".as_slice(), b"\0\t\x014"].map(|it| selector.compare(it)), [Likeness::Doubtful; 2]);
+        assert_eq!(selector.compare(b"\0\t\x0f"), Likeness::Other);
     }
 
     #[test]

@@ -232,12 +232,11 @@ fn add_headers(headers: &[Header], columns: &mut [Column]) {
     }
 }
 
-/// Returns UTF-8 unchanged. It escapes other bytes.
 fn text(bytes: &Bytes) -> Bytes {
-    if std::str::from_utf8(bytes).is_ok() {
-        return bytes.clone();
+    match columns::key::as_text(bytes) {
+        Cow::Borrowed(_) => bytes.clone(),
+        Cow::Owned(escaped) => escaped.into(),
     }
-    columns::key::escape(bytes).into()
 }
 
 /// Returns the bytes that [`text`] escapes to this text, if there are any.

@@ -279,12 +279,15 @@ async fn load_lake_table(
 
 /// Reads the topics for the prompt. DuckDB cannot request a topic later, so the default is all topics.
 async fn read_for_prompt(args: &SqlArgs, mut reader: Reader<'_>) -> Result<Vec<Table>, Failure> {
-    let tables = if args.topic.is_empty() {
+    let mut tables = if args.topic.is_empty() {
         read_user_topics(&mut reader, args.newest).await?
     } else {
         let topics = names::select(args.topic.iter(), &reader.table_names()).map_err(Failure::Failed)?;
         reader.read_tables(topics, args.newest).await?
     };
+    for table in &mut tables {
+        table.rows.wrap_hidden_offsets();
+    }
 
     for notice in tables.iter().flat_map(Table::notices) {
         say(format_args!("{notice}"));
