@@ -158,6 +158,29 @@ def test_a_table_of_a_topic_with_puts_has_the_current_numbers_beside_the_json(br
     assert rows == [("order", "paid", None), ("pen", None, 7)]
 
 
+def test_sql_and_a_table_name_the_put_of_each_record_and_omit_its_id(broker, lake):
+    shell = Shell(broker)
+    puts = {"yeoul.get.enable": "true", "yeoul.put.enable": "true", "yeoul.table.mode": "append"}
+    shell.create("t-ledger", 1, **COMPACTED, **puts)
+    for words in (
+        ["pen", "--add", "12", "--id", "a", "--reason", "delivery"],
+        ["pen", "7", "--id", "b"],
+        ["order", '{"_user":"lee"}', "--id", "c"],
+    ):
+        yeoul("put", "--bootstrap-server", broker.bootstrap, "t-ledger", *words)
+    shell.fill("t-forged", [{"value": "{}", "headers": [("yeoul.put.user", b"User:admin")]}])
+    lake.complete("t-ledger")
+
+    ledger = "select _put, _user, _reason, _change::int, typeof(_change) from {} order by _offset"
+    expected = [
+        (put, "User:ANONYMOUS", reason, change, "DECIMAL(20,0)")
+        for put, reason, change in [("a", "delivery", 12), ("b", None, -5), ("c", None, 0)]
+    ]
+    assert query(lake, ledger.format('lake.topics."t-ledger"')) == expected
+    assert [tuple(row) for row in shell.values(ledger.format("history.t-ledger"))] == expected
+    assert "_user" not in shell.rows("from t-forged")[0]
+
+
 def test_an_append_table_refuses_after_compaction_but_not_after_an_erasure(broker, lake):
     eager = {"segment.ms": "1", "min.cleanable.dirty.ratio": "0", "max.compaction.lag.ms": "1"}
     for topic, settings in (("t-compacted", eager), ("t-erased", {})):

@@ -257,8 +257,7 @@ def test_the_prompt_has_all_topics_and_ctrl_c_cancels_only_the_query(shell, new_
 
 
 def test_in_the_prompt_a_subquery_of_current_values_takes_no_offset_of_the_outer_table(shell, new_terminal):
-    shell.create("shelf", 1, **{"cleanup.policy": "compact"})
-    shell.fill("shelf", [{"key": "pen", "value": units} for units in "543"])
+    shell.fill("shelf", [{"key": "pen", "value": units} for units in "543"], configs={"cleanup.policy": "compact"})
 
     terminal = new_terminal()
     with Running(shell, "--topic=shelf,history.shelf", **terminal.streams()) as running:

@@ -60,11 +60,11 @@ def test_binary_keys_values_and_headers_keep_their_bytes(shell):
 
 def test_the_erasure_names_the_bytes_of_a_key_as_duckdb_draws_it(shell):
     shell.fill("drawn", [{"key": b"\0\t\x1b\x05", "value": "x"}])
-    drawn = shell.yeoul("sql", "select _key from drawn").stdout.splitlines()[-2].strip("│ ")
+    drawn = shell.output("select _key from drawn").decode().splitlines()[-2].strip("│ ")
 
     done = shell.yeoul("erase", "drawn", "--key", drawn)
     assert done.returncode == 1
-    assert "--key-hex 00091b05" in done.stderr
+    assert b"--key-hex 00091b05" in done.stderr
 
 
 def test_types_fit_all_records_also_the_oldest_and_the_newest_of_many(shell):

@@ -10,7 +10,7 @@ use config::Declaration;
 use serde::{Deserialize, Serialize};
 
 use crate::json::{Document, Kind};
-use crate::names::{Spellings, distinguish, starts_path};
+use crate::names::{Depth, Spellings, distinguish, starts_path};
 use crate::profile::traits::*;
 use crate::profile::{Node, OMITTED_FIELDS, Profile};
 use crate::scalar::Scalar;
@@ -152,7 +152,8 @@ impl Layout {
 
         let rules: Vec<Rule> =
             declarations.iter().map(|declaration| Rule { declaration, is_used: Cell::new(false) }).collect();
-        let layout = Scope(rules.iter().map(|it| (Some(&*it.declaration.path), it)).collect()).layout(fields, true);
+        let depth = if profile.has_puts { Depth::BesidePuts } else { Depth::Top };
+        let layout = Scope(rules.iter().map(|it| (Some(&*it.declaration.path), it)).collect()).layout(fields, depth);
 
         let unused = rules.iter().filter(|it| !it.is_used.get()).map(|it| &*it.declaration.path);
         let unmatched =
@@ -318,7 +319,7 @@ impl<'a> Scope<'a> {
         pinned
     }
 
-    fn layout(&self, mut fields: Vec<(&str, &Node)>, is_top_level: bool) -> Layout {
+    fn layout(&self, mut fields: Vec<(&str, &Node)>, depth: Depth) -> Layout {
         // A spelling that has only been null renames no column.
         let used = Spellings::of(fields.iter().filter(|(_, node)| node.values.has(KINDS)).map(|(name, _)| *name));
         fields.retain(|(name, node)| node.values.has(KINDS) || used.count(name) == 0);
@@ -335,7 +336,7 @@ impl<'a> Scope<'a> {
                 None => {}
             }
         }
-        distinguish(&mut layout.columns, &spellings, &pinned, is_top_level);
+        distinguish(&mut layout.columns, &spellings, &pinned, depth);
         layout
     }
 
@@ -367,7 +368,7 @@ impl<'a> Scope<'a> {
             ARRAY => self.repeated(node, "element", Type::List),
             OBJECT if node.values.has(MAP) => self.repeated(node, "value", Type::Map),
             OBJECT => {
-                let layout = self.layout(members(&node.members.list), false);
+                let layout = self.layout(members(&node.members.list), Depth::Nested);
                 if layout.columns.is_empty() { None } else { Some(Type::Struct(layout)) }
             }
             _ => Some(node.values.primitive().map_or_else(|| mixed(node), scalar)),

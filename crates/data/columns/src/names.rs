@@ -2,6 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 
+use crate::PUT_COLUMNS;
 use crate::layout::{Column, Type};
 
 /// The name of `_partition` for engines that reserve that name.
@@ -26,6 +27,25 @@ pub(crate) fn is_reserved(name: &str) -> bool {
         || [SCHEMA_ID, SCHEMA_GUID, SCHEMA_NAME].contains(&name.as_str())
         || name.starts_with(HIDDEN_PREFIX)
         || name.starts_with("_headers.")
+}
+
+/// Where a column is. That decides which names it cannot have.
+#[derive(Clone, Copy)]
+pub(crate) enum Depth {
+    Nested,
+    Top,
+    /// At the top of a topic with puts.
+    BesidePuts,
+}
+
+impl Depth {
+    fn reserves(self, name: &str) -> bool {
+        match self {
+            Depth::Nested => false,
+            Depth::Top => is_reserved(name),
+            Depth::BesidePuts => is_reserved(name) || PUT_COLUMNS.iter().any(|it| it.name.eq_ignore_ascii_case(name)),
+        }
+    }
 }
 
 /// Whether a declared path names this field, or a field below it.
@@ -55,14 +75,14 @@ impl Spellings {
 
 /// Adds the suffixes. If only `E` had a suffix beside `e`, DuckDB's `sum("E")` would sum `e`.
 /// Only the `pinned` names stay beside other spellings.
-pub(crate) fn distinguish(columns: &mut [Column], spellings: &Spellings, pinned: &HashSet<&str>, is_top_level: bool) {
+pub(crate) fn distinguish(columns: &mut [Column], spellings: &Spellings, pinned: &HashSet<&str>, depth: Depth) {
     let suffixed = |field: &str| format!("{}_{:04x}", field.replace(char::is_control, "_"), hash(field));
     let mut given = HashSet::new();
     let taken = HashSet::<_>::from_iter(columns.iter().map(|it| suffixed(&it.field).to_lowercase()));
 
     for index in 0..columns.len() {
         let field = &columns[index].field;
-        let is_invalid = field.is_empty() || field.contains(char::is_control) || (is_top_level && is_reserved(field));
+        let is_invalid = field.is_empty() || field.contains(char::is_control) || depth.reserves(field);
         let is_path = field.contains('.') && columns.iter().any(|other| is_path_into(field, other));
         // Queries can know this name as that of another field.
         let is_taken = field.split('.').take(1).chain([&**field]).any(|name| taken.contains(&name.to_lowercase()));

@@ -473,6 +473,9 @@ pub struct Profile {
     /// Whether the values are change events of Debezium, and the fields are those of their `after`.
     #[serde(default)]
     pub stores_after: bool,
+    /// Whether the rows have the [columns of puts](crate::PUT_COLUMNS), whose names no field can have then.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_puts: bool,
     /// The schemas of the values.
     #[serde(default)]
     pub writers: Writers,

@@ -15,7 +15,7 @@ use columns::{
     Declaration, Layout, Payload, Profile, Reader, SCHEMA_GUID, SCHEMA_ID, SCHEMA_NAME, TypedSchema, property,
 };
 use config::Overrides;
-use config::keys::topic::{YEOUL_TABLE_COLUMNS, YEOUL_TABLE_ENVELOPE, YEOUL_TABLE_MODE};
+use config::keys::topic::{YEOUL_PUT_ENABLE, YEOUL_TABLE_COLUMNS, YEOUL_TABLE_ENVELOPE, YEOUL_TABLE_MODE};
 use data_encoding::BASE64;
 
 use super::catalog::LakeTable;
@@ -125,6 +125,7 @@ impl Rows {
             }
             None => empty,
         };
+        profile.has_puts = settings.get(YEOUL_PUT_ENABLE.name).is_some_and(|it| it.trim().eq_ignore_ascii_case("true"));
         let declarations = Declaration::parse_list(declared).unwrap_or_default();
         profile.admit(&declarations);
 
@@ -192,8 +193,9 @@ impl Rows {
     }
 
     /// Whether the columns are null in some rows, because their values are not JSON objects.
+    /// In a topic with puts, numbers beside JSON are normal.
     pub fn has_raw_rows(&self) -> bool {
-        self.other_values != Content::Null && !self.layout.columns().is_empty()
+        !self.profile.has_puts && self.other_values != Content::Null && !self.layout.columns().is_empty()
     }
 
     /// Returns a sentence for each reason why the columns lack values.
@@ -247,6 +249,10 @@ impl Rows {
         object: Option<Object>,
         lines: &mut Vec<u8>,
     ) -> io::Result<()> {
+        if columns::is_id_record(record.key, record.value) {
+            return Ok(());
+        }
+
         let start = lines.len();
         write!(lines, "{{\"_partition\":{},\"_offset\":{}", record.partition, record.offset)?;
         if (0..=TIMESTAMP_MS_MAX).contains(&record.timestamp) {

@@ -1,6 +1,6 @@
 //! The SQL that shows the files of a topic as a view (pure).
 
-use columns::{Column, Primitive, SCHEMA_GUID, SCHEMA_ID, SCHEMA_NAME, Type};
+use columns::{Column, PUT_COLUMNS, Primitive, PutColumn, SCHEMA_GUID, SCHEMA_ID, SCHEMA_NAME, Type};
 
 use super::rows::{Content, Offsets, Rows};
 use super::tokens::{identifier, literal};
@@ -45,14 +45,7 @@ pub fn create(topic: &str, rows: &Rows, paths: &[String]) -> String {
 /// Returns the type that DuckDB also gives the column of the lake's table, with `binary` as the type of bytes.
 fn sql_type(kind: &Type, binary: &str) -> String {
     match kind {
-        Type::Scalar(scalar) => match scalar.kind {
-            Primitive::Binary => binary.to_owned(),
-            Primitive::Int => "INTEGER".to_owned(),
-            Primitive::Long => "BIGINT".to_owned(),
-            Primitive::String => "VARCHAR".to_owned(),
-            Primitive::Timestamptz => TIME.to_owned(),
-            other => other.to_string().to_uppercase().replace(' ', ""),
-        },
+        Type::Scalar(scalar) => primitive_type(scalar.kind, binary),
         Type::Mixed(name) => format!("STRUCT({name} VARCHAR)"),
         Type::List(element) => format!("{}[]", sql_type(element, binary)),
         Type::Map(value) => format!("MAP(VARCHAR, {})", sql_type(value, binary)),
@@ -61,6 +54,17 @@ fn sql_type(kind: &Type, binary: &str) -> String {
                 layout.columns().iter().map(|it| format!("{} {}", identifier(&it.name), sql_type(&it.kind, binary)));
             format!("STRUCT({})", Vec::from_iter(fields).join(", "))
         }
+    }
+}
+
+fn primitive_type(kind: Primitive, binary: &str) -> String {
+    match kind {
+        Primitive::Binary => binary.to_owned(),
+        Primitive::Int => "INTEGER".to_owned(),
+        Primitive::Long => "BIGINT".to_owned(),
+        Primitive::String => "VARCHAR".to_owned(),
+        Primitive::Timestamptz => TIME.to_owned(),
+        other => other.to_string().to_uppercase().replace(' ', ""),
     }
 }
 
@@ -108,7 +112,7 @@ impl Selected {
 fn selection(rows: &Rows) -> Vec<Selected> {
     let mut columns: Vec<Selected> = rows.layout.columns().iter().map(field).collect();
     match rows.other_values {
-        Content::Null if !rows.layout.columns().is_empty() => {}
+        Content::Null if !rows.layout.columns().is_empty() && !rows.profile.has_puts => {}
         Content::Null | Content::Text => columns.push(Selected::plain("_value", "VARCHAR")),
         Content::Binary => columns.push(Selected::bytes("_value", "_value")),
     }
@@ -126,11 +130,21 @@ fn selection(rows: &Rows) -> Vec<Selected> {
     columns.push(Selected::plain("_key", "VARCHAR"));
     columns.push(Selected::new("_headers", HEADERS, "coalesce(_headers, [])"));
 
+    if rows.profile.has_puts {
+        columns.extend(PUT_COLUMNS.map(of_put));
+    }
     columns.extend(labels(rows).map(|(name, kind)| Selected::plain(name, kind)));
     if rows.has_escaped_keys {
         columns.push(Selected::bytes("_key_bytes", "_key"));
     }
     columns
+}
+
+fn of_put(column: PutColumn) -> Selected {
+    let kind = primitive_type(column.kind, "BLOB");
+    // `header.key` would refer to a column named `header`.
+    let values = format!("[header['value'] FOR header IN _headers IF header['key'] = {}]", literal(column.header));
+    Selected::new(column.name, &kind, &format!("{values}[1]::{kind}"))
 }
 
 /// Only a cast decodes the `\xNN` of bytes. `read_json` does not.

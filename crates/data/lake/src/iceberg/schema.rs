@@ -22,6 +22,8 @@ pub mod id {
     pub const SCHEMA_GUID: i32 = 15;
     /// `_value` while all values are UTF-8. Otherwise, it has the id [`VALUE`].
     pub const TEXT_VALUE: i32 = 16;
+    /// The [columns of puts](columns::PUT_COLUMNS) have this id and the next three.
+    pub const PUT: i32 = 17;
     /// The value's fields have higher ids.
     pub const RESERVED_MAX: i32 = 20;
 }

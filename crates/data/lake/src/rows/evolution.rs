@@ -8,7 +8,9 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use columns::{Column, Declaration, HIDDEN_PREFIX, Layout, Profile, SCHEMA_GUID, SCHEMA_ID, SCHEMA_NAME, property};
+use columns::{
+    Column, Declaration, HIDDEN_PREFIX, Layout, PUT_COLUMNS, Profile, SCHEMA_GUID, SCHEMA_ID, SCHEMA_NAME, property,
+};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -26,6 +28,7 @@ const UPSERT_PREFIX: &str = "upsert ";
 
 const NEW_DECLARATIONS: &str = "a change of yeoul.table.columns";
 const NEW_SCHEMA: &str = "another version of the schema, which fills older rows";
+const PUTS: &str = "the columns of puts";
 const BINARY_VALUE: &str = "a value that is not UTF-8";
 const FROZEN_FORMAT: &str = "the table has rows, so it ignores the change of yeoul.table.format to or from `raw`. To apply the change, \
     stop the lake and delete the folders topics/TOPIC and errors/TOPIC. That loses the rows that the topic no longer has";
@@ -116,7 +119,7 @@ impl Columns {
             (Field::raw_value().name, json!({"cause": BINARY_VALUE, "files-left": left}))
         });
         let raw_values = files.iter().filter_map(|file| file.values(id::VALUE).or(file.values(id::TEXT_VALUE)));
-        let raw_rows: i64 = if self.current.is_empty() { 0 } else { raw_values.sum() };
+        let raw_rows: i64 = if self.current.is_empty() || self.profile.has_puts { 0 } else { raw_values.sum() };
 
         let values = [
             (STATE, format!("{}{}", if self.is_upsert { UPSERT_PREFIX } else { "" }, json!(self))),
@@ -140,7 +143,7 @@ impl Columns {
         Layout::new(self.current.iter().map(|stored| stored.column.clone()).collect())
     }
 
-    /// Replaces the value's fields in a schema, and adds the columns that identify the schemas of the values.
+    /// Replaces the value's fields in a schema, and adds the columns of puts and of the values' schemas.
     pub fn schema(&self, earlier: &Schema) -> Schema {
         let others = earlier.fields.iter().filter(|field| !field.is_from_value());
         let mut fields = Vec::from_iter(self.current.iter().map(|stored| &stored.field).chain(others).cloned());
@@ -149,6 +152,9 @@ impl Columns {
                 if self.hides_value { format!("{HIDDEN_PREFIX}{}", id::VALUE) } else { Field::raw_value().name };
         }
 
+        if self.profile.has_puts && !earlier.has(id::PUT) {
+            fields.extend(PUT_COLUMNS.iter().zip(id::PUT..).map(|(it, id)| Field::primitive(id, it.name, it.kind)));
+        }
         let writers = &self.profile.writers;
         if !writers.is_empty() && !earlier.has(id::SCHEMA_ID) {
             fields.push(Field::primitive(id::SCHEMA_ID, SCHEMA_ID, Primitive::Int));
@@ -187,6 +193,10 @@ impl Columns {
     /// Applies the settings as far as the existing rows allow, and returns the format for new rows.
     pub fn apply(&mut self, settings: &Settings) -> Format {
         self.declare(&settings.declarations);
+        if settings.has_puts && !self.profile.has_puts {
+            self.profile.has_puts = true;
+            self.evolve(&Causes::new(), PUTS);
+        }
         if self.profile.stores_after {
             self.profile.keeps_envelopes = false;
             return Format::Json;

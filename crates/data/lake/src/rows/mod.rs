@@ -113,6 +113,7 @@ pub fn convert(
         let layout = columns.layout();
         let mut changes = Changes::default();
         let mut shredder = Shredder::new(&schema, &layout, format, columns.is_upsert);
+        shredder.trusts_put_headers = settings.has_puts;
         let earlier = Arc::clone(columns.profile.writers.resolution());
         let has_omitted = columns.profile.omits_fields;
         let consumed = shredder.add(rows, &mut columns.profile, &mut changes);

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use bytes::Bytes;
 use columns::outline::Label;
-use columns::{Cell, Layout, MILLIS, Profile, Reader};
+use columns::{Cell, Layout, MILLIS, PUT_COLUMNS, Primitive, Profile, Reader};
 use formats::decoder::Part;
 use protocol::records::Header;
 
@@ -32,6 +32,8 @@ pub struct Shredder<'a> {
     has_raw_value: bool,
     is_error_table: bool,
     is_upsert: bool,
+    /// After puts are switched off, a producer can forge their headers.
+    pub trusts_put_headers: bool,
     group: RowGroup,
     effects: Vec<(Keyed, Effect)>,
     reader: Reader,
@@ -49,6 +51,7 @@ impl<'a> Shredder<'a> {
             has_raw_value: schema.has_raw_value() && format != Format::Json,
             is_error_table: schema.has(id::ERROR),
             is_upsert,
+            trusts_put_headers: false,
             group: RowGroup::new(&leaves),
             effects: Vec::new(),
             reader: Reader::default(),
@@ -199,6 +202,10 @@ impl<'a> Shredder<'a> {
                     Some(cell) => columns[0].push(cell, None, 1, 0),
                     None => columns[0].push_levels(0, 0),
                 },
+                id::PUT..=id::RESERVED_MAX => match put_cell(id, &record.headers).filter(|_| self.trusts_put_headers) {
+                    Some(cell) => columns[0].push(cell, None, 1, 0),
+                    None => columns[0].push_levels(0, 0),
+                },
                 id::HEADER_KEY => add_headers(&record.headers, columns),
                 id::HEADER_VALUE => {}
                 _ => columns[0].push_levels(0, 0),
@@ -214,6 +221,13 @@ fn label_cell(column_id: i32, label: &Label) -> Option<Cell<'_>> {
         id::SCHEMA_GUID => number().is_none().then(|| Cell::Text(label.id.as_str().into())),
         _ => (!label.name.is_empty()).then(|| Cell::Text(label.name.as_str().into())),
     }
+}
+
+fn put_cell(column_id: i32, headers: &[Header]) -> Option<Cell<'_>> {
+    let column = PUT_COLUMNS.get(usize::try_from(column_id - id::PUT).ok()?)?;
+    let header = headers.iter().find(|header| header.key == column.header)?;
+    let text = str::from_utf8(header.value.as_deref()?).ok()?;
+    if column.kind == Primitive::String { Some(Cell::Text(text.into())) } else { text.parse().ok().map(Cell::Integer) }
 }
 
 /// `columns` starts with the headers' keys and values.
