@@ -13,6 +13,8 @@ pub mod groups;
 
 pub mod topics;
 
+mod count;
 mod failure;
 
+pub use count::{Count, Tally};
 pub use failure::Failure;
