@@ -199,6 +199,7 @@ impl Setting {
         use crate::keys::topic;
 
         let names = [
+            topic::YEOUL_COMPACTION_LAG_LOWEST_MS.name,
             topic::YEOUL_GET_EXPIRED_MS.name,
             topic::YEOUL_GROWTH_COMPACTED_MS.name,
             topic::YEOUL_GROWTH_ENDS.name,
@@ -260,7 +261,7 @@ mod tests {
             }
         }
         assert_eq!(settings(Scope::Broker).len(), 421);
-        assert_eq!(settings(Scope::Topic).len(), 66);
+        assert_eq!(settings(Scope::Topic).len(), 67);
     }
 
     #[test]

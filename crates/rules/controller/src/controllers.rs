@@ -97,9 +97,13 @@ fn check(image: &Image, request: &ControllerRegistrationRequest) -> Result<(), A
         return Err(ApiError::new(ErrorCode::UnsupportedVersion, crate::witness::ONLY_YEOUL));
     }
 
-    let lacks = |name: &&str| image.features.level(name) > 0 && request.features.iter().all(|it| it.name != *name);
+    let lacks = |name: &&str| {
+        let supported = request.features.iter().find(|it| it.name == *name);
+        image.features.level(name) > supported.map_or(0, |it| it.max_supported_version)
+    };
     if let Some(feature) = RECORD_FEATURES.into_iter().find(lacks) {
-        let message = format!("This node does not support {feature}. Run Yeoul on it, or disable the feature.");
+        let message =
+            format!("This node does not support {feature}. Run this version of Yeoul on it, or disable the feature.");
         return Err(ApiError::new(ErrorCode::UnsupportedVersion, message));
     }
 

@@ -27,7 +27,7 @@ pub(crate) const PARTITIONS_MAX: usize = 10_000;
 pub fn create_topics(context: &mut Context<'_>, request: &CreateTopicsRequest) -> Decision<CreateTopicsResponse> {
     match decide(context, request) {
         Ok((records, topics)) => {
-            let records = puts::with_feature(context.image, records);
+            let records = puts::with_feature(context, records);
             let records = if request.validate_only { Vec::new() } else { tiers::with_feature(context, records) };
             Decision { records, reply: CreateTopicsResponse { topics, ..Default::default() } }
         }
@@ -123,8 +123,9 @@ fn overrides(context: &Context<'_>, topic: &CreatableTopic) -> Result<Overrides,
         return Err(invalid(format!("Null value not supported for topic configs: {}", nulls.join(","))));
     }
 
-    let settings: Overrides =
+    let mut settings: Overrides =
         settings.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?.to_owned()))).collect();
+    puts::add_lags(context, &mut settings);
     crate::coordinator_topics::check_lookups(&topic.name, &settings).map_err(invalid)?;
     validate_topic_configs(context.config, &settings).map_err(invalid)?;
     Ok(settings)

@@ -2,9 +2,9 @@
 
 use config::keys::ValueType;
 use config::keys::topic::{
-    CLEANUP_POLICY, REMOTE_LOG_COPY_DISABLE, REMOTE_STORAGE_ENABLE, RETENTION_BYTES, RETENTION_MS,
-    YEOUL_BACKUP_DELETED_RETENTION_MS, YEOUL_BACKUP_ENABLE, YEOUL_DELETION_PROTECTION, YEOUL_GET_ENABLE,
-    YEOUL_PUT_ENABLE, YEOUL_REGISTRY_HIGHEST_ID,
+    CLEANUP_POLICY, MAX_COMPACTION_LAG_MS, MIN_COMPACTION_LAG_MS, REMOTE_LOG_COPY_DISABLE, REMOTE_STORAGE_ENABLE,
+    RETENTION_BYTES, RETENTION_MS, YEOUL_BACKUP_DELETED_RETENTION_MS, YEOUL_BACKUP_ENABLE, YEOUL_DELETION_PROTECTION,
+    YEOUL_GET_ENABLE, YEOUL_PUT_ENABLE, YEOUL_REGISTRY_HIGHEST_ID,
 };
 use config::{Scope, setting};
 use metadata::{ConfigResource, Image, ResourceType, Topic};
@@ -27,6 +27,8 @@ const FROZEN: [&str; 10] = [
     // Puts end for good, and producers can then overwrite their values.
     YEOUL_PUT_ENABLE.name,
 ];
+/// A topic with puts is the only copy of its history.
+const FROZEN_WITH_PUTS: [&str; 2] = [MAX_COMPACTION_LAG_MS.name, MIN_COMPACTION_LAG_MS.name];
 
 /// Whether DeleteTopics and DeleteRecords must answer `POLICY_VIOLATION` for a topic.
 pub fn is_protected(image: &Image, topic: &str) -> bool {
@@ -88,7 +90,7 @@ pub(crate) fn check_change(image: &Image, resource: &ConfigResource, records: &[
     let is_harmless =
         |it: &ConfigRecord| sets(it, YEOUL_BACKUP_ENABLE.name, true) || sets(it, YEOUL_GET_ENABLE.name, true);
     for ConfigRecord { name, .. } in changes.filter(|it| !is_harmless(it)) {
-        if is_topic && FROZEN.contains(&name.as_str()) && is_protected(image, &resource.name) {
+        if is_topic && is_frozen(image, &resource.name, name) {
             return Err(refusal(&resource.name, &format!("its `{name}` cannot change")));
         }
         if resource.resource_type == ResourceType::BROKER
@@ -100,14 +102,19 @@ pub(crate) fn check_change(image: &Image, resource: &ConfigResource, records: &[
     Ok(())
 }
 
+fn is_frozen(image: &Image, topic: &str, name: &str) -> bool {
+    let is_listed = FROZEN.contains(&name) || (FROZEN_WITH_PUTS.contains(&name) && image.configs.has_puts(topic));
+    is_listed && is_protected(image, topic)
+}
+
 fn sets(record: &ConfigRecord, name: &str, value: bool) -> bool {
     record.name == name && record.value.as_deref().and_then(bool::from_text) == Some(value)
 }
 
 /// Returns a protected topic that gets a frozen setting from this broker setting.
 fn inheriting_topic<'a>(image: &'a Image, default: &str) -> Option<&'a str> {
-    let mut rows = FROZEN.iter().filter_map(|name| setting(Scope::Topic, name));
+    let mut rows = FROZEN.iter().chain(&FROZEN_WITH_PUTS).filter_map(|name| setting(Scope::Topic, name));
     let frozen = rows.find(|row| row.synonyms.contains(&default))?;
-    let mut protected = image.configs.of_type(ResourceType::TOPIC).filter(|it| is_protected(image, &it.name));
+    let mut protected = image.configs.of_type(ResourceType::TOPIC).filter(|it| is_frozen(image, &it.name, frozen.name));
     protected.find(|it| image.configs.get(it, frozen.name).is_none()).map(|it| it.name.as_str())
 }

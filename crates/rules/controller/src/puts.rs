@@ -4,13 +4,49 @@
 
 use config::Overrides;
 use config::keys::ValueType;
-use config::keys::topic::YEOUL_PUT_ENABLE;
+use config::keys::topic::{
+    MAX_COMPACTION_LAG_MS, MIN_COMPACTION_LAG_MS, YEOUL_COMPACTION_LAG_LOWEST_MS, YEOUL_PUT_ENABLE,
+};
 use metadata::{Image, PUT_VERSION, ResourceType};
+use protocol::ledger::LEVEL;
 use protocol::messages::{FeatureLevelRecord, MetadataRecord};
 use protocol::{ApiError, ErrorCode};
 
 use crate::Context;
-use crate::update_features::obstacle_to_raising;
+use crate::create_topics::config_record;
+use crate::update_features::{obstacle_to_raising, older_node};
+
+/// Lets a new topic with puts keep its history, unless it sets a lag itself.
+pub(crate) fn add_lags(context: &Context<'_>, settings: &mut Overrides) {
+    settings.remove(YEOUL_COMPACTION_LAG_LOWEST_MS.name);
+    if flag(settings) != Some(true) {
+        return;
+    }
+
+    // The minimum alone could exceed the maximum that the topic inherits.
+    let lags = [MIN_COMPACTION_LAG_MS.name, MAX_COMPACTION_LAG_MS.name];
+    if !lags.iter().any(|name| settings.contains_key(*name)) {
+        settings.extend(lags.map(|name| (name.to_owned(), i64::MAX.to_string())));
+    }
+
+    // An older controller would not note a shorter lag.
+    if obstacle_to_ledger(context).is_none() {
+        let lag_ms = lag_ms(settings, MIN_COMPACTION_LAG_MS.name);
+        settings.insert(YEOUL_COMPACTION_LAG_LOWEST_MS.to_string(), lag_ms.to_string());
+    }
+}
+
+/// Returns the record that keeps `yeoul.compaction.lag.lowest.ms` true after a change of a topic's own settings.
+pub(crate) fn note_lowest_lag(topic: &str, before: &Overrides, after: &Overrides) -> Option<MetadataRecord> {
+    let name = YEOUL_COMPACTION_LAG_LOWEST_MS.name;
+    let lowest_ms = lag_ms(before, name).min(lag_ms(after, MIN_COMPACTION_LAG_MS.name));
+    (lag_ms(after, name) != lowest_ms).then(|| config_record(topic, name.to_owned(), lowest_ms.to_string()))
+}
+
+/// An inherited lag counts as 0, because the controller sees no change of a broker's file.
+fn lag_ms(settings: &Overrides, name: &str) -> i64 {
+    settings.get(name).and_then(|text| i64::from_text(text)).unwrap_or(0)
+}
 
 /// Checks a topic that a creation or a restore adds.
 pub(crate) fn check_new(context: &Context<'_>, settings: &Overrides, partition_count: usize) -> Result<(), ApiError> {
@@ -51,16 +87,30 @@ pub(crate) fn check_growth(image: &Image, topic: &str) -> Result<(), ApiError> {
     Err(ApiError::new(ErrorCode::InvalidPartitions, message))
 }
 
-/// Raises the feature before the records of new topics, if they need it. Call [`check_new`] first.
-pub(crate) fn with_feature(image: &Image, mut records: Vec<MetadataRecord>) -> Vec<MetadataRecord> {
+/// Raises the feature before the records of new topics, as far as all nodes can. Call [`check_new`] first.
+pub(crate) fn with_feature(context: &Context<'_>, mut records: Vec<MetadataRecord>) -> Vec<MetadataRecord> {
     let enables_puts = |record: &MetadataRecord| {
         matches!(record, MetadataRecord::Config(it)
             if it.name == YEOUL_PUT_ENABLE.name && it.value.as_deref().and_then(bool::from_text) == Some(true))
     };
-    if image.features.level(PUT_VERSION) == 0 && records.iter().any(enables_puts) {
-        records.insert(0, FeatureLevelRecord { name: PUT_VERSION.to_owned(), feature_level: 1 }.into());
+    if !records.iter().any(enables_puts) {
+        return records;
+    }
+
+    let feature_level = if obstacle_to_ledger(context).is_none() { LEVEL } else { 1 };
+    if context.image.features.level(PUT_VERSION) < feature_level {
+        records.insert(0, FeatureLevelRecord { name: PUT_VERSION.to_owned(), feature_level }.into());
     }
     records
+}
+
+/// Returns why the feature cannot have the level of the ledger.
+pub(crate) fn obstacle_to_ledger(context: &Context<'_>) -> Option<String> {
+    let ability = "keep the ids and the expiries of puts";
+    if let Some(id) = context.image.cluster.nodes_below(PUT_VERSION, LEVEL).next() {
+        return Some(older_node(id, ability));
+    }
+    obstacle_to_raising(context.image, context.config, PUT_VERSION, ability)
 }
 
 /// Returns why the feature must stay.

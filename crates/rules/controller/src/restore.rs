@@ -217,7 +217,8 @@ fn create(
             records.push(TierPointerRecord { topic_id, partition, pointer: it.pointer.clone() }.into());
         }
     }
-    Ok(tiers::with_feature(context, puts::with_feature(image, records)))
+    let records = puts::with_feature(context, records);
+    Ok(tiers::with_feature(context, records))
 }
 
 fn check_identity(image: &Image, name: &str, topic_id: Uuid) -> Result<(), ApiError> {

@@ -13,7 +13,7 @@ use protocol::messages::update_features_response::UpdatableFeatureResult;
 use protocol::messages::{
     ConfigRecord, FeatureLevelRecord, MetadataRecord, UpdateFeaturesRequest, UpdateFeaturesResponse,
 };
-use protocol::{ApiError, ErrorCode};
+use protocol::{ApiError, ErrorCode, ledger};
 
 use crate::bootstrap::min_insync_replicas_of_the_file;
 use crate::{Context, Decision, erasures, puts, tiers};
@@ -132,7 +132,7 @@ fn decide(
         return Err(update.refused("A feature version cannot be less than 0."));
     }
     if RECORD_FEATURES.contains(&update.feature) {
-        return lower_own_feature(context, update, current, upgrade_type);
+        return change_own_feature(context, update, current, upgrade_type);
     }
     if update.feature.starts_with("yeoul.") {
         return Err(update.refused("Only the controller changes this feature."));
@@ -178,10 +178,7 @@ pub(crate) fn obstacle_to_raising(
     let node = &config.node;
     let mut unregistered = node.voters.iter().filter(|it| it.id != node.id && image.cluster.broker(it.id).is_none());
     let message = match (image.cluster.nodes_without(feature).next(), unregistered.next()) {
-        (Some(id), _) => format!(
-            "Node {id} runs Apache Kafka or an older Yeoul, which cannot {ability}. Start it with this version of Yeoul. \
-             If it is gone for good, unregister it: see `yeoul cluster --help`."
-        ),
+        (Some(id), _) => older_node(id, ability),
         (None, Some(voter)) if !image.features.metadata_version().has_controller_registrations() => format!(
             "Controller {} may run Apache Kafka: controllers register only with metadata.version 3.7 or later. \
              Run `yeoul features --bootstrap-server BROKER upgrade --release-version 3.7`.",
@@ -192,7 +189,15 @@ pub(crate) fn obstacle_to_raising(
     Some(message)
 }
 
-fn lower_own_feature(
+/// Names a node that lacks a feature or its level, and the repair.
+pub(crate) fn older_node(id: i32, ability: &str) -> String {
+    format!(
+        "Node {id} runs Apache Kafka or an older Yeoul, which cannot {ability}. Start it with this version of Yeoul. \
+         If it is gone for good, unregister it: see `yeoul cluster --help`."
+    )
+}
+
+fn change_own_feature(
     context: &Context<'_>,
     update: &Update<'_>,
     current: i16,
@@ -200,6 +205,13 @@ fn lower_own_feature(
 ) -> Result<Option<MetadataRecord>, ApiError> {
     if update.level == current {
         return Ok(None);
+    }
+
+    if update.feature == PUT_VERSION && update.level == ledger::LEVEL && upgrade_type == UpgradeType::Upgrade {
+        return match puts::obstacle_to_ledger(context) {
+            Some(why) => Err(update.refused(&why)),
+            None => Ok(Some(update.to_record())),
+        };
     }
 
     let is_unsafe = upgrade_type == UpgradeType::UnsafeDowngrade;

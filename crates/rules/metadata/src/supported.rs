@@ -63,7 +63,8 @@ pub const TAKEOVER_VERSION: &str = "yeoul.takeover.version";
 pub const ERASURE_VERSION: &str = "yeoul.erasure.version";
 /// Level 1 from the first tiered topic, and level 2 from the first backup, until an operator lowers it.
 pub const TIER_VERSION: &str = "yeoul.tier.version";
-/// Level 1 from the first topic with puts until an operator lowers it.
+/// Level 1 from the first topic with puts, and level 2 for their [ledger](protocol::ledger), until an operator
+/// lowers it.
 pub const PUT_VERSION: &str = "yeoul.put.version";
 /// A broker registers this feature if it has a store for tiered topics. Its level stays 0.
 pub const TIER_STORE: &str = "yeoul.tier.store";
@@ -86,7 +87,7 @@ pub fn registered_features(is_witness: bool) -> impl Iterator<Item = (&'static s
         (TAKEOVER_VERSION, 0, 1),
         (ERASURE_VERSION, 0, 1),
         (TIER_VERSION, 0, 2),
-        (PUT_VERSION, 0, 1),
+        (PUT_VERSION, 0, protocol::ledger::LEVEL),
     ])
 }
 

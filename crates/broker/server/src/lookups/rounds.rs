@@ -43,10 +43,11 @@ pub(super) async fn run(lookups: &Arc<Lookups>, topic_id: Uuid, mut arrivals: mp
         }
 
         let keys = waiters.iter().map(|waiter| waiter.key.clone()).collect();
-        let results: Vec<_> = match round(lookups, Arc::new(RoundQuestion { topic_id, keys })).await {
-            Ok(findings) => findings.into_iter().take(waiters.len()).map(Ok).collect(),
-            Err(obstacle) => vec![Err(obstacle); waiters.len()],
-        };
+        let results: Vec<_> =
+            match round(lookups, Arc::new(RoundQuestion { topic_id, keys, is_one_moment: false })).await {
+                Ok(findings) => findings.into_iter().take(waiters.len()).map(Ok).collect(),
+                Err(obstacle) => vec![Err(obstacle); waiters.len()],
+            };
         for (waiter, result) in waiters.drain(..results.len()).zip(results) {
             let _ = waiter.result.send(result);
         }

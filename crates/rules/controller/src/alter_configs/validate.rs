@@ -19,7 +19,8 @@ const VALUE_LENGTH_MAX: usize = i16::MAX as usize;
 const OWNER_CHARS_MAX: usize = 255;
 
 /// Checks the settings that a resource would have after these records.
-/// Returns further records if they switch tiering on or off, or lengthen the retention of a topic with lookups.
+/// Returns further records if they switch tiering on or off, lengthen the retention of a topic with lookups, or
+/// shorten the lag of compaction.
 pub(super) fn check(
     context: &mut Context<'_>,
     resource: &ConfigResource,
@@ -60,6 +61,7 @@ pub(super) fn check(
     {
         further.push(config_record(&topic.name, YEOUL_GET_EXPIRED_MS.to_string(), expired_ms.to_string()));
     }
+    further.extend(puts::note_lowest_lag(&topic.name, &before, &settings));
     Ok(further)
 }
 

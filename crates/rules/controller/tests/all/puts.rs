@@ -14,6 +14,9 @@ use crate::support::{TestCluster, broker};
 
 const TOPIC: &str = "stock";
 const ENABLE: &str = "yeoul.put.enable";
+const MIN_LAG: &str = "min.compaction.lag.ms";
+const MAX_LAG: &str = "max.compaction.lag.ms";
+const LOWEST_LAG: &str = "yeoul.compaction.lag.lowest.ms";
 const SETTINGS: [(&str, &str); 3] = [("cleanup.policy", "compact"), ("yeoul.get.enable", "true"), (ENABLE, "true")];
 
 fn node(broker_id: i32, features: &[&str]) -> MetadataRecord {
@@ -52,6 +55,12 @@ fn alter(cluster: &mut TestCluster, name: &str, value: Option<&str>) -> String {
     response.responses.remove(0).error_message.unwrap_or_default()
 }
 
+/// Returns the minimum, the maximum, and the lowest minimum so far.
+fn lags(cluster: &TestCluster) -> [Option<i64>; 3] {
+    let resource = metadata::ConfigResource::topic(TOPIC);
+    [MIN_LAG, MAX_LAG, LOWEST_LAG].map(|name| cluster.image().configs.get(&resource, name)?.parse().ok())
+}
+
 fn lowers(cluster: &mut TestCluster) -> bool {
     let update = FeatureUpdateKey { feature: PUT_VERSION.into(), upgrade_type: 3, ..Default::default() };
     let request = UpdateFeaturesRequest { feature_updates: vec![update], ..Default::default() };
@@ -67,10 +76,59 @@ fn the_first_topic_with_puts_raises_the_feature_unless_a_node_lacks_it() {
 
     cluster.apply(&[node(2, &[PUT_VERSION])]);
     assert_eq!(create(cluster, 1, &SETTINGS), "");
-    assert_eq!(level(cluster), 1);
+    assert_eq!(level(cluster), 2);
 
     let kafka = controller_registration(cluster.image(), &ControllerRegistrationRequest::default());
     assert_eq!(kafka.reply.error_code, ErrorCode::UnsupportedVersion.code());
+}
+
+#[test]
+fn an_older_node_keeps_the_feature_at_level_1_until_it_is_upgraded() {
+    let raise = |cluster: &mut TestCluster| {
+        let feature = PUT_VERSION.into();
+        let update = FeatureUpdateKey { feature, max_version_level: 2, upgrade_type: 1, ..Default::default() };
+        let request = UpdateFeaturesRequest { feature_updates: vec![update], ..Default::default() };
+        cluster.run(|context| update_features(context, &request, 1, 0)).error_message.unwrap_or_default()
+    };
+    let cluster = &mut cluster();
+    let features = vec![BrokerFeature { name: PUT_VERSION.into(), max_supported_version: 1, ..Default::default() }];
+    cluster.apply(&[RegisterBrokerRecord { broker_id: 2, features, ..Default::default() }.into()]);
+    assert_eq!(create(cluster, 1, &SETTINGS), "");
+    assert_eq!(lags(cluster), [Some(i64::MAX), Some(i64::MAX), None]);
+    assert!(raise(cluster).contains("Node 2 runs"));
+    assert_eq!(level(cluster), 1);
+
+    cluster.apply(&[node(2, &[PUT_VERSION])]);
+    assert_eq!(raise(cluster), "");
+    assert_eq!(level(cluster), 2);
+}
+
+#[test]
+fn a_new_topic_with_puts_is_never_compacted_unless_it_sets_a_lag() {
+    let created = |own: &[(&str, &str)]| {
+        let cluster = &mut cluster();
+        assert_eq!(create(cluster, 1, &[&SETTINGS[..], own].concat()), "");
+        lags(cluster)
+    };
+    assert_eq!(created(&[]), [Some(i64::MAX); 3]);
+    assert_eq!(created(&[(MIN_LAG, "7")]), [Some(7), None, Some(7)]);
+    assert_eq!(created(&[(MAX_LAG, "7"), (LOWEST_LAG, "9")]), [None, Some(7), Some(0)]);
+}
+
+#[test]
+fn the_lowest_lag_only_falls() {
+    let cluster = &mut cluster();
+    assert_eq!(create(cluster, 1, &SETTINGS), "");
+    for (name, value, lowest) in [
+        (LOWEST_LAG, None, i64::MAX),
+        (MIN_LAG, Some("7"), 7),
+        (MIN_LAG, Some("9"), 7),
+        (LOWEST_LAG, Some("9"), 7),
+        (MIN_LAG, None, 0),
+    ] {
+        assert_eq!(alter(cluster, name, value), "");
+        assert_eq!(lags(cluster)[2], Some(lowest), "{name}={value:?}");
+    }
 }
 
 #[test]
@@ -133,11 +191,13 @@ fn only_the_value_false_ends_the_puts_and_frees_the_feature() {
 }
 
 #[test]
-fn a_protected_topic_keeps_its_puts() {
+fn a_protected_topic_keeps_its_puts_and_its_lags() {
     let cluster = &mut cluster();
     assert_eq!(create(cluster, 1, &SETTINGS), "");
     assert_eq!(alter(cluster, "yeoul.deletion.protection", Some("true")), "");
     assert!(alter(cluster, ENABLE, Some("false")).contains("protected"));
+    assert!(alter(cluster, MIN_LAG, Some("0")).contains("protected"));
+    assert!(alter(cluster, MAX_LAG, None).contains("protected"));
 }
 
 #[test]
@@ -169,5 +229,6 @@ fn a_restore_has_the_checks_of_a_creation_and_raises_the_feature() {
 
     cluster.apply(&[node(2, &[PUT_VERSION, TIER_VERSION, TIER_STORE])]);
     assert_eq!(restore(cluster, 1, &SETTINGS), "");
-    assert_eq!(level(cluster), 1);
+    assert_eq!(level(cluster), 2);
+    assert_eq!(lags(cluster), [None; 3], "a restored topic keeps its lags");
 }
