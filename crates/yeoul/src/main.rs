@@ -68,8 +68,8 @@ fn main() -> ExitCode {
     if arguments.first().is_some_and(|name| name == sql::confinement::LAUNCHER) {
         return sql::confinement::launch(&arguments[1..]);
     }
-    if arguments.first().is_some_and(|name| name == console::SCHEMA_CHILD) {
-        return console::run_schema_child(&arguments[1..]);
+    if arguments.first().is_some_and(|name| name == sandbox::SCHEMA_CHILD) {
+        return sandbox::run_schema_child(&arguments[1..]);
     }
 
     if let Some(reason) = command_line::named_script(&arguments).and_then(scripts::unsupported) {

@@ -43,12 +43,12 @@ use std::sync::{Arc, LazyLock};
 
 use axum::Router;
 use axum::extract::Request;
+pub use sandbox::FieldJson;
 use server::monitoring::inspection::Inspector;
 
 use crate::context::Console;
 pub use crate::locale::KOREAN_UNITS;
 use crate::routes::Routes;
-pub use crate::schemas::{FieldJson, Keys, Parsers, SCHEMA_CHILD, run_schema_child};
 pub use crate::texts::in_korean;
 pub use crate::topics::{CurrentValue, RefusedPut, WrittenPut, parse_put};
 

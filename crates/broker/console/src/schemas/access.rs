@@ -5,9 +5,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
+use config::CONSOLE_REGISTRY_PREFIX;
 use config::keys::broker::YEOUL_CONSOLE_REGISTRY_URL;
-use config::{BrokerConfig, CONSOLE_REGISTRY_PREFIX};
 use formats::remote::{self, Client, Proxy};
+use sandbox::{Access, Reader, Viewer, body_of, external_client};
 use serde::de::DeserializeOwned;
 
 use crate::prelude::*;
@@ -23,7 +24,7 @@ pub(crate) struct Registry {
     /// After a failure, the request does not wait for the registry again.
     outage: OnceLock<remote::Error>,
     /// Whether the viewer has lacked a permission.
-    pub(super) has_denied: Arc<AtomicBool>,
+    has_denied: Arc<AtomicBool>,
 }
 
 /// A version of a subject.
@@ -41,16 +42,6 @@ pub(crate) fn has_registry(cx: &Context) -> bool {
 
 fn external(cx: &Context) -> Option<&Result<Client, String>> {
     cx.console().external_registry.get_or_init(|| external_client(&cx.inspector().config())).as_ref()
-}
-
-/// Returns the client of `yeoul.console.registry.url`, or why that address is invalid.
-pub(super) fn external_client(config: &BrokerConfig) -> Option<Result<Client, String>> {
-    let url = config.get(YEOUL_CONSOLE_REGISTRY_URL).filter(|url| !url.is_empty())?;
-    let setting = |name: &str| {
-        let name = format!("{CONSOLE_REGISTRY_PREFIX}{}", name.strip_prefix("schema.registry.")?);
-        config.values().file.get(&name).map(str::to_owned)
-    };
-    Some(Client::at(&url, setting))
 }
 
 /// The client's advice names the settings of the commands.
@@ -72,7 +63,7 @@ impl Registry {
         Registry::until(cx, Instant::now() + PAGE_DURATION_MAX)
     }
 
-    pub(super) fn until(cx: &Context, deadline: Instant) -> Registry {
+    fn until(cx: &Context, deadline: Instant) -> Registry {
         Registry { cx: cx.clone(), deadline, outage: OnceLock::new(), has_denied: Arc::default() }
     }
 
@@ -145,16 +136,19 @@ impl Registry {
     }
 }
 
-pub(super) fn body_of(response: registry::Response) -> Result<String, remote::Error> {
-    let kind = match response.status {
-        200 => return Ok(response.body),
-        403 => remote::Error::Denied,
-        404 => remote::Error::Unknown,
-        422 => remote::Error::Invalid,
-        _ => remote::Error::Unavailable,
-    };
-    let body: serde_json::Value = serde_json::from_str(&response.body).unwrap_or_default();
-    Err(kind(body["message"].as_str().unwrap_or_default().to_owned()))
+impl Viewer for Context {
+    fn reader(&self) -> Reader {
+        Reader::Viewer {
+            principal: self.viewer().principal.as_str().to_owned(),
+            address: self.viewer().address.ip(),
+            acl_fingerprint: self.acl_fingerprint(),
+        }
+    }
+
+    fn access_until(&self, deadline: Instant) -> Access {
+        let registry = Registry::until(self, deadline);
+        Access { has_denied: Arc::clone(&registry.has_denied), client: Client::through(Box::new(registry)) }
+    }
 }
 
 #[registry::async_trait]

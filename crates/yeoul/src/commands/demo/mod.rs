@@ -155,8 +155,8 @@ async fn start(
     let options = ServerOptions {
         loggers: Some(loggers),
         console: Some(console::router_with_shop),
-        schema_parser: Some(console::Parsers::shared()),
-        key_decoder: Some(Arc::new(console::Keys)),
+        schema_parser: Some(sandbox::Parsers::shared()),
+        key_decoder: Some(Arc::new(sandbox::Keys)),
         ..Default::default()
     };
     Server::start(host, Arc::new(TcpSockets), config, options).await.map_err(|error| explain(&error))

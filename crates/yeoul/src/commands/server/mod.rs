@@ -429,8 +429,8 @@ fn options(args: &ServerArgs, loggers: Loggers) -> ServerOptions {
         loggers: Some(loggers),
         on_wait: Some(report_wait),
         console: Some(console::router),
-        schema_parser: Some(console::Parsers::shared()),
-        key_decoder: Some(Arc::new(console::Keys)),
+        schema_parser: Some(sandbox::Parsers::shared()),
+        key_decoder: Some(Arc::new(sandbox::Keys)),
         ..Default::default()
     }
 }

@@ -15,10 +15,10 @@ use registry::wire::SchemaId;
 use server::{AwaitedSchema, EncodedKey, KeyDecoder, KeyText, OwnRegistry};
 use tokio::runtime::Handle;
 
-use super::access::{body_of, external_client};
-use super::arrivals;
-use super::decoding::Decoding;
-use super::kept::{self, Access, Reader};
+use crate::access::{body_of, external_client};
+use crate::arrivals;
+use crate::decoding::Decoding;
+use crate::kept::{self, Access, Reader};
 
 /// A key of a few bytes can have a text of megabytes. No request can name that text, so the key counts as bytes.
 const TEXT_BYTES_MAX: usize = 64 << 10;
@@ -62,7 +62,7 @@ impl KeyDecoder for Keys {
         Box::pin(async move {
             let client = kept::decode(topic, reader, move || connect(registry), |it| it.client.clone()).await?;
             let added =
-                add_key_versions(versions, &client, topic, used, |origin, it| super::outline(&owner, origin, it));
+                add_key_versions(versions, &client, topic, used, |origin, it| crate::outline(&owner, origin, it));
             let added = tokio::time::timeout(VERSIONS_DURATION_MAX, added).await;
             added.or(Err("the schema registry or its parser does not answer in time"))?.map_err(|it| it.to_string())
         })

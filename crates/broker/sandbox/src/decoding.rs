@@ -17,13 +17,12 @@ use registry::wire::SchemaId;
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-use super::access::Registry;
-use super::child::{Child, Output, Question, Shapes, decoders_max, memory_share};
-use super::parsers::{OWN_CHILDREN, not_started};
-use crate::context::Context;
+use crate::child::{Child, Output, Question, Shapes, decoders_max, memory_share};
+use crate::kept::Viewer;
+use crate::parsers::{OWN_CHILDREN, not_started};
 
 /// The number of records that callers should pass at once.
-pub(crate) const BATCH_RECORDS: usize = 256;
+pub const BATCH_RECORDS: usize = 256;
 const BATCH_BYTES: usize = 256 << 10;
 const QUESTION_DURATION_MAX: Duration = Duration::from_secs(5);
 /// No request and no kept child lasts as long.
@@ -35,7 +34,8 @@ const SCHEMA_BYTES_MAX: usize = 16 << 20;
 static DECODERS: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new(decoders_max(host::memory_bytes())));
 
 /// A key or a value that names a schema.
-pub(crate) struct Field {
+pub struct Field {
+    /// The schema that it names.
     pub id: SchemaId,
     /// The error is in English.
     pub value: Result<Value, String>,
@@ -50,7 +50,7 @@ impl Field {
 }
 
 /// Returns the content of a JSON string, if it is readable without the quotation marks.
-pub(crate) fn unquoted(json: &str) -> Option<String> {
+pub fn unquoted(json: &str) -> Option<String> {
     if !json.starts_with('"') {
         return None;
     }
@@ -62,10 +62,10 @@ pub(crate) fn unquoted(json: &str) -> Option<String> {
 pub type FieldJson = Option<(SchemaId, Result<String, String>)>;
 
 /// The key and the value of a record. `None` has no schema.
-pub(crate) type Fields = [Option<Field>; 2];
+pub type Fields = [Option<Field>; 2];
 
 /// The result of decoding. As [`TypedSchema`], it ignores the argument `bytes`.
-pub(crate) struct Value {
+pub struct Value {
     json: String,
     marks: Vec<u16>,
     shape: [u64; 2],
@@ -123,8 +123,8 @@ fn frames_of<'a>(record: &RecordRef<'a>) -> [Option<Frame<'a>>; 2] {
 }
 
 /// The decoder of a topic for a viewer. It starts no process before the first known schema.
-pub(crate) struct Decoding {
-    pub(super) client: Client,
+pub struct Decoding {
+    pub(crate) client: Client,
     decoders: [Decoder<(Origin, Source)>; 2],
     /// The schemas that the registry has denied or failed to send, and those that have ended a child.
     failures: BTreeMap<SchemaId, String>,
@@ -136,12 +136,12 @@ pub(crate) struct Decoding {
 
 impl Decoding {
     /// `output` applies to values. After `duration_max`, all decoding fails.
-    pub fn new(cx: &Context, topic: &str, output: Output, duration_max: Duration) -> Decoding {
+    pub fn new(viewer: &impl Viewer, topic: &str, output: Output, duration_max: Duration) -> Decoding {
         let deadline = Instant::now() + duration_max;
-        Decoding::with(&Client::through(Box::new(Registry::until(cx, deadline))), topic, output, deadline)
+        Decoding::with(&viewer.access_until(deadline).client, topic, output, deadline)
     }
 
-    pub(super) fn with(client: &Client, topic: &str, output: Output, deadline: Instant) -> Decoding {
+    pub(crate) fn with(client: &Client, topic: &str, output: Output, deadline: Instant) -> Decoding {
         let decoders = [Part::Key, Part::Value]
             .map(|part| Decoder::with(client.clone(), topic, part, |source, origin| Ok((origin, source))));
         Decoding {
@@ -155,7 +155,7 @@ impl Decoding {
     }
 
     /// Starts a further request with the cached schemas. The worker can come from any topic and viewer.
-    pub(super) fn resume(&mut self, worker: Worker, deadline: Instant) {
+    pub(crate) fn resume(&mut self, worker: Worker, deadline: Instant) {
         self.worker = worker;
         self.deadline = deadline;
         for decoder in &mut self.decoders {
@@ -164,13 +164,13 @@ impl Decoding {
     }
 
     /// Returns the worker, if it has a child that others can use.
-    pub(super) fn release(&mut self) -> Option<Worker> {
+    pub(crate) fn release(&mut self) -> Option<Worker> {
         self.worker.ready.clear();
         let worker = std::mem::take(&mut self.worker);
         if worker.child.is_some() && !worker.has_crashed { Some(worker) } else { None }
     }
 
-    pub(super) fn key_decoder(&mut self) -> &mut Decoder<(Origin, Source)> {
+    pub(crate) fn key_decoder(&mut self) -> &mut Decoder<(Origin, Source)> {
         &mut self.decoders[Part::Key as usize]
     }
 
@@ -220,12 +220,12 @@ impl Decoding {
     }
 
     /// Whether the child has already decoded the frame with this index.
-    pub(super) fn is_ready(&self, index: usize) -> bool {
+    pub(crate) fn is_ready(&self, index: usize) -> bool {
         self.worker.ready.contains_key(&index)
     }
 
     /// Keys have the even indexes.
-    pub(super) fn field(&mut self, frames: &[Option<Frame>], index: usize) -> Option<Field> {
+    pub(crate) fn field(&mut self, frames: &[Option<Frame>], index: usize) -> Option<Field> {
         let frame = frames[index].as_ref()?;
         let value = match self.read(frame, frames, index) {
             Ok(Decoded::Plain) => return None,
@@ -276,7 +276,7 @@ impl Decoding {
 
 /// A child, and what it has done so far.
 #[derive(Default)]
-pub(super) struct Worker {
+pub(crate) struct Worker {
     output: Output,
     child: Option<Arc<Child>>,
     permit: Option<SemaphorePermit<'static>>,

@@ -13,10 +13,8 @@ use formats::remote::Client;
 use host::threads::Mutex;
 use server::security::Turns;
 
-use super::access::Registry;
-use super::child::{Output, decoders_max};
-use super::decoding::{Decoding, Worker};
-use crate::context::Context;
+use crate::child::{Output, decoders_max};
+use crate::decoding::{Decoding, Worker};
 
 /// After this time, all caches and children end. So no child reaches its limit of CPU time.
 const AGE_MAX: Duration = Duration::from_secs(30);
@@ -33,16 +31,28 @@ static KEPT: LazyLock<Mutex<Option<Arc<Kept>>>> = LazyLock::new(Mutex::default);
 
 /// All facts that decide which schemas somebody may see.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Reader {
+#[expect(missing_docs, reason = "the names of the fields say it")]
+pub enum Reader {
+    /// The broker itself, for a topic of this owner.
     Broker { owner: String },
+    /// A user, under these ACLs.
     Viewer { principal: String, address: IpAddr, acl_fingerprint: Option<u128> },
 }
 
 /// A reader's access to the registry.
-pub(super) struct Access {
+pub struct Access {
+    /// It has the permissions of the reader.
     pub client: Client,
     /// If it is set, a failure leaves the field undecoded, because a retry would not help.
     pub has_denied: Arc<AtomicBool>,
+}
+
+/// A user for whom the broker decodes messages.
+pub trait Viewer: Clone + Send + 'static {
+    /// Returns the facts that decide which schemas the user may see.
+    fn reader(&self) -> Reader;
+    /// Returns an access that fails after `deadline`.
+    fn access_until(&self, deadline: Instant) -> Access;
 }
 
 type Cache = Arc<tokio::sync::Mutex<Option<(Decoding, Access)>>>;
@@ -90,26 +100,19 @@ impl Kept {
 ///
 /// # Errors
 /// The registry or a child has failed, or 5 seconds have passed. The reason is in English.
-pub(crate) async fn decode_for<T: Send + 'static>(
-    cx: &Context,
+pub async fn decode_for<T: Send + 'static>(
+    viewer: &impl Viewer,
     topic: &str,
     work: impl FnOnce(&mut Decoding) -> T + Send + 'static,
 ) -> Result<T, String> {
-    let reader = Reader::Viewer {
-        principal: cx.viewer().principal.as_str().to_owned(),
-        address: cx.viewer().address.ip(),
-        acl_fingerprint: cx.acl_fingerprint(),
-    };
-    let cx = cx.clone();
-    let connect = move || {
-        let registry = Registry::until(&cx, Instant::now() + AGE_MAX + DURATION_MAX);
-        Ok(Access { has_denied: Arc::clone(&registry.has_denied), client: Client::through(Box::new(registry)) })
-    };
+    let reader = viewer.reader();
+    let viewer = viewer.clone();
+    let connect = move || Ok(viewer.access_until(Instant::now() + AGE_MAX + DURATION_MAX));
     decode(topic, reader, connect, work).await
 }
 
 /// Like [`decode_for`], for any reader. It calls `connect` only if the reader has no cache.
-pub(super) async fn decode<T: Send + 'static>(
+pub(crate) async fn decode<T: Send + 'static>(
     topic: &str,
     reader: Reader,
     connect: impl FnOnce() -> Result<Access, String> + Send + 'static,

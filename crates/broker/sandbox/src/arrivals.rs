@@ -31,7 +31,7 @@ struct Version {
 }
 
 /// Implements [`server::KeyDecoder::arrivals`].
-pub(super) async fn find(
+pub(crate) async fn find(
     client: &Client,
     topic: &str,
     awaited: &[&BTreeSet<AwaitedSchema>],

@@ -40,7 +40,7 @@ const START_DURATION_MAX: Duration = Duration::from_secs(10);
 type Parts = Vec<Vec<u8>>;
 
 #[derive(Serialize, Deserialize)]
-pub(super) enum Question {
+pub(crate) enum Question {
     Parse {
         source: Source,
         normalize: bool,
@@ -65,10 +65,11 @@ pub(super) enum Question {
 }
 
 /// The outcomes for the first values of a batch, at least one.
-pub(super) type Shapes = Vec<Result<[u64; 2], String>>;
+pub(crate) type Shapes = Vec<Result<[u64; 2], String>>;
 
+/// The form of a decoded value.
 #[derive(Clone, Copy, Default, Serialize, Deserialize)]
-pub(crate) enum Output {
+pub enum Output {
     /// JSON for people.
     #[default]
     Value,
@@ -79,29 +80,29 @@ pub(crate) enum Output {
 }
 
 /// Returns the memory limit in bytes for a decoder.
-pub(super) fn memory_share(broker_bytes: u64) -> u64 {
+pub(crate) fn memory_share(broker_bytes: u64) -> u64 {
     (broker_bytes / 32).clamp(MEMORY_BYTES_MIN, MEMORY_BYTES_MAX)
 }
 
 /// Returns the memory limit in bytes for a shared parser.
 /// It can be small, because the large child repeats each question that fails.
-pub(super) fn parser_share(broker_bytes: u64) -> u64 {
+pub(crate) fn parser_share(broker_bytes: u64) -> u64 {
     memory_share(broker_bytes).min(broker_bytes / 16)
 }
 
 /// Returns the memory limit in bytes for the child that decides whether a schema is too large.
-pub(super) fn large_share(broker_bytes: u64) -> u64 {
+pub(crate) fn large_share(broker_bytes: u64) -> u64 {
     (broker_bytes / 8).clamp(MEMORY_BYTES_MIN, MEMORY_BYTES_MAX)
 }
 
 /// Returns how many decoders fit into half of the memory, beside the large child and two shared parsers.
-pub(super) fn decoders_max(broker_bytes: u64) -> usize {
+pub(crate) fn decoders_max(broker_bytes: u64) -> usize {
     let parsers = large_share(broker_bytes) + 2 * parser_share(broker_bytes);
     ((broker_bytes / 2).saturating_sub(parsers) / memory_share(broker_bytes)) as usize
 }
 
 /// The broker's end of a child. Its functions block. Dropping it kills the process.
-pub(super) struct Child {
+pub(crate) struct Child {
     process: Option<process::Child>,
     socket: UnixStream,
 }

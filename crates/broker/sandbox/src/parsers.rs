@@ -16,12 +16,12 @@ use server::security::Turns;
 use tokio::sync::Semaphore;
 use tokio::task::AbortHandle;
 
-use super::child::{Child, Question, large_share, parser_share};
-use super::{PATIENCE, in_turn};
+use crate::child::{Child, Question, large_share, parser_share};
+use crate::{PATIENCE, in_turn};
 
 static IDLE: LazyLock<Arc<Mutex<Idle>>> = LazyLock::new(Arc::default);
 static SHARED_CHILDREN: Semaphore = Semaphore::const_new(2);
-pub(super) static OWN_CHILDREN: Semaphore = Semaphore::const_new(1);
+pub(crate) static OWN_CHILDREN: Semaphore = Semaphore::const_new(1);
 /// Each holder has one outline in the queues for the children, so its topics cannot displace a registration.
 static OUTLINES: LazyLock<Turns> = LazyLock::new(|| Turns::new(16, 1));
 const SHARED_DURATION_MAX: Duration = Duration::from_millis(300);
@@ -56,12 +56,12 @@ impl Parsers {
 
 /// Returns the bytes of a key or a value that follow its schema id.
 /// [`ParserError::Invalid`] says why the text does not fit.
-pub(crate) async fn encode(source: Source, text: String) -> Result<Vec<u8>, ParserError> {
+pub async fn encode(source: Source, text: String) -> Result<Vec<u8>, ParserError> {
     in_turn(&OWN_CHILDREN, move || ask_own(&Question::Encode(source, text))).await.ok_or_else(busy)?
 }
 
 /// Returns the result of [`formats::topic::outline`].
-pub(crate) async fn outline(holder: &str, origin: Origin, source: Source) -> Result<Option<Outline>, remote::Error> {
+pub async fn outline(holder: &str, origin: Origin, source: Source) -> Result<Option<Outline>, remote::Error> {
     let turn = OUTLINES.take(holder).await;
     let answer = tokio::spawn(async move {
         // The child continues after the caller's timeout.
@@ -112,7 +112,7 @@ fn ask_own<T: DeserializeOwned>(question: &Question) -> Result<T, ParserError> {
     }
 }
 
-pub(super) fn not_started(error: &io::Error) -> String {
+pub(crate) fn not_started(error: &io::Error) -> String {
     format!(
         "the broker cannot start its process for schemas ({error}). Check its limit on processes, and that /proc is mounted"
     )
