@@ -29,7 +29,7 @@ def properties(scale):
 
 def restored_records(url, *flags):
     done = subprocess.run(
-        [yeoul_binary(), "storage", "restore", "--from", url, "--output", "json", *flags],
+        [yeoul_binary(), "backup", "restore", "--from", url, "--output", "json", *flags],
         capture_output=True,
         text=True,
     )

@@ -9,7 +9,6 @@
 pub mod connection;
 pub mod java;
 pub mod profile_settings;
-mod range_reader;
 pub mod reassignment;
 pub mod schema_registry;
 pub mod scripts;
@@ -29,10 +28,11 @@ mod send_rate;
 mod share_consumers;
 mod topic_filter;
 
+use admin::range_reader;
 pub use commands::acls::deleted_user::UserAcls;
 pub use commands::acls::has_group_denials;
 pub use commands::console_producer::SchemaChoice;
-pub use commands::storage::{BackupAction, OfflineRestore, RestoreArgs, scram_credential};
+pub use commands::storage;
 pub use commands::{Command, HELP, KAFKA_RELEASE, KAFKA_TOOLS, is_kafka_tool};
 pub use consumer_settings::consumer_options;
 pub use field_type::FieldType;

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
+pub use admin::is_internal;
 use client::Topics;
 use coordinator::TopicRegex;
 use fancy_regex::Regex;
@@ -81,18 +82,10 @@ pub fn topics(name: Option<&str>, pattern: Option<&str>) -> Result<Topics, Strin
     let filter = TopicFilter::exactly(pattern, false)?;
     let pattern = filter.pattern.clone();
     // If the broker evaluated the pattern, the result would include internal topics that match.
-    let excludes_internal = INTERNAL.iter().all(|topic| !filter.is_match(topic));
+    let excludes_internal = admin::INTERNAL.iter().all(|topic| !filter.is_match(topic));
     let suits_broker = excludes_internal && TopicRegex::new(&pattern).is_ok();
     let accepts = Arc::new(move |topic: &str| filter.accepts(topic));
     Ok(if suits_broker { Topics::Expression(pattern, accepts) } else { Topics::Matching(accepts) })
-}
-
-/// The internal topics.
-const INTERNAL: [&str; 3] = ["__consumer_offsets", "__transaction_state", "__share_group_state"];
-
-/// Returns whether a topic is internal.
-pub fn is_internal(topic: &str) -> bool {
-    INTERNAL.contains(&topic)
 }
 
 /// Returns whether a topic is internal, or contains the schemas.

@@ -177,7 +177,7 @@ mod tests {
     #[test]
     fn plain_words_become_the_action_and_the_name() {
         for (typed, meant) in [
-            ("storage restore orders --as old", "storage restore --as old --topic orders"),
+            ("backup restore orders --as old", "backup restore --as old --topic orders"),
             ("produce greetings", "console-producer --topic greetings"),
             (
                 "consume --group g greetings --from-beginning",

@@ -320,7 +320,7 @@ OF_TRANSACTIONS = {f"transactions {command}" for command in ("list", "describe",
 # `tests/run quickstart` reads the JSON of `local-cluster status`, and `tests/run cluster` that of `rebalance` and `scrub`.
 # `group_kinds.py` reads the JSON of `share-groups` and `streams-groups`. `tests/run sql` reads that of `sql`.
 # `tests/run migration` reads the JSON of `migrate check`, and `tests/run console` that of `plan` and `status`.
-# The checks of erasures read the JSON of `erase` and `lake drop`, `tests/run lake` that of `lake accept`, and `tests/run tiering` that of `storage restore`, `claim`, `deleted`, `purge` and `download`.
+# The checks of erasures read the JSON of `erase` and `lake drop`, `tests/run lake` that of `lake accept`, and `tests/run tiering` that of `backup` and of `storage claim` and `download`.
 ELSEWHERE = {
     "lake drop",
     "lake accept",

@@ -27,12 +27,12 @@ BACKUP = {
 }
 
 
-def storage(broker, *words):
-    return yeoul("storage", *words, "--bootstrap-server", broker.bootstrap, "--output", "json", code=None)
+def backup_command(broker, *words):
+    return yeoul("backup", *words, "--bootstrap-server", broker.bootstrap, "--output", "json", code=None)
 
 
 def stored_ends(broker, store):
-    report = json.loads(storage(broker, "restore", "--from", store, "--dry-run").stdout or "{}")
+    report = json.loads(backup_command(broker, "restore", "--from", store, "--dry-run").stdout or "{}")
     return [it["endOffset"] for it in report.get("partitions", [])]
 
 
@@ -61,10 +61,10 @@ def test_a_table_gets_no_row_twice_when_a_restore_brings_its_topic_back(tmp_path
         add(1)
         wait_until(lambda: stored_ends(broker, store) == [2], PATIENCE_SECONDS, "the store has both records", pause=0.5)
         delete()
-        (copy,) = json.loads(storage(broker, "deleted").stdout)
+        (copy,) = json.loads(backup_command(broker, "deleted").stdout)
         for number, is_restored in (2, True), (3, True), (4, False), (5, True):
             if is_restored:
-                done = storage(broker, "restore", "--topic", TOPIC, "--topic-id", copy["topicId"])
+                done = backup_command(broker, "restore", "--topic", TOPIC, "--topic-id", copy["topicId"])
                 assert done.returncode == 0, done.stderr
             else:
                 create_topic(broker, TOPIC)
@@ -106,7 +106,7 @@ def test_the_tables_continue_in_a_new_cluster_after_the_operator_has_accepted_it
         patch("tests.harness.broker.CLUSTER_ID", cluster_id),
         Broker(second, "yeoul", BACKUP | {"rsm.config.url": f"file://{second}/store"}) as broker,
     ):
-        done = storage(broker, "restore", "--from", backup)
+        done = backup_command(broker, "restore", "--from", backup)
         assert done.returncode == 0, done.stderr
 
         with Lake(broker, location=str(tables)) as lake:

@@ -181,7 +181,7 @@ def test_a_restore_adds_to_equal_schemas_and_stops_if_an_id_has_another_schema(c
         with target:
             register(target, name)
             if name == "different":
-                said = target.yeoul("storage", "restore", "--from", cluster.store.url, code=1).stderr
+                said = target.yeoul("backup", "restore", "--from", cluster.store.url, code=1).stderr
                 assert 'id 1 is version 1 of subject "shared-value"' in said
                 assert "orders" not in target.yeoul("topics", "--list").stdout, said
                 delete_schemas(target)

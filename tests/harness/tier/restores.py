@@ -1,4 +1,4 @@
-"""Runs `yeoul storage restore`, and checks its report."""
+"""Runs `yeoul backup restore`, and checks its report."""
 
 import json
 from typing import Any
@@ -19,7 +19,7 @@ Ends = dict[tuple[str, int], int]
 def restore_with_config(cluster: TieredCluster, *flags: object) -> tuple[Report, Ends]:
     """Restores the cluster's own store. The command reaches it with the settings of node 1, so it can be a server."""
     source = ["--from", cluster.store.url, "--from-config", cluster[1].home / "server.properties"]
-    report = json.loads(cluster.yeoul("storage", "restore", *source, "--output", "json", *flags).stdout)
+    report = json.loads(cluster.yeoul("backup", "restore", *source, "--output", "json", *flags).stdout)
     return report, {(it["topic"], it["partition"]): it["endOffset"] for it in report["partitions"]}
 
 
@@ -46,7 +46,7 @@ def rehearse(cluster: TieredCluster, *flags: object) -> tuple[Report | None, End
 def restore(cluster: TieredCluster, store: Directory | Server, *flags: object, code: int = 0) -> Report:
     """Restores a store into a cluster. Returns the report, with `ends` by topic."""
     report = json.loads(
-        cluster.yeoul("storage", "restore", "--from", store.url, "--output", "json", *flags, code=code).stdout
+        cluster.yeoul("backup", "restore", "--from", store.url, "--output", "json", *flags, code=code).stdout
     )
     return report | {"ends": {it["topic"]: it["endOffset"] for it in report["partitions"]}}
 

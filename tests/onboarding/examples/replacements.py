@@ -56,7 +56,7 @@ REPLACEMENTS = [
     (r"(?<![\w.}}])/data/", "{home}/.local/share/yeoul/", "the broker of the suite keeps its data there"),
     (r"^(yeoul acls .*--remove.*)", r"echo y | \1", "it asks for a confirmation"),
     (
-        r"^(yeoul (?:storage|backup) (?:restore|verify) .*--from )s3://bucket/yeoul",
+        r"^(yeoul backup (?:restore|verify) .*--from )s3://bucket/yeoul",
         r"\1{home}",
         "the suite has no bucket",
     ),

@@ -35,7 +35,7 @@ def test_old_records_stay_in_the_tier_on_followers_and_after_a_restore_which_ren
     restart()
     (arrival,) = {last_arrival(node, topic) for node in cluster.brokers}
     topic.delete()
-    assert "retention" not in cluster.yeoul("storage", "restore", "--topic", topic.name, "--as", "back").stdout
+    assert "retention" not in cluster.yeoul("backup", "restore", "--topic", topic.name, "--as", "back").stdout
     topic.name = "back"
     await_retention("second")
     topic.check_records()

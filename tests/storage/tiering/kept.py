@@ -23,8 +23,8 @@ BACKED_UP = {"remote.storage.enable": "false", "local.retention.ms": -2, "yeoul.
 def test_protection_refuses_a_deletion_and_a_kept_topic_returns_without_its_erased_record(cluster):
     """Protection refuses a deletion, and a kept topic returns with its offsets and without its erased record."""
 
-    def storage(*words):
-        return json.loads(cluster.yeoul("storage", *words, "--output", "json").stdout)
+    def backup(*words):
+        return json.loads(cluster.yeoul("backup", *words, "--output", "json").stdout)
 
     topic = History(cluster, "kept", configs=BACKED_UP | {PROTECTION: "true"}).add(50)
     offset, secret = add_secret(topic)
@@ -43,15 +43,15 @@ def test_protection_refuses_a_deletion_and_a_kept_topic_returns_without_its_eras
     assert "backup purge" in tier_of(node, erasure_id)["obstacle"], "the receipt does not name the kept copy"
 
     for flags in ([], ["--dry-run"]):
-        assert "--as" in cluster.yeoul("storage", "restore", "--topic", "kept", *flags, code=1).stderr, (
+        assert "--as" in cluster.yeoul("backup", "restore", "--topic", "kept", *flags, code=1).stderr, (
             "the refusal lacks the remedy"
         )
-    assert "backup purge" in cluster.yeoul("storage", "restore", "--topic", "kept", "--as", "back").stdout, (
+    assert "backup purge" in cluster.yeoul("backup", "restore", "--topic", "kept", "--as", "back").stdout, (
         "the command has no way to end the copy"
     )
 
-    assert [it["state"] for it in storage("deleted")] == ["kept"]
-    storage("purge", "--topic", "kept", "--execute")
+    assert [it["state"] for it in backup("deleted")] == ["kept"]
+    backup("purge", "--topic", "kept", "--execute")
     topic.name = "back"
     topic.check_records().configure({PROTECTION: "false"})
 
@@ -62,10 +62,10 @@ def test_protection_refuses_a_deletion_and_a_kept_topic_returns_without_its_eras
     search = cluster.yeoul("erase", "--all-topics", "--key", "k1", code=1)
     assert "copy of topic `back`" in search.stderr, "the search ignores the kept copy"
 
-    assert [it["state"] for it in storage("purge", "--topic", "back")] == ["kept"]
-    assert [it["state"] for it in storage("purge", "--topic", "back", "--execute")] == ["purged"]
+    assert [it["state"] for it in backup("purge", "--topic", "back")] == ["kept"]
+    assert [it["state"] for it in backup("purge", "--topic", "back", "--execute")] == ["purged"]
     cluster.until(lambda: receipt(node, erasure_id).get("state") == "complete", "the erasure is complete")
-    assert storage("deleted") == []
+    assert backup("deleted") == []
     assert topic.objects() == []
 
 
@@ -77,14 +77,14 @@ def test_a_restore_names_expired_records_and_differing_acls(cluster):
     """
 
     def bring_back(*flags):
-        return cluster.yeoul("storage", "restore", "--topic", "old", "--as", "new", *flags).stdout
+        return cluster.yeoul("backup", "restore", "--topic", "old", "--as", "new", *flags).stdout
 
     topic = History(cluster, "old", configs=BACKED_UP).add(10)
     wait_for_copy(cluster, topic)
     topic.delete()
 
     cluster.yeoul("acls", "--add", "--deny-principal", "User:guest", "--topic", "old")
-    refusal = cluster.yeoul("storage", "restore", "--topic", "old", "--as", "new", code=1).stderr
+    refusal = cluster.yeoul("backup", "restore", "--topic", "old", "--as", "new", code=1).stderr
     cluster.yeoul(*shlex.split(refusal.splitlines()[-1])[1:])
     cluster.yeoul("acls", "--add", "--allow-principal", "User:guest", "--operation", "Write", "--topic", "old")
     assert "User:guest" in bring_back("--dry-run"), "the command hides the ACL of the old name"
@@ -99,7 +99,7 @@ def test_a_restore_names_expired_records_and_differing_acls(cluster):
 
     (erasure_id,) = erase_offsets(node, "new", [3])
     topic.delete()
-    cluster.yeoul("storage", "purge", "--topic", "new", "--execute")
+    cluster.yeoul("backup", "purge", "--topic", "new", "--execute")
     assert "keeps a deleted topic" in tier_of(node, erasure_id)["obstacle"], (
         "the erasure ignores the copy under the old name"
     )
@@ -113,7 +113,7 @@ def test_only_revive_erased_restores_a_copy_whose_record_was_erased_in_an_earlie
     wait_for_copy(cluster, topic)
     topic.delete()
 
-    again = ["storage", "restore", "--topic", "old"]
+    again = ["backup", "restore", "--topic", "old"]
     cluster.yeoul(*again, "--as", "new")
     topic.name = "new"
     erase_offsets(topic.leader(), "new", [3])
@@ -141,7 +141,7 @@ def test_an_erasure_of_a_key_leaves_the_other_keys_in_a_kept_copy(cluster):
     cluster.yeoul("erase", "--topic", "old", "--key", "k2", "--execute")
     del topic.expected[2], topic.expected[10]
 
-    words = "storage", "restore", "--topic", "old", "--as", "new"
+    words = "backup", "restore", "--topic", "old", "--as", "new"
     assert "--revive-erased" in cluster.yeoul(*words, code=1).stderr, "another spelling of the key would return"
     cluster.yeoul(*words, "--revive-erased")
     topic.name = "new"
@@ -163,7 +163,7 @@ def test_the_restore_of_a_cluster_prints_a_command_that_brings_a_kept_copy_back(
         assert len(commands_of(report)) == 1
         assert "--config retention.ms=-1" in commands_of(report)[0], "the kept copy's records can expire"
 
-        refusal = new.yeoul("storage", "restore", "--from", cluster.store.url, "--topic", "orders", code=1).stderr
+        refusal = new.yeoul("backup", "restore", "--from", cluster.store.url, "--topic", "orders", code=1).stderr
         assert "--as" in refusal, "the refusal lacks the remedy"
 
         for _ in range(2):

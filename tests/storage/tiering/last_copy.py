@@ -176,15 +176,15 @@ def test_the_offsets_of_a_deleted_topic_stay_with_its_copy(cluster):
         "--add-config",
         "yeoul.group.owner=shop,yeoul.group.allowed.client.ids=rdkafka",
     )
-    refused = cluster.yeoul("storage", "restore", "--topic", "inside", code=1)
+    refused = cluster.yeoul("backup", "restore", "--topic", "inside", code=1)
     assert "backup purge" not in refused.stdout, "the command advises purging the only offsets"
 
     cluster.yeoul("configs", "--alter", "--group", "billing", "--delete-config", "yeoul.group.allowed.client.ids")
-    cluster.yeoul("storage", "restore", "--topic", "inside")
-    cluster.yeoul("storage", "restore", "--topic", "beyond", "--as", "back")
+    cluster.yeoul("backup", "restore", "--topic", "inside")
+    cluster.yeoul("backup", "restore", "--topic", "beyond", "--as", "back")
     assert [committed(cluster, name) for name in ("inside", "back")] == [(3, "note"), (5, "note")]
 
-    cluster.yeoul("storage", "purge", "--topic", "inside", "--execute")
+    cluster.yeoul("backup", "purge", "--topic", "inside", "--execute")
     cluster.until(lambda: not topics[0].objects(), "the offsets end with the copy")
 
 

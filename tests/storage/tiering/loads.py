@@ -155,7 +155,7 @@ def test_replicas_that_missed_a_restore_and_the_override_leave_the_partition_to_
 
     cluster[2].stop()
     cluster[3].stop()
-    cluster.yeoul("storage", "restore", "--topic", topic.name)
+    cluster.yeoul("backup", "restore", "--topic", topic.name)
     topic.configure({"yeoul.backup.enable": "false"})
 
     cluster[1].stop()
@@ -180,7 +180,7 @@ def test_a_copy_of_a_restored_topic_takes_no_new_batch_for_a_duplicate_of_a_rest
     wait_for_backup(cluster[1])
 
     cluster.yeoul("topics", "--delete", "--topic", topic.name)
-    cluster.yeoul("storage", "restore", "--topic", topic.name, "--as", "renamed")
+    cluster.yeoul("backup", "restore", "--topic", topic.name, "--as", "renamed")
     topic.name = "renamed"
     lead(topic, 3 - topic.leader().id)
 

@@ -112,7 +112,7 @@ def test_a_restore_names_a_partition_that_cannot_return_to_the_moment(cluster):
     cluster.kill()
 
     with single_node(cluster, "new") as new:
-        done = new.yeoul("storage", "restore", "--from", cluster.store.url, code=1)
+        done = new.yeoul("backup", "restore", "--from", cluster.store.url, code=1)
         assert "Z, except for paused-0\n" in done.stdout, f"{done.stdout}{done.stderr}"
         assert "cannot return to one moment" in done.stderr, f"{done.stdout}{done.stderr}"
         for topic in (orders, paused):
@@ -186,6 +186,6 @@ def test_later_points_do_not_displace_the_backup_of_a_topic_that_becomes_tiered(
     with single_node(cluster, "new") as orders.cluster:
         restore(orders.cluster, cluster.store)
         orders.check_records()
-        orders.cluster.yeoul("storage", "restore", "--from", cluster.store.url, "--topic", "orders", "--as", "former")
+        orders.cluster.yeoul("backup", "restore", "--from", cluster.store.url, "--topic", "orders", "--as", "former")
         orders.name, orders.expected = "former", former
         orders.check_records()

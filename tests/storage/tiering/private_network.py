@@ -113,7 +113,7 @@ def test_the_broker_and_the_restore_reach_a_private_bucket(cluster):
 
         environment = os.environ | variables(cluster.store, proxy)
         error = cluster.yeoul(
-            "storage", "restore", "--from", cluster.store.url, "--dry-run", code=1, env=environment
+            "backup", "restore", "--from", cluster.store.url, "--dry-run", code=1, env=environment
         ).stderr
         assert remedy in error, error
         assert "--from-config" in error, error

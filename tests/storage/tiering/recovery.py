@@ -1,4 +1,4 @@
-"""The corner cases of `yeoul storage restore`, and the way back to Apache Kafka."""
+"""The corner cases of `yeoul backup restore`, and the way back to Apache Kafka."""
 
 import json
 import shutil
@@ -117,11 +117,11 @@ def test_a_damaged_or_missing_file_fails_the_dry_run_and_only_accept_loss_restor
 
     # The restored ACL takes the permission for a restore away.
     with single_node(cluster, "secured", OPEN_WITHOUT_ACLS) as history.cluster:
-        assert key in str(restore(history.cluster, cluster.store, "--accept-loss")["missing"]), (
+        assert key in str(restore(history.cluster, cluster.store, "--accept-data-loss")["missing"]), (
             "the report hides the loss"
         )
         history.check_records(int(Path(history.objects(".log")[0]).name[:20]))
-        assert "Alter" in history.cluster.yeoul("storage", "restore", "--from", cluster.store.url, code=1).stderr, (
+        assert "Alter" in history.cluster.yeoul("backup", "restore", "--from", cluster.store.url, code=1).stderr, (
             "no permission was checked"
         )
 
@@ -157,7 +157,7 @@ def test_a_restore_copies_no_erased_record_and_a_second_loss_asks_which_backup_t
     (second,) = {path.name for path in cluster.store.path.glob("*/backup/*")} - {first["backupId"]}
     wait_for_backup(cluster, "--backup", second, ends={"history": 400})
     cluster.lose_all_disks()
-    assert f"--backup {second}" in cluster.yeoul("storage", "restore", "--from", cluster.store.url, code=1).stderr, (
+    assert f"--backup {second}" in cluster.yeoul("backup", "restore", "--from", cluster.store.url, code=1).stderr, (
         "no choice is offered"
     )
     restore(cluster, cluster.store, "--backup", second)

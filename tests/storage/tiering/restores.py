@@ -42,7 +42,7 @@ def wait_for_copy(cluster, *topics, **expected):
     ends = {(topic.name, 0): topic.offset(LATEST) for topic in topics}
 
     def is_stored():
-        report, found = rehearse(cluster, "--accept-loss")
+        report, found = rehearse(cluster, "--accept-data-loss")
         return (
             report
             and all(found.get(key, -1) >= end for key, end in ends.items())
@@ -57,7 +57,7 @@ def wait_for_omission(cluster, partition):
     """Waits until the restore point lacks exactly this partition."""
     cluster.wait_for_point()
     cluster.until(
-        lambda: restore(cluster, cluster.store, "--dry-run", "--accept-loss")["offMoment"] == [partition],
+        lambda: restore(cluster, cluster.store, "--dry-run", "--accept-data-loss")["offMoment"] == [partition],
         f"the point omits {partition}",
     )
 
@@ -271,7 +271,7 @@ def test_a_topic_without_a_copy_fails_the_command_and_a_step_warns_of_the_lost_s
     for _ in range(2):
         assert len(restore(cluster, cluster.store, code=1)["losses"]) == 1
 
-    report = restore(cluster, cluster.store, "--accept-loss")
+    report = restore(cluster, cluster.store, "--accept-data-loss")
     assert committed(cluster, orders.check_records().name)[0] == 50
     assert "had no copy also needs a reset" in str(report["steps"]), str(report)
 
@@ -303,7 +303,7 @@ def test_a_wrong_address_a_missing_permission_a_small_disk_and_damage_each_get_a
     """
 
     def fails(new, text, url=cluster.store.url):
-        said = new.yeoul("storage", "restore", "--from", url, code=1).stderr
+        said = new.yeoul("backup", "restore", "--from", url, code=1).stderr
         assert text in said, said
         assert "stock" not in new.yeoul("topics", "--list").stdout, said
 
@@ -327,7 +327,7 @@ def test_a_wrong_address_a_missing_permission_a_small_disk_and_damage_each_get_a
     with single_node(cluster, "new") as new:
         fails(new, "/typo", f"{cluster.store.url}/typo")
         fails(new, key)
-        assert "deleted keys" in str(restore(new, cluster.store, "--accept-loss")["missing"]), (
+        assert "deleted keys" in str(restore(new, cluster.store, "--accept-data-loss")["missing"]), (
             "the report hides the effect"
         )
         stock.cluster = new
@@ -348,7 +348,7 @@ def test_a_restore_continues_after_kills_of_the_command_and_of_the_broker(cluste
 
     with single_node(cluster, "new") as new:
         source = ["--from", cluster.store.url]
-        command = [yeoul_binary(), "storage", "restore", *source, "--bootstrap-server", new.bootstrap]
+        command = [yeoul_binary(), "backup", "restore", *source, "--bootstrap-server", new.bootstrap]
         for has_begun in (
             lambda: any(key.endswith(".log") for key in new.store.keys()),
             lambda: any(new[1].data.glob("stock-0*")),
@@ -398,7 +398,7 @@ def test_the_command_waits_for_a_load_that_takes_longer_than_the_clients_timeout
         stock.cluster[1].link.delay_seconds = 0.5
         source = ["--from", cluster.store.url, "--from-config", cluster[1].home / "server.properties"]
         begin = time.monotonic()
-        stock.cluster.yeoul("storage", "restore", *source, "--command-config", settings)
+        stock.cluster.yeoul("backup", "restore", *source, "--command-config", settings)
         seconds = time.monotonic() - begin
         stock.check_records()
 

@@ -13,3 +13,10 @@ pub enum Failure<R> {
     #[error(transparent)]
     Request(#[from] ClientError),
 }
+
+impl Failure<String> {
+    /// Creates the failure of an operation whose refusals nobody translates.
+    pub fn refused(reason: impl std::fmt::Display) -> Self {
+        Failure::Refused(reason.to_string())
+    }
+}

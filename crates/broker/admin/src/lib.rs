@@ -9,12 +9,28 @@
 
 pub mod access;
 
+pub mod erasure;
+
 pub mod groups;
+
+pub mod range_reader;
+
+pub mod restore;
 
 pub mod topics;
 
 mod count;
+pub mod units;
+
 mod failure;
 
 pub use count::{Count, Tally};
 pub use failure::Failure;
+
+/// The internal topics.
+pub const INTERNAL: [&str; 3] = ["__consumer_offsets", "__transaction_state", "__share_group_state"];
+
+/// Returns whether a topic is internal.
+pub fn is_internal(topic: &str) -> bool {
+    INTERNAL.contains(&topic)
+}

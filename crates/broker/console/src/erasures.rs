@@ -1,6 +1,7 @@
 //! The list of erasures, and their receipts.
 
-use client::erasure::{Pages, Place, Receipt, State};
+use admin::erasure::{Place, Receipt, State};
+use client::erasure::Pages;
 use protocol::Uuid;
 use protocol::messages::{DescribeErasuresRequest, DescribeErasuresResponse};
 

@@ -121,7 +121,7 @@ mod tests {
     use std::collections::BTreeSet;
     use std::path::Path;
 
-    use client::erasure::Receipt;
+    use admin::erasure::Receipt;
     use protocol::messages::{DescribedErasure, ErasurePlace};
 
     use super::*;

@@ -21,7 +21,7 @@ mod metadata_quorum;
 mod perf;
 mod reassign_partitions;
 mod share_groups;
-pub(crate) mod storage;
+pub mod storage;
 mod streams_application_reset;
 mod streams_groups;
 mod topics;
@@ -86,11 +86,9 @@ fn words_of(command: &str) -> Vec<String> {
     words.into_iter().skip(start).collect()
 }
 
-/// A command that replaces a Kafka tool, with its arguments.
+/// A command that replaces a Kafka tool, with its arguments. The program adds [`storage::Action`] to its own `storage`.
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Format, inspect and recover log directories
-    Storage(storage::StorageArgs),
     /// Create, list, describe, alter and delete topics
     Topics(topics::TopicsArgs),
     /// Describe and change dynamic configs
@@ -164,7 +162,6 @@ impl Command {
     /// The caller prints the failure with [`Failure::report`].
     pub fn run(self) -> Result<(), Failure> {
         match self {
-            Command::Storage(args) => storage::run(args),
             Command::Topics(args) => topics::run(args),
             Command::ConsoleProducer(args) => console_producer::run(*args),
             Command::ConsoleConsumer(args) => console_consumer::run(args),

@@ -105,6 +105,12 @@ impl From<ClientError> for Failure {
     }
 }
 
+impl<R: Display> From<admin::Failure<R>> for Failure {
+    fn from(failure: admin::Failure<R>) -> Failure {
+        Failure::failed(failure)
+    }
+}
+
 impl From<io::Error> for Failure {
     fn from(error: io::Error) -> Failure {
         match error.kind() {

@@ -57,12 +57,12 @@ impl Work {
     }
 
     /// Starts an operation with this number of steps.
-    pub(crate) fn of(operation: impl Into<String>, steps: usize) -> Work {
+    pub fn of(operation: impl Into<String>, steps: usize) -> Work {
         Work { count: Some((0, steps as u64)), ..Work::new(operation) }
     }
 
     /// Runs an asynchronous step and counts it.
-    pub(crate) async fn step<T>(&mut self, work: impl Future<Output = T>) -> T {
+    pub async fn step<T>(&mut self, work: impl Future<Output = T>) -> T {
         let result = self.wait(work).await;
         self.add(1);
         result

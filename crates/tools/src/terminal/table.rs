@@ -173,7 +173,7 @@ fn cell(value: &Value) -> String {
 }
 
 /// Converts the keys of all objects in a value. They must be names of fields, and no data.
-pub(crate) fn with_camel_case(value: Value) -> Value {
+pub fn with_camel_case(value: Value) -> Value {
     match value {
         Value::Object(fields) => fields.into_iter().map(|(name, it)| (key(&name), with_camel_case(it))).collect(),
         Value::Array(items) => items.into_iter().map(with_camel_case).collect(),

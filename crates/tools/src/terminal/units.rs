@@ -1,16 +1,7 @@
 //! Sizes, durations and counts as text.
 
-/// Formats a size with one decimal and a unit.
-pub fn size(bytes: u64) -> String {
-    let units = ["B", "KiB", "MiB", "GiB", "TiB"];
-    let mut value = bytes as f64;
-    let mut unit = 0;
-    while value >= 1024.0 && unit + 1 < units.len() {
-        value /= 1024.0;
-        unit += 1;
-    }
-    if unit == 0 { format!("{bytes}B") } else { format!("{value:.1}{}", units[unit]) }
-}
+pub(crate) use admin::units::plural;
+pub use admin::units::{counted, size};
 
 /// Parses a positive number of bytes, with an optional binary unit: `1000`, `50M` or `50MiB`.
 pub fn parse_size(text: &str) -> Result<u64, String> {
@@ -67,16 +58,6 @@ pub fn span(seconds: f64) -> String {
         3600..86_400 => format!("{}h{:02}m", whole / 3600, whole % 3600 / 60),
         _ => format!("{}d{:02}h", whole / 86_400, whole % 86_400 / 3600),
     }
-}
-
-/// Returns the plural ending: `s` unless the count is 1.
-pub(crate) fn plural(count: usize) -> &'static str {
-    if count == 1 { "" } else { "s" }
-}
-
-/// Formats a count with its noun, for example `2 partitions`.
-pub fn counted(count: usize, noun: &str) -> String {
-    format!("{count} {noun}{}", plural(count))
 }
 
 #[cfg(test)]

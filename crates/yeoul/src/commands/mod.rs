@@ -1,6 +1,7 @@
 //! The program's own commands, one file for each. The file contains the command's flags and does its I/O; the files
 //! beside it contain the pure rules.
 
+mod backup;
 mod cache;
 mod completion;
 mod current_values;
@@ -25,6 +26,7 @@ mod server;
 mod sql;
 mod status;
 mod stop;
+mod storage;
 mod users;
 
 use ::server::Loggers;
@@ -94,6 +96,8 @@ pub enum Command {
     InstallTools(install_tools::InstallToolsArgs),
     /// Print the completion script for a shell
     Completion(completion::CompletionArgs),
+    /// Format, inspect and recover log directories
+    Storage(storage::StorageArgs),
     #[command(flatten)]
     Tool(yeoul_tools::Command),
 }
@@ -116,7 +120,7 @@ impl Command {
 
     /// Runs the command.
     pub fn run(self, loggers: Loggers) -> Result<(), Failure> {
-        let is_storage = matches!(self, Command::Tool(yeoul_tools::Command::Storage(_)) | Command::Backup(_));
+        let is_storage = matches!(self, Command::Storage(_) | Command::Backup(_));
         if is_storage || matches!(self, Command::Server(_) | Command::LocalCluster(_) | Command::Security(_)) {
             hide_new_files();
         }
@@ -147,6 +151,7 @@ impl Command {
             Command::InstallTools(args) => install_tools::run(&args),
             Command::Lake(args) => lake::run(&args),
             Command::Completion(args) => completion::run(&args),
+            Command::Storage(args) => storage::run(args),
             Command::Tool(tool) => tool.run(),
         }
     }

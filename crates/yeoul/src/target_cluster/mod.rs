@@ -284,11 +284,11 @@ mod tests {
         for line in ["server", "storage random-uuid", "plan --write 1MiB/s", "lake drop t", "profile add a"] {
             assert!(typed(line).is_none(), "{line}");
         }
-        assert!(typed("storage restore --from s3://b --dry-run").is_none());
+        assert!(typed("backup restore --from s3://b --dry-run").is_none());
         assert!(typed("backup verify --from s3://b").is_none());
         assert!(typed("backup verify t").is_some());
-        assert!(typed("storage restore --from s3://b").is_some());
-        assert!(typed("storage restore --topic t --dry-run").is_some());
+        assert!(typed("backup restore --from s3://b").is_some());
+        assert!(typed("backup restore --topic t --dry-run").is_some());
         assert!(typed("topics delete t").unwrap().is_destructive());
         assert!(!typed("topics describe delete").unwrap().is_destructive());
     }

@@ -33,7 +33,7 @@ pub enum OffsetSpec {
 
 impl OffsetSpec {
     /// Returns the value of the timestamp field in the request.
-    pub(crate) fn timestamp(self) -> i64 {
+    pub fn timestamp(self) -> i64 {
         match self {
             OffsetSpec::Latest => -1,
             OffsetSpec::Earliest => -2,

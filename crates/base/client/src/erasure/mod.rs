@@ -1,26 +1,21 @@
-//! The client's part of an erasure, for `yeoul erase` and the console.
-//!
-//! 1. A [`Scan`] for each partition adds the wanted records of a [reading](crate::reading) to a [`Selection`].
-//! 2. [`Readers`] finds the groups that have passed the records.
-//! 3. Further scans read the topics with copies, and [`Originals`] decides which of their records are copies.
-//! 4. [`Selection::requests`] returns the EraseRecords requests.
-//! 5. A [`Receipt`] presents the answer of DescribeErasures.
-//!
-//! The caller sends these requests, because the console has no connections.
+//! The requests about erasures that any client can need: their list, and the registration of a copy.
 
 mod copies;
-mod originals;
 mod pages;
-mod readers;
-mod receipt;
-mod scan;
-mod selection;
-#[cfg(test)]
-mod tests;
 
-pub use originals::Originals;
+use chrono::{DateTime, SecondsFormat};
 pub use pages::Pages;
-pub use readers::{Readers, Transport};
-pub use receipt::{Place, Receipt, ReceiptEntry, State, utc, with_flags};
-pub use scan::{Scan, Wanted};
-pub use selection::{Excerpt, Kind, RECORDS_MAX, Refusal, Selected, Selection};
+
+/// Completes the commands in a text of the controller, which does not know how the user connects.
+pub fn with_flags(text: &str, flags: &str) -> String {
+    text.replace(" --bootstrap-server BROKER", flags)
+}
+
+/// Formats milliseconds since 1970 as `2026-01-01T10:00:00.000Z`. Returns `None` for a negative or an absurd time.
+pub fn utc(time_ms: i64) -> Option<String> {
+    if time_ms < 0 {
+        return None;
+    }
+    let time = DateTime::from_timestamp_millis(time_ms)?;
+    Some(time.to_rfc3339_opts(SecondsFormat::Millis, true))
+}

@@ -12,7 +12,7 @@ mod cursor;
 mod snapshot;
 mod source;
 #[cfg(test)]
-pub(crate) mod tests;
+mod tests;
 
 use std::collections::BTreeMap;
 use std::mem::discriminant;
@@ -36,7 +36,7 @@ use crate::error::check;
 
 const RESPONSE_BYTES: i32 = 8 << 20;
 /// The default of [`Reading::partition_bytes`].
-pub(crate) const PARTITION_BYTES: i32 = 1 << 20;
+pub const PARTITION_BYTES: i32 = 1 << 20;
 /// The records exist already, so a fetch waits only for the tier or for a new leader.
 const FETCH_WAIT_MS: i32 = 200;
 const RETRY_PAUSE: Duration = Duration::from_millis(50);

@@ -44,7 +44,7 @@ fn leaders(leader_epoch: i32) -> Leaders {
     Leaders { topic_id: Uuid([1; 16]), partitions: vec![Partition { partition: 0, leader: 1, leader_epoch }] }
 }
 
-pub(crate) fn snapshot(extent: Extent) -> Snapshot {
+fn snapshot(extent: Extent) -> Snapshot {
     Snapshot { topic: "t".to_owned(), leaders: leaders(0), is_confirmed: true, extents: [(0, extent)].into() }
 }
 
@@ -54,7 +54,7 @@ fn response(data: PartitionData) -> FetchResponse {
 }
 
 /// Answers as a leader that sends two batches at a time.
-pub(crate) fn respond(log: &[Bytes], last_stable_offset: i64, request: &FetchRequest) -> FetchResponse {
+fn respond(log: &[Bytes], last_stable_offset: i64, request: &FetchRequest) -> FetchResponse {
     let from = request.topics[0].partitions[0].fetch_offset;
     let end = if request.isolation_level == 1 { last_stable_offset } else { i64::MAX };
 

@@ -1,1 +1,4 @@
 //! Operations on users, ACLs and quotas.
+
+pub mod entries;
+pub mod reports;

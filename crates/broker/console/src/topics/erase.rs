@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use client::erasure::{Kind, Readers, Selection, Transport};
+use admin::erasure::{Kind, Readers, Selection, Transport};
 use metadata::Topic;
 use protocol::messages::{EraseRecordsRequest, EraseRecordsResponse, ErasureEntry};
 use protocol::records::Record;

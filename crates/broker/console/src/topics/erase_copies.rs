@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use client::erasure::{Originals, Readers, Scan, Selection, Wanted};
+use admin::erasure::{Originals, Readers, Scan, Selection, Wanted};
 use client::reading::{Reading, Snapshot};
 use metadata::Topic;
 use tokio::time::{Instant, timeout_at};

@@ -2,16 +2,15 @@
 
 mod arguments;
 pub(crate) mod deleted_user;
-pub(super) mod entries;
 mod mistakes;
 
 use std::collections::BTreeSet;
 use std::io;
 
+use admin::access::entries;
+use admin::access::reports::{access_reports, obstacle_to_group_denials};
 use authorizer::Permission;
-use bytes::Bytes;
-use client::{ClientError, Cluster, ReportKind};
-use diagnostics::AccessReport;
+use client::{ClientError, Cluster};
 use protocol::messages::describe_acls_response::DescribeAclsResource;
 use serde_json::json;
 
@@ -58,32 +57,6 @@ async fn describe(cluster: &mut Cluster, pattern: Option<&Pattern>) -> Result<Ac
 pub fn has_group_denials(resources: Vec<DescribeAclsResource>) -> bool {
     let acls: Acls = resources.into_iter().map(described).collect();
     joined(&acls).any(|acl| acl.is_group_denial())
-}
-
-/// Returns the report of each broker, by its id. `None` if a broker does not answer, or is another program.
-async fn access_reports(cluster: &mut Cluster) -> Result<Vec<(i32, Option<AccessReport>)>, ClientError> {
-    let mut reports = Vec::new();
-    for broker in cluster.metadata(Some(&[]), false).await?.brokers {
-        let asked = async { cluster.node(broker.node_id).await?.report(ReportKind::Access, Bytes::new()).await };
-        let json = asked.await.ok().flatten();
-        reports.push((broker.node_id, json.and_then(|json| serde_json::from_slice(&json).ok())));
-    }
-    Ok(reports)
-}
-
-/// Returns the reason and the remedy if a denial for a group makes a listener refuse OAuth tokens.
-pub(crate) async fn obstacle_to_group_denials(cluster: &mut Cluster) -> Result<Option<String>, ClientError> {
-    for (id, report) in access_reports(cluster).await? {
-        let Some(listener) = report.and_then(|report| report.listeners_lacking_groups.into_iter().next()) else {
-            continue;
-        };
-        return Ok(Some(format!(
-            "The listener {listener} of broker {id} does not read the groups in OAuth tokens, so a denial for a group \
-             makes it refuse all tokens. Set yeoul.sasl.oauthbearer.groups.claim on all nodes first. To exempt a \
-             listener from such denials, set yeoul.sasl.oauthbearer.allow.unverified.groups=true."
-        )));
-    }
-    Ok(None)
 }
 
 /// Fails for a denial that would protect nothing.

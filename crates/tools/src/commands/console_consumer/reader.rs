@@ -46,7 +46,7 @@ impl Reader {
     pub async fn poll(&mut self) -> Result<Vec<ConsumerRecord>, End> {
         match self {
             Reader::Consumer(consumer) => Ok(consumer.poll().await?),
-            Reader::Range(reader) => reader.next().await.map_err(End::Failed)?.ok_or(End::Enough),
+            Reader::Range(reader) => reader.next().await.map_err(|it| End::Failed(it.into()))?.ok_or(End::Enough),
             Reader::Share(consumer, _) => {
                 warn_of_failures(consumer.take_outcomes());
                 Ok(consumer.poll().await?)

@@ -175,7 +175,7 @@ fn listener_name(config: &BrokerConfig) -> String {
 }
 
 /// Returns this node's endpoints for the quorum. A listener on all interfaces becomes `localhost`.
-pub(super) fn endpoints(config: &BrokerConfig) -> Vec<Endpoint> {
+pub fn endpoints(config: &BrokerConfig) -> Vec<Endpoint> {
     let listeners = config.network.advertised_controllers.iter();
     let host = |host: &str| if host.is_empty() { "localhost".to_owned() } else { host.to_owned() };
     let endpoint = |listener: &::config::Listener| Endpoint {

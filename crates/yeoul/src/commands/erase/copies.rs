@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use client::erasure::{Originals, Readers, Selection, Wanted};
+use admin::erasure::{Originals, Readers, Selection, Wanted};
 use protocol::ErrorCode;
 use yeoul_tools::terminal::failure::Failure;
 use yeoul_tools::terminal::progress::Work;

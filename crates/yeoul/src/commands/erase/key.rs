@@ -5,8 +5,8 @@ use std::future::ready;
 use std::sync::Arc;
 use std::time::Duration;
 
+use admin::erasure::{Kind, Selection};
 use bytes::Bytes;
-use client::erasure::{Kind, Selection};
 use client::reading::Batch;
 use columns::key::{Likeness, Members, Readings, Selector, escape, members, wildcard};
 use data_encoding::HEXLOWER;

@@ -12,9 +12,9 @@ use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use admin::erasure::{RECORDS_MAX, Readers, Receipt, Refusal, Selection, State};
 use bytes::Bytes;
 use clap::ArgGroup;
-use client::erasure::{RECORDS_MAX, Readers, Receipt, Refusal, Selection, State};
 use host::Host;
 use protocol::Uuid;
 use protocol::messages::EraseRecordsRequest;

@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::BufRead;
 
+use admin::erasure::{RECORDS_MAX, Refusal};
 use chrono::DateTime;
-use client::erasure::{RECORDS_MAX, Refusal};
 use protocol::records::NO_TIMESTAMP;
 
 const FORMS: &str =

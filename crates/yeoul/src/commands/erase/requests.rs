@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use client::erasure::{Pages, Receipt, State, Transport, with_flags};
+use admin::erasure::{Receipt, State, Transport};
+use client::erasure::{Pages, with_flags};
 use client::reading::Remote;
 use client::{ClientError, ClientOptions, Cluster, Connection, REPORT_CLIENT_ID};
 use config::keys::client::DEFAULT_API_TIMEOUT_MS;

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
 use std::time::Duration;
 
-use client::erasure::{Kind, Originals, Readers, Receipt, Scan, Selection, State, Wanted};
+use admin::erasure::{Kind, Originals, Readers, Receipt, Scan, Selection, State, Wanted};
 use client::reading::{Lack, ReadError, Reading, Remote, Snapshot};
 use host::Host;
 use protocol::messages::{EraseRecordsRequest, RestoreTierRequest};

@@ -1,6 +1,7 @@
 //! The output of `yeoul erase` (pure). Keys, values, reasons and names come from other users, so they are escaped.
 
-use client::erasure::{Kind, Place, Readers, Receipt, Selected, Selection, State, utc};
+use admin::erasure::{Kind, Place, Readers, Receipt, Selected, Selection, State};
+use client::erasure::utc;
 use protocol::Uuid;
 use protocol::messages::ErasureEntry;
 use serde::{Serialize, Serializer};
@@ -295,7 +296,7 @@ pub fn list(receipts: &[Receipt]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use client::erasure::Excerpt;
+    use admin::erasure::Excerpt;
     use protocol::messages::{DescribedErasure, ErasurePlace};
 
     use super::*;

@@ -45,7 +45,7 @@ pub struct ScrubArgs {
     status: bool,
     /// Give up the records of the topic that no replica has, so that consumers can pass them.
     /// Without this flag, the command only lists them
-    #[arg(long, alias = "accept-loss", requires = "topic", conflicts_with = "status")]
+    #[arg(long, requires = "topic", conflicts_with = "status")]
     accept_data_loss: bool,
     /// Wait for the result, which the command always does
     #[arg(long = "wait", hide = true, conflicts_with = "status")]

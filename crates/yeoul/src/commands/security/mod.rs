@@ -16,7 +16,7 @@ use protocol::{Secret, Uuid};
 use quorum::Formatting;
 use tls::{Authority, Curve, Purpose};
 use yeoul_tools::HELP;
-use yeoul_tools::scram_credential;
+use yeoul_tools::storage::scram_credential;
 use yeoul_tools::terminal::failure::Failure;
 use yeoul_tools::terminal::output::{Print, stdout};
 

@@ -110,7 +110,7 @@ pub struct ServerArgs {
     #[arg(long)]
     replace: bool,
     /// With --replace or a lost volume, continue even if only the dead node had all records of some partitions
-    #[arg(long, alias = "accept-loss")]
+    #[arg(long)]
     accept_data_loss: bool,
     /// Continue alone after the other of exactly two voters has failed.
     /// Switch that machine off first, and bring it back with --replace

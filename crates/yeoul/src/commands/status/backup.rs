@@ -4,12 +4,13 @@ use ::text::shell_word;
 use diagnostics::PointStatus;
 use diagnostics::advice::{Check, StatusReport};
 use serde_json::json;
+use yeoul_tools::HELP;
 use yeoul_tools::connection::{Brokers, block_on};
 use yeoul_tools::terminal::failure::Failure;
 use yeoul_tools::terminal::table::Form;
-use yeoul_tools::{BackupAction, HELP};
 
 use super::{ask, backup_wait, text, without_checklist};
+use crate::commands::backup::BackupAction;
 use crate::commands::lag::Language;
 
 const EXAMPLES: &str = "\

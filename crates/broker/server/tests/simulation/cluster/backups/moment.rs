@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use admin::restore::{OfflineRestore, Options};
 use bytes::Bytes;
-use clap::Parser;
 use host::Host;
 use host::sim::SeededRandom;
 use metadata::{Image, Topic};
@@ -12,7 +12,6 @@ use protocol::Uuid;
 use protocol::messages::{RestoredPartition, TierGroup, TierManifest, TierPoint};
 use tier::backup::{BackupName, Subject};
 use tier::{Folder, ManifestName};
-use yeoul_tools::{OfflineRestore, RestoreArgs};
 
 use super::super::absence::KEYS_TOPIC;
 use super::super::bucket::Bucket;
@@ -24,12 +23,6 @@ use super::points::EVENTS_TOPIC;
 use crate::clients::TOPIC;
 use crate::support::CLUSTER_ID;
 use crate::world::{STARTED_MS, now_ms};
-
-#[derive(Parser)]
-struct CommandLine {
-    #[command(flatten)]
-    args: RestoreArgs,
-}
 
 /// The state that remains if the cluster loses all its disks now.
 pub struct Moment {
@@ -129,10 +122,13 @@ impl Moment {
         let bucket = Bucket::default();
         bucket.state().objects = self.objects.clone();
         let host = Host { random: Arc::new(SeededRandom::new(0)), ..Host::real() };
-        let flag = (target == Target::Newest).then_some("--newest");
-        let arguments = ["restore", "--from", "s3://simulated", "--backup", id].into_iter().chain(flag);
-        let command = CommandLine::parse_from(arguments);
-        let restore = OfflineRestore::open(&host, bucket.operator(), &command.args).await.expect(&title);
+        let options = Options {
+            from: Some("s3://simulated".to_owned()),
+            backup: Some(id.to_string()),
+            newest: target == Target::Newest,
+            ..Options::default()
+        };
+        let restore = OfflineRestore::open(&host, bucket.operator(), &options).await.expect(&title);
         let image = restore.image().clone();
 
         let (groups, damage) = match target {

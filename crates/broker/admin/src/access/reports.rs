@@ -1,0 +1,31 @@
+//! What the brokers report about their logins and their authorizer.
+
+use bytes::Bytes;
+use client::{ClientError, Cluster, ReportKind};
+use diagnostics::AccessReport;
+
+/// Returns the report of each broker, by its id. `None` if a broker does not answer, or is another program.
+pub async fn access_reports(cluster: &mut Cluster) -> Result<Vec<(i32, Option<AccessReport>)>, ClientError> {
+    let mut reports = Vec::new();
+    for broker in cluster.metadata(Some(&[]), false).await?.brokers {
+        let asked = async { cluster.node(broker.node_id).await?.report(ReportKind::Access, Bytes::new()).await };
+        let json = asked.await.ok().flatten();
+        reports.push((broker.node_id, json.and_then(|json| serde_json::from_slice(&json).ok())));
+    }
+    Ok(reports)
+}
+
+/// Returns the reason and the remedy if a denial for a group makes a listener refuse OAuth tokens.
+pub async fn obstacle_to_group_denials(cluster: &mut Cluster) -> Result<Option<String>, ClientError> {
+    for (id, report) in access_reports(cluster).await? {
+        let Some(listener) = report.and_then(|report| report.listeners_lacking_groups.into_iter().next()) else {
+            continue;
+        };
+        return Ok(Some(format!(
+            "The listener {listener} of broker {id} does not read the groups in OAuth tokens, so a denial for a group \
+             makes it refuse all tokens. Set yeoul.sasl.oauthbearer.groups.claim on all nodes first. To exempt a \
+             listener from such denials, set yeoul.sasl.oauthbearer.allow.unverified.groups=true."
+        )));
+    }
+    Ok(None)
+}
