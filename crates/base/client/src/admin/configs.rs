@@ -1,7 +1,5 @@
 //! Settings of topics, brokers, groups and client metrics.
 
-use config::keys::ValueType;
-use config::keys::topic::{YEOUL_GET_ENABLE, YEOUL_PUT_ENABLE};
 use protocol::messages::describe_configs_request::DescribeConfigsResource;
 use protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
@@ -52,20 +50,6 @@ pub struct ConfigResource {
     pub kind: ConfigResourceType,
     /// Its name.
     pub name: String,
-}
-
-/// Returns what a topic loses for good if a setting that is `true` gets this value. The value `None` deletes the
-/// setting. The commands apply such a change only with `--execute`.
-pub fn lasting_loss(setting: &str, value: Option<&str>) -> Option<&'static str> {
-    if value.and_then(bool::from_text) == Some(true) {
-        None
-    } else if setting == YEOUL_PUT_ENABLE.name {
-        Some("its puts, for good. Producers can then overwrite its values")
-    } else if setting == YEOUL_GET_ENABLE.name {
-        Some("its lookups. Retention can then delete current values, and deleted keys can return")
-    } else {
-        None
-    }
 }
 
 impl Cluster {

@@ -42,7 +42,7 @@ pub use groups::{DescribedGroup, DescribedMember, LastRebalance};
 pub(crate) use offsets::list_offsets;
 pub use offsets::{ByPartition, FoundOffset, OffsetSpec};
 
-pub use configs::{ConfigResource, ConfigResourceType, lasting_loss};
+pub use configs::{ConfigResource, ConfigResourceType};
 pub use credentials::{ScramChange, ScramUser};
 pub use delegation_tokens::DelegationToken;
 pub use elections::ElectionType;

@@ -1,1 +1,3 @@
 //! Operations on topics.
+
+pub mod settings;

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use admin::topics::settings::{Limits, lasting_loss};
 use config::{Kind, Overrides, Scope, Setting, TopicConfig};
 use metadata::{ConfigResource, Image, Topic};
 use protocol::messages::IncrementalAlterConfigsRequest;
@@ -155,7 +156,7 @@ async fn effects(cx: &Context, topic: &Topic, setting: &'static Setting, value: 
         Some(value) => command.option("--config", format!("{}={value}", setting.name)),
         None => command.option("--delete-config", setting.name),
     };
-    if client::lasting_loss(setting.name, value).is_some() {
+    if lasting_loss(setting.name, value).is_some() {
         command = command.flag("--execute");
     }
 
@@ -171,28 +172,6 @@ async fn effects(cx: &Context, topic: &Topic, setting: &'static Setting, value: 
         command: command.to_string(),
         dry_run: true,
     })
-}
-
-/// The limits by which a topic deletes messages.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Limits {
-    ms: Option<i64>,
-    bytes: Option<u64>,
-}
-
-impl Limits {
-    fn of(config: &TopicConfig) -> Limits {
-        let limits = Limits { ms: config.retention_ms, bytes: config.retention_bytes };
-        if config.cleanup_policy.delete { limits } else { Limits::default() }
-    }
-
-    /// Keeps the limits that are new or lower.
-    fn tighter_than(self, old: Limits) -> Limits {
-        Limits {
-            ms: self.ms.filter(|ms| old.ms.is_none_or(|old| *ms < old)),
-            bytes: self.bytes.filter(|bytes| old.bytes.is_none_or(|old| *bytes < old)),
-        }
-    }
 }
 
 /// Estimates the first offset that fits into `bytes_max`, from the average size of a message.
@@ -394,14 +373,6 @@ fn confirmation(cx: &Context, url: &Url, change: &SettingChange, value: Option<&
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn only_a_new_or_lower_limit_deletes_messages() {
-        let old = Limits { ms: Some(100), bytes: None };
-        assert_eq!(Limits { ms: Some(100), bytes: Some(5) }.tighter_than(old), Limits { ms: None, bytes: Some(5) });
-        assert_eq!(Limits { ms: Some(99), bytes: None }.tighter_than(old).ms, Some(99));
-        assert_eq!(Limits::default().tighter_than(old), Limits::default());
-    }
 
     #[test]
     fn a_size_limit_keeps_its_share_of_the_newest_offsets() {

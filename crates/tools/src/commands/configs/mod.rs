@@ -92,7 +92,7 @@ async fn unconfirmed_losses(
     let topic = &resource.name;
     let mut losses = Vec::new();
     for (name, value) in changes {
-        if let Some(loss) = client::lasting_loss(name, value.as_deref())
+        if let Some(loss) = admin::topics::settings::lasting_loss(name, value.as_deref())
             && bool::from_text(&cluster.topic_setting(topic, name).await?) == Some(true)
         {
             losses.push(format!("Topic {topic} would lose {loss}."));
