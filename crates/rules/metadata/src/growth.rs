@@ -193,7 +193,7 @@ pub enum Obstacle {
     /// The topic is compacted.
     #[error(
         "Keys cannot keep their order in a compacted topic, because the old partition would keep the old value of a moved key for ever. \
-         Copy the records to a new topic with more partitions."
+         Add the partitions without keeping the order: the topic then keeps the tombstones of moved keys."
     )]
     Compacted,
     /// The topic has more than [`PARENTS_MAX`] partitions.

@@ -23,6 +23,7 @@ use std::collections::BTreeMap;
 
 use protocol::messages::create_partitions_request::{CreatePartitionsAssignment, CreatePartitionsTopic};
 use protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig};
+use protocol::messages::create_topics_response::CreatableTopicResult;
 use protocol::messages::delete_topics_request::DeleteTopicState;
 use protocol::messages::describe_configs_request::DescribeConfigsResource;
 use protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
@@ -37,7 +38,7 @@ use protocol::messages::{
 use protocol::{ErrorCode, TopicPartition, Uuid};
 
 use crate::cluster::{Cluster, millis};
-use crate::error::{ClientError, check};
+use crate::error::{ClientError, check, no_response};
 pub use groups::{DescribedGroup, DescribedMember, LastRebalance};
 pub(crate) use offsets::list_offsets;
 pub use offsets::{ByPartition, FoundOffset, OffsetSpec};
@@ -109,7 +110,7 @@ impl Cluster {
     /// For an invalid topic: INVALID_TOPIC_EXCEPTION, INVALID_PARTITIONS, INVALID_REPLICATION_FACTOR,
     /// INVALID_REPLICA_ASSIGNMENT or INVALID_CONFIG. POLICY_VIOLATION for fewer replicas than the cluster's minimum.
     pub async fn create_topic(&mut self, topic: &NewTopic) -> Result<(), ClientError> {
-        self.request_topic(topic, false).await
+        self.request_topic(topic, false).await.map(drop)
     }
 
     /// Checks whether the cluster would create a topic.
@@ -117,20 +118,26 @@ impl Cluster {
     /// # Errors
     /// Those of [`create_topic`](Cluster::create_topic). Success does not reserve the name.
     pub async fn validate_topic(&mut self, topic: &NewTopic) -> Result<(), ClientError> {
-        self.request_topic(topic, true).await
+        self.request_topic(topic, true).await.map(drop)
     }
 
-    async fn request_topic(&mut self, topic: &NewTopic, validate_only: bool) -> Result<(), ClientError> {
+    /// Creates or only checks a topic, and returns the cluster's description of it.
+    ///
+    /// # Errors
+    /// Those of [`create_topic`](Cluster::create_topic).
+    pub async fn request_topic(
+        &mut self,
+        topic: &NewTopic,
+        validate_only: bool,
+    ) -> Result<CreatableTopicResult, ClientError> {
         let request = CreateTopicsRequest {
             topics: vec![creatable(topic)],
             timeout_ms: millis(self.options().request_timeout),
             validate_only,
         };
-        let response = self.call_any(&request).await?;
-        for topic in &response.topics {
-            check(topic.error_code, topic.error_message.as_deref())?;
-        }
-        Ok(())
+        let result = self.call_any(&request).await?.topics.pop().ok_or_else(no_response)?;
+        check(result.error_code, result.error_message.as_deref())?;
+        Ok(result)
     }
 
     /// Deletes topics.

@@ -291,7 +291,7 @@ pub fn next_expired_ms(before: &Overrides, after: &Overrides, now_ms: i64) -> Op
 
 /// The default of a topic setting as text: the first of its broker settings that has a value, converted to the topic's
 /// unit, or the default of the table.
-pub(crate) fn inherited(layers: &Layers, row: &Setting) -> Option<String> {
+pub fn inherited(layers: &Layers, row: &Setting) -> Option<String> {
     let first = row.synonyms.iter().find_map(|name| Some((*name, layers.lookup(name)?)));
     match first {
         Some((name, text)) => Some(in_milliseconds(name, text)),
