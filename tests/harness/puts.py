@@ -28,6 +28,13 @@ def order(number: int, **units: int) -> list[Write]:
     return [{"key": f"order/{number}", "value": json.dumps(units), "if_absent": True}, *takings]
 
 
+def hold(number: int, after_ms: int, **units: int) -> list[Write]:
+    """The writes that reserve a basket. Its order is `held`, and becomes `expired` when the items return."""
+    key = f"order/{number}"
+    expires = {"after_ms": after_ms, "writes": [{"key": key, "value": "expired"}, *delivery(**units)]}
+    return [{"key": key, "value": "held", "if_absent": True, "expires": expires}, *order(number, **units)[1:]]
+
+
 class Stock:
     """A topic with puts, which it creates if `is_new`. Each node of the cluster needs a console. `user` logs in to it."""
 
@@ -51,17 +58,21 @@ class Stock:
         """A client of this node, or of the first running broker."""
         return Browser(node or self.cluster.running_brokers()[0], basic(self.user) if self.user else {})
 
-    def send(self, writes: Sequence[Write], node: Node | None = None) -> Answer:
-        """Sends a put once, and accepts any status."""
-        return self.browser(node).request("POST", self.path, json.dumps({"writes": writes}), JSON)
+    def send(self, writes: Sequence[Write], node: Node | None = None, **fields: str) -> Answer:
+        """Sends a put once, and accepts any status. `fields` are `id` and `reason`."""
+        return self.browser(node).request("POST", self.path, json.dumps({"writes": writes, **fields}), JSON)
 
-    def put(self, writes: Sequence[Write], status: int = 200, node: Node | None = None) -> dict[str, Any]:
+    def put(
+        self, writes: Sequence[Write], status: int = 200, node: Node | None = None, **fields: str
+    ) -> dict[str, Any]:
         """Sends a put once, checks the status, and returns the JSON."""
-        return self.send(writes, node).expect(status).json()
+        return self.send(writes, node, **fields).expect(status).json()
 
-    def decide(self, writes: Sequence[Write], node: Node | None = None) -> dict[str, Any]:
+    def decide(self, writes: Sequence[Write], node: Node | None = None, **fields: str) -> dict[str, Any]:
         """Repeats a put while its status is 503. Returns the JSON of the 200 or the 412."""
-        answer = self.cluster.until(lambda: (it := self.send(writes, node)).status != 503 and it, "a put is decided")
+        answer = self.cluster.until(
+            lambda: (it := self.send(writes, node, **fields)).status != 503 and it, "a put is decided"
+        )
         return answer.expect(412 if answer.status == 412 else 200).json()
 
     def values(self) -> dict[str, str]:

@@ -50,6 +50,20 @@ class Dispatch:
         self.values |= sums | {f"order/{number}": json.dumps({"pen": 2, "ink": 1})}
         assert shelf.values() == self.values
 
+    def start_ledger(self):
+        """The shelf has level 1, and must keep its sums when it gets ids and holds."""
+        shelf = Stock(self.cluster, SHELF, is_new=False)
+        assert "yeoul.put.version=2" in shelf.put(delivery(pen=1), 409, id="delivery")["message"]
+
+        self.cluster.yeoul("features", "upgrade", "--feature", "yeoul.put.version=2")
+        left = {"pen": str(int(self.values["pen"]) - 1)}
+        key = "hold/1"
+        expires = {"after_ms": 1, "writes": [{"key": key, "delete": True}, *delivery(pen=1)]}
+        writes = [{"key": key, "value": "held", "expires": expires}, *delivery(pen=-1)]
+        assert shelf.decide(writes, id="hold")["sums"] == left
+        self.cluster.until(lambda: shelf.values() == self.values, "the hold returns its pen")
+        assert shelf.decide(writes, id="hold")["repeated"]
+
     def worker(self):
         settings = {"group.id": WORKERS, "share.acknowledgement.mode": "explicit", "log_level": 2}
         worker = ShareConsumer({"bootstrap.servers": self.cluster.bootstrap} | settings)

@@ -176,6 +176,8 @@ def test_the_program_restores_the_store_and_continues_it_and_the_tables(version)
             shop.check_tables(lake)
             if dispatch:
                 dispatch.sell()
+                if version == "bbd65005":
+                    dispatch.start_ledger()
                 dispatch.continue_jobs()
 
             shop.erase("b")

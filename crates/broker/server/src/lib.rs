@@ -46,7 +46,7 @@ use broker::Broker;
 pub use controller::is_sasl_setting;
 pub use lifecycle::replacement::{Replacement, check_empty_node};
 pub use lifecycle::{Server, ServerOptions};
-pub use lookup::put::{InvalidField, PUT_BYTES_MAX};
+pub use lookup::put::{InvalidField, NEVER, PUT_BYTES_MAX, has_condition};
 pub use lookups::puts::validate_put;
 pub use lookups::{
     AwaitedSchema, EncodedKey, KeyDecoder, KeyText, ListedTopic, Listing, OwnRegistry, ValueList, expiry_settings,

@@ -105,6 +105,8 @@ pub struct ReplicaFault {
     pub partition: i32,
     /// The directory of saved records. `None` for other faults.
     pub path: Option<String>,
+    /// The record with a stuck expiry. `None` for other faults.
+    pub offset: Option<i64>,
 }
 
 /// The kinds of faults of a replica. A former leader has its fault for an hour.
@@ -143,12 +145,16 @@ pub enum Fault {
     LostIndex,
     /// A leader cannot add the next record to its index for lookups.
     StuckIndex,
+    /// The indexes use more than four fifths of `yeoul.get.bytes.max`, and this replica would lose its index first.
+    NearlyFullIndex,
+    /// A leader cannot run the expiry of a value.
+    StuckExpiry,
     /// A broker with a newer version has reported a fault that this version does not know.
     Unknown = 255,
 }
 
 impl Fault {
-    pub(crate) const ALL: [Fault; 17] = [
+    pub(crate) const ALL: [Fault; 19] = [
         Fault::KeepsRecords,
         Fault::SavedRecords,
         Fault::SlowFollower,
@@ -165,6 +171,8 @@ impl Fault {
         Fault::LoadingFollower,
         Fault::LostIndex,
         Fault::StuckIndex,
+        Fault::NearlyFullIndex,
+        Fault::StuckExpiry,
         Fault::Unknown,
     ];
 

@@ -298,7 +298,7 @@ structures! {
     Condition { failed_checks, has_hanging_disk, is_isolated, is_recovering_controller, is_observing_controller, leads_on_full_disk, faults, tier_error; point, refusing_listeners, has_versioned_store, awaited_tables }
     AwaitedTable { topic, group, waited_ms }
     PointStatus { age_ms, is_late, is_partial, delayed_by }
-    ReplicaFault { fault, broker, topic, partition, path }
+    ReplicaFault { fault, broker, topic, partition, path; offset }
     Process { started_ms, version, connections, shortage; full_tables }
     FullTable { name, setting, bytes_max, principal }
     Shortage { budget, used, max, holder_used, principal, address, client_id }

@@ -41,6 +41,14 @@ impl Budget {
         self.used.contains_key(&topic_id)
     }
 
+    /// Returns the topic that will lose its index first, if the indexes use more than four fifths of the limit.
+    pub fn endangered(&self, bytes_max: usize) -> Option<Uuid> {
+        if self.total <= bytes_max / 5 * 4 {
+            return None;
+        }
+        self.next_to_evict().map(|(topic_id, _)| topic_id)
+    }
+
     /// Returns the largest topic of the largest owner. So an owner within an equal share never loses an index.
     fn next_to_evict(&self) -> Option<(Uuid, usize)> {
         let mut by_owner = BTreeMap::<&str, usize>::new();

@@ -2,8 +2,10 @@
 
 use std::ops::Range;
 
+use protocol::ledger::{self, EXPIRES_HEADER};
 use protocol::records::{BatchError, BatchHeader, Batches, RecordRef, RecordRefs, open_batch};
 
+use crate::ledger::Ledger;
 use crate::table::{Floors, KeyHash, Table};
 
 /// A scan ends after the batch with which it has inflated this much.
@@ -41,6 +43,21 @@ pub struct Write {
     pub offset: i64,
     is_decided: bool,
     is_tombstone: bool,
+    /// This and the deadline count only in a topic with puts.
+    is_id: bool,
+    deadline_ms: Option<i64>,
+}
+
+impl Write {
+    fn of(record: &RecordRef<'_>, offset: i64, is_decided: bool) -> Write {
+        Write {
+            offset,
+            is_decided,
+            is_tombstone: record.value.is_none(),
+            is_id: record.key.is_some_and(ledger::is_id_key),
+            deadline_ms: ledger::header(record, EXPIRES_HEADER).and_then(ledger::deadline_ms),
+        }
+    }
 }
 
 /// The part of a span that a scan has passed.
@@ -48,6 +65,7 @@ pub struct Write {
 pub struct Scanned {
     end: i64,
     is_stable: bool,
+    timestamp_max: i64,
     /// Whether records are missing. Compaction can have removed them in favor of records after the span, so the index
     /// must reach newer [`Ends`] before it answers.
     pub has_gap: bool,
@@ -65,7 +83,7 @@ impl Span {
         mut visit: impl FnMut(&RecordRef<'_>, Write) -> usize,
     ) -> Result<Scanned, BatchError> {
         let end = if batches.is_empty() { self.offsets.end } else { self.offsets.start };
-        let mut scanned = Scanned { end, is_stable: self.is_stable, has_gap: batches.is_empty() };
+        let mut scanned = Scanned { end, is_stable: self.is_stable, timestamp_max: 0, has_gap: batches.is_empty() };
         let mut inflated_bytes = 0;
         let mut kept_bytes = 0;
 
@@ -87,12 +105,13 @@ impl Span {
                 continue;
             }
 
+            scanned.timestamp_max = scanned.timestamp_max.max(header.max_timestamp);
             let is_decided = self.is_stable || !header.is_transactional();
             for record in RecordRefs::new(header.records_count, &payload) {
                 let record = record?;
                 let offset = header.base_offset.saturating_add(record.offset_delta.into());
                 if record.key.is_some_and(|key| key.len() <= KEY_BYTES_MAX) && self.offsets.contains(&offset) {
-                    kept_bytes += visit(&record, Write { offset, is_decided, is_tombstone: record.value.is_none() });
+                    kept_bytes += visit(&record, Write::of(&record, offset, is_decided));
                 }
                 if kept_bytes >= KEPT_BYTES {
                     return Ok(Scanned { end: offset + 1, ..scanned });
@@ -112,8 +131,10 @@ pub struct Index {
     start: i64,
     stable_end: i64,
     end: i64,
-    /// Whether a deleted key may leave the index. That needs a topic with one partition, and one spelling of each key.
-    pub forgets_deleted_keys: bool,
+    /// Such a topic has one partition and one spelling of each key, so a deleted key may leave the index.
+    pub has_puts: bool,
+    /// Empty without puts.
+    pub ledger: Ledger,
     has_start_moved: bool,
     /// The uptime at which the index first lacked nothing.
     loaded_ms: Option<i64>,
@@ -141,19 +162,57 @@ impl Index {
         let floors = self.floors();
         let undecided_floors = Floors { all: self.stable_end, tombstones: 0 };
         for (hash, write) in writes {
-            if write.is_decided {
-                self.committed.raise(*hash, write.offset, write.is_tombstone, floors);
-            } else {
+            if !write.is_decided {
                 self.undecided.raise(*hash, write.offset, write.is_tombstone, undecided_floors);
+            } else if self.has_puts {
+                self.apply_put(*hash, write, floors);
+            } else {
+                self.committed.raise(*hash, write.offset, write.is_tombstone, floors);
             }
         }
 
+        self.ledger.timestamp_max = self.ledger.timestamp_max.max(scanned.timestamp_max);
         self.end = self.end.max(scanned.end);
         if scanned.is_stable {
             self.stable_end = scanned.end;
         }
         if self.stable_end == self.end {
             self.undecided = Table::default();
+        }
+    }
+
+    fn apply_put(&mut self, hash: KeyHash, write: &Write, floors: Floors) {
+        if write.is_id {
+            self.ledger.ids.raise(hash, write.offset, false, self.ledger.id_floors());
+            return;
+        }
+
+        // Only the newest record of a key can expire, and a scan can repeat an older one.
+        let former_offset = self.committed.raise(hash, write.offset, write.is_tombstone, floors);
+        if former_offset < write.offset {
+            self.ledger.remove_expiry(former_offset);
+            if let Some(deadline_ms) = write.deadline_ms {
+                self.ledger.add_expiry(write.offset, deadline_ms);
+            }
+        }
+    }
+
+    /// Turns the ids that have left their retention into dead keys. Call it after each scan, and as time passes.
+    pub fn forget_ids(&mut self, retention_ms: i64, now_ms: i64) {
+        self.ledger.forget_ids(self.end, retention_ms, now_ms);
+    }
+
+    /// Returns the offsets of all keys and ids, in no order.
+    pub fn offsets(&self) -> impl Iterator<Item = i64> {
+        self.committed.offsets().chain(self.ledger.ids.offsets())
+    }
+
+    /// Drops the keys, ids and expiries at these sorted offsets. No older record of such a key may be left.
+    pub fn remove(&mut self, offsets: &[i64]) {
+        self.committed.remove(offsets, self.floors());
+        self.ledger.ids.remove(offsets, self.ledger.id_floors());
+        for offset in offsets {
+            self.ledger.remove_expiry(*offset);
         }
     }
 
@@ -186,23 +245,22 @@ impl Index {
     /// Whether [`drop_dead_keys`](Index::drop_dead_keys) has work.
     pub fn has_dead_keys(&self) -> bool {
         self.committed.shard_with_dead_keys(self.floors()).is_some()
+            || self.ledger.ids.shard_with_dead_keys(self.ledger.id_floors()).is_some()
     }
 
-    /// Frees the memory of some expired and deleted keys. It needs no second index.
+    /// Frees the memory of some expired and deleted keys, and of forgotten ids. It needs no second index.
     pub fn drop_dead_keys(&mut self) {
-        let floors = self.floors();
-        if let Some(shard) = self.committed.shard_with_dead_keys(floors) {
-            self.committed.resize(shard, floors);
-        }
+        self.committed.drop_dead_keys(self.floors());
+        self.ledger.ids.drop_dead_keys(self.ledger.id_floors());
     }
 
     /// A later scan can repeat the writes from `stable_end` on, so the tombstones that hide them must stay.
     fn floors(&self) -> Floors {
-        Floors { all: self.start, tombstones: if self.forgets_deleted_keys { self.stable_end } else { 0 } }
+        Floors { all: self.start, tombstones: if self.has_puts { self.stable_end } else { 0 } }
     }
 
     /// Returns the memory of the index.
     pub fn bytes(&self) -> usize {
-        self.committed.bytes() + self.undecided.bytes()
+        self.committed.bytes() + self.undecided.bytes() + self.ledger.bytes()
     }
 }

@@ -4,17 +4,19 @@
 //! Each replica has an [`Index`] within the broker's [`Budget`]. A round asks the leaders of a [`View`], whose
 //! [verdict](View::verdict) says whether their replies prove an answer.
 //!
-//! [`put`] decides conditional writes on these values.
+//! [`put`] decides conditional writes on these values. The [`Ledger`] of an index has their ids and expiries.
 
 pub mod put;
 
 mod budget;
 mod index;
+mod ledger;
 mod round;
 mod table;
 
 pub use budget::{Budget, start_awaits_loads};
 pub use index::{Ends, Index, Scanned, Span, Write};
+pub use ledger::Ledger;
 pub use round::{Obstacle, View, add_record, check_former_retention, drop_expired, is_pending, response};
 pub use table::{KeyHash, OFFSET_END};
 

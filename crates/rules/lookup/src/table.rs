@@ -61,7 +61,8 @@ impl Table {
         Some(offset_in(shard.slots[shard.place_of(hash.0)])).filter(|offset| *offset >= 0)
     }
 
-    pub(crate) fn raise(&mut self, hash: KeyHash, offset: i64, is_tombstone: bool, floors: Floors) {
+    /// Returns the offset that the hash had before, or -1.
+    pub(crate) fn raise(&mut self, hash: KeyHash, offset: i64, is_tombstone: bool, floors: Floors) -> i64 {
         self.shards.resize_with(SHARDS, Shard::default);
         let number = hash.shard();
         if self.shards[number].used >= self.shards[number].slots.len() * 7 / 8 {
@@ -70,7 +71,36 @@ impl Table {
 
         let shard = &mut self.shards[number];
         shard.new_tombstones += usize::from(is_tombstone);
-        shard.raise((hash.0 & !ENTRY_MASK) | (((offset + 1) as u128) << 1) | u128::from(is_tombstone));
+        shard.raise((hash.0 & !ENTRY_MASK) | (((offset + 1) as u128) << 1) | u128::from(is_tombstone))
+    }
+
+    /// Returns the offsets of all entries, in no order.
+    pub(crate) fn offsets(&self) -> impl Iterator<Item = i64> {
+        self.shards.iter().flat_map(|shard| &shard.slots).filter(|slot| **slot != 0).map(|slot| offset_in(*slot))
+    }
+
+    /// Removes the entries with these sorted offsets.
+    pub(crate) fn remove(&mut self, offsets: &[i64], floors: Floors) {
+        for number in 0..self.shards.len() {
+            let mut has_holes = false;
+            for slot in &mut self.shards[number].slots {
+                if offsets.binary_search(&offset_in(*slot)).is_ok() {
+                    *slot = 0;
+                    has_holes = true;
+                }
+            }
+            // A hole would end the search for a later slot.
+            if has_holes {
+                self.resize(number, floors);
+            }
+        }
+    }
+
+    /// Frees the memory of the dead keys in one shard.
+    pub(crate) fn drop_dead_keys(&mut self, floors: Floors) {
+        if let Some(number) = self.shard_with_dead_keys(floors) {
+            self.resize(number, floors);
+        }
     }
 
     /// Returns a shard that a resize can make smaller.
@@ -80,7 +110,7 @@ impl Table {
     }
 
     /// Drops the dead keys of a shard, and gives it room for further keys.
-    pub(crate) fn resize(&mut self, number: usize, floors: Floors) {
+    fn resize(&mut self, number: usize, floors: Floors) {
         let shard = &mut self.shards[number];
         self.slot_count -= shard.slots.len();
         *shard = shard.resized(floors);
@@ -102,10 +132,12 @@ impl Shard {
         place
     }
 
-    fn raise(&mut self, slot: u128) {
+    fn raise(&mut self, slot: u128) -> i64 {
         let place = self.place_of(slot);
-        self.used += usize::from(self.slots[place] == 0);
-        self.slots[place] = self.slots[place].max(slot);
+        let before = self.slots[place];
+        self.used += usize::from(before == 0);
+        self.slots[place] = before.max(slot);
+        offset_in(before)
     }
 
     fn is_swept(&self) -> bool {

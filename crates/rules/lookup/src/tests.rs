@@ -162,7 +162,7 @@ fn drop_all_dead_keys(index: &mut Index) {
 
 fn index_with_puts() -> Index {
     let mut index = Index::default();
-    index.forgets_deleted_keys = true;
+    index.has_puts = true;
     index
 }
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 use protocol::ErrorCode;
 use protocol::messages::{GetValueRequest, GetValueResponse, PutValuesRequest, PutValuesResponse};
 
+use crate::cluster::leader_of;
 use crate::error::check;
 use crate::{ClientError, Cluster, REPORT_CLIENT_ID};
 
@@ -33,6 +34,15 @@ impl Cluster {
     async fn get_value_once(&mut self, request: &GetValueRequest) -> Result<GetValueResponse, ClientError> {
         let broker = self.current_connection().await?.open_as(REPORT_CLIENT_ID).await?;
         broker.call_within(request, i16::MAX, self.options().request_timeout + HOLD_MAX).await
+    }
+
+    /// Returns the number of waiting expiries of a topic with puts.
+    /// Returns `None` if its leader does not tell, as to a user without `Read`.
+    pub async fn expiry_count(&mut self, topic: &str) -> Option<i64> {
+        let leader_id = leader_of(&self.partitions(topic, false).await.ok()?, 0).ok()?;
+        let leader = self.node(leader_id).await.ok()?;
+        let request = GetValueRequest { topic: topic.to_owned(), counts_expiries: true, ..Default::default() };
+        Some(leader.call(&request).await.ok()?.expiry_count).filter(|count| *count >= 0)
     }
 
     /// Sends a put to any broker. Repeats it only if it was not sent, or if a stopping broker has not appended it.

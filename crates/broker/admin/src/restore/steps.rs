@@ -86,7 +86,11 @@ pub(super) fn for_applications(usage: &Usage, is_at_moment: bool, flags: &str) -
     }
     if !usage.topics_with_puts.is_empty() {
         let topics = listed(&usage.topics_with_puts);
-        steps.push(step(format!("The last puts to {topics} can be lost. Count the stock before you sell again."), []));
+        let puts = format!(
+            "The last puts to {topics} can be lost, with their ids. Count the stock before you sell again. A hold whose \
+             payment is lost will expire and return its items, so compare the orders with your payments."
+        );
+        steps.push(step(puts, []));
     }
 
     // Such programs, like a standalone worker of Connect, leave no trace.

@@ -3,10 +3,11 @@
 use bytes::Bytes;
 use protocol::ErrorCode;
 use protocol::messages::PutValuesRequest;
+use server::InvalidField;
 use server::monitoring::http::LookupPlace;
 
 use super::leaders::error_of;
-use super::put_json::{Put, RefusedPut, WrittenPut, parse_put};
+use super::put_json::{Put, RefusedPut, WrittenPut, add_idempotency_key, parse_put};
 use crate::openapi::{Content, Description};
 use crate::prelude::*;
 use crate::responses::json;
@@ -16,16 +17,18 @@ const FAILURES: &[(u16, &str)] = &[
     (401, "The login is missing or wrong."),
     (403, "The user lacks Read or Write for the topic, the origin is foreign, or the console is read-only."),
     (404, "The topic does not exist."),
-    (409, "The topic lacks `yeoul.put.enable=true`."),
+    (409, "The topic lacks `yeoul.put.enable=true`, or a field needs level 2 of `yeoul.put.version`."),
     (
         412,
         "Nothing was written. The error also has the `key`, its stored `value` or null, and the `reason`: the first of \
-         `exists`, `differs`, `not_integer` and `insufficient` that applies.",
+         `exists`, `differs`, `absent`, `not_integer` and `insufficient` that applies. `failures` has the `key` and the \
+         `value` of each write with that reason. The repetition of an id has `repeated`, and no `value`.",
     ),
     (413, "The body exceeds 64 KiB, or its records exceed the topic's `max.message.bytes`."),
     (415, "The content type is not `application/json`."),
+    (422, "The topic has decided a put with this id and other writes. Nothing was written."),
     (429, "The user exceeds the produce quota or the fetch quota. Nothing was written."),
-    (503, "The broker has no answer within 5 seconds. The put may be written, even later."),
+    (503, "The broker has no answer within 5 seconds. The put may be written, even later. Repeat it with the same id."),
 ];
 
 pub(super) fn routes(routes: &mut Routes) {
@@ -47,7 +50,7 @@ async fn answer(cx: Context, body: Bytes) -> Result<Response> {
         let message = t!(cx, "Nothing was written. This user has too many lookups and puts in progress.");
         return Err(Error::unavailable(message));
     }
-    let put = parse_put(&body).map_err(|invalid| {
+    let put = read_put(&cx, &body).map_err(|invalid| {
         Error::invalid(t!(cx, "The request is invalid: {reason}.", reason = name(&invalid.message)))
             .field(invalid.field)
     })?;
@@ -63,6 +66,14 @@ async fn answer(cx: Context, body: Bytes) -> Result<Response> {
     }
 }
 
+fn read_put(cx: &Context, body: &[u8]) -> Result<PutValuesRequest, InvalidField> {
+    let mut put = parse_put(body)?;
+    for header in cx.head().headers.get_all("idempotency-key") {
+        add_idempotency_key(&mut put, header.as_bytes())?;
+    }
+    Ok(put)
+}
+
 fn failure(cx: &Context, code: ErrorCode, reason: Option<&str>) -> Error {
     let status = match code {
         ErrorCode::TopicAuthorizationFailed => {
@@ -72,7 +83,8 @@ fn failure(cx: &Context, code: ErrorCode, reason: Option<&str>) -> Error {
         }
         ErrorCode::InvalidRequest => StatusCode::BAD_REQUEST,
         ErrorCode::UnknownTopicOrPartition => StatusCode::NOT_FOUND,
-        ErrorCode::InvalidConfig => StatusCode::CONFLICT,
+        ErrorCode::DuplicateResource => StatusCode::UNPROCESSABLE_ENTITY,
+        ErrorCode::InvalidConfig | ErrorCode::UnsupportedVersion => StatusCode::CONFLICT,
         ErrorCode::MessageTooLarge => StatusCode::PAYLOAD_TOO_LARGE,
         ErrorCode::ThrottlingQuotaExceeded => StatusCode::TOO_MANY_REQUESTS,
         _ => StatusCode::SERVICE_UNAVAILABLE,

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use lookup::{KeyHash, Obstacle};
+use host::Clock;
+use lookup::{KeyHash, Ledger, Obstacle};
 use metadata::Topic;
 use protocol::Uuid;
 use protocol::messages::{RoundFinding, RoundKey};
@@ -31,7 +32,7 @@ const PAUSE: Retry = Retry::exponential(Duration::from_millis(100), Duration::fr
 /// It keeps its thread, of which its owner has a limited number.
 const TURN_DURATION_MAX: Duration = Duration::from_millis(250);
 /// After this many bytes of batches, the remaining keys wait for the next round.
-const ROUND_BYTES: i64 = 4 << 20;
+pub(super) const ROUND_BYTES: i64 = 4 << 20;
 
 pub(super) struct Indexes {
     topic_id: Uuid,
@@ -63,6 +64,7 @@ pub(super) async fn follow(lookups: &Arc<Lookups>, topic: &IndexedTopic) {
         let mut indexes = topic.indexes.lock().await;
         let due = indexes.due_partitions(lookups, known);
         let is_idle = due.is_empty() && indexes.has_all_replicas(lookups, known);
+        *topic.stuck_expiry.lock() = indexes.led_ledger(lookups).and_then(Ledger::first_stuck_expiry);
         drop(indexes);
 
         let mut is_loading = false;
@@ -87,6 +89,7 @@ pub(super) async fn follow(lookups: &Arc<Lookups>, topic: &IndexedTopic) {
 
         *topic.failing_since_ms.lock() = failing_since_ms;
         topic.is_loading.store(is_loading, Ordering::Relaxed);
+        topic.index_advanced.notify_one();
         match failure {
             Some(reason) if warnings.should_warn() => {
                 tracing::info!(topic = &*topic.name, reason, "the index for lookups cannot advance");
@@ -165,9 +168,9 @@ impl Indexes {
         self.replicas.retain(|number, _| is_assigned(*number));
         self.rebuild.take_if(|(number, _)| !is_assigned(*number) || served.in_any_role(known.id, *number).is_none());
         self.obey_budget(lookups);
-        let uptime_ms = lookups.node.host.clock.uptime_ms();
+        let clock = &*lookups.node.host.clock;
         let mut due = served.of_topic(known.id);
-        due.retain(|it| self.eviction.is_none() && is_assigned(it.log.id().partition) && self.plan(it, uptime_ms));
+        due.retain(|it| self.eviction.is_none() && is_assigned(it.log.id().partition) && self.plan(it, clock));
         due
     }
 
@@ -178,25 +181,25 @@ impl Indexes {
     }
 
     /// Returns whether a partition has work.
-    fn plan(&mut self, partition: &Partition, uptime_ms: i64) -> bool {
+    fn plan(&mut self, partition: &Partition, clock: &dyn Clock) -> bool {
+        let uptime_ms = clock.uptime_ms();
         let number = partition.log.id().partition;
         let replica = self.replicas.entry(number).or_default();
         let is_behind = replica.observe(&partition.log, uptime_ms).is_some();
+        replica.age_ledger(partition, clock.now_ms());
         // Only a rebuild shows which of the missing schemas the remaining keys need.
         let awaits_old_schemas = !replica.awaited.is_empty() && replica.index.has_outlived_records(uptime_ms);
-        let is_outdated = replica.precedes_erasure || awaits_old_schemas;
+        let is_outdated = replica.needs_rebuild() || awaits_old_schemas;
         if is_outdated && replica.index.is_loaded() && self.rebuild.is_none() {
             // A new table with the same keys can be a quarter larger.
             if replica.bytes() * 5 / 4 <= self.spare_bytes {
                 self.rebuild = Some((number, ReplicaIndex::default()));
-            } else if replica.precedes_erasure {
+            } else if replica.needs_rebuild() {
                 *replica = ReplicaIndex::default();
                 return true;
             }
         }
-        is_behind
-            || replica.index.has_dead_keys()
-            || self.rebuild.as_ref().is_some_and(|(rebuilt, _)| *rebuilt == number)
+        is_behind || replica.has_dead_keys() || self.rebuild.as_ref().is_some_and(|(rebuilt, _)| *rebuilt == number)
     }
 
     /// Does a limited part of a partition's work. Returns whether none is left.
@@ -205,8 +208,8 @@ impl Indexes {
         let Some(replica) = self.replicas.get_mut(&number) else { return Ok(true) };
         let mut source = Source { lookups, partition, keys: &mut self.keys, large_turn: &mut self.large_turn };
         let mut is_done = replica.catch_up(&mut source)?;
-        replica.index.drop_dead_keys();
-        is_done &= !replica.index.has_dead_keys();
+        replica.drop_dead_keys(&mut source)?;
+        is_done &= !replica.has_dead_keys();
 
         if let Some((_, next)) = self.rebuild.as_mut().filter(|(rebuilt, _)| *rebuilt == number) {
             if next.catch_up(&mut source)? {
@@ -256,7 +259,7 @@ impl Indexes {
 
         let reason = format!(
             "the indexes exceed yeoul.get.bytes.max ({bytes_max} bytes), and this topic had the largest index of the \
-             writers that use the most. Its puts stop too, but producers continue. Allow 25 bytes for each key: \
+             writers that use the most. Its puts stop too, but producers continue. Allow 25 bytes for each key and id: \
              `yeoul configs --bootstrap-server BROKER --alter --entity-type brokers --entity-default --add-config \
              yeoul.get.bytes.max=BYTES`"
         );
@@ -274,16 +277,61 @@ impl Indexes {
         led: &[Arc<Partition>],
         keys: &[RoundKey],
     ) -> Result<Vec<RoundFinding>, Obstacle> {
+        self.read_current(lookups, led, |indexes| indexes.find_keys(lookups, led, keys))
+    }
+
+    /// Calls `work` with the current index of a topic's only partition. Blocks on the disk.
+    pub(super) fn with_current<T>(
+        &mut self,
+        lookups: &Arc<Lookups>,
+        partition: &Arc<Partition>,
+        work: impl FnOnce(&mut ReplicaIndex, &mut Source<'_>) -> Outcome<T>,
+    ) -> Result<T, Obstacle> {
+        self.read_current(lookups, std::slice::from_ref(partition), |it| Ok(it.with_one(lookups, partition, work)?))
+    }
+
+    /// Calls `read` when the indexes have all committed records. Fails unless this broker still leads after it.
+    fn read_current<T>(
+        &mut self,
+        lookups: &Arc<Lookups>,
+        led: &[Arc<Partition>],
+        read: impl FnOnce(&mut Indexes) -> Result<T, Obstacle>,
+    ) -> Result<T, Obstacle> {
         // A round can discard an index, which only the job loads again.
         self.wake.notify_one();
         // Rounds also add keys, and the job can be waiting for a thread.
         self.obey_budget(lookups);
         self.eviction.clone().map_or(Ok(()), Err)?;
 
-        let findings = self.find_keys(lookups, led, keys);
+        let caught_up = self.with_each(lookups, led, ReplicaIndex::make_current);
+        let outcome = caught_up.map_err(Obstacle::from).and_then(|()| read(self));
         // Until now, the turn has also covered the copies of large records.
         self.large_turn = None;
-        findings
+        let outcome = outcome?;
+
+        // The next leader's truncation can overtake the reads.
+        self.with_each(lookups, led, |replica, source| {
+            let is_intact = source.partition.check_still_leads().is_ok() && replica.describes(&source.partition.log);
+            if is_intact { Ok(()) } else { Err("its leader is changing".into()) }
+        })?;
+        Ok(outcome)
+    }
+
+    /// Returns `None` unless this broker leads a topic with puts, and has loaded its index.
+    pub(super) fn led_ledger(&self, lookups: &Lookups) -> Option<&Ledger> {
+        let index = &self.replicas.get(&0)?.index;
+        let partition = lookups.partitions.served.get(self.topic_id, 0)?;
+        (partition.has_puts && index.is_loaded()).then_some(&index.ledger)
+    }
+
+    /// Gives the expiries at these offsets a later attempt.
+    pub(super) fn postpone_expiries(&mut self, offsets: &[i64], now_ms: i64) {
+        let Some(replica) = self.replicas.get_mut(&0) else { return };
+        for offset in offsets {
+            replica.index.ledger.postpone_expiry(*offset, now_ms);
+        }
+        // The job reports them.
+        self.wake.notify_one();
     }
 
     fn find_keys(
@@ -292,7 +340,6 @@ impl Indexes {
         led: &[Arc<Partition>],
         keys: &[RoundKey],
     ) -> Result<Vec<RoundFinding>, Obstacle> {
-        self.with_each(lookups, led, ReplicaIndex::make_current)?;
         self.check_missing_schemas(lookups)?;
 
         let mut findings = Vec::new();
@@ -311,12 +358,6 @@ impl Indexes {
                 break;
             }
         }
-
-        // The next leader's truncation can overtake the reads.
-        self.with_each(lookups, led, |replica, source| {
-            let is_intact = source.partition.check_still_leads().is_ok() && replica.describes(&source.partition.log);
-            if is_intact { Ok(()) } else { Err("its leader is changing".into()) }
-        })?;
         Ok(findings)
     }
 
@@ -357,13 +398,20 @@ impl Indexes {
         mut work: impl FnMut(&mut ReplicaIndex, &mut Source<'_>) -> Outcome<()>,
     ) -> Result<(), String> {
         for partition in partitions {
-            let number = partition.log.id().partition;
-            work(
-                self.replicas.entry(number).or_default(),
-                &mut Source { lookups, partition, keys: &mut self.keys, large_turn: &mut self.large_turn },
-            )
-            .map_err(|error| format!("partition {number} is unavailable: {error}"))?;
+            self.with_one(lookups, partition, &mut work)?;
         }
         Ok(())
+    }
+
+    fn with_one<T>(
+        &mut self,
+        lookups: &Arc<Lookups>,
+        partition: &Partition,
+        work: impl FnOnce(&mut ReplicaIndex, &mut Source<'_>) -> Outcome<T>,
+    ) -> Result<T, String> {
+        let number = partition.log.id().partition;
+        let mut source = Source { lookups, partition, keys: &mut self.keys, large_turn: &mut self.large_turn };
+        let outcome = work(self.replicas.entry(number).or_default(), &mut source);
+        outcome.map_err(|error| format!("partition {number} is unavailable: {error}"))
     }
 }

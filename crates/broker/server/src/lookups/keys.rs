@@ -189,7 +189,12 @@ impl Keys {
 
     /// Returns the hashes of the forms themselves, without other readings.
     pub(super) fn hash_literally(&self, key: &RoundKey) -> Vec<KeyHash> {
-        key.forms.iter().map(|form| KeyHash::new(&self.secret, &form.text)).collect()
+        key.forms.iter().map(|form| self.hash_normal(&form.text)).collect()
+    }
+
+    /// Returns the hash of a key that has its normal form.
+    pub(super) fn hash_normal(&self, key: &[u8]) -> KeyHash {
+        KeyHash::new(&self.secret, key)
     }
 
     /// Returns the memory that counts for the budget. Trees need several times the size of their JSON.

@@ -35,7 +35,7 @@ use metadata::{Image, ResourceType, Topic};
 use protocol::Uuid;
 use quorum::CommittedImage;
 use tasks::watch;
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::{Notify, Semaphore, mpsc};
 
 pub use awaited::AwaitedSchema;
 pub use keys::{EncodedKey, KeyDecoder, KeyText, OwnRegistry};
@@ -46,8 +46,8 @@ pub(crate) use rounds::answer;
 
 use crate::membership::Membership;
 use crate::node::{Node, Phase};
-use crate::partitions::Partitions;
 use crate::partitions::replication::faults::of_log;
+use crate::partitions::{Partition, Partitions};
 use crate::schemas::Schemas;
 
 /// The shortest time between two searches for enabled topics. A lookup does not wait for them.
@@ -93,6 +93,10 @@ struct IndexedTopic {
     is_loading: AtomicBool,
     /// The partitions whose indexes cannot advance, each with the uptime of its first failure.
     failing_since_ms: Mutex<BTreeMap<i32, i64>>,
+    /// Tells the rounds of puts that the next expiry or the leader may have changed.
+    index_advanced: Notify,
+    /// The offset of the first expiry that this leader cannot run.
+    stuck_expiry: Mutex<Option<i64>>,
 }
 
 impl Lookups {
@@ -176,14 +180,34 @@ pub(crate) fn loading_count(lookups: &Arc<Lookups>) -> usize {
     lookups.topics.lock().values().filter(|topic| topic.is_loading.load(Ordering::Relaxed)).count()
 }
 
-/// Returns a fault for each replica whose topic has lost its index, and for each leader whose index is stuck.
+/// Returns the replicas that lack memory for their indexes or soon will, and the leaders with a stuck index or expiry.
 pub(crate) fn faults(lookups: &Lookups) -> Vec<ReplicaFault> {
+    let served = &lookups.partitions.served;
+    let fault_of = |replica: Arc<Partition>, fault| of_log(&replica.log, fault, lookups.node.id);
     let evicted = lookups.budget.lock().evicted();
-    let replicas = evicted.into_iter().flat_map(|id| lookups.partitions.served.of_topic(id));
-    let lost = replicas.map(|replica| of_log(&replica.log, Fault::LostIndex, lookups.node.id));
-    let leaders =
-        stuck_partitions(lookups).into_iter().filter_map(|(id, number)| lookups.partitions.served.get(id, number));
-    lost.chain(leaders.map(|leader| of_log(&leader.log, Fault::StuckIndex, lookups.node.id))).collect()
+    let endangered = lookups.budget.lock().endangered(lookups.bytes_max(&lookups.node));
+
+    let mut faults = Vec::new();
+    for replica in evicted.into_iter().flat_map(|id| served.of_topic(id)) {
+        faults.push(fault_of(replica, Fault::LostIndex));
+    }
+    for replica in endangered.into_iter().flat_map(|id| served.of_topic(id)) {
+        faults.push(fault_of(replica, Fault::NearlyFullIndex));
+    }
+    for leader in stuck_partitions(lookups).into_iter().filter_map(|(id, number)| served.get(id, number)) {
+        faults.push(fault_of(leader, Fault::StuckIndex));
+    }
+
+    let topics = Vec::from_iter(lookups.topics.lock().values().cloned());
+    for topic in topics {
+        let offset = *topic.stuck_expiry.lock();
+        if offset.is_some()
+            && let Some(leader) = served.get(topic.id, 0)
+        {
+            faults.push(ReplicaFault { offset, ..fault_of(leader, Fault::StuckExpiry) });
+        }
+    }
+    faults
 }
 
 fn stuck_partitions(lookups: &Lookups) -> Vec<(Uuid, i32)> {
@@ -225,6 +249,8 @@ fn indexed(lookups: &Arc<Lookups>, known: &Topic) -> Arc<IndexedTopic> {
         indexes,
         is_loading: true.into(),
         failing_since_ms: Mutex::default(),
+        index_advanced: Notify::new(),
+        stuck_expiry: Mutex::default(),
     });
 
     note_progress(lookups);

@@ -1,12 +1,14 @@
 //! Fills the index of one replica from its log, and reads the records that it names. Both block on the disk.
 
+use std::collections::BTreeSet;
 use std::error::Error;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use lookup::{Ends, Index, KeyHash, OFFSET_END, Scanned, Span, Write};
+use lookup::{Ends, Index, KeyHash, Ledger, OFFSET_END, Scanned, Span, Write};
 use protocol::messages::{RoundFinding, UndecidedWrite, ValueHeader, ValueRecord};
-use protocol::records::{BatchError, BatchHeader, Batches, RecordRef, RecordRefs, open_batch};
+use protocol::records::{BatchError, BatchHeader, Batches, ErasedRecords, RecordRef, RecordRefs, open_batch};
 use storage::{DECOMPRESSED_BYTES_MAX, ErasedTopic, Log, ReadError, ReadLimit, ReadRequest, SliceData};
 
 use super::awaited::Awaited;
@@ -26,6 +28,8 @@ const RECORD_BYTES_MAX: usize = 32 << 20;
 pub(super) const HEADER_BYTES: usize = 256;
 /// How many removed records a lookup skips, beyond one for each form of its key.
 const GONE_MAX: usize = 8;
+/// The records that one step checks after an erasure.
+const ERASED_CHECKS_MAX: usize = 4096;
 
 /// The error is an English clause about the partition.
 pub(super) type Outcome<T> = Result<T, Box<dyn Error + Send + Sync>>;
@@ -126,6 +130,8 @@ pub(super) struct ReplicaIndex {
     erased: Option<Arc<ErasedTopic>>,
     /// Whether an entry can name an erased record, and so hide an older record of its key.
     pub(super) precedes_erasure: bool,
+    /// The offset from which erased entries must still be dropped. `None` unless that replaces a rebuild.
+    unchecked_from: Option<i64>,
     /// These parts of keys end with the index, so the rebuild after an erasure also removes them.
     pub(super) awaited: Awaited,
     /// Why the last read has failed.
@@ -157,9 +163,61 @@ impl ReplicaIndex {
         self.last_epoch = last_epoch;
         let erased = log.erased();
         let has_same_erasures = erased.as_ref().map(Arc::as_ptr) == self.erased.as_ref().map(Arc::as_ptr);
-        self.precedes_erasure |= !has_same_erasures && self.index.bytes() > 0;
         self.erased = erased;
+        if !has_same_erasures && self.index.bytes() > 0 {
+            // A topic with puts has a long history. Its erased keys are simply absent, unless an older value returns.
+            let reveals_nothing = self.erased_records(log).is_none_or(ErasedRecords::covers_older_values);
+            let drops_in_place = self.index.has_puts && reveals_nothing && !self.needs_rebuild();
+            self.unchecked_from = drops_in_place.then_some(0);
+            self.precedes_erasure = true;
+        }
         self.index.next_span(ends, uptime_ms)
+    }
+
+    fn erased_records(&self, log: &Log) -> Option<&ErasedRecords> {
+        self.erased.as_ref()?.of_partition(log.id().partition)
+    }
+
+    /// Whether only a new index knows the values that an erasure has left.
+    pub(super) fn needs_rebuild(&self) -> bool {
+        self.precedes_erasure && self.unchecked_from.is_none()
+    }
+
+    /// Whether [`drop_dead_keys`](Self::drop_dead_keys) has work.
+    pub(super) fn has_dead_keys(&self) -> bool {
+        self.unchecked_from.is_some() || self.index.has_dead_keys()
+    }
+
+    /// Forgets the ids whose retention has passed. The end of a topic's puts also ends its ids and its expiries.
+    pub(super) fn age_ledger(&mut self, partition: &Partition, now_ms: i64) {
+        if partition.has_puts {
+            self.index.forget_ids(put_id_retention_ms(&partition.log), now_ms);
+        } else {
+            self.index.ledger = Ledger::default();
+        }
+    }
+
+    /// Drops some of the keys that are deleted, expired or erased.
+    pub(super) fn drop_dead_keys(&mut self, source: &mut Source<'_>) -> Outcome<()> {
+        self.index.drop_dead_keys();
+        let Some(from) = self.unchecked_from else { return Ok(()) };
+
+        // An erasure names the offset of each newest record, but only a read shows that it has hit that record.
+        let erased = self.erased_records(&source.partition.log);
+        let named =
+            BTreeSet::from_iter(erased.into_iter().flat_map(ErasedRecords::key_offsets).filter(|it| *it >= from));
+        let suspects = BTreeSet::from_iter(self.index.offsets().filter(|offset| named.contains(offset)));
+        let mut gone = Vec::new();
+        for &offset in suspects.iter().take(ERASED_CHECKS_MAX) {
+            if read_record(source, offset, &mut 0)?.is_none() {
+                gone.push(offset);
+            }
+        }
+
+        self.index.remove(&gone);
+        self.unchecked_from = suspects.into_iter().nth(ERASED_CHECKS_MAX);
+        self.precedes_erasure = self.unchecked_from.is_some();
+        Ok(())
     }
 
     /// Reads a limited part of the log. Returns whether the index has all records that were committed before the call.
@@ -203,8 +261,9 @@ impl ReplicaIndex {
 
         let (scanned, mut writes) = outcome?;
         writes.decode(source, &mut self.awaited)?;
-        self.index.forgets_deleted_keys = source.partition.has_puts;
+        self.index.has_puts = source.partition.has_puts;
         self.index.apply(scanned, &writes.hashed);
+        self.age_ledger(source.partition, source.lookups.node.host.clock.now_ms());
         Ok(scanned.has_gap)
     }
 
@@ -218,7 +277,7 @@ impl ReplicaIndex {
             }
             // Compaction can have removed the record in favor of a newer one.
             self.make_current(source)?;
-            if self.precedes_erasure || gone.len() == forms.len() + GONE_MAX {
+            if self.needs_rebuild() || gone.len() == forms.len() + GONE_MAX {
                 return Err("its index is loading again, because records were erased or removed".into());
             }
             gone.push(offset);
@@ -259,26 +318,48 @@ fn scan(span: &Span, source: &mut Source<'_>) -> Outcome<(Scanned, Writes)> {
     Ok((scanned, writes))
 }
 
+/// Returns `yeoul.put.id.retention.ms`.
+pub(super) fn put_id_retention_ms(log: &Log) -> i64 {
+    log.config().compaction.put_id_retention_ms.unwrap_or(i64::MAX)
+}
+
 /// Returns `None` if the record has left the log. Adds the inflated size of its batch to `read_bytes`.
 fn read_record(source: &mut Source<'_>, offset: i64, read_bytes: &mut i64) -> Outcome<Option<ValueRecord>> {
+    Ok(read_batch(source, offset, offset..=offset, read_bytes)?.1.pop())
+}
+
+/// Reads the first batch that ends at `offset` or later. Returns its base offset, and its `wanted` records.
+pub(super) fn read_batch(
+    source: &mut Source<'_>,
+    offset: i64,
+    wanted: RangeInclusive<i64>,
+    read_bytes: &mut i64,
+) -> Outcome<(i64, Vec<ValueRecord>)> {
     let log = &source.partition.log;
+    let mut records = Vec::new();
     let slice = match log.read(ReadRequest { offset, max_bytes: 1, min_one_batch: true, up_to: ReadLimit::LogEnd }) {
-        Err(ReadError::OffsetOutOfRange { log_start_offset, .. }) if offset < log_start_offset => return Ok(None),
+        Err(ReadError::OffsetOutOfRange { log_start_offset, .. }) if offset < log_start_offset => {
+            return Ok((offset, records));
+        }
         slice => slice?,
     };
 
     let batches = source.load(slice.data)?;
-    let Some((header, bytes)) = Batches::new(&batches).next().transpose()? else { return Ok(None) };
+    let Some((header, bytes)) = Batches::new(&batches).next().transpose()? else { return Ok((offset, records)) };
     let (header, payload) = source.inflate(|_, bytes_max| open_batch(&header, bytes, bytes_max))?;
     *read_bytes += payload.len() as i64;
     for record in RecordRefs::new(header.records_count, &payload) {
         let record = record?;
-        if i64::from(record.offset_delta) == offset - header.base_offset {
-            checked_size(&record, offset)?;
-            return Ok(Some(copy_of(&record, &header, log.id().partition, offset)));
+        let record_offset = header.base_offset.saturating_add(record.offset_delta.into());
+        if wanted.contains(&record_offset) {
+            checked_size(&record, record_offset)?;
+            records.push(copy_of(&record, &header, log.id().partition, record_offset));
+        }
+        if record_offset >= *wanted.end() {
+            break;
         }
     }
-    Ok(None)
+    Ok((header.base_offset, records))
 }
 
 /// Returns the memory for a copy of the value and the headers, or fails above the limit.

@@ -47,6 +47,9 @@ pub(crate) async fn get(
     if request.asks_for_expiry {
         return (describe_expiry(lookups, &request.topic).await, 0);
     }
+    if request.counts_expiries {
+        return (super::puts::count_expiries(lookups, &request.topic).await, 0);
+    }
 
     let mut lookup = Lookup { lookups, holder, request, read_bytes: 0 };
     let response = lookup.run().await.unwrap_or_else(|error| refusal(error.code, error.into_message()));

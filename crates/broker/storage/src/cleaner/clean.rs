@@ -305,6 +305,7 @@ impl Cleaning<'_> {
             now_ms: self.now_ms,
             delete_retention_ms: rules.delete_retention_ms,
             keeps_tombstones: rules.keeps_tombstones,
+            put_id_retention_ms: rules.put_id_retention_ms,
             moved_keys,
             end_offset,
             keeps_deletions: self.keeps_deletions,

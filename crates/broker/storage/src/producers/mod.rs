@@ -48,6 +48,8 @@ pub enum Origin {
     Client,
     /// Like `Client`, but the batch needs an open transaction or a valid guard from [`Producers::begin_verification`].
     Transaction(Option<VerificationGuard>),
+    /// The leader's put. It has chosen its timestamp and checked its size, so only the topic's format applies.
+    Put,
     /// A coordinator of this cluster. Only the integrity of the batches is checked.
     Coordinator,
     /// WriteTxnMarkers.

@@ -233,6 +233,14 @@ pub(super) fn faulty_replicas(partitions: usize, first: &ReplicaFault, connectio
     };
     let check_machine = say!("Check the disks and the network of broker {id}.", id = id());
     let findings = Command::new("scrub", connection).flag("--status");
+    let raise_index_limit =
+        say!("Raise the limit. Replace BYTES, and allow 25 bytes for each key of all topics with lookups:").run(
+            Command::new("configs", connection)
+                .flag("--alter")
+                .flag("--broker-defaults")
+                .option("--add-config", "yeoul.get.bytes.max=BYTES"),
+        );
+    let offset = first.offset.unwrap_or_default();
 
     match first.fault {
         Fault::UnusableLeader | Fault::UnusableFollower => about(say!("Broker {id} cannot open the files of a partition", id = id()))
@@ -269,8 +277,19 @@ pub(super) fn faulty_replicas(partitions: usize, first: &ReplicaFault, connectio
             .then(say!("The broker's log names the group and the cause. Repair the dead letter topic, or give up the letters: delete `errors.deadletterqueue.topic.name` of the group with `yeoul configs`.")),
         Fault::LostIndex => about(say!("Broker {id} has no memory for the index of a topic's keys", id = id()))
             .because(say!("The topic's lookups and puts fail while this broker leads one of its partitions. Producers continue."))
-            .then(say!("Raise the limit. Replace BYTES, and allow 25 bytes for each key of all topics with lookups:").run(
-                Command::new("configs", connection).flag("--alter").flag("--broker-defaults").option("--add-config", "yeoul.get.bytes.max=BYTES"),
+            .then(raise_index_limit),
+        Fault::NearlyFullIndex => about(say!("The indexes of broker {id} use more than 80% of `yeoul.get.bytes.max`", id = id()))
+            .because(say!("At the limit, the topic loses its index, and its lookups and puts fail."))
+            .then(raise_index_limit)
+            .then(say!("The id of a put counts as a key until `yeoul.put.id.retention.ms` has passed, and a waiting expiry as three keys.")),
+        Fault::StuckExpiry => about(say!("Broker {id} cannot run the expiry of the value at offset {offset}", id = id(), offset = number(offset)))
+            .because(say!("It must add to a key that has no integer, or whose sum would overflow. The broker tries again each minute."))
+            .then(say!("Store a number in that key, or cancel the expiry with a put to its own key. This command shows the record, with the keys of its expiry in a header:").run(
+                Command::on_topic("consume", &first.topic, connection)
+                    .option("--partition", "0")
+                    .option("--offset", offset)
+                    .option("--max-messages", "1")
+                    .option("--output", "json"),
             )),
         Fault::StuckIndex => about(say!("Broker {id} cannot update the index of a topic's keys", id = id()))
             .because(say!("The topic's lookups and puts fail while this broker leads one of its partitions. Producers continue."))

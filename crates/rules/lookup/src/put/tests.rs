@@ -1,3 +1,7 @@
+use protocol::ledger::{self, CHANGE_HEADER};
+use protocol::messages::{PutValuesRequest, ValueHeader};
+use protocol::records::{BatchBuilder, records};
+
 use super::*;
 
 fn set(key: &str, value: &'static str) -> PutWrite {
@@ -18,6 +22,14 @@ fn if_absent(write: PutWrite) -> PutWrite {
 
 fn if_value(expected: &'static str, write: PutWrite) -> PutWrite {
     PutWrite { if_value: Some(expected.into()), ..write }
+}
+
+fn if_present(write: PutWrite) -> PutWrite {
+    PutWrite { if_present: true, ..write }
+}
+
+fn check(write: PutWrite) -> PutWrite {
+    PutWrite { is_check: true, ..write }
 }
 
 fn stock() -> Values {
@@ -68,7 +80,12 @@ fn a_write_obeys_its_condition_and_no_sum_is_negative() {
         (add("new", 0), "new=0"),
         (add("new", -1), "insufficient: new=null"),
         (add("debt", 3), "debt=0"),
-        (add("debt", 2), "insufficient: debt=-3"),
+        (add("debt", 2), "debt=-1"),
+        (add("debt", 0), "insufficient: debt=-3"),
+        (if_present(add("pen", 1)), "pen=6"),
+        (if_present(add("new", 1)), "absent: new=null"),
+        (check(if_present(delete("empty"))), ""),
+        (check(if_value("paid", delete("order"))), "differs: order=placed"),
         (add("debt", i64::MIN), "not_integer: debt=-3"),
         (add("padded", 1), "padded=8"),
         (add("empty", 1), "not_integer: empty="),
@@ -132,7 +149,85 @@ fn an_invalid_put_names_its_field() {
         (vec![PutWrite { value: Some(vec![0xff_u8].into()), ..delete("a") }], Some("value")),
     ];
     for (writes, field) in cases {
-        let invalid = validate(&writes, |key| !key.starts_with('"')).err();
+        let invalid =
+            validate(&PutValuesRequest { writes: writes.clone(), ..Default::default() }, |key| !key.starts_with('"'))
+                .err();
         assert_eq!(invalid.map(|it| it.field), field, "{writes:?}");
     }
+}
+
+fn records_of(batch: BatchBuilder) -> Vec<ValueRecord> {
+    let stored = records(&batch.build(), usize::MAX).unwrap().map(Result::unwrap);
+    let copy = |record: protocol::records::Record| ValueRecord {
+        offset: record.offset,
+        timestamp: record.timestamp,
+        key: record.key.unwrap(),
+        value: record.value,
+        headers: record.headers.into_iter().map(|it| ValueHeader { key: it.key, value: it.value }).collect(),
+        ..ValueRecord::default()
+    };
+    stored.map(copy).collect()
+}
+
+fn accepted(writes: &[PutWrite]) -> BatchBuilder {
+    let author = Author { id: "put-1".into(), user: "User:kim".into(), reason: None };
+    let time = RoundTime { now_ms: 1000, timestamp: 5000 };
+    batch_of(writes, &stock(), &decide(writes, &stock()).unwrap(), Some(&author), time)
+}
+
+#[test]
+fn the_change_of_a_record_is_its_new_number_minus_the_old_one() {
+    let cases = [
+        (add("pen", -2), "-2"),
+        (set("pen", "12"), "7"),
+        (set("pen", "text"), "-5"),
+        (delete("debt"), "3"),
+        (set("order", "4"), "4"),
+        (set("huge", "1"), "1"),
+        (delete("new"), "0"),
+        (set("largest", "-9223372036854775808"), "-18446744073709551615"),
+    ];
+    for (write, change) in cases {
+        let records = records_of(accepted(&[check(if_present(delete("ink"))), write]));
+        assert_eq!(Vec::from_iter(records.iter().map(|it| header_of(it, CHANGE_HEADER).unwrap())), [change]);
+    }
+}
+
+#[test]
+fn a_deadline_counts_from_the_clock_and_not_from_the_timestamp() {
+    let expires = Some(protocol::messages::PutExpiry { after_ms: 7, writes: Vec::new() });
+    let record = records_of(accepted(&[PutWrite { expires, ..set("new", "x") }])).remove(0);
+
+    assert_eq!(ledger::deadline_ms(header_of(&record, ledger::EXPIRES_HEADER).unwrap()), Some(1007));
+    assert_eq!(DueExpiry::of(record).unwrap().writes, [delete("new")]);
+}
+
+#[test]
+fn a_repetition_has_the_sums_of_the_records_that_still_exist() {
+    let writes = [add("pen", -2), add("ink", 1), set("new", "9")];
+    let mut batch = accepted(&writes);
+    remember(&mut batch, 5000, "put-1", &writes, None);
+    let remaining = records_of(batch).split_off(1);
+    let first = RememberedPut::of(40, remaining.clone(), 100, 5099).unwrap();
+
+    let repeated = first.repeat(&writes).unwrap();
+    assert_eq!((repeated.offset, repeated.sums), (40, vec![PutSum { key: "ink".to_owned(), sum: 1 }]));
+    assert_eq!(first.repeat(&writes[..2]), None);
+    assert!(RememberedPut::of(40, remaining, 100, 5100).is_none());
+}
+
+#[test]
+fn a_remembered_refusal_has_no_key_and_no_value_but_its_repetition_names_each_failed_key() {
+    let writes = [add("pen", -6), set("new", "x"), add("ink", -1)];
+    let refusal = decide(&writes, &stock()).unwrap_err();
+    let mut batch = BatchBuilder::new(0, protocol::compression::Compression::None);
+    remember(&mut batch, 0, "put-1", &writes, Some(&refusal));
+    let records = records_of(batch);
+    let stored = format!("{records:?}");
+    assert!(!stored.contains("pen") && !stored.contains("ink"), "{stored}");
+
+    let repeated = RememberedPut::of(0, records, 1, 0).unwrap().repeat(&writes).unwrap().refusal.unwrap();
+    let ink = |value| vec![PutFailure { key: "ink".to_owned(), value }];
+    assert_eq!(refusal.further_failures, ink(Some("0".into())));
+    assert_eq!(repeated, PutRefusal { value: None, further_failures: ink(None), ..refusal });
 }

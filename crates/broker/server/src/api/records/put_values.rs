@@ -10,7 +10,7 @@ use text::shell_word;
 use crate::Broker;
 use crate::api::guards::Guard;
 use crate::api::{Call, Handle, Throttle, inspect};
-use crate::lookups::puts::{self, not_written};
+use crate::lookups::puts::{self, Sender, not_written};
 use crate::monitoring::inspection::CLIENT_ID;
 use crate::network::{Peer, Started};
 use crate::security::access::Access;
@@ -71,7 +71,8 @@ async fn charge_and_put(broker: &Broker, call: &Call, request: &PutValuesRequest
         throttle.charge_bytes(call.request_bytes);
     }
 
-    let response = puts::put(&broker.lookups, &call.holder(), request).await;
+    let sender = Sender { principal: call.peer.identity.principal.as_str(), holder: call.holder() };
+    let response = puts::put(&broker.lookups, &sender, request).await;
     if let Some(throttle) = &call.throttle {
         // A put of a few bytes can read megabytes, and its refusal shows a value.
         throttle.charge_put_reads(usize::try_from(response.read_bytes).unwrap_or(0));

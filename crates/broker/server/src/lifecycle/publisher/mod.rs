@@ -640,8 +640,14 @@ impl Publisher {
         let reason = error.to_string();
         let leads = topic.partition(number).is_some_and(|known| known.leader == self.node_id);
         let fault = if leads { Fault::UnusableLeader } else { Fault::UnusableFollower };
-        let fault =
-            ReplicaFault { fault, broker: self.node_id, topic: Arc::clone(&topic.name), partition: number, path: None };
+        let fault = ReplicaFault {
+            fault,
+            broker: self.node_id,
+            topic: Arc::clone(&topic.name),
+            partition: number,
+            path: None,
+            offset: None,
+        };
         let before = self.unusable.insert(key, Unusable { is_new, reason: reason.clone(), fault });
 
         // The log directory has already logged the logs that it could not open.

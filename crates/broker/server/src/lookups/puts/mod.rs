@@ -2,10 +2,14 @@
 //!
 //! 1. The receiving broker passes a put to the leader (`request`).
 //! 2. The leader decides and appends the waiting puts, one round at a time (`rounds`).
+//! 3. The same rounds run the puts that values have stored for their expiry (`expiries`).
 //!
 //! An [`Obstacle`] always means that the attempt has appended nothing, and never will. Nothing else permits another
 //! attempt. Only `REQUEST_TIMED_OUT` says that a put may be written.
 
+mod appends;
+mod expiries;
+mod reads;
 mod request;
 mod rounds;
 
@@ -16,7 +20,8 @@ use lookup::put::InvalidField;
 use protocol::ErrorCode;
 use protocol::messages::{PutValuesRequest, PutValuesResponse};
 
-pub(crate) use request::{answer_forwarded, put};
+pub(super) use expiries::count_expiries;
+pub(crate) use request::{Sender, answer_forwarded, put};
 pub(super) use rounds::{Waiter, run};
 
 const CHANGING: &str = "the topic or its setting yeoul.put.enable is changing";
@@ -55,7 +60,7 @@ impl PutCounts {
 /// The first invalid field.
 pub fn validate_put(request: &PutValuesRequest) -> Result<(), InvalidField> {
     let mut reader = columns::Reader::default();
-    lookup::put::validate(&request.writes, |key| *reader.normal_key(key.as_bytes()) == *key.as_bytes())
+    lookup::put::validate(request, |key| *reader.normal_key(key.as_bytes()) == *key.as_bytes())
 }
 
 /// Returns the response for a put that is certain not to be written. `reason` is an English clause.
@@ -65,7 +70,7 @@ pub(crate) fn not_written(error: ErrorCode, reason: &str) -> PutValuesResponse {
 
 /// Returns the response for a put that may be written.
 fn unknown_outcome(reason: &str) -> PutValuesResponse {
-    let advice = "Repeat it only if a condition such as if_absent prevents a second write";
+    let advice = "Repeat it only with the same id, or if a condition such as if_absent prevents a second write";
     failure(ErrorCode::RequestTimedOut, format!("The put may be written, even later: {reason}. {advice}"))
 }
 

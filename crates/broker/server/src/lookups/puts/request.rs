@@ -6,9 +6,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use lookup::Obstacle;
 use lookup::put::{PUT_BYTES_MAX, size_bytes};
-use metadata::{Image, Topic};
+use metadata::{Image, PUT_VERSION, Topic};
 use protocol::messages::{ForwardedPut, PutValuesRequest, PutValuesResponse};
-use protocol::{ErrorCode, Message, Reader};
+use protocol::{ErrorCode, Message, Reader, ledger};
 use quota::Holder;
 use tokio::time::{Instant, timeout_at};
 
@@ -24,9 +24,18 @@ use crate::node::inspect::Kind;
 
 /// A shorter attempt would often turn a known obstacle into an unknown outcome.
 const ATTEMPT_TIME_MIN: Duration = Duration::from_millis(250);
+const NEEDS_LEVEL: &str = "`id`, `reason`, `expires`, `if_present` and a condition without an action need level 2 of \
+                           yeoul.put.version. Upgrade all nodes, and run `yeoul features --bootstrap-server BROKER \
+                           upgrade --feature yeoul.put.version=2`";
+
+/// The client of a put, as this broker has authenticated it.
+pub(crate) struct Sender<'a> {
+    pub(crate) principal: &'a str,
+    pub(crate) holder: Holder,
+}
 
 /// Answers a request whose sender may read and write the topic.
-pub(crate) async fn put(lookups: &Arc<Lookups>, holder: &Holder, request: &PutValuesRequest) -> PutValuesResponse {
+pub(crate) async fn put(lookups: &Arc<Lookups>, sender: &Sender<'_>, request: &PutValuesRequest) -> PutValuesResponse {
     if let Err(invalid) = validate_put(request) {
         return not_written(ErrorCode::InvalidRequest, &invalid.message);
     }
@@ -34,16 +43,16 @@ pub(crate) async fn put(lookups: &Arc<Lookups>, holder: &Holder, request: &PutVa
         return not_written(ErrorCode::MessageTooLarge, "the put exceeds 64 KiB");
     }
 
-    let response = repeat_attempts(lookups, holder, request).await;
+    let response = repeat_attempts(lookups, sender, request).await;
     lookups.put_counts.add(&response);
     response
 }
 
-async fn repeat_attempts(lookups: &Arc<Lookups>, holder: &Holder, request: &PutValuesRequest) -> PutValuesResponse {
+async fn repeat_attempts(lookups: &Arc<Lookups>, sender: &Sender<'_>, request: &PutValuesRequest) -> PutValuesResponse {
     let deadline = Instant::now() + PATIENCE;
     let mut retry = RETRY;
     loop {
-        let Obstacle { reason, is_lasting } = match attempt(lookups, holder, request, deadline).await {
+        let Obstacle { reason, is_lasting } = match attempt(lookups, sender, request, deadline).await {
             Ok(response) => return response,
             Err(obstacle) => obstacle,
         };
@@ -63,13 +72,19 @@ async fn repeat_attempts(lookups: &Arc<Lookups>, holder: &Holder, request: &PutV
 }
 
 /// Each wait has its own timeout, because only its step knows whether the put may be written.
-async fn attempt(lookups: &Arc<Lookups>, holder: &Holder, request: &PutValuesRequest, deadline: Instant) -> Attempt {
+async fn attempt(
+    lookups: &Arc<Lookups>,
+    sender: &Sender<'_>,
+    request: &PutValuesRequest,
+    deadline: Instant,
+) -> Attempt {
     let node = &lookups.node;
     let mut newest = newest_metadata(node);
-    // Another broker can have created the topic a moment ago.
-    if !newest.image.configs.has_puts(&request.topic) {
+    let lacks_level = |image: &Image| image.features.level(PUT_VERSION) < ledger::LEVEL && request.needs_ledger();
+    // Another broker can have created the topic, or raised the level, a moment ago.
+    if !newest.image.configs.has_puts(&request.topic) || lacks_level(&newest.image) {
         let confirmation = async {
-            let _turn = lookups.pools.refusals.take(holder).await;
+            let _turn = lookups.pools.refusals.take(&sender.holder).await;
             confirm_metadata(node, &lookups.membership).await
         };
         timeout_at(deadline, confirmation).await.or(Err("the controllers do not answer in time"))??;
@@ -79,21 +94,26 @@ async fn attempt(lookups: &Arc<Lookups>, holder: &Holder, request: &PutValuesReq
     let Some(topic) = image.topics.by_name(&request.topic).filter(|it| image.configs.has_puts(&it.name)) else {
         return Ok(without_puts(image, &request.topic));
     };
+    if lacks_level(image) {
+        return Ok(not_written(ErrorCode::UnsupportedVersion, NEEDS_LEVEL));
+    }
 
     let erasures = lookups.partitions.erasures.digest(topic.id);
     let view = view_of(lookups, &image.cluster, topic)?;
     let leader_id = *view.nodes.first().ok_or(CHANGING)?;
     let view = Bytes::copy_from_slice(&view.digest);
-    let put =
-        ForwardedPut { topic_id: topic.id, view, timeout_ms: 0, writes: request.writes.clone(), ..Default::default() };
+    let PutValuesRequest { writes, id, reason, .. } = request.clone();
+    let user = sender.principal.to_owned();
+    let put = ForwardedPut { topic_id: topic.id, view, timeout_ms: 0, writes, id, reason, user };
     let response = if leader_id == node.id {
         submit(lookups, put, deadline).await?
     } else {
         Box::pin(forward(lookups, topic, leader_id, put, deadline)).await?
     };
 
-    // A refusal shows a value, and has waited for the round's commit.
-    if response.refusal.is_some() && lookups.partitions.erasures.digest(topic.id) != erasures {
+    // A refusal and a repetition show stored values, and have waited for the round's commit.
+    let shows_values = response.refusal.is_some() || response.is_repeated;
+    if shows_values && lookups.partitions.erasures.digest(topic.id) != erasures {
         return Err("an erasure has begun".into());
     }
     Ok(response)
@@ -142,9 +162,9 @@ async fn forward(lookups: &Lookups, topic: &Topic, leader_id: i32, put: Forwarde
 /// Answers the put that another broker has forwarded. An obstacle travels as `LEADER_NOT_AVAILABLE`.
 pub(crate) async fn answer_forwarded(lookups: &Arc<Lookups>, payload: Bytes) -> Result<Bytes, ErrorCode> {
     let put = ForwardedPut::decode(&mut Reader::new(payload), 0).or(Err(ErrorCode::InvalidRequest))?;
-    if validate_put(&PutValuesRequest { writes: put.writes.clone(), ..Default::default() }).is_err()
-        || size_bytes(&put.writes) > PUT_BYTES_MAX
-    {
+    let ForwardedPut { writes, id, reason, .. } = put.clone();
+    let request = PutValuesRequest { writes, id, reason, ..Default::default() };
+    if validate_put(&request).is_err() || size_bytes(&put.writes) > PUT_BYTES_MAX {
         return Err(ErrorCode::InvalidRequest);
     }
 

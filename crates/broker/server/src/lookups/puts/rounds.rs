@@ -1,30 +1,29 @@
 //! The leader's rounds. One runs at a time for each topic, so it knows each earlier put.
 //!
-//! 1. Take the waiting puts.
+//! 1. Take the waiting puts. A due expiry also starts a round.
 //! 2. Confirm the metadata and the leadership.
-//! 3. Wait until the log's end is committed and stable, and read the values of the keys.
-//! 4. Decide each put, and append its records as one batch.
+//! 3. Wait until the log's end is committed and stable, and read the values, the ids and the due expiries (`reads`).
+//! 4. Decide each expiry and each put, and append its records as one batch (`appends`).
 //! 5. Wait once for the flush and the commit. Then answer all puts, including the refusals.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
-use lookup::put::{Changes, Values, decide, explain, size_bytes};
+use lookup::put::size_bytes;
 use lookup::{Obstacle, View};
-use protocol::compression::Compression;
-use protocol::messages::{ForwardedPut, KeyForm, PutRefusal, PutValuesResponse, PutWrite, RoundKey};
-use protocol::records::BatchBuilder;
-use protocol::{ErrorCode, Uuid};
+use metadata::PUT_VERSION;
+use protocol::messages::ForwardedPut;
+use protocol::{Uuid, ledger};
 use replica::Replica;
-use storage::{AppendError, AppendInfo, Origin, PendingAppend};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout, timeout_at};
 
-use super::{Attempt, CHANGING, not_written, unknown_outcome};
-use crate::lookups::indexes::Indexes;
+use super::appends::Round;
+use super::expiries::await_due;
+use super::reads::{Questions, read, with_index};
+use super::{Attempt, CHANGING, unknown_outcome};
 use crate::lookups::pools::owner;
-use crate::lookups::request::{PATIENCE, RETRY};
+use crate::lookups::request::RETRY;
 use crate::lookups::rounds::{WORK_TIMEOUT, led_partitions, view_of};
 use crate::lookups::{IndexedTopic, Lookups, indexed, newest_metadata};
 use crate::membership::quorum_read::confirm_metadata;
@@ -33,10 +32,13 @@ use crate::partitions::{JournalTurn, Partition};
 use crate::security::shares::Lease;
 
 const PUTS_MAX: usize = 128;
+/// The expiries of a round take about as long as a flush, so a backlog delays each buyer only a little.
+const EXPIRIES_PER_ROUND: usize = 128;
+/// A round with many puts is long anyway, and busy buyers must not starve the expiries.
+const EXPIRIES_PER_PUT: usize = 4;
+/// The time after a failed round in which expiries start no other.
+const EXPIRY_PAUSE: Duration = Duration::from_millis(250);
 const OTHER_VIEW: &str = "the brokers have other metadata, so a leader may have changed";
-
-/// For each key, the inflated size of the batch from which a round has read its value.
-type ReadBytes = BTreeMap<String, i64>;
 
 /// A put that waits for a round. It has appended nothing.
 pub(in crate::lookups) struct Waiter {
@@ -73,13 +75,20 @@ pub(in crate::lookups) async fn run(
     mut arrivals: mpsc::UnboundedReceiver<Waiter>,
 ) {
     let mut waiters: Vec<Waiter> = Vec::new();
-    while !waiters.is_empty() || arrivals.recv_many(&mut waiters, PUTS_MAX).await > 0 {
-        waiters.retain(|waiter| !waiter.result.is_closed());
+    let mut paused_until = None;
+    loop {
         if waiters.is_empty() {
-            continue;
+            tokio::select! {
+                biased;
+                count = arrivals.recv_many(&mut waiters, PUTS_MAX) => if count == 0 { return },
+                () = await_due(lookups, topic, paused_until) => {}
+            }
         }
+        waiters.retain(|waiter| !waiter.result.is_closed());
 
+        paused_until = None;
         if let Err(obstacle) = Box::pin(run_round(lookups, topic, &mut waiters)).await {
+            paused_until = Some(Instant::now() + EXPIRY_PAUSE);
             for waiter in waiters.drain(..) {
                 let _ = waiter.result.send(Err(obstacle.clone()));
             }
@@ -87,40 +96,38 @@ pub(in crate::lookups) async fn run(
     }
 }
 
-/// Removes the puts that it answers. The others join the next round. Fails only before its first append.
+/// Removes the puts that it answers. The others have appended nothing: they join the next round, or get its error.
 async fn run_round(lookups: &Arc<Lookups>, topic: &IndexedTopic, waiters: &mut Vec<Waiter>) -> Result<(), Obstacle> {
     // A former leader would refuse by outdated values, and no failed commit would reveal that.
     confirm_metadata(&lookups.node, &lookups.membership).await?;
-    let (partition, view) = leadership(lookups, topic.id)?;
+    let erasures = lookups.partitions.erasures.digest(topic.id);
+    let leadership = leadership(lookups, topic.id)?;
     // The sender can know an erasure that this broker does not hide yet.
-    for waiter in waiters.extract_if(.., |it| it.put.view[..] != view.digest) {
+    for waiter in waiters.extract_if(.., |it| it.put.view[..] != leadership.view.digest) {
         let _ = waiter.result.send(Err(OTHER_VIEW.into()));
     }
-    if waiters.is_empty() {
-        return Ok(());
-    }
 
-    let bytes: usize = waiters.iter().map(|it| size_bytes(&it.put.writes)).sum();
-    let preparation = timeout(WORK_TIMEOUT, prepare(lookups, topic, partition, waiters, bytes)).await;
-    let (mut round, turn) = preparation.or(Err("the disk or a follower does not answer in time"))??;
+    let preparation = timeout(WORK_TIMEOUT, prepare(lookups, topic, leadership, waiters)).await;
+    let (mut round, bytes, turn) = preparation.or(Err("the disk or a follower does not answer in time"))??;
 
     // No wait may come between these checks and the appends.
     round.partition.check(Replica::check_produce).or(Err("its leader or its in-sync replicas are changing"))?;
     if lookups.partitions.tier.last_upload.has_closed(&round.partition) {
         return Err("its leader is stopping".into());
     }
+    // An expiry that an erasure has just cancelled would write the erased key again.
+    if lookups.partitions.erasures.digest(topic.id) != erasures {
+        return Err("an erasure has begun".into());
+    }
     waiters.retain(|waiter| !waiter.result.is_closed());
-    let now_ms = lookups.node.host.clock.now_ms();
-    let attempts = if bytes > LARGE_REQUEST_BYTES {
-        long_work::run_blocking(|| round.execute_first(waiters, now_ms))
-    } else {
-        round.execute_first(waiters, now_ms)
-    };
+    let mut execute = || (round.run_expiries(), round.execute_first(waiters.iter().map(|waiter| &waiter.put)));
+    let (expired, attempts) = if bytes > LARGE_REQUEST_BYTES { long_work::run_blocking(execute) } else { execute() };
     let decided = Vec::from_iter(waiters.drain(..attempts.len()).zip(attempts));
     drop(turn);
 
     // A refusal waits too, because it can rest on an earlier put of this round.
-    let commit = round.commit(lookups).await;
+    let stuck_expiries = std::mem::take(&mut round.readings.stuck_expiries);
+    let commit = round.commit().await;
     for (waiter, attempt) in decided {
         let attempt = match (attempt, commit) {
             (Ok(_), Err(error)) => Ok(unknown_outcome(&format!("its commit has ended with {}", error.name()))),
@@ -128,11 +135,22 @@ async fn run_round(lookups: &Arc<Lookups>, topic: &IndexedTopic, waiters: &mut V
         };
         let _ = waiter.result.send(attempt);
     }
-    Ok(())
+
+    if !stuck_expiries.is_empty() {
+        topic.indexes.lock().await.postpone_expiries(&stuck_expiries, lookups.node.host.clock.now_ms());
+    }
+    expired.map_err(|error| error.to_string().into())
 }
 
-/// Fails unless this broker leads the topic by its newest metadata, and has all acknowledged records.
-fn leadership(lookups: &Lookups, topic_id: Uuid) -> Result<(Arc<Partition>, View), Obstacle> {
+/// What the newest metadata says about a topic with puts that this broker leads.
+pub(super) struct Leadership {
+    pub(super) partition: Arc<Partition>,
+    view: View,
+    has_ledger: bool,
+}
+
+/// Fails unless this broker leads the topic, and has all acknowledged records. So no expiry runs during a restore.
+pub(super) fn leadership(lookups: &Lookups, topic_id: Uuid) -> Result<Leadership, Obstacle> {
     let newest = newest_metadata(&lookups.node);
     let image = &newest.image;
     // A new process can have older metadata than the previous one, which may have led.
@@ -141,35 +159,32 @@ fn leadership(lookups: &Lookups, topic_id: Uuid) -> Result<(Arc<Partition>, View
 
     let view = view_of(lookups, &image.cluster, known)?;
     let partition = led_partitions(lookups, known)?.pop().ok_or("its leader has changed")?;
-    Ok((partition, view))
+    Ok(Leadership { partition, view, has_ledger: image.features.level(PUT_VERSION) >= ledger::LEVEL })
 }
 
 /// Does all waits that precede the appends. It changes no log, so a timeout can drop it.
-async fn prepare(
-    lookups: &Arc<Lookups>,
+/// Also returns the size of all writes.
+async fn prepare<'a>(
+    lookups: &'a Arc<Lookups>,
     topic: &IndexedTopic,
-    partition: Arc<Partition>,
+    Leadership { partition, has_ledger, .. }: Leadership,
     waiters: &[Waiter],
-    bytes: usize,
-) -> Result<(Round, Option<JournalTurn>), Obstacle> {
+) -> Result<(Round<'a>, usize, Option<JournalTurn>), Obstacle> {
     // The end comes first. The values are then at least as new, and with any later record the appends fail.
     let end_offset = await_stable_end(&partition).await?;
 
-    let keys = distinct_keys(waiters);
-    let count_min = waiters.first().map_or(0, |waiter| waiter.put.writes.len());
-    let mut indexes = Arc::clone(&topic.indexes).lock_owned().await;
-    let thread = lookups.pools.reads.take(&owner(&lookups.node, &topic.name)).await;
-    let shared = Arc::clone(lookups);
-    let led = [Arc::clone(&partition)];
-    let read = tasks::spawn_blocking(move || {
-        // The work continues after a timeout.
-        let _thread = thread;
-        read_values(&shared, &mut indexes, &led, &keys, count_min)
-    });
-    let (values, read_bytes) = read.await.map_err(|error| error.to_string())??;
+    let puts = || waiters.iter().map(|waiter| &waiter.put);
+    let questions = Questions {
+        keys: puts().map(|put| put.writes.iter().map(|write| write.key.clone()).collect()).collect(),
+        ids: puts().filter_map(|put| put.id.clone()).collect(),
+        expiry_count_max: EXPIRIES_PER_ROUND + EXPIRIES_PER_PUT * waiters.len(),
+    };
+    let readings = with_index(lookups, topic, &partition, |index, source| read(questions, index, source)).await?;
 
+    let all_writes = puts().map(|put| &put.writes).chain(readings.expiries.iter().map(|expiry| &expiry.writes));
+    let bytes = all_writes.map(|writes| size_bytes(writes)).sum();
     let turn = if partition.log_dir.journal().is_busy() { partition.await_turn(bytes).await } else { None };
-    Ok((Round { partition, values, read_bytes, end_offset, appends: Vec::new() }, turn))
+    Ok((Round { lookups, partition, has_ledger, readings, end_offset, appends: Vec::new() }, bytes, turn))
 }
 
 /// Returns the end of the log when the index can read up to it.
@@ -186,130 +201,4 @@ async fn await_stable_end(partition: &Partition) -> Result<i64, Obstacle> {
         retry.wait().await;
         retry.back_off();
     }
-}
-
-/// Returns each key once, in the order of the puts.
-fn distinct_keys(waiters: &[Waiter]) -> Vec<String> {
-    let mut known = BTreeSet::new();
-    let mut keys = Vec::new();
-    for write in waiters.iter().flat_map(|waiter| &waiter.put.writes) {
-        if known.insert(&write.key) {
-            keys.push(write.key.clone());
-        }
-    }
-    keys
-}
-
-/// Returns the values of the first keys: at least `count_min`, and more within the bytes of a lookup's round.
-/// Blocks on the disk.
-fn read_values(
-    lookups: &Arc<Lookups>,
-    indexes: &mut Indexes,
-    led: &[Arc<Partition>],
-    keys: &[String],
-    count_min: usize,
-) -> Result<(Values, ReadBytes), Obstacle> {
-    let form = |key: &String| KeyForm { is_exact: true, text: Bytes::from(key.clone()) };
-    let questions = Vec::from_iter(keys.iter().map(|key| RoundKey { forms: vec![form(key)] }));
-
-    let mut values = Values::new();
-    let mut read_bytes = ReadBytes::new();
-    while values.len() < count_min {
-        for finding in indexes.find(lookups, led, &questions[values.len()..])? {
-            if finding.obstacle.is_empty() {
-                let value = finding.records.into_iter().next().and_then(|record| record.value);
-                let key = &keys[values.len()];
-                read_bytes.insert(key.clone(), finding.read_bytes);
-                values.insert(key.clone(), value);
-            } else if values.len() < count_min {
-                return Err(Obstacle { reason: finding.obstacle, is_lasting: finding.is_lasting });
-            } else {
-                // An unreadable key of a later put must not stop the earlier ones.
-                return Ok((values, read_bytes));
-            }
-        }
-    }
-    Ok((values, read_bytes))
-}
-
-/// The state of a round from its first decision on.
-struct Round {
-    partition: Arc<Partition>,
-    /// The values at `end_offset`.
-    values: Values,
-    read_bytes: ReadBytes,
-    end_offset: i64,
-    appends: Vec<PendingAppend>,
-}
-
-impl Round {
-    /// Returns the outcomes of the first puts. They count only after the [commit](Round::commit).
-    fn execute_first(&mut self, waiters: &[Waiter], now_ms: i64) -> Vec<Attempt> {
-        let mut attempts = Vec::new();
-        for waiter in waiters {
-            let writes = &waiter.put.writes;
-            let Some(attempt) = self.execute(writes, now_ms) else { break };
-            let read_bytes: i64 = writes.iter().filter_map(|write| self.read_bytes.get(&write.key)).sum();
-            attempts.push(attempt.map(|response| PutValuesResponse { read_bytes, ..response }));
-        }
-        attempts
-    }
-
-    /// Decides a put, and appends it. Returns `None` if it needs the next round.
-    fn execute(&mut self, writes: &[PutWrite], now_ms: i64) -> Option<Attempt> {
-        if !writes.iter().all(|write| self.values.contains_key(&write.key)) {
-            return None;
-        }
-        let changes = match decide(writes, &self.values) {
-            Ok(changes) => changes,
-            Err(refusal) => return Some(Ok(refused(refusal))),
-        };
-
-        let info = AppendInfo { leader_epoch: self.partition.leader_epoch, now_ms, origin: Origin::Client };
-        let appended = match self.partition.log.append_at(self.end_offset, batch_of(&changes, now_ms), info) {
-            Ok(appended) => appended,
-            // A transaction writes its marker also after Produce has refused its records.
-            Err(AppendError::OtherEnd) => return None,
-            Err(error) if [ErrorCode::MessageTooLarge, ErrorCode::RecordListTooLarge].contains(&error.code()) => {
-                return Some(Ok(not_written(ErrorCode::MessageTooLarge, &error.to_string())));
-            }
-            Err(error) => return Some(Err(error.to_string().into())),
-        };
-
-        // Later puts see only what the log has taken.
-        self.values.extend(changes.records);
-        self.end_offset = appended.last_offset + 1;
-        self.appends.push(appended.pending);
-        self.partition.meter.produced();
-        Some(Ok(PutValuesResponse { offset: appended.base_offset, sums: changes.sums, ..Default::default() }))
-    }
-
-    /// Waits as a producer with acks=all does.
-    async fn commit(self, lookups: &Lookups) -> Result<(), ErrorCode> {
-        if self.appends.is_empty() {
-            return Ok(());
-        }
-
-        // The leader's own flush comes first. With a single replica, `committed` waits for nothing.
-        let deadline = Instant::now() + PATIENCE;
-        let flush = timeout_at(deadline, self.partition.acknowledgements.wait(self.appends)).await;
-        if flush.or(Err(ErrorCode::RequestTimedOut))? != Ok(true) {
-            return Err(ErrorCode::KafkaStorageError);
-        }
-        lookups.partitions.served.committed(&self.partition, self.end_offset, deadline).await
-    }
-}
-
-/// A crash, a truncation and a restore all keep or drop a batch as a whole.
-fn batch_of(changes: &Changes, now_ms: i64) -> BytesMut {
-    let mut batch = BatchBuilder::new(0, Compression::None);
-    for (key, value) in &changes.records {
-        batch.push(now_ms, Some(key.as_bytes()), value.as_deref(), &[]);
-    }
-    batch.build().into()
-}
-
-fn refused(refusal: PutRefusal) -> PutValuesResponse {
-    let reason = explain(&refusal);
-    PutValuesResponse { refusal: Some(refusal), ..not_written(ErrorCode::PolicyViolation, &reason) }
 }

@@ -76,7 +76,14 @@ impl Faults {
 }
 
 pub(crate) fn of_log(log: &Log, fault: Fault, broker: i32) -> ReplicaFault {
-    ReplicaFault { fault, broker, topic: Arc::clone(&log.id().topic), partition: log.id().partition, path: None }
+    ReplicaFault {
+        fault,
+        broker,
+        topic: Arc::clone(&log.id().topic),
+        partition: log.id().partition,
+        path: None,
+        offset: None,
+    }
 }
 
 /// The name of the directory is `TOPIC-PARTITION.ID-stray`.
@@ -84,5 +91,5 @@ fn of_saved_records(dir: &Path, broker: i32) -> Option<ReplicaFault> {
     let (topic, partition) = dir.file_stem()?.to_str()?.rsplit_once('-')?;
     let partition = partition.parse().ok()?;
     let path = Some(dir.display().to_string());
-    Some(ReplicaFault { fault: Fault::SavedRecords, broker, topic: topic.into(), partition, path })
+    Some(ReplicaFault { fault: Fault::SavedRecords, broker, topic: topic.into(), partition, path, offset: None })
 }

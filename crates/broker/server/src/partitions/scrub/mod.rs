@@ -101,7 +101,14 @@ impl Scrub {
     pub(crate) fn faults(&self) -> Vec<ReplicaFault> {
         let fault = |Finding { report, .. }: &Finding| {
             let DamagedReplica { broker, partition, state, .. } = *report;
-            ReplicaFault { fault: state.fault(), broker, topic: report.topic.as_str().into(), partition, path: None }
+            ReplicaFault {
+                fault: state.fault(),
+                broker,
+                topic: report.topic.as_str().into(),
+                partition,
+                path: None,
+                offset: None,
+            }
         };
         self.findings.lock().values().map(fault).collect()
     }

@@ -97,6 +97,9 @@ pub enum Event {
     LookupOfDecodedKey,
     PutDuringFaults,
     RefusedPut,
+    RepeatedPut,
+    ExpiredHold,
+    PaidHold,
     WrittenPutWithoutAnswer,
     ReadFromFollower,
 }

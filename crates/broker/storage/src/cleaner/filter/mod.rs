@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use host::HashMap;
+use protocol::ledger::{is_id_key, is_remembered};
 use protocol::records::{
     BatchError, BatchHeader, KeptRecords, LOST_SEQUENCE, NO_LEADER_EPOCH, NO_PRODUCER_EPOCH, NO_PRODUCER_ID,
     NO_SEQUENCE, RecordRef, empty_batch, open_batch, read_end_txn, records_with_ranges,
@@ -25,6 +26,8 @@ pub(super) struct CleaningRound<'a> {
     pub(super) delete_retention_ms: i64,
     /// Whether only markers expire.
     pub(super) keeps_tombstones: bool,
+    /// `None` without puts.
+    pub(super) put_id_retention_ms: Option<i64>,
     /// `None` unless the topic has grown.
     pub(super) moved_keys: Option<MovedKeys<'a>>,
     /// End of the cleaned part, exclusive.
@@ -48,6 +51,11 @@ impl CleaningRound<'_> {
     fn has_expired_tombstone(&self, header: &BatchHeader, key: &[u8]) -> bool {
         let horizon_ms = header.delete_horizon_ms().unwrap_or(i64::MAX);
         self.has_expired(header) && !self.moved_keys.is_some_and(|moved| moved.needs_tombstone(key, horizon_ms))
+    }
+
+    /// Returns the retention of a record that remembers the id of a put. It hides no value, so it needs no horizon.
+    fn id_retention_ms(&self, record: &RecordRef<'_>) -> Option<i64> {
+        if record.key.is_some_and(is_id_key) { self.put_id_retention_ms } else { None }
     }
 
     /// No horizon begins while a replica is behind.
@@ -207,7 +215,7 @@ impl<'a> Filter<'a> {
         for placed in records_with_ranges(header.records_count, payload) {
             let (place, record) = placed?;
             if header.is_control() || self.keeps_record(header, &record) {
-                has_tombstone |= record.value.is_none();
+                has_tombstone |= record.value.is_none() && self.round.id_retention_ms(&record).is_none();
                 self.kept.add(place, header.timestamp_of(&record));
             }
         }
@@ -221,6 +229,9 @@ impl<'a> Filter<'a> {
             return true;
         }
         let Some(key) = record.key else { return false };
+        if let Some(retention_ms) = self.round.id_retention_ms(record) {
+            return is_remembered(header.timestamp_of(record), retention_ms, self.round.now_ms);
+        }
 
         let is_expired_tombstone = record.value.is_none()
             && !self.transactions.has_unreadable()

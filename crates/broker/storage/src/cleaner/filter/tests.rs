@@ -48,6 +48,7 @@ struct Case {
     end_offset: i64,
     keeps_deletions: bool,
     keeps_tombstones: bool,
+    put_id_retention_ms: Option<i64>,
 }
 
 impl Case {
@@ -60,6 +61,7 @@ impl Case {
             end_offset: NOWHERE,
             keeps_deletions: false,
             keeps_tombstones: false,
+            put_id_retention_ms: None,
         }
     }
 
@@ -70,6 +72,7 @@ impl Case {
             end_offset: self.end_offset,
             keeps_deletions: self.keeps_deletions,
             keeps_tombstones: self.keeps_tombstones,
+            put_id_retention_ms: self.put_id_retention_ms,
             moved_keys: None,
         };
         let transactions = CleanedTransactions::new(self.aborted.clone());
@@ -114,6 +117,19 @@ fn the_last_record_of_each_key_is_kept_with_every_codec() {
         assert_eq!(case.one(&keyed(10, compression, &[("c", Some("1")), ("c", None)])), Outcome::Removed);
         assert_eq!(case.one(&keyed(40, compression, &[("c", Some("1")), ("new", Some("2"))])), Outcome::Unchanged);
     }
+}
+
+#[test]
+fn the_id_of_a_put_stays_for_its_own_retention_whatever_the_horizon_of_its_batch() {
+    let id = protocol::ledger::id_key("order-17");
+    let batch = keyed(10, Compression::None, &[("order", None), (&id, None)]);
+    let at = |now_ms| Case { now_ms, put_id_retention_ms: Some(NOW_MS + 2 * RETENTION_MS), ..Case::of(map(&[], 20)) };
+
+    let with_horizon = changed(&at(NOW_MS).one(&batch));
+    let only_id = changed(&at(NOW_MS + RETENTION_MS).one(&with_horizon));
+    assert_eq!(keys(&only_id), [(11, id)]);
+    assert_eq!(at(NOW_MS + 2 * RETENTION_MS + 99).one(&only_id), Outcome::Unchanged);
+    assert_eq!(at(NOW_MS + 2 * RETENTION_MS + 100).one(&only_id), Outcome::Removed);
 }
 
 #[test]

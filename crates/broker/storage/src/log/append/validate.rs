@@ -45,12 +45,13 @@ pub(super) fn check(
 ) -> Result<CheckedRecords, AppendError> {
     let checked = match info.origin {
         Origin::Client | Origin::Transaction(_) => check_client(records, info, config, schemas)?,
+        Origin::Put => convert_put(records, config)?,
         Origin::Coordinator | Origin::Marker { .. } | Origin::Raft => check_internal(records)?,
     };
 
     let size = checked.bytes.len();
     let size_max = config.segment_bytes as usize;
-    if info.origin != Origin::Raft {
+    if !matches!(info.origin, Origin::Raft | Origin::Put) {
         check_sizes(&checked, config)?;
     }
     if size > size_max {
@@ -88,14 +89,30 @@ fn check_client(
         return Err(AppendError::UnknownSchema(bytes));
     }
 
-    let mut bytes = recompress(bytes, &valid.header, config)?;
-    set_max_timestamp(&mut bytes, config.timestamp_type, valid.max_timestamp);
+    convert(bytes, &valid.header, valid.max_timestamp, config)
+}
+
+/// Keeps the timestamp also with `LogAppendTime`, because the clock can be behind the earlier records.
+fn convert_put(bytes: BytesMut, config: &LogConfig) -> Result<CheckedRecords, AppendError> {
+    let header = BatchHeader::parse(&bytes)?;
+    convert(bytes, &header, header.max_timestamp, config)
+}
+
+/// Gives a valid batch the compression and the timestamp type of its topic.
+fn convert(
+    bytes: BytesMut,
+    header: &BatchHeader,
+    max_timestamp: i64,
+    config: &LogConfig,
+) -> Result<CheckedRecords, AppendError> {
+    let mut bytes = recompress(bytes, header, config)?;
+    set_max_timestamp(&mut bytes, config.timestamp_type, max_timestamp);
     let append_time = config.timestamp_type == TimestampType::LogAppendTime;
     let header = BatchHeader::parse(&bytes)?;
     Ok(CheckedRecords {
         batches: vec![CheckedBatch::of(header, &bytes)?],
         bytes,
-        log_append_time_ms: if append_time { info.now_ms } else { -1 },
+        log_append_time_ms: if append_time { max_timestamp } else { -1 },
     })
 }
 

@@ -126,6 +126,8 @@ pub struct CompactionRules {
     pub delete_retention_ms: i64,
     /// Whether a tombstone stays until its key has a newer record. Markers still expire.
     pub keeps_tombstones: bool,
+    /// `yeoul.put.id.retention.ms`. `None` without puts.
+    pub put_id_retention_ms: Option<i64>,
     /// For a topic that has grown: the time from which all producers know its partitions, in milliseconds since 1970.
     /// Only the [`LiveKeys`](crate::LiveKeys) of such a topic let a tombstone expire.
     pub keys_settle_ms: Option<i64>,
@@ -143,6 +145,7 @@ impl Default for CompactionRules {
         CompactionRules {
             delete_retention_ms: 24 * 60 * 60 * 1000,
             keeps_tombstones: false,
+            put_id_retention_ms: None,
             keys_settle_ms: None,
             min_cleanable_dirty_ratio: 0.5,
             min_compaction_lag_ms: 0,

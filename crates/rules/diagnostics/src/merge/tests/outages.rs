@@ -150,7 +150,14 @@ fn a_hanging_disk_stops_clients_while_its_broker_leads() {
 fn the_faults_of_a_broker_are_one_problem_for_each_kind_and_name_only_visible_topics() {
     for fault in Fault::ALL {
         let mut cluster = healthy();
-        let of = |topic: &str, partition| ReplicaFault { fault, broker: 3, topic: topic.into(), partition, path: None };
+        let of = |topic: &str, partition| ReplicaFault {
+            fault,
+            broker: 3,
+            topic: topic.into(),
+            partition,
+            path: None,
+            offset: None,
+        };
         cluster.broker(1).condition.faults = vec![of("a", 0), of("b", 0)];
         cluster.broker(2).condition.faults = vec![of("a", 1), of("a", 0)];
         let sample = cluster.sample();
@@ -168,7 +175,7 @@ fn clients_fail_if_a_leader_has_no_log_or_a_silent_leader_has_too_few_replicas()
     {
         let mut cluster = healthy();
         cluster.broker(1).condition.faults =
-            vec![ReplicaFault { fault, broker: 1, topic: "a".into(), partition: 0, path: None }];
+            vec![ReplicaFault { fault, broker: 1, topic: "a".into(), partition: 0, path: None, offset: None }];
         assert_eq!(report(&cluster.sample()).clients_work.unwrap(), works);
     }
     let mut cluster = healthy();

@@ -9,6 +9,7 @@ use metadata::Image;
 use net::SimulatedNetwork;
 use protocol::ErrorCode;
 use protocol::messages::{ProduceRequest, RestoreTierRequest, RestoreTierResponse, RestoredPartition, RestoredSetting};
+use protocol::records::Record;
 use sim::Process;
 use storage::files::names;
 use tier::Folder;
@@ -122,7 +123,10 @@ async fn look_up(connections: &mut Connections<'_>, topic: &[PartitionCopy]) {
     let clients = connections.clients;
     let name = topic[0].topic;
     let contents = Vec::from_iter(topic.iter().map(|copy| copy.log.content()));
-    let last_records = contents.iter().filter_map(|it| it.records.values().rfind(|(header, _)| !header.is_control()));
+    // The expiries of the shop continue after the load.
+    let stays = |record: &Record| name != SHOP_TOPIC || puts::is_receipt(record);
+    let last_records =
+        contents.iter().filter_map(|it| it.records.values().rfind(|(header, it)| !header.is_control() && stays(it)));
     for key in last_records.filter_map(|(_, record)| record.key.clone()) {
         let records = topic.iter().zip(&contents).filter_map(|(copy, it)| Some((copy.number, it.last_of(&key)?)));
         let expected = records.map(|(partition, it)| (it.timestamp, partition, it.offset, it.value.clone())).max();

@@ -30,12 +30,12 @@ use crate::support::{fetch, produce};
 use crate::world::now_ms;
 
 /// Node 1 is the controller. Broker 5 has no replica, so it always forwards.
-fn four_brokers() -> Layout {
+pub(super) fn four_brokers() -> Layout {
     Layout::of(1..=1, 2..=5)
 }
 
 /// Creates the topic, runs the steps, heals all links, and checks each answer.
-fn attack(layout: Layout, replicas: &[i32], settings: &[(&str, &str)], steps: impl FnOnce(&mut Script<'_>)) {
+pub(super) fn attack(layout: Layout, replicas: &[i32], settings: &[(&str, &str)], steps: impl FnOnce(&mut Script<'_>)) {
     script(layout, |script| {
         script.create_topic(creatable(-1, settings), replicas);
         steps(script);
@@ -49,7 +49,7 @@ fn attack(layout: Layout, replicas: &[i32], settings: &[(&str, &str)], steps: im
 }
 
 /// Reads at least up to the last acknowledged put.
-async fn read_log(connections: &mut Connections<'_>) -> Option<StoredLog> {
+pub(super) async fn read_log(connections: &mut Connections<'_>) -> Option<StoredLog> {
     let clients = connections.clients;
     let partitions = connections.metadata(clients.any_broker(), SHOP_TOPIC).await?;
     let leader = Some(partitions[0].leader_id).filter(|id| *id >= 0)?;
@@ -74,12 +74,12 @@ fn basket(name: &str) -> Vec<PutWrite> {
 }
 
 /// Repeats a put until it is written.
-fn must_write(script: &mut Script<'_>, broker: i32, writes: Vec<PutWrite>) {
+pub(super) fn must_write(script: &mut Script<'_>, broker: i32, writes: Vec<PutWrite>) {
     script.retry(async move |connections| write(connections, broker, writes.clone()).await);
 }
 
 /// Sends a put once. A silent broker counts as `REQUEST_TIMED_OUT`.
-fn put(script: &mut Script<'_>, broker: i32, writes: Vec<PutWrite>) -> PutValuesResponse {
+pub(super) fn put(script: &mut Script<'_>, broker: i32, writes: Vec<PutWrite>) -> PutValuesResponse {
     race(script, vec![(broker, writes)]).remove(0)
 }
 
@@ -98,7 +98,7 @@ fn race(script: &mut Script<'_>, puts: Vec<(i32, Vec<PutWrite>)>) -> Vec<PutValu
 }
 
 /// Returns the reason of a refusal, or the name of the error.
-fn outcome(response: &PutValuesResponse) -> String {
+pub(super) fn outcome(response: &PutValuesResponse) -> String {
     match &response.refusal {
         Some(refusal) => refusal.reason.clone(),
         None => ErrorCode::from(response.error_code).name().to_owned(),
@@ -106,10 +106,10 @@ fn outcome(response: &PutValuesResponse) -> String {
 }
 
 fn has_no_verdict(response: &PutValuesResponse) -> bool {
-    response.error_code != 0 && response.refusal.is_none()
+    !super::oracle::is_verdict(response)
 }
 
-fn value(script: &mut Script<'_>, broker: i32, key: &'static str) -> String {
+pub(super) fn value(script: &mut Script<'_>, broker: i32, key: &'static str) -> String {
     script.retry(async move |connections| look_up(connections, broker, key).await)
 }
 
@@ -579,7 +579,7 @@ fn a_false_refusal_is_found() {
         must_write(script, 2, vec![add("pen", 1)]);
 
         let puts = &script.cluster.clients.puts;
-        let (number, _) = puts.begin(basket("late"));
+        let number = puts.begin(basket("late"), false);
         puts.end(number, sold_out);
     });
 }

@@ -1,0 +1,173 @@
+//! Reads what a round decides on: values, remembered ids and due expiries. A new id costs no read.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use lookup::put::{DueExpiry, RememberedPut, RoundTime, Values};
+use lookup::{KeyHash, Obstacle};
+use protocol::ledger::id_key;
+use protocol::messages::RoundFinding;
+
+use crate::lookups::indexes::ROUND_BYTES;
+use crate::lookups::pools::owner;
+use crate::lookups::replica_index::{Outcome, ReplicaIndex, Source, put_id_retention_ms, read_batch};
+use crate::lookups::{IndexedTopic, Lookups};
+use crate::partitions::Partition;
+
+/// What a round must know.
+pub(super) struct Questions {
+    /// The keys of each put.
+    pub(super) keys: Vec<Vec<String>>,
+    pub(super) ids: BTreeSet<String>,
+    pub(super) expiry_count_max: usize,
+}
+
+/// The answers, all at one end of the log.
+#[derive(Default)]
+pub(super) struct Readings {
+    pub(super) time: RoundTime,
+    /// It has the keys of the first put. The others can need a later round.
+    pub(super) values: Values,
+    /// For each key, the inflated size of the batch with its value.
+    pub(super) read_bytes: BTreeMap<String, i64>,
+    pub(super) ids: BTreeMap<String, IdState>,
+    /// `values` has all their keys.
+    pub(super) expiries: Vec<DueExpiry>,
+    /// The offsets of the due expiries that cannot run.
+    pub(super) stuck_expiries: Vec<i64>,
+}
+
+/// What the log says about an id.
+pub(super) enum IdState {
+    New,
+    /// With the inflated size of its batch.
+    Decided(RememberedPut, i64),
+    Unreadable(String),
+}
+
+/// Calls `work` on another thread, with an index that has all committed records. The work continues after a timeout.
+pub(super) async fn with_index<T: Send + 'static>(
+    lookups: &Arc<Lookups>,
+    topic: &IndexedTopic,
+    partition: &Arc<Partition>,
+    work: impl FnOnce(&mut ReplicaIndex, &mut Source<'_>) -> Outcome<T> + Send + 'static,
+) -> Result<T, Obstacle> {
+    let mut indexes = Arc::clone(&topic.indexes).lock_owned().await;
+    let thread = lookups.pools.reads.take(&owner(&lookups.node, &topic.name)).await;
+    let lookups = Arc::clone(lookups);
+    let partition = Arc::clone(partition);
+    let read = tasks::spawn_blocking(move || {
+        let _thread = thread;
+        indexes.with_current(&lookups, &partition, work)
+    });
+    read.await.map_err(|error| error.to_string())?
+}
+
+/// Blocks on the disk. The puts and the expiries each have their own limit for bytes, so neither starves the other.
+pub(super) fn read(questions: Questions, index: &mut ReplicaIndex, source: &mut Source<'_>) -> Outcome<Readings> {
+    let now_ms = source.lookups.node.host.clock.now_ms();
+    let time = RoundTime { now_ms, timestamp: index.index.ledger.next_timestamp(now_ms) };
+    let mut reader = Reader { index, source, readings: Readings { time, ..Readings::default() }, bytes: 0 };
+
+    for id in questions.ids {
+        let state = reader.read_id(&id).unwrap_or_else(|error| IdState::Unreadable(error.to_string()));
+        reader.readings.ids.insert(id, state);
+    }
+
+    for (number, keys) in questions.keys.iter().enumerate() {
+        match reader.read_values(keys) {
+            Ok(()) if reader.bytes >= ROUND_BYTES => break,
+            Ok(()) => {}
+            Err(error) if number == 0 => return Err(error),
+            // An unreadable key of a later put must not stop the earlier ones. A failed catch-up ends all reads.
+            Err(_) => return Ok(reader.readings),
+        }
+    }
+
+    reader.bytes = 0;
+    reader.read_expiries(questions.expiry_count_max);
+    Ok(reader.readings)
+}
+
+struct Reader<'a, 'b> {
+    index: &'a mut ReplicaIndex,
+    source: &'a mut Source<'b>,
+    readings: Readings,
+    /// The inflated size of the batches so far.
+    bytes: i64,
+}
+
+impl Reader<'_, '_> {
+    fn hash(&self, key: &str) -> KeyHash {
+        self.source.keys.hash_normal(key.as_bytes())
+    }
+
+    fn read_id(&mut self, id: &str) -> Outcome<IdState> {
+        let key = id_key(id);
+        let Some(offset) = self.index.index.ledger.id_offset(self.hash(&key)) else { return Ok(IdState::New) };
+
+        let mut bytes = 0;
+        let (base_offset, records) = read_batch(self.source, offset, 0..=offset, &mut bytes)?;
+        // An erasure or compaction has removed the id.
+        if records.last().is_none_or(|last| last.offset != offset) {
+            return Ok(IdState::New);
+        }
+
+        let retention_ms = put_id_retention_ms(&self.source.partition.log);
+        let first = RememberedPut::of(base_offset, records, retention_ms, self.readings.time.now_ms);
+        Ok(first.map_or(IdState::New, |first| IdState::Decided(first, bytes)))
+    }
+
+    fn read_values<'k>(&mut self, keys: impl IntoIterator<Item = &'k String>) -> Outcome<()> {
+        for key in keys {
+            if self.readings.values.contains_key(key) {
+                continue;
+            }
+
+            let mut found = RoundFinding::default();
+            self.index.find(&[self.hash(key)], self.source, &mut found)?;
+            self.bytes += found.read_bytes;
+            self.readings.read_bytes.insert(key.clone(), found.read_bytes);
+            self.readings.values.insert(key.clone(), found.records.pop().and_then(|record| record.value));
+        }
+        Ok(())
+    }
+
+    fn read_expiries(&mut self, count_max: usize) {
+        let due = self.index.index.ledger.due_expiries(self.readings.time.now_ms);
+        let mut due = BTreeSet::from_iter(due.take(count_max));
+        while let Some(&offset) = due.first()
+            && self.bytes < ROUND_BYTES
+        {
+            if self.read_expiries_of_batch(offset, &mut due).is_err() {
+                self.readings.stuck_expiries.extend(due.first());
+                return;
+            }
+        }
+    }
+
+    /// Removes each expiry that it has read from `due`, in the order of the offsets.
+    fn read_expiries_of_batch(&mut self, offset: i64, due: &mut BTreeSet<i64>) -> Outcome<()> {
+        let last_offset = due.last().copied().unwrap_or(offset);
+        let (_, mut records) = read_batch(self.source, offset, offset..=last_offset, &mut self.bytes)?;
+        records.retain(|record| due.contains(&record.offset));
+        if records.first().is_none_or(|first| first.offset != offset) {
+            // An erasure has removed the record, and with it the expiry.
+            self.index.index.ledger.remove_expiry(offset);
+            due.remove(&offset);
+            return Ok(());
+        }
+
+        for record in records {
+            let expiry = DueExpiry::of(record).ok_or("the expiry is unreadable")?;
+            self.readings.values.insert(expiry.key.clone(), expiry.value.clone());
+            self.read_values(expiry.writes.iter().map(|write| &write.key))?;
+            due.remove(&expiry.offset);
+            self.readings.expiries.push(expiry);
+            if self.bytes >= ROUND_BYTES {
+                break;
+            }
+        }
+        Ok(())
+    }
+}
