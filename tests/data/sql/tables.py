@@ -58,6 +58,7 @@ def test_binary_keys_values_and_headers_keep_their_bytes(shell):
     assert texts == [[text, text, "VARCHAR"] for text in (r"\xFF\x00\x5Cx41", r"é\x41")]
 
 
+@pytest.mark.yeoul_only
 def test_the_erasure_names_the_bytes_of_a_key_as_duckdb_draws_it(shell):
     shell.fill("drawn", [{"key": b"\0\t\x1b\x05", "value": "x"}])
     drawn = shell.output("select _key from drawn").decode().splitlines()[-2].strip("│ ")
