@@ -1,6 +1,7 @@
 //! The forecast of a group's lag in a topic.
 
 use crate::capacity::HEADROOM;
+use crate::merge::FIRST_PATIENCE_MS;
 use crate::problem::{CRITICAL_MS, WARNING_MS};
 use crate::{Forecast, GroupPartition, GroupTopic, Lag, MINUTE_MS, Reason, Topic};
 
@@ -30,8 +31,7 @@ pub(crate) fn forecast(read: &GroupTopic, has_members: bool, now_ms: i64) -> For
 
     // Consumers that assign partitions to themselves commit offsets without being members.
     if !has_members && read.progress.consumed_per_second.is_none_or(|rate| rate == 0.0) {
-        let may_be_read = worst.is_fetched && worst.committed_ms > Some(now_ms - CHECKPOINT_MS_MAX);
-        if may_be_read && !is_near_retention && read.size_limit.is_none() {
+        if may_commit_soon(worst, now_ms) && !is_near_retention && read.size_limit.is_none() {
             return AWAITS_COMMIT;
         }
         if !is_behind {
@@ -77,6 +77,15 @@ pub(crate) fn forecast(read: &GroupTopic, has_members: bool, now_ms: i64) -> For
         Some(growth) if growth < -STEADY_GROWTH => Forecast::CatchesUp { in_ms: (lag_ms as f64 / -growth) as i64 },
         Some(_) => Forecast::KeepsUp,
     }
+}
+
+/// Whether a reader without membership can be between two commits. Rare commits do not explain a lag that was already
+/// large at the last one, so such a reader gets only the patience for a first commit.
+fn may_commit_soon(read: &GroupPartition, now_ms: i64) -> bool {
+    let (Some(committed_ms), Some(lag_ms)) = (read.committed_ms, read.lag.ms()) else { return false };
+    let waited_ms = now_ms.saturating_sub(committed_ms);
+    let was_behind = lag_ms.saturating_sub(waited_ms) > CHECKPOINT_MS_MAX;
+    read.is_fetched && waited_ms < if was_behind { FIRST_PATIENCE_MS } else { CHECKPOINT_MS_MAX }
 }
 
 /// Returns the lag without the time since the last commit, unless the next commit is overdue.

@@ -10,7 +10,7 @@ use crate::{Commit, MINUTE_MS};
 /// Twice the default of `auto.commit.interval.ms`.
 const PATIENCE_MS_MIN: i64 = 10_000;
 /// The patience with a group whose commits no sample has seen yet. Kafka Connect commits every minute.
-pub(super) const FIRST_PATIENCE_MS: i64 = 90_000;
+pub(crate) const FIRST_PATIENCE_MS: i64 = 90_000;
 /// A member can work on a batch for `max.poll.interval.ms`, which is 5 minutes by default.
 const PATIENCE_MS_MAX: i64 = 6 * MINUTE_MS;
 

@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use brokers::BrokerHistories;
-pub(crate) use commit_rate::CommitRate;
+pub(crate) use commit_rate::{CommitRate, FIRST_PATIENCE_MS};
 use groups::DraftGroup;
 pub(crate) use pace::Pace;
 use progress::Question;

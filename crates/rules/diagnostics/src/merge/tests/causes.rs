@@ -427,6 +427,15 @@ fn a_reader_without_membership_has_a_quarter_of_an_hour_for_its_commit() {
 }
 
 #[test]
+fn a_reader_without_membership_that_stops_hours_behind_is_a_problem_after_two_minutes() {
+    let mut cluster = Cluster::new().with_topic("a", &[20]).with_group("g", "a", &[("", 3 * 3_600, 0)]);
+    cluster.partition("a", 0).log.read_source = ReadSource::Tail;
+    assert_eq!(cluster.after_minutes(1).problems, []);
+    let sample = cluster.after_minutes(1);
+    assert_eq!((&*cause(&sample), sample.problems.len()), ("no members", 1));
+}
+
+#[test]
 fn the_command_for_more_partitions_matches_no_other_topic() {
     let mut cluster = Cluster::new().with_topic("a.b", &[20]).with_group("g", "a.b", &[("app", 600, 6)]);
     cluster.sample();
