@@ -157,12 +157,19 @@ pub struct Peer {
 }
 
 impl Peer {
+    const NO_CONNECTION: u64 = u64::MAX;
+
+    /// False for a result of [`Peer::without_connection`].
+    pub(crate) fn has_connection(&self) -> bool {
+        self.connection_id != Peer::NO_CONNECTION
+    }
+
     /// Returns a client whose request arrives in another request, or from the console.
     pub(crate) fn without_connection(address: SocketAddr, listener: usize, identity: Identity) -> Peer {
         Peer {
             address,
             listener,
-            connection_id: u64::MAX,
+            connection_id: Peer::NO_CONNECTION,
             identity,
             software: OnceLock::new(),
             client_id: OnceLock::new(),

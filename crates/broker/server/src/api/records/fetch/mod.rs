@@ -622,8 +622,9 @@ impl Fetch {
             }
         };
 
-        // As in Kafka, the bytes for followers do not count as consumed.
-        meter.fetched(if self.bounds.up_to == ReadLimit::Follower { 0 } else { slice.data.len() });
+        // As in Kafka, the bytes for followers do not count as consumed. Neither do those for the console.
+        let is_consumer = self.bounds.up_to != ReadLimit::Follower && self.call.peer.has_connection();
+        meter.fetched(if is_consumer { slice.data.len() } else { 0 });
         let in_file = match &slice.data {
             SliceData::Empty => return None,
             SliceData::Memory(_) => false,
