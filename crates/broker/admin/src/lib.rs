@@ -15,6 +15,8 @@ pub mod groups;
 
 pub mod range_reader;
 
+pub mod produce;
+
 pub mod restore;
 
 pub mod topics;

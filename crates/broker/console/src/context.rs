@@ -129,13 +129,11 @@ impl Context {
     }
 
     /// Returns a client whose requests run inside the broker, with the viewer's permissions.
-    #[allow(dead_code)]
     pub(crate) fn cluster(&self) -> client::Cluster {
         self.inspector().cluster(self.viewer())
     }
 
     /// Returns the error for a failed request of [`Context::cluster`].
-    #[allow(dead_code)]
     pub(crate) fn failed(&self, error: &client::ClientError) -> Error {
         let reason = error.to_string();
         match error.code() {

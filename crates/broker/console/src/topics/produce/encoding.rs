@@ -26,7 +26,7 @@ pub(super) async fn encoded(cx: &Context, topic: &Arc<Topic>, mut draft: Draft, 
     let client = Client::through(Box::new(Registry::new(cx)));
     let recent = OnceCell::new();
     for (part, field) in [(Part::Key, &mut draft.key), (Part::Value, &mut draft.value)] {
-        let Some(bytes) = field.as_mut().filter(|bytes| !names_schema(part, bytes, &draft.headers)) else { continue };
+        let Some(bytes) = field.as_mut().filter(|bytes| frame(part, bytes, &draft.headers).is_none()) else { continue };
         let encoder = Encoder { cx, client: &client, recent: &recent, topic, part };
         if let Some(id) = encoder.chosen(choices[part as usize].trim()).await? {
             *bytes = encoder.encode(id, bytes).await?.into();
@@ -35,14 +35,9 @@ pub(super) async fn encoded(cx: &Context, topic: &Arc<Topic>, mut draft: Draft, 
     Ok(draft)
 }
 
-pub(super) fn names_schema(part: Part, bytes: &[u8], headers: &[protocol::records::Header]) -> bool {
-    payload(part, bytes, headers).is_some()
-}
-
-/// Returns the bytes without the id of their schema, if they name one.
-pub(super) fn payload(part: Part, bytes: &[u8], headers: &[protocol::records::Header]) -> Option<Vec<u8>> {
-    let frame = Frame::of(part, bytes, headers.iter().map(|header| (&*header.key, header.value.as_deref())))?;
-    Some(frame.payload.into_owned())
+/// Returns the id of the schema and the rest of the bytes, if they name one.
+pub(super) fn frame<'a>(part: Part, bytes: &'a [u8], headers: &[protocol::records::Header]) -> Option<Frame<'a>> {
+    Frame::of(part, bytes, headers.iter().map(|header| (&*header.key, header.value.as_deref())))
 }
 
 struct Encoder<'a> {

@@ -7,14 +7,13 @@ mod original;
 
 use std::sync::Arc;
 
+use admin::produce::{ProduceError, produce_once};
 use bytes::Bytes;
 use client::Placement;
 use data_encoding::BASE64;
 use metadata::Topic;
 use protocol::ErrorCode;
 use protocol::compression::Compression;
-use protocol::messages::ProduceRequest;
-use protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use protocol::records::{BatchBuilder, Header};
 
 pub(crate) use self::copy::PlannedCopy;
@@ -22,7 +21,7 @@ use self::draft::{Draft, Fields};
 use self::encoding::encoded;
 use self::original::{Notation, Original};
 use super::header::{check_partition, find, find_previewed, parse_partition};
-use super::leaders::{CHANGE_TIMEOUT_MS, Failures, by_leader, check, only, reasons, unanswered, unavailable};
+use super::leaders::{Failures, by_leader, reasons, unavailable};
 use super::messages::{
     Encoding, FoundMessage, KeyPlacement, computed_topic_hint, conflict_text, is_internal, place, read_one,
 };
@@ -32,7 +31,6 @@ use crate::prelude::*;
 const COPY_BYTES_MAX: usize = 8 << 20;
 /// A form has at most this many headers, because each needs far more memory than its text.
 const HEADERS_MAX: usize = 10_000;
-const ACKS_ALL: i16 = -1;
 
 pub(super) fn routes(routes: &mut Routes) {
     routes.page("/topics/{name}/produce", show);
@@ -240,15 +238,6 @@ fn any_led_partition(cx: &Context, topic: &Topic) -> i32 {
     led.get(draw % led.len().max(1)).copied().unwrap_or(0)
 }
 
-/// The errors that a leader can return when it has already appended the batch.
-const ERRORS_AFTER_APPEND: [ErrorCode; 5] = [
-    ErrorCode::RequestTimedOut,
-    ErrorCode::NotEnoughReplicasAfterAppend,
-    ErrorCode::NotLeaderOrFollower,
-    ErrorCode::KafkaStorageError,
-    ErrorCode::UnknownServerError,
-];
-
 /// Returns the offset of the new message.
 async fn produce(cx: &Context, topic: &Topic, index: i32, timestamp_ms: i64, draft: &Draft) -> Result<i64> {
     let mut failures = Failures::new();
@@ -259,23 +248,15 @@ async fn produce(cx: &Context, topic: &Topic, index: i32, timestamp_ms: i64, dra
 
     let builder = BatchBuilder::new(0, Compression::None);
     let batch = builder.append(timestamp_ms, draft.key.as_deref(), draft.value.as_deref(), &draft.headers).build();
-    let partition_data = vec![PartitionProduceData { index, records: batch.into() }];
-    let topic_data = vec![TopicProduceData { name: topic.name.to_string(), partition_data, ..Default::default() }];
-    let request = ProduceRequest { acks: ACKS_ALL, timeout_ms: CHANGE_TIMEOUT_MS, topic_data, ..Default::default() };
-
-    let response = cx.inspector().produce(cx.viewer(), &topic.name, index, &request).await;
-    let topics = response.map_err(|error| unanswered(cx, error))?.responses;
-    let result = only(cx, topics.into_iter().flat_map(|topic| topic.partition_responses))?;
-
-    let outcome = match result.error_code {
-        code if ERRORS_AFTER_APPEND.contains(&ErrorCode::from(code)) => {
-            t!(cx, "The replicas did not confirm the message, but the topic can have it.")
+    let (outcome, error) = match produce_once(&mut cx.cluster(), &topic.name, index, batch).await {
+        Ok(offset) => return Ok(offset),
+        Err(ProduceError::NotWritten(error)) => (t!(cx, "The message was not produced."), error),
+        Err(ProduceError::Unconfirmed(error)) => {
+            (t!(cx, "The replicas did not confirm the message, but the topic can have it."), error)
         }
-        _ => t!(cx, "The message was not produced."),
     };
-    let of_record = result.record_errors.first().and_then(|error| error.batch_index_error_message.as_deref());
-    check(&outcome, result.error_code, of_record.or(result.error_message.as_deref()))?;
-    Ok(result.base_offset)
+    let error = cx.failed(&error);
+    Err(Error { message: html! { b { (outcome) } " " (error.message) }, ..error })
 }
 
 #[derive(Deserialize)]
@@ -479,7 +460,7 @@ fn fields(cx: &Context, topic: &Topic, form: &Form, original: Option<&Original>,
             textarea name="headers" rows="2" spellcheck="false" placeholder="trace-id: 5e2b6576" aria-invalid=[has_wrong_headers.then_some("true")] { "\n" (form.fields.headers) }
         }
         (kept(hides_headers))
-        (ui::input(t!(cx, "Partition"), "partition", &form.partition, error).attribute("inputmode", "numeric").attribute("size", 7)
+        (ui::input(t!(cx, "Partition"), "partition", &form.partition, error).numeric().attribute("size", 7)
             .attribute("placeholder", plain(&t!(cx, "by key"))))
         label.check { input type="checkbox" name="tombstone" value="yes" checked[form.fields.tombstone.is_some()]; " " (t!(cx, "Produce a tombstone, without the value")) }
         @if let Some(warning) = error.filter(|error| error.field == Some("accepted")) {

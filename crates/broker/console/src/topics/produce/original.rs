@@ -7,7 +7,7 @@ use formats::decoder::Part;
 use metadata::Topic;
 
 use super::draft::Draft;
-use super::encoding::{NO_SCHEMA, encoded, names_schema, payload};
+use super::encoding::{NO_SCHEMA, encoded, frame};
 use super::{COPY_BYTES_MAX, Place, original};
 use crate::prelude::*;
 use crate::topics::messages::{Encoding, Excerpt, read_one};
@@ -48,7 +48,7 @@ impl Original {
                 let value_schema = NO_SCHEMA.to_owned();
                 return Ok(Original { shown: stored, notation: wanted, value_schema, stored_value: None });
             }
-            (Some(value), Notation::Json) if names_schema(Part::Value, value, &stored.headers) => {
+            (Some(value), Notation::Json) if frame(Part::Value, value, &stored.headers).is_some() => {
                 decoded(cx, topic, place).await
             }
             _ => None,
@@ -84,15 +84,16 @@ impl Original {
             return false;
         }
 
-        let stored = self.stored_value.as_deref().and_then(|value| payload(Part::Value, value, &self.shown.headers));
+        let stored = self.stored_value.as_deref().and_then(|value| frame(Part::Value, value, &self.shown.headers));
+        let stored = stored.map(|frame| frame.payload);
         // A value of JSON Schema is its own JSON.
         if stored.as_deref().is_some_and(|stored| serde_json::from_slice::<serde::de::IgnoredAny>(stored).is_ok()) {
             return false;
         }
 
         let unedited = Draft { value: self.shown.value.clone(), ..Draft::default() };
-        let again = encoded(cx, topic, unedited, [NO_SCHEMA, &self.value_schema]).await;
-        again.is_ok_and(|again| again.value.and_then(|value| payload(Part::Value, &value, &[])) != stored)
+        let Ok(again) = encoded(cx, topic, unedited, [NO_SCHEMA, &self.value_schema]).await else { return false };
+        again.value.as_deref().and_then(|value| frame(Part::Value, value, &[])).map(|frame| frame.payload) != stored
     }
 }
 
