@@ -31,7 +31,7 @@ pub use config::{Declaration, Primitive};
 pub use connect::{ConnectType, Logical};
 pub use debezium::Effect;
 pub use layout::{Column, Layout, Type};
-pub use names::{HIDDEN_PREFIX, PARTITION_ALIAS, SCHEMA_GUID, SCHEMA_ID, SCHEMA_NAME};
+pub use names::{HIDDEN_PREFIX, PARTITION_ALIAS, SCHEMA_GUID, SCHEMA_ID, SCHEMA_NAME, is_reserved};
 pub use number::Number;
 pub use payload::{Payload, PreparedName};
 pub use profile::{Change, OMITTED_FIELDS, Profile};

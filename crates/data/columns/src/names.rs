@@ -21,7 +21,8 @@ const RESERVED: &str = "_partition _kafka_partition _offset _timestamp _key _key
     _timestamp_day _timestamp_hour \
     _file _pos _deleted _spec_id _row_id _last_updated_sequence_number __filename __batch_index __fragment_index __last_in_fragment";
 
-pub(crate) fn is_reserved(name: &str) -> bool {
+/// Whether no field of a value can have a column with this name.
+pub fn is_reserved(name: &str) -> bool {
     let name = name.to_lowercase();
     RESERVED.split(' ').any(|reserved| reserved == name)
         || [SCHEMA_ID, SCHEMA_GUID, SCHEMA_NAME].contains(&name.as_str())

@@ -124,6 +124,10 @@ pub struct Widening {
 #[derive(Deserialize)]
 pub struct LakeTable {
     properties: BTreeMap<String, String>,
+    #[serde(default)]
+    schemas: Vec<serde_json::Value>,
+    #[serde(default, rename = "current-schema-id")]
+    schema_id: i32,
     /// Whether the profile and the columns omit what may come from schemas outside the topic's subject.
     #[serde(skip)]
     pub hides_foreign_fields: bool,
@@ -157,6 +161,17 @@ impl LakeTable {
     pub fn layout(&self) -> Layout {
         let declarations = Declaration::parse_list(self.property(property::DECLARATIONS).unwrap_or_default());
         Layout::of(&self.profile().unwrap_or_default(), &declarations.unwrap_or_default())
+    }
+
+    /// Returns the name and Iceberg's type of each column for the record's own parts, such as `_key`.
+    pub fn own_columns(&self) -> Vec<(&str, &str)> {
+        let schema = self.schemas.iter().find(|schema| schema["schema-id"] == self.schema_id);
+        let fields = schema.and_then(|schema| schema["fields"].as_array()).into_iter().flatten();
+        let all = fields.filter_map(|field| {
+            let kind = &field["type"];
+            field["name"].as_str().zip(kind.as_str().or(kind["type"].as_str()))
+        });
+        all.filter(|(name, _)| columns::is_reserved(name) && !name.starts_with(columns::HIDDEN_PREFIX)).collect()
     }
 
     /// Returns a property that is a number, or 0 without it.
