@@ -14,6 +14,7 @@ from confluent_kafka import TopicPartition
 from confluent_kafka.admin import AdminClient, NewPartitions
 
 from tests.harness.checks import wait_until
+from tests.harness.commands import yeoul
 from tests.harness.lake_engines import install_extensions
 from tests.harness.lake_sharing import new_broker
 from tests.harness.lakes import PATIENCE_SECONDS, Lake, create_topic, declare, producer_for, send
@@ -268,6 +269,19 @@ def test_neither_a_replaced_value_nor_a_deleted_topic_gives_a_column_its_type(br
     assert shell.values(query, values.catalog) == [[10]]
     assert json.loads(values.get("/api/v1/sql?" + urllib.parse.urlencode({"q": query})))["rows"] == [["10"]]
     assert "created again" in values.get("/topics/replaced/table")
+
+
+def test_the_tab_table_has_the_records_own_columns_also_after_the_lake_has_stopped_filling_it(broker, values):
+    def table():
+        return json.loads(values.get("/api/v1/topics/lines/table"))["table"]
+
+    values.fill("lines", "plain text")
+    own = {"_value": "string", "_offset": "long", "_key": "string", "_headers": "list"}
+    assert own.items() <= {column["name"]: column["type"] for column in table()["columns"]}.items()
+
+    yeoul("topics", "alter", "lines", "--bootstrap-server", broker.bootstrap, "--config", "yeoul.table.enable=false")
+    wait_until(lambda: not table()["is_filled"], PATIENCE_SECONDS, "the lake leaves the table")
+    assert "no longer adds messages" in values.get("/topics/lines/table")
 
 
 def test_yeoul_sql_reads_the_last_commit_without_a_broker(lake, shell, values):

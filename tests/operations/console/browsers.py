@@ -222,6 +222,29 @@ def test_find_the_current_value_of_a_key_and_correct_it_in_its_partition(person)
     assert person.message("shelf", 4, 1)[:2] == (b"sku-1", b"0")
 
 
+def test_the_keyboard_alone_finds_pages_opens_and_downloads_messages_and_a_phone_shows_their_keys(person):
+    person.admin.create_topics([NewTopic("parcels", 1)])["parcels"].result(SECONDS_MAX)
+    for number in range(3):
+        person.producer.produce("parcels", f"parcel {number}", f"key-{number}")
+    assert person.producer.flush(SECONDS_MAX) == 0, "the broker did not acknowledge the messages"
+
+    person.do("useOnlyKeyboard", "readOnPhone")
+
+
+@pytest.mark.parametrize("attention", ["hover", "focus", "selectText"])
+def test_a_problem_leaves_the_overview_although_the_reader_attends_to_it(person, attention):
+    console, name = Browser(person.broker), f"lost-{attention}"
+    console.api("/topics", "POST", {"name": name}, 201)
+    for _ in range(2):
+        console.api(f"/topics/{name}/messages", "POST", {"value": "unread"}, 201)
+    commit(person.broker, name, {(name, 0): 0})
+    console.api(f"/topics/{name}/delete-messages", "POST", {"offsets": {"0": 2}})
+
+    person.do(f"attendToProblem {name} {attention}")
+    commit(person.broker, name, {(name, 0): 2})
+    person.do(f"problemEnds {name}")
+
+
 def test_save_preferences_sign_in_and_out_and_give_a_new_user_an_acl_and_a_quota(person):
     with console_broker(has_logins=True) as guarded:
         person.do("preferences", f"signIn {address_of(guarded)}", f"manageAccess {address_of(guarded)}")

@@ -8,9 +8,11 @@ import pytest
 from tests.harness.batch import batch, record
 from tests.harness.checks import wait_until
 from tests.harness.clusters import METADATA_LOG
+from tests.harness.console.members import form_group
 from tests.harness.console.web import SECONDS_MAX, Browser, basic, console_broker, wait_for_console
 from tests.harness.kafka_tools import KafkaTools
 from tests.harness.security.acls import Client, acl
+from tests.operations.console.erasures import erase
 
 TOPIC, NODE = 2, 4
 WAIT = {"timeout_ms": 30_000}
@@ -177,6 +179,33 @@ def test_a_viewer_sees_only_permitted_resources(broker):
     }
 
     assert shown == expected, f"bob sees {shown}"
+
+
+def test_the_page_names_who_has_skipped_and_erased_and_has_no_internal_setting(broker, admin):
+    browser = Browser(broker).sign_in("admin")
+    admin.create_topic("jobs")
+    for _ in range(3):
+        browser.api("/topics/jobs/messages", "POST", {"value": "job"}, 201)
+    (member,) = form_group(broker, "workers", [("worker", {"jobs": [0]})])
+    member.commit({("jobs", 0): 0})
+
+    # The member keeps its partition, so the skip waits, and its sender repeats it.
+    topics = [{"name": "jobs", "partitions": [{"committed_offset": 1}]}]
+    skip = {"group_id": "workers", "generation_id_or_member_epoch": 0, "member_id": "yeoul-skip", "topics": topics}
+    for _ in range(2):
+        admin.ask("OffsetCommit", 8, skip)
+    receipt = erase(browser, "jobs", 2)
+    browser.api("/topics/jobs/add-partitions", "POST", {"partitions": 2, "keep_key_order": True})
+
+    expect_once(broker, type="partitions_added", topic="jobs")
+    page = browser.get("/changes?q=jobs")
+    assert [row[1:] for row in page.page.one("table").rows()] == [
+        ["Partitions of topic jobs increased from 1 to 2", "admin"],
+        ["Erasure of 1 message of topic jobs requested", "admin"],
+        ["Group workers skipped from offset 0 to 1 in partition 0 of jobs", "admin"],
+        ["Topic jobs created, 1 partition", "admin"],
+    ]
+    page.page.one("a", href=f"/erasures/{receipt}")
 
 
 def test_a_restart_keeps_the_changes_of_the_metadata():

@@ -227,7 +227,7 @@ def test_an_error_is_a_page_or_json_with_its_status(broker):
 
 
 def test_colors_change_no_character_of_json_and_a_value_cannot_add_markup(broker):
-    browser, value = Browser(broker), r'{"a":12345678901234567890.10,"a":"</span><script>&lt;\"\uc6b8","b":null}'
+    browser, value = Browser(broker), r'{"a":12345678901234567890.10,"a":"</span><script>&lt;\"\u0007","b":null}'
     browser.api("/topics", "POST", {"name": "colors", "partitions": 1}, 201)
     browser.api("/topics/colors/messages", "POST", {"value": value}, 201)
 

@@ -96,9 +96,9 @@ def test_a_query_shows_its_rows_its_downloads_and_its_errors(broker, admin):
     assert [heading["data-type"] for heading in page.page.all("th")] == ["VARCHAR", "BIGINT", "HUGEINT", "VARCHAR"]
     assert page.page.one("table").rows() == [["<b>", "1500", "2250000", "NULL"], ["서울", "1500", "2248500", "NULL"]]
 
-    csv, workbook, parquet = (
-        browser.get(link["href"]).body for link in page.page.all("a") if link.text.startswith("Download")
-    )
+    fill(broker, "shop.new-orders", [{"city": "later", "total": 1}] * 3)
+    buttons = ("Download as CSV", "Download for Excel", "Download as Parquet")
+    csv, workbook, parquet = (browser.submit(page, button).body for button in buttons)
     assert csv.decode() == "\ufeffcity,orders,sum(total),note\n<b>,1500,2250000,\n서울,1500,2248500,\n"
     assert [cells(workbook)[place] for place in ("A1", "A3", "B3")] == ["city", "서울", 1500]
     assert parquet[:4] == b"PAR1"
@@ -106,7 +106,7 @@ def test_a_query_shows_its_rows_its_downloads_and_its_errors(broker, admin):
     formulas = admin.get("/api/v1/sql/download?" + urlencode({"q": """select '=1+1' as "@a", -1 as b, '+1,2' as c"""}))
     assert formulas.body.decode() == """\ufeff'@a,b,c\n'=1+1,-1,"'+1,2"\n"""
 
-    answer = admin.api(path("select _key, _headers[1].value from shop.new-orders order by total"))
+    answer = admin.api(path("select _key, _headers[1].value from shop.new-orders where city <> 'later' order by total"))
     assert len(answer["rows"]) == 1000
     assert answer["truncated"] is True
     assert answer["rows"][7] == ["k7", "v"]
@@ -283,6 +283,17 @@ def test_memory_results_and_the_text_of_a_query_have_limits(admin):
     fails(admin, "select 1" + " " * 10_000)
 
 
+def test_a_long_query_and_a_large_download_get_a_page(broker):
+    browser = Browser(broker).sign_in("admin")
+    form = browser.get("/sql")
+    page = browser.submit(form, "Run query", q=f"select length('{'울' * 3000}') as n").says("3000")
+    assert browser.submit(page, "Download as CSV").body.decode() == "\ufeffn\n3000\n"
+    browser.submit(form, "Run query", 400, q="울" * 30_000).says("Enter a query of at most", "울" * 30_000)
+
+    large = browser.submit(form, "Run query", q="select repeat('x', 1000) from range(20000)")
+    browser.submit(large, "Download as CSV", 400).says("larger than", "yeoul sql", "range(20000)")
+
+
 def processes(temporary):
     """The folders in /proc of the processes that run a query."""
 
@@ -382,6 +393,7 @@ def test_the_page_names_the_command_that_installs_duckdb_and_works_in_a_read_onl
 
         (tmp_path / "duckdb").symlink_to(Path(sys.executable).parent / "duckdb")
         assert browser.api(path("select 1"))["rows"] == [["1"]]
+        browser.submit(browser.get("/sql"), "Run query", q="select 6 * 7").says("42")
 
 
 def test_native_code_in_duckdb_reaches_no_other_file_no_network_and_no_other_process(tmp_path):

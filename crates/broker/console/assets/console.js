@@ -45,7 +45,7 @@ if (isBack && history.state?.token && appending) appending.elements.token.value 
 // The second half of a double click can land on the next page.
 on("click", `${POST} :is(button, .check)`, (_, e) => e.detail > 1 && !edited && e.preventDefault())
 
-// Updates: the server renders the page again, and each part marked data-live takes the place of the old one.
+// Updates: the server renders the page again, and each part marked data-live follows it.
 
 const pause = find("#pause"), offline = find("#offline")
 const liveParts = page => [...page.querySelectorAll("[data-live]:not([data-live] *)")]
@@ -62,16 +62,18 @@ async function update() {
     if (answer.redirected || [403, 404].includes(answer.status)) return location.reload()
     if (!answer.ok) throw answer.status
     const page = new DOMParser().parseFromString(await answer.text(), "text/html")
+    if (pause.ariaPressed === "true") return
     showCopyButtons(page)
-    // A part appeared or disappeared. Loading the page would discard the reader's input, selection or position.
-    const isInUse = edited || !getSelection().isCollapsed || find(":focus-visible, main table [open]")
-    if (layout(page) !== layout(document) && !isInUse) return location.reload()
-    liveParts(page).forEach(exchange)
+    if (!page.querySelector("#pause")) return location.reload()
+    page.querySelector("#pause").hidden = false
+    // If a part has appeared or disappeared, the text around it has changed too.
+    const parts = layout(page) === layout(document) ? liveParts(page) : page.querySelectorAll("#navigation, #main")
     // The tokens of a restarted broker have a new secret behind the dot.
     const token = page.querySelector("[name=token]")?.value
     for (const field of document.querySelectorAll("[name=token]")) {
       if (token && !field.value.endsWith(token.split(".")[1])) field.value = token
     }
+    for (const part of parts) patch(document.getElementById(part.id), part)
     document.title = page.title
     offline.hidden = true
   } catch {
@@ -80,18 +82,36 @@ async function update() {
   } finally { busy = false }
 }
 
-function exchange(part) {
-  const old = document.getElementById(part.id)
-  for (const details of part.querySelectorAll("details[id]")) details.open = document.getElementById(details.id)?.open
-  if (!old || old.isEqualNode(part)) return
-  const isSelected = !getSelection().isCollapsed && getSelection().containsNode(old, true)
-  if (isSelected) return
-  const isInUse = old.matches(":focus-within") || old.matches(":is(table, ul, ol, :has(table)):is(:hover, :has([open]))")
-  if (!isInUse) return old.replaceWith(part)
-  // Somebody is at work here: figures change, but no row moves, and none that is open or has the focus changes.
-  for (const row of part.querySelectorAll("tr[id]")) {
-    const before = document.getElementById(row.id)
-    if (before && !before.matches(":focus-within, :has([open])")) before.replaceWith(row)
+// After a tap, :hover stays although no pointer is there.
+const POINTED = matchMedia("(hover: hover)").matches ? ":hover" : ":active"
+const identity = node => [node.nodeName, ...["id", "href", "action"].map(name => node.getAttribute?.(name))].join()
+
+// Changes only what differs, so that the focus, a selection and open details survive.
+function patch(old, fresh) {
+  if (old.isEqualNode(fresh)) return
+  if (!old.matches) return old.data = fresh.data
+  // Typed text stays, and so do the messages that somebody reads, with the link that downloads them.
+  if (old.matches(`form, :has(> #messages :is([open], ${POINTED}))`)) return
+
+  for (const name of new Set([...old.getAttributeNames(), ...fresh.getAttributeNames()])) {
+    if (name === "open") continue
+    if (fresh.hasAttribute(name)) old.setAttribute(name, fresh.getAttribute(name))
+    else old.removeAttribute(name)
+  }
+
+  const unused = [...old.childNodes]
+  const children = [...fresh.childNodes].map(child => {
+    const index = unused.findIndex(node => identity(node) === identity(child))
+    if (index < 0) return child
+    patch(unused[index], child)
+    return unused.splice(index, 1)[0]
+  })
+  for (const node of unused) node.remove()
+
+  // Rows do not change places while somebody aims at one.
+  if (old.matches(`tbody:is(${POINTED}, :focus-within)`) && children.every(row => row.parentNode === old)) return
+  for (const [index, child] of children.entries()) {
+    if (old.childNodes[index] !== child) old.insertBefore(child, old.childNodes[index] ?? null)
   }
 }
 

@@ -231,6 +231,23 @@ fn sentence(cx: &Locale, event: &Event, links: &Links) -> Markup {
             setting_text(cx, owner_text(cx, owner, links), key, from.as_deref(), to.as_deref())
         }
         Event::RecordsDeleted { topic, partitions } => deleted_records_text(cx, links.topic(topic), *partitions),
+        Event::RecordsErased { topic, messages, erasure } => tn!(
+            cx,
+            *messages,
+            "[Erasure](url) of {n} message of topic {topic} requested",
+            "[Erasure](url) of {n} messages of topic {topic} requested",
+            url = urls::erasures().join(erasure),
+            topic = links.topic(topic)
+        ),
+        Event::RecordsSkipped { group, topic, partition, from, to } => t!(
+            cx,
+            "Group {group} skipped from offset {from} to {to} in partition {partition} of {topic}",
+            group = links.group(group),
+            from = cx.count(*from),
+            to = cx.count(*to),
+            partition = partition,
+            topic = links.topic(topic)
+        ),
         Event::OffsetsReset { group, topic, skipped, repeated, .. } => {
             reset_text(cx, links.group(group), links.topic(topic), *skipped, *repeated)
         }

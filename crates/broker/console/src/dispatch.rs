@@ -49,7 +49,8 @@ pub(crate) async fn answer(console: Arc<Console>, request: Request) -> Response 
 
 async fn serve(cx: &mut Context, body: Body) -> Result<Response> {
     if let Some(response) = not_serving(cx) {
-        return Ok(response);
+        let text = t!(cx, "The console is not available at the moment, so this request changed nothing.");
+        return Ok(refuse_form(cx, &Error::unavailable(text), body).await.unwrap_or(response));
     }
     check_origin(cx)?;
     login::identify(cx).await?;
@@ -62,7 +63,7 @@ async fn serve(cx: &mut Context, body: Body) -> Result<Response> {
 
     // Demand the login first, so that a stranger cannot tell which paths exist.
     if !cx.is_admitted() && route.is_none_or(|route| route.access != Access::Public) {
-        return login::demand(cx);
+        return refuse_form(cx, &login::session_ended(cx), body).await.map_or_else(|| login::demand(cx), Ok);
     }
     let Some(route) = route else { return unmatched(cx, &routes) };
     if route.access == Access::Change {
@@ -84,13 +85,23 @@ async fn serve(cx: &mut Context, body: Body) -> Result<Response> {
         return handling.await;
     }
 
-    match form_serial(cx, &body) {
+    let outcome = match form_serial(cx, &body) {
         Some(serial) if route.access == Access::Change => {
             submissions::apply_once(cx, serial, &body, Box::pin(handling)).await
         }
         Some(_) => handling.await,
         None => Ok(submissions::expired_page(cx, &body)),
+    };
+    outcome.or_else(|error| submissions::page_with_input(cx, &error, &body).ok_or(error))
+}
+
+/// Answers a form that reaches no route. Returns `None` unless the request has typed text to keep.
+async fn refuse_form(cx: &Context, error: &Error, body: Body) -> Option<Response> {
+    if cx.is_api() || cx.head().method != Method::POST {
+        return None;
     }
+    let body = net::http::read_body(body, PUBLIC_BODY_BYTES_MAX, BODY_TIMEOUT).await.ok()?;
+    submissions::page_with_input(cx, error, &body)
 }
 
 async fn handle(mut cx: Context, call: Call, segments: Vec<(String, String)>, body: Bytes) -> Result<Response> {

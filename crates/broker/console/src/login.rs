@@ -83,6 +83,14 @@ pub(crate) fn demand(cx: &Context) -> Result<Response> {
     Ok(redirect(if returns { Url::new(LOGIN).with("next", cx.here()) } else { Url::new(LOGIN) }))
 }
 
+/// Returns the error for a form without a session. The login opens in another tab, so that the form stays.
+pub(crate) fn session_ended(cx: &Context) -> Error {
+    Error::forbidden(html! {
+        (t!(cx, "Your session has ended, so this request changed nothing. Sign in, and then return to this tab."))
+        " " a href=(LOGIN) target="_blank" { (t!(cx, "Sign in")) }
+    })
+}
+
 fn needs_token(cx: &Context) -> bool {
     *cx.inspector().login_mode() == LoginMode::Token
 }

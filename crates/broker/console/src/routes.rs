@@ -17,6 +17,7 @@ use crate::openapi::{Content, Description, Doc};
 use crate::page::Page;
 use crate::responses::json;
 use crate::texts::t;
+use crate::ui::{TOKEN_FIELD, TYPED_FIELD};
 use crate::urls::API;
 
 /// The input of a handler that has none.
@@ -252,8 +253,16 @@ fn from_body(_: &Context, body: &[u8]) -> Result<Bytes> {
     Ok(Bytes::copy_from_slice(body))
 }
 
+/// Omits the fields that each form has, so that a handler can reject unknown fields.
 fn from_form<F: DeserializeOwned>(cx: &Context, body: &[u8]) -> Result<F> {
-    serde_urlencoded::from_bytes(body).map_err(|error| malformed(cx, &error))
+    let shared = [TOKEN_FIELD, TYPED_FIELD].map(|key| format!("{key}="));
+    let mut own = Vec::with_capacity(body.len());
+    for field in body.split_inclusive(|byte| *byte == b'&') {
+        if !shared.iter().any(|start| field.starts_with(start.as_bytes())) {
+            own.extend_from_slice(field);
+        }
+    }
+    serde_urlencoded::from_bytes(&own).map_err(|error| malformed(cx, &error))
 }
 
 fn from_json<I: DeserializeOwned>(cx: &Context, body: &[u8]) -> Result<I> {

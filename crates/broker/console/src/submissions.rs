@@ -175,26 +175,45 @@ pub(crate) fn expired_page(cx: &Context, body: &[u8]) -> Response {
     resend_page(cx, &Error::forbidden(text), body)
 }
 
-/// Keeps the user's input in a form with a new token.
-fn resend_page(cx: &Context, error: &Error, body: &[u8]) -> Response {
+/// Returns the page for an error, if the user has typed text into the form.
+pub(crate) fn page_with_input(cx: &Context, error: &Error, body: &[u8]) -> Option<Response> {
+    let fields = resendable_fields(cx, body)?;
+    fields.iter().any(|(key, _)| key == ui::TYPED_FIELD).then(|| resend_page(cx, error, body))
+}
+
+/// No page may contain a password, or offer a change that another site has chosen.
+fn resendable_fields(cx: &Context, body: &[u8]) -> Option<Vec<(String, String)>> {
     let is_form = body.iter().filter(|byte| **byte == b'&').count() < FIELDS_MAX;
-    let mut fields: Vec<(String, String)> =
-        if is_form { serde_urlencoded::from_bytes(body).unwrap_or_default() } else { Vec::new() };
-    fields.retain(|(key, _)| key != ui::TOKEN_FIELD);
-    // No page may contain a password, or offer a change that another site has chosen.
-    let has_password = fields.iter().any(|(key, _)| key == "password");
-    let may_resend = is_form && !has_password && !crate::safety::may_be_foreign(&cx.head().headers);
+    if !is_form || crate::safety::may_be_foreign(&cx.head().headers) {
+        return None;
+    }
+    let fields: Vec<(String, String)> = serde_urlencoded::from_bytes(body).ok()?;
+    fields.iter().all(|(key, _)| key != "password").then_some(fields)
+}
+
+/// Keeps the user's input in a form with a new token. The user can edit only what they have typed.
+fn resend_page(cx: &Context, error: &Error, body: &[u8]) -> Response {
+    let fields = resendable_fields(cx, body);
+    let all = || fields.iter().flatten();
+    let typed = all().find(|(key, _)| key == ui::TYPED_FIELD).map_or("", |(_, keys)| keys);
 
     let title = t!(cx, "The request failed");
     let controls = html! {
-        @for (key, value) in &fields { input type="hidden" name=(key) value=(value); }
+        @for (key, value) in all().filter(|(key, _)| key != ui::TOKEN_FIELD && key != ui::TYPED_FIELD) {
+            @if !value.is_empty() && typed.split(' ').any(|typed| typed == key) {
+                // A parser of HTML drops the first line break of a `<textarea>`.
+                label.wide { code { (name(key)) } " " textarea name=(key) rows=(value.lines().count().clamp(2, 10)) { "\n" (value) } }
+            } @else {
+                input type="hidden" name=(key) value=(value);
+            }
+        }
         p { (t!(cx, "You can send the same input again. If you have sent it before, first check whether it took effect.")) }
         button.main { (t!(cx, "Send again")) }
     };
     let content = html! {
         h1 { (title) }
         (ui::form_error(Some(error)))
-        @if may_resend { (ui::post_form(cx, &cx.here(), "fields tall", controls)) }
+        @if fields.is_some() { (ui::post_form(cx, &cx.here(), "fields tall", controls)) }
     };
     Page::new(Section::Other, title, content).status(error.status).respond(cx)
 }

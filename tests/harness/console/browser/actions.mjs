@@ -190,6 +190,46 @@ const actions = {
     assert.ok(!await page.evaluate(() => window.hasAsked), "a paused page asks for updates")
   },
 
+  async attendToProblem(group, attention) {
+    const problem = page.locator("#problems").getByRole("link", { name: group })
+    await page.goto("/")
+    await updateUntil(problem)
+    await page.mouse.move(0, 0)
+    await problem[attention]()
+  },
+
+  problemEnds: group => updateUntil(page.locator("main", { hasNot: page.locator("#problems a", { hasText: group }) })),
+
+  async useOnlyKeyboard() {
+    await page.goto("/topics/parcels?start=offset&offset=1")
+    await press("link", "Older messages")
+    await tabTo(page.locator("#messages summary"))
+    await page.keyboard.press("Enter")
+    await shows("Partition 0, offset 0, key key-0")
+    await tabTo(control("link", "Download value"))
+    const [download] = await Promise.all([page.waitForEvent("download"), page.keyboard.press("Enter")])
+    assert.equal(fs.readFileSync(await download.path(), "utf8"), "parcel 0")
+    await press("link", "Newer messages")
+    await press("link", "Query with SQL")
+    await type("Query", "select 6 * 7")
+    await press("button", "Run query")
+    await shows("42")
+
+    // An update keeps the focus.
+    await page.goto("/topics?q=parcels")
+    await tabTo(control("link", "parcels"))
+    const updated = await page.locator("#updated time").getAttribute("datetime")
+    await updateUntil(page.locator(`#updated time:not([datetime="${updated}"])`))
+    await enter()
+    await shows("parcel 2")
+  },
+
+  async readOnPhone() {
+    await page.setViewportSize({ width: 360, height: 800 })
+    assert.deepEqual((await page.locator("#message-0-2 td:visible").allInnerTexts()).slice(1), ["0", "2", "key-2", "parcel 2"])
+    await examine()
+  },
+
   async startFollowing() {
     await page.goto("/topics/letters")
     await click("link", "Follow new messages")

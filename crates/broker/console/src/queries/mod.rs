@@ -16,6 +16,7 @@ use sql::{names, pitfalls, program, view};
 
 pub(crate) use self::run::{DURATION_MAX, Run};
 use crate::prelude::*;
+use crate::routes::Access;
 use crate::safety::may_be_foreign;
 use crate::topics::{Gaps, Reach, is_compacted, is_internal, read_lines};
 
@@ -28,6 +29,7 @@ const LISTED_MAX: usize = 1000;
 
 pub(crate) fn routes(routes: &mut Routes) {
     routes.page("/sql", page::show);
+    routes.form("/sql", page::submit).access = Access::Read;
     let doc = Doc("query", "Runs a SELECT statement on topics, for at most 30 seconds.");
     routes.json(Method::GET, "/sql", doc, preview);
     let doc = Doc("downloadQuery", "Returns the whole result of a SELECT statement as a file of at most 16 MiB.");
@@ -84,11 +86,21 @@ struct Table {
     /// The mixed columns and fields that the query may compare as text.
     compared_as_text: BTreeSet<String>,
     columns: Vec<ResultColumn>,
+    #[serde(skip)]
+    ends: Vec<i64>,
+}
+
+/// What the query of a page has read from a topic. The page's downloads read the same.
+#[derive(Serialize, Deserialize)]
+struct Shown {
+    messages: usize,
+    /// See [`read_lines`].
+    ends: Vec<i64>,
 }
 
 async fn preview(cx: Context, input: Input) -> Result<Answer> {
     let began = Instant::now();
-    let (preview, tables) = execute(&cx, input.q, input.newest, |job| job.preview()).await?;
+    let (preview, tables) = execute(&cx, input.q, input.newest, &[], |job| job.preview()).await?;
     Ok(Answer {
         columns: preview.columns.into_iter().map(|(name, r#type)| ResultColumn { name, r#type }).collect(),
         rows: preview.rows,
@@ -120,12 +132,20 @@ struct Download {
 }
 
 async fn download(cx: Context, input: Download) -> Result<Response> {
+    export(cx, input, &[]).await
+}
+
+/// `shown` has an element for each table, or none.
+async fn export(cx: Context, input: Download, shown: &[Shown]) -> Result<Response> {
     let (format, extension) = match input.format.unwrap_or_default() {
         Format::Csv => (Export::Csv, "csv"),
         Format::Xlsx => (Export::Cells, "xlsx"),
         Format::Parquet => (Export::Parquet, "parquet"),
     };
-    let (content, tables) = execute(&cx, input.q, input.newest, move |job| file(job, format)).await?;
+    let (content, tables) = execute(&cx, input.q, input.newest, shown, move |job| file(job, format)).await?;
+    if tables.iter().zip(shown).any(|(table, shown)| !table.current && table.messages < shown.messages) {
+        return Err(Error::conflict(t!(cx, "Messages were deleted after the query. Run it again.")));
+    }
 
     // Only the name of the file can say that messages are missing.
     let newest = if tables.iter().all(|table| table.complete) { "" } else { "-of-newest-messages" };
@@ -159,6 +179,7 @@ async fn execute<T: Send + 'static>(
     cx: &Context,
     text: String,
     newest: Option<bool>,
+    shown: &[Shown],
     finish: impl FnOnce(&Job) -> Result<T, Failure> + Send + 'static,
 ) -> Result<(T, Vec<Table>)> {
     if may_be_foreign(&cx.head().headers) {
@@ -182,8 +203,9 @@ async fn execute<T: Send + 'static>(
         let mut inputs = Vec::new();
         let mut tables = Vec::new();
         let bytes_max = LINES_BYTES_MAX / plan.tables.len().max(1) as u64;
-        for (table, topic, scope) in &plan.tables {
-            let lines = read_lines(cx, &run, topic, *scope, reach, bytes_max).await?;
+        for (index, (table, topic, scope)) in plan.tables.iter().enumerate() {
+            let ends = shown.get(index).map(|shown| &*shown.ends);
+            let lines = read_lines(cx, &run, topic, *scope, reach, bytes_max, ends).await?;
             views += &view::create(table, &lines.rows, &lines.paths);
 
             let messages = lines.rows.count;
@@ -204,6 +226,7 @@ async fn execute<T: Send + 'static>(
                 gaps: Gaps::new(&lines.rows.misfits, &lines.rows.layout, lines.rows.has_raw_rows()),
                 compared_as_text,
                 columns: columns.into_iter().map(|(name, r#type)| ResultColumn { name, r#type }).collect(),
+                ends: lines.ends,
             });
             inputs.extend(lines.paths);
         }

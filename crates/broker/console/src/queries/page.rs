@@ -1,7 +1,8 @@
 //! The page with the form for a query, and its result.
 
-use super::{Answer, Input, ResultColumn, Table, command, duckdb, preview};
+use super::{Answer, Download, Format, Input, ResultColumn, Shown, Table, command, duckdb, export, preview};
 use crate::prelude::*;
+use crate::routes::malformed;
 use crate::safety::may_be_foreign;
 use crate::schemas::undecoded_note;
 use crate::topics::{MESSAGE_BYTES_MAX, is_internal};
@@ -9,6 +10,8 @@ use crate::topics::{MESSAGE_BYTES_MAX, is_internal};
 const EXAMPLE: &str = "SELECT _key, count(*) FROM orders GROUP BY ALL";
 /// The empty page links to this many topics.
 const SUGGESTED_MAX: usize = 30;
+/// A proxy such as nginx accepts 8 kB. A Korean character needs 9 bytes in an address.
+const ADDRESS_BYTES_MAX: usize = 4000;
 const NUMBER_TYPES: [&str; 5] = ["INT", "INTEGER", "FLOAT", "DOUBLE", "DECIMAL"];
 
 #[derive(Deserialize)]
@@ -18,12 +21,37 @@ pub(super) struct Form {
     /// If it is false, the page only fills the form.
     run: Option<bool>,
     newest: Option<bool>,
+    /// The format of a download.
+    #[serde(rename = "as")]
+    format: Option<Format>,
+    /// A list of [`Shown`], as JSON.
+    #[serde(default)]
+    shown: String,
 }
 
-pub(super) async fn show(cx: Context, Form { q: text, run, newest }: Form) -> Result<Response> {
-    let page = |body| Page::new(Section::Sql, t!(cx, "SQL"), html! { h1 { (t!(cx, "SQL")) } (body) });
+/// Answers the page's forms. They use POST, because a query can be too long for an address.
+pub(super) async fn submit(cx: Context, input: Form) -> Result<Response> {
+    let Form { q: text, newest, format, .. } = &input;
+    if format.is_some() {
+        let shown: Vec<Shown> = serde_json::from_str(&input.shown).map_err(|error| malformed(&cx, &error))?;
+        let file = export(cx.clone(), Download { q: text.clone(), newest: *newest, format: *format }, &shown).await;
+        return Ok(
+            file.unwrap_or_else(|error| page(&cx, form(&cx, text, Some(&error))).status(error.status).respond(&cx))
+        );
+    }
+
+    let url = urls::sql().with("q", text);
+    let url = if *newest == Some(true) { url.with("newest", true) } else { url };
+    if url.query().len() <= ADDRESS_BYTES_MAX { Ok(redirect(url)) } else { show(cx, input).await }
+}
+
+fn page(cx: &Context, body: Markup) -> Page {
+    Page::new(Section::Sql, t!(cx, "SQL"), html! { h1 { (t!(cx, "SQL")) } (body) })
+}
+
+pub(super) async fn show(cx: Context, Form { q: text, run, newest, .. }: Form) -> Result<Response> {
     if let Err(error) = duckdb(&cx) {
-        return Ok(page(html! { div { (ui::error_text(&cx, &error)) } }).respond(&cx));
+        return Ok(page(&cx, html! { div { (ui::error_text(&cx, &error)) } }).respond(&cx));
     }
 
     let must_run = !text.is_empty() && run != Some(false) && !may_be_foreign(&cx.head().headers);
@@ -42,7 +70,7 @@ pub(super) async fn show(cx: Context, Form { q: text, run, newest }: Form) -> Re
             None => (introduction(&cx)),
         }
     };
-    Ok(page(body).status(error.map_or(StatusCode::OK, |error| error.status)).respond(&cx))
+    Ok(page(&cx, body).status(error.map_or(StatusCode::OK, |error| error.status)).respond(&cx))
 }
 
 fn introduction(cx: &Context) -> Markup {
@@ -61,29 +89,36 @@ fn form(cx: &Context, text: &str, error: Option<&Error>) -> Markup {
     let is_invalid = error.is_some_and(|error| error.field == Some("q")).then_some("true");
     let is_too_large = error.is_some_and(|error| error.field == Some("newest"));
     // A parser of HTML drops the first line break of a `<textarea>`.
-    html! {
-        form.fields.tall action=(urls::sql()) {
-            label.wide {
-                (t!(cx, "Query")) " "
-                textarea name="q" rows="6" spellcheck="false" placeholder=(EXAMPLE) aria-invalid=[is_invalid] { "\n" (text) }
-            }
-            (ui::form_error(error))
-            button.main { (t!(cx, "Run query")) }
-            @if is_too_large { " " button name="newest" value="true" { (t!(cx, "Query the newest part")) } }
+    let fields = html! {
+        label.wide {
+            (t!(cx, "Query")) " "
+            textarea name="q" rows="6" spellcheck="false" placeholder=(EXAMPLE) aria-invalid=[is_invalid] { "\n" (text) }
         }
-    }
+        (ui::form_error(error))
+        button.main { (t!(cx, "Run query")) }
+        @if is_too_large { " " button name="newest" value="true" { (t!(cx, "Query the newest part")) } }
+    };
+    ui::post_form(cx, &urls::sql(), "fields tall", fields)
 }
 
 fn result(cx: &Context, text: &str, newest: Option<bool>, answer: &Answer) -> Markup {
-    let mut file = urls::sql().join("download").api().with("q", text);
-    if let Some(newest) = newest {
-        file = file.with("newest", newest);
-    }
-    let download = |format| file.clone().with("as", format);
+    let shown = answer.tables.iter().map(|table| Shown { messages: table.messages, ends: table.ends.clone() });
     let messages =
         tn!(cx, answer.tables.iter().map(|table| table.messages).sum::<usize>(), "{n} message", "{n} messages");
     let rows = tn!(cx, answer.rows.len(), "{n} row", "{n} rows");
     let seconds = format!("{:.1}", answer.duration_ms as f64 / 1000.0);
+    let downloads = html! {
+        span {
+            (t!(cx, "{rows} from {messages} in {seconds} s.", rows = rows, messages = messages, seconds = seconds))
+            @if answer.truncated { " " b { (t!(cx, "The result has more rows. The downloads contain them.")) } }
+        }
+        input type="hidden" name="q" value=(text);
+        input type="hidden" name="shown" value=(serde_json::json!(Vec::from_iter(shown)).to_string());
+        @if let Some(newest) = newest { input type="hidden" name="newest" value=(newest); }
+        button.link name="as" value="csv" { (t!(cx, "Download as CSV")) }
+        button.link name="as" value="xlsx" { (t!(cx, "Download for Excel")) }
+        button.link name="as" value="parquet" { (t!(cx, "Download as Parquet")) }
+    };
 
     html! {
         section {
@@ -104,15 +139,7 @@ fn result(cx: &Context, text: &str, newest: Option<bool>, answer: &Answer) -> Ma
                     }
                 }
             }
-            p.row {
-                span {
-                    (t!(cx, "{rows} from {messages} in {seconds} s.", rows = rows, messages = messages, seconds = seconds))
-                    @if answer.truncated { " " b { (t!(cx, "The result has more rows. The downloads contain them.")) } }
-                }
-                " " a href=(download("csv")) { (t!(cx, "Download as CSV")) }
-                " " a href=(download("xlsx")) { (t!(cx, "Download for Excel")) }
-                " " a href=(download("parquet")) { (t!(cx, "Download as Parquet")) }
-            }
+            (ui::post_form(cx, &urls::sql(), "row", downloads))
             div.result tabindex="0" role="group" aria-labelledby="result" { (table(answer)) }
         }
     }

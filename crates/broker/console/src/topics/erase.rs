@@ -50,10 +50,6 @@ struct Input {
     /// Appears in the receipt and in the audit trail, so it must not contain the erased data.
     #[serde(default)]
     reason: String,
-    /// The token of the form, which `dispatch` has checked.
-    #[serde(default, rename = "token")]
-    #[schemars(skip)]
-    _token: serde::de::IgnoredAny,
 }
 
 /// The effects of erasing a message.

@@ -22,7 +22,7 @@ struct TopicTable {
     topic: Header,
     /// Whether a catalog answers at `yeoul.console.lake.url`.
     catalog_answers: bool,
-    /// Null unless that lake fills a table from this topic.
+    /// Null unless that lake has a table of this topic.
     table: Option<TableState>,
 }
 
@@ -30,6 +30,8 @@ struct TopicTable {
 struct TableState {
     /// The name in SQL.
     name: String,
+    /// False if the lake keeps the table, but adds no more messages.
+    is_filled: bool,
     /// The table has all messages that were acknowledged before this time, in milliseconds since 1970.
     /// `warnings` has the exceptions.
     complete_as_of_ms: Option<i64>,
@@ -125,9 +127,20 @@ impl Gaps {
 
 /// Returns the last commit of a topic's table, as far as the viewer may see it. It fails if no catalog answers.
 pub(super) async fn peek(cx: &Context, topic: &Topic) -> io::Result<Option<LakeTable>> {
+    last_commit(cx, topic, false).await
+}
+
+/// The catalog shows a table that the lake no longer fills only among its snapshots.
+async fn last_commit(cx: &Context, topic: &Topic, is_snapshot: bool) -> io::Result<Option<LakeTable>> {
     let url = cx.inspector().config().monitoring.lake_url.clone().ok_or(io::ErrorKind::NotConnected)?;
-    let found = Catalog::new(&url).peek(&topic.name, &cx.inspector().cluster_id().unwrap_or_default()).await?;
-    let Some(mut table) = found else { return Ok(None) };
+    let catalog = Catalog::new(&url);
+    let cluster_id = cx.inspector().cluster_id().unwrap_or_default();
+    let found = if is_snapshot {
+        catalog.load("snapshots", &topic.name).await?
+    } else {
+        catalog.peek(&topic.name, &cluster_id).await?
+    };
+    let Some(mut table) = found.filter(|table| !table.is_foreign(&cluster_id)) else { return Ok(None) };
 
     // The lake decodes with its own permissions, and a producer can name any schema.
     let writers = table.profile().unwrap_or_default().writers;
@@ -142,11 +155,15 @@ async fn gather(cx: Context, _: NoInput) -> Result<TopicTable> {
 
     let found = peek(&cx, &topic).await;
     let catalog_answers = found.is_ok();
-    let table = found.ok().flatten().map(|table| state(&topic.name, &table));
+    let table = match found {
+        Ok(Some(table)) => Some(state(&topic.name, &table, true)),
+        Ok(None) => last_commit(&cx, &topic, true).await.ok().flatten().map(|table| state(&topic.name, &table, false)),
+        Err(_) => None,
+    };
     Ok(TopicTable { topic: header(&cx).await?, catalog_answers, table })
 }
 
-fn state(topic: &str, table: &LakeTable) -> TableState {
+fn state(topic: &str, table: &LakeTable, is_filled: bool) -> TableState {
     let layout = table.layout();
     let widenings = table.widenings();
     let columns = layout.columns().iter().map(|column| TableColumn {
@@ -154,16 +171,18 @@ fn state(topic: &str, table: &LakeTable) -> TableState {
         r#type: column.kind.to_string(),
         files_left: widenings.get(&column.name).map(|widening| widening.files_left),
     });
+    let own = |(name, kind): (&str, &str)| TableColumn { name: name.into(), r#type: kind.into(), files_left: None };
     let complete = table.property(property::COMPLETE_AS_OF).and_then(|time| DateTime::parse_from_rfc3339(time).ok());
 
     TableState {
         name: format!("lake.topics.{}", sql::tokens::identifier(topic)),
+        is_filled,
         complete_as_of_ms: complete.map(|time| time.timestamp_millis()),
         missing_offsets: table.count(property::MISSING_OFFSETS),
         error_rows: table.count(property::ERROR_ROWS),
         delay: table.property(property::INCOMPLETE_REASON).map(str::to_owned),
         warnings: table.warnings(),
-        columns: columns.collect(),
+        columns: columns.chain(table.own_columns().into_iter().map(own)).collect(),
         hides_columns: table.hides_foreign_fields,
         gaps: Gaps::new(&table.misfits(), &layout, table.count(property::RAW_ROWS) > 0),
     }
@@ -203,7 +222,9 @@ fn freshness(cx: &Context, table: &TableState) -> Markup {
         } @else if let Some(ms) = table.complete_as_of_ms {
             p { (t!(cx, "The table has all messages from before {time}.", time = cx.time(ms, Precision::Second))) }
         }
-        @if let Some(delay) = &table.delay {
+        @if !table.is_filled {
+            p.note.warning { (t!(cx, "The lake no longer adds messages to this table. To continue, set `yeoul.table.enable=true` for the topic.")) }
+        } @else if let Some(delay) = &table.delay {
             div.note.warning {
                 p {
                     (t!(cx, "The table can differ from the topic."))

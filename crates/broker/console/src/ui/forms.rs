@@ -10,14 +10,20 @@ use crate::urls::Url;
 
 /// The name of the form field with the token: a serial number, a dot, and the secret against cross-site requests.
 pub(crate) const TOKEN_FIELD: &str = "token";
+/// The name of the form field that lists the fields for typed text, so that a page with an error can show them.
+pub(crate) const TYPED_FIELD: &str = "typed";
 const ERROR_ID: &str = "form-error";
 
 /// Returns a form that sends a POST request with a new token. [`crate::submissions`] applies it once.
 pub(crate) fn post_form(cx: &Context, action: &Url, classes: &str, fields: Markup) -> Markup {
     let serial = cx.console().submissions.lock().issue_serial();
+    // Hidden fields and checkboxes begin with their type. No escaped text contains a tag.
+    let controls = ["<input name=\"", "<textarea name=\""].into_iter().flat_map(|start| fields.0.split(start).skip(1));
+    let typed = Vec::from_iter(controls.filter_map(|rest| rest.split('"').next())).join(" ");
     html! {
         form class=[(!classes.is_empty()).then_some(classes)] method="post" action=(action) {
             input type="hidden" name=(TOKEN_FIELD) value={ (serial) "." (cx.token()) };
+            @if !typed.is_empty() { input type="hidden" name=(TYPED_FIELD) value=(typed); }
             (fields)
         }
     }

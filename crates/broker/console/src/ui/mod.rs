@@ -11,7 +11,7 @@ use maud::{Markup, Render, html};
 
 pub(crate) use commands::{Command, code, terminal};
 pub(crate) use drawings::{Chart, Curve, bar, chart, curves, line};
-pub(crate) use forms::{TOKEN_FIELD, change, error_text, form_error, input, obstacle, post_form, select};
+pub(crate) use forms::{TOKEN_FIELD, TYPED_FIELD, change, error_text, form_error, input, obstacle, post_form, select};
 pub(crate) use json::{Colored, string_bytes};
 pub(crate) use tables::{Column, Order, Paging, Sorting, pages, row_id, table};
 pub(crate) use traffic::{traffic, with_gaps};

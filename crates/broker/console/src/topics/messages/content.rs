@@ -1,5 +1,7 @@
 //! Turns the bytes of keys, values and headers into text (pure).
 
+use std::borrow::Cow;
+
 use data_encoding::{BASE64, HEXLOWER};
 use schemars::JsonSchema;
 use serde::de::IgnoredAny;
@@ -95,7 +97,7 @@ impl Excerpt {
         let document = Excerpt { bytes: self.bytes.slice(5..), decoding_error: None, ..*self };
         let json =
             document.readable().filter(|json| self.is_cut || serde_json::from_str::<IgnoredAny>(json).is_ok())?;
-        Some((u32::from_be_bytes([a, b, c, d]), json.to_owned()))
+        Some((u32::from_be_bytes([a, b, c, d]), unescaped(json).into_owned()))
     }
 
     /// Returns the bytes as [`Format::Number`] shows them.
@@ -111,11 +113,46 @@ impl Excerpt {
             Format::Number => number(&self.bytes).map(|number| number.to_string()),
             Format::Hex => None,
         };
+        let is_json = |text: &str| format != Format::Text && text.trim_start().starts_with(['{', '[', '"']);
         match text {
+            Some(text) if is_json(&text) => (unescaped(&text).into_owned(), false),
             Some(text) => (text, false),
             None => (hex(&self.bytes), true),
         }
     }
+}
+
+/// Replaces the escapes that JSON does not need by their characters: `\uC6B8` by `울`, and `\/` by `/`. The JSON keeps
+/// its meaning.
+pub(super) fn unescaped(json: &str) -> Cow<'_, str> {
+    if !json.contains('\\') {
+        return Cow::Borrowed(json);
+    }
+
+    let mut text = String::with_capacity(json.len());
+    let mut rest = json;
+    while let Some((before, escape)) = rest.find('\\').map(|at| rest.split_at(at)) {
+        let (character, len) = match escaped_character(escape) {
+            Some(character) => (character, 6 * character.len_utf16()),
+            None if escape.starts_with("\\/") => ('/', 2),
+            None if escape.starts_with("\\\\") => ('\\', 2),
+            None => ('\\', 1),
+        };
+        text.push_str(before);
+        if len > 1 && matches!(character, '"' | '\\') {
+            text.push('\\');
+        }
+        text.push(character);
+        rest = &escape[len..];
+    }
+    Cow::Owned(text + rest)
+}
+
+/// Reads `\uXXXX`, or a pair of surrogates, at the start of a text. `None` for a control character.
+fn escaped_character(text: &str) -> Option<char> {
+    let unit = |at: usize| u16::from_str_radix(text.get(at..at + 6)?.strip_prefix("\\u")?, 16).ok();
+    let character = char::decode_utf16([unit(0)?].into_iter().chain(unit(6))).next()?.ok()?;
+    (!character.is_control()).then_some(character)
 }
 
 fn number(bytes: &[u8]) -> Option<i64> {
@@ -199,6 +236,15 @@ mod tests {
         let json = r#" {"z":12345678901234567890.10,"a":[{},[ ],"울\\","x\",{"],"z":null}"#;
         let expected = "{\n  \"z\": 12345678901234567890.10,\n  \"a\": [\n    {},\n    [],\n    \"울\\\\\",\n    \"x\\\",{\"\n  ],\n  \"z\": null\n}";
         assert_eq!(indented(json).as_deref(), Some(expected));
+    }
+
+    #[test]
+    fn json_loses_only_the_escapes_that_it_does_not_need() {
+        let json = r#"["\uC6B8\uc0b0\ud83d\uDE00 \u002B\/", "\u0022\u005C\\u0041\"\n\u000a", "\ud83d \u12"#;
+        let expected = r#"["울산😀 +/", "\"\\\\u0041\"\n\u000a", "\ud83d \u12"#;
+        assert_eq!(shown(json.as_bytes(), Format::Automatic), expected);
+        assert_eq!(shown(json.as_bytes(), Format::Text), json);
+        assert_eq!(shown(br"C:\uc6b8\", Format::Automatic), r"C:\uc6b8\");
     }
 
     #[test]

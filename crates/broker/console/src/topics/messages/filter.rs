@@ -3,25 +3,21 @@
 use columns::key::{Likeness, Selector};
 use protocol::records::RecordRef;
 
+use super::content::unescaped;
 use super::found::{Extraction, PARSED_KEY_BYTES_MAX};
 use crate::schemas::{Field, Fields};
 
 /// The conditions of a search. A message must fulfil all of them.
 #[derive(Clone, Default)]
 pub(crate) struct Filter {
-    /// The text, and its spelling in JSON that escapes all characters beyond ASCII. A message must contain either.
-    spellings: Vec<String>,
+    text: Option<String>,
     key: Option<Box<Selector>>,
 }
 
 impl Filter {
     /// Finds messages that contain `text` in their key, value or headers, and display this `key`. Case matters.
     pub fn new(text: Option<&str>, key: Option<&str>) -> Filter {
-        let escaped = text.filter(|text| !text.is_ascii()).map(json_escaped);
-        Filter {
-            spellings: text.map(str::to_owned).into_iter().chain(escaped).collect(),
-            key: key.map(Selector::new).map(Box::new),
-        }
+        Filter { text: text.map(str::to_owned), key: key.map(Selector::new).map(Box::new) }
     }
 
     /// Returns the selector if the versions of the key's schema matter.
@@ -30,7 +26,7 @@ impl Filter {
     }
 
     pub fn is_search(&self) -> bool {
-        self.key.is_some() || !self.spellings.is_empty()
+        self.key.is_some() || self.text.is_some()
     }
 
     /// Tests a record. For an internal topic or a field with a schema, it tests the JSON that the page shows.
@@ -59,26 +55,17 @@ impl Filter {
         let mut keys = [key, record.key].into_iter().flatten().filter(|key| key.len() <= PARSED_KEY_BYTES_MAX);
         // A search changes nothing, so it also shows the doubtful keys.
         self.key.as_mut().is_none_or(|wanted| keys.any(|key| wanted.compare(key) != Likeness::Other))
-            && (self.spellings.is_empty() || fields.any(|field| self.is_in(field)))
-    }
-
-    /// Searches the valid UTF-8 in any bytes. The time is linear, whatever the text is.
-    fn is_in(&self, bytes: &[u8]) -> bool {
-        let has_text = |valid: &str| self.spellings.iter().any(|text| valid.contains(text.as_str()));
-        match str::from_utf8(bytes) {
-            Ok(valid) => has_text(valid),
-            Err(_) => bytes.utf8_chunks().any(|chunk| has_text(chunk.valid())),
-        }
+            && self.text.as_ref().is_none_or(|text| fields.any(|field| contains(field, text)))
     }
 }
 
-/// Spells a text as Python's and PHP's JSON encoders do by default.
-fn json_escaped(text: &str) -> String {
-    let spell = |unit: u16| match u8::try_from(unit) {
-        Ok(byte) if byte.is_ascii() => char::from(byte).to_string(),
-        _ => format!("\\u{unit:04x}"),
-    };
-    text.encode_utf16().map(spell).collect()
+/// Searches the valid UTF-8 in any bytes, also without the escapes of JSON. The time is linear, whatever the text is.
+fn contains(bytes: &[u8], text: &str) -> bool {
+    let has_text = |valid: &str| valid.contains(text) || (valid.contains('\\') && unescaped(valid).contains(text));
+    match str::from_utf8(bytes) {
+        Ok(valid) => has_text(valid),
+        Err(_) => bytes.utf8_chunks().any(|chunk| has_text(chunk.valid())),
+    }
 }
 
 #[cfg(test)]
@@ -110,6 +97,8 @@ mod tests {
     fn a_text_is_found_in_json_that_escapes_it() {
         let filter = Filter::new(Some("울산 😀"), None);
         assert!(finds("t", &filter, None, Some(b"\"\\uc6b8\\uc0b0 \\ud83d\\ude00\"")));
+        assert!(finds("t", &filter, None, Some(br#""\uC6B8\uC0B0 \uD83D\uDE00""#)));
+        assert!(finds("t", &Filter::new(Some("+82/1"), None), None, Some(br#""\u002B82\/1""#)));
         assert!(finds("t", &filter, None, Some("울산 😀".as_bytes())));
     }
 

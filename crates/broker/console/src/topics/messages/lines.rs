@@ -55,10 +55,13 @@ pub(crate) struct Lines {
     pub keyless: usize,
     /// See [`Decoding::undecoded`].
     pub undecoded: Option<String>,
+    /// The end offset of each partition at the start of the read. It is empty for current values.
+    pub ends: Vec<i64>,
 }
 
 /// Reads as the viewer, up to `bytes_max` of JSON.
 /// It fails if a partition is unavailable, because the query's result would be wrong.
+/// With the [`ends`](Lines::ends) of an earlier read, it omits the newer messages.
 pub(crate) async fn read_lines(
     cx: &Context,
     run: &Arc<Run>,
@@ -66,15 +69,25 @@ pub(crate) async fn read_lines(
     scope: Scope,
     reach: Reach,
     bytes_max: u64,
+    ends: Option<&[i64]>,
 ) -> Result<Lines> {
     let table = peek(cx, topic).await.ok().flatten();
     let rows = Rows::new(&overrides(&cx.inspector().image(), topic), table.as_ref(), scope);
     // DuckDB needs a file even for an empty table.
     let paths = vec![run.create_file(cx)?.0];
-    let empty = Lines { rows, paths, is_complete: true, is_pending: false, oversized: 0, keyless: 0, undecoded: None };
+    let empty = Lines {
+        rows,
+        paths,
+        is_complete: true,
+        is_pending: false,
+        oversized: 0,
+        keyless: 0,
+        undecoded: None,
+        ends: Vec::new(),
+    };
 
     let lines = match scope {
-        Scope::Records => read_records(cx, run, topic, empty, reach, bytes_max).await?,
+        Scope::Records => read_records(cx, run, topic, empty, reach, bytes_max, ends).await?,
         _ => read_current(cx, run, topic, empty, bytes_max).await?,
     };
     if lines.oversized > 0 && reach == Reach::Whole {
@@ -97,11 +110,20 @@ async fn read_records(
     mut lines: Lines,
     reach: Reach,
     bytes_max: u64,
+    ends: Option<&[i64]>,
 ) -> Result<Lines> {
     let outcome = incomplete(cx, &topic.name);
     let unread = |error| unread(cx, &outcome, error);
     let mut source = cx.clone();
-    let snapshot = Snapshot::take(&mut source, &topic.name, None).await.map_err(unread)?;
+    let mut snapshot = Snapshot::take(&mut source, &topic.name, None).await.map_err(unread)?;
+    for (index, extent) in snapshot.extents.values_mut().enumerate() {
+        if let Some(ends) = ends {
+            extent.end = ends.get(index).map_or(extent.start, |end| extent.end.min(*end).max(extent.start));
+            extent.stable_end = extent.stable_end.min(extent.end);
+        }
+        lines.ends.push(extent.end);
+    }
+
     let (mut reading, mut window) = match reach {
         Reach::Whole => (Reading::across_compaction(&snapshot), Window::new(snapshot.offsets(), None)),
         Reach::Newest => (Reading::new(&snapshot), Window::new(snapshot.offsets(), Some(bytes_max))),

@@ -4,6 +4,7 @@ mod answer;
 mod content;
 mod current;
 mod cursor;
+mod export;
 mod filter;
 mod found;
 mod lines;
@@ -117,14 +118,7 @@ impl Query {
         let cursor = |text: &str| {
             let position =
                 text.parse().ok().map(Position::Time).or_else(|| Cursor::decode(text, topic.id).map(Position::Cursor));
-            let text = || {
-                t!(
-                    cx,
-                    "This link is damaged, or belongs to a deleted topic. [Show the newest messages](url)",
-                    url = urls::topic(&topic.name)
-                )
-            };
-            position.ok_or_else(|| Error::invalid(text()))
+            position.ok_or_else(|| damaged_link(cx))
         };
 
         let offset = || parse_offset(cx, self.offset.as_deref());
@@ -153,6 +147,14 @@ impl Query {
         let extraction = Extraction { bytes_max: page_bytes / limit, coordinator, unwraps_keys: uses_schemas };
         Ok(Selection { topic, partition, position, direction, filter, extraction, uses_schemas, limit })
     }
+}
+
+fn damaged_link(cx: &Context) -> Error {
+    Error::invalid(t!(
+        cx,
+        "This link is damaged, or belongs to a deleted topic. [Show the newest messages](url)",
+        url = urls::topic(cx.name())
+    ))
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -250,17 +252,30 @@ pub(super) async fn read_one(
     bytes_max: usize,
     encoding: Encoding,
 ) -> Result<FoundMessage> {
-    let position = Position::Exactly(offset);
-    let extraction = Extraction { bytes_max, coordinator: None, unwraps_keys: encoding == Encoding::Decoded };
-    let direction = Direction::Forward;
-    let filter = Filter::default();
-    let uses_schemas = encoding == Encoding::Decoded;
+    let is_decoded = encoding == Encoding::Decoded;
+    let extraction = Extraction { bytes_max, coordinator: None, unwraps_keys: is_decoded };
+    let found = read_at(cx, topic, partition, offset, extraction, is_decoded).await?;
+    match rows::unreadable_text(cx, &found) {
+        Some(text) => Err(Error::conflict(text)),
+        None => Ok(found),
+    }
+}
+
+/// Returns the message at an offset, or the entry for its unreadable batch.
+async fn read_at(
+    cx: &Context,
+    topic: Arc<Topic>,
+    partition: i32,
+    offset: i64,
+    extraction: Extraction,
+    uses_schemas: bool,
+) -> Result<FoundMessage> {
     let selection = Selection {
         topic,
         partition: Some(partition),
-        position,
-        direction,
-        filter,
+        position: Position::Exactly(offset),
+        direction: Direction::Forward,
+        filter: Filter::default(),
         extraction,
         uses_schemas,
         limit: 1,
@@ -268,10 +283,7 @@ pub(super) async fn read_one(
 
     let (mut found, summary) = reading::read(cx, selection).await?;
     match found.pop() {
-        Some(found) => match rows::unreadable_text(cx, &found) {
-            Some(text) => Err(Error::conflict(text)),
-            None => Ok(found),
-        },
+        Some(found) => Ok(found),
         None if summary.timed_out => Err(reading::busy(cx)),
         None if summary.unavailable.is_empty() => Err(Error::not_found(page::missing_text(cx, partition, offset))),
         None => Err(Error::unavailable(reasons(cx, &summary.unavailable))),

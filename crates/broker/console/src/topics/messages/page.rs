@@ -4,11 +4,12 @@ use futures::stream;
 use maud::PreEscaped;
 
 use super::content::Format;
+use super::export::{self, Place};
 use super::found::FoundMessage;
 use super::reading::{self, Event, Position, Selection, Summary};
 use super::rows::Rows;
 use super::scan::Direction;
-use super::{HTML_PAGE_BYTES, Query, current, download};
+use super::{HTML_PAGE_BYTES, Query, Start, current, download};
 use crate::prelude::*;
 use crate::schemas::undecoded_note;
 use crate::topics::header::{Header, TopicTab, find, header, is_compacted, still_page};
@@ -20,6 +21,7 @@ use crate::topics::put::has_puts;
 pub(super) struct Mode {
     follow: Option<String>,
     raw: Option<String>,
+    download: Option<String>,
 }
 
 pub(super) async fn show(cx: Context, mode: Mode) -> Result<Response> {
@@ -35,10 +37,16 @@ pub(super) async fn show(cx: Context, mode: Mode) -> Result<Response> {
     }
 
     let current = current::section(&cx, &query).await;
-    let outcome = match query.selection(&cx, find(&cx)?, HTML_PAGE_BYTES) {
-        Ok(selection) if selection.filter.is_search() => search(&cx, &header, &query, selection, &current).await,
-        Ok(selection) => list(&cx, &header, &query, selection, mode.follow.is_some()).await,
-        Err(error) => Err(error),
+    let outcome = match (query.selection(&cx, find(&cx)?, HTML_PAGE_BYTES), mode.download) {
+        (Err(error), _) => Err(error),
+        (Ok(_), Some(wanted)) => export::download(&cx, &query, &wanted).await.map_err(|error| Error {
+            message: html! { b { (t!(cx, "Nothing was downloaded.")) } " " (error.message) },
+            ..error
+        }),
+        (Ok(selection), None) if selection.filter.is_search() => {
+            search(&cx, &header, &query, selection, &current).await
+        }
+        (Ok(selection), None) => list(&cx, &header, &query, selection, mode.follow.is_some()).await,
     };
     let failed = |error: Error| framed(html! { (form(&cx, &query, Some(&error))) (current) }).status(error.status);
     Ok(outcome.unwrap_or_else(|error| failed(error).respond(&cx)))
@@ -69,13 +77,13 @@ fn form(cx: &Context, query: &Query, error: Option<&Error>) -> Markup {
             (input(t!(cx, "Search text"), "q", &query.q).kind("search").class("grow"))
             (ui::select(t!(cx, "Start at"), "start", starts[query.start() as usize].0, starts))
             (input(time, "time", &query.time).kind("datetime-local").attribute("step", 1).class("at time"))
-            (input(t!(cx, "Offset"), "offset", &query.offset).attribute("inputmode", "numeric").attribute("size", 10).class("at offset"))
+            (input(t!(cx, "Offset"), "offset", &query.offset).numeric().attribute("size", 10).class("at offset"))
             button { (t!(cx, "Show messages")) }
             details open[has_options || current::has_lookups(cx)] {
                 summary { (t!(cx, "More options")) }
                 div.fields {
                     (input(t!(cx, "Exact key"), "key", &query.key))
-                    (input(t!(cx, "Partition"), "partition", &query.partition).attribute("inputmode", "numeric").attribute("size", 5)
+                    (input(t!(cx, "Partition"), "partition", &query.partition).numeric().attribute("size", 5)
                         .attribute("placeholder", plain(&t!(cx, "all"))))
                     (ui::select(t!(cx, "Show values as"), "as", formats[format as usize].0, formats))
                 }
@@ -94,7 +102,11 @@ async fn list(
 ) -> Result<Response> {
     let is_newest = selection.position == Position::End && selection.direction == Direction::Backward;
     let follows = wants_to_follow && is_newest;
-    let (found, summary) = reading::read(cx, selection.clone()).await?;
+    let (mut found, summary) = reading::read(cx, selection.clone()).await?;
+    // The way back keeps the order of the list.
+    if (selection.direction == Direction::Backward) != (query.start() == Start::Newest) {
+        found.reverse();
+    }
 
     let rows = Rows::new(query, &selection);
     let count = match found.len() {
@@ -104,18 +116,18 @@ async fn list(
     let newest = ["start", "time", "offset", "before", "after", "follow"].into_iter().fold(cx.here(), Url::without);
     let body = html! {
         (form(cx, query, None))
-        section {
+        section #list data-live[follows || found.is_empty()] {
             p.row {
-                span #count data-live[follows] { (count) } " "
+                span #count { (count) } " "
                 @if follows { a href=(newest) { (t!(cx, "Stop following")) } }
                 @else { a href=(newest.with("follow", "yes")) { (t!(cx, "Follow new messages")) } }
-                @if !found.is_empty() { " " (json_link(cx)) }
+                @if !found.is_empty() { " " (download_link(cx, &selection, &Vec::from_iter(found.iter().map(place)))) }
             }
             (undecoded_note(cx, &header.name, if rows.is_single { None } else { summary.undecoded.as_deref() }))
             @if follows || !found.is_empty() {
-                table #messages data-live[follows] { (Rows::head(cx)) tbody { @for message in &found { (rows.row(cx, message)) } } }
+                table #messages { (Rows::head(cx)) tbody { @for message in &found { (rows.row(cx, message)) } } }
             }
-            div #rest data-live[follows || found.is_empty()] { (list_end(cx, header, &selection, &found, &summary)) }
+            div #rest { (list_end(cx, header, &selection, &found, &summary)) }
         }
     };
 
@@ -132,10 +144,18 @@ async fn list(
     Ok(page.respond(cx))
 }
 
-fn json_link(cx: &Context) -> Markup {
-    let url = urls::topic(cx.name()).join("messages").api();
-    let query = cx.here().without("follow").query();
-    html! { a href={ (url) @if !query.is_empty() { "?" (query) } } download={ (cx.name()) ".json" } { (t!(cx, "Download as JSON")) } }
+fn place(found: &FoundMessage) -> Place {
+    (found.partition, found.offset)
+}
+
+/// Returns the address of this list or search, at its start.
+fn first_page(cx: &Context) -> Url {
+    cx.here().without("follow").without("before").without("after")
+}
+
+fn download_link(cx: &Context, selection: &Selection, places: &[Place]) -> Markup {
+    let url = first_page(cx).with("download", export::encode(selection.topic.id, places));
+    html! { a href=(url) { (t!(cx, "Download as JSON")) } }
 }
 
 pub(super) fn missing_text(cx: &Context, partition: i32, offset: i64) -> Markup {
@@ -168,11 +188,7 @@ fn list_end(cx: &Context, header: &Header, selection: &Selection, found: &[Found
             _ => {}
         }
         @if summary.timed_out { p { (t!(cx, "Reading stopped after 10 seconds, so this page is incomplete.")) } }
-        @if let Some(url) = next_url(cx, selection, summary) {
-            p.pages { a href=(url) rel="next" {
-                @if selection.direction == Direction::Backward { (t!(cx, "Older messages")) } @else { (t!(cx, "Newer messages")) }
-            } }
-        }
+        (page_links(cx, selection, summary, [t!(cx, "Older messages"), t!(cx, "Newer messages")]))
     }
 }
 
@@ -184,9 +200,19 @@ fn unavailable_note(cx: &Context, summary: &Summary) -> Markup {
     }
 }
 
-fn next_url(cx: &Context, selection: &Selection, summary: &Summary) -> Option<Url> {
-    let key = if selection.direction == Direction::Backward { "before" } else { "after" };
-    Some(cx.here().without("follow").with(key, summary.next.as_ref()?))
+fn page_links(cx: &Context, selection: &Selection, summary: &Summary, [older, newer]: [Markup; 2]) -> Markup {
+    let (before, after) = match selection.direction {
+        Direction::Backward => (&summary.next, &summary.previous),
+        Direction::Forward => (&summary.previous, &summary.next),
+    };
+    html! {
+        @if before.is_some() || after.is_some() {
+            p.row {
+                @if let Some(cursor) = before { a href=(first_page(cx).with("before", cursor)) { (older) } " " }
+                @if let Some(cursor) = after { a href=(first_page(cx).with("after", cursor)) { (newer) } }
+            }
+        }
+    }
 }
 
 /// Sends the rows as the search finds them. The page does not update itself, because each update would repeat the
@@ -199,8 +225,13 @@ async fn search(
     current: &Markup,
 ) -> Result<Response> {
     let events = reading::start(cx, selection.clone()).await?;
-    let results =
-        Results { cx: cx.clone(), query: query.clone(), rows: Rows::new(query, &selection), selection, count: 0 };
+    let results = Results {
+        cx: cx.clone(),
+        query: query.clone(),
+        rows: Rows::new(query, &selection),
+        selection,
+        places: Vec::new(),
+    };
     let parts = stream::unfold(Some((events, results)), |state| async move {
         let (mut events, mut results) = state?;
         loop {
@@ -234,13 +265,13 @@ struct Results {
     query: Query,
     selection: Selection,
     rows: Rows,
-    count: usize,
+    places: Vec<Place>,
 }
 
 impl Results {
     fn rows(&mut self, found: &[FoundMessage]) -> Markup {
-        let is_first = self.count == 0;
-        self.count += found.len();
+        let is_first = self.places.is_empty();
+        self.places.extend(found.iter().map(place));
         html! {
             @if is_first { (PreEscaped(r#"<table id="messages">"#)) (Rows::head(&self.cx)) (PreEscaped("<tbody>")) }
             @for message in found { (self.rows.row(&self.cx, message)) }
@@ -249,7 +280,7 @@ impl Results {
 
     fn end(&self, summary: Option<&Summary>) -> Markup {
         html! {
-            @if self.count > 0 { (PreEscaped("</tbody></table>")) }
+            @if !self.places.is_empty() { (PreEscaped("</tbody></table>")) }
             div #rest { @if let Some(summary) = summary { (self.outcome(summary)) } @else { p { (reading::busy(&self.cx).message) } } }
             (PreEscaped("</section>"))
         }
@@ -258,17 +289,19 @@ impl Results {
     fn outcome(&self, summary: &Summary) -> Markup {
         let cx = &self.cx;
         let selection = &self.selection;
-        let is_backward = selection.direction == Direction::Backward;
+        let all = match self.query.start() {
+            Start::Newest | Start::Oldest => t!(cx, "Download all matches"),
+            Start::Time | Start::Offset => t!(cx, "Download all matches from the chosen start on"),
+        };
         html! {
             (unavailable_note(cx, summary))
             (undecoded_note(cx, cx.name(), summary.undecoded.as_deref()))
-            p {
-                (self.statement(summary))
-                @if let Some(url) = next_url(cx, selection, summary) {
-                    " " a href=(url) rel="next" { @if is_backward { (t!(cx, "Search older messages")) } @else { (t!(cx, "Search newer messages")) } }
-                }
+            p { (self.statement(summary)) }
+            (page_links(cx, selection, summary, [t!(cx, "Search older messages"), t!(cx, "Search newer messages")]))
+            p.row {
+                @if !self.places.is_empty() { (download_link(cx, selection, &self.places)) " " }
+                @if summary.next.is_some() || summary.previous.is_some() { a href=(first_page(cx).with("download", export::ALL)) { (all) } }
             }
-            @if self.count > 0 { p { (json_link(cx)) } }
         }
     }
 
@@ -276,7 +309,7 @@ impl Results {
         let cx = &self.cx;
         let selection = &self.selection;
         let searched = summary.searched;
-        let found = self.count;
+        let found = self.places.len();
         let is_whole = selection.position == Position::End && summary.next.is_none() && summary.unavailable.is_empty();
         let reached = summary.reached_ms.map(|ms| cx.time(ms, Precision::Minute));
 

@@ -1,6 +1,7 @@
 //! Executes a [`Scan`]: sends its fetches to the leaders, and reads the answers on a thread for blocking work.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -51,6 +52,8 @@ pub(super) enum Position {
     /// The page has only the message at this offset.
     Exactly(i64),
     Cursor(Cursor),
+    /// The page has only these offsets of these partitions.
+    Within(BTreeMap<i32, Range<i64>>),
 }
 
 /// A request for a page of messages.
@@ -79,6 +82,8 @@ pub(super) struct Summary {
     pub reached_ms: Option<i64>,
     /// The cursor of the next page, or null on the last page. Pass it as `before` if the newest message is first, and else as `after`.
     pub next: Option<String>,
+    /// The cursor for the other direction, or null if no message precedes the page. Pass it as the other parameter.
+    pub previous: Option<String>,
     /// The partitions whose messages are missing.
     pub unavailable: Vec<Unavailable>,
     /// Why messages with a schema id are not decoded, in English. A search sees only their bytes.
@@ -178,7 +183,7 @@ struct Reading {
 impl Reading {
     /// Returns `None` if the runtime stops.
     async fn run(mut self) -> Option<Summary> {
-        let spans = self.spans().await;
+        let (spans, has_previous) = self.spans().await;
         let Selection { topic, direction, mut filter, extraction, uses_schemas, limit, .. } = self.selection.clone();
         if uses_schemas
             && schemas::has_registry(&self.cx)
@@ -236,6 +241,7 @@ impl Reading {
             timed_out: !reads.is_empty(),
             reached_ms: scan.reached_timestamp(),
             next: self.next_cursor(&scan),
+            previous: if has_previous { self.previous_cursor() } else { None },
             unavailable: unavailable(&self.failures),
             undecoded: decoding.and_then(|decoding| decoding.undecoded),
         })
@@ -271,8 +277,22 @@ impl Reading {
         cursors.iter().find_map(|cursor| cursor.encode(self.selection.topic.id))
     }
 
-    /// Finds the offsets that the page can cover in each partition.
-    async fn spans(&mut self) -> Vec<Span> {
+    /// A position divides the messages in the same way for both directions.
+    fn previous_cursor(&self) -> Option<String> {
+        let topic = &self.selection.topic;
+        match &self.selection.position {
+            Position::Time(ms) => Some(ms.to_string()),
+            Position::Offset(offset) => {
+                Cursor::Offsets(selected(topic, self.selection.partition, *offset).into_iter().collect())
+                    .encode(topic.id)
+            }
+            Position::Cursor(cursor) => cursor.encode(topic.id),
+            Position::End | Position::Exactly(_) | Position::Within(_) => None,
+        }
+    }
+
+    /// Finds the offsets that the page can cover in each partition, and whether others precede them.
+    async fn spans(&mut self) -> (Vec<Span>, bool) {
         let cx = &self.cx;
         let Selection { topic, partition, position, direction, .. } = &self.selection;
         let stable = list_offsets(cx, topic, selected(topic, *partition, LATEST), READ_COMMITTED);
@@ -280,18 +300,23 @@ impl Reading {
         let boundaries = boundaries(cx, topic, position, &mut extents).await;
         self.failures = stable.failures.into_iter().chain(extents.failures).collect();
 
-        let span = |(partition, mut offsets): (i32, std::ops::Range<i64>)| {
-            match (boundaries.get(&partition), direction) {
-                (None, _) => {}
-                (Some(boundary), Direction::Backward) => offsets.end = offsets.end.min(*boundary),
-                (Some(boundary), Direction::Forward) => offsets.start = offsets.start.max(*boundary),
+        let mut spans = Vec::new();
+        let mut has_previous = false;
+        for (partition, all) in extents.offsets {
+            let wanted = match (position, boundaries.get(&partition), direction) {
+                (Position::Exactly(offset), ..) => *offset..offset.saturating_add(1),
+                (Position::Within(ranges), ..) => ranges.get(&partition).cloned().unwrap_or_default(),
+                (_, None, _) => all.clone(),
+                (_, Some(boundary), Direction::Backward) => all.start..*boundary,
+                (_, Some(boundary), Direction::Forward) => *boundary..all.end,
+            };
+            let offsets = all.start.max(wanted.start)..all.end.min(wanted.end);
+            has_previous |= !all.is_empty() && offsets != all;
+            if let Some(&Some(stable_end)) = stable.offsets.get(&partition) {
+                spans.push(Span { partition, offsets, stable_end });
             }
-            if let Position::Exactly(offset) = position {
-                offsets.end = offsets.end.min(offset.saturating_add(1));
-            }
-            Some(Span { partition, offsets, stable_end: (*stable.offsets.get(&partition)?)? })
-        };
-        extents.offsets.into_iter().filter_map(span).collect()
+        }
+        (spans, has_previous)
     }
 
     /// Sends the fetches of a round. A partition without an answer is read again in the next round, unless it has
@@ -342,11 +367,9 @@ impl Reading {
 /// Returns the offset at which the page starts in each partition. A partition without an entry starts at its end.
 async fn boundaries(cx: &Context, topic: &Topic, position: &Position, extents: &mut Extents) -> BTreeMap<i32, i64> {
     match *position {
-        Position::End => BTreeMap::new(),
+        Position::End | Position::Exactly(_) | Position::Within(_) => BTreeMap::new(),
         Position::Time(time) => extents.at_times(cx, topic, |_| time).await,
-        Position::Offset(offset) | Position::Exactly(offset) => {
-            extents.offsets.keys().map(|partition| (*partition, offset)).collect()
-        }
+        Position::Offset(offset) => extents.offsets.keys().map(|partition| (*partition, offset)).collect(),
         Position::Cursor(Cursor::Offsets(ref offsets)) => offsets.clone(),
         Position::Cursor(Cursor::Message { timestamp, partition, offset }) => {
             // In both directions, the messages with this timestamp lie below the boundary in the lower partitions.

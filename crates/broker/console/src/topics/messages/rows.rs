@@ -71,9 +71,9 @@ impl Rows {
         html! {
             thead { tr {
                 th scope="col" { (t!(cx, "Time ({zone})", zone = cx.zone())) }
-                th.n.lo scope="col" { (t!(cx, "Partition")) }
-                th.n.lo scope="col" { (t!(cx, "Offset")) }
-                th.lo scope="col" { (t!(cx, "Key")) }
+                th.n scope="col" { (t!(cx, "Partition")) }
+                th.n scope="col" { (t!(cx, "Offset")) }
+                th scope="col" { (t!(cx, "Key")) }
                 th scope="col" { (t!(cx, "Value")) }
             } }
         }
@@ -83,13 +83,13 @@ impl Rows {
         html! {
             tr id={ "message-" (found.partition) "-" (found.offset) } {
                 @if let Some(ms) = found.timestamp() { td { (cx.time(ms, Precision::Millisecond)) } } @else { td.quiet { (t!(cx, "no timestamp")) } }
-                td.n.lo { (found.partition) }
-                td.n.lo { (cx.count(found.offset)) }
+                td.n { (found.partition) }
+                td.n { (cx.count(found.offset)) }
                 @if let Some(text) = unreadable_text(cx, found) {
-                    td.lo.quiet { (cx.unknown()) }
+                    td.quiet { (cx.unknown()) }
                     td.value.warning { (text) }
                 } @else {
-                    td.lo { (self.short(cx, found.key.as_ref())) }
+                    td { (self.short(cx, found.key.as_ref())) }
                     td.value { (self.details(cx, found)) }
                 }
             }
@@ -202,9 +202,9 @@ impl Rows {
         html! {
             a href=(url) { (t!(cx, "Link to message")) }
             @if may(Operation::Write) && !has_puts(cx, cx.name()) { " " a href=(super::current::produce_url(cx, found, self.format)) { (t!(cx, "Produce again")) } }
-            @if found.value.is_some() { " " a href=(url.clone().with("raw", "value")) download { (t!(cx, "Download value")) } }
+            @if found.value.is_some() { " " a href=(url.clone().with("raw", "value")) { (t!(cx, "Download value")) } }
             @if found.key.as_ref().is_some_and(|key| key.size > LINE_CHARACTERS_MAX || key.schema.is_some() || key.readable().is_none()) {
-                " " a href=(url.with("raw", "key")) download { (t!(cx, "Download key")) }
+                " " a href=(url.with("raw", "key")) { (t!(cx, "Download key")) }
             }
             @if may(Operation::Delete) { " " a href=(at(self.topic.clone().join("erase"))) { (t!(cx, "Erase message")) } }
         }

@@ -47,6 +47,10 @@ pub enum Event {
     SettingChanged { owner: SettingOwner, name: String, from: Option<String>, to: Option<String>, is_sensitive: bool },
     /// DeleteRecords has removed the oldest messages of some partitions.
     RecordsDeleted { topic: String, partitions: i32 },
+    /// An erasure of this number of messages has begun. `erasure` is the id of its receipt.
+    RecordsErased { topic: String, messages: usize, erasure: String },
+    /// The coordinator has accepted that a group skips the offsets from `from` on, and continues at `to`.
+    RecordsSkipped { group: String, topic: String, partition: i32, from: i64, to: i64 },
     /// A client outside of the group has moved its offsets. The group skips and repeats these numbers of messages.
     OffsetsReset { group: String, topic: String, partitions: i32, skipped: i64, repeated: i64 },
     /// Committed offsets were deleted.
@@ -113,6 +117,12 @@ impl SettingOwner {
         if name.is_empty() { SettingOwner::AllBrokers } else { SettingOwner::Broker(name) }
     }
 
+    /// Whether the brokers keep their own state in a setting, so that its change is not that of a user.
+    pub(super) fn is_state(&self, key: &str) -> bool {
+        matches!(self, SettingOwner::Topic(_))
+            && config::setting(config::Scope::Topic, key).is_some_and(|it| it.is_state())
+    }
+
     pub(super) fn is_sensitive(&self, key: &str) -> bool {
         let scope = match self {
             SettingOwner::Topic(_) => config::Scope::Topic,
@@ -133,6 +143,8 @@ impl Event {
             | Event::PartitionsAdded { topic, .. }
             | Event::SettingChanged { owner: SettingOwner::Topic(topic), .. }
             | Event::RecordsDeleted { topic, .. }
+            | Event::RecordsErased { topic, .. }
+            | Event::RecordsSkipped { topic, .. }
             | Event::OffsetsReset { topic, .. }
             | Event::OffsetsDeleted { topic, .. } => Some(topic),
             _ => None,
@@ -143,6 +155,7 @@ impl Event {
     pub fn group(&self) -> Option<&str> {
         match self {
             Event::SettingChanged { owner: SettingOwner::Group(group), .. }
+            | Event::RecordsSkipped { group, .. }
             | Event::OffsetsReset { group, .. }
             | Event::OffsetsDeleted { group, .. }
             | Event::GroupDeleted { group }

@@ -1,4 +1,4 @@
-//! Notes offset resets, and applications that join a group.
+//! Notes offset resets, skips, and applications that join a group.
 //!
 //! A reset is an OffsetCommit without a member. Consumers that assign their own partitions send the same request, so
 //! two rules exclude them. A forward move with a leader epoch comes from a client that has read the records. A
@@ -8,10 +8,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use coordinator::{Reply, Request};
+use coordinator::{Reply, Request, SKIP_MEMBER_ID};
 use futures::future::BoxFuture;
 use protocol::ErrorCode;
-use protocol::messages::offset_commit_request::OffsetCommitRequestTopic;
+use protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use protocol::messages::offset_fetch_response::OffsetFetchResponseGroup;
 use protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
@@ -27,11 +27,12 @@ const APPLICATIONS_MAX: usize = 50_000;
 /// A longer group id would have to be cut, and ACLs would then no longer match it.
 const GROUP_BYTES_MAX: usize = 1024;
 
-/// An OffsetCommit that may be a reset.
+/// An OffsetCommit that may be a reset or a skip.
 pub(crate) struct PossibleReset {
     log: Arc<ChangeLog>,
     peer: Arc<Peer>,
     group: String,
+    is_skip: bool,
     topics: Vec<OffsetCommitRequestTopic>,
     previous: BoxFuture<'static, Result<Reply, ErrorCode>>,
 }
@@ -44,9 +45,10 @@ impl PossibleReset {
         peer: &Arc<Peer>,
         request: &OffsetCommitRequest,
     ) -> Option<Box<PossibleReset>> {
+        let is_skip = request.member_id == SKIP_MEMBER_ID;
         let is_consumer = request.generation_id_or_member_epoch >= 0
             || peer.forward_commits.load(Ordering::Relaxed) >= FORWARD_COMMITS_MAX;
-        if is_consumer || request.group_id.len() > GROUP_BYTES_MAX {
+        if (is_consumer && !is_skip) || request.group_id.len() > GROUP_BYTES_MAX {
             return None;
         }
         let log = broker.monitoring.changes.as_ref()?;
@@ -65,22 +67,35 @@ impl PossibleReset {
         let log = Arc::clone(log);
         let peer = Arc::clone(peer);
         let topics = request.topics.clone();
-        Some(Box::new(PossibleReset { log, peer, group, topics, previous }))
+        Some(Box::new(PossibleReset { log, peer, group, is_skip, topics, previous }))
     }
 
-    /// Notes the commit if it was a successful reset.
+    /// Notes the commit if it was a successful reset or skip.
     pub(crate) async fn finish(self: Box<Self>, reply: &Result<Reply, ErrorCode>) {
-        let PossibleReset { log, peer, group, topics, previous } = *self;
+        let PossibleReset { log, peer, group, is_skip, topics, previous } = *self;
         let (Ok(Reply::OffsetCommit(response)), Ok(Reply::OffsetFetch(previous))) = (reply, previous.await) else {
             return;
         };
-        let moves = moves(&topics, &previous, response);
+        let commits = accepted(&topics, &previous, response, is_skip);
+        let time_ms = log.clock.now_ms();
+        let by = author_name(peer.identity.principal.as_str());
+
+        let mut moves: BTreeMap<&str, Move> = BTreeMap::new();
+        for (topic, commit, from) in commits {
+            let to = commit.committed_offset;
+            if !is_skip {
+                moves.entry(topic).or_default().add(from, to, commit.committed_leader_epoch);
+            } else if (0..to).contains(&from) {
+                let partition = commit.partition_index;
+                let event =
+                    Event::RecordsSkipped { group: group.clone(), topic: topic.to_owned(), partition, from, to };
+                log.notes.lock().add(Change { time_ms, by: by.clone(), event }, None);
+            }
+        }
         if moves.is_empty() || !is_reset(&log, &peer, &moves) {
             return;
         }
 
-        let time_ms = log.clock.now_ms();
-        let by = author_name(peer.identity.principal.as_str());
         for (topic, Move { partitions, skipped, repeated, .. }) in moves.into_iter().filter(|(_, it)| it.partitions > 0)
         {
             let event =
@@ -100,30 +115,31 @@ struct Move {
     has_leader_epoch: bool,
 }
 
-/// Returns the moves of all topics with a successful commit.
-fn moves<'a>(
+/// Returns each successful commit, with its topic and the previous offset or -1. A skip that waits ends by itself.
+fn accepted<'a>(
     topics: &'a [OffsetCommitRequestTopic],
     previous: &OffsetFetchResponseGroup,
     response: &OffsetCommitResponse,
-) -> BTreeMap<&'a str, Move> {
+    is_skip: bool,
+) -> Vec<(&'a str, &'a OffsetCommitRequestPartition, i64)> {
+    let is_accepted = |code| code == 0 || (is_skip && code == ErrorCode::RebalanceInProgress.code());
     let previous: BTreeMap<(&str, i32), i64> = (previous.topics.iter())
         .flat_map(|topic| topic.partitions.iter().map(|it| ((&*topic.name, it.partition_index), it.committed_offset)))
         .collect();
     let succeeded: BTreeSet<(&str, i32)> = (response.topics.iter())
         .flat_map(|topic| {
-            topic.partitions.iter().filter(|it| it.error_code == 0).map(|it| (&*topic.name, it.partition_index))
+            topic.partitions.iter().filter(|it| is_accepted(it.error_code)).map(|it| (&*topic.name, it.partition_index))
         })
         .collect();
 
-    let mut moves: BTreeMap<&str, Move> = BTreeMap::new();
+    let mut commits = Vec::new();
     for (topic, commit) in topics.iter().flat_map(|topic| topic.partitions.iter().map(move |it| (&*topic.name, it))) {
         let key = (topic, commit.partition_index);
         if succeeded.contains(&key) {
-            let before = previous.get(&key).copied().unwrap_or(-1);
-            moves.entry(topic).or_default().add(before, commit.committed_offset, commit.committed_leader_epoch);
+            commits.push((topic, commit, previous.get(&key).copied().unwrap_or(-1)));
         }
     }
-    moves
+    commits
 }
 
 impl Move {

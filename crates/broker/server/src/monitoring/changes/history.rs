@@ -8,13 +8,15 @@ use protocol::messages::{ConfigRecord, MetadataRecord, RegisterBrokerRecord};
 use quorum::PastBatch;
 
 use super::access::AccessHistory;
-use super::{CHANGES_MAX, Event, SettingOwner, shortened};
+use super::{CHANGES_MAX, Event, SettingOwner, author_name, shortened};
 
 /// A change in the metadata log. Its offset is equal on all brokers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Logged {
     pub(super) offset: i64,
     pub(super) time_ms: i64,
+    /// The author, if the record names it.
+    pub(super) by: Option<String>,
     pub(super) event: Event,
 }
 
@@ -58,7 +60,9 @@ impl History {
             self.growing = None;
         }
         for (offset, record) in (batch.base_offset..).zip(batch.records) {
-            let logged = self.apply(record).map(|event| Logged { offset, time_ms: batch.time_ms, event });
+            let by =
+                if let MetadataRecord::Erasure(erasure) = &record { author_name(&erasure.principal) } else { None };
+            let logged = self.apply(record).map(|event| Logged { offset, time_ms: batch.time_ms, by, event });
             self.changes.extend(logged);
             if self.changes.len() > CHANGES_MAX {
                 self.changes.pop_front();
@@ -90,6 +94,14 @@ impl History {
                 let (topic, _) = self.topics.remove(&record.topic_id)?;
                 self.settings.remove(&SettingOwner::Topic(topic.clone()));
                 return Some(Event::TopicDeleted { topic });
+            }
+            MetadataRecord::Erasure(record) => {
+                let erasure = record.erasure_id.to_string();
+                return Some(Event::RecordsErased {
+                    topic: record.topic_name,
+                    messages: record.entries.len(),
+                    erasure,
+                });
             }
             MetadataRecord::RegisterBroker(record) => return self.register(&record),
             MetadataRecord::BrokerRegistrationChange(record) if record.fenced != 0 => {
@@ -125,7 +137,7 @@ impl History {
 
     fn change_setting(&mut self, record: ConfigRecord) -> Option<Event> {
         let resource = ConfigResource { resource_type: ResourceType(record.resource_type), name: record.resource_name };
-        let owner = SettingOwner::of(resource)?;
+        let owner = SettingOwner::of(resource).filter(|owner| !owner.is_state(&record.name))?;
         let is_sensitive = owner.is_sensitive(&record.name);
         let value = record.value.map(|value| if is_sensitive { String::new() } else { value });
 

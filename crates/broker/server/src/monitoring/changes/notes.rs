@@ -82,9 +82,22 @@ impl Notes {
                 }
                 (&mut self.resets, RESETS_MAX)
             }
+            Event::RecordsSkipped { .. } if self.has_skip(&change.event) => return,
+            Event::RecordsSkipped { .. } => (&mut self.resets, RESETS_MAX),
             _ => (&mut self.deletions, DELETIONS_MAX),
         };
         push(list, Note { change, connection_id }, len_max);
+    }
+
+    /// A sender repeats its skip while the coordinator waits for a member. Only a reset makes the same skip a new one.
+    fn has_skip(&self, skip: &Event) -> bool {
+        let target = |event: &Event| match event {
+            Event::RecordsSkipped { partition, to, .. } => Some((*partition, *to)),
+            _ => None,
+        };
+        let newest_first = self.resets.iter().rev().map(|note| &note.change.event);
+        let related = newest_first.filter(|event| event.group() == skip.group() && event.topic() == skip.topic());
+        related.map_while(target).any(|earlier| Some(earlier) == target(skip))
     }
 
     /// Removes the forward moves of a connection that has turned out to be a consumer.
@@ -108,7 +121,8 @@ pub(super) fn merge(logged: &[Logged], notes: &[&Notes]) -> Vec<Change> {
     for author in notes.iter().flat_map(|notes| &notes.authors) {
         authors.entry(&author.target).or_default().push(author);
     }
-    let named = |it: &Logged| Change { time_ms: it.time_ms, by: author_of(it, &authors), event: it.event.clone() };
+    let by = |it: &Logged| it.by.clone().or_else(|| author_of(it, &authors));
+    let named = |it: &Logged| Change { time_ms: it.time_ms, by: by(it), event: it.event.clone() };
     let noted = notes.iter().flat_map(|notes| notes.resets.iter().chain(&notes.deletions));
     let noted = noted.map(|note| &note.change).chain(first_joins(notes)).cloned();
     let mut all: Vec<Change> = logged.iter().map(named).chain(noted).collect();

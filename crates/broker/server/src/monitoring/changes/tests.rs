@@ -72,6 +72,25 @@ fn the_records_of_one_request_are_one_change() {
 }
 
 #[test]
+fn the_state_that_brokers_keep_in_settings_is_no_change() {
+    let steps = setting(2, "t", "yeoul.growth.steps", Some("1"));
+    let all = events(vec![vec![topic(), partition(0)], vec![partition(1), steps, partition(2)]]);
+    assert_eq!(all[1..], [Event::PartitionsAdded { topic: "t".into(), from: 1, to: 3 }]);
+}
+
+#[test]
+fn a_repeated_skip_is_one_change_unless_a_reset_lies_between() {
+    let skip = |partition| Event::RecordsSkipped { group: "g".into(), topic: "t".into(), partition, from: 4, to: 5 };
+    let reset = Event::OffsetsReset { group: "g".into(), topic: "t".into(), partitions: 1, skipped: 0, repeated: 1 };
+    let mut notes = Notes::default();
+    for event in [skip(0), skip(1), skip(0), reset.clone(), skip(0), skip(0)] {
+        notes.add(Change { time_ms: 0, by: None, event }, None);
+    }
+    let listed = Vec::from_iter(merge(&[], &[&notes]).into_iter().map(|change| change.event));
+    assert_eq!(listed, [skip(0), reset, skip(1), skip(0)]);
+}
+
+#[test]
 fn a_failover_and_the_return_of_the_same_process_are_changes() {
     let fence = |fenced| BrokerRegistrationChangeRecord { broker_id: 1, fenced, ..Default::default() }.into();
     assert_eq!(events(vec![vec![fence(1), fence(-1)]]), []);
@@ -85,7 +104,10 @@ fn a_failover_and_the_return_of_the_same_process_are_changes() {
 #[test]
 fn a_snapshot_gives_the_old_values_but_no_changes() {
     let history = replay(&[topic(), partition(0), retention(Some("1"))], vec![vec![retention(Some("2"))]]);
-    assert_eq!(history.changes, [Logged { offset: 10, time_ms: 10, event: retention_changed(Some("1"), Some("2")) }]);
+    assert_eq!(
+        history.changes,
+        [Logged { offset: 10, time_ms: 10, by: None, event: retention_changed(Some("1"), Some("2")) }]
+    );
 }
 
 #[test]
@@ -117,7 +139,7 @@ fn an_author_must_match_in_offset_and_value_without_a_rival() {
             let target = Target::Setting(SettingOwner::Topic("t".into()), "retention.ms".into());
             notes.add_author(Author { target, value: Some(value.into()), offsets, principal: Some(principal.into()) });
         }
-        let logged = Logged { offset: 5, time_ms: 0, event: retention_changed(None, Some("1")) };
+        let logged = Logged { offset: 5, time_ms: 0, by: None, event: retention_changed(None, Some("1")) };
         let [change] = &merge(&[logged], &[&notes, &notes])[..] else { panic!("a change occurs once") };
         change.by.clone()
     };
