@@ -6,8 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use protocol::messages::{
-    CallRegistryRequest, FindCoordinatorRequest, GetValueRequest, GetValueResponse, ProduceRequest, ProduceResponse,
-    PutValuesRequest, PutValuesResponse,
+    CallRegistryRequest, FindCoordinatorRequest, GetValueRequest, GetValueResponse, PutValuesRequest, PutValuesResponse,
 };
 use protocol::{ApiKey, ErrorCode, Request};
 use thiserror::Error;
@@ -67,9 +66,6 @@ pub enum SendError {
     /// The broker of the console is starting or stopping.
     #[error("the broker does not serve clients at the moment")]
     NotServing,
-    /// The partition is offline.
-    #[error("the partition has no leader")]
-    NoLeader,
     /// The group's partition of `__consumer_offsets` is offline, or the topic cannot be created yet.
     #[error("the group has no coordinator")]
     NoCoordinator,
@@ -127,40 +123,6 @@ impl Inspector {
     pub async fn confirms_leaders(&self) -> bool {
         let Some(broker) = self.broker() else { return false };
         confirms_leaders(&broker.node, &broker.membership).await
-    }
-
-    /// Sends a request for one partition to its leader.
-    /// Repeats it for up to 2 s while that broker does not know the partition yet.
-    ///
-    /// Other errors are final, because the batch has no producer id. Even `NOT_LEADER_OR_FOLLOWER` can follow an append
-    /// that the next leader keeps. For an unknown partition, this broker responds with Kafka's error.
-    ///
-    /// # Errors
-    /// [`SendError::NoLeader`] if the partition is offline, or those of [`send`](Inspector::send), which it does not
-    /// retry.
-    pub async fn produce(
-        &self,
-        viewer: &Viewer,
-        topic: &str,
-        partition: i32,
-        request: &ProduceRequest,
-    ) -> Result<ProduceResponse, SendError> {
-        let mut pauses = RETRY_PAUSES_MS.into_iter();
-        loop {
-            let leader =
-                self.image().topics.by_name(topic).and_then(|it| it.partition(partition)).map(|it| it.leading_broker());
-            let response = match leader {
-                None => return self.send(viewer, self.node_id(), request).await,
-                Some(None) => return Err(SendError::NoLeader),
-                Some(Some(leader)) => self.send(viewer, leader, request).await?,
-            };
-            if !has_error(&response, ErrorCode::UnknownTopicOrPartition) {
-                return Ok(response);
-            }
-
-            let Some(pause_ms) = pauses.next() else { return Ok(response) };
-            sleep(Duration::from_millis(pause_ms)).await;
-        }
     }
 
     /// Sends a request to the coordinator of a group. Repeats it for up to 2 s while the coordinator moves or loads.
