@@ -125,9 +125,10 @@ def messages(file: str = "messages") -> dict[str, Message]:
 def private_messages() -> dict[str, Message]:
     """Returns Yeoul's own messages by name. A field can have an earlier message as its type."""
     structs = {}
-    for message in (messages("erasure") | messages("get") | messages("registry") | messages("tier")).values():
-        message.structs.update(structs)
-        structs[message.name] = message
+    for file in ("erasure", "get", "registry", "tier", "nodes", "reports"):
+        for message in messages(file).values():
+            message.structs.update(structs)
+            structs[message.name] = message
     return structs
 
 

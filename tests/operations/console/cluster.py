@@ -1,42 +1,34 @@
-"""The console in a cluster: changes through other brokers, brokers that do not answer, and the private request between brokers."""
+"""The console in a cluster: changes through other brokers, brokers that do not answer, and the requests between brokers."""
 
-import contextlib
 import json
 import re
-import struct
+import uuid
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from tests.harness import schema
 from tests.harness.batch import batch, record, uvarint
 from tests.harness.clusters import BROKER, COMBINED, CONTROLLER, Cluster
 from tests.harness.console.web import Browser, add_console, basic, wait_for_console
 from tests.harness.security.acls import Client, acl, add_logins, errors_in, expect
-from tests.harness.wire import Closed, framed, read_answer, whole_request
+from tests.harness.wire import Closed, read_answer, whole_request
 from tests.operations.console.changes import TOPIC, alter, commit, expect_once, fetch_metadata_log, listed
 
-INSPECT, CLIENT_ID = 29095, b"yeoul-inspection"
-REQUEST, CHANGES = 0, 1
-DENIED, UNSUPPORTED, INVALID = 31, 35, 42
+DENIED, INVALID = 31, 42
 
 
-def inspect(connection, incarnation, kind, payload, client_id=CLIENT_ID):
-    """Sends Inspect as broker 2, and returns the error code and the payload."""
-    header = struct.pack(">hhih", INSPECT, 0, 1, len(client_id)) + client_id
-    connection.send_bytes(framed(header + struct.pack(">i16sbi", 2, incarnation, kind, len(payload)) + payload))
-    response = connection.receive_frame()
-    return struct.unpack(">h", response[4:6])[0], response[10:]
+def ask_as_node(connection, incarnation, api, fields, client_id="yeoul-node"):
+    """Sends a request as broker 2, and returns its response."""
+    sender = {"node_id": 2, "incarnation_id": str(uuid.UUID(bytes=incarnation))}
+    connection.send(api, 0, {"sender": sender, **fields}, client_id=client_id)
+    return connection.receive()
 
 
-def envelope(user, api, version, fields):
+def of_viewer(user, api, version, fields):
     principal = b"\0\0\x05User" + uvarint(len(user) + 1) + user.encode() + b"\0\0"
-    return (
-        b"".join(
-            uvarint(len(part) + 1) + part
-            for part in (whole_request(api, version, fields, 1)[4:], principal, bytes([10, 1, 2, 3]))
-        )
-        + b"\0"
-    )
+    viewer = {"principal": principal, "address": bytes([10, 1, 2, 3])}
+    return {"viewer": viewer, "request_data": whole_request(api, version, fields, 1)[4:]}
 
 
 def incarnation_of_broker_2(cluster):
@@ -91,21 +83,27 @@ def test_each_broker_shows_all_changes_once(cluster):
 
 def test_only_a_broker_can_name_a_viewer(cluster):
     node, secret = cluster[3], incarnation_of_broker_2(cluster)
-    deletion = envelope("admin", "DeleteTopics", 5, {"topic_names": ["orders"]})
+    deletion = of_viewer("admin", "DeleteTopics", 5, {"topic_names": ["orders"]})
 
     with Client(node.port) as super_user:
         keys = [api["api_key"] for api in super_user.ask("ApiVersions", 0, {})["api_keys"]]
-        assert INSPECT not in keys, "clients see the private request"
-        assert inspect(super_user, bytes(16), REQUEST, deletion)[0] == DENIED, "ClusterAction suffices to name a viewer"
-        codes = [
-            inspect(super_user, secret, kind, payload)[0]
-            for kind, payload in ((REQUEST, deletion[:-9]), (REQUEST, b"\xff" * 9), (99, b""))
-        ]
-        assert codes == [INVALID, INVALID, UNSUPPORTED], f"invalid payloads have the errors {codes}"
+        assert max(keys) < schema.PRIVATE_KEYS_FROM, "clients see a private request"
+        for invalid in ({"request_data": deletion["request_data"][:-9]}, {"viewer": {"principal": b"\xff" * 9}}):
+            assert ask_as_node(super_user, secret, "RunAsViewer", deletion | invalid)["error_code"] == INVALID
 
-    for port, user, client_id in ((node.login_port, "admin", CLIENT_ID), (node.port, None, b"other")):
-        with Client(port, user) as client, contextlib.suppress(Closed):
-            assert not inspect(client, secret, CHANGES, b"", client_id), f"port {port} accepts Inspect from {client_id}"
+    for port, user, client_id in ((node.login_port, "admin", "yeoul-node"), (node.port, None, "other")):
+        with Client(port, user) as client, pytest.raises(Closed):
+            ask_as_node(client, secret, "ReadChanges", {}, client_id)
+
+
+def test_each_request_between_nodes_needs_the_proof_of_its_sender(cluster):
+    requests = [message for message in schema.messages("nodes").values() if message.kind == "request"]
+    assert {message.fields[0].kind for message in requests} == {"NodeProof"}
+
+    for api in (message.name.removesuffix("Request") for message in requests):
+        port = cluster[1].controller_port if api in ("Ping", "ReadMetadataEnd") else cluster[3].port
+        with Client(port) as super_user:
+            assert ask_as_node(super_user, bytes(16), api, {})["error_code"] == DENIED, api
 
 
 def test_a_remote_request_has_the_permissions_of_its_viewer(cluster):
@@ -120,9 +118,9 @@ def test_a_remote_request_has_the_permissions_of_its_viewer(cluster):
 
     def ask(user, api, version, fields):
         with Client(node.port) as broker:
-            code, frame = inspect(broker, secret, REQUEST, envelope(user, api, version, fields))
-        assert code == 0, f"Inspect failed with {code}"
-        return read_answer(api, version, 1, frame)
+            response = ask_as_node(broker, secret, "RunAsViewer", of_viewer(user, api, version, fields))
+        assert response["error_code"] == 0
+        return read_answer(api, version, 1, response["response_data"])
 
     for request in (produce, fetch):
         expect(ask("bob", *request), "TOPIC_AUTHORIZATION_FAILED")

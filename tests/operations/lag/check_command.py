@@ -14,11 +14,11 @@ from tests.harness.checks import wait_until
 from tests.harness.clusters import Cluster
 from tests.harness.console.members import commit
 from tests.harness.lag import SECONDS_MAX, lag
+from tests.harness.schema import PRIVATE_KEYS_FROM
 from tests.harness.security.acls import add_logins
 from tests.harness.wire import Connection
 from tests.operations.lag.applications import Case
 
-REPORT = 29096
 HOSTILE = {"shell": "it's $(id)", "flag": "--all-groups", "terminal": "red\x1b[31m\n\x9b\u202e"}
 LOGIN = """security.protocol=SASL_PLAINTEXT
 sasl.mechanism=PLAIN
@@ -71,9 +71,8 @@ def test_the_list_starts_with_the_worst_group_and_ends_with_the_next_command(bro
     assert case.run(lines[-1].split(": ")[1]).startswith("invoices has no running consumer\n"), lines
 
     with closing(Connection(broker.port)) as connection:
-        assert REPORT not in [api["api_key"] for api in connection.ask("ApiVersions", 0, {})["api_keys"]], (
-            "clients see the private request"
-        )
+        keys = [api["api_key"] for api in connection.ask("ApiVersions", 0, {})["api_keys"]]
+    assert max(keys) < PRIVATE_KEYS_FROM, "clients see a private request"
 
 
 @pytest.mark.usefixtures("two_groups")

@@ -50,5 +50,5 @@ pub use producer::{
     Delivery, DeliveryResult, GroupMember, Producer, ProducerOptions, ProducerRecord, Receipt, TransactionError,
     TransactionOptions, TransactionalProducer,
 };
-pub use report::{REPORT_CLIENT_ID, ReportKind, ReportRequest, ReportResponse};
+pub use report::REPORT_CLIENT_ID;
 pub use security::{LoginKeys, Lookup, Security, SecurityError, jaas_file};

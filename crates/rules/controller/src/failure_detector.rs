@@ -19,7 +19,8 @@ use metadata::{Image, Index};
 /// The shortest time between two calls of [`FailureDetector::next_round`].
 pub const PING_INTERVAL_MS: u64 = 250;
 /// A node that takes part registers this feature. Its level stays 0.
-const FEATURE: &str = "yeoul.pulses";
+/// A ping that other versions cannot read needs another name here, or they would count its sender as silent.
+const FEATURE: &str = "yeoul.pings";
 /// The rounds without a response after which a broker probes the controller's node.
 const UNANSWERED_ROUNDS: u32 = 2;
 /// The rounds without a ping after which the controller suspects a broker.

@@ -28,7 +28,7 @@ pub struct Broker {
 }
 
 /// The faults that a running broker has found.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Condition {
     /// The names of the launch checks that its settings fail.
     pub failed_checks: Vec<String>,
@@ -57,7 +57,7 @@ pub struct Condition {
 }
 
 /// An append table that holds back the compaction of its topic.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AwaitedTable {
     /// The name of the topic.
     pub topic: Arc<str>,
@@ -65,16 +65,6 @@ pub struct AwaitedTable {
     pub group: Option<String>,
     /// How long compaction has waited.
     pub waited_ms: i64,
-}
-
-/// The settings of a broker on which the effect of a change of ACLs depends.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct AccessReport {
-    /// `allow.everyone.if.no.acl.found`.
-    pub allows_without_acls: bool,
-    /// The listeners that refuse OAuth tokens while a denial for a group exists.
-    pub listeners_lacking_groups: Vec<String>,
 }
 
 /// The newest restore point.
@@ -93,7 +83,7 @@ pub struct PointStatus {
 }
 
 /// A fault of a single replica.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ReplicaFault {
     /// The kind.
     pub fault: Fault,
@@ -110,7 +100,7 @@ pub struct ReplicaFault {
 }
 
 /// The kinds of faults of a replica. A former leader has its fault for an hour.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Fault {
     /// A follower keeps committed records that its leader lacks.
@@ -150,32 +140,11 @@ pub enum Fault {
     /// A leader cannot run the expiry of a value.
     StuckExpiry,
     /// A broker with a newer version has reported a fault that this version does not know.
-    Unknown = 255,
+    #[serde(other)]
+    Unknown,
 }
 
 impl Fault {
-    pub(crate) const ALL: [Fault; 19] = [
-        Fault::KeepsRecords,
-        Fault::SavedRecords,
-        Fault::SlowFollower,
-        Fault::LeaderLackedRecords,
-        Fault::LeaderUnreachable,
-        Fault::LeaderUnfit,
-        Fault::Damaged,
-        Fault::DamagedEverywhere,
-        Fault::WasDamaged,
-        Fault::UnusableLeader,
-        Fault::UnusableFollower,
-        Fault::DeadLettersFail,
-        Fault::LoadingLeader,
-        Fault::LoadingFollower,
-        Fault::LostIndex,
-        Fault::StuckIndex,
-        Fault::NearlyFullIndex,
-        Fault::StuckExpiry,
-        Fault::Unknown,
-    ];
-
     /// Whether clients of the partition fail while the fault lasts.
     pub(crate) fn stops_clients(self) -> bool {
         matches!(self, Fault::UnusableLeader | Fault::DamagedEverywhere | Fault::LoadingLeader)
@@ -198,7 +167,7 @@ pub enum BrokerState {
 }
 
 /// The process of a broker.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Process {
     /// The time of its start.
     pub started_ms: i64,
@@ -213,7 +182,7 @@ pub struct Process {
 }
 
 /// A table for the state of clients in which a principal had no room.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct FullTable {
     /// The name in the metrics, such as `producer_ids`.
     pub name: String,
@@ -235,7 +204,7 @@ impl FullTable {
 }
 
 /// An exhausted budget of a broker, with the client that held most of it.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Shortage {
     /// `request_bytes`, `result_bytes` and `response_bytes` count bytes. `requests` counts requests in progress.
     pub budget: String,
@@ -285,7 +254,7 @@ impl Disk {
 }
 
 /// The state of a log directory.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(tag = "kind", rename_all = "snake_case")]
 pub enum DiskState {
     /// The directory accepts messages.

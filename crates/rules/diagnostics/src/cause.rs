@@ -263,7 +263,7 @@ pub enum Capacity {
 }
 
 /// A client, as the broker can tell it from others.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 pub struct Client {
     /// `client.id`.
     pub client_id: String,
@@ -272,7 +272,7 @@ pub struct Client {
 }
 
 /// A partition whose committed offset moved backward.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RewoundPartition {
     /// The name of the topic.
     pub topic: Arc<str>,
@@ -285,7 +285,7 @@ pub struct RewoundPartition {
 }
 
 /// An event that changes the members of a group, or their assignment.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Rebalance {
     /// The name of the event as in the log and the metrics, such as `member_left`, `session_timeout` or `rebalance_timeout`.
     pub cause: String,
@@ -298,7 +298,7 @@ pub struct Rebalance {
 }
 
 /// A client quota, with the clients that share it. A quota for exactly these names overrides a default, and affects no other client.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Quota {
     /// `consumer_byte_rate` or `request_percentage`.
     pub key: String,
@@ -311,7 +311,7 @@ pub struct Quota {
 }
 
 /// The most frequent key among the recent messages of a partition.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct HotKey {
     /// The start of the key as printable text; `None` if the viewer may not read the topic.
     pub key: Option<String>,

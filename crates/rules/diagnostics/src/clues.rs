@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
+
 use crate::{Client, DeadLetterRules, HotKey, Permissions, Quota};
 
 /// A detail that needs more than the permission to describe a group and its topics.
@@ -28,7 +30,7 @@ pub struct Transaction {
 }
 
 /// The time for which a broker has recently delayed the fetches of all clients with the same id and host.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FetchDelay {
     /// The clients.
     pub client: Client,

@@ -193,7 +193,7 @@ impl Sample {
             clients_work: if may.cluster { self.clients_work } else { self.judge_only(&topics) },
             contact: Contact {
                 quorum: if may.cluster { self.contact.quorum.clone() } else { self.contact.quorum.without_voters() },
-                unreachable: self.contact.unreachable.clone(),
+                ..self.contact.clone()
             },
             totals: Totals {
                 produce_latency_ms: if may.cluster { self.totals.produce_latency_ms } else { None },

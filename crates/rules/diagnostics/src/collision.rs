@@ -5,12 +5,12 @@ use std::fmt;
 
 use chrono::{DateTime, SecondsFormat};
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::{Group, GroupType, Member, Skip};
 
 /// Two applications in a group. All texts are short, and have no control characters.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct GroupIdCollision {
     /// The rule of `docs/reference/consumer-groups.md`, from `A` to `F`.
     pub rule: String,
@@ -29,7 +29,7 @@ pub struct GroupIdCollision {
 }
 
 /// The observation that tells two applications apart.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum CollisionKind {
     /// The coordinator rejected a join for its protocol, its assignors or its topology.
@@ -69,7 +69,7 @@ impl CollisionKind {
 }
 
 /// One of the two applications. It displays as `billing (client billing-1 on 10.0.0.7, User:app, librdkafka, topic orders)`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Side {
     /// The client id without the parts that number its instances. `None` for the default id of a library.
     pub name: Option<String>,
@@ -110,7 +110,7 @@ impl fmt::Display for Side {
 }
 
 /// The users, the owner and the skips of a group name, for `yeoul consumer-groups`. The group need not exist.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NameReport {
     /// The group id.
     pub group: String,

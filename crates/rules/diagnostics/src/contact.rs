@@ -14,8 +14,9 @@ pub struct Contact {
     /// The controllers.
     pub quorum: Quorum,
     /// The active brokers that accept no connection, ordered by id.
-    /// A silent broker that accepts one is busy, or is another program.
     pub unreachable: Vec<i32>,
+    /// The brokers that lack the request for a reading: Apache Kafka, and other versions of Yeoul.
+    pub other_versions: Vec<i32>,
 }
 
 /// The state of the controllers. The lists are ordered by id, and empty if the voters are unknown or hidden from the

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use protocol::Uuid;
+use serde::{Deserialize, Serialize};
 
 use crate::HOUR_MS;
 
@@ -11,7 +12,7 @@ use crate::HOUR_MS;
 const ENTRIES_MAX: usize = 256;
 
 /// The messages of a topic that a group has dropped since its last hour without a drop.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Drops {
     /// The group id.
     pub group: Arc<str>,

@@ -108,7 +108,7 @@ pub(crate) struct LagHistory {
 }
 
 /// The place where a leader finds messages, from fast to slow.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum ReadSource {
     /// The broker's own memory.
@@ -197,7 +197,7 @@ pub struct GroupPartition {
 }
 
 /// A member of a group.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Member {
     /// The member id.
     pub member_id: String,
@@ -209,8 +209,7 @@ pub struct Member {
     pub host: String,
     /// The name and version of the client library (KIP-511); `None` if the client sent none, or after the coordinator moved.
     pub software: Option<String>,
-    /// The principal; `None` after the coordinator moved, until the member commits or joins. Only the preview of a reservation shows it.
-    #[serde(skip)]
+    /// The principal; `None` after the coordinator moved, until the member commits or joins.
     pub principal: Option<String>,
     /// The time at which the member joined; `None` after the coordinator moved.
     pub joined_ms: Option<i64>,

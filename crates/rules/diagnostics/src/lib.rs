@@ -28,12 +28,11 @@ mod reading;
 mod scrub;
 mod setbacks;
 mod topic;
-mod wire;
 mod witness;
 
 pub use broker::{
-    AccessReport, AwaitedTable, Broker, BrokerState, Condition, Disk, DiskState, Fault, FullTable, GrowingTopic,
-    PointStatus, Process, ReplicaFault, Shortage,
+    AwaitedTable, Broker, BrokerState, Condition, Disk, DiskState, Fault, FullTable, GrowingTopic, PointStatus,
+    Process, ReplicaFault, Shortage,
 };
 pub use cause::{Capacity, Client, Diagnosis, HotKey, Quota, Rebalance, RewoundPartition, Trend};
 pub use charts::TrafficLines;
@@ -49,7 +48,7 @@ pub use merge::{Draft, Merger};
 pub use problem::{Problem, Severity, Subject, is_nearly_full};
 pub use reading::{
     Commit, DeadLetterRules, DiskReading, Failing, GroupReading, LARGEST_TOPICS, Layout, LogReading, Lookup,
-    MemberReading, Obstacles, PartitionLayout, Position, Reading, ShareOffset, Skip, TopicLayout, TopicReading, Waits,
+    MemberReading, Obstacles, PartitionLayout, Reading, ShareOffset, Skip, TopicLayout, TopicReading, Waits,
     WithheldPartition,
 };
 pub use scrub::{DamagedReplica, RepairState, ScrubAction, ScrubQuery, ScrubReport, offset_list};
@@ -57,7 +56,6 @@ pub use setbacks::{DROPOUT_WINDOW_MS, Dropout, Rewind, SetbackBook, Setbacks};
 pub use topic::{
     Counters, Health, HotPartition, LogExtent, LowMinimum, Partition, Retention, TierExtent, Topic, Traffic,
 };
-pub use wire::{Wire, decode, encode};
 pub use witness::{Witness, WitnessDisk, WitnessRole, WitnessState};
 
 /// The default of `yeoul lake --group`.

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use protocol::Uuid;
+use serde::{Deserialize, Serialize};
 
 use crate::{
     Condition, Contact, Counters, DiskState, Drops, FetchDelay, GroupIdCollision, GroupType, LogExtent, Member,
@@ -78,7 +79,10 @@ pub struct PartitionLayout {
 }
 
 /// The counters and offsets of a broker. A broker needs no memory of earlier readings to take a reading.
-#[derive(Clone, Debug, Default, PartialEq)]
+///
+/// It travels as JSON, and a reader ignores unknown fields. A new field must be an `Option` or have a default, or the
+/// brokers of the previous version count as silent.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Reading {
     /// The process. Another start time means that the counters began again.
     pub process: Process,
@@ -107,7 +111,7 @@ pub struct Reading {
 }
 
 /// The failed messages of a partition that wait for their retry in a share group.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Waits {
     /// The id of the topic.
     pub topic_id: Uuid,
@@ -122,7 +126,7 @@ pub struct Waits {
 }
 
 /// The messages of a partition that keep failing in a share group.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Failing {
     /// The offset of the oldest one.
     pub offset: i64,
@@ -137,7 +141,7 @@ pub struct Failing {
 }
 
 /// A log directory.
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct DiskReading {
     /// The path.
     pub path: String,
@@ -155,7 +159,7 @@ pub struct DiskReading {
 pub const LARGEST_TOPICS: usize = 32;
 
 /// The partitions of a topic that a broker leads.
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct TopicReading {
     /// The id of the topic.
     pub id: Uuid,
@@ -166,7 +170,7 @@ pub struct TopicReading {
 }
 
 /// The log of a leader.
-#[derive(Clone, Copy, Debug, Default, PartialEq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct LogReading {
     /// The number of the partition.
     pub partition: i32,
@@ -181,7 +185,7 @@ pub struct LogReading {
 }
 
 /// A group on its coordinator.
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct GroupReading {
     /// The group id.
     pub id: Arc<str>,
@@ -206,7 +210,7 @@ pub struct GroupReading {
 }
 
 /// The reasons for lag that only the coordinator of a group knows.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Obstacles {
     /// The recent dropouts and rewinds.
     pub setbacks: Setbacks,
@@ -230,7 +234,7 @@ pub struct Obstacles {
 }
 
 /// The move of a group by `consumer-groups --skip` in a partition.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Skip {
     /// The name of the topic.
     pub topic: String,
@@ -244,7 +248,7 @@ pub struct Skip {
 }
 
 /// A partition that the coordinator withholds from the members.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WithheldPartition {
     /// The name of the topic.
     pub topic: Arc<str>,
@@ -256,7 +260,7 @@ pub struct WithheldPartition {
 }
 
 /// A member with its assignment.
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct MemberReading {
     /// The member.
     pub member: Member,
@@ -265,7 +269,7 @@ pub struct MemberReading {
 }
 
 /// A committed offset.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Commit {
     /// The number of the partition.
     pub partition: i32,
@@ -276,7 +280,7 @@ pub struct Commit {
 }
 
 /// The progress of a share group in a partition (KIP-932).
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ShareOffset {
     /// The number of the partition.
     pub partition: i32,
@@ -284,7 +288,7 @@ pub struct ShareOffset {
     pub start_offset: Option<i64>,
     /// The number of offsets from the start offset on whose delivery is complete (KIP-1226).
     pub complete_count: i32,
-    /// The offset of the oldest incomplete message. `None` if Apache Kafka or an older broker has answered.
+    /// The offset of the oldest incomplete message. `None` if Apache Kafka has answered.
     pub first_incomplete: Option<i64>,
 }
 
@@ -303,19 +307,8 @@ impl ShareOffset {
     }
 }
 
-/// An offset whose next message a leader must look up.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Position {
-    /// The id of the topic.
-    pub topic_id: Uuid,
-    /// The number of the partition.
-    pub partition: i32,
-    /// The offset.
-    pub offset: i64,
-}
-
-/// The result of a lookup at a [`Position`].
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+/// The result of a lookup at a position.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Lookup {
     /// The leader did not look, or could not read the log.
     #[default]

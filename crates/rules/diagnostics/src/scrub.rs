@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 
+use protocol::messages::ScrubRequest;
 use serde::{Deserialize, Serialize};
 
 use crate::Fault;
@@ -10,7 +11,7 @@ use crate::Fault;
 const RANGES_MAX: usize = 5;
 
 /// Selects replicas, and says what the broker does with them before it answers.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug)]
 pub struct ScrubQuery {
     /// The task of the broker.
     pub action: ScrubAction,
@@ -21,6 +22,13 @@ pub struct ScrubQuery {
 }
 
 impl ScrubQuery {
+    /// Returns `None` for an unknown action.
+    pub fn of(ScrubRequest { action, topic, partition }: ScrubRequest) -> Option<ScrubQuery> {
+        let actions = [ScrubAction::Describe, ScrubAction::Start, ScrubAction::AcceptLoss];
+        let action = actions.into_iter().find(|known| *known as i8 == action)?;
+        Some(ScrubQuery { action, topic, partition: (partition != -1).then_some(partition) })
+    }
+
     /// Whether the query is about this partition.
     pub fn selects(&self, topic: &str, partition: i32) -> bool {
         self.topic.as_ref().is_none_or(|name| name == topic) && self.partition.is_none_or(|number| number == partition)
@@ -28,14 +36,14 @@ impl ScrubQuery {
 }
 
 /// The task in a [`ScrubQuery`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ScrubAction {
     /// Only answer. Needs `Describe` on the cluster.
-    Describe,
+    Describe = 0,
     /// Check all segments now. Also needs `Alter` on the cluster.
-    Start,
+    Start = 1,
     /// Give up the offsets that are [lost](RepairState::Lost) now. Also needs a topic, and `Delete` on it.
-    AcceptLoss,
+    AcceptLoss = 2,
 }
 
 /// The state of the selected replicas of a broker. It omits the topics that the caller may not describe.

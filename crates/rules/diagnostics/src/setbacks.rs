@@ -5,6 +5,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
+
 use crate::{Client, DAY_MS, MINUTE_MS, Obstacles, Rebalance, RewoundPartition, TOPIC_NAME_BYTES_MAX};
 
 /// A member that stayed longer than this did not drop out: a deployment replaces such members.
@@ -21,7 +23,7 @@ const EVENT_BYTES: usize = 2_048;
 const PARTITION_BYTES: usize = 64;
 
 /// A member that left or timed out soon after it had joined.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Dropout {
     /// The member, the cause and the time.
     pub event: Rebalance,
@@ -36,7 +38,7 @@ pub struct Dropout {
 }
 
 /// Commits that moved offsets backward.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rewind {
     /// The client of the last such commit.
     pub author: Client,
@@ -49,7 +51,7 @@ pub struct Rewind {
 }
 
 /// The recent setbacks of a group.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Setbacks {
     /// Oldest first. Each of these members joined after the end of the member before.
     pub dropouts: Vec<Dropout>,

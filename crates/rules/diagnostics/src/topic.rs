@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use protocol::Uuid;
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::history::Day;
 use crate::{DAY_MS, ReadSource, WitnessRole};
@@ -55,7 +55,7 @@ pub(crate) fn numbered<T>(list: &[T], number: i32, number_of: impl Fn(&T) -> i32
 }
 
 /// The rules by which a topic removes messages.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Retention {
     /// `retention.ms`; `None` if the topic does not delete by age.
     pub ms: Option<i64>,
@@ -114,7 +114,7 @@ impl Add for Health {
 }
 
 /// The offsets and the size of a leader's log.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct LogExtent {
     /// The log start offset.
     pub first_offset: i64,
@@ -133,7 +133,7 @@ pub struct LogExtent {
 }
 
 /// The two parts of a tiered log. A record can be in both.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct TierExtent {
     /// The size on the leader's disk.
     pub local_bytes: u64,
@@ -157,7 +157,7 @@ pub(crate) fn distance(from: i64, to: i64) -> u64 {
 }
 
 /// The counters of a leader's log. They start at 0 when the broker opens the log.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Counters {
     /// Produced messages.
     pub messages: u64,

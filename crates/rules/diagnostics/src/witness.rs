@@ -40,7 +40,7 @@ pub enum WitnessState {
 }
 
 /// The log directory of a witness.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct WitnessDisk {
     /// The number of partitions with a log.
     pub partitions: u64,

@@ -69,7 +69,7 @@ pub const PUT_VERSION: &str = "yeoul.put.version";
 /// A broker registers this feature if it has a store for tiered topics. Its level stays 0.
 pub const TIER_STORE: &str = "yeoul.tier.store";
 /// A broker registers this feature if it answers the rounds for restore points. Its level stays 0.
-pub const RESTORE_POINTS: &str = "yeoul.restore.points";
+pub const RESTORE_POINTS: &str = "yeoul.points";
 /// A broker registers this feature if one of its log directories ignores the case of names. Its level stays 0.
 pub const IGNORES_CASE: &str = "yeoul.ignores.case";
 /// The controller adds a feature with this prefix and a broker epoch to the registration after a clean restart. The

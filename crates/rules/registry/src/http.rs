@@ -1,10 +1,8 @@
 //! The input and the output of the API.
 
 use bytes::Bytes;
-use serde::{Deserialize, Serialize};
-
 /// An HTTP request.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Request {
     /// Such as `GET`.
     pub method: String,
@@ -25,7 +23,7 @@ impl Request {
 }
 
 /// An HTTP response.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Response {
     /// The HTTP status.
     pub status: u16,

@@ -1,16 +1,14 @@
 //! What the brokers report about their logins and their authorizer.
 
-use bytes::Bytes;
-use client::{ClientError, Cluster, ReportKind};
-use diagnostics::AccessReport;
+use client::{ClientError, Cluster};
+use protocol::messages::{ReportAccessRequest, ReportAccessResponse};
 
 /// Returns the report of each broker, by its id. `None` if a broker does not answer, or is another program.
-pub async fn access_reports(cluster: &mut Cluster) -> Result<Vec<(i32, Option<AccessReport>)>, ClientError> {
+pub async fn access_reports(cluster: &mut Cluster) -> Result<Vec<(i32, Option<ReportAccessResponse>)>, ClientError> {
     let mut reports = Vec::new();
     for broker in cluster.metadata(Some(&[]), false).await?.brokers {
-        let asked = async { cluster.node(broker.node_id).await?.report(ReportKind::Access, Bytes::new()).await };
-        let json = asked.await.ok().flatten();
-        reports.push((broker.node_id, json.and_then(|json| serde_json::from_slice(&json).ok())));
+        let asked = async { cluster.node(broker.node_id).await?.report(&ReportAccessRequest {}).await };
+        reports.push((broker.node_id, asked.await.ok().flatten()));
     }
     Ok(reports)
 }

@@ -27,8 +27,8 @@ pub(crate) struct RequestInfo {
 
 /// Counts a finished request, and logs it if it was slow.
 pub(super) fn note(broker: &Broker, peer: &Peer, request: &RequestInfo, finish: &Finish) {
-    // Report has no name in Kafka's protocol, and it waits for a sample on purpose.
-    if request.key == super::report::REPORT {
+    // A report waits for a sample on purpose.
+    if request.key.is_report() {
         return;
     }
     broker.meters.api(request.key).note(request.version, request.request_bytes, finish);

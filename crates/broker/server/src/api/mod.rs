@@ -10,7 +10,8 @@
 //! |---|---|
 //! | `lists`, `guards` | before a handler: the memory of a request, and the permissions for it as a whole |
 //! | `throttling`, `auditing`, `finished` | around and after a handler: quotas, the audit trail, metrics |
-//! | `forwarding`, `envelope`, `inspect` | requests that another node or the console passes on |
+//! | `forwarding`, `envelope`, `viewers` | requests that another node or the console passes on |
+//! | `nodes` | Yeoul's own requests between nodes |
 //! | `report` | findings for Yeoul's own commands |
 //! | `call_registry` | requests to the schema registry |
 //! | `cluster_view`, `new_leaders`, `operations` | parts of responses |
@@ -32,12 +33,13 @@ mod envelope;
 mod finished;
 mod forwarding;
 mod guards;
-pub(crate) mod inspect;
 mod lists;
 mod new_leaders;
+mod nodes;
 mod operations;
 mod report;
 mod throttling;
+pub(crate) mod viewers;
 
 use std::future::Future;
 use std::net::{IpAddr, SocketAddr};
@@ -82,7 +84,7 @@ use protocol::messages::{
     ReadShareGroupStateSummaryRequest, WriteShareGroupStateRequest,
 };
 use protocol::{
-    ApiKey, EncodeError, Listener, Message, Principal, Reader, Request, VersionRange, Weights, Writer,
+    ApiKey, EncodeError, ErrorCode, Listener, Message, Principal, Reader, Request, VersionRange, Weights, Writer,
     decode_request_header, encode_response_header,
 };
 use tokio::sync::Semaphore;
@@ -105,7 +107,6 @@ use crate::network::{
     CloseReason, Done, FileSlice, Finish, Held, Notes, Peer, Pending, Refusal, Response, Role, Service, Shortage,
     Started, connection_limits,
 };
-use crate::node::inspect::INSPECT;
 use crate::node::long_work::{self, LARGE_REQUEST_BYTES};
 use crate::node::memory::MemoryShares;
 use crate::security::access::Access;
@@ -147,7 +148,7 @@ pub(crate) struct Row {
 }
 
 /// All supported APIs, ordered by API key.
-// With a `const`, each crate that sends a request through `inspect` would compile all handlers again.
+// With a `const`, each crate that sends a request through `viewers` would compile all handlers again.
 static ROWS: &[Row] = &[
     Row::new::<ProduceRequest>(produce::start),
     row::<FetchRequest>(),
@@ -520,6 +521,35 @@ impl Call {
     }
 }
 
+/// A request of `nodes` or `report` before its decoding. Each of their responses has one error code.
+struct OwnRequest<'a> {
+    call: &'a Call,
+    body: Reader,
+    /// The error for a sender that may not ask.
+    refusal: Option<ErrorCode>,
+}
+
+impl OwnRequest<'_> {
+    async fn answer<R: Request, F>(mut self, handler: impl FnOnce(R) -> F) -> Done
+    where
+        F: Future<Output = Result<R::Response, ErrorCode>>,
+    {
+        let outcome = match self.refusal {
+            Some(error) => Err(error),
+            None => match R::decode(&mut self.body, self.call.version) {
+                Ok(request) => handler(request).await,
+                Err(error) => return Done::Close(error.into()),
+            },
+        };
+
+        self.call.respond(&outcome.unwrap_or_else(|error| {
+            let mut response = R::Response::default();
+            response.set_error_code(error.code());
+            response
+        }))
+    }
+}
+
 /// The part of [`Call::respond`] that is not generic, so that it compiles once for all APIs.
 fn finish_response(encoded: Result<Writer, EncodeError>, files: &[FileSlice]) -> Done {
     let response = encoded.and_then(|writer| {
@@ -561,10 +591,10 @@ impl Requests {
                 .get_or_init(|| self.broker.node.host.clock.monotonic().saturating_sub(software.named_at));
         }
 
-        if call.key == INSPECT && inspect::is_offered(&self.broker, &call) {
-            return inspect::start(&self.broker, call, reader);
+        if nodes::is_offered(&self.broker, &call, call.key) {
+            return nodes::start(&self.broker, call, reader);
         }
-        if call.key == report::REPORT && report::is_offered(&call) {
+        if report::is_offered(&call, call.key) {
             *ticket = Some(call.begin(&self.broker));
             return report::start(&self.broker, call, reader);
         }
@@ -628,7 +658,8 @@ impl Service for Requests {
     fn hold(&self, peer: &Peer, frame: &Bytes) -> Option<Held> {
         let delay = self.broker.partitions.tier.rounds.hold.delay()?;
         let key = ApiKey(i16::from_be_bytes(*frame.first_chunk()?));
-        if [ApiKey::FETCH, ApiKey::API_VERSIONS, INSPECT].contains(&key)
+        if [ApiKey::FETCH, ApiKey::API_VERSIONS].contains(&key)
+            || key.is_between_nodes()
             || self.broker.node.listener_kind(peer.listener) == Listener::Controller
         {
             return None;

@@ -1,29 +1,30 @@
-//! Report: the findings that Yeoul's commands show, such as the causes of lag. [`client::ReportKind`] lists them.
+//! The findings that Yeoul's commands show, such as the causes of lag. `schemas/reports.txt` has their messages.
 //!
 //! Any client of a broker listener may ask. Each report contains only the resources that the client may describe.
 
 use std::sync::Arc;
 
 use authorizer::{Operation, ResourceType, checks};
-use bytes::Bytes;
-use client::{REPORT_CLIENT_ID, ReportKind, ReportRequest, ReportResponse};
-use diagnostics::advice::LagQuery;
-use diagnostics::{AccessReport, ScrubAction, ScrubQuery};
-use protocol::messages::api_versions_response::ApiVersion;
-use protocol::{ApiKey, ErrorCode, Listener, Message, Reader, Request};
+use client::REPORT_CLIENT_ID;
+use diagnostics::{ScrubAction, ScrubQuery};
+use protocol::messages::{
+    ReportAccessRequest, ReportAccessResponse, ReportCacheRequest, ReportCacheResponse, ReportGroupNamesRequest,
+    ReportGroupNamesResponse, ReportLagRequest, ReportLagResponse, ReportStatusRequest, ReportStatusResponse,
+    ScrubRequest, ScrubResponse,
+};
+use protocol::{ApiKey, ErrorCode, Reader};
 
-use super::Call;
+use super::{Call, OwnRequest};
 use crate::Broker;
 use crate::membership::health;
 use crate::monitoring::checklist::Checklist;
-use crate::monitoring::{caches, group_names, sampling};
-use crate::network::{CloseReason, Started};
+use crate::monitoring::{caches, group_names, json_of, sampling};
+use crate::network::{CloseReason, Done, Started};
 use crate::node::long_work::run_blocking;
 use crate::partitions::Partitions;
 
-pub(super) const REPORT: ApiKey = ReportRequest::API_KEY;
-/// Holds a group id of 32,767 bytes with the escapes of JSON.
-const QUERY_BYTES_MAX: usize = 256 << 10;
+/// Holds a group id, and the words of a command's connection.
+const REQUEST_BYTES_MAX: usize = 96 << 10;
 /// The reports that a broker writes at once. Each can copy a part of the sample.
 pub(super) const REPORTS_MAX: usize = 2;
 const NO_BACKUP: &str = "A topic has no backup. Add --production for the remedy and the other launch checks.";
@@ -31,81 +32,82 @@ const VERSIONED_STORE: &str = "The store's bucket has versioning, so it grows un
 const SHARED_LISTENER: &str = "The brokers share the clients' listener, so a flood of clients can stall replication. Add a listener to \
     each broker in one rolling restart. Name it in `inter.broker.listener.name` in a second one. See docs/how-to/secure/client-budgets.md.";
 
-/// Whether a call comes from a connection that a command has opened for Report.
-pub(super) fn is_offered(call: &Call) -> bool {
-    &*call.client_id == REPORT_CLIENT_ID && call.listener == Listener::Broker
+/// Whether `key` is a report, and a command has opened the connection for it.
+pub(super) fn is_offered(call: &Call, key: ApiKey) -> bool {
+    key.is_report() && key.is_served_on(call.listener) && &*call.client_id == REPORT_CLIENT_ID
 }
 
-/// Returns the entry of Report for an ApiVersions response.
-pub(super) fn advertised(call: &Call) -> Option<ApiVersion> {
-    is_offered(call).then_some(ApiVersion { api_key: REPORT.0, min_version: 0, max_version: 0 })
-}
-
-/// Starts a Report request.
-pub(super) fn start(broker: &Arc<Broker>, call: Call, mut reader: Reader) -> Result<Started, CloseReason> {
-    let request = ReportRequest::decode(&mut reader, call.version)?;
-    if request.query.len() > QUERY_BYTES_MAX {
-        return Err(CloseReason(format!("the query of a report has more than {QUERY_BYTES_MAX} bytes")));
+pub(super) fn start(broker: &Arc<Broker>, call: Call, body: Reader) -> Result<Started, CloseReason> {
+    if call.request_bytes > REQUEST_BYTES_MAX {
+        return Err(CloseReason(format!("the request for a report has more than {REQUEST_BYTES_MAX} bytes")));
     }
     let broker = Arc::clone(broker);
-    let caller = call.clone();
-    Ok(call.awaiting_broker(async move {
-        match answer(&broker, &caller, request).await {
-            Ok(report) => ReportResponse { error_code: 0, report },
-            Err(error) => ReportResponse { error_code: error.code(), report: Bytes::new() },
-        }
-    }))
+    Ok(Started::AwaitingBroker(Box::pin(async move { answer(&broker, &call, body).await })))
 }
 
-async fn answer(broker: &Arc<Broker>, call: &Call, request: ReportRequest) -> Result<Bytes, ErrorCode> {
-    match ReportKind::from_code(request.kind).ok_or(ErrorCode::UnsupportedVersion)? {
-        ReportKind::Lag if health::refuses_reads(&broker.node) => Err(ErrorCode::NotController),
-        ReportKind::Lag => lag(broker, call, &request.query).await,
-        ReportKind::Status => status(broker, call, &request.query).await,
-        ReportKind::Scrub => scrub(broker, call, &request.query).await,
-        ReportKind::GroupNames => {
-            let group_id = str::from_utf8(&request.query).map_err(|_| ErrorCode::InvalidGroupId)?;
-            let _turn = broker.api.reports.acquire().await;
-            Ok(diagnostics::encode(&group_names::report(broker, &call.access(broker), group_id)?).into())
-        }
-        ReportKind::Access => {
-            call.access(broker).check_cluster(checks::describe_acls::CLUSTER)?;
-            let report = AccessReport {
-                allows_without_acls: broker
-                    .node
-                    .config()
-                    .authorization
-                    .as_ref()
-                    .is_some_and(|it| it.allows_without_acls),
-                listeners_lacking_groups: broker.security.logins.lacking_groups.clone(),
-            };
-            serde_json::to_vec(&report).map(Bytes::from).map_err(|_| ErrorCode::UnknownServerError)
-        }
-        ReportKind::Cache => {
-            call.access(broker).check_cluster(checks::describe_log_dirs::CLUSTER)?;
-            serde_json::to_vec(&caches::view(broker).await).map(Bytes::from).map_err(|_| ErrorCode::UnknownServerError)
-        }
+async fn answer(broker: &Arc<Broker>, call: &Call, body: Reader) -> Done {
+    let request = OwnRequest { call, body, refusal: None };
+    match call.key {
+        ApiKey::REPORT_LAG => request.answer(|it| lag(broker, call, it)).await,
+        ApiKey::REPORT_STATUS => request.answer(|it| status(broker, call, it)).await,
+        ApiKey::REPORT_GROUP_NAMES => request.answer(|it| names(broker, call, it)).await,
+        ApiKey::REPORT_CACHE => request.answer(|_: ReportCacheRequest| cache(broker, call)).await,
+        ApiKey::REPORT_ACCESS => request.answer(async |_: ReportAccessRequest| access(broker, call)).await,
+        ApiKey::SCRUB => request.answer(|it| scrub(broker, call, it)).await,
+        key => Done::Close(CloseReason(format!("{key} has no handler"))),
     }
 }
 
-async fn lag(broker: &Arc<Broker>, call: &Call, query: &[u8]) -> Result<Bytes, ErrorCode> {
+/// Returns a list of [`diagnostics::NameReport`].
+async fn names(
+    broker: &Broker,
+    call: &Call,
+    request: ReportGroupNamesRequest,
+) -> Result<ReportGroupNamesResponse, ErrorCode> {
+    let _turn = broker.api.reports.acquire().await;
+    let json = json_of(&group_names::report(broker, &call.access(broker), &request.group)?)?;
+    Ok(ReportGroupNamesResponse { error_code: 0, json })
+}
+
+/// Returns the settings on which the effect of a change of ACLs depends.
+fn access(broker: &Broker, call: &Call) -> Result<ReportAccessResponse, ErrorCode> {
+    call.access(broker).check_cluster(checks::describe_acls::CLUSTER)?;
+    Ok(ReportAccessResponse {
+        error_code: 0,
+        allows_without_acls: broker.node.config().authorization.as_ref().is_some_and(|it| it.allows_without_acls),
+        listeners_lacking_groups: broker.security.logins.lacking_groups.clone(),
+    })
+}
+
+/// Returns the same as the HTTP path `/cache`.
+async fn cache(broker: &Arc<Broker>, call: &Call) -> Result<ReportCacheResponse, ErrorCode> {
+    call.access(broker).check_cluster(checks::describe_log_dirs::CLUSTER)?;
+    Ok(ReportCacheResponse { error_code: 0, json: json_of(&caches::view(broker).await)? })
+}
+
+/// Each broker reports the groups of the whole cluster.
+async fn lag(broker: &Arc<Broker>, call: &Call, request: ReportLagRequest) -> Result<ReportLagResponse, ErrorCode> {
+    if health::refuses_reads(&broker.node) {
+        return Err(ErrorCode::NotController);
+    }
     let sample = sampling::newest(broker).await.ok_or(ErrorCode::CoordinatorLoadInProgress)?;
     let _turn = broker.api.reports.acquire().await;
-    let query: LagQuery = serde_json::from_slice(query).map_err(|_| ErrorCode::InvalidRequest)?;
+
     let access = call.access(broker);
-    if let Some(group) = &query.group {
+    if let Some(group) = &request.group {
         access.check(checks::describe_groups::GROUP, group)?;
     }
     sampling::by_size(sample.group_entries(), || {
         let report = sampling::restricted(&sample, &access)
-            .lag_report(&query, broker.node.host.clock.now_ms())
+            .lag_report(&request, broker.node.host.clock.now_ms())
             .ok_or(ErrorCode::InvalidRequest)?;
-        serde_json::to_vec(&report).map(Bytes::from).map_err(|_| ErrorCode::UnknownServerError)
+        Ok(ReportLagResponse { error_code: 0, json: json_of(&report)? })
     })
 }
 
-async fn scrub(broker: &Broker, call: &Call, query: &[u8]) -> Result<Bytes, ErrorCode> {
-    let query: ScrubQuery = serde_json::from_slice(query).map_err(|_| ErrorCode::InvalidRequest)?;
+/// Each broker checks and reports only its own replicas.
+async fn scrub(broker: &Broker, call: &Call, request: ScrubRequest) -> Result<ScrubResponse, ErrorCode> {
+    let query = ScrubQuery::of(request).ok_or(ErrorCode::InvalidRequest)?;
     let _turn = broker.api.reports.acquire().await;
 
     let access = call.access(broker);
@@ -125,13 +127,17 @@ async fn scrub(broker: &Broker, call: &Call, query: &[u8]) -> Result<Bytes, Erro
     };
     let Partitions { scrub, served, .. } = &*broker.partitions;
     let report = run_blocking(|| scrub.answer(&broker.node, served, &query, selects));
-    serde_json::to_vec(&report).map(Bytes::from).map_err(|_| ErrorCode::UnknownServerError)
+    Ok(ScrubResponse { error_code: 0, json: json_of(&report)? })
 }
 
-async fn status(broker: &Arc<Broker>, call: &Call, query: &[u8]) -> Result<Bytes, ErrorCode> {
+/// The sample starts after the request.
+async fn status(
+    broker: &Arc<Broker>,
+    call: &Call,
+    ReportStatusRequest { connection }: ReportStatusRequest,
+) -> Result<ReportStatusResponse, ErrorCode> {
     let sample = sampling::fresh(broker).await.ok_or(ErrorCode::RequestTimedOut)?;
     let _turn = broker.api.reports.acquire().await;
-    let connection: Vec<String> = serde_json::from_slice(query).map_err(|_| ErrorCode::InvalidRequest)?;
 
     let access = call.access(broker);
     let published = broker.node.published();
@@ -168,7 +174,7 @@ async fn status(broker: &Arc<Broker>, call: &Call, query: &[u8]) -> Result<Bytes
         if describes_cluster && sample.brokers.len() > 1 && shares_listener(&broker.node.config()) {
             report.advice.push(SHARED_LISTENER.to_owned());
         }
-        serde_json::to_vec(&report).map(Bytes::from).map_err(|_| ErrorCode::UnknownServerError)
+        Ok(ReportStatusResponse { error_code: 0, json: json_of(&report)? })
     })
 }
 

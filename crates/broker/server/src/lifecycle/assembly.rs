@@ -190,7 +190,7 @@ impl Assembly<'_> {
             schemas,
             lookups,
             points,
-            monitoring: Monitoring::new(&node.host, options.console.is_some(), &api::inspect::ViewerRequests),
+            monitoring: Monitoring::new(&node.host, options.console.is_some(), &api::viewers::ViewerRequests),
             meters: Arc::new(Meters::new(node.listeners.len())),
             api: ApiState::default(),
             security,

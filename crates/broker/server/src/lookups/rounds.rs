@@ -6,8 +6,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::join_all;
 use lookup::{Obstacle, View};
-use protocol::messages::{RoundFinding, RoundKey, RoundQuestion, RoundReply};
-use protocol::{ErrorCode, Message, Reader, Uuid, Writer};
+use protocol::messages::{FindValuesRequest, FindValuesResponse, RoundFinding, RoundKey, RoundQuestion, RoundReply};
+use protocol::{ErrorCode, Uuid};
 use quota::Holder;
 use replica::Replica;
 use tokio::sync::{mpsc, oneshot};
@@ -17,7 +17,7 @@ use super::pools::owner;
 use super::request::reserve;
 use super::{Lookups, indexed, is_enabled, newest_metadata};
 use crate::membership::quorum_read::confirm_metadata;
-use crate::node::inspect::Kind;
+use crate::node::broker_channel::OTHER_VERSION;
 use crate::partitions::Partition;
 use crate::security::shares::Shares;
 
@@ -79,9 +79,13 @@ async fn ask(lookups: &Arc<Lookups>, node_id: i32, owner: &Holder, question: Arc
     }
     let holder = format!("{owner} at broker {node_id}");
     let _turn = timeout(REPLY_TIMEOUT, lookups.pools.questions.take(&holder)).await.ok()?;
-    let payload = encode(&*question)?;
-    let response = Box::pin(lookups.node.inspect(node_id, Kind::Values, payload, REPLY_TIMEOUT)).await.ok()?;
-    Some(counted(replies, owner, RoundReply::decode(&mut Reader::new(response), 0).ok()?))
+    let request = FindValuesRequest { sender: lookups.node.proof(), question: Arc::unwrap_or_clone(question) };
+    match Box::pin(lookups.node.ask_node(node_id, &request, REPLY_TIMEOUT)).await {
+        Err(ErrorCode::UnsupportedVersion) => {
+            Some(RoundReply { obstacle: format!("the process {OTHER_VERSION}"), ..RoundReply::default() })
+        }
+        response => Some(counted(replies, owner, response.ok()?.reply)),
+    }
 }
 
 /// Drops the whole reply if the owner has no room for it, because its records share one buffer.
@@ -95,16 +99,14 @@ fn counted(replies: &Shares, owner: &Holder, mut reply: RoundReply) -> RoundRepl
 }
 
 /// Answers the question of another broker.
-pub(crate) async fn answer(lookups: &Arc<Lookups>, payload: Bytes) -> Result<Bytes, ErrorCode> {
-    let question = RoundQuestion::decode(&mut Reader::new(payload), 0).ok().filter(|it| it.keys.len() <= KEYS_MAX);
-    let question = Arc::new(question.ok_or(ErrorCode::InvalidRequest)?);
-    encode(&reply(lookups, question).await).ok_or(ErrorCode::InvalidRequest)
-}
-
-pub(super) fn encode(message: &impl Message) -> Option<Bytes> {
-    let mut writer = Writer::new();
-    message.encode(&mut writer, 0).ok()?;
-    Some(writer.into_bytes())
+pub(crate) async fn answer(
+    lookups: &Arc<Lookups>,
+    request: FindValuesRequest,
+) -> Result<FindValuesResponse, ErrorCode> {
+    if request.question.keys.len() > KEYS_MAX {
+        return Err(ErrorCode::InvalidRequest);
+    }
+    Ok(FindValuesResponse { error_code: 0, reply: reply(lookups, Arc::new(request.question)).await })
 }
 
 async fn reply(lookups: &Arc<Lookups>, question: Arc<RoundQuestion>) -> RoundReply {

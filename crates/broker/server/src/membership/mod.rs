@@ -35,7 +35,7 @@ use controller::FailureDetector;
 use host::threads::Mutex;
 use metadata::Image;
 use protocol::Uuid;
-use protocol::messages::RegisterBrokerRecord;
+use protocol::messages::{NodeProof, RegisterBrokerRecord};
 use tasks::watch;
 use tokio::sync::Notify;
 
@@ -49,6 +49,11 @@ pub(crate) struct Incarnation {
 }
 
 impl Incarnation {
+    /// Returns the `sender` of a request for a controller.
+    fn proof(self) -> NodeProof {
+        NodeProof { node_id: self.node_id, incarnation_id: self.id }
+    }
+
     /// Returns the broker registration of this process.
     pub(crate) fn registration(self, image: &Image) -> Option<&RegisterBrokerRecord> {
         image.cluster.broker(self.node_id).map(AsRef::as_ref).filter(|known| known.incarnation_id == self.id)

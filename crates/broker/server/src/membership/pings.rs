@@ -8,19 +8,19 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use controller::{FailureDetector, PING_INTERVAL_MS, uses_pings};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use protocol::ErrorCode;
+use protocol::messages::{PingRequest, PingResponse};
 use quorum::Leadership;
 use tokio::time::{Instant, sleep_until};
 
 use super::Membership;
 use super::heartbeat_channel::next_leader;
 use crate::node::Node;
+use crate::node::broker_channel::NODE_CLIENT_ID;
 use crate::node::connection_pool::{ConnectionPool, Destination};
-use crate::node::inspect::{BROKER_CLIENT_ID, InspectRequest, Kind};
 use crate::node::outgoing::Route;
 
 const INTERVAL: Duration = Duration::from_millis(PING_INTERVAL_MS);
@@ -44,7 +44,7 @@ pub(crate) async fn run(node: Arc<Node>, membership: Arc<Membership>) {
 }
 
 async fn run_rounds(node: &Node, membership: &Membership) {
-    let pool = ConnectionPool::new(Route::Controller, 1).with_client_id(BROKER_CLIENT_ID);
+    let pool = ConnectionPool::new(Route::Controller, 1).with_client_id(NODE_CLIENT_ID);
     let mut leader = Leadership::default();
     let mut next_round = Instant::now() + INTERVAL;
     let mut ping = FuturesUnordered::new();
@@ -88,14 +88,13 @@ async fn run_rounds(node: &Node, membership: &Membership) {
 async fn send(node: &Node, membership: &Membership, pool: &ConnectionPool, leader: Leadership) -> Option<()> {
     let leader_id = leader.leader_id.filter(|id| *id != node.id)?;
     let lease = pool.lease(node, &Destination { epoch: leader.epoch.into(), address: leader.address? }).await.ok()?;
-    let incarnation_id = membership.incarnation.id;
-    let payload = encode(&membership.failure_detector.lock().missed());
-    let request = InspectRequest { broker_id: node.id, incarnation_id, kind: Kind::Ping as i8, payload };
+    let missed_brokers = membership.failure_detector.lock().missed();
+    let request = PingRequest { sender: membership.incarnation.proof(), missed_brokers };
     let response = lease.call(&request, TIMEOUT).await.ok()?;
     let mut detector = membership.failure_detector.lock();
     detector.heard(leader_id);
     (response.error_code == 0).then(|| {
-        detector.probe(&decode(&response.payload));
+        detector.probe(&response.suspects);
         node.health.note_contact(node.host.clock.uptime_ms());
     })
 }
@@ -108,19 +107,18 @@ async fn probe(node: &Node, membership: &Membership, broker_id: i32) -> i32 {
 }
 
 /// Answers the ping of a registered node. Fails with `NOT_CONTROLLER` unless this node leads the quorum.
-pub(crate) fn answer(node: &Node, membership: &Membership, request: &InspectRequest) -> Result<Bytes, ErrorCode> {
-    let missed = decode(&request.payload);
-    let suspects = membership.failure_detector.lock().received(request.broker_id, &missed);
+pub(crate) fn answer(node: &Node, membership: &Membership, request: PingRequest) -> Result<PingResponse, ErrorCode> {
+    let suspects = membership.failure_detector.lock().received(request.sender.node_id, &request.missed_brokers);
     if node.quorum.leadership().get().leader_id != Some(node.id) {
         return Err(ErrorCode::NotController);
     }
     let suspects = suspects.ok_or(ErrorCode::NotController)?;
 
     node.health.note_contact(node.host.clock.uptime_ms());
-    if !missed.is_empty() {
+    if !request.missed_brokers.is_empty() {
         report_silence(node, membership);
     }
-    Ok(encode(&suspects))
+    Ok(PingResponse { error_code: 0, suspects })
 }
 
 fn report_silence(node: &Node, membership: &Membership) {
@@ -129,12 +127,4 @@ fn report_silence(node: &Node, membership: &Membership) {
     if !detector.silent_brokers(&node.quorum.image().image).is_empty() {
         membership.controller.sessions_changed.notify_one();
     }
-}
-
-fn encode(node_ids: &[i32]) -> Bytes {
-    node_ids.iter().flat_map(|id| id.to_be_bytes()).collect()
-}
-
-fn decode(payload: &[u8]) -> Vec<i32> {
-    payload.as_chunks().0.iter().copied().map(i32::from_be_bytes).collect()
 }

@@ -7,20 +7,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::{Buf, Bytes};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use host::threads::Mutex;
 use lookup::Obstacle;
 use protocol::ErrorCode;
+use protocol::messages::{ReadMetadataEndRequest, ReadMetadataEndResponse};
 use quorum::Address;
 use tokio::time::{sleep, timeout};
 
 use super::Membership;
 use super::health::may_be_outdated;
 use crate::node::Node;
+use crate::node::broker_channel::{NODE_CLIENT_ID, OTHER_VERSION};
 use crate::node::connection_pool::{ConnectionPool, Destination};
-use crate::node::inspect::{BROKER_CLIENT_ID, InspectRequest, Kind};
 use crate::node::outgoing::Route;
 
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -39,7 +39,7 @@ pub(super) struct Voters {
 
 impl Voters {
     fn pool(&self, voter_id: i32) -> Arc<ConnectionPool> {
-        let new = || Arc::new(ConnectionPool::new(Route::Controller, CONNECTIONS_MAX).with_client_id(BROKER_CLIENT_ID));
+        let new = || Arc::new(ConnectionPool::new(Route::Controller, CONNECTIONS_MAX).with_client_id(NODE_CLIENT_ID));
         Arc::clone(self.pools.lock().entry(voter_id).or_insert_with(new))
     }
 }
@@ -49,6 +49,12 @@ impl Voters {
 enum OldVoters {
     Ignored,
     Counted,
+}
+
+/// Why a voter does not count for the majority.
+enum Failure {
+    NoAnswer,
+    OtherVersion,
 }
 
 /// Returns when the newest metadata of this broker has each change that was committed before the call.
@@ -91,8 +97,14 @@ async fn reach_majority(node: &Node, membership: &Membership, old: OldVoters) ->
     }
 
     let mut reached = BTreeSet::new();
+    let mut reason = UNCONFIRMED.to_owned();
     while reached.len() < majority {
-        reached.extend(attempts.next().await.ok_or(UNCONFIRMED)?);
+        match attempts.next().await {
+            Some(Ok(voter_id)) => _ = reached.insert(voter_id),
+            Some(Err(Failure::OtherVersion)) => reason = format!("{UNCONFIRMED}, because one {OTHER_VERSION}"),
+            Some(Err(Failure::NoAnswer)) => {}
+            None => return Err(reason.into()),
+        }
     }
     *membership.voters.last_majority.lock() = reached;
     // The new records can name other voters, which may have committed more.
@@ -108,18 +120,24 @@ async fn reach_log_end(
     voter_id: i32,
     address: Option<Address>,
     old: OldVoters,
-) -> Option<i32> {
+) -> Result<i32, Failure> {
     let end_offset = match address {
         Some(address) => ask(node, membership, voter_id, address, old).await?,
-        None => node.quorum.voter_log_end()?,
+        None => node.quorum.voter_log_end().ok_or(Failure::NoAnswer)?,
     };
     if node.quorum.image().offset < end_offset {
-        node.await_published(end_offset).await.ok()?;
+        node.await_published(end_offset).await.or(Err(Failure::NoAnswer))?;
     }
-    Some(voter_id)
+    Ok(voter_id)
 }
 
-async fn ask(node: &Node, membership: &Membership, voter_id: i32, address: Address, old: OldVoters) -> Option<i64> {
+async fn ask(
+    node: &Node,
+    membership: &Membership,
+    voter_id: i32,
+    address: Address,
+    old: OldVoters,
+) -> Result<i64, Failure> {
     let voters = &membership.voters;
     let is_spare = {
         let last_majority = voters.last_majority.lock();
@@ -129,28 +147,24 @@ async fn ask(node: &Node, membership: &Membership, voter_id: i32, address: Addre
         sleep(HEAD_START).await;
     }
 
-    let request = InspectRequest {
-        broker_id: node.id,
-        incarnation_id: membership.incarnation.id,
-        kind: Kind::MetadataEnd as i8,
-        payload: Bytes::copy_from_slice(&voter_id.to_be_bytes()),
-    };
+    let request = ReadMetadataEndRequest { sender: membership.incarnation.proof(), voter_id };
     let pool = voters.pool(voter_id);
-    let lease = pool.lease(node, &Destination { epoch: 0, address }).await.ok()?;
-    let untold_end = (old == OldVoters::Counted).then_some(0);
+    let lease = pool.lease(node, &Destination { epoch: 0, address }).await.or(Err(Failure::NoAnswer))?;
     match lease.call(&request, TIMEOUT).await {
-        Ok(response) if response.error_code == ErrorCode::UnsupportedVersion.code() => untold_end,
-        // A response with an error has no payload.
-        Ok(mut response) => response.payload.try_get_i64().ok(),
-        Err(client::ClientError::UnsupportedApi(_)) => untold_end,
-        Err(_) => None,
+        Ok(response) if response.error_code == 0 => Ok(response.end_offset),
+        Err(client::ClientError::UnsupportedApi(_)) if old == OldVoters::Counted => Ok(0),
+        Err(client::ClientError::UnsupportedApi(_)) => Err(Failure::OtherVersion),
+        _ => Err(Failure::NoAnswer),
     }
 }
 
 /// Answers another broker with the end of the metadata log. Fails unless this node is the voter that it means.
-pub(crate) fn answer_metadata_end(node: &Node, voter_id: &[u8]) -> Result<Bytes, ErrorCode> {
+pub(crate) fn answer_metadata_end(
+    node: &Node,
+    request: ReadMetadataEndRequest,
+) -> Result<ReadMetadataEndResponse, ErrorCode> {
     match node.quorum.voter_log_end() {
-        Some(end_offset) if voter_id == node.id.to_be_bytes() => Ok(Bytes::copy_from_slice(&end_offset.to_be_bytes())),
+        Some(end_offset) if request.voter_id == node.id => Ok(ReadMetadataEndResponse { error_code: 0, end_offset }),
         _ => Err(ErrorCode::NotController),
     }
 }

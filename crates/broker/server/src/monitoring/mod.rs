@@ -46,3 +46,8 @@ impl Monitoring {
         }
     }
 }
+
+/// Encodes the field `json` of a response.
+pub(crate) fn json_of(document: &impl serde::Serialize) -> Result<bytes::Bytes, protocol::ErrorCode> {
+    serde_json::to_vec(document).map(Into::into).or(Err(protocol::ErrorCode::UnknownServerError))
+}

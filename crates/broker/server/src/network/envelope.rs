@@ -1,13 +1,13 @@
 //! Envelope (KIP-590): the form in which a client's request reaches another node, with its principal and address.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use protocol::messages::{DefaultPrincipalData, EnvelopeRequest, RequestHeader};
+use protocol::messages::{DefaultPrincipalData, EnvelopeRequest, ForwardedClient, RequestHeader};
 use protocol::{
-    DecodeError, EncodeError, Message, Principal, Reader, Request, UserGroups, Writer, decode_response_header,
-    encode_request_header,
+    DecodeError, EncodeError, ErrorCode, Message, Principal, Reader, Request, UserGroups, Writer,
+    decode_response_header, encode_request_header,
 };
 
 use super::{Identity, Peer};
@@ -36,11 +36,16 @@ pub(crate) fn decode_response<R: Request>(bytes: Bytes, version: i16) -> Result<
     R::Response::decode(&mut reader, version)
 }
 
-/// Adds the principal and the address of a viewer to a frame.
-pub(crate) fn seal(frame: Bytes, viewer: &Peer) -> Result<Bytes, EncodeError> {
-    let mut writer = Writer::new();
-    around(frame, viewer)?.encode(&mut writer, 0)?;
-    Ok(writer.into_bytes())
+/// Describes a client for the broker that gets its request.
+pub(crate) fn forwarded(client: &Peer) -> Result<ForwardedClient, EncodeError> {
+    Ok(ForwardedClient { principal: encode_principal(&client.identity)?, address: encode_address(client.address.ip()) })
+}
+
+/// Returns the client whose request `sender` has forwarded.
+pub(crate) fn peer_of(client: ForwardedClient, sender: &Peer) -> Result<Arc<Peer>, ErrorCode> {
+    let identity = decode_principal(client.principal).ok_or(ErrorCode::InvalidRequest)?;
+    let address = decode_address(&client.address).ok_or(ErrorCode::InvalidRequest)?;
+    Ok(Arc::new(Peer::without_connection(SocketAddr::new(address, 0), sender.listener, identity)))
 }
 
 /// Returns the envelope for a client's frame without its length.

@@ -7,51 +7,52 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use host::threads::Mutex;
-use protocol::{ApiKey, ErrorCode, Request};
+use protocol::messages::NodeProof;
+use protocol::{ApiKey, ErrorCode, Message, Request};
 use quorum::{Address, CommittedImage};
 use tokio::time::timeout;
 
 use super::Node;
 use super::connection_pool::{ConnectionPool, Destination};
 use super::outgoing::Route;
-use crate::node::inspect::{BROKER_CLIENT_ID, InspectRequest, Kind};
 
+/// The client id of the connections for the requests of `schemas/nodes.txt`.
+pub(crate) const NODE_CLIENT_ID: &str = "yeoul-node";
+/// The end of a sentence about a node that lacks such a request.
+pub(crate) const OTHER_VERSION: &str = "runs Apache Kafka or another version of Yeoul";
 /// The limit for the requests in flight, for each broker and API.
 const CONNECTIONS_MAX: usize = 64;
-/// The same limit for each kind of Inspect.
-const INSPECTIONS_MAX: usize = 8;
+/// The same limit for most of Yeoul's own requests.
+const OWN_CONNECTIONS_MAX: usize = 8;
 /// The time for a request, with the wait for a connection.
 /// Clients wait 30 seconds by default, and must receive an error before that.
 const TIMEOUT: Duration = Duration::from_secs(25);
-/// The error of a request that has got no connection, and so can take no effect. No response to Inspect has this code.
+/// The error of a request that has got no connection, and so can take no effect. No node answers with this code.
 pub(crate) const NOT_SENT: ErrorCode = ErrorCode::BrokerNotAvailable;
 
 /// The connections to other brokers, by node id and API.
 #[derive(Default)]
 pub(crate) struct BrokerChannel {
     pools: Mutex<BTreeMap<(i32, ApiKey), Arc<ConnectionPool>>>,
-    /// Each kind of Inspect has its own connections, so that searches for messages do not delay the sample.
-    inspection_pools: Mutex<BTreeMap<(i32, Kind), Arc<ConnectionPool>>>,
 }
 
 impl BrokerChannel {
     fn pool(&self, node_id: i32, key: ApiKey) -> Arc<ConnectionPool> {
-        let new = || Arc::new(ConnectionPool::new(Route::InterBroker, CONNECTIONS_MAX));
-        Arc::clone(self.pools.lock().entry((node_id, key)).or_insert_with(new))
+        Arc::clone(self.pools.lock().entry((node_id, key)).or_insert_with(|| Arc::new(new_pool(key))))
     }
+}
 
-    fn inspection_pool(&self, node_id: i32, kind: Kind) -> Arc<ConnectionPool> {
+fn new_pool(key: ApiKey) -> ConnectionPool {
+    let own = |count_max| ConnectionPool::new(Route::InterBroker, count_max).with_client_id(NODE_CLIENT_ID);
+    match key {
         // Each topic has its own rounds of lookups, and slow topics must leave connections for the others.
         // A put holds its connection until the commit.
-        let count_max = if matches!(kind, Kind::Values | Kind::Put) { CONNECTIONS_MAX } else { INSPECTIONS_MAX };
-        let new = || {
-            let pool = ConnectionPool::new(Route::InterBroker, count_max).with_client_id(BROKER_CLIENT_ID);
-            // A reply for a point has all offsets of a broker, which only `yeoul.state.groups.bytes.max` limits.
-            Arc::new(if kind == Kind::Point { pool.with_response_limit(i32::MAX as usize) } else { pool })
-        };
-        Arc::clone(self.inspection_pools.lock().entry((node_id, kind)).or_insert_with(new))
+        ApiKey::FIND_VALUES | ApiKey::FORWARD_PUT => own(CONNECTIONS_MAX),
+        // These responses have all offsets of a broker, which only `yeoul.state.groups.bytes.max` limits.
+        ApiKey::TAKE_POINT | ApiKey::TAKE_READING => own(OWN_CONNECTIONS_MAX).with_response_limit(i32::MAX as usize),
+        _ if key.is_between_nodes() => own(OWN_CONNECTIONS_MAX),
+        _ => ConnectionPool::new(Route::InterBroker, CONNECTIONS_MAX),
     }
 }
 
@@ -65,24 +66,26 @@ impl Node {
         self.ask_through(&pool, node_id, request, TIMEOUT).await.or(Err(ErrorCode::NetworkException))
     }
 
-    /// Sends a payload once with Inspect, and returns the payload of the response.
+    /// Returns the `sender` of a request for [`ask_node`](Node::ask_node).
+    pub(crate) fn proof(&self) -> NodeProof {
+        let registered = self.quorum.image().image.cluster.broker(self.id).map(|own| own.incarnation_id);
+        NodeProof { node_id: self.id, incarnation_id: registered.unwrap_or_default() }
+    }
+
+    /// Sends a request of `schemas/nodes.txt` once to another broker.
     ///
     /// # Errors
-    /// The error code of the response, or [`NOT_SENT`] or `NETWORK_EXCEPTION` without one. Apache Kafka gives
-    /// `UNSUPPORTED_VERSION`.
-    pub(crate) async fn inspect(
+    /// The error code of the response, or [`NOT_SENT`] or `NETWORK_EXCEPTION` without one. `UNSUPPORTED_VERSION` if the
+    /// broker lacks the request, which then has no effect.
+    pub(crate) async fn ask_node<R: Request>(
         &self,
         node_id: i32,
-        kind: Kind,
-        payload: Bytes,
+        request: &R,
         time_limit: Duration,
-    ) -> Result<Bytes, ErrorCode> {
-        let incarnation_id =
-            self.quorum.image().image.cluster.broker(self.id).map(|own| own.incarnation_id).unwrap_or_default();
-        let request = InspectRequest { broker_id: self.id, incarnation_id, kind: kind as i8, payload };
-        let pool = self.broker_channel.inspection_pool(node_id, kind);
-        let response = self.ask_through(&pool, node_id, &request, time_limit).await?;
-        if response.error_code == 0 { Ok(response.payload) } else { Err(response.error_code.into()) }
+    ) -> Result<R::Response, ErrorCode> {
+        let pool = self.broker_channel.pool(node_id, R::API_KEY);
+        let response = self.ask_through(&pool, node_id, request, time_limit).await?;
+        if response.error_code() == 0 { Ok(response) } else { Err(response.error_code().into()) }
     }
 
     /// Like [`ask_broker`](Node::ask_broker), with other connections and another time limit. Fails with

@@ -5,7 +5,6 @@
 //! |---|---|
 //! | `controller_channel`, `broker_channel` | requests to the active controller and to other brokers |
 //! | `connection_pool`, `outgoing` | the connections for these requests, with TLS and SASL |
-//! | `inspect` | the messages with which a console reaches another broker |
 //! | `health` | whether the disks and the links of this node work |
 //! | `tier_store` | opens the store of the tiered topics, and checks its identity and its owner |
 //! | `scheduler` | starts, names and stops the background jobs |
@@ -20,7 +19,6 @@ pub(crate) mod connection_pool;
 pub(crate) mod controller_channel;
 pub(crate) mod health;
 pub(crate) mod inbox;
-pub(crate) mod inspect;
 pub(crate) mod internal_topics;
 pub(crate) mod listeners;
 pub(crate) mod loggers;

@@ -3,19 +3,19 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use coordinator::GroupCoordinatorState;
 use coordinator::share_state::ShareCoordinatorState;
 use coordinator::transactions::{Phase, TransactionCoordinatorState};
 use metadata::Image;
 use protocol::messages::{
-    TierGroup, TierGroupOffset, TierPartitionId, TierPendingOffset, TierPointPart, TierRoundQuestion, TierRoundReply,
+    TakePointRequest, TakePointResponse, TierGroup, TierGroupOffset, TierPartitionId, TierPendingOffset, TierPointPart,
+    TierRoundReply,
 };
-use protocol::{ErrorCode, Message, PartitionId, Reader};
+use protocol::{ErrorCode, PartitionId};
 use tier::point::{self, CutState};
 use tokio::time::{Instant, sleep};
 
-use super::{HOLD_MAX, Points, Step, encode};
+use super::{HOLD_MAX, Points, Step};
 use crate::coordinators::groups::{backup, lost_offsets};
 use crate::coordinators::shell::{CoordinatorState, TopicCoordinators};
 use crate::node::internal_topics::{CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE};
@@ -102,10 +102,10 @@ impl Member {
 }
 
 /// Answers the question of another broker.
-pub(crate) async fn answer(points: &Arc<Points>, caretaker: i32, payload: Bytes) -> Result<Bytes, ErrorCode> {
-    let question = TierRoundQuestion::decode(&mut Reader::new(payload), 0).or(Err(ErrorCode::InvalidRequest))?;
+pub(crate) async fn answer(points: &Arc<Points>, request: TakePointRequest) -> Result<TakePointResponse, ErrorCode> {
+    let TakePointRequest { sender, question } = request;
     let step = Step::from_code(question.step).ok_or(ErrorCode::UnsupportedVersion)?;
-    encode(&reply(points, caretaker, question.number, step).await).ok_or(ErrorCode::InvalidRequest)
+    Ok(TakePointResponse { error_code: 0, reply: reply(points, sender.node_id, question.number, step).await })
 }
 
 pub(super) async fn reply(points: &Arc<Points>, caretaker: i32, number: i64, step: Step) -> TierRoundReply {

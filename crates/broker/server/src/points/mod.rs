@@ -21,11 +21,10 @@ mod rounds;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use diagnostics::PointStatus;
 use host::threads::Mutex;
 use metadata::Image;
-use protocol::{Message, PartitionId, Writer};
+use protocol::PartitionId;
 use tier::point;
 use tokio::time::Instant;
 
@@ -149,10 +148,4 @@ pub(crate) fn status(points: &Points) -> Option<PointStatus> {
 
 fn runs_rounds(image: &Image, node_id: i32) -> bool {
     point::are_taken(image) && image.cluster.tier_caretaker() == Some(node_id)
-}
-
-fn encode(message: &impl Message) -> Option<Bytes> {
-    let mut writer = Writer::new();
-    message.encode(&mut writer, 0).ok()?;
-    Some(writer.into_bytes())
 }

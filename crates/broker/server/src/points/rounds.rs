@@ -6,18 +6,19 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use metadata::Image;
-use protocol::messages::{TierPartitionId, TierPoint, TierPointPart, TierRoundQuestion, TierRoundReply, TierSchemas};
-use protocol::{Message, PartitionId, Reader};
+use protocol::PartitionId;
+use protocol::messages::{
+    TakePointRequest, TierPartitionId, TierPoint, TierPointPart, TierRoundQuestion, TierRoundReply, TierSchemas,
+};
 use store::StoreError;
 use tier::backup::{BackupName, Subject, is_erased_since};
 use tier::point::{self, Leadership, PATIENCE_MS};
 use tier::{Folder, seal};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::{Findings, HOLD_MAX, Points, Step, answers, encode, runs_rounds};
+use super::{Findings, HOLD_MAX, Points, Step, answers, runs_rounds};
 use crate::coordinators::groups::kept_offsets;
 use crate::membership::quorum_read::confirm_metadata;
-use crate::node::inspect::Kind;
 use crate::node::{LastSuccess, long_work};
 use crate::partitions::tier::upload::backup;
 use crate::schemas;
@@ -424,7 +425,7 @@ async fn ask(points: &Arc<Points>, node_id: i32, number: i64, step: Step) -> Opt
         return timeout(time_limit, answers::reply(points, node_id, number, step)).await.ok();
     }
 
-    let payload = encode(&TierRoundQuestion { number, step: step as i8 })?;
-    let response = Box::pin(points.node.inspect(node_id, Kind::Point, payload, time_limit)).await.ok()?;
-    TierRoundReply::decode(&mut Reader::new(response), 0).ok()
+    let question = TierRoundQuestion { number, step: step as i8 };
+    let request = TakePointRequest { sender: points.node.proof(), question };
+    Some(Box::pin(points.node.ask_node(node_id, &request, time_limit)).await.ok()?.reply)
 }

@@ -1,4 +1,4 @@
-//! Reads the committed batches of `_schemas` from its leader, on this broker or through Inspect.
+//! Reads the committed batches of `_schemas` from its leader, on this broker or on another one.
 //!
 //! Unlike Fetch, it needs no ACL on the topic, and it says whether a new leader's high watermark covers all
 //! acknowledged records.
@@ -6,8 +6,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::{Buf, Bytes};
-use protocol::{DecodeError, ErrorCode, Reader, Uuid, Writer};
+use bytes::Bytes;
+use protocol::messages::{ReadSchemasRequest, ReadSchemasResponse};
+use protocol::{ErrorCode, Uuid};
 use replica::Replica;
 use storage::{ReadLimit, ReadRequest};
 use tokio::sync::Notify;
@@ -15,7 +16,6 @@ use tokio::time::timeout;
 
 use super::Schemas;
 use crate::node::Node;
-use crate::node::inspect::Kind;
 use crate::partitions::{Partition, Partitions};
 
 /// A larger batch is read as a whole.
@@ -58,46 +58,25 @@ impl Bookmark {
     }
 }
 
-/// The leader's answer.
-pub(super) struct Portion {
-    pub(super) log_start: i64,
-    pub(super) high_watermark: i64,
-    /// Whether the high watermark covers the records that earlier leaders have acknowledged.
-    pub(super) is_latest: bool,
-    pub(super) batches: Bytes,
-}
-
 /// Reads from a bookmark on. With `waits`, the leader first waits up to 10 s for a change.
-pub(super) async fn read(schemas: &Schemas, from: Bookmark, waits: bool) -> Result<Portion, ErrorCode> {
+/// `is_latest` says whether the high watermark covers the records that earlier leaders have acknowledged.
+pub(super) async fn read(schemas: &Schemas, from: Bookmark, waits: bool) -> Result<ReadSchemasResponse, ErrorCode> {
     if from.leader == schemas.node.id {
         return read_here(schemas, from, waits).await;
     }
-    let mut request = Writer::new();
-    request.uuid(from.topic_id);
-    request.i32(from.leader_epoch);
-    request.i64(from.offset);
-    request.i8(waits.into());
-    let time_limit = if waits { WAIT_MAX + TIMEOUT } else { TIMEOUT };
-    let response = schemas.node.inspect(from.leader, Kind::SchemaFeed, request.into_bytes(), time_limit).await?;
-    decode(response).ok_or(ErrorCode::CorruptMessage)
-}
-
-fn decode(mut bytes: Bytes) -> Option<Portion> {
-    let log_start = bytes.try_get_i64().ok()?;
-    let high_watermark = bytes.try_get_i64().ok()?;
-    Some(Portion { log_start, high_watermark, is_latest: bytes.try_get_u8().ok()? != 0, batches: bytes })
+    let Bookmark { topic_id, leader_epoch, offset, .. } = from;
+    let request = ReadSchemasRequest { sender: schemas.node.proof(), topic_id, leader_epoch, offset, waits };
+    schemas.node.ask_node(from.leader, &request, if waits { WAIT_MAX + TIMEOUT } else { TIMEOUT }).await
 }
 
 /// Answers the request of another broker.
-pub(crate) async fn answer(schemas: &Schemas, request: Bytes) -> Result<Bytes, ErrorCode> {
-    let fields = |mut it: Reader| Ok::<_, DecodeError>((it.uuid()?, it.i32()?, it.i64()?, it.i8()? != 0));
-    let (topic_id, leader_epoch, offset, waits) = fields(Reader::new(request)).or(Err(ErrorCode::InvalidRequest))?;
+pub(crate) async fn answer(schemas: &Schemas, request: ReadSchemasRequest) -> Result<ReadSchemasResponse, ErrorCode> {
+    let ReadSchemasRequest { topic_id, leader_epoch, offset, waits, .. } = request;
     let from = Bookmark { topic_id, leader: schemas.node.id, leader_epoch, offset, ..Bookmark::default() };
-    let Portion { log_start, high_watermark, is_latest, batches } = read_here(schemas, from, waits).await?;
-    Ok([&log_start.to_be_bytes()[..], &high_watermark.to_be_bytes(), &[is_latest.into()], &batches].concat().into())
+    read_here(schemas, from, waits).await
 }
 
-async fn read_here(schemas: &Schemas, from: Bookmark, waits: bool) -> Result<Portion, ErrorCode> {
+async fn read_here(schemas: &Schemas, from: Bookmark, waits: bool) -> Result<ReadSchemasResponse, ErrorCode> {
     if waits {
         await_change(&schemas.node, &*from.partition(&schemas.partitions)?, from.offset).await;
     }
@@ -120,7 +99,7 @@ async fn read_here(schemas: &Schemas, from: Bookmark, waits: bool) -> Result<Por
 
     // The next leader's truncation can overtake the read.
     partition.check_still_leads()?;
-    Ok(Portion { log_start, high_watermark, is_latest, batches })
+    Ok(ReadSchemasResponse { error_code: 0, log_start, high_watermark, is_latest, batches })
 }
 
 async fn await_change(node: &Node, partition: &Partition, offset: i64) {

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use config::TopicConfig;
 use protocol::ErrorCode;
+use protocol::messages::ReadSchemasResponse;
 use protocol::records::{BatchError, Batches, records};
 use quorum::CommittedImage;
 use registry::{State, TOPIC};
@@ -13,7 +14,7 @@ use tasks::watch;
 use tokio::sync::Notify;
 use tokio::time::timeout;
 
-use super::feed::{self, Bookmark, Portion};
+use super::feed::{self, Bookmark};
 use super::{CATCH_UP_TIMEOUT, Schemas, Snapshot, Unavailable, writer};
 use crate::membership::health;
 use crate::membership::quorum_read::confirm_published;
@@ -148,7 +149,7 @@ async fn update(schemas: &Arc<Schemas>, replay: &mut Replay) -> Result<(), Unava
     if is_latest { Ok(()) } else { Err(ErrorCode::OffsetNotAvailable.into()) }
 }
 
-/// Also returns [`Portion::is_latest`].
+/// Also returns [`ReadSchemasResponse::is_latest`].
 async fn read_to_end(schemas: &Schemas, mut replay: Replay) -> Result<(Replay, bool), Unavailable> {
     loop {
         let portion = feed::read(schemas, replay.position, false).await?;
@@ -210,7 +211,7 @@ impl Replay {
 
     /// Applies the next batches. Starts again if the log has lost records since the first read, because a tombstone may
     /// be among them.
-    fn add(&mut self, portion: &Portion) -> Result<(), BatchError> {
+    fn add(&mut self, portion: &ReadSchemasResponse) -> Result<(), BatchError> {
         let (first_start, first_end) = *self.first_read.get_or_insert((portion.log_start, portion.high_watermark));
         let from = self.position.offset;
         let mut found = 0;
@@ -260,7 +261,15 @@ mod tests {
             batch.build()
         };
         let batches = offsets.iter().flat_map(batch).collect();
-        replay.add(&Portion { log_start: log.start, high_watermark: log.end, is_latest: true, batches }).unwrap();
+        replay
+            .add(&ReadSchemasResponse {
+                error_code: 0,
+                log_start: log.start,
+                high_watermark: log.end,
+                is_latest: true,
+                batches,
+            })
+            .unwrap();
         replay.position.offset
     }
 

@@ -21,8 +21,8 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use authorizer::checks::call_registry::{CHANGE, CHANGE_GLOBAL, READ, REGISTER};
-use bytes::Bytes;
 use config::keys::broker::YEOUL_STATE_PRINCIPAL_PERCENT;
+use protocol::messages::{CallRegistryRequest, WriteSchemasRequest, WriteSchemasResponse};
 use protocol::{ApiKey, ErrorCode};
 use quota::StateLimit;
 use registry::{Caller, Outcome, Parser, Permission, Request, Response, State};
@@ -34,8 +34,8 @@ use tokio::time::{Instant, timeout};
 use crate::coordinators::groups::Groups;
 use crate::membership::Membership;
 use crate::network::Peer;
-use crate::network::envelope::seal;
-use crate::node::inspect::Kind;
+use crate::network::envelope::forwarded;
+use crate::node::broker_channel::OTHER_VERSION;
 use crate::node::long_work;
 use crate::node::{Node, Retry};
 use crate::partitions::Partitions;
@@ -106,7 +106,10 @@ impl Unavailable {
 
 impl From<ErrorCode> for Unavailable {
     fn from(error: ErrorCode) -> Unavailable {
-        Unavailable::now(format_args!("the topic _schemas has the error {}", error.name()))
+        match error {
+            ErrorCode::UnsupportedVersion => Unavailable::now(format_args!("the leader of _schemas {OTHER_VERSION}")),
+            _ => Unavailable::now(format_args!("the topic _schemas has the error {}", error.name())),
+        }
     }
 }
 
@@ -167,9 +170,15 @@ pub(crate) async fn read_as_broker(schemas: &Arc<Schemas>, request: &Request) ->
 }
 
 /// Answers a write that another broker has forwarded. The request and the response are JSON.
-pub(crate) async fn answer_forwarded(schemas: &Arc<Schemas>, client: Arc<Peer>, request: &[u8]) -> Option<Bytes> {
-    let response = Job::new(Arc::clone(schemas), client, serde_json::from_slice(request).ok()?, true).run().await;
-    serde_json::to_vec(&response).ok().map(Bytes::from)
+pub(crate) async fn answer_forwarded(
+    schemas: &Arc<Schemas>,
+    client: Arc<Peer>,
+    call: CallRegistryRequest,
+) -> Result<WriteSchemasResponse, ErrorCode> {
+    let body = String::from_utf8(call.body.into()).or(Err(ErrorCode::InvalidRequest))?;
+    let request = Request { method: call.method, path: call.path, query: call.query, body };
+    let Response { status, body } = Job::new(Arc::clone(schemas), client, request, true).run().await;
+    Ok(WriteSchemasResponse { error_code: 0, status, body: body.into() })
 }
 
 /// A request in progress.
@@ -289,9 +298,13 @@ impl Job {
     }
 
     async fn forward(&self, leader: i32) -> Option<Response> {
-        let envelope = seal(serde_json::to_vec(&self.request).ok()?.into(), &self.client).ok()?;
-        serde_json::from_slice(&self.schemas.node.inspect(leader, Kind::SchemaWrite, envelope, TIMEOUT).await.ok()?)
-            .ok()
+        let node = &self.schemas.node;
+        let Request { method, path, query, body } = self.request.clone();
+        let call = CallRegistryRequest { method, path, query, body: body.into() };
+        let request = WriteSchemasRequest { sender: node.proof(), client: forwarded(&self.client).ok()?, call };
+
+        let response = node.ask_node(leader, &request, TIMEOUT).await.ok()?;
+        Some(Response { status: response.status, body: String::from_utf8(response.body.into()).ok()? })
     }
 }
 

@@ -38,7 +38,7 @@ use self::text::{say, say_n};
 pub use backup::BackupStatus;
 pub use outages::node_ids;
 pub use remedies::skipped_topic;
-pub use report::{GroupLag, LagQuery, LagReport, PartitionLag, ReportedStep};
+pub use report::{GroupLag, LagReport, PartitionLag, ReportedStep};
 pub use status::{Check, NodeState, NodeStatus, ReportedProblem, StatusReport, WitnessStatus};
 
 use crate::{Diagnosis, Group, GroupType, Problem, Sample};

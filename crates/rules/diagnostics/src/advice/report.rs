@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::HashMap;
 
+use protocol::messages::ReportLagRequest;
 use serde::{Deserialize, Serialize};
 use text::printable;
 
@@ -18,16 +19,6 @@ const ENTRY_BYTES: usize = 600;
 const PARTITIONS_MAX: usize = 1_000;
 /// Each command repeats the connection.
 pub(super) const CONNECTION_BYTES_MAX: usize = 16 << 10;
-
-/// The question of `yeoul lag`.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct LagQuery {
-    /// The group to explain. `None` lists all groups.
-    pub group: Option<String>,
-    /// The words that connect a command to the cluster, such as `--bootstrap-server` and its value.
-    pub connection: Vec<String>,
-}
 
 /// The groups that the caller may describe.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -121,7 +112,7 @@ pub struct PartitionLag {
 
 impl Sample {
     /// Answers a query at the time `now_ms`. `None` if the words of its connection are too long.
-    pub fn lag_report(&self, query: &LagQuery, now_ms: i64) -> Option<LagReport> {
+    pub fn lag_report(&self, query: &ReportLagRequest, now_ms: i64) -> Option<LagReport> {
         if query.connection.iter().map(|word| word.len() + 16).sum::<usize>() > CONNECTION_BYTES_MAX {
             return None;
         }

@@ -226,6 +226,8 @@ impl Sample {
     pub fn can_stop_node(&self) -> bool {
         let quorum = &self.contact.quorum;
         let health = self.totals.health;
+        // A rolling upgrade must not wait for a reading that cannot come.
+        let never_reports = |id| self.contact.other_versions.contains(&id);
         let works = |broker: &Broker| {
             let Condition { has_hanging_disk, is_isolated, is_recovering_controller, is_observing_controller, .. } =
                 broker.condition;
@@ -244,9 +246,9 @@ impl Sample {
             && quorum.controllers().iter().all(|voter| voter.is_up_to_date)
             && self.nodes().all(works)
             // The faults of a silent broker are unknown.
-            && self.silent.is_empty()
+            && self.silent.iter().all(|it| never_reports(it.broker))
             // A witness frees its space some seconds after the brokers are in sync.
-            && self.witness.as_ref().is_none_or(|it| it.state == WitnessState::Idle)
+            && self.witness.as_ref().is_none_or(|it| it.state == WitnessState::Idle || never_reports(it.id))
             && !self.is_taken_over
             && health.in_sync == health.partitions
     }

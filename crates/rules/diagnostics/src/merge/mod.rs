@@ -21,9 +21,10 @@ pub(crate) use pace::Pace;
 use progress::Question;
 pub(crate) use tenure::Tenure;
 
+use protocol::messages::LogPosition;
+
 use crate::{
-    BEHIND_MS, Group, GroupPartition, GroupTopic, HotKey, Layout, Lookup, Position, Reading, Sample, Totals,
-    Transaction, Witness,
+    BEHIND_MS, Group, GroupPartition, GroupTopic, HotKey, Layout, Lookup, Reading, Sample, Totals, Transaction, Witness,
 };
 
 /// A rate covers at least this long. A sample that follows sooner repeats the previous rate.
@@ -93,8 +94,8 @@ impl Merger {
 
 impl Draft {
     /// Returns the positions that each leader must look up. The most important positions on disk come first.
-    pub fn positions(&self) -> impl Iterator<Item = (i32, Vec<Position>)> {
-        let positions = |questions: &[Question]| questions.iter().map(|question| question.position).collect();
+    pub fn positions(&self) -> impl Iterator<Item = (i32, Vec<LogPosition>)> {
+        let positions = |questions: &[Question]| questions.iter().map(|question| question.position.clone()).collect();
         self.questions.iter().map(move |(leader, questions)| (*leader, positions(questions)))
     }
 
@@ -131,7 +132,7 @@ impl Draft {
     /// Returns the ends of the partitions whose keys each leader must count. They are the hot partitions of the topics
     /// in which a group was behind in the last sample.
     /// For a share group with key order, it is the partition with the largest lag.
-    pub fn hot_partitions(&self) -> BTreeMap<i32, Vec<Position>> {
+    pub fn hot_partitions(&self) -> BTreeMap<i32, Vec<LogPosition>> {
         let earlier = || self.groups.iter().filter_map(|draft| draft.before.as_deref());
         let is_behind = |read: &&GroupTopic| read.progress.lag.is_behind();
         let names: BTreeSet<&str> =
@@ -145,9 +146,9 @@ impl Draft {
         let hot = hot.chain(ordered).collect::<BTreeSet<_>>().into_iter().filter_map(|(name, number)| {
             let topic = self.sample.topic(name)?;
             let hot = topic.partition(number)?;
-            Some((hot.leader?, Position { topic_id: topic.id, partition: number, offset: hot.log?.next_offset }))
+            Some((hot.leader?, LogPosition { topic_id: topic.id, partition: number, offset: hot.log?.next_offset }))
         });
-        let mut by_leader = BTreeMap::<i32, Vec<Position>>::new();
+        let mut by_leader = BTreeMap::<i32, Vec<LogPosition>>::new();
         for (leader, position) in hot.take(HOT_PARTITIONS_MAX) {
             by_leader.entry(leader).or_default().push(position);
         }
@@ -155,7 +156,7 @@ impl Draft {
     }
 
     /// Takes the most frequent key of one of the [`Draft::hot_partitions`].
-    pub fn set_hot_key(&mut self, position: Position, key: HotKey) {
+    pub fn set_hot_key(&mut self, position: &LogPosition, key: HotKey) {
         let topic = self.sample.topics.iter().find(|topic| topic.id == position.topic_id);
         self.sample.clues.hot_keys.extend(topic.map(|topic| ((topic.name.clone(), position.partition), key)));
     }

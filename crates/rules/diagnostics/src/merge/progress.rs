@@ -10,14 +10,15 @@ use crate::forecast::{forecast, size_limit};
 use crate::group::{LagHistory, messages_behind};
 use crate::history::{Day, Hour};
 use crate::topic::{distance, known_sum, known_total};
+use protocol::messages::LogPosition;
+
 use crate::{
-    Forecast, Group, GroupPartition, GroupTopic, HOUR_MS, Lag, LogExtent, Lookup, Point, Position, Progress, Reason,
-    Topic,
+    Forecast, Group, GroupPartition, GroupTopic, HOUR_MS, Lag, LogExtent, Lookup, Point, Progress, Reason, Topic,
 };
 
 /// A position to look up, and the partition of a group that needs the result.
 pub(super) struct Question {
-    pub(super) position: Position,
+    pub(super) position: LogPosition,
     /// The indexes of the group, of its topic and of the partition.
     place: [usize; 3],
     /// The rank within the group, and whether the previous sample had the timestamp.
@@ -46,7 +47,7 @@ pub(super) fn questions(groups: &[DraftGroup], topics: &[Arc<Topic>]) -> BTreeMa
             let was_known = || before().is_some_and(|before| before.lookup != Lookup::Skipped);
             let is_cold = topic.partition(read.partition).is_some_and(|it| read.oldest < it.memory_offset);
             by_leader.entry(leader).or_default().push(Question {
-                position: Position { topic_id: topic.id, partition: read.partition, offset: read.oldest },
+                position: LogPosition { topic_id: topic.id, partition: read.partition, offset: read.oldest },
                 place: [group_index, topic_index, index],
                 priority: if is_cold { (rank + 1, was_known()) } else { (0, false) },
             });

@@ -3,10 +3,10 @@
 
 use std::collections::BTreeSet;
 
-use bytes::Bytes;
-use client::{ClientError, Cluster, Connection, ReportKind};
+use client::{ClientError, Cluster, Connection};
 use coordinator::Reservation;
 use diagnostics::{GroupIdCollision, NameReport};
+use protocol::messages::ReportGroupNamesRequest;
 use text::{escaped, shell_word};
 
 use super::flags::General;
@@ -57,8 +57,8 @@ async fn all_reports(cluster: &mut Cluster) -> Result<Vec<NameReport>, ClientErr
 }
 
 async fn ask(connection: &Connection, id: &str) -> Result<Vec<NameReport>, ClientError> {
-    let report = connection.report(ReportKind::GroupNames, Bytes::copy_from_slice(id.as_bytes())).await?;
-    Ok(report.and_then(|report| diagnostics::decode(&report)).unwrap_or_default())
+    let report = connection.report(&ReportGroupNamesRequest { group: id.to_owned() }).await?;
+    Ok(report.and_then(|report| serde_json::from_slice(&report.json).ok()).unwrap_or_default())
 }
 
 pub(super) fn reservation_of(report: &NameReport) -> Option<Reservation<'_>> {

@@ -6,11 +6,12 @@ use std::io;
 use std::path::Path;
 
 use bytes::Bytes;
+use client::ClientError;
 use client::http::{Endpoint, Response, Url};
-use client::{ClientError, ReportKind};
 use config::keys::client::SASL_JAAS_CONFIG;
 use config::{HostPort, Properties, is_loopback, parse_host_port};
 use data_encoding::BASE64;
+use protocol::messages::ReportCacheRequest;
 use protocol::{ErrorCode, Secret};
 use sasl::LoginModule;
 use serde_json::Value;
@@ -95,14 +96,14 @@ async fn ask_brokers(args: &CacheArgs) -> Result<Vec<(Option<i32>, Bytes)>, Fail
 
     let mut responses = Vec::new();
     for id in args.broker.map_or(ids, |id| vec![id]) {
-        let report = async { cluster.node(id).await?.report(ReportKind::Cache, Bytes::new()).await };
+        let report = async { cluster.node(id).await?.report(&ReportCacheRequest {}).await };
         let response = report.await.map_err(|error| broker_failed(id, &error))?;
         let other = || {
             Failure::failed(format_args!(
-                "Broker {id} is not Yeoul, so it cannot report its cache. Choose a broker with --broker"
+                "Broker {id} is not Yeoul of this version, so it cannot report its cache. Choose a broker with --broker"
             ))
         };
-        responses.push((Some(id), response.ok_or_else(other)?));
+        responses.push((Some(id), response.ok_or_else(other)?.json));
     }
     Ok(responses)
 }

@@ -8,9 +8,10 @@ use std::time::Duration;
 
 use ::text::printable;
 use bytes::Bytes;
-use client::{ClientError, Cluster, ReportKind};
-use diagnostics::advice::{Command, LagQuery, LagReport};
+use client::{ClientError, Cluster};
+use diagnostics::advice::{Command, LagReport};
 use protocol::ErrorCode;
+use protocol::messages::ReportLagRequest;
 use tokio::time::{Instant, sleep};
 use yeoul_tools::HELP;
 use yeoul_tools::connection::{Brokers, block_on};
@@ -72,7 +73,7 @@ struct Answer {
 
 /// Asks a broker, and prints its answer.
 pub fn run(args: &LagArgs) -> Result<(), Failure> {
-    let query = LagQuery { group: args.name.clone().or(args.group.clone()), connection: args.brokers.words() };
+    let query = ReportLagRequest { group: args.name.clone().or(args.group.clone()), connection: args.brokers.words() };
     block_on(async {
         let mut cluster = args.brokers.connect().await?;
         if args.watch {
@@ -90,7 +91,7 @@ pub fn run(args: &LagArgs) -> Result<(), Failure> {
 }
 
 /// Only the first request and a closed output end the watch, so that it outlasts the restart of a broker.
-async fn watch(cluster: &mut Cluster, query: &LagQuery, args: &LagArgs) -> Result<(), Failure> {
+async fn watch(cluster: &mut Cluster, query: &ReportLagRequest, args: &LagArgs) -> Result<(), Failure> {
     let mut answer = Ok(settled(cluster, query, Duration::ZERO).await?);
     loop {
         if args.form.output == Output::Text {
@@ -112,7 +113,7 @@ async fn watch(cluster: &mut Cluster, query: &LagQuery, args: &LagArgs) -> Resul
 }
 
 /// Asks again while a later answer can say more, but only for `patience`.
-async fn settled(cluster: &mut Cluster, query: &LagQuery, patience: Duration) -> Result<Answer, Failure> {
+async fn settled(cluster: &mut Cluster, query: &ReportLagRequest, patience: Duration) -> Result<Answer, Failure> {
     let deadline = Instant::now() + patience;
     loop {
         let is_last = Instant::now() >= deadline;
@@ -135,16 +136,20 @@ async fn settled(cluster: &mut Cluster, query: &LagQuery, patience: Duration) ->
     }
 }
 
-async fn ask(cluster: &mut Cluster, query: &LagQuery) -> Result<Option<Bytes>, ClientError> {
-    let query = serde_json::to_vec(query).expect("a query contains only strings");
-    cluster.current_connection().await?.report(ReportKind::Lag, query.into()).await
+async fn ask(cluster: &mut Cluster, query: &ReportLagRequest) -> Result<Option<Bytes>, ClientError> {
+    Ok(cluster.current_connection().await?.report(query).await?.map(|response| response.json))
 }
 
 fn is_settled(report: &LagReport) -> bool {
     report.is_complete && report.age_ms <= AGE_MS_MAX && !report.groups.iter().any(|group| group.is_measuring)
 }
 
-async fn print(cluster: &mut Cluster, query: &LagQuery, answer: &Answer, output: Output) -> Result<(), Failure> {
+async fn print(
+    cluster: &mut Cluster,
+    query: &ReportLagRequest,
+    answer: &Answer,
+    output: Output,
+) -> Result<(), Failure> {
     let Answer { report, json } = answer;
     let text = match (&query.group, report.groups.first()) {
         (Some(id), None) if report.is_complete => return Err(unknown_group(cluster, query, id).await),
@@ -163,8 +168,8 @@ async fn print(cluster: &mut Cluster, query: &LagQuery, answer: &Answer, output:
     Ok(())
 }
 
-async fn unknown_group(cluster: &mut Cluster, query: &LagQuery, id: &str) -> Failure {
-    let all = settled(cluster, &LagQuery::default(), Duration::ZERO).await;
+async fn unknown_group(cluster: &mut Cluster, query: &ReportLagRequest, id: &str) -> Failure {
+    let all = settled(cluster, &ReportLagRequest::default(), Duration::ZERO).await;
     let groups = all.map(|answer| answer.report.groups).unwrap_or_default();
     let list = Command::new("lag", &query.connection);
     let help = match config::closest(id, groups.iter().map(|group| group.group.as_str())) {
@@ -174,18 +179,18 @@ async fn unknown_group(cluster: &mut Cluster, query: &LagQuery, id: &str) -> Fai
     Failure::failed(format_args!("There is no group {}. {help}", printable(id)))
 }
 
-fn needs_yeoul(query: &LagQuery) -> Failure {
+fn needs_yeoul(query: &ReportLagRequest) -> Failure {
     let describe = Command::new("consumer-groups", &query.connection).flag("--describe").flag("--lag-time");
     let describe = match &query.group {
         Some(group) => describe.option("--group", group),
         None => describe.flag("--all-groups"),
     };
     Failure::failed(format_args!(
-        "`yeoul lag` needs a Yeoul broker, because Apache Kafka does not report the causes of lag. This command shows the lag alone:\n  {describe}"
+        "`yeoul lag` needs a Yeoul broker of this version, because Apache Kafka does not report the causes of lag. This command shows the lag alone:\n  {describe}"
     ))
 }
 
-fn refusal(error: ClientError, query: &LagQuery) -> Failure {
+fn refusal(error: ClientError, query: &ReportLagRequest) -> Failure {
     match (error.code(), &query.group) {
         (Some(ErrorCode::GroupAuthorizationFailed), Some(group)) => Failure::failed(format_args!(
             "You need the permission Describe for group {}. Ask an administrator for it",

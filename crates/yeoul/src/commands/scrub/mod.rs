@@ -5,10 +5,11 @@ mod text;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use client::{ClientError, Cluster, ReportKind};
-use diagnostics::{DamagedReplica, RepairState, ScrubAction, ScrubQuery, ScrubReport};
+use client::{ClientError, Cluster};
+use diagnostics::{DamagedReplica, RepairState, ScrubAction, ScrubReport};
 use metadata::WITNESS_VERSION;
 use protocol::ErrorCode;
+use protocol::messages::ScrubRequest;
 use serde::Serialize;
 use tokio::time::sleep;
 use yeoul_tools::HELP;
@@ -38,7 +39,7 @@ pub struct ScrubArgs {
     #[arg(long)]
     topic: Option<String>,
     /// Only this partition of the topic
-    #[arg(long, requires = "topic")]
+    #[arg(long, requires = "topic", value_parser = clap::value_parser!(i32).range(0..))]
     partition: Option<i32>,
     /// Start no check, and show what the brokers have found so far
     #[arg(long)]
@@ -163,7 +164,11 @@ impl Survey<'_> {
     }
 
     async fn ask(&mut self, action: ScrubAction) -> Result<Summary, Failure> {
-        let query = ScrubQuery { action, topic: self.args.topic.clone(), partition: self.args.partition };
+        let query = ScrubRequest {
+            action: action as i8,
+            topic: self.args.topic.clone(),
+            partition: self.args.partition.unwrap_or(-1),
+        };
         let mut summary = Summary { omits_witness: self.has_witness, ..Summary::default() };
         for (broker, replicas) in self.replicas.clone() {
             let answer = report(&mut self.cluster, broker, &query).await;
@@ -196,10 +201,9 @@ impl Survey<'_> {
     }
 }
 
-async fn report(cluster: &mut Cluster, broker: i32, query: &ScrubQuery) -> Result<Option<ScrubReport>, ClientError> {
-    let query = serde_json::to_vec(query).expect("a query has no map");
-    let json = cluster.node(broker).await?.report(ReportKind::Scrub, query.into()).await?;
-    Ok(json.and_then(|json| serde_json::from_slice(&json).ok()))
+async fn report(cluster: &mut Cluster, broker: i32, query: &ScrubRequest) -> Result<Option<ScrubReport>, ClientError> {
+    let response = cluster.node(broker).await?.report(query).await?;
+    Ok(response.and_then(|it| serde_json::from_slice(&it.json).ok()))
 }
 
 fn is_denial(error: &ClientError) -> bool {

@@ -7,10 +7,9 @@ mod text;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use client::{ClientError, Cluster, Connection, ReportKind};
+use client::{ClientError, Cluster, Connection};
 use diagnostics::advice::{Command, NodeState, StatusReport};
-use protocol::ErrorCode;
-use protocol::messages::MetadataRequest;
+use protocol::messages::{MetadataRequest, ReportStatusRequest};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
@@ -168,7 +167,7 @@ async fn ask(brokers: &Brokers) -> Result<Option<Answer>, Failure> {
     let options = client::ClientOptions { request_timeout: REPORT_MAX, ..brokers.options_within(CONNECT_MAX)? };
     let servers = brokers.bootstrap_server.join(",");
     let deadline = Instant::now() + CONNECT_MAX;
-    let query = Bytes::from(serde_json::to_vec(&brokers.words()).expect("a query contains only strings"));
+    let query = ReportStatusRequest { connection: brokers.words() };
 
     let attempts = async {
         loop {
@@ -192,7 +191,7 @@ async fn ask(brokers: &Brokers) -> Result<Option<Answer>, Failure> {
 }
 
 /// The first broker can be cut off from a working cluster, or be Apache Kafka. Another broker then knows better.
-async fn best_answer(mut cluster: Cluster, query: &Bytes) -> Result<Option<Answer>, ClientError> {
+async fn best_answer(mut cluster: Cluster, query: &ReportStatusRequest) -> Result<Option<Answer>, ClientError> {
     let sees_controller = |answer: &Answer| answer.report.has_active_controller == Some(true);
     let connection = cluster.any_connection().await?;
     let first = report(&connection, query).await?;
@@ -221,11 +220,8 @@ async fn best_answer(mut cluster: Cluster, query: &Bytes) -> Result<Option<Answe
 }
 
 /// Returns `None` for Apache Kafka, and for a version of Yeoul without this report.
-async fn report(connection: &Connection, query: &Bytes) -> Result<Option<Answer>, ClientError> {
-    let json = match connection.report(ReportKind::Status, query.clone()).await {
-        Err(error) if error.code() == Some(ErrorCode::UnsupportedVersion) => None,
-        answer => answer?,
-    };
+async fn report(connection: &Connection, query: &ReportStatusRequest) -> Result<Option<Answer>, ClientError> {
+    let json = connection.report(query).await?.map(|response| response.json);
     Ok(json.and_then(|json| Some(Answer { report: serde_json::from_slice(&json).ok()?, json })))
 }
 

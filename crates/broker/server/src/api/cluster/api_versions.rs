@@ -7,7 +7,7 @@ use protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 use protocol::{ApiKey, DecodeError, ErrorCode, Message, Reader, VersionRange};
 
 use crate::Broker;
-use crate::api::{Call, Handle, Row, inspect, report, rows_on};
+use crate::api::{Call, Handle, Row, nodes, report, rows_on};
 use crate::network::{CloseReason, Done, Software, Started};
 
 /// The first version with the name and version of the client software.
@@ -97,9 +97,14 @@ fn supported(broker: &Broker, call: &Call) -> ApiVersionsResponse {
     let is_offered =
         |row: &&Row| row.advertised && (!row.key.is_private() || &*call.client_id == client::REPORT_CLIENT_ID);
     let apis = rows_on(call.listener).filter(is_offered).map(|row| advertised(broker, row));
+    let own = ApiKey::private().filter(|key| nodes::is_offered(broker, call, *key) || report::is_offered(call, *key));
+    let own = own.filter_map(|key| {
+        let VersionRange { min, max } = key.versions()?;
+        Some(ApiVersion { api_key: key.0, min_version: min, max_version: max })
+    });
 
     ApiVersionsResponse {
-        api_keys: apis.chain(inspect::advertised(broker, call)).chain(report::advertised(call)).collect(),
+        api_keys: apis.chain(own).collect(),
         supported_features: metadata::registered_features(false).filter(is_used).filter(shown).map(feature).collect(),
         finalized_features: committed.image.features.iter().chain(kraft_version).map(finalized).collect(),
         finalized_features_epoch: committed.offset - 1,

@@ -9,7 +9,7 @@ use quota::Holder;
 use text::shell_word;
 
 use crate::api::guards::Guard;
-use crate::api::{Call, Handle, Throttle, inspect};
+use crate::api::{Call, Handle, Throttle, viewers};
 use crate::monitoring::inspection::CLIENT_ID;
 use crate::network::{Peer, Started};
 use crate::security::access::Access;
@@ -55,7 +55,7 @@ pub(crate) async fn of_viewer(broker: &Arc<Broker>, viewer: Arc<Peer>, request: 
     // Parallel lookups have all passed the first check.
     let response = quota_refusal(&throttle).unwrap_or(response);
     throttle.charge_bytes(read_bytes);
-    inspect::delay(Some(throttle)).await;
+    viewers::delay(Some(throttle)).await;
     response
 }
 
@@ -63,7 +63,7 @@ pub(crate) async fn of_viewer(broker: &Arc<Broker>, viewer: Arc<Peer>, request: 
 fn quota_refusal(throttle: &Throttle) -> Option<GetValueResponse> {
     let message = "The lookups exceed this user's consumer_byte_rate, because each counts its whole batch. Send fewer, \
                    or raise the quota with `yeoul configs`";
-    let is_exceeded = throttle.time_for_earlier_bytes() > inspect::THROTTLE_MAX;
+    let is_exceeded = throttle.time_for_earlier_bytes() > viewers::THROTTLE_MAX;
     is_exceeded.then(|| lookups::refusal(ErrorCode::ThrottlingQuotaExceeded, message.to_owned()))
 }
 

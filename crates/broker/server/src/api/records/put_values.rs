@@ -9,7 +9,7 @@ use text::shell_word;
 
 use crate::Broker;
 use crate::api::guards::Guard;
-use crate::api::{Call, Handle, Throttle, inspect};
+use crate::api::{Call, Handle, Throttle, viewers};
 use crate::lookups::puts::{self, Sender, not_written};
 use crate::monitoring::inspection::CLIENT_ID;
 use crate::network::{Peer, Started};
@@ -56,14 +56,14 @@ pub(crate) async fn of_viewer(
 
     call.throttle = Throttle::of(broker, &call);
     let response = charge_and_put(broker, &call, request).await;
-    inspect::delay(call.throttle).await;
+    viewers::delay(call.throttle).await;
     response
 }
 
 /// The quotas refuse only before the put, because a later refusal would deny a written one.
 async fn charge_and_put(broker: &Broker, call: &Call, request: &PutValuesRequest) -> PutValuesResponse {
     if let Some(throttle) = &call.throttle {
-        if throttle.time_for_earlier_bytes() > inspect::THROTTLE_MAX {
+        if throttle.time_for_earlier_bytes() > viewers::THROTTLE_MAX {
             let reason = "the puts exceed this user's producer_byte_rate, or their reads exceed its \
                           consumer_byte_rate. Send fewer, or raise the quota with `yeoul configs`";
             return not_written(ErrorCode::ThrottlingQuotaExceeded, reason);

@@ -7,8 +7,8 @@ use bytes::Bytes;
 use lookup::Obstacle;
 use lookup::put::{PUT_BYTES_MAX, size_bytes};
 use metadata::{Image, PUT_VERSION, Topic};
-use protocol::messages::{ForwardedPut, PutValuesRequest, PutValuesResponse};
-use protocol::{ErrorCode, Message, Reader, ledger};
+use protocol::messages::{ForwardPutRequest, ForwardPutResponse, ForwardedPut, PutValuesRequest, PutValuesResponse};
+use protocol::{ErrorCode, ledger};
 use quota::Holder;
 use tokio::time::{Instant, timeout_at};
 
@@ -16,11 +16,10 @@ use super::rounds::submit;
 use super::{Attempt, CHANGING, failure, not_written, unknown_outcome, validate_put};
 use crate::lookups::pools::owner;
 use crate::lookups::request::{PATIENCE, RETRY};
-use crate::lookups::rounds::{encode, view_of};
+use crate::lookups::rounds::view_of;
 use crate::lookups::{Lookups, newest_metadata};
 use crate::membership::quorum_read::confirm_metadata;
-use crate::node::broker_channel::NOT_SENT;
-use crate::node::inspect::Kind;
+use crate::node::broker_channel::{NOT_SENT, OTHER_VERSION};
 
 /// A shorter attempt would often turn a known obstacle into an unknown outcome.
 const ATTEMPT_TIME_MIN: Duration = Duration::from_millis(250);
@@ -140,18 +139,18 @@ async fn forward(lookups: &Lookups, topic: &Topic, leader_id: i32, put: Forwarde
 
     let time_limit = deadline.saturating_duration_since(Instant::now());
     let put = ForwardedPut { timeout_ms: time_limit.as_millis() as i32, ..put };
-    let payload = encode(&put).ok_or("the put cannot be encoded")?;
-    let reply = match lookups.node.inspect(leader_id, Kind::Put, payload, time_limit).await {
-        Ok(reply) => PutValuesResponse::decode(&mut Reader::new(reply), 0).ok(),
+    let request = ForwardPutRequest { sender: lookups.node.proof(), put };
+    let response = match lookups.node.ask_node(leader_id, &request, time_limit).await {
+        Ok(response) => response.outcome,
+        Err(ErrorCode::UnsupportedVersion) => return Err(format!("broker {leader_id} {OTHER_VERSION}").into()),
         Err(NOT_SENT) => return Err(format!("broker {leader_id} accepts no connection").into()),
         // The check of the sender precedes all work.
         Err(ErrorCode::ClusterAuthorizationFailed) => {
             return Err(format!("broker {leader_id} does not accept this broker").into());
         }
-        Err(_) => None,
+        Err(_) => return Ok(unknown_outcome(&format!("broker {leader_id} does not answer"))),
     };
 
-    let Some(response) = reply else { return Ok(unknown_outcome(&format!("broker {leader_id} does not answer"))) };
     if response.error_code != ErrorCode::LeaderNotAvailable.code() {
         return Ok(response);
     }
@@ -160,8 +159,10 @@ async fn forward(lookups: &Lookups, topic: &Topic, leader_id: i32, put: Forwarde
 }
 
 /// Answers the put that another broker has forwarded. An obstacle travels as `LEADER_NOT_AVAILABLE`.
-pub(crate) async fn answer_forwarded(lookups: &Arc<Lookups>, payload: Bytes) -> Result<Bytes, ErrorCode> {
-    let put = ForwardedPut::decode(&mut Reader::new(payload), 0).or(Err(ErrorCode::InvalidRequest))?;
+pub(crate) async fn answer_forwarded(
+    lookups: &Arc<Lookups>,
+    ForwardPutRequest { put, .. }: ForwardPutRequest,
+) -> Result<ForwardPutResponse, ErrorCode> {
     let ForwardedPut { writes, id, reason, .. } = put.clone();
     let request = PutValuesRequest { writes, id, reason, ..Default::default() };
     if validate_put(&request).is_err() || size_bytes(&put.writes) > PUT_BYTES_MAX {
@@ -175,5 +176,5 @@ pub(crate) async fn answer_forwarded(lookups: &Arc<Lookups>, payload: Bytes) -> 
             PutValuesResponse { is_lasting, ..failure(ErrorCode::LeaderNotAvailable, reason) }
         }
     };
-    encode(&response).ok_or(ErrorCode::UnknownServerError)
+    Ok(ForwardPutResponse { error_code: 0, outcome: response })
 }

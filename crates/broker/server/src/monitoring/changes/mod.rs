@@ -18,10 +18,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures::future::{BoxFuture, FutureExt, Shared, join_all};
 use host::threads::Mutex;
 use host::{Clock, Host};
+use protocol::messages::{ReadChangesRequest, ReadChangesResponse};
 use protocol::{ErrorCode, Principal};
 use quorum::{Quorum, QuorumError};
 use tokio::time::timeout;
@@ -31,7 +31,7 @@ pub(crate) use groups::{PossibleReset, note_join};
 pub(crate) use requests::is_noted;
 
 use crate::Broker;
-use crate::node::inspect::Kind;
+use crate::monitoring::json_of;
 use history::{History, Logged};
 use notes::Notes;
 
@@ -121,10 +121,11 @@ impl ChangeLog {
 
     async fn ask(&self, broker: &Broker, node_id: i32) {
         let known = self.sources.lock().others.get(&node_id).cloned();
-        let version = known.as_ref().map(|notes| notes.version.to_be_bytes().to_vec()).unwrap_or_default();
-        let notes = match broker.inspect(node_id, Kind::Changes, version.into(), ASK_TIMEOUT).await {
-            Ok(json) if json.is_empty() => known,
-            Ok(json) => serde_json::from_slice(&json).ok(),
+        let known_version = known.as_ref().map_or(0, |notes| notes.version.cast_signed());
+        let request = ReadChangesRequest { sender: broker.node.proof(), known_version };
+        let notes = match broker.node.ask_node(node_id, &request, ASK_TIMEOUT).await {
+            Ok(response) if response.json.is_empty() => known,
+            Ok(response) => serde_json::from_slice(&response.json).ok(),
             Err(_) => None,
         };
         let mut sources = self.sources.lock();
@@ -180,12 +181,12 @@ pub(crate) async fn of_cluster(broker: &Arc<Broker>) -> Changes {
 }
 
 /// Returns the notes of this broker as JSON for another broker. Empty if they still have the version that it knows.
-pub(crate) fn notes_after(broker: &Broker, known_version: &[u8]) -> Result<Bytes, ErrorCode> {
+pub(crate) fn notes_after(broker: &Broker, request: ReadChangesRequest) -> Result<ReadChangesResponse, ErrorCode> {
     let notes = broker.monitoring.changes.as_ref().ok_or(ErrorCode::UnsupportedVersion)?.notes.lock();
-    if notes.version.to_be_bytes() == known_version {
-        return Ok(Bytes::new());
+    if notes.version.cast_signed() == request.known_version {
+        return Ok(ReadChangesResponse::default());
     }
-    serde_json::to_vec(&*notes).map(Bytes::from).map_err(|_| ErrorCode::UnknownServerError)
+    Ok(ReadChangesResponse { error_code: 0, json: json_of(&*notes)? })
 }
 
 /// Returns `None` for a client without a login.

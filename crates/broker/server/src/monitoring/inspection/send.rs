@@ -6,7 +6,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use protocol::messages::{
-    CallRegistryRequest, FindCoordinatorRequest, GetValueRequest, GetValueResponse, PutValuesRequest, PutValuesResponse,
+    CallRegistryRequest, FindCoordinatorRequest, GetValueRequest, GetValueResponse, PutValuesRequest,
+    PutValuesResponse, RunAsViewerRequest,
 };
 use protocol::{ApiKey, ErrorCode, Request};
 use thiserror::Error;
@@ -17,11 +18,10 @@ use crate::Broker;
 use crate::coordinators::shell::partition_in;
 use crate::lookups::puts::not_written;
 use crate::membership::quorum_read::confirms_leaders;
-use crate::network::envelope::{decode_response, encode_request, seal};
+use crate::network::envelope::{decode_response, encode_request, forwarded};
 use crate::network::{CloseReason, Peer};
-use crate::node::broker_channel::NOT_SENT;
+use crate::node::broker_channel::{NOT_SENT, OTHER_VERSION};
 use crate::node::controller_channel::has_error;
-use crate::node::inspect::Kind;
 use crate::node::internal_topics::CONSUMER_OFFSETS;
 use crate::schemas::STORE_ERROR;
 
@@ -69,7 +69,7 @@ pub enum SendError {
     /// The group's partition of `__consumer_offsets` is offline, or the topic cannot be created yet.
     #[error("the group has no coordinator")]
     NoCoordinator,
-    /// The broker is down, too slow, or Apache Kafka, or its response is invalid. The request may have taken effect.
+    /// The broker is down or too slow, or its response is invalid. The request may have taken effect.
     #[error("broker {node_id} did not answer")]
     Unanswered {
         /// The broker.
@@ -218,27 +218,17 @@ impl Inspector {
     }
 }
 
-impl Broker {
-    /// Sends a payload once to another broker, and returns the payload of its response.
-    pub(crate) async fn inspect(
-        &self,
-        node_id: i32,
-        kind: Kind,
-        payload: Bytes,
-        time_limit: Duration,
-    ) -> Result<Bytes, SendError> {
-        let reason = match self.node.inspect(node_id, kind, payload, time_limit).await {
-            Ok(payload) => return Ok(payload),
-            Err(NOT_SENT | ErrorCode::NetworkException | ErrorCode::UnsupportedVersion) => {
-                return Err(SendError::Unanswered { node_id });
-            }
-            Err(ErrorCode::ClusterAuthorizationFailed) => {
-                format!("broker {} lacks ClusterAction, or its registration has not arrived there yet", self.node.id)
-            }
-            Err(error) => error.name().to_owned(),
-        };
-        Err(SendError::Rejected { node_id, reason })
-    }
+/// Explains an error of [`ask_node`](crate::node::Node::ask_node).
+fn send_error(broker: &Broker, node_id: i32, error: ErrorCode) -> SendError {
+    let reason = match error {
+        NOT_SENT | ErrorCode::NetworkException => return SendError::Unanswered { node_id },
+        ErrorCode::UnsupportedVersion => format!("it {OTHER_VERSION}"),
+        ErrorCode::ClusterAuthorizationFailed => {
+            format!("broker {} lacks ClusterAction, or its registration has not arrived there yet", broker.node.id)
+        }
+        error => error.name().to_owned(),
+    };
+    SendError::Rejected { node_id, reason }
 }
 
 pub(super) fn exchange<'a>(
@@ -252,8 +242,10 @@ pub(super) fn exchange<'a>(
     let rejected = move |reason| SendError::Rejected { node_id, reason };
     Box::pin(async move {
         if node_id != broker.node.id {
-            let envelope = seal(frame, &peer).map_err(|error| rejected(error.to_string()))?;
-            return broker.inspect(node_id, Kind::Request, envelope, time_limit).await;
+            let viewer = forwarded(&peer).map_err(|error| rejected(error.to_string()))?;
+            let request = RunAsViewerRequest { sender: broker.node.proof(), viewer, request_data: frame };
+            let response = broker.node.ask_node(node_id, &request, time_limit).await;
+            return response.map(|it| it.response_data).map_err(|error| send_error(broker, node_id, error));
         }
         let response = tokio::time::timeout(time_limit, broker.monitoring.handlers.run(broker, peer, frame)).await;
         response.map_err(|_| SendError::Unanswered { node_id })?.map_err(|reason| rejected(reason.0))

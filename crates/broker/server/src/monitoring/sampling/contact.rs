@@ -38,5 +38,5 @@ pub(super) async fn probe(node: &Node, quorum: Option<Quorum>, silent: Vec<i32>)
     };
     let brokers = silent.into_iter().map(async |id| (!node.reaches_broker(id, PROBE_TIMEOUT).await).then_some(id));
     let (quorum, unreachable) = join(voters, join_all(brokers)).await;
-    Contact { quorum, unreachable: unreachable.into_iter().flatten().collect() }
+    Contact { quorum, unreachable: unreachable.into_iter().flatten().collect(), other_versions: Vec::new() }
 }

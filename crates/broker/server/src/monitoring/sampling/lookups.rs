@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use diagnostics::{HotKey, Lookup, Position};
+use diagnostics::{HotKey, Lookup};
 use host::threads::uptime;
+use protocol::messages::LogPosition;
 use storage::NextMessage;
 
 use super::by_size;
@@ -19,7 +20,7 @@ const TIME_MAX: Duration = Duration::from_millis(200);
 const LOOKUP_ENTRIES: usize = 100;
 
 /// Returns a result for each position. If the limits do not suffice, the first positions win.
-pub(super) fn at(broker: &Broker, positions: &[Position]) -> Vec<Lookup> {
+pub(super) fn at(broker: &Broker, positions: &[LogPosition]) -> Vec<Lookup> {
     let deadline = uptime() + TIME_MAX;
     let mut lookups = vec![Lookup::Skipped; positions.len()];
     let mut on_disk = Vec::new();
@@ -50,12 +51,12 @@ pub(super) fn at(broker: &Broker, positions: &[Position]) -> Vec<Lookup> {
 }
 
 /// Returns the most frequent key before each position.
-pub(super) fn hot_keys(broker: &Broker, positions: &[Position]) -> Vec<Option<HotKey>> {
+pub(super) fn hot_keys(broker: &Broker, positions: &[LogPosition]) -> Vec<Option<HotKey>> {
     if broker.node.health.has_hanging_disk.get() {
         return vec![None; positions.len()];
     }
     let deadline = uptime() + TIME_MAX;
-    let count = |position: &Position| {
+    let count = |position: &LogPosition| {
         let led = broker.partitions.served.get(position.topic_id, position.partition)?;
         if uptime() >= deadline {
             return None;

@@ -34,7 +34,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 pub(crate) use groups::of_member;
 pub(crate) use reading::{Start, tier_error, witness_disk};
-pub(crate) use round::{answer_positions, answer_reading, next_messages};
+pub(crate) use round::{answer_hot_keys, answer_next_messages, answer_reading, next_messages};
 
 use crate::Broker;
 use crate::monitoring::inspection::{Inspector, Permissions};

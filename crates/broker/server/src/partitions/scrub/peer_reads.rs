@@ -1,30 +1,25 @@
-//! Reads another replica for a repair, with Inspect. Unlike Fetch, this also reads a replica outside the ISR, and says
-//! where its corrupt range ends.
-//!
-//! The request has a topic id, a partition (i32) and an offset (i64). The response has the kind of the
-//! [`RepairResponse`] (u8), and then its batches or its offset (i64). A negative offset in the request stands for
-//! [`Wanted::FirstCorruptRange`].
+//! Reads another replica for a repair. Unlike Fetch, this also reads a replica outside the ISR, and says where its
+//! corrupt range ends. A negative offset in the request stands for [`Wanted::FirstCorruptRange`].
 
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::{Buf, Bytes};
+use protocol::messages::{
+    LogPosition, ReadBaseSnapshotRequest, ReadBaseSnapshotResponse, ReadLogEndRequest, ReadLogEndResponse,
+    ReadReplicaRequest, ReadReplicaResponse,
+};
 use protocol::records::Batches;
-use protocol::{DecodeError, ErrorCode, PartitionId, Reader};
+use protocol::{ErrorCode, PartitionId};
 use storage::files::producer_snapshot;
 use storage::{ProducerEntry, RepairResponse};
 
-use crate::node::inspect::Kind;
 use crate::node::{Node, long_work};
 use crate::partitions::{Partition, ServedPartitions};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// The answer to a request for a base snapshot from a replica that has lost producers.
 pub(crate) const LACKS_HISTORY: ErrorCode = ErrorCode::UnknownProducerId;
-const BATCHES: u8 = 0;
-const LACKS: u8 = 1;
-const DAMAGED: u8 = 2;
 
 /// The subject of a request.
 #[derive(Clone, Copy)]
@@ -36,32 +31,36 @@ pub(crate) enum Wanted {
     FirstCorruptRange,
 }
 
-fn request(PartitionId { topic_id, partition }: PartitionId, offset: i64) -> Bytes {
-    [&topic_id.0[..], &partition.to_be_bytes(), &offset.to_be_bytes()].concat().into()
+fn position(PartitionId { topic_id, partition }: PartitionId, offset: i64) -> LogPosition {
+    LogPosition { topic_id, partition, offset }
 }
 
-fn requested(served: &ServedPartitions, request: Bytes) -> Result<(Arc<Partition>, i64), ErrorCode> {
-    let read = |mut request: Reader| Ok::<_, DecodeError>((request.uuid()?, request.i32()?, request.i64()?));
-    let valid = read(Reader::new(request)).ok().filter(|(_, _, offset)| *offset < i64::MAX);
-    let (topic_id, number, offset) = valid.ok_or(ErrorCode::InvalidRequest)?;
-    Ok((served.in_any_role(topic_id, number).ok_or(ErrorCode::NotLeaderOrFollower)?, offset))
+fn requested(served: &ServedPartitions, at: LogPosition) -> Result<(Arc<Partition>, i64), ErrorCode> {
+    if at.offset == i64::MAX {
+        return Err(ErrorCode::InvalidRequest);
+    }
+    Ok((served.in_any_role(at.topic_id, at.partition).ok_or(ErrorCode::NotLeaderOrFollower)?, at.offset))
 }
 
-/// Returns [`storage::Log::base_snapshot_at`] of another replica. Apache Kafka has none.
+/// Returns [`storage::Log::base_snapshot_at`] of another replica. A broker without this request has none.
 pub(crate) async fn base_snapshot(
     node: &Node,
     broker: i32,
     id: PartitionId,
     at: i64,
 ) -> Result<Vec<ProducerEntry>, ErrorCode> {
-    match node.inspect(broker, Kind::BaseSnapshot, request(id, at), TIMEOUT).await {
+    let request = ReadBaseSnapshotRequest { sender: node.proof(), position: position(id, at) };
+    match node.ask_node(broker, &request, TIMEOUT).await {
         Err(ErrorCode::UnsupportedVersion) => Ok(Vec::new()),
-        response => producer_snapshot::decode(&response?).or(Err(ErrorCode::CorruptMessage)),
+        response => producer_snapshot::decode(&response?.snapshot).or(Err(ErrorCode::CorruptMessage)),
     }
 }
 
-pub(crate) fn answer_base_snapshot(served: &ServedPartitions, request: Bytes) -> Result<Bytes, ErrorCode> {
-    let (partition, offset) = requested(served, request)?;
+pub(crate) fn answer_base_snapshot(
+    served: &ServedPartitions,
+    request: ReadBaseSnapshotRequest,
+) -> Result<ReadBaseSnapshotResponse, ErrorCode> {
+    let (partition, offset) = requested(served, request.position)?;
     let encode =
         || partition.log.base_snapshot_at(offset).map(|snapshot| producer_snapshot::encode(snapshot, None).into());
     let lacked_history = partition.log.lacks_history();
@@ -69,24 +68,29 @@ pub(crate) fn answer_base_snapshot(served: &ServedPartitions, request: Bytes) ->
         tracing::warn!(%error, "a follower waits for producers that this node cannot read. Start all brokers, and run `yeoul scrub --bootstrap-server BROKER`");
         error.code()
     });
-    if lacked_history || partition.log.lacks_history() { Err(LACKS_HISTORY) } else { snapshot }
+    if lacked_history || partition.log.lacks_history() {
+        return Err(LACKS_HISTORY);
+    }
+    Ok(ReadBaseSnapshotResponse { error_code: 0, snapshot: snapshot? })
 }
 
 /// Returns the offset after the last record that a leader has stored.
 pub(crate) async fn log_end(node: &Node, leader: i32, id: PartitionId) -> Result<i64, ErrorCode> {
-    let mut response = node.inspect(leader, Kind::LogEnd, request(id, 0), TIMEOUT).await?;
-    response.try_get_i64().or(Err(ErrorCode::CorruptMessage))
+    let request = ReadLogEndRequest { sender: node.proof(), topic_id: id.topic_id, partition: id.partition };
+    Ok(node.ask_node(leader, &request, TIMEOUT).await?.end_offset)
 }
 
-pub(crate) fn answer_log_end(served: &ServedPartitions, request: Bytes) -> Result<Bytes, ErrorCode> {
-    let (partition, _) = requested(served, request)?;
-    if !partition.leads {
-        return Err(ErrorCode::NotLeaderOrFollower);
+pub(crate) fn answer_log_end(
+    served: &ServedPartitions,
+    request: ReadLogEndRequest,
+) -> Result<ReadLogEndResponse, ErrorCode> {
+    match served.in_any_role(request.topic_id, request.partition) {
+        Some(led) if led.leads => Ok(ReadLogEndResponse { error_code: 0, end_offset: led.log.acknowledged_end() }),
+        _ => Err(ErrorCode::NotLeaderOrFollower),
     }
-    Ok(Bytes::copy_from_slice(&partition.log.acknowledged_end().to_be_bytes()))
 }
 
-/// Fails if the broker does not answer, is Apache Kafka, or cannot read its replica now.
+/// Fails if the broker does not answer, lacks the request, or cannot read its replica now.
 pub(crate) async fn ask(
     node: &Node,
     broker: i32,
@@ -97,15 +101,14 @@ pub(crate) async fn ask(
         Wanted::Offset(offset) => offset,
         Wanted::FirstCorruptRange => -1,
     };
-    let mut response = node.inspect(broker, Kind::Repair, request(id, offset), TIMEOUT).await?;
+    let request = ReadReplicaRequest { sender: node.proof(), position: position(id, offset) };
 
-    let decoded = match response.try_get_u8() {
-        Ok(BATCHES) => Some(RepairResponse::Batches(response)),
-        Ok(LACKS) => response.try_get_i64().ok().map(RepairResponse::LacksBelow),
-        Ok(DAMAGED) => response.try_get_i64().ok().map(RepairResponse::DamagedBelow),
-        _ => None,
-    };
-    decoded.ok_or(ErrorCode::CorruptMessage)
+    let response = node.ask_node(broker, &request, TIMEOUT).await?;
+    Ok(match response.batches {
+        Some(batches) => RepairResponse::Batches(batches),
+        None if response.is_damaged => RepairResponse::DamagedBelow(response.below_offset),
+        None => RepairResponse::LacksBelow(response.below_offset),
+    })
 }
 
 /// Checks that another broker can read all its records with these offsets. Damage gives `KAFKA_STORAGE_ERROR`.
@@ -133,9 +136,13 @@ pub(crate) async fn verify(node: &Node, broker: i32, id: PartitionId, offsets: R
 
 /// Answers the request of another broker. A witness refuses [`Wanted::FirstCorruptRange`], so that it never passes for
 /// a whole log.
-pub(crate) async fn answer(node: &Node, served: &ServedPartitions, request: Bytes) -> Result<Bytes, ErrorCode> {
-    let (partition, offset) = requested(served, request)?;
-    let response = |kind: u8, rest: &[u8]| Ok([&[kind], rest].concat().into());
+pub(crate) async fn answer(
+    node: &Node,
+    served: &ServedPartitions,
+    request: ReadReplicaRequest,
+) -> Result<ReadReplicaResponse, ErrorCode> {
+    let (partition, offset) = requested(served, request.position)?;
+    let below = |below_offset| ReadReplicaResponse { below_offset, ..Default::default() };
 
     if node.is_witness() {
         if offset < 0 {
@@ -144,7 +151,7 @@ pub(crate) async fn answer(node: &Node, served: &ServedPartitions, request: Byte
         // The missing history would otherwise look like a gap from compaction.
         let first_offset = partition.log.epochs().first().map_or(i64::MAX, |first| first.start_offset);
         if offset < first_offset {
-            return response(LACKS, &first_offset.to_be_bytes());
+            return Ok(below(first_offset));
         }
     }
 
@@ -157,9 +164,9 @@ pub(crate) async fn answer(node: &Node, served: &ServedPartitions, request: Byte
         RepairResponse::read(&partition.log, offset)
     };
     match tasks::spawn_blocking(read).await {
-        Ok(Ok(RepairResponse::Batches(batches))) => response(BATCHES, &batches),
-        Ok(Ok(RepairResponse::LacksBelow(offset))) => response(LACKS, &offset.to_be_bytes()),
-        Ok(Ok(RepairResponse::DamagedBelow(offset))) => response(DAMAGED, &offset.to_be_bytes()),
+        Ok(Ok(RepairResponse::Batches(batches))) => Ok(ReadReplicaResponse { batches: Some(batches), ..below(0) }),
+        Ok(Ok(RepairResponse::LacksBelow(offset))) => Ok(below(offset)),
+        Ok(Ok(RepairResponse::DamagedBelow(offset))) => Ok(ReadReplicaResponse { is_damaged: true, ..below(offset) }),
         _ => Err(ErrorCode::KafkaStorageError),
     }
 }

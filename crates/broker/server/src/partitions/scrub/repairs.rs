@@ -206,7 +206,7 @@ impl Attempt<'_> {
         }
         if let Some(broker) = silent {
             return Err(format!(
-                "Broker {broker} may have the last copy, but it does not send it. Start it, with Yeoul. If it is gone for good, remove \
+                "Broker {broker} may have the last copy, but it does not send it. Start it, with this version of Yeoul. If it is gone for good, remove \
                  it from the replicas with `yeoul reassign-partitions`"
             ));
         }

@@ -7,11 +7,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use authorizer::{CLUSTER_NAME, Check, Operation, ResourceType, Subject, Verdict};
-use client::ReportRequest;
 use config::Authorization;
 use futures::FutureExt;
 use host::Clock;
-use protocol::{ApiKey, ErrorCode, Request, UserGroups, Uuid};
+use protocol::{ApiKey, ErrorCode, UserGroups, Uuid};
 use quorum::{CommittedImage, Quorum};
 use text::{excerpt, shell_word};
 
@@ -19,7 +18,6 @@ use self::denial::Denial;
 use crate::meters::{LogLimiter, LogPermit};
 use crate::network::Peer;
 use crate::node::Node;
-use crate::node::inspect::INSPECT;
 
 /// The log has this much of a denied name, because a client without permissions chooses it.
 const LOGGED_NAME_BYTES_MAX: usize = 255;
@@ -218,12 +216,6 @@ impl Restricted {
         let groups = self.groups.as_ref().map(|groups| Vec::from_iter(groups.names()).join(", "));
         let groups = groups.map(|list| excerpt(&list, LOGGED_GROUPS_CHARS_MAX));
         let hint = denial.hint();
-        // These private requests have no schema that names them.
-        let api = match self.api {
-            INSPECT => "Inspect".to_owned(),
-            ReportRequest::API_KEY => "Report".to_owned(),
-            api => api.to_string(),
-        };
-        tracing::warn!(%api, %address, groups, suppressed, hint, "{denial}");
+        tracing::warn!(api = %self.api, %address, groups, suppressed, hint, "{denial}");
     }
 }

@@ -202,7 +202,7 @@ fn a_group_does_not_keep_up_while_a_member_has_never_committed() {
 }
 
 fn listed(sample: &Sample) -> advice::GroupLag {
-    sample.lag_report(&advice::LagQuery::default(), sample.at_ms).unwrap().groups.remove(0)
+    sample.lag_report(&Default::default(), sample.at_ms).unwrap().groups.remove(0)
 }
 
 /// Returns the lag and the cause in the list, and the number of problems.
@@ -565,7 +565,7 @@ fn a_message_that_keeps_failing_is_a_problem_with_its_position_and_the_way_on() 
         let failing = crate::Failing { offset: 77, deliveries: 9, messages: 1, has_limit, stops_partition };
         cluster.broker(2).waits[0].1[0].failing = Some(failing);
         let reading = cluster.reading(2);
-        assert_eq!(crate::decode(&crate::encode(&reading)), Some(reading));
+        assert_eq!(through_json(&reading), reading);
 
         let sample = cluster.after_minutes(2);
         let problem = sample.problems.iter().find(|it| matches!(it, Problem::FailingMessage { .. })).unwrap();

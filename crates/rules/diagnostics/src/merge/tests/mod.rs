@@ -13,6 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use protocol::Uuid;
+use protocol::messages::LogPosition;
 
 use crate::*;
 
@@ -60,7 +61,7 @@ struct Cluster {
     /// The answer of the coordinators for each producer.
     transaction: Option<Transaction>,
     /// The positions of the last sample.
-    positions: Vec<Position>,
+    positions: Vec<LogPosition>,
 }
 
 impl Cluster {
@@ -177,23 +178,23 @@ impl Cluster {
 
     fn sample(&mut self) -> Arc<Sample> {
         let answering = (1..=3).filter(|id| !self.silent.contains(id) && !self.down.contains(id));
-        let through_wire = |id| decode(&encode(&self.reading(id))).expect("a reading survives its encoding");
+        let through_wire = |id| through_json(&self.reading(id));
         let readings = answering.map(|id| (id, through_wire(id))).collect();
         let mut draft = self.merger.draft(self.now_ms, &self.layout(), readings);
         self.positions = draft.positions().flat_map(|(_, positions)| positions).collect();
-        let look_up = |positions: Vec<Position>| positions.iter().map(|position| self.look_up(position)).collect();
+        let look_up = |positions: Vec<LogPosition>| positions.iter().map(|position| self.look_up(position)).collect();
         let lookups = draft.positions().map(|(leader, positions)| (leader, look_up(positions))).collect();
         draft.set_lookups(&lookups);
         let awaited = draft.awaited_producers().into_iter();
         draft.set_transactions(awaited.filter_map(|id| Some((id, self.transaction.clone()?))).collect());
         let keys = || ["big", "big", "small"].map(Some).into_iter().chain([None]);
         for position in draft.hot_partitions().into_values().flatten() {
-            draft.set_hot_key(position, HotKey::of(keys()).expect("three messages have a key"));
+            draft.set_hot_key(&position, HotKey::of(keys()).expect("three messages have a key"));
         }
         self.merger.finish(draft)
     }
 
-    fn look_up(&self, position: &Position) -> Lookup {
+    fn look_up(&self, position: &LogPosition) -> Lookup {
         let topic = self.topics.values().find(|topic| topic.id == position.topic_id).expect("the topic exists");
         let ModelPartition { rate, log, .. } = &topic.partitions[position.partition as usize];
         let age_ms = (log.extent.next_offset - position.offset) * 1_000 / rate.max(&1);
@@ -278,4 +279,9 @@ fn message(timestamp: i64) -> Lookup {
 
 fn only_topic(sample: &Arc<Sample>, name: &str) -> Arc<Sample> {
     sample.visible_to(Permissions { topic: &|topic| topic == name, ..EVERYTHING })
+}
+
+/// Returns a reading as another broker gets it.
+fn through_json(reading: &Reading) -> Reading {
+    serde_json::from_slice(&serde_json::to_vec(reading).unwrap()).unwrap()
 }

@@ -73,7 +73,11 @@ fn two_dead_nodes_are_one_critical_problem_although_the_metadata_shows_only_the_
     cluster.partition("a", 1).leader = Some(3);
     assert!(text(&cluster.sample()).contains("Producers and consumers work."));
     cluster.silent.insert(3);
-    cluster.contact = Contact { quorum: Quorum::Absent(vec![(1, true), (2, false), (3, false)]), unreachable: vec![3] };
+    cluster.contact = Contact {
+        quorum: Quorum::Absent(vec![(1, true), (2, false), (3, false)]),
+        unreachable: vec![3],
+        ..Contact::default()
+    };
     let sample = cluster.after(5);
     assert_eq!(
         text(&sample),
@@ -147,8 +151,39 @@ fn a_hanging_disk_stops_clients_while_its_broker_leads() {
 }
 
 #[test]
+fn a_rolling_upgrade_waits_for_a_busy_broker_but_not_for_the_reading_of_another_version() {
+    let mut cluster = healthy();
+    cluster.silent.insert(2);
+    assert!(!cluster.sample().can_stop_node());
+
+    cluster.contact.other_versions = vec![2];
+    assert!(cluster.sample().can_stop_node());
+}
+
+#[test]
 fn the_faults_of_a_broker_are_one_problem_for_each_kind_and_name_only_visible_topics() {
-    for fault in Fault::ALL {
+    use Fault::*;
+    for fault in [
+        KeepsRecords,
+        SavedRecords,
+        SlowFollower,
+        LeaderLackedRecords,
+        LeaderUnreachable,
+        LeaderUnfit,
+        Damaged,
+        DamagedEverywhere,
+        WasDamaged,
+        UnusableLeader,
+        UnusableFollower,
+        DeadLettersFail,
+        LoadingLeader,
+        LoadingFollower,
+        LostIndex,
+        StuckIndex,
+        NearlyFullIndex,
+        StuckExpiry,
+        Unknown,
+    ] {
         let mut cluster = healthy();
         let of = |topic: &str, partition| ReplicaFault {
             fault,

@@ -15,44 +15,20 @@ fn cluster() -> Cluster {
 }
 
 #[test]
-fn a_payload_must_be_complete_and_have_this_version() {
+fn a_reading_arrives_whole() {
+    let mut reading = cluster().reading(1);
+    reading.groups[0].members[0].member.principal = Some("User:ann".to_owned());
+    reading.disks[0].state = DiskState::Failed { error: "EIO".to_owned(), since_ms: None };
+    assert_eq!(through_json(&reading), reading);
+}
+
+#[test]
+fn a_newer_broker_can_add_a_field_or_a_fault() {
     let reading = cluster().reading(1);
-    let payload = encode(&reading);
-    assert_eq!(decode(&payload), Some(reading.clone()));
-
-    // The only valid prefixes are the payloads of six older brokers.
-    let prefixes = Vec::from_iter((0..payload.len()).filter_map(|len| decode::<Reading>(&payload[..len])));
-    assert_eq!(prefixes, vec![reading; 6]);
-    assert_eq!(decode::<Reading>(&[&[payload[0] + 1], &payload[1..]].concat()), None);
-}
-
-#[test]
-fn the_oldest_incomplete_message_follows_all_that_an_older_broker_reads_and_sends() {
-    let with = |first_incomplete| {
-        let mut reading = cluster().reading(1);
-        let share = ShareOffset { partition: 0, start_offset: Some(3), complete_count: 9, first_incomplete };
-        reading.groups[0].share_offsets = vec![("a".to_owned(), vec![share])];
-        reading
-    };
-    let payload = encode(&with(Some(5)));
-    assert_eq!(decode(&payload), Some(with(Some(5))));
-
-    // The option and its value have a byte each, and so have the four later fields behind them.
-    assert_eq!(decode(&payload[..payload.len() - 6]), Some(with(None)));
-}
-
-#[test]
-fn a_newer_broker_can_add_a_fault_or_a_last_field() {
-    let reading = cluster().reading(1);
-    let longer = [encode(&reading), vec![7]].concat();
-    assert_eq!(decode::<Reading>(&longer), Some(reading));
-    assert_eq!(decode::<crate::Fault>(&encode(&100_u64)), Some(crate::Fault::Unknown));
-}
-
-#[test]
-fn a_length_beyond_the_payload_is_invalid() {
-    assert_eq!(decode::<Vec<Position>>(&encode(&u64::MAX)), None);
-    assert_eq!(decode::<String>(&encode(&(1_u64 << 40))), None);
+    let mut json = serde_json::to_value(&reading).unwrap();
+    json["condition"]["later"] = 7.into();
+    assert_eq!(serde_json::from_value::<Reading>(json).unwrap(), reading);
+    assert_eq!(serde_json::from_str::<Fault>(r#""later""#).unwrap(), Fault::Unknown);
 }
 
 fn extreme() -> impl Strategy<Value = i64> {
@@ -71,18 +47,13 @@ fn merge(cluster: &mut Cluster, reading: Reading, lookup: Lookup) {
 
 proptest! {
     #[test]
-    fn integers_survive_their_encoding(signed in extreme(), unsigned: u64) {
-        prop_assert_eq!(decode(&encode(&(signed, unsigned))), Some((signed, unsigned)));
-    }
-
-    #[test]
-    fn a_damaged_reading_causes_no_panic(changes in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..4)) {
+    fn a_damaged_reading_causes_no_panic(changes in prop::collection::vec((any::<prop::sample::Index>(), b'0'..=b'9'), 1..4)) {
         let mut cluster = cluster();
         cluster.after_minutes(1);
         cluster.pass(3_600);
-        let mut payload = encode(&cluster.reading(1));
+        let mut payload = serde_json::to_vec(&cluster.reading(1)).unwrap();
         changes.iter().for_each(|(index, byte)| *index.get_mut(&mut payload) = *byte);
-        if let Some(reading) = decode(&payload) {
+        if let Ok(reading) = serde_json::from_slice(&payload) {
             merge(&mut cluster, reading, Lookup::Skipped);
         }
     }

@@ -75,7 +75,7 @@ fn a_dead_witness_is_a_single_warning_before_and_after_it_is_fenced() {
     cluster.contact.unreachable = vec![3];
     let before = cluster.sample();
     cluster.down.insert(3);
-    cluster.contact = Contact { quorum: active(&[(1, true), (2, true), (3, false)]), unreachable: Vec::new() };
+    cluster.contact = Contact { quorum: active(&[(1, true), (2, true), (3, false)]), ..Contact::default() };
     for sample in [before, cluster.sample()] {
         assert!(
             text(&sample).starts_with("Warning: Witness 3 is away")
@@ -100,9 +100,10 @@ fn a_minimum_of_replicas_above_the_brokers_is_a_problem_and_the_witness_does_not
 #[test]
 fn one_of_two_voters_can_take_over_and_then_awaits_the_replacement() {
     let mut cluster = Cluster::new();
-    cluster.contact = Contact { quorum: Quorum::Absent(vec![(1, true), (2, false)]), unreachable: vec![2] };
+    cluster.contact =
+        Contact { quorum: Quorum::Absent(vec![(1, true), (2, false)]), unreachable: vec![2], ..Contact::default() };
     assert!(text(&cluster.sample()).contains("--take-over"));
-    cluster.contact = Contact { quorum: active(&[(1, true)]), unreachable: Vec::new() };
+    cluster.contact = Contact { quorum: active(&[(1, true)]), ..Contact::default() };
     cluster.is_taken_over = true;
     assert!(text(&cluster.sample()).contains("--replace") && !cluster.sample().can_stop_node());
 }

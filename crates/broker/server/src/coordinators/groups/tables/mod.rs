@@ -10,19 +10,16 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use diagnostics::{AwaitedTable, is_nearly_full};
 use host::threads::Mutex;
-use protocol::messages::{TierGroup, TierGroups};
+use protocol::messages::{ReadTableOffsetsRequest, ReadTableOffsetsResponse, TierGroup};
 use protocol::{ErrorCode, PartitionId};
 use storage::files::TopicIdPartition;
 use storage::{Log, LogDir};
-use tier::{seal, unseal};
 use tracing::warn;
 
 use self::rules::{Hold, Progress};
 use super::{Groups, backup};
-use crate::node::inspect::Kind;
 use crate::node::internal_topics::CONSUMER_OFFSETS;
 use crate::node::{Node, Phase, long_work};
 use crate::partitions::ServedPartitions;
@@ -90,29 +87,29 @@ impl TableProgress {
     /// An error has the id of the coordinator, which is -1 for a partition without a leader.
     async fn ask_coordinators(&self) -> Result<Progress, (i32, ErrorCode)> {
         let published = self.node.published();
-        let mut by_leader = BTreeMap::<i32, Vec<u8>>::new();
+        let mut by_leader = BTreeMap::<i32, Vec<i32>>::new();
         for (number, known) in published.image.topics.by_name(CONSUMER_OFFSETS).iter().flat_map(|it| it.partitions()) {
-            by_leader.entry(known.leader).or_default().extend(number.to_be_bytes());
+            by_leader.entry(known.leader).or_default().push(number);
         }
 
         let mut groups = Vec::new();
-        for (leader, numbers) in by_leader {
+        for (leader, partitions) in by_leader {
+            let request = ReadTableOffsetsRequest { sender: self.node.proof(), partitions };
             let answer = if leader == self.node.id {
-                self.answer(&numbers)
+                self.answer(request)
             } else {
-                self.node.inspect(leader, Kind::TableOffsets, numbers.into(), TIMEOUT).await
+                self.node.ask_node(leader, &request, TIMEOUT).await
             };
-            let answer = answer.and_then(|bytes| unseal::<TierGroups>(bytes).or(Err(ErrorCode::CorruptMessage)));
             groups.extend(answer.map_err(|error| (leader, error))?.groups);
         }
         Ok(Progress::new(&published.image, groups))
     }
 
-    /// Returns the offsets of tables in partitions of `__consumer_offsets`. The request has an i32 for each.
-    pub(crate) fn answer(&self, request: &[u8]) -> Result<Bytes, ErrorCode> {
+    /// Returns the offsets of tables in partitions of `__consumer_offsets`.
+    pub(crate) fn answer(&self, request: ReadTableOffsetsRequest) -> Result<ReadTableOffsetsResponse, ErrorCode> {
         let led = self.groups.partitions_led();
         let mut states = Vec::new();
-        for number in request.as_chunks().0.iter().map(|bytes| i32::from_be_bytes(*bytes)) {
+        for number in request.partitions {
             if !led.contains(&number) {
                 return Err(ErrorCode::NotCoordinator);
             }
@@ -120,7 +117,7 @@ impl TableProgress {
             states.extend(state.ok_or(ErrorCode::CoordinatorLoadInProgress)?);
         }
 
-        let mut answer = TierGroups::default();
+        let mut answer = ReadTableOffsetsResponse::default();
         long_work::run_blocking(|| {
             for (group_id, offsets) in states.iter().flat_map(|state| state.committed_offsets()) {
                 let of_tables = offsets.iter().filter(|(_, _, it)| rules::is_of_table(group_id, &it.metadata));
@@ -130,7 +127,7 @@ impl TableProgress {
                 }
             }
         });
-        Ok(seal(&answer))
+        Ok(answer)
     }
 
     /// The published image can be older than the settings of a log.

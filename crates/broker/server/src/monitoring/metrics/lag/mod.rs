@@ -7,8 +7,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use diagnostics::{Lookup, Position};
+use diagnostics::Lookup;
 use futures::future::join;
+use protocol::messages::LogPosition;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
@@ -31,7 +32,7 @@ pub(super) struct PartitionLag {
     /// `None` if the leader does not answer, or the committed offset is beyond the end.
     records: Option<i64>,
     /// The leader and the position of the next record. `None` if no lookup is needed or possible.
-    unread: Option<(i32, Position)>,
+    unread: Option<(i32, LogPosition)>,
     next: Lookup,
 }
 
@@ -49,7 +50,8 @@ pub(super) async fn measure(broker: &Arc<Broker>, groups: &[GroupOffsets]) -> Ve
         return lags;
     }
 
-    let positions = questions.iter().map(|(leader, questions)| (*leader, questions.iter().map(|it| it.1).collect()));
+    let positions =
+        questions.iter().map(|(leader, questions)| (*leader, questions.iter().map(|it| it.1.clone()).collect()));
     for (leader, lookups) in look_up(broker, positions.collect()).await {
         for ((index, _), lookup) in questions.get(&leader).into_iter().flatten().zip(lookups) {
             lags[*index].next = lookup;
@@ -89,7 +91,7 @@ fn count_records(
             && let Some(leader) = known.partition(partition).and_then(|it| it.leading_broker())
         {
             let oldest = group.overtaken.get(&(lag.topic.clone(), partition)).copied().unwrap_or(committed);
-            lag.unread = Some((leader, Position { topic_id: known.id, partition, offset: oldest.max(start) }));
+            lag.unread = Some((leader, LogPosition { topic_id: known.id, partition, offset: oldest.max(start) }));
         }
         lag
     };
@@ -104,21 +106,21 @@ fn records_behind(committed: i64, end: i64) -> Option<i64> {
 
 /// Returns the positions for each leader, with their indexes in `lags`. A leader may skip its last positions. So the
 /// largest lag of each group and topic comes first, then the second largest of each, and so on.
-fn by_leader(lags: &[PartitionLag]) -> BTreeMap<i32, Vec<(usize, Position)>> {
+fn by_leader(lags: &[PartitionLag]) -> BTreeMap<i32, Vec<(usize, LogPosition)>> {
     let mut largest_first = Vec::from_iter(lags.iter().enumerate());
     largest_first.sort_by_key(|(_, lag)| Reverse(lag.records));
 
     let mut counts = BTreeMap::<(&str, &str), usize>::new();
     let mut ranked = Vec::new();
     for (index, lag) in largest_first {
-        let Some((leader, position)) = lag.unread else { continue };
+        let Some((leader, position)) = lag.unread.clone() else { continue };
         let count = counts.entry((lag.group.as_str(), lag.topic.as_str())).or_default();
         *count += 1;
         ranked.push((*count, leader, index, position));
     }
     ranked.sort_by_key(|(rank, ..)| *rank);
 
-    let mut questions = BTreeMap::<i32, Vec<(usize, Position)>>::new();
+    let mut questions = BTreeMap::<i32, Vec<(usize, LogPosition)>>::new();
     for (_, leader, index, position) in ranked {
         questions.entry(leader).or_default().push((index, position));
     }
@@ -126,7 +128,7 @@ fn by_leader(lags: &[PartitionLag]) -> BTreeMap<i32, Vec<(usize, Position)>> {
 }
 
 /// The lookups avoid a disk that is known to hang. They have their own task, because it can also hang just now.
-async fn look_up(broker: &Arc<Broker>, positions: BTreeMap<i32, Vec<Position>>) -> BTreeMap<i32, Vec<Lookup>> {
+async fn look_up(broker: &Arc<Broker>, positions: BTreeMap<i32, Vec<LogPosition>>) -> BTreeMap<i32, Vec<Lookup>> {
     let broker = Arc::clone(broker);
     let mut task = JoinSet::new();
     task.spawn(async move { sampling::next_messages(&broker, &positions).await });
@@ -192,7 +194,7 @@ mod tests {
         let lag = |group: &str, records, leader| PartitionLag {
             group: group.to_owned(),
             records: Some(records),
-            unread: Some((leader, Position::default())),
+            unread: Some((leader, LogPosition::default())),
             ..PartitionLag::default()
         };
         let lags = [lag("a", 50, 1), lag("a", 90, 1), PartitionLag::default(), lag("b", 3, 1), lag("b", 2, 7)];
