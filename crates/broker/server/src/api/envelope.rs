@@ -44,8 +44,8 @@ fn open(envelope: EnvelopeRequest, broker: &Arc<Broker>, outer: &Call) -> Result
         connection_id: outer.peer.connection_id,
         ..Peer::without_connection(SocketAddr::new(address, 0), outer.peer.listener, identity)
     };
-    let call =
-        Call { is_in_envelope: true, ..Call::new(header, Arc::new(peer), Listener::Controller, outer.request_bytes) };
+    let mut call = Call::new(header, Arc::new(peer), Listener::Controller, outer.request_bytes, outer.hold_pass);
+    call.is_in_envelope = true;
 
     if call.key.versions().is_some() && !call.key.is_forwardable() {
         return Err(ErrorCode::InvalidRequest);

@@ -107,6 +107,7 @@ use crate::network::{
     CloseReason, Done, FileSlice, Finish, Held, Notes, Peer, Pending, Refusal, Response, Role, Service, Shortage,
     Started, connection_limits,
 };
+use crate::node::hold::HoldPass;
 use crate::node::long_work::{self, LARGE_REQUEST_BYTES};
 use crate::node::memory::MemoryShares;
 use crate::security::access::Access;
@@ -376,6 +377,7 @@ pub(crate) struct Call {
     pub(crate) listener: Listener,
     /// Whether another node has forwarded the request.
     is_in_envelope: bool,
+    hold_pass: HoldPass,
     correlation_id: i32,
     request_bytes: usize,
     /// `None` if no quota applies to the request.
@@ -383,7 +385,13 @@ pub(crate) struct Call {
 }
 
 impl Call {
-    fn new(header: RequestHeader, peer: Arc<Peer>, listener: Listener, request_bytes: usize) -> Call {
+    fn new(
+        header: RequestHeader,
+        peer: Arc<Peer>,
+        listener: Listener,
+        request_bytes: usize,
+        hold_pass: HoldPass,
+    ) -> Call {
         let RequestHeader { request_api_key, request_api_version: version, correlation_id, client_id } = header;
         let key = ApiKey(request_api_key);
         let client_id = client_id.unwrap_or_default().into();
@@ -394,6 +402,7 @@ impl Call {
             peer,
             listener,
             is_in_envelope: false,
+            hold_pass,
             correlation_id,
             request_bytes,
             throttle: None,
@@ -581,8 +590,8 @@ impl Requests {
         let request_bytes = frame.len();
         let mut reader = Reader::new(frame);
         let header = decode_request_header(&mut reader)?;
-        let mut call =
-            Call::new(header, Arc::clone(peer), self.broker.node.listener_kind(peer.listener), request_bytes);
+        let listener = self.broker.node.listener_kind(peer.listener);
+        let mut call = Call::new(header, Arc::clone(peer), listener, request_bytes, HoldPass::OF_CONNECTION);
         tracing::trace!(api = %call.key, version = call.version, client = &*call.client_id, "request");
 
         if let Some(software) = peer.software.get() {
@@ -656,7 +665,7 @@ impl Service for Requests {
     /// Delays a request while a round takes a restore point. Fetches continue, because they do not change the state in
     /// a point, and the commits need them. The round itself needs the other exceptions.
     fn hold(&self, peer: &Peer, frame: &Bytes) -> Option<Held> {
-        let delay = self.broker.partitions.tier.rounds.hold.delay()?;
+        let delay = self.broker.node.hold.delay()?;
         let key = ApiKey(i16::from_be_bytes(*frame.first_chunk()?));
         if [ApiKey::FETCH, ApiKey::API_VERSIONS].contains(&key)
             || key.is_between_nodes()

@@ -58,10 +58,10 @@ pub(super) async fn run(
     frame: Bytes,
     forwarder: Option<&Peer>,
 ) -> Result<Bytes, CloseReason> {
-    broker.partitions.tier.rounds.hold.pass().await;
+    let hold_pass = broker.node.pass_hold().await;
     let request_bytes = frame.len();
     let mut reader = Reader::new(frame);
-    let mut call = Call::new(decode_request_header(&mut reader)?, viewer, Listener::Broker, request_bytes);
+    let mut call = Call::new(decode_request_header(&mut reader)?, viewer, Listener::Broker, request_bytes, hold_pass);
     let row = rows_on(call.listener).find(|row| row.key == call.key && row.versions(broker).contains(call.version));
     let row = row.ok_or_else(|| CloseReason(format!("version {} of {} is not supported", call.version, call.key)))?;
 

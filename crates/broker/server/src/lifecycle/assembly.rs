@@ -165,6 +165,7 @@ impl Assembly<'_> {
             controller_channel: Default::default(),
             broker_channel: Default::default(),
             health: Default::default(),
+            hold: Default::default(),
             tier_store: StoreState::new(options.tier_store.clone(), incarnation.id),
             loggers: options.loggers.clone(),
             stopping: scheduler.canceled(Phase::Broker),

@@ -70,6 +70,7 @@ mod tests {
         (dir, log)
     }
 
+    #[expect(clippy::disallowed_methods, reason = "the test has no node")]
     fn append(log: &Arc<Log>) -> PendingAppend {
         let batch = BatchBuilder::new(0, Compression::None).append(1, None, Some(b"v"), &[]).build();
         log.append(batch, AppendInfo { leader_epoch: 0, now_ms: 1, origin: Origin::Client }).unwrap().pending

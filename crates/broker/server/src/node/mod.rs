@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `controller_channel`, `broker_channel` | requests to the active controller and to other brokers |
 //! | `connection_pool`, `outgoing` | the connections for these requests, with TLS and SASL |
+//! | `hold` | delays all writes while a round takes a restore point |
 //! | `health` | whether the disks and the links of this node work |
 //! | `tier_store` | opens the store of the tiered topics, and checks its identity and its owner |
 //! | `scheduler` | starts, names and stops the background jobs |
@@ -18,6 +19,7 @@ pub(crate) mod broker_channel;
 pub(crate) mod connection_pool;
 pub(crate) mod controller_channel;
 pub(crate) mod health;
+pub(crate) mod hold;
 pub(crate) mod inbox;
 pub(crate) mod internal_topics;
 pub(crate) mod listeners;
@@ -80,6 +82,8 @@ pub(crate) struct Node {
     pub(crate) controller_channel: ControllerChannel,
     pub(crate) broker_channel: BrokerChannel,
     pub(crate) health: health::Health,
+    /// Closed while a round takes a restore point. Writers use [`Node::pass_hold`].
+    pub(crate) hold: hold::TimedGate,
     /// Use [`Node::tier_store`], which opens it.
     pub(crate) tier_store: tier_store::StoreState,
     /// None if the process log does not belong to the broker.

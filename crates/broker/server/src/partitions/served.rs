@@ -5,19 +5,24 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use arc_swap::ArcSwapOption;
+use bytes::BytesMut;
 use host::HashMap;
 use host::threads::{Mutex, RwLock};
 use metadata::Image;
 use protocol::messages::TierPointer;
+use protocol::records::SchemaCheck;
 use protocol::{ErrorCode, PartitionId, Uuid};
 use replica::Replica;
-use storage::{AbortedTransaction, Log, LogDir, LogSlice, ReadLimit, ReadRequest};
+use storage::{
+    AbortedTransaction, AppendError, AppendInfo, AppendResult, Log, LogDir, LogSlice, ReadLimit, ReadRequest,
+};
 use tier::Folder;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 
 use crate::log_dirs::acknowledgements::Acknowledgements;
 use crate::meters::{PartitionCounts, PartitionMeter};
+use crate::node::hold::HoldPass;
 use crate::partitions::replication::LocalReplica;
 
 /// A partition that this broker leads or follows.
@@ -100,6 +105,31 @@ pub(crate) struct JournalTurn {
 impl Drop for JournalTurn {
     fn drop(&mut self) {
         self.log_dir.journal().end_turn(self.bytes);
+    }
+}
+
+#[expect(clippy::disallowed_methods, reason = "these methods demand the pass")]
+impl Partition {
+    /// [`Log::append_with_schemas`], for a write that has passed the hold of a restore point.
+    pub(crate) fn append(
+        &self,
+        _: HoldPass,
+        records: BytesMut,
+        info: AppendInfo,
+        schemas: Option<&mut SchemaCheck<'_>>,
+    ) -> Result<AppendResult, AppendError> {
+        self.log.append_with_schemas(records, info, schemas)
+    }
+
+    /// The same for [`Log::append_at`].
+    pub(crate) fn append_at(
+        &self,
+        _: HoldPass,
+        offset: i64,
+        records: BytesMut,
+        info: AppendInfo,
+    ) -> Result<AppendResult, AppendError> {
+        self.log.append_at(offset, records, info)
     }
 }
 

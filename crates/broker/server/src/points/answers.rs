@@ -85,7 +85,7 @@ impl Member {
 
     /// Ends the hold. Returns whether it has lasted until now.
     fn resume(&mut self, points: &Points) -> bool {
-        let has_lasted = points.partitions.tier.rounds.hold.open();
+        let has_lasted = points.node.hold.open();
         if let Some(since) = self.round.as_mut().and_then(|round| round.held_since.take()) {
             let hold = since.elapsed().min(HOLD_MAX);
             self.last_hold = Some(hold);
@@ -150,7 +150,7 @@ fn prepare(points: &Points, caretaker: i32, number: i64) -> Result<(), &'static 
 fn hold(points: &Points, number: i64) -> Result<(), &'static str> {
     let mut member = points.member.lock();
     member.round(number)?.held_since = Some(Instant::now());
-    points.partitions.tier.rounds.hold.close_for(HOLD_MAX);
+    points.node.hold.close_for(HOLD_MAX);
     Ok(())
 }
 

@@ -83,6 +83,7 @@ pub(super) async fn execute(
         return Ok(Some(Response::error(NOT_PERMITTED, reason)));
     }
 
+    let pass = schemas.node.pass_hold().await;
     let partition = end.partition(&schemas.partitions)?;
     let now_ms = schemas.node.host.clock.now_ms();
     partition.check(Replica::check_produce)?;
@@ -92,7 +93,7 @@ pub(super) async fn execute(
     }
 
     let info = AppendInfo { leader_epoch: end.leader_epoch, now_ms, origin: Origin::Coordinator };
-    match partition.log.append_at(end.offset, batches(&outcome.records, now_ms), info) {
+    match partition.append_at(pass, end.offset, batches(&outcome.records, now_ms), info) {
         Ok(appended) => Ok(Some(match commit(schemas, &partition, appended).await {
             Ok(()) => outcome.response.clone(),
             Err(error) => unknown_outcome(format_args!("The write to the topic _schemas ended with {}", error.name())),

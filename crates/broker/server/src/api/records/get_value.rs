@@ -38,7 +38,7 @@ impl Handle for GetValueRequest {
 pub(crate) async fn of_viewer(broker: &Arc<Broker>, viewer: Arc<Peer>, request: &GetValueRequest) -> GetValueResponse {
     let client_id = Some(CLIENT_ID.to_owned());
     let header = RequestHeader { request_api_key: ApiKey::GET_VALUE.0, client_id, ..RequestHeader::default() };
-    let call = Call::new(header, viewer, Listener::Broker, 0);
+    let call = Call::new(header, viewer, Listener::Broker, 0, broker.node.pass_hold().await);
     if let Some(denial) = request.denial(&call.access(broker), &call) {
         return denial;
     }

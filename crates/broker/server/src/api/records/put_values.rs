@@ -49,7 +49,7 @@ pub(crate) async fn of_viewer(
     let client_id = Some(CLIENT_ID.to_owned());
     let header = RequestHeader { request_api_key: ApiKey::PUT_VALUES.0, client_id, ..RequestHeader::default() };
     let request_bytes = OVERHEAD_BYTES + lookup::put::size_bytes(&request.writes);
-    let mut call = Call::new(header, viewer, Listener::Broker, request_bytes);
+    let mut call = Call::new(header, viewer, Listener::Broker, request_bytes, broker.node.pass_hold().await);
     if let Some(denial) = request.denial(&call.access(broker), &call) {
         return denial;
     }

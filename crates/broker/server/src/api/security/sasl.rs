@@ -15,6 +15,7 @@ use crate::api::cluster::api_versions;
 use crate::api::{Call, Handle};
 use crate::meters::LogPermit;
 use crate::network::{CloseReason, Done, Peer, Response, ResponsePart, Started};
+use crate::node::hold::HoldPass;
 use crate::security::logins::{Accounts, Outcome, SaslListener};
 
 /// Reached only outside a login, also on listeners without SASL.
@@ -129,7 +130,7 @@ impl Exchange<'_> {
         let mut reader = Reader::new(frame);
         let header = decode_request_header(&mut reader)?;
         let kind = self.broker.node.listener_kind(self.peer.listener);
-        let call = Call::new(header, Arc::clone(self.peer), kind, request_bytes);
+        let call = Call::new(header, Arc::clone(self.peer), kind, request_bytes, HoldPass::OF_CONNECTION);
         let done = api_versions::before_login(self.broker, &call, reader)?;
         if matches!(&done, Done::Response(response) if response.notes.errors.is_empty()) {
             self.session.lock().versions_sent();

@@ -102,9 +102,7 @@ async fn verify(
 
     if guard.is_some() && verification.is_required(&broker.node) {
         let partition = TopicPartition::new(Arc::clone(&log.id().topic), log.id().partition);
-        let verdict = verification
-            .run(&broker.node, &broker.partitions.tier, &broker.coordinators, &[partition.clone()].into())
-            .await;
+        let verdict = verification.run(&broker.node, &broker.coordinators, &[partition.clone()].into()).await;
         verdict.check(&partition).map_err(|error| api.client_error(error))?;
     }
     Ok(guard)

@@ -15,6 +15,7 @@ use crate::Broker;
 use crate::api::{Call, Handle};
 use crate::coordinators::transactions::markers::write_marker;
 use crate::network::Started;
+use crate::node::hold::HoldPass;
 
 /// The limit for the unacknowledged markers of a request.
 /// Markers do not wait for a busy journal, so this limits their memory.
@@ -24,7 +25,7 @@ impl Handle for WriteTxnMarkersRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
         let broker = Arc::clone(broker);
         Started::AwaitingBroker(Box::pin(async move {
-            let mut errors = write_all(&broker, &self.markers).await.into_iter();
+            let mut errors = write_all(&broker, call.hold_pass, &self.markers).await.into_iter();
             let markers = self.markers.into_iter().map(|marker| result(marker, &mut errors)).collect();
             call.respond(&WriteTxnMarkersResponse { markers })
         }))
@@ -38,7 +39,7 @@ pub(in crate::api) fn refused(request: &WriteTxnMarkersRequest, error: ErrorCode
 }
 
 /// Returns the outcome for each partition, in the order of the request.
-async fn write_all(broker: &Arc<Broker>, markers: &[WritableTxnMarker]) -> Vec<ErrorCode> {
+async fn write_all(broker: &Arc<Broker>, pass: HoldPass, markers: &[WritableTxnMarker]) -> Vec<ErrorCode> {
     let mut in_flight = FuturesOrdered::new();
     let mut errors = Vec::new();
     for marker in markers {
@@ -50,6 +51,7 @@ async fn write_all(broker: &Arc<Broker>, markers: &[WritableTxnMarker]) -> Vec<E
                 }
                 in_flight.push_back(write_marker(
                     &broker.node,
+                    pass,
                     &broker.partitions,
                     &broker.coordinators.groups,
                     &topic.name,

@@ -45,6 +45,7 @@ use mailbox::Mailbox;
 use partition::Partition;
 pub use state::CoordinatorState;
 
+use crate::node::hold::HoldPass;
 use crate::security::client_state::Table;
 
 /// The limit for partitions of a topic that are read from disk at the same time.
@@ -217,7 +218,7 @@ impl<S: CoordinatorState> TopicCoordinators<S> {
     }
 
     /// Passes the outcome of a message to its sender.
-    pub(crate) fn report(&self, sender: Sender, outcome: S::Request) {
+    pub(crate) fn report(&self, _: HoldPass, sender: Sender, outcome: S::Request) {
         drop(self.start(sender.partition, outcome, None));
     }
 

@@ -327,6 +327,10 @@ impl<S: CoordinatorState> Partition<S> {
         })
     }
 
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "requests and outcomes have passed the hold, and a timer has no cause elsewhere"
+    )]
     fn write(&self, batches: Bytes, leader_epoch: i32, now: Now) -> Result<AppendResult, ErrorCode> {
         let info = AppendInfo { leader_epoch, now_ms: now.wall_ms, origin: Origin::Coordinator };
         self.log.append(batches, info).map_err(|error| match error {

@@ -20,6 +20,7 @@ use super::markers::write_marker;
 use crate::coordinators::Coordinators;
 use crate::coordinators::shell::Sender;
 use crate::meters::Meters;
+use crate::node::hold::HoldPass;
 use crate::node::internal_topics::TRANSACTION_STATE;
 use crate::node::{Node, Phase};
 
@@ -73,9 +74,9 @@ impl<'a> Delivery<'a> {
                 Some(()) = self.local_work.next() => continue,
                 Some((leader, batch)) = self.requests.next() => self.queue(leader).finish(&batch),
                 messages = self.writer.coordinators.transactions.messages() => {
-                    self.writer.partitions.tier.rounds.hold.pass().await;
+                    let pass = self.writer.node.pass_hold().await;
                     for (sender, message) in messages {
-                        self.accept(sender, message);
+                        self.accept(pass, sender, message);
                     }
                 }
             }
@@ -83,25 +84,25 @@ impl<'a> Delivery<'a> {
         }
     }
 
-    fn accept(&mut self, sender: Sender, message: Message) {
+    fn accept(&mut self, pass: HoldPass, sender: Sender, message: Message) {
         match message {
             Message::AllocateProducerId(id) => {
                 self.local_work.push(allocate_producer_id(self.writer, sender, id).boxed())
             }
-            Message::WriteMarker(marker, partitions) => self.route(sender, &marker, partitions),
+            Message::WriteMarker(marker, partitions) => self.route(pass, sender, &marker, partitions),
             Message::Log(id, incident) => incidents::log(&self.writer.node, &self.writer.meters, &id, incident),
         }
     }
 
-    fn route(&mut self, sender: Sender, marker: &Arc<Marker>, partitions: Partitions) {
+    fn route(&mut self, pass: HoldPass, sender: Sender, marker: &Arc<Marker>, partitions: Partitions) {
         let writer = self.writer;
         for (leader, partitions) in by_leader(&writer.node.published().image, partitions) {
             let attempt = Attempt { sender, marker: Arc::clone(marker), partitions };
             match leader {
                 None => self.local_work.push(skip_deleted(writer, attempt).boxed()),
-                Some(..0) => report(writer, &attempt, attempt.outcomes(|_| ErrorCode::LeaderNotAvailable)),
+                Some(..0) => report(writer, pass, &attempt, attempt.outcomes(|_| ErrorCode::LeaderNotAvailable)),
                 Some(leader) if leader == writer.node.id => {
-                    self.local_work.push(write_locally(writer, attempt).boxed())
+                    self.local_work.push(write_locally(writer, pass, attempt).boxed())
                 }
                 Some(leader) => self.queue(leader).push(attempt),
             }
@@ -123,7 +124,8 @@ impl<'a> Delivery<'a> {
 
 async fn allocate_producer_id(writer: &MarkerWriter, sender: Sender, transactional_id: Arc<str>) {
     if let Ok(producer_id) = writer.coordinators.producer_ids.next(&writer.node).await {
-        writer.coordinators.transactions.report(sender, Request::ProducerIdAllocated(transactional_id, producer_id));
+        let outcome = Request::ProducerIdAllocated(transactional_id, producer_id);
+        writer.coordinators.transactions.report(writer.node.pass_hold().await, sender, outcome);
     }
 }
 
@@ -148,36 +150,37 @@ async fn skip_deleted(writer: &MarkerWriter, attempt: Attempt) {
         None if is_current => ErrorCode::None,
         _ => ErrorCode::UnknownTopicOrPartition,
     });
-    report(writer, &attempt, outcomes);
+    report(writer, writer.node.pass_hold().await, &attempt, outcomes);
 }
 
-async fn write_locally(writer: &MarkerWriter, attempt: Attempt) {
+async fn write_locally(writer: &MarkerWriter, pass: HoldPass, attempt: Attempt) {
     let marker = attempt.to_request();
     let writes = attempt.partitions.iter().map(|TopicPartition { topic, partition }| {
-        write_marker(&writer.node, &writer.partitions, &writer.coordinators.groups, topic, *partition, &marker)
+        write_marker(&writer.node, pass, &writer.partitions, &writer.coordinators.groups, topic, *partition, &marker)
     });
     let errors = join_all(writes).await;
-    writer.partitions.tier.rounds.hold.pass().await;
-    report(writer, &attempt, attempt.partitions.iter().cloned().zip(errors).collect());
+    let pass = writer.node.pass_hold().await;
+    report(writer, pass, &attempt, attempt.partitions.iter().cloned().zip(errors).collect());
 }
 
 async fn write_remotely(writer: &MarkerWriter, leader: i32, batch: MarkerBatch) -> (i32, MarkerBatch) {
     let response = writer.node.ask_broker(leader, &batch.to_request()).await;
-    writer.partitions.tier.rounds.hold.pass().await;
+    let pass = writer.node.pass_hold().await;
     for (attempt, outcomes) in batch.outcomes(&response.unwrap_or_default()) {
-        report(writer, attempt, outcomes);
+        report(writer, pass, attempt, outcomes);
     }
     (leader, batch)
 }
 
-fn report(writer: &MarkerWriter, attempt: &Attempt, outcomes: Vec<(TopicPartition, ErrorCode)>) {
+fn report(writer: &MarkerWriter, pass: HoldPass, attempt: &Attempt, outcomes: Vec<(TopicPartition, ErrorCode)>) {
     if let Some((partition, error)) = outcomes.iter().find(|(_, error)| error.is_error() && !error.is_retriable()) {
         note_rejection(writer, attempt, partition, *error);
     }
-    writer
-        .coordinators
-        .transactions
-        .report(attempt.sender, Request::MarkerOutcome(Arc::clone(&attempt.marker), outcomes));
+    writer.coordinators.transactions.report(
+        pass,
+        attempt.sender,
+        Request::MarkerOutcome(Arc::clone(&attempt.marker), outcomes),
+    );
 }
 
 /// Logs a rejected marker, at most once a minute.

@@ -12,6 +12,7 @@ use tokio::time::Instant;
 
 use crate::coordinators::groups::Groups;
 use crate::node::Node;
+use crate::node::hold::HoldPass;
 use crate::node::internal_topics::CONSUMER_OFFSETS;
 use crate::partitions::{Partition, Partitions, ServedPartitions};
 
@@ -21,6 +22,7 @@ const REPLICATION_TIMEOUT: Duration = Duration::from_secs(20);
 /// Appends a marker during the call. The future completes when all in-sync replicas have the marker.
 pub(crate) fn write_marker(
     node: &Node,
+    pass: HoldPass,
     partitions: &Partitions,
     groups: &Groups,
     topic: &str,
@@ -31,7 +33,7 @@ pub(crate) fn write_marker(
     if partition.is_ok() && topic == CONSUMER_OFFSETS {
         return groups.write_marker(number, marker).left_future();
     }
-    let appended = partition.and_then(|partition| append(node, partition, marker));
+    let appended = partition.and_then(|partition| append(node, pass, partition, marker));
     let served = Arc::clone(&partitions.served);
     let outcome = async move { committed(&served, appended?).await };
     outcome.map(|outcome| outcome.err().unwrap_or(ErrorCode::None)).right_future()
@@ -44,6 +46,7 @@ fn check_producer(marker: &WritableTxnMarker) -> Result<(), ErrorCode> {
 
 fn append(
     node: &Node,
+    pass: HoldPass,
     partition: Arc<Partition>,
     marker: &WritableTxnMarker,
 ) -> Result<(Arc<Partition>, AppendResult), ErrorCode> {
@@ -52,7 +55,8 @@ fn append(
     let now_ms = node.host.clock.now_ms();
     let batch = end_txn_marker(now_ms, producer_id, producer_epoch, transaction_result, coordinator_epoch);
     let origin = Origin::Marker { is_v2: marker.transaction_version >= 2 };
-    match partition.log.append(batch, AppendInfo { leader_epoch: partition.leader_epoch, now_ms, origin }) {
+    let info = AppendInfo { leader_epoch: partition.leader_epoch, now_ms, origin };
+    match partition.append(pass, batch.into(), info, None) {
         Ok(appended) => Ok((partition, appended)),
         // A frozen log is moving to another log directory. The sender retries after this error.
         Err(AppendError::Leadership(_) | AppendError::Frozen(_)) => Err(ErrorCode::NotLeaderOrFollower),

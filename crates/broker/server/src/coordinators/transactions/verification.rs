@@ -18,7 +18,6 @@ use crate::coordinators::Coordinators;
 use crate::coordinators::shell::partition_in;
 use crate::node::Node;
 use crate::node::internal_topics::TRANSACTION_STATE;
-use crate::partitions::tier::Tier;
 
 /// A producer's request that writes in a transaction.
 #[derive(Clone)]
@@ -51,18 +50,12 @@ impl Verification {
     }
 
     /// Asks the coordinator about all partitions with one request.
-    pub(crate) async fn run(
-        &self,
-        node: &Node,
-        tier: &Tier,
-        coordinators: &Coordinators,
-        partitions: &Partitions,
-    ) -> Verdict {
+    pub(crate) async fn run(&self, node: &Node, coordinators: &Coordinators, partitions: &Partitions) -> Verdict {
         let response = self.ask(node, coordinators, self.request(partitions)).await;
 
         // A restore point can have read the coordinator before it has admitted this transaction.
         // A restore would then commit the write with the producer's previous transaction.
-        tier.rounds.hold.pass().await;
+        node.pass_hold().await;
         Verdict(response.and_then(errors_by_partition))
     }
 

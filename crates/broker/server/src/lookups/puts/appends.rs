@@ -17,10 +17,12 @@ use super::reads::{IdState, Readings};
 use super::{Attempt, not_written};
 use crate::lookups::Lookups;
 use crate::lookups::request::PATIENCE;
+use crate::node::hold::HoldPass;
 use crate::partitions::Partition;
 
 pub(super) struct Round<'a> {
     pub(super) lookups: &'a Lookups,
+    pub(super) pass: HoldPass,
     pub(super) partition: Arc<Partition>,
     /// Whether the records get the four headers. Below that level, a later leader might omit them.
     pub(super) has_ledger: bool,
@@ -154,7 +156,7 @@ impl Round<'_> {
     fn append(&mut self, batch: BatchBuilder) -> Result<i64, AppendError> {
         let now_ms = self.readings.time.now_ms;
         let info = AppendInfo { leader_epoch: self.partition.leader_epoch, now_ms, origin: Origin::Put };
-        let appended = self.partition.log.append_at(self.end_offset, BytesMut::from(batch.build()), info)?;
+        let appended = self.partition.append_at(self.pass, self.end_offset, BytesMut::from(batch.build()), info)?;
 
         self.end_offset = appended.last_offset + 1;
         self.appends.push(appended.pending);

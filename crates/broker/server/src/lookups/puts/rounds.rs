@@ -50,9 +50,6 @@ pub(in crate::lookups) struct Waiter {
 
 /// Gives a valid put to the next round of its topic, and waits for the outcome.
 pub(super) async fn submit(lookups: &Arc<Lookups>, put: ForwardedPut, deadline: Instant) -> Attempt {
-    // Neither HTTP nor Inspect has passed the hold of a restore point on this broker.
-    lookups.partitions.tier.rounds.hold.pass().await;
-
     let newest = newest_metadata(&lookups.node);
     let image = &newest.image;
     let known = image.topics.by_id(put.topic_id).filter(|it| image.configs.has_puts(&it.name)).ok_or(CHANGING)?;
@@ -170,6 +167,7 @@ async fn prepare<'a>(
     Leadership { partition, has_ledger, .. }: Leadership,
     waiters: &[Waiter],
 ) -> Result<(Round<'a>, usize, Option<JournalTurn>), Obstacle> {
+    let pass = lookups.node.pass_hold().await;
     // The end comes first. The values are then at least as new, and with any later record the appends fail.
     let end_offset = await_stable_end(&partition).await?;
 
@@ -184,7 +182,7 @@ async fn prepare<'a>(
     let all_writes = puts().map(|put| &put.writes).chain(readings.expiries.iter().map(|expiry| &expiry.writes));
     let bytes = all_writes.map(|writes| size_bytes(writes)).sum();
     let turn = if partition.log_dir.journal().is_busy() { partition.await_turn(bytes).await } else { None };
-    Ok((Round { lookups, partition, has_ledger, readings, end_offset, appends: Vec::new() }, bytes, turn))
+    Ok((Round { lookups, pass, partition, has_ledger, readings, end_offset, appends: Vec::new() }, bytes, turn))
 }
 
 /// Returns the end of the log when the index can read up to it.

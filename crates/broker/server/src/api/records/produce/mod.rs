@@ -50,6 +50,7 @@ use crate::coordinators::transactions::verification::Verification;
 use crate::log_dirs::acknowledgements::Acknowledgements;
 use crate::log_dirs::producer_memory::{NO_ROOM, NO_ROOM_MESSAGE};
 use crate::network::{CloseReason, Done, Replicating, Started};
+use crate::node::hold::HoldPass;
 use crate::node::long_work::{self, TURN_MAX};
 use crate::partitions::{JournalTurn, Partition};
 
@@ -166,6 +167,7 @@ enum BatchState {
 /// A request whose batches are being appended.
 struct Work {
     broker: Arc<Broker>,
+    hold_pass: HoldPass,
     acks: i16,
     deadline: Instant,
     /// Topic names and ids, in the order of the request.
@@ -181,6 +183,7 @@ struct Work {
 /// One pass over the waiting batches of a request.
 struct Pass<'a> {
     broker: &'a Broker,
+    hold_pass: HoldPass,
     verification: Option<&'a Verification>,
     catch_up: &'a mut CatchUp,
     decompression: &'a mut Decompression,
@@ -213,6 +216,7 @@ impl Work {
         let verification = rules.verification.unwrap_or_default();
         Work {
             broker: Arc::clone(broker),
+            hold_pass: call.hold_pass,
             acks: request.acks,
             deadline,
             topics,
@@ -242,6 +246,7 @@ impl Work {
         let verification = self.verification.as_ref();
         let mut pass = Pass {
             broker: &self.broker,
+            hold_pass: self.hold_pass,
             verification,
             catch_up: &mut self.catch_up,
             decompression: &mut self.decompression,
@@ -406,7 +411,7 @@ fn append(Pending { partition, records, origin }: Pending, index: i32, pass: &mu
         return BatchState::Waiting(Pending { partition, records, origin });
     }
 
-    let appended = match validation::append(broker, &partition, records, info) {
+    let appended = match validation::append(broker, pass.hold_pass, &partition, records, info) {
         (Err(AppendError::Frozen(records)), _) => return BatchState::Waiting(Pending { partition, records, origin }),
         (Err(AppendError::UnknownSchema(records)), faults) => {
             return pass.catch_up.judge(Pending { partition, records, origin }, index, &faults);

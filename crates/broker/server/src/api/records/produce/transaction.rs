@@ -75,9 +75,7 @@ impl Work {
     pub(super) async fn verify(&mut self) {
         let Some(verification) = &self.verification else { return };
         let partitions: Partitions = self.batches.iter().filter_map(PartitionBatch::unverified).collect();
-        let verdict = verification
-            .run(&self.broker.node, &self.broker.partitions.tier, &self.broker.coordinators, &partitions)
-            .await;
+        let verdict = verification.run(&self.broker.node, &self.broker.coordinators, &partitions).await;
         for batch in self.batches.iter_mut() {
             batch.end_verification(verification.api, &verdict);
         }

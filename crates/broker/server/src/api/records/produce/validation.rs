@@ -16,6 +16,7 @@ use storage::{AppendError, AppendInfo, AppendResult};
 
 use super::{BatchState, Pending, refused};
 use crate::Broker;
+use crate::node::hold::HoldPass;
 use crate::partitions::Partition;
 use crate::schemas::{self, Unavailable};
 
@@ -63,13 +64,14 @@ impl CatchUp {
 /// Appends a batch. With [`AppendError::UnknownSchema`], it also returns the faults.
 pub(super) fn append(
     broker: &Broker,
+    pass: HoldPass,
     partition: &Partition,
     records: BytesMut,
     info: AppendInfo,
 ) -> (Result<AppendResult, AppendError>, Vec<SchemaFault>) {
     let Partition { log, key_validation, value_validation, .. } = partition;
     if key_validation.or(*value_validation).is_none() {
-        return (log.append(records, info), Vec::new());
+        return (partition.append(pass, records, info, None), Vec::new());
     }
 
     let state = &broker.schemas.snapshot().state;
@@ -88,7 +90,7 @@ pub(super) fn append(
     let key = rule(*key_validation, "key");
     let value = rule(*value_validation, "value");
     let mut check = SchemaCheck::new(key.as_ref().map(|it| it as AcceptsId), value.as_ref().map(|it| it as AcceptsId));
-    (log.append_with_schemas(records, info, Some(&mut check)), check.faults)
+    (partition.append(pass, records, info, Some(&mut check)), check.faults)
 }
 
 /// The broker parses no schema, so it does not know the name of a record's type.

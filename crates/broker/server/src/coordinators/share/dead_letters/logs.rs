@@ -67,7 +67,7 @@ pub(super) async fn produce(
     };
 
     // A restore point that lacks the letter must not have the start offset after its record.
-    partitions.tier.rounds.hold.pass().await;
+    node.pass_hold().await;
     written
 }
 
@@ -77,6 +77,7 @@ async fn append(
     destination: LetterPartition,
     batch: Bytes,
 ) -> Result<(), ErrorCode> {
+    let pass = node.pass_hold().await;
     let partition = partitions.by_id(destination.topic_id, destination.index)?;
     // Only the handler of Produce validates schemas.
     if partition.key_validation.or(partition.value_validation).is_some() {
@@ -86,7 +87,7 @@ async fn append(
     partition.check(replica::Replica::check_produce)?;
     let now_ms = node.host.clock.now_ms();
     let info = AppendInfo { leader_epoch: partition.leader_epoch, now_ms, origin: Origin::Client };
-    let appended = partition.log.append(batch, info).map_err(|error| match error {
+    let appended = partition.append(pass, batch.into(), info, None).map_err(|error| match error {
         // A frozen log is moving to another log directory.
         AppendError::Leadership(_) | AppendError::Frozen(_) => ErrorCode::NotLeaderOrFollower,
         error => error.code(),

@@ -134,6 +134,7 @@ impl StartingReplica<'_> {
 
     /// Ends the open transactions with the outcomes in `end`, and waits until the markers are on disk.
     /// Changes nothing if an outcome is missing.
+    #[expect(clippy::disallowed_methods, reason = "a round reads no partition that is not served yet")]
     pub(super) fn write_markers(&self, end: &TierEnd, now_ms: i64) -> Result<(), AppendError> {
         let open = self.open_transactions();
         let mut markers = Vec::new();

@@ -2,9 +2,7 @@
 //! The folder `points` has the rounds.
 
 use std::ops::Range;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
-use std::time::Duration;
 
 use ::tier::point::{self, CopyLimits, CutState};
 use host::threads::Mutex;
@@ -14,17 +12,15 @@ use protocol::messages::{TierCut, TierPointer};
 use storage::Log;
 use tasks::watch;
 use tokio::sync::Notify;
-use tokio::time::{Instant, timeout_at};
 
 use super::leader::Leader;
 use super::status::Progress;
+use crate::node::hold::TimedGate;
 use crate::partitions::tier::{Tier, tier_epochs};
 use crate::partitions::{Partition, ServedPartitions};
 
 /// How a round reaches the rest of a broker.
 pub(crate) struct RoundSignals {
-    /// The hold. Requests pass it before they start. So does other work whose effect can reach a second partition.
-    pub(crate) hold: TimedGate,
     /// Closed while the store lacks records of the cuts.
     pub(crate) deletions: TimedGate,
     /// Each change lets the group coordinators store their offsets.
@@ -33,53 +29,7 @@ pub(crate) struct RoundSignals {
 
 impl Default for RoundSignals {
     fn default() -> RoundSignals {
-        RoundSignals { hold: TimedGate::new(), deletions: TimedGate::new(), offsets_due: watch::channel(0).0 }
-    }
-}
-
-/// Delays work for a limited time. It opens by itself, so the loss of a round blocks nothing.
-pub(crate) struct TimedGate {
-    closed_until: watch::Sender<Option<Instant>>,
-    /// It spares each request a lock.
-    may_be_closed: AtomicBool,
-}
-
-impl TimedGate {
-    fn new() -> TimedGate {
-        TimedGate { closed_until: watch::channel(None).0, may_be_closed: AtomicBool::new(false) }
-    }
-
-    pub(crate) fn close_for(&self, time: Duration) {
-        self.closed_until.send_replace(Some(Instant::now() + time));
-        self.may_be_closed.store(true, Ordering::SeqCst);
-    }
-
-    /// Returns whether the gate was still closed.
-    pub(crate) fn open(&self) -> bool {
-        self.may_be_closed.store(false, Ordering::SeqCst);
-        self.closed_until.send_replace(None).is_some_and(|until| Instant::now() < until)
-    }
-
-    /// Returns the wait until the gate opens, or `None` if it is open.
-    ///
-    /// The wait also ends if the next round closes the gate at once, so that no work starves. That is safe, because the
-    /// work has arrived before that round.
-    pub(crate) fn delay(&self) -> Option<impl Future<Output = ()> + Send + use<>> {
-        if !self.may_be_closed.load(Ordering::SeqCst) {
-            return None;
-        }
-        let mut closed_until = self.closed_until.subscribe();
-        let until = closed_until.get().filter(|until| Instant::now() < *until)?;
-        Some(async move {
-            let _ = timeout_at(until, closed_until.wait_for(|now| *now != Some(until))).await;
-        })
-    }
-
-    /// Waits if the gate is closed.
-    pub(crate) async fn pass(&self) {
-        if let Some(delay) = self.delay() {
-            delay.await;
-        }
+        RoundSignals { deletions: TimedGate::default(), offsets_due: watch::channel(0).0 }
     }
 }
 
