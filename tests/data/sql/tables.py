@@ -190,7 +190,7 @@ def test_above_the_limit_the_table_has_the_newest_records_of_each_partition_with
         assert end == length, f"{count} records from {start} to {end}"
         assert count == end - start, f"{count} records from {start} to {end}"
         assert 0.25 < count / length < 0.4, f"{count} records from {start} to {end}"
-    assert shell.values(query) == shell.values(query, "--all") == [[0, length, length] for length in lengths]
+    assert shell.values(query) == [[0, length, length] for length in lengths]
     assert shell.values("select count(*) from clicks", "--newest=1", notice="only the newest 0") == [[0]]
 
 

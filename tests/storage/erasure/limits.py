@@ -57,10 +57,11 @@ def test_the_list_has_pages_and_names_who_registered_a_table_and_only_an_admin_d
             expect(ask(alice, "ConfirmErasure", node_id=-1, new_table=topic.name, location="/invented"))
         for erasure_id in ids:
             expect(ask(alice, "EraseRecords", erasure_id=erasure_id, **request))
-        page, whole = (len(ask(alice, "DescribeErasures", is_paged=it)["erasures"]) for it in (True, False))
+        page = len(ask(alice, "DescribeErasures", is_paged=True)["erasures"])
+        expect(ask(alice, "DescribeErasures"), "MESSAGE_TOO_LARGE")
 
     receipts = listed()
-    assert page < whole == len(receipts) == len(ids), (page, whole, len(receipts))
+    assert page < len(receipts) == len(ids), (page, len(receipts))
     assert "registered by User:alice" in receipts[0]["places"][0]["obstacle"], receipts[0]
 
     expect_exit(run_erase(login, *login.flags, *drop, "--execute"), 1, "Alter on the cluster")

@@ -143,9 +143,8 @@ async fn describe(cluster: &mut Cluster, name: &str) -> Result<ListedTopic, Fail
 async fn expiry_settings(cluster: &mut Cluster, topic: &str) -> Result<Overrides, Failure> {
     let request = GetValueRequest { topic: topic.to_owned(), wait_ms: 0, asks_for_expiry: true, ..Default::default() };
     let response = match cluster.get_value(&request).await {
-        // Apache Kafka has no lookups. An older broker ignores the tag, and refuses a topic without lookups.
+        // Apache Kafka has no lookups.
         Err(ClientError::UnsupportedApi(_)) => return Ok(Overrides::new()),
-        Err(error) if error.code() == Some(ErrorCode::InvalidConfig) => return Ok(Overrides::new()),
         response => response?,
     };
 

@@ -21,7 +21,7 @@ impl Pages {
         self.next.as_ref()
     }
 
-    /// Adds a response without an error. An older broker sends everything in the first one.
+    /// Adds a response without an error.
     pub fn accept(&mut self, response: DescribeErasuresResponse) {
         let cursor = response.next_cursor;
         self.next = match self.next.take() {

@@ -87,9 +87,8 @@ impl Source for Remote {
             match self.cluster.get_value(&request).await {
                 Ok(response) if response.pending && began.elapsed() < CONFIRMATION_PATIENCE => sleep(RETRY_PAUSE).await,
                 Ok(response) => self.is_confirmed = Some(!response.pending),
-                // Apache Kafka has no lookups, and an older broker refuses this one. There, only the epochs count.
+                // Apache Kafka has no lookups. There, only the epochs count.
                 Err(ClientError::UnsupportedApi(_)) => self.is_confirmed = Some(true),
-                Err(error) if error.code() == Some(ErrorCode::InvalidConfig) => self.is_confirmed = Some(true),
                 Err(error) if error.is_denied() => return Err(ReadError::Denied),
                 Err(error) => return Err(error.into()),
             }

@@ -67,12 +67,10 @@ pub struct GroupLag {
     /// Empty in a list.
     pub steps: Vec<ReportedStep>,
     /// Empty in a list.
-    #[serde(default)]
     pub alternatives: Vec<Vec<ReportedStep>>,
     /// The 1,000 partitions with the largest lag. Empty in a list.
     pub partitions: Vec<PartitionLag>,
     /// The parts of the texts. A list has only those of the remedy.
-    #[serde(default)]
     pub phrases: Vec<Phrase>,
 }
 

@@ -23,7 +23,6 @@ pub struct StatusReport {
     /// See [`Sample::clients_work`] for the partitions that count.
     pub clients_work: Option<bool>,
     /// Whether a full table has recently refused a client. One tenant can cause this, so `clients_work` ignores it.
-    #[serde(default)]
     pub has_refused_clients: bool,
     /// Whether all nodes run and all replicas are in sync, also those of hidden topics.
     /// `None` without `Describe` on the cluster.
@@ -37,10 +36,8 @@ pub struct StatusReport {
     /// `None` if no topic is backed up.
     pub backup: Option<BackupStatus>,
     /// `None` if no broker reports a restore point, and no topic is backed up.
-    #[serde(default)]
     pub point: Option<PointStatus>,
     /// The store's URL without its credentials. `None` without a store, and without `Alter` on the cluster.
-    #[serde(default)]
     pub store: Option<String>,
     /// The number of partitions.
     pub partitions: usize,
@@ -53,10 +50,8 @@ pub struct StatusReport {
     /// The number of further problems, for which the list has no room.
     pub omitted: usize,
     /// Improvements of the settings. They are no problems.
-    #[serde(default)]
     pub advice: Vec<String>,
     /// The launch checklist. Empty without `Describe` on the cluster.
-    #[serde(default)]
     pub checks: Vec<Check>,
 }
 
@@ -88,7 +83,6 @@ pub struct WitnessStatus {
     /// The same in sentences. The first has the state.
     pub summary: Vec<String>,
     /// The parts of these sentences, for a translation.
-    #[serde(default)]
     pub phrases: Vec<Phrase>,
 }
 
@@ -136,7 +130,6 @@ pub struct ReportedProblem {
     /// The remedies.
     pub steps: Vec<ReportedStep>,
     /// The parts of the texts.
-    #[serde(default)]
     pub phrases: Vec<Phrase>,
     /// The problem as data, as in the console's API. `None` after decoding.
     #[serde(skip_deserializing)]

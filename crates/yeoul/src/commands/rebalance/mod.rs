@@ -53,9 +53,6 @@ pub struct RebalanceArgs {
     /// Execute the plan, or continue an interrupted run [default: only show the plan]
     #[arg(long)]
     execute: bool,
-    /// Wait for the moves, which the command always does
-    #[arg(long = "wait", hide = true, requires = "execute")]
-    _wait: bool,
     /// Cancel the moves of an interrupted run, and remove its throttles
     #[arg(long, conflicts_with_all = ["execute", "drain", "remove", "export", "throttle"])]
     cancel: bool,

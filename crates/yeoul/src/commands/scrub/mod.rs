@@ -48,9 +48,6 @@ pub struct ScrubArgs {
     /// Without this flag, the command only lists them
     #[arg(long, requires = "topic", conflicts_with = "status")]
     accept_data_loss: bool,
-    /// Wait for the result, which the command always does
-    #[arg(long = "wait", hide = true, conflicts_with = "status")]
-    _wait: bool,
     #[command(flatten)]
     form: Form,
     #[command(flatten)]

@@ -58,15 +58,12 @@ pub struct SqlArgs {
     #[arg(value_name = "QUERY")]
     query: Option<String>,
     /// Format of the result
-    #[arg(long, alias = "format", value_name = "FORMAT", default_value = "table")]
+    #[arg(long, value_name = "FORMAT", default_value = "table")]
     output: Format,
     /// Read only the newest records of each topic, up to this size as JSON [default: all records, which need space in
     /// $TMPDIR]
     #[arg(long, value_name = "SIZE", value_parser = parse_size)]
     newest: Option<u64>,
-    /// Read all records, which is the default
-    #[arg(long, conflicts_with = "newest", hide = true)]
-    all: bool,
     /// Answer also if no majority of the controllers confirms the leaders; the newest records can be missing
     #[arg(long)]
     partial: bool,

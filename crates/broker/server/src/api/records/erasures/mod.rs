@@ -32,8 +32,6 @@ const DESCRIPTION_BYTES: usize = 512;
 const LOCATIONS_BYTES: usize = 1024;
 /// A page ends with the erasure that reaches this memory.
 const PAGE_BYTES: usize = 1 << 20;
-/// A client that does not ask for pages gets an error instead of a larger list.
-const WHOLE_LIST_BYTES_MAX: usize = 24 << 20;
 
 impl Guard for EraseRecordsRequest {
     fn denial(&self, access: &Access, call: &Call) -> Option<EraseRecordsResponse> {
@@ -256,10 +254,9 @@ fn take_page<'a>(
     image: &Image,
     erasures: &mut impl Iterator<Item = &'a Erasure>,
 ) -> (Vec<&'a Erasure>, usize) {
-    let bytes_max = if request.is_paged { PAGE_BYTES } else { WHOLE_LIST_BYTES_MAX };
     let mut page = Vec::new();
     let mut bytes = 0;
-    while bytes < bytes_max
+    while bytes < PAGE_BYTES
         && let Some(erasure) = erasures.next()
     {
         bytes += description_bytes(request, image, erasure);
