@@ -13,7 +13,7 @@ use protocol::messages::alter_configs_response::AlterConfigsResourceResponse;
 use protocol::messages::{AlterConfigsRequest, AlterConfigsResponse};
 use protocol::{ApiError, ErrorCode};
 
-use super::dead_letters::LetterChange;
+use super::dead_letters::{LetterChange, take_forbidden};
 use crate::Broker;
 use crate::api::Call;
 use crate::api::forwarding::{Forwardable, forward_change};
@@ -76,16 +76,7 @@ impl Forwardable for AlterConfigsRequest {
     }
 
     async fn take_forbidden(&mut self, broker: &Broker, call: &Call) -> Option<AlterConfigsResponse> {
-        let mut responses = Vec::new();
-        for resource in std::mem::take(&mut self.resources) {
-            if let Some(change) = letter_change(broker, &resource)
-                && let Err(error) = change.check(broker, call).await
-            {
-                responses.push(result(&resource, error));
-            } else {
-                self.resources.push(resource);
-            }
-        }
+        let responses = take_forbidden(broker, call, &mut self.resources, letter_change, result).await;
         Some(AlterConfigsResponse { responses, ..Default::default() })
     }
 

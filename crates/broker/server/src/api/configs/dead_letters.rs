@@ -73,7 +73,7 @@ impl LetterChange {
     }
 
     /// Checks the topics that the group has now. Those that it gains later are checked before each letter.
-    pub(super) async fn check(self, broker: &Broker, call: &Call) -> Result<(), ApiError> {
+    async fn check(self, broker: &Broker, call: &Call) -> Result<(), ApiError> {
         let access = call.access(broker);
         if !access.is_restricted() || self.target.is_empty() {
             return Ok(());
@@ -110,4 +110,25 @@ async fn topics_of(broker: &Broker, group_id: &str) -> Option<Vec<String>> {
         broker.node.ask_broker(coordinator, &request).await.ok()?.groups.pop()?
     };
     Some(group.topics.into_iter().map(|topic| topic.topic_name).collect())
+}
+
+/// Removes the resources whose change of dead letters the caller may not make, and returns a result for each.
+pub(super) async fn take_forbidden<R, T>(
+    broker: &Broker,
+    call: &Call,
+    resources: &mut Vec<R>,
+    change_of: fn(&Broker, &R) -> Option<LetterChange>,
+    result: fn(&R, ApiError) -> T,
+) -> Vec<T> {
+    let mut results = Vec::new();
+    for resource in std::mem::take(resources) {
+        if let Some(change) = change_of(broker, &resource)
+            && let Err(error) = change.check(broker, call).await
+        {
+            results.push(result(&resource, error));
+        } else {
+            resources.push(resource);
+        }
+    }
+    results
 }

@@ -14,7 +14,7 @@ use protocol::messages::{IncrementalAlterConfigsRequest, IncrementalAlterConfigs
 use protocol::{ApiError, ErrorCode, Listener};
 
 use super::alter_configs::{merge, undecided, warn_unsupported};
-use super::dead_letters::LetterChange;
+use super::dead_letters::{LetterChange, take_forbidden};
 use crate::Broker;
 use crate::api::Call;
 use crate::api::forwarding::{Forwardable, forward_change};
@@ -82,16 +82,7 @@ impl Forwardable for IncrementalAlterConfigsRequest {
     }
 
     async fn take_forbidden(&mut self, broker: &Broker, call: &Call) -> Option<IncrementalAlterConfigsResponse> {
-        let mut responses = Vec::new();
-        for resource in std::mem::take(&mut self.resources) {
-            if let Some(change) = letter_change(broker, &resource)
-                && let Err(error) = change.check(broker, call).await
-            {
-                responses.push(result(&resource, error));
-            } else {
-                self.resources.push(resource);
-            }
-        }
+        let responses = take_forbidden(broker, call, &mut self.resources, letter_change, result).await;
         Some(IncrementalAlterConfigsResponse { responses, ..Default::default() })
     }
 
