@@ -3,15 +3,15 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use coordinator::{Cause, GroupType, Reply, Request};
+use coordinator::{Cause, GroupCoordinatorState, GroupType, Reply, Request};
 use futures::future::join_all;
-use protocol::messages::ListGroupsRequest;
-use protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
+use protocol::messages::list_groups_response::ListedGroup;
 
 use super::family::{Family, Value};
 use super::{GROUP_ID_BYTES_MAX, SERIES_MAX};
 use crate::Broker;
 use crate::coordinators::groups::share_progress;
+use crate::monitoring::sampling::by_size;
 
 const STATES: [(&str, &str); 5] = [
     ("kafka_coordinator_group_groupmetadatamanager_numgroupspreparingrebalance", "PreparingRebalance"),
@@ -38,26 +38,31 @@ pub(crate) struct GroupOffsets {
 
 /// Returns all groups that this broker coordinates, except those in partitions that are being loaded.
 pub(crate) async fn groups_of(broker: &Broker) -> Vec<GroupOffsets> {
-    let partitions = broker.coordinators.groups.partitions_led().into_iter();
-    let list = || Request::ListGroups(ListGroupsRequest::default());
-    let replies: Vec<_> =
-        partitions.map(|partition| broker.coordinators.groups.request_in_partition(partition, list())).collect();
+    let coordinators = &broker.coordinators.groups;
+    let partitions = coordinators.partitions_led();
+    let list = |partition| coordinators.request_in_partition(partition, Request::ListGroups(Default::default()));
+    let replies = join_all(partitions.iter().copied().map(list)).await;
 
     let mut groups = Vec::new();
-    for reply in join_all(replies).await {
+    for (partition, reply) in partitions.into_iter().zip(replies) {
         let Ok(Reply::ListGroups(listed)) = reply else { continue };
-        for group in listed.groups {
-            let committed = committed_by(broker, &group.group_id).await;
-            groups.push(GroupOffsets {
-                id: group.group_id,
-                group_type: group.group_type,
-                state: group.group_state,
-                committed,
-                overtaken: BTreeMap::new(),
-            });
-        }
+        // The state is a persistent map, so its copy delays no request.
+        let Some(Some(state)) = coordinators.peek(partition, |state, _| Some(state.clone())) else { continue };
+        by_size(listed.groups.len(), || groups.extend(listed.groups.into_iter().map(|it| with_offsets(it, &state))));
     }
     groups
+}
+
+fn with_offsets(group: ListedGroup, state: &GroupCoordinatorState) -> GroupOffsets {
+    let offsets = state.group(&group.group_id).into_iter().flat_map(|saved| saved.offsets.iter());
+    let valid = offsets.filter(|(.., committed)| committed.offset >= 0);
+    GroupOffsets {
+        committed: valid.map(|(topic, partition, committed)| (topic.to_owned(), partition, committed.offset)).collect(),
+        id: group.group_id,
+        group_type: group.group_type,
+        state: group.group_state,
+        overtaken: BTreeMap::new(),
+    }
 }
 
 /// Like [`groups_of`]. The positions of share groups take the place of committed offsets, so that the same metrics show
@@ -91,23 +96,6 @@ fn dormant_topics(broker: &Broker, group_id: &str) -> Option<Vec<String>> {
     let groups = &broker.coordinators.groups;
     let now_ms = broker.node.host.clock.now_ms();
     groups.peek(groups.partition_of(group_id)?, |state, live| state.dormant_topics(live, group_id, now_ms))
-}
-
-async fn committed_by(broker: &Broker, group_id: &str) -> Vec<(String, i32, i64)> {
-    let request = OffsetFetchRequestGroup { group_id: group_id.to_owned(), topics: None, ..Default::default() };
-    let Ok(Reply::OffsetFetch(response)) =
-        broker.coordinators.groups.request(Request::OffsetFetch { request, require_stable: false }).await
-    else {
-        return Vec::new();
-    };
-    let of_topic = |topic: protocol::messages::offset_fetch_response::OffsetFetchResponseTopics| {
-        let partitions = topic.partitions.into_iter().filter(|partition| partition.committed_offset >= 0);
-        let name = topic.name;
-        partitions
-            .map(|partition| (name.clone(), partition.partition_index, partition.committed_offset))
-            .collect::<Vec<_>>()
-    };
-    response.topics.into_iter().flat_map(of_topic).collect()
 }
 
 /// Returns the number of groups by state, their rebalances, and the groups with a collision or an unknown lag.
