@@ -343,7 +343,7 @@ def main(named):
             build(
                 CACHE / "venv/bin/python",
                 "-c",
-                "from tests.replication.faults.rolling import old_program; old_program()",
+                "from tests.replication.faults.rolling import OLD_COMMITS, old_program; [*map(old_program, OLD_COMMITS)]",
             )
 
         print(f"=== {len(due)} of {len(parts)} parts run now. After Ctrl-C, `tests/nightly gate` resumes")

@@ -17,8 +17,12 @@ from tests.harness.workloads.actor import CLIENTS
 from tests.replication.faults.injection import under_load
 from tests.runner.build_folder import CACHE
 
-# The subject of d6339ccc, the first release candidate. Unlike the hash, it stays the same in a rebase.
-OLD_COMMIT = "Record four more nightly parts of the release candidate"
+# Unlike the hash, the subject of a commit stays the same in a rebase. The first release candidate has no restore points.
+# The second has them, and other requests between its nodes.
+OLD_COMMITS = {
+    "d6339ccc": "Record four more nightly parts of the release candidate",
+    "bbd65005": "Cite the passed gate in the guarantees",
+}
 ROUNDS = int(os.environ.get("ROUNDS", "1"))
 PROPERTIES = {"leader.imbalance.check.interval.seconds": 1}
 # Each consumer has its own group, because a rebalance can reject a commit without any restart.
@@ -39,12 +43,13 @@ def output_of(*command, **options):
     return subprocess.run(command, check=True, stdout=subprocess.PIPE, **{"cwd": REPOSITORY, **options}).stdout
 
 
-def old_program():
-    """The path in OLD_YEOUL, or else a build of OLD_COMMIT. The cache keeps that build."""
+def old_program(commit):
+    """The path in OLD_YEOUL, or else a build of one of the OLD_COMMITS. The cache keeps that build."""
     if "OLD_YEOUL" in os.environ:
         return os.environ["OLD_YEOUL"]
-    commits = output_of("git", "log", "--format=%H", "--fixed-strings", f"--grep={OLD_COMMIT}", text=True).split()
-    assert commits, f"the git history has no commit {OLD_COMMIT!r}: fetch the whole history, or set OLD_YEOUL"
+    subject = OLD_COMMITS[commit]
+    commits = output_of("git", "log", "--format=%H", "--fixed-strings", f"--grep={subject}", text=True).split()
+    assert commits, f"the git history has no commit {subject!r}: fetch the whole history, or set OLD_YEOUL"
     program = CACHE / f"yeoul-{commits[-1]}"
     if not program.exists():
         with tempfile.TemporaryDirectory(dir=program.parent) as source:
@@ -63,7 +68,7 @@ def old_program():
 )
 def test_no_error_reaches_an_application_in_a_rolling(tmp_path, is_upgrade):
     cluster = Cluster(tmp_path, properties=PROPERTIES)
-    program = old_program() if is_upgrade else None
+    program = old_program("bbd65005") if is_upgrade else None
     for node in cluster.nodes:
         node.program = program
     workload = Workload(cluster, MEMBERS, SETTINGS)

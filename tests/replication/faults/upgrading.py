@@ -169,13 +169,13 @@ class UpgradeWorkload(transactional.TransactionalWorkload):
         )
 
 
-def restore_new_topic(cluster, name):
+def restore_new_topic(cluster, name, has_rounds):
     """Adds a topic with records and an offset, which a restore of the running cluster must have. Returns the report."""
     topic = History(cluster, name, configs=UNTIERED).add(10)
     commit(cluster, name, 7)
     wait_for_offsets(cluster, name)
     cluster.until(lambda: rehearse(cluster)[1].get((name, 0)) == 10, f"the backup has the records of {name}")
-    if has_point(cluster):
+    if has_rounds:
         cluster.wait_for_point()
     with single_node(cluster, name) as topic.cluster:
         report = restore(topic.cluster, cluster.store)
@@ -183,24 +183,15 @@ def restore_new_topic(cluster, name):
     return report
 
 
-def has_point(cluster):
-    return any("/point." in key for key in cluster.store.keys())
-
-
-def test_restore_points_begin_with_the_last_upgraded_broker(tmp_path):
-    """A backup without a restore point returns with a warning. The old program is a version without restore points."""
-    program = rolling.old_program()
+@pytest.mark.parametrize("old", rolling.OLD_COMMITS)
+def test_restore_points_begin_with_the_last_upgraded_broker(tmp_path, old):
+    """The backup of a mixed cluster returns its newest records with a warning, and ignores the old program's points."""
+    program = rolling.old_program(old)
 
     def upgrade(node):
         node.stop()
         node.program = None
         cluster.start().wait_until_in_sync()
-
-    def check_newest(name):
-        report = restore_new_topic(cluster, name)
-        assert report["momentMs"] is None
-        assert not has_point(cluster)
-        assert "has no restore point" in str(report["warnings"]), f"the warnings are {report['warnings']}"
 
     cluster = TieredCluster(tmp_path, [COMBINED] * 3, Directory(tmp_path, "store"), restores.PROPERTIES)
     for node in cluster.nodes:
@@ -208,19 +199,20 @@ def test_restore_points_begin_with_the_last_upgraded_broker(tmp_path):
 
     with cluster:
         cluster.wait_until_in_sync()
-        check_newest("old-brokers")
-
         upgrade(cluster[1])
         upgrade(cluster[2])
-        check_newest("mixed-brokers")
+        report = restore_new_topic(cluster, "mixed-brokers", has_rounds=False)
+        assert report["momentMs"] is None
+        assert "has no restore point" in str(report["warnings"]), f"the warnings are {report['warnings']}"
 
         upgrade(cluster[3])
         cluster.wait_for_point()
-        check_needs_no_reset(restore_new_topic(cluster, "new-brokers"))
+        check_needs_no_reset(restore_new_topic(cluster, "new-brokers", has_rounds=True))
 
 
-def test_all_clients_continue_in_an_upgrade_and_the_backups_of_both_programs_return(tmp_path):
-    workload = UpgradeWorkload(tmp_path, rolling.old_program())
+@pytest.mark.parametrize("old", rolling.OLD_COMMITS)
+def test_all_clients_continue_in_an_upgrade_and_the_backups_of_both_programs_return(tmp_path, old):
+    workload = UpgradeWorkload(tmp_path, rolling.old_program(old))
 
     with under_load(workload):
         old_store, old_places = workload.copy_store()
@@ -233,7 +225,7 @@ def test_all_clients_continue_in_an_upgrade_and_the_backups_of_both_programs_ret
         assert workload.records_of(restored) == workload.committed
         assert workload.grouped.offsets_in(restored) == workload.offsets
 
-    # The old program has no restore points, so its backup can also have any later committed record.
+    # The backup of the old program can also have any later committed record.
     with single_node(workload.cluster, "restored-old") as restored:
         report = restore(restored, old_store)
         records = workload.records_of(restored)
