@@ -1,5 +1,7 @@
 //! The second put that a value stores in a header of its record.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use protocol::ledger::{self, EXPIRED, EXPIRES_HEADER, ID_HEADER, USER_HEADER};
 use protocol::messages::{PutExpiry, PutWrite, StoredExpiry, StoredWrite, ValueRecord};
@@ -37,6 +39,15 @@ impl DueExpiry {
         let writes = stored.writes.into_iter().map(write_of).collect();
         Some(DueExpiry { offset: record.offset, key, value: record.value, author, writes })
     }
+}
+
+/// Returns how many due expiries a round takes beside its puts.
+///
+/// A backlog must end soon, but each buyer waits for the expiries of two rounds. So they get about as much time as the
+/// round needs anyway: for its commit, and for its puts.
+pub fn expiries_per_round(put_count: usize, commit_time: Duration) -> usize {
+    let for_commit = (commit_time.as_micros() / 10).clamp(64, 1024) as usize;
+    for_commit + 4 * put_count
 }
 
 /// Returns what the record of a write stores. The deadline depends only on the clock, never on the log's timestamps.

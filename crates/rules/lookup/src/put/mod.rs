@@ -14,12 +14,14 @@ use bytes::Bytes;
 use protocol::messages::{PutFailure, PutRefusal, PutSum, PutWrite, ValueRecord};
 
 pub use batch::{Author, RoundTime, batch_of};
-pub use expiry::{DueExpiry, NEVER};
+pub use expiry::{DueExpiry, NEVER, expiries_per_round};
 pub use ids::{RememberedPut, remember};
 pub use validate::{InvalidField, validate};
 
 /// The limit for the keys, values and conditions of a put, and for its JSON.
 pub const PUT_BYTES_MAX: usize = 64 << 10;
+/// Less than its JSON needs. Otherwise a request could have 10,000 stored writes.
+const STORED_WRITE_BYTES: usize = 16;
 
 /// The current value of each key. `None` is a key that is known to be absent.
 pub type Values = BTreeMap<String, Option<Bytes>>;
@@ -62,7 +64,7 @@ pub fn size_bytes(writes: &[PutWrite]) -> usize {
     for write in writes {
         bytes += write.key.len() + len(&write.value) + len(&write.if_value);
         for stored in write.expires.iter().flat_map(|expiry| &expiry.writes) {
-            bytes += stored.key.len() + len(&stored.value);
+            bytes += STORED_WRITE_BYTES + stored.key.len() + len(&stored.value);
         }
     }
     bytes

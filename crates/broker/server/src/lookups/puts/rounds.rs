@@ -9,7 +9,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use lookup::put::size_bytes;
+use lookup::put::{expiries_per_round, size_bytes};
 use lookup::{Obstacle, View};
 use metadata::PUT_VERSION;
 use protocol::messages::ForwardedPut;
@@ -32,10 +32,6 @@ use crate::partitions::{JournalTurn, Partition};
 use crate::security::shares::Lease;
 
 const PUTS_MAX: usize = 128;
-/// The expiries of a round take about as long as a flush, so a backlog delays each buyer only a little.
-const EXPIRIES_PER_ROUND: usize = 128;
-/// A round with many puts is long anyway, and busy buyers must not starve the expiries.
-const EXPIRIES_PER_PUT: usize = 4;
 /// The time after a failed round in which expiries start no other.
 const EXPIRY_PAUSE: Duration = Duration::from_millis(250);
 const OTHER_VIEW: &str = "the brokers have other metadata, so a leader may have changed";
@@ -73,6 +69,7 @@ pub(in crate::lookups) async fn run(
 ) {
     let mut waiters: Vec<Waiter> = Vec::new();
     let mut paused_until = None;
+    let mut commit_time = Duration::ZERO;
     loop {
         if waiters.is_empty() {
             tokio::select! {
@@ -84,7 +81,7 @@ pub(in crate::lookups) async fn run(
         waiters.retain(|waiter| !waiter.result.is_closed());
 
         paused_until = None;
-        if let Err(obstacle) = Box::pin(run_round(lookups, topic, &mut waiters)).await {
+        if let Err(obstacle) = Box::pin(run_round(lookups, topic, &mut waiters, &mut commit_time)).await {
             paused_until = Some(Instant::now() + EXPIRY_PAUSE);
             for waiter in waiters.drain(..) {
                 let _ = waiter.result.send(Err(obstacle.clone()));
@@ -94,7 +91,13 @@ pub(in crate::lookups) async fn run(
 }
 
 /// Removes the puts that it answers. The others have appended nothing: they join the next round, or get its error.
-async fn run_round(lookups: &Arc<Lookups>, topic: &IndexedTopic, waiters: &mut Vec<Waiter>) -> Result<(), Obstacle> {
+/// `commit_time` is the duration of the last commit.
+async fn run_round(
+    lookups: &Arc<Lookups>,
+    topic: &IndexedTopic,
+    waiters: &mut Vec<Waiter>,
+    commit_time: &mut Duration,
+) -> Result<(), Obstacle> {
     // A former leader would refuse by outdated values, and no failed commit would reveal that.
     confirm_metadata(&lookups.node, &lookups.membership).await?;
     let erasures = lookups.partitions.erasures.digest(topic.id);
@@ -104,7 +107,7 @@ async fn run_round(lookups: &Arc<Lookups>, topic: &IndexedTopic, waiters: &mut V
         let _ = waiter.result.send(Err(OTHER_VIEW.into()));
     }
 
-    let preparation = timeout(WORK_TIMEOUT, prepare(lookups, topic, leadership, waiters)).await;
+    let preparation = timeout(WORK_TIMEOUT, prepare(lookups, topic, leadership, waiters, *commit_time)).await;
     let (mut round, bytes, turn) = preparation.or(Err("the disk or a follower does not answer in time"))??;
 
     // No wait may come between these checks and the appends.
@@ -124,7 +127,9 @@ async fn run_round(lookups: &Arc<Lookups>, topic: &IndexedTopic, waiters: &mut V
 
     // A refusal waits too, because it can rest on an earlier put of this round.
     let stuck_expiries = std::mem::take(&mut round.readings.stuck_expiries);
+    let commit_began = Instant::now();
     let commit = round.commit().await;
+    *commit_time = commit_began.elapsed();
     for (waiter, attempt) in decided {
         let attempt = match (attempt, commit) {
             (Ok(_), Err(error)) => Ok(unknown_outcome(&format!("its commit has ended with {}", error.name()))),
@@ -166,6 +171,7 @@ async fn prepare<'a>(
     topic: &IndexedTopic,
     Leadership { partition, has_ledger, .. }: Leadership,
     waiters: &[Waiter],
+    commit_time: Duration,
 ) -> Result<(Round<'a>, usize, Option<JournalTurn>), Obstacle> {
     let pass = lookups.node.pass_hold().await;
     // The end comes first. The values are then at least as new, and with any later record the appends fail.
@@ -175,7 +181,7 @@ async fn prepare<'a>(
     let questions = Questions {
         keys: puts().map(|put| put.writes.iter().map(|write| write.key.clone()).collect()).collect(),
         ids: puts().filter_map(|put| put.id.clone()).collect(),
-        expiry_count_max: EXPIRIES_PER_ROUND + EXPIRIES_PER_PUT * waiters.len(),
+        expiry_count_max: expiries_per_round(waiters.len(), commit_time),
     };
     let readings = with_index(lookups, topic, &partition, |index, source| read(questions, index, source)).await?;
 
