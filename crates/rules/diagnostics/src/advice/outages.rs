@@ -289,7 +289,8 @@ pub(super) fn faulty_replicas(partitions: usize, first: &ReplicaFault, connectio
                     .option("--partition", "0")
                     .option("--offset", offset)
                     .option("--max-messages", "1")
-                    .option("--output", "json"),
+                    .option("--formatter-property", "print.key=true")
+                    .option("--formatter-property", "print.headers=true"),
             )),
         Fault::StuckIndex => about(say!("Broker {id} cannot update the index of a topic's keys", id = id()))
             .because(say!("The topic's lookups and puts fail while this broker leads one of its partitions. Producers continue."))
