@@ -15,7 +15,7 @@ TROUBLE = re.compile(
 HARMLESS = "-1 is followed by"
 KAFKAS_NAMES = re.compile(
     r"\.lock|\.kafka_cleanshutdown|meta\.properties|bootstrap\.checkpoint|[a-z-]+-checkpoint|leader-epoch-checkpoint\.crc|"
-    r"yeoul\.arrivals|quorum-state|partition\.metadata|\d{20}(-\d{10})?\.(log|index|timeindex|txnindex|txnproof|unflushed|snapshot|checkpoint)(\.deleted)?"
+    r"yeoul\.(arrivals|keys)|quorum-state|partition\.metadata|\d{20}(-\d{10})?\.(log|index|timeindex|txnindex|txnproof|unflushed|snapshot|checkpoint)(\.deleted)?"
 )
 
 

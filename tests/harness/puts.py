@@ -11,6 +11,7 @@ from tests.harness.console.web import Answer, Browser, basic
 from tests.harness.isolation import read_committed
 
 PUTS = {"cleanup.policy": "compact", "yeoul.get.enable": "true", "yeoul.put.enable": "true"}
+COMPACTING = {"min.compaction.lag.ms": 0, "segment.ms": 50, "min.cleanable.dirty.ratio": 0}
 JSON = {"Content-Type": "application/json"}
 
 # An entry of `writes`.

@@ -8,7 +8,7 @@ from confluent_kafka import KafkaError
 from tests.harness.clusters import SECONDS_MAX
 from tests.harness.commands import yeoul
 from tests.harness.erasures import copies
-from tests.harness.puts import PUTS, Stock, delivery, order
+from tests.harness.puts import COMPACTING, PUTS, Stock, delivery, order
 from tests.harness.security.acls import errors_in
 from tests.harness.tier.restores import BACKUP, restore, wait_for_backup
 
@@ -92,7 +92,7 @@ def test_the_way_back_ends_the_puts_for_good_and_then_lowers_the_feature(own_clu
 
 
 def test_a_deleted_order_leaves_the_log_with_its_tombstone_and_stays_absent(cluster):
-    stock = Stock(cluster, "tombstones", {"segment.ms": 50, "min.cleanable.dirty.ratio": 0, "delete.retention.ms": 0})
+    stock = Stock(cluster, "tombstones", COMPACTING | {"delete.retention.ms": 0})
     stock.put(delivery(pen=2))
     stock.put(order(1, pen=1))
     stock.put([{"key": "order/1", "delete": True}])

@@ -11,7 +11,7 @@ import pytest
 
 from tests.harness.clusters import BROKER, CONTROLLER, SECONDS_MAX, Cluster
 from tests.harness.console.web import Browser, add_console, wait_for_console
-from tests.harness.puts import Stock, delivery
+from tests.harness.puts import COMPACTING, Stock, delivery
 from tests.harness.registries import avro, record
 from tests.harness.scale import NIGHTLY
 from tests.harness.sql_shell import Shell
@@ -118,7 +118,7 @@ def test_a_key_in_avro_and_in_json_is_one_key(cluster):
 
 
 def test_during_puts_and_compaction_each_list_has_all_keys_and_only_whole_baskets(cluster):
-    stock = Stock(cluster, "compacting", {"segment.ms": 50, "min.cleanable.dirty.ratio": 0})
+    stock = Stock(cluster, "compacting", COMPACTING)
     items = [f"item-{number:02}" for number in range(100)]
     stock.put(delivery(**dict.fromkeys(items, 1_000_000)))
     # The cleaner waits for a checkpoint. Large puts bring one sooner than its timer.

@@ -183,6 +183,7 @@ GIVEN = [
     ),
     (r"^yeoul consume .*--key UA", "echo 1545 | yeoul produce flights --key UA", "a record with this key"),
     (r"^yeoul get stock pen$", STOCK, "a topic with lookups"),
+    (r"^yeoul get stock --at", NEW_STOCK + " --config yeoul.put.enable=true", "a topic with puts"),
     (r"^yeoul put stock pen --add 12$", NEW_STOCK + " --config yeoul.put.enable=true", "a topic with puts"),
     (r"basket\.json", BASKET, "the file"),
     (r"^yeoul sql 'select carrier", JSON_TOPICS, "topics with JSON"),

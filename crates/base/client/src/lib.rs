@@ -31,7 +31,7 @@ pub use admin::{
     DescribedGroup, DescribedMember, DescribedPartition, DescribedProducer, DescribedQuorum, DescribedQuotas,
     DescribedTopic, DescribedTransaction, ElectionType, FoundOffset, LastRebalance, ListedTransaction, NewTopic,
     OffsetSpec, PartitionReassignment, QuotaEntity, QuotaEntityType, QuotaMatch, Replica, ReplicaLogDirs, ScramChange,
-    ScramUser, SharePartitionOffset, TransactionFilter, UpgradeType, describe_quorum_request,
+    ScramUser, SharePartitionOffset, TransactionFilter, UpgradeType, describe_quorum_request, split_answers,
 };
 pub use backoff::Backoff;
 pub use batches::{FetchedBatch, FetchedBatches, InvalidBatch, Outcome};

@@ -50,7 +50,7 @@ use crate::context::Console;
 pub use crate::locale::KOREAN_UNITS;
 use crate::routes::Routes;
 pub use crate::texts::in_korean;
-pub use crate::topics::{CurrentValue, RefusedPut, WrittenPut, parse_put};
+pub use crate::topics::{CurrentValue, HistoryRow, RefusedPut, WrittenPut, parse_put};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 

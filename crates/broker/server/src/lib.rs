@@ -49,8 +49,8 @@ pub use lifecycle::{Server, ServerOptions};
 pub use lookup::put::{InvalidField, NEVER, PUT_BYTES_MAX, has_condition};
 pub use lookups::puts::validate_put;
 pub use lookups::{
-    AwaitedSchema, EncodedKey, KeyDecoder, KeyText, ListedTopic, Listing, OwnRegistry, ValueList, expiry_settings,
-    is_large_record,
+    AwaitedSchema, Change, Doubt, EncodedKey, Gap, History, KeyDecoder, KeyText, LOOKUP_KEYS_MAX, ListedTopic, Listing,
+    OwnRegistry, Selection, ValueList, expiry_settings, has_puts, is_large_record,
 };
 pub use node::listeners::BindError;
 pub use node::loggers::Loggers;

@@ -158,7 +158,7 @@ pub use log::{
     TimestampOffset, Watch, timestamp_at,
 };
 pub use log_dir::{
-    FullTruncation, History, LOCK_FILE, LogDir, LogDirOptions, LogDirUsage, RecoveryReport, lock, recover,
+    FullTruncation, History, KeySnapshot, LOCK_FILE, LogDir, LogDirOptions, LogDirUsage, RecoveryReport, lock, recover,
 };
 pub use pacing::Throttle;
 pub use producers::Origin;

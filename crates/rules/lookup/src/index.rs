@@ -125,12 +125,12 @@ impl Span {
 /// Maps the hashes of keys to offsets. It reads the records above the last stable offset again when they are decided.
 #[derive(Default)]
 pub struct Index {
-    committed: Table,
+    pub(crate) committed: Table,
     /// Transactional records. Only those from `stable_end` on count.
     undecided: Table,
-    start: i64,
-    stable_end: i64,
-    end: i64,
+    pub(crate) start: i64,
+    pub(crate) stable_end: i64,
+    pub(crate) end: i64,
     /// Such a topic has one partition and one spelling of each key, so a deleted key may leave the index.
     pub has_puts: bool,
     /// Empty without puts.
@@ -225,6 +225,16 @@ impl Index {
     pub fn undecided(&self, forms: &[KeyHash]) -> Option<i64> {
         let offset = forms.iter().filter_map(|hash| self.undecided.get(*hash)).max()?;
         (offset >= self.stable_end && Some(offset) > self.newest(forms, &[])).then_some(offset)
+    }
+
+    /// Returns the offset of each key that has a value, in no order.
+    pub fn live_offsets(&self) -> Vec<i64> {
+        self.committed.value_offsets().filter(|offset| *offset >= self.start).collect()
+    }
+
+    /// Returns the offsets that the index has read.
+    pub fn offset_range(&self) -> Range<i64> {
+        self.start..self.end
     }
 
     /// Returns the offset below which the index knows the outcome of each record.

@@ -12,6 +12,7 @@ mod budget;
 mod index;
 mod ledger;
 mod round;
+mod snapshot;
 mod table;
 
 pub use budget::{Budget, start_awaits_loads};

@@ -2,6 +2,8 @@
 
 use siphasher::sip128::SipHasher13;
 
+use crate::snapshot::{WordReader, WordWriter};
+
 /// An index holds only offsets below this one.
 pub const OFFSET_END: i64 = (1 << 48) - 1;
 /// The bits of a slot after its hash.
@@ -77,6 +79,35 @@ impl Table {
     /// Returns the offsets of all entries, in no order.
     pub(crate) fn offsets(&self) -> impl Iterator<Item = i64> {
         self.shards.iter().flat_map(|shard| &shard.slots).filter(|slot| **slot != 0).map(|slot| offset_in(*slot))
+    }
+
+    /// The same without the tombstones.
+    pub(crate) fn value_offsets(&self) -> impl Iterator<Item = i64> {
+        let slots = self.shards.iter().flat_map(|shard| &shard.slots);
+        slots.filter(|slot| **slot != 0 && **slot & TOMBSTONE_BIT == 0).map(|slot| offset_in(*slot))
+    }
+
+    /// Writes the slots in their places, so that a load needs no hashing.
+    pub(crate) fn encode(&self, out: &mut WordWriter) {
+        out.numbers([self.shards.len() as i64]);
+        for shard in &self.shards {
+            out.numbers([shard.slots.len() as i64, shard.used as i64, shard.new_tombstones as i64, shard.floor]);
+            for slot in &shard.slots {
+                out.word(*slot);
+            }
+        }
+    }
+
+    pub(crate) fn decode(input: &mut WordReader<'_>) -> Option<Table> {
+        let mut table = Table::default();
+        let [shard_count] = input.numbers()?;
+        for _ in 0..shard_count {
+            let [slot_count, used, new_tombstones, floor] = input.numbers()?;
+            let slots = input.words(slot_count as usize)?;
+            table.slot_count += slots.len();
+            table.shards.push(Shard { slots, used: used as usize, new_tombstones: new_tombstones as usize, floor });
+        }
+        Some(table)
     }
 
     /// Removes the entries with these sorted offsets.

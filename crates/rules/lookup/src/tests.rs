@@ -393,3 +393,23 @@ fn a_value_that_a_former_retention_had_expired_is_unknown() {
     assert!(is_known(99, None, 100));
     assert!(is_known(-1, Some("1"), 0));
 }
+
+#[test]
+fn a_snapshot_has_the_keys_the_ids_and_the_expiries_of_its_index() {
+    let id_key = protocol::ledger::id_key("once");
+    let mut index = Index::default();
+    index.has_puts = true;
+    catch_up(&mut index, &[(0, PLAIN, "k"), (1, PLAIN, "k"), (2, PLAIN, &id_key)], ends(3, 3));
+    index.forget_ids(DAY_MS, 0);
+    index.ledger.add_expiry(1, 99);
+    let bytes = index.encode([7; 16]).unwrap();
+
+    let (loaded, secret) = Index::decode(&bytes).unwrap();
+
+    assert_eq!(state(&loaded), (Some(1), None));
+    assert_eq!(loaded.live_offsets(), [1]);
+    assert_eq!(loaded.ledger.id_offset(hash(&id_key)), Some(2));
+    assert_eq!(loaded.ledger.next_due_ms(), Some(99));
+    assert_eq!(loaded.encode(secret).as_ref(), Some(&bytes));
+    assert!(Index::decode(&bytes[..bytes.len() - 1]).is_none());
+}

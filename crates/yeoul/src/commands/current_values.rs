@@ -1,6 +1,6 @@
 //! Executes a [`Listing`] for `yeoul get` and `yeoul sql`.
 
-use client::reading::{Lack, Reading, Remote, Snapshot};
+use client::reading::{Lack, Remote, Snapshot};
 use client::{ClientError, Cluster, ConfigResource, ConfigResourceType};
 use columns::Reader;
 use config::Overrides;
@@ -9,9 +9,9 @@ use formats::decoder::{Decoded, Decoder, Part};
 use formats::remote::Client;
 use host::Host;
 use protocol::ErrorCode;
-use protocol::messages::GetValueRequest;
 use protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
-use server::{ListedTopic, Listing, ValueList};
+use protocol::messages::{GetValueRequest, ValueRecord};
+use server::{ListedTopic, Listing, Selection, ValueList};
 use yeoul_tools::terminal::failure::Failure;
 use yeoul_tools::terminal::units::size;
 
@@ -21,6 +21,8 @@ const MEMORY_PARTS: u64 = 4;
 const DYNAMIC_TOPIC_CONFIG: i8 = 1;
 const UNKNOWN_EXPIRY: &str = "the broker is too old to tell this user which values have expired. Upgrade the broker, \
                               or ask an administrator for DescribeConfigs on the topic";
+const NEEDS_PUTS: &str = "--at needs a topic with puts, because only their timestamps never decrease. \
+                          `yeoul get --history` shows the records of a key";
 
 /// The lacks that the user has asked to accept.
 #[derive(Clone, Copy, Default)]
@@ -62,23 +64,25 @@ pub fn notice(lack: &Lack) -> String {
     }
 }
 
-/// Reads all committed records, and returns the current value of each key that starts with `prefix`.
-/// `remedy` is for values that exceed the memory.
+/// Reads the committed records, and returns the selected values. `remedy` is for values that exceed the memory.
 pub async fn read(
     source: &mut Remote,
     registry: &Client,
     snapshot: &Snapshot,
-    prefix: &str,
+    selection: Selection,
     tolerance: Tolerance,
     remedy: &str,
 ) -> Result<(ValueList, Vec<Lack>), Failure> {
     let clock = Host::real().clock;
     let name = &snapshot.topic;
     let topic = describe(&mut source.cluster, name).await?;
+    if selection.at_ms.is_some() && !server::has_puts(&topic.settings) {
+        return Err(Failure::failed(NEEDS_PUTS));
+    }
     let bytes_max = sql::confinement::memory_bytes() / MEMORY_PARTS;
-    let mut listing = Listing::new(topic, snapshot, prefix, bytes_max as usize, clock.now_ms());
+    let mut listing = Listing::new(topic, snapshot, selection, bytes_max as usize, clock.now_ms());
 
-    let mut reading = Reading::across_compaction(snapshot);
+    let mut reading = listing.begin(source, snapshot).await;
     while let Some(batches) = reading.next(source).await.map_err(Failure::failed)? {
         let added = batches.iter().try_for_each(|batch| listing.add(batch));
         if listing.is_too_large() {
@@ -90,7 +94,11 @@ pub async fn read(
     let answer = reading.finish(source, listing).await.map_err(Failure::failed)?;
     let (listing, lacks) = answer.accept(|lack| tolerance.accepts(lack)).map_err(explain)?;
 
-    let texts = key_texts(&listing, Decoder::new(registry.clone(), name, Part::Key)).await?;
+    if let Some(doubt) = listing.doubt() {
+        return Err(Failure::Failed(format!("{doubt}. `yeoul get --history` shows the remaining records of a key")));
+    }
+
+    let texts = key_texts(listing.encoded_records(), &mut Decoder::new(registry.clone(), name, Part::Key)).await?;
     // A partition that the snapshot lacks can have the newer value of a key.
     let partition_count = snapshot.extents.len();
     let topic = describe(&mut source.cluster, name).await?;
@@ -122,11 +130,12 @@ async fn describe(cluster: &mut Cluster, name: &str) -> Result<ListedTopic, Fail
     let visible = visible_settings(cluster, name).await?;
     let retention = visible.iter().find(|setting| setting.name == DELETE_RETENTION_MS.name);
     let delete_retention_ms = retention.and_then(|it| it.value.as_deref()?.parse::<i64>().ok()).unwrap_or(0);
-    let is_denied = visible.is_empty();
+    // DescribeConfigs shows the state of Yeoul's brokers as defaults. In a topic that has grown, the default retention
+    // counts too.
+    let asks_broker = visible.is_empty() || visible.iter().any(|it| it.name == YEOUL_GROWTH_COMPACTED_MS.name);
     let own = visible.into_iter().filter(|setting| setting.config_source == DYNAMIC_TOPIC_CONFIG);
     let mut settings: Overrides = own.filter_map(|setting| Some((setting.name, setting.value?))).collect();
-    // In a topic that has grown, the default retention counts too.
-    if is_denied || settings.contains_key(YEOUL_GROWTH_COMPACTED_MS.name) {
+    if asks_broker {
         settings = expiry_settings(cluster, name).await?;
     }
 
@@ -140,7 +149,7 @@ async fn describe(cluster: &mut Cluster, name: &str) -> Result<ListedTopic, Fail
 }
 
 /// Returns the cleanup policy, and the settings that decide when a value expires. It needs only Read.
-async fn expiry_settings(cluster: &mut Cluster, topic: &str) -> Result<Overrides, Failure> {
+pub async fn expiry_settings(cluster: &mut Cluster, topic: &str) -> Result<Overrides, Failure> {
     let request = GetValueRequest { topic: topic.to_owned(), wait_ms: 0, asks_for_expiry: true, ..Default::default() };
     let response = match cluster.get_value(&request).await {
         // Apache Kafka has no lookups.
@@ -165,10 +174,10 @@ pub async fn visible_settings(
 }
 
 /// Fails if the registry is unavailable, because two spellings of a key would then count as two keys.
-async fn key_texts(listing: &Listing, mut decoder: Decoder) -> Result<Vec<Option<String>>, Failure> {
+pub async fn key_texts(records: Vec<&ValueRecord>, decoder: &mut Decoder) -> Result<Vec<Option<String>>, Failure> {
     let mut reader = Reader::default();
     let mut texts = Vec::new();
-    for record in listing.encoded_records() {
+    for record in records {
         // The text of a key must not depend on the keys before it.
         decoder.forget_longs();
 

@@ -54,6 +54,7 @@ pub use quotas::{DescribedQuotas, QuotaEntity, QuotaEntityType, QuotaMatch};
 pub use reassignments::PartitionReassignment;
 pub use share_groups::SharePartitionOffset;
 pub use transactions::{AbortSpec, DescribedProducer, DescribedTransaction, ListedTransaction, TransactionFilter};
+pub use values::split_answers;
 
 /// The resource type of topics in DescribeConfigs.
 const TOPIC: i8 = 2;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use protocol::ErrorCode;
-use protocol::messages::{GetValueRequest, GetValueResponse, PutValuesRequest, PutValuesResponse};
+use protocol::messages::{FurtherValue, GetValueRequest, GetValueResponse, PutValuesRequest, PutValuesResponse};
 
 use crate::cluster::leader_of;
 use crate::error::check;
@@ -11,6 +11,18 @@ use crate::{ClientError, Cluster, REPORT_CLIENT_ID};
 
 /// A broker tries for 5 s to prove its answer, and waits up to 5 s for a transaction.
 const HOLD_MAX: Duration = Duration::from_secs(10);
+
+/// Returns the answer for each key of a lookup. An older broker answers only the first key.
+pub fn split_answers(mut response: GetValueResponse) -> Vec<GetValueResponse> {
+    let further = std::mem::take(&mut response.further_values);
+    let whole = |FurtherValue { record, pending, conflicts }| GetValueResponse {
+        record,
+        pending,
+        conflicts,
+        ..Default::default()
+    };
+    std::iter::once(response).chain(further.into_iter().map(whole)).collect()
+}
 
 impl Cluster {
     /// Asks any broker for the newest record of a key. If that broker stops or fails, it asks another one.

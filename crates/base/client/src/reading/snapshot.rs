@@ -64,6 +64,17 @@ impl Snapshot {
         }
     }
 
+    /// Returns the offset of a partition's first record with at least this timestamp, or else its end.
+    ///
+    /// # Errors
+    /// If its leader does not answer.
+    pub async fn offset_at(&self, source: &mut impl Source, partition: i32, time_ms: i64) -> Result<i64, ReadError> {
+        let end = self.extents.get(&partition).map_or(0, |extent| extent.end);
+        let found =
+            list(source, &self.topic, &[self.leaders.of(partition)], OffsetSpec::Timestamp(time_ms), false).await?;
+        Ok(if found[0] < 0 { end } else { found[0].min(end) })
+    }
+
     /// Returns the number of offsets in all partitions.
     pub fn offsets(&self) -> u64 {
         self.extents.values().map(|extent| extent.end.abs_diff(extent.start)).fold(0, u64::saturating_add)
@@ -123,8 +134,9 @@ async fn list(
 
     let answers = response.topics.into_iter().flat_map(|topic| topic.partitions);
     let answers = BTreeMap::from_iter(answers.map(|it| (it.partition_index, it)));
+    let may_have_none = matches!(spec, OffsetSpec::Timestamp(_));
     let offset = |partition| {
-        let answer = answers.get(&partition).filter(|it| it.error_code != 0 || it.offset >= 0);
+        let answer = answers.get(&partition).filter(|it| it.error_code != 0 || it.offset >= 0 || may_have_none);
         let answer = answer.ok_or(ClientError::refused(ErrorCode::OffsetNotAvailable))?;
         check(answer.error_code, None).map(|()| answer.offset)
     };

@@ -17,7 +17,8 @@ use super::idle::IdleWatch;
 use super::keys::Keys;
 use super::pools::owner;
 use super::replica_index::{Outcome, ReplicaIndex, Source};
-use super::{IndexedTopic, Lookups, is_enabled, needs_index, newest_metadata, note_progress};
+use super::request::memory_bytes;
+use super::{IndexedTopic, Lookups, is_enabled, needs_index, newest_metadata, note_progress, snapshots};
 use crate::node::Retry;
 use crate::partitions::Partition;
 use crate::security::Turn;
@@ -33,6 +34,10 @@ const PAUSE: Retry = Retry::exponential(Duration::from_millis(100), Duration::fr
 const TURN_DURATION_MAX: Duration = Duration::from_millis(250);
 /// After this many bytes of batches, the remaining keys wait for the next round.
 pub(super) const ROUND_BYTES: i64 = 4 << 20;
+/// The limits for the keys of one moment: for their records, and for the batches that contain them.
+const MOMENT_BYTES: usize = 32 << 20;
+const MOMENT_READ_BYTES: i64 = 1 << 30;
+const MOMENT_TOO_LARGE: &str = "the records of these keys are too large to read at one moment. Give fewer keys";
 
 pub(super) struct Indexes {
     topic_id: Uuid,
@@ -65,7 +70,11 @@ pub(super) async fn follow(lookups: &Arc<Lookups>, topic: &IndexedTopic) {
         let due = indexes.due_partitions(lookups, known);
         let is_idle = due.is_empty() && indexes.has_all_replicas(lookups, known);
         *topic.stuck_expiry.lock() = indexes.led_ledger(lookups).and_then(Ledger::first_stuck_expiry);
+        let is_snapshot_due = indexes.replicas.get(&0).is_some_and(ReplicaIndex::is_snapshot_due);
         drop(indexes);
+        if is_snapshot_due {
+            snapshots::store(lookups, topic).await;
+        }
 
         let mut is_loading = false;
         let mut failure = None;
@@ -124,6 +133,10 @@ async fn step(lookups: &Arc<Lookups>, topic: &IndexedTopic, partition: Arc<Parti
     }
     drop(turn);
     work.await?
+}
+
+fn read_bytes(findings: &[RoundFinding]) -> i64 {
+    findings.iter().map(|finding| finding.read_bytes).sum()
 }
 
 impl Indexes {
@@ -207,6 +220,9 @@ impl Indexes {
         let number = partition.log.id().partition;
         let Some(replica) = self.replicas.get_mut(&number) else { return Ok(true) };
         let mut source = Source { lookups, partition, keys: &mut self.keys, large_turn: &mut self.large_turn };
+        if replica.load_snapshot(&mut source) {
+            self.rebuild = None;
+        }
         let mut is_done = replica.catch_up(&mut source)?;
         replica.drop_dead_keys(&mut source)?;
         is_done &= !replica.has_dead_keys();
@@ -277,7 +293,33 @@ impl Indexes {
         led: &[Arc<Partition>],
         keys: &[RoundKey],
     ) -> Result<Vec<RoundFinding>, Obstacle> {
-        self.read_current(lookups, led, |indexes| indexes.find_keys(lookups, led, keys))
+        self.read_current(lookups, led, |indexes| {
+            indexes.find_keys(lookups, led, keys, |found| read_bytes(found) >= ROUND_BYTES)
+        })
+    }
+
+    /// Like [`Indexes::find`], for all keys at one moment of each partition.
+    pub(super) fn find_at_once(
+        &mut self,
+        lookups: &Arc<Lookups>,
+        led: &[Arc<Partition>],
+        keys: &[RoundKey],
+    ) -> Result<Vec<RoundFinding>, Obstacle> {
+        let ranges = |indexes: &Indexes| Vec::from_iter(indexes.replicas.values().map(|it| it.index.offset_range()));
+        let is_too_large = |found: &[RoundFinding]| {
+            let bytes: usize = found.iter().flat_map(|it| &it.records).map(memory_bytes).sum();
+            bytes > MOMENT_BYTES || read_bytes(found) > MOMENT_READ_BYTES
+        };
+
+        self.read_current(lookups, led, |indexes| {
+            let before = ranges(indexes);
+            let findings = indexes.find_keys(lookups, led, keys, is_too_large)?;
+            if is_too_large(&findings) {
+                return Err(Obstacle { reason: MOMENT_TOO_LARGE.to_owned(), is_lasting: true });
+            }
+            // The search for a removed record catches up.
+            if ranges(indexes) == before { Ok(findings) } else { Err("compaction has overtaken the read".into()) }
+        })
     }
 
     /// Calls `work` with the current index of a topic's only partition. Blocks on the disk.
@@ -339,22 +381,21 @@ impl Indexes {
         lookups: &Arc<Lookups>,
         led: &[Arc<Partition>],
         keys: &[RoundKey],
+        is_enough: impl Fn(&[RoundFinding]) -> bool,
     ) -> Result<Vec<RoundFinding>, Obstacle> {
         self.check_missing_schemas(lookups)?;
 
         let mut findings = Vec::new();
-        let mut read_bytes = 0;
         for key in keys {
             let mut found = RoundFinding::default();
             if let Err(obstacle) = self.find_key(lookups, led, key, &mut found) {
                 found.obstacle = obstacle.reason;
                 found.is_lasting = obstacle.is_lasting;
             }
-            read_bytes += found.read_bytes;
             // A catch-up that has failed halfway can have passed a gap, so the other keys need a new round.
-            let is_last = read_bytes >= ROUND_BYTES || !found.obstacle.is_empty();
+            let has_failed = !found.obstacle.is_empty();
             findings.push(found);
-            if is_last {
+            if has_failed || is_enough(&findings) {
                 break;
             }
         }
@@ -403,7 +444,7 @@ impl Indexes {
         Ok(())
     }
 
-    fn with_one<T>(
+    pub(super) fn with_one<T>(
         &mut self,
         lookups: &Arc<Lookups>,
         partition: &Partition,

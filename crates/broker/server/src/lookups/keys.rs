@@ -9,7 +9,7 @@ use columns::key::{Readings, Selector, Spellings, Versions};
 use config::BrokerConfig;
 use futures::future::{BoxFuture, LocalBoxFuture};
 use lookup::KeyHash;
-use protocol::messages::{GetValueRequest, KeyForm, RoundKey};
+use protocol::messages::{KeyForm, RoundKey};
 use protocol::records::RecordRef;
 use registry::subject::Relation;
 use registry::wire::{KEY_HEADER, SchemaId};
@@ -136,7 +136,7 @@ fn schema_id(bytes: &[u8], header: Option<&[u8]>) -> Option<SchemaId> {
 #[derive(Default)]
 pub(super) struct Keys {
     pub(super) topic: Arc<str>,
-    secret: [u8; 16],
+    pub(super) secret: [u8; 16],
     reader: Reader,
     spellings: Spellings,
     /// The number of used schemas when the registry last supplied their versions.
@@ -343,22 +343,20 @@ async fn unless_stopping<T>(lookups: &Lookups, work: impl Future<Output = T>) ->
 }
 
 /// Returns the normal forms that the key of a request selects.
-pub(super) async fn forms(lookups: &Arc<Lookups>, request: &GetValueRequest) -> Result<RoundKey, String> {
+pub(super) async fn forms(lookups: &Arc<Lookups>, topic: &str, key: &[u8], is_text: bool) -> Result<RoundKey, String> {
     // A put writes only normal forms, so another spelling is another key.
-    if newest_metadata(&lookups.node).image.configs.has_puts(&request.topic) {
-        let text = Reader::default().normal_key(&request.key).into_owned().into();
+    if newest_metadata(&lookups.node).image.configs.has_puts(topic) {
+        let text = Reader::default().normal_key(key).into_owned().into();
         return Ok(RoundKey { forms: vec![KeyForm { is_exact: true, text }] });
     }
 
-    let text = if request.is_text { str::from_utf8(&request.key).ok() } else { None };
-    let mut spellings = text.map_or_else(|| BTreeSet::from([request.key.to_vec()]), |it| Selector::new(it).literals);
+    let text = if is_text { str::from_utf8(key).ok() } else { None };
+    let mut spellings = text.map_or_else(|| BTreeSet::from([key.to_vec()]), |it| Selector::new(it).literals);
     // The bytes of a large number can also be a schema id and another number.
     if text.is_none_or(|text| text.parse::<f64>().is_err()) {
         let encoded = Vec::from_iter(spellings.iter().filter_map(|bytes| EncodedKey::of(bytes, None)));
         for key in encoded.chunks(1) {
-            if let Some(KeyText::Decoded(decoded, _)) =
-                decode(lookups, &request.topic, key, BTreeSet::new()).await?.pop()
-            {
+            if let Some(KeyText::Decoded(decoded, _)) = decode(lookups, topic, key, BTreeSet::new()).await?.pop() {
                 spellings.insert(decoded.into_bytes());
             }
         }
@@ -366,5 +364,5 @@ pub(super) async fn forms(lookups: &Arc<Lookups>, request: &GetValueRequest) -> 
 
     let mut reader = Reader::default();
     let normal_forms = spellings.iter().map(|it| reader.normal_key(it).into_owned());
-    Ok(RoundKey { forms: normal_forms.map(|it| KeyForm { is_exact: !request.is_text, text: it.into() }).collect() })
+    Ok(RoundKey { forms: normal_forms.map(|it| KeyForm { is_exact: !is_text, text: it.into() }).collect() })
 }

@@ -1,13 +1,15 @@
 //! Layer 10: the current value of a key, for topics with `yeoul.get.enable`. The crate `lookup` has the rules.
 //!
 //! 1. Each such topic has its own job. It keeps an index for each local replica (`indexes`, `replica_index`, `idle`).
+//!    With puts, the index has a snapshot (`snapshots`).
 //! 2. A request turns its key into normal forms (`keys`), and waits for the topic's next round (`rounds`).
 //! 3. The round confirms its metadata (`membership::quorum_read`). Each leader indexes up to its high watermark, and
 //!    reads the record.
 //! 4. The request repeats this after an obstacle, and while it waits for a transaction (`request`).
 //!
 //! `puts` decides conditional writes with the same indexes. `pools` limits the threads and the memory of all these
-//! steps. `list` gives the answers for all keys to a reader of the log, without an index.
+//! steps. `list` gives the answers for all keys to a reader of the log, also for a past time, and the
+//! history of a key.
 
 pub(crate) mod puts;
 
@@ -20,6 +22,7 @@ mod pools;
 mod replica_index;
 mod request;
 mod rounds;
+mod snapshots;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -39,10 +42,11 @@ use tokio::sync::{Notify, Semaphore, mpsc};
 
 pub use awaited::AwaitedSchema;
 pub use keys::{EncodedKey, KeyDecoder, KeyText, OwnRegistry};
-pub use list::{ListedTopic, Listing, ValueList, expiry_settings};
-pub use request::is_large_record;
+pub use list::{Change, Doubt, Gap, History, ListedTopic, Listing, Selection, ValueList, expiry_settings, has_puts};
+pub use request::{KEYS_MAX as LOOKUP_KEYS_MAX, is_large_record};
 pub(crate) use request::{get, refusal};
 pub(crate) use rounds::answer;
+pub(crate) use snapshots::store_snapshots;
 
 use crate::membership::Membership;
 use crate::node::{Node, Phase};

@@ -14,6 +14,7 @@ use storage::{DECOMPRESSED_BYTES_MAX, ErasedTopic, Log, ReadError, ReadLimit, Re
 use super::awaited::Awaited;
 use super::keys::{EncodedKey, Keys};
 use super::pools::{SMALL_BATCH_BYTES, owner};
+use super::snapshots::SnapshotState;
 use super::{Lookups, needs_index};
 use crate::partitions::Partition;
 use crate::security::Turn;
@@ -124,16 +125,17 @@ impl Writes {
 pub(super) struct ReplicaIndex {
     pub(super) index: Index,
     /// The index has read nothing beyond them.
-    ends: Ends,
+    pub(super) ends: Ends,
     /// The leader epoch of the last record below `ends`. An offset and an epoch never name two records.
-    last_epoch: Option<i32>,
-    erased: Option<Arc<ErasedTopic>>,
+    pub(super) last_epoch: Option<i32>,
+    pub(super) erased: Option<Arc<ErasedTopic>>,
     /// Whether an entry can name an erased record, and so hide an older record of its key.
     pub(super) precedes_erasure: bool,
     /// The offset from which erased entries must still be dropped. `None` unless that replaces a rebuild.
     unchecked_from: Option<i64>,
     /// These parts of keys end with the index, so the rebuild after an erasure also removes them.
     pub(super) awaited: Awaited,
+    pub(super) snapshot: SnapshotState,
     /// Why the last read has failed.
     failure: Option<String>,
 }

@@ -1,5 +1,6 @@
 //! Repeats rounds for one request, until it has a proven answer or its time is up.
 
+use std::iter::zip;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -9,17 +10,17 @@ use config::keys::topic::REMOTE_STORAGE_ENABLE;
 use lookup::Obstacle;
 use metadata::growth::Growth;
 use metadata::{ConfigResource, Topic};
-use protocol::messages::{ExpirySetting, GetValueRequest, GetValueResponse, RoundFinding, ValueRecord};
+use protocol::messages::{ExpirySetting, FurtherValue, GetValueRequest, GetValueResponse, RoundFinding, ValueRecord};
 use protocol::{ApiError, ErrorCode};
 use quorum::CommittedImage;
 use quota::Holder;
 use tokio::sync::oneshot;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use super::list::expiry_settings;
 use super::pools::COUNTED_BYTES_MIN;
 use super::replica_index::HEADER_BYTES;
-use super::rounds::{CHANGING, Waiter};
+use super::rounds::{CHANGING, WORK_TIMEOUT, Waiter, live_offsets};
 use super::{Lookups, keys};
 use super::{indexed, is_enabled, newest_metadata};
 use crate::membership::quorum_read::{confirm_metadata, confirms_leaders};
@@ -28,6 +29,8 @@ use crate::node::{Node, Retry, overrides_in, topic_settings};
 use crate::security::shares::{Lease, Shares};
 
 pub(super) const PATIENCE: Duration = Duration::from_secs(5);
+/// The keys of one request.
+pub const KEYS_MAX: usize = 1000;
 const KEY_BYTES_MAX: usize = 4096;
 const WAIT_MS_MAX: i32 = 5000;
 const NO_ROOM: &str = "too many large values are in progress";
@@ -49,6 +52,11 @@ pub(crate) async fn get(
     }
     if request.counts_expiries {
         return (super::puts::count_expiries(lookups, &request.topic).await, 0);
+    }
+    if request.lists_offsets {
+        let live_offsets = timeout(WORK_TIMEOUT, live_offsets(lookups, &request.topic)).await.ok().flatten();
+        let bytes = live_offsets.as_ref().map_or(0, Bytes::len);
+        return (GetValueResponse { live_offsets, ..GetValueResponse::default() }, bytes);
     }
 
     let mut lookup = Lookup { lookups, holder, request, read_bytes: 0 };
@@ -83,33 +91,44 @@ struct Lookup<'a> {
 impl Lookup<'_> {
     async fn run(&mut self) -> Result<GetValueResponse, ApiError> {
         validate(self.request).map_err(|message| ApiError::new(ErrorCode::InvalidRequest, message))?;
-        let (topic, mut finding) = self.first_finding().await?;
-        let awaited = finding.undecided.clone();
+        let (topic, mut findings) = self.first_findings().await?;
+        let awaited = Vec::from_iter(findings.iter().map(|finding| finding.undecided.clone()));
+        let is_pending =
+            |findings: &[RoundFinding]| zip(&awaited, findings).any(|(own, it)| lookup::is_pending(own, it));
         let deadline = Instant::now() + Duration::from_millis(self.request.wait_ms.unsigned_abs().into());
         let mut retry = RETRY;
-        while lookup::is_pending(&awaited, &finding) && Instant::now() < deadline && !self.lookups.node.stopping.get() {
+        while is_pending(&findings) && Instant::now() < deadline && !self.lookups.node.stopping.get() {
             let _ = timeout_at(deadline, retry.wait()).await;
             retry.back_off();
             if let Ok(Ok(later)) = timeout_at(deadline, self.round(&topic)).await {
-                finding = later;
+                findings = later;
             }
         }
-        let pending = lookup::is_pending(&awaited, &finding);
 
         let node = &self.lookups.node;
         let settings = topic_settings(&newest_metadata(node), &node.config(), &topic.name);
-        if let Some(retention_ms) = settings.retention_ms {
-            let expired_below_ms = node.host.clock.now_ms().saturating_sub(retention_ms);
-            lookup::drop_expired(&mut finding, expired_below_ms, topic.partition_count())
+        let mut answers = Vec::new();
+        for (awaited, mut finding) in zip(&awaited, findings) {
+            let pending = lookup::is_pending(awaited, &finding);
+            if let Some(retention_ms) = settings.retention_ms {
+                let expired_below_ms = node.host.clock.now_ms().saturating_sub(retention_ms);
+                lookup::drop_expired(&mut finding, expired_below_ms, topic.partition_count())
+                    .map_err(|obstacle| self.give_up(&obstacle))?;
+            }
+            lookup::check_former_retention(&finding, settings.expired_ms)
                 .map_err(|obstacle| self.give_up(&obstacle))?;
+            answers.push(lookup::response(finding, pending));
         }
-        lookup::check_former_retention(&finding, settings.expired_ms).map_err(|obstacle| self.give_up(&obstacle))?;
 
         self.lookups.answered.fetch_add(1, Ordering::Relaxed);
-        Ok(lookup::response(finding, pending))
+        let mut answers = answers.into_iter();
+        let first = answers.next().unwrap_or_default();
+        let further =
+            |it: GetValueResponse| FurtherValue { record: it.record, pending: it.pending, conflicts: it.conflicts };
+        Ok(GetValueResponse { further_values: answers.map(further).collect(), ..first })
     }
 
-    async fn first_finding(&mut self) -> Result<(Arc<Topic>, RoundFinding), ApiError> {
+    async fn first_findings(&mut self) -> Result<(Arc<Topic>, Vec<RoundFinding>), ApiError> {
         let deadline = Instant::now() + PATIENCE;
         let mut retry = RETRY;
         let mut obstacle = Obstacle::from("a broker or the schema registry does not answer");
@@ -141,7 +160,7 @@ impl Lookup<'_> {
         ApiError::new(code, message)
     }
 
-    async fn attempt(&mut self) -> Result<Result<(Arc<Topic>, RoundFinding), ApiError>, Obstacle> {
+    async fn attempt(&mut self) -> Result<Result<(Arc<Topic>, Vec<RoundFinding>), ApiError>, Obstacle> {
         let mut topic = self.topic();
         // Another broker can have created or changed the topic a moment ago.
         if topic.is_err() {
@@ -155,17 +174,28 @@ impl Lookup<'_> {
         }
     }
 
-    async fn round(&mut self, topic: &Topic) -> Result<RoundFinding, Obstacle> {
-        let key = keys::forms(self.lookups, self.request).await?;
-        let (result, received) = oneshot::channel();
-        indexed(self.lookups, topic).waiting.send(Waiter { key, result }).or(Err(CHANGING))?;
-        let mut finding = received.await.or(Err(CHANGING))??;
-        self.read_bytes = self.read_bytes.saturating_add(usize::try_from(finding.read_bytes).unwrap_or(0));
-        if let Some(record) = finding.records.first_mut() {
-            reserve(&self.lookups.pools.answers, &self.holder, record)?;
+    async fn round(&mut self, topic: &Topic) -> Result<Vec<RoundFinding>, Obstacle> {
+        let mut keys = Vec::new();
+        for (key, is_text) in keys_of(self.request) {
+            keys.push(keys::forms(self.lookups, &topic.name, key, is_text).await?);
         }
-        let is_lasting = finding.is_lasting;
-        if finding.obstacle.is_empty() { Ok(finding) } else { Err(Obstacle { reason: finding.obstacle, is_lasting }) }
+        let (result, received) = oneshot::channel();
+        indexed(self.lookups, topic).waiting.send(Waiter { keys, result }).or(Err(CHANGING))?;
+        let mut findings = received.await.or(Err(CHANGING))??;
+
+        for finding in &mut findings {
+            self.read_bytes = self.read_bytes.saturating_add(usize::try_from(finding.read_bytes).unwrap_or(0));
+            if let Some(record) = finding.records.first_mut() {
+                reserve(&self.lookups.pools.answers, &self.holder, record)?;
+            }
+        }
+        if let Some(failed) = findings.iter().find(|finding| !finding.obstacle.is_empty()) {
+            return Err(Obstacle { reason: failed.obstacle.clone(), is_lasting: failed.is_lasting });
+        }
+        if findings.len() <= self.request.further_keys.len() {
+            return Err("an older leader has not read all keys at once".into());
+        }
+        Ok(findings)
     }
 
     fn topic(&self) -> Result<Arc<Topic>, ApiError> {
@@ -241,7 +271,7 @@ pub fn is_large_record(record: &ValueRecord) -> bool {
     memory_bytes(record) >= COUNTED_BYTES_MIN
 }
 
-fn memory_bytes(record: &ValueRecord) -> usize {
+pub(super) fn memory_bytes(record: &ValueRecord) -> usize {
     let size = |key: &Bytes, value: &Option<Bytes>| key.len() + value.as_ref().map_or(0, Bytes::len);
     let headers: usize = record.headers.iter().map(|it| HEADER_BYTES + size(&it.key, &it.value)).sum();
     size(&record.key, &record.value) + headers
@@ -261,12 +291,24 @@ pub(super) fn reserve(answers: &Shares, holder: &Holder, record: &mut ValueRecor
     Ok(())
 }
 
+/// Returns each key, and whether it is a text.
+fn keys_of(request: &GetValueRequest) -> Vec<(&[u8], bool)> {
+    let mut keys = vec![(&request.key[..], request.is_text)];
+    keys.extend(request.further_keys.iter().map(|key| (&key.text[..], !key.is_exact)));
+    keys
+}
+
 fn validate(request: &GetValueRequest) -> Result<(), &'static str> {
-    if request.key.len() > KEY_BYTES_MAX {
-        return Err("The key exceeds 4 KiB");
+    if request.further_keys.len() >= KEYS_MAX {
+        return Err("A lookup has at most 1,000 keys");
     }
-    if request.is_text && str::from_utf8(&request.key).is_err() {
-        return Err("The key is not UTF-8. Give a binary key as hexadecimal digits");
+    for (key, is_text) in keys_of(request) {
+        if key.len() > KEY_BYTES_MAX {
+            return Err("The key exceeds 4 KiB");
+        }
+        if is_text && str::from_utf8(key).is_err() {
+            return Err("The key is not UTF-8. Give a binary key as hexadecimal digits");
+        }
     }
     if (0..=WAIT_MS_MAX).contains(&request.wait_ms) { Ok(()) } else { Err("wait_ms must be between 0 and 5000") }
 }

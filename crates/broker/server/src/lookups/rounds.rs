@@ -13,15 +13,16 @@ use replica::Replica;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
+use super::list::live;
 use super::pools::owner;
-use super::request::reserve;
+use super::request::{KEYS_MAX, reserve};
 use super::{Lookups, indexed, is_enabled, newest_metadata};
 use crate::membership::quorum_read::confirm_metadata;
 use crate::node::broker_channel::OTHER_VERSION;
 use crate::partitions::Partition;
 use crate::security::shares::Shares;
 
-const KEYS_MAX: usize = 128;
+const WAITERS_MAX: usize = 128;
 /// The time for a broker's own work. It ends before [`REPLY_TIMEOUT`], so that the reason arrives.
 pub(super) const WORK_TIMEOUT: Duration = Duration::from_secs(3);
 const REPLY_TIMEOUT: Duration = Duration::from_secs(4);
@@ -29,24 +30,32 @@ pub(super) const CHANGING: &str = "the topic or its setting yeoul.get.enable is 
 
 /// A request that waits for a round.
 pub(super) struct Waiter {
-    pub(super) key: RoundKey,
-    pub(super) result: oneshot::Sender<Result<RoundFinding, Obstacle>>,
+    pub(super) keys: Vec<RoundKey>,
+    pub(super) result: oneshot::Sender<Result<Vec<RoundFinding>, Obstacle>>,
 }
 
 /// Runs one round at a time. So each round starts after its requests have arrived.
 pub(super) async fn run(lookups: &Arc<Lookups>, topic_id: Uuid, mut arrivals: mpsc::UnboundedReceiver<Waiter>) {
     let mut waiters: Vec<Waiter> = Vec::new();
-    while !waiters.is_empty() || arrivals.recv_many(&mut waiters, KEYS_MAX).await > 0 {
+    while !waiters.is_empty() || arrivals.recv_many(&mut waiters, WAITERS_MAX).await > 0 {
         waiters.retain(|waiter| !waiter.result.is_closed());
         if waiters.is_empty() {
             continue;
         }
 
-        let keys = waiters.iter().map(|waiter| waiter.key.clone()).collect();
+        // The keys of one request must show one moment, so they have their own round.
+        if waiters[0].keys.len() > 1 {
+            let Waiter { keys, result } = waiters.remove(0);
+            let _ = result.send(round(lookups, Arc::new(RoundQuestion { topic_id, keys, is_one_moment: true })).await);
+            continue;
+        }
+
+        let keys: Vec<_> = waiters.iter().take_while(|it| it.keys.len() == 1).map(|it| it.keys[0].clone()).collect();
+        let count = keys.len();
         let results: Vec<_> =
             match round(lookups, Arc::new(RoundQuestion { topic_id, keys, is_one_moment: false })).await {
-                Ok(findings) => findings.into_iter().take(waiters.len()).map(Ok).collect(),
-                Err(obstacle) => vec![Err(obstacle); waiters.len()],
+                Ok(findings) => findings.into_iter().take(count).map(|finding| Ok(vec![finding])).collect(),
+                Err(obstacle) => vec![Err(obstacle); count],
             };
         for (waiter, result) in waiters.drain(..results.len()).zip(results) {
             let _ = waiter.result.send(result);
@@ -132,10 +141,36 @@ async fn look_up(lookups: &Arc<Lookups>, question: Arc<RoundQuestion>) -> Result
     let found = tasks::spawn_blocking(move || {
         // The work continues after a timeout.
         let _thread = thread;
+        if question.is_one_moment {
+            return indexes.find_at_once(&lookups, &led, &question.keys);
+        }
         indexes.find(&lookups, &led, &question.keys)
     });
     let findings = found.await.map_err(|error| error.to_string())??;
     Ok(RoundReply { view, findings, ..RoundReply::default() })
+}
+
+/// Returns the offsets of a topic's values at one moment, if this broker leads its only partition.
+///
+/// It needs no round: the reader has confirmed this leader, and the moment is after that.
+pub(super) async fn live_offsets(lookups: &Arc<Lookups>, name: &str) -> Option<Bytes> {
+    let newest = newest_metadata(&lookups.node);
+    let known = newest.image.topics.by_name(name).filter(|_| newest.image.configs.has_puts(name))?;
+    let partition = led_partitions(lookups, known).ok()?.pop()?;
+
+    let mut indexes = Arc::clone(&indexed(lookups, known).indexes).lock_owned().await;
+    let thread = lookups.pools.reads.take(&owner(&lookups.node, name)).await;
+    let lookups = Arc::clone(lookups);
+    let encoded = tasks::spawn_blocking(move || {
+        let _thread = thread;
+        let offsets = indexes.with_current(&lookups, &partition, |replica, _| {
+            Ok((!replica.precedes_erasure).then(|| replica.index.live_offsets()))
+        });
+        // Puts need not wait for the sort.
+        drop(indexes);
+        offsets.ok()?.map(live::encode)
+    });
+    encoded.await.ok()?
 }
 
 pub(super) fn led_partitions(lookups: &Lookups, topic: &metadata::Topic) -> Result<Vec<Arc<Partition>>, String> {

@@ -45,8 +45,6 @@ pub(crate) struct Erasures {
 struct Topic {
     requests: Vec<Arc<ErasureRecord>>,
     erased: Arc<ErasedTopic>,
-    /// Combines the ids of the requests.
-    digest: u128,
 }
 
 /// The result of an attempt.
@@ -63,7 +61,7 @@ enum Outcome {
 impl Erasures {
     /// Returns a number that is equal on the nodes that hide the same erasures of a topic.
     pub(crate) fn digest(&self, topic_id: Uuid) -> u128 {
-        self.topics.load().get(&topic_id).map_or(0, |topic| topic.digest)
+        self.topics.load().get(&topic_id).map_or(0, |topic| topic.erased.digest)
     }
 
     /// Passes the erasures of an image to the log directories. Never waits for a disk.
@@ -78,12 +76,12 @@ impl Erasures {
         for (id, requests) in requested {
             // An unchanged topic keeps its state, which knows whether the records are already removed.
             let is_same = |known: &&Topic| known.requests.iter().map(Arc::as_ptr).eq(requests.iter().map(Arc::as_ptr));
+            let digest = requests.iter().fold(0, |sum, it| sum ^ u128::from_be_bytes(it.erasure_id.0));
             let erased = match before.get(&id).filter(is_same) {
                 Some(known) => Arc::clone(&known.erased),
-                None => ErasedTopic::new(records_of(id, entries_of(&requests))),
+                None => ErasedTopic::new(records_of(id, entries_of(&requests)), digest),
             };
-            let digest = requests.iter().fold(0, |sum, it| sum ^ u128::from_be_bytes(it.erasure_id.0));
-            topics.insert(id, Topic { requests, erased, digest });
+            topics.insert(id, Topic { requests, erased });
         }
 
         // The directories come first. Otherwise, a write could add a copy after the task has removed the records.

@@ -10,13 +10,15 @@ use protocol::records::ErasedRecords;
 #[derive(Debug)]
 pub struct ErasedTopic {
     pub(crate) partitions: BTreeMap<i32, ErasedRecords>,
+    /// Combines the ids of the erasures. It is equal on all nodes and after each start.
+    pub digest: u128,
     may_be_stored: AtomicBool,
 }
 
 impl ErasedTopic {
     /// Takes the records by partition. Reads hide them, and no log stores a new copy.
-    pub fn new(partitions: BTreeMap<i32, ErasedRecords>) -> Arc<ErasedTopic> {
-        Arc::new(ErasedTopic { partitions, may_be_stored: AtomicBool::new(true) })
+    pub fn new(partitions: BTreeMap<i32, ErasedRecords>, digest: u128) -> Arc<ErasedTopic> {
+        Arc::new(ErasedTopic { partitions, digest, may_be_stored: AtomicBool::new(true) })
     }
 
     /// Returns the erased records of a partition.

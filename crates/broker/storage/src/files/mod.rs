@@ -31,6 +31,7 @@ use std::path::PathBuf;
 use thiserror::Error;
 
 pub use ids::TopicIdPartition;
+pub(crate) use whole::store_by_way_of;
 pub use whole::{load_whole, make_durable_dir, remove_if_there, set_marker, store_whole};
 
 /// Shows to which partition a derived file belongs: the CRC-32C of the topic id and the partition number (i32).

@@ -24,6 +24,10 @@ pub(crate) const METADATA_GUARD: &str = "run-yeoul-storage-recover.log";
 pub(crate) const PRODUCER_HISTORY: &str = "history.seed";
 /// When the records with old timestamps have arrived. Apache Kafka ignores it.
 pub(crate) const ARRIVALS: &str = "yeoul.arrivals";
+/// The snapshot of the index for lookups. Apache Kafka ignores it.
+pub(crate) const KEYS: &str = "yeoul.keys";
+/// That file while it is written.
+pub(crate) const UNFINISHED_KEYS: &str = "yeoul.keys.tmp";
 /// Marks the copy of a move between log directories while it has all records. Apache Kafka ignores it.
 pub(crate) const FINISHED_COPY: &str = "yeoul.copied";
 /// Marks a log until it has loaded and flushed its backup.

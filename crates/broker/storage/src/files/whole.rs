@@ -30,7 +30,7 @@ pub fn store_whole(disk: &dyn Disk, path: &Path, bytes: &[u8]) -> Result<(), Fil
 }
 
 /// Does the same with another suffix for the temporary file, and with the contents in parts.
-pub(super) fn store_by_way_of(
+pub(crate) fn store_by_way_of(
     disk: &dyn Disk,
     path: &Path,
     suffix: &str,

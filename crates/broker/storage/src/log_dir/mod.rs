@@ -3,6 +3,7 @@
 //! The [introduction](crate#threads) of the crate lists the threads.
 
 mod destage;
+mod key_snapshot;
 mod lifecycle;
 mod options;
 mod partitions;
@@ -17,6 +18,7 @@ use host::FileLock;
 use host::threads::{JoinHandle, Mutex, RwLock};
 use protocol::TopicPartition;
 
+pub use key_snapshot::KeySnapshot;
 pub use lifecycle::close::recover;
 pub use lifecycle::open::{LOCK_FILE, lock};
 pub use lifecycle::report::RecoveryReport;

@@ -143,7 +143,7 @@ fn evaluate(write: &PutWrite, stored: Option<&[u8]>) -> Result<Option<i64>, Reas
 }
 
 /// Reads digits with an optional `-`.
-fn integer(stored: &[u8]) -> Option<i64> {
+pub fn integer(stored: &[u8]) -> Option<i64> {
     if stored.starts_with(b"+") {
         return None;
     }

@@ -215,7 +215,14 @@ impl<'a> Reader<'a> {
     }
 
     async fn read_current(&mut self, snapshot: &Snapshot, table: Table) -> Result<Table, Failure> {
-        let read = current_values::read(&mut self.source, &self.registry, snapshot, "", self.tolerance, LARGE_VALUES);
+        let read = current_values::read(
+            &mut self.source,
+            &self.registry,
+            snapshot,
+            Default::default(),
+            self.tolerance,
+            LARGE_VALUES,
+        );
         let (list, lacks) = read.await?;
 
         let topic = &snapshot.topic;

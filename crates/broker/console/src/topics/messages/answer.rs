@@ -6,6 +6,7 @@ use protocol::compression::Compression;
 use protocol::messages::{GetValueResponse, ValueRecord};
 use schemars::JsonSchema;
 use serde::Serialize;
+use server::Change;
 
 use super::Message;
 use super::found::{Excerpt, FoundMessage, Transaction};
@@ -44,6 +45,28 @@ impl CurrentValue {
         }
 
         CurrentValue { found: message.is_some(), pending: response.pending, conflicts: response.conflicts, message }
+    }
+}
+
+/// A message of a key. Only a topic with puts has the last four fields.
+#[derive(Serialize, JsonSchema)]
+pub struct HistoryRow {
+    #[serde(flatten)]
+    message: Message,
+    /// The new number minus the old one, in decimal digits.
+    change: Option<String>,
+    /// The reason that the put has given.
+    reason: Option<String>,
+    /// The principal that has sent the put.
+    user: Option<String>,
+    /// The id of the put.
+    put: Option<String>,
+}
+
+impl HistoryRow {
+    /// Takes a row, and the decoded key and value of its record.
+    pub fn new(Change { record, change, reason, user, put }: Change, fields: [FieldJson; 2]) -> HistoryRow {
+        HistoryRow { message: message_of(&record, fields).into(), change, reason, user, put }
     }
 }
 

@@ -1,6 +1,6 @@
 //! The current value of a key, which the key search shows above the key's history.
 
-use config::keys::topic::YEOUL_GET_ENABLE;
+use config::keys::topic::{YEOUL_COMPACTION_LAG_LOWEST_MS, YEOUL_GET_ENABLE};
 use protocol::messages::GetValueRequest;
 
 use super::answer::message_of;
@@ -25,6 +25,11 @@ pub(super) fn has_lookups(cx: &Context) -> bool {
     cx.inspector().image().configs.of_topic(cx.name()).get(YEOUL_GET_ENABLE) == Some(true)
 }
 
+/// Whether that topic has never allowed compaction.
+pub(super) fn keeps_history(cx: &Context) -> bool {
+    cx.inspector().image().configs.of_topic(cx.name()).get(YEOUL_COMPACTION_LAG_LOWEST_MS) == Some(i64::MAX)
+}
+
 /// Returns nothing unless the query has a key.
 pub(super) async fn section(cx: &Context, query: &Query) -> Markup {
     let Some(key) = query.key.clone() else { return html! {} };
@@ -32,6 +37,7 @@ pub(super) async fn section(cx: &Context, query: &Query) -> Markup {
         return hint(cx);
     }
 
+    let changes = urls::topic(cx.name()).join("value").join("history").with("key", &key);
     let request = GetValueRequest { topic: cx.name().to_owned(), key: key.into(), is_text: true, ..Default::default() };
     let lookup = look_up(cx, request, |response, fields| Current {
         message: response.record.map(|record| message_of(&record, fields)),
@@ -47,6 +53,7 @@ pub(super) async fn section(cx: &Context, query: &Query) -> Markup {
                 Ok(current) => (answer(cx, current, query.format.unwrap_or_default())),
                 Err(error) => p.note.warning { b { (t!(cx, "The current value is unknown.")) } " " (error.message) },
             }
+            @if has_puts(cx, cx.name()) { p { a href=(changes) { (t!(cx, "Changes of this key")) } } }
         }
     }
 }

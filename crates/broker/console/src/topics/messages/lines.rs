@@ -167,7 +167,7 @@ async fn read_current(cx: &Context, run: &Arc<Run>, topic: &Topic, mut lines: Li
         too_large: too_large(cx, topic, Scope::Current, kept_bytes),
     };
     let keys = Decoding::new(cx, &topic.name, Output::Value, DURATION_MAX);
-    let (list, _) = listing::read(cx, topic, "", keys, &budget).await?;
+    let (list, _) = listing::read(cx, topic, Default::default(), keys, &budget).await?;
 
     lines.is_pending = list.pending;
     lines.keyless = list.keyless;

@@ -3,17 +3,20 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use client::reading::{ReadError, Reading, Snapshot};
+use client::reading::{ReadError, Snapshot};
 use config::TopicConfig;
 use metadata::Topic;
-use server::{ListedTopic, Listing, ValueList};
+use protocol::messages::ValueRecord;
+use server::{Doubt, ListedTopic, Listing, Selection, ValueList};
 use tokio::time::timeout;
 
+use super::history::gap_text;
 use super::reading::{DECODING_DURATION_MAX, DURATION_MAX, admit_search};
 use super::value::frames_of;
 use crate::prelude::*;
 use crate::schemas::{Decoding, Output};
-use crate::topics::header::find;
+use crate::topics::header::{find, parse_time};
+use crate::topics::put::has_puts;
 use crate::topics::setting::overrides;
 use crate::topics::source::{is_harmless, lacking, unread};
 
@@ -35,11 +38,16 @@ pub(super) struct Budget<P> {
 /// Lists the topic in the address, and passes the values to `present` on a thread for blocking work.
 pub(super) async fn list<T: Send + 'static>(
     cx: &Context,
-    prefix: &str,
+    selection: Selection,
     present: impl FnOnce(&Context, &mut Decoding, ValueList) -> Result<T> + Send + 'static,
 ) -> Result<T> {
     cx.require(Operation::Read, ResourceType::Topic, cx.name())?;
     let topic = find(cx)?;
+    if selection.at_ms.is_some() && !has_puts(cx, &topic.name) {
+        return Err(Error::conflict(t!(cx, "Only a topic with puts has the values of a past time.")).field("at"));
+    }
+
+    let command = command(cx, &selection).to_string();
     let permit = Arc::new(admit_search(cx).await?);
     let deadline = Instant::now() + DURATION_MAX;
     let budget = Budget { permit, deadline, bytes_max: KEPT_BYTES_MAX, too_large: too_large(cx) };
@@ -47,19 +55,19 @@ pub(super) async fn list<T: Send + 'static>(
     let decoding = Decoding::new(cx, &topic.name, Output::Value, DECODING_DURATION_MAX);
     let viewing = cx.clone();
     let work = async {
-        let (values, mut decoding) = read(cx, &topic, prefix, decoding, &budget).await?;
+        let (values, mut decoding) = read(cx, &topic, selection, decoding, &budget).await?;
         on_thread(cx, &budget.permit, move || present(&viewing, &mut decoding, values)).await?
     };
 
     let outcome = timeout(DURATION_MAX, work).await.unwrap_or_else(|_| Err(too_slow(cx)));
-    outcome.map_err(|error| Error { command: Some(command(cx, prefix).to_string()), ..error })
+    outcome.map_err(|error| Error { command: Some(command), ..error })
 }
 
 /// Reads the current values. The caller must end it at the deadline.
 pub(super) async fn read<P: Send + Sync + 'static>(
     cx: &Context,
     topic: &Topic,
-    prefix: &str,
+    selection: Selection,
     mut decoding: Decoding,
     budget: &Budget<P>,
 ) -> Result<(ValueList, Decoding)> {
@@ -68,8 +76,8 @@ pub(super) async fn read<P: Send + Sync + 'static>(
     let mut source = cx.clone();
     let described = describe(cx, topic);
     let snapshot = Snapshot::take(&mut source, &topic.name, None).await.map_err(unread)?;
-    let mut listing = Listing::new(described, &snapshot, prefix, budget.bytes_max, cx.inspector().now_ms());
-    let mut reading = Reading::across_compaction(&snapshot);
+    let mut listing = Listing::new(described, &snapshot, selection, budget.bytes_max, cx.inspector().now_ms());
+    let mut reading = listing.begin(&mut source, &snapshot).await;
 
     let deadline = budget.deadline;
     while let Some(batches) = reading.next(&mut source).await.map_err(unread)? {
@@ -90,12 +98,26 @@ pub(super) async fn read<P: Send + Sync + 'static>(
 
     let answer = reading.finish(&mut source, listing).await.map_err(unread)?;
     let (listing, _) = answer.accept(is_harmless).map_err(|lack| lacking(cx, &outcome, lack))?;
+    if let Some(Doubt { gap, key }) = listing.doubt() {
+        let unknown = match key {
+            Some(key) => t!(cx, "The value of the key {key} at that time is unknown.", key = name(&key)),
+            None => t!(cx, "The values at that time are unknown."),
+        };
+        return Err(Error::new(StatusCode::GONE, html! { (unknown) " " (gap_text(cx, gap)) }));
+    }
+
     let viewing = cx.clone();
     let name = topic.name.to_string();
     on_thread(cx, &budget.permit, move || Ok((finish(&viewing, &name, &mut decoding, listing)?, decoding))).await?
 }
 
-fn describe(cx: &Context, topic: &Topic) -> ListedTopic {
+/// Reads the optional time in a parameter. A form sends an empty text for none.
+pub(super) fn time_of(cx: &Context, field: &'static str, text: Option<&str>) -> Result<Option<i64>> {
+    let text = text.filter(|text| !text.is_empty());
+    text.map(|text| parse_time(cx, Some(text)).map_err(|error| error.field(field))).transpose()
+}
+
+pub(super) fn describe(cx: &Context, topic: &Topic) -> ListedTopic {
     let own = overrides(&cx.inspector().image(), topic);
     let effective = TopicConfig::resolve(&cx.inspector().config(), &own);
     ListedTopic {
@@ -108,24 +130,25 @@ fn describe(cx: &Context, topic: &Topic) -> ListedTopic {
 }
 
 /// Decodes the keys. Blocks.
-fn finish(cx: &Context, name: &str, decoding: &mut Decoding, listing: Listing) -> Result<ValueList> {
+pub(super) fn key_texts(decoding: &mut Decoding, records: Vec<&ValueRecord>) -> Result<Vec<Option<String>>, String> {
     let mut frames = Vec::new();
-    for record in listing.encoded_records() {
+    for record in records {
         let [key, _] = frames_of(Some(record));
         frames.push(key);
     }
     let texts: Vec<Option<String>> = decoding.key_texts(frames).collect();
     // Without its schema, a key would differ from its other spellings.
-    if let Some(why) = decoding.failure() {
-        return Err(failed(cx, why));
-    }
+    decoding.failure().map_or(Ok(texts), |why| Err(why.to_owned()))
+}
 
+fn finish(cx: &Context, name: &str, decoding: &mut Decoding, listing: Listing) -> Result<ValueList> {
+    let texts = key_texts(decoding, listing.encoded_records()).map_err(|why| failed(cx, &why))?;
     let image = cx.inspector().image();
     let topic = image.topics.by_name(name).ok_or_else(|| failed(cx, &ReadError::Deleted.to_string()))?;
     listing.finish(texts, &describe(cx, topic), cx.inspector().now_ms()).map_err(|why| failed(cx, &why))
 }
 
-async fn on_thread<P: Send + Sync + 'static, T: Send + 'static>(
+pub(super) async fn on_thread<P: Send + Sync + 'static, T: Send + 'static>(
     cx: &Context,
     permit: &Arc<P>,
     work: impl FnOnce() -> T + Send + 'static,
@@ -139,22 +162,27 @@ async fn on_thread<P: Send + Sync + 'static, T: Send + 'static>(
 }
 
 /// Returns the command that makes the same list without a limit.
-fn command(cx: &Context, prefix: &str) -> Command {
+fn command(cx: &Context, Selection { prefix, keys, at_ms }: &Selection) -> Command {
     let mut command = Command::new(cx, "get");
     if !prefix.is_empty() {
         command = command.option("--prefix", prefix);
     }
-    if cx.name().starts_with('-') {
+    if let Some(at_ms) = at_ms {
+        command = command.option("--at", at_ms.to_string());
+    }
+
+    let keys = Vec::from_iter(keys.iter().map(|key| String::from_utf8_lossy(key)));
+    if cx.name().starts_with('-') || keys.iter().any(|key| key.starts_with('-')) {
         command = command.flag("--");
     }
-    command.flag(cx.name())
+    keys.iter().fold(command.flag(cx.name()), |command, key| command.flag(key))
 }
 
 fn failed(cx: &Context, reason: &str) -> Error {
     Error::unavailable(t!(cx, "The current values are unknown: {reason}.", reason = reason))
 }
 
-fn too_slow(cx: &Context) -> Error {
+pub(super) fn too_slow(cx: &Context) -> Error {
     Error::unavailable(t!(cx, "The broker cannot read this topic within 10 seconds. Use the command `yeoul get`."))
 }
 

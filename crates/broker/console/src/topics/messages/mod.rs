@@ -7,6 +7,7 @@ mod cursor;
 mod export;
 mod filter;
 mod found;
+mod history;
 mod lines;
 mod listing;
 mod page;
@@ -23,7 +24,7 @@ use std::sync::Arc;
 use formats::topic::{RECENT_RECORDS, RecentSchemas};
 use metadata::Topic;
 
-pub use self::answer::CurrentValue;
+pub use self::answer::{CurrentValue, HistoryRow};
 pub(crate) use self::content::indented_within;
 use self::content::{Content, Format};
 pub(super) use self::current::{computed_topic_hint, conflict_text};
@@ -55,6 +56,7 @@ pub(super) fn routes(routes: &mut Routes) {
     routes.json(Method::GET, "/topics/{name}/messages", doc, list);
     let doc = Doc("downloadMessage", "Returns the exact bytes of the value or the key of a message.");
     routes.download("/topics/{name}/download", doc, "application/octet-stream", download);
+    history::routes(routes);
     value::routes(routes);
     value_list::routes(routes);
 }

@@ -48,12 +48,24 @@ pub(super) fn card(cx: &Context, topic: &str, found: &FoundMessage) -> Markup {
     html! { div.record { p.more { (rows.place(cx, found)) } (rows.details(cx, found)) } }
 }
 
-/// Returns the row of a key's current value in the topic of the address.
-pub(super) fn value_row(cx: &Context, found: &FoundMessage) -> Markup {
-    let topic = urls::topic(cx.name());
-    let format = Format::Automatic;
-    let rows = Rows { topic, format, text: None, is_single: false, offers_changes: false };
-    html! { tr { td { (rows.short(cx, found.key.as_ref())) } td.value { (rows.details(cx, found)) } } }
+/// Returns the row of a key's value in the topic of the address. `url` is the page of the key.
+pub(super) fn value_row(cx: &Context, found: &FoundMessage, url: Option<Url>) -> Markup {
+    let key = of_values(cx).short(cx, found.key.as_ref());
+    html! { tr { td { @if let Some(url) = url { a href=(url) { (key) } } @else { (key) } } (value_cell(cx, found)) } }
+}
+
+pub(super) fn value_cell(cx: &Context, found: &FoundMessage) -> Markup {
+    html! { td.value { (of_values(cx).details(cx, found)) } }
+}
+
+fn of_values(cx: &Context) -> Rows {
+    Rows {
+        topic: urls::topic(cx.name()),
+        format: Format::Automatic,
+        text: None,
+        is_single: false,
+        offers_changes: false,
+    }
 }
 
 impl Rows {

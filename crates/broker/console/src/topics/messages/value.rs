@@ -1,30 +1,36 @@
 //! The current value of a key. This route runs outside the console's turns, so long work needs another thread.
 
+use bytes::Bytes;
 use data_encoding::HEXLOWER_PERMISSIVE;
 use formats::decoder::{Frame, Part};
 use percent_encoding::percent_decode_str;
 use protocol::ErrorCode;
 use protocol::messages::{GetValueRequest, GetValueResponse, ValueRecord};
 use server::monitoring::http::LookupPlace;
+use server::{Selection, ValueList};
 use tokio::sync::Semaphore;
 
 use super::CurrentValue;
+use super::listing::list;
 use crate::openapi::{Content, Description};
 use crate::prelude::*;
 use crate::responses::json;
-use crate::schemas::{FieldJson, decode_for, in_turn};
+use crate::schemas::{Decoding, FieldJson, decode_for, in_turn};
+use crate::topics::header::parse_time;
 use crate::topics::leaders::error_of;
 
 /// The threads for large records. The broker limits the memory of those that wait.
 static TURNS: Semaphore = Semaphore::const_new(2);
 
 const FAILURES: &[(u16, &str)] = &[
-    (400, "There is no key, or both forms, or invalid UTF-8, `key_hex` or `wait_ms`, or the key exceeds 4 KiB."),
+    (400, "There is no key, or both forms, or invalid UTF-8, `key_hex`, `wait_ms` or `at`, or the key exceeds 4 KiB."),
     (401, "The login is missing or wrong."),
     (403, "The user lacks the permission Read for the topic."),
     (404, "The topic does not exist. An absent key has status 200."),
-    (409, "The topic lacks `yeoul.get.enable=true`."),
-    (503, "The broker has no proven answer within 5 seconds. The message has the reason."),
+    (409, "The topic lacks `yeoul.get.enable=true`, or puts for `at`."),
+    (410, "The value at `at` is unknown, because compaction, an erasure or a deletion can have removed it."),
+    (429, "With `at`, the user already runs a search or a list, or the broker runs two."),
+    (503, "The broker has no proven answer within 5 seconds, or 10 with `at`. The message has the reason."),
 ];
 
 pub(super) fn routes(routes: &mut Routes) {
@@ -42,25 +48,23 @@ struct Query {
     key_hex: Option<String>,
     /// The longest wait for an open transaction that has written the key: 100 by default, and at most 5,000.
     wait_ms: Option<u16>,
+    /// Returns the value at this time in RFC 3339. It needs a topic with puts, and scans it.
+    at: Option<String>,
 }
 
-impl Query {
-    fn request(self, cx: &Context) -> Result<GetValueRequest> {
-        check_separators(cx, "key")?;
-        if !is_query_utf8(cx) {
-            return Err(Error::invalid(t!(cx, "The query is not UTF-8. Send a binary key as `key_hex`.")).field("key"));
-        }
+/// Returns the key of a query, which must have it in exactly one form.
+pub(super) fn key_of(cx: &Context, text: Option<&str>, digits: Option<&str>) -> Result<Bytes> {
+    check_separators(cx, "key")?;
+    if !is_query_utf8(cx) {
+        return Err(Error::invalid(t!(cx, "The query is not UTF-8. Send a binary key as `key_hex`.")).field("key"));
+    }
 
-        let is_text = self.key.is_some();
-        let key = match (self.key, self.key_hex) {
-            (Some(text), None) => text.into_bytes(),
-            (None, Some(digits)) => HEXLOWER_PERMISSIVE.decode(digits.as_bytes()).map_err(|_| {
-                Error::invalid(t!(cx, "`key_hex` needs two hexadecimal digits for each byte.")).field("key_hex")
-            })?,
-            _ => return Err(Error::invalid(t!(cx, "Send either `key` or `key_hex`.")).field("key")),
-        };
-        let wait_ms = self.wait_ms.map_or(GetValueRequest::default().wait_ms, i32::from);
-        Ok(GetValueRequest { topic: cx.name().to_owned(), key: key.into(), is_text, wait_ms, ..Default::default() })
+    match (text, digits) {
+        (Some(text), None) => Ok(text.to_owned().into()),
+        (None, Some(digits)) => HEXLOWER_PERMISSIVE.decode(digits.as_bytes()).map(Bytes::from).map_err(|_| {
+            Error::invalid(t!(cx, "`key_hex` needs two hexadecimal digits for each byte.")).field("key_hex")
+        }),
+        _ => Err(Error::invalid(t!(cx, "Send either `key` or `key_hex`.")).field("key")),
     }
 }
 
@@ -85,8 +89,22 @@ async fn answer(cx: Context, query: Query) -> Result<Response> {
         return Err(Error::unavailable(t!(cx, "This user has too many lookups in progress. Send fewer at once.")));
     }
 
-    let request = query.request(&cx)?;
+    let key = key_of(&cx, query.key.as_deref(), query.key_hex.as_deref())?;
+    if let Some(text) = &query.at {
+        let at_ms = parse_time(&cx, Some(text)).map_err(|error| error.field("at"))?;
+        return list(&cx, Selection { keys: vec![key], at_ms: Some(at_ms), ..Selection::default() }, past_value).await;
+    }
+
+    let wait_ms = query.wait_ms.map_or(GetValueRequest::default().wait_ms, i32::from);
+    let is_text = query.key.is_some();
+    let request = GetValueRequest { topic: cx.name().to_owned(), key, is_text, wait_ms, ..Default::default() };
     look_up(&cx, request, |response, fields| json(StatusCode::OK, &CurrentValue::new(response, fields))).await
+}
+
+/// Puts write no schema ids.
+fn past_value(_: &Context, _: &mut Decoding, mut listed: ValueList) -> Result<Response> {
+    let (_, answer) = listed.rows.pop().unwrap_or_default();
+    Ok(json(StatusCode::OK, &CurrentValue::new(answer, [None, None])))
 }
 
 /// Looks up a key as the viewer, and passes the response with its decoded key and value to `present`.
@@ -126,7 +144,7 @@ pub(super) fn frames_of(record: Option<&ValueRecord>) -> [Option<Frame<'_>>; 2] 
         .map(|(part, bytes)| Frame::of(part, bytes?, headers.clone()))
 }
 
-fn failure(cx: &Context, topic: &str, code: ErrorCode, reason: Option<&str>) -> Error {
+pub(super) fn failure(cx: &Context, topic: &str, code: ErrorCode, reason: Option<&str>) -> Error {
     let status = match code {
         ErrorCode::TopicAuthorizationFailed => return cx.denied(Operation::Read, ResourceType::Topic, topic),
         ErrorCode::InvalidRequest => StatusCode::BAD_REQUEST,

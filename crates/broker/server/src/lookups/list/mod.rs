@@ -3,25 +3,39 @@
 //! 1. Keep the last committed record of each key in each partition.
 //! 2. If a tombstone can have expired during the read, confirm that the values before it still exist.
 //! 3. Join the spellings and the partitions of each key, with the rules of lookups.
+//!
+//! In a topic with puts, step 1 reads only the records that the leader names (`live`), or those up to a past time
+//! (`moment`). `history` collects all records of one key instead. Both can meet `gaps`.
+
+mod gaps;
+mod history;
+pub(super) mod live;
+mod moment;
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 
 use bytes::Bytes;
-use client::reading::{Batch, Reading, Snapshot};
+use client::reading::{Batch, Extent, Reading, Snapshot, Source};
 use columns::Reader;
 use config::keys::ValueType;
 use config::keys::topic::{
-    CLEANUP_POLICY, RETENTION_MS, YEOUL_GET_ENABLE, YEOUL_GET_EXPIRED_MS, YEOUL_GROWTH_COMPACTED_MS,
+    CLEANUP_POLICY, RETENTION_MS, YEOUL_COMPACTION_LAG_LOWEST_MS, YEOUL_GET_ENABLE, YEOUL_GET_EXPIRED_MS,
+    YEOUL_GROWTH_COMPACTED_MS, YEOUL_PUT_ENABLE,
 };
 use config::{Overrides, TopicConfig, own_retention_ms};
 use lookup::Obstacle;
 use metadata::growth::DELAY_DEFAULT_MS;
 use protocol::Uuid;
-use protocol::messages::{GetValueResponse, RoundFinding, ValueRecord};
+use protocol::messages::{GetValueRequest, GetValueResponse, RoundFinding, ValueRecord};
 use protocol::records::{RecordRef, RecordRefs, open_batch};
 
+pub use self::gaps::Gap;
+pub use self::history::{Change, History};
+use self::live::LiveOffsets;
+pub use self::moment::Doubt;
+use self::moment::Moment;
 use super::keys::EncodedKey;
 use super::replica_index::{Outcome, checked_size, copy_of};
 
@@ -49,21 +63,51 @@ pub struct ListedTopic {
     pub delete_retention_ms: i64,
 }
 
+/// The values that a list has.
+#[derive(Clone, Debug, Default)]
+pub struct Selection {
+    /// The start of each key.
+    pub prefix: String,
+    /// With `at_ms`, the keys that get a row each, in this order. None selects all keys.
+    pub keys: Vec<Bytes>,
+    /// The time of the values in milliseconds since 1970, instead of now. It needs a topic with puts.
+    pub at_ms: Option<i64>,
+}
+
+impl Selection {
+    fn has(&self, normal_key: &[u8]) -> bool {
+        let is_named = self.keys.is_empty() || self.keys.iter().any(|key| key == normal_key);
+        is_named && normal_key.starts_with(self.prefix.as_bytes())
+    }
+}
+
 /// The current values of a topic.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct ValueList {
     /// The normal form of each key that has a value, with the answer that its lookup would give. Sorted by key.
+    /// With [named keys](Selection::keys), it has their answers instead.
     pub rows: Vec<(Bytes, GetValueResponse)>,
     /// Whether the list omits records of an open transaction.
     pub pending: bool,
     /// The number of records without a key. A topic can have them from before it was compacted.
     pub keyless: usize,
+    /// Whether a list of all keys at a past time omits the records of an erasure.
+    pub omits_erased: bool,
 }
 
-/// A list in progress. Add the batches of a [`Reading::across_compaction`], and [steer](Listing::steer) it after each
+/// The records that a list reads.
+enum Method {
+    All,
+    /// With the reading of all records, in case one of these leaves the log.
+    Live(LiveOffsets, Reading),
+    Past(Moment),
+}
+
+/// A list in progress. Add the batches of its [reading](Listing::begin), and [steer](Listing::steer) it after each
 /// fetch.
 pub struct Listing {
     topic: ListedTopic,
+    method: Method,
     /// Before this time, no tombstone can expire whose value the list has read.
     expiry_ms: i64,
     /// The partitions that have sent a batch.
@@ -75,14 +119,60 @@ pub struct Listing {
 }
 
 impl Listing {
-    /// Begins a list of the keys that start with `prefix`.
     /// `bytes_max` limits the memory of the kept records, and of one batch.
-    pub fn new(topic: ListedTopic, snapshot: &Snapshot, prefix: &str, bytes_max: usize, now_ms: i64) -> Listing {
+    pub fn new(
+        topic: ListedTopic,
+        snapshot: &Snapshot,
+        mut selection: Selection,
+        bytes_max: usize,
+        now_ms: i64,
+    ) -> Listing {
+        let mut reader = Reader::default();
+        for key in &mut selection.keys {
+            *key = reader.normal_key(key).into_owned().into();
+        }
+        let start = snapshot.extents.values().map(|extent| extent.start).max().unwrap_or(0);
+        let method = match selection.at_ms {
+            Some(at_ms) => Method::Past(Moment::new(at_ms, gaps::compacted_until_ms(&topic.settings, now_ms), start)),
+            None => Method::All,
+        };
+
         let expiry_ms = (now_ms - CLEANING_MS_MAX).saturating_add(topic.delete_retention_ms);
-        let keeps_tombstones = topic.partition_count > 1;
-        let collector = Collector { prefix: prefix.into(), keeps_tombstones, bytes_max, ..Collector::default() };
-        let lacks_old_records = snapshot.extents.values().any(|extent| extent.start > 0);
-        Listing { topic, expiry_ms, scans: BTreeMap::new(), collector, pending: false, lacks_old_records }
+        let keeps_tombstones = topic.partition_count > 1 || !selection.keys.is_empty();
+        let collector = Collector { selection, reader, keeps_tombstones, bytes_max, ..Collector::default() };
+        Listing {
+            topic,
+            method,
+            expiry_ms,
+            scans: BTreeMap::new(),
+            collector,
+            pending: false,
+            lacks_old_records: start > 0,
+        }
+    }
+
+    /// Returns the reading. For the current values of a topic with puts, it first asks the leader for their offsets.
+    pub async fn begin(&mut self, source: &mut impl Source, snapshot: &Snapshot) -> Reading {
+        if matches!(self.method, Method::Past(_)) {
+            return Reading::new(snapshot);
+        }
+        let whole = Reading::across_compaction(snapshot);
+        let Some(led) = snapshot.leaders.partitions.first().filter(|_| has_puts(&self.topic.settings)) else {
+            return whole;
+        };
+
+        // A leader without a current index names none.
+        let request = GetValueRequest { topic: snapshot.topic.clone(), lists_offsets: true, ..Default::default() };
+        let response = source.send(led.leader, &request).await.unwrap_or_default();
+        let Some(offsets) = response.live_offsets.and_then(live::decode) else { return whole };
+
+        let end = offsets.back().map_or(0, |last| last + 1);
+        let extents = BTreeMap::from([(0, Extent { start: 0, stable_end: end, end })]);
+        let mut reading = Reading::new(&Snapshot { extents, ..snapshot.clone() });
+        let live = LiveOffsets::new(offsets);
+        live.steer(&mut reading);
+        self.method = Method::Live(live, whole);
+        reading
     }
 
     /// Collects or confirms the records of a batch.
@@ -98,8 +188,17 @@ impl Listing {
             return Err(format!("partition {partition} has got a new leader. Try again"));
         }
 
-        if batch.is_visible() {
-            scan.read(batch, &mut self.collector).map_err(|error| format!("in partition {partition}, {error}"))?;
+        let is_needed = match &mut self.method {
+            Method::All => true,
+            Method::Live(live, _) => live.pass(batch),
+            Method::Past(moment) => {
+                moment.pass(batch);
+                !moment.is_done()
+            }
+        };
+        if is_needed && batch.is_visible() {
+            let read = scan.read(batch, &mut self.method, &mut self.collector);
+            read.map_err(|error| format!("in partition {partition}, {error}"))?;
         }
         if batch.has_gap() {
             scan.doubtful_end = scan.response_start;
@@ -109,11 +208,28 @@ impl Listing {
         Ok(())
     }
 
-    /// Moves the reading of each finished partition to its next doubtful value.
+    /// Moves the reading of each finished partition to its next doubtful value, or skips what the list does not need.
     ///
     /// # Errors
     /// Such a value is gone.
     pub fn steer(&mut self, reading: &mut Reading, now_ms: i64) -> Result<(), String> {
+        match &mut self.method {
+            Method::All => return self.confirm(reading, now_ms),
+            Method::Live(live, whole) if self.scans.get(&0).is_some_and(|scan| live.has_missed(scan.position)) => {
+                std::mem::swap(reading, whole);
+                self.method = Method::All;
+                self.scans.clear();
+                self.collector.records.clear();
+                self.collector.bytes = 0;
+            }
+            Method::Live(live, _) => live.steer(reading),
+            Method::Past(moment) if moment.is_done() => reading.seek(0, i64::MAX),
+            Method::Past(_) => {}
+        }
+        Ok(())
+    }
+
+    fn confirm(&mut self, reading: &mut Reading, now_ms: i64) -> Result<(), String> {
         for (&partition, scan) in &mut self.scans {
             scan.response_start = scan.position;
             if scan.unconfirmed.is_none() && !reading.is_reading(partition) {
@@ -138,6 +254,12 @@ impl Listing {
         self.collector.bytes > self.collector.bytes_max
     }
 
+    /// Returns why the values of a past time are unknown for good, after the last fetch.
+    pub fn doubt(&self) -> Option<Doubt> {
+        let Method::Past(moment) = &self.method else { return None };
+        moment.doubt(&self.collector)
+    }
+
     /// Returns the kept records whose keys seem to name a schema.
     pub fn encoded_records(&self) -> Vec<&ValueRecord> {
         let encoded = self.collector.records.iter().filter(|((_, key), _)| matches!(key, StoredKey::Encoded(_)));
@@ -148,12 +270,22 @@ impl Listing {
     /// record](Listing::encoded_records), or `None` if no schema has written it. `topic` is a new description.
     ///
     /// # Errors
-    /// If the topic has changed, or if the lookup of a key would fail because of the retention.
+    /// If the topic has changed, after a [doubt](Listing::doubt), or if the lookup of a key would fail because of the retention.
     pub fn finish(self, texts: Vec<Option<String>>, topic: &ListedTopic, now_ms: i64) -> Result<ValueList, String> {
         if *topic != self.topic {
             return Err("the topic was deleted or changed during the read. Try again".to_owned());
         }
+        if let Some(doubt) = self.doubt() {
+            return Err(doubt.to_string());
+        }
+        if !self.collector.selection.keys.is_empty() {
+            let answer =
+                |key: &Bytes| GetValueResponse { record: self.collector.get(key).cloned(), ..Default::default() };
+            let rows = self.collector.selection.keys.iter().map(|key| (key.clone(), answer(key))).collect();
+            return Ok(ValueList { rows, ..ValueList::default() });
+        }
 
+        let omits_erased = matches!(&self.method, Method::Past(moment) if moment.erased_offset.is_some());
         let pending = self.pending;
         let keyless = self.collector.keyless;
         let outdated = 0..outdated_ms(&topic.settings, now_ms).filter(|_| self.lacks_old_records).unwrap_or(0);
@@ -174,16 +306,22 @@ impl Listing {
                 rows.push((Bytes::from(key), lookup::response(finding, pending)));
             }
         }
-        Ok(ValueList { rows, pending, keyless })
+        Ok(ValueList { rows, pending, keyless, omits_erased })
     }
 }
 
-/// Returns whether a topic is compacted, and the settings that decide when a value expires. Each reader may know them,
-/// because fetches and lookups show their effect. `own` has no defaults, unlike `effective`.
+/// Returns whether a topic is compacted or has puts, and the settings that decide when a value expires or leaves the
+/// log. Each reader may know them, because fetches and lookups show their effect.
+/// `own` has no defaults, unlike `effective`.
 pub fn expiry_settings(own: &Overrides, effective: &TopicConfig) -> Overrides {
     let mut told = Overrides::new();
     let mut tell = |name: &str, value: &dyn Display| told.insert(name.to_owned(), value.to_string());
     tell(CLEANUP_POLICY.name, &if effective.cleanup_policy.compact { "compact" } else { "delete" });
+    for name in [YEOUL_PUT_ENABLE.name, YEOUL_COMPACTION_LAG_LOWEST_MS.name] {
+        if let Some(value) = own.get(name) {
+            tell(name, value);
+        }
+    }
 
     if has_lookups(own) {
         let names = [YEOUL_GET_ENABLE.name, YEOUL_GET_EXPIRED_MS.name, CLEANUP_POLICY.name, RETENTION_MS.name];
@@ -214,6 +352,11 @@ fn has_lookups(settings: &Overrides) -> bool {
     settings.get(YEOUL_GET_ENABLE.name).and_then(|text| bool::from_text(text)) == Some(true)
 }
 
+/// Whether these [`expiry_settings`] are those of a topic with puts.
+pub fn has_puts(settings: &Overrides) -> bool {
+    settings.get(YEOUL_PUT_ENABLE.name).and_then(|text| bool::from_text(text)) == Some(true)
+}
+
 /// Applies the expiry of lookups.
 fn apply_retention(finding: &mut RoundFinding, topic: &ListedTopic, now_ms: i64) -> Result<(), Obstacle> {
     let settings = &topic.settings;
@@ -238,16 +381,23 @@ struct Scan {
 }
 
 impl Scan {
-    fn read(&mut self, batch: &Batch, collector: &mut Collector) -> Outcome<()> {
+    fn read(&mut self, batch: &Batch, method: &mut Method, collector: &mut Collector) -> Outcome<()> {
         let (header, payload) = open_batch(&batch.header, &batch.bytes, collector.bytes_max.min(BATCH_BYTES_MAX))?;
         for record in RecordRefs::new(header.records_count, &payload) {
             let record = record?;
             let offset = header.base_offset.saturating_add(record.offset_delta.into());
+            let is_wanted = match method {
+                Method::Live(live, _) => live.take(offset),
+                Method::Past(moment) if moment.is_past => {
+                    moment.compare(&record, collector);
+                    false
+                }
+                _ => batch.offsets.contains(&offset),
+            };
+
             if let Some(offsets) = &mut self.unconfirmed {
                 offsets.remove(&offset);
-            } else if batch.offsets.contains(&offset)
-                && let Some(key) = collector.select(&record)
-            {
+            } else if is_wanted && let Some(key) = collector.select(&record) {
                 // The collector has the key beside the record.
                 let key_bytes = 2 * record.key.map_or(0, <[u8]>::len);
                 let bytes = RECORD_OVERHEAD_BYTES + key_bytes + checked_size(&record, offset)?;
@@ -269,11 +419,11 @@ enum StoredKey {
 /// Keeps the last record of each key in each partition.
 #[derive(Default)]
 struct Collector {
-    prefix: Vec<u8>,
+    selection: Selection,
     reader: Reader,
     /// By partition and key, each with its memory in bytes.
     records: BTreeMap<(i32, StoredKey), (ValueRecord, usize)>,
-    /// Whether a tombstone can hide the value of another partition, or of an encoded key.
+    /// Whether a tombstone can hide the value of another partition or of an encoded key, or is an answer.
     keeps_tombstones: bool,
     keyless: usize,
     bytes: usize,
@@ -281,14 +431,14 @@ struct Collector {
 }
 
 impl Collector {
-    /// Returns the key of a record, if it can start with the prefix. Counts the records without a key.
+    /// Returns the key of a record, if the selection can have it. Counts the records without a key.
     fn select(&mut self, record: &RecordRef<'_>) -> Option<StoredKey> {
         self.keyless += usize::from(record.key.is_none());
         if let Some(key) = EncodedKey::of_record(record) {
             return Some(StoredKey::Encoded(key));
         }
         let key = self.reader.normal_key(record.key?);
-        if key.starts_with(&self.prefix) { Some(StoredKey::Plain(key.into_owned())) } else { None }
+        if self.selection.has(&key) { Some(StoredKey::Plain(key.into_owned())) } else { None }
     }
 
     fn add(&mut self, key: StoredKey, record: ValueRecord, bytes: usize) -> Outcome<()> {
@@ -303,6 +453,11 @@ impl Collector {
             self.records.insert(place, (record, bytes));
         }
         if self.bytes > self.bytes_max { Err("the records need too much memory".into()) } else { Ok(()) }
+    }
+
+    /// Returns the last record of a key in a topic with puts.
+    fn get(&self, key: &[u8]) -> Option<&ValueRecord> {
+        self.records.get(&(0, StoredKey::Plain(key.to_vec()))).map(|(record, _)| record)
     }
 
     /// Returns the offsets of a partition's values below `end`.
@@ -324,7 +479,7 @@ impl Collector {
                     self.reader.normal_key(&text).into_owned()
                 }
             };
-            if key.starts_with(&self.prefix) {
+            if self.selection.has(&key) {
                 keys.entry(key).or_insert_with(|| Vec::with_capacity(1)).push(record);
             }
         }

@@ -43,7 +43,13 @@ fn begin(topic: ListedTopic, prefix: &str, start: i64, ends: &[i64]) -> Run {
     let extents = numbers.zip(ends.iter().map(|&end| Extent { start, stable_end: end, end })).collect();
     let snapshot = Snapshot { topic: topic.name.clone(), leaders, is_confirmed: true, extents };
     Run {
-        listing: Listing::new(topic, &snapshot, prefix, BYTES_MAX, NOW_MS),
+        listing: Listing::new(
+            topic,
+            &snapshot,
+            Selection { prefix: prefix.into(), ..Selection::default() },
+            BYTES_MAX,
+            NOW_MS,
+        ),
         reading: Reading::across_compaction(&snapshot),
         snapshot,
     }
@@ -275,4 +281,57 @@ fn the_old_value_of_a_moved_key_does_not_return_when_retention_has_deleted_its_t
     assert_eq!(listed("compact,delete", 5), ["later"]);
     assert_eq!(listed("compact,delete", 0), ["later", "moved"], "nothing was deleted");
     assert_eq!(listed("compact", 5), ["later", "moved"]);
+}
+
+/// Lets a list read only these offsets.
+fn begin_live(offsets: &[i64], end: i64) -> Run {
+    let mut run = begin(topic(1, &[]), "", 0, &[end]);
+    let live = LiveOffsets::new(offsets.iter().copied().collect());
+    let whole = std::mem::replace(&mut run.reading, Reading::new(&run.snapshot));
+    live.steer(&mut run.reading);
+    run.listing.method = Method::Live(live, whole);
+    run
+}
+
+#[test]
+fn a_list_fetches_only_the_offsets_that_the_leader_has_named() {
+    let mut run = begin_live(&[5, 900_000], 1_000_000);
+    assert_eq!(position(&run), Some(5));
+    accept(&mut run, data(4, &[(1, "cap", "old"), (1, "pen", "a"), (1, "ink", "old")], 1_000_000)).unwrap();
+    assert_eq!(position(&run), Some(900_000));
+    accept(&mut run, data(900_000, &[(1, "ink", "b")], 1_000_000)).unwrap();
+    assert_eq!(shown(run), "ink=b pen=a");
+}
+
+#[test]
+fn a_list_reads_the_whole_log_if_a_named_record_is_gone() {
+    let mut run = begin_live(&[1], 3);
+    let compacted = || data(2, &[(1, "pen", "new")], 3);
+    accept(&mut run, compacted()).unwrap();
+    assert_eq!(position(&run), Some(0));
+    accept(&mut run, compacted()).unwrap();
+    assert_eq!(shown(run), "pen=new");
+}
+
+#[test]
+fn a_gap_makes_a_past_value_unknown_unless_the_lag_or_a_later_record_of_its_key_rules_that_out() {
+    const END_MS: i64 = 100 * DAY_MS;
+    // The log has `pen`, a gap, and `ink`.
+    let gap_at = |keys: &[&'static str], lag_days: i64, start: i64, at_days: i64| {
+        let lag = (lag_days * DAY_MS).to_string();
+        let topic = topic(1, &[("yeoul.compaction.lag.lowest.ms", &lag)]);
+        let mut run = begin(topic.clone(), "", start, &[start + 3]);
+        let keys = keys.iter().map(|key| Bytes::from(*key)).collect();
+        let selection = Selection { keys, at_ms: Some(at_days * DAY_MS), ..Selection::default() };
+        run.listing = Listing::new(topic, &run.snapshot, selection, BYTES_MAX, END_MS);
+        accept(&mut run, data(start, &[(DAY_MS, "pen", "1")], start + 3)).unwrap();
+        accept(&mut run, data(start + 2, &[(3 * DAY_MS, "ink", "2")], start + 3)).unwrap();
+        run.listing.doubt().map(|doubt| doubt.gap)
+    };
+
+    assert_eq!(gap_at(&["pen"], 0, 0, 2), Some(Gap::Compaction));
+    assert_eq!(gap_at(&["ink"], 0, 0, 4), None);
+    assert_eq!(gap_at(&[], 0, 0, 99), Some(Gap::Compaction));
+    assert_eq!([gap_at(&[], 30, 0, 70), gap_at(&[], 30, 0, 72)], [Some(Gap::Compaction), None]);
+    assert_eq!([gap_at(&["cap"], 30, 7, 72), gap_at(&["pen"], 30, 7, 72)], [Some(Gap::Deletion), None]);
 }

@@ -1,4 +1,4 @@
-//! Erases records outside the open logs: in deleted logs, in stray directories, and in saved batches.
+//! Erases records outside the open logs: in deleted logs, stray directories, saved batches and key snapshots.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -49,6 +49,9 @@ impl LogDir {
                 self.may_have_id(&dir, topic_id).and_then(|is_of_topic| {
                     if delete::is_stray(&found.name) {
                         strays.push(dir.clone());
+                    }
+                    if is_of_topic {
+                        self.erase_key_snapshot(&dir, topic_id)?;
                     }
                     match erased.get(&found.partition) {
                         Some(erased) if is_of_topic => self.erase_in_dir(&dir, &found, erased),

@@ -48,7 +48,7 @@ fn entry(offset: i64) -> ErasureEntry {
 
 fn hide(dir: &LogDir, entries: &[ErasureEntry]) -> BTreeMap<i32, ErasedRecords> {
     let erased = ErasedRecords::by_partition(id("t", 0).topic_id, entries);
-    dir.set_erased([(id("t", 0).topic_id, ErasedTopic::new(erased.clone()))].into());
+    dir.set_erased([(id("t", 0).topic_id, ErasedTopic::new(erased.clone(), 1))].into());
     erased
 }
 
@@ -352,4 +352,35 @@ fn retention_and_a_shutdown_complete_an_interrupted_swap() {
         }
         assert!(disk.files(".swap").is_empty());
     }
+}
+
+#[sim::test]
+fn a_key_snapshot_counts_only_for_its_history_and_its_erasures() {
+    let disk = SimDisk::new();
+    let (dir, log) = filled(&disk);
+    let snapshot = |erasures, end_offset, last_epoch| storage::KeySnapshot {
+        erasures,
+        end_offset,
+        last_epoch,
+        index: Bytes::from("hashes"),
+    };
+    let has_file = || file_names(&disk).iter().any(|name| name.starts_with("yeoul.keys"));
+
+    for other_history in [snapshot(0, END + 1, 3), snapshot(0, END, 2)] {
+        dir.store_key_snapshot(&log, &other_history).unwrap();
+        assert!(dir.load_key_snapshot(&log).is_none() && !has_file());
+    }
+    dir.store_key_snapshot(&log, &snapshot(0, END, 3)).unwrap();
+    assert_eq!(dir.load_key_snapshot(&log).unwrap().index, "hashes");
+
+    // Neither the file nor a late write of an older index outlives an erasure.
+    let erased = hide(&dir, &[entry(7)]);
+    dir.erase_in_former_logs("t", id("t", 0).topic_id, &erased).unwrap();
+    dir.store_key_snapshot(&log, &snapshot(0, END, 3)).unwrap();
+    assert!(!has_file());
+
+    // Each start checks the erasure again.
+    dir.store_key_snapshot(&log, &snapshot(1, END, 3)).unwrap();
+    dir.erase_in_former_logs("t", id("t", 0).topic_id, &erased).unwrap();
+    assert!(dir.load_key_snapshot(&log).is_some());
 }

@@ -1,8 +1,11 @@
-//! `yeoul get`: prints the current value of one key, of several keys, or of all keys.
+//! `yeoul get`: prints the current value of one key, of several keys, or of all keys. It also prints their past.
+
+mod history;
 
 use std::io::Write;
 
 use bytes::Bytes;
+use chrono::{DateTime, NaiveDate, NaiveDateTime, NaiveTime};
 use client::erasure::with_flags;
 use client::reading::{Remote, Snapshot};
 use client::{ClientError, Cluster};
@@ -10,7 +13,8 @@ use console::{CurrentValue, FieldJson};
 use formats::decoder::{Decoded, Decoder, Frame, Part};
 use formats::remote::Client;
 use protocol::ErrorCode;
-use protocol::messages::{GetValueRequest, GetValueResponse, ValueRecord};
+use protocol::messages::{GetValueRequest, GetValueResponse, KeyForm, ValueRecord};
+use server::{LOOKUP_KEYS_MAX, Selection};
 use text::{escaped, shell_word};
 use yeoul_tools::connection::{Brokers, Settings, block_on};
 use yeoul_tools::schema_registry::RegistryFlag;
@@ -23,31 +27,42 @@ use yeoul_tools::{FieldType, HELP};
 
 use super::current_values::{self, Tolerance};
 
-/// A longer key shifts only its own value.
-const KEY_WIDTH_MAX: usize = 48;
+/// A longer cell shifts only its own row.
+const CELL_WIDTH_MAX: usize = 48;
 
 const EXAMPLES: &str = "\
   yeoul get stock pen
   yeoul get stock pen ink
   yeoul get stock --prefix p
-  yeoul get stock --key-hex 70656e --wait-ms 5000 --output json";
+  yeoul get stock --key-hex 70656e --wait-ms 5000 --output json
+  yeoul get stock pen --history --since 2026-01-01
+  yeoul get stock --at 2026-12-31T23:59:59+09:00";
 
-/// Prints the current values of keys, or lists those of all keys.
+/// Prints the current values of keys, or lists those of all keys. With --history or --at, it shows their past.
 /// Exits with 3 if a given key has no value, and with 1 if the answer is unknown. A key needs Yeoul brokers.
 #[derive(Debug, clap::Args)]
 #[command(help_template = HELP, before_help = EXAMPLES)]
 pub struct GetArgs {
     /// The topic; with a key, it must be compacted and have yeoul.get.enable=true
     topic: String,
-    /// Keys, as `yeoul consume`, `yeoul sql` or the console shows them; if one has no value, the exit code is 3
+    /// Keys, as `yeoul consume`, `yeoul sql` or the console shows them; those of one partition show one moment
     /// [default: read the topic, and list all keys]
     #[arg(value_name = "KEY", allow_negative_numbers = true)]
     keys: Vec<String>,
     /// List only the keys that start with this text
     #[arg(long, value_name = "TEXT", conflicts_with_all = ["keys", "key_flag", "key_hex"])]
     prefix: Option<String>,
-    /// List the values also if no majority of the controllers confirms the leaders; they can be outdated
-    #[arg(long, conflicts_with_all = ["keys", "key_flag", "key_hex"])]
+    /// Print each record of one key: its time, change, value, reason, user and put; it scans the topic
+    #[arg(long, conflicts_with_all = ["prefix", "at"])]
+    history: bool,
+    /// Begin the history at this time; a time without a zone is in UTC
+    #[arg(long, value_name = "TIME", requires = "history", value_parser = parse_time)]
+    since: Option<i64>,
+    /// Print the values of this time in a topic with puts, or fail if their records can be gone; it scans the topic
+    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    at: Option<i64>,
+    /// Read the topic also if no majority of the controllers confirms the leaders; the result can be outdated
+    #[arg(long)]
     partial: bool,
     /// The same as KEY, with the flag of `yeoul produce`
     #[arg(long = "key", value_name = "KEY", conflicts_with_all = ["keys", "key_hex"], allow_hyphen_values = true)]
@@ -78,8 +93,35 @@ impl GetArgs {
         if keys.iter().any(Bytes::is_empty) {
             return Err(Failure::Usage("The key is empty.".to_owned()));
         }
+        if self.history && keys.len() != 1 {
+            return Err(Failure::Usage("--history needs exactly one key. `yeoul sql` reads all of them.".to_owned()));
+        }
+        if self.partial && self.looks_up(&keys) {
+            return Err(Failure::Usage("--partial cannot be used with the lookup of a key.".to_owned()));
+        }
         Ok(keys)
     }
+
+    /// Whether the leaders' indexes answer, instead of a read of the topic.
+    fn looks_up(&self, keys: &[Bytes]) -> bool {
+        !keys.is_empty() && !self.history && self.at.is_none()
+    }
+}
+
+/// Returns milliseconds since 1970. A date means its start.
+fn parse_time(text: &str) -> Result<i64, &'static str> {
+    if let Ok(time) = DateTime::parse_from_rfc3339(text) {
+        return Ok(time.timestamp_millis());
+    }
+
+    let spelled = text.replacen(' ', "T", 1);
+    let as_time = |format| NaiveDateTime::parse_from_str(&spelled, format).ok();
+    let date = NaiveDate::parse_from_str(text, "%Y-%m-%d").ok().map(|date| date.and_time(NaiveTime::MIN));
+    let utc = as_time("%Y-%m-%dT%H:%M:%S%.f").or(as_time("%Y-%m-%dT%H:%M")).or(date);
+    // A shorter number is a count of seconds, or a date without hyphens.
+    let ms = text.parse().ok().filter(|ms| *ms >= 1_000_000_000_000);
+    let time_ms = utc.map(|time| time.and_utc().timestamp_millis()).or(ms);
+    time_ms.ok_or("write a time as 2026-12-31T23:59:59+09:00, as 2026-12-31, or in milliseconds since 1970")
 }
 
 /// A key, and the answer of its lookup.
@@ -95,17 +137,28 @@ pub fn run(args: &GetArgs) -> Result<(), Failure> {
         let registry = args.registry.client(&settings, &cluster)?;
         let mut printer = Printer::new(args, &registry);
 
-        if keys.is_empty() {
-            let rows = list(args, &mut cluster, &registry).await?;
-            return printer.print_rows(rows).await;
+        if !args.looks_up(&keys)
+            && let Err(error) = cluster.partitions(&args.topic, false).await
+        {
+            return Err(Failure::Failed(explain(error, args, &mut cluster).await));
+        }
+        if args.history {
+            let key =
+                args.key_hex.as_deref().map_or_else(|| String::from_utf8_lossy(&keys[0]).into(), columns::key::escape);
+            return history::run(args, &cluster, &registry, &key).await;
         }
 
-        let mut rows = Vec::new();
-        for key in &keys {
-            let answer = look_up(args, &mut cluster, key).await?;
+        let rows = if args.looks_up(&keys) {
+            look_up(args, &mut cluster, &keys).await?
+        } else {
+            list(args, &cluster, &registry, &keys).await?
+        };
+        if keys.is_empty() {
+            return printer.print_rows(rows).await;
+        }
+        for (key, answer) in &rows {
             let label = if keys.len() > 1 { format!("Key `{}`: ", cell(key)) } else { String::new() };
-            say_doubts(args, &label, &answer);
-            rows.push((key.clone(), answer));
+            say_doubts(args, &label, answer);
         }
 
         let has_all = rows.iter().all(|(_, answer)| found(answer).is_some());
@@ -117,19 +170,33 @@ pub fn run(args: &GetArgs) -> Result<(), Failure> {
     })
 }
 
-async fn look_up(args: &GetArgs, cluster: &mut Cluster, key: &Bytes) -> Result<GetValueResponse, Failure> {
+async fn look_up(args: &GetArgs, cluster: &mut Cluster, keys: &[Bytes]) -> Result<Vec<Row>, Failure> {
     let is_text = args.key_hex.is_none();
-    let request = GetValueRequest {
-        topic: args.topic.clone(),
-        key: key.clone(),
-        is_text,
-        wait_ms: args.wait_ms,
-        ..Default::default()
-    };
-    match cluster.get_value(&request).await {
-        Ok(answer) => Ok(answer),
-        Err(error) => Err(Failure::Failed(explain(error, args, cluster).await)),
+    let mut answers = Vec::new();
+    while let [key, further @ ..] = &keys[answers.len().min(keys.len())..] {
+        let further = further.iter().take(LOOKUP_KEYS_MAX - 1);
+        let request = GetValueRequest {
+            topic: args.topic.clone(),
+            key: key.clone(),
+            is_text,
+            further_keys: further.map(|key| KeyForm { is_exact: !is_text, text: key.clone() }).collect(),
+            wait_ms: args.wait_ms,
+            ..Default::default()
+        };
+        let part = match cluster.get_value(&request).await {
+            Ok(response) => client::split_answers(response),
+            Err(error) => return Err(Failure::Failed(explain(error, args, cluster).await)),
+        };
+
+        if answers.is_empty() && part.len() < keys.len() {
+            say(format_args!(
+                "Warning: the values are from several moments. This broker reads {} at once.",
+                part.len()
+            ));
+        }
+        answers.extend(part);
     }
+    Ok(keys.iter().cloned().zip(answers).collect())
 }
 
 /// `label` names the key if there are several.
@@ -157,25 +224,25 @@ fn found(answer: &GetValueResponse) -> Option<&ValueRecord> {
 }
 
 /// Reads the topic, and says what the list can lack.
-async fn list(args: &GetArgs, cluster: &mut Cluster, registry: &Client) -> Result<Vec<Row>, Failure> {
+async fn list(args: &GetArgs, cluster: &Cluster, registry: &Client, keys: &[Bytes]) -> Result<Vec<Row>, Failure> {
     let topic = &args.topic;
-    if let Err(error) = cluster.partitions(topic, false).await {
-        return Err(Failure::Failed(explain(error, args, cluster).await));
-    }
-
-    let prefix = args.prefix.as_deref().unwrap_or_default();
+    let selection = Selection { prefix: args.prefix.clone().unwrap_or_default(), keys: keys.to_vec(), at_ms: args.at };
     let tolerance = Tolerance { former_leader: args.partial, ..Tolerance::default() };
     let read = async {
         let mut source = Remote::new(cluster);
         let snapshot = Snapshot::take(&mut source, topic, None).await.map_err(Failure::failed)?;
-        current_values::read(&mut source, registry, &snapshot, prefix, tolerance, "Select fewer with --prefix").await
+        current_values::read(&mut source, registry, &snapshot, selection, tolerance, "Select fewer with --prefix").await
     };
+    let verb = if keys.is_empty() { "list" } else { "read" };
     let failed =
-        |failure: Failure| Failure::Failed(format!("Cannot list the topic `{topic}`: {}", failure.into_reason()));
+        |failure: Failure| Failure::Failed(format!("Cannot {verb} the topic `{topic}`: {}", failure.into_reason()));
     let (list, lacks) = waiting(format!("reading {topic}"), read).await.map_err(failed)?;
 
     for lack in &lacks {
         say(format_args!("Warning: {}.", current_values::notice(lack)));
+    }
+    if list.omits_erased {
+        say(format_args!("Warning: an erasure has removed records from before that time. Their keys can be missing."));
     }
     Ok(list.rows)
 }
@@ -196,14 +263,19 @@ fn cell(bytes: &[u8]) -> String {
     }
 }
 
-/// Aligns the values. The last column has no padding, because one long value would widen all lines.
-fn table(rows: &[(String, String)]) -> String {
-    let widths = rows.iter().map(|(key, _)| key.chars().count());
-    let width = widths.fold("KEY".len(), usize::max).min(KEY_WIDTH_MAX);
+/// Aligns the cells. The last column has no padding, because one long value would widen all lines.
+fn table(titles: &[&str], rows: &[Vec<String>]) -> String {
+    let titles = Vec::from_iter(titles.iter().map(|title| (*title).to_owned()));
+    let lines = || std::iter::once(&titles).chain(rows);
+    let width = |column: usize| lines().map(|line| line[column].chars().count()).max().unwrap_or(0).min(CELL_WIDTH_MAX);
+    let widths = Vec::from_iter((0..titles.len() - 1).map(width));
 
-    let mut table = format!("{:width$}  VALUE\n", "KEY");
-    for (key, value) in rows {
-        table.push_str(&format!("{key:width$}  {value}\n"));
+    let mut table = String::new();
+    for line in lines() {
+        for (cell, width) in line.iter().zip(&widths) {
+            table.push_str(&format!("{cell:width$}  "));
+        }
+        table.push_str(&format!("{}\n", line[widths.len()]));
     }
     table
 }
@@ -245,9 +317,9 @@ impl<'a> Printer<'a> {
         for (key, answer) in rows {
             let Some(record) = found(&answer) else { continue };
             let value = self.text(record).await?;
-            cells.push((key_cell(&key), cell(&value)));
+            cells.push(vec![key_cell(&key), cell(&value)]);
         }
-        Ok(records().write_all(table(&cells).as_bytes())?)
+        Ok(records().write_all(table(&["KEY", "VALUE"], &cells).as_bytes())?)
     }
 
     async fn json(&mut self, answer: GetValueResponse) -> Result<String, Failure> {
@@ -280,6 +352,9 @@ impl<'a> Printer<'a> {
     }
 
     async fn decode(&mut self, record: &ValueRecord, part: Part) -> Result<FieldJson, Failure> {
+        if part == Part::Value && record.value.is_none() {
+            return Ok(None);
+        }
         let bytes = if part == Part::Key { &record.key[..] } else { record.value.as_deref().unwrap_or_default() };
         let headers = record.headers.iter().map(|header| (&*header.key, header.value.as_deref()));
         let Some(frame) = Frame::of(part, bytes, headers.clone()) else { return Ok(None) };
@@ -343,8 +418,21 @@ mod tests {
     }
 
     #[test]
+    fn a_time_without_a_zone_is_in_utc() {
+        for text in
+            ["2026-11-27", "2026-11-27 00:00", "2026-11-27T00:00:00.000", "2026-11-27T09:00:00+09:00", "1795737600000"]
+        {
+            assert_eq!(parse_time(text), Ok(1_795_737_600_000), "{text}");
+        }
+        for text in ["", "yesterday", "20261127", "1795737600", "2026-13-01"] {
+            assert!(parse_time(text).is_err(), "{text}");
+        }
+    }
+
+    #[test]
     fn a_table_aligns_its_values_and_a_long_key_adds_little_padding() {
-        let row = |key: &str| (key.to_owned(), "1".to_owned());
+        let row = |key: &str| vec![key.to_owned(), "1".to_owned()];
+        let table = |rows: &[Vec<String>]| table(&["KEY", "VALUE"], rows);
         assert_eq!(table(&[]), "KEY  VALUE\n");
         assert_eq!(table(&[row("a"), row("paper")]), "KEY    VALUE\na      1\npaper  1\n");
         assert!(table(&[row(&"k".repeat(100_000)), row("a")]).len() < 100_200);

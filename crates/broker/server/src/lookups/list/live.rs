@@ -1,0 +1,98 @@
+//! The offsets of the keys that have a value, as a leader names them. A list fetches only their batches (pure).
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+use client::reading::{Batch, Reading};
+use protocol::{Reader, Writer};
+
+/// A fetch covers a gap of up to this size, because a further request would take longer.
+const SKIPPED_BYTES_MAX: i64 = 32 << 10;
+const FETCH_BYTES_MAX: i64 = 1 << 20;
+/// A step of this size names no offset, so that several steps can cover a longer distance.
+const LONG_STEP: u32 = u32::MAX;
+
+/// Returns the distances between the offsets, which mostly need one byte.
+pub(in crate::lookups) fn encode(mut offsets: Vec<i64>) -> Bytes {
+    offsets.sort_unstable();
+    let mut writer = Writer::new();
+    let mut previous = 0;
+    for offset in offsets {
+        while offset - previous >= LONG_STEP.into() {
+            writer.uvarint(LONG_STEP);
+            previous += i64::from(LONG_STEP);
+        }
+        writer.uvarint((offset - previous) as u32);
+        previous = offset;
+    }
+    writer.into_bytes()
+}
+
+pub(super) fn decode(encoded: Bytes) -> Option<VecDeque<i64>> {
+    let mut reader = Reader::new(encoded);
+    let mut offsets = VecDeque::new();
+    let mut offset = 0;
+    while reader.remaining() > 0 {
+        let step = reader.uvarint().ok()?;
+        offset += i64::from(step);
+        if step < LONG_STEP {
+            offsets.push_back(offset);
+        }
+    }
+    Some(offsets)
+}
+
+pub(super) struct LiveOffsets {
+    /// Those that the list has not found yet, in ascending order.
+    unread: VecDeque<i64>,
+    /// The size of a record in the last batch.
+    record_bytes: i64,
+}
+
+impl LiveOffsets {
+    pub(super) fn new(unread: VecDeque<i64>) -> LiveOffsets {
+        LiveOffsets { unread, record_bytes: 1 }
+    }
+
+    /// Returns whether a batch has one of the records.
+    pub(super) fn pass(&mut self, batch: &Batch) -> bool {
+        self.record_bytes = batch.bytes.len() as i64 / i64::from(batch.header.records_count.max(1)) + 1;
+        self.unread.front().is_some_and(|next| batch.offsets.contains(next))
+    }
+
+    /// Returns whether a record is the next one.
+    pub(super) fn take(&mut self, offset: i64) -> bool {
+        self.unread.pop_front_if(|next| *next == offset).is_some()
+    }
+
+    /// Whether a record has left the log since the leader named it.
+    pub(super) fn has_missed(&self, position: i64) -> bool {
+        self.unread.front().is_some_and(|next| *next < position)
+    }
+
+    /// Lets the next fetch cover the next run of close offsets.
+    pub(super) fn steer(&self, reading: &mut Reading) {
+        let first = self.unread.front().copied().unwrap_or(i64::MAX);
+        let mut bytes = 0;
+        for offset in &self.unread {
+            let further = (offset - first + 1).saturating_mul(self.record_bytes);
+            if further - bytes > SKIPPED_BYTES_MAX || bytes >= FETCH_BYTES_MAX {
+                break;
+            }
+            bytes = further;
+        }
+        reading.partition_bytes = bytes.max(1) as i32;
+        reading.seek(0, first);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn offsets_of_any_distance_arrive_in_ascending_order() {
+        let offsets = vec![0, 1, 300, 300 + i64::from(LONG_STEP), 1 << 40];
+        assert_eq!(decode(encode(offsets.iter().rev().copied().collect())).unwrap(), offsets);
+    }
+}
