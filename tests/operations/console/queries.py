@@ -159,6 +159,16 @@ def test_a_query_sees_only_committed_transactions(broker, admin):
     assert answer["rows"] == [["0"], ["2"], ["4"]]
     assert answer["tables"][0]["pending"]
 
+    # The marker of the open transaction lies behind the offsets of the page.
+    browser = Browser(broker).sign_in("admin")
+    page = browser.get(path("select n from payments"))
+    producer.abort_transaction(SECONDS_MAX)
+    fill(broker, "payments", [{"n": 5}])
+    assert browser.submit(page, "Download as CSV").body.decode() == "\ufeffn\n0\n2\n4\n"
+
+    browser.api("/topics/payments/delete-messages", "POST", {"offsets": {"0": 1}})
+    browser.submit(page, "Download as CSV", 409).says("Messages were deleted after the query")
+
 
 def test_a_compacted_topic_has_its_current_values_and_its_history_names_the_compaction(broker, admin):
     topic = {"name": "stock", "partitions": 1}
