@@ -238,7 +238,7 @@ fn render(cx: &Context, form: &Form, error: Option<&Error>) -> Page {
     let days = [1, 7, 30].map(|days| ((days * DAY_MS).to_string(), html! { (cx.duration(days * DAY_MS)) }));
     let others =
         [("-1".to_owned(), t!(cx, "never")), ("compact".to_owned(), t!(cx, "a newer message with the same key"))];
-    let number = |label, field, value| ui::input(label, field, value, error).kind("number").attribute("min", 1);
+    let number = |label, field, value| ui::input(label, field, value, error).numeric();
     // While a broker is down, the minimum can exceed the active brokers. The controller accepts it.
     let replicas_max = active_brokers(cx).max(cx.inspector().replicas_min()).max(1);
 
@@ -250,7 +250,7 @@ fn render(cx: &Context, form: &Form, error: Option<&Error>) -> Page {
         small #partition-rule {
             (t!(cx, "At most this many members of a group can read at the same time. You can add partitions later, but not remove them."))
         }
-        (number(t!(cx, "Replicas"), "replicas", &form.replicas).attribute("max", replicas_max))
+        (number(t!(cx, "Replicas"), "replicas", &form.replicas).kind("number").attribute("min", 1).attribute("max", replicas_max))
         (ui::select(t!(cx, "Delete messages after"), "keep", &form.keep, default.into_iter().chain(days).chain(others)))
         button.main { (t!(cx, "Create topic")) }
     };

@@ -223,8 +223,7 @@ fn render(cx: &Context, form: &Form, outcome: Option<Result<TopicGrowth>>) -> Re
         @if let Some(obstacle) = ui::obstacle(cx, &[(Operation::Alter, ResourceType::Topic, &topic.name)]) { (obstacle) } @else {
             (ui::form_error(error))
             form.fields action=(url) {
-                (ui::input(t!(cx, "Partitions"), "partitions", &form.partitions, error).kind("number").required()
-                    .attribute("min", topic.partition_count() + 1))
+                (ui::input(t!(cx, "Partitions"), "partitions", &form.partitions, error).numeric().required())
                 (ui::select(t!(cx, "Keys that move"), "keys", &form.keys, choices))
                 button { (t!(cx, "Preview")) }
             }
