@@ -21,8 +21,6 @@ mod placement;
 mod producer;
 pub mod reading;
 mod report;
-pub mod reset;
-pub mod save_topic;
 mod security;
 mod warnings;
 

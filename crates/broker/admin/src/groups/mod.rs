@@ -1,1 +1,4 @@
 //! Operations on groups.
+
+pub mod reset;
+pub mod skip;

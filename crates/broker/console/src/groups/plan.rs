@@ -1,6 +1,6 @@
-//! The effects of a reset, and its form. [`client::reset`] determines the new offsets.
+//! The effects of a reset, and its form. [`admin::groups::reset`] determines the new offsets.
 
-use client::reset::{PartitionOffsets, Scenario, Target};
+use admin::groups::reset::{PartitionOffsets, Scenario, Target};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

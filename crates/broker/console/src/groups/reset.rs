@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use client::reset::{PartitionOffsets, Scenario};
+use admin::groups::reset::{PartitionOffsets, Scenario};
 use diagnostics::GroupType;
 use protocol::{ErrorCode, TopicPartition};
 

@@ -1,9 +1,9 @@
-//! The selections, files and tables of `--reset-offsets`. [`client::reset`] determines the new offsets.
+//! The selections, files and tables of `--reset-offsets`. [`admin::groups::reset`] determines the new offsets.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 
-pub use client::reset::{PartitionOffsets, Scenario, Target};
+pub use admin::groups::reset::{PartitionOffsets, Scenario, Target};
 use protocol::TopicPartition;
 use serde_json::{Value, json};
 

@@ -1,8 +1,8 @@
-//! Saves a message in another topic before a group skips it. [`client::save_topic`] has the rules.
+//! Saves a message in another topic before a group skips it. [`admin::groups::skip::save_topic`] has the rules.
 
 use std::sync::Arc;
 
-use client::save_topic::{Settings, Source, like_sources};
+use admin::groups::skip::save_topic::{Settings, Source, like_sources};
 use client::{NewTopic, partition_for_key};
 use metadata::Topic;
 use protocol::ErrorCode;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use client::save_topic::{self, Hazard, MESSAGE_BYTES_FACTOR, Settings, Source, raised};
+use admin::groups::skip::save_topic::{self, Hazard, MESSAGE_BYTES_FACTOR, Settings, Source, raised};
 use client::{
     ClientError, Cluster, ConsumerRecord, DescribedGroup, NewTopic, Producer, ProducerOptions, ProducerRecord, Receipt,
 };

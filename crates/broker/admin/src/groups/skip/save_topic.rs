@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use crate::NewTopic;
+use client::NewTopic;
 
 /// The least `max.message.bytes` of a new topic, and the assumed limit of a source with hidden settings.
 const MESSAGE_BYTES_MIN: usize = 1 << 20;
