@@ -383,7 +383,7 @@ pub(crate) fn check_no_transactions(settings: &Settings, topic: &str) -> Result<
 }
 
 /// Returns the current time in milliseconds since 1970.
-pub(crate) fn now_ms() -> i64 {
+pub fn now_ms() -> i64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
 }

@@ -8,7 +8,7 @@ mod cluster;
 mod configs;
 mod console_consumer;
 pub(crate) mod console_producer;
-pub(crate) mod consumer_groups;
+pub mod consumer_groups;
 mod delegation_tokens;
 mod delete_records;
 mod dump_log;
@@ -101,8 +101,6 @@ pub enum Command {
     ConsoleConsumer(console_consumer::ConsoleConsumerArgs),
     /// Consume records in a share group, print them and acknowledge them
     ConsoleShareConsumer(console_consumer::ConsoleShareConsumerArgs),
-    /// List, describe, reset and delete consumer groups
-    ConsumerGroups(Box<consumer_groups::ConsumerGroupsArgs>),
     /// List, describe, reset and delete share groups
     ShareGroups(share_groups::ShareGroupsArgs),
     /// List, describe, reset and delete streams groups
@@ -166,7 +164,6 @@ impl Command {
             Command::ConsoleProducer(args) => console_producer::run(*args),
             Command::ConsoleConsumer(args) => console_consumer::run(args),
             Command::ConsoleShareConsumer(args) => console_consumer::run_in_share_group(args),
-            Command::ConsumerGroups(args) => consumer_groups::run(&args),
             Command::ShareGroups(args) => share_groups::run(&args),
             Command::StreamsGroups(args) => streams_groups::run(&args),
             Command::StreamsApplicationReset(args) => streams_application_reset::run(&args),

@@ -5,24 +5,24 @@ use text::escaped;
 use unicode_width::UnicodeWidthStr;
 
 /// The default minimum width of a column.
-pub(crate) const DEFAULT_WIDTH: usize = 15;
+pub const DEFAULT_WIDTH: usize = 15;
 
 /// The text for an unknown value.
 pub const MISSING: &str = "-";
 
 /// Formats a row. Cells are padded to the width of their column. A width of 0 means no padding.
-pub(crate) fn line(cells: &[(&str, usize)]) -> String {
+pub fn line(cells: &[(&str, usize)]) -> String {
     let filled: Vec<String> = cells.iter().map(|(cell, width)| format!("{:<width$}", escaped(cell))).collect();
     filled.join(" ")
 }
 
 /// Joins lines, and puts an empty line before them. Without lines, only the empty line remains.
-pub(crate) fn paragraph(lines: &[String]) -> String {
+pub fn paragraph(lines: &[String]) -> String {
     lines.iter().flat_map(|line| ["\n", line]).chain(["\n"]).collect()
 }
 
 /// Returns the width of a column: that of its longest cell, but at least `min`.
-pub(crate) fn width<'a>(cells: impl Iterator<Item = &'a str>, min: usize) -> usize {
+pub fn width<'a>(cells: impl Iterator<Item = &'a str>, min: usize) -> usize {
     cells.map(|cell| escaped(cell).chars().count()).max().unwrap_or(0).max(min)
 }
 

@@ -40,7 +40,7 @@ impl Form {
 
 /// Prints the errors after which a tool for groups continues.
 /// Kafka's tools print them on standard output, and exit with 0. A short form prints them on standard error, and fails.
-pub(crate) struct Report {
+pub struct Report {
     form: Form,
     is_short_form: bool,
     has_errors: bool,

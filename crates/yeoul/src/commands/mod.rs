@@ -8,6 +8,7 @@ mod current_values;
 mod demo;
 mod erase;
 mod get;
+mod groups;
 mod health;
 mod install_tools;
 mod lag;
@@ -68,6 +69,8 @@ pub enum Command {
     Scrub(scrub::ScrubArgs),
     /// Erase single records from all replicas and tables, with a receipt
     Erase(erase::EraseArgs),
+    /// List, describe, reset and delete consumer groups
+    ConsumerGroups(Box<groups::GroupsArgs>),
     /// Show how far each group is behind, the cause, and the remedy
     Lag(lag::LagArgs),
     /// Wait until all nodes run and all replicas are in sync, so that you can stop a node
@@ -140,6 +143,7 @@ impl Command {
             Command::Health(_) => health::run(),
             Command::Scrub(args) => scrub::run(&args),
             Command::Erase(args) => erase::run(&args),
+            Command::ConsumerGroups(args) => groups::run(&args),
             Command::Lag(args) => lag::run(&args),
             Command::Wait(args) => migrate::wait(&args),
             Command::Get(args) => get::run(&args),

@@ -5,25 +5,9 @@ use clap::Args;
 use super::flags::{self, Distances, General, Reset, ResetFlags, VIEWS, usage};
 use super::from_group::FromGroup;
 use super::listing::Listing;
-use super::reservation::{Change, ReservationFlags};
 use super::reset::TopicChoice;
-use super::skip::SkipFlags;
-use crate::commands::HELP;
 use crate::terminal::failure::{Failure, say};
 use crate::terminal::suggested_values::SuggestedValues;
-
-const EXAMPLES: &str = "\
-  yeoul consumer-groups --bootstrap-server 127.0.0.1:9092 --list --state
-  yeoul consumer-groups --bootstrap-server 127.0.0.1:9092 --describe --group airports
-  yeoul consumer-groups --bootstrap-server 127.0.0.1:9092 --describe --all-groups --state --output json
-  yeoul consumer-groups --bootstrap-server 127.0.0.1:9092 --describe --group airports --lag-time
-  yeoul consumer-groups --bootstrap-server 127.0.0.1:9092 --describe --group airports --watch 10
-  yeoul consumer-groups --bootstrap-server 127.0.0.1:9092 --reset-offsets --group airports --topic flights:0,2 \\
-      --to-datetime 2026-11-27T08:30:00.000 --dry-run
-  yeoul consumer-groups --bootstrap-server 127.0.0.1:9092 --reset-offsets --group airports --all-topics --to-earliest --execute
-  yeoul consumer-groups --bootstrap-server 127.0.0.1:9092 --skip --group airports --topic flights:2 --records 1 --save-to flights.skipped
-  yeoul consumer-groups --bootstrap-server 127.0.0.1:9092 --reserve --group billing --owner payments --client-id 'billing-*'
-  yeoul consumer-groups --bootstrap-server 127.0.0.1:9092 --delete --group airports";
 
 const ONE_ACTION: &str = "Command must include exactly one action: --list, --describe, --delete, --reset-offsets, \
                           --delete-offsets, --validate-regex";
@@ -33,7 +17,6 @@ const NOTHING_EXECUTED: &str = "WARN: No action will be performed as the --execu
 
 /// The arguments of `consumer-groups`.
 #[derive(Args, Debug, Default)]
-#[command(help_template = HELP, before_help = EXAMPLES)]
 pub struct ConsumerGroupsArgs {
     #[command(flatten)]
     pub general: General,
@@ -91,18 +74,11 @@ pub struct ConsumerGroupsArgs {
     /// Also show the lag in time: the age of the next record to consume
     #[arg(long, help_heading = VIEWS)]
     pub lag_time: bool,
-    /// Show produce and consume rates and the estimated catch-up time, updated every few seconds
-    #[arg(long, value_name = "SECONDS", num_args = 0..=1, default_missing_value = "5", value_parser = clap::value_parser!(u64).range(1..), help_heading = VIEWS)]
-    pub watch: Option<u64>,
 
     #[command(flatten)]
     pub reset: ResetFlags,
     #[command(flatten)]
     pub distances: Distances,
-    #[command(flatten)]
-    pub skip: SkipFlags,
-    #[command(flatten)]
-    pub reservation: ReservationFlags,
     #[command(flatten)]
     pub source: FromGroup,
 }
@@ -116,7 +92,6 @@ pub enum Action {
     Reset(Reset),
     DeleteOffsets(Vec<TopicChoice>),
     ValidateRegex(String),
-    Reservation(Change),
 }
 
 /// The details that `--describe` shows.
@@ -125,16 +100,22 @@ pub enum View {
     Offsets,
     /// Offsets with the age of the next record to consume.
     LagTimes,
-    /// Produce and consume rates, updated at this interval in seconds.
-    Rates(u64),
     Members,
     State,
 }
 
 impl ConsumerGroupsArgs {
-    /// Returns the requested action. `now_ms` is the current time in milliseconds since 1970. Rejects invalid
-    /// combinations of flags with Kafka's messages.
-    pub fn action(&self, now_ms: i64) -> Result<Action, Failure> {
+    /// Returns the requested action. `now_ms` is the current time in milliseconds since 1970.
+    pub(super) fn action(&self, now_ms: i64) -> Result<Action, Failure> {
+        self.check()?;
+        if self.action_count() != 1 {
+            return usage(ONE_ACTION);
+        }
+        self.only_action(now_ms)
+    }
+
+    /// Rejects invalid combinations of flags with Kafka's messages.
+    pub fn check(&self) -> Result<(), Failure> {
         if self.validate_regex.is_none() {
             self.general.check()?;
         }
@@ -142,31 +123,28 @@ impl ConsumerGroupsArgs {
         self.check_views()?;
         self.check_reset()?;
         self.check_conflicts()?;
-        self.reservation.check()?;
         self.reset.check_short_form(self.short_form)?;
         if !self.short_form {
             self.reset.check_deletion("groups", &[("delete", self.delete), ("delete-offsets", self.delete_offsets)])?;
         }
+        Ok(())
+    }
 
-        let actions = [
-            self.list,
-            self.describe,
-            self.delete,
-            self.reset_offsets,
-            self.delete_offsets,
-            self.reservation.is_action(),
-        ];
-        let count = actions.iter().filter(|is_set| **is_set).count();
-        match &self.validate_regex {
-            Some(regex) if count == 0 => Ok(Action::ValidateRegex(regex.clone())),
-            None if count == 1 => self.only_action(now_ms),
-            _ => usage(ONE_ACTION),
-        }
+    /// Returns the number of Kafka's actions on the command line.
+    pub fn action_count(&self) -> usize {
+        let validates = self.validate_regex.is_some();
+        let actions = [self.list, self.describe, self.delete, self.reset_offsets, self.delete_offsets, validates];
+        actions.iter().filter(|is_set| **is_set).count()
+    }
+
+    /// Whether the action describes offsets.
+    pub fn shows_offsets(&self) -> bool {
+        self.describe && !self.members && self.state.is_none()
     }
 
     fn only_action(&self, now_ms: i64) -> Result<Action, Failure> {
-        if self.reservation.is_action() {
-            return self.reservation.change(&self.group, &self.reset).map(Action::Reservation);
+        if let Some(regex) = &self.validate_regex {
+            return Ok(Action::ValidateRegex(regex.clone()));
         }
         if self.list {
             let listing = Listing { states: self.state.clone(), types: self.r#type.clone() };
@@ -178,11 +156,6 @@ impl ConsumerGroupsArgs {
         }
         if self.delete_offsets {
             return flags::topics(&self.topic).map(Action::DeleteOffsets);
-        }
-        if self.describe
-            && let Some(seconds) = self.watch
-        {
-            return Ok(Action::Describe(View::Rates(seconds)));
         }
         if self.delete {
             return Ok(Action::Delete);
@@ -228,10 +201,8 @@ impl ConsumerGroupsArgs {
             return usage("Option [describe] does not take a value for [state]");
         }
 
-        let shows_offsets = self.describe && !self.members && self.state.is_none();
         let unavailable = [
-            ("lag-time", self.lag_time && !shows_offsets),
-            ("watch", self.watch.is_some() && (!shows_offsets || self.lag_time)),
+            ("lag-time", self.lag_time && !self.shows_offsets()),
             ("members", self.members && !self.describe),
             ("verbose", self.verbose && !self.describe),
             ("offsets", self.offsets && !self.describe),
@@ -367,9 +338,6 @@ mod tests {
         assert_eq!(action("--describe --all-groups --members"), Ok(Action::Describe(View::Members)));
         assert_eq!(action("--describe --group g"), Ok(Action::Describe(View::Offsets)));
         assert_eq!(action("--describe --group g --lag-time"), Ok(Action::Describe(View::LagTimes)));
-        assert_eq!(action("--describe --group g --watch"), Ok(Action::Describe(View::Rates(5))));
-        assert_eq!(action("--describe --all-groups --watch 2"), Ok(Action::Describe(View::Rates(2))));
-        assert!(action("--describe --group g --members --watch").is_err());
     }
 
     #[test]

@@ -3,10 +3,10 @@
 
 use std::collections::BTreeSet;
 
-use client::{ClientError, Cluster, Connection};
-use coordinator::Reservation;
+use admin::groups::reservation::{conditions, reservation_of};
+use admin::groups::{report_of, reports_of};
+use client::{ClientError, Cluster};
 use diagnostics::{GroupIdCollision, NameReport};
-use protocol::messages::ReportGroupNamesRequest;
 use text::{escaped, shell_word};
 
 use super::flags::General;
@@ -43,37 +43,12 @@ pub async fn is_reserved(cluster: &mut Cluster, id: &str) -> bool {
     !is_called_as_script() && matches!(report_of(cluster, id).await, Ok(Some(it)) if reservation_of(&it).is_some())
 }
 
-/// Asks the coordinator of a group. Returns `None` if it is not Yeoul.
-pub(super) async fn report_of(cluster: &mut Cluster, id: &str) -> Result<Option<NameReport>, ClientError> {
-    Ok(ask(&cluster.coordinator(id).await?, id).await?.pop())
-}
-
 async fn all_reports(cluster: &mut Cluster) -> Result<Vec<NameReport>, ClientError> {
     let mut reports = Vec::new();
     for broker in cluster.metadata(Some(&[]), false).await?.brokers {
-        reports.extend(ask(&cluster.node(broker.node_id).await?, "").await?);
+        reports.extend(reports_of(&cluster.node(broker.node_id).await?, "").await?);
     }
     Ok(reports)
-}
-
-async fn ask(connection: &Connection, id: &str) -> Result<Vec<NameReport>, ClientError> {
-    let report = connection.report(&ReportGroupNamesRequest { group: id.to_owned() }).await?;
-    Ok(report.and_then(|report| serde_json::from_slice(&report.json).ok()).unwrap_or_default())
-}
-
-pub(super) fn reservation_of(report: &NameReport) -> Option<Reservation<'_>> {
-    Reservation::new(std::array::from_fn(|index| report.reservation.get(index)?.as_deref()))
-}
-
-/// Returns the owner and the conditions, as the end of a sentence.
-pub(super) fn conditions(Reservation { owner, client_ids, principals, hosts }: Reservation<'_>) -> String {
-    let lists = [("client id", client_ids), ("principal", principals), ("host", hosts)].into_iter();
-    let given: Vec<_> =
-        lists.filter(|(_, list)| !list.is_empty()).map(|(noun, list)| format!("{noun} {list}")).collect();
-    if given.is_empty() {
-        return escaped(&format!("{owner}. It has no condition, so it admits all clients."));
-    }
-    escaped(&format!("{owner}. It admits only clients with {}.", given.join(" and ")))
 }
 
 fn lines(report: &NameReport, broker_flags: &str) -> Vec<String> {

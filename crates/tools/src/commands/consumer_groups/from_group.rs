@@ -62,7 +62,7 @@ impl FromGroup {
                 "Warning: The consumer group {name} still has members. Both groups will process the records after these offsets."
             ));
         }
-        new_offsets::warn_of_metadata(cluster, source, partitions.iter().collect()).await?;
+        new_offsets::warn_of_metadata(cluster, source, partitions.clone()).await?;
 
         // The reset raises 0 to the start of the log.
         let offsets = partitions.into_iter().map(|it| (it.clone(), committed.get(&it).copied().unwrap_or(0)));

@@ -1,30 +1,27 @@
 //! `yeoul consumer-groups`: lists, describes, resets and deletes consumer groups. Replaces `kafka-consumer-groups`.
 //!
-//! The tools for share groups and streams groups use the public modules too.
+//! The tools for share groups and streams groups use the public modules too, and so do Yeoul's own actions on groups.
+
+#![allow(missing_docs, reason = "the flattened flags have their own help")]
 
 mod arguments;
 pub mod collision;
-pub mod deletion_results;
+pub(crate) mod deletion_results;
 pub mod describe;
 pub mod flags;
 pub mod from_group;
-pub mod listing;
+pub(crate) mod listing;
 pub mod new_offsets;
 mod regex;
-mod reservation;
 pub mod reset;
 pub mod short_form;
-mod skip;
-pub mod time;
-mod watch;
+pub(crate) mod time;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
-use std::time::Duration;
 
 use client::{ClientError, Cluster, Consumer, ConsumerOptions, DescribedGroup, OffsetSpec, Start};
 use protocol::{ErrorCode, TopicPartition};
-use tokio::time::Instant;
 
 pub use arguments::ConsumerGroupsArgs;
 use arguments::{Action, View};
@@ -38,9 +35,8 @@ use crate::java::exceptions;
 use crate::java::order::{DEFAULT_CAPACITY, name_hash, sort_as_java_map};
 use crate::scripts::is_called_as_script;
 use crate::terminal::columns::paragraph;
-use crate::terminal::failure::{Failure, say, say_error};
+use crate::terminal::failure::{Failure, say};
 use crate::terminal::hints;
-use crate::terminal::interrupt::Interrupt;
 use crate::terminal::output::{Print, stdout};
 use crate::terminal::progress::Work;
 use crate::terminal::table::{Output, Report};
@@ -49,11 +45,6 @@ use crate::terminal::table::{Output, Report};
 /// output is JSON.
 pub fn run(args: &ConsumerGroupsArgs) -> Result<(), Failure> {
     let mut out = stdout();
-    // Kafka's tool has no such action, so its errors have an exit code.
-    if args.skip.skip {
-        return block_on(skip::run(&skip::Skip::parse(args)?, &args.general, &mut out));
-    }
-
     let action = args.action(now_ms()).map_err(|failure| if args.short_form { failure.into_usage() } else { failure });
     let done = action.and_then(|action| match action {
         Action::ValidateRegex(regex) => Ok(writeln!(out, "{}", regex::verdict(&regex))?),
@@ -83,16 +74,12 @@ async fn act(args: &ConsumerGroupsArgs, action: Action, out: &mut impl Write) ->
         Action::List(listing) => list(&mut cluster, &listing, output, out).await,
         Action::Describe(view) => {
             let groups = groups(&mut cluster, args).await?;
-            if let View::Rates(seconds) = view {
-                return watch(&mut cluster, &groups, Duration::from_secs(seconds), output, out).await;
-            }
             let options = DescribeOptions { view, verbose: args.verbose, output };
             let described = describe(&mut cluster, &groups, options, out).await;
             out.flush()?;
             collision::explain(&mut cluster, &groups, &args.general).await;
             described
         }
-        Action::Reservation(change) => reservation::run(&mut cluster, &change, &args.general, out).await,
         Action::Delete if args.short_form => {
             let groups = groups(&mut cluster, args).await?;
             short_form::delete(&mut cluster, groups, form, &args.reset, out).await
@@ -124,7 +111,7 @@ async fn act(args: &ConsumerGroupsArgs, action: Action, out: &mut impl Write) ->
 }
 
 /// Returns the selected groups, or all.
-async fn groups(cluster: &mut Cluster, args: &ConsumerGroupsArgs) -> Result<BTreeSet<String>, Failure> {
+pub async fn groups(cluster: &mut Cluster, args: &ConsumerGroupsArgs) -> Result<BTreeSet<String>, Failure> {
     if !args.all_groups {
         return Ok(args.group.iter().cloned().collect());
     }
@@ -226,7 +213,7 @@ async fn table(
         View::Members => describe::members_table(group, verbose),
         _ if is_missing => Vec::new(),
         View::State => describe::state_table(group, verbose),
-        View::Offsets | View::LagTimes | View::Rates(_) => match rows(cluster, group, view).await? {
+        View::Offsets | View::LagTimes => match rows(cluster, group, view).await? {
             rows if rows.is_empty() => Vec::new(),
             rows => describe::offsets_table(&group.group_id, &rows, verbose, view == View::LagTimes),
         },
@@ -237,82 +224,11 @@ async fn json(cluster: &mut Cluster, group: &DescribedGroup, view: View) -> Resu
     Ok(match view {
         View::Members => describe::members_json(group),
         View::State => vec![describe::state_json(group)],
-        View::Offsets | View::LagTimes | View::Rates(_) => {
+        View::Offsets | View::LagTimes => {
             let rows = rows(cluster, group, view).await?;
             rows.iter().map(|row| describe::offsets_json(&group.group_id, row)).collect()
         }
     })
-}
-
-/// Prints the rates of the groups at each interval, until a signal arrives.
-async fn watch(
-    cluster: &mut Cluster,
-    ids: &BTreeSet<String>,
-    interval: Duration,
-    output: Output,
-    out: &mut impl Write,
-) -> Result<(), Failure> {
-    let mut interrupt = Interrupt::listen()?;
-    tokio::select! {
-        end = print_rates(cluster, ids, interval, output, out) => end,
-        code = interrupt.exit_code() => Err(Failure::Interrupted(code)),
-    }
-}
-
-/// Only the first measurement and a closed output end it, so that it outlasts an outage of the brokers.
-async fn print_rates(
-    cluster: &mut Cluster,
-    ids: &BTreeSet<String>,
-    interval: Duration,
-    output: Output,
-    out: &mut impl Write,
-) -> Result<(), Failure> {
-    let mut before = all_progress(cluster, ids).await?;
-    let mut since = Instant::now();
-    loop {
-        tokio::time::sleep(interval).await;
-        let now = match all_progress(cluster, ids).await {
-            Err(Failure::Failed(reason)) => {
-                say_error(format_args!("{reason}"));
-                continue;
-            }
-            other => other?,
-        };
-
-        let at = Instant::now();
-        let seconds = (at - since).as_secs_f64();
-        let rows: Vec<watch::Row<'_>> = now
-            .iter()
-            .map(|(key, progress)| watch::Row {
-                group: &key.0,
-                now: progress,
-                rates: before.get(key).and_then(|before| watch::rates(before, progress, seconds)),
-            })
-            .collect();
-
-        match output {
-            Output::Json => writeln!(out, "{}", watch::json(&rows))?,
-            Output::Text => out.write_text(paragraph(&watch::table(&rows)))?,
-        }
-        out.flush()?;
-
-        before = now;
-        since = at;
-    }
-}
-
-/// Returns the progress of the groups in each partition.
-async fn all_progress(
-    cluster: &mut Cluster,
-    ids: &BTreeSet<String>,
-) -> Result<BTreeMap<(String, TopicPartition), Progress>, Failure> {
-    let mut all = BTreeMap::new();
-    for id in ids {
-        let group = cluster.describe_group(id).await?;
-        let rows = progress(cluster, &group).await?.into_iter();
-        all.extend(rows.map(|row| ((id.clone(), row.partition.clone()), row)));
-    }
-    Ok(all)
 }
 
 /// Returns the progress of a group. The view determines whether the ages of the next records are included.
@@ -356,7 +272,8 @@ async fn times(cluster: &Cluster, next: Vec<(TopicPartition, i64)>) -> Result<BT
     Ok(times)
 }
 
-async fn progress(cluster: &mut Cluster, group: &DescribedGroup) -> Result<Vec<Progress>, Failure> {
+/// Returns the progress of a group in its partitions.
+pub async fn progress(cluster: &mut Cluster, group: &DescribedGroup) -> Result<Vec<Progress>, Failure> {
     let committed = cluster.group_offsets(&group.group_id).await?;
     let assigned = group.members.iter().flat_map(|member| &member.assigned);
     let partitions: BTreeSet<TopicPartition> = assigned.chain(committed.keys()).cloned().collect();
@@ -449,7 +366,8 @@ async fn offsets_of_group(
 
     let wanted = new_offsets::wanted(&reset.goal, group, is_only, partitions, report)?;
     if !crate::scripts::is_called_as_script() {
-        new_offsets::warn_of_metadata(cluster, group, wanted.iter().map(|(partition, _)| partition).collect()).await?;
+        new_offsets::warn_of_metadata(cluster, group, wanted.iter().map(|(partition, _)| partition.clone()).collect())
+            .await?;
     }
     new_offsets::determine(cluster, wanted, &committed, new_offsets::Finished::BeforeOffsets, report).await
 }

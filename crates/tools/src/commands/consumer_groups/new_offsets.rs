@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+pub use admin::groups::committed;
+use admin::groups::{self, Offsets};
 use client::{ClientError, Cluster, OffsetSpec};
 use protocol::{ApiError, ErrorCode, TopicPartition};
 
@@ -13,25 +15,13 @@ use crate::terminal::failure::{Failure, say};
 use crate::terminal::hints::for_missing;
 use crate::terminal::table::Report;
 
-/// An offset for each partition.
-pub type Offsets = BTreeMap<TopicPartition, i64>;
-
-/// Returns the committed offsets of a group.
-pub async fn committed(cluster: &mut Cluster, group: &str) -> Result<Offsets, ClientError> {
-    let offsets = cluster.group_offsets(group).await?.into_iter();
-    Ok(offsets.map(|(partition, committed)| (partition, committed.offset)).collect())
-}
-
-/// Warns if a commit that the caller replaces or copies has metadata. The new commit must not keep it, because it can
-/// count finished records from the old offset.
+/// Warns if a commit that the caller replaces or copies has metadata.
 pub async fn warn_of_metadata(
     cluster: &mut Cluster,
     group: &str,
-    partitions: Vec<&TopicPartition>,
+    partitions: Vec<TopicPartition>,
 ) -> Result<(), ClientError> {
-    let committed = cluster.group_offsets(group).await?;
-    let found = partitions.into_iter().find(|it| committed.get(*it).is_some_and(|commit| commit.has_metadata));
-    if let Some(TopicPartition { topic, partition }) = found {
+    if let Some(TopicPartition { topic, partition }) = groups::with_metadata(cluster, group, partitions).await? {
         say(format_args!(
             "Warning: the commit of {topic}:{partition} has metadata, and the new commit has none. A consumer that lists its finished records there processes them again."
         ));

@@ -1,9 +1,10 @@
-//! The rules for a topic that keeps the records that a group skips, for the commands and for the console. Pure.
+//! The rules for a topic that keeps the records that a group skips. Pure.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
 
 use client::NewTopic;
+use thiserror::Error;
 
 /// The least `max.message.bytes` of a new topic, and the assumed limit of a source with hidden settings.
 const MESSAGE_BYTES_MIN: usize = 1 << 20;
@@ -15,11 +16,12 @@ pub const MESSAGE_BYTES_FACTOR: usize = 8;
 pub struct Settings(pub BTreeMap<String, String>);
 
 /// A setting that can delete a saved record of any age.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+#[allow(missing_docs, reason = "the messages describe the variants")]
 pub enum Hazard {
-    /// `cleanup.policy` keeps only the last record of each key.
+    #[error("compaction would delete all but the last record of each key")]
     Compaction,
-    /// `retention.bytes` limits the size.
+    #[error("its retention.bytes could delete them")]
     RetentionBytes,
 }
 

@@ -6,13 +6,13 @@ use client::DescribedGroup;
 use diagnostics::Skip;
 use protocol::TopicPartition;
 
-use crate::terminal::failure::Failure;
+use super::Refusal;
 
 /// A message lists at most this many partitions or members.
 const LISTED_MAX: usize = 5;
 
 /// A partition, with the offsets from its log start offset to its last stable offset.
-pub type Log = (TopicPartition, std::ops::Range<i64>);
+pub(super) type Log = (TopicPartition, std::ops::Range<i64>);
 
 /// How far a group skips.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,7 +28,9 @@ pub enum Extent {
 /// The records that a group skips in a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Range {
+    /// The topic and the partition.
     pub partition: TopicPartition,
+    /// The group's offset before the skip.
     pub committed: Option<i64>,
     /// The first offset to save.
     pub start: i64,
@@ -41,22 +43,18 @@ pub struct Range {
 impl Range {
     /// Returns `None` if the group would not move forward. `log` goes from the log start offset to the last stable
     /// offset. With [`Extent::Records`], the range reaches the end of the log, and the caller shortens it.
-    pub fn new(
+    pub(super) fn new(
         partition: TopicPartition,
         committed: Option<i64>,
         log: std::ops::Range<i64>,
         extent: Extent,
-    ) -> Result<Option<Range>, Failure> {
+    ) -> Result<Option<Range>, Refusal> {
         let end = if let Extent::ToOffset(offset) = extent { offset } else { log.end };
         if end <= committed.unwrap_or(log.start) {
             return Ok(None);
         }
         if end > log.end {
-            return Err(Failure::Failed(format!(
-                "{} ends at offset {}, or an open transaction starts there, so the records up to {end} cannot be saved. Use --to-latest.",
-                name(&partition),
-                log.end
-            )));
+            return Err(Refusal::BeyondEnd { partition, end, log_end: log.end });
         }
 
         // An offset before the log's start would make the members apply auto.offset.reset.
@@ -82,7 +80,7 @@ impl Range {
     }
 
     /// Returns the coordinator's skip of the same partition.
-    pub fn skip_among<'a>(&self, skips: &'a [Skip]) -> Option<&'a Skip> {
+    pub(super) fn skip_among<'a>(&self, skips: &'a [Skip]) -> Option<&'a Skip> {
         skips.iter().find(|skip| *skip.topic == *self.partition.topic && skip.partition == self.partition.partition)
     }
 
@@ -112,26 +110,24 @@ impl Range {
     }
 }
 
-/// Returns the partitions to skip. The group has the partitions in `read`; `chosen` is empty without `--topic`.
+/// Returns the partitions to skip. The group has the partitions in `read`; an empty `chosen` selects them all.
 pub fn select(
     read: BTreeSet<&TopicPartition>,
     chosen: Vec<TopicPartition>,
     extent: Extent,
-) -> Result<BTreeSet<TopicPartition>, Failure> {
+) -> Result<BTreeSet<TopicPartition>, Refusal> {
     let topics: BTreeSet<&str> = read.iter().map(|it| &*it.topic).collect();
     if let Some(TopicPartition { topic, .. }) = chosen.iter().find(|it| !topics.contains(&*it.topic)) {
-        return Err(Failure::Failed(format!("The group has neither offsets nor members for the topic {topic}.")));
+        return Err(Refusal::ForeignTopic(topic.to_string()));
     }
 
     let selected: BTreeSet<_> =
         if chosen.is_empty() { read.into_iter().cloned().collect() } else { chosen.into_iter().collect() };
     match selected.first() {
-        None => Err(Failure::failed("The group has neither offsets nor assigned partitions.")),
-        Some(first) if selected.len() > 1 && extent != Extent::ToLatest => Err(Failure::Failed(format!(
-            "--records and --to-offset apply to a single partition, but {} are selected. Name it, as in --topic {}.",
-            selected.len(),
-            name(first)
-        ))),
+        None => Err(Refusal::NoPartitions),
+        Some(first) if selected.len() > 1 && extent != Extent::ToLatest => {
+            Err(Refusal::SeveralPartitions(selected.len(), first.clone()))
+        }
         Some(_) => Ok(selected),
     }
 }
@@ -159,19 +155,13 @@ pub fn exposed(
 ///
 /// # Errors
 /// Another of them has records, unless the operator accepts that with `force`.
-pub fn first_offsets(exposed: Vec<Log>, force: bool) -> Result<Vec<(TopicPartition, i64)>, Failure> {
+pub fn first_offsets(exposed: Vec<Log>, force: bool) -> Result<Vec<(TopicPartition, i64)>, Refusal> {
     let (empty, unknown): (Vec<Log>, Vec<Log>) = exposed.into_iter().partition(|(_, offsets)| offsets.is_empty());
     if force || unknown.is_empty() {
         return Ok(empty.into_iter().map(|(partition, offsets)| (partition, offsets.end)).collect());
     }
 
-    let names: Vec<_> = unknown.iter().take(LISTED_MAX).map(|(partition, _)| name(partition)).collect();
-    Err(Failure::Failed(format!(
-        "The group has no offset in {}. A skip causes a rebalance, after which members with auto.offset.reset=latest miss the unread \
-         records there.\nWait for a commit, or save those records too: use --to-latest without --topic. If the members have \
-         auto.offset.reset=earliest, or do not need those records, add --force.",
-        names.join(", ")
-    )))
+    Err(Refusal::Exposed(unknown.into_iter().map(|(partition, _)| partition).collect()))
 }
 
 /// Says for whom a skip of these partitions waits, and what helps.
@@ -179,7 +169,7 @@ pub fn obstacle(group: &DescribedGroup, waiting: &BTreeSet<TopicPartition>) -> S
     let owners = group.members.iter().filter(|member| member.assigned.iter().any(|it| waiting.contains(it)));
     let owners = owners.map(|member| format!("{} (client {} at {})", member.member_id, member.client_id, member.host));
     let owners = text::escaped(&owners.take(LISTED_MAX).collect::<Vec<_>>().join(", "));
-    let partitions = waiting.iter().take(LISTED_MAX).map(name).collect::<Vec<_>>().join(", ");
+    let partitions = names(waiting);
 
     if owners.is_empty() {
         return format!(
@@ -190,6 +180,10 @@ pub fn obstacle(group: &DescribedGroup, waiting: &BTreeSet<TopicPartition>) -> S
         "The skip waits until the member {owners} gives up {partitions}. If the member hangs in a record, restart it. Otherwise the \
          coordinator removes it after its session timeout or its max.poll.interval.ms."
     )
+}
+
+pub(super) fn names<'a>(partitions: impl IntoIterator<Item = &'a TopicPartition>) -> String {
+    partitions.into_iter().take(LISTED_MAX).map(name).collect::<Vec<_>>().join(", ")
 }
 
 /// Formats a partition as `--topic` takes it.
@@ -206,8 +200,9 @@ mod tests {
     }
 
     /// The offsets of a skip in a log from 10 to 100.
-    fn offsets(committed: Option<i64>, extent: Extent) -> Result<Option<(i64, i64)>, Failure> {
-        Ok(Range::new(of("t", 0), committed, 10..100, extent)?.map(|range| (range.start, range.end)))
+    fn offsets(committed: Option<i64>, extent: Extent) -> Result<Option<(i64, i64)>, String> {
+        let range = Range::new(of("t", 0), committed, 10..100, extent).map_err(|refusal| refusal.to_string())?;
+        Ok(range.map(|range| (range.start, range.end)))
     }
 
     #[test]

@@ -1,10 +1,92 @@
-//! Computes produce and consume rates for `--watch`, and when a group will catch up. Pure.
+//! `--watch`: prints produce and consume rates, and when a group will catch up.
 
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::Write;
+use std::time::Duration;
+
+use client::Cluster;
+use protocol::TopicPartition;
 use serde_json::{Value, json};
+use tokio::time::Instant;
+use yeoul_tools::consumer_groups::describe::Progress;
+use yeoul_tools::consumer_groups::{ConsumerGroupsArgs, groups, progress, short_form};
+use yeoul_tools::terminal::columns::{DEFAULT_WIDTH, MISSING, line, or_missing, paragraph, width};
+use yeoul_tools::terminal::failure::{Failure, say_error};
+use yeoul_tools::terminal::interrupt::Interrupt;
+use yeoul_tools::terminal::output::Print;
+use yeoul_tools::terminal::table::Output;
+use yeoul_tools::terminal::units::span;
 
-use super::describe::Progress;
-use crate::terminal::columns::{DEFAULT_WIDTH, MISSING, line, or_missing, width};
-use crate::terminal::units::span;
+/// Prints the rates of the groups at each interval, until a signal arrives.
+pub async fn run(args: &ConsumerGroupsArgs, interval: Duration, out: &mut impl Write) -> Result<(), Failure> {
+    let cluster = &mut args.general.connect().await?;
+    if args.short_form {
+        short_form::check_groups(cluster, args).await?;
+    }
+
+    let ids = groups(cluster, args).await?;
+    let mut interrupt = Interrupt::listen()?;
+    tokio::select! {
+        end = print_rates(cluster, &ids, interval, args.general.form.output, out) => end,
+        code = interrupt.exit_code() => Err(Failure::Interrupted(code)),
+    }
+}
+
+/// Only the first measurement and a closed output end it, so that it outlasts an outage of the brokers.
+async fn print_rates(
+    cluster: &mut Cluster,
+    ids: &BTreeSet<String>,
+    interval: Duration,
+    output: Output,
+    out: &mut impl Write,
+) -> Result<(), Failure> {
+    let mut before = all_progress(cluster, ids).await?;
+    let mut since = Instant::now();
+    loop {
+        tokio::time::sleep(interval).await;
+        let now = match all_progress(cluster, ids).await {
+            Err(Failure::Failed(reason)) => {
+                say_error(format_args!("{reason}"));
+                continue;
+            }
+            other => other?,
+        };
+
+        let at = Instant::now();
+        let seconds = (at - since).as_secs_f64();
+        let rows: Vec<Row<'_>> = now
+            .iter()
+            .map(|(key, progress)| Row {
+                group: &key.0,
+                now: progress,
+                rates: before.get(key).and_then(|before| rates(before, progress, seconds)),
+            })
+            .collect();
+
+        match output {
+            Output::Json => writeln!(out, "{}", json(&rows))?,
+            Output::Text => out.write_text(paragraph(&table(&rows)))?,
+        }
+        out.flush()?;
+
+        before = now;
+        since = at;
+    }
+}
+
+/// Returns the progress of the groups in each partition.
+async fn all_progress(
+    cluster: &mut Cluster,
+    ids: &BTreeSet<String>,
+) -> Result<BTreeMap<(String, TopicPartition), Progress>, Failure> {
+    let mut all = BTreeMap::new();
+    for id in ids {
+        let group = cluster.describe_group(id).await?;
+        let rows = progress(cluster, &group).await?.into_iter();
+        all.extend(rows.map(|row| ((id.clone(), row.partition.clone()), row)));
+    }
+    Ok(all)
+}
 
 /// The rates of a partition between two measurements.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -99,7 +181,6 @@ pub fn json(rows: &[Row<'_>]) -> Value {
 #[cfg(test)]
 mod tests {
     use client::CommittedOffset;
-    use protocol::TopicPartition;
 
     use super::*;
 
