@@ -1,6 +1,7 @@
 //! Looks up offsets and deletes records.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::pin::Pin;
 
 use protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
@@ -70,6 +71,10 @@ pub struct FoundOffset {
 /// The result for each partition of a request.
 pub type ByPartition<T> = BTreeMap<TopicPartition, Result<T, ClientError>>;
 
+/// A request to one leader. With an `AsyncFn`, the compiler cannot prove that its callers are `Send`.
+type LeaderCall<'a, T> = Pin<Box<dyn Future<Output = Result<Answers<T>, ClientError>> + Send + 'a>>;
+type Answers<T> = Vec<(TopicPartition, Result<T, ClientError>)>;
+
 impl Cluster {
     /// Looks up offsets. A partition that does not exist or has no leader has its own error in the result.
     ///
@@ -80,8 +85,7 @@ impl Cluster {
         wanted: Vec<(TopicPartition, OffsetSpec)>,
         read_committed: bool,
     ) -> Result<ByPartition<FoundOffset>, ClientError> {
-        self.call_leaders(wanted, async |leader, partitions| list_offsets(leader, partitions, read_committed).await)
-            .await
+        self.call_leaders(wanted, |leader, partitions| Box::pin(list_offsets(leader, partitions, read_committed))).await
     }
 
     /// Deletes the records before the given offset of each partition; -1 stands for the high watermark.
@@ -94,17 +98,14 @@ impl Cluster {
         before: Vec<(TopicPartition, i64)>,
     ) -> Result<ByPartition<i64>, ClientError> {
         let timeout_ms = millis(self.options().request_timeout);
-        self.call_leaders(before, async |leader, partitions| delete_records(leader, partitions, timeout_ms).await).await
+        self.call_leaders(before, |leader, partitions| Box::pin(delete_records(leader, partitions, timeout_ms))).await
     }
 
     /// Sends a request to the leader of each partition. Retries the partitions with temporary errors.
     async fn call_leaders<T: Copy, Answer>(
         &mut self,
         wanted: Vec<(TopicPartition, T)>,
-        call: impl AsyncFn(
-            &Connection,
-            &[(TopicPartition, T)],
-        ) -> Result<Vec<(TopicPartition, Result<Answer, ClientError>)>, ClientError>,
+        call: impl for<'a> Fn(&'a Connection, &'a [(TopicPartition, T)]) -> LeaderCall<'a, Answer>,
     ) -> Result<ByPartition<Answer>, ClientError> {
         let deadline = Instant::now() + self.options().retry_for;
         let mut answers = ByPartition::new();
@@ -126,14 +127,11 @@ impl Cluster {
     async fn call_leaders_once<T: Copy, Answer>(
         &mut self,
         wanted: &[(TopicPartition, T)],
-        call: &impl AsyncFn(
-            &Connection,
-            &[(TopicPartition, T)],
-        ) -> Result<Vec<(TopicPartition, Result<Answer, ClientError>)>, ClientError>,
+        call: &impl for<'a> Fn(&'a Connection, &'a [(TopicPartition, T)]) -> LeaderCall<'a, Answer>,
     ) -> Result<ByPartition<Answer>, ClientError> {
         let mut answers = ByPartition::new();
         let mut by_leader: BTreeMap<i32, Vec<(TopicPartition, T)>> = BTreeMap::new();
-        let leaders = self.leaders_of(wanted.iter().map(|(tp, _)| tp)).await?;
+        let leaders = self.leaders_of(wanted.iter().map(|(tp, _)| tp.topic.to_string()).collect()).await?;
         for (tp, what) in wanted {
             match leaders.get(tp) {
                 Some(leader) if *leader >= 0 => {
@@ -155,12 +153,8 @@ impl Cluster {
         Ok(answers)
     }
 
-    /// Returns the leader of each existing partition, -1 if it has none.
-    async fn leaders_of(
-        &mut self,
-        partitions: impl Iterator<Item = &TopicPartition>,
-    ) -> Result<BTreeMap<TopicPartition, i32>, ClientError> {
-        let topics: BTreeSet<String> = partitions.map(|tp| tp.topic.to_string()).collect();
+    /// Returns the leader of each partition of these topics, -1 if it has none.
+    async fn leaders_of(&mut self, topics: BTreeSet<String>) -> Result<BTreeMap<TopicPartition, i32>, ClientError> {
         if topics.is_empty() {
             return Ok(BTreeMap::new());
         }
