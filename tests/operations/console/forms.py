@@ -39,7 +39,12 @@ TOPIC_CASES = [
     Case("topics/produce/mod", "/topics/walk/produce", "Produce message", "partition 0, offset 0", {"value": "once"}),
 ]
 LATER_CASES = [
-    Case("groups/mod", "/groups/readers/skip?topic=walk&partition=0&offset=0", "Skip with a copy", "has skipped"),
+    Case(
+        "groups/mod",
+        "/groups/readers/skip?topic=walk&partition=0&offset=0",
+        "Skip 1 message with a copy",
+        "has skipped",
+    ),
     Case(
         "groups/mod",
         "/groups/readers/reset?to=offset&offset=0",
@@ -48,7 +53,7 @@ LATER_CASES = [
         edit="offset",
     ),
     Case("groups/mod", "/groups/readers/reserve?owner=mina&client-id=app", "Reserve group", "The group is reserved"),
-    Case("groups/mod", "/groups/readers/delete", "Delete group", "The group was deleted"),
+    Case("groups/mod", "/groups/readers/delete", "Delete group and 1 offset", "The group was deleted"),
     Case("topics/erase", "/topics/greetings/erase?partition=0&offset=0", "Erase message", "State:", {"reason": "7"}),
     Case(
         "topics/delete_messages",

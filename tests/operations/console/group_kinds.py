@@ -102,7 +102,7 @@ def test_both_types_are_deleted_by_the_form_and_by_their_own_tools(setup, raw):
     preview = setup.browser.get("/groups/by-form/delete").says(
         "start offsets and acknowledgements", "has not read 7 messages"
     )
-    setup.browser.submit(preview, "Delete group")
+    setup.browser.submit(preview, "Delete group and 2 offsets")
 
     for group, tool in (("by-command", "share-groups"), ("adder", "streams-groups")):
         command = command_of(setup.browser.get(f"/groups/{group}/delete"))

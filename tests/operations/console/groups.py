@@ -15,7 +15,8 @@ from confluent_kafka.admin import AdminClient, NewTopic
 from tests.harness.broker import yeoul_binary
 from tests.harness.checks import wait_until
 from tests.harness.clusters import Cluster
-from tests.harness.console.members import Member, commit, connect, form_group
+from tests.harness.commands import yeoul
+from tests.harness.console.members import Member, commit, commit_request, connect, form_group
 from tests.harness.console.web import SECONDS_MAX, Browser, add_console, console_broker
 from tests.harness.kafka_tools import KafkaTools
 from tests.harness.security.acls import Client, acl
@@ -34,6 +35,7 @@ ODD_IDS = {
     "long": "long-" * 1000,
 }
 GROUP_AUTHORIZATION_FAILED = 30
+CLAIM_OFFSET, RELEASE_OFFSET = -2, -3
 GROUP_TOOL = "org.apache.kafka.tools.consumer.group.ConsumerGroupCommand"
 
 
@@ -109,6 +111,7 @@ def run_command(line):
         timeout=SECONDS_MAX,
     )
     assert done.returncode == 0, f"{line} failed: {done.stdout}{done.stderr}"
+    return done.stdout + done.stderr
 
 
 def command_of(answer):
@@ -398,11 +401,40 @@ def test_a_reset_applies_exactly_the_previewed_offsets_or_nothing(setup):
     assert setup.offsets(group)["wide", 119] == 2
 
     commit(setup.broker, group, {("wide", 119): 4})
-    confirm_reset(browser, other_tab, 409).says("the committed offsets differ from the preview")
+    refused = confirm_reset(browser, other_tab, 409).says("the committed offsets differ from the preview")
+    assert refused.page.one("form", action="/groups/exact/reset").fields()["to"] == "newest"
     preview = browser.get("/groups/exact/reset?to=oldest")
     form_group(setup.broker, group, [("returned-1", {"wide": [119]})])
     confirm_reset(browser, preview, 409).says("the group has members")
     assert setup.offsets(group)["wide", 119] == 4
+
+
+def test_pages_and_commands_count_messages_and_not_markers(setup):
+    """Each transaction has one message and its marker. The group has no offset in partition 1."""
+    setup.admin.create_topics([NewTopic("paid", 2, 1)])["paid"].result(SECONDS_MAX)
+    producer = Producer({"bootstrap.servers": setup.broker.bootstrap, "transactional.id": "paid"})
+    producer.init_transactions(SECONDS_MAX)
+    for _ in range(5):
+        producer.begin_transaction()
+        producer.produce("paid", b"message", partition=0)
+        producer.commit_transaction(SECONDS_MAX)
+    setup.produce({("paid", 1): 3})
+    commit(setup.broker, "payer", {("paid", 0): 4})
+
+    for path, on_page, printed in [
+        ("reset?to=oldest", "Reads 2 messages again", "read again: 2. Unread records to skip: 0."),
+        ("reset?to=offset&offset=8", "Skips 2 unread messages", "Unread records to skip: 2."),
+        ("reset?to=newest&topic=paid", "Skips up to 6 unread messages", "Unread records to skip: up to 6."),
+        ("delete", "has not read up to 6 messages", "Unread records: up to 6."),
+    ]:
+        preview = setup.browser.get(f"/groups/payer/{path}").says(on_page)
+        assert printed in run_command(command_of(preview).removesuffix(" --execute"))
+
+    skip = f"yeoul groups skip payer --bootstrap-server {setup.broker.bootstrap} --to-offset 8 --save-to paid.skipped"
+    assert run_command(skip).splitlines()[1].split()[-3:] == ["4", "8", "2"]
+    setup.browser.get("/groups/payer/skip?topic=paid&partition=0&offset=4").says("gets a copy")
+    commit(setup.broker, "payer", {("paid", 0): 5})
+    setup.browser.get("/groups/payer/skip?topic=paid&partition=0&offset=5").says("has no committed message")
 
 
 def test_a_reset_in_json_has_a_dry_run_and_rejects_invalid_input_completely(setup):
@@ -449,14 +481,14 @@ def test_a_deletion_has_a_preview_and_a_dry_run(setup):
 
     digest = browser.api("/groups/old-1?dry_run=true", "DELETE")["offsets_digest"]
     commit(setup.broker, "old-1", orders(3, 8))
-    browser.submit(preview, "Delete group", 409).says("differ from the preview")
+    browser.submit(preview, "Delete group and 2 offsets", 409).says("differ from the preview")
     browser.api(f"/groups/old-1?offsets_digest={digest}", "DELETE", status=409)
-    browser.submit(browser.get("/groups/old-1/delete"), "Delete group").says("The group was deleted")
+    browser.submit(browser.get("/groups/old-1/delete"), "Delete group and 2 offsets").says("The group was deleted")
     assert browser.api("/groups/old-2", "DELETE")["applied"] is True
     assert not {"old-1", "old-2"} & setup.group_ids(), "a group still exists"
 
     browser.get("/groups/old-1", 404)
-    browser.submit(preview, "Delete group", 404)
+    browser.submit(preview, "Delete group and 2 offsets", 404)
 
 
 @pytest.mark.parametrize("group", ODD_IDS.values(), ids=ODD_IDS)
@@ -480,7 +512,7 @@ def guarded():
         yield broker
 
 
-def test_pages_and_actions_need_kafkas_permissions(guarded):
+def test_pages_and_actions_need_kafkas_permissions(guarded, tmp_path):
     setup, alice = Setup(guarded), PatientBrowser(guarded).sign_in("alice")
     offsets = {**orders(9, 10), ("refunds", 0): 0, ("busy", 0): 10}
     commit(guarded, "billing", offsets)
@@ -495,6 +527,17 @@ def test_pages_and_actions_need_kafkas_permissions(guarded):
                 *more,
             ]
             admin.set_acls(*(acl("alice", *rule) for rule in rules))
+
+    def as_alice(line, code=0):
+        flags = "--bootstrap-server", f"127.0.0.1:{guarded.login_port}", "--command-config", login
+        return yeoul(*line.split(), *flags, code=code).stderr
+
+    login = tmp_path / "alice.properties"
+    login.write_text(
+        "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.jaas.config=org.apache.kafka.common.security.plain."
+        'PlainLoginModule required username="alice" password="alice-secret";'
+    )
+    alice.get("/groups").says("only the groups for which you have the permission")
 
     allow()
     assert [(row["id"], row["messages_behind"]) for row in alice.api("/groups")["groups"]] == [("billing", 1)]
@@ -521,8 +564,21 @@ def test_pages_and_actions_need_kafkas_permissions(guarded):
 
     alice.get("/groups/billing/reset?to=oldest").says("--operation Read --group billing")
     alice.api("/groups/billing", "DELETE", status=403)
+    warning = "covers only the topics that you may describe"
+    for path, line in (
+        ("reset?to=oldest", "reset-offsets billing --all-topics --to-earliest"),
+        ("delete", "delete billing"),
+    ):
+        alice.get(f"/groups/billing/{path}").says(warning)
+        assert warning in as_alice(f"groups {line}")
+    assert warning not in alice.get("/groups/billing/reset?to=oldest&topic=orders").text
+    assert warning not in PatientBrowser(guarded).sign_in("admin").get("/groups/billing/delete").text
+
     allow(("READ", "GROUP", "billing"), ("READ", "TOPIC", "busy"))
     assert alice.api("/groups/billing/reset", "POST", {"to": "oldest"}, 403)["error"] == "TOPIC_AUTHORIZATION_FAILED"
+    assert "Read on the topic orders" in as_alice(
+        "groups reset-offsets billing --all-topics --to-earliest --execute", 1
+    )
     assert setup.offsets("billing") == offsets
 
     allow(
@@ -582,8 +638,8 @@ def test_the_button_of_the_advice_reserves_a_group_after_a_preview(setup):
 
     (button,) = [link for link in page.all("a") if link.text == "Reserve group"]
     preview = browser.get(button["href"]).says("rejects 1 current member", "report-job-a")
-    browser.submit(preview, "Reserve group", 409, rejected="0")
-    browser.submit(preview, "Reserve group").says("The group is reserved")
+    browser.submit(preview, "Reserve group and reject 1 member", 409, rejected="0")
+    browser.submit(preview, "Reserve group and reject 1 member").says("The group is reserved")
 
     with closing(connect(setup.broker, "shared")) as stranger:
         join = {"group_id": "shared", "session_timeout_ms": MINUTE_MS, "protocol_type": "consumer"}
@@ -602,9 +658,9 @@ def test_a_skip_moves_a_group_by_exactly_the_previewed_message(setup):
     assert "orders.skipped" not in setup.admin.list_topics(timeout=SECONDS_MAX).topics
 
     other_tab = browser.get(path)
-    browser.submit(preview, "Skip with a copy").says("has saved a copy", "has skipped")
-    browser.submit(other_tab, "Skip with a copy", 409).says("Nothing was skipped")
-    browser.submit(preview, "Skip with a copy", 409, partition="1", offset="10")
+    browser.submit(preview, "Skip 1 message with a copy").says("has saved a copy", "has skipped")
+    browser.submit(other_tab, "Skip 1 message with a copy", 409).says("Nothing was skipped")
+    browser.submit(preview, "Skip 1 message with a copy", 409, partition="1", offset="10")
     assert setup.offsets("skipper") == orders(5, 10)
 
     # The command of a preview saves its copy in the same topic. Both copies keep their timestamps.
@@ -635,6 +691,25 @@ def test_simultaneous_skips_save_a_single_copy(setup):
     assert setup.offsets("racers") == {("raced", 0): 1}
 
 
+def test_the_command_saves_nothing_while_another_skip_has_claimed_the_group(setup):
+    commit(setup.broker, "claimed", {("busy", 0): 4})
+    skip = f"groups skip claimed --bootstrap-server {setup.broker.bootstrap} --records 1 --save-to claimed --execute"
+    with closing(connect(setup.broker, "claimed")) as rival:
+
+        def send(offset):
+            request = commit_request("claimed", {("busy", 0): offset})
+            rival.ask("OffsetCommit", 8, {**request, "member_id": "yeoul-skip", "generation_id_or_member_epoch": 1})
+
+        send(CLAIM_OFFSET)
+        assert "Another skip of this group is in progress" in yeoul(*skip.split(), code=1).stderr
+        assert "claimed" not in setup.admin.list_topics(timeout=SECONDS_MAX).topics
+        send(RELEASE_OFFSET)
+
+    for offset in (5, 6):
+        yeoul(*skip.split())
+        assert setup.offsets("claimed") == {("busy", 0): offset}
+
+
 def test_a_skip_whose_copy_is_unsafe_needs_consent(setup):
     browser, path = setup.browser, "/groups/careful/skip?topic=refunds&partition=0&offset=4"
     commit(setup.broker, "careful", {("refunds", 0): 4})
@@ -643,10 +718,10 @@ def test_a_skip_whose_copy_is_unsafe_needs_consent(setup):
     setup.admin.create_topics([compacted])["refunds.skipped"].result(SECONDS_MAX)
     preview = browser.get(path).says("cannot save a copy", "could delete the copy")
 
-    browser.submit(promise, "Skip with a copy", 409).says("Nothing was skipped")
+    browser.submit(promise, "Skip 1 message with a copy", 409).says("Nothing was skipped")
     assert setup.offsets("careful") == {("refunds", 0): 4}
 
-    browser.submit(preview, "Skip without a copy").says("has skipped")
+    browser.submit(preview, "Skip 1 message without a copy").says("has skipped")
     assert setup.offsets("careful") == {("refunds", 0): 5}
     assert browser.api("/topics/refunds.skipped/messages")["messages"] == []
 
@@ -717,5 +792,5 @@ def test_each_node_of_a_cluster_resets_and_deletes_a_group(cluster):
         browser = Browser(node)
         confirm_reset(browser, browser.get("/groups/billing/reset?to=newest").says("Skips 6 unread messages"))
         assert committed(admin, "billing") == {("orders", index): index + 1 for index in range(3)}
-        browser.submit(browser.get("/groups/billing/delete"), "Delete group")
+        browser.submit(browser.get("/groups/billing/delete"), "Delete group and 3 offsets")
         browser.get("/groups/billing", 404)

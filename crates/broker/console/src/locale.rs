@@ -65,6 +65,12 @@ impl Locale {
         grouped(count.try_into().unwrap_or(i128::MAX))
     }
 
+    /// Formats a number of messages: `898`, or `up to 898`.
+    pub(crate) fn amount(&self, count: admin::Count) -> Markup {
+        let number = self.count(count.messages);
+        if count.is_exact { number.render() } else { t!(self, "up to {number}", number = number) }
+    }
+
     /// Formats a size in decimal units: `20.4 GB`.
     pub(crate) fn bytes(&self, bytes: impl TryInto<i128>) -> String {
         sized(bytes.try_into().unwrap_or(i128::MAX) as f64)

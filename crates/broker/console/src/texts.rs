@@ -24,7 +24,14 @@ macro_rules! t {
 }
 
 /// Like `t!`, for a sentence with the count `{n}`. The plural form is the key of the translation.
+/// `amount:` precedes an [`admin::Count`], which can be an upper limit.
 macro_rules! tn {
+    ($locale:expr, amount: $count:expr, $singular:literal, $plural:literal $(, $name:ident = $value:expr)* $(,)?) => {{
+        let count: admin::Count = $count;
+        let english = if count.messages == 1 { $singular } else { $plural };
+        let amount = $locale.amount(count);
+        $crate::texts::translate($locale.language, $plural, english, &[("n", &amount) $(, (stringify!($name), &$value))*])
+    }};
     ($locale:expr, $count:expr, $singular:literal, $plural:literal $(, $name:ident = $value:expr)* $(,)?) => {{
         let count = $locale.count($count);
         let english = if count == "1" { $singular } else { $plural };

@@ -122,6 +122,8 @@ pub struct NameReport {
     pub has_offsets: bool,
     /// The topics of these offsets that the caller may describe.
     pub topics: Vec<String>,
+    /// Whether the group can have offsets in other topics.
+    pub hides_topics: bool,
     /// The owner, the client ids, the principals and the hosts of the reservation.
     /// Empty if the caller may not read the group's settings.
     pub reservation: Vec<Option<String>>,

@@ -42,7 +42,7 @@ impl Form {
 /// Kafka's tools print them on standard output, and exit with 0. A short form prints them on standard error, and fails.
 pub struct Report {
     form: Form,
-    is_short_form: bool,
+    pub(crate) is_short_form: bool,
     has_errors: bool,
 }
 

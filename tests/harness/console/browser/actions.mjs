@@ -148,7 +148,7 @@ const actions = {
     const deadline = Date.now() + 30_000
     while (!(await page.goto("/groups/readers/skip?topic=letters&partition=1&offset=1")).ok()) assert.ok(Date.now() < deadline, "no preview")
     await examine()
-    await press("button", "Skip with a copy")
+    await press("button", "Skip 1 message with a copy")
     await shows("The group has skipped")
   },
 
@@ -242,7 +242,7 @@ const actions = {
   async deleteGroup() {
     await page.goto("/groups/readers")
     await click("link", "Delete group")
-    await press("button", "Delete group")
+    await press("button", /^Delete group and/)
     await shows("The group was deleted")
   },
 

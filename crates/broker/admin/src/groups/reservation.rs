@@ -1,5 +1,7 @@
 //! Reserves the name of a group, so that its coordinator rejects other applications.
 
+use std::collections::BTreeSet;
+
 use client::{Cluster, ConfigResource, ConfigResourceType};
 use coordinator::Reservation;
 use diagnostics::{Member, NameReport};
@@ -43,7 +45,9 @@ pub struct Plan {
 #[derive(Debug, PartialEq, Eq, Error)]
 #[allow(missing_docs, reason = "the messages describe the variants")]
 pub enum Refusal {
-    #[error("Only Yeoul has reservations. On Apache Kafka, protect the group with ACLs.")]
+    #[error(
+        "Only Yeoul has reservations. On Apache Kafka, protect the group with ACLs. In a rolling upgrade, wait for its end."
+    )]
     Unsupported,
     #[error("Group {} is reserved for {conditions}", escaped(.group))]
     OtherOwner { group: String, conditions: String },
@@ -54,6 +58,8 @@ pub enum Refusal {
          If the group is yours, add --adopt. It first lists the members that it would reject."
     )]
     InUse(String, String),
+    #[error("Nothing has changed, because the reservation would reject a member that has just joined. Try again.")]
+    Outdated,
 }
 
 /// Checks a change against its group.
@@ -65,12 +71,24 @@ pub async fn plan(cluster: &mut Cluster, change: Change) -> Result<Plan, Failure
     Ok(Plan { rejected: change.rejected(&group.members), change })
 }
 
-/// Stores the change.
-pub async fn apply(cluster: &mut Cluster, Plan { change, .. }: &Plan) -> Result<(), Failure<Refusal>> {
+/// Stores the change, unless it now rejects a client that its plan does not name.
+pub async fn apply(cluster: &mut Cluster, previewed: &Plan) -> Result<(), Failure<Refusal>> {
+    let change = &previewed.change;
+    if !plan(cluster, change.clone()).await?.rejected_clients().is_subset(&previewed.rejected_clients()) {
+        return Err(Failure::Refused(Refusal::Outdated));
+    }
+
     let values = if change.mode == Mode::Release { Default::default() } else { change.values.clone() };
     let settings: Vec<_> = Reservation::SETTINGS.map(str::to_owned).into_iter().zip(values).collect();
     let resource = ConfigResource { kind: ConfigResourceType::Group, name: change.group.clone() };
     Ok(cluster.alter_configs(&resource, &settings).await?)
+}
+
+impl Plan {
+    /// Returns the client ids and the hosts of the rejected members. Unlike a member id, they survive a restart.
+    pub fn rejected_clients(&self) -> BTreeSet<(&str, &str)> {
+        self.rejected.iter().map(|(member, _)| (&*member.client_id, &*member.host)).collect()
+    }
 }
 
 impl Change {

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use data_encoding::HEXLOWER;
+use admin::Count;
+use admin::groups::{Failure, Refusal, deletion};
 use diagnostics::GroupType;
-use sha2::{Digest, Sha256};
 
-use super::requests::{self, Offsets};
+use super::{cluster, digest, errors};
 use crate::prelude::*;
 
 /// The number of topics that the preview names.
@@ -29,7 +29,7 @@ pub(super) struct Confirmation {
     offsets_digest: String,
 }
 
-/// The effects of the deletion of a group. Topics that the viewer may not describe are missing.
+/// The effects of the deletion of a group.
 #[derive(Serialize, JsonSchema)]
 pub(super) struct GroupDeletion {
     /// Whether the group was deleted; false for a preview or a dry run.
@@ -43,8 +43,12 @@ pub(super) struct GroupDeletion {
     partitions: usize,
     /// Identifies the committed offsets. Pass it to the deletion to detect later commits.
     offsets_digest: String,
-    /// The number of unread messages, from the newest sample.
+    /// The number of unread messages.
     messages_behind: Option<u64>,
+    /// If it is false, that number is an upper limit.
+    is_exact: bool,
+    /// Whether the deletion can also remove offsets in topics that the viewer may not describe.
+    hides_topics: bool,
     /// The time of the last commit, from the newest sample.
     committed_ms: Option<i64>,
     /// The command that makes the same change.
@@ -52,76 +56,49 @@ pub(super) struct GroupDeletion {
 }
 
 pub(super) async fn preview(cx: Context, _: NoInput) -> Result<GroupDeletion> {
-    effects(&cx).await
+    let plan = deletion::plan(&mut cluster(&cx)?, cx.name()).await;
+    effects(&cx, plan.map_err(|failure| errors::of_change(&cx, failure))?, false).await
 }
 
-/// Returns the type, the number of members, and the committed offsets or the start offsets.
-async fn describe(cx: &Context) -> Result<(GroupType, usize, Offsets)> {
-    cx.require(Operation::Describe, ResourceType::Group, cx.name())?;
-    let (group_type, members) = requests::membership(cx).await?;
-    let offsets = match group_type {
-        GroupType::Share => requests::start_offsets(cx).await?,
-        _ => requests::committed(cx).await?,
-    };
-    Ok((group_type, members, offsets))
-}
-
-async fn effects(cx: &Context) -> Result<GroupDeletion> {
-    let (group_type, members, committed) = describe(cx).await?;
-    let sample = cx.sample().await?;
-    let group = sample.group(cx.name());
+async fn effects(cx: &Context, plan: deletion::Plan, applied: bool) -> Result<GroupDeletion> {
+    let group = plan.group;
     Ok(GroupDeletion {
-        applied: false,
-        group_type,
-        members,
-        partitions: committed.len(),
-        offsets_digest: digest(&committed),
-        topics: committed.into_keys().map(|it| it.topic.to_string()).collect(),
-        messages_behind: group.and_then(|group| group.progress.messages_behind),
-        committed_ms: group.and_then(|group| group.committed_ms()),
-        command: Command::on_group(cx, &format!("{} delete", group_type.tool())).flag("--execute").to_string(),
+        applied,
+        group_type: group.group_type,
+        members: group.members,
+        partitions: group.offsets.len(),
+        offsets_digest: digest(&group.offsets),
+        topics: plan.topics,
+        messages_behind: plan.unread.map(|count| count.messages),
+        is_exact: plan.unread.is_some_and(|count| count.is_exact),
+        hides_topics: plan.hides_topics,
+        committed_ms: cx.sample().await?.group(cx.name()).and_then(|group| group.committed_ms()),
+        command: Command::on_group(cx, &format!("{} delete", group.group_type.tool())).flag("--execute").to_string(),
     })
 }
 
 pub(super) async fn execute(cx: Context, query: DeleteGroupQuery) -> Result<GroupDeletion> {
     cx.require(Operation::Delete, ResourceType::Group, cx.name())?;
-    let effects = effects(&cx).await?;
-    check(&cx, effects.members, &effects.offsets_digest, query.offsets_digest.as_deref())?;
+    let failed = |failure| errors::of_change(&cx, failure);
+    // The context keeps this sample, so the result cannot fail after the deletion.
+    cx.sample().await?;
 
-    if !query.dry_run {
-        requests::delete(&cx).await?;
+    let cluster = &mut cluster(&cx)?;
+    let plan = deletion::plan(cluster, cx.name()).await.map_err(failed)?;
+    plan.group.check_empty().map_err(failed)?;
+    if query.offsets_digest.is_some_and(|previewed| previewed != digest(&plan.group.offsets)) {
+        return Err(failed(Failure::Refused(Refusal::Outdated)));
     }
-    Ok(GroupDeletion { applied: !query.dry_run, ..effects })
+    if !query.dry_run {
+        deletion::apply(cluster, cx.name(), &plan).await.map_err(failed)?;
+    }
+    effects(&cx, plan, !query.dry_run).await
 }
 
 pub(super) async fn confirm(cx: Context, form: Confirmation) -> Result<Response> {
-    cx.require(Operation::Delete, ResourceType::Group, cx.name())?;
-    let (_, members, committed) = describe(&cx).await?;
-    check(&cx, members, &digest(&committed), Some(&form.offsets_digest))?;
-
-    requests::delete(&cx).await?;
+    execute(cx.clone(), DeleteGroupQuery { dry_run: false, offsets_digest: Some(form.offsets_digest) }).await?;
     let text = t!(cx, "The group was deleted. [Show all groups](url)", url = urls::groups());
     Ok(page(&cx, name(cx.name()), html! { p.note role="status" { (text) } }).respond(&cx))
-}
-
-fn digest(committed: &Offsets) -> String {
-    let lines = committed.iter().map(|(it, offset)| format!("{} {} {offset}\n", it.topic, it.partition));
-    HEXLOWER.encode(&lines.fold(Sha256::new(), |digest, line| digest.chain_update(line)).finalize())
-}
-
-/// Fails if the group has members, or if the digest of its offsets differs from the previewed digest.
-fn check(cx: &Context, members: usize, current: &str, previewed: Option<&str>) -> Result<()> {
-    if members > 0 {
-        return Err(requests::has_members(cx));
-    }
-    if previewed.is_some_and(|previewed| previewed != current) {
-        return Err(Error::conflict(t!(
-            cx,
-            "Nothing was deleted, because the committed offsets differ from the preview. Stop all consumers of the group, then [start again](url).",
-            url = urls::group(cx.name()).join("delete")
-        )));
-    }
-    Ok(())
 }
 
 fn page(cx: &Context, group: Markup, content: Markup) -> Page {
@@ -161,8 +138,11 @@ fn effect_items(cx: &Context, view: &GroupDeletion) -> Markup {
         @if view.partitions > 0 {
             li { (tn!(cx, view.partitions, "The group has an offset in {n} partition of {topics}.", "The group has offsets in {n} partitions of {topics}.", topics = topics)) }
         }
-        @if let Some(count @ 1..) = view.messages_behind {
-            li { (tn!(cx, count, "The group has not read {n} message.", "The group has not read {n} messages.")) }
+        @if view.hides_topics {
+            li.warning { (t!(cx, "This preview covers only the topics that you may describe. The group also loses its offsets in other topics.")) }
+        }
+        @if let Some(messages @ 1..) = view.messages_behind {
+            li { (tn!(cx, amount: Count { messages, is_exact: view.is_exact }, "The group has not read {n} message.", "The group has not read {n} messages.")) }
         } @else if view.messages_behind.is_none() && view.partitions > 0 {
             li { (t!(cx, "The number of unread messages is unknown.")) }
         }
@@ -183,7 +163,10 @@ fn confirmation(cx: &Context, view: &GroupDeletion) -> Markup {
         let url = urls::group(cx.name());
         let fields = html! {
             input type="hidden" name="offsets_digest" value=(view.offsets_digest);
-            button.delete { (t!(cx, "Delete group")) }
+            button.delete {
+                @if view.partitions == 0 || view.hides_topics { (t!(cx, "Delete group")) }
+                @else { (tn!(cx, view.partitions, "Delete group and {n} offset", "Delete group and {n} offsets")) }
+            }
             a href=(url) { (t!(cx, "Cancel")) }
         };
         ui::post_form(cx, &url.join("delete"), "row", fields)
@@ -192,6 +175,7 @@ fn confirmation(cx: &Context, view: &GroupDeletion) -> Markup {
 
 #[cfg(test)]
 mod tests {
+    use admin::groups::Offsets;
     use protocol::TopicPartition;
 
     use super::*;
@@ -203,7 +187,7 @@ mod tests {
                 &offsets
                     .iter()
                     .map(|&(topic, partition, offset)| (TopicPartition::new(topic, partition), offset))
-                    .collect(),
+                    .collect::<Offsets>(),
             )
         };
         let previewed = of(&[("a", 1, 11)]);

@@ -11,7 +11,7 @@ use diagnostics::{
 };
 
 use super::members::{GroupMembers, MembersQuery};
-use super::{advice, progress, requests};
+use super::{advice, cluster, errors, progress};
 use crate::locale::DAY_MS;
 use crate::prelude::*;
 
@@ -120,7 +120,7 @@ pub(super) async fn find(cx: &Context) -> Result<(Arc<Sample>, Arc<Group>)> {
     }
 
     // This fails if the group does not exist. Otherwise, the group is newer than the sample.
-    requests::membership(cx).await?;
+    admin::groups::membership(&mut cluster(cx)?, cx.name()).await.map_err(|error| errors::of_request(cx, &error))?;
     Err(Error::unavailable(t!(cx, "The group is new. Its figures appear in a few seconds.")))
 }
 

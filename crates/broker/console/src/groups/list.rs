@@ -232,7 +232,9 @@ fn tabs(cx: &Context, view: &GroupList) -> Markup {
 
 fn empty(cx: &Context, view: &GroupList) -> Markup {
     html! {
-        @if view.total == 0 {
+        @if view.total == 0 && cx.inspector().permissions(cx.viewer()).is_restricted() {
+            p { (t!(cx, "You see only the groups for which you have the permission `Describe`, and there is none. Ask an administrator for it.")) }
+        } @else if view.total == 0 {
             p { (t!(cx, "There are no groups yet. A group appears when a consumer with a `group.id` starts.")) }
         } @else if view.counts.all == 0 {
             p { (t!(cx, "No group name contains “{text}”. [Show all groups](url)", text = name(&view.q), url = urls::groups())) }

@@ -3,17 +3,20 @@
 pub(crate) mod advice;
 mod collision;
 mod delete;
+mod errors;
 mod group;
 mod list;
 mod members;
-mod plan;
 pub(crate) mod progress;
 mod readers;
-mod requests;
 mod reserve;
 mod reset;
+mod reset_form;
 mod reset_page;
 mod skip;
+
+use data_encoding::HEXLOWER;
+use sha2::{Digest, Sha256};
 
 use crate::prelude::*;
 
@@ -43,4 +46,19 @@ pub(crate) fn routes(routes: &mut Routes) {
     routes.form("/groups/{id}/delete", delete::confirm);
     let doc = Doc("deleteGroup", "Deletes a group without members, with its committed offsets.");
     routes.json(Method::DELETE, "/groups/{id}", doc, delete::execute);
+}
+
+/// Returns a client for requests about the group of the address.
+fn cluster(cx: &Context) -> Result<client::Cluster> {
+    cx.require(Operation::Describe, ResourceType::Group, cx.name())?;
+    // No group exists without this topic, and a page must not create it.
+    if cx.inspector().image().topics.by_name("__consumer_offsets").is_none() {
+        return Err(errors::not_found(cx));
+    }
+    Ok(cx.cluster())
+}
+
+/// Identifies a part of a plan in a form.
+fn digest(part: &impl std::fmt::Debug) -> String {
+    HEXLOWER.encode(&Sha256::digest(format!("{part:?}")))
 }

@@ -1,13 +1,10 @@
 //! Previews and stores the reservation of a group, like `yeoul groups reserve --adopt`.
 
-use coordinator::Reservation;
-use diagnostics::Member;
-use protocol::messages::IncrementalAlterConfigsRequest;
-use protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use admin::Failure;
+use admin::groups::reservation::{self, Change, Mode, Plan, Refusal};
 
-use super::group::find;
+use super::{cluster, digest, errors};
 use crate::prelude::*;
-use crate::topics::{DELETE, SET, check, only, send};
 
 /// The number of rejected members that the preview names.
 const MEMBERS_MAX: usize = 10;
@@ -19,12 +16,12 @@ pub(super) struct Form {
     owner: String,
     client_id: String,
     principal: String,
-    /// The number of rejected members in the preview.
-    rejected: usize,
+    /// The digest of the rejected clients in the preview.
+    rejected: String,
 }
 
 impl Form {
-    /// Returns the values of [`Reservation::SETTINGS`].
+    /// Returns the values of [`Change::values`].
     fn values(&self) -> [Option<&str>; 4] {
         [self.owner.trim(), self.client_id.trim(), self.principal.trim(), ""]
             .map(|value| (!value.is_empty()).then_some(value))
@@ -38,23 +35,35 @@ impl Form {
     }
 }
 
-/// Returns the members that are not known to meet the conditions.
-async fn rejected_members(cx: &Context, form: &Form) -> Result<Vec<Member>> {
-    let (_, group) = find(cx).await?;
-    let wanted = Reservation::new(form.values());
-    let Some(wanted) = wanted.filter(|it| !it.client_ids.is_empty() || !it.principals.is_empty()) else {
+async fn plan(cx: &Context, form: &Form) -> Result<Plan> {
+    let values = form.values().map(|value| value.map(str::to_owned));
+    if !matches!(values, [Some(_), Some(_), ..] | [Some(_), _, Some(_), _]) {
         return Err(Error::invalid(t!(cx, "A reservation needs an owner, and a client id or a principal.")));
-    };
+    }
 
-    let is_rejected = |member: &&Member| {
-        let principal = member.principal.as_deref().unwrap_or_default();
-        wanted.mismatch(Some(&member.client_id), Some(principal), &member.host).is_some()
-    };
-    Ok(group.members.iter().filter(is_rejected).cloned().collect())
+    let change = Change { group: cx.name().to_owned(), values, mode: Mode::Adopt };
+    reservation::plan(&mut cluster(cx)?, change).await.map_err(|failure| failed(cx, failure))
+}
+
+fn failed(cx: &Context, failure: Failure<Refusal>) -> Error {
+    match failure {
+        Failure::Request(error) => errors::of_request(cx, &error),
+        Failure::Refused(Refusal::OtherOwner { .. }) => Error {
+            command: Some(Command::on_group(cx, "groups release").to_string()),
+            ..Error::conflict(t!(cx, "The group is reserved for another owner. This command ends the reservation:"))
+        },
+        Failure::Refused(Refusal::Outdated) => Error::conflict(t!(
+            cx,
+            "Nothing was changed, because the reservation rejects other members than in the preview. [Open the group](url)",
+            url = urls::group(cx.name())
+        )),
+        Failure::Refused(refusal) => Error::conflict(refusal.to_string()),
+    }
 }
 
 pub(super) async fn preview(cx: Context, form: Form) -> Result<Response> {
-    let rejected = rejected_members(&cx, &form).await?;
+    let plan = plan(&cx, &form).await?;
+    let rejected = &plan.rejected;
     let url = urls::group(cx.name());
 
     let command = Command::on_group(&cx, "groups reserve").flag("--adopt");
@@ -64,8 +73,10 @@ pub(super) async fn preview(cx: Context, form: Form) -> Result<Response> {
     let needed = [(Operation::AlterConfigs, ResourceType::Group, cx.name())];
     let fields = html! {
         @for (key, value) in form.fields() { input type="hidden" name=(key) value=(value); }
-        input type="hidden" name="rejected" value=(rejected.len());
-        button class=(if rejected.is_empty() { "main" } else { "delete" }) { (t!(cx, "Reserve group")) }
+        input type="hidden" name="rejected" value=(digest(&plan.rejected_clients()));
+        @if rejected.is_empty() { button.main { (t!(cx, "Reserve group")) } } @else {
+            button.delete { (tn!(cx, rejected.len(), "Reserve group and reject {n} member", "Reserve group and reject {n} members")) }
+        }
         a href=(url) { (t!(cx, "Cancel")) }
     };
     let content = html! {
@@ -74,7 +85,7 @@ pub(super) async fn preview(cx: Context, form: Form) -> Result<Response> {
                 li { (t!(cx, "Reserves the group for {owner}. Only clients with `{conditions}` can join or commit. This replaces earlier conditions.", owner = name(&form.owner), conditions = name(&conditions))) }
                 li.critical[!rejected.is_empty()] {
                     (tn!(cx, rejected.len(), "It rejects {n} current member.", "It rejects {n} current members."))
-                    @for member in rejected.iter().take(MEMBERS_MAX) { br; (name(&member.client_id)) " (" (name(&member.host)) ")" }
+                    @for (member, _) in rejected.iter().take(MEMBERS_MAX) { br; (name(&member.client_id)) " (" (name(&member.host)) ")" }
                 }
                 li { (t!(cx, "This count includes members whose required principal is not known yet. It omits consumers that assign their own partitions.")) }
             }
@@ -87,25 +98,11 @@ pub(super) async fn preview(cx: Context, form: Form) -> Result<Response> {
 
 pub(super) async fn confirm(cx: Context, form: Form) -> Result<Response> {
     cx.require(Operation::AlterConfigs, ResourceType::Group, cx.name())?;
-    if rejected_members(&cx, &form).await?.len() > form.rejected {
-        return Err(Error::conflict(t!(
-            cx,
-            "Nothing was changed, because the reservation rejects more members than in the preview. Open a new preview."
-        )));
+    let plan = plan(&cx, &form).await?;
+    if digest(&plan.rejected_clients()) != form.rejected {
+        return Err(failed(&cx, Failure::Refused(Refusal::Outdated)));
     }
-
-    let setting = |(key, value): (&str, Option<&str>)| AlterableConfig {
-        name: key.to_owned(),
-        config_operation: if value.is_some() { SET } else { DELETE },
-        value: value.map(str::to_owned),
-    };
-    let configs = Reservation::SETTINGS.into_iter().zip(form.values()).map(setting).collect();
-    let resource_type = metadata::ResourceType::GROUP.0;
-    let resources = vec![AlterConfigsResource { resource_type, resource_name: cx.name().to_owned(), configs }];
-
-    let response = send(&cx, &IncrementalAlterConfigsRequest { resources, validate_only: false }).await?;
-    let result = only(&cx, response.responses)?;
-    check(&t!(cx, "The group was not reserved."), result.error_code, result.error_message.as_deref())?;
+    reservation::apply(&mut cx.cluster(), &plan).await.map_err(|failure| failed(&cx, failure))?;
 
     let release = Command::on_group(&cx, "groups release");
     let text = t!(cx, "The group is reserved. This command ends the reservation:");

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use admin::groups::reset::{PartitionOffsets, Scenario};
+use admin::groups::reset::{self, OffsetChange, Plan, Scenario};
+use admin::groups::{Group, Offsets, hides_topics, with_metadata};
+use client::Cluster;
 use diagnostics::GroupType;
-use protocol::{ErrorCode, TopicPartition};
+use protocol::TopicPartition;
 
-use super::plan::{self, OffsetChange, OffsetEffect};
-use super::requests::{self, EARLIEST, LATEST, Offsets};
-use super::reset_page;
+use super::{cluster, errors, reset_form, reset_page};
 use crate::prelude::*;
 
 /// The kind of the new offsets.
@@ -67,15 +67,20 @@ pub(super) struct ResetPreview {
 #[derive(Serialize, JsonSchema)]
 pub(super) struct ResetPlan {
     /// The number of unread messages that the group skips.
-    pub(super) skipped: u64,
+    skipped: u64,
     /// The number of messages that the group reads again.
-    pub(super) repeated: u64,
+    repeated: u64,
+    /// If it is false, these numbers are upper limits.
+    is_exact: bool,
     /// The command that makes the same change.
     pub(super) command: String,
     /// Whether a commit loses the metadata that its consumer has stored.
     pub(super) discards_metadata: bool,
-    /// The partitions, ordered by topic and number.
-    pub(super) partitions: Vec<OffsetEffect>,
+    /// Whether a reset of all topics can miss some, because the viewer may not describe them.
+    pub(super) hides_topics: bool,
+    /// The partitions are ordered by topic and number.
+    #[serde(flatten)]
+    pub(super) effects: Plan,
 }
 
 /// A reset. It needs either `to` or `offsets`.
@@ -111,14 +116,14 @@ pub(super) struct ResetResult {
 /// The form below a preview.
 #[derive(Deserialize)]
 pub(super) struct Confirmation {
-    /// The previewed offsets, from [`plan::encode`].
+    /// The previewed offsets, from [`reset_form::encode`].
     offsets: String,
 }
 
 pub(super) async fn preview(cx: Context, query: ResetQuery) -> Result<ResetPreview> {
-    let (members, committed) = describe(&cx).await?;
+    let (mut cluster, group) = describe(&cx).await?;
     let plan = match query.to {
-        Some(to) => make_plan(&cx, to, &query, &committed).await.map(Some),
+        Some(to) => make_plan(&cx, &mut cluster, to, &query, &group).await.map(Some),
         None => Ok(None),
     };
     // The page shows an error beside its form. The API fails with it.
@@ -126,28 +131,27 @@ pub(super) async fn preview(cx: Context, query: ResetQuery) -> Result<ResetPrevi
         Err(error) if !cx.is_api() => (None, Some(error)),
         plan => (plan?, None),
     };
-    Ok(ResetPreview {
-        members,
-        topics: committed.into_keys().map(|it| it.topic.to_string()).collect(),
-        plan,
-        query,
-        error,
-    })
+    let topics = group.offsets.keys().map(|it| it.topic.to_string()).collect();
+    Ok(ResetPreview { members: group.members, topics, plan, query, error })
 }
 
+/// The address has the fields of the preview's form, so that an error can show them again.
 pub(super) async fn confirm(cx: Context, form: Confirmation) -> Result<Response> {
-    let Some(mut changes) = plan::decode(&form.offsets) else {
+    let Some(changes) = reset_form::decode(&form.offsets) else {
         return Err(Error::invalid(t!(cx, "The form is damaged. Select Preview again.")));
     };
 
-    let (members, committed) = describe(&cx).await?;
-    check_changes(&cx, members, &committed, &mut changes)?;
-    requests::commit(&cx, &changes).await?;
-    Ok(reset_page::done(&cx, changes.len()).respond(&cx))
+    let (mut cluster, group) = describe(&cx).await?;
+    let Err(error) = apply(&cx, &mut cluster, &group, &changes, false).await else {
+        return Ok(reset_page::done(&cx, changes.len()).respond(&cx));
+    };
+    let topics = group.offsets.keys().map(|it| it.topic.to_string()).collect();
+    let view = ResetPreview { members: 0, topics, plan: None, query: cx.query()?, error: Some(error) };
+    Ok(reset_page::render(&cx, &view).respond(&cx))
 }
 
 pub(super) async fn execute(cx: Context, request: ResetRequest) -> Result<ResetResult> {
-    let (members, committed) = describe(&cx).await?;
+    let (mut cluster, group) = describe(&cx).await?;
 
     let has_selection = request.topic.is_some() || request.partitions.is_some();
     let query = ResetQuery {
@@ -158,104 +162,82 @@ pub(super) async fn execute(cx: Context, request: ResetRequest) -> Result<ResetR
         shift: request.shift.map(|shift| shift.to_string()),
         ..ResetQuery::default()
     };
-    let (mut changes, plan) = match (request.to, request.offsets) {
+    let (changes, plan) = match (request.to, request.offsets) {
         (Some(to), None) => {
-            let plan = make_plan(&cx, to, &query, &committed).await?;
-            (plan.partitions.iter().map(|effect| effect.change.clone()).collect(), Some(plan))
+            let plan = make_plan(&cx, &mut cluster, to, &query, &group).await?;
+            (plan.effects.changes(), Some(plan))
         }
         (None, Some(changes)) if !has_selection && !changes.is_empty() => (changes, None),
         _ => return Err(Error::invalid(t!(cx, "Send either `to`, or only `offsets`.")).field("to")),
     };
 
-    check_changes(&cx, members, &committed, &mut changes)?;
-    if !request.dry_run {
-        requests::commit(&cx, &changes).await?;
-    }
+    apply(&cx, &mut cluster, &group, &changes, request.dry_run).await?;
     Ok(ResetResult { applied: !request.dry_run, plan })
 }
 
-/// Returns the number of members and the committed offsets, from the coordinator and not from the sample.
-async fn describe(cx: &Context) -> Result<(usize, Offsets)> {
-    cx.require(Operation::Describe, ResourceType::Group, cx.name())?;
-    match requests::membership(cx).await? {
-        (GroupType::Share, _) => Err(Error::conflict(t!(
-            cx,
-            "The console does not reset share groups. Use `yeoul share-groups reset-offsets`."
-        ))),
-        (_, members) => Ok((members, requests::committed(cx).await?)),
+/// Asks the coordinator, because the sample can be older than a commit.
+async fn describe(cx: &Context) -> Result<(Cluster, Group)> {
+    let mut cluster = cluster(cx)?;
+    let group = Group::describe(&mut cluster, cx.name()).await.map_err(|error| errors::of_request(cx, &error))?;
+    if group.group_type == GroupType::Share {
+        let text = t!(cx, "The console does not reset share groups. Use `yeoul share-groups reset-offsets`.");
+        return Err(Error::conflict(text));
     }
+    Ok((cluster, group))
 }
 
-/// Sorts the changes, and rejects them all if the coordinator would reject some.
-/// OffsetCommit alone would apply the others.
-fn check_changes(cx: &Context, members: usize, committed: &Offsets, changes: &mut [OffsetChange]) -> Result<()> {
+async fn apply(
+    cx: &Context,
+    cluster: &mut Cluster,
+    group: &Group,
+    changes: &[OffsetChange],
+    dry_run: bool,
+) -> Result<()> {
     cx.require(Operation::Read, ResourceType::Group, cx.name())?;
-    changes.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
     for of_topic in changes.chunk_by(|a, b| a.topic == b.topic) {
         cx.require(Operation::Read, ResourceType::Topic, &of_topic[0].topic)?;
         let numbers = of_topic.iter().map(|change| change.partition).collect();
         partitions_of(cx, &of_topic[0].topic, Some(numbers))?;
     }
-
     if changes.iter().any(|change| change.new_offset < 0) {
         return Err(Error::invalid(t!(cx, "An offset cannot be negative.")).field("offsets"));
     }
-    if members > 0 {
-        return Err(requests::has_members(cx));
-    }
 
-    let is_current = |it: &OffsetChange| {
-        committed.get(&TopicPartition::new(it.topic.as_str(), it.partition)) == it.current_offset.as_ref()
+    let outcome = if dry_run {
+        reset::check(cluster, cx.name(), changes).await
+    } else {
+        reset::apply(cluster, cx.name(), group.group_type, changes).await
     };
-    if !changes.iter().all(is_current) {
-        let url = urls::group(cx.name()).join("reset");
-        let message = t!(
-            cx,
-            "Nothing was changed, because the committed offsets differ from the preview. Stop all consumers of the group, then [start again](url).",
-            url = url
-        );
-        return Err(Error::conflict(message));
-    }
-    Ok(())
+    outcome.map_err(|failure| errors::of_change(cx, failure))
 }
 
-async fn make_plan(cx: &Context, to: To, query: &ResetQuery, committed: &Offsets) -> Result<ResetPlan> {
+async fn make_plan(
+    cx: &Context,
+    cluster: &mut Cluster,
+    to: To,
+    query: &ResetQuery,
+    group: &Group,
+) -> Result<ResetPlan> {
     let target = parse_target(cx, to, query)?;
-    let selected = select_partitions(cx, query, committed)?;
+    let selected = select_partitions(cx, query, &group.offsets)?;
+    let wanted = selected.iter().map(|partition| (partition.clone(), target)).collect();
+    let effects = reset::plan(cluster, &group.offsets, wanted).await.map_err(|it| errors::of_change(cx, it))?;
 
-    // The end comes last, so that it is not before a message that arrives between the requests.
-    let first = requests::offsets_at(cx, &selected, EARLIEST).await?;
-    let at_time =
-        if let Scenario::ToTime(ms) = target { requests::offsets_at(cx, &selected, ms).await? } else { Offsets::new() };
-    let next = requests::offsets_at(cx, &selected, LATEST).await?;
-
-    let effect = |key: &TopicPartition| {
-        let [first, next, committed, at_time] = [&first, &next, committed, &at_time].map(|all| all.get(key).copied());
-        let missing = || requests::unknown_offset(cx, &key.topic, key.partition, ErrorCode::OffsetNotAvailable);
-        let (earliest, latest) = first.zip(next).ok_or_else(missing)?;
-        let known = PartitionOffsets { earliest, latest, committed, at_time };
-        plan::effect(key.topic.to_string(), key.partition, known, target).ok_or_else(|| {
-            let message = t!(
-                cx,
-                "Partition {partition} has no committed offset to move from. Select other partitions.",
-                partition = key.partition
-            );
-            Error::invalid(message).field("partitions")
-        })
-    };
-    let partitions = selected.iter().map(effect).collect::<Result<Vec<_>>>()?;
-
-    let sum = |of: fn(&OffsetEffect) -> u64| partitions.iter().map(of).fold(0, u64::saturating_add);
-    let skipped = sum(|effect| effect.skipped);
-    let repeated = sum(|effect| effect.repeated);
-    let (group_type, _) = requests::membership(cx).await?;
-    let command = command(cx, group_type, query, &selected, target).to_string();
-    let discards_metadata = requests::has_metadata(cx, &selected).await?;
-    Ok(ResetPlan { skipped, repeated, command, discards_metadata, partitions })
+    let command = command(cx, group.group_type, query, &selected, target).to_string();
+    let with_metadata = with_metadata(cluster, cx.name(), selected).await.map_err(|error| cx.failed(&error))?;
+    Ok(ResetPlan {
+        skipped: effects.skipped().messages,
+        repeated: effects.repeated().messages,
+        is_exact: effects.skipped().is_exact && effects.repeated().is_exact,
+        command,
+        discards_metadata: with_metadata.is_some(),
+        hides_topics: query.topic.is_none() && hides_topics(cluster, cx.name()).await,
+        effects,
+    })
 }
 
 fn parse_target(cx: &Context, to: To, query: &ResetQuery) -> Result<Scenario> {
-    let number = |text: &Option<String>| text.as_ref()?.trim().replace(',', "").parse::<i64>().ok();
+    let number = |text: &Option<String>| parse_number::<i64>(text.as_ref()?);
     match to {
         To::Oldest => Ok(Scenario::ToEarliest),
         To::Newest => Ok(Scenario::ToLatest),
@@ -280,7 +262,7 @@ fn parse_target(cx: &Context, to: To, query: &ResetQuery) -> Result<Scenario> {
 fn select_partitions(cx: &Context, query: &ResetQuery, committed: &Offsets) -> Result<Vec<TopicPartition>> {
     let invalid = |message, field| Err(Error::invalid(message).field(field));
     let numbers = match query.partitions.as_deref() {
-        Some(text) => match plan::parse_partitions(text) {
+        Some(text) => match reset_form::parse_partitions(text) {
             Some(numbers) => Some(numbers),
             None => {
                 return invalid(
@@ -300,7 +282,7 @@ fn select_partitions(cx: &Context, query: &ResetQuery, committed: &Offsets) -> R
 
     match selected.len() {
         0 => invalid(t!(cx, "The group has no committed offsets. Enter a topic."), "topic"),
-        1..=plan::PARTITIONS_MAX => Ok(selected),
+        1..=reset_form::PARTITIONS_MAX => Ok(selected),
         _ => invalid(t!(cx, "The reset has too many partitions. Select fewer."), "topic"),
     }
 }

@@ -1,8 +1,10 @@
 //! The form and the preview of a reset.
 
-use super::plan::{self, OffsetEffect};
-use super::progress;
+use admin::Count;
+use admin::groups::reset::OffsetEffect;
+
 use super::reset::{ResetPlan, ResetPreview, To};
+use super::{progress, reset_form};
 use crate::prelude::*;
 
 /// With more topics, the form has a text field instead of a list.
@@ -56,7 +58,7 @@ fn form(cx: &Context, view: &ResetPreview) -> Markup {
             (input(t!(cx, "Partitions"), "partitions", &query.partitions).attribute("size", "8").attribute("placeholder", plain(&t!(cx, "all"))))
             (ui::select(t!(cx, "Move to"), "to", selected, targets.map(|(_, word, label)| (word, label))))
             (input(t!(cx, "Time ({zone})", zone = cx.zone()), "time", &time).kind("datetime-local").attribute("step", "1").class("to-time"))
-            (input(t!(cx, "Offset"), "offset", &query.offset).attribute("inputmode", "numeric").attribute("size", "12").class("to-offset"))
+            (input(t!(cx, "Offset"), "offset", &query.offset).numeric().attribute("size", "12").class("to-offset"))
             (input(t!(cx, "Messages to skip (negative to repeat)"), "shift", &query.shift).class("to-shift"))
             button { (t!(cx, "Preview")) }
         }
@@ -96,12 +98,16 @@ fn preview(cx: &Context, view: &ResetPreview, plan: &ResetPlan) -> Markup {
 }
 
 fn topics(plan: &ResetPlan) -> impl Iterator<Item = &str> {
-    plan.partitions.chunk_by(|a, b| a.change.topic == b.change.topic).map(|effects| effects[0].change.topic.as_str())
+    plan.effects
+        .partitions
+        .chunk_by(|a, b| a.change.topic == b.change.topic)
+        .map(|effects| effects[0].change.topic.as_str())
 }
 
 /// Names the partitions with an effect. `None` if there are none.
 fn affected(cx: &Context, plan: &ResetPlan, has_effect: fn(&OffsetEffect) -> bool) -> Option<Markup> {
-    let numbers: Vec<i32> = plan.partitions.iter().filter(|it| has_effect(it)).map(|it| it.change.partition).collect();
+    let numbers: Vec<i32> =
+        plan.effects.partitions.iter().filter(|it| has_effect(it)).map(|it| it.change.partition).collect();
     let ranges = progress::partition_ranges(&numbers);
     Some(match numbers.len() {
         0 => return None,
@@ -119,23 +125,27 @@ pub(super) fn metadata_warning(cx: &Context) -> Markup {
 }
 
 fn effects(cx: &Context, plan: &ResetPlan) -> Markup {
-    let is_unchanged = plan.partitions.iter().all(|it| it.change.current_offset == Some(it.change.new_offset));
+    let (skipped, repeated) = (plan.effects.skipped(), plan.effects.repeated());
+    let is_unchanged = plan.effects.partitions.iter().all(|it| it.change.current_offset == Some(it.change.new_offset));
     html! {
         @if let Some(place) = affected(cx, plan, |it| it.skipped > 0) {
-            li.critical { b { (tn!(cx, plan.skipped, "Skips {n} unread message.", "Skips {n} unread messages.")) } " " (place) }
+            li.critical { b { (tn!(cx, amount: skipped, "Skips {n} unread message.", "Skips {n} unread messages.")) } " " (place) }
         }
         @if let Some(place) = affected(cx, plan, |it| it.repeated > 0) {
-            li { b { (tn!(cx, plan.repeated, "Reads {n} message again.", "Reads {n} messages again.")) } " " (place) }
+            li { b { (tn!(cx, amount: repeated, "Reads {n} message again.", "Reads {n} messages again.")) } " " (place) }
         }
         @if let Some(place) = affected(cx, plan, |it| it.change.current_offset.is_none()) {
             li { (t!(cx, "Commits an offset where the group has none yet.")) " " (place) }
+        }
+        @if plan.hides_topics {
+            li.warning { (t!(cx, "This preview covers only the topics that you may describe. In other topics, the group keeps its offsets.")) }
         }
         @if plan.discards_metadata { (metadata_warning(cx)) }
         @if let Some(place) = affected(cx, plan, |it| it.is_adjusted) {
             li { (t!(cx, "The requested offset is outside the log, so the nearest valid offset replaces it.")) " " (place) }
         }
         @if is_unchanged { li { (t!(cx, "The group is already at these offsets.")) } }
-        @else if plan.skipped == 0 && plan.repeated == 0 { li { (t!(cx, "No message is skipped or read again.")) } }
+        @else if skipped.messages == 0 && repeated.messages == 0 { li { (t!(cx, "No message is skipped or read again.")) } }
     }
 }
 
@@ -143,20 +153,21 @@ fn confirmation(cx: &Context, plan: &ResetPlan) -> Markup {
     let group = (Operation::Read, ResourceType::Group, cx.name());
     let topics = topics(plan).map(|topic| (Operation::Read, ResourceType::Topic, topic));
     let needed: Vec<_> = [group].into_iter().chain(topics).collect();
-    let label = if plan.skipped > 0 {
-        tn!(cx, plan.skipped, "Reset offsets and skip {n} message", "Reset offsets and skip {n} messages")
-    } else if plan.repeated > 0 {
-        tn!(cx, plan.repeated, "Reset offsets and repeat {n} message", "Reset offsets and repeat {n} messages")
+    let (skipped, repeated) = (plan.effects.skipped(), plan.effects.repeated());
+    let label = if skipped.messages > 0 {
+        tn!(cx, amount: skipped, "Reset offsets and skip {n} message", "Reset offsets and skip {n} messages")
+    } else if repeated.messages > 0 {
+        tn!(cx, amount: repeated, "Reset offsets and repeat {n} message", "Reset offsets and repeat {n} messages")
     } else {
         t!(cx, "Reset offsets")
     };
     ui::obstacle(cx, &needed).unwrap_or_else(|| {
         let fields = html! {
-            input type="hidden" name="offsets" value=(plan::encode(&plan.partitions));
-            button class=(if plan.skipped > 0 { "delete" } else { "main" }) { (label) }
+            input type="hidden" name="offsets" value=(reset_form::encode(&plan.effects.changes()));
+            button class=(if skipped.messages > 0 { "delete" } else { "main" }) { (label) }
             a href=(urls::group(cx.name())) { (t!(cx, "Cancel")) }
         };
-        ui::post_form(cx, &urls::group(cx.name()).join("reset"), "row", fields)
+        ui::post_form(cx, &cx.here(), "row", fields)
     })
 }
 
@@ -169,9 +180,9 @@ fn table(cx: &Context, plan: &ResetPlan, from: Option<usize>) -> Markup {
     ];
 
     let has_several_topics = topics(plan).nth(1).is_some();
-    let paging = Paging::new(plan.partitions.len(), from, None);
+    let paging = Paging::new(plan.effects.partitions.len(), from, None);
     let rows = html! {
-        @for effect in &plan.partitions[paging.from - 1..paging.to] {
+        @for effect in &plan.effects.partitions[paging.from - 1..paging.to] {
             @let change = &effect.change;
             tr {
                 th scope="row" { @if has_several_topics { (change.topic) " " } (change.partition) }
@@ -186,13 +197,13 @@ fn table(cx: &Context, plan: &ResetPlan, from: Option<usize>) -> Markup {
 
 fn effect_cell(cx: &Context, effect: &OffsetEffect) -> Markup {
     let (text, tone) = if effect.skipped > 0 {
-        (t!(cx, "skips {count}", count = cx.count(effect.skipped)), Tone::Critical)
+        (t!(cx, "skips {count}", count = cx.amount(effect.count(effect.skipped))), Tone::Critical)
     } else if effect.repeated > 0 {
-        (t!(cx, "reads again {count}", count = cx.count(effect.repeated)), Tone::Plain)
+        (t!(cx, "reads again {count}", count = cx.amount(effect.count(effect.repeated))), Tone::Plain)
     } else if effect.change.current_offset == Some(effect.change.new_offset) {
         (t!(cx, "unchanged"), Tone::Quiet)
     } else {
-        (t!(cx, "{count} to read", count = cx.count(effect.remaining)), Tone::Plain)
+        (t!(cx, "{count} to read", count = cx.amount(Count::up_to(effect.remaining))), Tone::Plain)
     };
     progress::number_cell(text, tone, false)
 }

@@ -2,15 +2,15 @@
 //!
 //! Like `yeoul groups skip`, it saves a copy first. Only if that is impossible, it offers a skip without a copy.
 
-use coordinator::{SKIP_CLAIM_OFFSET, SKIP_RELEASE_OFFSET};
+use admin::groups::skip::{self, Extent, Failure, Plan, Refusal, SaveTopic, Skip};
+use admin::groups::with_metadata;
 use diagnostics::advice::skipped_topic;
 use protocol::TopicPartition;
 
-use super::group::find;
-use super::requests::{self, EARLIEST, LATEST, Offsets};
 use super::reset_page::metadata_warning;
+use super::{cluster, errors};
 use crate::prelude::*;
-use crate::topics::{PlannedCopy, message_card};
+use crate::topics::message_card;
 
 /// The next message of the group. It has an offset, so that a second request skips nothing more.
 #[derive(Deserialize)]
@@ -32,76 +32,87 @@ impl Message {
     }
 }
 
-/// Returns the new offsets.
-///
-/// A skip causes a rebalance, in which a member can forget its position in each partition without a commit. Only in an
-/// empty partition is that position known, so the skip commits it too.
-async fn plan(cx: &Context, message: &Message) -> Result<Offsets> {
-    let (_, group) = find(cx).await?;
-    let committed = requests::committed(cx).await?;
-    let skipped = message.topic_partition();
-    let url = urls::group(cx.name());
-    let outdated = || {
-        Error::conflict(t!(
-            cx,
-            "Nothing was skipped, because the group's committed offset is not at this message. [Open the group](url)",
-            url = url
-        ))
+/// Plans the skip of exactly this message.
+async fn plan(cx: &Context, message: &Message, save_to: Option<String>) -> Result<Plan> {
+    cx.require(Operation::Describe, ResourceType::Topic, &message.topic)?;
+    if let Some(topic) = &save_to {
+        cx.require(Operation::Write, ResourceType::Topic, topic)?;
+    }
+
+    let skip = Skip {
+        group: cx.name().to_owned(),
+        partitions: vec![message.topic_partition()],
+        extent: Extent::ToOffset(message.offset.saturating_add(1)),
+        save_to,
+        save_partitions: None,
+        force: false,
     };
-    if committed.get(&skipped) != Some(&message.offset) {
-        return Err(outdated());
+    let plan = skip::plan(&mut cluster(cx)?, &skip, cx.now_ms).await.map_err(|failure| failed(cx, failure))?;
+    match plan.ranges.first() {
+        Some(range) if range.committed != Some(message.offset) || range.start != message.offset => Err(outdated(cx)),
+        Some(range) if range.records.messages == 0 => {
+            Err(Error::conflict(t!(cx, "This offset has no committed message, so the console saves no copy.")))
+        }
+        Some(_) => Ok(plan),
+        None => Err(outdated(cx)),
     }
-
-    let assigned = group.partitions().filter(|(_, read)| read.member.is_some());
-    let read = assigned.map(|(topic, read)| TopicPartition::new(&*topic.topic, read.partition));
-    let uncommitted: Vec<TopicPartition> = read.filter(|partition| !committed.contains_key(partition)).collect();
-    let asked: Vec<TopicPartition> = uncommitted.iter().chain([&skipped]).cloned().collect();
-
-    let starts = requests::offsets_at(cx, &asked, EARLIEST).await?;
-    let mut ends = requests::offsets_at(cx, &asked, LATEST).await?;
-    let log = starts.get(&skipped).zip(ends.remove(&skipped));
-    if !log.is_some_and(|(start, end)| (*start..end).contains(&message.offset)) {
-        return Err(outdated());
-    }
-
-    if let Some(TopicPartition { topic, partition }) = uncommitted.iter().find(|it| starts.get(*it) != ends.get(*it)) {
-        return Err(Error::conflict(t!(
-            cx,
-            "Nothing was skipped. The group has no offset in partition {partition} of {topic}, and could miss its messages after the rebalance. Wait for a commit, or use the command on [the group's page](url).",
-            partition = partition,
-            topic = name(topic),
-            url = url
-        )));
-    }
-
-    Ok(ends.into_iter().chain([(skipped, message.offset + 1)]).collect())
 }
 
-/// Returns `None` if the offset has nothing to copy.
-async fn plan_copy(cx: &Context, message: &Message) -> Result<Option<PlannedCopy>> {
-    let (_, group) = find(cx).await?;
-    let target = skipped_topic(&message.topic);
-    if group.topic(&target).is_some() || requests::has_matching_regex(cx, &target).await? {
-        return Err(Error::conflict(t!(
+fn outdated(cx: &Context) -> Error {
+    let url = urls::group(cx.name());
+    Error::conflict(t!(cx, "The group's committed offset is not at this message. [Open the group](url)", url = url))
+}
+
+fn failed(cx: &Context, failure: Failure) -> Error {
+    let refusal = match failure {
+        Failure::Request(error) => return errors::of_request(cx, &error),
+        Failure::Refused(refusal) => refusal,
+    };
+    Error::conflict(match &refusal {
+        Refusal::Unsaved(_, error) => return cx.failed(error),
+        Refusal::UnknownOffsets(admin::Failure::Request(error)) | Refusal::Unconfirmed(error) => {
+            return cx.failed(error);
+        }
+        Refusal::ForeignTopic(_) | Refusal::UnknownOffsets(_) | Refusal::Outdated => {
+            return outdated(cx);
+        }
+        Refusal::NoConsumers => t!(cx, "The members are no plain consumers. Stop them, and reset the offsets."),
+        Refusal::BeyondEnd { .. } => t!(cx, "The message does not exist yet, or an open transaction precedes it."),
+        Refusal::Exposed(partitions) => t!(
+            cx,
+            "The group has no offset in partition {partition} of {topic}, and could miss its messages after the rebalance. Wait for a commit, or use the command on [the group's page](url).",
+            partition = partitions[0].partition,
+            topic = name(&partitions[0].topic),
+            url = urls::group(cx.name())
+        ),
+        Refusal::ReadsCopy(topic) => t!(
             cx,
             "The group reads {topic}, so it would get the copy too. Use the command with another topic.",
-            topic = name(&target)
-        )));
-    }
-
-    PlannedCopy::new(cx, &message.topic, message.partition, message.offset, &target).await
+            topic = name(topic)
+        ),
+        Refusal::Hazard(topic, _) | Refusal::Expired(topic) => t!(
+            cx,
+            "Compaction or retention in {topic} could delete the copy. Change [its settings](url).",
+            topic = name(topic),
+            url = urls::topic(topic).join("settings")
+        ),
+        Refusal::Claimed => t!(cx, "Another skip of this group is in progress."),
+        Refusal::Waiting(_) => {
+            t!(cx, "An earlier skip waits until its member releases the partition. If the member hangs, restart it.")
+        }
+        _ => name(&refusal.to_string()),
+    })
 }
 
-fn copy_effect(cx: &Context, target: &str, copy: &Result<Option<PlannedCopy>>) -> Markup {
+fn copy_effect(cx: &Context, target: &str, copy: &Result<Plan>) -> Markup {
     html! {
         @match copy {
-            Ok(Some(copy)) => {
+            Ok(plan) => {
                 li {
                     (t!(cx, "First, topic {topic} gets a copy with the same key, value, headers and timestamp.", topic = name(target)))
-                    @if copy.creates_topic() { " " (t!(cx, "The console creates this topic, without a retention limit.")) }
+                    @if plan.save_topic.as_ref().is_some_and(SaveTopic::is_missing) { " " (t!(cx, "The console creates this topic, without a retention limit.")) }
                 }
             }
-            Ok(None) => { li.warning { (t!(cx, "This offset has no committed message, so the console saves no copy.")) } }
             Err(error) => {
                 li.critical { b { (t!(cx, "The console cannot save a copy.")) } (ui::error_text(cx, error)) }
                 @if error.status == StatusCode::FORBIDDEN {
@@ -113,12 +124,13 @@ fn copy_effect(cx: &Context, target: &str, copy: &Result<Option<PlannedCopy>>) -
 }
 
 pub(super) async fn preview(cx: Context, message: Message) -> Result<Response> {
-    plan(&cx, &message).await?;
-    let has_metadata = requests::has_metadata(&cx, &[message.topic_partition()]).await?;
-    let card = message_card(&cx, &message.topic, message.partition, message.offset).await;
-    let copy = plan_copy(&cx, &message).await;
-
     let target = skipped_topic(&message.topic);
+    let hides_topics = plan(&cx, &message, None).await?.hides_topics;
+    let copy = plan(&cx, &message, Some(target.clone())).await;
+    let with_metadata = with_metadata(&mut cx.cluster(), cx.name(), vec![message.topic_partition()]).await;
+    let has_metadata = with_metadata.map_err(|error| cx.failed(&error))?.is_some();
+    let card = message_card(&cx, &message.topic, message.partition, message.offset).await;
+
     let command = Command::on_group(&cx, "groups skip");
     let command = command.option("--topic", format!("{}:{}", message.topic, message.partition));
     let command = command.option("--to-offset", message.offset + 1).option("--save-to", &target).flag("--execute");
@@ -130,10 +142,10 @@ pub(super) async fn preview(cx: Context, message: Message) -> Result<Response> {
         input type="hidden" name="topic" value=(message.topic);
         input type="hidden" name="partition" value=(message.partition);
         input type="hidden" name="offset" value=(message.offset);
-        @if matches!(copy, Ok(Some(_))) {
-            button.main { (t!(cx, "Skip with a copy")) }
+        @if copy.is_ok() {
+            button.main { (t!(cx, "Skip 1 message with a copy")) }
         } @else {
-            button.delete name="without_copy" value="yes" { (t!(cx, "Skip without a copy")) }
+            button.delete name="without_copy" value="yes" { (t!(cx, "Skip 1 message without a copy")) }
         }
         a href=(url) { (t!(cx, "Cancel")) }
     };
@@ -155,98 +167,47 @@ pub(super) async fn preview(cx: Context, message: Message) -> Result<Response> {
                 @if has_metadata { (metadata_warning(&cx)) }
                 li { (t!(cx, "The message stays in its topic until retention or compaction deletes it.")) }
                 li { (t!(cx, "The members keep running, and the group rebalances. Stop each consumer that assigns its own partitions, because its next commit undoes the skip.")) }
-                @if cx.inspector().permissions(cx.viewer()).is_restricted() {
+                @if hides_topics {
                     li.warning { (t!(cx, "This preview covers only the topics that you may describe. In other topics, a member without a committed offset can miss messages.")) }
                 }
             }
             (ui::obstacle(&cx, &needed).unwrap_or_else(|| ui::post_form(&cx, &url.clone().join("skip"), "row", fields)))
             // The command always saves a copy.
-            @if matches!(copy, Ok(Some(_))) { (ui::terminal(&cx, command.to_string())) }
+            @if copy.is_ok() { (ui::terminal(&cx, command.to_string())) }
         }
     };
     Ok(page(&cx, content))
 }
 
 pub(super) async fn confirm(cx: Context, message: Message) -> Result<Response> {
-    let text = if message.without_copy.is_some() {
-        move_group(&cx, &message).await?
-    } else {
-        skip_under_claim(&cx, &message).await?
+    cx.require(Operation::Read, ResourceType::Group, cx.name())?;
+    cx.require(Operation::Read, ResourceType::Topic, &message.topic)?;
+    let after = |text: Markup, error: Error| Error { message: html! { (text) " " (error.message) }, ..error };
+    let unchanged = |error| after(t!(cx, "Nothing was skipped."), error);
+
+    let target = skipped_topic(&message.topic);
+    let plan = plan(&cx, &message, message.without_copy.is_none().then(|| target.clone())).await.map_err(unchanged)?;
+    let outcome = skip::apply(&mut cx.cluster(), &plan, drop).await.map_err(|failure| match failure {
+        Failure::Refused(Refusal::Unconfirmed(_)) => after(
+            t!(cx, "The coordinator did not confirm the skip, but the group can have moved."),
+            failed(&cx, failure),
+        ),
+        _ => unchanged(failed(&cx, failure)),
+    })?;
+
+    let text = html! {
+        @if let Some(copy) = outcome.last_copy {
+            (t!(cx, "The console has saved [a copy](url).", url = urls::topic(&target).with("partition", copy.partition).with("offset", copy.offset))) " "
+        }
+        @if outcome.committed.get(&message.topic_partition()) > Some(&message.offset) {
+            (t!(cx, "Meanwhile, the group has processed [the message](url) itself.", url = message.url()))
+        } @else if outcome.waiting.is_empty() {
+            (t!(cx, "The group has skipped [the message](url).", url = message.url()))
+        } @else {
+            (t!(cx, "The group skips [the message](url) as soon as its member releases the partition. Check the offset on [the group's page](page).", url = message.url(), page = urls::group(cx.name())))
+        }
     };
     Ok(page(&cx, html! { p.note role="status" { (text) } }))
-}
-
-/// The coordinator grants one claim at a time, so the consoles of all brokers save a message only once.
-async fn skip_under_claim(cx: &Context, message: &Message) -> Result<Markup> {
-    permitted_plan(cx, message).await?;
-
-    // The claim moves nothing. It also shows whether the coordinator accepts a skip, and whether one still waits.
-    let claim = Offsets::from([(message.topic_partition(), SKIP_CLAIM_OFFSET)]);
-    let outcome = if requests::skip(cx, &claim).await? {
-        save_and_move(cx, message).await
-    } else {
-        Err(Error::conflict(t!(
-            cx,
-            "An earlier skip waits until its member releases the partition. If the member hangs, restart it."
-        )))
-    };
-
-    // After a failure, the claim expires.
-    let release = Offsets::from([(message.topic_partition(), SKIP_RELEASE_OFFSET)]);
-    let _ = requests::skip(cx, &release).await;
-    outcome
-}
-
-/// Saves first. If the group moved first, a failed copy would leave a message that is neither read nor saved.
-async fn save_and_move(cx: &Context, message: &Message) -> Result<Markup> {
-    let url = save(cx, message).await?;
-    let saved = html! { (t!(cx, "The console has saved [a copy](url).", url = url)) " " };
-
-    let text = move_group(cx, message).await.map_err(|error| after(&saved, error))?;
-    Ok(html! { (saved) (text) })
-}
-
-/// Puts a text before the message of an error.
-fn after(text: &Markup, error: Error) -> Error {
-    Error { message: html! { (text) (error.message) }, ..error }
-}
-
-async fn permitted_plan(cx: &Context, message: &Message) -> Result<Offsets> {
-    cx.require(Operation::Read, ResourceType::Group, cx.name())?;
-    let offsets = plan(cx, message).await?;
-    for partition in offsets.keys() {
-        cx.require(Operation::Read, ResourceType::Topic, &partition.topic)?;
-    }
-    Ok(offsets)
-}
-
-/// Returns the address of the copy.
-async fn save(cx: &Context, message: &Message) -> Result<Url> {
-    // The previous owner of the claim can have skipped this message.
-    plan(cx, message).await?;
-
-    let outcome = html! { (t!(cx, "Nothing was skipped.")) " " };
-    let Some(copy) = plan_copy(cx, message).await.map_err(|error| after(&outcome, error))? else {
-        let reason = t!(cx, "This offset has no committed message, so the console saves no copy.");
-        return Err(after(&outcome, Error::conflict(reason)));
-    };
-    copy.save(cx).await.map_err(|error| after(&outcome, error))
-}
-
-/// Plans again, because the group can have moved during the copy. Returns the result in words.
-async fn move_group(cx: &Context, message: &Message) -> Result<Markup> {
-    let offsets = permitted_plan(cx, message).await?;
-    let text = if requests::skip(cx, &offsets).await? {
-        t!(cx, "The group has skipped [the message](url).", url = message.url())
-    } else {
-        t!(
-            cx,
-            "The group skips [the message](url) as soon as its member releases the partition. Check the offset on [the group's page](page).",
-            url = message.url(),
-            page = urls::group(cx.name())
-        )
-    };
-    Ok(text)
 }
 
 fn page(cx: &Context, content: Markup) -> Response {

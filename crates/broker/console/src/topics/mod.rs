@@ -1,5 +1,6 @@
 //! The list of topics, and the pages, changes and JSON of a topic.
 
+#[allow(dead_code)]
 mod create;
 mod delete;
 mod delete_messages;
@@ -28,9 +29,8 @@ pub use messages::{CurrentValue, HistoryRow};
 pub(crate) use messages::{
     MESSAGE_BYTES_MAX, Reach, Searchers, indented_within, is_internal, message_card, read_lines,
 };
-pub(crate) use produce::{PlannedCopy, produce_text};
+pub(crate) use produce::produce_text;
 pub use put_json::{RefusedPut, WrittenPut, parse_put};
-pub(crate) use setting::{DELETE, SET};
 pub(crate) use table::Gaps;
 
 use crate::prelude::*;

@@ -10,7 +10,7 @@ use protocol::{Listener, Reader, decode_request_header};
 use tokio::time::{Instant, sleep_until};
 
 use super::records::{get_value, put_values};
-use super::{Call, Throttle, rows_on};
+use super::{Call, Throttle, report, rows_on};
 use crate::Broker;
 use crate::monitoring::inspection::Handlers;
 use crate::network::{CloseReason, Done, Peer, Started};
@@ -62,6 +62,9 @@ pub(super) async fn run(
     let request_bytes = frame.len();
     let mut reader = Reader::new(frame);
     let mut call = Call::new(decode_request_header(&mut reader)?, viewer, Listener::Broker, request_bytes, hold_pass);
+    if report::is_offered(&call, call.key) {
+        return response_of(report::start(broker, call, reader)?).await;
+    }
     let row = rows_on(call.listener).find(|row| row.key == call.key && row.versions(broker).contains(call.version));
     let row = row.ok_or_else(|| CloseReason(format!("version {} of {} is not supported", call.version, call.key)))?;
 

@@ -57,6 +57,9 @@ fn of_group(broker: &Broker, access: &Access, id: &str, with_members: bool) -> R
     let mut report = NameReport { group: id.to_owned(), ..found.ok_or(ErrorCode::CoordinatorLoadInProgress)? };
 
     let is_visible = |topic: &str| access.allows_operation(Operation::Describe, ResourceType::Topic, topic);
+    // The report has no topics of a share group.
+    report.hides_topics =
+        if report.has_offsets { !report.topics.iter().all(|topic| is_visible(topic)) } else { access.is_restricted() };
     report.topics.retain(|topic| is_visible(topic));
     report.skips.retain(|skip| is_visible(&skip.topic));
     report.collision = report.collision.map(|collision| collision.restricted(is_visible));

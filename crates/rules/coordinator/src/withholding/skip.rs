@@ -16,9 +16,9 @@ use crate::{LiveGroups, Notice, Record, Reply};
 /// generation is not negative.
 pub const SKIP_MEMBER_ID: &str = "yeoul-skip";
 /// With this offset, a skip claims the group, so that no second sender saves the same records. The claim withholds no
-/// partition, and refuses only other claims. A coordinator of an older version ignores it.
+/// partition, and refuses only other claims.
 pub const SKIP_CLAIM_OFFSET: i64 = -2;
-/// With this offset, a skip ends the claim.
+/// With this offset, a skip ends the claim. A request with both offsets renews it.
 pub const SKIP_RELEASE_OFFSET: i64 = -3;
 /// How long a claim lasts without a release, as when its sender has died.
 const CLAIM_MS: i64 = 60_000;

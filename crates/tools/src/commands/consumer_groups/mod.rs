@@ -21,6 +21,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 
 use client::{ClientError, Cluster, Consumer, ConsumerOptions, DescribedGroup, OffsetSpec, Start};
+use diagnostics::GroupType;
 use protocol::{ErrorCode, TopicPartition};
 
 pub use arguments::ConsumerGroupsArgs;
@@ -28,7 +29,7 @@ use arguments::{Action, View};
 use describe::{Progress, StateMessage};
 use flags::Reset;
 use listing::Listing;
-use reset::{Goal, Plan, TopicChoice};
+use reset::{Plan, TopicChoice};
 
 use crate::connection::{block_on, now_ms};
 use crate::java::exceptions;
@@ -81,8 +82,9 @@ async fn act(args: &ConsumerGroupsArgs, action: Action, out: &mut impl Write) ->
             described
         }
         Action::Delete if args.short_form => {
-            let groups = groups(&mut cluster, args).await?;
-            short_form::delete(&mut cluster, groups, form, &args.reset, out).await
+            let mut results = Vec::from_iter(groups(&mut cluster, args).await?.into_iter().map(|id| (id, None)));
+            short_form::delete(&mut cluster, &mut results, &args.reset).await;
+            short_form::print_groups(&results, form, &args.reset, out)
         }
         Action::Delete => {
             let groups = groups(&mut cluster, args).await?;
@@ -338,38 +340,18 @@ async fn reset_groups(
             continue;
         }
 
-        let offsets = offsets_of_group(cluster, id, reset, ids.len() == 1, report).await?;
-        if reset.execute {
-            cluster.alter_group_offsets(id, &offsets).await?;
+        let committed = new_offsets::committed(cluster, id).await?;
+        let target = (id.as_str(), GroupType::Consumer, ids.len() == 1);
+        let new =
+            new_offsets::plan(cluster, target, committed.keys().cloned().collect(), &committed, reset, report).await?;
+        if reset.execute && report.is_short_form {
+            admin::groups::reset::apply(cluster, id, GroupType::Consumer, &new.changes()).await?;
+        } else if reset.execute {
+            cluster.alter_group_offsets(id, &new.offsets()).await?;
         }
-        plan.add(id, offsets);
+        plan.add(id, new.offsets());
     }
     Ok(plan)
-}
-
-async fn offsets_of_group(
-    cluster: &mut Cluster,
-    group: &str,
-    reset: &Reset,
-    is_only: bool,
-    report: &mut Report,
-) -> Result<Vec<(TopicPartition, i64)>, Failure> {
-    let committed = new_offsets::committed(cluster, group).await?;
-    let partitions = match &reset.topics {
-        _ if matches!(reset.goal, Goal::File(_)) => Vec::new(),
-        None => committed.keys().cloned().collect(),
-        Some(topics) => {
-            let partitions = new_offsets::partitions(cluster, topics).await;
-            partitions.map_err(|error| Failure::Failed(exceptions::sentence(&error)))?
-        }
-    };
-
-    let wanted = new_offsets::wanted(&reset.goal, group, is_only, partitions, report)?;
-    if !crate::scripts::is_called_as_script() {
-        new_offsets::warn_of_metadata(cluster, group, wanted.iter().map(|(partition, _)| partition.clone()).collect())
-            .await?;
-    }
-    new_offsets::determine(cluster, wanted, &committed, new_offsets::Finished::BeforeOffsets, report).await
 }
 
 /// Deletes the committed offsets of a consumer group or a streams group, and prints the results.

@@ -1,19 +1,35 @@
-//! Looks up the offsets that the rules in [`reset`] need, and applies those rules.
+//! Selects the partitions of a reset, and prints the warnings of its [plan](admin::groups::reset).
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use admin::Count;
 pub use admin::groups::committed;
-use admin::groups::{self, Offsets};
-use client::{ClientError, Cluster, OffsetSpec};
+use admin::groups::reset::Plan;
+pub use admin::groups::reset::{all_offsets, known};
+use admin::groups::{self, Offsets, Refusal};
+use client::{ClientError, Cluster};
+use diagnostics::GroupType;
 use protocol::{ApiError, ErrorCode, TopicPartition};
 
-use super::reset::{self, Goal, PartitionOffsets, Scenario, Target, TopicChoice};
+use super::flags::Reset;
+use super::reset::{self, Goal, Scenario, Target, TopicChoice};
 use crate::java::exceptions::sentence;
 use crate::java::order::{name_hash, sort_as_java_map};
 use crate::scripts::is_called_as_script;
 use crate::terminal::failure::{Failure, say};
 use crate::terminal::hints::for_missing;
 use crate::terminal::table::Report;
+
+/// The start of the warning for a group with topics that the user may not describe.
+pub const HIDDEN_TOPICS: &str = "Warning: this covers only the topics that you may describe.";
+
+/// Warns if a reset of all topics can miss some.
+pub async fn warn_of_hidden_topics(cluster: &mut Cluster, group: &str, reset: &Reset) {
+    let selects_all = reset.topics.is_none() && matches!(reset.goal, Goal::AllPartitions(_));
+    if selects_all && !is_called_as_script() && groups::hides_topics(cluster, group).await {
+        say(format_args!("{HIDDEN_TOPICS} In other topics, group {} keeps its offsets.", text::escaped(group)));
+    }
+}
 
 /// Warns if a commit that the caller replaces or copies has metadata.
 pub async fn warn_of_metadata(
@@ -48,68 +64,69 @@ pub fn wanted(
     Ok(lines.into_iter().flatten().map(|(it, offset)| (it.clone(), Scenario::ToOffset(*offset))).collect())
 }
 
-/// Which records a group has finished.
-#[derive(Clone, Copy)]
-pub enum Finished {
-    /// Those before its offsets.
-    BeforeOffsets,
-    /// A share group can also have finished any later record, and its reset forgets that.
-    Anywhere,
+/// Plans the reset of a consumer group or a share group, which has the partitions `all`.
+pub async fn plan(
+    cluster: &mut Cluster,
+    (group, group_type, is_only): (&str, GroupType, bool),
+    all: Vec<TopicPartition>,
+    committed: &Offsets,
+    reset: &Reset,
+    report: &mut Report,
+) -> Result<Plan, Failure> {
+    warn_of_hidden_topics(cluster, group, reset).await;
+    let selected = match &reset.topics {
+        _ if matches!(reset.goal, Goal::File(_)) => Vec::new(),
+        None => all,
+        Some(topics) => partitions(cluster, topics).await.map_err(|error| Failure::Failed(sentence(&error)))?,
+    };
+
+    let wanted = wanted(&reset.goal, group, is_only, selected, report)?;
+    if group_type != GroupType::Share && !is_called_as_script() {
+        warn_of_metadata(cluster, group, wanted.iter().map(|(partition, _)| partition.clone()).collect()).await?;
+    }
+    determine(cluster, wanted, committed, group_type, report).await
 }
 
-/// Returns the new offset of each partition once, and prints a warning for each adjusted offset.
+/// Plans the new offset of each partition once, and prints its effects and a warning for each adjusted offset.
 pub async fn determine(
     cluster: &mut Cluster,
-    mut wanted: Vec<(TopicPartition, Scenario)>,
+    wanted: Vec<(TopicPartition, Scenario)>,
     committed: &Offsets,
-    finished: Finished,
+    group_type: GroupType,
     report: &Report,
-) -> Result<Vec<(TopicPartition, i64)>, Failure> {
+) -> Result<Plan, Failure> {
     // The last line of a file for a partition applies.
-    let scenarios: BTreeMap<TopicPartition, Scenario> = wanted.iter().cloned().collect();
-    let mut listed = BTreeSet::new();
-    wanted.retain(|(partition, _)| listed.insert(partition.clone()));
-    let known = known(cluster, &wanted, committed, false).await?;
+    let mut scenarios: BTreeMap<TopicPartition, Scenario> = wanted.iter().cloned().collect();
+    let hides_distance =
+        scenarios.values().any(|it| matches!(it, Scenario::ToTime(_) | Scenario::BackToTime(_) | Scenario::ToEarliest));
+    let shows_counts = report.is_short_form || (hides_distance && !is_called_as_script());
+    let wanted = wanted.into_iter().filter_map(|(partition, _)| scenarios.remove_entry(&partition)).collect();
 
-    let mut targets = Vec::new();
-    for (partition, _) in wanted {
-        let offsets = known.get(&partition).copied().unwrap_or_default();
-        let target = reset::target(scenarios[&partition], &partition, offsets)?;
-        targets.push((partition, target));
-    }
+    let shows_moves = shows_counts && group_type != GroupType::Share && !committed.is_empty();
+    let plan = if shows_moves {
+        groups::reset::plan(cluster, committed, wanted).await
+    } else {
+        groups::reset::plan_without_reading(cluster, committed, wanted).await
+    };
+    let plan = plan.map_err(|failure| match failure {
+        groups::Failure::Refused(Refusal::NoOffsetToShift(_)) => Failure::Usage(failure.to_string()),
+        _ => failure.into(),
+    })?;
+
+    let mut targets = Vec::from_iter(plan.partitions.iter().map(|it| (it.change.topic_partition(), &it.target)));
     reset::sort_by_partition(&mut targets, |(partition, _)| partition);
-
     for (partition, target) in &targets {
         warn_of_adjustment(partition, target, report)?;
     }
 
-    let shows_counts =
-        scenarios.values().any(|it| matches!(it, Scenario::ToTime(_) | Scenario::BackToTime(_) | Scenario::ToEarliest));
-    if shows_counts && !is_called_as_script() {
-        match finished {
-            Finished::BeforeOffsets => print_moves(&targets, committed),
-            Finished::Anywhere => {
-                let left = targets.iter().map(|(it, to)| i128::from(known[it].latest) - i128::from(to.offset()));
-                let count: i128 = left.map(|it| it.max(0)).sum();
-                say(format_args!("Records to read after the reset, finished or not: {count}."));
-            }
-        }
+    if shows_moves {
+        say(format_args!("Records to read again: {}. Unread records to skip: {}.", plan.repeated(), plan.skipped()));
+    } else if shows_counts && group_type == GroupType::Share {
+        // A share group can have finished any later record, and its reset forgets that.
+        let count: Count = plan.partitions.iter().map(|it| Count::up_to(it.remaining)).sum();
+        say(format_args!("Records to read after the reset, finished or not: {count}."));
     }
-
-    Ok(targets.into_iter().map(|(partition, target)| (partition, target.offset())).collect())
-}
-
-/// The new offsets do not show how far a group moves, nor in which direction.
-fn print_moves(targets: &[(TopicPartition, Target)], committed: &Offsets) {
-    if committed.is_empty() {
-        return;
-    }
-
-    let moves =
-        targets.iter().filter_map(|(it, target)| Some(i128::from(target.offset()) - i128::from(*committed.get(it)?)));
-    let repeated: i128 = moves.clone().map(|by| (-by).max(0)).sum();
-    let skipped: i128 = moves.map(|by| by.max(0)).sum();
-    say(format_args!("Records to read again: {repeated}. Unread records to skip: {skipped}."));
+    Ok(plan)
 }
 
 /// Prints a warning if the new offset differs from the requested one.
@@ -129,67 +146,6 @@ fn warn_of_adjustment(tp: &TopicPartition, target: &Target, report: &Report) -> 
         }
     }
     Ok(())
-}
-
-/// Returns the offsets that a reset needs for each partition. All partitions must exist.
-pub async fn known(
-    cluster: &mut Cluster,
-    wanted: &[(TopicPartition, Scenario)],
-    committed: &Offsets,
-    read_committed: bool,
-) -> Result<BTreeMap<TopicPartition, PartitionOffsets>, Failure> {
-    let partitions: Vec<TopicPartition> = wanted.iter().map(|(partition, _)| partition.clone()).collect();
-    let latest = all_offsets(cluster, &partitions, OffsetSpec::Latest, read_committed).await?;
-    let earliest = all_offsets(cluster, &partitions, OffsetSpec::Earliest, read_committed).await?;
-
-    let time = wanted.iter().find_map(|(_, scenario)| match scenario {
-        Scenario::ToTime(time) | Scenario::BackToTime(time) => Some(*time),
-        _ => None,
-    });
-    let at_time = match time {
-        Some(time) => all_offsets(cluster, &partitions, OffsetSpec::Timestamp(time), read_committed).await?,
-        None => BTreeMap::new(),
-    };
-
-    let known = |partition: TopicPartition| {
-        let offset = |offsets: &Offsets| offsets.get(&partition).copied();
-        let known = PartitionOffsets {
-            earliest: offset(&earliest).unwrap_or_default(),
-            latest: offset(&latest).unwrap_or_default(),
-            committed: offset(committed),
-            at_time: offset(&at_time).filter(|offset| *offset >= 0),
-        };
-        (partition, known)
-    };
-    Ok(partitions.iter().cloned().map(known).collect())
-}
-
-/// Returns the offsets of the partitions. Fails if a partition does not exist.
-pub async fn all_offsets(
-    cluster: &mut Cluster,
-    partitions: &[TopicPartition],
-    spec: OffsetSpec,
-    read_committed: bool,
-) -> Result<Offsets, Failure> {
-    let wanted = partitions.iter().map(|partition| (partition.clone(), spec)).collect();
-    let mut offsets = BTreeMap::new();
-    let mut missing = Vec::new();
-    for (partition, found) in cluster.list_offsets(wanted, read_committed).await? {
-        match found {
-            Ok(found) => {
-                offsets.insert(partition, found.offset);
-            }
-            Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {
-                missing.push(partition.to_string());
-            }
-            Err(error) => return Err(error.into()),
-        }
-    }
-
-    if !missing.is_empty() {
-        return Err(Failure::Failed(format!("The partitions \"{}\" do not exist", missing.join(","))));
-    }
-    Ok(offsets)
 }
 
 /// Returns the partitions of topics: first the listed partitions, then all partitions of the other topics, in the order

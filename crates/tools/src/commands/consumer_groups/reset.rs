@@ -10,7 +10,6 @@ use serde_json::{Value, json};
 use crate::java::order::{DEFAULT_CAPACITY, name_hash, partition_hash, sort_as_java_map};
 use crate::java::text::entries;
 use crate::terminal::columns::{DEFAULT_WIDTH, line, paragraph, width};
-use crate::terminal::failure::Failure;
 use crate::terminal::output::{Print, records, stdout};
 use crate::terminal::table::Output;
 
@@ -21,18 +20,6 @@ pub enum Goal {
     AllPartitions(Scenario),
     /// The offsets in a file.
     File(FilePlan),
-}
-
-/// Returns the new offset of a partition.
-///
-/// # Errors
-/// Kafka's message if a group without a committed offset is shifted.
-pub fn target(scenario: Scenario, partition: &TopicPartition, known: PartitionOffsets) -> Result<Target, Failure> {
-    known.target(scenario).ok_or_else(|| {
-        Failure::Usage(format!(
-            "Cannot shift offset for partition {partition} since there is no current committed offset"
-        ))
-    })
 }
 
 /// Returns Kafka's message about a group that has members.
@@ -210,13 +197,6 @@ mod tests {
 
     fn topic_partition(topic: &str, partition: i32) -> TopicPartition {
         TopicPartition::new(topic, partition)
-    }
-
-    #[test]
-    fn a_shift_without_a_committed_offset_fails_with_the_message_of_apache_kafka() {
-        let words = "Cannot shift offset for partition t-0 since there is no current committed offset";
-        let result = target(Scenario::ShiftBy(1), &topic_partition("t", 0), PartitionOffsets::default());
-        assert_eq!(result, Err(Failure::Usage(words.to_owned())));
     }
 
     #[test]

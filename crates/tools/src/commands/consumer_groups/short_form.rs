@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::io::Write;
 
+use admin::groups::{self, deletion};
 use client::Cluster;
 use diagnostics::advice::Command;
 use protocol::TopicPartition;
@@ -16,10 +17,11 @@ use super::reset::TopicChoice;
 use super::{ConsumerGroupsArgs, new_offsets, request_offset_deletion};
 use crate::group_kind::if_found;
 use crate::java::exceptions::sentence;
-use crate::terminal::failure::Failure;
+use crate::terminal::failure::{Failure, say};
 use crate::terminal::hints;
 use crate::terminal::output::Print;
 use crate::terminal::table::{Form, Output, Report, Table};
+use crate::terminal::units::counted;
 
 /// Fails if a named group has a type with its own tool, or if the action needs a group that does not exist.
 pub async fn check_groups(cluster: &mut Cluster, args: &ConsumerGroupsArgs) -> Result<(), Failure> {
@@ -60,34 +62,31 @@ pub async fn check_groups(cluster: &mut Cluster, args: &ConsumerGroupsArgs) -> R
     Ok(())
 }
 
-/// Previews or executes the deletion of consumer groups.
-pub async fn delete(
-    cluster: &mut Cluster,
-    ids: BTreeSet<String>,
-    form: Form,
-    mode: &ResetFlags,
-    out: &mut impl Write,
-) -> Result<(), Failure> {
-    let mut groups = Vec::new();
-    for id in ids {
-        let error = if mode.execute {
-            cluster.delete_group(&id).await.err().map(|error| sentence(&error))
-        } else {
-            obstacle(cluster, &id).await
-        };
-        groups.push((id, error));
+/// Previews or executes the deletion of the groups without an error, and adds the new errors.
+pub async fn delete(cluster: &mut Cluster, results: &mut [GroupResult], mode: &ResetFlags) {
+    for (id, error) in results.iter_mut().filter(|(_, error)| error.is_none()) {
+        *error = delete_group(cluster, id, mode).await.err().map(|failure| match failure {
+            groups::Failure::Request(error) => sentence(&error),
+            refused => refused.to_string(),
+        });
     }
-    print_groups(&groups, form, mode, out)
 }
 
-/// Returns the reason why the coordinator would not delete a group.
-async fn obstacle(cluster: &mut Cluster, id: &str) -> Option<String> {
-    match cluster.describe_group(id).await {
-        Ok(group) if group.state == "Empty" => None,
-        Ok(group) if group.state == "Dead" => Some("The group id does not exist.".to_owned()),
-        Ok(_) => Some("The group is not empty. Stop its members first.".to_owned()),
-        Err(error) => Some(sentence(&error)),
+async fn delete_group(cluster: &mut Cluster, id: &str, mode: &ResetFlags) -> Result<(), groups::Failure> {
+    let plan = deletion::plan(cluster, id).await?;
+    plan.group.check_empty()?;
+
+    let name = escaped(id);
+    if !plan.topics.is_empty() {
+        let offsets = counted(plan.group.offsets.len(), "offset");
+        let topics = Vec::from_iter(plan.topics.iter().map(String::as_str)).join(", ");
+        let unread = plan.unread.map_or("unknown".to_owned(), |count| count.to_string());
+        say(format_args!("Group {name} has {offsets} in {topics}. Unread records: {unread}."));
     }
+    if plan.hides_topics {
+        say(format_args!("{} Group {name} also loses its offsets in other topics.", new_offsets::HIDDEN_TOPICS));
+    }
+    if mode.execute { deletion::apply(cluster, id, &plan).await } else { Ok(()) }
 }
 
 /// Previews or executes the deletion of committed offsets.

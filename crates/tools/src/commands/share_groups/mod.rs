@@ -6,6 +6,7 @@ mod tables;
 use std::collections::{BTreeMap, BTreeSet};
 
 use client::{ClientError, Cluster, DescribedGroup, SharePartitionOffset};
+use diagnostics::GroupType;
 use protocol::{ErrorCode, TopicPartition};
 use serde_json::{Value, json};
 
@@ -50,9 +51,7 @@ async fn act(args: &ShareGroupsArgs, action: Action) -> Result<(), Failure> {
             let ids = GroupKind::Share.select(cluster, &args.group).await?;
             // The errors for JSON have no class names.
             let mut results = GroupKind::Share.check_deletion(cluster, ids, Output::Json).await?;
-            if args.reset.execute {
-                group_kind::delete(cluster, &mut results, Output::Json).await;
-            }
+            short_form::delete(cluster, &mut results, &args.reset).await;
             short_form::print_groups(&results, args.general.form, &args.reset, &mut stdout())
         }
         Action::Delete => {
@@ -145,23 +144,18 @@ async fn reset(cluster: &mut Cluster, args: &ShareGroupsArgs, options: &Reset) -
 
     let mut report = Report::new(form, args.short_form);
     let current = offsets(cluster, id).await?;
-    let partitions = match &options.topics {
-        None => current.keys().cloned().collect(),
-        Some(topics) => {
-            new_offsets::partitions(cluster, topics).await.map_err(|error| Failure::Failed(sentence(&error)))?
-        }
-    };
-
+    let all = current.keys().cloned().collect();
     let starts = current.into_iter().filter_map(|(partition, it)| Some((partition, it.start_offset?))).collect();
-    let wanted = new_offsets::wanted(&options.goal, id, true, partitions, &mut report)?;
-    let offsets = new_offsets::determine(cluster, wanted, &starts, new_offsets::Finished::Anywhere, &report).await?;
+    let new = new_offsets::plan(cluster, (id, GroupType::Share, true), all, &starts, options, &mut report).await?;
 
     let mut plan = Plan::default();
-    if !offsets.is_empty() {
-        if options.execute {
-            alter(cluster, id, &offsets).await?;
+    if !new.partitions.is_empty() {
+        if options.execute && args.short_form {
+            admin::groups::reset::apply(cluster, id, GroupType::Share, &new.changes()).await?;
+        } else if options.execute {
+            alter(cluster, id, &new.offsets()).await?;
         }
-        plan.add(id, offsets);
+        plan.add(id, new.offsets());
     }
 
     plan.print(form.output, options.export.then_some(false), Plan::lines)?;

@@ -9,6 +9,7 @@ pub mod topology;
 use std::collections::BTreeSet;
 
 use client::{ClientError, Cluster, OffsetSpec};
+use diagnostics::GroupType;
 use protocol::messages::streams_group_describe_response::DescribedGroup;
 use protocol::{ErrorCode, TopicPartition};
 use serde_json::Value;
@@ -185,17 +186,19 @@ async fn reset(
         }
 
         // A group without new offsets keeps its internal topics: it would not read its input again to refill them.
-        let Some(offsets) = offsets_of_group(cluster, id, options, args.group.len() == 1, report).await? else {
+        let Some(new) = offsets_of_group(cluster, id, options, args.group.len() == 1, report).await? else {
             plan.add(id, Vec::new());
             continue;
         };
-        if options.execute {
-            cluster.alter_group_offsets(id, &offsets).await.map_err(|error| Failure::Failed(sentence(&error)))?;
+        if options.execute && args.short_form {
+            admin::groups::reset::apply(cluster, id, GroupType::Streams, &new.changes()).await?;
+        } else if options.execute {
+            cluster.alter_group_offsets(id, &new.offsets()).await.map_err(|error| Failure::Failed(sentence(&error)))?;
         }
         if let Some(group) = &group {
             delete_topics_after_reset(cluster, args, group, report).await?;
         }
-        plan.add(id, offsets);
+        plan.add(id, new.offsets());
     }
 
     let export = options.export.then_some(args.group.len() != 1);
@@ -209,8 +212,9 @@ async fn offsets_of_group(
     options: &Reset,
     is_only: bool,
     report: &mut Report,
-) -> Result<Option<Vec<(TopicPartition, i64)>>, Failure> {
+) -> Result<Option<admin::groups::reset::Plan>, Failure> {
     let committed = new_offsets::committed(cluster, id).await.map_err(failure)?;
+    new_offsets::warn_of_hidden_topics(cluster, id, options).await;
     let partitions = match &options.topics {
         _ if matches!(options.goal, Goal::File(_)) => Vec::new(),
         None => input_partitions(cluster, id).await?,
@@ -231,7 +235,7 @@ async fn offsets_of_group(
     if wanted.is_empty() && matches!(options.goal, Goal::File(_)) {
         return Ok(None);
     }
-    new_offsets::determine(cluster, wanted, &committed, new_offsets::Finished::BeforeOffsets, report).await.map(Some)
+    new_offsets::determine(cluster, wanted, &committed, GroupType::Streams, report).await.map(Some)
 }
 
 /// Without `--execute`, it only lists the topics.
@@ -303,6 +307,11 @@ async fn delete(cluster: &mut Cluster, args: &StreamsGroupsArgs, report: &mut Re
         }
     }
 
+    if args.short_form {
+        short_form::delete(cluster, &mut results, &args.reset).await;
+    } else {
+        group_kind::delete(cluster, &mut results, output).await;
+    }
     if args.short_form && !args.reset.execute {
         for topic in topics.iter().flat_map(|(_, topics)| topics) {
             report.remark(format_args!("Would delete topic {topic}."))?;
@@ -310,7 +319,6 @@ async fn delete(cluster: &mut Cluster, args: &StreamsGroupsArgs, report: &mut Re
         return short_form::print_groups(&results, form, &args.reset, &mut stdout());
     }
 
-    group_kind::delete(cluster, &mut results, output).await;
     // A group that was not deleted keeps its topics.
     topics.retain(|(id, topics)| !topics.is_empty() && results.contains(&(id.clone(), None)));
     sort_as_java_map(&mut topics, DEFAULT_CAPACITY, |(id, _)| name_hash(id));

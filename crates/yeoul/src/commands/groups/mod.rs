@@ -66,7 +66,7 @@ pub fn run(args: &GroupsArgs) -> Result<(), Failure> {
     let out = &mut stdout();
     match watch {
         Some(seconds) => block_on(watch::run(tool, Duration::from_secs(*seconds), out)),
-        None if skip.skip => block_on(skip::run(&skip::Skip::parse(skip, tool)?, &tool.general, out)),
+        None if skip.skip => block_on(skip::run(skip, tool, out)),
         None => block_on(reservation::run(reservation.change(&tool.group, &tool.reset)?, tool, out)),
     }
 }

@@ -4,20 +4,21 @@ use std::cell::Cell;
 use std::io::Write;
 use std::time::Duration;
 
-use admin::groups::skip::{self, Extent, Plan, Range, Refusal, name, obstacle};
+use admin::Count;
+use admin::groups::skip::{self, Extent, Plan, Range, Refusal, Skip, name, obstacle};
 use clap::Args;
 use client::Cluster;
 use protocol::TopicPartition;
+use serde_json::json;
 use text::shell_word;
 use tokio::time::{Instant, sleep};
 use yeoul_tools::connection::now_ms;
 use yeoul_tools::consumer_groups::flags::{self, General, reject, usage};
-use yeoul_tools::consumer_groups::reset::TopicChoice;
 use yeoul_tools::consumer_groups::{ConsumerGroupsArgs, new_offsets};
 use yeoul_tools::terminal::failure::{Failure, say, say_text};
 use yeoul_tools::terminal::output::Print;
 use yeoul_tools::terminal::progress::{Work, waiting};
-use yeoul_tools::terminal::table::Table;
+use yeoul_tools::terminal::table::{Output, Table};
 use yeoul_tools::terminal::units::counted;
 
 const HEADING: &str = "Options of --skip, besides --to-offset, --to-latest and --execute";
@@ -46,92 +47,58 @@ pub struct SkipFlags {
     force: bool,
 }
 
-/// The options of `--skip`.
-#[derive(Debug, PartialEq, Eq)]
-pub struct Skip {
-    group: String,
-    /// Empty for all topics of the group.
-    topics: Vec<TopicChoice>,
-    extent: Extent,
-    save_to: String,
-    partitions: Option<i32>,
-    force: bool,
-    execute: bool,
-}
-
-impl Skip {
-    /// Checks the flags of a command line with `--skip`.
-    pub fn parse(own: &SkipFlags, args: &ConsumerGroupsArgs) -> Result<Skip, Failure> {
+impl SkipFlags {
+    /// Checks the flags of a command line with `--skip`. The result lacks the partitions of `--topic`.
+    fn parse(&self, args: &ConsumerGroupsArgs) -> Result<Skip, Failure> {
         let reset = &args.reset;
         reject(reset.dry_run && reset.execute, "--skip takes either --dry-run or --execute")?;
         reject(args.all_topics && !args.topic.is_empty(), "--skip takes either --topic or --all-topics")?;
-
-        let group = match &args.group[..] {
-            [group] if !args.all_groups => group,
-            _ => return usage("--skip needs a single --group"),
-        };
-        let Some(save_to) = own.save_to.clone() else {
-            return usage(
-                "--skip needs --save-to TOPIC for the skipped records. --reset-offsets discards records instead",
-            );
-        };
+        let [group] = &args.group[..] else { return usage("--skip needs a single --group") };
+        let no_copy = "--skip needs --save-to TOPIC for the skipped records. --reset-offsets discards records instead";
+        reject(self.save_to.is_none(), no_copy)?;
 
         let scenarios = reset.with(&args.distances);
         scenarios.check_single()?;
-        let extent = match (own.records, reset.positions.to_offset, reset.positions.to_latest) {
+        let extent = match (self.records, reset.positions.to_offset, reset.positions.to_latest) {
             (Some(count), ..) if scenarios.is_empty() => Extent::Records(count),
             (None, Some(offset @ 0..), _) => Extent::ToOffset(offset),
             (None, _, true) => Extent::ToLatest,
             _ => return usage("--skip needs one of --records N, --to-offset N (0 or more) and --to-latest"),
         };
 
-        let group = group.clone();
-        let topics = flags::topics(&args.topic)?;
-        Ok(Skip {
-            group,
-            topics,
-            extent,
-            save_to,
-            partitions: own.partitions,
-            force: own.force,
-            execute: reset.execute,
-        })
-    }
-
-    /// The command that executes a preview. For a single partition it names the offset, so that a second run skips
-    /// nothing.
-    fn command(&self, ranges: &[Range], general: &General) -> Option<String> {
-        let [Range { partition, end, .. }] = ranges else { return None };
-        let skip = diagnostics::advice::Command::on_group("groups skip", &self.group, &[]);
-        let [topic, save_to] = [&name(partition), &self.save_to].map(|word| shell_word(word));
-        let partitions = self.partitions.map(|count| format!(" --partitions {count}")).unwrap_or_default();
-        let force = if self.force { " --force" } else { "" };
-        Some(format!(
-            "{skip}{} --topic {topic} --to-offset {end} --save-to {save_to}{partitions}{force} --execute",
-            general.broker_flags()
-        ))
+        let SkipFlags { partitions: save_partitions, force, .. } = *self;
+        let save_to = self.save_to.clone();
+        Ok(Skip { group: group.clone(), partitions: Vec::new(), extent, save_to, save_partitions, force })
     }
 }
 
+/// The command that executes a preview. For a single partition it names the offset, so that a second run skips nothing.
+fn command(skip: &Skip, ranges: &[Range], general: &General) -> Option<String> {
+    let [Range { partition, end, .. }] = ranges else { return None };
+    let verb = diagnostics::advice::Command::on_group("groups skip", &skip.group, &[]);
+    let [topic, save_to] = [&name(partition), skip.save_to.as_ref()?].map(|word| shell_word(word));
+    let partitions = skip.save_partitions.map(|count| format!(" --partitions {count}")).unwrap_or_default();
+    let force = if skip.force { " --force" } else { "" };
+    let flags = general.broker_flags();
+    Some(format!("{verb}{flags} --topic {topic} --to-offset {end} --save-to {save_to}{partitions}{force} --execute"))
+}
+
 /// Previews or executes a skip.
-pub async fn run(skip: &Skip, general: &General, out: &mut impl Write) -> Result<(), Failure> {
-    let mut cluster = general.connect().await?;
+pub async fn run(own: &SkipFlags, args: &ConsumerGroupsArgs, out: &mut impl Write) -> Result<(), Failure> {
+    let skip = own.parse(args)?;
+    let topics = flags::topics(&args.topic)?;
+    let save_to = own.save_to.as_deref().unwrap_or_default();
+    let general = &args.general;
     let form = general.form;
     let failed = |failure| explained(failure, general);
 
-    let wish = skip::Skip {
-        group: skip.group.clone(),
-        partitions: new_offsets::partitions(&mut cluster, &skip.topics).await?,
-        extent: skip.extent,
-        save_to: Some(skip.save_to.clone()),
-        save_partitions: skip.partitions,
-        force: skip.force,
-    };
-    let plan = skip::plan(&mut cluster, &wish, now_ms()).await.map_err(failed)?;
+    let mut cluster = general.connect().await?;
+    let skip = &Skip { partitions: new_offsets::partitions(&mut cluster, &topics).await?, ..skip };
+    let plan = skip::plan(&mut cluster, skip, now_ms()).await.map_err(failed)?;
     let Plan { group, ranges, .. } = &plan;
     if ranges.is_empty() {
         form.remark(format_args!("Group {} is already there, so there is nothing to skip.", skip.group))?;
-        return Ok(out.write_text(table(skip, ranges).show(form.output))?);
+        return Ok(out.write_text(table(skip, ranges, form.output))?);
     }
 
     skip::check(&mut cluster, &plan).await.map_err(failed)?;
@@ -140,22 +107,26 @@ pub async fn run(skip: &Skip, general: &General, out: &mut impl Write) -> Result
     }
     new_offsets::warn_of_metadata(&mut cluster, &skip.group, ranges.iter().map(|it| it.partition.clone()).collect())
         .await?;
+    if plan.hides_topics {
+        say(format_args!(
+            "{} In other topics, a member without a commit can miss records.",
+            new_offsets::HIDDEN_TOPICS
+        ));
+    }
     if group.members.is_empty() {
         say(format_args!(
             "Warning: the group has no members. Stop each consumer that assigns its own partitions, because its next commit undoes the skip."
         ));
     }
 
-    if !skip.execute {
-        out.write_text(table(skip, ranges).show(form.output))?;
-        let next = skip.command(ranges, general).map_or("add --execute.".to_owned(), |line| format!("run:\n  {line}"));
-        return Ok(form.remark_text(format_args!(
-            "\nThis is a preview. To save these records in {} and skip them, {next}",
-            skip.save_to
-        ))?);
+    if !args.reset.execute {
+        out.write_text(table(skip, ranges, form.output))?;
+        let next = command(skip, ranges, general).map_or("add --execute.".to_owned(), |line| format!("run:\n  {line}"));
+        let text = format!("\nThis is a preview. To save these records in {save_to} and skip them, {next}");
+        return Ok(form.remark_text(text)?);
     }
 
-    let total: u64 = ranges.iter().map(|range| range.records).sum();
+    let total: Count = ranges.iter().map(|range| range.records).sum();
     let count = Cell::new(0);
     let applying = skip::apply(&mut cluster, &plan, |records| count.set(count.get() + records));
     let progress = || format!("saving record {} of {total}", count.get());
@@ -175,26 +146,28 @@ pub async fn run(skip: &Skip, general: &General, out: &mut impl Write) -> Result
         say(format_args!("The group has its new offsets, but still rebalances. {}", obstacle(group, &moved)));
     }
 
-    out.write_text(table(skip, &outcome.ranges).show(form.output))?;
+    out.write_text(table(skip, &outcome.ranges, form.output))?;
     let saved = counted(count.get(), "record");
-    Ok(form.remark(format_args!("\nSaved {saved} in {}. Group {} continues after them.", skip.save_to, skip.group))?)
+    Ok(form.remark(format_args!("\nSaved {saved} in {save_to}. Group {} continues after them.", skip.group))?)
 }
 
-fn table(skip: &Skip, ranges: &[Range]) -> Table {
-    let mut table = Table::new(&["GROUP", "TOPIC", "PARTITION", "CURRENT-OFFSET", "NEW-OFFSET", "RECORDS"]);
-    for Range { partition: TopicPartition { topic, partition: number }, committed, end, records, .. } in ranges {
-        let group = skip.group.as_str();
-        let topic = &**topic;
+fn table(skip: &Skip, ranges: &[Range], output: Output) -> String {
+    let titles = ["GROUP", "TOPIC", "PARTITION", "CURRENT-OFFSET", "NEW-OFFSET", "RECORDS", "EXACT"];
+    // The text says "up to" in place of the last column.
+    let mut table = Table::new(if output == Output::Json { &titles } else { &titles[..6] });
+    for Range { partition: TopicPartition { topic, partition }, committed, end, records, .. } in ranges {
+        let count = if output == Output::Json { json!(records.messages) } else { json!(records.to_string()) };
         table.add([
-            group.into(),
-            topic.into(),
-            (*number).into(),
-            (*committed).into(),
-            (*end).into(),
-            (*records).into(),
+            json!(skip.group),
+            json!(topic),
+            json!(partition),
+            json!(committed),
+            json!(end),
+            count,
+            json!(records.is_exact),
         ]);
     }
-    table
+    table.show(output)
 }
 
 /// Adds the command that removes the cause, and what has become of the skip.
@@ -266,13 +239,13 @@ mod tests {
     fn parse(line: &str) -> Result<Skip, Failure> {
         let Line { args } = Line::parse_from(format!("groups --bootstrap-server h:1 --skip {line}").split(' '));
         args.check()?;
-        Skip::parse(&args.skip, &args.tool)
+        args.skip.parse(&args.tool)
     }
 
     #[test]
     fn a_skip_needs_a_group_a_save_topic_and_a_single_extent() {
         let skip = parse("--group g --save-to s --records 2").unwrap();
-        assert_eq!((skip.extent, skip.execute), (Extent::Records(2), false));
+        assert_eq!(skip.extent, Extent::Records(2));
         for line in [
             "--save-to s --to-latest",
             "--group g --to-latest",

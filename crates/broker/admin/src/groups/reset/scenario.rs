@@ -1,4 +1,4 @@
-//! The rules of `kafka-consumer-groups --reset-offsets`, for the commands and for the console. Pure.
+//! The rules of `kafka-consumer-groups --reset-offsets`. Pure.
 
 /// A rule for the new offset in a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

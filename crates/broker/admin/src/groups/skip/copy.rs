@@ -3,18 +3,18 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use client::reading::{Lack, Reading, Remote, Snapshot};
 use client::{ClientError, Cluster, Delivery, DescribedGroup, NewTopic};
-use client::{Producer, ProducerOptions, ProducerRecord, Receipt};
+use client::{ConsumerRecord, Producer, ProducerOptions, ProducerRecord, Receipt};
 use coordinator::TopicRegex;
 use protocol::ErrorCode;
 use protocol::compression::Compression;
-use protocol::records::Record;
 
 use super::Refusal;
 use super::range::Range;
 use super::save_topic::{self, MESSAGE_BYTES_FACTOR, Settings, Source, raised};
+use crate::Count;
 use crate::groups::Offsets;
+use crate::range_reader::RangeReader;
 
 /// The size of a batch, unless the topic allows less.
 const BATCH_BYTES: usize = 256 << 10;
@@ -99,10 +99,10 @@ impl SaveTopic {
         // After a growth, the older records of a key are in a partition with a lower number.
         // So the copy finishes each range first.
         for range in ranges {
-            let mut reader = RangeReader::new(cluster, range).await?;
-            range.records = 0;
+            let mut reader = RangeReader::new(cluster, &range.partition, range.start..range.end).await?;
+            range.records = Count { messages: 0, is_exact: true };
             while let Some(records) = reader.next().await? {
-                range.records += records.len() as u64;
+                range.records.messages += records.len() as u64;
                 note_records(records.len());
                 for record in records {
                     receipts.push_back(producer.send(self.copy_of(record)?).await);
@@ -112,7 +112,6 @@ impl SaveTopic {
                     }
                 }
             }
-            reader.finish().await?;
         }
 
         producer.flush().await;
@@ -124,20 +123,20 @@ impl SaveTopic {
 
     /// Ends a range behind its first `count` records, and checks that the topic would keep them.
     pub(super) async fn shorten(&self, cluster: &Cluster, range: &mut Range, count: u64) -> Result<(), Refusal> {
-        let mut reader = RangeReader::new(cluster, range).await?;
-        range.records = 0;
+        let mut reader = RangeReader::new(cluster, &range.partition, range.start..range.end).await?;
+        range.records = Count { messages: 0, is_exact: true };
         while let Some(records) = reader.next().await? {
             for record in records {
                 let next_offset = record.offset + 1;
                 self.copy_of(record)?;
-                range.records += 1;
-                if range.records == count {
+                range.records.messages += 1;
+                if range.records.messages == count {
                     range.end = next_offset;
                     return Ok(());
                 }
             }
         }
-        reader.finish().await
+        Ok(())
     }
 
     /// The defaults give acks=all and idempotence, which keeps the order of each key through retries.
@@ -153,7 +152,8 @@ impl SaveTopic {
         }
     }
 
-    fn copy_of(&self, Record { key, value, headers, timestamp, .. }: Record) -> Result<ProducerRecord, Refusal> {
+    fn copy_of(&self, record: ConsumerRecord) -> Result<ProducerRecord, Refusal> {
+        let ConsumerRecord { key, value, headers, timestamp, .. } = record;
         if self.expired_timestamps.contains(&timestamp) {
             return Err(Refusal::Expired(self.name.clone()));
         }
@@ -165,39 +165,6 @@ impl SaveTopic {
             Some(ErrorCode::MessageTooLarge) => Refusal::TooLarge(self.name.clone(), raised(self.message_bytes_max)),
             _ => Refusal::Unsaved(self.name.clone(), error),
         })
-    }
-}
-
-/// Reads the committed records of a range. A copy of an aborted record would look committed.
-struct RangeReader {
-    source: Remote,
-    reading: Reading,
-}
-
-impl RangeReader {
-    async fn new(cluster: &Cluster, range: &Range) -> Result<RangeReader, Refusal> {
-        let mut source = Remote::new(cluster);
-        let snapshot = Snapshot::take(&mut source, &range.partition.topic, Some(range.partition.partition)).await?;
-        let mut reading = Reading::new(&snapshot);
-        reading.select(|_| range.start..range.end);
-        Ok(RangeReader { source, reading })
-    }
-
-    /// Returns the next records, which can be none. Only [`RangeReader::finish`] tells whether `None` is the range's end.
-    async fn next(&mut self) -> Result<Option<Vec<Record>>, Refusal> {
-        let Some(batches) = self.reading.next(&mut self.source).await? else { return Ok(None) };
-        let mut records = Vec::new();
-        for batch in batches.iter().filter(|batch| batch.is_visible()) {
-            records.extend(batch.records()?.collect::<Result<Vec<_>, _>>()?);
-        }
-        Ok(Some(records))
-    }
-
-    /// A former leader has the same records below its last stable offset.
-    async fn finish(mut self) -> Result<(), Refusal> {
-        let answer = self.reading.finish(&mut self.source, ()).await?;
-        answer.accept(|lack| matches!(lack, Lack::Limit | Lack::FormerLeader))?;
-        Ok(())
     }
 }
 

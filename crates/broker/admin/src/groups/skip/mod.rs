@@ -6,19 +6,27 @@
 mod copy;
 mod range;
 mod refusal;
-pub mod save_topic;
+mod save_topic;
 
 use std::collections::BTreeSet;
+use std::convert::Infallible;
+use std::time::Duration;
 
 use client::{ClientError, Cluster, Delivery, DescribedGroup, OffsetSpec};
-use coordinator::SKIP_MEMBER_ID;
+use coordinator::{SKIP_CLAIM_OFFSET, SKIP_MEMBER_ID, SKIP_RELEASE_OFFSET};
+use diagnostics::GroupType;
 use protocol::{ErrorCode, TopicPartition};
 
 pub use self::copy::SaveTopic;
 use self::range::Log;
 pub use self::range::{Extent, Range, name, obstacle};
 pub use self::refusal::Refusal;
-use super::{Offsets, committed, report_of};
+pub use self::save_topic::Hazard;
+use super::reset::all_offsets;
+use super::{Offsets, committed, count, hides_topics, membership, report_of};
+
+/// A claim lasts for a minute, so a long copy renews it.
+const RENEWAL_INTERVAL: Duration = Duration::from_secs(15);
 
 /// The failure of a skip.
 pub type Failure = crate::Failure<Refusal>;
@@ -54,6 +62,8 @@ pub struct Plan {
     pub ranges: Vec<Range>,
     /// `None` without a copy, or without ranges.
     pub save_topic: Option<SaveTopic>,
+    /// Whether the group can read topics that the user may not describe. The plan cannot protect their partitions.
+    pub hides_topics: bool,
     /// The ends of the empty partitions that the rebalance would otherwise reset.
     /// The group gets them as its first offsets.
     first_offsets: Vec<(TopicPartition, i64)>,
@@ -73,13 +83,16 @@ pub struct Outcome {
 
 /// Fixes the offsets of a skip, and checks the topic for its copy. `now_ms` is the time for that topic's retention.
 pub async fn plan(cluster: &mut Cluster, skip: &Skip, now_ms: i64) -> Result<Plan, Failure> {
+    if let (GroupType::Share | GroupType::Streams, _) = membership(cluster, &skip.group).await? {
+        return Err(Refusal::NoConsumers.into());
+    }
     let group = cluster.describe_group(&skip.group).await?;
     let committed = committed(cluster, &skip.group).await?;
     let read = group.members.iter().flat_map(|member| &member.assigned).chain(committed.keys()).collect();
     let partitions = range::select(read, skip.partitions.clone(), skip.extent)?;
 
     let mut ranges = Vec::new();
-    for (partition, log) in logs(cluster, &partitions, skip.save_to.is_some()).await? {
+    for (partition, log) in logs(cluster, partitions, skip.save_to.is_some()).await? {
         ranges.extend(Range::new(partition.clone(), committed.get(&partition).copied(), log, skip.extent)?);
     }
 
@@ -94,33 +107,41 @@ pub async fn plan(cluster: &mut Cluster, skip: &Skip, now_ms: i64) -> Result<Pla
                 return Err(Refusal::UnknownPosition(range.partition.clone()).into());
             }
             (Extent::Records(count), [range]) => topic.shorten(cluster, range, count).await?,
-            _ => {}
+            (_, [range]) if range.end == range.start + 1 => topic.shorten(cluster, range, 1).await?,
+            (_, ranges) => {
+                let offsets = Vec::from_iter(ranges.iter().map(|it| (it.partition.clone(), it.start..it.end)));
+                for (range, records) in ranges.iter_mut().zip(count(cluster, &offsets).await) {
+                    range.records = records;
+                }
+            }
         }
         save_topic = Some(topic);
     }
 
-    let exposed = logs(cluster, &range::exposed(&group, &committed, &ranges), true).await?;
-    let first_offsets = range::first_offsets(exposed, skip.force)?;
-    Ok(Plan { group, ranges, save_topic, first_offsets })
+    // Kafka reports a classic member's partitions also in the topics that the user may not describe.
+    let mut hides_topics = hides_topics(cluster, &skip.group).await;
+    let mut exposed = BTreeSet::new();
+    for partition in range::exposed(&group, &committed, &ranges) {
+        if cluster.partitions(&partition.topic, false).await.is_err_and(|error| error.is_denied()) {
+            hides_topics = true;
+        } else {
+            exposed.insert(partition);
+        }
+    }
+    let first_offsets = range::first_offsets(logs(cluster, exposed, true).await?, skip.force)?;
+    Ok(Plan { group, ranges, save_topic, hides_topics, first_offsets })
 }
 
 /// Returns the offsets from the start of each log to its last stable offset, or else to its end.
 async fn logs(
     cluster: &mut Cluster,
-    partitions: &BTreeSet<TopicPartition>,
-    read_committed: bool,
-) -> Result<Vec<Log>, Failure> {
-    let wanted = |spec| partitions.iter().map(|partition| (partition.clone(), spec)).collect();
-    let starts = cluster.list_offsets(wanted(OffsetSpec::Earliest), false).await?;
-    let ends = cluster.list_offsets(wanted(OffsetSpec::Latest), read_committed).await?;
-
-    let mut logs = Vec::new();
-    for ((partition, start), (_, end)) in starts.into_iter().zip(ends) {
-        let unknown = |error| Refusal::UnknownOffsets(partition.clone(), error);
-        let offsets = start.map_err(unknown)?.offset..end.map_err(unknown)?.offset;
-        logs.push((partition, offsets));
-    }
-    Ok(logs)
+    partitions: BTreeSet<TopicPartition>,
+    is_stable: bool,
+) -> Result<Vec<Log>, Refusal> {
+    let partitions = Vec::from_iter(partitions);
+    let starts = all_offsets(cluster, &partitions, OffsetSpec::Earliest, false).await?;
+    let ends = all_offsets(cluster, &partitions, OffsetSpec::Latest, is_stable).await?;
+    Ok(starts.into_iter().zip(ends.into_values()).map(|((partition, start), end)| (partition, start..end)).collect())
 }
 
 /// Checks that the user may move the group, that its coordinator can, and that no earlier skip waits.
@@ -139,6 +160,7 @@ async fn signal(cluster: &mut Cluster, plan: &Plan, signals: &[i64]) -> Result<(
         Ok(waiting) if waiting.is_empty() => return Ok(()),
         Ok(waiting) => Refusal::Waiting(obstacle(&plan.group, &waiting)),
         Err(error) => match error.code() {
+            Some(ErrorCode::OperationNotAttempted) => Refusal::Claimed,
             Some(ErrorCode::InconsistentGroupProtocol) => Refusal::NoConsumers,
             Some(ErrorCode::UnknownMemberId | ErrorCode::IllegalGeneration) => Refusal::Unsupported,
             _ => return Err(error.into()),
@@ -147,9 +169,44 @@ async fn signal(cluster: &mut Cluster, plan: &Plan, signals: &[i64]) -> Result<(
     Err(refusal.into())
 }
 
-/// Saves the records and moves the group. `note_records` gets the number of each portion of the copy.
+/// Claims the group, saves the records and moves the group. `note_records` gets the number of each portion of the copy.
 pub async fn apply(cluster: &mut Cluster, plan: &Plan, note_records: impl FnMut(usize)) -> Result<Outcome, Failure> {
-    check(cluster, plan).await?;
+    // The coordinator grants one claim at a time, so commands and consoles save a record only once.
+    let outcome = match signal(cluster, plan, &[SKIP_CLAIM_OFFSET]).await {
+        Err(refused @ Failure::Refused(Refusal::Claimed)) => return Err(refused),
+        Err(failure) => Err(failure),
+        Ok(()) => {
+            let renewals = renew_claim(cluster.share_connections(), plan);
+            tokio::select! {
+                outcome = save_and_move(cluster, plan, note_records) => outcome,
+                never = renewals => match never {},
+            }
+        }
+    };
+
+    // If this fails, the claim expires.
+    let _ = signal(cluster, plan, &[SKIP_RELEASE_OFFSET]).await;
+    outcome
+}
+
+/// The coordinator applies both offsets of the request at once, so no rival gets the claim between them.
+async fn renew_claim(mut cluster: Cluster, plan: &Plan) -> Infallible {
+    loop {
+        tokio::time::sleep(RENEWAL_INTERVAL).await;
+        let _ = signal(&mut cluster, plan, &[SKIP_RELEASE_OFFSET, SKIP_CLAIM_OFFSET]).await;
+    }
+}
+
+async fn save_and_move(
+    cluster: &mut Cluster,
+    plan: &Plan,
+    note_records: impl FnMut(usize),
+) -> Result<Outcome, Failure> {
+    // The previous owner of the claim can have skipped these records.
+    let committed = check_undisturbed(cluster, plan).await?;
+    if plan.ranges.iter().all(|range| committed.get(&range.partition) >= Some(&range.end)) {
+        return Err(Refusal::Outdated.into());
+    }
 
     // Save first. If the group moved first, a failed copy would leave records that are neither read nor saved.
     let mut ranges = plan.ranges.clone();
@@ -167,15 +224,11 @@ pub async fn apply(cluster: &mut Cluster, plan: &Plan, note_records: impl FnMut(
 async fn check_undisturbed(cluster: &mut Cluster, plan: &Plan) -> Result<Offsets, Failure> {
     let committed = committed(cluster, &plan.group.group_id).await?;
     let skips = recent_skips(cluster, &plan.group.group_id).await?;
-    for range in &plan.ranges {
-        if committed.get(&range.partition).copied() < range.committed {
-            return Err(Refusal::Rewound(range.partition.clone()).into());
-        }
-        if range.skip_among(&skips).is_some_and(|other| other.to_offset > range.start) {
-            return Err(Refusal::Overtaken(range.partition.clone()).into());
-        }
-    }
-    Ok(committed)
+    let is_disturbed = |range: &Range| {
+        let is_rewound = committed.get(&range.partition).copied() < range.committed;
+        is_rewound || range.skip_among(&skips).is_some_and(|other| other.to_offset > range.start)
+    };
+    if plan.ranges.iter().any(is_disturbed) { Err(Refusal::Outdated.into()) } else { Ok(committed) }
 }
 
 /// Returns the skips that wait at the coordinator, or that have just ended.

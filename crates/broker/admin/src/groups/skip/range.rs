@@ -7,6 +7,7 @@ use diagnostics::Skip;
 use protocol::TopicPartition;
 
 use super::Refusal;
+use crate::Count;
 
 /// A message lists at most this many partitions or members.
 const LISTED_MAX: usize = 5;
@@ -36,8 +37,8 @@ pub struct Range {
     pub start: i64,
     /// The new offset of the group, and the end of the copy, exclusive.
     pub end: i64,
-    /// The number of records. Until somebody has read them, it is the number of offsets, which can be higher.
-    pub records: u64,
+    /// The number of committed records.
+    pub records: Count,
 }
 
 impl Range {
@@ -60,7 +61,7 @@ impl Range {
         // An offset before the log's start would make the members apply auto.offset.reset.
         let start = committed.unwrap_or(log.start).max(log.start);
         let end = end.max(log.start);
-        Ok(Some(Range { partition, committed, start, end, records: end.abs_diff(start) }))
+        Ok(Some(Range { partition, committed, start, end, records: Count::up_to(end.abs_diff(start)) }))
     }
 
     /// Says why the range does not start at the committed offset.

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use client::ClientError;
-use client::reading::{Lack, ReadError};
 use protocol::TopicPartition;
 use thiserror::Error;
 
@@ -26,8 +25,8 @@ pub enum Refusal {
     ForeignTopic(String),
     #[error("--records and --to-offset apply to a single partition, but {} are selected. Name it, as in --topic {}.", .0, name(.1))]
     SeveralPartitions(usize, TopicPartition),
-    #[error("Cannot read the offsets of {}: {}", name(.0), .1)]
-    UnknownOffsets(TopicPartition, ClientError),
+    #[error("Cannot read the offsets: {0}")]
+    UnknownOffsets(#[from] crate::groups::Failure),
     #[error(
         "{} ends at offset {log_end}, or an open transaction starts there, so the records up to {end} cannot be saved. \
          Use --to-latest.",
@@ -60,17 +59,15 @@ pub enum Refusal {
     TooLarge(Arc<str>, usize),
     #[error("Cannot save the records in {0}: {1}")]
     Unsaved(Arc<str>, Arc<ClientError>),
-    #[error("Cannot read the records: {0}")]
-    Unreadable(#[from] ReadError),
-    #[error("Cannot read the records: {0}")]
-    Incomplete(#[from] Lack),
+    #[error(transparent)]
+    Unreadable(#[from] crate::Failure<String>),
 
+    #[error("Another skip of this group is in progress. If it was interrupted, try again in a minute.")]
+    Claimed,
     #[error("An earlier skip has not ended. {0}")]
     Waiting(String),
-    #[error("The group moved backward in {} since the skip began.", name(.0))]
-    Rewound(TopicPartition),
-    #[error("Another skip has moved the group in {} since this one began.", name(.0))]
-    Overtaken(TopicPartition),
+    #[error("The group has just moved, by itself or by another skip or reset. Check its offsets.")]
+    Outdated,
     #[error("The records are saved, but the group may not have moved: {0}\nA second run saves the records again.")]
     Unconfirmed(ClientError),
 }

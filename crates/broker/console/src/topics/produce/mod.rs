@@ -1,6 +1,5 @@
 //! Produces a new message, or a message of the topic again.
 
-mod copy;
 mod draft;
 mod encoding;
 mod original;
@@ -16,7 +15,6 @@ use protocol::ErrorCode;
 use protocol::compression::Compression;
 use protocol::records::{BatchBuilder, Header};
 
-pub(crate) use self::copy::PlannedCopy;
 use self::draft::{Draft, Fields};
 use self::encoding::encoded;
 use self::original::{Notation, Original};

@@ -131,6 +131,20 @@ fn a_claim_refuses_a_second_claim_until_its_release_and_blocks_no_skip() {
 }
 
 #[test]
+fn a_request_with_a_release_and_a_claim_renews_the_claim() {
+    let mut group = with_topic(1);
+    commit(&mut group, "", -1, 0, 10);
+    assert_eq!(skip(&mut group, 0, SKIP_CLAIM_OFFSET), DONE);
+    group.advance(MINUTE_MS - 1);
+
+    let mut renewal = group.commit_request(SKIP_MEMBER_ID, i32::MAX, 0, SKIP_RELEASE_OFFSET);
+    renewal.topics.extend(group.commit_request(SKIP_MEMBER_ID, i32::MAX, 0, SKIP_CLAIM_OFFSET).topics);
+    assert_eq!(group.commit_error(Request::Skip(renewal)), DONE);
+    group.advance(MINUTE_MS - 1);
+    assert_eq!(skip(&mut group, 0, SKIP_CLAIM_OFFSET), ErrorCode::OperationNotAttempted);
+}
+
+#[test]
 fn the_claim_of_a_dead_sender_ends_after_a_minute() {
     let mut group = with_topic(1);
     commit(&mut group, "", -1, 0, 10);
