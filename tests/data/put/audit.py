@@ -10,6 +10,7 @@ from urllib.parse import urlencode
 
 import pytest
 
+from tests.harness.clusters import BROKER, CONTROLLER, Cluster
 from tests.harness.console.web import wait_for_console
 from tests.harness.puts import COMPACTING, JSON, Stock, delivery, order
 
@@ -190,6 +191,32 @@ def test_during_transfers_the_keys_of_one_lookup_add_up(cluster):
     assert set(sums) == {20_000_000}
     assert [it["found"] for it in api(stock, "values", key=["cap", keys[0]])["values"]] == [False, True]
     api(stock, "values", 400, key="a", prefix="a")
+
+
+def test_a_list_fetches_the_live_keys_and_not_the_history(cluster):
+    def sent_bytes():
+        return sum(cluster.metrics(f'kafka_server_brokertopicmetrics_bytesout_total{{topic="{stock.name}"'))
+
+    stock = Stock(cluster, "long-history")
+    stock.put(delivery(pen=1))
+    for _ in range(20):
+        stock.put([{"key": "note", "value": "x" * 50_000}])
+    stock.put([{"key": "note", "value": "short"}])
+
+    assert rows_of(stock.run("get")) == [["note", "short"], ["pen", "1"]]
+    assert stock.values() == {"note": "short", "pen": "1"}
+    assert 0 < cluster.until(sent_bytes, "the fetches are counted") < 100_000
+
+
+def test_a_replica_stores_its_snapshot_also_if_its_stop_leaves_no_leader(tmp_path):
+    with Cluster(tmp_path, [CONTROLLER, BROKER]) as cluster:
+        stock = Stock(cluster, "stock", replicas=[2])
+        stock.run("put", "pen", "--add", 1)
+        assert stock.run("get", "pen").stdout == "1\n"
+
+        cluster[2].stop()
+
+        assert (cluster[2].data / "stock-0" / "yeoul.keys").exists()
 
 
 def test_a_start_continues_from_the_snapshot_and_an_erasure_replaces_it(own_cluster):

@@ -52,7 +52,7 @@ impl Cluster {
     /// Returns `None` if its leader does not tell, as to a user without `Read`.
     pub async fn expiry_count(&mut self, topic: &str) -> Option<i64> {
         let leader_id = leader_of(&self.partitions(topic, false).await.ok()?, 0).ok()?;
-        let leader = self.node(leader_id).await.ok()?;
+        let leader = self.node(leader_id).await.ok()?.open_as(REPORT_CLIENT_ID).await.ok()?;
         let request = GetValueRequest { topic: topic.to_owned(), counts_expiries: true, ..Default::default() };
         Some(leader.call(&request).await.ok()?.expiry_count).filter(|count| *count >= 0)
     }

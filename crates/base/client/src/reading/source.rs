@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep};
 use super::{RETRY_PAUSE, ReadError};
 use crate::cluster::partitions;
 use crate::error::check;
-use crate::{ClientError, Cluster, Partition};
+use crate::{ClientError, Cluster, Partition, REPORT_CLIENT_ID};
 
 /// The last version of Fetch that names topics. ListOffsets has no later version.
 const VERSION_MAX: i16 = 12;
@@ -109,7 +109,12 @@ impl Source for Remote {
 
     async fn send<R: Request>(&mut self, leader: i32, request: &R) -> Result<R::Response, ClientError> {
         let limit = self.cluster.limit(self.cluster.retry_deadline());
-        self.cluster.node(leader).await?.call_within(request, VERSION_MAX, limit).await
+        let connection = self.cluster.node(leader).await?;
+        // A broker lists Yeoul's own APIs only for this client id.
+        if R::API_KEY.is_private() {
+            return connection.open_as(REPORT_CLIENT_ID).await?.call_within(request, VERSION_MAX, limit).await;
+        }
+        connection.call_within(request, VERSION_MAX, limit).await
     }
 
     fn patience(&self, _: &ClientError) -> Duration {

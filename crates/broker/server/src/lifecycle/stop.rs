@@ -36,7 +36,7 @@ impl Server {
 
         // Retention must not meet closed logs. On a hanging disk, an earlier wait would keep this node in the quorum.
         shutdown.finish(Phase::Broker).await;
-        crate::lookups::store_snapshots(&broker.lookups).await;
+        crate::lookups::store_snapshots(&broker.lookups, &broker.log_dirs.directories).await;
         queue.close();
         broker.partitions.served.clear();
 

@@ -11,6 +11,7 @@ use lookup::{KeyHash, Ledger, Obstacle};
 use metadata::Topic;
 use protocol::Uuid;
 use protocol::messages::{RoundFinding, RoundKey};
+use storage::{KeySnapshot, Log};
 use tokio::sync::Notify;
 
 use super::idle::IdleWatch;
@@ -72,8 +73,8 @@ pub(super) async fn follow(lookups: &Arc<Lookups>, topic: &IndexedTopic) {
         *topic.stuck_expiry.lock() = indexes.led_ledger(lookups).and_then(Ledger::first_stuck_expiry);
         let is_snapshot_due = indexes.replicas.get(&0).is_some_and(ReplicaIndex::is_snapshot_due);
         drop(indexes);
-        if is_snapshot_due {
-            snapshots::store(lookups, topic).await;
+        if is_snapshot_due && let Some(replica) = lookups.partitions.served.in_any_role(topic.id, 0) {
+            snapshots::store(topic, Arc::clone(&replica.log_dir), Arc::clone(&replica.log)).await;
         }
 
         let mut is_loading = false;
@@ -366,6 +367,11 @@ impl Indexes {
         (partition.has_puts && index.is_loaded()).then_some(&index.ledger)
     }
 
+    /// Copies the index of a topic with puts, whose only partition has this log.
+    pub(super) fn take_snapshot(&mut self, log: &Log) -> Option<KeySnapshot> {
+        self.replicas.get_mut(&0)?.take_snapshot(log, self.keys.secret)
+    }
+
     /// Gives the expiries at these offsets a later attempt.
     pub(super) fn postpone_expiries(&mut self, offsets: &[i64], now_ms: i64) {
         let Some(replica) = self.replicas.get_mut(&0) else { return };
@@ -444,7 +450,7 @@ impl Indexes {
         Ok(())
     }
 
-    pub(super) fn with_one<T>(
+    fn with_one<T>(
         &mut self,
         lookups: &Arc<Lookups>,
         partition: &Partition,

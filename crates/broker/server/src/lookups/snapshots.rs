@@ -4,10 +4,11 @@ use std::sync::Arc;
 
 use futures::future::join_all;
 use lookup::{Ends, Index};
-use storage::KeySnapshot;
+use storage::{KeySnapshot, Log, LogDir};
 
 use super::replica_index::{ReplicaIndex, Source};
 use super::{IndexedTopic, Lookups};
+use crate::log_dirs::directories::Directories;
 
 /// A start after a crash reads about this many records, or one for each slot of a larger index.
 const RECORDS_MIN: i64 = 1 << 20;
@@ -80,16 +81,15 @@ impl ReplicaIndex {
     }
 
     /// Copies the index. A failure to store it is repeated only when the next snapshot is due.
-    pub(super) fn take_snapshot(&mut self, source: &Source<'_>) -> Option<KeySnapshot> {
-        let log = &source.partition.log;
+    pub(super) fn take_snapshot(&mut self, log: &Log, secret: [u8; 16]) -> Option<KeySnapshot> {
         let end_offset = self.index.offset_range().end;
         let last_epoch = log.listed_epoch(end_offset - 1)?;
         // The epoch comes first, because this check shows that no truncation has changed it.
-        if !source.partition.has_puts || !self.is_worth_storing() || !self.describes(log) {
+        if !self.is_worth_storing() || !self.describes(log) {
             return None;
         }
 
-        let index = self.index.encode(source.keys.secret)?.into();
+        let index = self.index.encode(secret)?.into();
         let erasures = self.erasures();
         self.snapshot = SnapshotState::Known { end_offset, erasures };
         Some(KeySnapshot { erasures, end_offset, last_epoch, index })
@@ -97,15 +97,12 @@ impl ReplicaIndex {
 }
 
 /// Stores the snapshot of a topic, if it has puts. Its rounds wait only for the copy in memory.
-pub(super) async fn store(lookups: &Arc<Lookups>, topic: &IndexedTopic) {
-    let Some(partition) = lookups.partitions.served.in_any_role(topic.id, 0).filter(|it| it.has_puts) else { return };
+pub(super) async fn store(topic: &IndexedTopic, log_dir: Arc<LogDir>, log: Arc<Log>) {
     let mut indexes = Arc::clone(&topic.indexes).lock_owned().await;
-    let lookups = Arc::clone(lookups);
     let stored = tasks::spawn_blocking(move || {
-        let snapshot = indexes.with_one(&lookups, &partition, |replica, source| Ok(replica.take_snapshot(source)));
+        let snapshot = indexes.take_snapshot(&log);
         drop(indexes);
-        let Ok(Some(snapshot)) = snapshot else { return Ok(()) };
-        partition.log_dir.store_key_snapshot(&partition.log, &snapshot)
+        snapshot.map_or(Ok(()), |snapshot| log_dir.store_key_snapshot(&log, &snapshot))
     });
     if let Ok(Err(error)) = stored.await {
         tracing::info!(topic = &*topic.name, %error, "the index has no new snapshot, so a start reads more of the log");
@@ -113,7 +110,19 @@ pub(super) async fn store(lookups: &Arc<Lookups>, topic: &IndexedTopic) {
 }
 
 /// Stores the snapshots of all topics. Call it after their jobs have ended, and before the logs close.
-pub(crate) async fn store_snapshots(lookups: &Arc<Lookups>) {
-    let topics = Vec::from_iter(lookups.topics.lock().values().cloned());
-    join_all(topics.iter().map(|topic| store(lookups, topic))).await;
+///
+/// It asks the directories, because a stop can leave a partition without a leader, and its replicas without a role.
+pub(crate) async fn store_snapshots(lookups: &Lookups, directories: &Directories) {
+    let topics = lookups.topics.lock().clone();
+    let mut stores = Vec::new();
+    for opened in directories.online() {
+        for log in opened.dir.logs() {
+            if log.id().partition == 0
+                && let Some(topic) = topics.get(&log.id().topic_id)
+            {
+                stores.push(store(topic, Arc::clone(&opened.dir), log));
+            }
+        }
+    }
+    join_all(stores).await;
 }

@@ -157,9 +157,10 @@ impl Listing {
             return Reading::new(snapshot);
         }
         let whole = Reading::across_compaction(snapshot);
-        let Some(led) = snapshot.leaders.partitions.first().filter(|_| has_puts(&self.topic.settings)) else {
+        if !has_puts(&self.topic.settings) {
             return whole;
-        };
+        }
+        let Some(led) = snapshot.leaders.partitions.first() else { return whole };
 
         // A leader without a current index names none.
         let request = GetValueRequest { topic: snapshot.topic.clone(), lists_offsets: true, ..Default::default() };
