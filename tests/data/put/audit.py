@@ -209,14 +209,16 @@ def test_a_list_fetches_the_live_keys_and_not_the_history(cluster):
 
 
 def test_a_replica_stores_its_snapshot_also_if_its_stop_leaves_no_leader(tmp_path):
-    with Cluster(tmp_path, [CONTROLLER, BROKER]) as cluster:
-        stock = Stock(cluster, "stock", replicas=[2])
+    with Cluster(tmp_path, [CONTROLLER, BROKER, BROKER]) as cluster:
+        stock = Stock(cluster, "stock", replicas=[2, 3])
         stock.run("put", "pen", "--add", 1)
+        cluster[2].stop()
+        cluster.partition(stock.name, leader=3)
         assert stock.run("get", "pen").stdout == "1\n"
 
-        cluster[2].stop()
+        cluster[3].stop()
 
-        assert (cluster[2].data / "stock-0" / "yeoul.keys").exists()
+        assert (cluster[3].data / "stock-0" / "yeoul.keys").exists()
 
 
 def test_a_start_continues_from_the_snapshot_and_an_erasure_replaces_it(own_cluster):
