@@ -116,6 +116,11 @@ def test_a_key_in_avro_and_in_json_is_one_key(cluster):
             ("pen", "11"),
         ]
 
+    by_route = Browser(cluster[1]).api("/topics/avro-keys/value/history?key=%7B%22sku%22:%22pen%22%7D")
+    by_command = cluster.yeoul("get", "avro-keys", '{"sku":"pen"}', "--history", "--output", "json")
+    for history in (by_route, json.loads(by_command.stdout)):
+        assert [it["value"]["text"] for it in history["changes"]] == ["12", "11"]
+
 
 def test_during_puts_and_compaction_each_list_has_all_keys_and_only_whole_baskets(cluster):
     stock = Stock(cluster, "compacting", COMPACTING)
