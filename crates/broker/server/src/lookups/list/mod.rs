@@ -271,7 +271,7 @@ impl Listing {
     /// record](Listing::encoded_records), or `None` if no schema has written it. `topic` is a new description.
     ///
     /// # Errors
-    /// If the topic has changed, after a [doubt](Listing::doubt), or if the lookup of a key would fail because of the retention.
+    /// If the topic has changed, after a [doubt](Listing::doubt), or if the retention would fail the lookup of a key.
     pub fn finish(self, texts: Vec<Option<String>>, topic: &ListedTopic, now_ms: i64) -> Result<ValueList, String> {
         if *topic != self.topic {
             return Err("the topic was deleted or changed during the read. Try again".to_owned());
