@@ -67,7 +67,7 @@ def test_a_put_needs_read_and_write_and_a_denial_shows_no_value(guarded):
     allow(stock, "READ", "WRITE")
     assert stock.put(repetition, 412)["value"] == "confidential"
     yeoul(*command, code=3)
-    assert stock.put(delivery(pen=1))["offset"] == 1
+    assert stock.values() == {"order/1": "confidential"}
 
 
 def test_a_list_needs_only_read(guarded):

@@ -2,6 +2,9 @@
 
 import contextlib
 import itertools
+import re
+from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -59,7 +62,7 @@ def test_each_broker_sells_before_and_after_a_kill_of_the_leader_and_a_lone_brok
 
 
 @pytest.mark.nightly
-def test_the_command_says_that_a_put_to_a_silent_leader_may_be_written(tmp_path):
+def test_a_put_to_a_silent_leader_may_be_written_and_its_id_settles_it(tmp_path):
     # The long session keeps the paused broker as the leader.
     with Cluster(tmp_path, [COMBINED, BROKER], properties={"broker.session.timeout.ms": 60_000}) as cluster:
         stock = Stock(cluster, "stock", replicas=[2])
@@ -67,11 +70,27 @@ def test_the_command_says_that_a_put_to_a_silent_leader_may_be_written(tmp_path)
         yeoul(*command)
 
         cluster[2].pause()
-        said = yeoul(*command, code=1).stderr
+        said = yeoul(*command, "--timeout-seconds", 1, code=1).stderr
         cluster[2].resume()
 
         assert "may be written" in said
-        assert yeoul(*command).stdout in ("pen\t2\n", "pen\t3\n")
+        assert yeoul(*command, *re.search(r"`(--id) (\S+)`", said).groups()).stdout == "pen\t2\n"
+
+
+@pytest.mark.nightly
+def test_a_put_and_an_import_count_once_through_a_failover(tmp_path):
+    rows = "key,add\n" + "".join(f"item-{number},1\n" for number in range(3000))
+    with with_consoles(tmp_path) as cluster, ThreadPoolExecutor() as pool:
+        stock = Stock(cluster, "stock", replicas=[1, 2, 3])
+        stock.decide(delivery(pen=1))
+
+        imported = pool.submit(stock.run, "put", "--import", "-", "--id", "first", stdin=rows)
+        cluster.until(lambda: stock.browser().api("/topics/stock/value?key=item-0")["found"], "the import has begun")
+        cluster[1].kill()
+
+        assert stock.run("put", "pen", "--add", 1).stdout == "pen\t2\n"
+        assert imported.result().stdout.startswith("Imported 3000 of 3000 rows.")
+        assert Counter(stock.values().values()) == {"1": 3000, "2": 1}
 
 
 @pytest.mark.nightly

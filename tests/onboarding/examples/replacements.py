@@ -186,6 +186,7 @@ GIVEN = [
     (r"^yeoul get stock --at", NEW_STOCK + " --config yeoul.put.enable=true", "a topic with puts"),
     (r"^yeoul put stock pen --add 12$", NEW_STOCK + " --config yeoul.put.enable=true", "a topic with puts"),
     (r"basket\.json", BASKET, "the file"),
+    (r"count\.csv", "printf 'key,value\\nink,3\\n' > count.csv", "the file"),
     (r"^yeoul sql 'select carrier", JSON_TOPICS, "topics with JSON"),
     (r"^yeoul erase .*(--offset 42|--key customer-7)|where customer = 7", CUSTOMERS, "records to erase"),
     (r"^yeoul lake (drop|accept) --topic flights$", TABLES, "a table in both locations"),

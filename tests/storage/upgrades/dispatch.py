@@ -54,6 +54,9 @@ class Dispatch:
         """The shelf has level 1, and must keep its sums when it gets ids and holds."""
         shelf = Stock(self.cluster, SHELF, is_new=False)
         assert "yeoul.put.version=2" in shelf.put(delivery(pen=1), 409, id="delivery")["message"]
+        # The command omits its own id, but never a given one.
+        assert shelf.run("put", "pen", "--add", 0).stdout == f"pen\t{self.values['pen']}\n"
+        assert "yeoul.put.version=2" in shelf.run("put", "pen", "--add", 1, "--id", "delivery", code=1).stderr
 
         self.cluster.yeoul("features", "upgrade", "--feature", "yeoul.put.version=2")
         left = {"pen": str(int(self.values["pen"]) - 1)}

@@ -1,4 +1,4 @@
-//! The current value of a key, and puts. Only Yeoul's brokers have them. See `docs/reference/lookups.md`.
+//! The current value of a key, and puts. Only Yeoul's brokers have them. See `docs/reference/keys.md`.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use protocol::messages::{FurtherValue, GetValueRequest, GetValueResponse, PutVal
 
 use crate::cluster::leader_of;
 use crate::error::check;
-use crate::{ClientError, Cluster, REPORT_CLIENT_ID};
+use crate::{ClientError, Cluster, Connection, REPORT_CLIENT_ID};
 
 /// A broker tries for 5 s to prove its answer, and waits up to 5 s for a transaction.
 const HOLD_MAX: Duration = Duration::from_secs(10);
@@ -57,7 +57,8 @@ impl Cluster {
         Some(leader.call(&request).await.ok()?.expiry_count).filter(|count| *count >= 0)
     }
 
-    /// Sends a put to any broker. Repeats it only if it was not sent, or if a stopping broker has not appended it.
+    /// Sends a put to any broker. Repeats a put with an id until it has a decision, or its time is up. Repeats any
+    /// other put only if it was not sent, or if a stopping broker has not appended it.
     ///
     /// The caller must check the response. Its error is REQUEST_TIMED_OUT if the put may be written, also after a lost
     /// connection. POLICY_VIOLATION comes with a refusal. UNSUPPORTED_VERSION means that a field needs a higher level of
@@ -66,19 +67,56 @@ impl Cluster {
     /// # Errors
     /// Only if nothing was written, such as [`ClientError::UnsupportedApi`] from Apache Kafka.
     pub async fn put_values(&mut self, request: &PutValuesRequest) -> Result<PutValuesResponse, ClientError> {
+        self.put_values_through(&mut None, request).await
+    }
+
+    /// Like [`Cluster::put_values`], for a series of puts with ids. `kept` saves them a connection and a login each.
+    ///
+    /// # Errors
+    /// Only if nothing was written.
+    pub async fn put_values_through(
+        &mut self,
+        kept: &mut Option<Connection>,
+        request: &PutValuesRequest,
+    ) -> Result<PutValuesResponse, ClientError> {
         let deadline = self.retry_deadline();
+        let has_id = request.id.is_some();
+        let mut unknown_outcome = None;
         loop {
-            match self.put_values_once(request).await {
-                Err(error) if error.is_retriable() && self.pause(deadline).await => {}
-                Ok(it) if it.error_code == ErrorCode::BrokerNotAvailable.code() && self.pause(deadline).await => {}
-                outcome => return outcome,
+            let outcome = self.put_values_once(kept, request).await;
+            let may_repeat = match &outcome {
+                Err(error) => error.is_retriable(),
+                Ok(response) => match ErrorCode::from(response.error_code) {
+                    ErrorCode::None | ErrorCode::PolicyViolation | ErrorCode::DuplicateResource => return outcome,
+                    ErrorCode::RequestTimedOut => {
+                        unknown_outcome = Some(response.clone());
+                        has_id
+                    }
+                    ErrorCode::LeaderNotAvailable => has_id && !response.is_lasting,
+                    ErrorCode::ThrottlingQuotaExceeded => has_id,
+                    ErrorCode::BrokerNotAvailable => true,
+                    _ => false,
+                },
+            };
+
+            *kept = None;
+            if !(may_repeat && self.pause(deadline).await) {
+                // A later attempt that has written nothing says nothing about an earlier one.
+                return unknown_outcome.map_or(outcome, Ok);
             }
         }
     }
 
     /// Fails only before it sends the request.
-    async fn put_values_once(&mut self, request: &PutValuesRequest) -> Result<PutValuesResponse, ClientError> {
-        let broker = self.current_connection().await?.open_as(REPORT_CLIENT_ID).await?;
+    async fn put_values_once(
+        &mut self,
+        kept: &mut Option<Connection>,
+        request: &PutValuesRequest,
+    ) -> Result<PutValuesResponse, ClientError> {
+        let broker = match kept {
+            Some(broker) => broker,
+            None => kept.insert(self.current_connection().await?.open_as(REPORT_CLIENT_ID).await?),
+        };
         // An older broker would skip a new condition, because it has a tag.
         if request.needs_ledger() && broker.version::<PutValuesRequest>(i16::MAX)? == 0 {
             return Ok(PutValuesResponse {
@@ -88,8 +126,13 @@ impl Cluster {
             });
         }
 
-        match broker.call_within(request, i16::MAX, self.options().request_timeout + HOLD_MAX).await {
-            Ok(response) => Ok(response),
+        // With an id, another broker can answer in place of a silent one.
+        let limit = if request.id.is_some() { HOLD_MAX } else { self.options().request_timeout + HOLD_MAX };
+        match broker.call_within(request, i16::MAX, limit).await {
+            Ok(response) => {
+                broker.throttle(response.throttle_time_ms);
+                Ok(response)
+            }
             Err(error @ (ClientError::UnsupportedApi(_) | ClientError::Encode(_))) => Err(error),
             Err(error) => Ok(PutValuesResponse {
                 error_code: ErrorCode::RequestTimedOut.code(),

@@ -1,0 +1,228 @@
+//! Reads the rows of an import from CSV or JSON lines (pure). Each error names its line.
+
+use std::collections::HashMap;
+
+use config::table::{self, CELL_BYTES_MAX};
+use serde::Deserialize;
+use serde_json::Value;
+
+const SEPARATORS: [u8; 3] = [b',', b';', b'\t'];
+const COLUMNS: [&str; 3] = ["key", "value", "add"];
+/// The first cell of a repeated header, or of a row with a sum.
+const LABELS: [&str; 3] = ["key", "total", "합계"];
+/// The marks with which spreadsheets group the digits of a number.
+const GROUP_MARKS: [char; 7] = [',', '.', '\'', '’', ' ', '\u{a0}', '\u{202f}'];
+
+/// One write of an import.
+#[derive(Debug, PartialEq)]
+pub struct Row {
+    /// From 1.
+    pub line: u64,
+    pub key: String,
+    pub action: Action,
+}
+
+#[derive(Debug, PartialEq)]
+pub enum Action {
+    Store(String),
+    Add(i64),
+}
+
+/// Returns at least one row. No two rows have the same key.
+pub fn parse(text: &str) -> Result<Vec<Row>, String> {
+    let rows = if text.trim_start().starts_with('{') { parse_json_lines(text)? } else { parse_csv(text)? };
+    if rows.is_empty() {
+        return Err("it has no rows".to_owned());
+    }
+
+    let mut lines = HashMap::with_capacity(rows.len());
+    for row in &rows {
+        if let Some(earlier) = lines.insert(&row.key, row.line) {
+            return Err(format!("line {}: the key `{}` is also in line {earlier}. Join both rows", row.line, row.key));
+        }
+    }
+    Ok(rows)
+}
+
+fn action(value: Option<String>, add: Option<i64>) -> Result<Action, String> {
+    match (value, add) {
+        (Some(value), None) if value.len() > CELL_BYTES_MAX => Err("the `value` exceeds 32 KiB".to_owned()),
+        (Some(value), None) => Ok(Action::Store(value)),
+        (None, Some(addend)) => Ok(Action::Add(addend)),
+        _ => Err("a row needs exactly one of `value` and `add`".to_owned()),
+    }
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct JsonRow {
+    key: String,
+    #[serde(default)]
+    value: Value,
+    add: Option<i64>,
+}
+
+fn parse_json_lines(text: &str) -> Result<Vec<Row>, String> {
+    let mut rows = Vec::new();
+    for (line, json) in (1..).zip(text.lines()) {
+        if !json.trim().is_empty() {
+            rows.push(json_row(line, json).map_err(|reason| format!("line {line}: {reason}"))?);
+        }
+    }
+    Ok(rows)
+}
+
+fn json_row(line: u64, json: &str) -> Result<Row, String> {
+    let form = r#"Each line needs one object, such as {"key": "pen", "add": 12}"#;
+    // Serde also fills a struct from a list.
+    if !json.trim_start().starts_with('{') {
+        return Err(form.to_owned());
+    }
+    let row: JsonRow = serde_json::from_str(json)
+        .map_err(|error| format!("{}. {form}", error.to_string().replace(" at line 1 column ", " at column ")))?;
+
+    let value = match row.value {
+        Value::Null => None,
+        Value::String(text) => Some(text),
+        Value::Number(number) if number.is_i64() => Some(number.to_string()),
+        _ => return Err("the `value` must be a text, or an integer of 64 bits".to_owned()),
+    };
+    Ok(Row { line, key: row.key, action: action(value, row.add)? })
+}
+
+fn parse_csv(text: &str) -> Result<Vec<Row>, String> {
+    // The first row must have a cell `key`, so the separator is no guess.
+    let has_header = |separator: &u8| {
+        let first = table::rows(text.as_bytes(), *separator).next();
+        first.is_some_and(|row| row.is_ok_and(|row| row.cells.iter().any(|cell| cell.eq_ignore_ascii_case("key"))))
+    };
+    let Some(separator) = SEPARATORS.into_iter().find(has_header) else {
+        let form = "the first row must name the columns `key`, and `value` or `add`, or be an object of JSON lines";
+        return Err(format!("{form}. Remove any title"));
+    };
+
+    let mut table = table::rows(text.as_bytes(), separator);
+    let Some(header) = table.next().transpose()? else { return Ok(Vec::new()) };
+    let names = Vec::from_iter(header.cells.iter().map(|name| name.to_lowercase()));
+    for (index, name) in names.iter().enumerate() {
+        if !name.is_empty() && (!COLUMNS.contains(&name.as_str()) || names[..index].contains(name)) {
+            return Err(format!("line {}: remove the column `{name}`. Keep `key`, and `value` or `add`", header.line));
+        }
+    }
+
+    let mut rows = Vec::new();
+    for row in table {
+        let row = row?;
+        rows.push(csv_row(&names, &row).map_err(|reason| format!("line {}: {reason}", row.line))?);
+    }
+    Ok(rows)
+}
+
+fn csv_row(names: &[String], row: &table::Row) -> Result<Row, String> {
+    let mut key = String::new();
+    let mut value = None;
+    let mut add = None;
+    for (index, cell) in row.cells.iter().enumerate().filter(|(_, cell)| !cell.is_empty()) {
+        let name = names.get(index).map_or("", String::as_str);
+        if has_exponent(cell) || (name != "key" && is_odd_number(cell)) {
+            return Err(format!("`{cell}` is no plain number. Write only its digits. To store a text, use JSON lines"));
+        }
+
+        match name {
+            "key" => key.clone_from(cell),
+            "value" => value = Some(cell.clone()),
+            "add" => add = Some(cell.parse().map_err(|_| format!("`add` needs a whole number, and not `{cell}`"))?),
+            _ => return Err(format!("`{cell}` is in a column without a name. Remove it, or quote the whole cell")),
+        }
+    }
+
+    if LABELS.iter().any(|label| key.eq_ignore_ascii_case(label)) {
+        return Err(format!("remove the row `{key}`. If that is a real key, use JSON lines"));
+    }
+    Ok(Row { line: row.line, key, action: action(value, add)? })
+}
+
+fn is_digits(text: &str) -> bool {
+    !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit())
+}
+
+/// A spreadsheet saves a long number, such as a barcode, as `8.80123E+12`, and so loses digits.
+fn has_exponent(cell: &str) -> bool {
+    let Some((digits, exponent)) = cell.split_once("E+") else { return false };
+    digits.split(['.', ',']).all(is_digits) && is_digits(exponent)
+}
+
+/// Whether a cell is a number like `1,200` or `12.0`, or a failed one like `#REF!`. No put could add to such a stock.
+fn is_odd_number(cell: &str) -> bool {
+    if ["NaN", "inf", "#N/A", "#NAME?"].contains(&cell) || (cell.starts_with('#') && cell.ends_with('!')) {
+        return true;
+    }
+
+    let groups = Vec::from_iter(cell.trim_start_matches('-').split(GROUP_MARKS));
+    match groups[..] {
+        [whole, "0" | "00"] => is_digits(whole),
+        [first, _, ..] if first.len() <= 3 && !first.starts_with('0') => {
+            groups.iter().all(|group| is_digits(group)) && groups[1..].iter().all(|group| group.len() == 3)
+        }
+        _ => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_form_of_a_sheet_gives_the_same_writes() {
+        for text in [
+            "key,value,add\npen,1200,\n\"잉크, 파랑\",,-3\n",
+            "\n Key ; Add ; Value ;\npen;;1200;\n;;;\n잉크, 파랑;-3",
+            "\t\"KEY\"\t\"value\"\t\"add\"\n\tpen\t1200\n\t잉크, 파랑\t\t-3\n",
+            "{\"key\": \"pen\", \"value\": 1200, \"add\": null}\n\n{\"key\": \"잉크, 파랑\", \"add\": -3}",
+        ] {
+            let writes = Vec::from_iter(parse(text).unwrap().into_iter().map(|row| (row.key, row.action)));
+            let expected = [("pen".into(), Action::Store("1200".into())), ("잉크, 파랑".into(), Action::Add(-3))];
+            assert_eq!(writes, expected, "{text}");
+        }
+    }
+
+    #[test]
+    fn prices_dates_and_codes_stay_as_they_are() {
+        for value in ["12.50", "0.125", "2027-01-05", "007", "010 123 456", "E+1"] {
+            let rows = parse(&format!("key,value\n100.200,{value}")).unwrap();
+            assert_eq!(rows, [Row { line: 2, key: "100.200".into(), action: Action::Store(value.into()) }]);
+        }
+    }
+
+    #[test]
+    fn an_error_names_the_line_and_the_cause() {
+        let long = format!("key,value\npen,{}", "x".repeat(40_000));
+        for (text, error) in [
+            ("", "the first row must name"),
+            ("March\nkey,add\npen,1", "the first row must name"),
+            ("key,add\n", "it has no rows"),
+            ("key,add,if_absent\npen,1,true", "line 1: remove the column `if_absent`"),
+            ("key,add,add\npen,1,2", "line 1: remove the column `add`"),
+            ("key,add\npen,1\n\npen,2", "line 4: the key `pen` is also in line 2"),
+            ("key,add\npen,1.5", "line 2: `add` needs a whole number"),
+            ("key,value\npen,", "line 2: a row needs exactly one"),
+            ("key,value,add\npen,1,1", "line 2: a row needs exactly one"),
+            ("key,value\npen,1,200", "line 2: `200` is in a column without a name"),
+            ("key,value\npen,\"1,200\"", "line 2: `1,200` is no plain number"),
+            ("key;value\npen;1.200", "line 2: `1.200` is no plain number"),
+            ("key,value\n8.80123E+12,1", "line 2: `8.80123E+12` is no plain number"),
+            ("key,value\npen,1\nkey,value", "line 3: remove the row `key`"),
+            ("key,value\npen,1\nTotal,1", "line 3: remove the row `Total`"),
+            ("key,value\npen,12.0", "line 2: `12.0` is no plain number"),
+            ("key,value\npen,#DIV/0!", "line 2: `#DIV/0!` is no plain number"),
+            ("key,value\npen,\"1\nink,2", "line 2: a quotation mark is not closed"),
+            (&long, "line 2: the `value` exceeds"),
+            ("{\"key\": \"pen\", \"add\": 1, \"if_absent\": true}", "line 1: unknown field `if_absent`"),
+            ("{\"key\": \"pen\", \"add\": 1}\n[\"ink\", \"2\", null]", "line 2: Each line needs one object"),
+            ("{\"key\": \"pen\", \"value\": 1.0}", "line 1: the `value` must be"),
+        ] {
+            let found = parse(text).unwrap_err();
+            assert!(found.starts_with(error), "{found}");
+        }
+    }
+}

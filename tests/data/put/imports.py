@@ -1,0 +1,72 @@
+"""`yeoul put --import`. The Rust tests of the command have the forms of the files."""
+
+import json
+from collections import Counter
+
+import pytest
+
+from tests.harness.puts import Stock
+
+pytestmark = pytest.mark.yeoul_only
+
+
+def sheet(count, **changed):
+    """Adds 1 to each of `count` items. Item n is in line n + 2."""
+    rows = {f"item{number}": 1 for number in range(count)} | changed
+    return "key,add\n" + "".join(f"{key},{addend}\n" for key, addend in rows.items())
+
+
+def run_import(stock, text, *words, name="march", **options):
+    return stock.run("put", "--import", "-", "--id", name, *words, stdin=text, **options)
+
+
+def test_a_repetition_adds_nothing_twice_and_a_changed_file_writes_nothing(cluster):
+    stock = Stock(cluster, "imported")
+
+    assert run_import(stock, sheet(299)).stdout == "Imported 299 of 299 rows.\n"
+    again = run_import(stock, sheet(299).replace(",", ";"), "--output", "json")
+    assert json.loads(again.stdout) == {"rows": 299, "written": 0, "repeated": 299, "refused": []}
+
+    # The first file fills three parts, so a further row has a new part.
+    for changed in (sheet(300), sheet(299, item298=2), sheet(299).replace("add\n", "add\nnew,1\n")):
+        assert "other rows" in run_import(stock, changed, code=1).stderr
+    assert Counter(stock.values().values()) == {"1": 299}
+
+
+def test_a_fault_in_the_last_line_writes_nothing(cluster):
+    stock = Stock(cluster, "checked")
+
+    for last in ("item0,1", "pen,many", '"""pen""",1', ",1"):
+        said = run_import(stock, sheet(300) + last, code=1).stderr
+        assert "Nothing was written" in said
+        assert "line 302" in said
+    run_import(stock, sheet(1000), name="x" * 98, code=2)
+
+    assert stock.records() == []
+
+
+def test_a_refused_part_has_its_lines_and_the_others_are_written(cluster):
+    stock = Stock(cluster, "partly")
+
+    for _ in range(2):
+        done = run_import(stock, sheet(250, item150=-1), code=3)
+        assert "Lines 101 to 200: " in done.stderr
+        assert "`item150`" in done.stderr
+        assert done.stdout.startswith("Imported 150 of 250 rows.")
+    assert Counter(stock.values().values()) == {"1": 150}
+
+    mistyped = run_import(stock, "key,add\nitem0,1\nitme1,1", "--if-present", "--output", "json", name="april", code=3)
+    assert json.loads(mistyped.stdout)["refused"] == [{"lines": [2, 3], "reason": "absent", "key": "itme1"}]
+
+
+def test_an_import_that_has_stopped_continues(cluster, tmp_path):
+    stock = Stock(cluster, "continued", {"max.message.bytes": 10_000})
+    path = tmp_path / "재고.csv"
+    path.write_bytes(f"{sheet(250).replace('add', 'add,value')}메모,,{'x' * 20_000}\n".encode("cp949"))
+    command = ["put", "--import", path, "--id", "march", "--encoding", "cp949"]
+
+    assert "stopped at lines 201 to 252" in stock.run(*command, code=1).stderr
+    cluster.yeoul("topics", "alter", stock.name, "--config", "max.message.bytes=100000")
+
+    cluster.until(lambda: stock.run(*command, code=None).returncode == 0, "the import continues")
+    assert Counter(stock.values().values()) == {"1": 250, "x" * 20_000: 1}
