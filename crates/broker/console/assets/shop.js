@@ -1,10 +1,13 @@
-// The shop of `yeoul demo`. It uses only the public API: GET lists the stock, and POST writes a basket or nothing.
+// The shop of `yeoul demo`. It uses only the public API: GET reads the stock, and POST writes a basket or nothing.
 // The braces keep its names apart from those of console.js.
 "use strict"
 {
   const STOCK = "stock/"
-  const REJECTED = "rejected"
   const DELIVERY_ITEMS = 5
+  const HOLD_MS = 30_000
+  // The broker deletes an order a day after its last change.
+  const DELETION = { after_ms: 86_400_000 }
+  const OPEN_DELIVERY = "open-delivery"
   const OPEN_ORDER = "open-order"
 
   const shop = document.querySelector("#shop")
@@ -19,14 +22,14 @@
     quantity: row.querySelector("input"),
   }))
 
-  // The order without a decision. A repetition sends the same key, so the basket is sold at most once.
-  // The tab stores it, so that it survives a reload.
+  // The open order has a key, a basket and a step: "sale", "hold" or "payment" until that put is decided, and "held"
+  // until the buyer pays. A repeated put has the same id, so it counts once. The tab stores the order for a reload.
   let order = JSON.parse(sessionStorage.getItem(OPEN_ORDER))
   // A sale empties the basket. Until the buyer fills it again, a further click repeats the confirmation.
   let isSold = false
-  // The numbers of the last list that was requested, and of the last one that was shown.
-  let requestedList = 0
-  let shownList = 0
+  // The numbers of the last stock that was requested, and of the last one that was shown.
+  let requestedStock = 0
+  let shownStock = 0
 
   // Returns the body of the answer, with its status. Without an answer, the status is 0.
   async function call(url, options) {
@@ -38,8 +41,8 @@
     }
   }
 
-  async function put(writes) {
-    const body = JSON.stringify({ writes })
+  async function put(request) {
+    const body = JSON.stringify(request)
     const answer = await call(shop.action, { method: "POST", headers: { "Content-Type": "application/json" }, body })
 
     const { status, ...fields } = answer
@@ -48,68 +51,102 @@
     return answer
   }
 
+  // Reads the stock and a held order at one moment.
   async function showStock() {
-    const number = ++requestedList
-    const answer = await call(`${shop.action}?prefix=${STOCK}`)
-    // A slow list must not replace a newer one.
-    if (number < shownList) return
-    shownList = number
+    const number = ++requestedStock
+    const held = order?.step === "held" ? order : null
+    const keys = [...items, ...held ? [held] : []].map(it => ["key", it.key])
+    const answer = await call(`${shop.action}?${new URLSearchParams(keys)}`)
+    // A slow answer must not replace a newer one.
+    if (number < shownStock) return
+    shownStock = number
 
-    for (const item of items) {
-      const entry = answer.values?.find(entry => entry.key.text === item.key)
-      item.stock.textContent = answer.status === 200 ? entry?.value.text ?? "0" : texts.unknown
+    for (const [index, item] of items.entries()) {
+      item.stock.textContent = answer.status === 200 ? answer.values[index].value?.text ?? "0" : texts.unknown
+    }
+    if (held && held === order && answer.status === 200 && !answer.values.at(-1).value?.text.startsWith("held")) {
+      // A copy of this tab can have paid.
+      show(answer.values.at(-1).value?.text.startsWith("sold") ? sold() : expired())
     }
   }
 
-  function newOrder() {
-    const basket = items.filter(item => item.quantity.valueAsNumber > 0)
-    if (basket.length === 0) return null
+  const newId = () => crypto.getRandomValues(new BigUint64Array(1))[0]
 
-    const key = `order/${crypto.getRandomValues(new BigUint64Array(1))[0]}`
-    const value = basket.map(item => `${item.quantity.valueAsNumber} ${item.key.slice(STOCK.length)}`).join(", ")
-    const takings = basket.map(item => ({ key: item.key, add: -item.quantity.valueAsNumber }))
-    return { key, writes: [{ key, value, if_absent: true }, ...takings] }
+  function newOrder(step) {
+    const chosen = items.filter(item => item.quantity.valueAsNumber > 0)
+    const basket = Object.fromEntries(chosen.map(item => [item.key, item.quantity.valueAsNumber]))
+    return chosen.length > 0 ? { key: `order/${newId()}`, basket, step } : null
   }
 
-  // Returns the text for the buyer, its tone, and whether the order is decided.
-  async function decide({ key, writes }) {
-    let answer = await put(writes)
+  function setOrder(changed) {
+    order = changed
+    if (order) sessionStorage.setItem(OPEN_ORDER, JSON.stringify(order))
+    for (const item of items) item.quantity.disabled = order !== null
+  }
 
-    // An earlier attempt can still arrive after a delivery. The rejection takes the order's key, so that attempt fails.
-    if (answer.reason === "insufficient") {
-      const item = items.find(item => item.key === answer.key)
-      const text = texts.short.replace("{item}", item.label).replace("{count}", answer.value ?? "0")
-      answer = await put([{ key, value: REJECTED, if_absent: true }])
-      if (answer.status === 200) return { text, tone: "warning", isDecided: true }
+  function putOf({ key, basket, step }) {
+    const contents = Object.entries(basket).map(([item, count]) => `${count} ${item.slice(STOCK.length)}`).join(", ")
+    const state = name => ({ key, value: `${name}: ${contents}`, expires: DELETION })
+    const additions = sign => Object.entries(basket).map(([item, count]) => ({ key: item, add: sign * count }))
+
+    const expires = { after_ms: HOLD_MS, writes: [state("expired"), ...additions(+1)] }
+    const writes = {
+      sale: [state("sold"), ...additions(-1)],
+      hold: [{ ...state("held"), expires }, ...additions(-1)],
+      // Either the payment or the expiry changes the order.
+      payment: [{ ...state("sold"), if_value: state("held").value }],
     }
-
-    // After `exists`, the stored value decides.
-    const exists = answer.reason === "exists"
-    if (exists && answer.value === REJECTED) return { text: texts.rejected, tone: "warning", isDecided: true }
-    if (exists || answer.status === 200) return { text: texts.sold, isDecided: true, isSold: true }
-    return { text: `${texts.undecided} ${answer.message ?? ""}`, tone: "critical", isDecided: false }
+    return { id: `${key}/${step}`, reason: step, writes: writes[step] }
   }
 
-  async function buy() {
-    order ??= newOrder()
+  // Sends the put of the order's step. Returns the text for the buyer, and its tone.
+  async function decide() {
+    const { step } = order
+    const answer = await put(putOf(order))
+
+    if (answer.status === 200 && step === "hold") {
+      setOrder({ ...order, step: "held" })
+      return { text: texts.held }
+    }
+    if (answer.status === 200) return sold()
+    if (answer.status !== 412) return { text: `${texts.undecided} ${answer.message ?? ""}`, tone: "critical" }
+    if (step === "payment") return expired()
+
+    // A repeated refusal has no values.
+    const short = ({ key, value }) =>
+      texts.short.replace("{item}", items.find(item => item.key === key).label).replace("{count}", value ?? "0")
+    setOrder(null)
+    return { text: answer.repeated ? texts.rejected : short(answer), tone: "warning" }
+  }
+
+  function sold() {
+    setOrder(null)
+    isSold = true
+    for (const item of items) item.quantity.value = 0
+    return { text: texts.sold }
+  }
+
+  function expired() {
+    setOrder(null)
+    return { text: texts.expired, tone: "warning" }
+  }
+
+  // `step` is "sale" or "hold". A sale of a held basket is its payment.
+  async function take(step) {
+    setOrder(order ?? newOrder(step))
     if (!order) return isSold ? { text: texts.sold } : { text: texts.empty, tone: "warning" }
 
-    sessionStorage.setItem(OPEN_ORDER, JSON.stringify(order))
-    for (const item of items) item.quantity.disabled = true
-    const result = await decide(order)
-    if (!result.isDecided) return result
-
-    order = null
-    isSold = result.isSold
-    for (const item of items) {
-      item.quantity.disabled = false
-      if (isSold) item.quantity.value = 0
-    }
-    return result
+    if (order.step === "held" && step === "hold") return { text: texts.held }
+    if (order.step === "held") setOrder({ ...order, step: "payment" })
+    return decide()
   }
 
   async function deliver() {
-    const answer = await put(items.map(item => ({ key: item.key, add: DELIVERY_ITEMS })))
+    const id = sessionStorage[OPEN_DELIVERY] ??= `delivery/${newId()}`
+    const writes = items.map(item => ({ key: item.key, add: DELIVERY_ITEMS }))
+    const answer = await put({ id, reason: "delivery", writes })
+
+    if (answer.status === 200 || answer.status === 412) sessionStorage.removeItem(OPEN_DELIVERY)
     if (answer.status === 200) return { text: texts.delivered }
     return { text: `${texts.undelivered} ${answer.message ?? ""}`, tone: "critical" }
   }
@@ -124,8 +161,8 @@
     const result = await action()
     await showStock()
 
-    show(result)
-    if (!order) sessionStorage.removeItem(OPEN_ORDER)
+    // The stock's answer can have reported the end of a hold.
+    if (outcome.hidden) show(result)
     shop.ariaBusy = "false"
   }
 
@@ -133,21 +170,22 @@
     outcome.className = `note ${tone}`
     outcome.hidden = false
     outcome.textContent = text
+    // Only now does the buyer know the decision.
+    if (!order) sessionStorage.removeItem(OPEN_ORDER)
   }
 
   if (order) {
-    for (const item of items) {
-      item.quantity.value = -(order.writes.find(write => write.key === item.key)?.add ?? 0)
-      item.quantity.disabled = true
-    }
-    show({ text: texts.undecided, tone: "critical" })
+    setOrder(order)
+    for (const item of items) item.quantity.value = order.basket[item.key] ?? 0
+    show(order.step === "held" ? { text: texts.held } : { text: texts.undecided, tone: "critical" })
   }
 
   shop.addEventListener("submit", event => {
     event.preventDefault()
-    act(buy)
+    act(() => take("sale"))
   })
   shop.addEventListener("input", () => isSold = false)
+  document.querySelector("#hold").addEventListener("click", () => act(() => take("hold")))
   document.querySelector("#deliver").addEventListener("click", event => event.detail > 1 || act(deliver))
 
   // Other buyers change the stock too.

@@ -7,7 +7,7 @@ use crate::prelude::*;
 pub const PATH: &str = "/shop";
 /// The topic with the stock and the orders. It needs `yeoul.put.enable`.
 pub const TOPIC: &str = "shop";
-/// The key and the first stock of each item. The script lists the keys that start with `stock/`.
+/// The key and the first stock of each item. The script omits `stock/` in an order's text.
 pub const STOCK: [(&str, i64); 3] = [("stock/pen", 10), ("stock/ink", 5), ("stock/paper", 3)];
 
 pub(crate) fn routes(routes: &mut Routes) {
@@ -36,6 +36,7 @@ async fn show(cx: Context, _: NoInput) -> Result<Response> {
 
 /// The attributes `data-…` have the texts of the script, which fills their placeholders.
 fn form(cx: &Context) -> Markup {
+    let history = |key: &str| urls::topic(TOPIC).join("value").join("history").with("key", key);
     let labels = [t!(cx, "Pen"), t!(cx, "Ink"), t!(cx, "Paper")];
     let short = t!(cx, "Nothing was sold. {item}: only {count} in stock.", item = "{item}", count = "{count}");
     let undecided = t!(cx, "The order is not confirmed. Select Buy to repeat it. It is sold at most once.");
@@ -45,6 +46,8 @@ fn form(cx: &Context) -> Markup {
             data-unknown=(t!(cx, "unknown"))
             data-empty=(t!(cx, "The basket is empty."))
             data-sold=(t!(cx, "Sold. Thank you for your order."))
+            data-held=(t!(cx, "The basket is held for 30 seconds. Select Buy to pay for it."))
+            data-expired=(t!(cx, "The hold has expired, and the items are back in stock."))
             data-short=(short)
             data-rejected=(t!(cx, "Nothing was sold, because an item was short."))
             data-undecided=(undecided)
@@ -56,6 +59,7 @@ fn form(cx: &Context) -> Markup {
                     th scope="col" { (t!(cx, "Item")) }
                     th.n scope="col" { (t!(cx, "In stock")) }
                     th.n scope="col" { (t!(cx, "Basket")) }
+                    th scope="col" { (t!(cx, "Why this number?")) }
                 } }
                 tbody {
                     @for (&(key, _), label) in STOCK.iter().zip(&labels) {
@@ -63,12 +67,14 @@ fn form(cx: &Context) -> Markup {
                             th scope="row" { (label) }
                             td.n.stock { (t!(cx, "unknown")) }
                             td.n { input type="number" min="0" max="99" value="1" aria-label=(label); }
+                            td { a href=(history(key)) { (t!(cx, "Its changes")) } }
                         }
                     }
                 }
             }
             p.row {
                 button.main #buy { (t!(cx, "Buy")) }
+                button #hold type="button" { (t!(cx, "Hold for 30 seconds")) }
                 button #deliver type="button" { (t!(cx, "Deliver 5 of each")) }
             }
         }

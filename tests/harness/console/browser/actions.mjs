@@ -12,7 +12,9 @@ let page = await context.newPage()
 const findings = []
 // The label and the border of each state that the stock page has shown.
 const stockLooks = new Map()
-watch(page, "http://127.0.0.1:", text => findings.push(text))
+// The stock page polls while its topic is gone, and Chromium logs each 503.
+const isStockOutage = text => text.includes("status of 503") && !page.url().startsWith(base)
+watch(page, "http://127.0.0.1:", text => isStockOutage(text) || findings.push(text))
 // The checks of updates move this clock forward instead of waiting.
 await page.clock.install()
 
@@ -389,9 +391,20 @@ const actions = {
     await page.locator("#shop[aria-busy=false]").waitFor()
   },
 
-  // The broker gets the put, but the page gets no answer. The page's lists have a query.
+  // The broker gets the put, but the page gets no answer. The page's lookups have a query.
   async loseNextPut() {
     await page.route(url => url.pathname.endsWith("/values") && !url.search, route => route.fetch().then(() => route.abort()), { times: 1 })
+  },
+
+  // The next hold expires at once.
+  async shortenNextHold() {
+    const shorten = route => route.continue({ postData: route.request().postData().replace('"after_ms":30000', '"after_ms":1') })
+    await page.route(url => url.pathname.endsWith("/values") && !url.search, shorten, { times: 1 })
+  },
+
+  async shopExplains(row, ...words) {
+    await page.locator("#shop tbody a").nth(Number(row)).click()
+    for (const word of words) await page.getByRole("cell", { name: word, exact: true }).first().waitFor()
   },
 
   // The stock page of examples/inventory.
@@ -399,6 +412,11 @@ const actions = {
   closeStock: () => page.goto("about:blank"),
   sell: sku => page.locator(`#${sku}`).getByRole("button", { name: "Sell 1" }).click(),
   receive: sku => page.locator(`#${sku}`).getByRole("button", { name: "Receive 10" }).click(),
+  chooseWarehouse: name => page.locator("#warehouse").selectOption(name),
+  async stockExplains(sku, ...words) {
+    await page.locator(`#${sku}`).getByRole("button", { name: "Why?" }).click()
+    for (const word of words) await page.getByRole("cell", { name: word, exact: true }).waitFor()
+  },
   stockSays: (...words) => page.locator("#sent").filter({ hasText: words.join(" ") }).waitFor(),
   examine,
 

@@ -20,8 +20,12 @@ pub async fn fill(address: &str) -> Result<(), Failure> {
 
     let delivery =
         |(key, addend): (&str, i64)| PutWrite { key: key.to_owned(), is_addition: true, addend, ..PutWrite::default() };
-    let request =
-        PutValuesRequest { topic: TOPIC.to_owned(), writes: STOCK.map(delivery).into(), ..Default::default() };
+    let request = PutValuesRequest {
+        topic: TOPIC.to_owned(),
+        writes: STOCK.map(delivery).into(),
+        id: Some("first-stock".to_owned()),
+        reason: Some("delivery".to_owned()),
+    };
     let response = cluster.put_values(&request).await?;
     if response.error_code != 0 {
         return Err(Failure::Failed(response.error_message.unwrap_or_default()));
