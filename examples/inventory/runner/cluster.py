@@ -74,10 +74,12 @@ class Cluster:
     def name(self, suffix):
         return self.prefix + suffix
 
-    def create_topic(self, suffix, *settings, partitions=partitions):
+    def create_topic(self, suffix, *settings):
         self.has_topics = True
         configs = [f"--config={setting}" for setting in settings or ["retention.ms=-1"]]
-        self.command("topics", "--create", "--topic", self.name(suffix), "--partitions", partitions, *configs).finish()
+        self.command(
+            "topics", "--create", "--topic", self.name(suffix), "--partitions", self.partitions, *configs
+        ).finish()
         return self.name(suffix)
 
     def move_to_tier(self, topic):

@@ -1,31 +1,24 @@
-"""`run serve`: the shop, its page and the consumer that ends the holds run until Ctrl-C."""
+"""`run serve`: the shop and its page run until Ctrl-C."""
 
 import shlex
-import subprocess
 import sys
 import time
 
 from runner.install import EXAMPLE
 from runner.processes import Failure, free_port, listens
-from shop.shop import Shop, Unavailable
+from shop.shop import WAREHOUSES, Shop, Unavailable
 
-FIRST_STOCK = {f"sku-{number:02}": 10 for number in range(1, 8)}
+FIRST_STOCK = {f"{warehouse}/sku-{number:02}": 10 for warehouse in WAREHOUSES for number in range(1, 8)}
 
 
 def serve(cluster, hold_seconds):
     """Ends only with a signal or a failure."""
     supervisor = cluster.supervisor
-    settings = ["cleanup.policy=compact", "yeoul.get.enable=true", "yeoul.put.enable=true"]
-    topic = cluster.create_topic("stock", *settings, partitions=1)
+    cluster.command("topics", "--create", "--topic", "stock", "--puts").finish()
     try:
         Shop(cluster.http_url).deliver("first", FIRST_STOCK)
     except Unavailable as error:
         raise Failure(f"the first delivery failed: {error}") from None
-
-    consume = ["consume", topic, "--partition", 0, "--offset", "earliest", "--output", "json", *cluster.flags]
-    consumer = supervisor.start("yeoul consume", [cluster.yeoul, *consume], stdout=subprocess.PIPE)
-    end_holds = [sys.executable, EXAMPLE / "shop/shop.py", cluster.http_url]
-    supervisor.start("shop.py", end_holds, stdin=consumer.child.stdout)
 
     port = free_port()
     server = [sys.executable, EXAMPLE / "shop/server.py", port, cluster.http_url, hold_seconds]
@@ -43,11 +36,12 @@ The shop is ready: {url}
 Console: {cluster.http_url}
 
 Sell an item with its button. Or hold a basket, pay for it within {hold_seconds} s, and cancel it:
-  curl {url}/orders/17 -d '{{"items": {{"sku-01": 2, "sku-07": 1}}}}'
+  curl {url}/orders/17 -d '{{"items": {{"seoul/sku-01": 2, "busan/sku-07": 1}}}}'
   curl -X POST {url}/orders/17/pay
   curl -X POST {url}/orders/17/cancel
 
-List the stock and the orders:
+List the stock and the orders, and see why a stock has its number:
   {shlex.quote(str(cluster.yeoul))} get stock {shlex.join(cluster.flags)}
+  {shlex.quote(str(cluster.yeoul))} get stock item/seoul/sku-01 --history {shlex.join(cluster.flags)}
 
 Stop with Ctrl-C. This deletes {cluster.supervisor.folder}"""

@@ -7,25 +7,21 @@ import contextlib
 import json
 import re
 import sys
-from concurrent.futures import ThreadPoolExecutor
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
-from shop import Shop, Unavailable
+from shop import WAREHOUSES, Invalid, Shop, Unavailable
 
 # The items on the page. The last one has no delivery yet.
 SKUS = [*(f"sku-{number:02}" for number in range(1, 8)), "sku-21"]
 NAME = "[A-Za-z0-9_-]{1,64}"
+WAREHOUSE = f"(?:{'|'.join(WAREHOUSES)})"
 # A put has up to 100 keys, and the order is one of them.
 ITEMS_MAX = 99
 QUANTITY_MAX = 1_000_000
 BODY_BYTES_MAX = 16 * 1024
 NEW_STATES = {"pay": "paid", "cancel": "cancelled"}
 OWN_HOST = re.compile(r"(localhost|127\.0\.0\.1|\[::1])(:\d+)?", re.IGNORECASE)
-
-
-class Invalid(Exception):
-    """The request has changed nothing. The message names the field."""
 
 
 def parse_id(text):
@@ -35,36 +31,25 @@ def parse_id(text):
 
 
 def parse_items(body):
-    """Returns {sku: quantity}."""
+    """Returns {WAREHOUSE/SKU: quantity}."""
     try:
         fields = json.loads(body)
     except (ValueError, RecursionError):
         fields = None
     if not isinstance(fields, dict):
-        raise Invalid('Send a JSON object such as {"items": {"sku-07": 1}}.')
+        raise Invalid('Send a JSON object such as {"items": {"seoul/sku-07": 1}}.')
     if unknown := fields.keys() - {"items"}:
         raise Invalid(f"The field `{min(unknown)}` is unknown. Send only `items`.")
 
     items = fields.get("items")
     if not isinstance(items, dict) or not 1 <= len(items) <= ITEMS_MAX:
-        raise Invalid(f"`items` must map 1 to {ITEMS_MAX} skus to their quantities.")
-    for sku, quantity in items.items():
-        if not re.fullmatch(NAME, sku):
-            raise Invalid(f"`items.{sku}` needs a name of 1 to 64 letters, digits, `-` and `_`.")
+        raise Invalid(f"`items` must map 1 to {ITEMS_MAX} items to their quantities.")
+    for item, quantity in items.items():
+        if not re.fullmatch(f"{WAREHOUSE}/{NAME}", item):
+            raise Invalid(f"`items.{item}` must be {'/SKU or '.join(WAREHOUSES)}/SKU. An SKU has the form of an id.")
         if type(quantity) is not int or not 1 <= quantity <= QUANTITY_MAX:
-            raise Invalid(f"`items.{sku}` must be a whole number from 1 to {QUANTITY_MAX}.")
+            raise Invalid(f"`items.{item}` must be a whole number from 1 to {QUANTITY_MAX}.")
     return items
-
-
-def look_up(shop, sku):
-    """An error never means "no stock"."""
-    try:
-        text = shop.get(f"item/{sku}", patience_seconds=0)
-        return {"state": "absent"} if text is None else {"state": "found", "quantity": int(text)}
-    except Unavailable as error:
-        return {"state": "unavailable", "reason": str(error)}
-    except ValueError:
-        return {"state": "unavailable", "reason": f"The value of item/{sku} is not a number."}
 
 
 class Handler(BaseHTTPRequestHandler):
@@ -79,14 +64,17 @@ class Handler(BaseHTTPRequestHandler):
         return True
 
     def do_GET(self):
-        if self.path == "/stock":
-            with ThreadPoolExecutor(len(SKUS)) as pool:
-                items = pool.map(lambda sku: look_up(self.server.shop, sku), SKUS)
-            self.reply(200, json.dumps(dict(zip(SKUS, items, strict=True))))
-        elif self.path == "/":
-            self.reply(200, Path(__file__).with_name("index.html").read_text("utf-8"), "text/html")
-        else:
-            self.fail(404, "The page is at /.")
+        try:
+            if self.path == "/":
+                return self.reply(200, Path(__file__).with_name("index.html").read_text("utf-8"), "text/html")
+            if found := re.fullmatch(f"/stock/({WAREHOUSE})", self.path):
+                values = self.server.shop.get([f"item/{found[1]}/{sku}" for sku in SKUS], patience_seconds=0)
+                return self.reply(200, json.dumps(dict(zip(SKUS, values, strict=True))))
+            if found := re.fullmatch(f"/history/({WAREHOUSE}/{NAME})", self.path):
+                return self.reply(200, json.dumps(self.server.shop.history(found[1])))
+        except Unavailable as error:
+            return self.fail(503, str(error))
+        return self.fail(404, "Use /, /stock/WAREHOUSE or /history/WAREHOUSE/SKU.")
 
     def do_POST(self):
         if self.headers.get("Sec-Fetch-Site", "same-origin") != "same-origin":
@@ -110,8 +98,8 @@ class Handler(BaseHTTPRequestHandler):
     def create(self, kind, name, items):
         shop = self.server.shop
         stored = shop.order(name, items, self.server.hold_seconds) if kind == "orders" else shop.deliver(name, items)
-        if stored["items"] != items:
-            raise Invalid(f"The id `{name}` already has other `items`.")
+        if not stored or stored["items"] != items:
+            raise Invalid(f"The id `{name}` belongs to a deleted order, or has other `items`.")
         self.reply(200 if stored["state"] in ("held", "paid", "received") else 409, json.dumps(stored))
 
     def change(self, order_id, state):

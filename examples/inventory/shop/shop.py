@@ -1,19 +1,17 @@
-"""A shop without a database. The topic `stock` has the keys `item/SKU`, `order/ID` and `delivery/ID`.
+"""A shop without a database. The topic `stock` has the keys `item/WAREHOUSE/SKU` and `order/ID`.
 
-Each change is one put, and is safe to repeat. So any number of these programs can run, and crash.
-As a program, it ends the holds that expire:
-
-    yeoul consume stock --partition 0 --offset earliest --output json | python3 shop.py http://127.0.0.1:9095
+Each change is one put with an id, so it is safe to repeat. Any number of these programs can run, and crash.
 """
 
 import http.client
 import json
-import sys
 import time
 from contextlib import closing
-from urllib.parse import quote, urlsplit
+from urllib.parse import urlencode, urlsplit
 
-PATIENCE_SECONDS = 10
+WAREHOUSES = ["seoul", "busan", "daejeon"]
+# The broker deletes an order 30 days after its last change.
+DELETION = {"after_ms": 30 * 86_400_000}
 # The states that an order can have before each new state.
 EARLIER_STATES = {"paid": ["held"], "cancelled": ["held", "paid"]}
 
@@ -22,91 +20,89 @@ class Unavailable(Exception):
     """The broker gave no decision. A put may be written, so the caller must repeat it."""
 
 
+class Invalid(Exception):
+    """The request has changed nothing. The message names the field."""
+
+
 def additions(items, sign):
-    return [{"key": f"item/{sku}", "add": sign * quantity} for sku, quantity in items.items()]
+    return [{"key": f"item/{item}", "add": sign * quantity} for item, quantity in sorted(items.items())]
+
+
+def order_write(order_id, state, items, **fields):
+    value = json.dumps({"state": state, "items": items}, sort_keys=True)
+    return {"key": f"order/{order_id}", "value": value, "expires": DELETION, **fields}
 
 
 class Shop:
     def __init__(self, broker_url):
         self.address = urlsplit(broker_url).netloc
 
-    def call(self, method, path, body=None, patience_seconds=PATIENCE_SECONDS):
-        """Repeats a request after a 503 or a lost answer. A refused put has a `reason`."""
+    def call(self, path, body=None, patience_seconds=10):
+        """Repeats a request after a 429, a 503 or a lost answer. A refused put has a `reason`."""
         deadline = time.monotonic() + patience_seconds
         while True:
             try:
-                # The broker answers within 5 seconds.
-                with closing(http.client.HTTPConnection(self.address, timeout=6)) as broker:
-                    broker.request(method, f"/api/v1/topics/stock/{path}", body, {"Content-Type": "application/json"})
+                with closing(http.client.HTTPConnection(self.address, timeout=10)) as broker:
+                    headers = {"Content-Type": "application/json"}
+                    broker.request("POST" if body else "GET", f"/api/v1/topics/stock/{path}", body, headers)
                     response = broker.getresponse()
                     status, answer = response.status, json.load(response)
             except (OSError, ValueError, http.client.HTTPException) as error:
                 status, answer = 503, {"message": f"The broker does not answer: {error}"}
 
-            if status in (200, 412) and answer.get("reason") != "not_integer":
+            if status in (200, 412):
                 return answer
-            if status != 503 or time.monotonic() >= deadline:
+            if status == 422:
+                raise Invalid("The id already has other `items`.")
+            if status not in (429, 503) or time.monotonic() >= deadline:
                 raise Unavailable(answer["message"])
             time.sleep(0.2)
 
-    def get(self, key, **options):
-        answer = self.call("GET", f"value?key={quote(key)}", **options)
-        return answer["value"]["text"] if answer["found"] else None
+    def get(self, keys, **options):
+        """Returns the values of one moment, and None for an absent key."""
+        answers = self.call(f"values?{urlencode({'key': keys}, doseq=True)}", **options)["values"]
+        return [answer["value"]["text"] if answer["found"] else None for answer in answers]
 
-    def put(self, *writes):
-        return self.call("POST", "values", json.dumps({"writes": writes}))
+    def put(self, put_id, reason, *writes):
+        return self.call("values", json.dumps({"id": put_id, "reason": reason, "writes": writes}))
+
+    def history(self, item):
+        """Returns all changes of a stock, the oldest first."""
+        path = f"value/history?key=item/{item}&limit=500"
+        pages = [self.call(path)]
+        while pages[-1]["next"] is not None:
+            pages.append(self.call(f"{path}&{urlencode({'after': pages[-1]['next']})}"))
+        return [change for page in pages for change in page["changes"]]
 
     def deliver(self, delivery_id, items):
-        """Adds to the stock, once for each id. Returns the stored delivery."""
-        delivery = {"state": "received", "items": items}
-        write = {"key": f"delivery/{delivery_id}", "value": json.dumps(delivery), "if_absent": True}
-        answer = self.put(write, *additions(items, +1))
-        return json.loads(answer["value"]) if "reason" in answer else delivery
+        answer = self.put(f"delivery/{delivery_id}", "delivery", *additions(items, +1))
+        return {"state": "rejected" if "reason" in answer else "received", "items": items}
 
     def order(self, order_id, items, hold_seconds):
-        """Holds the whole basket, or rejects the order. A repetition returns the stored order."""
-        key = f"order/{order_id}"
-        order = {"state": "held", "items": items, "expires": time.time() + hold_seconds}
-        answer = self.put({"key": key, "value": json.dumps(order), "if_absent": True}, *additions(items, -1))
+        """Holds the whole basket, or rejects the order. Unless it is paid in time, the broker returns the items."""
+        expiry = {
+            "after_ms": hold_seconds * 1000,
+            "writes": [order_write(order_id, "expired", items), *additions(items, +1)],
+        }
+        held = order_write(order_id, "held", items, if_absent=True, expires=expiry)
+        answer = self.put(held["key"], "order", held, *additions(items, -1))
 
-        # An earlier attempt can still arrive after a delivery. The rejection takes the key, so that attempt fails.
-        if answer.get("reason") == "insufficient":
-            order = {"state": "rejected", "items": items, "short": answer["key"].removeprefix("item/")}
-            answer = self.put({"key": key, "value": json.dumps(order), "if_absent": True})
-        return json.loads(answer["value"]) if "reason" in answer else order
+        if answer.get("reason") not in (None, "exists"):
+            short = [failure["key"].removeprefix("item/") for failure in answer["failures"]]
+            return {"state": "rejected", "items": items, "short": short}
+        # A repetition gets the first answer, but the order can be paid or expired by now.
+        return self.stored(order_id)
 
     def change(self, order_id, state):
-        """Makes an order `paid` or `cancelled`, if its state allows that. Returns the order, or None."""
-        key = f"order/{order_id}"
-        stored = self.get(key)
-        while stored and json.loads(stored)["state"] in EARLIER_STATES[state]:
-            stored = self.replace(key, stored, state)
-        return stored and json.loads(stored)
+        """Makes an order `paid` or `cancelled`, if its state allows that. `if_value` decides a race with the expiry."""
+        order = self.stored(order_id)
+        for earlier in EARLIER_STATES[state]:
+            if order and order["state"] == earlier:
+                write = order_write(order_id, state, order["items"], if_value=json.dumps(order, sort_keys=True))
+                returned = additions(order["items"], +1) if state == "cancelled" else []
+                self.put(f"order/{order_id}/{earlier}-{state}", state, write, *returned)
+                order = self.stored(order_id)
+        return order
 
-    def replace(self, key, stored, state):
-        """Gives an order a new state, unless another writer was faster. Returns the order's current text."""
-        order = json.loads(stored)
-        changed = json.dumps(order | {"state": state})
-        returned = [] if state == "paid" else additions(order["items"], +1)
-        answer = self.put({"key": key, "value": changed, "if_value": stored}, *returned)
-        return answer["value"] if "reason" in answer else changed
-
-    def end_holds(self, records):
-        """All holds have the same duration, so they expire in the order of the topic."""
-        for record in records:
-            if not (record["value"] or "").startswith('{"state": "held"'):
-                continue
-            time.sleep(max(0, json.loads(record["value"])["expires"] - time.time()))
-
-            # If the order is paid or cancelled by now, the condition fails.
-            while True:
-                try:
-                    self.replace(record["key"], record["value"], "expired")
-                    break
-                except Unavailable as error:
-                    print(f"{record['key']} is still held: {error}", file=sys.stderr)
-                    time.sleep(1)
-
-
-if __name__ == "__main__":
-    Shop(sys.argv[1]).end_holds(map(json.loads, sys.stdin))
+    def stored(self, order_id):
+        return json.loads(self.get([f"order/{order_id}"])[0] or "null")

@@ -1,4 +1,4 @@
-"""`run serve`: the shop decides each request at once, and its consumer ends the holds."""
+"""`run serve`: the shop decides each request at once, and the broker ends the holds."""
 
 import contextlib
 import json
@@ -31,13 +31,14 @@ class Shop:
         return answer.status, answer.json()
 
     def post(self, path, **items):
-        """Returns the status, and the state of the order or the delivery."""
+        """Returns the status, and the state of the order or the delivery. The items are in Seoul."""
+        items = {f"seoul/{sku}": quantity for sku, quantity in items.items()}
         status, answer = self.send(path, json.dumps({"items": items}) if items else None)
         return status, answer.get("state")
 
     def stock(self, sku):
         console = Browser(types.SimpleNamespace(http_port=self.console_port))
-        return int(console.api(f"/topics/stock/value?key=item/{sku}")["value"]["text"])
+        return int(console.api(f"/topics/stock/value?key=item/seoul/{sku}")["value"]["text"])
 
 
 @contextlib.contextmanager
@@ -64,13 +65,15 @@ def shop(tmp_path_factory):
         yield shop
 
 
-def test_the_printed_commands_hold_pay_cancel_and_list(shop):
+def test_the_printed_commands_hold_pay_cancel_list_and_explain(shop):
     commands = re.findall(r"^  (.*)", shop.greeting, re.MULTILINE)
 
-    *answers, listed = (subprocess.check_output(it, shell=True, stderr=subprocess.DEVNULL) for it in commands)
+    *answers, listed, history = (subprocess.check_output(it, shell=True, stderr=subprocess.DEVNULL) for it in commands)
 
     assert [json.loads(it)["state"] for it in answers] == ["held", "paid", "cancelled"]
-    assert re.search(rb"^item/sku-07 +10$", listed, re.MULTILINE), listed
+    assert re.search(rb"^item/busan/sku-07 +10$", listed, re.MULTILINE), listed
+    rows = [line.split()[1:4] for line in history.decode().splitlines()[1:]]
+    assert rows == [["+10", "10", "delivery"], ["-2", "8", "order"], ["+2", "10", "cancelled"]]
 
 
 def test_each_of_30_buyers_for_10_baskets_gets_the_decision(shop):
@@ -99,24 +102,25 @@ def test_each_request_has_its_effect_once_however_often_it_arrives(shop):
 
 
 def test_a_rejected_order_names_the_short_item_and_stays_rejected_after_a_delivery(shop):
-    status, order = shop.send("/orders/early", '{"items": {"sku-02": 1, "cap": 1}}')
-    assert (status, order["short"]) == (409, "cap")
+    status, order = shop.send("/orders/early", '{"items": {"seoul/sku-02": 1, "seoul/cap": 1}}')
+    assert (status, order["short"]) == (409, ["seoul/cap"])
 
     shop.post("/deliveries/caps", cap=1)
 
-    assert shop.send("/orders/early", '{"items": {"sku-02": 1, "cap": 1}}') == (409, order)
-    assert shop.post("/orders/early/cancel") == (409, "rejected")
+    assert shop.send("/orders/early", '{"items": {"seoul/sku-02": 1, "seoul/cap": 1}}') == (409, order)
+    assert shop.post("/orders/early/cancel") == (404, None)
     assert (shop.stock("sku-02"), shop.stock("cap")) == (10, 1)
 
 
 @pytest.mark.parametrize(
     ("body", "field"),
     [
-        ('{"items": {"sku-03": 1}, "qty": 1}', "`qty`"),
-        ('{"items": {"sku-03": -1}}', "`items.sku-03`"),
-        ('{"items": {"sku-03": true}}', "`items.sku-03`"),
-        ('{"items": {"sku-03": "1"}}', "`items.sku-03`"),
+        ('{"items": {"seoul/sku-03": 1}, "qty": 1}', "`qty`"),
+        ('{"items": {"seoul/sku-03": -1}}', "`items.seoul/sku-03`"),
+        ('{"items": {"seoul/sku-03": true}}', "`items.seoul/sku-03`"),
+        ('{"items": {"seoul/sku-03": "1"}}', "`items.seoul/sku-03`"),
         ('{"items": {"sku 03": 1}}', "`items.sku 03`"),
+        ('{"items": {"paris/sku-03": 1}}', "`items.paris/sku-03`"),
         ('{"items": {}}', "`items`"),
         ('{"items":', "JSON"),
     ],
@@ -132,13 +136,13 @@ def test_an_invalid_order_gets_400_with_its_field_and_the_shop_continues(shop, b
 
 @pytest.mark.parametrize("path", ["/orders/a.b", "/orders/a.b/pay", "/deliveries/"])
 def test_an_invalid_id_gets_400_with_the_rule_for_ids(shop, path):
-    status, answer = shop.send(path, '{"items": {"sku-03": 1}}')
+    status, answer = shop.send(path, '{"items": {"seoul/sku-03": 1}}')
 
     assert status == 400
     assert "The id needs" in answer["error"]
 
 
-def test_the_consumer_returns_the_items_of_an_expired_hold_but_not_those_of_a_decided_order(tmp_path):
+def test_the_broker_returns_the_items_of_an_expired_hold_but_not_those_of_a_decided_order(tmp_path):
     with serving(tmp_path, 1) as shop:
         shop.post("/deliveries/pens", pen=7)
         shop.post("/orders/paid", pen=1)

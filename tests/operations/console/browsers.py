@@ -96,7 +96,7 @@ def stock_page(broker):
 
 def refuses_other_sites(address):
     for headers in ({"Host": "localhost.evil.example"}, {"Origin": "http://evil.example"}):
-        for method, path in (("GET", "/stock"), ("POST", "/orders/1/cancel")):
+        for method, path in (("GET", "/stock/seoul"), ("POST", "/orders/1/cancel")):
             with contextlib.closing(
                 http.client.HTTPConnection(address.removeprefix("http://"), timeout=SECONDS_MAX)
             ) as connection:
@@ -197,13 +197,14 @@ def test_the_stock_page_shows_each_decision_and_tells_absent_and_unavailable_apa
     """The suite `inventory` tests the shop behind this page."""
     person.admin.create_topics([NewTopic("stock", 1, config=PUTS)])["stock"].result(SECONDS_MAX)
     console = Browser(person.broker)
-    console.api("/topics/stock/values", "POST", {"writes": [{"key": "item/sku-07", "add": 1}]})
+    console.api("/topics/stock/values", "POST", {"writes": [{"key": "item/seoul/sku-07", "add": 1}]})
 
     with stock_page(person.broker) as address:
         refuses_other_sites(address)
         person.do(f"openStock {address}", "stockShows sku-07 found 1", "stockShows sku-21 absent –", "examine")
         person.do("sell sku-07", "stockSays sku-07: sold.", "stockShows sku-07 sold-out 0")
         person.do("receive sku-21", "stockSays sku-21: the delivery has arrived.", "stockShows sku-21 found 10")
+        person.do("stockExplains sku-07 -1 order", "examine", "chooseWarehouse busan", "stockShows sku-21 absent –")
         (order,) = console.api("/topics/stock/values?prefix=order/")["values"]
         assert json.loads(order["value"]["text"])["state"] == "paid"
 
