@@ -1,11 +1,14 @@
--- wrk's script for put.py. Each request sells a basket with a new order key, and each answer must be 200.
--- Arguments: a unique name for this run, the first and the last number for each of the three items, and optionally "delete".
--- With "delete", each basket also deletes an earlier order.
+-- wrk's script for put.py. Each request sells a basket, and each answer must be 200.
+-- Arguments: a unique name for this run, the first and the last number for each of the three items, the kind of
+-- basket, and the time after which its order expires, in ms. The kinds:
+--   plain     an order and its items
+--   hold      an id, a reason, the items, and an order whose expiry returns them
+--   deleted   the same, but the expiry only deletes the order
+--   items     an id, a reason and the items
 
-local ORDERS_KEPT = 200
 local failures = dofile(debug.getinfo(1, "S").source:match("^@(.-)[^/]*$") .. "failures.lua")
 local threads = {}
-local prefix, ranges, deletes
+local prefix, ranges, kind, after_ms
 local count = 0
 
 function setup(thread)
@@ -19,22 +22,42 @@ function init(arguments)
   for index = 1, 6 do
     ranges[index] = tonumber(arguments[index + 1])
   end
-  deletes = arguments[8] == "delete"
+  kind, after_ms = arguments[8], arguments[9]
   wrong = 0
   wrk.headers["Content-Type"] = "application/json"
-  math.randomseed(os.time() * 100 + number)
+  math.randomseed(tonumber(arguments[1]) % 1e9 * 100 + number)
+end
+
+local function additions(items, addend)
+  return string.format(
+    '{"key":"item-%d","add":%d},{"key":"item-%d","add":%d},{"key":"item-%d","add":%d}',
+    items[1], addend, items[2], addend, items[3], addend
+  )
+end
+
+local function order(key, items)
+  local start = '{"key":"' .. key .. '","if_absent":true,"value":'
+  if kind == "plain" then
+    return start .. '"sold"},'
+  elseif kind == "deleted" then
+    return start .. '"sold","expires":{"after_ms":' .. after_ms .. "}},"
+  elseif kind == "hold" then
+    local stored = '{"key":"' .. key .. '","value":"expired"},' .. additions(items, 1)
+    return start .. '"held","expires":{"after_ms":' .. after_ms .. ',"writes":[' .. stored .. "]}},"
+  end
+  return ""
 end
 
 function request()
   count = count + 1
-  local writes = { '{"key":"' .. prefix .. count .. '","value":"sold","if_absent":true}' }
+  local key = prefix .. count
+  local items = {}
   for index = 1, 5, 2 do
-    table.insert(writes, '{"key":"item-' .. math.random(ranges[index], ranges[index + 1]) .. '","add":-1}')
+    table.insert(items, math.random(ranges[index], ranges[index + 1]))
   end
-  if deletes and count > ORDERS_KEPT then
-    table.insert(writes, '{"key":"' .. prefix .. (count - ORDERS_KEPT) .. '","delete":true}')
-  end
-  return wrk.format("POST", nil, nil, '{"writes":[' .. table.concat(writes, ",") .. "]}")
+
+  local names = kind == "plain" and "" or '"id":"' .. key .. '","reason":"sale",'
+  return wrk.format("POST", nil, nil, "{" .. names .. '"writes":[' .. order(key, items) .. additions(items, -1) .. "]}")
 end
 
 function response(status)

@@ -1,10 +1,12 @@
-"""Baskets a second, beside PostgreSQL and etcd: python -m bench.put [rate] [slow] [three] [caller] [unused] [memory]
+"""Puts beside PostgreSQL and etcd: python -m bench.put [rate slow restart lists due imports memory three caller unused]
 
 Each basket has an order and three of 10,000 items. All programs flush before they answer.
-`rate` measures one node and PostgreSQL, also with one item in every basket. `slow` adds 2.6 ms to each of their flushes.
+`rate` measures holds with ids on one node and on PostgreSQL, also with one item in every basket. `slow` adds 2.6 ms to each flush.
+`restart` times the first put after a start with 10 million keys and 40 million records.
+`lists` times a list of 150,000 keys before and after their history has grown tenfold, and `imports` times their import.
+`due` lets 100,000 holds expire at once, beside a buyer. `memory` sells 20 million baskets, whose orders and ids expire.
 `three` measures three nodes and three members of etcd. `caller` compares one put with a lookup and a produce.
 `unused` compares a topic without puts on two brokers: one has a topic with puts, and one has none or is OLD_YEOUL.
-`memory` sells two million baskets, and deletes their orders.
 It needs wrk, PostgreSQL, etcd, Go and a C compiler. As root on Debian, it installs the first two, and etcd with micromamba.
 SCALE multiplies the sizes, and BENCH_DIR selects the disk. Exits with 1 if a target is missed.
 """
@@ -12,12 +14,15 @@ SCALE multiplies the sizes, and BENCH_DIR selects the disk. Exits with 1 if a ta
 import contextlib
 import json
 import os
+import random
 import re
 import shutil
 import statistics
 import tempfile
 import time
 from collections import namedtuple
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from http.client import HTTPConnection
 from pathlib import Path
 
@@ -28,7 +33,7 @@ from bench.bad_machines import SCALE, report, run_tool
 from bench.delays import flush_environment
 from bench.disk import require_space
 from bench.erasure import cpu_seconds_of
-from bench.get import CONNECTIONS, LOGIN, ROUND_SECONDS, ROUNDS, THREADS, output_of, require
+from bench.get import CONNECTIONS, LOGIN, ROUND_SECONDS, ROUNDS, THREADS, output_of, report_limit, require
 from bench.parts import by_name, run_parts
 from bench.schemas import in_turns, report_ratio
 from tests.harness.checks import check, same, wait_until
@@ -37,7 +42,7 @@ from tests.harness.console.web import Browser, add_console, basic, wait_for_cons
 from tests.harness.logs import spawn_logged
 from tests.harness.ports import reserve_port, reserve_ports
 from tests.harness.postgres import database
-from tests.harness.puts import Stock
+from tests.harness.puts import JSON, Stock
 from tests.harness.security.acls import Client, acl, add_logins
 from tests.runner.build_folder import CACHE
 
@@ -52,15 +57,26 @@ POPULAR = [*SPREAD[:2], (ITEMS - 1, ITEMS - 1)]
 FLUSH_MS = 2.6
 ETCD = "etcd=3.4.16"
 
+# No hold expires during a measurement of rates.
+HOLD_MS = 3_600_000
+LISTED_KEYS = max(300, int(150_000 * SCALE))
+
+# The index finds the holds that are due. Like a topic's history, the ledger has no index.
 SCHEMA = f"""
 create table stock (id int primary key, units bigint not null check (units >= 0)) with (fillfactor = 70);
-create table orders (id bigint primary key, state text);
+create table orders (id bigint primary key, state text, items int[], expires timestamptz);
+create index on orders (expires) where state = 'held';
+create table ledger (at timestamptz, item int, change bigint, units bigint, reason text, who text, put bigint);
 insert into stock select id, {UNITS} from generate_series(0, {ITEMS - 1}) id;
-create function buy(order_id bigint, a int, b int, c int) returns void language plpgsql as $$ begin
-  insert into orders values (order_id, 'sold');
-  update stock set units = units - 1 where id = a;
-  update stock set units = units - 1 where id = b;
-  update stock set units = units - 1 where id = c;
+create function buy(order_id bigint, a int, b int, c int) returns void language plpgsql as $$
+declare left_a bigint; left_b bigint; left_c bigint;
+begin
+  insert into orders values (order_id, 'held', array[a, b, c], now() + interval '{HOLD_MS} milliseconds');
+  update stock set units = units - 1 where id = a returning units into left_a;
+  update stock set units = units - 1 where id = b returning units into left_b;
+  update stock set units = units - 1 where id = c returning units into left_c;
+  insert into ledger values (now(), a, -1, left_a, 'sale', session_user, order_id),
+    (now(), b, -1, left_b, 'sale', session_user, order_id), (now(), c, -1, left_c, 'sale', session_user, order_id);
 end $$
 """
 
@@ -101,16 +117,13 @@ def filled(cluster, settings=None):
     return stock
 
 
-def wrk(stock, ranges, connections=CONNECTIONS, node_id=1, deletes=False):
+def wrk(stock, ranges, connections=CONNECTIONS, node_id=1, kind="hold", after_ms=HOLD_MS):
+    """put.lua lists the kinds of baskets."""
     require("wrk", "wrk")
     load = ["-t", min(THREADS, connections), "-c", connections, "-d", ROUND_SECONDS, "--timeout", 10]
     request = ["-s", FOLDER / "put.lua", "-H", f"Authorization: {LOGIN['Authorization']}"]
     url = f"http://127.0.0.1:{stock.cluster[node_id].http_port}{stock.path}"
-    arguments = [
-        time.time_ns() // 1_000_000,
-        *(end for ends in ranges for end in ends),
-        "delete" if deletes else "keep",
-    ]
+    arguments = [time.time_ns() // 1_000_000, *(end for ends in ranges for end in ends), kind, after_ms]
     said = output_of("wrk", *load, *request, url, "--", *arguments)
 
     baskets, seconds, median_ms, failures = map(float, said.splitlines()[-1].split())
@@ -220,7 +233,7 @@ def rate():
             lambda: wrk(stock, POPULAR).per_second,
         )
         check_conservation(stock)
-    yield report_rates("PostgreSQL and one node", base, own, 0.5)
+    yield report_rates("PostgreSQL and one node, with an id and a hold", base, own, 1.5)
     yield report_rates("the same, with one item in every basket", base_popular, own_popular, 1)
     yield report_rates("one node, without and with that item", own, own_popular, 0.8)
 
@@ -236,14 +249,145 @@ def slow():
 
             base, own = medians(lambda: pgbench(port, POPULAR), lambda: wrk(stock, POPULAR).per_second)
             check_conservation(stock)
-    yield report_rates(f"PostgreSQL and one node, one item in every basket, {FLUSH_MS} ms for each flush", base, own, 5)
+    yield report_rates(
+        f"PostgreSQL and one node, one item in every basket, {FLUSH_MS} ms for each flush", base, own, 10
+    )
+
+
+def timed(work, *arguments, **options):
+    """Returns the seconds of a call."""
+    began = time.monotonic()
+    work(*arguments, **options)
+    return time.monotonic() - began
+
+
+def import_items(stock, numbers, name):
+    """Adds to these items. Returns the seconds of the whole command."""
+    with tempfile.NamedTemporaryFile("w", suffix=".csv") as sheet:
+        sheet.write("key,add\n" + "".join(f"item-{number},{UNITS}\n" for number in numbers))
+        sheet.flush()
+        return timed(stock.run, "put", "--import", sheet.name, "--id", name, seconds=3600)
+
+
+def imports():
+    with running() as cluster:
+        topics = [Stock(cluster, f"stock-{number}") for number in range(ROUNDS)]
+        seconds = statistics.median(import_items(stock, range(LISTED_KEYS), "first") for stock in topics)
+        same(len(topics[0].run("get").stdout.splitlines()) - 1, LISTED_KEYS)
+    yield report_limit(f"an import of {LISTED_KEYS:,} rows", seconds, 3, "s")
+
+
+def lists():
+    """After imports, the current values are neighbors in the log. After baskets, they are spread over many batches."""
+    third = LISTED_KEYS // 3
+    ranges = [(first, first + third - 1) for first in (0, third, 2 * third)]
+    with running() as cluster:
+        new, imported, sold = topics = [Stock(cluster, name, user="alice") for name in ("new", "imported", "sold")]
+        for stock in topics:
+            import_items(stock, range(LISTED_KEYS), "0")
+        for number in range(1, 10):
+            import_items(imported, range(LISTED_KEYS), number)
+        records = LISTED_KEYS
+        while records < 10 * LISTED_KEYS:
+            records += 3 * wrk(sold, ranges, kind="items").baskets
+
+        base, *grown = medians(*(partial(timed, stock.run, "get", seconds=600) for stock in (new, imported, sold)))
+    histories = ["10 times the history, from imports", f"{records / LISTED_KEYS:.0f} times the history, from baskets"]
+    for history, seconds in zip(histories, grown, strict=True):
+        result = f"{base:.2f} and {seconds:.2f} s ({seconds / base:.2f}×)"
+        yield report(f"a list of {LISTED_KEYS:,} keys, new and at {history}", result, "≤ 2×", seconds <= 2 * base)
+
+
+def restart():
+    keys = max(1000, int(10_000_000 * SCALE))
+    with running() as cluster:
+        require_space(cluster.home, 8 * SCALE, "put restart")
+        stock = Stock(cluster, "stock", user="alice")
+        for number in range(4):
+            for first in range(0, keys, 1_000_000):
+                import_items(stock, range(first, min(keys, first + 1_000_000)), f"{number}-{first}")
+
+        def has_sold(number):
+            sale = json.dumps({"id": f"sale-{number}", "writes": [{"key": f"item-{keys - 1}", "add": -1}]})
+            with contextlib.suppress(OSError):
+                return stock.browser(cluster[1]).request("POST", stock.path, sale, JSON).status == 200
+            return False
+
+        seconds = []
+        for number in range(ROUNDS):
+            cluster[1].stop()
+            began = time.monotonic()
+            cluster[1].spawn()
+            wait_until(partial(has_sold, number), 600, "a put succeeds", pause=0.01)
+            seconds.append(time.monotonic() - began)
+        same(int(stock.run("get", f"item-{keys - 1}").stdout), 4 * UNITS - ROUNDS)
+    figure = f"the first put after a clean restart, with {keys:,} keys and {4 * keys:,} records"
+    yield report_limit(figure, statistics.median(seconds), 2, "s")
+
+
+def hold_until(stock, number, deadline):
+    """Sends 50 holds in one put. Each has a unit of `popular`, and of two other items."""
+    items = ["popular", f"item-{number % THIRD}", f"item-{THIRD + number % THIRD}"]
+    after_ms = round(1000 * (deadline - time.time()))
+    check(after_ms > 0, "the first holds are due before the last one is placed")
+
+    writes = [{"key": item, "add": -50} for item in items]
+    for key in (f"hold/{number}-{index}" for index in range(50)):
+        stored = [{"key": key, "value": "expired"}, *({"key": item, "add": 1} for item in items)]
+        writes.append({"key": key, "value": "held", "expires": {"after_ms": after_ms, "writes": stored}})
+    stock.put(writes)
+
+
+def buy_while(stock, goes_on):
+    """Returns the p99 of a single buyer in ms."""
+    seconds = []
+    with contextlib.closing(HTTPConnection("127.0.0.1", stock.cluster[1].http_port, timeout=SECONDS_MAX)) as broker:
+        while len(seconds) < 2 or goes_on():
+            name = f"order/{time.time_ns()}"
+            items = [{"key": f"item-{random.randint(*ends)}", "add": -1} for ends in SPREAD]
+            body = json.dumps({"id": name, "writes": [{"key": name, "value": "sold"}, *items]})
+            began = time.monotonic()
+            broker.request("POST", stock.path, body, LOGIN | JSON)
+            answer = broker.getresponse()
+            text = answer.read()
+            seconds.append(time.monotonic() - began)
+            check(answer.status == 200, f"a basket is not sold: {text}")
+    return 1000 * statistics.quantiles(seconds, n=100, method="inclusive")[-1]
+
+
+def due():
+    puts = max(2, int(2000 * SCALE))
+    with running() as cluster, ThreadPoolExecutor(4) as pool:
+        stock = filled(cluster)
+        stock.put([{"key": "popular", "add": 50 * puts}])
+        deadline = time.time() + 2 * ROUND_SECONDS + 2 + puts / 50
+        list(pool.map(partial(hold_until, stock, deadline=deadline), range(puts)))
+
+        def returned():
+            return int(stock.browser().api("/topics/stock/value?key=popular")["value"]["text"])
+
+        def end_of_holds():
+            wait_until(lambda: returned() == 50 * puts, 600, "all holds have ended", pause=0.05)
+            return time.time()
+
+        time.sleep(max(0, deadline - ROUND_SECONDS - 0.5 - time.time()))
+        ended = pool.submit(end_of_holds)
+        quiet_ms = buy_while(stock, lambda: time.time() < deadline - 0.5)
+        same(returned(), 0)
+        time.sleep(max(0, deadline - time.time()))
+        busy_ms = buy_while(stock, lambda: not ended.done())
+    yield report_limit(f"the end of {50 * puts:,} holds that are due at once", ended.result() - deadline, 5, "s")
+    result = f"{quiet_ms:.1f} and {busy_ms:.1f} ms ({busy_ms / quiet_ms:.1f}×)"
+    yield report("a buyer's p99, before and meanwhile", result, "≤ 3×", busy_ms <= 3 * quiet_ms)
 
 
 def three():
     with running(3) as cluster, etcd() as etcd_rate:
         stock = filled(cluster)
         base, own, forwarded = medians(
-            etcd_rate, lambda: wrk(stock, SPREAD).per_second, lambda: wrk(stock, SPREAD, node_id=2).per_second
+            etcd_rate,
+            lambda: wrk(stock, SPREAD, kind="plain").per_second,
+            lambda: wrk(stock, SPREAD, node_id=2, kind="plain").per_second,
         )
         cluster.partition(stock.name, leader=1)
         check_conservation(stock)
@@ -275,7 +419,7 @@ def caller():
         lookup, produce, put = medians(
             lambda: get.wrk(cluster[1], "few", get.FEW_KEYS, 1)[1],
             lambda: produce_ms(producer, "plain"),
-            lambda: wrk(stock, SPREAD, 1).median_ms,
+            lambda: wrk(stock, SPREAD, 1, kind="plain").median_ms,
         )
     result = f"{lookup:.2f} + {produce:.2f} and {put:.2f} ms ({put / (lookup + produce):.2f}×)"
     yield report(
@@ -300,15 +444,22 @@ def unused():
 
 
 def memory():
-    """The first half fills the tail and the other buffers. An order that stayed in the index would cost about 24 bytes."""
-    baskets_min = int(2_000_000 * SCALE)
-    settings = {"delete.retention.ms": 1000, "segment.ms": 1000, "min.cleanable.dirty.ratio": 0.1}
+    """The first half fills the tail and the other buffers. An order or an id that stayed in the index would cost about 24 bytes."""
+    baskets_min = int(20_000_000 * SCALE)
+    life_ms = max(1000, int(60_000 * SCALE))
+    # Compaction keeps the disk small.
+    settings = {
+        "yeoul.put.id.retention.ms": life_ms,
+        "min.compaction.lag.ms": 0,
+        "delete.retention.ms": 1000,
+        "segment.ms": life_ms,
+    }
 
     with running(properties={"log.cleaner.backoff.ms": 500}) as cluster:
         stock = filled(cluster, settings)
         sold, allocated, indexed = [], [], []
         while len(sold) < 8 or sold[-1] < baskets_min:
-            sold.append((sold[-1] if sold else 0) + wrk(stock, SPREAD, deletes=True).baskets)
+            sold.append((sold[-1] if sold else 0) + wrk(stock, SPREAD, kind="deleted", after_ms=life_ms).baskets)
             allocated.append(measure.allocated_bytes(cluster[1].pid()))
             metrics = Browser(cluster[1], basic("admin")).get("/metrics").body.decode()
             indexed.append(float(re.search(r'^yeoul_get_index_bytes\{.*"stock".*} (\S+)', metrics, re.MULTILINE)[1]))
@@ -321,4 +472,4 @@ def memory():
 
 
 if __name__ == "__main__":
-    run_parts(__doc__, by_name(rate, slow, three, caller, unused, memory))
+    run_parts(__doc__, by_name(rate, slow, restart, lists, due, imports, memory, three, caller, unused))
