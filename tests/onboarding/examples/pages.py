@@ -13,7 +13,7 @@ GUIDE = [
     "docs/concepts/topics.md",
     "docs/tutorials/production.md",
     "docs/how-to/troubleshooting.md",
-    "docs/how-to/develop/reserve-stock.md",
+    "docs/how-to/develop/keys.md",
 ]
 DOCUMENTS = [
     "README.md",
@@ -23,7 +23,7 @@ DOCUMENTS = [
     "docs/tutorials/demo.md",
     "docs/tutorials/local-cluster.md",
     *[f"docs/how-to/operate/{page}.md" for page in ["scaling", "two-brokers", "erasure", "tiering"]],
-    *[f"docs/how-to/analyze/{page}.md" for page in ["sql", "upsert", "get"]],
+    *[f"docs/how-to/analyze/{page}.md" for page in ["sql", "upsert"]],
     *[f"docs/how-to/develop/{page}.md" for page in ["schemas", "share-groups"]],
     *GUIDE,
     "examples/README.md",

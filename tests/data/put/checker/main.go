@@ -1,7 +1,7 @@
 // Checks that a history of puts and lookups is linearizable: checker HISTORY.json [PICTURE.html]
 //
 // It prints Ok, Illegal or Unknown. Unless the history is Ok, it draws the longest valid orders into the picture.
-// The model follows docs/reference/puts.md, and shares no code with the broker.
+// The model follows docs/reference/keys.md, and shares no code with the broker.
 package main
 
 import (
