@@ -61,8 +61,8 @@ impl Cluster {
     /// other put only if it was not sent, or if a stopping broker has not appended it.
     ///
     /// The caller must check the response. Its error is REQUEST_TIMED_OUT if the put may be written, also after a lost
-    /// connection. POLICY_VIOLATION comes with a refusal. UNSUPPORTED_VERSION means that a field needs a higher level of
-    /// `yeoul.put.version`, and DUPLICATE_RESOURCE that the id belongs to other writes.
+    /// connection. POLICY_VIOLATION comes with a refusal. UNSUPPORTED_VERSION means that a field needs a higher level
+    /// of `yeoul.put.version`, and DUPLICATE_RESOURCE that the id belongs to other writes.
     ///
     /// # Errors
     /// Only if nothing was written, such as [`ClientError::UnsupportedApi`] from Apache Kafka.
