@@ -13,12 +13,13 @@ use yeoul_tools::java::kafka_syntax::{SortedWords, sort_words};
 pub const SHORT_FORM: &str = "--short-form";
 
 /// The commands that accept words, and the flag that a name stands for.
-const NAME_FLAGS: [(&str, &str); 17] = [
+const NAME_FLAGS: [(&str, &str); 18] = [
     ("console-producer", "--topic"),
     ("console-consumer", "--topic"),
     ("console-share-consumer", "--topic"),
     ("topics", "--topic"),
     ("configs", "--topic"),
+    ("delete-records", "--topic"),
     ("erase", "--topic"),
     ("cache", "--topic"),
     ("scrub", "--topic"),
@@ -52,13 +53,13 @@ pub fn as_flags(program: &Command, tool: &Command, words: &[OsString]) -> Option
 
     if tool.get_arguments().any(is_action) {
         flags.push(format!("--{}", action(tool, &given, &mut plain)?).into());
-    } else if given.iter().any(|flag| flag.get_long() == Some("topic")) {
+    } else if given.iter().any(|flag| matches!(flag.get_long(), Some("topic" | "offset-json-file"))) {
         return None;
     }
 
     // A word after `--` is a name, even if it looks like a flag or a verb.
     plain.extend(rest);
-    if name_flag.is_empty() && !plain.is_empty() {
+    if (name_flag.is_empty() && !plain.is_empty()) || (tool.get_name() == "delete-records" && plain.is_empty()) {
         return None;
     }
 
@@ -191,6 +192,7 @@ mod tests {
             ("configs orders --all", "configs --short-form --all --describe --topic orders"),
             ("groups", "groups --short-form --list"),
             ("groups a --profile p", "consumer-groups --short-form --profile p --describe --group a"),
+            ("delete-records orders --execute", "delete-records --short-form --execute --topic orders"),
             ("erase orders --key k", "erase --key k --topic orders"),
             ("lake drop orders --location l", "lake drop --location l --topic orders"),
             ("topics describe -- -x", "topics --short-form --describe --topic -x"),
@@ -234,6 +236,8 @@ mod tests {
             "yeoul topics remove a",
             "yeoul groups --list a",
             "yeoul configs",
+            "yeoul delete-records",
+            "yeoul delete-records --offset-json-file f orders",
             "yeoul topics --alter --topic a --config b=c",
             "yeoul topics --list alter --config b=c",
         ] {

@@ -259,7 +259,7 @@ def test_a_pattern_spares_internal_topics(broker, greetings):
 
     preview = printed(broker, "topics delete --regex _.*|greetings")
 
-    assert preview.startswith("Would delete topic greetings.\nNothing was changed.")
+    assert [line for line in preview.splitlines() if "delete topic" in line] == ["Would delete topic greetings."]
     for line in ("delete _schemas", "delete _schemas --execute", "--delete --topic __consumer_offsets"):
         printed(broker, f"topics {line}", 1)
 

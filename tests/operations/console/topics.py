@@ -479,22 +479,23 @@ def test_pages_skip_the_gaps_of_a_compacted_topic(topics):
 
 def test_a_setting_changes_as_its_preview_and_its_command_say(topics):
     browser, now_ms = topics.browser, int(time.time() * 1000)
-    topics.create("events")
+    topics.create("events", yeoul_retention_arrival_enable="false")
     topics.append("events", [(now_ms - hours * HOUR_MS, None, b"event") for hours in (30, 20, 10, 9, 1)])
     topics.commit("replay", "events", 1)
-    form = browser.get(
-        link(browser.get("/topics/events/settings").says("retention.ms 604800000 7 days default"), "Change")
-    )
+    path = "/topics/events/settings/retention.ms"
+    browser.get("/topics/events/settings").says("retention.ms 604800000 7 days default").page.one("a", href=path)
+    form = browser.get(path)
     preview = browser.submit(form, "Preview", value="8", unit="hours").says(
-        "Deletes 3 messages that replay has not read.", "Deletes 4 of 5 messages."
+        "Deletes up to 3 messages that replay has not read.", "Deletes up to 4 of 5 messages."
     )
     assert topics.config("events", "retention.ms") == "604800000"
 
     other_tab = browser.get(preview.path)
-    browser.submit(preview, "Delete messages after 8 h").says("retention.ms 28800000 8 h topic")
+    button = "Change setting and delete up to 4 messages"
+    browser.submit(preview, button).says("retention.ms 28800000 8 h topic")
     assert topics.config("events", "retention.ms") == "28800000"
 
-    browser.submit(other_tab, "Delete messages after 8 h", 409).says("changed after the preview")
+    browser.submit(other_tab, button, 409).says("changed after the preview")
     browser.submit(browser.get(link(browser.get(form.path), "Reset to the default")), "Reset setting")
     assert topics.config("events", "retention.ms") == "604800000"
 
@@ -532,7 +533,7 @@ def test_deleting_messages_removes_exactly_the_previewed_offsets(topics):
     run_command(
         command_of(
             browser.submit(form, "Preview", before="time", time="1970-01-01T00:00:03").says(
-                "Deletes 2 messages that shipper has not read."
+                "Deletes up to 5 messages that shipper has not read."
             )
         )
     )

@@ -3,13 +3,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use admin::topics::create;
 use authorizer::{CLUSTER_NAME, checks};
 use config::keys::broker::NUM_PARTITIONS;
 use protocol::ErrorCode;
-use protocol::messages::CreateTopicsRequest;
-use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 
-use super::leaders::{CHANGE_TIMEOUT_MS, check, only, send};
+use super::loss::failed;
 use crate::locale::DAY_MS;
 use crate::prelude::*;
 
@@ -22,7 +21,7 @@ pub(super) fn routes(routes: &mut Routes) {
     routes.create("/topics", Doc("createTopic", "Creates a topic."), create);
 }
 
-#[derive(Deserialize, JsonSchema)]
+#[derive(Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct NewTopic {
     name: String,
@@ -33,6 +32,9 @@ struct NewTopic {
     /// Settings of the topic, such as `retention.ms`.
     #[serde(default)]
     settings: BTreeMap<String, String>,
+    /// Adds all that a topic with puts needs: one partition, compaction, lookups and deletion protection.
+    #[serde(default)]
+    puts: bool,
     /// Only checks the request.
     #[serde(default)]
     dry_run: bool,
@@ -51,53 +53,43 @@ struct CreatedTopic {
 }
 
 async fn create(cx: Context, new: NewTopic) -> Result<CreatedTopic> {
-    if !cx.passes(checks::create_topics::TOPIC, &new.name) {
-        return Err(cx.denied(Operation::Create, ResourceType::Topic, &new.name));
+    let NewTopic { name, partitions, replicas, settings, puts, dry_run } = new;
+    let configs = settings.into_iter().collect();
+    let mut topic =
+        client::NewTopic { name, partitions, replication_factor: replicas, assignment: Vec::new(), configs };
+    if puts {
+        create::enable_puts(&mut topic);
     }
-
-    let topic = CreatableTopic {
-        name: new.name.clone(),
-        num_partitions: new.partitions.unwrap_or(-1),
-        replication_factor: new.replicas.unwrap_or(-1),
-        configs: new
-            .settings
-            .into_iter()
-            .map(|(name, value)| CreatableTopicConfig { name, value: Some(value) })
-            .collect(),
-        ..Default::default()
-    };
-    let request =
-        CreateTopicsRequest { topics: vec![topic], timeout_ms: CHANGE_TIMEOUT_MS, validate_only: new.dry_run };
-
-    let result = only(&cx, send(&cx, &request).await?.topics)?;
-    let outcome = t!(cx, "Topic {topic} was not created.", topic = name(&new.name));
-    check(&outcome, result.error_code, result.error_message.as_deref())
-        .map_err(|error| explain(&cx, error, &outcome, new.replicas))?;
-
-    if !new.dry_run {
-        until_published(&cx, |image| image.topics.by_id(result.topic_id).is_some()).await;
-    }
-    Ok(CreatedTopic {
-        name: new.name,
-        id: (!new.dry_run).then(|| result.topic_id.to_string()),
-        partitions: Some(result.num_partitions).filter(|count| *count > 0),
-        replicas: Some(result.replication_factor).filter(|count| *count > 0),
-        dry_run: new.dry_run,
-    })
+    create_as(&cx, topic, dry_run).await
 }
 
 /// Creates a topic with the broker's defaults.
 pub(crate) async fn create_with_defaults(cx: &Context, name: &str) -> Result<()> {
-    let name = name.to_owned();
-    let settings = BTreeMap::new();
-    create(cx.clone(), NewTopic { name, partitions: None, replicas: None, settings, dry_run: false }).await.map(drop)
+    create_as(cx, client::NewTopic { name: name.to_owned(), ..Default::default() }, false).await.map(drop)
 }
 
-/// Creates a topic without an assignment, or only checks the request.
-pub(super) async fn create_as(cx: &Context, topic: client::NewTopic, dry_run: bool) -> Result<()> {
-    let client::NewTopic { name, partitions, replication_factor: replicas, configs, .. } = topic;
-    let settings = configs.into_iter().collect();
-    create(cx.clone(), NewTopic { name, partitions, replicas, settings, dry_run }).await.map(drop)
+/// Creates a topic, or only checks the request.
+async fn create_as(cx: &Context, topic: client::NewTopic, dry_run: bool) -> Result<CreatedTopic> {
+    if !cx.passes(checks::create_topics::TOPIC, &topic.name) {
+        return Err(cx.denied(Operation::Create, ResourceType::Topic, &topic.name));
+    }
+
+    let cluster = &mut cx.cluster();
+    let result = if dry_run { create::plan(cluster, &topic).await } else { create::apply(cluster, &topic).await };
+    let outcome = t!(cx, "Topic {topic} was not created.", topic = name(&topic.name));
+    let result = result
+        .map_err(|error| explain(cx, failed(cx, outcome.clone(), error.into()), &outcome, topic.replication_factor))?;
+
+    if !dry_run {
+        until_published(cx, |image| image.topics.by_id(result.topic_id).is_some()).await;
+    }
+    Ok(CreatedTopic {
+        name: topic.name,
+        id: (!dry_run).then(|| result.topic_id.to_string()),
+        partitions: Some(result.num_partitions).filter(|count| *count > 0),
+        replicas: Some(result.replication_factor).filter(|count| *count > 0),
+        dry_run,
+    })
 }
 
 /// Waits at most 2 s until this broker has applied a change, so that the next page shows it.
@@ -162,6 +154,8 @@ struct Form {
     replicas: String,
     /// `retention.ms`, `compact`, or [`KEEP_DEFAULT`].
     keep: String,
+    /// It hides `partitions` and `keep`.
+    puts: Option<String>,
 }
 
 async fn show(cx: Context, _: NoInput) -> Result<Response> {
@@ -170,7 +164,7 @@ async fn show(cx: Context, _: NoInput) -> Result<Response> {
     let replicas = usize::try_from(config.topics.replication_factor).unwrap_or(1).max(3).min(active_brokers(&cx));
     let partitions = partitions.to_string();
     let replicas = replicas.max(cx.inspector().replicas_min()).to_string();
-    Ok(render(&cx, &Form { name: String::new(), partitions, replicas, keep: default_keep(&cx) }, None).respond(&cx))
+    Ok(render(&cx, &Form { partitions, replicas, keep: default_keep(&cx), ..Form::default() }, None).respond(&cx))
 }
 
 /// Returns the choice that equals the broker's defaults.
@@ -201,6 +195,12 @@ async fn submit(cx: Context, form: Form) -> Result<Response> {
 }
 
 fn new_topic(cx: &Context, form: &Form) -> Result<NewTopic> {
+    let name = form.name.trim().to_owned();
+    let replicas = positive(cx, &form.replicas, "replicas")?;
+    if form.puts.is_some() {
+        return Ok(NewTopic { name, replicas, puts: true, ..NewTopic::default() });
+    }
+
     let settings = match form.keep.as_str() {
         "" | KEEP_DEFAULT => Vec::new(),
         "compact" => vec![("cleanup.policy", "compact")],
@@ -213,11 +213,11 @@ fn new_topic(cx: &Context, form: &Form) -> Result<NewTopic> {
     let settings = settings.into_iter().filter(|setting| !is_default(setting));
 
     Ok(NewTopic {
-        name: form.name.trim().to_owned(),
+        name,
         partitions: positive(cx, &form.partitions, "partitions")?,
-        replicas: positive(cx, &form.replicas, "replicas")?,
+        replicas,
         settings: settings.map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
-        dry_run: false,
+        ..NewTopic::default()
     })
 }
 
@@ -226,7 +226,7 @@ pub(super) fn positive<T: TryFrom<u32>>(cx: &Context, text: &str, field: &'stati
         return Ok(None);
     }
 
-    let number = text.trim().parse().ok().filter(|number: &u32| *number > 0);
+    let number = parse_number(text).filter(|number: &u32| *number > 0);
     match number.and_then(|number| T::try_from(number).ok()) {
         Some(number) => Ok(Some(number)),
         None => Err(Error::invalid(t!(cx, "Enter a whole number, 1 or greater.")).field(field)),
@@ -246,6 +246,8 @@ fn render(cx: &Context, form: &Form, error: Option<&Error>) -> Page {
         (ui::input(t!(cx, "Name"), "name", &form.name, error).required().attribute("maxlength", 249)
             .attribute("pattern", r"[a-zA-Z0-9._\-]+").attribute("aria-describedby", "name-rule"))
         small #name-rule { (t!(cx, "Letters, digits, dots, underscores and hyphens")) }
+        label.check { input type="checkbox" name="puts" value="yes" checked[form.puts.is_some()] aria-describedby="put-rule"; " " (t!(cx, "Accept puts")) }
+        small #put-rule { (t!(cx, "For values with conditions, such as a stock. The topic gets one partition, lookups and deletion protection, and refuses producers.")) }
         (number(t!(cx, "Partitions"), "partitions", &form.partitions).attribute("aria-describedby", "partition-rule"))
         small #partition-rule {
             (t!(cx, "At most this many members of a group can read at the same time. You can add partitions later, but not remove them."))

@@ -1,6 +1,4 @@
-//! The protection of topics, and the copies that the store keeps of deleted topics.
-
-use protocol::ErrorCode;
+//! The copies that the store keeps of deleted topics.
 
 use crate::prelude::*;
 
@@ -47,14 +45,4 @@ pub(super) fn section(cx: &Context, copies: &[KeptCopy]) -> Markup {
             }
         }
     }
-}
-
-/// Returns the refusal that the cluster would give for a protected topic.
-pub(super) fn protection_error(cx: &Context, topic: &str) -> Error {
-    let text = t!(
-        cx,
-        "This topic is protected from deletion. To end that, set `yeoul.deletion.protection` to `false` in [its settings](url).",
-        url = urls::topic(topic).join("settings")
-    );
-    Error::kafka(ErrorCode::PolicyViolation, text)
 }

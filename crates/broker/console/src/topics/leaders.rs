@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
+pub(super) use admin::topics::Unavailable;
 use futures::future::join_all;
 use metadata::Topic;
 use protocol::messages::ListOffsetsRequest;
@@ -19,8 +20,6 @@ pub(super) const READ_UNCOMMITTED: i8 = 0;
 pub(super) const READ_COMMITTED: i8 = 1;
 /// A page waits this long for a leader, and then shows the other partitions.
 const READ_TIMEOUT: Duration = Duration::from_secs(3);
-/// The timeout within requests that change something.
-pub(super) const CHANGE_TIMEOUT_MS: i32 = 8000;
 /// The pauses before further attempts. A new leader needs a moment to open its log.
 const RETRY_PAUSES_MS: [u64; 3] = [20, 80, 200];
 /// A note lists at most this many partitions.
@@ -38,20 +37,13 @@ pub(super) struct Failure {
 /// The partitions that gave no answer.
 pub(super) type Failures = BTreeMap<i32, Failure>;
 
-/// Partitions that are missing for the same reason.
-#[derive(Clone, Serialize, JsonSchema)]
-pub(super) struct Unavailable {
-    partitions: Vec<i32>,
-    /// The leader. It is null if the partitions have none.
-    broker: Option<i32>,
-    /// The name of Kafka's error. It is null if the leader did not answer.
-    error: Option<&'static str>,
-}
-
 pub(super) fn unavailable(failures: &Failures) -> Vec<Unavailable> {
     let mut by_reason = BTreeMap::<_, Vec<i32>>::new();
     for (partition, failure) in failures {
-        by_reason.entry((failure.broker, failure.error.map(ErrorCode::name))).or_default().push(*partition);
+        by_reason
+            .entry((failure.broker, failure.error.map(|error| error.name().to_owned())))
+            .or_default()
+            .push(*partition);
     }
     by_reason.into_iter().map(|((broker, error), partitions)| Unavailable { partitions, broker, error }).collect()
 }
@@ -65,7 +57,7 @@ pub(super) fn reasons(cx: &Context, unavailable: &[Unavailable]) -> Markup {
         }
         let list = list.join(", ");
 
-        match (missing.broker, missing.error) {
+        match (missing.broker, &missing.error) {
             (None, _) => t!(cx, "These partitions have no leader: {list}.", list = list),
             (Some(id), None) => {
                 t!(cx, "Broker {id} does not answer. It leads these partitions: {list}.", id = id, list = list)

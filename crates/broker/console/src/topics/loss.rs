@@ -1,117 +1,65 @@
-//! The messages that a change deletes, and the groups that have not read them.
+//! Shows the plans of [`admin::topics`]: what they delete, and why they fail.
 
-use std::cmp::Reverse;
-use std::collections::BTreeMap;
-use std::ops::Range;
+use admin::Count;
+use admin::topics::{Doubt, Failure, Loss, Refusal};
+use protocol::ErrorCode;
+use serde::de::DeserializeOwned;
 
-use diagnostics::Sample;
-use metadata::Topic;
-
-use super::header::sampled;
-use super::leaders::{Extents, Unavailable, reasons, unavailable};
+use super::leaders::{reasons, unanswered};
 use crate::prelude::*;
 
-/// A page names at most this many groups.
-const NAMED_MAX: usize = 5;
-
-/// The messages that a change deletes. The counts are offsets, so compaction and transaction markers make them too large.
-#[derive(Serialize, JsonSchema)]
-pub(super) struct Loss {
-    pub messages: u64,
-    /// The number of all messages in the partitions of the change.
-    pub total_messages: u64,
-    /// An estimate from the average size of a message, for a single replica.
-    pub bytes: Option<u64>,
-    /// The size of the topic.
-    pub total_bytes: Option<u64>,
-    /// The groups that have not read all these messages, with the largest loss first.
-    pub groups: Vec<GroupLoss>,
-    /// The partitions that are missing in these figures.
-    pub unavailable: Vec<Unavailable>,
+/// Returns `898 messages` or `up to 898 messages`.
+pub(super) fn amount(cx: &Context, count: Count) -> Markup {
+    if count.is_exact {
+        tn!(cx, count.messages, "{n} message", "{n} messages")
+    } else {
+        tn!(cx, count.messages, "up to {n} message", "up to {n} messages")
+    }
 }
 
-#[derive(Serialize, JsonSchema)]
-pub(super) struct GroupLoss {
-    group: String,
-    /// The number of deleted messages that the group has not read. A share group can lose more.
-    messages: u64,
-    lag_ms: Option<i64>,
-}
+/// Returns the items for a list of effects.
+pub(super) fn effects(cx: &Context, loss: &Loss) -> Markup {
+    let Count { messages, is_exact } = loss.count;
+    let (count, total) = (cx.count(messages), cx.count(loss.total_messages));
+    let deleted = match (is_exact, loss.is_total_exact) {
+        (true, true) => t!(cx, "Deletes {count} of {total} messages.", count = count, total = total),
+        (false, true) => t!(cx, "Deletes up to {count} of {total} messages.", count = count, total = total),
+        (_, false) => t!(cx, "Deletes {messages}.", messages = amount(cx, loss.count)),
+    };
 
-pub(super) fn length(offsets: &Range<i64>) -> u64 {
-    offsets.end.saturating_sub(offsets.start).max(0).unsigned_abs()
-}
-
-/// Returns the number of `deleted` offsets at or after a committed offset.
-/// It is at least 1 if they contain the incomplete message that a share group has `overtaken`.
-fn unread(deleted: &Range<i64>, committed: i64, overtaken: Option<i64>) -> u64 {
-    let has_overtaken = overtaken.is_some_and(|offset| deleted.contains(&offset));
-    length(&(deleted.start.max(committed)..deleted.end)).max(u64::from(has_overtaken))
-}
-
-impl Loss {
-    /// Computes the loss if each partition of `starts` gets this log start offset. Pure.
-    pub fn new(sample: &Sample, topic: &Topic, extents: &Extents, starts: &BTreeMap<i32, i64>) -> Loss {
-        let deleted = |partition: i32| {
-            let extent = extents.offsets.get(&partition)?;
-            Some(extent.start..extent.end.min(*starts.get(&partition)?))
-        };
-
-        let sampled = sampled(sample, topic);
-        let bytes = |(partition, extent): (&i32, &Range<i64>)| {
-            let share = deleted(*partition).map_or(0, |deleted| length(&deleted)) as f64 / length(extent).max(1) as f64;
-            Some((sampled?.partition(*partition)?.log?.size_bytes as f64 * share) as u64)
-        };
-
-        let of_group = |(group, read): (&diagnostics::Group, &diagnostics::GroupTopic)| {
-            let lost = read
-                .partitions
-                .iter()
-                .filter_map(|read| Some(unread(&deleted(read.partition)?, read.committed_offset?, read.overtaken)));
-            GroupLoss { group: group.id.to_string(), messages: lost.sum(), lag_ms: read.progress.lag.ms() }
-        };
-        let mut groups: Vec<_> = sample.readers(&topic.name).map(of_group).filter(|loss| loss.messages > 0).collect();
-        groups.sort_by_key(|loss| Reverse(loss.messages));
-
-        Loss {
-            messages: starts.keys().filter_map(|partition| deleted(*partition)).map(|deleted| length(&deleted)).sum(),
-            total_messages: extents.offsets.values().map(length).sum(),
-            bytes: extents.offsets.iter().map(bytes).sum(),
-            total_bytes: sampled.and_then(|topic| topic.size_bytes),
-            groups,
-            unavailable: unavailable(&extents.failures),
+    html! {
+        @for unread in &loss.groups {
+            li.critical {
+                b { (t!(cx, "Deletes {messages} that {group} has not read.", messages = amount(cx, unread.count), group = ui::group_link(&unread.group))) }
+            }
+        }
+        @if loss.is_possible() && !loss.doubts.is_empty() {
+            li.warning { b { (t!(cx, "Further groups can lose messages.")) } @for doubt in &loss.doubts { " " (doubt_text(cx, *doubt)) } }
+        }
+        @if messages > 0 {
+            li {
+                b { (deleted) }
+                @if let Some((bytes, all)) = loss.bytes.zip(loss.total_bytes).filter(|(bytes, all)| bytes < all) {
+                    " " (t!(cx, "That is about {size} of {total}.", size = cx.bytes(bytes), total = cx.bytes(all)))
+                }
+            }
+        } @else if loss.unavailable.is_empty() {
+            li { (t!(cx, "Deletes no messages now.")) }
+        }
+        @if !loss.unavailable.is_empty() {
+            li.warning { b { (t!(cx, "These figures omit some partitions.")) } (reasons(cx, &loss.unavailable)) }
         }
     }
+}
 
-    /// Returns the items for a list of effects.
-    pub fn effects(&self, cx: &Context) -> Markup {
-        let messages = self.messages;
-        let total = cx.count(self.total_messages);
-        html! {
-            @for loss in self.groups.iter().take(NAMED_MAX) {
-                li.critical {
-                    b { (tn!(cx, loss.messages, "Deletes {n} message that {group} has not read.", "Deletes {n} messages that {group} has not read.", group = ui::group_link(&loss.group))) }
-                    @if let Some(ms) = loss.lag_ms { " " (t!(cx, "The group is {lag} behind.", lag = cx.duration(ms))) }
-                }
-            }
-            @if let Some(more @ 1..) = self.groups.len().checked_sub(NAMED_MAX) {
-                li.critical { (tn!(cx, more, "{n} more group loses unread messages.", "{n} more groups lose unread messages.")) }
-            }
-            @if messages > 0 {
-                li {
-                    b { (t!(cx, "Deletes {count} of {total} messages.", count = cx.count(messages), total = total)) }
-                    @if let Some((bytes, all)) = self.bytes.zip(self.total_bytes) {
-                        " " (t!(cx, "That is about {size} of {total}.", size = cx.bytes(bytes), total = cx.bytes(all)))
-                    }
-                    " " (t!(cx, "You cannot undo this."))
-                }
-            } @else if self.unavailable.is_empty() {
-                li { (t!(cx, "Deletes no messages now.")) }
-            }
-            @if !self.unavailable.is_empty() {
-                li.warning { b { (t!(cx, "The effect on some partitions is unknown.")) } (reasons(cx, &self.unavailable)) }
-            }
+fn doubt_text(cx: &Context, doubt: Doubt) -> Markup {
+    match doubt {
+        Doubt::Unlisted => {
+            t!(cx, "You may not see all groups. That needs `Describe` on the cluster and on `__consumer_offsets`.")
         }
+        Doubt::Denied => t!(cx, "You may not see all groups. That needs `Describe` on each group."),
+        Doubt::Unanswered => t!(cx, "The broker of some groups does not answer."),
+        Doubt::Rebalancing => t!(cx, "A group is rebalancing, so its topics are unknown."),
     }
 }
 
@@ -123,21 +71,99 @@ pub(super) fn preview(cx: &Context, effects: Markup, command: Option<&str>) -> M
     }
 }
 
-pub(super) fn cancel(cx: &Context, topic: &str) -> Markup {
-    html! { " " a href=(urls::topic(topic).join("settings")) { (t!(cx, "Cancel")) } }
+/// Returns the form that confirms a plan. Its address keeps the user's choice for the page of an error.
+pub(super) fn confirm(cx: &Context, plan: &impl Serialize, controls: Markup) -> Markup {
+    let fields = html! {
+        input type="hidden" name="plan" value=(serde_json::to_string(plan).unwrap_or_default());
+        (controls) " " a href=(urls::topic(cx.name()).join("settings")) { (t!(cx, "Cancel")) }
+    };
+    ui::post_form(cx, &cx.here(), "fields", fields)
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+/// The fields of [`confirm`].
+#[derive(Deserialize)]
+pub(super) struct Confirmation {
+    plan: String,
+    /// The name of the topic, if the form asks for it.
+    #[serde(default)]
+    pub name: String,
+}
 
-    #[test]
-    fn a_group_loses_only_the_deleted_messages_at_or_after_its_offset() {
-        assert_eq!([0, 10, 14, 20, 99].map(|committed| unread(&(10..20), committed, None)), [10, 10, 6, 0, 0]);
+impl Confirmation {
+    pub fn plan<P: DeserializeOwned>(&self, cx: &Context) -> Result<P> {
+        serde_json::from_str(&self.plan).map_err(|error| crate::routes::malformed(cx, &error))
     }
+}
 
-    #[test]
-    fn a_share_group_loses_a_message_that_newer_ones_have_passed() {
-        assert_eq!([10, 19, 20].map(|overtaken| unread(&(10..20), 99, Some(overtaken))), [1, 1, 0]);
+/// Translates a failure. The text of a rejected request starts with the `outcome`.
+pub(super) fn failed(cx: &Context, outcome: Markup, failure: Failure) -> Error {
+    let refusal = match failure {
+        Failure::Refused(refusal) => refusal,
+        Failure::Request(error) => {
+            let Some(code) = error.code().filter(|code| *code != ErrorCode::RequestTimedOut) else {
+                return unanswered(cx, error);
+            };
+            let reason = error.to_string();
+            return Error::kafka(
+                code,
+                html! { b { (outcome) } " " span lang="en" { (reason.trim_end_matches('.')) "." } },
+            );
+        }
+    };
+
+    let because = |reason: Markup| html! { b { (outcome) } " " (reason) };
+    let policy = |reason| Error::kafka(ErrorCode::PolicyViolation, reason);
+    match refusal {
+        Refusal::Recreated | Refusal::Changed => {
+            Error::conflict(because(t!(cx, "The topic has changed after the preview. Check the new preview.")))
+        }
+        Refusal::FurtherLoss { group } => Error::conflict(because(t!(
+            cx,
+            "Group {group} would lose more messages than the preview showed. Check the new preview.",
+            group = ui::group_link(&group)
+        ))),
+        Refusal::Protected => policy(t!(
+            cx,
+            "This topic is protected from deletion. To end that, set `yeoul.deletion.protection` to `false` in [its settings](url).",
+            url = urls::topic(cx.name()).join("settings")
+        )),
+        Refusal::Internal => {
+            Error::kafka(ErrorCode::InvalidTopicException, t!(cx, "You cannot delete messages of an internal topic."))
+        }
+        Refusal::JoinedPartitions => policy(t!(
+            cx,
+            "This topic has lookups, and a deletion could uncover the older value of a key in another partition. Produce a tombstone for a key, or lower `retention.ms`."
+        )),
+        Refusal::OnlyCompacted => policy(t!(
+            cx,
+            "This topic is only compacted. Add `delete` to its `cleanup.policy` first, or produce a tombstone for a key."
+        )),
+        Refusal::Policy => policy(because(t!(
+            cx,
+            "A topic refuses the deletion if it is protected, if it is only compacted, or if it has lookups and several partitions."
+        ))),
+        Refusal::OutOfRange { partition, end } => Error::invalid(t!(
+            cx,
+            "Enter an offset from 0 to {end} for partition {partition}.",
+            partition = partition,
+            end = cx.count(end)
+        ))
+        .field("offset"),
+        Refusal::Unavailable(missing) => Error::unavailable(because(reasons(cx, &missing))),
+        Refusal::Unconfirmed(missing) => Error::unavailable(
+            html! { b { (t!(cx, "Some partitions did not confirm the deletion.")) } (reasons(cx, &missing)) },
+        ),
+        Refusal::StreamsInput { group, .. } => Error::conflict(t!(
+            cx,
+            "The Kafka Streams application {group} reads this topic, and its state does not move with the keys. Copy the messages to a new topic with more partitions.",
+            group = ui::group_link(&group)
+        )),
+        Refusal::UnknownReaders(doubt) => Error::conflict(because(
+            html! { (t!(cx, "A Kafka Streams application can read this topic, and its state does not move with the keys.")) " " (doubt_text(cx, doubt)) },
+        )),
+        // The pages check the partition first, and the others need a controller of Apache Kafka.
+        Refusal::NoPartition { .. } | Refusal::NoKeyOrder | Refusal::KeyOrderLost { .. } => {
+            Error::conflict(html! { span lang="en" { (refusal) } })
+        }
     }
 }

@@ -1,25 +1,17 @@
 //! Changes or resets one setting of a topic, after a preview.
 
-use std::collections::BTreeMap;
-use std::ops::Range;
-
-use admin::topics::settings::{Limits, lasting_loss};
-use config::{Kind, Overrides, Scope, Setting, TopicConfig};
+use admin::topics::settings::{self, LastingLoss, Plan};
+use admin::topics::{Held, Loss};
+use config::{Kind, Overrides, Scope, Setting};
 use metadata::{ConfigResource, Image, Topic};
-use protocol::messages::IncrementalAlterConfigsRequest;
-use protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 
 use super::create::until_published;
-use super::header::{find, find_previewed, sampled};
-use super::leaders::{Extents, check, only, send};
-use super::loss::{Loss, cancel, length, preview};
+use super::header::{find, find_previewed};
+use super::loss::{Confirmation, amount, confirm, effects, failed, preview};
 use super::settings::value_text;
 use crate::locale::{DAY_MS, HOUR_MS, MINUTE_MS};
 use crate::prelude::*;
 
-/// The operations of IncrementalAlterConfigs (KIP-339).
-pub(crate) const SET: i8 = 0;
-pub(crate) const DELETE: i8 = 1;
 const RETENTION_MS: &str = "retention.ms";
 const UNITS: [(&str, i64); 4] = [("days", DAY_MS), ("hours", HOUR_MS), ("minutes", MINUTE_MS), ("milliseconds", 1)];
 
@@ -69,8 +61,10 @@ struct SettingChange {
     from: String,
     /// The effective value after the change.
     to: String,
-    /// The most that a shorter retention deletes. It is null if the change does not shorten the retention.
+    /// The most that the change deletes now. It is null if the change deletes no message earlier than before.
     loss: Option<Loss>,
+    /// The messages that only their recent arrival keeps from that loss.
+    held: Option<Held>,
     /// Whether the topic starts to delete each message that a newer message with the same key follows.
     starts_compaction: bool,
     /// The same change as a command line.
@@ -114,89 +108,82 @@ async fn reset(cx: Context, input: Reset) -> Result<SettingChange> {
 async fn change(cx: &Context, topic_id: Option<&str>, value: Option<&str>, dry_run: bool) -> Result<SettingChange> {
     let topic = find_previewed(cx, topic_id)?;
     let setting = find_setting(cx)?;
-    cx.require(Operation::AlterConfigs, ResourceType::Topic, &topic.name)?;
-
-    let outcome = t!(cx, "The setting was not changed.");
-    let invalid = |reason: String| {
-        Error::invalid(html! { b { (outcome) } " " span lang="en" { (name(&reason)) } }).field("value")
-    };
-    if let Some(value) = value {
-        config::validate_topic_config(setting.name, value).map_err(invalid)?;
-    }
-
-    let effects = effects(cx, &topic, setting, value).await?;
-    // The request names the topic, and finding the effects takes time.
-    find_previewed(cx, Some(&effects.topic_id))?;
-
-    let config_operation = if value.is_some() { SET } else { DELETE };
-    let configs =
-        vec![AlterableConfig { name: setting.name.to_owned(), config_operation, value: value.map(str::to_owned) }];
-    let resource_type = metadata::ResourceType::TOPIC.0;
-    let resources = vec![AlterConfigsResource { resource_type, resource_name: topic.name.to_string(), configs }];
-    let result =
-        only(cx, send(cx, &IncrementalAlterConfigsRequest { resources, validate_only: dry_run }).await?.responses)?;
-    check(&outcome, result.error_code, result.error_message.as_deref())?;
-
+    let plan = plan(cx, setting, value).await?;
     if !dry_run {
-        let resource = ConfigResource::topic(&*topic.name);
-        until_published(cx, |image| image.configs.get(&resource, setting.name) == value).await;
-    }
-    Ok(SettingChange { dry_run, ..effects })
-}
-
-async fn effects(cx: &Context, topic: &Topic, setting: &'static Setting, value: Option<&str>) -> Result<SettingChange> {
-    let old = overrides(&cx.inspector().image(), topic);
-    let mut new = old.clone();
-    new.remove(setting.name);
-    new.extend(value.map(|value| (setting.name.to_owned(), value.to_owned())));
-    let [before, after] = [&old, &new].map(|overrides| TopicConfig::resolve(&cx.inspector().config(), overrides));
-
-    let command = Command::on_topic(cx, "topics alter", &topic.name);
-    let mut command = match value {
-        Some(value) => command.option("--config", format!("{}={value}", setting.name)),
-        None => command.option("--delete-config", setting.name),
-    };
-    if lasting_loss(setting.name, value).is_some() {
-        command = command.flag("--execute");
+        find_previewed(cx, Some(&topic.id.to_string()))?;
+        apply(cx, &plan).await?;
     }
 
-    let limits = Limits::of(&after).tighter_than(Limits::of(&before));
     Ok(SettingChange {
-        topic: topic.name.to_string(),
         topic_id: topic.id.to_string(),
         setting: setting.name,
-        from: effective(cx, &old, setting),
-        to: effective(cx, &new, setting),
-        loss: if limits == Limits::default() { None } else { Some(loss(cx, topic, limits).await?) },
-        starts_compaction: after.cleanup_policy.compact && !before.cleanup_policy.compact,
-        command: command.to_string(),
-        dry_run: true,
+        from: value_in(&plan.from, setting).to_owned(),
+        to: value_in(&plan.to, setting).to_owned(),
+        command: command(cx, &plan),
+        topic: plan.topic,
+        loss: plan.loss,
+        held: plan.held,
+        starts_compaction: plan.starts_compaction,
+        dry_run,
     })
 }
 
-/// Estimates the first offset that fits into `bytes_max`, from the average size of a message.
-fn start_within(extent: &Range<i64>, size_bytes: u64, bytes_max: u64) -> i64 {
-    let kept = u128::from(length(extent)) * u128::from(bytes_max.min(size_bytes)) / u128::from(size_bytes.max(1));
-    extent.end - kept as i64
+fn value_in<'a>(values: &'a Overrides, setting: &Setting) -> &'a str {
+    values.get(setting.name).map_or("", String::as_str)
 }
 
-async fn loss(cx: &Context, topic: &Topic, limits: Limits) -> Result<Loss> {
-    let sample = cx.sample().await?;
-    let mut extents = Extents::list(cx, topic, None).await;
-    let mut starts = match limits.ms {
-        Some(ms) => extents.at_times(cx, topic, |_| cx.now_ms.saturating_sub(ms)).await,
-        None => BTreeMap::new(),
-    };
-
-    if let Some(bytes_max) = limits.bytes {
-        for (partition, extent) in &extents.offsets {
-            // Without a size, the preview assumes the worst.
-            let log = sampled(&sample, topic).and_then(|topic| topic.partition(*partition)?.log);
-            let start = log.map_or(extent.end, |log| start_within(extent, log.size_bytes, bytes_max));
-            starts.entry(*partition).and_modify(|by_age| *by_age = start.max(*by_age)).or_insert(start);
-        }
+async fn plan(cx: &Context, setting: &Setting, value: Option<&str>) -> Result<Plan> {
+    cx.require(Operation::AlterConfigs, ResourceType::Topic, cx.name())?;
+    if let Some(value) = value
+        && let Err(reason) = config::validate_topic_config(setting.name, value)
+    {
+        let reason = if is_integer(setting) && value.trim().parse::<i64>().is_err() {
+            t!(cx, "Enter a whole number.")
+        } else {
+            html! { span lang="en" { (name(&reason)) } }
+        };
+        return Err(
+            Error::invalid(html! { b { (t!(cx, "The setting was not changed.")) } " " (reason) }).field("value")
+        );
     }
-    Ok(Loss::new(&sample, topic, &extents, &starts))
+
+    let changes = [(setting.name.to_owned(), value.map(str::to_owned))];
+    let defaults = [(setting.name.to_owned(), effective(cx, &Overrides::new(), setting))].into();
+    settings::plan(&mut cx.cluster(), cx.name(), &changes, &defaults, cx.now_ms).await.map_err(|it| not_changed(cx, it))
+}
+
+fn is_integer(setting: &Setting) -> bool {
+    matches!(setting.kind, Kind::Short | Kind::Int | Kind::Long)
+}
+
+async fn apply(cx: &Context, plan: &Plan) -> Result<()> {
+    find_previewed(cx, Some(&plan.topic_id.unwrap_or_default().to_string()))?;
+    settings::apply(&mut cx.cluster(), plan).await.map_err(|failure| not_changed(cx, failure))?;
+
+    let resource = ConfigResource::topic(plan.topic.as_str());
+    for (name, value) in &plan.changes {
+        until_published(cx, |image| image.configs.get(&resource, name) == value.as_deref()).await;
+    }
+    Ok(())
+}
+
+fn not_changed(cx: &Context, failure: admin::topics::Failure) -> Error {
+    failed(cx, t!(cx, "The setting was not changed."), failure)
+}
+
+fn command(cx: &Context, plan: &Plan) -> String {
+    let mut command = Command::on_topic(cx, "topics alter", &plan.topic);
+    for (name, value) in &plan.changes {
+        command = match value {
+            Some(value) => command.option("--config", format!("{name}={value}")),
+            None => command.option("--delete-config", name),
+        };
+    }
+    // Messages can expire before the user runs it.
+    if plan.loss.is_some() || plan.needs_confirmation() {
+        command = command.flag("--execute");
+    }
+    command.to_string()
 }
 
 #[derive(Deserialize)]
@@ -207,16 +194,17 @@ struct Query {
 }
 
 impl Query {
-    /// Returns the value in Kafka's unit. The broker judges a value that is not a number.
-    fn value(&self) -> Option<String> {
+    /// Returns the value in Kafka's unit, and a number without its commas. It leaves other texts as they are.
+    fn value(&self, is_integer: bool) -> Option<String> {
         let value = self.value.as_deref()?.trim();
         let unit =
             UNITS.iter().find(|(unit, _)| self.unit.as_deref() == Some(*unit)).map(|(_, ms)| *ms).filter(|ms| *ms > 1);
-        let number = value.parse::<f64>().ok().filter(|number| number.is_finite() && *number >= 0.0);
-        match (number, unit) {
-            (Some(number), Some(ms)) => Some(((number * ms as f64).round() as i64).to_string()),
-            _ => Some(value.to_owned()),
-        }
+        let number = match (parse_number::<f64>(value), unit) {
+            (Some(number @ 0.0..), Some(ms)) => Some((number * ms as f64).round() as i64),
+            _ if is_integer => parse_number(value),
+            _ => None,
+        };
+        Some(number.map_or_else(|| value.to_owned(), |number| number.to_string()))
     }
 }
 
@@ -230,66 +218,42 @@ fn in_unit(value: &str) -> (String, &'static str) {
     (value.to_owned(), "days")
 }
 
-#[derive(Deserialize)]
-struct Form {
-    topic_id: String,
-    /// The settings that decide the effects, at the time of the preview.
-    basis: String,
-    /// A form without a value resets the setting.
-    value: Option<String>,
-}
-
-/// Returns the values on which a preview of this setting depends.
-fn basis(cx: &Context, topic: &Topic, setting: &Setting) -> String {
-    let overrides = overrides(&cx.inspector().image(), topic);
-    let rows = config::describe_topic(&cx.inspector().config(), &overrides).into_iter();
-    let names = [setting.name, "cleanup.policy", RETENTION_MS, "retention.bytes"];
-    let values: Vec<_> = rows.filter(|row| names.contains(&row.name.as_str())).filter_map(|row| row.value).collect();
-    // Browsers change line breaks in the value of a field.
-    values.join(";").escape_debug().to_string()
-}
-
-async fn submit(cx: Context, form: Form) -> Result<Response> {
-    let topic = find_previewed(&cx, Some(&form.topic_id))?;
-    let setting = find_setting(&cx)?;
-    cx.require(Operation::AlterConfigs, ResourceType::Topic, &topic.name)?;
-
-    if form.basis != basis(&cx, &topic, setting) {
-        let url = urls::topic(&topic.name).join("settings").join(setting.name);
-        let url = form.value.map_or(url.clone().with("reset", "yes"), |value| url.with("value", value));
-        let text = t!(
-            cx,
-            "Nothing was changed, because the settings of the topic changed after the preview. [Open a new preview](url)",
-            url = url
-        );
-        return Err(Error::conflict(text));
+async fn submit(cx: Context, form: Confirmation) -> Result<Response> {
+    match apply(&cx, &form.plan(&cx)?).await {
+        Ok(()) => Ok(redirect(urls::topic(cx.name()).join("settings"))),
+        Err(error) => render(&cx, cx.query()?, Some(error)).await,
     }
-
-    change(&cx, Some(&form.topic_id), form.value.as_deref(), false).await?;
-    Ok(redirect(urls::topic(&topic.name).join("settings")))
 }
 
 async fn show(cx: Context, query: Query) -> Result<Response> {
-    let topic = find(&cx)?;
-    let setting = find_setting(&cx)?;
-    let (content, status) = match ui::obstacle(&cx, &[(Operation::AlterConfigs, ResourceType::Topic, &topic.name)]) {
+    render(&cx, query, None).await
+}
+
+async fn render(cx: &Context, query: Query, error: Option<Error>) -> Result<Response> {
+    let topic = find(cx)?;
+    let setting = find_setting(cx)?;
+    let (content, status) = match ui::obstacle(cx, &[(Operation::AlterConfigs, ResourceType::Topic, &topic.name)]) {
         Some(obstacle) => (obstacle, StatusCode::OK),
-        None => editor(&cx, &topic, setting, &query).await,
+        None => editor(cx, &topic, setting, &query, error).await,
     };
 
     let url = urls::topic(&topic.name).join("settings");
     let title =
         t!(cx, "Change `{setting}` of [{topic}](url)", setting = setting.name, topic = name(&topic.name), url = url);
-    Ok(Page::new(Section::Topics, plain(&title), html! { h1 { (title) } (content) }).status(status).respond(&cx))
+    Ok(Page::new(Section::Topics, plain(&title), html! { h1 { (title) } (content) }).status(status).respond(cx))
 }
 
-async fn editor(cx: &Context, topic: &Topic, setting: &'static Setting, query: &Query) -> (Markup, StatusCode) {
-    let basis = basis(cx, topic, setting);
-    let value = if query.reset.is_none() { query.value() } else { None };
+async fn editor(
+    cx: &Context,
+    topic: &Topic,
+    setting: &Setting,
+    query: &Query,
+    error: Option<Error>,
+) -> (Markup, StatusCode) {
+    let value = if query.reset.is_none() { query.value(is_integer(setting)) } else { None };
     let is_requested = value.is_some() || query.reset.is_some();
-    let outcome =
-        if is_requested { Some(change(cx, Some(&topic.id.to_string()), value.as_deref(), true).await) } else { None };
-    let error = outcome.as_ref().and_then(|outcome| outcome.as_ref().err());
+    let outcome = if is_requested { Some(plan(cx, setting, value.as_deref()).await) } else { None };
+    let error = error.as_ref().or(outcome.as_ref().and_then(|outcome| outcome.as_ref().err()));
 
     let overrides = overrides(&cx.inspector().image(), topic);
     let shown = value.clone().unwrap_or_else(|| effective(cx, &overrides, setting));
@@ -303,7 +267,7 @@ async fn editor(cx: &Context, topic: &Topic, setting: &'static Setting, query: &
             }
             (ui::form_error(error))
         }
-        @if let Some(Ok(change)) = &outcome { (confirmation(cx, &url, change, value.as_deref(), &basis)) }
+        @if let Some(Ok(plan)) = &outcome { (confirmation(cx, setting, plan, value.is_none())) }
     };
     (content, error.map_or(StatusCode::OK, |error| error.status))
 }
@@ -332,41 +296,60 @@ fn fields(cx: &Context, setting: &Setting, value: &str, query: &Query, error: Op
     }
 }
 
-fn confirmation(cx: &Context, url: &Url, change: &SettingChange, value: Option<&str>, basis: &str) -> Markup {
-    let from = value_text(cx, change.setting, &change.from);
-    let to = value_text(cx, change.setting, &change.to);
+fn confirmation(cx: &Context, setting: &Setting, plan: &Plan, is_reset: bool) -> Markup {
+    let [from, to] = [&plan.from, &plan.to].map(|values| value_text(cx, setting.name, value_in(values, setting)));
+    let deleted = plan.loss.as_ref().filter(|loss| loss.count.messages > 0);
     let effects = html! {
-        @if let Some(loss) = &change.loss {
-            (loss.effects(cx))
-            @if loss.messages > 0 { li { (t!(cx, "The broker deletes whole segments, so some of these messages can remain longer.")) } }
-        }
-        @if change.starts_compaction {
+        @for loss in &plan.lasting_losses { li.critical { (lasting_text(cx, *loss)) } }
+        @if plan.starts_compaction {
             li.critical { (t!(cx, "**Deletes each message that a newer message with the same key follows.** The topic also deletes and rejects messages without a key.")) }
+        }
+        @if let Some(loss) = &plan.loss { (effects(cx, loss)) }
+        @if deleted.is_some() {
+            li { (t!(cx, "You cannot undo this.")) " " (t!(cx, "The broker deletes whole segments, so some of these messages can remain longer.")) }
+        }
+        @if let Some(held) = plan.held {
+            li.warning { (t!(cx, "Keeps {messages} with old timestamps at least until {time}, because of their late arrival.", messages = amount(cx, held.count), time = cx.time(held.until_ms, Precision::Minute))) }
         }
         li { (t!(cx, "The value changes from {from} to {to}.", from = from, to = to)) }
     };
 
-    let deletes = change.loss.is_some() || change.starts_compaction;
-    let label = match change.to.parse::<i64>() {
-        Ok(ms) if deletes && change.setting == RETENTION_MS => {
+    let label = match (deleted, value_in(&plan.to, setting).parse::<i64>()) {
+        (Some(loss), _) if loss.unavailable.is_empty() => {
+            t!(cx, "Change setting and delete {messages}", messages = amount(cx, loss.count))
+        }
+        (_, Ok(ms)) if plan.loss.is_some() && setting.name == RETENTION_MS => {
             t!(cx, "Delete messages after {duration}", duration = cx.duration(ms))
         }
-        _ if value.is_none() => t!(cx, "Reset setting"),
+        _ if is_reset => t!(cx, "Reset setting"),
         _ => t!(cx, "Change setting"),
     };
-    let fields = html! {
-        input type="hidden" name="topic_id" value=(change.topic_id);
-        input type="hidden" name="basis" value=(basis);
-        @if let Some(value) = value { input type="hidden" name="value" value=(value); }
-        button class=(if deletes { "delete" } else { "main" }) { (label) }
-        (cancel(cx, &change.topic))
-    };
+    let class = if plan.loss.is_some() || plan.needs_confirmation() { "delete" } else { "main" };
     html! {
         section {
             h2 { (t!(cx, "Preview")) }
-            (preview(cx, effects, Some(&change.command)))
-            (ui::post_form(cx, url, "row", fields))
+            (preview(cx, effects, Some(&command(cx, plan))))
+            (confirm(cx, plan, html! { button class=(class) { (label) } }))
         }
+    }
+}
+
+fn lasting_text(cx: &Context, loss: LastingLoss) -> Markup {
+    match loss {
+        LastingLoss::Lookups => {
+            t!(
+                cx,
+                "**The topic loses its lookups.** Retention can then delete current values, and deleted keys can return."
+            )
+        }
+        LastingLoss::Puts { expiries } => html! {
+            (t!(cx, "**The topic loses its puts, for good.** Producers can then overwrite its values.")) " "
+            @match expiries {
+                None => (t!(cx, "Waiting expiries stop.")),
+                Some(0) => {},
+                Some(count) => (tn!(cx, count, "{n} waiting expiry stops.", "{n} waiting expiries stop.")),
+            }
+        },
     }
 }
 
@@ -375,19 +358,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_size_limit_keeps_its_share_of_the_newest_offsets() {
-        assert_eq!([0, 250, 1000, u64::MAX].map(|limit| start_within(&(100..200), 1000, limit)), [200, 175, 100, 100]);
-    }
-
-    #[test]
     fn a_duration_is_converted_from_its_unit_and_back() {
         let value = |value: &str, unit: &str| {
-            Query { value: Some(value.into()), unit: Some(unit.into()), reset: None }.value().unwrap()
+            Query { value: Some(value.into()), unit: Some(unit.into()), reset: None }.value(true).unwrap()
         };
         assert_eq!(
             [value("8", "hours"), value("1.5", "minutes"), value("-1", "days"), value("x", "days")],
             ["28800000", "90000", "-1", "x"]
         );
+        assert_eq!([value("1,440", "minutes"), value("1,000,000", "milliseconds")], ["86400000", "1000000"]);
         assert_eq!([in_unit("28800000"), in_unit("-1")], [("8".to_owned(), "hours"), ("-1".to_owned(), "days")]);
     }
 }

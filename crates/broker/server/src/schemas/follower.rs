@@ -185,7 +185,7 @@ fn check_topic(partitions: usize, settings: &TopicConfig) -> Result<(), String> 
         settings.cleanup_policy.delete && (settings.retention_ms.is_some() || settings.retention_bytes.is_some());
     if expires || !settings.cleanup_policy.compact {
         return Err("The schema registry needs compaction without retention, which would delete schemas. \
-                    Run `yeoul topics alter _schemas --bootstrap-server HOST:PORT --config cleanup.policy=compact`"
+                    Run `yeoul topics alter _schemas --bootstrap-server HOST:PORT --config cleanup.policy=compact --execute`"
             .to_owned());
     }
     Ok(())

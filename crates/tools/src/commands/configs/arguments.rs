@@ -97,6 +97,9 @@ pub struct ConfigsArgs {
     /// Also apply a change that ends the puts or the lookups of a topic
     #[arg(long, conflicts_with = "describe")]
     pub execute: bool,
+    /// With `topics alter`: only check and show the change
+    #[arg(long, hide = true, requires_all = ["short_form", "topic"], conflicts_with_all = ["execute", "describe"])]
+    pub dry_run: bool,
     /// No effect: the command does not ask for confirmation
     #[arg(long, hide = true)]
     pub force: bool,

@@ -8,12 +8,12 @@ mod describe;
 mod entities;
 mod names;
 mod quotas;
+mod topic;
 
 use std::io::Write;
 
 use client::{ClientError, Cluster, ConfigResource, ConfigResourceType};
 use config::Scope;
-use config::keys::ValueType;
 use serde_json::Value;
 
 use arguments::Action;
@@ -22,7 +22,6 @@ use entities::{EntityType, Name};
 
 use crate::connection::block_on;
 use crate::java::order::{DEFAULT_CAPACITY, listed_topics, name_hash, sort_as_java_map};
-use crate::scripts::is_called_as_script;
 use crate::terminal::failure::Failure;
 use crate::terminal::hints;
 use crate::terminal::output::{Print, stdout};
@@ -62,55 +61,24 @@ async fn act(args: &ConfigsArgs, action: &Action, out: &mut impl Write) -> Resul
             }
 
             let values = changes.iter().filter_map(|(name, value)| Some((name.as_str(), value.as_deref()?)));
-            let losses = unconfirmed_losses(&mut cluster, args, &resource, changes).await?;
-            if !losses.is_empty() {
-                let validated = cluster.validate_configs(&resource, changes).await;
-                validated.map_err(|error| hints::with_config_hints(error, Scope::Topic, values))?;
-                return preview(args, &losses);
-            }
-
             let is_first_tiered = tier_notice::is_first(&mut cluster, values.clone()).await;
-            let altered = cluster.alter_configs(&resource, changes).await;
-            altered.map_err(|error| hints::with_config_hints(error, scope(*kind), values))?;
+            let altered = if topic::has_plan(args, &resource, changes) {
+                topic::alter(&mut cluster, args, &resource.name, changes).await
+            } else {
+                cluster.alter_configs(&resource, changes).await.map(|()| None).map_err(Into::into)
+            };
+            match altered {
+                Ok(None) => {}
+                Ok(Some(unconfirmed)) => return topic::preview(args, &unconfirmed),
+                Err(admin::Failure::Request(error)) => {
+                    return Err(hints::with_config_hints(error, scope(*kind), values));
+                }
+                Err(refusal) => return Err(Failure::failed(format_args!("Nothing was changed: {refusal}."))),
+            }
             tier_notice::print(&mut cluster, is_first_tiered).await;
             Ok(writeln!(out, "{}", describe::completed(*kind, name))?)
         }
     }
-}
-
-/// Returns a sentence for each change that needs `--execute`. Kafka's script has no such flag.
-async fn unconfirmed_losses(
-    cluster: &mut Cluster,
-    args: &ConfigsArgs,
-    resource: &ConfigResource,
-    changes: &[(String, Option<String>)],
-) -> Result<Vec<String>, Failure> {
-    if resource.kind != ConfigResourceType::Topic || args.execute || is_called_as_script() {
-        return Ok(Vec::new());
-    }
-
-    let topic = &resource.name;
-    let mut losses = Vec::new();
-    for (name, value) in changes {
-        if let Some(loss) = admin::topics::settings::lasting_loss(name, value.as_deref())
-            && bool::from_text(&cluster.topic_setting(topic, name).await?) == Some(true)
-        {
-            losses.push(format!("Topic {topic} would lose {loss}."));
-        }
-    }
-    Ok(losses)
-}
-
-fn preview(args: &ConfigsArgs, losses: &[String]) -> Result<(), Failure> {
-    // After `--alter`, the exit code 0 means that the change is applied.
-    if !args.short_form {
-        return Err(Failure::Failed(format!("{} Nothing was changed. Add --execute to apply this.", losses.join(" "))));
-    }
-
-    for loss in losses {
-        args.form.remark(loss)?;
-    }
-    Ok(args.form.end_preview()?)
 }
 
 fn scope(kind: EntityType) -> Scope {

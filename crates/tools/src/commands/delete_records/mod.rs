@@ -5,12 +5,15 @@ mod offsets;
 use std::io::Write;
 use std::path::PathBuf;
 
+use admin::topics::POLICIES;
+use admin::topics::delete_records::{self, Before};
 use clap::Args;
 use client::ByPartition;
 use protocol::{ErrorCode, TopicPartition};
 use serde_json::{Value, json};
 
 use super::HELP;
+use super::topics::loss;
 use crate::connection::{Brokers, block_on};
 use crate::input_files::EncodingFlag;
 use crate::java::exceptions;
@@ -20,6 +23,7 @@ use crate::terminal::progress::waiting;
 use crate::terminal::table::{Form, Output};
 
 const EXAMPLES: &str = "\
+  yeoul delete-records flights --partition 0 --before-offset 1000
   yeoul delete-records --bootstrap-server 127.0.0.1:9092 --topic flights --partition 0 --before-offset 1000
   yeoul delete-records --bootstrap-server 127.0.0.1:9092 --offset-json-file offsets.json
 
@@ -36,8 +40,8 @@ pub struct DeleteRecordsArgs {
     pub offset_json_file: Option<PathBuf>,
     #[command(flatten)]
     pub encoding: EncodingFlag,
-    /// Topic, instead of the file
-    #[arg(long, requires_all = ["partition", "before_offset"])]
+    /// Topic, instead of the file. `yeoul delete-records TOPIC` shows a preview, by default for all records
+    #[arg(long)]
     pub topic: Option<String>,
     /// Partition of the topic
     #[arg(long, value_name = "N", requires = "topic")]
@@ -45,6 +49,12 @@ pub struct DeleteRecordsArgs {
     /// First offset to keep; -1 deletes all records
     #[arg(long, value_name = "N", requires = "topic", allow_negative_numbers = true)]
     pub before_offset: Option<i64>,
+    /// Delete the records that `yeoul delete-records TOPIC` shows
+    #[arg(long)]
+    pub execute: bool,
+    /// The topic was a plain word, as in `delete-records orders`
+    #[arg(long, hide = true, requires = "topic")]
+    pub short_form: bool,
     #[command(flatten)]
     pub form: Form,
 }
@@ -53,6 +63,14 @@ pub struct DeleteRecordsArgs {
 pub fn run(args: &DeleteRecordsArgs) -> Result<(), Failure> {
     if args.brokers.bootstrap_server.is_empty() {
         return Err(Failure::Usage("Missing required argument \"[bootstrap-server]\"".to_owned()));
+    }
+    if let (true, Some(topic)) = (args.short_form, &args.topic) {
+        return block_on(delete_by_plan(args, topic));
+    }
+    if args.execute {
+        return Err(Failure::Usage(
+            "--execute belongs to `yeoul delete-records TOPIC`. This form acts at once.".to_owned(),
+        ));
     }
     let before = args.offsets()?;
     block_on(delete(args, before))
@@ -65,6 +83,10 @@ impl DeleteRecordsArgs {
             return Ok(vec![(TopicPartition::new(topic.as_str(), partition), offset)]);
         }
 
+        if self.topic.is_some() {
+            return Err(Failure::Usage("--topic needs --partition and --before-offset".to_owned()));
+        }
+
         let Some(file) = &self.offset_json_file else {
             return Err(Failure::Usage("Missing required argument \"[offset-json-file]\"".to_owned()));
         };
@@ -72,10 +94,38 @@ impl DeleteRecordsArgs {
     }
 }
 
-/// The response has no message, so this names each cause of `POLICY_VIOLATION`.
-const POLICIES: &str = "A topic refuses the deletion if it is protected, if it is only compacted, or if it has lookups \
-    and several partitions. `yeoul configs TOPIC` shows its settings. To delete one key of a \
-    compacted topic, write a tombstone.";
+/// The short form, which shows a preview unless it has `--execute`.
+async fn delete_by_plan(args: &DeleteRecordsArgs, topic: &str) -> Result<(), Failure> {
+    let mut cluster = args.brokers.connect().await?;
+    let before = match (args.before_offset.filter(|offset| *offset != -1), args.partition) {
+        (None, only) => Before::Now(only),
+        (Some(offset), Some(partition)) => Before::Offsets([(partition, offset)].into()),
+        (Some(offset), None) if cluster.partitions(topic, false).await?.len() == 1 => {
+            Before::Offsets([(0, offset)].into())
+        }
+        (Some(_), None) => {
+            return Err(Failure::Usage("An offset belongs to one partition. Add --partition.".to_owned()));
+        }
+    };
+
+    let failed = |failure: admin::topics::Failure| {
+        Failure::Failed(format!(
+            "Cannot delete records of topic {topic}: {}.",
+            failure.to_string().trim_end_matches('.')
+        ))
+    };
+    let plan =
+        waiting("finding the effects", delete_records::plan(&mut cluster, topic, before)).await.map_err(failed)?;
+    if !args.execute {
+        loss::print(args.form, &plan.loss)?;
+        return Ok(args.form.end_preview()?);
+    }
+
+    plan.check_whole().map_err(failed)?;
+    waiting("deleting records", delete_records::apply(&mut cluster, &plan)).await.map_err(failed)?;
+    let starts = plan.offsets.iter().map(|(partition, start)| (TopicPartition::new(topic, *partition), Ok(*start)));
+    Ok(args.form.output.print(format_args!("Deleted {}.", loss::amount(plan.loss.count)), &json(&starts.collect()))?)
+}
 
 async fn delete(args: &DeleteRecordsArgs, before: Vec<(TopicPartition, i64)>) -> Result<(), Failure> {
     let mut cluster = args.brokers.connect().await?;

@@ -24,14 +24,15 @@ const ALTER_CONFIG_ERROR: &str = "Option combination \"[[config], [bootstrap-ser
      (To alter topic configurations, the kafka-configs tool can be used.)";
 
 /// The error for a short form with configs. The program passes a line without these flags to `configs`.
-const CONFIG_STANDS_ALONE: &str = "A change of configs takes one topic, and has no --dry-run. \
+const CONFIG_STANDS_ALONE: &str = "A change of configs takes one topic. \
      Use --partitions and --regex in a separate command.";
 
 const EXAMPLES: &str = "\
   yeoul topics create flights --partitions 6 --config retention.ms=86400000
+  yeoul topics create seats --puts
   yeoul topics list
   yeoul topics describe flights
-  yeoul topics alter flights --config retention.ms=3600000
+  yeoul topics alter flights --config retention.ms=3600000 --execute
   yeoul topics alter flights --partitions 12 --keep-key-order --execute
   yeoul topics delete flights --execute
   yeoul topics --bootstrap-server 127.0.0.1:9092 --list --topic 'flights|airports'";
@@ -72,7 +73,7 @@ pub struct TopicsArgs {
     /// The action was a plain word, as in `topics delete orders`
     #[arg(long, hide = true)]
     pub short_form: bool,
-    /// Delete topics or add partitions. Without this flag, `topics delete` and `topics alter` show a preview
+    /// Delete topics, add partitions, or set a config that deletes records. Without this flag, these show a preview
     #[arg(long, conflicts_with = "dry_run")]
     pub execute: bool,
     /// Topic ID, with --describe
@@ -87,7 +88,7 @@ pub struct TopicsArgs {
     /// Time in which all producers refresh their metadata, such as 90s; keys that move wait this long [default: 11m]
     #[arg(long, value_name = "TIME", requires = "keep_key_order", value_parser = super::growth::parse_delay)]
     pub key_order_delay: Option<i64>,
-    /// With `topics delete`, `topics alter --partitions` or --keep-key-order: only check and show the change
+    /// With `topics delete`, `topics alter` or --keep-key-order: only check and show the change
     #[arg(long)]
     pub dry_run: bool,
     /// Number of replicas of each partition
@@ -99,6 +100,9 @@ pub struct TopicsArgs {
     /// Config of the new topic, or the config that `topics alter` sets
     #[arg(long, value_name = "KEY=VALUE")]
     pub config: Vec<String>,
+    /// Create a topic for `yeoul put`: one partition, compaction, lookups, puts and deletion protection
+    #[arg(long)]
+    pub puts: bool,
     /// Config to delete; no longer supported, use `configs`
     #[arg(long, value_name = "KEY", hide = true)]
     pub delete_config: Vec<String>,
@@ -206,7 +210,8 @@ impl TopicsArgs {
 
     /// Returns the first flag that cannot be combined with the action or with another flag.
     fn first_conflict(&self, action: &'static str) -> Option<(&'static str, &'static str)> {
-        let allowed: [(&str, bool, &[&str]); 13] = [
+        let allowed: [(&str, bool, &[&str]); 14] = [
+            ("puts", self.puts, &["create"]),
             ("config", !self.config.is_empty(), &["create"]),
             ("partitions", self.partitions.is_some(), &["create", "alter"]),
             ("keep-key-order", self.keep_key_order, &["alter"]),

@@ -4,13 +4,15 @@ mod arguments;
 mod describe;
 mod differences;
 mod growth;
+pub(super) mod loss;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::time::Duration;
 
+use admin::topics::{create, delete};
 use client::{ClientError, Cluster, DescribedTopic, NewTopic, PartitionReassignment};
-use config::keys::topic::{MIN_INSYNC_REPLICAS, YEOUL_DELETION_PROTECTION};
+use config::keys::topic::MIN_INSYNC_REPLICAS;
 use protocol::ErrorCode;
 use protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use serde_json::{Value, json};
@@ -28,7 +30,6 @@ use crate::terminal::output::{Print, stdout};
 use crate::terminal::progress::waiting;
 use crate::terminal::table::{Output, Report, Table};
 use crate::terminal::tier_notice;
-use crate::topic_filter::has_cluster_state;
 
 /// The source of a config with its default value.
 const DEFAULT_CONFIG: i8 = 5;
@@ -52,7 +53,7 @@ async fn act(args: &TopicsArgs, out: &mut impl Write) -> Result<(), Failure> {
     let action = args.action().map_err(|failure| if args.short_form { failure.into_usage() } else { failure })?;
     let mut cluster = args.brokers.connect().await?;
     match action {
-        Action::Create(creation) => create(&mut cluster, creation, args.if_not_exists, out).await,
+        Action::Create(creation) => create(&mut cluster, creation, args, out).await,
         Action::List => list(&mut cluster, args, out).await,
         Action::Describe => describe(&mut cluster, args, out).await,
         Action::Delete => delete(&mut cluster, args, out).await,
@@ -65,7 +66,7 @@ async fn act(args: &TopicsArgs, out: &mut impl Write) -> Result<(), Failure> {
 async fn create(
     cluster: &mut Cluster,
     creation: Creation,
-    if_not_exists: bool,
+    args: &TopicsArgs,
     out: &mut impl Write,
 ) -> Result<(), Failure> {
     let Creation { topic: name, partitions, replication_factor, assignment, configs } = creation;
@@ -73,10 +74,16 @@ async fn create(
         return Err(Failure::failed("The given topic name '' cannot be represented in a request."));
     }
 
-    let topic = NewTopic { name, partitions, replication_factor, assignment, configs };
+    let mut topic = NewTopic { name, partitions, replication_factor, assignment, configs };
+    if args.puts {
+        create::enable_puts(&mut topic);
+    }
     let configs = topic.configs.iter().map(|(name, value)| (name.as_str(), value.as_str()));
     let is_first_tiered = tier_notice::is_first(cluster, configs.clone()).await;
-    let created = cluster.create_topic(&topic).await;
+    // Kafka's tool repeats its request, which --if-not-exists makes safe.
+    let repeats = !args.short_form || args.if_not_exists;
+    let created =
+        if repeats { cluster.create_topic(&topic).await } else { create::apply(cluster, &topic).await.map(drop) };
     tier_notice::print(cluster, is_first_tiered && created.is_ok()).await;
 
     // Kafka's tool validates the configs first. If they are invalid, it prints no warning about the name.
@@ -87,7 +94,7 @@ async fn create(
 
     match created {
         Ok(()) => Ok(writeln!(out, "Created topic {}.", topic.name)?),
-        Err(error) if if_not_exists && error.code() == Some(ErrorCode::TopicAlreadyExists) => {
+        Err(error) if args.if_not_exists && error.code() == Some(ErrorCode::TopicAlreadyExists) => {
             if !is_called_as_script() {
                 differences::warn(cluster, &topic).await;
             }
@@ -118,8 +125,14 @@ async fn delete(cluster: &mut Cluster, args: &TopicsArgs, out: &mut impl Write) 
     let note = |topic: &str, deadline_ms| tier_notice::print_kept(topic, deadline_ms, &args.brokers.flags());
     if args.short_form {
         for name in &names {
-            let deleted = cluster.delete_topics_noting_copies(std::slice::from_ref(name), note).await;
-            deleted.map_err(|error| Failure::Failed(format!("Cannot delete topic {name}: {error}")))?;
+            let deleted = async {
+                let plan = delete::plan(cluster, name).await?;
+                delete::apply(cluster, &plan).await
+            };
+            let deleted = waiting(format!("deleting topic {name}"), deleted).await;
+            if let Some(deadline_ms) = deleted.map_err(|error| Failure::Failed(not_deleted(name, &error)))? {
+                note(name, deadline_ms);
+            }
             // A closed pipe counts as a success, so it must not end the deletions.
             let _ = writeln!(out, "Deleted topic {name}.");
         }
@@ -129,30 +142,21 @@ async fn delete(cluster: &mut Cluster, args: &TopicsArgs, out: &mut impl Write) 
     Ok(())
 }
 
+fn not_deleted(topic: &str, failure: &admin::topics::Failure) -> String {
+    format!("Cannot delete topic {topic}: {}.", failure.to_string().trim_end_matches('.'))
+}
+
 async fn preview_deletion(cluster: &mut Cluster, names: &[String], args: &TopicsArgs) -> Result<(), Failure> {
     let mut report = Report::new(args.form, true);
-    let protection = YEOUL_DELETION_PROTECTION.name;
     for name in names {
-        if is_protected(cluster, name).await {
-            report
-                .error(format_args!("Cannot delete topic {name}: it is protected until you set {protection}=false."))?;
-        } else {
-            report.remark(format_args!("Would delete topic {name}."))?;
+        match waiting(format!("finding the readers of topic {name}"), delete::plan(cluster, name)).await {
+            Ok(plan) => loss::print_deletion(args.form, &plan)?,
+            Err(error) => report.error(not_deleted(name, &error))?,
         }
     }
 
     report.finish()?;
     end_preview(names, args)
-}
-
-async fn is_protected(cluster: &mut Cluster, topic: &String) -> bool {
-    // A user who may delete a topic does not need the permission to read its configs.
-    let configs = cluster.topic_configs(std::slice::from_ref(topic)).await.unwrap_or_default();
-    match configs.iter().flatten().find(|config| config.name == YEOUL_DELETION_PROTECTION.name) {
-        Some(config) if config.config_source == DEFAULT_CONFIG => has_cluster_state(topic),
-        Some(config) => config.value.as_deref().is_some_and(|value| value.eq_ignore_ascii_case("true")),
-        None => false,
-    }
 }
 
 /// With `--dry-run`, the user has asked for the preview, and cannot add `--execute`.
@@ -171,28 +175,18 @@ async fn alter(
     out: &mut impl Write,
 ) -> Result<(), Failure> {
     let names = existing(cluster, args).await?;
-    let topics = cluster.describe_topics(&names).await?;
-    let is_preview = args.is_preview();
-    if args.keep_key_order {
-        let delay_ms = args.key_order_delay.unwrap_or(metadata::growth::DELAY_DEFAULT_MS);
-        let request = growth::Request { count: partitions, assignment, delay_ms, is_preview };
-        growth::grow(cluster, &topics, request, args.form.output, out).await?;
-        return end_preview(&names, args);
-    }
-
-    for topic in topics {
-        // The list contains the existing partitions too, which do not move.
-        let new = assignment.map(|all| all.get(topic.partitions.len()..).unwrap_or_default());
-        if is_preview {
-            // Only this form validates. The delay -1 does not ask for the order of keys.
-            cluster.create_ordered_partitions(&topic.name, partitions, new, -1, true).await?;
-        } else {
+    if is_called_as_script() && !args.keep_key_order {
+        for topic in cluster.describe_topics(&names).await? {
+            // The list contains the existing partitions too, which do not move.
+            let new = assignment.map(|all| all.get(topic.partitions.len()..).unwrap_or_default());
             cluster.create_partitions(&topic.name, partitions, new).await?;
         }
-        if !is_called_as_script() {
-            growth::warn_of_moved_keys(cluster, &topic.name, topic.partitions.len(), partitions, is_preview).await;
-        }
+        return Ok(());
     }
+
+    let delay_ms = args.keep_key_order.then(|| args.key_order_delay.unwrap_or(metadata::growth::DELAY_DEFAULT_MS));
+    let request = admin::topics::grow::Request { count: partitions, assignment, delay_ms };
+    growth::grow(cluster, &names, request, args, out).await?;
     end_preview(&names, args)
 }
 

@@ -214,16 +214,6 @@ impl Inspector {
         controller::refuses_deletion(&self.image(), topic)
     }
 
-    /// Returns whether `yeoul.deletion.protection` keeps the messages of a topic. No default does.
-    pub fn protects_messages(&self, topic: &str) -> bool {
-        controller::is_protected(&self.image(), topic)
-    }
-
-    /// Whether a topic has lookups and several partitions, so that DeleteRecords could uncover an older value.
-    pub fn joins_partitions(&self, topic: &str) -> bool {
-        controller::joins_partitions(&self.image(), topic)
-    }
-
     /// Returns for how many milliseconds the store would keep a topic's copy after its deletion.
     pub fn kept_retention_ms(&self, topic: &metadata::Topic) -> i64 {
         controller::kept_retention_ms(&self.image(), &self.config(), topic)
