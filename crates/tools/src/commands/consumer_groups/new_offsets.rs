@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use admin::Count;
 pub use admin::groups::committed;
 use admin::groups::reset::Plan;
 pub use admin::groups::reset::{all_offsets, known};
@@ -123,7 +122,7 @@ pub async fn determine(
         say(format_args!("Records to read again: {}. Unread records to skip: {}.", plan.repeated(), plan.skipped()));
     } else if shows_counts && group_type == GroupType::Share {
         // A share group can have finished any later record, and its reset forgets that.
-        let count: Count = plan.partitions.iter().map(|it| Count::up_to(it.remaining)).sum();
+        let count = plan.count_remaining(cluster).await;
         say(format_args!("Records to read after the reset, finished or not: {count}."));
     }
     Ok(plan)

@@ -37,6 +37,14 @@ impl Plan {
         self.partitions.iter().map(|it| it.count(it.repeated)).sum()
     }
 
+    /// Counts the records behind the new offsets.
+    pub async fn count_remaining(&self, cluster: &Cluster) -> Count {
+        let behind =
+            |it: &OffsetEffect| it.change.new_offset..it.change.new_offset.saturating_add_unsigned(it.remaining);
+        let ranges = Vec::from_iter(self.partitions.iter().map(|it| (it.change.topic_partition(), behind(it))));
+        count(cluster, &ranges).await.into_iter().sum()
+    }
+
     /// Returns the new offsets.
     pub fn offsets(&self) -> Vec<(TopicPartition, i64)> {
         self.partitions.iter().map(|it| (it.change.topic_partition(), it.change.new_offset)).collect()
