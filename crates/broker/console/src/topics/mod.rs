@@ -1,6 +1,5 @@
 //! The list of topics, and the pages, changes and JSON of a topic.
 
-#[allow(dead_code)]
 mod create;
 mod delete;
 mod delete_messages;
