@@ -36,3 +36,16 @@ pub const INTERNAL: [&str; 3] = ["__consumer_offsets", "__transaction_state", "_
 pub fn is_internal(topic: &str) -> bool {
     INTERNAL.contains(&topic)
 }
+
+/// Returns a sentence that names the most similar of the `existing` names, or else the command that lists them.
+pub fn for_missing<'a>(name: &str, existing: impl IntoIterator<Item = &'a str>, list_command: &str) -> String {
+    match config::closest(name, existing) {
+        Some(similar) => format!("Did you mean '{}'?", similar.escape_debug()),
+        None => format!("`yeoul {list_command}` lists those that you may see."),
+    }
+}
+
+/// Identifies the facts of a plan, so that a confirmation can carry it.
+pub(crate) fn fingerprint(facts: &impl std::fmt::Debug) -> String {
+    protocol::records::key_hash(protocol::Uuid::ZERO, format!("{facts:?}").as_bytes()).to_string()
+}

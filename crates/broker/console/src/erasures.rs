@@ -42,10 +42,14 @@ async fn describe(cx: &Context, request: &DescribeErasuresRequest) -> Result<Des
     Ok(response)
 }
 
+/// Returns the flags that connect a suggested command, each after a space.
+pub(crate) fn flags(cx: &Context) -> String {
+    cx.connection().iter().map(|word| format!(" {}", text::shell_word(word))).collect()
+}
+
 async fn receipt(cx: &Context, erasure_id: Uuid, include_entries: bool) -> Result<Option<ErasureReceipt>> {
     let response = describe(cx, &DescribeErasuresRequest { erasure_id, include_entries, ..Default::default() }).await?;
-    let flags: String = cx.connection().iter().map(|word| format!(" {}", text::shell_word(word))).collect();
-    Ok(response.erasures.first().map(|erasure| ErasureReceipt(Receipt::new(erasure, &flags))))
+    Ok(response.erasures.first().map(|erasure| ErasureReceipt(Receipt::new(erasure, &flags(cx)))))
 }
 
 /// Keeps only the times and ids of all erasures, because each viewer's list is in the memory of the broker.

@@ -20,6 +20,7 @@ mod locale;
 mod login;
 mod names;
 mod openapi;
+mod operation;
 mod overview;
 mod page;
 mod preferences;

@@ -2,8 +2,9 @@
 //!
 //! Kafka's tools give no hints, so the commands add them only under the name `yeoul`.
 
+pub use admin::for_missing;
 use client::ClientError;
-use config::{Scope, closest, nearest, parse_value, setting};
+use config::{Scope, nearest, parse_value, setting};
 use protocol::ErrorCode;
 
 use super::failure::Failure;
@@ -21,14 +22,6 @@ pub fn for_conflicts(partition: i32, conflicts: &[i32]) -> String {
         "Warning: the key's newest record is in partition {partition}, but it also has a record in {others}. \
          The timestamps decide between them."
     )
-}
-
-/// Returns a sentence that names the most similar of the `existing` names, or else the command that lists them.
-pub fn for_missing<'a>(name: &str, existing: impl IntoIterator<Item = &'a str>, list_command: &str) -> String {
-    match closest(name, existing) {
-        Some(similar) => format!("Did you mean '{}'?", similar.escape_debug()),
-        None => format!("`yeoul {list_command}` lists those that you may see."),
-    }
 }
 
 /// Returns the failure of a request with these configs, and a hint for each mistyped name and each value with a unit.

@@ -19,7 +19,7 @@ type Content = (Uuid, Uuid);
 /// The facts that link a record to its original and to its copies.
 #[derive(Clone, Debug)]
 pub(super) struct Trace {
-    content: Content,
+    pub content: Content,
     timestamp: i64,
     /// Whether the broker has replaced the producer's timestamp.
     pub has_append_time: bool,

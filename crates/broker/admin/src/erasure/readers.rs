@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use config::keys::group::ERRORS_DEADLETTERQUEUE_TOPIC_NAME;
+use protocol::ErrorCode;
 use protocol::messages::describe_configs_request::DescribeConfigsResource;
 use protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
 use protocol::messages::list_groups_response::ListedGroup;
@@ -14,21 +15,13 @@ use protocol::messages::{
     DescribeClusterRequest, DescribeConfigsRequest, DescribeShareGroupOffsetsRequest, ListGroupsRequest,
     ListOffsetsRequest, MetadataRequest, OffsetFetchRequest, OffsetFetchResponse,
 };
-use protocol::{ErrorCode, Request};
 
-use super::{Kind, Selected, Selection};
+use super::{Client, Kind, Selected, Selection};
 use client::{ConfigResourceType, OffsetSpec};
 
 /// The bit of the operation Describe in a set of authorized operations (KIP-430).
 const DESCRIBE: i32 = 1 << 8;
 const REQUEST_GROUPS_MAX: usize = 200;
-
-/// Sends the requests of [`Readers::gather`].
-pub trait Transport {
-    /// Sends a request once, to a broker or to any broker. Returns `None` if no response arrives within a few seconds.
-    /// OffsetFetch needs version 9, which names topics.
-    fn send<R: Request>(&mut self, node_id: Option<i32>, request: &R) -> impl Future<Output = Option<R::Response>>;
-}
 
 /// The positions of the groups in some topics.
 #[derive(Clone, Debug, Default)]
@@ -43,27 +36,27 @@ pub struct Readers {
 
 impl Readers {
     /// Asks all coordinators. It never fails, because nothing here may delay an erasure for long.
-    pub async fn gather(transport: &mut impl Transport, topics: &[impl AsRef<str>]) -> Readers {
+    pub async fn gather(client: &mut Client, topics: &[impl AsRef<str>]) -> Readers {
         let mut readers = Readers::default();
         for topic in topics {
             readers.positions.insert(topic.as_ref().to_owned(), BTreeMap::new());
         }
 
         let request = DescribeClusterRequest { include_cluster_authorized_operations: true, ..Default::default() };
-        let cluster = transport.send(None, &request).await.unwrap_or_default();
+        let cluster = client.send(None, &request).await.unwrap_or_default();
         // Without this permission, ListGroups omits groups silently.
         readers.is_complete =
-            cluster.cluster_authorized_operations & DESCRIBE != 0 && has_all_coordinators(transport).await;
+            cluster.cluster_authorized_operations & DESCRIBE != 0 && has_all_coordinators(client).await;
 
         for broker in cluster.brokers {
-            let has_answered = readers.ask_broker(transport, Some(broker.broker_id)).await.is_some();
+            let has_answered = readers.ask_broker(client, Some(broker.broker_id)).await.is_some();
             readers.is_complete &= has_answered;
         }
         readers
     }
 
-    async fn ask_broker(&mut self, transport: &mut impl Transport, broker: Option<i32>) -> Option<()> {
-        let listed = transport.send(broker, &ListGroupsRequest::default()).await?;
+    async fn ask_broker(&mut self, client: &mut Client, broker: Option<i32>) -> Option<()> {
+        let listed = client.send(broker, &ListGroupsRequest::default()).await?;
         self.is_complete &= listed.error_code == 0;
 
         let mut share_groups = Vec::new();
@@ -78,10 +71,10 @@ impl Readers {
 
         for groups in groups.chunks(REQUEST_GROUPS_MAX) {
             let request = OffsetFetchRequest { groups: groups.to_vec(), ..Default::default() };
-            self.add_commits(transport.send(broker, &request).await?);
+            self.add_commits(client.send(broker, &request).await?);
         }
         for id in share_groups {
-            self.ask_share_group(transport, broker, &id).await?;
+            self.ask_share_group(client, broker, &id).await?;
         }
         Some(())
     }
@@ -97,16 +90,16 @@ impl Readers {
         }
     }
 
-    async fn ask_share_group(&mut self, transport: &mut impl Transport, broker: Option<i32>, id: &str) -> Option<()> {
+    async fn ask_share_group(&mut self, client: &mut Client, broker: Option<i32>, id: &str) -> Option<()> {
         let groups = vec![DescribeShareGroupOffsetsRequestGroup { group_id: id.to_owned(), topics: None }];
-        let group = transport.send(broker, &DescribeShareGroupOffsetsRequest { groups }).await?.groups.pop()?;
+        let group = client.send(broker, &DescribeShareGroupOffsetsRequest { groups }).await?.groups.pop()?;
         for topic in group.topics {
             let name = &topic.topic_name;
             if !self.positions.contains_key(name) {
                 continue;
             }
 
-            let ends = ends(transport, name).await;
+            let ends = ends(client, name).await;
             for partition in topic.partitions {
                 // The stored start offset can stay far behind the acknowledged records. Only the lag counts them.
                 let end = if partition.lag >= 0 { ends.get(&partition.partition_index) } else { None };
@@ -126,7 +119,7 @@ impl Readers {
         }];
 
         let mut settings =
-            transport.send(broker, &DescribeConfigsRequest { resources, ..Default::default() }).await?.results.pop()?;
+            client.send(broker, &DescribeConfigsRequest { resources, ..Default::default() }).await?.results.pop()?;
         self.is_complete &= group.error_code == 0 && settings.error_code == 0;
 
         let topic = settings.configs.pop().and_then(|setting| setting.value).filter(|name| !name.is_empty());
@@ -178,16 +171,16 @@ impl Readers {
     }
 }
 
-async fn describe(transport: &mut impl Transport, topic: &str) -> Option<MetadataResponseTopic> {
+async fn describe(client: &mut Client, topic: &str) -> Option<MetadataResponseTopic> {
     let topics = Some(vec![MetadataRequestTopic { name: Some(topic.to_owned()), ..Default::default() }]);
     let request = MetadataRequest { topics, allow_auto_topic_creation: false, ..Default::default() };
-    transport.send(None, &request).await?.topics.pop()
+    client.send(None, &request).await?.topics.pop()
 }
 
 /// Returns the high watermark of each partition whose leader answers.
-async fn ends(transport: &mut impl Transport, topic: &str) -> BTreeMap<i32, i64> {
+async fn ends(client: &mut Client, topic: &str) -> BTreeMap<i32, i64> {
     let mut by_leader = BTreeMap::<i32, Vec<_>>::new();
-    for described in describe(transport, topic).await.unwrap_or_default().partitions {
+    for described in describe(client, topic).await.unwrap_or_default().partitions {
         let partition_index = described.partition_index;
         let timestamp = OffsetSpec::Latest.timestamp();
         let partition = ListOffsetsPartition { partition_index, timestamp, ..Default::default() };
@@ -199,7 +192,7 @@ async fn ends(transport: &mut impl Transport, topic: &str) -> BTreeMap<i32, i64>
     for (leader, partitions) in by_leader.split_off(&0) {
         let topics = vec![ListOffsetsTopic { name: topic.to_owned(), partitions }];
         let request = ListOffsetsRequest { replica_id: -1, topics, ..Default::default() };
-        let mut response = transport.send(Some(leader), &request).await.unwrap_or_default();
+        let mut response = client.send(Some(leader), &request).await.unwrap_or_default();
         let found = response.topics.pop().unwrap_or_default();
         ends.extend(found.partitions.iter().filter(|it| it.error_code == 0).map(|it| (it.partition_index, it.offset)));
     }
@@ -207,8 +200,8 @@ async fn ends(transport: &mut impl Transport, topic: &str) -> BTreeMap<i32, i64>
 }
 
 /// No broker lists the groups of an offline partition of `__consumer_offsets`.
-async fn has_all_coordinators(transport: &mut impl Transport) -> bool {
-    let Some(topic) = describe(transport, "__consumer_offsets").await else { return false };
+async fn has_all_coordinators(client: &mut Client) -> bool {
+    let Some(topic) = describe(client, "__consumer_offsets").await else { return false };
     matches!(ErrorCode::from(topic.error_code), ErrorCode::None | ErrorCode::UnknownTopicOrPartition)
         && topic.partitions.iter().all(|partition| partition.leader_id >= 0)
 }

@@ -7,13 +7,14 @@ use protocol::messages::{DescribedErasure, ErasureEntry, ErasurePlace};
 use protocol::records::{ALL_KEYS, UNSEEN};
 use serde::{Serialize, Serializer};
 
-const NOT_COVERED: [&str; 6] = [
+const NOT_COVERED: [&str; 7] = [
     "Backups and snapshots of disks, directories that were removed from log.dirs, and old versions in an object store.",
     "Free blocks of file systems.",
     "Removed records with other bytes of the key. After --key, only compacted ones with an unknown encoding under a schema, until each replica compacts.",
     "Copies whose offset or leader epoch differs because of undetected disk damage.",
     "Copies that consumers have made, also in their own dead letter topics. Readers without committed offsets are unknown.",
     "Offsets, batch timestamps and producer ids, which remain in the log.",
+    "In a topic with puts: a number in the `_change` of the key's next record, the key in the expiry of another key, and the id of a put with the digest of its request.",
 ];
 const FIELD_NAMES: &str = "The names of JSON fields, which remain in the schema of the table.";
 const CATALOG_FILES: &str =

@@ -104,8 +104,8 @@ impl Scan {
                 continue;
             }
             // A key loses all its values, whatever the outcome.
-            if !matches!(self.wanted, Wanted::Key { .. }) {
-                selection.check_decided(record.offset, kind)?;
+            if selection.is_compacted && kind == Kind::Open && !matches!(self.wanted, Wanted::Key { .. }) {
+                return Err(Refusal::OpenTransaction { offset: record.offset });
             }
             selection.add(self.partition, header.partition_leader_epoch, &record, kind)?;
 

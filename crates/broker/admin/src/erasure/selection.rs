@@ -9,7 +9,7 @@ use protocol::records::{ALL_KEYS, NO_LEADER_EPOCH, Record, UNSEEN, key_hash};
 use thiserror::Error;
 
 use super::originals::Trace;
-use super::{Readers, Wanted};
+use super::{Ledger, Readers, Wanted};
 use client::reading::ReadError;
 
 /// The controller keeps at most this number of entries, so a larger selection cannot succeed.
@@ -118,6 +118,8 @@ pub struct Selection {
     pub copy_sources: Vec<String>,
     /// Whether a scan for copies has passed a record that is no dead letter.
     pub has_records_without_origin: bool,
+    /// The effects on a topic with puts.
+    pub ledger: Ledger,
     /// Whether a scan for a key has missed offsets, which retention or compaction has removed.
     pub(super) has_removed_records: bool,
     /// For each record that a scan has selected, by partition and offset.
@@ -142,6 +144,7 @@ impl Selection {
             hides_copy_topics: false,
             copy_sources: Vec::new(),
             has_records_without_origin: false,
+            ledger: Ledger::default(),
             has_removed_records: false,
             traces: BTreeMap::new(),
             table_key,
@@ -195,14 +198,6 @@ impl Selection {
     /// Returns the entries that name a record.
     pub fn named(&self) -> impl Iterator<Item = &Selected> {
         self.records.iter().filter(|selected| selected.kind != Kind::Unseen)
-    }
-
-    /// Checks a single record before [`Selection::add`].
-    ///
-    /// # Errors
-    /// [`Refusal::OpenTransaction`] in a compacted topic.
-    pub fn check_decided(&self, offset: i64, kind: Kind) -> Result<(), Refusal> {
-        if self.is_compacted && kind == Kind::Open { Err(Refusal::OpenTransaction { offset }) } else { Ok(()) }
     }
 
     /// Adds a record. In a compacted topic, its entry also covers the older values of the key, which would otherwise
@@ -332,7 +327,7 @@ impl Selection {
     }
 }
 
-fn cut(bytes: &[u8]) -> String {
+pub(super) fn cut(bytes: &[u8]) -> String {
     let (shown, rest) = bytes.split_at(bytes.len().min(EXCERPT_BYTES_MAX));
     format!("{}{}", String::from_utf8_lossy(shown), if rest.is_empty() { "" } else { "…" })
 }

@@ -1,35 +1,28 @@
 //! Erases one message, after a preview that shows it.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
-use admin::erasure::{Kind, Readers, Selection, Transport};
-use metadata::Topic;
-use protocol::messages::{EraseRecordsRequest, EraseRecordsResponse, ErasureEntry};
-use protocol::records::Record;
-use protocol::{ErrorCode, Request, Uuid};
+use admin::erasure::{self, Client, Failure, Plan, Wish};
+use protocol::ErrorCode;
+use protocol::messages::EraseRecordsRequest;
+use tokio::time::Instant;
 
 use super::create::until_published;
-use super::erase_copies;
 use super::header::{check_partition, find};
-use super::leaders::{check, send};
-use super::loss::preview;
-use super::messages::{Encoding, FoundMessage, Transaction, is_internal, read_one, table_of_one};
+use super::messages::{DURATION_MAX, Encoding, FoundMessage, admit_search, is_internal, read_one, table_of_one};
 use crate::context::Permission;
-use crate::erasures::copies;
+use crate::erasures::{copies, flags};
+use crate::operation;
 use crate::prelude::*;
-use crate::schemas::has_registry;
 
 /// The limit for the key, the value and the headers in a preview.
 const SHOWN_BYTES_MAX: usize = 8 << 10;
-/// A silent coordinator only leaves the list of groups incomplete.
-const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub(super) fn routes(routes: &mut Routes) {
     let path = "/topics/{name}/erase";
     routes.page(path, show);
     routes.form(path, submit);
-    routes.json(Method::GET, path, Doc("previewErasure", "Returns the effects of erasing a message."), plan);
+    routes.json(Method::GET, path, Doc("previewErasure", "Returns the effects of erasing a message."), preview);
     routes.create(path, Doc("eraseMessage", "Starts the erasure of a previewed message."), erase);
 }
 
@@ -71,6 +64,14 @@ struct ErasurePlan {
     hides_copy_topics: bool,
     /// If false, these lists can lack names.
     has_all_groups: bool,
+    /// In a topic with puts: the message's waiting expiry, which then never runs.
+    cancelled_expiry: Option<CancelledExpiry>,
+    /// The offset of the key's next message, if its `_change` reveals the erased number.
+    change_offsets: Vec<i64>,
+    /// The offsets of the other keys' messages whose expiry names this key.
+    expiry_offsets: Vec<i64>,
+    /// If false, the search for these three has failed.
+    has_all_traces: bool,
     /// Whether the erasure raises `yeoul.erasure.version`, which keeps Apache Kafka nodes out of the cluster.
     raises_feature: bool,
     /// The same change as a command line.
@@ -78,9 +79,16 @@ struct ErasurePlan {
     #[serde(skip)]
     message: FoundMessage,
     #[serde(skip)]
-    request: EraseRecordsRequest,
-    #[serde(skip)]
-    copy_requests: Vec<EraseRecordsRequest>,
+    plan: Plan,
+}
+
+/// A waiting expiry.
+#[derive(Serialize, JsonSchema)]
+struct CancelledExpiry {
+    /// In milliseconds since 1970.
+    deadline_ms: i64,
+    /// Each is `KEY = VALUE`, `KEY += NUMBER` or `delete KEY`.
+    writes: Vec<String>,
 }
 
 /// An accepted erasure.
@@ -95,52 +103,13 @@ fn permissions(topic: &str) -> [Permission<'_>; 2] {
     [Operation::Read, Operation::Delete].map(|operation| (operation, ResourceType::Topic, topic))
 }
 
-impl Transport for Context {
-    async fn send<R: Request>(&mut self, node_id: Option<i32>, request: &R) -> Option<R::Response> {
-        let node_id = node_id.unwrap_or(self.inspector().node_id());
-        self.inspector().send_within(self.viewer(), node_id, request, COORDINATOR_TIMEOUT).await.ok()
-    }
+async fn preview(cx: Context, query: Query) -> Result<ErasurePlan> {
+    plan(&cx, query, String::new()).await
 }
 
-async fn plan(mut cx: Context, Query { partition, offset }: Query) -> Result<ErasurePlan> {
-    let topic = find(&cx)?;
-    check_partition(&cx, &topic, partition)?;
-    let (mut selection, raises_feature) = open(&cx, &topic).await?;
-
-    let read = |encoding| read_one(&cx, topic.clone(), partition, offset, SHOWN_BYTES_MAX, encoding);
-    let message = read(Encoding::Stored).await?;
-    let command = Command::on_topic(&cx, "erase", cx.name()).option("--partition", partition);
-    let command = command.option("--offset", offset).flag("--execute").to_string();
-    select(&cx, &mut selection, &message)?;
-    // The selection needs the stored bytes. The preview shows the decoded message.
-    let message = if has_registry(&cx) { read(Encoding::Decoded).await.unwrap_or(message) } else { message };
-
-    let topics = Vec::from_iter(selection.with_copy_topics().cloned());
-    let readers = Readers::gather(&mut cx, &topics).await;
-    let copies = erase_copies::select(&cx, &topic, &mut selection, &readers).await?;
-    let counts = copies.iter().map(|it| (it.topic.clone(), it.named().count()));
-    let copy_requests = copies.iter().rev().flat_map(|it| it.requests("", &readers, || new_id(&cx))).collect();
-    let request = selection.requests("", &readers, || new_id(&cx)).pop().expect("the selection has a record");
-    Ok(ErasurePlan {
-        fingerprint: fingerprint(selection.topic_id, &request.entries[0]),
-        with_older_values: !request.entries[0].key_hash.is_zero(),
-        passed_groups: request.passed_groups.clone(),
-        groups_before_tombstone: readers.behind_tombstones(&selection),
-        erased_copies: counts.filter(|(_, count)| *count > 0).collect(),
-        dead_letter_topics: request.dead_letter_topics.clone(),
-        hides_copy_topics: selection.hides_copy_topics,
-        has_all_groups: request.has_all_groups,
-        raises_feature,
-        command,
-        message,
-        request,
-        copy_requests,
-    })
-}
-
-/// Asks whether the controller would accept an erasure, so that no preview promises the impossible.
-/// Returns an empty selection, and whether the erasure raises the feature.
-pub(super) async fn open(cx: &Context, topic: &Topic) -> Result<(Selection, bool)> {
+async fn plan(cx: &Context, Query { partition, offset }: Query, reason: String) -> Result<ErasurePlan> {
+    let topic = find(cx)?;
+    check_partition(cx, &topic, partition)?;
     for (operation, kind, name) in permissions(&topic.name) {
         cx.require(operation, kind, name)?;
     }
@@ -149,85 +118,101 @@ pub(super) async fn open(cx: &Context, topic: &Topic) -> Result<(Selection, bool
         return Err(Error::kafka(ErrorCode::InvalidTopicException, text));
     }
 
-    let erasure_id = new_id(cx);
-    let topic_id = topic.id;
-    let topic_name = topic.name.to_string();
-    let probe = EraseRecordsRequest { erasure_id, topic_id, topic_name, validate_only: true, ..Default::default() };
-    let facts = ask(cx, &probe).await?;
-    let raises_feature = facts.raised_feature;
-    Ok((Selection::described(&topic.name, topic_id, facts, columns::unwrapped_key), raises_feature))
-}
+    // With its timestamp, the plan selects the shown message or fails.
+    let message = read_one(cx, topic.clone(), partition, offset, SHOWN_BYTES_MAX, Encoding::Decoded).await?;
+    let wanted = [(partition, [(offset, Some(message.stored_timestamp))].into())].into();
+    let offsets = [(topic.name.to_string(), wanted)].into();
+    let _turn = admit_search(cx).await?;
+    let deadline = Some(Instant::now() + DURATION_MAX);
+    let flags = flags(cx);
+    let planned = operation::run(cx, async move |cluster| {
+        let wish = Wish { offsets, reason, deadline, ..Wish::default() };
+        erasure::plan(&mut Client::new(cluster, flags).await?, &wish).await
+    });
+    let plan = planned.await?.map_err(|failure| refusal(cx, failure))?;
 
-async fn ask(cx: &Context, request: &EraseRecordsRequest) -> Result<EraseRecordsResponse> {
-    let response = send(cx, request).await?;
-    let outcome = t!(cx, "The controller did not confirm the request.");
-    check(&outcome, response.error_code, response.error_message.as_deref())?;
-    Ok(response)
-}
-
-fn select(cx: &Context, selection: &mut Selection, message: &FoundMessage) -> Result<()> {
-    if selection.is_compacted && message.key.as_ref().is_some_and(|key| key.is_cut) {
-        return Err(Error::conflict(t!(cx, "The key is too long for the console. Use the command `yeoul erase`.")));
+    let own = &plan.selections[0];
+    let Some(record) = own.named().next() else { return Err(changed(cx)) };
+    let mut erased_copies = BTreeMap::new();
+    for copies in plan.selections[1..].iter().filter(|it| it.named().next().is_some()) {
+        erased_copies.insert(copies.topic.clone(), copies.named().count());
     }
-
-    let kind = match message.transaction {
-        Some(Transaction::Aborted) => Kind::Aborted,
-        Some(Transaction::Pending | Transaction::Unknown) => Kind::Open,
-        _ => Kind::Committed,
-    };
-    let [key, value] = [&message.key, &message.value].map(|field| field.as_ref().map(|it| it.bytes.clone()));
-    let record =
-        Record { offset: message.offset, timestamp: message.stored_timestamp, key, value, headers: Vec::new() };
-
-    selection
-        .check_decided(message.offset, kind)
-        .and_then(|()| selection.add(message.partition, message.leader_epoch, &record, kind))
-        .map_err(|refusal| Error::conflict(t!(cx, "Nothing was erased: {reason}.", reason = refusal.to_string())))
+    let expiry = own.ledger.expiries.first();
+    let command = Command::on_topic(cx, "erase", cx.name()).option("--partition", partition);
+    Ok(ErasurePlan {
+        fingerprint: format!("{}.{}.{}", topic.id, record.entry.timestamp, plan.fingerprint()),
+        with_older_values: !record.entry.key_hash.is_zero(),
+        passed_groups: plan.readers.past(&own.topic, &own.records),
+        groups_before_tombstone: plan.readers.behind_tombstones(own),
+        erased_copies,
+        dead_letter_topics: own.remaining_copies(&plan.readers),
+        hides_copy_topics: own.hides_copy_topics,
+        has_all_groups: plan.readers.is_complete,
+        cancelled_expiry: expiry.map(|it| CancelledExpiry { deadline_ms: it.deadline_ms, writes: it.writes.clone() }),
+        change_offsets: own.ledger.changes.clone(),
+        expiry_offsets: own.ledger.mentions.clone(),
+        has_all_traces: own.ledger.failure.is_none(),
+        raises_feature: plan.raises_feature,
+        command: command.option("--offset", offset).flag("--execute").to_string(),
+        message,
+        plan,
+    })
 }
 
-/// Changes if the topic is created again, an unclean election reuses the offset, or the topic becomes compacted.
-fn fingerprint(topic_id: Uuid, entry: &ErasureEntry) -> String {
-    let ErasureEntry { partition, offset, leader_epoch, timestamp, key_hash, .. } = entry;
-    format!("{topic_id}.{partition}.{offset}.{leader_epoch}.{timestamp}.{}", u8::from(key_hash.is_zero()))
+fn refusal(cx: &Context, failure: Failure) -> Error {
+    match failure {
+        Failure::Refused(reason) => {
+            Error::conflict(t!(cx, "Nothing was erased: {reason}.", reason = reason.trim_end_matches('.')))
+        }
+        Failure::Request(error) => cx.failed(&error),
+    }
 }
 
-fn new_id(cx: &Context) -> Uuid {
-    let mut bytes = [0; 16];
-    cx.inspector().host().random.fill(&mut bytes);
-    // The text of the id then starts with a letter, so a command line never reads it as a flag.
-    bytes[0] &= 0x7f;
-    Uuid::from_random(bytes)
+fn changed(cx: &Context) -> Error {
+    Error::conflict(t!(
+        cx,
+        "Nothing was erased. The message or its topic changed after the preview. Open a new preview."
+    ))
 }
 
 async fn erase(cx: Context, Input { partition, offset, fingerprint, reason, .. }: Input) -> Result<StartedErasure> {
-    let plan = match plan(cx.clone(), Query { partition, offset }).await {
-        Err(error) if error.status == StatusCode::NOT_FOUND => return earlier(&cx, offset, &fingerprint).ok_or(error),
-        plan => plan?,
+    if reason.len() > EraseRecordsRequest::REASON_BYTES_MAX {
+        return Err(Error::invalid(t!(cx, "Enter a reason of at most 1,000 bytes.")).field("reason"));
+    }
+    let query = Query { partition, offset };
+    let view = match plan(&cx, query, reason).await {
+        Err(error) if error.status == StatusCode::NOT_FOUND => return earlier(&cx, query, &fingerprint).ok_or(error),
+        view => view?,
     };
-    if plan.fingerprint != fingerprint {
-        let text =
-            t!(cx, "Nothing was erased. The message or its topic changed after the preview. Open a new preview.");
-        return Err(Error::conflict(text));
+    if view.fingerprint != fingerprint {
+        return Err(changed(&cx));
     }
 
-    // The copies come first, because only their original identifies them.
-    for request in plan.copy_requests {
-        ask(&cx, &EraseRecordsRequest { reason: reason.clone(), ..request }).await?;
-    }
-    let id = plan.request.erasure_id;
-    ask(&cx, &EraseRecordsRequest { reason, ..plan.request }).await?;
+    let flags = flags(&cx);
+    let plan = view.plan;
+    let applied = operation::run(&cx, async move |cluster| -> Result<_, Failure> {
+        let mut erasures = Vec::new();
+        erasure::apply(&mut Client::new(cluster, flags).await?, &plan, &mut erasures).await?;
+        Ok(erasures)
+    });
+    let erasures = applied.await?.map_err(|failure| Error::unavailable(visible(&failure.to_string())))?;
+    // The message itself comes after its copies.
+    let id = erasures.iter().rfind(|it| it.topic == cx.name()).ok_or_else(|| changed(&cx))?.id;
     until_published(&cx, |image| image.erasures.get(id).is_some()).await;
     Ok(StartedErasure { id: id.to_string() })
 }
 
-/// Returns the erasure that has hidden the previewed message, so that a double click or a retry leads to its receipt.
-fn earlier(cx: &Context, offset: i64, previewed: &str) -> Option<StartedErasure> {
-    let image = cx.inspector().image();
+/// Returns the erasure that has hidden the previewed message, so that a retry leads to its receipt.
+fn earlier(cx: &Context, query: Query, previewed: &str) -> Option<StartedErasure> {
     let topic_id = find(cx).ok()?.id;
-    let is_previewed = |entry: &ErasureEntry| entry.offset == offset && fingerprint(topic_id, entry) == previewed;
-    let mut requests = image.erasures.iter().map(|erasure| &erasure.request);
-    let request = requests.find(|request| request.topic_id == topic_id && request.entries.iter().any(is_previewed))?;
-    Some(StartedErasure { id: request.erasure_id.to_string() })
+    for erasure in cx.inspector().image().erasures.iter().filter(|it| it.request.topic_id == topic_id) {
+        let mut entries = erasure.request.entries.iter();
+        let entry = entries.find(|it| (it.partition, it.offset) == (query.partition, query.offset));
+        if entry.is_some_and(|it| previewed.starts_with(&format!("{topic_id}.{}.", it.timestamp))) {
+            return Some(StartedErasure { id: erasure.request.erasure_id.to_string() });
+        }
+    }
+    None
 }
 
 async fn submit(cx: Context, input: Input) -> Result<Response> {
@@ -247,22 +232,36 @@ async fn render(cx: &Context, query: Query, reason: &str, error: Option<&Error>)
     let topic = find(cx)?;
     let content = match ui::obstacle(cx, &permissions(&topic.name)) {
         Some(obstacle) => obstacle,
-        None => html! { (ui::form_error(error)) (confirmation(cx, query, &plan(cx.clone(), query).await?, reason)) },
+        None => {
+            html! { (ui::form_error(error)) (confirmation(cx, query, &preview(cx.clone(), query).await?, reason, error)) }
+        }
     };
     let title = t!(cx, "Erase a message of {topic}", topic = ui::topic_link(&topic.name));
     let status = error.map_or(StatusCode::OK, |error| error.status);
     Ok(Page::new(Section::Topics, plain(&title), html! { h1 { (title) } (content) }).status(status).respond(cx))
 }
 
-fn confirmation(cx: &Context, Query { partition, offset }: Query, plan: &ErasurePlan, reason: &str) -> Markup {
+fn confirmation(
+    cx: &Context,
+    Query { partition, offset }: Query,
+    plan: &ErasurePlan,
+    reason: &str,
+    error: Option<&Error>,
+) -> Markup {
     let topic = urls::topic(cx.name());
+    let count = 1 + plan.erased_copies.values().sum::<usize>();
+    let button = if plan.with_older_values {
+        tn!(cx, count, "Erase {n} message with its earlier values", "Erase {n} messages with their earlier values")
+    } else {
+        tn!(cx, count, "Erase {n} message", "Erase {n} messages")
+    };
     let fields = html! {
         input type="hidden" name="partition" value=(partition);
         input type="hidden" name="offset" value=(offset);
         input type="hidden" name="fingerprint" value=(plan.fingerprint);
-        (ui::input(t!(cx, "Reason for the receipt, without personal data"), "reason", reason, None).class("wide"))
+        (ui::input(t!(cx, "Reason for the receipt, without personal data"), "reason", reason, error).class("wide"))
         div.row {
-            button.delete { (t!(cx, "Erase message")) } " "
+            button.delete { (button) } " "
             a href=(topic.clone().with("partition", partition).with("offset", offset)) { (t!(cx, "Cancel")) }
         }
     };
@@ -270,17 +269,34 @@ fn confirmation(cx: &Context, Query { partition, offset }: Query, plan: &Erasure
         section { (table_of_one(cx, &plan.message)) }
         section {
             h2 { (t!(cx, "Preview")) }
-            (preview(cx, effects(cx, plan), Some(&plan.command)))
+            ul.effects { (effects(cx, plan)) }
+            (ui::terminal(cx, &plan.command))
             (ui::post_form(cx, &topic.join("erase"), "fields tall", fields))
         }
     }
 }
 
 fn effects(cx: &Context, plan: &ErasurePlan) -> Markup {
+    let listed = |offsets: &[i64]| erasure::names(offsets.iter().map(i64::to_string));
     html! {
         li { b { (t!(cx, "Erases this message from all brokers and from the topic's table.")) } " " (t!(cx, "You cannot undo this.")) }
         @if plan.with_older_values {
             li.critical { (t!(cx, "**Also erases all earlier messages with this key in the partition**, because the topic is compacted.")) }
+        }
+        @if let Some(expiry) = &plan.cancelled_expiry {
+            li.critical.wrap {
+                (t!(cx, "**Cancels its expiry** of {time}. These writes never happen:", time = cx.iso(expiry.deadline_ms)))
+                @for write in &expiry.writes { " " code { (name(write)) } }
+            }
+        }
+        @if let Some(offset) = listed(&plan.change_offsets) {
+            li.warning { (t!(cx, "The `_change` of the key's next message stays, and reveals the erased number: offset {offset}.", offset = offset)) }
+        }
+        @if let Some(offsets) = listed(&plan.expiry_offsets) {
+            li.warning { (t!(cx, "The expiries of other keys name this key, and stay: offsets {offsets}.", offsets = offsets)) }
+        }
+        @if !plan.has_all_traces {
+            li.warning { (t!(cx, "If the topic has puts, the erasure can cancel an expiry and leave traces. The command searches for them without a time limit.")) }
         }
         @for group in &plan.groups_before_tombstone {
             li.critical { (t!(cx, "Group {group} has not read this tombstone. It will never learn that the key was deleted.", group = name(group))) }

@@ -4,7 +4,6 @@ mod create;
 mod delete;
 mod delete_messages;
 mod erase;
-mod erase_copies;
 mod grow;
 mod header;
 mod kept;

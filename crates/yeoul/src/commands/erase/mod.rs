@@ -1,41 +1,33 @@
 //! `yeoul erase`: selects single records, requests their erasure, and shows the receipts.
 
-mod copies;
 mod dropping;
-mod key;
 mod offsets_file;
-mod requests;
-mod selecting;
 mod text;
 
 use std::io;
 use std::path::PathBuf;
+use std::rc::Rc;
 use std::time::Duration;
 
-use admin::erasure::{RECORDS_MAX, Readers, Receipt, Refusal, Selection, State};
+use admin::erasure::{self, Client, Offsets, Receipt, State, Unsearched, WARNING, Wish};
 use bytes::Bytes;
 use clap::ArgGroup;
-use host::Host;
+use client::{ClientOptions, REPORT_CLIENT_ID};
+use config::keys::client::DEFAULT_API_TIMEOUT_MS;
 use protocol::Uuid;
-use protocol::messages::EraseRecordsRequest;
-use serde::Serialize;
 use serde_json::json;
-use tokio::time::timeout;
-use yeoul_tools::connection::{Brokers, block_on};
-use yeoul_tools::java::uuid::random_uuid;
+use tokio::time::{Instant, sleep};
+use yeoul_tools::connection::{Brokers, Settings, block_on, connect};
 use yeoul_tools::schema_registry::RegistryFlag;
-use yeoul_tools::terminal::failure::{Failure, say};
+use yeoul_tools::terminal::failure::{Failure, say, say_text};
 use yeoul_tools::terminal::output::{Print, stdout};
-use yeoul_tools::terminal::progress::waiting;
+use yeoul_tools::terminal::progress::{Work, waiting};
 use yeoul_tools::terminal::table::{Form, Output};
 use yeoul_tools::{EncodingFlag, HELP};
 
-use self::offsets_file::Offsets;
-use self::requests::Client;
-use self::selecting::{SearchResult, Unsearched};
-
-/// After this time, the erasure starts without the names of the groups.
-const GROUPS_TIMEOUT: Duration = Duration::from_secs(10);
+/// A healthy lake reports within this time. Until then, `--wait` does not advise deleting its table.
+const LAKE_PATIENCE: Duration = Duration::from_secs(30);
+const POLL: Duration = Duration::from_millis(100);
 
 const EXAMPLES: &str = "\
   yeoul erase --topic orders --partition 0 --offset 42
@@ -125,41 +117,50 @@ pub struct EraseArgs {
     brokers: Brokers,
 }
 
-impl EraseArgs {
-    fn is_by_key(&self) -> bool {
-        self.key.is_some() || self.key_hex.is_some()
-    }
-}
-
-/// An erasure that this call has requested, or an earlier one that can have the wanted records.
-#[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
-struct Erasure {
-    #[serde(serialize_with = "text::as_string")]
-    id: Uuid,
-    topic: String,
-    state: State,
-    records: usize,
-    dead_letter_topics: Vec<String>,
-    is_earlier: bool,
-}
-
 pub(super) fn hex(text: &str) -> Result<Bytes, data_encoding::DecodeError> {
     data_encoding::HEXLOWER_PERMISSIVE.decode(text.as_bytes()).map(Bytes::from)
 }
 
 /// Runs the command.
 pub fn run(args: &EraseArgs) -> Result<(), Failure> {
-    let offsets = selecting::offsets(args).map_err(rejected)?;
+    let offsets = offsets(args).map_err(rejected)?;
     block_on(async {
-        let mut client = Client::connect(&args.brokers, &args.registry).await?;
+        let settings = Settings::read(args.brokers.command_config.as_deref(), &[])?;
+        let options = settings.client(REPORT_CLIENT_ID, DEFAULT_API_TIMEOUT_MS)?;
+        let options = ClientOptions { client_id: REPORT_CLIENT_ID.to_owned(), ..options };
+        let cluster = connect(&args.brokers.bootstrap_server, options).await?;
+        let wish = Wish {
+            offsets,
+            all_topics: args.all_topics,
+            key: args.key.clone(),
+            key_hex: args.key_hex.clone(),
+            registry: Some(args.registry.client(&settings, &cluster)?),
+            reused_offsets: args.reused_offsets,
+            partial: args.partial,
+            reason: args.reason.clone().unwrap_or_default(),
+            deadline: None,
+        };
+
+        let mut client = Client::new(cluster, args.brokers.flags()).await?;
         match args.status {
             Some(id) => status(args, &mut client, id).await,
             None if args.drop_receipts => dropping::run(args, &mut client).await,
             None if args.list => list(args, &mut client).await,
-            None => erase(args, &mut client, offsets).await,
+            None => erase(args, &mut client, &wish).await,
         }
     })
+}
+
+/// Returns the offsets that the flags select. With a key, the topic has no offsets.
+fn offsets(args: &EraseArgs) -> Result<Offsets, Failure> {
+    if let Some(path) = &args.offsets {
+        let failed = |reason| Failure::Failed(format!("--offsets {}: {reason}.", path.display()));
+        let text = args.encoding.open(path).map_err(|error| failed(error.to_string()))?;
+        return offsets_file::parse(text, args.topic.as_deref()).map_err(failed);
+    }
+
+    let single = args.partition.zip(args.offset).map(|(partition, offset)| (partition, [(offset, None)].into()));
+    Ok([(args.topic.clone().unwrap_or_default(), single.into_iter().collect())].into())
 }
 
 fn rejected(failure: Failure) -> Failure {
@@ -178,11 +179,11 @@ async fn list(args: &EraseArgs, client: &mut Client) -> Result<(), Failure> {
 async fn status(args: &EraseArgs, client: &mut Client, id: Uuid) -> Result<(), Failure> {
     let mut receipt = client.receipt(id).await?;
     if args.skip_table {
-        client.skip_table(id, args.forget_location.clone()).await?;
+        note_late(client.skip_table(id, args.forget_location.clone()).await?);
         receipt = client.receipt(id).await?;
     }
     if args.wait {
-        receipt = Receipt { entries: receipt.entries, ..client.wait(id).await? };
+        receipt = Receipt { entries: receipt.entries, ..wait(client, id).await? };
     }
 
     let json = if args.form.output == Output::Json { serde_json::to_string } else { serde_json::to_string_pretty };
@@ -194,60 +195,39 @@ async fn status(args: &EraseArgs, client: &mut Client, id: Uuid) -> Result<(), F
     }
 }
 
-async fn erase(args: &EraseArgs, client: &mut Client, offsets: Offsets) -> Result<(), Failure> {
-    let mut found = selecting::select(client, args, offsets).await.map_err(rejected)?;
-    if !args.reused_offsets
-        && let Some(reason) = found.selections.iter().find_map(text::other_record)
-    {
-        return Err(rejected(Failure::Failed(reason)));
-    }
-
-    let topics = Vec::from_iter(found.selections.iter().flat_map(Selection::with_copy_topics));
-    let readers = waiting("asking for the groups", timeout(GROUPS_TIMEOUT, Readers::gather(client, &topics)))
-        .await
-        .unwrap_or_default();
-    if args.all_topics {
-        found.cover_all(&readers);
-    } else {
-        copies::select(client, args, &mut found, &readers).await.map_err(rejected)?;
-    }
-
-    let SearchResult { selections, earlier: mut erasures, mut notices, unsearched, .. } = found;
-    if selections.iter().map(|selection| selection.records.len()).sum::<usize>() > RECORDS_MAX {
-        return Err(rejected(Failure::failed(Refusal::TooMany)));
-    }
-
-    let reason = args.reason.as_deref().unwrap_or_default();
-    let random = Host::real().random;
-    let split = |selection: &Selection| selection.requests(reason, &readers, || random_uuid(&*random));
-    let mut requests: Vec<EraseRecordsRequest> = selections.iter().flat_map(split).collect();
-    // The copies come first, so that a failure leaves no receipt that wrongly omits them.
-    requests.sort_by_key(|request| request.covered_topics.len());
-    let raises_feature = client.validate(&requests).await.map_err(rejected)?;
+async fn erase(args: &EraseArgs, client: &mut Client, wish: &Wish) -> Result<(), Failure> {
+    let progress = Rc::clone(&client.progress);
+    let planned = Work::new("reading").follow(erasure::plan(client, wish), || progress.borrow().clone()).await;
+    let mut plan = planned.map_err(|failure| rejected(failure.into()))?;
+    let mut erasures = std::mem::take(&mut plan.earlier);
 
     let is_text = args.form.output == Output::Text;
     let flags = client.flags.clone();
     let show = |line: &str| if is_text { print(line) } else { Ok(()) };
-    notices.extend(selections.iter().flat_map(|selection| text::notices(selection, &readers)));
     // The output of --execute often ends in a ticket or a log, which must not become a new copy.
-    let (records, table) = text::selected(&selections, !args.execute);
+    let (records, table) = text::selected(&plan.selections, !args.execute);
+    let mut notices = plan.notices.clone();
+    notices.extend(plan.selections.iter().flat_map(|selection| text::expiries(selection, !args.execute)));
     show(&text::preview(records, &table, &notices))?;
 
-    let outcome = if args.execute { client.execute(&requests, &mut erasures).await } else { Ok(()) };
-    let raised_feature = raises_feature && erasures.iter().any(|erasure| !erasure.is_earlier);
+    let mut outcome = Ok(());
+    if args.execute {
+        outcome = waiting("asking the controller", erasure::apply(client, &plan, &mut erasures)).await.map(note_late);
+    }
+    let raised_feature = plan.raises_feature && erasures.iter().any(|erasure| !erasure.is_earlier);
     if raised_feature {
         show(text::RAISED_FEATURE)?;
     }
     for erasure in erasures.iter() {
         show(&text::erasure(erasure, &flags))?;
     }
-    if !args.execute && !requests.is_empty() {
+    if !args.execute && !plan.is_empty() {
         show("This is a preview, and nothing has changed. You cannot undo an erasure. Add --execute to erase.")?;
     }
 
     if args.execute && args.wait && outcome.is_ok() {
         for erasure in &mut erasures {
-            let receipt = client.wait(erasure.id).await?;
+            let receipt = wait(client, erasure.id).await?;
             erasure.state = receipt.state;
             erasure.dead_letter_topics.clone_from(&receipt.dead_letter_topics);
             show(&text::progress(&receipt, true))?;
@@ -255,25 +235,61 @@ async fn erase(args: &EraseArgs, client: &mut Client, offsets: Offsets) -> Resul
     }
 
     if !is_text {
-        for notice in notices.iter().filter(|notice| notice.starts_with(text::WARNING)) {
+        for notice in notices.iter().filter(|notice| notice.starts_with(WARNING)) {
             say(format_args!("{notice}"));
         }
         print(json!({
             "executed": args.execute, "records": records, "selected": table, "notices": notices,
-            "raisedFeature": raised_feature, "erasures": erasures, "unsearched": unsearched,
+            "raisedFeature": raised_feature, "erasures": erasures, "unsearched": plan.unsearched,
         }))?;
     }
 
     // A failure comes last, so that the output names the erasures that were accepted before it.
     outcome?;
-    check_searched(&unsearched)?;
+    check_searched(&plan.unsearched)?;
     // Yeoul can have made the first copy into a further topic during the search.
     if let Some(erasure) = erasures.iter().find(|it| !it.is_earlier && it.state == State::Incomplete) {
         return Err(Failure::Failed(text::incomplete(erasure.id, &erasure.dead_letter_topics)));
     }
     // Only offsets prove that an earlier erasure has the wanted records.
-    let is_repetition = !args.is_by_key() && !erasures.is_empty();
+    let is_repetition = !wish.is_by_key() && !erasures.is_empty();
     if records > 0 || is_repetition { Ok(()) } else { Err(Failure::NoMatch) }
+}
+
+fn note_late(brokers: Vec<i32>) {
+    for id in brokers {
+        say(format_args!("Broker {id} is late or unreachable. It applies the request when it catches up."));
+    }
+}
+
+/// Prints each change until no place is pending. An outage of any length does not end the wait.
+async fn wait(client: &mut Client, id: Uuid) -> Result<Receipt, Failure> {
+    let mut shown = String::new();
+    let mut known_at = Instant::now();
+    let started = Instant::now();
+    loop {
+        match client.receipts(id, false).await.map(|mut receipts| receipts.pop()) {
+            Ok(Some(receipt)) if receipt.state != State::Pending => return Ok(receipt),
+            Ok(Some(receipt)) => {
+                let progress = text::progress(&receipt, started.elapsed() >= LAKE_PATIENCE);
+                if progress != shown {
+                    say_text(&progress);
+                }
+                shown = progress;
+                known_at = Instant::now();
+            }
+            // A broker that has just started can be behind.
+            Ok(None) if known_at.elapsed() < client.patience() => {}
+            Ok(None) => return Err(client.unknown(id).into()),
+            Err(error) if error.is_retriable() => known_at = Instant::now(),
+            Err(error) => {
+                return Err(Failure::Failed(format!(
+                    "Erasure {id} continues, but the command cannot follow it: {error}"
+                )));
+            }
+        }
+        sleep(POLL).await;
+    }
 }
 
 fn check_searched(unsearched: &[Unsearched]) -> Result<(), Failure> {

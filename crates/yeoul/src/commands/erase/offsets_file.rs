@@ -1,18 +1,14 @@
 //! The file of `--offsets`: CSV with a header, as `yeoul sql` writes it, or plain lines. Errors quote nothing, because
 //! a line can contain the data that must vanish.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::io::BufRead;
 
-use admin::erasure::{RECORDS_MAX, Refusal};
+use admin::erasure::{Offsets, RECORDS_MAX, Refusal};
 use chrono::DateTime;
 use protocol::records::NO_TIMESTAMP;
 
 const FORMS: &str =
     "expected `partition,offset`, `topic,partition,offset`, or `yeoul sql --output csv` with _partition and _offset";
-
-/// For each topic and partition, the offsets and their timestamps in milliseconds since 1970.
-pub type Offsets = BTreeMap<String, BTreeMap<i32, BTreeSet<(i64, Option<i64>)>>>;
 
 /// The positions of the cells in a row.
 #[derive(Clone, Copy)]

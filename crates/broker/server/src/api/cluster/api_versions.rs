@@ -94,8 +94,11 @@ fn supported(broker: &Broker, call: &Call) -> ApiVersionsResponse {
     // Kafka's tools list Yeoul's own features only while the cluster uses them.
     let is_used =
         |(name, ..): &(&str, i16, i16)| !name.starts_with("yeoul.") || committed.image.features.level(name) > 0;
-    let is_offered =
-        |row: &&Row| row.advertised && (!row.key.is_private() || &*call.client_id == client::REPORT_CLIENT_ID);
+    let is_offered = |row: &&Row| {
+        row.advertised
+            && (!row.key.is_private()
+                || [client::REPORT_CLIENT_ID, crate::monitoring::inspection::CLIENT_ID].contains(&&*call.client_id))
+    };
     let apis = rows_on(call.listener).filter(is_offered).map(|row| advertised(broker, row));
     let own = ApiKey::private().filter(|key| nodes::is_offered(broker, call, *key) || report::is_offered(call, *key));
     let own = own.filter_map(|key| {

@@ -1,27 +1,22 @@
-//! Reads the records that the flags select.
+//! Reads the records that a wish selects.
 
-use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
 use std::time::Duration;
 
-use admin::erasure::{Kind, Originals, Readers, Receipt, Scan, Selection, State, Wanted};
+use super::Failure;
+use super::{Kind, Originals, Readers, Receipt, Scan, Selection, State, Wanted};
 use client::reading::{Lack, ReadError, Reading, Remote, Snapshot};
-use host::Host;
 use protocol::messages::{EraseRecordsRequest, RestoreTierRequest};
 use protocol::{ErrorCode, Uuid};
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
-use yeoul_tools::java::uuid::random_uuid;
-use yeoul_tools::terminal::failure::Failure;
-use yeoul_tools::terminal::hints::for_missing;
-use yeoul_tools::terminal::progress::Work;
 
 use super::copies::Source;
 use super::key::Key;
-use super::offsets_file::{self, Offsets};
 use super::requests::{Client, POLL};
-use super::{EraseArgs, Erasure, text};
+use super::{Erasure, Offsets, Wish, new_id, notices};
+use crate::for_missing;
 
 /// How long the search for a key waits for the open transactions of a topic.
 const TRANSACTION_PATIENCE: Duration = Duration::from_secs(10);
@@ -44,6 +39,7 @@ pub struct SearchResult {
 pub struct Unsearched {
     /// `None` for the topics that the user may not describe.
     pub topic: Option<String>,
+    /// Why, and the remedy, in English.
     pub reason: String,
 }
 
@@ -52,10 +48,10 @@ pub type Epochs = BTreeMap<i32, i32>;
 
 impl SearchResult {
     /// With `--all-topics`, the failure of one topic does not end the search.
-    fn tolerate<T>(&mut self, args: &EraseArgs, topic: &str, result: Result<T, Failure>) -> Result<Option<T>, Failure> {
+    fn tolerate<T>(&mut self, wish: &Wish, topic: &str, result: Result<T, Failure>) -> Result<Option<T>, Failure> {
         match result {
-            Err(failure) if args.all_topics => {
-                self.unsearched.push(Unsearched { topic: Some(topic.to_owned()), reason: failure.into_reason() });
+            Err(failure) if wish.all_topics => {
+                self.unsearched.push(Unsearched { topic: Some(topic.to_owned()), reason: failure.to_string() });
                 Ok(None)
             }
             result => result.map(Some),
@@ -82,7 +78,7 @@ impl SearchResult {
                 omitted.push(selection.topic.clone());
             }
         }
-        self.notices.extend(text::searched(&self.selections, omitted));
+        self.notices.extend(notices::searched(&self.selections, omitted));
 
         // Without any record, the command can be a repetition. It must then name the pending erasures of all topics.
         if self.selections.iter().any(has_key) {
@@ -105,53 +101,40 @@ impl SearchResult {
     }
 }
 
-/// Returns the offsets that the flags select. With a key, the topic has no offsets.
-pub fn offsets(args: &EraseArgs) -> Result<Offsets, Failure> {
-    if let Some(path) = &args.offsets {
-        let failed = |reason| Failure::Failed(format!("--offsets {}: {reason}.", path.display()));
-        let text = args.encoding.open(path).map_err(|error| failed(error.to_string()))?;
-        return offsets_file::parse(text, args.topic.as_deref()).map_err(failed);
-    }
-
-    let single = args.partition.zip(args.offset).map(|(partition, offset)| (partition, [(offset, None)].into()));
-    Ok([(args.topic.clone().unwrap_or_default(), single.into_iter().collect())].into())
-}
-
-/// Searches the topics of the flags.
-pub async fn select(client: &mut Client, args: &EraseArgs, offsets: Offsets) -> Result<SearchResult, Failure> {
+/// Searches the topics of a wish.
+pub async fn select(client: &mut Client, wish: &Wish) -> Result<SearchResult, Failure> {
     let mut found = SearchResult::default();
-    let mut topics = if args.all_topics { all_topics(client).await? } else { offsets };
+    let mut topics = if wish.all_topics { all_topics(client).await? } else { wish.offsets.clone() };
     let mut opened = Vec::new();
     for topic in topics.keys() {
-        opened.extend(found.tolerate(args, topic, open(client, topic, args.is_by_key()).await)?);
+        opened.extend(found.tolerate(wish, topic, open(client, topic, wish.is_by_key()).await)?);
     }
-    if args.all_topics {
+    if wish.all_topics {
         found.unsearched.extend(unlisted(client, opened.first().map(|(selection, _)| selection)).await?);
     }
 
     // A topic is read before its copies, so that their keys can follow its key.
     opened.sort_by_key(|(selection, _)| selection.search_order());
     let mut sources: Vec<(Vec<String>, Key)> = Vec::new();
-    let mut work = Work::new("reading");
     for (selection, epochs) in opened {
         let topic = selection.topic.clone();
-        let mut reader = Reader { source: &mut client.source, work: &mut work, selection, epochs };
-        if let Some(mut key) = Key::of(args, &client.registry, &topic) {
+        let mut reader = Reader { client: &mut *client, selection, epochs };
+        if let Some(mut key) = Key::of(wish, &topic) {
             for (_, source) in sources.iter().filter(|(copies, _)| copies.contains(&topic)) {
                 key.follow(source);
             }
-            let read = reader.read_key(&mut key, args.partial).await;
-            let Some(open) = found.tolerate(args, &topic, read)? else { continue };
+            let read = reader.read_key(&mut key, wish.partial).await;
+            let Some(open) = found.tolerate(wish, &topic, read)? else { continue };
             found
                 .notices
-                .extend(open.map(|lack| format!("{}in `{topic}`, {lack}. Its later records stay.", text::WARNING)));
-            if let Some(given) = &args.key {
-                text::name_binary_keys(&mut reader.selection, given);
+                .extend(open.map(|lack| format!("{}in `{topic}`, {lack}. Its later records stay.", notices::WARNING)));
+            if let Some(given) = &wish.key {
+                notices::name_binary_keys(&mut reader.selection, given);
             }
             found.notices.extend(key.warnings());
-            let reasons = key.failure().into_iter().chain(text::out_of_sync(&reader.selection));
+            let reasons = key.failure().into_iter().chain(notices::out_of_sync(&reader.selection));
             found.unsearched.extend(reasons.map(|reason| Unsearched { topic: Some(topic.clone()), reason }));
-            if !args.all_topics || !reader.selection.copy_topics.is_empty() {
+            if !wish.all_topics || !reader.selection.copy_topics.is_empty() {
                 sources.push((reader.selection.copy_topics.clone(), key));
             }
         } else {
@@ -162,13 +145,13 @@ pub async fn select(client: &mut Client, args: &EraseArgs, offsets: Offsets) -> 
         found.selections.push(reader.selection);
     }
 
-    if args.all_topics {
+    if wish.all_topics {
         found.narrow();
     }
     for selection in &mut found.selections {
         // The dead letters of a record can have survived its earlier erasure.
-        let originals = (!args.all_topics).then(|| Originals::new(selection, args.is_by_key()));
-        let earlier = subtract_earlier(client, selection, args.is_by_key()).await?;
+        let originals = (!wish.all_topics).then(|| Originals::new(selection, wish.is_by_key()));
+        let earlier = subtract_earlier(client, selection, wish.is_by_key()).await?;
         if let Some(originals) = originals {
             let key = sources.pop().map(|(_, key)| key);
             let lacks_records = key.is_none() && lacks_records(selection, &earlier);
@@ -176,11 +159,11 @@ pub async fn select(client: &mut Client, args: &EraseArgs, offsets: Offsets) -> 
         }
         found.earlier.extend(earlier);
     }
-    if args.all_topics {
+    if wish.all_topics {
         found.selections.retain(SearchResult::matters);
     }
-    if args.is_by_key() {
-        found.unsearched.extend(kept_copies(client, args, &found.selections).await);
+    if wish.is_by_key() {
+        found.unsearched.extend(kept_copies(client, wish, &found.selections).await);
     }
     Ok(found)
 }
@@ -193,18 +176,19 @@ fn lacks_records(selection: &Selection, earlier: &[Erasure]) -> bool {
 }
 
 /// Returns the copies of deleted topics for which no new erasure will wait. No search reads them.
-async fn kept_copies(client: &mut Client, args: &EraseArgs, selections: &[Selection]) -> Vec<Unsearched> {
+async fn kept_copies(client: &mut Client, wish: &Wish, selections: &[Selection]) -> Vec<Unsearched> {
     let gets_erasure = |name: &str| selections.iter().any(|it| it.topic == name && !it.records.is_empty());
-    if args.topic.as_deref().is_some_and(gets_erasure) {
+    // The empty name lists the copies of all topics.
+    let topic_name = wish.offsets.keys().next().cloned().unwrap_or_default();
+    if gets_erasure(&topic_name) {
         return Vec::new();
     }
 
-    let topic_name = args.topic.clone().unwrap_or_default();
     let request = RestoreTierRequest { topic_name, lists_kept: true, validate_only: true, ..Default::default() };
     let listed = match client.call(&request, |it| (it.error_code, it.error_message.clone())).await {
         Ok(response) => response.kept,
         // For such a user, a kept copy counts as a hidden topic.
-        Err(error) if args.all_topics && error.code() == Some(ErrorCode::ClusterAuthorizationFailed) => Vec::new(),
+        Err(error) if wish.all_topics && error.code() == Some(ErrorCode::ClusterAuthorizationFailed) => Vec::new(),
         Err(error) => return vec![Unsearched { topic: None, reason: format!("Cannot list the kept copies: {error}") }],
     };
 
@@ -212,7 +196,7 @@ async fn kept_copies(client: &mut Client, args: &EraseArgs, selections: &[Select
     names.retain(|name| !gets_erasure(name));
     names
         .into_iter()
-        .map(|name| Unsearched { reason: text::kept_copy(&name, &client.flags), topic: Some(name) })
+        .map(|name| Unsearched { reason: notices::kept_copy(&name, &client.flags), topic: Some(name) })
         .collect()
 }
 
@@ -225,14 +209,14 @@ async fn all_topics(client: &mut Client) -> Result<Offsets, Failure> {
 /// Returns what the list of all topics omits: hidden topics, and the tables of deleted topics.
 /// Only a user who may erase in some topic can ask the controller.
 async fn unlisted(client: &mut Client, permitted: Option<&Selection>) -> Result<Vec<Unsearched>, Failure> {
-    let hidden = Unsearched { topic: None, reason: text::HIDDEN_TOPICS.to_owned() };
+    let hidden = Unsearched { topic: None, reason: notices::HIDDEN_TOPICS.to_owned() };
     let Some(selection) = permitted else { return Ok(vec![hidden]) };
     let request = EraseRecordsRequest { checks_all_topics: true, ..probe(&selection.topic, selection.topic_id) };
     let response = client.erase(&request).await?;
 
     let mut unlisted = Vec::new();
     for name in response.tables_without_topic {
-        unlisted.push(Unsearched { reason: text::table_without_topic(&name, &client.flags), topic: Some(name) });
+        unlisted.push(Unsearched { reason: notices::table_without_topic(&name, &client.flags), topic: Some(name) });
     }
     if !response.sees_all_topics {
         unlisted.push(hidden);
@@ -240,21 +224,14 @@ async fn unlisted(client: &mut Client, permitted: Option<&Selection>) -> Result<
     Ok(unlisted)
 }
 
-fn probe(topic: &str, topic_id: Uuid) -> EraseRecordsRequest {
-    let erasure_id = random_uuid(&*Host::real().random);
-    EraseRecordsRequest {
-        erasure_id,
-        topic_id,
-        topic_name: topic.to_owned(),
-        validate_only: true,
-        ..Default::default()
-    }
+pub fn probe(topic: &str, topic_id: Uuid) -> EraseRecordsRequest {
+    let topic_name = topic.to_owned();
+    EraseRecordsRequest { erasure_id: new_id(), topic_id, topic_name, validate_only: true, ..Default::default() }
 }
 
 /// Fills the selection of one topic.
 pub struct Reader<'a> {
-    pub source: &'a mut Remote,
-    pub work: &'a mut Work,
+    pub client: &'a mut Client,
     pub selection: Selection,
     pub epochs: Epochs,
 }
@@ -265,8 +242,8 @@ impl Reader<'_> {
     pub async fn read_key(&mut self, key: &mut Key, is_partial: bool) -> Result<Option<Lack>, Failure> {
         let topic = self.selection.topic.clone();
         let patience = if is_partial { Duration::ZERO } else { TRANSACTION_PATIENCE };
-        let blocked = self.work.wait(blocked_partitions(self.source, &topic, patience)).await;
-        let blocked = blocked.map_err(|why| Failure::Failed(format!("Topic `{topic}`: {why}.")))?;
+        let blocked = blocked_partitions(&mut self.client.source, &topic, patience).await;
+        let blocked = blocked.map_err(|why| Failure::Refused(format!("Topic `{topic}`: {why}.")))?;
 
         loop {
             let before = key.state();
@@ -283,7 +260,7 @@ impl Reader<'_> {
                 if let Some(lack) = open
                     && !is_partial
                 {
-                    return Err(Failure::Failed(format!(
+                    return Err(Failure::Refused(format!(
                         "Topic `{topic}`: {lack}. It can add records of the key, so try again after its end: see \
                          `yeoul transactions list`. --partial selects the records that exist now."
                     )));
@@ -307,17 +284,18 @@ impl Reader<'_> {
         let topic = self.selection.topic.clone();
         let count = self.epochs.len();
         if !self.epochs.contains_key(&partition) {
-            return Err(Failure::Failed(format!(
+            return Err(Failure::Refused(format!(
                 "Topic `{topic}` has no partition {partition}. It has {count}, from 0 on."
             )));
         }
 
-        let left = Cell::new(0);
-        let describe = || format!("reading {topic}, partition {partition} of {count}, {} offsets left", left.get());
-        let scanned = scan(self.source, &mut self.selection, partition, wanted, key, &left);
-        self.work.follow(scanned, describe).await.map_err(|why| {
+        let Client { source, progress, .. } = &mut *self.client;
+        let report = |left| {
+            progress.replace(format!("reading {topic}, partition {partition} of {count}, {left} offsets left"));
+        };
+        scan(source, &mut self.selection, partition, wanted, key, report).await.map_err(|why| {
             let why = why.to_string();
-            Failure::Failed(format!("Topic `{topic}`, partition {partition}: {}.", why.trim_end_matches('.')))
+            Failure::Refused(format!("Topic `{topic}`, partition {partition}: {}.", why.trim_end_matches('.')))
         })
     }
 }
@@ -326,7 +304,7 @@ impl Reader<'_> {
 pub async fn open(client: &mut Client, name: &str, needs_replicas: bool) -> Result<(Selection, Epochs), Failure> {
     let topic = client.cluster.metadata(Some(&[name.to_owned()]), false).await?.topics.pop().unwrap_or_default();
     if topic.is_internal {
-        return Err(Failure::Failed(format!("Topic `{name}` is internal. The brokers need all its records.")));
+        return Err(Failure::Refused(format!("Topic `{name}` is internal. The brokers need all its records.")));
     }
     if topic.error_code != 0 || topic.partitions.is_empty() {
         let all = client.cluster.topics().await?;
@@ -342,7 +320,7 @@ pub async fn open(client: &mut Client, name: &str, needs_replicas: bool) -> Resu
                 client.flags
             )
         };
-        return Err(Failure::Failed(reason));
+        return Err(Failure::Refused(reason));
     }
 
     // DescribeConfigs would need a further permission. This request also reports a refusal before a long scan.
@@ -377,7 +355,7 @@ async fn scan(
     partition: i32,
     mut wanted: Wanted,
     mut key: Option<&mut Key>,
-    left: &Cell<u64>,
+    report: impl Fn(u64),
 ) -> Result<Option<Lack>, Box<dyn Error>> {
     let snapshot = Snapshot::take(source, &selection.topic, Some(partition)).await?;
     let offsets = snapshot.extents.get(&partition).ok_or(ReadError::Deleted)?.offsets();
@@ -394,7 +372,7 @@ async fn scan(
             scan.add(batch, selection)?;
         }
         scan.steer(&mut reading);
-        left.set(reading.offsets_left());
+        report(reading.offsets_left());
     }
 
     let answer = reading.finish(source, scan).await?.accept(|lack| matches!(lack, Lack::OpenTransaction { .. }));

@@ -5,7 +5,7 @@ use std::future::ready;
 use std::sync::Arc;
 use std::time::Duration;
 
-use admin::erasure::{Kind, Selection};
+use super::{Kind, Selection};
 use bytes::Bytes;
 use client::reading::Batch;
 use columns::key::{Likeness, Members, Readings, Selector, escape, members, wildcard};
@@ -17,8 +17,8 @@ use formats::topic::{add_key_versions, outline};
 use protocol::records::Record;
 use registry::wire::SchemaId;
 
-use super::EraseArgs;
-use super::text::WARNING;
+use super::Wish;
+use super::notices::WARNING;
 
 /// Each encoding can need an entry for each partition.
 const ENCODINGS_MAX: usize = 1000;
@@ -75,10 +75,11 @@ struct Doubts {
 }
 
 impl Key {
-    /// Returns `None` if the flags select offsets.
-    pub fn of(args: &EraseArgs, registry: &Client, topic: &str) -> Option<Key> {
-        let mut selector = args.key.as_deref().map(Selector::new).unwrap_or_default();
-        selector.literals.extend(args.key_hex.as_deref().map(Vec::from));
+    /// Returns `None` if the wish selects offsets.
+    pub fn of(wish: &Wish, topic: &str) -> Option<Key> {
+        let registry = wish.registry.as_ref()?;
+        let mut selector = wish.key.as_deref().map(Selector::new).unwrap_or_default();
+        selector.literals.extend(wish.key_hex.as_deref().map(Vec::from));
         // A broker finds the wildcard only in JSON, so a bare text needs its own entry.
         selector.literals.extend(selector.normal_forms.iter().cloned());
         if selector.literals.is_empty() {
@@ -93,8 +94,8 @@ impl Key {
             selector,
             is_integer,
             found: BTreeMap::new(),
-            decoders: args.key.iter().map(|_| Decoder::new(registry.clone(), topic, Part::Key)).collect(),
-            sources: args.key.iter().map(|_| topic.to_owned()).collect(),
+            decoders: wish.key.iter().map(|_| Decoder::new(registry.clone(), topic, Part::Key)).collect(),
+            sources: wish.key.iter().map(|_| topic.to_owned()).collect(),
             reader: Default::default(),
             schemas: BTreeMap::new(),
             checked_ids: BTreeSet::new(),

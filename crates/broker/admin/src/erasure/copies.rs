@@ -3,20 +3,19 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use admin::erasure::{Originals, Readers, Selection, Wanted};
+use super::Failure;
+use super::{Originals, Readers, Selection, Wanted};
 use protocol::ErrorCode;
-use yeoul_tools::terminal::failure::Failure;
-use yeoul_tools::terminal::progress::Work;
 
 use super::key::Key;
 use super::requests::Client;
 use super::selecting::{Epochs, Reader, SearchResult, Unsearched, open, subtract_earlier};
-use super::{EraseArgs, text};
+use super::{Wish, notices, within};
 
-/// A topic that the flags name, after its search.
+/// A topic that a wish names, after its search.
 pub struct Source {
     pub originals: Originals,
-    /// `None` if the flags select offsets.
+    /// `None` if the wish selects offsets.
     pub key: Option<Key>,
     /// Whether a wanted record is unreadable, so that nothing identifies its skipped copies.
     pub lacks_records: bool,
@@ -25,35 +24,34 @@ pub struct Source {
 /// The search for the copies of one source.
 struct Search<'a> {
     client: &'a mut Client,
-    args: &'a EraseArgs,
+    wish: &'a Wish,
     source: Source,
     /// The topics that exist, as far as the user may describe them.
     topics: BTreeSet<String>,
-    work: Work,
 }
 
 /// Adds a selection for each topic with copies, and a reason for each topic in which copies can remain.
 pub async fn select(
     client: &mut Client,
-    args: &EraseArgs,
+    wish: &Wish,
     found: &mut SearchResult,
     readers: &Readers,
 ) -> Result<(), Failure> {
     for (index, source) in std::mem::take(&mut found.sources).into_iter().enumerate() {
         let selection = &found.selections[index];
         if selection.hides_copy_topics {
-            found.unsearched.push(Unsearched { topic: None, reason: text::hidden_copies(&selection.topic) });
+            found.unsearched.push(Unsearched { topic: None, reason: notices::hidden_copies(&selection.topic) });
         }
         let mut names = selection.remaining_copies(readers);
         if names.is_empty() {
             continue;
         }
-        if !args.is_by_key() && selection.gets_own_copies() {
+        if !wish.is_by_key() && selection.gets_own_copies() {
             names.push(selection.topic.clone());
         }
 
         let topics = client.cluster.topics().await?.into_iter().filter_map(|it| it.name).collect();
-        let mut search = Search { client: &mut *client, args, source, topics, work: Work::new("reading") };
+        let mut search = Search { client: &mut *client, wish, source, topics };
         let first_copy = found.selections.len();
         let failed = search.run(names, found).await?;
 
@@ -76,15 +74,16 @@ impl Search<'_> {
             }
             match open(self.client, &name, true).await {
                 Ok(topic) => opened.push(topic),
-                Err(failure) => reasons.push((name, failure.into_reason())),
+                Err(failure) => reasons.push((name, failure.to_string())),
             }
         }
 
         opened.sort_by_key(|(selection, _)| selection.search_order());
         for (selection, epochs) in opened {
             let name = selection.topic.clone();
-            let outcome = self.add_copies(selection, epochs, found).await;
-            let of_topic = outcome.unwrap_or_else(|failure| vec![failure.into_reason()]);
+            let deadline = self.wish.deadline;
+            let outcome = within(deadline, &name, self.add_copies(selection, epochs, found)).await;
+            let of_topic = outcome.unwrap_or_else(|failure| vec![failure.to_string()]);
             reasons.extend(of_topic.into_iter().map(|reason| (name.clone(), reason)));
         }
 
@@ -101,18 +100,18 @@ impl Search<'_> {
         found: &mut SearchResult,
     ) -> Result<Vec<String>, Failure> {
         let (mut copies, failure) = self.read(selection, epochs).await?;
-        if self.args.is_by_key() && !self.source.originals.doubtful(&copies, &self.topics).is_empty() {
+        if self.wish.is_by_key() && !self.source.originals.doubtful(&copies, &self.topics).is_empty() {
             self.read_other_sources(&copies).await;
         }
 
         let originals = &mut self.source.originals;
-        let doubtful = text::doubtful_copies(&copies, originals.doubtful(&copies, &self.topics), &self.client.flags);
-        let mut reasons = Vec::from_iter([failure, doubtful, text::out_of_sync(&copies)].into_iter().flatten());
+        let doubtful = notices::doubtful_copies(&copies, originals.doubtful(&copies, &self.topics), &self.client.flags);
+        let mut reasons = Vec::from_iter([failure, doubtful, notices::out_of_sync(&copies)].into_iter().flatten());
         if !originals.narrow(&mut copies, &self.topics) {
-            reasons.push(text::copies_in_table(&copies.topic));
+            reasons.push(notices::copies_in_table(&copies.topic));
         }
         if self.source.lacks_records && copies.has_records_without_origin {
-            reasons.push(text::unknown_originals(&copies.topic));
+            reasons.push(notices::unknown_originals(&copies.topic));
         }
 
         found.earlier.extend(subtract_earlier(self.client, &mut copies, true).await?);
@@ -135,8 +134,8 @@ impl Search<'_> {
 
     /// Selects the records that resemble the originals. Also returns why the search for a key can have missed some.
     async fn read(&mut self, selection: Selection, epochs: Epochs) -> Result<(Selection, Option<String>), Failure> {
-        let key = Key::of(self.args, &self.client.registry, &selection.topic);
-        let mut reader = Reader { source: &mut self.client.source, work: &mut self.work, selection, epochs };
+        let key = Key::of(self.wish, &selection.topic);
+        let mut reader = Reader { client: &mut *self.client, selection, epochs };
         let Some((mut key, source_key)) = key.zip(self.source.key.as_ref()) else {
             let originals = Arc::new(self.source.originals.clone());
             for (partition, leader_epoch) in reader.epochs.clone() {
@@ -148,9 +147,9 @@ impl Search<'_> {
         };
 
         key.follow(source_key);
-        reader.read_key(&mut key, self.args.partial).await?;
-        if let Some(given) = &self.args.key {
-            text::name_binary_keys(&mut reader.selection, given);
+        reader.read_key(&mut key, self.wish.partial).await?;
+        if let Some(given) = &self.wish.key {
+            notices::name_binary_keys(&mut reader.selection, given);
         }
         Ok((reader.selection, key.failure()))
     }
