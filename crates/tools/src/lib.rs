@@ -29,8 +29,6 @@ mod share_consumers;
 mod topic_filter;
 
 use admin::range_reader;
-pub use commands::acls::deleted_user::UserAcls;
-pub use commands::acls::has_group_denials;
 pub use commands::console_producer::SchemaChoice;
 pub use commands::consumer_groups;
 pub use commands::storage;

@@ -1,7 +1,7 @@
 //! The tools, one file for each. The file contains the command's flags and does its I/O; the files beside it contain
 //! the pure rules.
 
-pub(crate) mod acls;
+mod acls;
 mod broker_api_versions;
 mod client_metrics;
 mod cluster;

@@ -2,19 +2,21 @@
 
 use std::path::{Path, PathBuf};
 
+use admin::access::entries::{Entry, Pattern};
+use admin::access::reports::may_allow_without_acls;
+use admin::access::users::{Deletion, Password};
+use admin::access::{self, Refusal};
 use clap::{Args, Subcommand};
-use client::{Cluster, ScramChange, ScramUser};
+use client::Cluster;
 use data_encoding::HEXLOWER;
 use host::Host;
-use protocol::ErrorCode;
-use protocol::scram::{ITERATIONS_MIN, ScramMechanism};
 use serde_json::{Value, json};
 use text::shell_word;
 use yeoul_tools::connection::{Brokers, block_on};
 use yeoul_tools::terminal::failure::{Failure, say};
 use yeoul_tools::terminal::output::{Print, stdout};
 use yeoul_tools::terminal::table::{Output, Table};
-use yeoul_tools::{EncodingFlag, HELP, UserAcls};
+use yeoul_tools::{EncodingFlag, HELP};
 
 use super::security::random;
 
@@ -75,18 +77,15 @@ struct Login {
 /// Runs the command.
 pub fn run(args: &UsersArgs) -> Result<(), Failure> {
     block_on(async {
-        let mut cluster = args.brokers.connect().await?;
-        let mut all = cluster.describe_scram_users(None).await.map_err(|error| match error.code() {
-            Some(ErrorCode::ClusterAuthorizationFailed) => Failure::failed(DENIED),
-            _ => Failure::from(error),
-        })?;
-        all.sort_by(|one, other| one.name.cmp(&other.name));
-
-        let mut users = Users { cluster, all, output: args.output, flags: args.brokers.flags() };
+        let cluster = args.brokers.connect().await?;
+        let mut users = Users { cluster, output: args.output, flags: args.brokers.flags() };
         match &args.action {
-            None | Some(Action::List) => users.list(),
+            None | Some(Action::List) => users.list().await,
             Some(Action::Add(login)) => users.add(login).await,
-            Some(Action::Password(login)) => users.set_password(login, users.find(&login.name)?.iterations).await,
+            Some(Action::Password(login)) => {
+                let plan = Password::plan(&mut users.cluster, &login.name).await;
+                users.set_password(login, plan).await
+            }
             Some(Action::Delete { name, execute }) => users.delete(name, *execute).await,
         }
     })
@@ -94,21 +93,35 @@ pub fn run(args: &UsersArgs) -> Result<(), Failure> {
 
 struct Users {
     cluster: Cluster,
-    all: Vec<ScramUser>,
     output: Output,
     /// The connection flags for suggested commands.
     flags: String,
 }
 
 impl Users {
-    fn find(&self, name: &str) -> Result<ScramUser, Failure> {
-        let missing = || Failure::Failed(format!("There is no user `{name}`. `yeoul users{}` lists them.", self.flags));
-        self.all.iter().find(|user| user.name == name).cloned().ok_or_else(missing)
+    fn explain(&self, name: &str, failure: access::Failure) -> Failure {
+        let flags = &self.flags;
+        let word = shell_word(name);
+        Failure::Failed(match failure {
+            admin::Failure::Request(error) if error.is_denied() => DENIED.to_owned(),
+            admin::Failure::Refused(Refusal::NoSuchUser) => {
+                format!("There is no user `{name}`. `yeoul users{flags}` lists them.")
+            }
+            admin::Failure::Refused(Refusal::UserExists) => {
+                format!("The user {word} exists. To replace its password, run: yeoul users password {word}{flags}")
+            }
+            failure => format!("Cannot change the user `{}`: {failure}", text::escaped(name)),
+        })
     }
 
-    fn list(&self) -> Result<(), Failure> {
+    async fn list(&mut self) -> Result<(), Failure> {
+        let described = self.cluster.describe_scram_users(None).await;
+        let mut all =
+            described.map_err(|error| if error.is_denied() { Failure::failed(DENIED) } else { error.into() })?;
+        all.sort_by(|one, other| one.name.cmp(&other.name));
+
         let mut table = Table::new(&["USER", "MECHANISMS"]);
-        for user in &self.all {
+        for user in &all {
             let mechanisms: Value = user.iterations.iter().map(|(mechanism, _)| mechanism.name()).collect();
             table.add([json!(user.name), mechanisms]);
         }
@@ -116,13 +129,9 @@ impl Users {
     }
 
     async fn add(&mut self, login: &Login) -> Result<(), Failure> {
+        let plan = Password::plan_user(&mut self.cluster, &login.name, &[]).await;
+        self.set_password(login, plan).await?;
         let name = shell_word(&login.name);
-        if self.find(&login.name).is_ok() {
-            let command = format!("yeoul users password {name}{}", self.flags);
-            return Err(Failure::Failed(format!("The user {name} exists. To replace its password, run: {command}")));
-        }
-
-        self.set_password(login, ScramMechanism::ALL.map(|mechanism| (mechanism, ITERATIONS_MIN)).into()).await?;
         let permissions = "--producer --consumer --topic TOPIC --group GROUP";
         say(format_args!(
             "Give it permissions: yeoul acls{} --add --allow-principal User:{name} {permissions}",
@@ -131,18 +140,12 @@ impl Users {
         Ok(())
     }
 
-    async fn set_password(&mut self, login: &Login, credentials: Vec<(ScramMechanism, i32)>) -> Result<(), Failure> {
-        let host = Host::real();
-        let given = login.password_file.as_deref().map(|file| read_password(file, login.encoding)).transpose()?;
-        let password = given.unwrap_or_else(|| HEXLOWER.encode(&random(&host)));
-
-        let change = |(mechanism, iterations): (ScramMechanism, i32)| {
-            let salt = random(&host).to_vec();
-            let salted_password = mechanism.salted_password(password.as_bytes(), &salt, iterations.unsigned_abs());
-            ScramChange::Upsert { mechanism, iterations, salt, salted_password }
-        };
+    async fn set_password(&mut self, login: &Login, plan: Result<Password, access::Failure>) -> Result<(), Failure> {
         let name = &login.name;
-        self.alter(name, credentials.into_iter().map(change).collect()).await?;
+        let plan = plan.map_err(|failure| self.explain(name, failure))?;
+        let given = login.password_file.as_deref().map(|file| read_password(file, login.encoding)).transpose()?;
+        let password = given.unwrap_or_else(|| HEXLOWER.encode(&random(&Host::real())));
+        plan.apply(&mut self.cluster, &password).await.map_err(|failure| self.explain(name, failure))?;
 
         let generated = login.password_file.is_none().then_some(password);
         let text = match &generated {
@@ -153,21 +156,12 @@ impl Users {
     }
 
     async fn delete(&mut self, name: &str, execute: bool) -> Result<(), Failure> {
-        let user = self.find(name)?;
-        // The session would end, or lose its permissions, between the requests.
-        if self.cluster.options().security.scram_user() == Some(name) {
-            return Err(Failure::Failed(format!(
-                "This command logs in as `{name}`, so it could delete only a part of that user. \
-                 Use the --profile or --command-config of another administrator."
-            )));
-        }
-
-        let failed = |error| Failure::Failed(format!("Cannot remove the ACLs of `{name}`, so the user stays: {error}"));
-        let acls = UserAcls::find(&mut self.cluster, name).await.map_err(failed)?;
+        let login = self.cluster.options().security.scram_user().map(str::to_owned);
+        let may_open = may_allow_without_acls(&mut self.cluster).await?;
+        let plan = Deletion::plan(&mut self.cluster, name, login.as_deref(), may_open).await;
+        let plan = plan.map_err(|failure| self.explain(name, failure))?;
         let summary = if execute {
-            // The password goes last. Until then, the command can be repeated.
-            acls.apply(&mut self.cluster).await.map_err(failed)?;
-            self.alter(name, user.iterations.iter().map(|it| ScramChange::Delete(it.0)).collect()).await?;
+            plan.apply(&mut self.cluster, None).await.map_err(|failure| self.explain(name, failure))?;
             format!("Deleted the user `{name}`, and ended its connections and delegation tokens.")
         } else {
             format!(
@@ -176,22 +170,43 @@ impl Users {
             )
         };
 
-        let text = [vec![summary], acls.lines()].concat().join("\n");
-        let [removed, added] = acls.json();
+        let text = [vec![summary], acl_lines(&plan)].concat().join("\n");
+        let [removed, added] = acl_json(&plan);
         let json = json!({"user": name, "executed": execute, "removedAcls": removed, "addedAcls": added});
         Ok(self.output.print(text, &json)?)
     }
+}
 
-    /// A request can change only one credential of a user.
-    async fn alter(&mut self, name: &str, changes: Vec<ScramChange>) -> Result<(), Failure> {
-        let mut note = "";
-        for change in changes {
-            let altered = self.cluster.alter_scram_user(name, &[change]).await;
-            altered.map_err(|error| Failure::Failed(format!("Cannot change the user `{name}`: {error}{note}")))?;
-            note = "\nOne of its two mechanisms has changed. Delete the user, and add it again if you need it.";
+/// Describes the changes of ACLs in lines of text.
+fn acl_lines(deletion: &Deletion) -> Vec<String> {
+    let closing = "These ACLs match no client, and keep their resources closed under allow.everyone.if.no.acl.found:";
+    let mut lines = Vec::new();
+    for (heading, acls) in [("These ACLs go with the user:", &deletion.grants), (closing, &deletion.placeholders)] {
+        if !acls.is_empty() {
+            lines.push(heading.to_owned());
         }
-        Ok(())
+        for (Pattern { resource, name, pattern }, Entry { principal, host, operation, permission }) in acls {
+            let acl = format!("{permission} {operation} on {resource}:{pattern}:{name} to {principal}, host {host}");
+            lines.push(format!("  {}", text::escaped(&acl)));
+        }
     }
+    lines
+}
+
+/// Returns the removed and the added ACLs, each as the list that `yeoul acls --output json` prints.
+fn acl_json(deletion: &Deletion) -> [Value; 2] {
+    let row = |(pattern, entry): &(Pattern, Entry)| {
+        json!({
+            "resourceType": pattern.resource.name(),
+            "name": pattern.name,
+            "patternType": pattern.pattern.name(),
+            "principal": entry.principal,
+            "host": entry.host,
+            "operation": entry.operation.name(),
+            "permissionType": entry.permission.name(),
+        })
+    };
+    [&deletion.grants, &deletion.placeholders].map(|acls| acls.iter().map(row).collect())
 }
 
 fn read_password(file: &Path, encoding: EncodingFlag) -> Result<String, Failure> {

@@ -34,7 +34,8 @@ impl QuotaEntityType {
         }
     }
 
-    fn parse(name: &str) -> Option<QuotaEntityType> {
+    /// The reverse of [`name`](Self::name).
+    pub fn parse(name: &str) -> Option<QuotaEntityType> {
         let known = [QuotaEntityType::User, QuotaEntityType::ClientId, QuotaEntityType::Ip];
         known.into_iter().find(|kind| kind.name() == name)
     }
@@ -78,7 +79,7 @@ impl Cluster {
         Ok(response.entries.unwrap_or_default().into_iter().map(described).collect())
     }
 
-    /// Sets the quotas that have a value and removes the others.
+    /// Sets the quotas that have a value and removes the others. With `validate_only`, it only checks that.
     ///
     /// # Errors
     /// INVALID_REQUEST for an invalid entity, a key that it cannot have, or an invalid value. No quota changes then.
@@ -86,6 +87,7 @@ impl Cluster {
         &mut self,
         entity: &QuotaEntity,
         changes: &[(String, Option<f64>)],
+        validate_only: bool,
     ) -> Result<(), ClientError> {
         let data = |(kind, name): &(QuotaEntityType, Option<String>)| EntityData {
             entity_type: kind.name().to_owned(),
@@ -97,7 +99,7 @@ impl Cluster {
             remove: value.is_none(),
         };
         let entry = EntryData { entity: entity.iter().map(data).collect(), ops: changes.iter().map(change).collect() };
-        let request = AlterClientQuotasRequest { entries: vec![entry], validate_only: false };
+        let request = AlterClientQuotasRequest { entries: vec![entry], validate_only };
 
         let entries = self.call_controller(&request).await?.entries;
         for entry in &entries {

@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use authorizer::{Acl, CLUSTER_NAME, Operation, PatternType, Permission, ResourceType};
+use client::{ClientError, Cluster};
+use protocol::ErrorCode;
 use protocol::messages::DescribeAclsRequest;
 use protocol::messages::create_acls_request::AclCreation;
 use protocol::messages::delete_acls_request::DeleteAclsFilter;
@@ -104,6 +106,14 @@ pub fn description(pattern: Option<&Pattern>) -> DescribeAclsRequest {
     }
 }
 
+/// Returns all ACLs. A cluster without an authorizer has none.
+pub async fn all(cluster: &mut Cluster) -> Result<Acls, ClientError> {
+    match cluster.describe_acls(&description(None)).await {
+        Err(error) if error.code() == Some(ErrorCode::SecurityDisabled) => Ok(Acls::new()),
+        resources => Ok(resources?.into_iter().map(described).collect()),
+    }
+}
+
 /// Converts a resource of a response.
 pub fn described(resource: DescribeAclsResource) -> (Pattern, BTreeSet<Entry>) {
     let DescribeAclsResource { resource_type, resource_name: name, pattern_type, acls } = resource;
@@ -117,6 +127,12 @@ pub fn described(resource: DescribeAclsResource) -> (Pattern, BTreeSet<Entry>) {
         Pattern { resource: resource_type.into(), name, pattern: pattern_type.into() },
         acls.into_iter().map(entry).collect(),
     )
+}
+
+/// Whether an ACL of a response denies something to a group of users.
+pub fn has_group_denials(resources: Vec<DescribeAclsResource>) -> bool {
+    let acls: Acls = resources.into_iter().map(described).collect();
+    joined(&acls).any(|acl| acl.is_group_denial())
 }
 
 /// Returns an indented line for each entry, without a final line break.

@@ -27,3 +27,8 @@ pub async fn obstacle_to_group_denials(cluster: &mut Cluster) -> Result<Option<S
     }
     Ok(None)
 }
+
+/// Whether a broker can have `allow.everyone.if.no.acl.found`. A broker without a report counts as such.
+pub async fn may_allow_without_acls(cluster: &mut Cluster) -> Result<bool, ClientError> {
+    Ok(access_reports(cluster).await?.iter().any(|(_, report)| report.as_ref().is_none_or(|it| it.allows_without_acls)))
+}

@@ -398,7 +398,7 @@ impl Target {
             let typed = typed.collect();
             let changes = [(key.to_owned(), Some(value))];
             let altered =
-                retry(&self.cluster, async |cluster| cluster.alter_client_quotas(&typed, &changes).await).await;
+                retry(&self.cluster, async |cluster| cluster.alter_client_quotas(&typed, &changes, false).await).await;
             if let Some(error) = refusal(altered)? {
                 problems.push(format!("the quota {key} of {}: {error}", serde_json::json!(entity)));
             } else {

@@ -1,20 +1,17 @@
 //! Previews and executes the creation or deletion of an ACL.
 
-use std::collections::BTreeSet;
 use std::fmt::{Debug, Display};
 
-use authorizer::{Acl, CLUSTER_NAME, Hosts, PatternType, Permission, Subject, WILDCARD};
-use protocol::messages::create_acls_request::AclCreation;
-use protocol::messages::delete_acls_request::DeleteAclsFilter;
-use protocol::messages::{CreateAclsRequest, DeleteAclsRequest};
-use protocol::{ErrorCode, UserGroups};
+use admin::access::acls::{self, Action, Author, Plan, SideEffect};
+use admin::access::mistakes::Mistake;
+use authorizer::{Acl, CLUSTER_NAME, PatternType, Permission, Subject, WILDCARD};
+use protocol::ErrorCode;
 use server::listeners_lacking_groups;
 
-use super::acl_effects::{Action, SideEffect, side_effects};
 use super::acls::{disabled, resource};
-use super::{ALTER, Consent, Outcome, change_page, choice, has_authorizer, require};
+use super::{ALTER, Consent, Outcome, change_page, choice, explain, has_authorizer, require, unknown_user};
 use crate::prelude::*;
-use crate::topics::{check, send, until_published};
+use crate::topics::until_published;
 
 pub(super) fn routes(routes: &mut Routes) {
     routes.page("/acls/new", show_creation);
@@ -49,6 +46,8 @@ struct Input {
     dry_run: bool,
     /// Permits a change after which the viewer can no longer change ACLs.
     accept_lockout: bool,
+    /// From a dry run.
+    fingerprint: Option<String>,
 }
 
 impl Input {
@@ -67,82 +66,65 @@ impl Input {
     }
 }
 
-/// Rejects the mistakes that Kafka accepts, although the ACL then matches nothing or locks clients out.
-fn check_new(cx: &Context, acl: &Acl) -> Result<()> {
-    let is_name = |text: &str| !text.is_empty() && text.trim() == text && (text == WILDCARD || !text.ends_with('*'));
-    let is_named = |resource| acl.resource == resource && acl.name != WILDCARD;
-    let fits_topic = |character: char| character.is_ascii_alphanumeric() || "._-".contains(character);
-    let operations = acl.resource.operations();
-    let is_user = acl.principal.strip_prefix("User:").is_some_and(is_name);
-    let is_group = acl.principal.strip_prefix(UserGroups::PREFIX).is_some_and(|name| is_name(name) && name != WILDCARD);
-
-    let (field, text) = if !is_user && !is_group {
-        ("principal", t!(cx, "Write the principal as `User:NAME` or `Group:NAME`, or `User:*` for all users."))
-    } else if !is_name(acl.name) || (acl.name == WILDCARD && acl.pattern == PatternType::Prefixed) {
-        (
+pub(super) fn explain_mistake(cx: &Context, mistake: &Mistake) -> Error {
+    let (field, text) = match mistake {
+        Mistake::Principal(_) => {
+            ("principal", t!(cx, "Write the principal as `User:NAME` or `Group:NAME`, or `User:*` for all users."))
+        }
+        Mistake::Pattern(..) => (
             "name",
             t!(
                 cx,
                 "Enter a name without spaces around it. A prefix needs no `*`. The exact name `*` matches all names."
             ),
-        )
-    } else if is_named(ResourceType::Topic) && !acl.name.chars().all(fits_topic) {
-        ("name", t!(cx, "Enter a single topic. Its name has only ASCII letters, digits, `.`, `_` and `-`."))
-    } else if is_named(ResourceType::User) && !acl.name.starts_with("User:") {
-        ("name", t!(cx, "Write the owner of the tokens as `User:NAME`."))
-    } else if Hosts::parse(acl.host) == Hosts::Nothing {
-        ("host", t!(cx, "Enter an IP address, a range such as `10.1.0.0/16`, or `*`. A host name matches no client."))
-    } else if acl.is_group_denial() && !listeners_lacking_groups(&cx.inspector().config()).is_empty() {
-        (
-            "principal",
-            t!(
-                cx,
-                "A listener does not read the groups in OAuth tokens, so this denial would make it refuse all tokens. Set `yeoul.sasl.oauthbearer.groups.claim` on all nodes first."
-            ),
-        )
-    } else if acl.operation != Operation::All && !operations.contains(&acl.operation) {
-        let list = Vec::from_iter(operations.iter().map(|operation| format!("{operation:?}"))).join(", ");
-        ("operation", t!(cx, "This type of resource has only these operations: {list}.", list = list))
-    } else {
-        return Ok(());
+        ),
+        Mistake::Topic(_) => {
+            ("name", t!(cx, "Enter a single topic. Its name has only ASCII letters, digits, `.`, `_` and `-`."))
+        }
+        Mistake::Owner(_) => ("name", t!(cx, "Write the owner of the tokens as `User:NAME`.")),
+        Mistake::Host(_) => (
+            "host",
+            t!(cx, "Enter an IP address, a range such as `10.1.0.0/16`, or `*`. A host name matches no client."),
+        ),
+        Mistake::Operation(resource) => {
+            let list = Vec::from_iter(resource.operations().iter().map(|it| format!("{it:?}"))).join(", ");
+            ("operation", t!(cx, "This type of resource has only these operations: {list}.", list = list))
+        }
     };
-    Err(Error::invalid(text).field(field))
+    Error::invalid(text).field(field)
 }
 
-fn exists(image: &metadata::Image, acl: &Acl) -> bool {
-    image.security.acls().any(|record| Acl::from(&**record) == *acl)
-}
-
-fn effects(cx: &Context, action: Action, acl: &Acl) -> Result<Outcome> {
+async fn plan(cx: &Context, action: Action, input: &Input) -> Result<(Plan, Outcome)> {
+    let acl = &input.acl(cx)?;
     require(cx, &ALTER)?;
     let config = cx.inspector().config();
     let image = cx.inspector().image();
     let viewer = cx.viewer();
-
     let Some(rules) = &config.authorization else {
         let text = t!(cx, "This broker has no authorizer. Set `authorizer.class.name` first.");
         return Err(Error::kafka(ErrorCode::SecurityDisabled, text));
     };
-    if action == Action::Create {
-        check_new(cx, acl)?;
-    } else if !exists(&image, acl) {
-        return Err(Error::not_found(t!(cx, "There is no such ACL. [Show all ACLs](url).", url = urls::acls())));
-    }
 
-    let acls = image.security.acl_index();
-    let allows_without_acls = rules.allows_without_acls;
-    let address = viewer.address.ip();
-    let groups = viewer.groups.as_deref();
-    let subject = Subject { acls, allows_without_acls, principal: &viewer.principal, groups, address };
-    let found = side_effects(subject, rules.super_users.contains(&viewer.principal), action, acl);
-    let warnings = found.iter().map(|effect| warning(cx, *effect));
+    let author = Author {
+        subject: Subject {
+            acls: image.security.acl_index(),
+            allows_without_acls: rules.allows_without_acls,
+            principal: &viewer.principal,
+            groups: viewer.groups.as_deref(),
+            address: viewer.address.ip(),
+        },
+        is_super_user: rules.super_users.contains(&viewer.principal),
+        lacks_groups: !listeners_lacking_groups(&config).is_empty(),
+    };
+    let plan = acls::plan(&mut cx.cluster(), author, action, acl).await.map_err(|it| explain(cx, "", it))?;
 
-    Ok(Outcome {
-        applied: false,
-        effects: [(Tone::Plain, meaning(cx, acl))].into_iter().chain(warnings).collect(),
-        locks_out: found.contains(&SideEffect::LocksOut),
-        command: if has_command(acl) { command(cx, action, acl).to_string() } else { String::new() },
-    })
+    let mut effects = vec![(Tone::Plain, meaning(cx, acl))];
+    effects.extend(plan.unknown_user.iter().map(|user| (Tone::Warning, unknown_user(cx, user))));
+    effects.extend(plan.side_effects.iter().map(|effect| warning(cx, *effect)));
+    let command = if has_command(acl) { command(cx, action, acl).to_string() } else { String::new() };
+    let outcome =
+        Outcome { applied: false, effects, locks_out: plan.locks_out(), command, fingerprint: plan.fingerprint() };
+    Ok((plan, outcome))
 }
 
 fn meaning(cx: &Context, acl: &Acl) -> Markup {
@@ -223,77 +205,37 @@ fn command(cx: &Context, action: Action, acl: &Acl) -> Command {
 }
 
 async fn execute(cx: Context, action: Action, input: Input) -> Result<Outcome> {
-    let acl = input.acl(&cx)?;
-    let outcome = effects(&cx, action, &acl)?;
+    let (plan, outcome) = plan(&cx, action, &input).await?;
     if input.dry_run {
         return Ok(outcome);
     }
 
-    outcome.check_lockout(&cx, input.accept_lockout)?;
-    match action {
-        Action::Create => create(&cx, &[acl].into()).await?,
-        Action::Delete => delete(&cx, &[acl].into()).await?,
-    }
-
-    until_published(&cx, |image| exists(image, &acl) == (action == Action::Create)).await;
+    let applied = plan.apply(&mut cx.cluster(), input.fingerprint.as_deref(), input.accept_lockout).await;
+    applied.map_err(|failure| explain(&cx, "", failure))?;
+    let acl = input.acl(&cx)?;
+    let exists = |image: &metadata::Image| image.security.acls().any(|record| Acl::from(&**record) == acl);
+    until_published(&cx, |image| exists(image) == (action == Action::Create)).await;
     Ok(Outcome { applied: true, ..outcome })
 }
 
-pub(super) async fn create(cx: &Context, acls: &BTreeSet<Acl<'_>>) -> Result<()> {
-    let creation = |acl: &Acl| AclCreation {
-        resource_type: acl.resource.code(),
-        resource_name: acl.name.to_owned(),
-        resource_pattern_type: acl.pattern.code(),
-        principal: acl.principal.to_owned(),
-        host: acl.host.to_owned(),
-        operation: acl.operation.code(),
-        permission_type: acl.permission.code(),
-    };
-
-    let request = CreateAclsRequest { creations: acls.iter().map(creation).collect() };
-    for result in send(cx, &request).await?.results {
-        check(&t!(cx, "The change failed."), result.error_code, result.error_message.as_deref())?;
-    }
-    Ok(())
-}
-
-pub(super) async fn delete(cx: &Context, acls: &BTreeSet<Acl<'_>>) -> Result<()> {
-    let filter = |acl: &Acl| DeleteAclsFilter {
-        resource_type_filter: acl.resource.code(),
-        resource_name_filter: Some(acl.name.to_owned()),
-        pattern_type_filter: acl.pattern.code(),
-        principal_filter: Some(acl.principal.to_owned()),
-        host_filter: Some(acl.host.to_owned()),
-        operation: acl.operation.code(),
-        permission_type: acl.permission.code(),
-    };
-
-    let request = DeleteAclsRequest { filters: acls.iter().map(filter).collect() };
-    let failed = t!(cx, "The change failed.");
-    for result in send(cx, &request).await?.filter_results {
-        check(&failed, result.error_code, result.error_message.as_deref())?;
-        for deleted in &result.matching_acls {
-            check(&failed, deleted.error_code, deleted.error_message.as_deref())?;
-        }
-    }
-    Ok(())
-}
-
 /// The form has the address of its preview, so it applies the ACL that the viewer has seen.
-async fn confirm(cx: Context, action: Action, Consent { accept_lockout }: Consent) -> Result<Response> {
-    let input = Input { dry_run: false, accept_lockout, ..cx.query::<Input>()? };
+async fn confirm(cx: Context, action: Action, Consent { accept_lockout, fingerprint }: Consent) -> Result<Response> {
+    let input = Input { dry_run: false, accept_lockout, fingerprint: Some(fingerprint), ..cx.query::<Input>()? };
     execute(cx, action, input).await?;
     Ok(redirect(urls::acls()))
 }
 
 async fn show_deletion(cx: Context, input: Input) -> Result<Response> {
     let button = html! { button.delete { (t!(cx, "Delete ACL")) } };
-    let preview = effects(&cx, Action::Delete, &input.acl(&cx)?)?.preview(&cx, button, &urls::acls());
+    let preview = plan(&cx, Action::Delete, &input).await?.1.preview(&cx, button, &urls::acls());
     Ok(change_page(&cx, t!(cx, "Delete ACL"), &ALTER, None, preview))
 }
 
 async fn show_creation(cx: Context, input: Input) -> Result<Response> {
-    let outcome = input.operation.as_ref().map(|_| effects(&cx, Action::Create, &input.acl(&cx)?)).transpose();
+    let outcome = match input.operation {
+        Some(_) => plan(&cx, Action::Create, &input).await.map(|(_, outcome)| Some(outcome)),
+        None => Ok(None),
+    };
     let error = outcome.as_ref().err();
     let content = html! {
         @if has_authorizer(&cx) { (form(&cx, &input, error)) } @else { (disabled(&cx)) }

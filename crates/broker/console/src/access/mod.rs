@@ -1,8 +1,7 @@
 //! Users, ACLs and quotas. A list needs the permission of Kafka's request for it.
-//! Each change is a Kafka request of the viewer.
+//! `admin::access` plans and applies each change.
 
 mod acl_change;
-mod acl_effects;
 mod acls;
 mod quota_change;
 mod quotas;
@@ -11,6 +10,7 @@ mod users;
 
 use std::fmt::Display;
 
+use admin::access::{Failure, Refusal, UnknownUser, listed};
 use authorizer::CLUSTER_NAME;
 
 use crate::context::Permission;
@@ -50,10 +50,12 @@ fn may_change(cx: &Context, needs: &Needs) -> bool {
 
 fn choice<T: Copy + Display>(cx: &Context, field: &'static str, text: Option<&str>, values: &[T]) -> Result<T> {
     let found = values.iter().find(|value| value.to_string().eq_ignore_ascii_case(text.unwrap_or_default()));
-    found.copied().ok_or_else(|| {
-        let list = Vec::from_iter(values.iter().map(T::to_string)).join(", ");
-        Error::invalid(t!(cx, "`{field}` must be one of {list}.", field = field, list = list)).field(field)
-    })
+    found.copied().ok_or_else(|| none_of(cx, field, values))
+}
+
+fn none_of(cx: &Context, field: &'static str, values: &[impl Display]) -> Error {
+    let list = Vec::from_iter(values.iter().map(ToString::to_string)).join(", ");
+    Error::invalid(t!(cx, "`{field}` must be one of {list}.", field = field, list = list)).field(field)
 }
 
 #[derive(Clone, Deserialize, JsonSchema)]
@@ -120,6 +122,9 @@ struct Outcome {
     locks_out: bool,
     /// The same change as command lines, or empty if no command makes it. The shell variable `PASSWORD` stands for a password.
     command: String,
+    /// Send it with the change, which then fails with status 409 if its effects differ from these.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    fingerprint: String,
 }
 
 fn sentences<S: serde::Serializer>(effects: &[(Tone, Markup)], serializer: S) -> Result<S::Ok, S::Error> {
@@ -131,21 +136,11 @@ fn sentences<S: serde::Serializer>(effects: &[(Tone, Markup)], serializer: S) ->
 struct Consent {
     #[serde(default)]
     accept_lockout: bool,
+    #[serde(default)]
+    fingerprint: String,
 }
 
 impl Outcome {
-    /// The state can have changed since the preview, so the confirmation checks this again.
-    fn check_lockout(&self, cx: &Context, is_accepted: bool) -> Result<()> {
-        if !self.locks_out || is_accepted {
-            return Ok(());
-        }
-        let text = t!(
-            cx,
-            "Nothing was changed, because you would lock yourself out. Accept that in a new preview, or send `accept_lockout`."
-        );
-        Err(Error::conflict(text).field("accept_lockout"))
-    }
-
     fn render(&self, cx: &Context) -> Markup {
         html! {
             ul.effects { @for (tone, text) in &self.effects { li class=[tone.class()] { (text) } } }
@@ -156,10 +151,71 @@ impl Outcome {
     /// Returns the effects with the form that confirms them.
     fn preview(&self, cx: &Context, button: Markup, back: &Url) -> Markup {
         let fields = html! {
+            input type="hidden" name="fingerprint" value=(self.fingerprint);
             @if self.locks_out { (checkbox(t!(cx, "I accept that I lock myself out"), "accept_lockout", false, true)) }
             p.row { (button) a href=(back) { (t!(cx, "Cancel")) } }
         };
         html! { section.preview { (self.render(cx)) (ui::post_form(cx, &cx.here(), "fields tall", fields)) } }
+    }
+}
+
+fn unknown_user(cx: &Context, user: &UnknownUser) -> Markup {
+    html! {
+        (t!(cx, "The user **{user}** has no SCRAM password and no ACL yet.", user = name(&user.name))) " "
+        @match &user.similar {
+            Some(similar) => (t!(cx, "Did you mean **{user}**?", user = name(similar))),
+            None => (t!(cx, "Check its spelling.")),
+        }
+    }
+}
+
+/// Translates a failure of a change. `user` is the user that it concerns, if any.
+fn explain(cx: &Context, user: &str, failure: Failure) -> Error {
+    let refusal = match failure {
+        Failure::Refused(refusal) => refusal,
+        Failure::Request(error) => return cx.failed(&error),
+    };
+    match refusal {
+        Refusal::Changed => {
+            Error::conflict(t!(cx, "Nothing was changed, because the effects have changed since the preview. Open a new preview."))
+        }
+        Refusal::InvalidName => {
+            let text = t!(cx, "Enter a name of 1 to 255 bytes, without `User:`, `*` and invisible characters.");
+            Error::invalid(text).field("name")
+        }
+        Refusal::InvalidPassword => Error::invalid(t!(cx, "Enter a password of 1 to 1,024 bytes.")).field("password"),
+        Refusal::UserExists => {
+            let url = urls::user(user).join("password");
+            Error::conflict(t!(cx, "This user exists already. [Change its password](url).", url = url)).field("name")
+        }
+        Refusal::NoSuchUser => {
+            let url = urls::users();
+            Error::not_found(t!(cx, "There is no user named “{user}”. [Show all users](url).", user = name(user), url = url))
+        }
+        Refusal::OwnUser => Error::conflict(t!(cx, "You are signed in as this user. Sign in as another administrator to delete it.")),
+        Refusal::Unfinished { error, unchanged } => {
+            let error = cx.failed(&error);
+            let warning = t!(
+                cx,
+                "The old password can still work with {mechanisms}. Repeat the change until it succeeds.",
+                mechanisms = listed(&unchanged)
+            );
+            Error { message: html! { (error.message) " " (warning) }, ..error }
+        }
+        Refusal::Mistake(mistake) => acl_change::explain_mistake(cx, &mistake),
+        Refusal::GroupDenial => Error::invalid(t!(
+            cx,
+            "A listener does not read the groups in OAuth tokens, so this denial would make it refuse all tokens. Set `yeoul.sasl.oauthbearer.groups.claim` on all nodes first."
+        ))
+        .field("principal"),
+        Refusal::NoSuchAcl => Error::not_found(t!(cx, "There is no such ACL. [Show all ACLs](url).", url = urls::acls())),
+        Refusal::Lockout => Error::conflict(t!(
+            cx,
+            "Nothing was changed, because you would lock yourself out. Accept that in a new preview, or send `accept_lockout`."
+        ))
+        .field("accept_lockout"),
+        Refusal::NoLimit => Error::invalid(t!(cx, "No limit would change.")),
+        Refusal::UnknownLimit(keys) => none_of(cx, "values", keys),
     }
 }
 

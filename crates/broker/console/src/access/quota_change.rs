@@ -2,21 +2,16 @@
 
 use std::collections::BTreeMap;
 
+use admin::access::quotas::{self, Plan, Warning};
+use client::QuotaEntityType;
 use metadata::QuotaEntity;
-use protocol::messages::AlterClientQuotasRequest;
-use protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 
 use super::quotas::{Entity, entity_text, kind_text, limit, parameters};
-use super::{ALTER_CONFIGS, Outcome, change_page, checkbox, choice, require};
+use super::{ALTER_CONFIGS, Outcome, change_page, checkbox, explain, none_of, require, unknown_user};
 use crate::prelude::*;
-use crate::topics::{check, only, send, until_published};
+use crate::topics::until_published;
 
 const KINDS: [&str; 3] = ["user", "client-id", "ip"];
-const CLIENT_KEYS: &[&str] =
-    &["producer_byte_rate", "consumer_byte_rate", "request_percentage", "controller_mutation_rate"];
-const ADDRESS_KEYS: &[&str] = &["connection_creation_rate"];
-/// Below this rate, a consumer cannot pass a batch of 1 MB.
-const CONSUMER_BYTE_RATE_MIN: f64 = 105_000.0;
 
 type Fields = BTreeMap<String, String>;
 /// New limits by key. `None` removes a limit.
@@ -46,79 +41,52 @@ struct QuotaChange {
     /// Only checks the change.
     #[serde(default)]
     dry_run: bool,
+    /// From a dry run.
+    fingerprint: Option<String>,
 }
 
 fn keys(entity: &Entity) -> impl Iterator<Item = &'static str> + use<> {
-    let keys = if entity.contains_key("ip") { ADDRESS_KEYS } else { CLIENT_KEYS };
-    keys.iter().copied()
+    quotas::keys(entity.contains_key("ip")).iter().copied()
 }
 
 fn current(image: &metadata::Image, entity: &Entity, key: &str) -> Option<f64> {
     image.quotas.get(&QuotaEntity::from_iter(entity.clone()), key)
 }
 
-async fn execute(cx: Context, QuotaChange { entity, values, dry_run }: QuotaChange) -> Result<Outcome> {
+async fn execute(cx: Context, QuotaChange { entity, values, dry_run, fingerprint }: QuotaChange) -> Result<Outcome> {
     require(&cx, &ALTER_CONFIGS)?;
-    if values.is_empty() {
-        return Err(Error::invalid(t!(cx, "No limit would change.")));
-    }
-    // The controller ignores the removal of an unknown key, so a misspelled key would leave the limit in place.
-    for key in values.keys() {
-        choice(&cx, "values", Some(key), &Vec::from_iter(keys(&entity)))?;
-    }
+    let parts = entity.iter().map(|(kind, name)| Some((QuotaEntityType::parse(kind)?, name.clone())));
+    let parts = parts.collect::<Option<_>>().ok_or_else(|| none_of(&cx, "entity", &KINDS))?;
 
-    let effects = effects(&cx, &entity, &values);
-    let command = command(&cx, &entity, &values).to_string();
-
-    let request = AlterClientQuotasRequest { entries: vec![entry(&entity, &values)], validate_only: dry_run };
-    let result = only(&cx, send(&cx, &request).await?.entries)?;
-    check(&t!(cx, "The change failed."), result.error_code, result.error_message.as_deref())?;
+    let mut cluster = cx.cluster();
+    let changes = Vec::from_iter(values.clone());
+    let plan = quotas::plan(&mut cluster, parts, &changes, cx.viewer().principal.name()).await;
+    let plan = plan.map_err(|failure| explain(&cx, "", failure))?;
     if !dry_run {
+        plan.apply(&mut cluster, fingerprint.as_deref()).await.map_err(|failure| explain(&cx, "", failure))?;
         until_published(&cx, |image| values.iter().all(|(key, value)| current(image, &entity, key) == *value)).await;
     }
-    Ok(Outcome { applied: !dry_run, effects, locks_out: false, command })
+
+    let effects = effects(&cx, &plan);
+    let command = command(&cx, &entity, &values).to_string();
+    Ok(Outcome { applied: !dry_run, effects, locks_out: false, command, fingerprint: plan.fingerprint() })
 }
 
-fn entry(entity: &Entity, values: &Values) -> EntryData {
-    let parts = entity.iter().map(|(kind, name)| EntityData { entity_type: kind.clone(), entity_name: name.clone() });
-    let ops = values.iter().map(|(key, value)| OpData {
-        key: key.clone(),
-        value: value.unwrap_or_default(),
-        remove: value.is_none(),
-    });
-    EntryData { entity: parts.collect(), ops: ops.collect() }
-}
-
-/// Whether a name looks like a principal, a pattern or the default, or has spaces around it.
-fn is_mistaken(text: &str) -> bool {
-    text.starts_with("User:") || text.contains('*') || text == "<default>" || text.trim() != text
-}
-
-fn effects(cx: &Context, entity: &Entity, values: &Values) -> Vec<(Tone, Markup)> {
-    let image = cx.inspector().image();
-    let changes = values.iter().map(|(key, value)| {
+fn effects(cx: &Context, plan: &Plan) -> Vec<(Tone, Markup)> {
+    let changes = plan.values.iter().map(|(key, value)| {
         let text = |value: Option<f64>| value.map_or_else(|| t!(cx, "not set"), |value| limit(cx, key, value).render());
         (
             Tone::Plain,
-            html! { code { (name(key)) } ": " (text(current(&image, entity, key))) " → " b { (text(*value)) } },
+            html! { code { (name(key)) } ": " (text(plan.present.get(key).copied())) " → " b { (text(*value)) } },
         )
     });
-
-    let own_name = Some(cx.viewer().principal.name().to_owned());
-    let may_hit_viewer = entity.values().all(Option::is_none) || entity.get("user") == Some(&own_name);
-    let has_mistake = entity.values().flatten().any(|text| is_mistaken(text));
-    let is_low = values.get("consumer_byte_rate").copied().flatten().is_some_and(|rate| rate < CONSUMER_BYTE_RATE_MIN);
-
-    let warnings = [
-        may_hit_viewer.then(|| t!(cx, "This quota can also slow your own clients. Super users are not exempt.")),
-        has_mistake.then(|| t!(cx, "This name probably matches no client. A quota needs an exact name, without `User:`. For all names, select the default.")),
-        is_low.then(|| t!(cx, "Below 105 kB/s, a consumer cannot pass a batch of 1 MB.")),
-    ];
-    let warnings = warnings.into_iter().flatten().map(|text| (Tone::Warning, text));
-
-    // The removal of a limit slows no client.
-    let sets_limit = values.values().any(Option::is_some);
-    if sets_limit { changes.chain(warnings).collect() } else { changes.collect() }
+    let warnings = plan.warnings.iter().map(|warning| match warning {
+        Warning::SlowsAuthor => t!(cx, "This quota can also slow your own clients. Super users are not exempt."),
+        Warning::MistakenName => t!(cx, "This name probably matches no client. A quota needs an exact name, without `User:`. For all names, select the default."),
+        Warning::UnknownUser(user) => unknown_user(cx, user),
+        Warning::LowRate => t!(cx, "Below 105 kB/s, a consumer cannot pass a batch of 1 MB."),
+    });
+    changes.chain(warnings.map(|text| (Tone::Warning, text))).collect()
 }
 
 fn command(cx: &Context, entity: &Entity, values: &Values) -> Command {
@@ -175,7 +143,8 @@ async fn preview(cx: &Context, entity: &Entity, fields: &Fields, button: Markup)
     values.retain(|key, value| current(&cx.inspector().image(), entity, key) != *value);
 
     let controls = html! { @for (key, value) in &values { input type="hidden" name=(key) value=[*value]; } (button) };
-    let outcome = execute(cx.clone(), QuotaChange { entity: entity.clone(), values, dry_run: true }).await?;
+    let outcome =
+        execute(cx.clone(), QuotaChange { entity: entity.clone(), values, dry_run: true, fingerprint: None }).await?;
     Ok(outcome.preview(cx, controls, &urls::quotas()))
 }
 
@@ -185,7 +154,8 @@ async fn confirm(cx: Context, fields: Fields) -> Result<Response> {
         .filter(|key| fields.contains_key(*key))
         .map(|key| value_of(&cx, &fields, key))
         .collect::<Result<Values>>()?;
-    execute(cx, QuotaChange { entity, values, dry_run: false }).await?;
+    let fingerprint = Some(fields.get("fingerprint").cloned().unwrap_or_default());
+    execute(cx, QuotaChange { entity, values, dry_run: false, fingerprint }).await?;
     Ok(redirect(urls::quotas()))
 }
 

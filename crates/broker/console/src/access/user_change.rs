@@ -1,27 +1,17 @@
 //! Creates and deletes users, and changes their passwords.
 //! A password occurs only in the body of a request, and in no response.
 
-use authorizer::{Acl, UserRemoval};
+use admin::access::users::{Credentials, Deletion, Password, initial};
 use metadata::Image;
-use protocol::Principal;
-use protocol::messages::AlterUserScramCredentialsRequest;
-use protocol::messages::alter_user_scram_credentials_request::{ScramCredentialDeletion, ScramCredentialUpsertion};
-use protocol::scram::{ITERATIONS_MIN, ScramMechanism};
+use protocol::scram::ScramMechanism;
 use server::monitoring::inspection::scram_mechanisms;
-use text::is_hidden;
 
 use super::acls::resource;
 use super::users::{credentials, is_super_user};
-use super::{ALTER, Consent, Outcome, acl_change, change_page, has_authorizer, require};
+use super::{ALTER, Consent, Outcome, change_page, explain, has_authorizer, require};
+use crate::operation;
 use crate::prelude::*;
-use crate::sessions::random_secret;
-use crate::topics::{check, only, send, unanswered, until_published};
-
-const NAME_BYTES_MAX: usize = 255;
-const PASSWORD_BYTES_MAX: usize = 1024;
-
-/// Mechanisms with their iterations.
-type Credentials = Vec<(ScramMechanism, i32)>;
+use crate::topics::until_published;
 
 pub(super) fn routes(routes: &mut Routes) {
     routes.page("/users/new", show_creation);
@@ -61,9 +51,8 @@ struct UserDeletion {
     /// Only returns the effects.
     #[serde(default)]
     dry_run: bool,
-    /// Permits the deletion of the viewer's own user.
-    #[serde(default)]
-    accept_lockout: bool,
+    /// From a dry run.
+    fingerprint: Option<String>,
 }
 
 #[derive(Default, Deserialize)]
@@ -83,27 +72,8 @@ impl Form {
     }
 }
 
-/// Returns the credentials of the user in the address.
-fn existing(cx: &Context) -> Result<Credentials> {
-    require(cx, &ALTER)?;
-
-    let all = credentials(&cx.inspector().image(), cx.name());
-    if all.is_empty() {
-        return Err(Error::not_found(t!(
-            cx,
-            "There is no user named “{user}”. [Show all users](url).",
-            user = name(cx.name()),
-            url = urls::users()
-        )));
-    }
-    Ok(all)
-}
-
-/// A new user gets the mechanisms of the listeners. If they have none yet, it gets all.
-fn initial(cx: &Context) -> Credentials {
-    let enabled = scram_mechanisms(&cx.inspector().config());
-    let chosen = ScramMechanism::ALL.into_iter().filter(|mechanism| enabled.is_empty() || enabled.contains(mechanism));
-    chosen.map(|mechanism| (mechanism, ITERATIONS_MIN)).collect()
+fn enabled_mechanisms(cx: &Context) -> Vec<ScramMechanism> {
+    scram_mechanisms(&cx.inspector().config()).into_iter().collect()
 }
 
 fn is_viewer(cx: &Context) -> bool {
@@ -143,7 +113,7 @@ fn creation_effects(cx: &Context, user: &str) -> Outcome {
     };
     Outcome {
         effects: vec![(Tone::Plain, text)],
-        command: password_commands(cx, user, &initial(cx)),
+        command: password_commands(cx, user, &initial(&enabled_mechanisms(cx))),
         ..Outcome::default()
     }
 }
@@ -159,19 +129,9 @@ fn password_effects(cx: &Context, credentials: &Credentials) -> Outcome {
     Outcome { effects: effects.into_iter().flatten().collect(), command, ..Outcome::default() }
 }
 
-/// Returns the changes of ACLs that belong to the deletion of the user in the address.
-fn acl_removal<'a>(cx: &Context, image: &'a Image) -> UserRemoval<'a> {
-    let config = cx.inspector().config();
-    let Some(rules) = &config.authorization else { return UserRemoval::default() };
-    let acls = image.security.acls().map(|record| Acl::from(&**record));
-    UserRemoval::of(acls, Principal::user(cx.name()).as_str(), rules.allows_without_acls)
-}
-
-fn deletion_effects(cx: &Context, removal: &UserRemoval) -> Outcome {
-    let locks_out = is_viewer(cx);
+fn deletion_effects(cx: &Context, plan: &Deletion) -> Outcome {
     let effects = [
         Some((Tone::Critical, t!(cx, "**Deletes all SCRAM passwords of the user.** You cannot undo this."))),
-        locks_out.then(|| (Tone::Critical, t!(cx, "**You lock yourself out:** you are signed in as this user."))),
         node_warning(cx),
         Some((
             Tone::Plain,
@@ -182,22 +142,22 @@ fn deletion_effects(cx: &Context, removal: &UserRemoval) -> Outcome {
         )),
     ];
     let mut effects = Vec::from_iter(effects.into_iter().flatten());
-    for acl in &removal.grants {
+    for acl in plan.grants.iter().map(|(pattern, entry)| pattern.acl(entry)) {
         let text = t!(
             cx,
             "Deletes the ACL that allows `{operation}` on {target}, from host `{host}`.",
             operation = format!("{:?}", acl.operation),
-            target = resource(cx, acl),
+            target = resource(cx, &acl),
             host = name(acl.host)
         );
         effects.push((Tone::Plain, text));
     }
-    for acl in &removal.placeholders {
+    for acl in plan.placeholders.iter().map(|(pattern, entry)| pattern.acl(entry)) {
         let text = t!(
             cx,
             "Adds an ACL for `{principal}` on {target}. It matches no client, and keeps the resource closed.",
             principal = name(acl.principal),
-            target = resource(cx, acl)
+            target = resource(cx, &acl)
         );
         effects.push((Tone::Plain, text));
     }
@@ -206,147 +166,64 @@ fn deletion_effects(cx: &Context, removal: &UserRemoval) -> Outcome {
     if cx.name().starts_with('-') {
         command = command.flag("--");
     }
-    Outcome { applied: false, effects, locks_out, command: command.flag(cx.name()).to_string() }
-}
-
-/// Kafka permits a single change of a user in each request, so each mechanism has its own.
-async fn alter(cx: &Context, mechanism: ScramMechanism, request: AlterUserScramCredentialsRequest) -> Result<()> {
-    let result = only(cx, send(cx, &request).await?.results)?;
-    let outcome = t!(cx, "The change failed for {mechanism}.", mechanism = mechanism.name());
-    check(&outcome, result.error_code, result.error_message.as_deref())
-}
-
-/// Sends the requests in a task of their own, so that a closed browser cannot stop them halfway. An error names the
-/// mechanisms with which the old password can still work.
-async fn alter_all(
-    cx: &Context,
-    user: &str,
-    requests: Vec<(ScramMechanism, AlterUserScramCredentialsRequest)>,
-) -> Result<()> {
-    let mut unchanged = credentials(&cx.inspector().image(), user);
-    let task_cx = cx.clone();
-    let task = tokio::spawn(async move {
-        for (mechanism, request) in requests {
-            alter(&task_cx, mechanism, request).await.map_err(|error| with_unchanged(&task_cx, error, &unchanged))?;
-            unchanged.retain(|(other, _)| *other != mechanism);
-        }
-        Ok(())
-    });
-
-    task.await.map_err(|error| unanswered(cx, error))?
-}
-
-fn with_unchanged(cx: &Context, error: Error, unchanged: &Credentials) -> Error {
-    let names = Vec::from_iter(unchanged.iter().map(|(mechanism, _)| mechanism.name())).join(", ");
-    let warning = t!(
-        cx,
-        "The old password can still work with {mechanisms}. Repeat the change until it succeeds.",
-        mechanisms = names
-    );
-    Error { message: html! { (error.message) @if !unchanged.is_empty() { " " (warning) } }, ..error }
-}
-
-async fn store(cx: &Context, user: &str, password: &str, credentials: &Credentials) -> Result<()> {
-    if !(1..=PASSWORD_BYTES_MAX).contains(&password.len()) {
-        return Err(Error::invalid(t!(cx, "Enter a password of 1 to 1,024 bytes.")).field("password"));
+    Outcome {
+        effects,
+        command: command.flag(cx.name()).to_string(),
+        fingerprint: plan.fingerprint(),
+        ..Outcome::default()
     }
+}
 
-    let mut requests = Vec::new();
-    let mut salts = Vec::new();
-    for &(mechanism, iterations) in credentials {
-        let name = user.to_owned();
-        let password = password.to_owned();
-        let salt = random_secret(&*cx.inspector().host().random).into_bytes();
-        let hashing = tokio::task::spawn_blocking(move || {
-            let salted_password =
-                mechanism.salted_password(password.as_bytes(), &salt, iterations.unsigned_abs()).into();
-            ScramCredentialUpsertion {
-                name,
-                mechanism: mechanism.code(),
-                iterations,
-                salt: salt.into(),
-                salted_password,
-            }
-        });
+async fn store(cx: &Context, user: &str, plan: Password, password: String) -> Result<()> {
+    let mechanisms = Vec::from_iter(plan.credentials.iter().map(|(mechanism, _)| mechanism.code()));
+    let salt = |image: &Image, code: i8| image.security.scram(code, user).map(|it| it.salt.clone());
+    let before = cx.inspector().image();
+    let applied = operation::run(cx, async move |mut cluster| plan.apply(&mut cluster, &password).await).await?;
+    applied.map_err(|failure| explain(cx, user, failure))?;
 
-        let upsertion = hashing.await.map_err(|error| unanswered(cx, error))?;
-        salts.push((mechanism.code(), upsertion.salt.clone()));
-        requests
-            .push((mechanism, AlterUserScramCredentialsRequest { upsertions: vec![upsertion], deletions: Vec::new() }));
-    }
-
-    alter_all(cx, user, requests).await?;
     // The salt is new, so it shows that the image has this password.
-    for (code, salt) in salts {
-        until_published(cx, |image| image.security.scram(code, user).is_some_and(|it| it.salt == salt)).await;
-    }
+    until_published(cx, |image| mechanisms.iter().all(|code| salt(image, *code) != salt(&before, *code))).await;
     Ok(())
 }
 
 async fn create(cx: Context, input: NewUser) -> Result<Outcome> {
     require(&cx, &ALTER)?;
-
     let user = input.name.trim();
-    // An ACL for a user named `*` would apply to all users.
-    let misleads = user.starts_with("User:") || user.contains('*') || user.contains(is_hidden);
-    if !(1..=NAME_BYTES_MAX).contains(&user.len()) || misleads {
-        return Err(Error::invalid(t!(
-            cx,
-            "Enter a name of 1 to 255 bytes, without `User:`, `*` and invisible characters."
-        ))
-        .field("name"));
-    }
-    if !credentials(&cx.inspector().image(), user).is_empty() {
-        let text =
-            t!(cx, "This user exists already. [Change its password](url).", url = urls::user(user).join("password"));
-        return Err(Error::conflict(text).field("name"));
-    }
-
-    store(&cx, user, &input.password, &initial(&cx)).await?;
+    let plan = Password::plan_user(&mut cx.cluster(), user, &enabled_mechanisms(&cx)).await;
+    store(&cx, user, plan.map_err(|failure| explain(&cx, user, failure))?, input.password).await?;
     Ok(Outcome { applied: true, ..creation_effects(&cx, user) })
 }
 
-async fn change_password(cx: Context, input: NewPassword) -> Result<Outcome> {
-    let credentials = existing(&cx)?;
-    store(&cx, cx.name(), &input.password, &credentials).await?;
-    Ok(Outcome { applied: true, ..password_effects(&cx, &credentials) })
+async fn plan_password(cx: &Context) -> Result<Password> {
+    require(cx, &ALTER)?;
+    Password::plan(&mut cx.cluster(), cx.name()).await.map_err(|failure| explain(cx, cx.name(), failure))
 }
 
-async fn delete(cx: Context, input: UserDeletion) -> Result<Outcome> {
-    let all = existing(&cx)?;
-    let image = cx.inspector().image();
-    let removal = acl_removal(&cx, &image);
-    let outcome = deletion_effects(&cx, &removal);
-    if input.dry_run {
-        return Ok(outcome);
-    }
-
-    outcome.check_lockout(&cx, input.accept_lockout)?;
-    let requests = all.into_iter().map(|(mechanism, _)| {
-        let deletions = vec![ScramCredentialDeletion { name: cx.name().to_owned(), mechanism: mechanism.code() }];
-        (mechanism, AlterUserScramCredentialsRequest { deletions, upsertions: Vec::new() })
-    });
-
-    // The passwords go last, so that the viewer can repeat the deletion. A viewer's own permissions must outlast them.
-    if outcome.locks_out {
-        alter_all(&cx, cx.name(), requests.collect()).await?;
-        remove_acls(&cx, &removal).await?;
-    } else {
-        remove_acls(&cx, &removal).await?;
-        alter_all(&cx, cx.name(), requests.collect()).await?;
-    }
-    until_published(&cx, |image| credentials(image, cx.name()).is_empty()).await;
+async fn change_password(cx: Context, input: NewPassword) -> Result<Outcome> {
+    let plan = plan_password(&cx).await?;
+    let outcome = password_effects(&cx, &plan.credentials);
+    store(&cx, cx.name(), plan, input.password).await?;
     Ok(Outcome { applied: true, ..outcome })
 }
 
-async fn remove_acls(cx: &Context, removal: &UserRemoval<'_>) -> Result<()> {
-    if !removal.placeholders.is_empty() {
-        acl_change::create(cx, &removal.placeholders).await?;
+async fn plan_deletion(cx: &Context) -> Result<Deletion> {
+    require(cx, &ALTER)?;
+    let may_open = cx.inspector().config().authorization.as_ref().is_some_and(|rules| rules.allows_without_acls);
+    let plan = Deletion::plan(&mut cx.cluster(), cx.name(), is_viewer(cx).then(|| cx.name()), may_open).await;
+    plan.map_err(|failure| explain(cx, cx.name(), failure))
+}
+
+async fn delete(cx: Context, UserDeletion { dry_run, fingerprint }: UserDeletion) -> Result<Outcome> {
+    let plan = plan_deletion(&cx).await?;
+    let outcome = deletion_effects(&cx, &plan);
+    if dry_run {
+        return Ok(outcome);
     }
-    if !removal.grants.is_empty() {
-        acl_change::delete(cx, &removal.grants).await?;
-    }
-    Ok(())
+
+    let applied = operation::run(&cx, async move |mut cluster| plan.apply(&mut cluster, fingerprint.as_deref()).await);
+    applied.await?.map_err(|failure| explain(&cx, cx.name(), failure))?;
+    until_published(&cx, |image| credentials(image, cx.name()).is_empty()).await;
+    Ok(Outcome { applied: true, ..outcome })
 }
 
 fn password_form(cx: &Context, first: Markup, outcome: &Outcome, button: Markup, error: Option<&Error>) -> Markup {
@@ -385,33 +262,36 @@ fn password_title(cx: &Context) -> Markup {
     t!(cx, "Change the password of {user}", user = name(cx.name()))
 }
 
-fn password_page(cx: &Context, error: Option<&Error>) -> Result<Response> {
-    let form = password_form(cx, html! {}, &password_effects(cx, &existing(cx)?), t!(cx, "Change password"), error);
+async fn password_page(cx: &Context, error: Option<&Error>) -> Result<Response> {
+    let effects = password_effects(cx, &plan_password(cx).await?.credentials);
+    let form = password_form(cx, html! {}, &effects, t!(cx, "Change password"), error);
     Ok(change_page(cx, password_title(cx), &ALTER, error, form))
 }
 
 async fn show_password(cx: Context, _: NoInput) -> Result<Response> {
-    password_page(&cx, None)
+    password_page(&cx, None).await
 }
 
 async fn submit_password(cx: Context, form: Form) -> Result<Response> {
     let attempt = async { change_password(cx.clone(), NewPassword { password: form.password(&cx)? }).await };
     if let Err(error) = attempt.await {
-        return password_page(&cx, Some(&error));
+        return password_page(&cx, Some(&error)).await;
     }
     let text = t!(cx, "The password was changed. [Show all users](url).", url = urls::users());
     Ok(change_page(&cx, password_title(&cx), &ALTER, None, html! { p.note role="status" { (text) } }))
 }
 
 async fn show_deletion(cx: Context, _: NoInput) -> Result<Response> {
-    let button = html! { button.delete { (t!(cx, "Delete user")) } };
-    existing(&cx)?;
-    let image = cx.inspector().image();
-    let preview = deletion_effects(&cx, &acl_removal(&cx, &image)).preview(&cx, button, &urls::users());
+    let plan = plan_deletion(&cx).await?;
+    let label = match plan.grants.len() {
+        0 => t!(cx, "Delete user"),
+        count => tn!(cx, count, "Delete user and {n} ACL", "Delete user and {n} ACLs"),
+    };
+    let preview = deletion_effects(&cx, &plan).preview(&cx, html! { button.delete { (label) } }, &urls::users());
     Ok(change_page(&cx, t!(cx, "Delete user {user}", user = name(cx.name())), &ALTER, None, preview))
 }
 
-async fn submit_deletion(cx: Context, Consent { accept_lockout }: Consent) -> Result<Response> {
-    delete(cx, UserDeletion { dry_run: false, accept_lockout }).await?;
+async fn submit_deletion(cx: Context, Consent { fingerprint, .. }: Consent) -> Result<Response> {
+    delete(cx, UserDeletion { dry_run: false, fingerprint: Some(fingerprint) }).await?;
     Ok(redirect(urls::users()))
 }

@@ -1,22 +1,19 @@
 //! `yeoul acls`: adds, removes and lists access control lists. Replaces `kafka-acls`.
 
 mod arguments;
-pub(crate) mod deleted_user;
-mod mistakes;
 
 use std::collections::BTreeSet;
 use std::io;
 
-use admin::access::entries;
-use admin::access::reports::{access_reports, obstacle_to_group_denials};
-use authorizer::Permission;
+use admin::access::mistakes::mistakes;
+use admin::access::reports::obstacle_to_group_denials;
+use admin::access::{UnknownUser, entries};
+use authorizer::{Acl, Permission};
 use client::{ClientError, Cluster};
-use protocol::messages::describe_acls_response::DescribeAclsResource;
 use serde_json::json;
 
 pub use self::arguments::AclsArgs;
 use self::entries::{Acls, Entry, Pattern, described, description, joined, lines};
-use self::mistakes::{mistakes, warnings};
 use crate::connection::block_on;
 use crate::java::exceptions::exception;
 use crate::scripts::is_called_as_script;
@@ -53,21 +50,13 @@ async fn describe(cluster: &mut Cluster, pattern: Option<&Pattern>) -> Result<Ac
     Ok(cluster.describe_acls(&description(pattern)).await.map_err(failure)?.into_iter().map(described).collect())
 }
 
-/// Whether an ACL of a response denies something to a group of users.
-pub fn has_group_denials(resources: Vec<DescribeAclsResource>) -> bool {
-    let acls: Acls = resources.into_iter().map(described).collect();
-    joined(&acls).any(|acl| acl.is_group_denial())
-}
-
 /// Fails for a denial that would protect nothing.
 fn check_denials(acls: &Acls) -> Result<(), Failure> {
-    for (pattern, entries) in acls {
-        for denial in entries.iter().filter(|entry| entry.permission == Permission::Deny) {
-            if let Some(mistake) = mistakes(pattern, denial).first() {
-                return Err(Failure::Failed(format!(
-                    "No ACL was added, because a denial would stop nobody. {mistake} To add it anyway, use --force."
-                )));
-            }
+    for denial in joined(acls).filter(|acl| acl.permission == Permission::Deny) {
+        if let Some(mistake) = mistakes(&denial).first() {
+            return Err(Failure::Failed(format!(
+                "No ACL was added, because a denial would stop nobody. {mistake} To add it anyway, use --force."
+            )));
         }
     }
     Ok(())
@@ -88,6 +77,8 @@ async fn add(args: &AclsArgs, acls: Acls) -> Result<(), Failure> {
         return Err(Failure::Failed(format!("No ACL was added. {obstacle}")));
     }
 
+    // Afterwards, a mistyped user has an ACL.
+    let warnings = warnings(&mut cluster, &acls).await;
     for (pattern, entries) in &acls {
         let known = describe(&mut cluster, Some(pattern)).await?.remove(pattern).unwrap_or_default();
         for entry in entries.intersection(&known) {
@@ -102,15 +93,26 @@ async fn add(args: &AclsArgs, acls: Acls) -> Result<(), Failure> {
         }
     }
 
-    warn_of_mistakes(&acls);
+    for warning in warnings {
+        say(format_args!("WARNING: {warning}"));
+    }
     Ok(())
 }
 
-fn warn_of_mistakes(acls: &Acls) {
-    let all = acls.iter().flat_map(|(pattern, entries)| entries.iter().flat_map(|entry| warnings(pattern, entry)));
-    for mistake in all.collect::<BTreeSet<_>>().iter() {
-        say(format_args!("WARNING: {mistake}"));
+/// Returns a warning for each mistake, each mistyped user, and the limit of a denial for a group.
+async fn warnings(cluster: &mut Cluster, acls: &Acls) -> BTreeSet<String> {
+    let mut warnings = BTreeSet::from_iter(joined(acls).flat_map(|acl| mistakes(&acl)).map(|it| it.to_string()));
+    for Acl { principal, .. } in joined(acls).filter(Acl::is_group_denial) {
+        warnings.insert(format!(
+            "The denial for `{principal}` stops only OAuth logins, on nodes with yeoul.sasl.oauthbearer.groups.claim."
+        ));
     }
+    if !is_called_as_script() {
+        for user in BTreeSet::from_iter(joined(acls).filter_map(|acl| acl.principal.strip_prefix("User:"))) {
+            warnings.extend(UnknownUser::find(cluster, user).await.map(|it| it.to_string()));
+        }
+    }
+    warnings
 }
 
 /// Returns the ACLs whose removal the user has confirmed.

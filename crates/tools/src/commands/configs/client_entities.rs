@@ -13,7 +13,8 @@ use super::credentials::{self, CredentialChange};
 use super::entities::{ClientEntity, EntityType, Name};
 use super::quotas::{self, ClientEntityChange};
 use super::{Output, describe::completed};
-use crate::terminal::failure::Failure;
+use crate::scripts::is_called_as_script;
+use crate::terminal::failure::{Failure, say};
 
 /// The bytes of a salt. Kafka's tool uses 130 random bits, this is more.
 const SALT_BYTES: usize = 20;
@@ -77,7 +78,13 @@ pub async fn alter(
         ClientEntityChange::Quotas(changes) => {
             let known = cluster.describe_client_quotas(&quotas::filter(entity)).await?;
             quotas::check_set(&changes, &known)?;
-            cluster.alter_client_quotas(&quotas::entity(entity), &changes).await?;
+            let entity = quotas::entity(entity);
+            cluster.alter_client_quotas(&entity, &changes, false).await?;
+            if !is_called_as_script() {
+                for warning in admin::access::quotas::warnings(cluster, &entity, &changes, None).await {
+                    say(format_args!("WARNING: {warning}"));
+                }
+            }
         }
         ClientEntityChange::Credentials(changes) => {
             let changes = changes.iter().map(salted).collect::<Result<Vec<_>, _>>()?;

@@ -79,7 +79,6 @@ pub(crate) struct FoundMessage {
     /// The timestamp even if it is negative. With the leader epoch of the batch, it identifies the message for an
     /// erasure.
     pub stored_timestamp: i64,
-    pub leader_epoch: i32,
     pub key: Option<Excerpt>,
     pub value: Option<Excerpt>,
     /// The first headers.
@@ -148,7 +147,6 @@ impl Extraction {
         FoundMessage {
             offset: offset_of(header, record),
             stored_timestamp: header.timestamp_of(record),
-            leader_epoch: header.partition_leader_epoch,
             key: record
                 .key
                 .map(|key| field(key, decoded.as_ref().map(|(key, _)| key).or(payload.as_ref()), fields[0].as_ref())),

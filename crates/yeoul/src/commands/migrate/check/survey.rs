@@ -189,7 +189,7 @@ impl Survey {
         if !resources.is_empty() {
             self.facts.acls = Acls::Present;
         }
-        self.facts.has_group_denials = yeoul_tools::has_group_denials(resources);
+        self.facts.has_group_denials = admin::access::entries::has_group_denials(resources);
     }
 
     async fn read_resources(&mut self, target: Program) {

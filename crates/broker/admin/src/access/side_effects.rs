@@ -4,14 +4,18 @@ use authorizer::{
     Acl, CLUSTER_NAME, Index, Operation, PatternType, Permission, ResourceType, Subject, Verdict, WILDCARD,
 };
 
+/// A change of an ACL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Action {
+pub enum Action {
+    /// Adds it.
     Create,
+    /// Removes exactly this one.
     Delete,
 }
 
+/// An effect beyond the ACL's own permission.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum SideEffect {
+pub enum SideEffect {
     /// The first ACL ends `allow.everyone.if.no.acl.found` for its resources.
     Closes,
     /// Without its last ACL, a resource is open to all.
