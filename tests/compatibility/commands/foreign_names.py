@@ -34,7 +34,7 @@ def address(tmp_path_factory):
         yeoul("acls", "--add", "--allow-principal", f"User:{NAME}", "--operation", "Read", "--group", NAME, *address)
         yeoul("configs", "--alter", "--client", NAME, "--add-config", "producer_byte_rate=1000000", *address)
         yeoul("configs", "--alter", "--group", NAME, "--add-config", "consumer.session.timeout.ms=50000", *address)
-        yeoul("users", "add", NAME, *address)
+        yeoul("configs", "--alter", "--user", NAME, "--add-config", "SCRAM-SHA-256=[password=secret]", *address)
 
         settings = {"bootstrap.servers": broker.bootstrap, "client.id": NAME}
         producer = Producer(settings | {"transactional.id": NAME})

@@ -4,13 +4,14 @@ import json
 import os
 import shlex
 import subprocess
-from urllib.parse import urlencode
+from urllib.parse import quote, urlencode
 
 import pytest
 from confluent_kafka.admin import AdminClient
 
 from tests.harness.broker import yeoul_binary
 from tests.harness.checks import wait_until
+from tests.harness.commands import yeoul
 from tests.harness.console.web import SECONDS_MAX, Browser, basic, console_broker
 from tests.harness.kafka_tools import KafkaTools
 from tests.harness.security.acls import ALL_ACLS, AUTHORIZER, DENY, PREFIXED, Client, acl
@@ -161,9 +162,8 @@ def test_a_new_user_can_sign_in_with_its_newest_password_until_it_is_deleted(bro
     Browser(broker, basic("shop", "hush-3")).api("/users")
     admin.api("/users", "POST", {"name": ODD, "password": "hush-4"}, 201)
     own = Browser(broker).sign_in(ODD, "hush-4")
-    preview = open_link(own, "/users", "Delete user").says(ODD, "You lock yourself out")
-    own.submit(preview, "Delete user", 409)
-    own.submit(preview, "Delete user", accept_lockout="true").says("Sign in")
+    own.get(f"/users/{quote(ODD, safe='')}/delete", 409).says("Sign in as another administrator")
+    admin.submit(open_link(admin, "/users", "Delete user").says(ODD), "Delete user")
     assert [found["user"] for found in scram_users(client)] == ["shop"]
 
 
@@ -328,6 +328,47 @@ def test_the_filter_for_a_user_keeps_the_default_quotas_that_can_apply_to_it(adm
     admin.api("/quotas", "POST", {"entity": entity, "values": {"producer_byte_rate": 5}})
 
     assert [found["entity"] for found in admin.api("/quotas?q=shop")["quotas"]] == [entity]
+
+
+@pytest.mark.usefixtures("shop")
+def test_an_acl_or_a_quota_for_a_mistyped_user_gets_a_hint_on_a_page_and_from_a_command(broker, admin):
+    def pages(user):
+        rule = urlencode(RULE | {"principal": f"User:{user}"})
+        quota = f"user={user}&producer_byte_rate=5&preview=true"
+        return [admin.get(f"/acls/new?{rule}").text, admin.get(f"/quotas/change?{quota}").text]
+
+    def commands(user):
+        lines = [
+            f"configs --alter --user {user} --add-config producer_byte_rate=5",
+            f"acls --add --allow-principal User:{user} --operation Read --topic orders",
+        ]
+        return [yeoul(*line.split(), "--bootstrap-server", broker.bootstrap).stderr for line in lines]
+
+    for outputs in (pages, commands):
+        assert all("Did you mean" in text for text in outputs("shpo"))
+        assert all("Check its spelling" in text for text in outputs("warehouse"))
+        assert not any("no SCRAM password" in text for text in outputs("shop"))
+
+
+@pytest.mark.usefixtures("shop")
+def test_a_confirmation_refuses_effects_that_its_preview_has_not_shown(admin, client):
+    deletion = admin.get("/users/shop/delete")
+    quota = admin.get("/quotas/change?ip=10.0.0.7&connection_creation_rate=9&preview=true")
+    rule = admin.get("/acls/new?" + urlencode(RULE | {"principal": "User:eve"}))
+    assert "closes a resource" not in rule.text
+
+    client.set_acls(acl("shop", "READ", "TOPIC", "wages"), acl("shop", "READ", "GROUP", "payroll"))
+    admin.api("/quotas", "POST", {"entity": {"ip": "10.0.0.7"}, "values": {"connection_creation_rate": 70}})
+
+    for page, button in ((deletion, "Delete user and 1 ACL"), (quota, "Set quotas"), (rule, "Create ACL")):
+        admin.submit(page, button, 409).says("changed since the preview")
+    assert client.acl_count() == 2
+    admin.submit(admin.get(deletion.path), "Delete user and 2 ACLs").says("no users yet")
+
+
+def test_the_command_refuses_the_same_names_of_users_as_the_page(broker):
+    for name in ("*", "User:shop", "admin\u200b"):
+        assert "A name has" in yeoul("users", "add", name, "--bootstrap-server", broker.bootstrap, code=1).stderr
 
 
 def changes_nothing(browser, token):

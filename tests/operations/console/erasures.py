@@ -6,11 +6,15 @@ import pytest
 from confluent_kafka import Producer
 
 from tests.harness.checks import wait_until
-from tests.harness.console.web import SECONDS_MAX, Browser, basic, console_broker
+from tests.harness.clusters import Cluster
+from tests.harness.commands import yeoul
+from tests.harness.console.web import SECONDS_MAX, Browser, add_console, basic, console_broker, wait_for_console
 from tests.harness.security.acls import Client, acl
 from tests.operations.console.topics import SECRET, SETTINGS, Topics, command_of, link, run_command
 
-BUTTON = "Erase message"
+LINK = "Erase message"
+BUTTON = "Erase 1 message"
+COMPACTED_BUTTON = "Erase 1 message with its earlier values"
 
 
 def preview(topic, offset):
@@ -51,7 +55,7 @@ def test_a_confirmation_erases_the_shown_message_with_a_receipt_and_an_audit_ent
     fill(topics, "notes", f"hello {SECRET} bye")
     topics.commit("mailer", "notes", 2)
     topics.commit("slow", "notes", 1)
-    page = browser.get(link(browser.get("/topics/notes?partition=0&offset=1"), BUTTON)).says(
+    page = browser.get(link(browser.get("/topics/notes?partition=0&offset=1"), LINK)).says(
         SECRET, "copies: mailer.", "Raises the feature"
     )
     browser.submit(page, BUTTON, 403, token="")
@@ -90,6 +94,8 @@ def test_a_stale_preview_and_bad_input_erase_nothing(topics):
     browser = topics.browser
     fill(topics, "again", "a1 a2")
     page = browser.get(preview("again", 1))
+    refused = browser.submit(page, BUTTON, 400, reason="사유" * 200).says("at most 1,000 bytes")
+    assert refused.page.one("input", name="reason")["value"] == "사유" * 200
     browser.submit(page, BUTTON, 409, offset=0)
     browser.api("/topics/again", "DELETE")
     fill(topics, "again", "a3 a4")
@@ -111,7 +117,7 @@ def test_a_stale_preview_and_bad_input_erase_nothing(topics):
 def test_older_values_of_a_compacted_key_vanish_too_unless_the_message_is_aborted(topics):
     browser = topics.browser
     fill(topics, "latest", "a1 b1 a2 a3", cleanup_policy="compact", segment_ms=1 << 60)
-    browser.submit(browser.get(preview("latest", 2)).says("Also erases all earlier messages"), BUTTON).says(
+    browser.submit(browser.get(preview("latest", 2)).says("Also erases all earlier messages"), COMPACTED_BUTTON).says(
         "one key up to offset 2"
     )
     producer = Producer({**topics.settings, "transactional.id": "till", "retry.backoff.ms": 10})
@@ -132,19 +138,22 @@ def test_older_values_of_a_compacted_key_vanish_too_unless_the_message_is_aborte
     topics.append("latest", [(1000, b"b", None), (1000, b"k" * 9000, b"long")])
     topics.commit("cache", "latest", 6)
     browser.get(preview("latest", 6)).says("Group cache has not read this tombstone.")
-    browser.get(preview("latest", 7), 409).says("The key is too long")
+    erase(browser, "latest", 7)
+    assert "long" not in topics.values("latest")
 
 
 def test_an_erasure_covers_the_skipped_copies_of_the_message(topics):
     browser = topics.browser
     fill(topics, "mails", "a1 a2")
     topics.commit("sender", "mails", 0)
+    before_skip = browser.get(preview("mails", 1))
     run_command(
         f"yeoul groups skip sender --bootstrap-server {topics.broker.bootstrap} --to-latest --save-to mails.skipped --execute"
     )
 
     page = browser.get(preview("mails", 1)).says("Also erases its copies in mails.skipped: 1.")
-    path = browser.submit(page, BUTTON).path
+    browser.submit(before_skip, BUTTON, 409).says("changed after the preview")
+    path = browser.submit(page, "Erase 2 messages").path
 
     wait_until(lambda: browser.api(path)["state"] == "complete", SECONDS_MAX, "the erasure is complete")
     assert consumed(topics, "mails.skipped") == ["a1"]
@@ -181,7 +190,7 @@ def test_a_request_needs_read_and_delete_and_a_receipt_needs_describe(topics):
     with Client(topics.broker.port) as admin:
         for granted, missing in ((read, "Delete"), (delete, "Read")):
             admin.set_acls(granted)
-            assert BUTTON not in alice.get("/topics/inbox").text, "the page offers an erasure"
+            assert LINK not in alice.get("/topics/inbox").text, "the page offers an erasure"
             alice.get(preview("inbox", 0)).says(f"You need the permission {missing}")
             script.api("/topics/inbox/erase", "POST", fields, 403)
         admin.set_acls(read, delete)
@@ -192,3 +201,32 @@ def test_a_request_needs_read_and_delete_and_a_receipt_needs_describe(topics):
     assert [receipt["topic"] for receipt in script.api("/erasures")["erasures"]] == ["inbox"]
     assert topics.browser.api("/erasures?from=2&limit=1")["erasures"][0]["id"] == hidden
     alice.get(f"/erasures/{hidden}", 404)
+
+
+def test_an_erasure_waits_for_a_broker_that_is_down_and_refuses_its_only_replica(tmp_path):
+    cluster = Cluster(tmp_path, ("broker,controller", "broker"), ["yeoul"] * 2, {"min.insync.replicas": 1})
+    add_console(cluster[1])
+    with cluster:
+        wait_for_console(cluster[1])
+        browser = Browser(cluster[1])
+        cluster.create_topic("both", [[2, 1]])
+        cluster.create_topic("away", [[2]])
+        for topic, value in (("both", SECRET), ("both", "second"), ("both", "kept"), ("away", "kept")):
+            browser.api(f"/topics/{topic}/messages", "POST", {"value": value}, 201)
+        of_away = browser.get(preview("away", 0))
+        cluster[2].stop()
+        cluster.partition("both", leader=1)
+        cluster.partition("away", leader=-1)
+
+        receipt = browser.submit(browser.get(preview("both", 0)), BUTTON).says("State: pending", "Node 2 is down.")
+        browser.submit(of_away, BUTTON, 503)
+        command = ["erase", "--bootstrap-server", cluster[1].bootstrap, "--partition", 0, "--execute"]
+        assert "is accepted" in yeoul(*command, "--topic", "both", "--offset", 1).stdout
+        assert [it["offset"] for it in browser.api("/topics/both/messages")["messages"]] == [2]
+
+        cluster.start(2)
+        cluster.until(lambda: browser.api(receipt.path)["state"] == "complete", "the erasure is complete")
+        assert [it["topic"] for it in browser.api("/erasures")["erasures"]] == ["both", "both"]
+        logs = list(tmp_path.glob("**/both-0/*.log"))
+        assert len(logs) == 2
+        assert not any(SECRET.encode() in log.read_bytes() for log in logs)

@@ -54,7 +54,7 @@ LATER_CASES = [
     ),
     Case("groups/mod", "/groups/readers/reserve?owner=mina&client-id=app", "Reserve group", "The group is reserved"),
     Case("groups/mod", "/groups/readers/delete", "Delete group and 1 offset", "The group was deleted"),
-    Case("topics/erase", "/topics/greetings/erase?partition=0&offset=0", "Erase message", "State:", {"reason": "7"}),
+    Case("topics/erase", "/topics/greetings/erase?partition=0&offset=0", "Erase 1 message", "State:", {"reason": "7"}),
     Case(
         "topics/delete_messages",
         "/topics/walk/delete-messages?before=now",
@@ -177,9 +177,9 @@ def test_an_error_keeps_the_input(broker):
     assert b"hush" not in password.body
 
     preview = browser.get("/topics/kept/erase?partition=0&offset=0")
-    failed = browser.submit(preview, "Erase message", 400, reason="x" * 2000)
+    failed = browser.submit(preview, "Erase 1 message", 400, reason="x" * 2000)
     assert failed.page.one("input", name="reason")["value"] == "x" * 2000
-    browser.submit(failed, "Erase message", reason="short").says("short")
+    browser.submit(failed, "Erase 1 message", reason="short").says("short")
 
     wrong = browser.get("/topics/kept/settings/retention.ms?value=soon&unit=minutes", 400)
     assert wrong.page.one("main").one("form").fields() == {"value": "soon", "unit": "minutes"}

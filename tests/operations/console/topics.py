@@ -730,7 +730,7 @@ def test_pages_read_from_other_brokers_and_name_the_partitions_without_a_leader(
     browser.api("/topics/spread/delete-messages", "POST", {"offsets": {"0": 1, "1": 2}}, 503)
     assert len(browser.api("/topics/spread/messages")["messages"]) == 1
 
-    receipt = browser.submit(browser.get("/topics/spread/erase?partition=0&offset=0"), "Erase message")
+    receipt = browser.submit(browser.get("/topics/spread/erase?partition=0&offset=0"), "Erase 1 message")
     receipt.says("Broker 2 pending: Node 2 is down.")
     assert browser.api("/topics/spread/messages")["messages"] == []
 

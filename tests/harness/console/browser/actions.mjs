@@ -251,7 +251,7 @@ const actions = {
   async eraseMessage() {
     await page.goto("/topics/letters?partition=1&offset=0")
     await click("link", "Erase message")
-    await click("button", "Erase message")
+    await click("button", "Erase 1 message")
     await shows("State: complete")
   },
 
