@@ -224,7 +224,7 @@ def test_a_page_and_its_command_change_only_the_previewed_quotas(broker, admin, 
     form = admin.submit(start, "Choose limits", user=ODD, **{"default-client-id": "true"})
     for wrong in ("0", "NaN", "1 MB", "1.5"):
         admin.submit(form, "Preview change", 400, producer_byte_rate=wrong).says("producer_byte_rate")
-    preview = admin.submit(form, "Preview change", producer_byte_rate=1048577, consumer_byte_rate=1000).says(
+    preview = admin.submit(form, "Preview change", producer_byte_rate="1,048,577", consumer_byte_rate=1000).says(
         "cannot pass a batch"
     )
     assert stored() == []

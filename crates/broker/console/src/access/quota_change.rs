@@ -130,8 +130,7 @@ fn entity_of(cx: &Context, fields: &Fields) -> Result<Entity> {
 fn value_of(cx: &Context, fields: &Fields, key: &'static str) -> Result<(String, Option<f64>)> {
     let invalid =
         || Error::invalid(t!(cx, "Enter a number above 0 for `{key}`, or leave it empty.", key = key)).field(key);
-    let parse =
-        |text: &str| text.parse::<f64>().ok().filter(|value| value.is_finite() && *value > 0.0).ok_or_else(invalid);
+    let parse = |text: &str| parse_number::<f64>(text).filter(|value| *value > 0.0).ok_or_else(invalid);
     let text = fields.get(key).map(|text| text.trim()).filter(|text| !text.is_empty());
     Ok((key.to_owned(), text.map(parse).transpose()?))
 }
