@@ -46,7 +46,8 @@ use broker::Broker;
 pub use controller::is_sasl_setting;
 pub use lifecycle::replacement::{Replacement, check_empty_node};
 pub use lifecycle::{Server, ServerOptions};
-pub use lookup::put::{InvalidField, NEVER, PUT_BYTES_MAX, has_condition};
+pub use lookup::put::{InvalidField, NEVER, PUT_BYTES_MAX};
+pub use lookups::puts::json::{Put, RefusedPut, WrittenPut, add_idempotency_key, parse_put};
 pub use lookups::puts::validate_put;
 pub use lookups::{
     AwaitedSchema, Change, Doubt, EncodedKey, Gap, History, KeyDecoder, KeyText, LOOKUP_KEYS_MAX, ListedTopic, Listing,

@@ -14,7 +14,6 @@ mod messages;
 mod partitions;
 mod produce;
 mod put;
-mod put_json;
 mod setting;
 mod settings;
 mod source;
@@ -28,7 +27,7 @@ pub(crate) use messages::{
     MESSAGE_BYTES_MAX, Reach, Searchers, indented_within, is_internal, message_card, read_lines,
 };
 pub(crate) use produce::produce_text;
-pub use put_json::{RefusedPut, WrittenPut, parse_put};
+pub use server::{RefusedPut, WrittenPut, parse_put};
 pub(crate) use table::Gaps;
 
 use crate::prelude::*;

@@ -3,11 +3,10 @@
 use bytes::Bytes;
 use protocol::ErrorCode;
 use protocol::messages::PutValuesRequest;
-use server::InvalidField;
 use server::monitoring::http::LookupPlace;
+use server::{InvalidField, Put, RefusedPut, WrittenPut, add_idempotency_key, parse_put};
 
 use super::leaders::error_of;
-use super::put_json::{Put, RefusedPut, WrittenPut, add_idempotency_key, parse_put};
 use crate::openapi::{Content, Description};
 use crate::prelude::*;
 use crate::responses::json;

@@ -9,6 +9,7 @@
 
 mod appends;
 mod expiries;
+pub(crate) mod json;
 mod reads;
 mod request;
 mod rounds;

@@ -3,11 +3,13 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use lookup::put::{InvalidField, NEVER, has_condition};
 use protocol::messages::{PutExpiry, PutValuesRequest, PutValuesResponse, PutWrite, StoredWrite};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
-use server::{InvalidField, NEVER, has_condition, validate_put};
+
+use super::validate_put;
 
 const FIELDS: [&str; 12] = [
     "id",
@@ -28,7 +30,7 @@ const FIELDS: [&str; 12] = [
 /// Writes that succeed or fail together. At most 64 KiB.
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Put {
+pub struct Put {
     /// A repetition with this id gets the first answer, and writes nothing. 1 to 100 bytes, and no personal data.
     /// The header `Idempotency-Key` means the same.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -206,6 +208,9 @@ fn check_shape(object: &Map<String, Value>) -> Result<(), InvalidField> {
 }
 
 /// Returns the put in a JSON text, without a topic. Fails unless it is valid.
+///
+/// # Errors
+/// The first invalid field.
 pub fn parse_put(json: &[u8]) -> Result<PutValuesRequest, InvalidField> {
     let unreadable = |error: serde_json::Error| InvalidField {
         field: "writes",
@@ -226,7 +231,10 @@ pub fn parse_put(json: &[u8]) -> Result<PutValuesRequest, InvalidField> {
 }
 
 /// Gives a put the id in a header `Idempotency-Key`, which can have it in double quotes.
-pub(super) fn add_idempotency_key(put: &mut PutValuesRequest, header: &[u8]) -> Result<(), InvalidField> {
+///
+/// # Errors
+/// The header is no valid id, or the put has another.
+pub fn add_idempotency_key(put: &mut PutValuesRequest, header: &[u8]) -> Result<(), InvalidField> {
     let invalid = |problem| InvalidField::new("Idempotency-Key", problem);
     let text = str::from_utf8(header).map_err(|_| invalid("is not UTF-8"))?;
     let id = text.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')).unwrap_or(text);
