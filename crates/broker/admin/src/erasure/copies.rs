@@ -3,14 +3,12 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::Failure;
-use super::{Originals, Readers, Selection, Wanted};
 use protocol::ErrorCode;
 
 use super::key::Key;
 use super::requests::Client;
 use super::selecting::{Epochs, Reader, SearchResult, Unsearched, open, subtract_earlier};
-use super::{Wish, notices, within};
+use super::{Failure, Originals, Readers, Selection, Wanted, Wish, notices, within};
 
 /// A topic that a wish names, after its search.
 pub struct Source {

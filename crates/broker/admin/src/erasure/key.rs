@@ -5,7 +5,6 @@ use std::future::ready;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{Kind, Selection};
 use bytes::Bytes;
 use client::reading::Batch;
 use columns::key::{Likeness, Members, Readings, Selector, escape, members, wildcard};
@@ -17,8 +16,8 @@ use formats::topic::{add_key_versions, outline};
 use protocol::records::Record;
 use registry::wire::SchemaId;
 
-use super::Wish;
 use super::notices::WARNING;
+use super::{Kind, Selection, Wish};
 
 /// Each encoding can need an entry for each partition.
 const ENCODINGS_MAX: usize = 1000;

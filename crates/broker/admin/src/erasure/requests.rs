@@ -4,7 +4,6 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use super::Failure;
 use client::erasure::{Pages, with_flags};
 use client::reading::Remote;
 use client::{ClientError, Cluster, Connection};
@@ -15,7 +14,7 @@ use protocol::messages::{
 use protocol::{ApiError, ApiKey, ErrorCode, Request, Uuid};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::Receipt;
+use super::{Failure, Receipt};
 
 pub(super) const POLL: Duration = Duration::from_millis(100);
 const SHORT_POLL: Duration = Duration::from_millis(10);

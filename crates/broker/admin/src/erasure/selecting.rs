@@ -4,8 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
 use std::time::Duration;
 
-use super::Failure;
-use super::{Kind, Originals, Readers, Receipt, Scan, Selection, State, Wanted};
 use client::reading::{Lack, ReadError, Reading, Remote, Snapshot};
 use protocol::messages::{EraseRecordsRequest, RestoreTierRequest};
 use protocol::{ErrorCode, Uuid};
@@ -15,7 +13,9 @@ use tokio::time::{Instant, sleep};
 use super::copies::Source;
 use super::key::Key;
 use super::requests::{Client, POLL};
-use super::{Erasure, Offsets, Wish, new_id, notices};
+use super::{
+    Erasure, Failure, Kind, Offsets, Originals, Readers, Receipt, Scan, Selection, State, Wanted, Wish, new_id, notices,
+};
 use crate::for_missing;
 
 /// How long the search for a key waits for the open transactions of a topic.

@@ -8,10 +8,9 @@ use metadata::ConfigResource;
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::Failure;
-use super::Restore;
 use super::source::Source;
 use super::target::{Phase, Target};
+use super::{Failure, Restore};
 
 const RECEIPT: &str = "checksums";
 

@@ -25,12 +25,11 @@ use text::shell_word;
 use tier::Folder;
 use tier::backup::DEFAULTS_TOPIC;
 
-use super::Failure;
 use super::report::{PartitionEnd, Report, exact_time};
 use super::source::{Source, misses_spellings};
 use super::steps::{self, Usage, listed};
 use super::target::{Target, attempts_receipt, check, retry, send};
-use super::{Options, Restore, kept, lost_starts, retention, schemas, space};
+use super::{Failure, Options, Restore, kept, lost_starts, retention, schemas, space};
 use crate::access::entries::{Entry, Pattern, described, description};
 
 const GONE: &str = "the copy has just expired, or was purged";

@@ -7,10 +7,9 @@ use client::ClientError;
 use protocol::messages::{TierGroup, TierGroupOffset};
 use protocol::{ErrorCode, TopicPartition};
 
-use super::Failure;
-use super::Restore;
 use super::steps::{self, Step};
 use super::target::{Target, retry};
+use super::{Failure, Restore};
 use crate::units::counted;
 
 const RECEIPT: &str = "offsets";

@@ -8,9 +8,8 @@ use protocol::messages::{RestoredPartition, TierGroup, TierPoint, TierSchemas};
 use store::Store;
 use tier::Folder;
 
-use super::Failure;
 use super::source::Source;
-use super::{Options, Restore, partition};
+use super::{Failure, Options, Restore, partition};
 
 /// `yeoul backup restore` between two open stores. Each method also returns the damage that it has found.
 pub struct OfflineRestore<'a>(Restore<'a>);

@@ -7,11 +7,10 @@ use protocol::{ErrorCode, TopicPartition};
 use registry::backup::{Compacted, highest_lost_id};
 use registry::{BODY_BYTES_MAX, Record, TOPIC};
 
-use super::Failure;
-use super::Restore;
 use super::source::{StoredSchemas, compacted};
 use super::steps::listed;
 use super::target::{Target, retry};
+use super::{Failure, Restore};
 use crate::range_reader::RangeReader;
 
 const BATCH_BYTES_MAX: usize = 2 * BODY_BYTES_MAX;

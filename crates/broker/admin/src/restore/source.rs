@@ -21,10 +21,9 @@ use tier::Folder;
 use tier::backup::{self, BackupName, Subject};
 use tier::restore::LEADER_EPOCH_STEP;
 
-use super::Failure;
 use super::objects::{Fault, load, unless_damaged};
 use super::report::{PartitionEnd, time};
-use super::{Options, access_failure};
+use super::{Failure, Options, access_failure};
 use crate::is_internal;
 use crate::units::counted;
 

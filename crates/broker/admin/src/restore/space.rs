@@ -7,9 +7,8 @@ use futures::{StreamExt, TryStreamExt, stream};
 use metadata::{Image, Topic};
 use protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
 
-use super::Failure;
 use super::target::retry;
-use super::{PARALLEL_COPIES, Restore, partition};
+use super::{Failure, PARALLEL_COPIES, Restore, partition};
 use crate::units::size;
 
 /// A partition to load.
