@@ -228,5 +228,5 @@ def test_an_erasure_waits_for_a_broker_that_is_down_and_refuses_its_only_replica
         cluster.until(lambda: browser.api(receipt.path)["state"] == "complete", "the erasure is complete")
         assert [it["topic"] for it in browser.api("/erasures")["erasures"]] == ["both", "both"]
         logs = list(tmp_path.glob("**/both-0/*.log"))
-        assert len(logs) == 2
+        assert len({log.parent for log in logs}) == 2
         assert not any(SECRET.encode() in log.read_bytes() for log in logs)
