@@ -21,7 +21,7 @@ mod table;
 
 pub(crate) use create::{create_with_defaults, until_published};
 pub(crate) use header::{Header, TopicTab, header, is_compacted, page, still_page};
-pub(crate) use leaders::{check, only, send};
+pub(crate) use leaders::{check, send};
 pub use messages::{CurrentValue, HistoryRow};
 pub(crate) use messages::{
     MESSAGE_BYTES_MAX, Reach, Searchers, indented_within, is_internal, message_card, read_lines,
