@@ -3,6 +3,7 @@
 mod background_jobs;
 mod crate_dependencies;
 mod operating_systems;
+mod operations;
 mod repository;
 mod settings;
 mod simulated_crates;
