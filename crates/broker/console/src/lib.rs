@@ -44,14 +44,13 @@ use std::sync::{Arc, LazyLock};
 
 use axum::Router;
 use axum::extract::Request;
-pub use sandbox::FieldJson;
 use server::monitoring::inspection::Inspector;
 
 use crate::context::Console;
 pub use crate::locale::KOREAN_UNITS;
 use crate::routes::Routes;
 pub use crate::texts::in_korean;
-pub use crate::topics::{CurrentValue, HistoryRow, RefusedPut, WrittenPut, parse_put};
+pub use crate::topics::{CurrentValue, HistoryRow};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 

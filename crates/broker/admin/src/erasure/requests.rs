@@ -30,7 +30,7 @@ pub struct Client {
     /// What a search is doing at the moment.
     pub progress: Rc<RefCell<String>>,
     /// The first broker gets the next request. It moves to the end if it fails. `None` stands for any broker.
-    routes: Vec<Option<i32>>,
+    pub(super) routes: Vec<Option<i32>>,
     /// The connection flags for suggested commands.
     pub flags: String,
 }

@@ -6,12 +6,12 @@ use protocol::compression::Compression;
 use protocol::messages::fetch_response::{AbortedTransaction, FetchableTopicResponse, PartitionData};
 use protocol::messages::{DescribedErasure, ErasureEntry, ErasurePlace, FetchRequest, FetchResponse};
 use protocol::records::{BatchBuilder, BatchHeader, empty_batch, end_txn_marker, read_end_txn};
-use protocol::{Records, Request, Uuid};
+use protocol::{Records, Uuid};
 
 use super::Kind::*;
 use super::*;
-use client::Partition;
-use client::reading::{Extent, Leaders, Reading, Snapshot};
+use client::reading::{Extent, Leaders, Reading, Remote, Snapshot};
+use client::{Cluster, Partition};
 
 const TIME: i64 = 77;
 const STABLE_END: i64 = 17;
@@ -224,13 +224,12 @@ fn a_group_that_has_not_read_a_tombstone_is_named() {
 
 #[tokio::test]
 async fn without_answers_the_groups_are_unknown() {
-    struct Silent;
-    impl Transport for Silent {
-        async fn send<R: Request>(&mut self, _: Option<i32>, _: &R) -> Option<R::Response> {
-            None
-        }
-    }
-    assert!(!Readers::gather(&mut Silent, &["t"]).await.is_complete);
+    // The listener closes at once.
+    let address = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
+    let cluster = Cluster::at(vec![address], Default::default());
+    let source = Remote::new(&cluster);
+    let mut client = Client { cluster, source, routes: vec![None], flags: String::new(), progress: Default::default() };
+    assert!(!Readers::gather(&mut client, &["t"]).await.is_complete);
 }
 
 #[test]

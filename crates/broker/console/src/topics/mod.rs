@@ -27,7 +27,6 @@ pub(crate) use messages::{
     MESSAGE_BYTES_MAX, Reach, Searchers, indented_within, is_internal, message_card, read_lines,
 };
 pub(crate) use produce::produce_text;
-pub use server::{RefusedPut, WrittenPut, parse_put};
 pub(crate) use table::Gaps;
 
 use crate::prelude::*;
