@@ -229,7 +229,7 @@ fn how_to_enable(node: &Node, newest: &CommittedImage, topic: &Topic) -> String 
     let command = |policy: &str| {
         format!(
             "run this as a user with AlterConfigs: `yeoul topics alter {name} --bootstrap-server BROKER \
-             --config {policy}yeoul.get.enable=true`"
+             --config {policy}yeoul.get.enable=true --execute`"
         )
     };
 
