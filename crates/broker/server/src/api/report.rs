@@ -30,7 +30,7 @@ pub(super) const REPORTS_MAX: usize = 2;
 const NO_BACKUP: &str = "A topic has no backup. Add --production for the remedy and the other launch checks.";
 const VERSIONED_STORE: &str = "The store's bucket has versioning, so it grows until a lifecycle rule expires noncurrent versions and delete markers. Never expire current objects. See docs/how-to/operate/tiering.md.";
 const SHARED_LISTENER: &str = "The brokers share the clients' listener, so a flood of clients can stall replication. Add a listener to \
-    each broker in one rolling restart. Name it in `inter.broker.listener.name` in a second one. See docs/how-to/secure/client-budgets.md.";
+    each broker in one rolling restart. Name it in `inter.broker.listener.name` in a second one. See docs/how-to/secure/limits.md.";
 
 /// Whether `key` is a report, and a command has opened the connection for it.
 pub(super) fn is_offered(call: &Call, key: ApiKey) -> bool {

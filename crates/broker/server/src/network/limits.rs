@@ -1,4 +1,4 @@
-//! The limits and budgets that connections share. `docs/how-to/secure/client-budgets.md` explains them.
+//! The limits and budgets that connections share. `docs/how-to/secure/limits.md` explains them.
 
 use std::sync::Arc;
 use std::time::Duration;

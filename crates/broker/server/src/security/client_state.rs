@@ -1,5 +1,5 @@
 //! Limits the memory of the tables that clients fill.
-//! [`quota::Ledger`] contains the rules, and `docs/how-to/secure/client-budgets.md` explains them.
+//! [`quota::Ledger`] contains the rules, and `docs/how-to/secure/limits.md` explains them.
 //!
 //! 1. The ledger computes the room of a principal in a table, such as groups or sessions.
 //! 2. A coordinator receives this room before a request, and checks it before it enlarges its state.

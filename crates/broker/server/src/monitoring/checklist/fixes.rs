@@ -69,7 +69,7 @@ Restart each node with:
 }
 
 pub(super) const LISTENER: &str = "\
-The fix for logins includes this. Otherwise, extend these lines in a rolling restart (docs/how-to/secure/client-budgets.md):
+The fix for logins includes this. Otherwise, extend these lines in a rolling restart (docs/how-to/secure/limits.md):
   listeners=...,NODES://:9094
   advertised.listeners=...,NODES://HOST:9094
   listener.security.protocol.map=...,NODES:PROTOCOL

@@ -1,4 +1,4 @@
-//! The lines of the audit trail. `docs/reference/audit.md` describes their JSON.
+//! The lines of the audit trail. `docs/how-to/secure/limits.md` describes their JSON.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -107,7 +107,7 @@ impl Outcome {
 /// The subject of a change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "type", rename_all = "snake_case")]
-#[allow(missing_docs, reason = "docs/reference/audit.md lists the resources and their fields")]
+#[allow(missing_docs, reason = "docs/how-to/secure/limits.md lists the resources and their fields")]
 pub enum Resource {
     Cluster,
     Topic { name: String },
@@ -142,7 +142,7 @@ pub struct Acl {
 /// A requested change.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "action", rename_all = "snake_case")]
-#[allow(missing_docs, reason = "docs/reference/audit.md lists the changes and their fields")]
+#[allow(missing_docs, reason = "docs/how-to/secure/limits.md lists the changes and their fields")]
 pub enum Change {
     CreateTopic { partitions: i32, replication_factor: i16, settings: Vec<Setting> },
     DeleteTopic,
