@@ -169,7 +169,7 @@ class Generator:
         return self.one(field)
 
     def within_limits(self, field: Field, elements: list) -> list:
-        """In these lists, the broker closes a connection that names a partition five times (docs/how-to/secure/client-budgets.md). Topics still repeat."""
+        """In these lists, the broker closes a connection that names a partition five times (docs/how-to/secure/limits.md). Topics still repeat."""
         if field.name == "partition_indexes":
             return list(dict.fromkeys(elements))
         if field.name == "partitions" and "ShareGroupState" in self.api:

@@ -66,7 +66,7 @@ COMPACTION = """
 ABOUT_DIFFERENCES = """These are all intended differences. The suite fails for any other difference.
 
 It does not compare [dead letters](../../how-to/develop/share-groups.md#dead-letters), for which Yeoul keeps a record that Apache Kafka gives up,
-or [the limits for long lists](../../how-to/secure/client-budgets.md#requests-with-long-lists).
+or [the limits for long lists](../../how-to/secure/limits.md#if-a-client-is-refused-or-slow).
 To join the group `schema-registry` as a registry, a client needs [a further permission](../permissions.md)."""
 HEAD = """# APIs
 

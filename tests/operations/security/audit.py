@@ -51,11 +51,11 @@ class Trail:
         [entry] = self.take()
         expected = {"resource": resource, "change": change, "outcome": outcome, **fields}
         assert {key: entry.get(key) for key in expected} == expected, f"expected {expected}, found {entry}"
-        page = (REPOSITORY / "docs/reference/audit.md").read_text()
+        page = (REPOSITORY / "docs/how-to/secure/limits.md").read_text()
         undocumented = [
             word for word in (*entry, *resource, *change, resource["type"], change["action"]) if f"`{word}`" not in page
         ]
-        assert not undocumented, f"docs/reference/audit.md lacks {undocumented}"
+        assert not undocumented, f"docs/how-to/secure/limits.md lacks {undocumented}"
         return entry
 
 
