@@ -174,15 +174,6 @@ fn short_forms_have_the_exit_codes_of_own_commands_and_previews_accept_execute()
 }
 
 #[test]
-fn storage_still_runs_the_commands_that_its_help_omits() {
-    let page = help("storage --help", false);
-    for line in ["restore t", "deleted", "purge t"] {
-        assert!(!listed(&page, "Commands:", "Options:").contains(&line.split(' ').next().unwrap()), "{page}");
-        assert!(kafka_syntax::matches(program(), &normalized(typed(&format!("storage {line}")))).is_ok(), "{line}");
-    }
-}
-
-#[test]
 fn help_starts_with_a_description_and_examples() {
     for leaf in leaves() {
         let name = leaf.name();

@@ -6,32 +6,23 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use protocol::messages::{
-    CallRegistryRequest, FindCoordinatorRequest, GetValueRequest, GetValueResponse, PutValuesRequest,
-    PutValuesResponse, RunAsViewerRequest,
+    CallRegistryRequest, GetValueRequest, GetValueResponse, PutValuesRequest, PutValuesResponse, RunAsViewerRequest,
 };
 use protocol::{ApiKey, ErrorCode, Request};
 use thiserror::Error;
-use tokio::time::sleep;
 
 use super::{Inspector, Viewer};
 use crate::Broker;
-use crate::coordinators::shell::partition_in;
 use crate::lookups::puts::not_written;
 use crate::membership::quorum_read::confirms_leaders;
 use crate::network::envelope::{decode_response, encode_request, forwarded};
 use crate::network::{CloseReason, Peer};
 use crate::node::broker_channel::{NOT_SENT, OTHER_VERSION};
-use crate::node::controller_channel::has_error;
-use crate::node::internal_topics::CONSUMER_OFFSETS;
 use crate::schemas::STORE_ERROR;
 
 /// The client id of all requests of the console, for quotas and the audit trail.
 pub const CLIENT_ID: &str = "yeoul-console";
 pub(super) const TIMEOUT: Duration = Duration::from_secs(15);
-/// The pauses before further attempts, in milliseconds.
-const RETRY_PAUSES_MS: [u64; 6] = [10, 40, 150, 300, 500, 1000];
-const COORDINATOR_ERRORS: [ErrorCode; 3] =
-    [ErrorCode::NotCoordinator, ErrorCode::CoordinatorLoadInProgress, ErrorCode::CoordinatorNotAvailable];
 
 /// Answers the requests of viewers on this broker, with their permissions and quotas. `api` implements it.
 pub(crate) trait Handlers: Sync {
@@ -66,9 +57,6 @@ pub enum SendError {
     /// The broker of the console is starting or stopping.
     #[error("the broker does not serve clients at the moment")]
     NotServing,
-    /// The group's partition of `__consumer_offsets` is offline, or the topic cannot be created yet.
-    #[error("the group has no coordinator")]
-    NoCoordinator,
     /// The broker is down or too slow, or its response is invalid. The request may have taken effect.
     #[error("broker {node_id} did not answer")]
     Unanswered {
@@ -125,28 +113,6 @@ impl Inspector {
         confirms_leaders(&broker.node, &broker.membership).await
     }
 
-    /// Sends a request to the coordinator of a group. Repeats it for up to 2 s while the coordinator moves or loads.
-    ///
-    /// # Errors
-    /// [`SendError::NoCoordinator`], or those of [`send`](Inspector::send), which it does not retry.
-    pub async fn send_to_coordinator<R: Request>(
-        &self,
-        viewer: &Viewer,
-        group: &str,
-        request: &R,
-    ) -> Result<R::Response, SendError> {
-        let mut pauses = RETRY_PAUSES_MS.into_iter();
-        loop {
-            let response = self.send(viewer, self.coordinator(viewer, group).await?, request).await?;
-            if !COORDINATOR_ERRORS.iter().any(|error| has_error(&response, *error)) {
-                return Ok(response);
-            }
-
-            let Some(pause_ms) = pauses.next() else { return Ok(response) };
-            sleep(Duration::from_millis(pause_ms)).await;
-        }
-    }
-
     /// Returns the current value of a key, with the viewer's permissions and fetch quota.
     /// `LEADER_NOT_AVAILABLE` means that no answer was proven within 5 s. Each error has an English message.
     pub fn get_value<'a>(&'a self, viewer: &'a Viewer, request: GetValueRequest) -> BoxFuture<'a, GetValueResponse> {
@@ -201,20 +167,6 @@ impl Inspector {
             },
             Err(CloseReason(reason)) => registry::Response::error(STORE_ERROR, reason),
         }
-    }
-
-    /// The first FindCoordinator of a cluster creates `__consumer_offsets`.
-    /// If the viewer may not send it, this broker denies the request.
-    async fn coordinator(&self, viewer: &Viewer, group: &str) -> Result<i32, SendError> {
-        let leader =
-            || partition_in(&self.image(), CONSUMER_OFFSETS, group).map(|partition| partition.leading_broker());
-        if leader().is_none() {
-            let find = FindCoordinatorRequest { coordinator_keys: vec![group.to_owned()], ..Default::default() };
-            if has_error(&self.send(viewer, self.node_id(), &find).await?, ErrorCode::GroupAuthorizationFailed) {
-                return Ok(self.node_id());
-            }
-        }
-        leader().flatten().ok_or(SendError::NoCoordinator)
     }
 }
 

@@ -1,7 +1,8 @@
 //! Replays the log, and checks each answer against the states that it can have seen.
 //!
 //! Each attempt first writes a *receipt*, a key with its own number. Compaction keeps all receipts, so they give the
-//! order of the written puts. An expiry first adds 1 to a receipt of its own. The model shares no code with the broker's rule.
+//! order of the written puts. An expiry first adds 1 to a receipt of its own.
+//! The model shares no code with the broker's rule.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
