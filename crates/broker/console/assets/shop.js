@@ -109,6 +109,11 @@
       return { text: texts.held }
     }
     if (answer.status === 200) return sold()
+    if (answer.status === 400) {
+      // No repetition of an invalid put can succeed.
+      setOrder(null)
+      return { text: answer.message, tone: "critical" }
+    }
     if (answer.status !== 412) return { text: `${texts.undecided} ${answer.message ?? ""}`, tone: "critical" }
     if (step === "payment") return expired()
 
@@ -185,7 +190,7 @@
     act(() => take("sale"))
   })
   shop.addEventListener("input", () => isSold = false)
-  document.querySelector("#hold").addEventListener("click", () => act(() => take("hold")))
+  document.querySelector("#hold").addEventListener("click", () => shop.reportValidity() && act(() => take("hold")))
   document.querySelector("#deliver").addEventListener("click", event => event.detail > 1 || act(deliver))
 
   // Other buyers change the stock too.
