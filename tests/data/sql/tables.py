@@ -58,6 +58,16 @@ def test_binary_keys_values_and_headers_keep_their_bytes(shell):
     assert texts == [[text, text, "VARCHAR"] for text in (r"\xFF\x00\x5Cx41", r"é\x41")]
 
 
+def test_header_values_keep_their_bytes_beside_a_field_with_the_name_of_their_list(shell):
+    headers = [[("n", b"\0\0\0\xc8"), ("none", None), ("text", b"a")], [("n", b"\0\0\0\\")], []]
+    shell.fill("numbered", [{"value": '{"part": 1}', "headers": it} for it in headers])
+    shell.fill("taken", [{"value": '{"_Header_Bytes": 1, "_headers.base64": 2}', "headers": headers[0]}])
+
+    rows = shell.values("select [hex(it) for it in _header_bytes] from numbered order by _offset")
+    assert rows == [[["000000C8", None, "61"]], [["0000005C"]], [[]]]
+    assert shell.values("select _header_bytes, hex(_header_bytes_[1]) from taken") == [[1, "000000C8"]]
+
+
 @pytest.mark.yeoul_only
 def test_the_erasure_names_the_bytes_of_a_key_as_duckdb_draws_it(shell):
     shell.fill("drawn", [{"key": b"\0\t\x1b\x05", "value": "x"}])

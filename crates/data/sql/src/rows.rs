@@ -28,6 +28,9 @@ const HISTORY: &str =
 /// DuckDB counts microseconds in 64 bits. A later timestamp becomes NULL.
 const TIMESTAMP_MS_MAX: i64 = 9_000_000_000_000_000;
 
+/// The part of a line with the values of all its headers, if one is not UTF-8. No field can have this name.
+pub(crate) const HEADERS_BASE64: &str = "_headers.base64";
+
 /// The content of a column of bytes, from the narrowest to the widest.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Content {
@@ -92,6 +95,8 @@ pub struct Rows {
     pub misfits: BTreeMap<String, u64>,
     /// Whether a key is not UTF-8, so that the view needs `_key_bytes`.
     pub(crate) has_escaped_keys: bool,
+    /// Whether a line has [`HEADERS_BASE64`], so that the view needs `_header_bytes`.
+    pub(crate) has_escaped_headers: bool,
     /// The values that are not JSON objects.
     pub(crate) other_values: Content,
     /// Whether the columns lack a value.
@@ -267,7 +272,9 @@ impl Rows {
                 write_bytes("_key", &key, lines)?;
             }
         }
-        write_headers(record.headers, lines)?;
+        let headers = Vec::from_iter(record.headers);
+        write_headers(&headers, lines)?;
+        self.write_header_bytes(&headers, lines)?;
         if let Some(object) = object {
             if let Some(label) = &object.label {
                 write_label(label, lines)?;
@@ -280,6 +287,17 @@ impl Rows {
         lines.extend_from_slice(b"}\n");
         self.count += 1;
         self.line_bytes_max = self.line_bytes_max.max(lines.len() - start);
+        Ok(())
+    }
+
+    /// In a topic with puts, only the broker's own header of an expiry is binary.
+    fn write_header_bytes(&mut self, headers: &[Header], lines: &mut Vec<u8>) -> io::Result<()> {
+        let values = headers.iter().map(|(_, value)| *value);
+        if !self.profile.has_puts && values.clone().flatten().any(|value| str::from_utf8(value).is_err()) {
+            self.has_escaped_headers = true;
+            write!(lines, ",\"{HEADERS_BASE64}\":")?;
+            serde_json::to_writer(lines, &Vec::from_iter(values.map(|value| value.map(|it| BASE64.encode(it)))))?;
+        }
         Ok(())
     }
 
@@ -298,9 +316,9 @@ pub(crate) fn misfit_notice((path, count): (&String, &u64)) -> String {
     )
 }
 
-fn write_headers<'a>(headers: impl Iterator<Item = Header<'a>>, lines: &mut Vec<u8>) -> io::Result<()> {
+fn write_headers(headers: &[Header], lines: &mut Vec<u8>) -> io::Result<()> {
     let start = lines.len();
-    for (index, (key, value)) in headers.enumerate() {
+    for (index, (key, value)) in headers.iter().enumerate() {
         lines.extend_from_slice(if index == 0 { b",\"_headers\":[{\"key\":" } else { b"},{\"key\":" });
         serde_json::to_writer(&mut *lines, &as_text(key))?;
         if let Some(value) = value {

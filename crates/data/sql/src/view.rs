@@ -2,7 +2,7 @@
 
 use columns::{Column, PUT_COLUMNS, Primitive, PutColumn, SCHEMA_GUID, SCHEMA_ID, SCHEMA_NAME, Type};
 
-use super::rows::{Content, Offsets, Rows};
+use super::rows::{Content, HEADERS_BASE64, Offsets, Rows};
 use super::tokens::{identifier, literal};
 
 /// DuckDB's default for the size of the longest line.
@@ -11,7 +11,7 @@ const TIME: &str = "TIMESTAMP WITH TIME ZONE";
 const HEADERS: &str = "STRUCT(key VARCHAR, value VARCHAR)[]";
 
 /// The names and types of the record's own parts in the files.
-const PARTS: [(&str, &str); 9] = [
+const PARTS: [(&str, &str); 10] = [
     ("_value", "VARCHAR"),
     ("_value:base64", "VARCHAR"),
     ("_rest", "VARCHAR"),
@@ -21,6 +21,7 @@ const PARTS: [(&str, &str); 9] = [
     ("_key", "VARCHAR"),
     ("_key:base64", "VARCHAR"),
     ("_headers", HEADERS),
+    (HEADERS_BASE64, "VARCHAR[]"),
 ];
 
 /// Returns the statement that creates the view of a topic.
@@ -137,7 +138,20 @@ fn selection(rows: &Rows) -> Vec<Selected> {
     if rows.has_escaped_keys {
         columns.push(Selected::bytes("_key_bytes", "_key"));
     }
+    if rows.has_escaped_headers {
+        columns.push(header_bytes(&columns));
+    }
     columns
+}
+
+/// Tables do not reserve this name, so a field keeps it.
+fn header_bytes(others: &[Selected]) -> Selected {
+    let mut name = "_header_bytes".to_owned();
+    while others.iter().any(|other| other.name.eq_ignore_ascii_case(&name)) {
+        name.push('_');
+    }
+    let decoded = format!("[from_base64(part) FOR part IN {}]", identifier(HEADERS_BASE64));
+    Selected::new(&name, "BLOB[]", &format!("coalesce({decoded}, [encode(part['value']) FOR part IN _headers], [])"))
 }
 
 fn of_put(column: PutColumn) -> Selected {
