@@ -45,6 +45,17 @@ def test_a_fault_in_the_last_line_writes_nothing(cluster):
     assert stock.records() == []
 
 
+def test_a_value_with_a_sign_is_stored_only_as_a_text_of_json(cluster):
+    stock = Stock(cluster, "signed")
+
+    assert "line 3: the `value` -2 has a sign" in run_import(stock, "key,value\nink,1\npen,-2", code=1).stderr
+    assert stock.records() == []
+
+    done = run_import(stock, '{"key": "pen", "value": "-2"}\n{"key": "cap", "value": "+5"}')
+    assert "Rows with a text: 1, first in line 2" in done.stderr
+    assert stock.values() == {"pen": "-2", "cap": "+5"}
+
+
 def test_a_refused_part_has_its_lines_and_the_others_are_written(cluster):
     stock = Stock(cluster, "partly")
 
@@ -65,7 +76,9 @@ def test_an_import_that_has_stopped_continues(cluster, tmp_path):
     path.write_bytes(f"{sheet(250).replace('add', 'add,value')}메모,,{'x' * 20_000}\n".encode("cp949"))
     command = ["put", "--import", path, "--id", "march", "--encoding", "cp949"]
 
-    assert "stopped at lines 201 to 252" in stock.run(*command, code=1).stderr
+    said = stock.run(*command, code=1).stderr
+    assert "stopped at lines 201 to 252" in said
+    assert "Remove the cause, and repeat" in said
     cluster.yeoul("topics", "alter", stock.name, "--config", "max.message.bytes=100000")
 
     cluster.until(lambda: stock.run(*command, code=None).returncode == 0, "the import continues")

@@ -29,7 +29,7 @@ use super::{PutArgs, describe_refusal, explain, explain_unsent, invalid, unreada
 const PART_WRITES_MAX: usize = 100;
 const PART_BYTES_MAX: usize = PUT_BYTES_MAX / 4 * 3;
 const PARTS_AT_ONCE: usize = 16;
-const CONTINUE: &str = "Repeat the same command to continue the import. It writes nothing twice.";
+const CONTINUE: &str = "the same command to continue the import. It writes nothing twice.";
 
 /// A put with the rows of some lines.
 struct Part {
@@ -85,7 +85,7 @@ pub fn run(args: &PutArgs, path: &Path) -> Result<(), Failure> {
         tokio::select! {
             sent = work.follow(send(args, &cluster, parts, &mut summary, &decided), progress) => sent,
             code = interrupt.exit_code() => {
-                say(format_args!("{CONTINUE}"));
+                say(format_args!("Repeat {CONTINUE}"));
                 Err(Failure::Interrupted(code))
             }
         }
@@ -101,7 +101,8 @@ pub fn run(args: &PutArgs, path: &Path) -> Result<(), Failure> {
 
 /// Among numbers, a text such as `n/a` is likely a mistake.
 fn warn_of_texts(rows: &[Row]) {
-    let is_text = |row: &&Row| matches!(&row.action, Action::Store(value) if value.parse::<i64>().is_err());
+    let is_integer = |value: &str| !value.starts_with('+') && value.parse::<i64>().is_ok();
+    let is_text = |row: &&Row| matches!(&row.action, Action::Store(value) if !is_integer(value));
     let texts = Vec::from_iter(rows.iter().filter(is_text));
     if !texts.is_empty() && texts.len() < rows.len() {
         let line = texts[0].line;
@@ -201,7 +202,8 @@ async fn send(
         };
         let Part { first_line, last_line, .. } = part;
         let place = format!("The import has stopped at lines {first_line} to {last_line}");
-        return Err(Failure::Failed(format!("{place}. The answer for this part:\n{cause}\n{CONTINUE}")));
+        let repair = format!("Remove the cause, and repeat {CONTINUE}");
+        return Err(Failure::Failed(format!("{place}. The answer for this part:\n{cause}\n{repair}")));
     }
 }
 
@@ -232,7 +234,9 @@ fn report(output: Output, summary: &Summary) -> Result<(), Failure> {
 
     // A closed pipe must not turn a refusal into exit code 0.
     if !summary.refused.is_empty() {
-        say(format_args!("The id keeps these refusals. Correct the refused lines in a new file, with another --id."));
+        say(format_args!(
+            "The id keeps these refusals. Import all lines of these ranges again, corrected, with another --id."
+        ));
         return Err(Failure::NoMatch);
     }
     Ok(printed?)

@@ -227,10 +227,9 @@ fn flag_or_field(name: &str, flag: Option<String>, field: Option<String>) -> Res
 
 /// Refuses a number with a sign, unless it follows `--`. Without `--add`, it would replace a stock.
 fn check_no_addition(value: &str) -> Result<(), Failure> {
-    let is_signed_number = value.starts_with(['-', '+']) && value.parse::<f64>().is_ok();
     // The value is the last argument without a flag, so it follows `--` if any word does.
     let follows_separator = std::env::args_os().skip_while(|word| word != "--").nth(1).is_some();
-    if is_signed_number && !follows_separator {
+    if rows::is_signed_number(value) && !follows_separator {
         // Only integers have sums.
         let add = value.parse::<i64>().map(|_| format!(" To add {value} to the stored number, write `--add {value}`."));
         let add = add.unwrap_or_default();

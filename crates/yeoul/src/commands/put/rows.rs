@@ -84,7 +84,7 @@ fn json_row(line: u64, json: &str) -> Result<Row, String> {
     let value = match row.value {
         Value::Null => None,
         Value::String(text) => Some(text),
-        Value::Number(number) if number.is_i64() => Some(number.to_string()),
+        Value::Number(number) if number.is_i64() => Some(unsigned(number.to_string())?),
         _ => return Err("the `value` must be a text, or an integer of 64 bits".to_owned()),
     };
     Ok(Row { line, key: row.key, action: action(value, row.add)? })
@@ -130,7 +130,7 @@ fn csv_row(names: &[String], row: &table::Row) -> Result<Row, String> {
 
         match name {
             "key" => key.clone_from(cell),
-            "value" => value = Some(cell.clone()),
+            "value" => value = Some(unsigned(cell.clone())?),
             "add" => add = Some(cell.parse().map_err(|_| format!("`add` needs a whole number, and not `{cell}`"))?),
             _ => return Err(format!("`{cell}` is in a column without a name. Remove it, or quote the whole cell")),
         }
@@ -140,6 +140,19 @@ fn csv_row(names: &[String], row: &table::Row) -> Result<Row, String> {
         return Err(format!("remove the row `{key}`. If that is a real key, use JSON lines"));
     }
     Ok(Row { line: row.line, key, action: action(value, add)? })
+}
+
+/// Such a value is likely meant as an addition, but would replace a stock.
+pub fn is_signed_number(value: &str) -> bool {
+    value.starts_with(['-', '+']) && value.parse::<f64>().is_ok()
+}
+
+fn unsigned(value: String) -> Result<String, String> {
+    if is_signed_number(&value) {
+        let replace = format!(r#"To replace the value, use JSON lines with "value": "{value}""#);
+        return Err(format!("the `value` {value} has a sign. To add a whole number, use the column `add`. {replace}"));
+    }
+    Ok(value)
 }
 
 fn is_digits(text: &str) -> bool {
@@ -216,6 +229,12 @@ mod tests {
             ("key,value\npen,12.0", "line 2: `12.0` is no plain number"),
             ("key,value\npen,#DIV/0!", "line 2: `#DIV/0!` is no plain number"),
             ("key,value\npen,\"1\nink,2", "line 2: a quotation mark is not closed"),
+            (
+                "key,value\nink,1\ncap,+5",
+                "line 3: the `value` +5 has a sign. To add a whole number, use the column `add`",
+            ),
+            ("key,value\npen,-2", "line 2: the `value` -2 has a sign"),
+            ("{\"key\": \"pen\", \"value\": -2}", "line 1: the `value` -2 has a sign"),
             (&long, "line 2: the `value` exceeds"),
             ("{\"key\": \"pen\", \"add\": 1, \"if_absent\": true}", "line 1: unknown field `if_absent`"),
             ("{\"key\": \"pen\", \"add\": 1}\n[\"ink\", \"2\", null]", "line 2: Each line needs one object"),
