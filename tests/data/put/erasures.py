@@ -61,3 +61,13 @@ def test_a_preview_names_the_records_that_keep_a_trace_and_the_receipt_lists_all
     (erasure,) = json.loads(preview(stock, *by_offset, "--execute", "--output", "json"))["erasures"]
     limits = " ".join(stock.browser().api(f"/erasures/{erasure['id']}")["notCovered"])
     assert all(trace in limits for trace in ("`_change`", "the expiry of another key", "the digest"))
+
+
+def test_a_preview_warns_before_the_topic_forgets_an_id(cluster):
+    stock = Stock(cluster, "forgetting")
+    stock.run("put", "pen", "--add", 10, "--id", "delivery-1")
+
+    warning = "a repetition of that put is written again"
+    assert f"{warning}: forgetting-0 offset 1." in preview(stock, "--partition", 0, "--offset", 1)
+    stock.browser().get("/topics/forgetting/erase?partition=0&offset=1").says(warning)
+    assert warning not in preview(stock, "--key", "pen")

@@ -39,6 +39,8 @@ pub enum Refusal {
     OwnUser,
     #[error("{error}. The old password can still work with {}. Repeat the change until it succeeds.", listed(.unchanged))]
     Unfinished { error: client::ClientError, unchanged: Vec<ScramMechanism> },
+    #[error("{0}. The user has only some of its mechanisms. Delete the user, and add it again.")]
+    HalfCreated(client::ClientError),
     #[error("{0}")]
     Mistake(Mistake),
     #[error("A listener does not read the groups in OAuth tokens, so this denial would make it refuse all tokens.")]

@@ -139,7 +139,8 @@ async fn alter(
             Ok(()) => {}
             // The client has repeated a deletion whose answer was lost.
             Err(error) if error.code() == Some(ErrorCode::ResourceNotFound) => {}
-            Err(error) if old.is_empty() => return Err(error.into()),
+            Err(error) if old.is_empty() && index == 0 => return Err(error.into()),
+            Err(error) if old.is_empty() => return Err(Failure::Refused(Refusal::HalfCreated(error))),
             Err(error) => {
                 let unchanged = old[index..].iter().map(|(mechanism, _)| *mechanism).collect();
                 return Err(Failure::Refused(Refusal::Unfinished { error, unchanged }));

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use client::reading::{Reading, Snapshot};
 use config::keys::topic::YEOUL_PUT_ENABLE;
 use protocol::Uuid;
-use protocol::ledger::{CHANGE_HEADER, EXPIRES_HEADER, decode};
+use protocol::ledger::{CHANGE_HEADER, EXPIRES_HEADER, decode, is_id_key};
 use protocol::messages::{GetValueRequest, StoredExpiry, StoredWrite};
 use protocol::records::{ErasedRecords, Record, key_hash};
 
@@ -21,6 +21,8 @@ pub struct Ledger {
     pub changes: Vec<i64>,
     /// The offsets of the other keys' records whose expiry names an erased key.
     pub mentions: Vec<i64>,
+    /// The offsets of the erased records that remember the id of a put. A repetition of that put is written again.
+    pub ids: Vec<i64>,
     /// Why these lists are empty, although the topic can have puts.
     pub failure: Option<String>,
 }
@@ -102,6 +104,9 @@ impl Search {
                 writes: it.writes.iter().map(write_text).collect(),
             };
             self.newest.insert(key, expiry.map(described));
+            if record.key.as_deref().is_some_and(is_id_key) {
+                self.found.ids.push(offset);
+            }
             return;
         }
 

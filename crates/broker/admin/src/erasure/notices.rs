@@ -139,6 +139,9 @@ pub fn of_selection(selection: &Selection, readers: &Readers) -> Vec<String> {
         names(ledger.mentions.iter().map(|offset| place((0, *offset)))).map(|offsets| {
             format!("{WARNING}the expiry of another key names an erased key, and stays: {offsets}.")
         }),
+        names(ledger.ids.iter().map(|offset| place((0, *offset)))).map(|offsets| {
+            format!("{WARNING}the topic forgets the id of a put, so a repetition of that put is written again: {offsets}.")
+        }),
         ledger.failure.as_ref().map(|why| {
             format!("{WARNING}the erasure can cancel further expiries of `{topic}`, and leave further traces of its puts: {why}.")
         }),

@@ -202,6 +202,11 @@ fn explain(cx: &Context, user: &str, failure: Failure) -> Error {
             );
             Error { message: html! { (error.message) " " (warning) }, ..error }
         }
+        Refusal::HalfCreated(error) => {
+            let error = cx.failed(&error);
+            let repair = t!(cx, "The user has only some of its mechanisms. Delete the user, and add it again.");
+            Error { message: html! { (error.message) " " (repair) }, ..error }
+        }
         Refusal::Mistake(mistake) => acl_change::explain_mistake(cx, &mistake),
         Refusal::GroupDenial => Error::invalid(t!(
             cx,

@@ -70,7 +70,9 @@ struct ErasurePlan {
     change_offsets: Vec<i64>,
     /// The offsets of the other keys' messages whose expiry names this key.
     expiry_offsets: Vec<i64>,
-    /// If false, the search for these three has failed.
+    /// Whether the message remembers the id of a put, so that a repetition of that put is written again.
+    forgets_put_id: bool,
+    /// If false, the search for these four has failed.
     has_all_traces: bool,
     /// Whether the erasure raises `yeoul.erasure.version`, which keeps Apache Kafka nodes out of the cluster.
     raises_feature: bool,
@@ -151,6 +153,7 @@ async fn plan(cx: &Context, Query { partition, offset }: Query, reason: String) 
         cancelled_expiry: expiry.map(|it| CancelledExpiry { deadline_ms: it.deadline_ms, writes: it.writes.clone() }),
         change_offsets: own.ledger.changes.clone(),
         expiry_offsets: own.ledger.mentions.clone(),
+        forgets_put_id: !own.ledger.ids.is_empty(),
         has_all_traces: own.ledger.failure.is_none(),
         raises_feature: plan.raises_feature,
         command: command.option("--offset", offset).flag("--execute").to_string(),
@@ -294,6 +297,9 @@ fn effects(cx: &Context, plan: &ErasurePlan) -> Markup {
         }
         @if let Some(offsets) = listed(&plan.expiry_offsets) {
             li.warning { (t!(cx, "The expiries of other keys name this key, and stay: offsets {offsets}.", offsets = offsets)) }
+        }
+        @if plan.forgets_put_id {
+            li.critical { (t!(cx, "The topic forgets the id of a put, so **a repetition of that put is written again**.")) }
         }
         @if !plan.has_all_traces {
             li.warning { (t!(cx, "If the topic has puts, the erasure can cancel an expiry and leave traces. The command searches for them without a time limit.")) }
