@@ -10,6 +10,7 @@ from tests.harness.console.web import add_console, wait_for_console
 from tests.harness.program import write_properties
 from tests.harness.puts import Stock, delivery
 from tests.harness.security.acls import Client, acl, add_logins
+from tests.harness.sql_shell import Shell
 
 pytestmark = pytest.mark.yeoul_only
 
@@ -84,6 +85,17 @@ def test_a_list_needs_only_read(guarded):
     allow(stock, "READ")
     assert stock.values() == {"pen": "3"}
     assert yeoul(*command).stdout.split() == ["KEY", "VALUE", "pen", "3"]
+
+
+def test_the_columns_of_the_ledger_need_only_read(guarded):
+    stock = Stock(guarded, "queried", user="alice")
+    stock.run("put", "pen", "--add", 3, "--reason", "delivery")
+    allow(stock, "READ")
+    _, address, *login = login_flags(stock)
+
+    rows = Shell(guarded[1]).values(*login, "select _reason, _change::int from history.queried", address=address)
+
+    assert rows == [["delivery", 3]]
 
 
 def test_above_the_quota_a_put_gets_429_and_only_the_puts_with_200_are_written(guarded):

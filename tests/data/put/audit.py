@@ -107,6 +107,8 @@ def test_a_time_names_whole_puts(cluster):
     assert api(stock, "value", key="pen", at=delivered)["value"]["text"] == "12"
     assert texts(api(stock, "values", key=["pen", "cap", "ink"], at=sold)["values"]) == ["10", None, "4"]
     assert texts(api(stock, "values", prefix="p", at=sold)["values"]) == ["10"]
+    sold_ms = round(datetime.fromisoformat(sold).timestamp() * 1000)
+    assert texts(api(stock, "values", prefix="p", at=sold_ms)["values"]) == ["10"]
     assert api(stock, "value", 400, key="pen", at="noon")["field"] == "at"
     assert [row[0] for row in tab(stock, "values", at=delivered).page.one("table").rows()] == ["ink", "pen"]
 
@@ -147,26 +149,32 @@ def test_after_the_start_of_the_log_is_deleted_only_the_remaining_records_count(
     assert api(stock, "value/history", key="pen", since=later)["missing"] == "deletion"
 
 
-def test_an_erased_order_leaves_the_audit_of_a_stock_but_an_erased_change_ends_it(own_cluster):
+def test_an_erased_order_leaves_the_audit_of_other_keys_and_an_erased_change_reveals_no_older_value(own_cluster):
     stock = Stock(own_cluster, "stock")
     put(stock, delivery(pen=12))
+    put(stock, [{"key": "order/2", "value": "held"}])
     put(stock, order(1, ink=0))
     before = put(stock, delivery(ink=1))
+    put(stock, [{"key": "order/2", "value": "paid"}])
     changed = put(stock, delivery(pen=-2))
     put(stock, delivery(pen=-3))
 
     own_cluster.yeoul("erase", "--topic", stock.name, "--key", "order/1", "--execute", "--wait")
     assert stock.run("get", "pen", "--at", before).stdout == "12\n"
+    assert stock.run("get", "order/2", "--at", before).stdout == "held\n"
     assert "erasure" in stock.run("get", "order/1", "--at", before, code=1).stderr
     listed = stock.run("get", "--at", before)
-    assert rows_of(listed) == [["ink", "1"], ["pen", "12"]]
+    assert rows_of(listed) == [["ink", "1"], ["order/2", "held"], ["pen", "12"]]
     assert "erasure" in listed.stderr
     assert "erasure" in stock.run("get", "order/1", "--history", code=3).stderr
 
     offset = api(stock, "value/history", key="pen")["changes"][1]["offset"]
     own_cluster.yeoul("erase", "--topic", stock.name, "--partition", 0, "--offset", offset, "--execute", "--wait")
     assert "`pen`" in stock.run("get", "pen", "--at", changed, code=1).stderr
-    api(stock, "values", 410, at=changed)
+    api(stock, "value", 410, key="pen", at=before)
+    listed = api(stock, "values", at=changed)
+    assert (texts(listed["values"]), listed["omits_erased"]) == (["1", "paid"], True)
+    tab(stock, "values", at=changed).says("The list omits erased keys")
 
 
 def test_during_transfers_the_keys_of_one_lookup_add_up(cluster):

@@ -1,12 +1,14 @@
 """Puts beside producers, compaction, erasures, restores, and the limit for the indexes."""
 
 import json
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from confluent_kafka import KafkaError
 
 from tests.harness.clusters import SECONDS_MAX
 from tests.harness.commands import yeoul
+from tests.harness.console.web import wait_for_console
 from tests.harness.erasures import copies
 from tests.harness.puts import COMPACTING, PUTS, Stock, delivery, order
 from tests.harness.security.acls import errors_in
@@ -178,3 +180,23 @@ def test_without_memory_for_the_index_a_put_gets_503_and_no_key_counts_as_absent
 
     limit(64 << 20)
     assert stock.decide(order(7))["reason"] == "exists"
+
+
+@pytest.mark.nightly
+def test_an_evicted_topic_sells_again_when_the_ids_of_its_snapshot_have_expired(own_cluster):
+    def restart():
+        own_cluster.stop()
+        own_cluster.start()
+        wait_for_console(own_cluster[1])
+
+    stock = Stock(own_cluster, "stock")
+    with ThreadPoolExecutor(16) as pool:
+        list(pool.map(lambda number: stock.decide(delivery(pen=1), id=str(number)), range(3200)))
+    restart()
+    own_cluster.yeoul("configs", "--alter", "--broker-defaults", "--add-config", "yeoul.get.bytes.max=50000")
+    own_cluster.until(lambda: "puts fail" in own_cluster.yeoul("status").stdout, "the topic loses its index")
+
+    own_cluster.yeoul("topics", "alter", stock.name, "--config", "yeoul.put.id.retention.ms=1000", "--execute")
+    restart()
+
+    assert stock.decide(delivery(pen=1))["sums"] == {"pen": "3201"}

@@ -114,7 +114,7 @@ def test_the_limit_for_a_batch_counts_neither_the_headers_nor_the_id_nor_an_expi
 
 
 def test_a_hold_has_100_writes_and_100_stored_ones_and_an_old_order_deletes_itself(cluster):
-    stock = Stock(cluster, "large")
+    stock = Stock(cluster, "large-hold")
     items = {f"item-{number}": 1 for number in range(99)}
     stock.put(delivery(**items))
     writes = hold(1, 1, **items)
@@ -132,6 +132,15 @@ def test_many_holds_that_are_due_at_once_all_return_their_items(cluster):
         stock.put([hold(hundred * 100 + it, 1000 - hundred * 100, pen=1)[0] for it in range(100)])
 
     await_values(stock, {"pen": "1000"} | {f"order/{number}": "expired" for number in range(1000)})
+
+
+def test_expiries_that_are_due_together_run_in_the_order_of_their_deadlines(cluster):
+    stock = Stock(cluster, "deadlines")
+
+    stock.put([hold(1, 2, promo=1)[0], {"key": "promo", "value": "5", "expires": {"after_ms": 1}}])
+
+    cluster.until(lambda: stock.values()["order/1"] == "expired", "the later expiry runs")
+    assert stock.values()["promo"] == "1"
 
 
 def test_the_status_names_a_stuck_expiry_until_a_put_ends_it(own_cluster):

@@ -1,4 +1,6 @@
-//! Sizes and counts as text.
+//! Sizes, counts and times as text.
+
+use chrono::{DateTime, FixedOffset, NaiveDate, NaiveDateTime, NaiveTime};
 
 /// Formats a size with one decimal and a unit.
 pub fn size(bytes: u64) -> String {
@@ -20,4 +22,20 @@ pub fn plural(count: usize) -> &'static str {
 /// Formats a count with its noun, for example `2 partitions`.
 pub fn counted(count: usize, noun: &str) -> String {
     format!("{count} {noun}{}", plural(count))
+}
+
+/// Reads a time of RFC 3339, a time or the start of a date in `zone`, or milliseconds since 1970, which it returns.
+pub fn parse_time(text: &str, zone: FixedOffset) -> Option<i64> {
+    if let Ok(time) = DateTime::parse_from_rfc3339(text) {
+        return Some(time.timestamp_millis());
+    }
+
+    let spelled = text.replacen(' ', "T", 1);
+    let as_time = |format| NaiveDateTime::parse_from_str(&spelled, format).ok();
+    let date = NaiveDate::parse_from_str(text, "%Y-%m-%d").ok().map(|date| date.and_time(NaiveTime::MIN));
+    match as_time("%Y-%m-%dT%H:%M:%S%.f").or(as_time("%Y-%m-%dT%H:%M")).or(date) {
+        Some(local) => Some(local.and_local_timezone(zone).single()?.timestamp_millis()),
+        // A shorter number is a count of seconds, or a date without hyphens.
+        None => text.parse().ok().filter(|ms| *ms >= 1_000_000_000_000),
+    }
 }

@@ -2,7 +2,7 @@
 
 use std::str::FromStr;
 
-use chrono::{DateTime, Datelike, FixedOffset, NaiveDateTime, Offset, SecondsFormat, Utc};
+use chrono::{DateTime, Datelike, FixedOffset, Offset, SecondsFormat, Utc};
 use diagnostics::advice::{self, ENGLISH_UNITS, grouped, sized};
 use maud::{Markup, Render, html};
 
@@ -168,13 +168,9 @@ impl Locale {
         self.local(ms).map(|time| time.format("%Y-%m-%dT%H:%M:%S").to_string()).unwrap_or_default()
     }
 
-    /// Reads a time of RFC 3339, or a time without a zone in the zone of the reader. Returns milliseconds since 1970.
+    /// Reads a time as milliseconds since 1970. A time without a zone is in the reader's.
     pub(crate) fn parse_time(&self, text: &str) -> Option<i64> {
-        let local =
-            |format| NaiveDateTime::parse_from_str(text, format).ok()?.and_local_timezone(self.offset()).single();
-        let zoned = DateTime::parse_from_rfc3339(text).ok();
-        let time = zoned.or_else(|| local("%Y-%m-%dT%H:%M:%S%.f")).or_else(|| local("%Y-%m-%dT%H:%M"))?;
-        Some(time.timestamp_millis())
+        admin::units::parse_time(text, self.offset())
     }
 
     /// Returns a figure, or the word `unknown`.
@@ -254,6 +250,7 @@ mod tests {
         assert_eq!(ENGLISH.parse_time(&ENGLISH.input_time(NOW_MS)), Some(NOW_MS));
         assert_eq!(Locale::default().parse_time(&ENGLISH.iso(NOW_MS + 1)), Some(NOW_MS + 1));
         assert_eq!(ENGLISH.parse_time("2026-12-18T14:32"), Some(NOW_MS - 10_000));
+        assert_eq!(ENGLISH.parse_time(&NOW_MS.to_string()), Some(NOW_MS));
         assert_eq!(ENGLISH.parse_time("yesterday"), None);
     }
 }

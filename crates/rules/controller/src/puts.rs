@@ -16,6 +16,9 @@ use crate::Context;
 use crate::create_topics::config_record;
 use crate::update_features::{obstacle_to_raising, older_node};
 
+/// The minimum alone could exceed the maximum that the topic inherits.
+const LAGS: [&str; 2] = [MIN_COMPACTION_LAG_MS.name, MAX_COMPACTION_LAG_MS.name];
+
 /// Lets a new topic with puts keep its history, unless it sets a lag itself.
 pub(crate) fn add_lags(context: &Context<'_>, settings: &mut Overrides) {
     settings.remove(YEOUL_COMPACTION_LAG_LOWEST_MS.name);
@@ -23,10 +26,8 @@ pub(crate) fn add_lags(context: &Context<'_>, settings: &mut Overrides) {
         return;
     }
 
-    // The minimum alone could exceed the maximum that the topic inherits.
-    let lags = [MIN_COMPACTION_LAG_MS.name, MAX_COMPACTION_LAG_MS.name];
-    if !lags.iter().any(|name| settings.contains_key(*name)) {
-        settings.extend(lags.map(|name| (name.to_owned(), i64::MAX.to_string())));
+    if !LAGS.iter().any(|name| settings.contains_key(*name)) {
+        settings.extend(LAGS.map(|name| (name.to_owned(), i64::MAX.to_string())));
     }
 
     // An older controller would not note a shorter lag.
@@ -34,6 +35,20 @@ pub(crate) fn add_lags(context: &Context<'_>, settings: &mut Overrides) {
         let lag_ms = lag_ms(settings, MIN_COMPACTION_LAG_MS.name);
         settings.insert(YEOUL_COMPACTION_LAG_LOWEST_MS.to_string(), lag_ms.to_string());
     }
+}
+
+/// Returns a topic with puts to the lags of a new one, if a change deletes its last real lag. Tools delete each
+/// setting that they do not know, which must not start compaction.
+pub(crate) fn reset_lags(topic: &str, before: &Overrides, after: &mut Overrides) -> Vec<MetadataRecord> {
+    let [min, max] = LAGS;
+    let deletes_lag = LAGS.iter().any(|name| before.contains_key(*name) && !after.contains_key(*name));
+    let keeps_lag = after.contains_key(min) || (after.contains_key(max) && lag_ms(after, max) < i64::MAX);
+    if flag(after) != Some(true) || !deletes_lag || keeps_lag {
+        return Vec::new();
+    }
+
+    after.extend(LAGS.map(|name| (name.to_owned(), i64::MAX.to_string())));
+    LAGS.map(|name| config_record(topic, name.to_owned(), i64::MAX.to_string())).into()
 }
 
 /// Returns the record that keeps `yeoul.compaction.lag.lowest.ms` true after a change of a topic's own settings.

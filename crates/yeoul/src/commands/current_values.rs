@@ -150,15 +150,18 @@ async fn describe(cluster: &mut Cluster, name: &str) -> Result<ListedTopic, Fail
 
 /// Returns the cleanup policy, and the settings that decide when a value expires. It needs only Read.
 pub async fn expiry_settings(cluster: &mut Cluster, topic: &str) -> Result<Overrides, Failure> {
+    told_settings(cluster, topic).await?.ok_or_else(|| Failure::failed(UNKNOWN_EXPIRY))
+}
+
+/// Like [`expiry_settings`], but an older broker gives `None`.
+pub async fn told_settings(cluster: &mut Cluster, topic: &str) -> Result<Option<Overrides>, Failure> {
     let request = GetValueRequest { topic: topic.to_owned(), wait_ms: 0, asks_for_expiry: true, ..Default::default() };
     let response = match cluster.get_value(&request).await {
         // Apache Kafka has no lookups.
-        Err(ClientError::UnsupportedApi(_)) => return Ok(Overrides::new()),
+        Err(ClientError::UnsupportedApi(_)) => return Ok(Some(Overrides::new())),
         response => response?,
     };
-
-    let settings = response.expiry_settings.ok_or_else(|| Failure::failed(UNKNOWN_EXPIRY))?;
-    Ok(settings.into_iter().map(|setting| (setting.name, setting.value)).collect())
+    Ok(response.expiry_settings.map(|told| told.into_iter().map(|setting| (setting.name, setting.value)).collect()))
 }
 
 /// Returns no settings if the user lacks DescribeConfigs, because Read must suffice for a list and for a query.

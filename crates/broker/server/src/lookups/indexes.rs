@@ -276,7 +276,8 @@ impl Indexes {
 
         let reason = format!(
             "the indexes exceed yeoul.get.bytes.max ({bytes_max} bytes), and this topic had the largest index of the \
-             writers that use the most. Its puts stop too, but producers continue. Allow 25 bytes for each key and id: \
+             writers that use the most. Its puts and their expiries stop too, but producers continue. Lower its \
+             yeoul.put.id.retention.ms if it has puts, or allow 25 bytes for each key and id: \
              `yeoul configs --bootstrap-server BROKER --alter --entity-type brokers --entity-default --add-config \
              yeoul.get.bytes.max=BYTES`"
         );

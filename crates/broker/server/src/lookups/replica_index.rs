@@ -326,7 +326,7 @@ pub(super) fn put_id_retention_ms(log: &Log) -> i64 {
 }
 
 /// Returns `None` if the record has left the log. Adds the inflated size of its batch to `read_bytes`.
-fn read_record(source: &mut Source<'_>, offset: i64, read_bytes: &mut i64) -> Outcome<Option<ValueRecord>> {
+pub(super) fn read_record(source: &mut Source<'_>, offset: i64, read_bytes: &mut i64) -> Outcome<Option<ValueRecord>> {
     Ok(read_batch(source, offset, offset..=offset, read_bytes)?.1.pop())
 }
 

@@ -61,6 +61,12 @@ impl ReplicaIndex {
         self.erased = erased;
         self.snapshot = SnapshotState::Known { end_offset, erasures };
         source.keys.secret = secret;
+
+        // An evicted index stores no smaller snapshot, so the expired ids must leave before the budget counts them.
+        self.age_ledger(source.partition, source.lookups.node.host.clock.now_ms());
+        while self.index.has_dead_keys() {
+            self.index.drop_dead_keys();
+        }
         true
     }
 

@@ -20,7 +20,7 @@ const OWNER_CHARS_MAX: usize = 255;
 
 /// Checks the settings that a resource would have after these records.
 /// Returns further records if they switch tiering on or off, lengthen the retention of a topic with lookups, or
-/// shorten the lag of compaction.
+/// shorten or delete a lag of compaction.
 pub(super) fn check(
     context: &mut Context<'_>,
     resource: &ConfigResource,
@@ -61,6 +61,7 @@ pub(super) fn check(
     {
         further.push(config_record(&topic.name, YEOUL_GET_EXPIRED_MS.to_string(), expired_ms.to_string()));
     }
+    further.extend(puts::reset_lags(&topic.name, &before, &mut settings));
     further.extend(puts::note_lowest_lag(&topic.name, &before, &settings));
     Ok(further)
 }

@@ -124,11 +124,32 @@ fn the_lowest_lag_only_falls() {
         (MIN_LAG, Some("7"), 7),
         (MIN_LAG, Some("9"), 7),
         (LOWEST_LAG, Some("9"), 7),
-        (MIN_LAG, None, 0),
+        (MIN_LAG, None, 7),
+        (MIN_LAG, Some("0"), 0),
     ] {
         assert_eq!(alter(cluster, name, value), "");
         assert_eq!(lags(cluster)[2], Some(lowest), "{name}={value:?}");
     }
+}
+
+#[test]
+fn a_change_that_deletes_the_lags_starts_no_compaction() {
+    use protocol::messages::alter_configs_request::{AlterConfigsResource, AlterableConfig};
+
+    let cluster = &mut cluster();
+    assert_eq!(create(cluster, 1, &SETTINGS), "");
+    let configs = SETTINGS.map(|(name, value)| AlterableConfig { name: name.into(), value: Some(value.into()) }).into();
+    let resource = AlterConfigsResource { resource_type: ResourceType::TOPIC.0, resource_name: TOPIC.into(), configs };
+    let request = AlterConfigsRequest { resources: vec![resource], validate_only: false };
+    let response = cluster.run(|context| alter_configs(context, &request, Listener::Broker, 0));
+    assert_eq!((response.responses[0].error_code, lags(cluster)), (0, [Some(i64::MAX); 3]));
+
+    assert_eq!(alter(cluster, MIN_LAG, None), "");
+    assert_eq!(lags(cluster), [Some(i64::MAX); 3]);
+
+    assert_eq!(alter(cluster, ENABLE, Some("false")), "");
+    assert_eq!(alter(cluster, MIN_LAG, None), "");
+    assert_eq!(lags(cluster)[0], None);
 }
 
 #[test]

@@ -150,7 +150,8 @@ pub fn integer(stored: &[u8]) -> Option<i64> {
     str::from_utf8(stored).ok()?.parse().ok()
 }
 
-fn header_of<'a>(record: &'a ValueRecord, name: &str) -> Option<&'a Bytes> {
+/// Returns the value of the first header with this name.
+pub fn header_of<'a>(record: &'a ValueRecord, name: &str) -> Option<&'a Bytes> {
     record.headers.iter().find(|header| header.key == name.as_bytes())?.value.as_ref()
 }
 

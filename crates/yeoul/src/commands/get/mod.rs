@@ -5,7 +5,7 @@ mod history;
 use std::io::Write;
 
 use bytes::Bytes;
-use chrono::{DateTime, NaiveDate, NaiveDateTime, NaiveTime};
+use chrono::{Offset, Utc};
 use client::erasure::with_flags;
 use client::reading::{Remote, Snapshot};
 use client::{ClientError, Cluster};
@@ -111,17 +111,7 @@ impl GetArgs {
 
 /// Returns milliseconds since 1970. A date means its start.
 fn parse_time(text: &str) -> Result<i64, &'static str> {
-    if let Ok(time) = DateTime::parse_from_rfc3339(text) {
-        return Ok(time.timestamp_millis());
-    }
-
-    let spelled = text.replacen(' ', "T", 1);
-    let as_time = |format| NaiveDateTime::parse_from_str(&spelled, format).ok();
-    let date = NaiveDate::parse_from_str(text, "%Y-%m-%d").ok().map(|date| date.and_time(NaiveTime::MIN));
-    let utc = as_time("%Y-%m-%dT%H:%M:%S%.f").or(as_time("%Y-%m-%dT%H:%M")).or(date);
-    // A shorter number is a count of seconds, or a date without hyphens.
-    let ms = text.parse().ok().filter(|ms| *ms >= 1_000_000_000_000);
-    let time_ms = utc.map(|time| time.and_utc().timestamp_millis()).or(ms);
+    let time_ms = admin::units::parse_time(text, Utc.fix());
     time_ms.ok_or("write a time as 2026-12-31T23:59:59+09:00, as 2026-12-31, or in milliseconds since 1970")
 }
 
@@ -243,7 +233,7 @@ async fn list(args: &GetArgs, cluster: &Cluster, registry: &Client, keys: &[Byte
         say(format_args!("Warning: {}.", current_values::notice(lack)));
     }
     if list.omits_erased {
-        say(format_args!("Warning: an erasure has removed records from before that time. Their keys can be missing."));
+        say(format_args!("Warning: records from before that time are gone. The list omits the keys of each erasure."));
     }
     Ok(list.rows)
 }

@@ -296,8 +296,12 @@ impl<'a> Reader<'a> {
 
     /// Looks up the declarations and the profile of a topic.
     async fn empty_rows(&mut self, topic: &str, scope: Scope) -> Result<Rows, Failure> {
-        let settings = current_values::visible_settings(&mut self.source.cluster, topic).await?;
-        let settings = settings.into_iter().filter_map(|setting| Some((setting.name, setting.value?))).collect();
+        let visible = current_values::visible_settings(&mut self.source.cluster, topic).await?;
+        let settings = if visible.is_empty() {
+            current_values::told_settings(&mut self.source.cluster, topic).await?.unwrap_or_default()
+        } else {
+            visible.into_iter().filter_map(|setting| Some((setting.name, setting.value?))).collect()
+        };
         let Some(catalog) = self.catalog else { return Ok(Rows::new(&settings, None, scope)) };
         Ok(Rows::new(&settings, catalog.peek(topic, &self.cluster_id).await.ok().flatten().as_ref(), scope))
     }

@@ -2,11 +2,10 @@
 
 use bytes::Bytes;
 use protocol::messages::{GetValueRequest, KeyForm};
-use server::{Gap, Selection, ValueList};
+use server::{Selection, ValueList};
 
 use super::answer::message_of;
 use super::found::FoundMessage;
-use super::history::gap_text;
 use super::listing::{LIST_BYTES_MAX, list, time_of, too_large};
 use super::value::{check_separators, failure, frames_of, is_query_utf8};
 use super::{CurrentValue, HTML_PAGE_BYTES, LIMIT, rows};
@@ -70,7 +69,7 @@ struct CurrentValues {
     values: Vec<CurrentValue>,
     /// Whether the list omits messages of an open transaction. Each value then has `pending` too.
     pending: bool,
-    /// Whether a list with `at` omits the messages that an erasure has removed. Present only if true.
+    /// Whether a list with `at` can omit keys that an erasure has removed. Present only if true.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     omits_erased: bool,
 }
@@ -197,7 +196,7 @@ fn as_table(
             p.note { (t!(cx, "The messages of an open transaction do not count yet.")) }
         }
         @if listed.omits_erased {
-            p.note.warning { (t!(cx, "Rows can be missing.")) " " (gap_text(cx, Gap::Erasure)) }
+            p.note.warning { (t!(cx, "Rows can be missing.")) " " (t!(cx, "The list omits erased keys.")) }
         }
         @if listed.rows.is_empty() && is_filtered {
             p { (t!(cx, "No key that starts with this text has a value.")) }

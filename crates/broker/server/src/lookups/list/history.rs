@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use client::reading::{Batch, ReadError, Reading, Snapshot, Source};
 use columns::key::Selector;
 use config::Overrides;
+use lookup::put::header_of;
 use protocol::ledger::{self, CHANGE_HEADER, ID_HEADER, REASON_HEADER, USER_HEADER};
 use protocol::messages::ValueRecord;
 use protocol::records::{RecordRefs, open_batch};
@@ -135,8 +136,8 @@ impl History {
             }
 
             let [change, reason, user, put] = [CHANGE_HEADER, REASON_HEADER, USER_HEADER, ID_HEADER].map(|name| {
-                let header = record.headers.iter().find(|it| self.has_puts && it.key == name)?;
-                Some(String::from_utf8_lossy(header.value.as_ref()?).into_owned())
+                let text = header_of(&record, name).filter(|_| self.has_puts)?;
+                Some(String::from_utf8_lossy(text).into_owned())
             });
             rows.push(Change { record, change, reason, user, put });
         }

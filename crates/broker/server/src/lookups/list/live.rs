@@ -7,7 +7,7 @@ use client::reading::{Batch, Reading};
 use protocol::{Reader, Writer};
 
 /// A fetch covers a gap of up to this size, because a further request would take longer.
-const SKIPPED_BYTES_MAX: i64 = 32 << 10;
+const SKIPPED_BYTES_MAX: i64 = 256 << 10;
 const FETCH_BYTES_MAX: i64 = 1 << 20;
 /// A step of this size names no offset, so that several steps can cover a longer distance.
 const LONG_STEP: u32 = u32::MAX;

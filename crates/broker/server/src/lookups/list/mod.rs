@@ -45,8 +45,8 @@ const RECORD_OVERHEAD_BYTES: usize = 256;
 /// A tombstone's retention begins with the cleaning that removes its value, but readers get the value until that
 /// cleaning ends.
 const CLEANING_MS_MAX: i64 = 3_600_000;
-const OVERTAKEN: &str =
-    "compaction has overtaken the read, so it can have missed a deletion. Try again, or raise delete.retention.ms";
+const OVERTAKEN: &str = "an erasure or compaction has overtaken the read, so it can have missed a change. \
+                         Try again, or raise delete.retention.ms";
 
 /// What a list must know of its topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -91,7 +91,7 @@ pub struct ValueList {
     pub pending: bool,
     /// The number of records without a key. A topic can have them from before it was compacted.
     pub keyless: usize,
-    /// Whether a list of all keys at a past time omits the records of an erasure.
+    /// Whether a list of all keys at a past time can omit erased keys.
     pub omits_erased: bool,
 }
 
@@ -192,9 +192,10 @@ impl Listing {
         let is_needed = match &mut self.method {
             Method::All => true,
             Method::Live(live, _) => live.pass(batch),
+            Method::Past(_) if scan.unconfirmed.is_some() => true,
             Method::Past(moment) => {
                 moment.pass(batch);
-                !moment.is_done()
+                !moment.is_past
             }
         };
         if is_needed && batch.is_visible() {
@@ -224,8 +225,12 @@ impl Listing {
                 self.collector.bytes = 0;
             }
             Method::Live(live, _) => live.steer(reading),
-            Method::Past(moment) if moment.is_done() => reading.seek(0, i64::MAX),
-            Method::Past(_) => {}
+            Method::Past(moment) => {
+                if moment.is_past {
+                    reading.seek(0, i64::MAX);
+                }
+                return self.confirm(reading, now_ms);
+            }
         }
         Ok(())
     }
@@ -234,8 +239,10 @@ impl Listing {
         for (&partition, scan) in &mut self.scans {
             scan.response_start = scan.position;
             if scan.unconfirmed.is_none() && !reading.is_reading(partition) {
-                // Compaction removes a value before its tombstone. So a value that a second read finds has lost none.
-                let doubtful_end = if now_ms < self.expiry_ms { 0 } else { scan.doubtful_end };
+                // Compaction and erasures remove the older records of a key first. So a value that a second read finds
+                // has lost no later record.
+                let is_safe = now_ms < self.expiry_ms && matches!(self.method, Method::All);
+                let doubtful_end = if is_safe { 0 } else { scan.doubtful_end };
                 scan.unconfirmed = Some(self.collector.values_below(partition, doubtful_end));
                 scan.position = 0;
             }
@@ -286,7 +293,7 @@ impl Listing {
             return Ok(ValueList { rows, ..ValueList::default() });
         }
 
-        let omits_erased = matches!(&self.method, Method::Past(moment) if moment.erased_offset.is_some());
+        let omits_erased = matches!(&self.method, Method::Past(moment) if moment.possible_erasure.is_some());
         let pending = self.pending;
         let keyless = self.collector.keyless;
         let outdated = 0..outdated_ms(&topic.settings, now_ms).filter(|_| self.lacks_old_records).unwrap_or(0);
@@ -389,10 +396,6 @@ impl Scan {
             let offset = header.base_offset.saturating_add(record.offset_delta.into());
             let is_wanted = match method {
                 Method::Live(live, _) => live.take(offset),
-                Method::Past(moment) if moment.is_past => {
-                    moment.compare(&record, collector);
-                    false
-                }
                 _ => batch.offsets.contains(&offset),
             };
 
@@ -461,11 +464,12 @@ impl Collector {
         self.records.get(&(0, StoredKey::Plain(key.to_vec()))).map(|(record, _)| record)
     }
 
-    /// Returns the offsets of a partition's values below `end`.
+    /// Returns the offsets of a partition's values below `end`. A named key's tombstone counts as one.
     fn values_below(&self, partition: i32, end: i64) -> BTreeSet<i64> {
         let from_partition = self.records.range((partition, StoredKey::Plain(Vec::new()))..);
         let own = from_partition.map(|(_, (record, _))| record).take_while(|record| record.partition == partition);
-        own.filter(|record| record.value.is_some() && record.offset < end).map(|record| record.offset).collect()
+        let answers = own.filter(|record| record.value.is_some() || !self.selection.keys.is_empty());
+        answers.map(|record| record.offset).filter(|offset| *offset < end).collect()
     }
 
     /// Returns the records by the normal form of their keys.

@@ -304,6 +304,13 @@ fn a_list_fetches_only_the_offsets_that_the_leader_has_named() {
 }
 
 #[test]
+fn scattered_keys_share_a_fetch() {
+    let mut run = begin_live(&[0, 1000, 2000, 3000], 4000);
+    accept(&mut run, data(0, &[(1, "pen", "a")], 4000)).unwrap();
+    assert!(run.reading.partition_bytes > 100_000);
+}
+
+#[test]
 fn a_list_reads_the_whole_log_if_a_named_record_is_gone() {
     let mut run = begin_live(&[1], 3);
     let compacted = || data(2, &[(1, "pen", "new")], 3);
@@ -334,4 +341,26 @@ fn a_gap_makes_a_past_value_unknown_unless_the_lag_or_a_later_record_of_its_key_
     assert_eq!(gap_at(&[], 0, 0, 99), Some(Gap::Compaction));
     assert_eq!([gap_at(&[], 30, 0, 70), gap_at(&[], 30, 0, 72)], [Some(Gap::Compaction), None]);
     assert_eq!([gap_at(&["cap"], 30, 7, 72), gap_at(&["pen"], 30, 7, 72)], [Some(Gap::Deletion), None]);
+    assert_eq!(gap_at(&["cap"], 30, 0, 72), Some(Gap::Compaction), "an erasure leaves the same gap");
+}
+
+#[test]
+fn a_past_value_before_a_gap_counts_only_if_an_erasure_has_not_removed_it_during_the_read() {
+    let read_twice = |value, second_read: PartitionData| {
+        let topic = topic(1, &[("yeoul.compaction.lag.lowest.ms", &DAY_MS.to_string())]);
+        let mut run = begin(topic.clone(), "", 0, &[4]);
+        let selection = Selection { keys: vec!["pen".into()], at_ms: Some(NOW_MS), ..Selection::default() };
+        run.listing = Listing::new(topic, &run.snapshot, selection, BYTES_MAX, NOW_MS);
+        run.reading = Reading::new(&run.snapshot);
+        accept(&mut run, data(0, &[(1, "pen", value)], 4)).unwrap();
+        accept(&mut run, data(2, &[(NOW_MS + 1, "ink", "later")], 4)).unwrap();
+
+        assert_eq!(position(&run), Some(0));
+        accept(&mut run, second_read).map(|()| shown(run))
+    };
+
+    assert_eq!(read_twice("a", data(0, &[(1, "pen", "a")], 4)).unwrap(), "pen=a");
+    for value in ["a", ""] {
+        assert_eq!(read_twice(value, data(2, &[(NOW_MS + 1, "ink", "later")], 4)).unwrap_err(), OVERTAKEN);
+    }
 }

@@ -10,7 +10,7 @@ use protocol::messages::RoundFinding;
 
 use crate::lookups::indexes::ROUND_BYTES;
 use crate::lookups::pools::owner;
-use crate::lookups::replica_index::{Outcome, ReplicaIndex, Source, put_id_retention_ms, read_batch};
+use crate::lookups::replica_index::{Outcome, ReplicaIndex, Source, put_id_retention_ms, read_batch, read_record};
 use crate::lookups::{IndexedTopic, Lookups};
 use crate::partitions::Partition;
 
@@ -31,7 +31,7 @@ pub(super) struct Readings {
     /// For each key, the inflated size of the batch with its value.
     pub(super) read_bytes: BTreeMap<String, i64>,
     pub(super) ids: BTreeMap<String, IdState>,
-    /// `values` has all their keys.
+    /// In the order of their deadlines, because one can cancel another. `values` has all their keys.
     pub(super) expiries: Vec<DueExpiry>,
     /// The offsets of the due expiries that cannot run.
     pub(super) stuck_expiries: Vec<i64>,
@@ -135,39 +135,28 @@ impl Reader<'_, '_> {
 
     fn read_expiries(&mut self, count_max: usize) {
         let due = self.index.index.ledger.due_expiries(self.readings.time.now_ms);
-        let mut due = BTreeSet::from_iter(due.take(count_max));
-        while let Some(&offset) = due.first()
-            && self.bytes < ROUND_BYTES
-        {
-            if self.read_expiries_of_batch(offset, &mut due).is_err() {
-                self.readings.stuck_expiries.extend(due.first());
+        for offset in Vec::from_iter(due.take(count_max)) {
+            if self.read_expiry(offset).is_err() {
+                self.readings.stuck_expiries.push(offset);
+                return;
+            }
+            if self.bytes >= ROUND_BYTES {
                 return;
             }
         }
     }
 
-    /// Removes each expiry that it has read from `due`, in the order of the offsets.
-    fn read_expiries_of_batch(&mut self, offset: i64, due: &mut BTreeSet<i64>) -> Outcome<()> {
-        let last_offset = due.last().copied().unwrap_or(offset);
-        let (_, mut records) = read_batch(self.source, offset, offset..=last_offset, &mut self.bytes)?;
-        records.retain(|record| due.contains(&record.offset));
-        if records.first().is_none_or(|first| first.offset != offset) {
+    fn read_expiry(&mut self, offset: i64) -> Outcome<()> {
+        let Some(record) = read_record(self.source, offset, &mut self.bytes)? else {
             // An erasure has removed the record, and with it the expiry.
             self.index.index.ledger.remove_expiry(offset);
-            due.remove(&offset);
             return Ok(());
-        }
+        };
 
-        for record in records {
-            let expiry = DueExpiry::of(record).ok_or("the expiry is unreadable")?;
-            self.readings.values.insert(expiry.key.clone(), expiry.value.clone());
-            self.read_values(expiry.writes.iter().map(|write| &write.key))?;
-            due.remove(&expiry.offset);
-            self.readings.expiries.push(expiry);
-            if self.bytes >= ROUND_BYTES {
-                break;
-            }
-        }
+        let expiry = DueExpiry::of(record).ok_or("the expiry is unreadable")?;
+        self.readings.values.insert(expiry.key.clone(), expiry.value.clone());
+        self.read_values(expiry.writes.iter().map(|write| &write.key))?;
+        self.readings.expiries.push(expiry);
         Ok(())
     }
 }
