@@ -208,6 +208,20 @@ def test_the_page_names_who_has_skipped_and_erased_and_has_no_internal_setting(b
     page.page.one("a", href=f"/erasures/{receipt}")
 
 
+def test_a_skip_in_a_partition_without_a_commit_has_a_row(broker, admin):
+    browser = Browser(broker).sign_in("admin")
+    admin.create_topic("unread")
+    browser.api("/topics/unread/messages", "POST", {"value": "job"}, 201)
+    form_group(broker, "beginners", [("beginner", {"unread": [0]})])
+
+    topics = [{"name": "unread", "partitions": [{"committed_offset": 1}]}]
+    skip = {"group_id": "beginners", "generation_id_or_member_epoch": 0, "member_id": "yeoul-skip", "topics": topics}
+    admin.ask("OffsetCommit", 8, skip)
+
+    expect_once(broker, type="records_skipped", group="beginners", to=1, **{"from": None})
+    browser.get("/changes?q=unread").says("Group beginners skipped to offset 1 in partition 0 of unread")
+
+
 def test_a_restart_keeps_the_changes_of_the_metadata():
     with console_broker(has_logins=True) as broker:
         with Client(broker.login_port, "admin") as admin:

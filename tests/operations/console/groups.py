@@ -258,6 +258,7 @@ def test_a_real_consumer_appears_prevents_changes_and_continues_at_a_reset_offse
         )
         (member,) = setup.browser.api("/groups/real")["members"]["members"]
         assert member["client_id"] == "real-1"
+        assert "principal" not in member
         assert member["host"] == "127.0.0.1"
         assert member["assignment"] == {"refunds": [0]}
         assert member["software"].startswith("confluent-kafka-python"), f"{member}"

@@ -176,13 +176,20 @@ def test_a_compacted_topic_has_its_current_values_and_its_history_names_the_comp
     producer = Producer({"bootstrap.servers": broker.bootstrap, "log_level": 0})
     producer.produce("stock", '{"n": 0}')
     assert producer.flush(SECONDS_MAX) == 0
-    change = ["--bootstrap-server", broker.bootstrap, "--config", "cleanup.policy=compact"]
+    change = ["--bootstrap-server", broker.bootstrap, "--config", "cleanup.policy=compact", "--execute"]
     subprocess.run([yeoul_binary(), "topics", "alter", "stock", *change], check=True, capture_output=True)
     for number in (12, 10, 7):
         fill(broker, "stock", [{"n": number}])
 
     for table, total in [("stock", "7"), ("current.stock", "7"), ("history.stock", "29")]:
         assert admin.api(path(f"select sum(n) from {table}"))["rows"] == [[total]]
+
+    browser = Browser(broker).sign_in("admin")
+    page = browser.get(path("select n from stock"))
+    assert browser.submit(page, "Download as CSV").body.decode() == "\ufeffn\n7\n"
+    fill(broker, "stock", [{"n": 8}])
+    browser.submit(page, "Download as CSV", 409).says("Topic stock has changed after the query", "yeoul sql")
+
     assert "history.stock" in fails(admin, "select _offset from stock")
     assert "history.stock" in fails(admin, "from history.stock where _offset in (select _offset from stock)")
     Browser(broker).sign_in("admin").get(path("from stock")).says("1 message has no key", "history.stock has it")

@@ -9,18 +9,21 @@ from contextlib import closing
 import pytest
 from confluent_kafka import Consumer, TopicPartition
 
-from tests.harness.clusters import COMBINED, SECONDS_MAX
+from tests.harness.clusters import BROKER, COMBINED, SECONDS_MAX, Cluster, error_of
+from tests.harness.console.web import Browser, add_console, wait_for_console
 from tests.harness.faults import transactional
 from tests.harness.faults.history import Sent, events
 from tests.harness.faults.workload import Workload
 from tests.harness.isolation import read_committed
 from tests.harness.keyed_jobs import KeyedJobs
+from tests.harness.registries import add_registry, framed, record
 from tests.harness.replica_logs import check_equal_logs
 from tests.harness.tier import restores
 from tests.harness.tier.clusters import Directory, TieredCluster, single_node
 from tests.harness.tier.histories import TIERED, UNTIERED, History
 from tests.harness.tier.offsets import commit, committed, wait_for_offsets
 from tests.harness.tier.restores import check_needs_no_reset, rehearse, restore, wait_for_backup
+from tests.harness.topics import Topic, expect
 from tests.harness.workloads.load import GROUP, PARTITIONS, TOPICS
 from tests.replication.faults import rolling
 from tests.replication.faults.injection import under_load
@@ -238,3 +241,85 @@ def test_all_clients_continue_in_an_upgrade_and_the_backups_of_both_programs_ret
     ends = {f"{it['topic']}-{it['partition']}": it["endOffset"] for it in report["partitions"]}
     assert all(0 < offset <= ends[partition] for partition, offset in offsets.items()), f"{offsets} with ends {ends}"
     print(f"{len(workload.committed):,} records, and {len(records):,} in the backup of the old program")
+
+
+def test_new_brokers_validate_schemas_beside_an_old_leader_and_their_console_names_its_version(tmp_path):
+    """Broker 2 has a replica of `_schemas`, and broker 3 has none."""
+    cluster = Cluster(tmp_path, [COMBINED, BROKER, BROKER])
+    add_registry(cluster[1]).program = rolling.old_program("bbd65005")
+    add_console(cluster[3])
+
+    with cluster:
+        cluster.create_topic("_schemas", [[1, 2]], {"cleanup.policy": "compact"})
+        for node in (cluster[2], cluster[3]):
+            topic = Topic(cluster, f"at{node.id}", [node.id], {"yeoul.value.schema.validation": "true"})
+            number = cluster[1].registry.register(f"{topic.name}-value", record(topic.name, n="int"))
+
+            def send(number, topic=topic, node=node):
+                return error_of(topic.produce(node, framed(number, b"").decode()))
+
+            cluster.until(lambda number=number: send(number) == "NONE", f"broker {node.id} accepts the id")
+            assert send(99) == "NOT_ENOUGH_REPLICAS", "an unknown id can be a new one"
+
+        Topic(cluster, "old", [1]).write("a")
+        wait_for_console(cluster[3])
+        browser = Browser(cluster[3])
+        browser.get("/topics/old").says("Broker 1 runs Apache Kafka or another version of Yeoul")
+        form = browser.get("/topics/old/produce")
+        browser.submit(form, "Produce message", 503, value="b").says("the leader of _schemas runs", "another version")
+        refusal = browser.submit(form, "Produce message", 503, value="b", value_schema="none")
+        refusal.says("not produced", "broker 1 rejected the request", "another version")
+
+
+def test_a_replica_that_skips_records_of_an_old_leader_gets_their_producers_later(tmp_path):
+    cluster = Cluster(tmp_path, [COMBINED] * 3)
+    for node in cluster.nodes:
+        node.program = rolling.old_program("bbd65005")
+
+    def start_upgraded(node):
+        node.program = None
+        cluster.start()
+        returning.wait_for(isr={1, 2, 3})
+
+    with cluster:
+        returning, moved = Topic(cluster, "returning", [1, 2, 3]), Topic(cluster, "moved", [1])
+        cluster[2].stop()
+        returning.wait_for(isr={1, 3})
+        for topic in (returning, moved):
+            assert topic.write("once", producer=(7, 0, 0)) == [0]
+            expect(topic.delete_records(1))
+
+        assert cluster.reassign("moved", {0: [2]}) == {0: "NONE"}
+        start_upgraded(cluster[2])
+        cluster[3].stop()
+        start_upgraded(cluster[3])
+        assert ("moved", 0) in cluster.reassignments(), "only the old broker has the producers"
+        history = cluster[2].data / "returning-0" / "history.seed"
+        cluster.until(lambda: history.stat().st_size, "broker 2 has the producers of broker 3")
+
+        cluster[1].stop()
+        start_upgraded(cluster[1])
+        for topic in (returning, moved):
+            topic.wait_for(leader=2)
+            assert topic.write("once", producer=(7, 0, 0)) == [0]
+
+
+def test_a_follower_gives_up_its_log_only_after_the_upgraded_leader_has_checked_its_own(tmp_path):
+    cluster = Cluster(tmp_path, [BROKER, BROKER, COMBINED], properties={"log.cleaner.backoff.ms": 200})
+    cluster[1].program = rolling.old_program("bbd65005")
+    compacted = {"cleanup.policy": "compact", "delete.retention.ms": 1, "min.cleanable.dirty.ratio": 0}
+    small_segments = {"segment.index.bytes": 60, "index.interval.bytes": 1, "min.insync.replicas": 1}
+
+    with cluster:
+        topic = Topic(cluster, "absence", [1, 2], compacted | small_segments)
+        topic.write("first", key="kept")
+        cluster[2].stop()
+        topic.write(*map(str, range(20)), key="replaced")
+        cluster.until(lambda: topic.records()[1].offset > 1, "the leader has compacted its log")
+
+        cluster.start()
+        cluster.until(lambda: "waits until the leader can read" in cluster[2].log.read_text(), "the follower waits")
+        cluster[1].stop()
+        cluster[1].program = None
+        cluster.start().wait_until_in_sync()
+        assert topic.records()[0].value == b"first"

@@ -239,7 +239,15 @@ fn sentence(cx: &Locale, event: &Event, links: &Links) -> Markup {
             url = urls::erasures().join(erasure),
             topic = links.topic(topic)
         ),
-        Event::RecordsSkipped { group, topic, partition, from, to } => t!(
+        Event::RecordsSkipped { group, topic, partition, from: None, to } => t!(
+            cx,
+            "Group {group} skipped to offset {to} in partition {partition} of {topic}, where it had no commit",
+            group = links.group(group),
+            to = cx.count(*to),
+            partition = partition,
+            topic = links.topic(topic)
+        ),
+        Event::RecordsSkipped { group, topic, partition, from: Some(from), to } => t!(
             cx,
             "Group {group} skipped from offset {from} to {to} in partition {partition} of {topic}",
             group = links.group(group),

@@ -135,6 +135,13 @@ impl Context {
 
     /// Returns the error for a failed request of [`Context::cluster`].
     pub(crate) fn failed(&self, error: &client::ClientError) -> Error {
+        // The broker has answered, with a rejection of all requests.
+        if let client::ClientError::Connect { source, .. } = error
+            && source.kind() == std::io::ErrorKind::Unsupported
+        {
+            return Error::unavailable(t!(self, "Cause: {reason}.", reason = source.to_string()));
+        }
+
         let reason = error.to_string();
         match error.code() {
             Some(code) => Error::kafka(code, t!(self, "Cause: {reason}.", reason = reason.trim_end_matches('.'))),

@@ -210,6 +210,9 @@ pub struct Member {
     /// The name and version of the client library (KIP-511); `None` if the client sent none, or after the coordinator moved.
     pub software: Option<String>,
     /// The principal; `None` after the coordinator moved, until the member commits or joins.
+    /// It travels between brokers, and the console omits it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(skip)]
     pub principal: Option<String>,
     /// The time at which the member joined; `None` after the coordinator moved.
     pub joined_ms: Option<i64>,

@@ -42,7 +42,10 @@ impl GroupMembers {
     pub(super) fn of(group: &Group, query: &MembersQuery) -> GroupMembers {
         let paging = Paging::new(group.members.len(), query.from, query.limit);
         let shown = group.members.iter().zip(0u32..).take(paging.to).skip(paging.from - 1);
-        let assigned = |member: &Member| AssignedMember { member: member.clone(), assignment: BTreeMap::new() };
+        let assigned = |member: &Member| AssignedMember {
+            member: Member { principal: None, ..member.clone() },
+            assignment: BTreeMap::new(),
+        };
         let mut members: BTreeMap<_, _> = shown.map(|(member, index)| (index, assigned(member))).collect();
 
         for (topic, read) in group.partitions() {

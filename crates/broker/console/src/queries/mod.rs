@@ -87,15 +87,16 @@ struct Table {
     compared_as_text: BTreeSet<String>,
     columns: Vec<ResultColumn>,
     #[serde(skip)]
-    ends: Vec<i64>,
+    shown: Shown,
 }
 
-/// What the query of a page has read from a topic. The page's downloads read the same.
+/// What the query of a page has read from a topic. The page's downloads read the same, or fail.
 #[derive(Serialize, Deserialize)]
 struct Shown {
     messages: usize,
     /// See [`read_lines`].
     ends: Vec<i64>,
+    digest: String,
 }
 
 async fn preview(cx: Context, input: Input) -> Result<Answer> {
@@ -142,9 +143,20 @@ async fn export(cx: Context, input: Download, shown: &[Shown]) -> Result<Respons
         Format::Xlsx => (Export::Cells, "xlsx"),
         Format::Parquet => (Export::Parquet, "parquet"),
     };
+    let command = Some(command(&cx, &input.q).to_string());
     let (content, tables) = execute(&cx, input.q, input.newest, shown, move |job| file(job, format)).await?;
-    if tables.iter().zip(shown).any(|(table, shown)| !table.current && table.messages < shown.messages) {
-        return Err(Error::conflict(t!(cx, "Messages were deleted after the query. Run it again.")));
+    for (table, shown) in tables.iter().zip(shown) {
+        if !table.current && table.messages < shown.messages {
+            return Err(Error::conflict(t!(cx, "Messages were deleted after the query. Run it again.")));
+        }
+        if table.messages != shown.messages || table.shown.digest != shown.digest {
+            let text = t!(
+                cx,
+                "Topic {topic} has changed after the query, so the file would differ from the page. Run the query again, or use the command `yeoul sql`.",
+                topic = name(&table.topic)
+            );
+            return Err(Error { command, ..Error::conflict(text) });
+        }
     }
 
     // Only the name of the file can say that messages are missing.
@@ -226,7 +238,7 @@ async fn execute<T: Send + 'static>(
                 gaps: Gaps::new(&lines.rows.misfits, &lines.rows.layout, lines.rows.has_raw_rows()),
                 compared_as_text,
                 columns: columns.into_iter().map(|(name, r#type)| ResultColumn { name, r#type }).collect(),
-                ends: lines.ends,
+                shown: Shown { messages, ends: lines.ends, digest: lines.digest },
             });
             inputs.extend(lines.paths);
         }

@@ -102,7 +102,7 @@ fn form(cx: &Context, text: &str, error: Option<&Error>) -> Markup {
 }
 
 fn result(cx: &Context, text: &str, newest: Option<bool>, answer: &Answer) -> Markup {
-    let shown = answer.tables.iter().map(|table| Shown { messages: table.messages, ends: table.ends.clone() });
+    let shown = answer.tables.iter().map(|table| &table.shown);
     let messages =
         tn!(cx, answer.tables.iter().map(|table| table.messages).sum::<usize>(), "{n} message", "{n} messages");
     let rows = tn!(cx, answer.rows.len(), "{n} row", "{n} rows");

@@ -62,6 +62,12 @@ pub(super) fn reasons(cx: &Context, unavailable: &[Unavailable]) -> Markup {
             (Some(id), None) => {
                 t!(cx, "Broker {id} does not answer. It leads these partitions: {list}.", id = id, list = list)
             }
+            (Some(id), Some(error)) if error == ErrorCode::UnsupportedVersion.name() => t!(
+                cx,
+                "Broker {id} runs Apache Kafka or another version of Yeoul. It leads these partitions: {list}.",
+                id = id,
+                list = list
+            ),
             (Some(id), Some(error)) => {
                 t!(
                     cx,
@@ -179,8 +185,9 @@ async fn list_once(cx: &Context, topic: &Topic, wanted: &[(i32, i64)], isolation
     let leaders = by_leader(cx, topic, wanted.iter().copied(), &mut listed.failures);
     for (leader, wanted, response) in join_all(leaders.into_iter().map(ask)).await {
         let broker = Some(leader);
-        // Each partition counts as unanswered until the response has it.
-        listed.failures.extend(wanted.iter().map(|(partition, _)| (*partition, Failure { broker, error: None })));
+        // Each partition counts as failed until the response has it.
+        let error = response.as_ref().err().and_then(|error| error.code());
+        listed.failures.extend(wanted.iter().map(|(partition, _)| (*partition, Failure { broker, error })));
         for answer in response.into_iter().flat_map(|response| response.topics).flat_map(|topic| topic.partitions) {
             if let error @ Some(_) = error_of(answer.error_code) {
                 listed.failures.insert(answer.partition_index, Failure { broker, error });

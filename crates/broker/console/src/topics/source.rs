@@ -33,7 +33,10 @@ impl Source for Context {
 
     async fn send<R: Request>(&mut self, leader: i32, request: &R) -> Result<R::Response, ClientError> {
         let response = self.inspector().send_within(self.viewer(), leader, request, FETCH_TIMEOUT).await;
-        response.map_err(|_| ClientError::Disconnected(format!("broker {leader}")))
+        response.map_err(|error| match error.code() {
+            Some(code) => ClientError::refused(code),
+            None => ClientError::Disconnected(format!("broker {leader}")),
+        })
     }
 
     fn patience(&self, error: &ClientError) -> Duration {

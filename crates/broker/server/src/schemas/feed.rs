@@ -7,10 +7,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use protocol::messages::{ReadSchemasRequest, ReadSchemasResponse};
+use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use protocol::messages::{FetchRequest, ReadSchemasRequest, ReadSchemasResponse};
+use protocol::records::Batches;
 use protocol::{ErrorCode, Uuid};
 use replica::Replica;
-use storage::{ReadLimit, ReadRequest};
+use storage::{Log, ReadLimit, ReadRequest};
 use tokio::sync::Notify;
 use tokio::time::timeout;
 
@@ -69,6 +71,34 @@ pub(super) async fn read(schemas: &Schemas, from: Bookmark, waits: bool) -> Resu
     schemas.node.ask_node(from.leader, &request, if waits { WAIT_MAX + TIMEOUT } else { TIMEOUT }).await
 }
 
+/// Reads without the help of a leader that lacks ReadSchemas. The result can be outdated.
+pub(super) async fn read_outdated(schemas: &Schemas, from: Bookmark) -> Result<ReadSchemasResponse, ErrorCode> {
+    match schemas.partitions.served.in_any_role(from.topic_id, 0) {
+        Some(replica) => read_log(Arc::clone(&replica.log), from.offset).await,
+        None => fetch(&schemas.node, from).await,
+    }
+}
+
+/// Reads as a consumer, which needs the permission Read.
+async fn fetch(node: &Node, from: Bookmark) -> Result<ReadSchemasResponse, ErrorCode> {
+    let wanted =
+        FetchPartition { fetch_offset: from.offset, partition_max_bytes: READ_BYTES as i32, ..Default::default() };
+    let topic = FetchTopic { topic: registry::TOPIC.to_owned(), topic_id: from.topic_id, partitions: vec![wanted] };
+    let request = FetchRequest { max_bytes: READ_BYTES as i32, topics: vec![topic], ..Default::default() };
+    let topics = node.ask_broker(from.leader, &request).await?.responses;
+    let data = topics.into_iter().flat_map(|topic| topic.partitions).find(|data| data.error_code == 0);
+    let data = data.ok_or(ErrorCode::UnsupportedVersion)?;
+
+    // The response can end with a part of a batch.
+    let (log_start, high_watermark) = (data.log_start_offset, data.high_watermark);
+    let mut batches = data.records.into_bytes();
+    batches.truncate(Batches::new(&batches).map_while(Result::ok).map(|(_, batch)| batch.len()).sum());
+    if batches.is_empty() && from.offset < high_watermark {
+        return Err(ErrorCode::OffsetNotAvailable);
+    }
+    Ok(ReadSchemasResponse { error_code: 0, log_start, high_watermark, is_latest: false, batches })
+}
+
 /// Answers the request of another broker.
 pub(crate) async fn answer(schemas: &Schemas, request: ReadSchemasRequest) -> Result<ReadSchemasResponse, ErrorCode> {
     let ReadSchemasRequest { topic_id, leader_epoch, offset, waits, .. } = request;
@@ -84,10 +114,16 @@ async fn read_here(schemas: &Schemas, from: Bookmark, waits: bool) -> Result<Rea
     let partition = from.partition(&schemas.partitions)?;
     // The high watermark only rises, so the check must precede it.
     let is_latest = partition.check(Replica::check_latest_offset).is_ok();
-    let log = Arc::clone(&partition.log);
+    let portion = read_log(Arc::clone(&partition.log), from.offset).await?;
+    // The next leader's truncation can overtake the read.
+    partition.check_still_leads()?;
+    Ok(ReadSchemasResponse { is_latest, ..portion })
+}
+
+async fn read_log(log: Arc<Log>, offset: i64) -> Result<ReadSchemasResponse, ErrorCode> {
     let log_start = log.local_log_start_offset();
     let high_watermark = log.high_watermark();
-    let offset = from.offset.max(log_start);
+    let offset = offset.max(log_start);
     let mut batches = Bytes::new();
     if offset < high_watermark {
         let request =
@@ -96,10 +132,7 @@ async fn read_here(schemas: &Schemas, from: Bookmark, waits: bool) -> Result<Rea
             move || log.load(log.read(request).map_err(|error| error.code())?.data).map_err(|error| error.code());
         batches = tasks::spawn_blocking(load).await.or(Err(ErrorCode::KafkaStorageError))??.unwrap_or_default();
     }
-
-    // The next leader's truncation can overtake the read.
-    partition.check_still_leads()?;
-    Ok(ReadSchemasResponse { error_code: 0, log_start, high_watermark, is_latest, batches })
+    Ok(ReadSchemasResponse { error_code: 0, log_start, high_watermark, is_latest: false, batches })
 }
 
 async fn await_change(node: &Node, partition: &Partition, offset: i64) {

@@ -118,18 +118,18 @@ fn is_current(node: &Node, position: Bookmark) -> bool {
 
 async fn update(schemas: &Arc<Schemas>, replay: &mut Replay) -> Result<(), Unavailable> {
     let start = locate(&schemas.node, &schemas.node.published())?;
-    let is_latest;
+    let currency;
     // An interrupted load must start again, because compaction can remove the tombstones of the records that it has
     // read.
-    (*replay, is_latest) = match start {
+    (*replay, currency) = match start {
         Some(start) => read_to_end(schemas, replay.continued_at(start)).await?,
-        None => (Replay::default(), true),
+        None => (Replay::default(), Ok(())),
     };
 
     let known = schemas.snapshot();
     let mut state = replay.state.clone();
-    if !is_latest && known.position.is_some_and(|known| known.offset > replay.position.offset) {
-        return Err(ErrorCode::OffsetNotAvailable.into());
+    if currency.is_err() && known.position.is_some_and(|known| known.offset > replay.position.offset) {
+        return Ok(currency?);
     }
 
     state.reserve_ids(writer::saved_id(&schemas.node));
@@ -146,20 +146,23 @@ async fn update(schemas: &Arc<Schemas>, replay: &mut Replay) -> Result<(), Unava
         logged_id: replay.state.highest_id(),
         position: start.map(|_| replay.position),
     }));
-    if is_latest { Ok(()) } else { Err(ErrorCode::OffsetNotAvailable.into()) }
+    Ok(currency?)
 }
 
-/// Also returns [`ReadSchemasResponse::is_latest`].
-async fn read_to_end(schemas: &Schemas, mut replay: Replay) -> Result<(Replay, bool), Unavailable> {
+/// Also returns why the result can lack acknowledged records. It then still has ids that producers need.
+async fn read_to_end(schemas: &Schemas, mut replay: Replay) -> Result<(Replay, Result<(), ErrorCode>), Unavailable> {
     loop {
-        let portion = feed::read(schemas, replay.position, false).await?;
+        let (portion, doubt) = match feed::read(schemas, replay.position, false).await {
+            Err(error @ ErrorCode::UnsupportedVersion) => (feed::read_outdated(schemas, replay.position).await?, error),
+            portion => (portion?, ErrorCode::OffsetNotAvailable),
+        };
         let mut add = || replay.add(&portion);
         let added = if portion.batches.is_empty() { add() } else { long_work::run_blocking(add) };
         added.map_err(|error| {
             Unavailable::now(format_args!("offset {} of _schemas is unreadable: {error}", replay.position.offset))
         })?;
         if replay.position.offset >= portion.high_watermark {
-            return Ok((replay, portion.is_latest));
+            return Ok((replay, if portion.is_latest { Ok(()) } else { Err(doubt) }));
         }
     }
 }

@@ -107,7 +107,9 @@ impl Unavailable {
 impl From<ErrorCode> for Unavailable {
     fn from(error: ErrorCode) -> Unavailable {
         match error {
-            ErrorCode::UnsupportedVersion => Unavailable::now(format_args!("the leader of _schemas {OTHER_VERSION}")),
+            ErrorCode::UnsupportedVersion => Unavailable::lasting(format!(
+                "The schema registry is unavailable: the leader of _schemas {OTHER_VERSION}"
+            )),
             _ => Unavailable::now(format_args!("the topic _schemas has the error {}", error.name())),
         }
     }
@@ -169,7 +171,7 @@ pub(crate) async fn read_as_broker(schemas: &Arc<Schemas>, request: &Request) ->
     long_work::in_turns(outcome, &schemas.turns).await.response
 }
 
-/// Answers a write that another broker has forwarded. The request and the response are JSON.
+/// Answers a write that another broker has forwarded.
 pub(crate) async fn answer_forwarded(
     schemas: &Arc<Schemas>,
     client: Arc<Peer>,

@@ -95,9 +95,13 @@ impl Excerpt {
     pub fn framed_json(&self) -> Option<(u32, String)> {
         let [0, a, b, c, d, b'{' | b'[', ..] = self.bytes[..] else { return None };
         let document = Excerpt { bytes: self.bytes.slice(5..), decoding_error: None, ..*self };
-        let json =
-            document.readable().filter(|json| self.is_cut || serde_json::from_str::<IgnoredAny>(json).is_ok())?;
+        let json = document.readable().filter(|text| self.is_json(text))?;
         Some((u32::from_be_bytes([a, b, c, d]), unescaped(json).into_owned()))
+    }
+
+    /// Whether a text of this excerpt is JSON, as far as it goes.
+    fn is_json(&self, text: &str) -> bool {
+        serde_json::from_str::<IgnoredAny>(text).err().is_none_or(|error| self.is_cut && error.is_eof())
     }
 
     /// Returns the bytes as [`Format::Number`] shows them.
@@ -113,9 +117,8 @@ impl Excerpt {
             Format::Number => number(&self.bytes).map(|number| number.to_string()),
             Format::Hex => None,
         };
-        let is_json = |text: &str| format != Format::Text && text.trim_start().starts_with(['{', '[', '"']);
         match text {
-            Some(text) if is_json(&text) => (unescaped(&text).into_owned(), false),
+            Some(text) if format != Format::Text && self.is_json(&text) => (unescaped(&text).into_owned(), false),
             Some(text) => (text, false),
             None => (hex(&self.bytes), true),
         }
@@ -242,7 +245,12 @@ mod tests {
     fn json_loses_only_the_escapes_that_it_does_not_need() {
         let json = r#"["\uC6B8\uc0b0\ud83d\uDE00 \u002B\/", "\u0022\u005C\\u0041\"\n\u000a", "\ud83d \u12"#;
         let expected = r#"["울산😀 +/", "\"\\\\u0041\"\n\u000a", "\ud83d \u12"#;
-        assert_eq!(shown(json.as_bytes(), Format::Automatic), expected);
+        let cut = |text: &str| Excerpt::new(format!("{text}34\"]").as_bytes(), text.len()).shown(Format::Automatic).0;
+        assert_eq!(cut(json), expected);
+        assert_eq!(shown(br#""\uC6B8""#, Format::Automatic), "\"울\"");
+
+        let line = r"[INFO] open C:\\data\ubeef\/x";
+        assert_eq!([shown(line.as_bytes(), Format::Automatic), cut(line)], [line, line]);
         assert_eq!(shown(json.as_bytes(), Format::Text), json);
         assert_eq!(shown(br"C:\uc6b8\", Format::Automatic), r"C:\uc6b8\");
     }

@@ -6,9 +6,11 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use client::reading::{Batch, Lack, Reading, Snapshot};
+use data_encoding::HEXLOWER;
 use metadata::Topic;
 use protocol::messages::ValueRecord;
 use protocol::records::{RecordRefs, open_batch};
+use sha2::{Digest, Sha256};
 use sql::names::Scope;
 use sql::rows::{Header, Record, Rows};
 use sql::window::Window;
@@ -57,6 +59,8 @@ pub(crate) struct Lines {
     pub undecoded: Option<String>,
     /// The end offset of each partition at the start of the read. It is empty for current values.
     pub ends: Vec<i64>,
+    /// Identifies the messages that are the current values. It is empty for other reads.
+    pub digest: String,
 }
 
 /// Reads as the viewer, up to `bytes_max` of JSON.
@@ -84,6 +88,7 @@ pub(crate) async fn read_lines(
         keyless: 0,
         undecoded: None,
         ends: Vec::new(),
+        digest: String::new(),
     };
 
     let lines = match scope {
@@ -172,6 +177,12 @@ async fn read_current(cx: &Context, run: &Arc<Run>, topic: &Topic, mut lines: Li
     lines.is_pending = list.pending;
     lines.keyless = list.keyless;
     let records = Vec::from_iter(list.rows.into_iter().filter_map(|(_, answer)| answer.record));
+    let mut digest = Sha256::new();
+    for ValueRecord { partition, offset, timestamp, .. } in &records {
+        digest.update(format!("{partition} {offset} {timestamp},"));
+    }
+    lines.digest = HEXLOWER.encode(&digest.finalize());
+
     let decoding = Decoding::new(cx, &topic.name, Output::Row, DURATION_MAX);
     let write = move |step: &mut Step| records.chunks(BATCH_RECORDS).try_for_each(|some| step.write_values(some));
     let step = Step::new(cx, run, topic, &lines, decoding, bytes_max)?.on_thread(write).await?;

@@ -50,7 +50,8 @@ pub enum Event {
     /// An erasure of this number of messages has begun. `erasure` is the id of its receipt.
     RecordsErased { topic: String, messages: usize, erasure: String },
     /// The coordinator has accepted that a group skips the offsets from `from` on, and continues at `to`.
-    RecordsSkipped { group: String, topic: String, partition: i32, from: i64, to: i64 },
+    /// Without an earlier commit, `from` is null.
+    RecordsSkipped { group: String, topic: String, partition: i32, from: Option<i64>, to: i64 },
     /// A client outside of the group has moved its offsets. The group skips and repeats these numbers of messages.
     OffsetsReset { group: String, topic: String, partitions: i32, skipped: i64, repeated: i64 },
     /// Committed offsets were deleted.

@@ -85,7 +85,8 @@ impl PossibleReset {
             let to = commit.committed_offset;
             if !is_skip {
                 moves.entry(topic).or_default().add(from, to, commit.committed_leader_epoch);
-            } else if (0..to).contains(&from) {
+            } else if from.max(0) < to {
+                let from = Some(from).filter(|from| *from >= 0);
                 let partition = commit.partition_index;
                 let event =
                     Event::RecordsSkipped { group: group.clone(), topic: topic.to_owned(), partition, from, to };

@@ -80,7 +80,8 @@ fn the_state_that_brokers_keep_in_settings_is_no_change() {
 
 #[test]
 fn a_repeated_skip_is_one_change_unless_a_reset_lies_between() {
-    let skip = |partition| Event::RecordsSkipped { group: "g".into(), topic: "t".into(), partition, from: 4, to: 5 };
+    let skip =
+        |partition| Event::RecordsSkipped { group: "g".into(), topic: "t".into(), partition, from: Some(4), to: 5 };
     let reset = Event::OffsetsReset { group: "g".into(), topic: "t".into(), partitions: 1, skipped: 0, repeated: 1 };
     let mut notes = Notes::default();
     for event in [skip(0), skip(1), skip(0), reset.clone(), skip(0), skip(0)] {

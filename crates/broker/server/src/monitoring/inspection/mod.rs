@@ -4,7 +4,7 @@
 //! Kafka request that [`Inspector::send`] passes to the normal handlers. ACLs, quotas and the audit trail therefore
 //! apply as to any other client.
 //!
-//! 1. `send` encodes the request, and `api::inspect` runs it with the viewer's principal and address.
+//! 1. `send` encodes the request, and `api::viewers` runs it with the viewer's principal and address.
 //! 2. For another broker, the request travels in the private request RunAsViewer.
 //!    That broker accepts it only from a registered broker.
 //! 3. `monitoring::changes` notes the author of each successful change.

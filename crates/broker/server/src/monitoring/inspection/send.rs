@@ -70,7 +70,16 @@ pub enum SendError {
         node_id: i32,
         /// The cause, in English.
         reason: String,
+        /// The error of another broker. It is `UNSUPPORTED_VERSION` if that broker lacks the requests of this one.
+        code: Option<ErrorCode>,
     },
+}
+
+impl SendError {
+    /// Returns the error with which another broker has rejected the request.
+    pub fn code(&self) -> Option<ErrorCode> {
+        if let SendError::Rejected { code, .. } = self { *code } else { None }
+    }
 }
 
 impl Inspector {
@@ -100,8 +109,11 @@ impl Inspector {
     ) -> Result<R::Response, SendError> {
         let broker = self.broker().ok_or(SendError::NotServing)?;
         let version = version_of::<R>();
-        let frame = encode_request(request, version, CLIENT_ID)
-            .map_err(|error| SendError::Rejected { node_id, reason: error.to_string() })?;
+        let frame = encode_request(request, version, CLIENT_ID).map_err(|error| SendError::Rejected {
+            node_id,
+            reason: error.to_string(),
+            code: None,
+        })?;
         let response = exchange(&broker, viewer, node_id, frame, time_limit).await;
         broker.monitoring.sampler.note_request(R::API_KEY);
         decode_response::<R>(response?, version).map_err(|_| SendError::Unanswered { node_id })
@@ -180,7 +192,7 @@ fn send_error(broker: &Broker, node_id: i32, error: ErrorCode) -> SendError {
         }
         error => error.name().to_owned(),
     };
-    SendError::Rejected { node_id, reason }
+    SendError::Rejected { node_id, reason, code: Some(error) }
 }
 
 pub(super) fn exchange<'a>(
@@ -191,7 +203,7 @@ pub(super) fn exchange<'a>(
     time_limit: Duration,
 ) -> BoxFuture<'a, Result<Bytes, SendError>> {
     let peer = viewer.peer(broker);
-    let rejected = move |reason| SendError::Rejected { node_id, reason };
+    let rejected = move |reason| SendError::Rejected { node_id, reason, code: None };
     Box::pin(async move {
         if node_id != broker.node.id {
             let viewer = forwarded(&peer).map_err(|error| rejected(error.to_string()))?;

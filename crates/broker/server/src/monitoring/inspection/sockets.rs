@@ -12,6 +12,7 @@ use config::HostPort;
 use futures::future::BoxFuture;
 use net::{Acceptor, SocketOptions, Sockets, Stream};
 use protocol::ApiKey;
+use protocol::messages::ApiVersionsRequest;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 
 use super::send::{TIMEOUT, exchange};
@@ -92,6 +93,13 @@ impl Sockets for ViewerSockets {
     fn connect<'a>(&'a self, address: &'a str) -> BoxFuture<'a, io::Result<Stream>> {
         Box::pin(async move {
             let node_id = self.broker_at(address).ok_or(ErrorKind::ConnectionRefused)?;
+            // A closed pipe cannot tell why a broker rejects all requests.
+            let probe = ApiVersionsRequest::default();
+            if let Err(error) = self.inspector.send_within(&self.viewer, node_id, &probe, RETRY_FOR).await {
+                let kind = if error.code().is_some() { ErrorKind::Unsupported } else { ErrorKind::TimedOut };
+                return Err(io::Error::new(kind, error));
+            }
+
             let (client_end, broker_end) = tokio::io::duplex(PIPE_BYTES);
             tokio::spawn(self.clone().serve(node_id, broker_end));
             Ok(Stream::Simulated(Box::new(client_end)))

@@ -30,8 +30,8 @@ async fn restore(node: &Node, replica: &LocalReplica) {
 }
 
 /// Asks the replicas that have all committed records.
-/// Returns an empty snapshot if all have lost theirs, and `None` while one is silent.
-async fn find(node: &Node, replica: &LocalReplica, offset: i64) -> Option<Vec<ProducerEntry>> {
+/// Returns an empty snapshot if all have lost theirs, and `None` while one is silent or has another version.
+pub(super) async fn find(node: &Node, replica: &LocalReplica, offset: i64) -> Option<Vec<ProducerEntry>> {
     let committed = node.quorum.image();
     let partition = committed.image.topics.by_id(replica.id.topic_id)?.partition(replica.id.partition)?;
     let peers = Vec::from_iter(partition.isr.iter().chain(partition.elr.iter()).copied().filter(|id| *id != node.id));

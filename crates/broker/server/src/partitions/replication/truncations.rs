@@ -15,7 +15,7 @@ use futures::future::join_all;
 use protocol::ErrorCode;
 use storage::{AppendError, Log, StorageError};
 
-use super::LocalReplica;
+use super::{LocalReplica, history};
 use crate::log_dirs::directories::OpenDirectory;
 use crate::node::{Node, Phase, Retry};
 use crate::partitions::scrub::peer_reads;
@@ -60,11 +60,11 @@ pub(super) fn start(node: &Arc<Node>, leader: i32, truncations: TruncationReques
 }
 
 /// Checks that the leader is whole, because the follower can have the last copy of a damaged record.
-/// Apache Kafka cannot tell.
+/// Apache Kafka cannot tell. A leader with another version of Yeoul can tell after its upgrade.
 async fn verify_leader(node: &Node, leader: i32, replica: &LocalReplica) -> Result<(), ErrorCode> {
     let log = replica.log();
     match peer_reads::verify(node, leader, replica.id, log.local_log_start_offset()..log.acknowledged_end()).await {
-        Err(ErrorCode::UnsupportedVersion) => Ok(()),
+        Err(ErrorCode::UnsupportedVersion) if peer_reads::is_apache_kafka(node, leader) => Ok(()),
         verified => verified,
     }
 }
@@ -133,6 +133,9 @@ async fn take_without_base_snapshot(
 
 /// Stores the producers of the records below `offset`, which a replica is about to skip. As a leader, it would
 /// otherwise append their retries. Does nothing after the leader epoch.
+///
+/// In an upgrade, only replicas of this version can send them. Without one, a reassignment waits, because it can remove
+/// the replicas that have them. Another replica continues and asks again later, because the upgrade waits for it.
 pub(super) async fn copy_base_snapshot(
     node: &Node,
     leader: i32,
@@ -141,20 +144,34 @@ pub(super) async fn copy_base_snapshot(
     offset: i64,
 ) -> Result<(), ErrorCode> {
     let snapshot = match peer_reads::base_snapshot(node, leader, replica.id, offset).await {
+        Err(error @ ErrorCode::UnsupportedVersion) => history::find(node, replica, offset).await.ok_or(error),
+        snapshot => snapshot,
+    };
+    let snapshot = match snapshot {
         _ if !replica.is_in_epoch(leader_epoch) => return Ok(()),
         Ok(snapshot) if snapshot.is_empty() => return Ok(()),
-        snapshot => snapshot?,
+        Err(ErrorCode::UnsupportedVersion) if !is_being_added(node, replica) => None,
+        snapshot => Some(snapshot?),
     };
 
     let log = replica.log();
     let is_witness = node.is_witness();
-    let store =
-        move || if is_witness { log.store_history(snapshot) } else { log.prepare_full_truncation(offset, snapshot) };
+    let store = move || match snapshot {
+        None => log.postpone_history(),
+        Some(snapshot) if is_witness => log.store_history(snapshot),
+        Some(snapshot) => log.prepare_full_truncation(offset, snapshot),
+    };
     let stored = tasks::spawn_blocking(store).await.unwrap_or(Err(StorageError::Closed));
     if let Some(error) = stored.as_ref().err().filter(|error| !matches!(error, StorageError::Closed)) {
         tracing::warn!(%error, "the follower stays out of sync until it can store the producers of the records that it skips");
     }
     stored.map_err(|error| error.code())
+}
+
+fn is_being_added(node: &Node, replica: &LocalReplica) -> bool {
+    let committed = node.quorum.image();
+    let partition = committed.image.topics.by_id(replica.id.topic_id).and_then(|it| it.partition(replica.id.partition));
+    partition.is_some_and(|partition| partition.adding_replicas.contains(&node.id))
 }
 
 /// Returns whether the truncation can begin. Blocks on disk I/O.

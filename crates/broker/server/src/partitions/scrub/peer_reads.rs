@@ -42,7 +42,14 @@ fn requested(served: &ServedPartitions, at: LogPosition) -> Result<(Arc<Partitio
     Ok((served.in_any_role(at.topic_id, at.partition).ok_or(ErrorCode::NotLeaderOrFollower)?, at.offset))
 }
 
-/// Returns [`storage::Log::base_snapshot_at`] of another replica. A broker without this request has none.
+/// Whether a broker has none of Yeoul's features. Another version of Yeoul can lack the same requests as Apache Kafka.
+pub(crate) fn is_apache_kafka(node: &Node, broker: i32) -> bool {
+    let committed = node.quorum.image();
+    let registration = committed.image.cluster.broker(broker);
+    registration.is_some_and(|known| known.features.iter().all(|feature| !feature.name.starts_with("yeoul.")))
+}
+
+/// Returns [`storage::Log::base_snapshot_at`] of another replica. Apache Kafka has none.
 pub(crate) async fn base_snapshot(
     node: &Node,
     broker: i32,
@@ -51,7 +58,7 @@ pub(crate) async fn base_snapshot(
 ) -> Result<Vec<ProducerEntry>, ErrorCode> {
     let request = ReadBaseSnapshotRequest { sender: node.proof(), position: position(id, at) };
     match node.ask_node(broker, &request, TIMEOUT).await {
-        Err(ErrorCode::UnsupportedVersion) => Ok(Vec::new()),
+        Err(ErrorCode::UnsupportedVersion) if is_apache_kafka(node, broker) => Ok(Vec::new()),
         response => producer_snapshot::decode(&response?.snapshot).or(Err(ErrorCode::CorruptMessage)),
     }
 }

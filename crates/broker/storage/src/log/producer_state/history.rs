@@ -61,6 +61,16 @@ impl Log {
         Ok(())
     }
 
+    /// Notes that the log [lacks its history](Log::lacks_history), before it skips records. Blocks on disk I/O.
+    ///
+    /// # Errors
+    /// A disk error, or `Closed` after a deletion.
+    pub fn postpone_history(&self) -> Result<(), StorageError> {
+        self.segments.store_file(&self.dir().join(names::PRODUCER_HISTORY), &[])?;
+        self.segments.partition_dir().lacks_history.store(true, Ordering::Release);
+        Ok(())
+    }
+
     /// Returns the ids of the current producers that the history has too.
     pub(super) fn producers_with_history(&self) -> HashSet<i64> {
         if self.producer_count() == 0 {
