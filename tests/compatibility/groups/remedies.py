@@ -71,7 +71,12 @@ def test_the_reset_of_a_share_group_counts_all_records_after_the_new_offsets(bro
 
     printed = output(broker, "share-groups --reset-offsets --group others --topic jobs --to-earliest --dry-run")
 
-    assert "finished or not: 3." in printed
+    assert "finished or not: 3. Unread records to skip: 0." in printed
+    printed = output(
+        broker,
+        "share-groups --reset-offsets --group others --topic jobs --to-datetime 2200-01-01T00:00:00.000 --dry-run",
+    )
+    assert "finished or not: 0. Unread records to skip: up to 3." in printed
 
 
 def test_the_tools_and_the_log_name_the_command_that_enables_a_feature(tmp_path):

@@ -141,7 +141,7 @@ def test_after_the_start_of_the_log_is_deleted_only_the_remaining_records_count(
     later = put(stock, delivery(pen=1))
     # DeleteRecords refuses a compacted topic, unless it can also delete.
     cluster.yeoul("topics", "alter", stock.name, "--config", "yeoul.put.enable=false", "--execute")
-    cluster.yeoul("topics", "alter", stock.name, "--config", "cleanup.policy=compact,delete", "--execute")
+    cluster.yeoul("topics", "alter", stock.name, "--config", "cleanup.policy=compact,delete")
     topics = [{"name": stock.name, "partitions": [{"partition_index": 0, "offset": 2}]}]
     cluster[1].ask("DeleteRecords", 2, {"topics": topics, "timeout_ms": 30_000})
 

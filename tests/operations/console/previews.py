@@ -71,7 +71,7 @@ def test_each_preview_names_each_group_of_each_kind_also_without_a_commit(topics
 
         expected |= {group: f"up to {count}" for group, count in exact.items()}
         page = browser.get("/topics/orders/settings/retention.ms?value=8&unit=hours")
-        output = run(broker, f"topics alter orders --config retention.ms={8 * HOUR_MS}")
+        output = run(broker, f"topics alter orders --config retention.ms={8 * HOUR_MS} --dry-run")
         assert unread_on_page(page) == unread_in_output(output) == expected
         assert topics.config("orders", "retention.ms") == "604800000"
 
@@ -91,6 +91,8 @@ def test_a_count_omits_markers_and_an_aborted_message_makes_it_an_upper_limit(to
 
     topics.browser.get("/topics/ledger/delete-messages?offset=4").says("Delete 2 messages")
     topics.browser.get("/topics/ledger/delete-messages?before=now").says("Delete up to 3 messages")
+    # The limit is enough for the three messages, but not with their markers.
+    assert "up to 1 record" in run(topics.broker, "topics alter ledger --config retention.bytes=300 --dry-run")
     assert "Would delete 2 records" in run(topics.broker, "delete-records ledger --before-offset 4")
     assert run(topics.broker, "delete-records ledger --before-offset 4 --execute") == "Deleted 2 records.\n"
     assert topics.starts("ledger", 1) == [4]
@@ -105,7 +107,7 @@ def test_the_preview_of_a_retention_honors_arrivals_defaults_and_the_sizes_of_me
 
     topics.create("archive", retention_ms=-1, yeoul_retention_arrival_enable="false")
     topics.append("archive", [(1000, None, b"x")] * 100)
-    output = run(topics.broker, "topics alter archive --delete-config retention.ms")
+    output = run(topics.broker, "topics alter archive --delete-config retention.ms --dry-run")
     assert "from -1 to 604800000.\nWould delete up to 100 records of 100" in output
 
     topics.append("archive", [(1000, None, bytes(50_000))])
@@ -121,7 +123,7 @@ def test_a_confirmation_fails_if_a_group_would_lose_more_but_not_for_new_message
     whole = browser.get("/topics/jobs/delete")
     commit(topics.broker, "workers", {("jobs", 0): 5})
 
-    failed = browser.submit(whole, "Delete topic and 10 messages", 409, name="jobs").says("workers would lose more")
+    failed = browser.submit(whole, "Delete topic", 409, name="jobs").says("workers would lose more")
     assert failed.page.one("input", name="name")["value"] == "jobs"
     failed = browser.submit(preview, "Delete 8 messages", 409).says("Deletes 3 messages that workers has not read.")
     assert failed.page.one("input", name="offset")["value"] == "8"
@@ -130,6 +132,68 @@ def test_a_confirmation_fails_if_a_group_would_lose_more_but_not_for_new_message
     topics.append("jobs", [(1000, None, b"later")])
     browser.submit(failed, "Delete 8 messages")
     assert topics.starts("jobs", 1) == [8]
+
+
+def test_a_confirmation_fails_if_new_messages_bring_a_loss_where_the_preview_showed_none(topics):
+    browser = topics.browser
+    topics.create("bills")
+    empty = browser.get("/topics/bills/delete").says("all messages that arrive after this preview")
+    limit = browser.get("/topics/bills/settings/retention.bytes?value=1000").says("Deletes no messages now.")
+    topics.append("bills", [(1000, None, bytes(2000))])
+
+    browser.submit(limit, "Change setting", 409).says("Deletes up to 1 of 1 messages.", "keeps deleting")
+    browser.submit(empty, "Delete topic", 409, name="bills").says("Deletes 1 of 1 messages.")
+
+    commit(topics.broker, "billing", {("bills", 0): 1})
+    all_read = browser.get("/topics/bills/delete")
+    topics.append("bills", [(1000, None, b"unread")])
+    named = browser.submit(all_read, "Delete topic", 409, name="bills").says("1 message that billing has not read.")
+
+    topics.append("bills", [(1000, None, b"steady traffic")])
+    browser.submit(named, "Delete topic", name="bills")
+
+
+@pytest.mark.parametrize("setting", ["min.compaction.lag.ms", "delete.retention.ms"])
+def test_an_earlier_compaction_has_a_preview(topics, setting):
+    name = setting.replace(".", "-")
+    topics.create(name, cleanup_policy="compact", **{setting: 2 * HOUR_MS})
+    topics.append(name, [(int(time.time() * 1000), b"pen", None)] * 10)
+    alter = f"topics alter {name} --dry-run --config {setting}="
+
+    assert "Would delete up to 10 records" in run(topics.broker, f"{alter}{HOUR_MS}")
+    assert "Would delete" not in run(topics.broker, f"{alter}{3 * HOUR_MS}")
+
+
+def test_a_command_changes_a_setting_at_once_also_if_that_deletes_records(topics):
+    fill(topics, "scratch")
+    run(topics.broker, "topics alter scratch --config retention.bytes=1 --config yeoul.get.enable=false")
+    assert topics.config("scratch", "retention.bytes") == "1"
+
+
+def test_a_reset_counts_the_records_that_a_group_without_a_commit_skips(topics):
+    fill(topics, "backlog")
+    assert "to skip: up to 10." in run(topics.broker, "groups reset-offsets fresh --topic backlog --to-latest")
+
+
+def test_a_change_without_a_preview_needs_only_its_own_permission(tmp_path):
+    login = tmp_path / "alice.properties"
+    login.write_text(
+        "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.jaas.config=org.apache.kafka.common.security.plain."
+        'PlainLoginModule required username="alice" password="alice-secret";'
+    )
+    with console_broker(SETTINGS, has_logins=True) as broker, Client(broker.port) as admin:
+        topics = Topics(broker, None)
+        fill(topics, "inbox")
+        flags = "--bootstrap-server", f"127.0.0.1:{broker.login_port}", "--command-config", login
+        alter = "topics", "alter", "inbox", "--config", "retention.bytes=1", *flags
+        admin.set_acls(acl("alice", "ALTER_CONFIGS", "TOPIC", "inbox"))
+
+        assert "preview needs Describe" in yeoul(*alter, "--dry-run", code=1).stderr
+        yeoul(*alter)
+        assert topics.config("inbox", "retention.bytes") == "1"
+
+        admin.set_acls(acl("alice", "DELETE", "TOPIC", "inbox"))
+        yeoul("topics", "delete", "inbox", "--execute", *flags)
 
 
 def test_a_growth_fails_after_another_one_and_a_compacted_topic_is_offered_the_growth_that_it_accepts(topics):

@@ -52,9 +52,10 @@ pub(crate) fn length(offsets: &Range<i64>) -> u64 {
     offsets.end.saturating_sub(offsets.start).max(0).unsigned_abs()
 }
 
-/// A batch with messages.
+/// A batch.
 #[derive(Debug)]
 struct Run {
+    /// Empty for a batch without messages, whose bytes still count for a size limit.
     offsets: Range<i64>,
     /// Whether each offset has a message that each consumer gets, whatever its isolation level.
     is_exact: bool,
@@ -100,11 +101,11 @@ impl Tally {
                 let header = &batch.header;
                 let bytes = batch.bytes.len();
                 bytes_left = bytes_left.checked_sub(bytes)?;
-                if !header.is_control() && header.records_count > 0 {
-                    let offsets = batch.offsets.start.max(header.base_offset)..batch.offsets.end;
-                    let is_exact = batch.is_visible() && header.records_count > header.last_offset_delta;
-                    tally.partitions.get_mut(&batch.partition)?.1.push(Run { offsets, is_exact, bytes });
-                }
+                let has_messages = !header.is_control() && header.records_count > 0;
+                let start = if has_messages { batch.offsets.start.max(header.base_offset) } else { batch.offsets.end };
+                let is_exact = batch.is_visible() && header.records_count > header.last_offset_delta;
+                let run = Run { offsets: start..batch.offsets.end, is_exact, bytes };
+                tally.partitions.get_mut(&batch.partition)?.1.push(run);
             }
         }
 

@@ -46,6 +46,6 @@ pub fn for_missing<'a>(name: &str, existing: impl IntoIterator<Item = &'a str>, 
 }
 
 /// Identifies the facts of a plan, so that a confirmation can carry it.
-pub(crate) fn fingerprint(facts: &impl std::fmt::Debug) -> String {
+pub fn fingerprint(facts: &impl std::fmt::Debug) -> String {
     protocol::records::key_hash(protocol::Uuid::ZERO, format!("{facts:?}").as_bytes()).to_string()
 }

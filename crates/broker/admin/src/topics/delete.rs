@@ -67,24 +67,19 @@ fn is_protected(name: &str, topic: &Topic, settings: &Settings) -> bool {
     }
 }
 
-/// Deletes the topic. Returns the time until which the store keeps a copy, in milliseconds since 1970.
-pub async fn apply(cluster: &mut Cluster, plan: &Plan) -> Result<Option<i64>, Failure> {
-    find_planned(cluster, &plan.topic, plan.topic_id).await?;
-    plan.loss.check_groups(cluster, &plan.topic).await?;
-    // Before Kafka 2.8, topics have no ids.
-    if plan.topic_id == Uuid::ZERO {
-        cluster.delete_topics(std::slice::from_ref(&plan.topic)).await?;
-        return Ok(None);
-    }
+/// Deletes the topic, also the messages that have arrived after the plan.
+pub async fn apply(cluster: &mut Cluster, previewed: &Plan) -> Result<(), Failure> {
+    find_planned(cluster, &previewed.topic, previewed.topic_id).await?;
+    previewed.loss.check_arrivals(&plan(cluster, &previewed.topic).await?.loss)?;
+    previewed.loss.check_groups(cluster, &previewed.topic).await?;
 
-    let topics = vec![DeleteTopicState { name: None, topic_id: plan.topic_id }];
+    let topics = vec![DeleteTopicState { name: None, topic_id: previewed.topic_id }];
     let timeout_ms = cluster.options().request_timeout.as_millis().try_into().unwrap_or(i32::MAX);
-    let request = DeleteTopicsRequest { topics, timeout_ms, include_deadlines: true, ..Default::default() };
+    let request = DeleteTopicsRequest { topics, timeout_ms, ..Default::default() };
     let result = cluster.current_connection().await?.call(&request).await?.responses.pop();
     let result = result.ok_or(ClientError::refused(ErrorCode::UnknownServerError))?;
     if result.error_code == ErrorCode::TopicDeletionDisabled.code() {
         check(result.error_code, Some("The controller has delete.topic.enable=false".to_owned()))?;
     }
-    check(result.error_code, result.error_message)?;
-    Ok(Some(result.kept_until_ms).filter(|ms| *ms > 0))
+    Ok(check(result.error_code, result.error_message)?)
 }

@@ -51,6 +51,8 @@ pub struct GroupLoss {
     /// In a partition without a commit, all deleted messages count.
     #[serde(flatten)]
     pub count: Count,
+    #[serde(skip)]
+    is_active: bool,
 }
 
 /// All that decides a loss.
@@ -93,7 +95,7 @@ impl Survey {
         let mut unread_offsets = BTreeMap::new();
         for (id, reader) in &self.readers.groups {
             let count = offsets.iter().map(|(partition, deleted)| self.unread(reader, *partition, deleted)).sum();
-            groups.push(GroupLoss { group: id.clone(), count });
+            groups.push(GroupLoss { group: id.clone(), count, is_active: reader.is_active });
             unread_offsets.insert(id.clone(), count_unread_offsets(reader, &offsets));
         }
         groups.retain(|loss| loss.count.messages > 0);
@@ -153,6 +155,17 @@ impl Loss {
             loss.count = Count::up_to(loss.count.messages);
         }
         self
+    }
+
+    /// Fails if new messages have brought a loss where this one has none. A group with members is exempt, because its
+    /// lag comes and goes, so that no preview would hold.
+    pub(super) fn check_arrivals(&self, now: &Loss) -> Result<(), Failure> {
+        let named = BTreeSet::from_iter(self.groups.iter().map(|it| &it.group));
+        match now.groups.iter().find(|it| !it.is_active && !named.contains(&it.group)) {
+            Some(unnamed) => refuse(Refusal::FurtherLoss { group: unnamed.group.clone() }),
+            None if now.is_possible() && !self.is_possible() => refuse(Refusal::Changed),
+            None => Ok(()),
+        }
     }
 
     /// Fails if a new group, or one that has moved backward, would now lose more than this loss says.

@@ -6,12 +6,13 @@ use std::ops::Range;
 use client::reading::{Remote, Source};
 use client::{ClientError, Cluster, OffsetSpec};
 use config::keys::topic::{
-    MAX_MESSAGE_BYTES, REMOTE_STORAGE_ENABLE, RETENTION_BYTES, RETENTION_MS, YEOUL_GET_ENABLE,
-    YEOUL_RETENTION_ARRIVAL_ENABLE,
+    DELETE_RETENTION_MS, MAX_MESSAGE_BYTES, MIN_COMPACTION_LAG_MS, REMOTE_STORAGE_ENABLE, RETENTION_BYTES,
+    RETENTION_MS, YEOUL_GET_ENABLE, YEOUL_RETENTION_ARRIVAL_ENABLE,
 };
 use protocol::messages::FetchRequest;
 use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use protocol::messages::fetch_response::ArrivalSpan;
+use protocol::{ApiError, ErrorCode};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tier::retention::Limits;
@@ -21,6 +22,8 @@ use super::loss::{Loss, Survey};
 use super::settings::Settings;
 use super::{find, in_time};
 use crate::Count;
+
+const NEEDS_DESCRIBE: &str = "This preview needs Describe on the topic. The change itself needs only AlterConfigs.";
 
 /// The messages that are too old by their timestamps, but have arrived too recently to expire.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize, JsonSchema)]
@@ -69,14 +72,18 @@ pub(super) async fn loss(
 ) -> Result<Option<(Loss, Option<Held>)>, ClientError> {
     let limits = tighter(limits(after), limits(before));
     let ends_tier = before.get(REMOTE_STORAGE_ENABLE) == Some(true) && after.get(REMOTE_STORAGE_ENABLE) != Some(true);
-    if limits.ms.is_none() && limits.bytes.is_none() && !ends_tier && !starts_compaction(before, after) {
+    // A default that the user may not read is `None`, and so counts as lower.
+    let is_sooner = [MIN_COMPACTION_LAG_MS, DELETE_RETENTION_MS].into_iter().any(|it| after.get(it) < before.get(it));
+    let compacts_more = starts_compaction(before, after) || (after.has_policy("compact") && is_sooner);
+    if limits.ms.is_none() && limits.bytes.is_none() && !ends_tier && !compacts_more {
         return Ok(None);
     }
 
-    let topic = find(cluster, name).await?;
+    let denied = ClientError::from(ApiError::new(ErrorCode::TopicAuthorizationFailed, NEEDS_DESCRIBE));
+    let topic = find(cluster, name).await.map_err(|error| if error.is_denied() { denied } else { error })?;
     let mut extents = Extents::list(cluster, &topic, |_| true).await;
     let mut starts = BTreeMap::new();
-    if starts_compaction(before, after) {
+    if compacts_more {
         starts = extents.ends();
     } else if ends_tier {
         starts = extents.find(cluster, OffsetSpec::EarliestLocal).await;

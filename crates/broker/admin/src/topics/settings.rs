@@ -2,7 +2,7 @@
 
 use client::{ClientError, Cluster, ConfigResource, ConfigResourceType};
 use config::keys::topic::{
-    CLEANUP_POLICY, REMOTE_LOG_DELETE_ON_DISABLE, REMOTE_STORAGE_ENABLE, RETENTION_BYTES, RETENTION_MS,
+    CLEANUP_POLICY, DELETE_RETENTION_MS, MIN_COMPACTION_LAG_MS, REMOTE_STORAGE_ENABLE, RETENTION_BYTES, RETENTION_MS,
     YEOUL_GET_ENABLE, YEOUL_PUT_ENABLE, YEOUL_RETENTION_ARRIVAL_ENABLE,
 };
 use config::keys::{OfTopic, ValueType};
@@ -11,11 +11,13 @@ use protocol::Uuid;
 use serde::{Deserialize, Serialize};
 
 use super::retention::{self, Held};
-use super::{Failure, Loss, Refusal, Topic, find, find_planned, in_time, refuse};
+use super::{Failure, Loss, Refusal, Topic, find, in_time, refuse};
 
 /// The settings that decide what a change deletes.
-const DECIDING: [&str; 7] = [
+const DECIDING: [&str; 9] = [
     CLEANUP_POLICY.name,
+    DELETE_RETENTION_MS.name,
+    MIN_COMPACTION_LAG_MS.name,
     REMOTE_STORAGE_ENABLE.name,
     RETENTION_BYTES.name,
     RETENTION_MS.name,
@@ -109,20 +111,21 @@ pub struct Plan {
     pub lasting_losses: Vec<LastingLoss>,
 }
 
-impl Plan {
-    /// Whether a command applies the plan only with `--execute`.
-    pub fn needs_confirmation(&self) -> bool {
-        let deletes = self.held.is_some() || self.loss.as_ref().is_some_and(Loss::is_possible);
-        // This setting is Kafka's own confirmation.
-        let is_confirmed = self.changes.iter().any(|(name, _)| name == REMOTE_LOG_DELETE_ON_DISABLE.name)
-            && self.changes.iter().all(|(name, _)| name.starts_with("remote."));
-        !self.lasting_losses.is_empty() || (deletes && !is_confirmed)
+/// Whether the changes cause a [`LastingLoss`]. It reads the settings only if one of the changes can.
+pub async fn is_lasting(
+    cluster: &mut Cluster,
+    topic: &str,
+    changes: &[(String, Option<String>)],
+) -> Result<bool, ClientError> {
+    for (name, value) in changes {
+        if [YEOUL_PUT_ENABLE.name, YEOUL_GET_ENABLE.name].contains(&name.as_str())
+            && value.as_deref().and_then(bool::from_text) != Some(true)
+            && bool::from_text(&cluster.topic_setting(topic, name).await?) == Some(true)
+        {
+            return Ok(true);
+        }
     }
-}
-
-/// Whether a change can be a [`LastingLoss`].
-pub fn can_last(setting: &str, value: Option<&str>) -> bool {
-    [YEOUL_PUT_ENABLE.name, YEOUL_GET_ENABLE.name].contains(&setting) && value.and_then(bool::from_text) != Some(true)
+    Ok(false)
 }
 
 /// Lets the controller check the changes, and returns their effects. `defaults` are the values that a topic inherits,
@@ -133,7 +136,7 @@ pub async fn plan(
     changes: &[(String, Option<String>)],
     defaults: &Overrides,
     now_ms: i64,
-) -> Result<Plan, Failure> {
+) -> Result<Plan, ClientError> {
     cluster.validate_configs(&resource(topic), changes).await?;
     let topic_id = match in_time(find_published(cluster, topic)).await {
         Err(error) if error.is_denied() => None,
@@ -210,17 +213,16 @@ async fn inherited(cluster: &mut Cluster, name: &str) -> Option<String> {
 }
 
 /// Changes the settings.
-pub async fn apply(cluster: &mut Cluster, plan: &Plan) -> Result<(), Failure> {
-    if let Some(loss) = &plan.loss {
-        loss.check_groups(cluster, &plan.topic).await?;
-    }
-    if let Some(id) = plan.topic_id {
-        find_planned(cluster, &plan.topic, id).await?;
-    }
-    if Settings::read(cluster, &plan.topic).await?.basis(&plan.changes) != plan.from {
+pub async fn apply(cluster: &mut Cluster, previewed: &Plan, now_ms: i64) -> Result<(), Failure> {
+    let now = plan(cluster, &previewed.topic, &previewed.changes, &previewed.to, now_ms).await?;
+    if (now.topic_id, &now.from) != (previewed.topic_id, &previewed.from) {
         return refuse(Refusal::Changed);
     }
-    Ok(cluster.alter_configs(&resource(&plan.topic), &plan.changes).await?)
+    if let Some((loss, new)) = previewed.loss.as_ref().zip(now.loss.as_ref()) {
+        loss.check_arrivals(new)?;
+        loss.check_groups(cluster, &now.topic).await?;
+    }
+    Ok(cluster.alter_configs(&resource(&now.topic), &now.changes).await?)
 }
 
 fn resource(topic: &str) -> ConfigResource {

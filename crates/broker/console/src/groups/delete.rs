@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use admin::Count;
 use admin::groups::{Failure, Refusal, deletion};
+use admin::{Count, fingerprint};
 use diagnostics::GroupType;
 
-use super::{cluster, digest, errors};
+use super::{cluster, errors};
 use crate::prelude::*;
 
 /// The number of topics that the preview names.
@@ -67,7 +67,7 @@ async fn effects(cx: &Context, plan: deletion::Plan, applied: bool) -> Result<Gr
         group_type: group.group_type,
         members: group.members,
         partitions: group.offsets.len(),
-        offsets_digest: digest(&group.offsets),
+        offsets_digest: fingerprint(&group.offsets),
         topics: plan.topics,
         messages_behind: plan.unread.map(|count| count.messages),
         is_exact: plan.unread.is_some_and(|count| count.is_exact),
@@ -86,7 +86,7 @@ pub(super) async fn execute(cx: Context, query: DeleteGroupQuery) -> Result<Grou
     let cluster = &mut cluster(&cx)?;
     let plan = deletion::plan(cluster, cx.name()).await.map_err(failed)?;
     plan.group.check_empty().map_err(failed)?;
-    if query.offsets_digest.is_some_and(|previewed| previewed != digest(&plan.group.offsets)) {
+    if query.offsets_digest.is_some_and(|previewed| previewed != fingerprint(&plan.group.offsets)) {
         return Err(failed(Failure::Refused(Refusal::Outdated)));
     }
     if !query.dry_run {
@@ -183,7 +183,7 @@ mod tests {
     #[test]
     fn each_change_of_the_offsets_changes_the_digest() {
         let of = |offsets: &[(&str, i32, i64)]| {
-            digest(
+            fingerprint(
                 &offsets
                     .iter()
                     .map(|&(topic, partition, offset)| (TopicPartition::new(topic, partition), offset))

@@ -15,9 +15,6 @@ mod reset_form;
 mod reset_page;
 mod skip;
 
-use data_encoding::HEXLOWER;
-use sha2::{Digest, Sha256};
-
 use crate::prelude::*;
 
 /// Adds the pages and their JSON.
@@ -56,9 +53,4 @@ fn cluster(cx: &Context) -> Result<client::Cluster> {
         return Err(errors::not_found(cx));
     }
     Ok(cx.cluster())
-}
-
-/// Identifies a part of a plan in a form.
-fn digest(part: &impl std::fmt::Debug) -> String {
-    HEXLOWER.encode(&Sha256::digest(format!("{part:?}")))
 }

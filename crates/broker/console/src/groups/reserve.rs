@@ -1,9 +1,9 @@
 //! Previews and stores the reservation of a group, like `yeoul groups reserve --adopt`.
 
-use admin::Failure;
 use admin::groups::reservation::{self, Change, Mode, Plan, Refusal};
+use admin::{Failure, fingerprint};
 
-use super::{cluster, digest, errors};
+use super::{cluster, errors};
 use crate::prelude::*;
 
 /// The number of rejected members that the preview names.
@@ -73,7 +73,7 @@ pub(super) async fn preview(cx: Context, form: Form) -> Result<Response> {
     let needed = [(Operation::AlterConfigs, ResourceType::Group, cx.name())];
     let fields = html! {
         @for (key, value) in form.fields() { input type="hidden" name=(key) value=(value); }
-        input type="hidden" name="rejected" value=(digest(&plan.rejected_clients()));
+        input type="hidden" name="rejected" value=(fingerprint(&plan.rejected_clients()));
         @if rejected.is_empty() { button.main { (t!(cx, "Reserve group")) } } @else {
             button.delete { (tn!(cx, rejected.len(), "Reserve group and reject {n} member", "Reserve group and reject {n} members")) }
         }
@@ -99,7 +99,7 @@ pub(super) async fn preview(cx: Context, form: Form) -> Result<Response> {
 pub(super) async fn confirm(cx: Context, form: Form) -> Result<Response> {
     cx.require(Operation::AlterConfigs, ResourceType::Group, cx.name())?;
     let plan = plan(&cx, &form).await?;
-    if digest(&plan.rejected_clients()) != form.rejected {
+    if fingerprint(&plan.rejected_clients()) != form.rejected {
         return Err(failed(&cx, Failure::Refused(Refusal::Outdated)));
     }
     reservation::apply(&mut cx.cluster(), &plan).await.map_err(|failure| failed(&cx, failure))?;

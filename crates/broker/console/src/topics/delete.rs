@@ -6,7 +6,7 @@ use metadata::Topic;
 
 use super::create::until_published;
 use super::header::{find, find_previewed, sampled};
-use super::loss::{Confirmation, amount, confirm, effects, failed, preview};
+use super::loss::{Confirmation, confirm, effects, failed, preview};
 use super::messages::is_internal;
 use crate::prelude::*;
 
@@ -137,6 +137,7 @@ fn confirmation(cx: &Context, deletion: &TopicDeletion, typed: &str, error: Opti
     let effects = html! {
         li.critical { b { (size) } @if deletion.kept_ms == 0 { " " (t!(cx, "You cannot undo this.")) } }
         @if plan.loss.is_possible() { (effects(cx, &plan.loss)) }
+        li { (t!(cx, "Also deletes all messages that arrive after this preview, read or not.")) }
         @if deletion.kept_ms > 0 {
             li { (t!(cx, "The store keeps the messages up to the last upload for {duration}. `yeoul backup restore` brings them back.", duration = cx.duration(deletion.kept_ms))) }
         }
@@ -163,12 +164,7 @@ fn confirmation(cx: &Context, deletion: &TopicDeletion, typed: &str, error: Opti
 
     let controls = html! {
         (ui::input(t!(cx, "Type the name of the topic"), "name", typed, error).required().attribute("autocomplete", "off"))
-        button.delete {
-            // The count would omit the partitions without an answer.
-            @if plan.loss.count.messages == 0 || !plan.loss.unavailable.is_empty() { (t!(cx, "Delete topic")) } @else {
-                (t!(cx, "Delete topic and {messages}", messages = amount(cx, plan.loss.count)))
-            }
-        }
+        button.delete { (t!(cx, "Delete topic")) }
     };
     html! {
         (ui::form_error(error))

@@ -10,11 +10,7 @@ use crate::prelude::*;
 
 /// Returns `898 messages` or `up to 898 messages`.
 pub(super) fn amount(cx: &Context, count: Count) -> Markup {
-    if count.is_exact {
-        tn!(cx, count.messages, "{n} message", "{n} messages")
-    } else {
-        tn!(cx, count.messages, "up to {n} message", "up to {n} messages")
-    }
+    tn!(cx, amount: count, "{n} message", "{n} messages")
 }
 
 /// Returns the items for a list of effects.

@@ -149,7 +149,8 @@ async fn plan(cx: &Context, setting: &Setting, value: Option<&str>) -> Result<Pl
 
     let changes = [(setting.name.to_owned(), value.map(str::to_owned))];
     let defaults = [(setting.name.to_owned(), effective(cx, &Overrides::new(), setting))].into();
-    settings::plan(&mut cx.cluster(), cx.name(), &changes, &defaults, cx.now_ms).await.map_err(|it| not_changed(cx, it))
+    let plan = settings::plan(&mut cx.cluster(), cx.name(), &changes, &defaults, cx.now_ms).await;
+    plan.map_err(|error| not_changed(cx, error.into()))
 }
 
 fn is_integer(setting: &Setting) -> bool {
@@ -158,7 +159,7 @@ fn is_integer(setting: &Setting) -> bool {
 
 async fn apply(cx: &Context, plan: &Plan) -> Result<()> {
     find_previewed(cx, Some(&plan.topic_id.unwrap_or_default().to_string()))?;
-    settings::apply(&mut cx.cluster(), plan).await.map_err(|failure| not_changed(cx, failure))?;
+    settings::apply(&mut cx.cluster(), plan, cx.now_ms).await.map_err(|failure| not_changed(cx, failure))?;
 
     let resource = ConfigResource::topic(plan.topic.as_str());
     for (name, value) in &plan.changes {
@@ -179,8 +180,7 @@ fn command(cx: &Context, plan: &Plan) -> String {
             None => command.option("--delete-config", name),
         };
     }
-    // Messages can expire before the user runs it.
-    if plan.loss.is_some() || plan.needs_confirmation() {
+    if !plan.lasting_losses.is_empty() {
         command = command.flag("--execute");
     }
     command.to_string()
@@ -304,7 +304,10 @@ fn confirmation(cx: &Context, setting: &Setting, plan: &Plan, is_reset: bool) ->
         @if plan.starts_compaction {
             li.critical { (t!(cx, "**Deletes each message that a newer message with the same key follows.** The topic also deletes and rejects messages without a key.")) }
         }
-        @if let Some(loss) = &plan.loss { (effects(cx, loss)) }
+        @if let Some(loss) = &plan.loss {
+            (effects(cx, loss))
+            li { (t!(cx, "The setting keeps deleting after this preview, also messages that a group has not read.")) }
+        }
         @if deleted.is_some() {
             li { (t!(cx, "You cannot undo this.")) " " (t!(cx, "The broker deletes whole segments, so some of these messages can remain longer.")) }
         }
@@ -324,7 +327,7 @@ fn confirmation(cx: &Context, setting: &Setting, plan: &Plan, is_reset: bool) ->
         _ if is_reset => t!(cx, "Reset setting"),
         _ => t!(cx, "Change setting"),
     };
-    let class = if plan.loss.is_some() || plan.needs_confirmation() { "delete" } else { "main" };
+    let class = if plan.loss.is_some() || !plan.lasting_losses.is_empty() { "delete" } else { "main" };
     html! {
         section {
             h2 { (t!(cx, "Preview")) }

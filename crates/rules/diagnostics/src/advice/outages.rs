@@ -178,7 +178,7 @@ pub(super) fn refused_schemas(partitions: usize, connection: &[String]) -> Advic
     let command = |words| Command::on_topic(words, "_schemas", connection);
     Advice::new(say!("The schema registry refuses the topic `_schemas`")).then(match partitions {
         1 => say!("It needs compaction without retention, which would delete schemas:")
-            .run(command("topics alter").option("--config", "cleanup.policy=compact").flag("--execute")),
+            .run(command("topics alter").option("--config", "cleanup.policy=compact")),
         _ => say!("It needs a single partition. Copy the records that you need, and then delete the topic with all its records:")
             .run(command("topics delete").flag("--execute")),
     })

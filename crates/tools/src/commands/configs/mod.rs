@@ -61,20 +61,14 @@ async fn act(args: &ConfigsArgs, action: &Action, out: &mut impl Write) -> Resul
             }
 
             let values = changes.iter().filter_map(|(name, value)| Some((name.as_str(), value.as_deref()?)));
-            let is_first_tiered = tier_notice::is_first(&mut cluster, values.clone()).await;
-            let altered = if topic::has_plan(args, &resource, changes) {
-                topic::alter(&mut cluster, args, &resource.name, changes).await
-            } else {
-                cluster.alter_configs(&resource, changes).await.map(|()| None).map_err(Into::into)
-            };
-            match altered {
-                Ok(None) => {}
-                Ok(Some(unconfirmed)) => return topic::preview(args, &unconfirmed),
-                Err(admin::Failure::Request(error)) => {
-                    return Err(hints::with_config_hints(error, scope(*kind), values));
-                }
-                Err(refusal) => return Err(Failure::failed(format_args!("Nothing was changed: {refusal}."))),
+            let with_hints = |error| hints::with_config_hints(error, scope(*kind), values.clone());
+            let plan = topic::plan_to_preview(&mut cluster, args, &resource, changes).await;
+            if let Some(plan) = plan.map_err(with_hints)? {
+                return topic::preview(args, &plan);
             }
+
+            let is_first_tiered = tier_notice::is_first(&mut cluster, values.clone()).await;
+            cluster.alter_configs(&resource, changes).await.map_err(with_hints)?;
             tier_notice::print(&mut cluster, is_first_tiered).await;
             Ok(writeln!(out, "{}", describe::completed(*kind, name))?)
         }

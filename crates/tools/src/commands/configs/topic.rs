@@ -1,7 +1,7 @@
-//! Changes the settings of a topic by a plan of [`admin::topics::settings`].
+//! Previews a change of the settings of a topic by a plan of [`admin::topics::settings`].
 
 use admin::topics::settings::{self, LastingLoss, Plan};
-use client::{Cluster, ConfigResource, ConfigResourceType};
+use client::{ClientError, Cluster, ConfigResource, ConfigResourceType};
 use config::Overrides;
 
 use super::ConfigsArgs;
@@ -12,29 +12,19 @@ use crate::scripts::is_called_as_script;
 use crate::terminal::failure::Failure;
 use crate::terminal::progress::waiting;
 
-/// Kafka's flags act at once, unless the loss is lasting. Kafka's script has no `--execute`.
-pub fn has_plan(args: &ConfigsArgs, resource: &ConfigResource, changes: &Changes) -> bool {
-    let can_last = changes.iter().any(|(name, value)| settings::can_last(name, value.as_deref()));
-    resource.kind == ConfigResourceType::Topic
-        && !is_called_as_script()
-        && (args.short_form || (can_last && !args.execute))
-}
-
-/// Applies the changes, or returns their plan if the user must see it first.
-pub async fn alter(
+/// Returns the plan for `--dry-run`, and for a lasting loss without `--execute`. Kafka's script has neither flag.
+pub async fn plan_to_preview(
     cluster: &mut Cluster,
     args: &ConfigsArgs,
-    topic: &str,
+    resource: &ConfigResource,
     changes: &Changes,
-) -> Result<Option<Plan>, admin::topics::Failure> {
-    let plan =
-        waiting("finding the effects", settings::plan(cluster, topic, changes, &Overrides::new(), now_ms())).await?;
-    let needs_execute = if args.short_form { plan.needs_confirmation() } else { !plan.lasting_losses.is_empty() };
-    if args.dry_run || (needs_execute && !args.execute) {
-        return Ok(Some(plan));
+) -> Result<Option<Plan>, ClientError> {
+    let topic = &resource.name;
+    let can_wait = resource.kind == ConfigResourceType::Topic && !args.execute && !is_called_as_script();
+    if !(can_wait && (args.dry_run || settings::is_lasting(cluster, topic, changes).await?)) {
+        return Ok(None);
     }
-    settings::apply(cluster, &plan).await?;
-    Ok(None)
+    waiting("finding the effects", settings::plan(cluster, topic, changes, &Overrides::new(), now_ms())).await.map(Some)
 }
 
 pub fn preview(args: &ConfigsArgs, plan: &Plan) -> Result<(), Failure> {

@@ -101,7 +101,7 @@ pub async fn determine(
     let shows_counts = report.is_short_form || (hides_distance && !is_called_as_script());
     let wanted = wanted.into_iter().filter_map(|(partition, _)| scenarios.remove_entry(&partition)).collect();
 
-    let shows_moves = shows_counts && group_type != GroupType::Share && !committed.is_empty();
+    let shows_moves = shows_counts && group_type != GroupType::Share;
     let plan = if shows_moves {
         groups::reset::plan(cluster, committed, wanted).await
     } else {
@@ -123,7 +123,10 @@ pub async fn determine(
     } else if shows_counts && group_type == GroupType::Share {
         // A share group can have finished any later record, and its reset forgets that.
         let count = plan.count_remaining(cluster).await;
-        say(format_args!("Records to read after the reset, finished or not: {count}."));
+        let skipped = plan.skipped();
+        say(format_args!(
+            "Records to read after the reset, finished or not: {count}. Unread records to skip: {skipped}."
+        ));
     }
     Ok(plan)
 }

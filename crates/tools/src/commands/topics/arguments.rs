@@ -32,7 +32,7 @@ const EXAMPLES: &str = "\
   yeoul topics create seats --puts
   yeoul topics list
   yeoul topics describe flights
-  yeoul topics alter flights --config retention.ms=3600000 --execute
+  yeoul topics alter flights --config retention.ms=3600000
   yeoul topics alter flights --partitions 12 --keep-key-order --execute
   yeoul topics delete flights --execute
   yeoul topics --bootstrap-server 127.0.0.1:9092 --list --topic 'flights|airports'";
@@ -73,7 +73,7 @@ pub struct TopicsArgs {
     /// The action was a plain word, as in `topics delete orders`
     #[arg(long, hide = true)]
     pub short_form: bool,
-    /// Delete topics, add partitions, or set a config that deletes records. Without this flag, these show a preview
+    /// Delete topics, add partitions, or end puts or lookups. Without this flag, these show a preview
     #[arg(long, conflicts_with = "dry_run")]
     pub execute: bool,
     /// Topic ID, with --describe

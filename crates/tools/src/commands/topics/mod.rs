@@ -125,14 +125,8 @@ async fn delete(cluster: &mut Cluster, args: &TopicsArgs, out: &mut impl Write) 
     let note = |topic: &str, deadline_ms| tier_notice::print_kept(topic, deadline_ms, &args.brokers.flags());
     if args.short_form {
         for name in &names {
-            let deleted = async {
-                let plan = delete::plan(cluster, name).await?;
-                delete::apply(cluster, &plan).await
-            };
-            let deleted = waiting(format!("deleting topic {name}"), deleted).await;
-            if let Some(deadline_ms) = deleted.map_err(|error| Failure::Failed(not_deleted(name, &error)))? {
-                note(name, deadline_ms);
-            }
+            let deleted = cluster.delete_topics_noting_copies(std::slice::from_ref(name), note).await;
+            deleted.map_err(|error| Failure::Failed(not_deleted(name, &error.into())))?;
             // A closed pipe counts as a success, so it must not end the deletions.
             let _ = writeln!(out, "Deleted topic {name}.");
         }

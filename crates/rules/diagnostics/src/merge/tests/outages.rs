@@ -271,6 +271,6 @@ fn a_view_without_topics_never_hides_an_outage() {
 
 #[test]
 fn a_schema_topic_with_retention_gets_a_complete_command() {
-    let command = "yeoul topics alter _schemas -b host:1 --config cleanup.policy=compact --execute";
+    let command = "yeoul topics alter _schemas -b host:1 --config cleanup.policy=compact";
     assert!(text(&healthy().with_topic("_schemas", &[0]).sample()).ends_with(command));
 }
