@@ -11,6 +11,7 @@ const OWNERS: &[&str] = &[
     // Listeners and connections.
     "network/listener.rs",
     "monitoring/http/serve.rs",
+    "monitoring/inspection/sockets.rs",
     // The work for a request, which outlasts a closed connection.
     "api/topics/automatic_topics.rs",
     "coordinators/groups/resolver.rs",

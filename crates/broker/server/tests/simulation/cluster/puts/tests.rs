@@ -460,7 +460,7 @@ fn an_evicted_index_stops_the_puts_and_makes_no_key_absent() {
 
         let response = put(script, 5, vec![order("order/1", "second")]);
         assert_eq!(outcome(&response), "LEADER_NOT_AVAILABLE");
-        assert!(response.error_message.is_some_and(|message| message.contains("puts stop too")));
+        assert!(response.error_message.is_some_and(|message| message.contains("puts and their expiries stop too")));
     });
 }
 
