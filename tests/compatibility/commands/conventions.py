@@ -369,6 +369,7 @@ ELSEWHERE_FIELDS = {
         "principal",
         "principals",
         "records",
+        "exact",
         "executed",
     },
 }

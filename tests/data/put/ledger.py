@@ -32,7 +32,7 @@ def await_values(stock, values):
 
 
 def test_each_record_names_its_put_and_the_changes_of_a_key_add_up(cluster):
-    stock = Stock(cluster, "named")
+    stock = Stock(cluster, "stories")
     stock.put(delivery(pen=12), id="delivery-1", reason="delivery")
     stock.put([{"key": "pen", "value": "9"}], id="count-1", reason="count")
     stock.put(hold(17, 1, pen=2), id="order-17", reason="sale")

@@ -177,7 +177,7 @@ GIVEN = [
     (r"^yeoul profile add", "touch client.properties", "the file"),
     (r"^yeoul lag .*invoices", GROUP, "the group"),
     (
-        r"^yeoul (consumer-groups .*--skip --group|groups describe) airports",
+        r"^yeoul (consumer-groups .*--(skip|describe) --group|groups describe) airports",
         GROUP.replace("invoices", "airports").replace("measured", "flights"),
         "offsets",
     ),

@@ -77,7 +77,9 @@ impl Tally {
         if !(1..=OFFSETS_MAX).contains(&amount) {
             return Tally::default();
         }
-        let reading = Tally::read_all(Remote::new(cluster), topic, offsets);
+        // With this client id, the broker does not take the read for that of a consumer.
+        let options = client::ClientOptions { client_id: client::REPORT_CLIENT_ID.into(), ..cluster.options().clone() };
+        let reading = Tally::read_all(Remote::new(&cluster.with_options(options)), topic, offsets);
         tokio::time::timeout(READ_TIMEOUT, reading).await.ok().flatten().unwrap_or_default()
     }
 

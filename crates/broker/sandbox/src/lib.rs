@@ -24,7 +24,7 @@ pub use crate::parsers::{Parsers, encode, outline};
 const PATIENCE: Duration = Duration::from_secs(20);
 
 /// Does blocking work, which keeps its permit if the caller leaves.
-/// Returns `None` if no permit comes within [`PATIENCE`].
+/// Returns `None` if no permit comes in time.
 pub async fn in_turn<T: Send + 'static>(
     permits: &'static Semaphore,
     work: impl FnOnce() -> T + Send + 'static,

@@ -259,7 +259,7 @@ const actions = {
     await page.goto("/topics/letters/settings")
     await click("link", "Delete messages")
     await click("button", "Preview")
-    await click("button", "Delete 4 messages")
+    await click("button", "Delete 3 messages")
   },
 
   async deleteTopic() {

@@ -622,9 +622,14 @@ impl Fetch {
             }
         };
 
-        // As in Kafka, the bytes for followers do not count as consumed. Neither do those for the console.
-        let is_consumer = self.bounds.up_to != ReadLimit::Follower && self.call.peer.has_connection();
-        meter.fetched(if is_consumer { slice.data.len() } else { 0 });
+        // A read of the console or of a preview must not look like a consumer that has not committed yet.
+        if !self.call.peer.has_connection() || &*self.call.client_id == client::REPORT_CLIENT_ID {
+            meter.fetched(0);
+            return None;
+        }
+
+        // As in Kafka, the bytes for followers do not count as consumed.
+        meter.fetched(if self.bounds.up_to == ReadLimit::Follower { 0 } else { slice.data.len() });
         let in_file = match &slice.data {
             SliceData::Empty => return None,
             SliceData::Memory(_) => false,
