@@ -27,6 +27,7 @@ pub mod scram;
 mod secret;
 mod user_groups;
 mod uuid;
+pub mod view;
 mod writer;
 
 pub use api_error::ApiError;

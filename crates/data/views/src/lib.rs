@@ -1,0 +1,1 @@
+//! Live views: SELECTs that the user's DuckDB keeps current as compacted topics.
