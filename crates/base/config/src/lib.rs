@@ -68,7 +68,7 @@ pub use setting::{
 pub use table_columns::{Declaration, Primitive};
 pub use throttled_replicas::ThrottledReplicas;
 pub use topic::{
-    CleanupPolicy, CompressionType, SubjectStrategy, TimestampType, TopicConfig, TopicTier, inherited, next_expired_ms,
-    own_retention_ms, validate_topic_config, validate_topic_configs, validate_upsert_table,
+    CleanupPolicy, CompressionType, SubjectStrategy, TimestampType, TopicConfig, TopicTier, inherited, is_view,
+    next_expired_ms, own_retention_ms, validate_topic_config, validate_topic_configs, validate_upsert_table,
 };
 pub use value::{Value, parse as parse_value};

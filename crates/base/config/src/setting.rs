@@ -261,7 +261,7 @@ mod tests {
             }
         }
         assert_eq!(settings(Scope::Broker).len(), 421);
-        assert_eq!(settings(Scope::Topic).len(), 71);
+        assert_eq!(settings(Scope::Topic).len(), 72);
     }
 
     #[test]

@@ -29,6 +29,18 @@ impl ConfirmErasureRequest {
         ConfirmErasureRequest { node_id, copy_source: source.into(), copy_target: target.into(), ..Default::default() }
     }
 
+    /// Returns the request that ends an erasure's wait for a view. Unless `is_covered`, the receipt lists the view as
+    /// not covered.
+    pub fn of_view(erasure_id: crate::Uuid, view: &str, is_covered: bool) -> ConfirmErasureRequest {
+        ConfirmErasureRequest {
+            erasure_ids: vec![erasure_id],
+            node_id: ErasurePlace::VIEWS,
+            location: view.to_owned(),
+            skips_table: !is_covered,
+            ..Default::default()
+        }
+    }
+
     /// Whether the request registers a copy, and does nothing else.
     pub fn is_copy(&self) -> bool {
         !self.copy_target.is_empty() && *self == Self::of_copy(self.node_id, &self.copy_source, &self.copy_target)
@@ -44,6 +56,9 @@ impl ErasurePlace {
     pub const RESTORED: i32 = -3;
     /// The `node_id` of the copies in stores that the erasure neither changes nor awaits.
     pub const OTHER_COPIES: i32 = -4;
+    /// The `node_id` of the dependent `views`, which have the states of a place. A confirmation has a view's name as
+    /// its `location`, and `skips_table` if the view keeps what it has derived from the records.
+    pub const VIEWS: i32 = -5;
 
     /// The `state` of a place that can still have the records.
     pub const PENDING: i8 = 0;
@@ -56,6 +71,11 @@ impl ErasurePlace {
     /// Whether the erasure waits for this place.
     pub fn is_pending(&self) -> bool {
         self.state == ErasurePlace::PENDING
+    }
+
+    /// Whether this view must still confirm the erasure. A view on a view confirms the erasure in its own input.
+    pub fn awaits_view(&self, name: &str) -> bool {
+        self.views.iter().any(|view| view.name == name && view.is_direct && view.state == ErasurePlace::PENDING)
     }
 
     /// Returns how `confirmed_locations` names a lake's `--location`. A hash is short, and shows no path.

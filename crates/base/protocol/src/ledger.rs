@@ -35,9 +35,15 @@ pub fn id_key(id: &str) -> String {
     format!("{ID_KEY_PREFIX}{id}")
 }
 
-/// Whether a key is [reserved for an id](id_key). Lists, histories, tables, views and watches omit such records.
+/// Whether a key is [reserved for an id](id_key).
 pub fn is_id_key(key: &[u8]) -> bool {
     key.starts_with(ID_KEY_PREFIX.as_bytes())
+}
+
+/// Whether a key belongs to the id of a put, or to the progress of a view. Lookups, lists, histories, tables, views and
+/// watches omit such records.
+pub fn is_reserved_key(key: &[u8]) -> bool {
+    is_id_key(key) || crate::view::is_progress_key(key)
 }
 
 /// Whether the record of an id with this timestamp is still within `yeoul.put.id.retention.ms`.

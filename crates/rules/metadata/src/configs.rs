@@ -2,7 +2,7 @@
 
 use std::marker::PhantomData;
 
-use config::keys::topic::{YEOUL_PUT_ENABLE, YEOUL_TABLE_ENABLE};
+use config::keys::topic::{YEOUL_PUT_ENABLE, YEOUL_TABLE_ENABLE, YEOUL_VIEW_FORM, YEOUL_VIEW_QUERY};
 use config::keys::{Key, OfBroker, OfGroup, OfTopic, ValueType};
 use protocol::Uuid;
 use protocol::messages::{ConfigRecord, MetadataRecord};
@@ -121,6 +121,16 @@ impl Configs {
     /// Whether a topic has `yeoul.put.enable=true`.
     pub fn has_puts(&self, topic: &str) -> bool {
         self.of_topic(topic).get(YEOUL_PUT_ENABLE) == Some(true)
+    }
+
+    /// Whether a topic has `yeoul.view.query`.
+    pub fn is_view(&self, topic: &str) -> bool {
+        self.of_topic(topic).text(YEOUL_VIEW_QUERY).is_some_and(|query| !query.is_empty())
+    }
+
+    /// Whether a view counts each record of its input.
+    pub fn has_totals(&self, view: &str) -> bool {
+        self.of_topic(view).text(YEOUL_VIEW_FORM) == Some("totals")
     }
 
     /// Whether a lake has registered a table of a topic. It does so before the table's first row.

@@ -15,10 +15,12 @@ const HOLD_MAX: Duration = Duration::from_secs(10);
 /// Returns the answer for each key of a lookup. An older broker answers only the first key.
 pub fn split_answers(mut response: GetValueResponse) -> Vec<GetValueResponse> {
     let further = std::mem::take(&mut response.further_values);
+    let as_of_ms = response.as_of_ms;
     let whole = |FurtherValue { record, pending, conflicts }| GetValueResponse {
         record,
         pending,
         conflicts,
+        as_of_ms,
         ..Default::default()
     };
     std::iter::once(response).chain(further.into_iter().map(whole)).collect()
@@ -46,6 +48,17 @@ impl Cluster {
     async fn get_value_once(&mut self, request: &GetValueRequest) -> Result<GetValueResponse, ClientError> {
         let broker = self.current_connection().await?.open_as(REPORT_CLIENT_ID).await?;
         broker.call_within(request, i16::MAX, self.options().request_timeout + HOLD_MAX).await
+    }
+
+    /// Returns a view's `as_of_ms`, which is `None` before its first rows, and why it is too old to answer, if it is.
+    ///
+    /// # Errors
+    /// Those of a [lookup](Cluster::get_value).
+    pub async fn view_age(&mut self, view: &str) -> Result<(Option<i64>, Option<String>), ClientError> {
+        let key = protocol::view::PROGRESS_KEY.into();
+        let request = GetValueRequest { topic: view.to_owned(), key, accepts_stale: true, ..Default::default() };
+        let GetValueResponse { as_of_ms, staleness, .. } = self.get_value(&request).await?;
+        Ok((Some(as_of_ms).filter(|ms| *ms >= 0), Some(staleness).filter(|text| !text.is_empty())))
     }
 
     /// Returns the number of waiting expiries of a topic with puts.

@@ -4,7 +4,7 @@ use protocol::messages::ConfirmErasureRequest;
 use tokio::time::Instant;
 
 use crate::error::check;
-use crate::{ClientError, Cluster, REPORT_CLIENT_ID};
+use crate::{ClientError, Cluster};
 
 impl Cluster {
     /// Makes the receipts of later erasures in `source` name `target`. Call it before the copy.
@@ -24,7 +24,7 @@ impl Cluster {
     }
 
     async fn register_once(&mut self, request: &ConfirmErasureRequest) -> Result<(), ClientError> {
-        let connection = self.any_connection().await?.open_as(REPORT_CLIENT_ID).await?;
+        let connection = self.erasure_connection().await?;
         if connection.version::<ConfirmErasureRequest>(0).is_err() {
             return Ok(());
         }

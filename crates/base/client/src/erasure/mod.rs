@@ -1,7 +1,8 @@
-//! The requests about erasures that any client can need: their list, and the registration of a copy.
+//! The requests about erasures that any client can need: their list, the registration of a copy, and those of views.
 
 mod copies;
 mod pages;
+mod views;
 
 use chrono::{DateTime, SecondsFormat};
 pub use pages::Pages;

@@ -73,6 +73,10 @@ pub struct TopicConfig {
     pub has_lookups: bool,
     /// `yeoul.put.enable`.
     pub has_puts: bool,
+    /// Whether `yeoul.view.query` has a text.
+    pub is_view: bool,
+    /// `yeoul.view.age.max.ms`.
+    pub view_age_max_ms: i64,
     /// `yeoul.put.id.retention.ms`.
     pub put_id_retention_ms: i64,
     /// `yeoul.get.expired.ms`, since 1970. A former retention can have deleted the records before it.
@@ -167,6 +171,8 @@ impl TopicConfig {
             acks_flush: topic.get(YEOUL_ACKS_FLUSH),
             has_lookups,
             has_puts: topic.get(YEOUL_PUT_ENABLE),
+            is_view: is_view(overrides),
+            view_age_max_ms: topic.get(YEOUL_VIEW_AGE_MAX_MS),
             put_id_retention_ms: topic.get(YEOUL_PUT_ID_RETENTION_MS),
             expired_ms: topic.get(YEOUL_GET_EXPIRED_MS),
             grown_ms: Some(topic.get(YEOUL_GROWTH_COMPACTED_MS)).filter(|ms| *ms > 0),
@@ -184,6 +190,11 @@ impl TopicConfig {
             ),
         }
     }
+}
+
+/// Whether these settings of a topic are those of a view.
+pub fn is_view(overrides: &Overrides) -> bool {
+    overrides.get(YEOUL_VIEW_QUERY.name).is_some_and(|query| !query.trim().is_empty())
 }
 
 /// Checks one topic setting. The error is Kafka's message for INVALID_CONFIG.
@@ -218,6 +229,11 @@ pub fn validate_topic_configs(broker: &BrokerConfig, overrides: &Overrides) -> R
         return Err("yeoul.get.enable=true needs cleanup.policy=compact, and no remote.storage.enable. Compaction \
                     deletes the older records of each key. To keep them, write the current values to a second topic."
             .to_owned());
+    }
+    if is_view(overrides)
+        && (!topic.get(YEOUL_GET_ENABLE) || topic.get(YEOUL_PUT_ENABLE) || own_retention_ms(overrides).is_some())
+    {
+        return Err("A view must have yeoul.get.enable=true and retention.ms=-1, and no yeoul.put.enable.".to_owned());
     }
     if topic.get(YEOUL_TABLE_MODE) == "upsert" {
         validate_upsert_table(

@@ -104,7 +104,7 @@ impl History {
             let record = record?;
             let offset = header.base_offset.saturating_add(record.offset_delta.into());
             let is_wanted = batch.offsets.contains(&offset) && header.timestamp_of(&record) >= self.since_ms;
-            let Some(key) = record.key.filter(|key| is_wanted && !ledger::is_id_key(key)) else { continue };
+            let Some(key) = record.key.filter(|key| is_wanted && !ledger::is_reserved_key(key)) else { continue };
 
             self.selector.add_key(key);
             let has_key = self.selector.matches(key);

@@ -7,6 +7,7 @@ use protocol::records::{
     BatchError, BatchHeader, KeptRecords, LOST_SEQUENCE, NO_LEADER_EPOCH, NO_PRODUCER_EPOCH, NO_PRODUCER_ID,
     NO_SEQUENCE, RecordRef, empty_batch, open_batch, read_end_txn, records_with_ranges,
 };
+use protocol::view::is_progress_key;
 
 use super::live_keys::MovedKeys;
 use super::offset_map::OffsetMap;
@@ -215,7 +216,7 @@ impl<'a> Filter<'a> {
         for placed in records_with_ranges(header.records_count, payload) {
             let (place, record) = placed?;
             if header.is_control() || self.keeps_record(header, &record) {
-                has_tombstone |= record.value.is_none() && self.round.id_retention_ms(&record).is_none();
+                has_tombstone |= is_deletion(&record) && self.round.id_retention_ms(&record).is_none();
                 self.kept.add(place, header.timestamp_of(&record));
             }
         }
@@ -233,11 +234,16 @@ impl<'a> Filter<'a> {
             return is_remembered(header.timestamp_of(record), retention_ms, self.round.now_ms);
         }
 
-        let is_expired_tombstone = record.value.is_none()
-            && !self.transactions.has_unreadable()
-            && self.round.has_expired_tombstone(header, key);
+        let is_expired_tombstone =
+            is_deletion(record) && !self.transactions.has_unreadable() && self.round.has_expired_tombstone(header, key);
         !is_expired_tombstone && self.map.get(key).is_none_or(|last| offset >= last)
     }
+}
+
+/// Whether a record is a tombstone that can expire. The progress record of a view stays until a newer one replaces it,
+/// because it is the only state of the view's runner.
+fn is_deletion(record: &RecordRef<'_>) -> bool {
+    record.value.is_none() && !record.key.is_some_and(is_progress_key)
 }
 
 /// Keeps the place of a batch, because a copy of the log learns the leader epochs only from its batches. Drops the
