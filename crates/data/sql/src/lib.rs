@@ -17,6 +17,7 @@
 pub mod catalog;
 pub mod confinement;
 mod fields;
+pub mod grouping;
 pub mod names;
 pub mod pitfalls;
 pub mod program;

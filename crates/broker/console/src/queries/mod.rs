@@ -313,7 +313,8 @@ impl Plan {
 
         let listed = visible.iter().filter(|topic| !is_internal(topic));
         let listed = listed.take(if query.lists_tables { LISTED_MAX } else { 0 });
-        Ok(Plan { text: query.text, tables, placeholders: listed.map(|topic| view::placeholder(topic)).collect() })
+        let text = sql::grouping::keep_whole(&query.text);
+        Ok(Plan { text, tables, placeholders: listed.map(|topic| view::placeholder(topic)).collect() })
     }
 }
 

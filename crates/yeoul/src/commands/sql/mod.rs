@@ -20,7 +20,7 @@ use sql::catalog::{Catalog, LakeTable};
 use sql::names::Scope;
 use sql::query::{Query, SNAPSHOTS, borrows_offset};
 use sql::scratch::Scratch;
-use sql::{names, pitfalls, view};
+use sql::{grouping, names, pitfalls, view};
 use yeoul_tools::connection::{Brokers, Settings, block_on};
 use yeoul_tools::schema_registry::RegistryFlag;
 use yeoul_tools::terminal::failure::{Failure, say};
@@ -196,7 +196,7 @@ async fn answer(
         views.push_str(attach);
     }
 
-    let answered = duckdb.query(&views, &query.text, args.output, &existing).await;
+    let answered = duckdb.query(&views, &grouping::keep_whole(&query.text), args.output, &existing).await;
     let has_failed = matches!(answered, Err(Failure::Failed(_)));
     for (kind, name, layout) in layouts {
         for notice in pitfalls::explain(&layout, text, has_failed) {
@@ -230,7 +230,7 @@ async fn answer_without_broker(
     for (namespace, name) in &query.lake_tables {
         load_lake_table(catalog, namespace, name, None).await.map_err(Failure::Failed)?;
     }
-    duckdb.query(attach, &query.text, args.output, &[]).await
+    duckdb.query(attach, &grouping::keep_whole(&query.text), args.output, &[]).await
 }
 
 /// Loads a table of the lake, and says what it lacks, because DuckDB gives no sign.
