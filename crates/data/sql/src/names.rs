@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 /// Kafka's limit for the name of a topic.
-const NAME_BYTES_MAX: usize = 249;
+pub const NAME_BYTES_MAX: usize = 249;
 const CURRENT_PREFIX: &str = "current.";
 const HISTORY_PREFIX: &str = "history.";
 

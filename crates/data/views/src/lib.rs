@@ -1,1 +1,3 @@
 //! Live views: SELECTs that the user's DuckDB keeps current as compacted topics.
+
+pub mod definition;

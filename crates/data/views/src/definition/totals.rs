@@ -1,0 +1,302 @@
+//! The rules for a view of events: the results of two parts of the input can be merged into the result of the whole.
+
+use sql::grouping;
+use sql::tokens::tokens;
+
+use super::Reason;
+use super::functions::Functions;
+use super::tree::Node;
+
+/// The classes of expressions that need only one record.
+const SCALAR_CLASSES: [&str; 10] = [
+    "BETWEEN",
+    "CASE",
+    "CAST",
+    "COLUMN_REF",
+    "COMPARISON",
+    "CONJUNCTION",
+    "CONSTANT",
+    "FUNCTION",
+    "LAMBDA",
+    "OPERATOR",
+];
+
+/// The units of intervals with a fixed length in UTC. A month before March 31, 01:00 is earlier than a month before
+/// March 30, 23:00, so a limit in months can move back.
+const FIXED_UNITS: [&str; 10] = ["millisecond", "second", "sec", "minute", "min", "hour", "h", "day", "d", "week"];
+
+/// How to merge the result of new records into the rows of a view.
+///
+/// Without GROUP BY, the SELECT returns a row also for no records. So the first step must run even without records.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Totals {
+    /// The role of each column of the result. The first is a [`Role::Group`].
+    pub roles: Vec<Role>,
+    /// A condition on `now()` and the names of the result's columns. The view drops each row for which it is not true.
+    /// It never becomes true again. The SELECT applies it to the new records itself.
+    pub keep: Option<String>,
+    /// The aliases that GROUP BY or HAVING uses, in lower case.
+    aliases: Vec<String>,
+}
+
+/// How to merge two values of a column. An aggregate of no values is NULL, and merging ignores it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Role {
+    /// Rows are merged if they are equal in all such columns. NULL equals NULL.
+    Group,
+    /// Add them.
+    Sum,
+    /// Add them. They are never NULL.
+    Count,
+    /// Take the smaller.
+    Min,
+    /// Take the larger.
+    Max,
+}
+
+/// A column of the result.
+struct Column<'a> {
+    expression: Node<'a>,
+    /// In lower case. It is empty if DuckDB makes it up.
+    name: String,
+    role: Role,
+}
+
+impl Totals {
+    /// Analyses the tree of `select`, which reads the records of `table`.
+    pub(super) fn of(root: Node, select: &str, table: &str, functions: &Functions) -> Result<Totals, Reason> {
+        check_clauses(root, table)?;
+        for node in root.all() {
+            match node.text("class") {
+                "SUBQUERY" => return Err(Reason::NeedsAllEvents("A subquery", table.to_owned())),
+                "WINDOW" => return Err(Reason::NeedsAllEvents("A window", table.to_owned())),
+                "COLLATE" => return Err(Reason::Collation),
+                "" => {}
+                class if SCALAR_CLASSES.contains(&class) => {}
+                _ if root.all().iter().any(|node| node.function().is_some_and(|it| functions.is_aggregate(&it))) => {
+                    return Err(Reason::UnnamedColumns);
+                }
+                _ => return Err(Reason::NoAggregate(table.to_owned())),
+            }
+        }
+
+        let columns = root.list("select_list").into_iter().map(|expression| Column::of(expression, functions));
+        let columns = columns.collect::<Result<Vec<_>, _>>()?;
+        check_result(&columns, table)?;
+
+        let mut aliases = Vec::new();
+        for group in root.list("group_expressions") {
+            aliases.extend(alias_in_group_by(group, &columns)?);
+        }
+        let having = root.get("having");
+        if root.all().iter().filter(|it| it.is_now()).count() > having.all().iter().filter(|it| it.is_now()).count() {
+            return Err(Reason::NowInTotals);
+        }
+        let mut keep = None;
+        if root.has("having") {
+            let alias = alias_in_having(having, &columns, root.get("from_table"))?;
+            let groups_by_all = root.text("aggregate_handling") == "FORCE_AGGREGATES";
+            if alias.is_some() && groups_by_all && grouping::keep_whole(select) == select {
+                return Err(Reason::SplitGroups);
+            }
+            aliases.extend(alias);
+            keep = Some(text_of_having(select).ok_or(Reason::Having)?.to_owned());
+        }
+
+        let totals = Totals { roles: columns.iter().map(|column| column.role).collect(), keep, aliases };
+        totals.check_columns(names_in(root.get("from_table")))?;
+        Ok(totals)
+    }
+
+    /// DuckDB prefers a column of the input to an alias. It would then form groups that the result does not show.
+    pub(super) fn check_columns<'a>(&self, input_columns: impl IntoIterator<Item = &'a str>) -> Result<(), Reason> {
+        match input_columns.into_iter().find(|column| self.aliases.contains(&column.to_ascii_lowercase())) {
+            Some(column) => Err(Reason::AmbiguousName(column.to_owned())),
+            None => Ok(()),
+        }
+    }
+}
+
+impl<'a> Column<'a> {
+    fn of(expression: Node<'a>, functions: &Functions) -> Result<Column<'a>, Reason> {
+        let has_one_argument = expression.list("children").len() <= 1;
+        let role = match expression.function().as_deref() {
+            Some("sum") => Role::Sum,
+            Some("count" | "count_star") => Role::Count,
+            Some("min") if has_one_argument && expression.column().is_empty() => Role::Min,
+            Some("max") if has_one_argument && expression.column().is_empty() => Role::Max,
+            _ => Role::Group,
+        };
+        if role != Role::Group && (expression.has("distinct") || expression.has("export_state")) {
+            return Err(Reason::DistinctAggregate);
+        }
+
+        let operands = expression.all().into_iter().skip(usize::from(role != Role::Group));
+        for name in operands.filter_map(Node::function) {
+            if functions.unnests(&name) {
+                return Err(Reason::Unnest(name));
+            }
+            if functions.is_aggregate(&name) {
+                return Err(Reason::Aggregate(name.replace("count_star", "count")));
+            }
+            // DuckDB could load it from an extension, and it could be an aggregate.
+            if !functions.exists(&name) {
+                return Err(Reason::UnknownFunction(name));
+            }
+        }
+
+        let name = match expression.text("alias") {
+            "" if expression.text("class") == "COLUMN_REF" => expression.column().pop().unwrap_or_default(),
+            alias => alias.to_ascii_lowercase(),
+        };
+        Ok(Column { expression, name, role })
+    }
+}
+
+fn check_clauses(root: Node, table: &str) -> Result<(), Reason> {
+    let modifiers = root.list("modifiers");
+    let has_modifier = |kind: &str| modifiers.iter().any(|modifier| modifier.text("type").starts_with(kind));
+    let clauses = [
+        (root.text("type") != "SELECT_NODE", "A UNION, an INTERSECT or an EXCEPT"),
+        (root.get("cte_map").has("map"), "WITH"),
+        (root.get("from_table").text("type") == "SUBQUERY", "A subquery"),
+        (!is_single_source(root.get("from_table")), "A join or a pivot"),
+        (root.has("qualify"), "QUALIFY"),
+        (root.list("group_sets").len() > 1, "ROLLUP, CUBE or GROUPING SETS"),
+        (has_modifier("DISTINCT"), "DISTINCT"),
+        (has_modifier("LIMIT"), "LIMIT"),
+    ];
+    match clauses.into_iter().find(|(is_present, _)| *is_present) {
+        Some((_, clause)) => Err(Reason::NeedsAllEvents(clause, table.to_owned())),
+        None if !modifiers.is_empty() => Err(Reason::OrderInTotals),
+        None if root.all().iter().any(|it| it.has("table_name") && it.has("column_name_alias")) => {
+            Err(Reason::UnnamedColumns)
+        }
+        None => Ok(()),
+    }
+}
+
+/// Whether FROM has one table, and perhaps the elements of its lists, as in `from orders, unnest(lines) as t(line)`.
+fn is_single_source(from: Node) -> bool {
+    match from.text("type") {
+        "JOIN" => {
+            let unnests = from.get("right").get("function").function().is_some_and(|name| name == "unnest");
+            from.text("ref_type") == "CROSS" && unnests && is_single_source(from.get("left"))
+        }
+        kind => kind == "BASE_TABLE",
+    }
+}
+
+/// Returns the names that FROM gives to tables and columns.
+fn names_in(from: Node<'_>) -> Vec<&str> {
+    let mut names = Vec::new();
+    for node in from.all() {
+        names.extend(["alias", "table_name"].map(|field| node.text(field)));
+        names.extend(node.list("column_name_alias").iter().filter_map(|alias| alias.0.as_str()));
+    }
+    names
+}
+
+fn check_result(columns: &[Column], table: &str) -> Result<(), Reason> {
+    if columns.iter().all(|column| column.role == Role::Group) {
+        return Err(Reason::NoAggregate(table.to_owned()));
+    }
+    if columns[0].role != Role::Group {
+        return Err(Reason::AggregateAsKey);
+    }
+
+    for (index, column) in columns.iter().enumerate().filter(|(_, column)| !column.name.is_empty()) {
+        if columns[..index].iter().any(|earlier| earlier.name == column.name) {
+            return Err(Reason::RepeatedColumn(column.name.clone()));
+        }
+        // In `sum(x) as total, total * 2`, the second column looks like a group.
+        let groups = columns.iter().filter(|other| other.role == Role::Group);
+        let mut names = groups.flat_map(|group| group.expression.all()).flat_map(Node::column);
+        if column.role != Role::Group && names.any(|name| name == column.name) {
+            return Err(Reason::UsesAggregate(column.name.clone()));
+        }
+    }
+    Ok(())
+}
+
+/// Checks that the result shows an expression of GROUP BY. Returns its name if it is an alias.
+fn alias_in_group_by(group: Node, columns: &[Column]) -> Result<Option<String>, Reason> {
+    let is_position = group.constant().is_some_and(|value| value.is_u64());
+    if is_position || columns.iter().any(|column| column.expression.is_same(group)) {
+        return Ok(None);
+    }
+    match group.bare_name() {
+        Some(name) if columns.iter().any(|it| it.role == Role::Group && it.name == name) => Ok(Some(name)),
+        _ => Err(Reason::HiddenGroup),
+    }
+}
+
+/// Checks that a condition only drops old groups. Returns the name of its column if that is an alias.
+fn alias_in_having(condition: Node, columns: &[Column], from: Node) -> Result<Option<String>, Reason> {
+    let (time, limit) = match condition.text("type") {
+        "COMPARE_GREATERTHAN" | "COMPARE_GREATERTHANOREQUALTO" => (condition.get("left"), condition.get("right")),
+        "COMPARE_LESSTHAN" | "COMPARE_LESSTHANOREQUALTO" => (condition.get("right"), condition.get("left")),
+        _ => return Err(Reason::Having),
+    };
+    let name = time.bare_name().ok_or(Reason::Having)?;
+    let column = columns.iter().find(|it| it.role == Role::Group && it.name == name).ok_or(Reason::Having)?;
+    if !never_decreases(limit) {
+        return Err(Reason::Having);
+    }
+
+    let is_table = |part: &str| names_in(from).iter().any(|table| table.eq_ignore_ascii_case(part));
+    let is_input_column = column.expression.text("class") == "COLUMN_REF"
+        && match column.expression.column().as_slice() {
+            [own] => *own == name,
+            [table, own] => is_table(table) && *own == name,
+            _ => false,
+        };
+    Ok((!is_input_column).then_some(name))
+}
+
+/// Whether an expression is `now()`, or follows it without ever moving back.
+fn never_decreases(time: Node) -> bool {
+    if time.text("class") == "CAST" {
+        let is_time = matches!(time.get("cast_type").text("id"), "DATE" | "TIMESTAMP" | "TIMESTAMP WITH TIME ZONE");
+        return is_time && never_decreases(time.get("child"));
+    }
+    match (time.function().as_deref(), time.list("children").as_slice()) {
+        _ if !time.column().is_empty() => false,
+        (Some("now"), []) => true,
+        (Some("+" | "-"), [time, length]) => never_decreases(*time) && is_fixed_length(*length),
+        (Some("date_trunc"), [unit, time]) => unit.constant().is_some() && never_decreases(*time),
+        (Some("epoch" | "epoch_ms"), [time]) => never_decreases(*time),
+        _ => false,
+    }
+}
+
+/// Whether an expression is a number, `interval '2 hours'` or `interval 2 hour`.
+fn is_fixed_length(length: Node) -> bool {
+    let is_fixed = |unit: &str| FIXED_UNITS.contains(&unit.to_ascii_lowercase().trim_end_matches('s'));
+    if let Some(name) = length.function() {
+        let is_constant = !length.reads_now() && length.all().iter().all(|node| node.text("class") != "COLUMN_REF");
+        return is_constant && name.strip_prefix("to_").is_some_and(is_fixed);
+    }
+    match length.get("child").constant().and_then(|value| value.as_str()) {
+        Some(text) => text.split(|letter: char| !letter.is_alphabetic()).filter(|it| !it.is_empty()).all(is_fixed),
+        None => length.constant().is_some_and(|value| value.is_number()),
+    }
+}
+
+/// Returns the condition after HAVING, which is the last clause of totals, and has no keyword of its own.
+fn text_of_having(select: &str) -> Option<&str> {
+    let tokens = tokens(select);
+    let condition = &tokens[tokens.iter().rposition(|token| token.is(&["having"]))? + 1..];
+
+    // The whole SELECT can be in brackets.
+    let mut depth = 0;
+    let mut end = None;
+    for token in condition {
+        depth += i32::from(token.is(&["("])) - i32::from(token.is(&[")"]));
+        if depth < 0 || token.is(&["window"]) {
+            break;
+        }
+        end = Some(token.end());
+    }
+    Some(&select[condition.first()?.start..end?])
+}
