@@ -12,8 +12,7 @@ const FIRST_PAGE: [(&str, &str); 3] = [
 ];
 
 /// The commands that `yeoul help all` adds, besides Kafka's tools.
-const OPERATE: &str =
-    "stop local-cluster security users lake rebalance scrub cache plan migrate wait health install-tools completion";
+const OPERATE: &str = "stop local-cluster security users views lake rebalance scrub cache plan migrate wait health install-tools completion";
 
 const TOPIC_VERBS: [(&str, &str); 5] = [
     ("list", "List topics"),
@@ -66,7 +65,7 @@ fn with_verbs(noun: Command) -> Command {
             list(&noun, "Verbs", &GROUP_VERBS),
             "{all-args}\n\nFor the flags of another verb than list: yeoul groups VERB --help".to_owned(),
         ),
-        "backup" | "schemas" | "profile" => {
+        "backup" | "schemas" | "profile" | "views" => {
             (format!("{header}Commands:{header:#}\n{{subcommands}}\n\n"), options(&noun))
         }
         _ => return noun,

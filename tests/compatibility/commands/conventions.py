@@ -37,6 +37,7 @@ OWN = [
     "cache",
     "plan",
     "sql",
+    "views",
     "lake",
     "health",
     "scrub",
@@ -321,9 +322,13 @@ OF_TRANSACTIONS = {f"transactions {command}" for command in ("list", "describe",
 # `group_kinds.py` reads the JSON of `share-groups` and `streams-groups`. `tests/run sql` reads that of `sql`.
 # `tests/run migration` reads the JSON of `migrate check`, and `tests/run console` that of `plan` and `status`.
 # The checks of erasures read the JSON of `erase` and `lake drop`, `tests/run lake` that of `lake accept`, and `tests/run tiering` that of `backup` and of `storage claim` and `download`.
+# `tests/run views` reads the JSON of `views`.
 ELSEWHERE = {
     "lake drop",
     "lake accept",
+    "views list",
+    "views describe",
+    "views delete",
     "sql",
     "lag",
     "status",

@@ -29,6 +29,7 @@ mod status;
 mod stop;
 mod storage;
 mod users;
+mod views;
 
 use ::server::Loggers;
 use clap::Subcommand;
@@ -87,6 +88,8 @@ pub enum Command {
     Put(put::PutArgs),
     /// Query topics with SQL, in DuckDB
     Sql(sql::SqlArgs),
+    /// Keep the results of queries current, as topics with lookups
+    Views(views::ViewsArgs),
     /// Show how much of each partition is in memory, and where consumers read
     Cache(cache::CacheArgs),
     /// Size and price a cluster, on premises and in a cloud
@@ -149,6 +152,7 @@ impl Command {
             Command::Get(args) => get::run(&args),
             Command::Put(args) => put::run(&args),
             Command::Sql(args) => sql::run(&args),
+            Command::Views(args) => views::run(args),
             Command::Cache(args) => cache::run(&args),
             Command::Plan(args) => plan::run(&args),
             Command::Profile(args) => profile::run(&args),

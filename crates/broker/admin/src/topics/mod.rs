@@ -9,6 +9,7 @@ mod loss;
 mod readers;
 mod retention;
 pub mod settings;
+pub mod views;
 
 use std::time::Duration;
 

@@ -40,7 +40,7 @@ pub(super) struct Settings {
 }
 
 impl Settings {
-    async fn read(cluster: &mut Cluster, topic: &str) -> Result<Settings, ClientError> {
+    pub async fn read(cluster: &mut Cluster, topic: &str) -> Result<Settings, ClientError> {
         let mut settings = Settings::default();
         for row in cluster.topic_configs(&[topic.to_owned()]).await?.concat() {
             let value = row.value.unwrap_or_default();

@@ -38,6 +38,7 @@ pub fn print(form: Form, loss: &Loss) -> io::Result<()> {
     Ok(())
 }
 
+/// Prints the topic, its records, and the groups that read it.
 pub fn print_deletion(form: Form, plan: &delete::Plan) -> io::Result<()> {
     form.remark(format_args!("Would delete topic {}.", plan.topic))?;
     if plan.loss.is_possible() {

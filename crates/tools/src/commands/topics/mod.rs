@@ -4,7 +4,7 @@ mod arguments;
 mod describe;
 mod differences;
 mod growth;
-pub(super) mod loss;
+pub(crate) mod loss;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
