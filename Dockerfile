@@ -1,6 +1,6 @@
 # docker build -t yeoul .
 # docker run -p 9092:9092 -v yeoul:/data yeoul
-# docs/how-to/operate/containers.md describes the image.
+# docs/how-to/operate/running.md describes the image.
 FROM rust:1.95-bookworm AS build
 WORKDIR /yeoul
 COPY . .

@@ -1,6 +1,6 @@
 """Checks that MirrorMaker 2 has copied all committed records and the positions of all consumer groups. It changes nothing.
 
-It exits with 0 if the applications can continue on the target. See docs/how-to/operate/mirroring.md.
+It exits with 0 if the applications can continue on the target. See docs/how-to/operate/migration.md.
 """
 
 import argparse

@@ -87,7 +87,7 @@ Apache Kafka without a metrics receiver does not advertise them either, but acce
 Without settings, new topics get [up to three replicas and a minimum of 2](../../how-to/operate/cluster.md#defaults-for-replication), and DescribeConfigs shows
 these values. Apache Kafka uses 1 for both, and three replicas for internal topics. Its controller also ignores the files of the brokers.
 DescribeConfigs marks [Yeoul's own topic settings](../../internals/decisions/topic-settings.md) as read-only, although requests can change them.
-Yeoul refuses to [tier](../../how-to/operate/tiering.md) `_schemas`, because its registry reads only local records. Apache Kafka treats it like any topic.
+Yeoul refuses to [tier](../../how-to/operate/backup.md#tier-a-topic) `_schemas`, because its registry reads only local records. Apache Kafka treats it like any topic.
 
 | key | API | Kafka {kafka} | Yeoul | cases | clients | other tests |
 |---|---|---|---|---|---|---|

@@ -22,7 +22,7 @@ DOCUMENTS = [
     "docs/questions.md",
     "docs/tutorials/demo.md",
     "docs/tutorials/local-cluster.md",
-    *[f"docs/how-to/operate/{page}.md" for page in ["scaling", "two-brokers", "erasure", "tiering"]],
+    *[f"docs/how-to/operate/{page}.md" for page in ["two-brokers", "erasure", "backup"]],
     *[f"docs/how-to/analyze/{page}.md" for page in ["sql", "upsert"]],
     *[f"docs/how-to/develop/{page}.md" for page in ["schemas", "share-groups"]],
     *GUIDE,
@@ -84,7 +84,7 @@ def test_the_translation_has_the_same_commands_and_output(name):
 
 
 def test_the_search_finds_twins_at_each_depth():
-    assert {"README.md", "docs/how-to/operate/lag.md", "examples/inventory/README.md"} <= TRANSLATIONS.keys()
+    assert {"README.md", "docs/how-to/operate/cluster.md", "examples/inventory/README.md"} <= TRANSLATIONS.keys()
 
 
 @pytest.mark.parametrize(

@@ -32,7 +32,7 @@ REPLACEMENTS = [
     (r":9095\b", ":{http_port}", "other suites run at the same time"),
     (r' --(data|location) "\$\(mktemp -d\)"$', r" --\1 {home}/temporary", "the suite leaves nothing behind"),
     (
-        r"^yeoul server(?=$| --override (?:log|remote)\.| --data \S+/(?:temporary|yeoul-proof))",
+        r"^yeoul server(?=$| --override (?:log|remote)\.| --data \S+/(?:temporary|yeoul-proof|yeoul-trial))",
         "yeoul server --port {port} --override yeoul.http.listener=127.0.0.1:{http_port} --override yeoul.registry.listener=127.0.0.1:{registry_port}",
         "other suites run at the same time",
     ),

@@ -1,4 +1,4 @@
-"""Controllers join and leave, and new machines replace dead nodes, while a producer writes. docs/how-to/operate/controllers.md describes the steps."""
+"""Controllers join and leave, and new machines replace dead nodes, while a producer writes. docs/how-to/operate/cluster.md and repair.md have the steps."""
 
 import pytest
 

@@ -31,7 +31,7 @@ from tests.replication.migration.zookeeper_clusters import ZooKeeper
 
 pytestmark = [pytest.mark.nightly, pytest.mark.yeoul_only]
 
-GUIDE = "docs/how-to/operate/mirroring.md"
+GUIDE = "docs/how-to/operate/migration.md"
 SECONDS_MAX = 300
 DAY_MS = 86_400_000
 PARTITIONS = 3

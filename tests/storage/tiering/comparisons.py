@@ -46,7 +46,7 @@ RESTORED = {
     "ClientQuotaRecord": "quotas",
     "ErasureRecord": "erasures",
 }
-# These have their words in the reference's list of losses.
+# These have their words in the guide's list of losses.
 LOST = {
     "UserScramCredentialRecord": "passwords",
     "DelegationTokenRecord": "tokens",
@@ -73,7 +73,7 @@ def check_each_kind_is_listed(state):
     assert {*records, *resources} == {*RESTORED, *LOST, *NO_STATE}, "restore the new kind, or list it as lost"
 
     assert [kind for kind, part in RESTORED.items() if not state[part]] == []
-    (losses,) = re.findall(r"^.*\| are lost\..*$", (ROOT / "docs/reference/backup.md").read_text(), re.MULTILINE)
+    (losses,) = re.findall(r"^.*\| are lost\..*$", (ROOT / "docs/how-to/operate/backup.md").read_text(), re.MULTILINE)
     assert [words for words in LOST.values() if words not in losses] == []
 
 

@@ -1,4 +1,4 @@
-"""Runs the `docker` commands of README.md and docs/how-to/operate/containers.md as they are written."""
+"""Runs the `docker` commands of README.md and docs/how-to/operate/running.md as they are written."""
 
 import contextlib
 import json
@@ -17,7 +17,7 @@ from tests.onboarding.packaging.image.clients import console_status, read, write
 
 pytestmark = pytest.mark.yeoul_only
 
-PAGE = "docs/how-to/operate/containers.md"
+PAGE = "docs/how-to/operate/running.md"
 
 
 def commands_of(page, heading=None):

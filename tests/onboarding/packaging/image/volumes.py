@@ -27,7 +27,8 @@ def keeps_records(project, volume, *anonymous, **service):
 
 @pytest.mark.nightly
 def test_each_path_of_the_page_keeps_the_records(project):
-    table = (REPOSITORY / "docs/reference/images.md").read_text().partition("| volume at |")[2].partition("\n\n")[0]
+    page = (REPOSITORY / "docs/how-to/operate/running.md").read_text()
+    table = page.partition("| volume at |")[2].partition("\n\n")[0]
     paths = sorted(set(re.findall(r"`(/[^`]+)`", table)))
     assert len(paths) == 14
     for number, path in enumerate(paths):
