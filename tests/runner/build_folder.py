@@ -2,7 +2,7 @@
 
     python3 -m tests.runner.build_folder NAME COMMAND ...    runs the command in a copy of the working tree
 
-Cargo compares the times of files, not their contents. docs/internals/decisions/checks.md lists how an old build could pass, and what prevents it.
+Cargo compares the times of files, not their contents. docs/internals/decisions/libraries.md#the-checks-share-one-build lists how an old build could pass, and what prevents it.
 """
 
 import contextlib

@@ -73,7 +73,7 @@ MEANT = [
         "A batch behind a gap in its producer's sequence gets `NOT_LEADER_OR_FOLLOWER`, and only its repetition gets Kafka's answer. Also, "
         "old timestamps alone do not let a producer expire, and snapshots and compaction keep five of its batches. "
         "After a leader change, an older retry gets its offset, `DUPLICATE_SEQUENCE_NUMBER` or `REQUEST_TIMED_OUT`. "
-        "See [the reasons](../../internals/decisions/producers.md)",
+        "See [the reasons](../../internals/decisions/transactions.md#idempotent-producers)",
     ),
     Allowed(
         "Produce",

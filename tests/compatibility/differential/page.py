@@ -60,7 +60,7 @@ NOT_ADVERTISED = {71, 72}
 COMPACTION = """
 ## Differences in compacted logs
 
-- While a replica is out of sync, Yeoul [keeps tombstones and transaction markers](../../internals/decisions/compaction.md#the-cleaner-waits-for-all-replicas).
+- While a replica is out of sync, Yeoul [keeps tombstones and transaction markers](../../internals/decisions/logs.md#the-cleaner-waits-for-all-replicas).
 - If a log has a leader epoch above 0, Yeoul keeps an empty batch at the start and at the end of each epoch. Apache Kafka removes that batch with its last record.
 """
 ABOUT_DIFFERENCES = """These are all intended differences. The suite fails for any other difference.
@@ -86,7 +86,7 @@ Apache Kafka without a metrics receiver does not advertise them either, but acce
 
 Without settings, new topics get [up to three replicas and a minimum of 2](../../how-to/operate/cluster.md#defaults-for-replication), and DescribeConfigs shows
 these values. Apache Kafka uses 1 for both, and three replicas for internal topics. Its controller also ignores the files of the brokers.
-DescribeConfigs marks [Yeoul's own topic settings](../../internals/decisions/topic-settings.md) as read-only, although requests can change them.
+DescribeConfigs marks [Yeoul's own topic settings](../../internals/decisions/operations.md#yeouls-own-topic-settings) as read-only, although requests can change them.
 Yeoul refuses to [tier](../../how-to/operate/backup.md#tier-a-topic) `_schemas`, because its registry reads only local records. Apache Kafka treats it like any topic.
 
 | key | API | Kafka {kafka} | Yeoul | cases | clients | other tests |

@@ -1,4 +1,4 @@
-"""Machines return from snapshots, and their disks hang, become slow or are lost. docs/internals/decisions/bad-machines.md has the rules."""
+"""Machines return from snapshots, and their disks hang, become slow or are lost. docs/internals/decisions/replication.md#one-bad-machine-harms-no-other has the rules."""
 
 import statistics
 import subprocess

@@ -1,4 +1,4 @@
-"""The brokers 1 and 2, and the witness 3. docs/internals/decisions/witness.md has the rules."""
+"""The brokers 1 and 2, and the witness 3. docs/internals/decisions/replication.md#the-witness has the rules."""
 
 import base64
 import contextlib

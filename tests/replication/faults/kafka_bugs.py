@@ -1,6 +1,6 @@
 """Two bugs of Apache Kafka that clients of a mixed cluster can meet. Only Apache Kafka's own log excuses their effects.
 
-docs/internals/decisions/migration.md describes both.
+docs/internals/decisions/operations.md#moving-from-apache-kafka describes both.
 """
 
 import re
