@@ -24,8 +24,8 @@ TRANSLATABLE = ["", "text", "mermaid"]
 COMMENT = re.compile(r" +# .*")
 CONSOLE_COMMAND = re.compile(r"^ *\$ (?:.*\\\n)*.*", re.MULTILINE)
 COMMAND_IN_TEXT = re.compile(r"`(yeoul [\w-]+ [^`\n]+)`")
-# These Korean pages have their own contents: an index, and a course that runs as a document of its own.
-NO_TWINS = ["docs/README.ko.md", "docs/start.ko.md"]
+# The Korean index has its own contents.
+NO_TWINS = ["docs/README.ko.md"]
 MESSAGE = re.compile(r"^\| (Java|librdkafka|yeoul|broker) \| `+ ?(.+?) ?`+ \|$", re.MULTILINE)
 NUMBER = re.compile(r"-?\d[\d.,]* ?([kKMG]i?B|B|[KMG]|ms|s)?\b")
 # A client that starts between the kill of a leader and the next election warns about its retries.

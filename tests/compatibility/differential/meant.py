@@ -104,7 +104,7 @@ MEANT = [
         ANY,
         r".*\.configs\.\*",
         "The response also contains the settings `yeoul.*`. "
-        "If a broker's [disk ignores case](../../concepts/durability.md#file-systems-that-ignore-case), Yeoul rejects `Orders` beside `orders`",
+        "If a broker's [disk ignores case](../platforms.md#file-systems-that-ignore-case), Yeoul rejects `Orders` beside `orders`",
         only_in_yeoul,
     ),
     Allowed(

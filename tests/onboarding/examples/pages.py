@@ -10,7 +10,6 @@ pytestmark = pytest.mark.yeoul_only
 
 GUIDE = [
     "docs/concepts/concepts.md",
-    "docs/concepts/topics.md",
     "docs/tutorials/production.md",
     "docs/how-to/troubleshooting.md",
     "docs/how-to/develop/keys.md",
@@ -18,21 +17,21 @@ GUIDE = [
 DOCUMENTS = [
     "README.md",
     "docs/start.md",
-    "docs/start.ko.md",
     "docs/questions.md",
     "docs/tutorials/demo.md",
-    "docs/tutorials/local-cluster.md",
     *[f"docs/how-to/operate/{page}.md" for page in ["two-brokers", "erasure", "backup"]],
-    *[f"docs/how-to/analyze/{page}.md" for page in ["sql", "upsert"]],
+    *[f"docs/how-to/analyze/{page}.md" for page in ["sql", "lake"]],
     *[f"docs/how-to/develop/{page}.md" for page in ["schemas", "share-groups"]],
     *GUIDE,
     "examples/README.md",
-    "tests/onboarding/examples/kafka-quickstart.md",
+    *[f"tests/onboarding/examples/kafka-{page}.md" for page in ["quickstart", "course"]],
 ]
 # packaging/release runs these with the program of the archive.
 ON_REQUEST = ["packaging/archive-readme.md"]
 # The commands of the second page need the cluster of the first.
-SEQUELS = {"docs/tutorials/local-cluster.md": ["docs/how-to/operate/cluster.md"]}
+SEQUELS = {"docs/start.md": ["docs/how-to/operate/cluster.md"]}
+# The other sections need an engine, a bucket or root. tests/data/lake/page.py runs the first one.
+ONLY_SECTION = {"docs/how-to/analyze/lake.md": "Keep the current state"}
 # A translation has the same blocks, so they run only once.
 TRANSLATIONS = twins()
 # A reader can begin at any section of these documents, and repeat it.
@@ -54,9 +53,8 @@ def test_the_commands_of(name, section, subtests, request):
     rewrites = request.config.getoption("page")
     own = list(blocks(name))
     sequel = [block for page in SEQUELS.get(name, []) if not rewrites for block in blocks(page)]
-    part = [
-        block for block in [*own, *sequel] if section in (None, block.section) and (NIGHTLY or not block.is_nightly)
-    ]
+    chosen = ONLY_SECTION.get(name, section)
+    part = [block for block in [*own, *sequel] if chosen in (None, block.section) and (NIGHTLY or not block.is_nightly)]
     assert part, f"{name} has no commands"
 
     outputs = dict.fromkeys(own)

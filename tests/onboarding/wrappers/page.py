@@ -22,8 +22,7 @@ def code_of(page):
     return re.findall(r"^```(\w+)\n(.*?)^```$", (REPOSITORY / page).read_text(), re.MULTILINE | re.DOTALL)
 
 
-def test_the_page_and_its_translation_quote_the_examples():
-    assert code_of(PAGE.replace(".md", ".ko.md")) == code_of(PAGE)
+def test_the_page_quotes_the_examples():
     for language, name in EXAMPLES.items():
         example = (REPOSITORY / "examples" / name).read_text()
         only_on_the_page = [

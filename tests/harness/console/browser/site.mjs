@@ -5,10 +5,10 @@ import { launch, watch } from "./chromium.mjs"
 
 const folder = process.argv[2], base = `file://${folder}/`
 const SEARCHES = {
-  "툼스톤": "concepts/topics.ko.html",
+  "툼스톤": "concepts/concepts.ko.html",
   "ISR 팔로워": "concepts/concepts.ko.html",
   "RecordTooLargeException": "how-to/troubleshooting.html",
-  "compacting": "concepts/topics.html",
+  "compacting": "concepts/concepts.html",
 }
 
 const browser = await launch()
