@@ -124,6 +124,7 @@ fn state(cx: &Context, state: State) -> Markup {
         State::Incomplete => html! { span.warning { (t!(cx, "incomplete")) } },
         State::Erased => t!(cx, "erased"),
         State::Pending => html! { span.warning { (t!(cx, "pending")) } },
+        State::NotCovered => html! { span.warning { (t!(cx, "not covered")) } },
         State::NotChecked => html! { span.warning { (t!(cx, "not checked")) } },
     }
 }
@@ -174,6 +175,7 @@ fn request(cx: &Context, receipt: &Receipt) -> Markup {
 
 fn place_row(cx: &Context, place: &Place) -> Markup {
     let label = match (place.kind, place.node_id) {
+        _ if let Some(view) = &place.view => t!(cx, "View {view}", view = name(view)),
         ("tier", _) => t!(cx, "Objects in the tier"),
         ("restored topic", _) => t!(cx, "Restored topic"),
         ("other copies", _) => t!(cx, "Other copies"),

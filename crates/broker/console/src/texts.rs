@@ -193,15 +193,24 @@ mod tests {
 
     /// Returns all sentences that a receipt can list as not covered.
     fn limits_of_receipts() -> impl Iterator<Item = String> {
-        [1, ErasurePlace::TIER, ErasurePlace::TABLE, ErasurePlace::RESTORED, ErasurePlace::OTHER_COPIES]
-            .into_iter()
-            .flat_map(|node_id| {
-                let (state, strays) = (ErasurePlace::NOT_CHECKED, vec![String::new()]);
-                let places = vec![ErasurePlace { node_id, state, strays, keeps_versions: true, ..Default::default() }];
-                let mut erasure = DescribedErasure { places, ..Default::default() };
-                erasure.request.dead_letter_topics.push(String::new());
-                Receipt::new(&erasure, "").not_covered.into_iter().map(str::to_owned)
-            })
+        [
+            1,
+            ErasurePlace::TIER,
+            ErasurePlace::TABLE,
+            ErasurePlace::RESTORED,
+            ErasurePlace::OTHER_COPIES,
+            ErasurePlace::VIEWS,
+        ]
+        .into_iter()
+        .flat_map(|node_id| {
+            let (state, strays) = (ErasurePlace::NOT_CHECKED, vec![String::new()]);
+            let views = vec![protocol::messages::ErasureView { state, ..Default::default() }];
+            let places =
+                vec![ErasurePlace { node_id, state, strays, views, keeps_versions: true, ..Default::default() }];
+            let mut erasure = DescribedErasure { places, ..Default::default() };
+            erasure.request.dead_letter_topics.push(String::new());
+            Receipt::new(&erasure, "").not_covered.into_iter().map(str::to_owned)
+        })
     }
 
     fn used_sentences() -> BTreeSet<String> {

@@ -1,4 +1,5 @@
 //! The topics into which Yeoul has copied records: skipped records and dead letters. Receipts of erasures name them.
+//! A view registers as a copy of its inputs too, but erasures [wait for it](crate::dependent_views) instead.
 //!
 //! Each such topic has a [`ResourceType::COPY`], with a setting for the name of each source. It also gets the sources
 //! of its source, so a copy of a copy stays known after the deletion of the topic between them.
@@ -13,9 +14,9 @@ use protocol::messages::{
 };
 use protocol::{ErrorCode, Uuid};
 
-use crate::Decision;
 use crate::topic_name::validate_topic_name;
 use crate::update_features::obstacle_to_raising;
+use crate::{Decision, views};
 
 /// Beyond this, a topic counts as a copy of all topics with the common prefix of its sources, which it stores as
 /// `PREFIX*`. A refusal would stop a share group.
@@ -35,7 +36,8 @@ pub fn register_copy(
         return Decision::unchanged(ConfirmErasureResponse { error_code, ..Default::default() });
     };
 
-    if let Some(message) = escaped_denial(image, config, &request.copy_source, &request.copy_target) {
+    let denial = escaped_denial(image, config, &request.copy_source, &request.copy_target);
+    if let Some(message) = denial.or_else(|| views::lack_of_room(image, &request.copy_source, &request.copy_target)) {
         let error_code = ErrorCode::PolicyViolation.code();
         let error_message = Some(message);
         return Decision::unchanged(ConfirmErasureResponse { error_code, error_message, ..Default::default() });
@@ -105,11 +107,22 @@ pub(crate) fn import(request: &RestoreTierRequest) -> Vec<MetadataRecord> {
     names.into_iter().map(|name| record(&target, name, Some(value(name)))).collect()
 }
 
-/// Returns the other topics that can have copies from a topic with this name.
+/// Returns the other topics that can have copies from a topic with this name, except for views.
 pub fn copy_topics(image: &Image, source: &str) -> BTreeSet<String> {
-    let is_copy = |it: &&ConfigResource| image.configs.of(it).any(|(name, _)| covers(name, source));
+    targets(image, source).filter(|name| !image.configs.is_view(name)).collect()
+}
+
+/// Like [`copy_topics`], with the views.
+pub(crate) fn targets(image: &Image, source: &str) -> impl Iterator<Item = String> {
+    let is_copy = move |it: &&ConfigResource| image.configs.of(it).any(|(name, _)| covers(name, source));
     let copies = image.configs.of_type(ResourceType::COPY).filter(is_copy);
-    copies.filter_map(|it| topic_name(image, it)).filter(|name| name != source).collect()
+    copies.filter_map(move |it| topic_name(image, it)).filter(move |name| name != source)
+}
+
+/// Whether somebody who may read `source` has registered `target` as its copy. A prefix does not show that.
+pub(crate) fn is_direct(image: &Image, source: &str, target: &str) -> bool {
+    let Some(topic) = image.topics.by_name(target) else { return false };
+    image.configs.get(&ConfigResource::copy(topic.id), source) == Some(ConfigResource::DIRECT_SOURCE)
 }
 
 /// Returns the names and prefixes of the topics from which a topic can have copies.

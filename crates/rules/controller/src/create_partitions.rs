@@ -117,6 +117,7 @@ fn add_partitions(
     let additional = additional(topic, requested)?;
     check_growth(&topic.name)?;
     crate::puts::check_growth(context.image, &topic.name)?;
+    crate::views::check_growth(context.image, &topic.name)?;
     let is_compacted = TopicRules::new(context, topic).is_compacted();
     growth::check(context.image, topic, requested.count, requested.key_order_delay_ms >= 0, is_compacted)
         .map_err(|obstacle| ApiError::new(ErrorCode::InvalidPartitions, obstacle.to_string()))?;

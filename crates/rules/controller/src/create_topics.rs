@@ -14,7 +14,7 @@ use crate::partition_change::{initial_min_insync_replicas, set_initial_elrs};
 use crate::placement::{check_manual, new_partition, place_replicas};
 use crate::replica_minimum::{self, Purpose};
 use crate::topic_name::{check_collision, check_topic_case, duplicate_names, validate_topic_name};
-use crate::{Context, Decision, RECORDS_MAX, default_replication_factor, puts, tiers, too_many_records};
+use crate::{Context, Decision, RECORDS_MAX, default_replication_factor, puts, tiers, too_many_records, views};
 
 const METADATA_TOPIC: &str = "__cluster_metadata";
 /// Maximum number of new partitions in one request.
@@ -100,6 +100,7 @@ fn create_topic(
     let tier = tiers::first_record(context, &topic.name, &overrides)?;
     let mut partitions = partitions(context, topic)?;
     puts::check_new(context, &overrides, partitions.len())?;
+    views::check_new(&overrides, partitions.len())?;
     set_initial_elrs(context.image, &mut partitions, initial_min_insync_replicas(context, &overrides));
 
     let topic_id = context.random_uuid();

@@ -98,6 +98,7 @@ mod takeover;
 mod tiers;
 mod topic_name;
 mod update_features;
+mod views;
 mod witness;
 
 pub use acls::{create_acls, delete_acls, describe_acls};
@@ -143,6 +144,7 @@ pub use takeover::end_takeover;
 pub use tiers::{check_foreign_tiers, commit_tier, due_tier_deletions};
 pub use topic_name::{check_topic_case, validate_topic_name};
 pub use update_features::{raises_kraft_version, update_features};
+pub use views::{dependent_views, totals_of};
 pub use witness::check_witness;
 
 use config::BrokerConfig;

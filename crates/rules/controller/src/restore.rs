@@ -13,7 +13,7 @@ use crate::create_topics::{PARTITIONS_MAX, config_records};
 use crate::partition_change::{initial_min_insync_replicas, set_initial_elrs};
 use crate::placement::{new_partition, place_replicas};
 use crate::topic_name::{check_collision, check_topic_case, validate_topic_name};
-use crate::{Context, Decision, coordinator_topics, copies, erasures, kept, puts, tiers};
+use crate::{Context, Decision, coordinator_topics, copies, erasures, kept, puts, tiers, views};
 
 /// More producer ids than the lost cluster can have given out after its last backup.
 pub const RESTORED_PRODUCER_ID_STEP: i64 = 1 << 32;
@@ -195,6 +195,7 @@ fn create(
     let settings: Overrides = settings.map(|it| (it.name.clone(), it.value.clone())).collect();
     validate_topic_configs(context.config, &settings).map_err(|why| ApiError::new(ErrorCode::InvalidConfig, why))?;
     puts::check_new(context, &settings, request.partitions.len())?;
+    views::check_new(&settings, request.partitions.len())?;
     let tier = tiers::first_record(context, name, &settings)?;
     if tier.is_none() && request.partitions.iter().any(|it| it.pointer.start < it.pointer.end) {
         return invalid("A topic with records needs `yeoul.backup.enable=true` or `remote.storage.enable=true`.");

@@ -54,9 +54,21 @@ pub struct Condition {
     pub has_versioned_store: bool,
     /// The tables for which the compaction of its replicas waits.
     pub awaited_tables: Vec<AwaitedTable>,
+    /// The views that it leads, and that are too old to answer.
+    #[serde(default)]
+    pub old_views: Vec<OldView>,
 }
 
-/// An append table that holds back the compaction of its topic.
+/// A view that is older than its `yeoul.view.age.max.ms`, or has no complete rows.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OldView {
+    /// The name of the view.
+    pub topic: Arc<str>,
+    /// An English clause with the age and the cause.
+    pub reason: String,
+}
+
+/// An append table that holds back the compaction of its topic, or the totals of a view that do.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AwaitedTable {
     /// The name of the topic.

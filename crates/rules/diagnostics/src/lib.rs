@@ -31,8 +31,8 @@ mod topic;
 mod witness;
 
 pub use broker::{
-    AwaitedTable, Broker, BrokerState, Condition, Disk, DiskState, Fault, FullTable, GrowingTopic, PointStatus,
-    Process, ReplicaFault, Shortage,
+    AwaitedTable, Broker, BrokerState, Condition, Disk, DiskState, Fault, FullTable, GrowingTopic, OldView,
+    PointStatus, Process, ReplicaFault, Shortage,
 };
 pub use cause::{Capacity, Client, Diagnosis, HotKey, Quota, Rebalance, RewoundPartition, Trend};
 pub use charts::TrafficLines;

@@ -327,6 +327,20 @@ pub enum Problem {
         /// The group with the offsets of the table. `None` if no lake has reported any, or if the viewer may not see it.
         table_group: Option<String>,
     },
+    /// Views are too old to answer.
+    OldView {
+        /// The first of them.
+        topic: Arc<str>,
+        /// Its age and the cause, in English.
+        reason: String,
+        /// The number of further old views.
+        more_views: usize,
+    },
+    /// Compaction has waited for the totals of a view for over 10 minutes.
+    ViewHoldsCompaction {
+        /// The input of the view.
+        topic: Arc<str>,
+    },
     /// Clients exhausted a budget of a broker during the last 5 minutes.
     BudgetExhausted {
         /// The id of the broker.
@@ -393,6 +407,8 @@ impl Problem {
             | Problem::BackupLate { .. }
             | Problem::TableStalled { .. }
             | Problem::CompactionWaits { .. }
+            | Problem::OldView { .. }
+            | Problem::ViewHoldsCompaction { .. }
             | Problem::DiskNearlyFull { .. }
             | Problem::GroupIdCollision { .. }
             | Problem::SingleCopy { .. }
@@ -416,6 +432,8 @@ impl Problem {
             | Problem::PartitionsLost { .. }
             | Problem::SingleCopy { .. }
             | Problem::CompactionWaits { .. }
+            | Problem::OldView { .. }
+            | Problem::ViewHoldsCompaction { .. }
             | Problem::TableStalled { .. } => Subject::Topics,
             _ if self.group().is_some() => Subject::Groups,
             _ => Subject::Brokers,
@@ -454,7 +472,11 @@ impl Problem {
             | Problem::TokensRefused { .. }
             | Problem::StateRefused { .. }
             | Problem::RegistryRefusesTopic { .. } => (8, 0),
-            Problem::GroupIdCollision { .. } | Problem::TableStalled { .. } | Problem::CompactionWaits { .. } => (9, 0),
+            Problem::GroupIdCollision { .. }
+            | Problem::TableStalled { .. }
+            | Problem::CompactionWaits { .. }
+            | Problem::OldView { .. }
+            | Problem::ViewHoldsCompaction { .. } => (9, 0),
             Problem::DiskFills { in_ms, .. } | Problem::WitnessFills { in_ms, .. } => (10, *in_ms),
             Problem::LosesMessages { in_ms, .. } => (11, *in_ms),
             Problem::UnknownLag { .. } | Problem::LostMessages { .. } => (12, 0),
@@ -487,6 +509,7 @@ pub(crate) fn of_sample(sample: &Sample) -> Vec<Problem> {
     problems.extend(sample.late_backup());
     problems.extend(sample.stalled_table());
     problems.extend(sample.awaited_tables());
+    problems.extend(sample.old_view());
     problems.extend(sample.topic("_schemas").and_then(refused_by_registry));
     if sample.is_taken_over {
         problems.push(Problem::TakenOver);

@@ -133,6 +133,8 @@ pub struct Index {
     pub(crate) end: i64,
     /// Such a topic has one partition and one spelling of each key, so a deleted key may leave the index.
     pub has_puts: bool,
+    /// The same holds for a view.
+    pub is_view: bool,
     /// Empty without puts.
     pub ledger: Ledger,
     has_start_moved: bool,
@@ -266,7 +268,7 @@ impl Index {
 
     /// A later scan can repeat the writes from `stable_end` on, so the tombstones that hide them must stay.
     fn floors(&self) -> Floors {
-        Floors { all: self.start, tombstones: if self.has_puts { self.stable_end } else { 0 } }
+        Floors { all: self.start, tombstones: if self.has_puts || self.is_view { self.stable_end } else { 0 } }
     }
 
     /// Returns the memory of the index.

@@ -84,6 +84,9 @@ fn merge(sum: &mut RoundFinding, part: RoundFinding) {
         sum.is_lasting = part.is_lasting;
     }
     sum.read_bytes = sum.read_bytes.saturating_add(part.read_bytes);
+    // A view has one partition.
+    sum.view_as_of_ms = part.view_as_of_ms;
+    sum.view_cause = part.view_cause;
     sum.undecided.extend(part.undecided);
     for record in part.records {
         add_record(sum, record);
@@ -144,10 +147,11 @@ pub fn check_former_retention(finding: &RoundFinding, expired_ms: i64) -> Result
 
 /// Returns the winner of a finding, and the other partitions of the key. Two tombstones do not conflict.
 pub fn response(finding: RoundFinding, pending: bool) -> GetValueResponse {
+    let as_of_ms = finding.view_as_of_ms;
     let mut records = finding.records.into_iter();
     let record = records.next();
     let has_value = record.as_ref().is_some_and(|it| it.value.is_some());
     let mut conflicts: Vec<i32> = records.filter(|it| has_value || it.value.is_some()).map(|it| it.partition).collect();
     conflicts.sort_unstable();
-    GetValueResponse { record, pending, conflicts, ..GetValueResponse::default() }
+    GetValueResponse { record, pending, conflicts, as_of_ms, ..GetValueResponse::default() }
 }

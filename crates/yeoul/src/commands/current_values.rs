@@ -4,7 +4,7 @@ use client::reading::{Lack, Remote, Snapshot};
 use client::{ClientError, Cluster, ConfigResource, ConfigResourceType};
 use columns::Reader;
 use config::Overrides;
-use config::keys::topic::{CLEANUP_POLICY, DELETE_RETENTION_MS, YEOUL_GROWTH_COMPACTED_MS};
+use config::keys::topic::{CLEANUP_POLICY, DELETE_RETENTION_MS, YEOUL_GROWTH_COMPACTED_MS, YEOUL_VIEW_AGE_MAX_MS};
 use formats::decoder::{Decoded, Decoder, Part};
 use formats::remote::Client;
 use host::Host;
@@ -12,7 +12,7 @@ use protocol::ErrorCode;
 use protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use protocol::messages::{GetValueRequest, ValueRecord};
 use server::{ListedTopic, Listing, Selection, ValueList};
-use yeoul_tools::terminal::failure::Failure;
+use yeoul_tools::terminal::failure::{Failure, say};
 use yeoul_tools::terminal::units::size;
 
 /// The kept records get a part of the memory, because joining their keys needs as much again.
@@ -31,6 +31,8 @@ pub struct Tolerance {
     pub former_leader: bool,
     /// `--newest`.
     pub limit: bool,
+    /// `--stale`.
+    pub stale: bool,
 }
 
 impl Tolerance {
@@ -69,7 +71,7 @@ pub async fn read(
     source: &mut Remote,
     registry: &Client,
     snapshot: &Snapshot,
-    selection: Selection,
+    mut selection: Selection,
     tolerance: Tolerance,
     remedy: &str,
 ) -> Result<(ValueList, Vec<Lack>), Failure> {
@@ -79,6 +81,7 @@ pub async fn read(
     if selection.at_ms.is_some() && !server::has_puts(&topic.settings) {
         return Err(Failure::failed(NEEDS_PUTS));
     }
+    selection.accepts_stale |= tolerance.stale;
     let bytes_max = sql::confinement::memory_bytes() / MEMORY_PARTS;
     let mut listing = Listing::new(topic, snapshot, selection, bytes_max as usize, clock.now_ms());
 
@@ -105,7 +108,16 @@ pub async fn read(
     if topic.partition_count != partition_count {
         return Err(Failure::failed("the topic has grown during the read. Try again"));
     }
-    Ok((listing.finish(texts, &topic, clock.now_ms()).map_err(Failure::Failed)?, lacks))
+    let list = listing.finish(texts, &topic, clock.now_ms()).map_err(Failure::Failed)?;
+    if let Some(staleness) = &list.staleness {
+        say_staleness(name, staleness);
+    }
+    Ok((list, lacks))
+}
+
+/// Warns that `--stale` has accepted old rows.
+pub fn say_staleness(view: &str, staleness: &str) {
+    say(format_args!("Warning: in `{view}`, {staleness}."));
 }
 
 /// Returns `None` if the broker does not tell this user.
@@ -131,11 +143,11 @@ async fn describe(cluster: &mut Cluster, name: &str) -> Result<ListedTopic, Fail
     let retention = visible.iter().find(|setting| setting.name == DELETE_RETENTION_MS.name);
     let delete_retention_ms = retention.and_then(|it| it.value.as_deref()?.parse::<i64>().ok()).unwrap_or(0);
     // DescribeConfigs shows the state of Yeoul's brokers as defaults. In a topic that has grown, the default retention
-    // counts too.
+    // counts too. Only the broker's answer has the age limit of each view, and of no other topic.
     let asks_broker = visible.is_empty() || visible.iter().any(|it| it.name == YEOUL_GROWTH_COMPACTED_MS.name);
     let own = visible.into_iter().filter(|setting| setting.config_source == DYNAMIC_TOPIC_CONFIG);
     let mut settings: Overrides = own.filter_map(|setting| Some((setting.name, setting.value?))).collect();
-    if asks_broker {
+    if asks_broker || config::is_view(&settings) || settings.contains_key(YEOUL_VIEW_AGE_MAX_MS.name) {
         settings = expiry_settings(cluster, name).await?;
     }
 

@@ -3,8 +3,9 @@
 //! 1. `selecting` runs a `Scan` for each partition, which adds the wanted records to a [`Selection`].
 //! 2. [`Readers`] finds the groups that have passed the records.
 //! 3. `copies` scans the topics with copies, and `Originals` decides which of their records are copies.
-//! 4. `ledger` finds the expiries that the erasure cancels, and the traces that puts keep.
-//! 5. The controller validates the EraseRecords requests.
+//! 4. `views` finds the totals that cannot be computed again, and the key in them.
+//! 5. `ledger` finds the expiries that the erasure cancels, and the traces that puts keep.
+//! 6. The controller validates the EraseRecords requests.
 //!
 //! [`apply`] sends these requests. A [`Receipt`] presents the answer of DescribeErasures.
 
@@ -21,6 +22,7 @@ mod selecting;
 mod selection;
 #[cfg(test)]
 mod tests;
+mod views;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -151,6 +153,7 @@ pub async fn plan(client: &mut Client, wish: &Wish) -> Result<Plan, Failure> {
     } else {
         copies::select(client, wish, &mut found, &readers).await?;
     }
+    views::select(client, wish, &mut found).await?;
 
     let SearchResult { mut selections, earlier, mut notices, unsearched, .. } = found;
     if selections.iter().map(|selection| selection.records.len()).sum::<usize>() > RECORDS_MAX {

@@ -1,6 +1,6 @@
 //! What the user must know about a plan, in English (pure). Names come from other users, so they are escaped.
 
-use protocol::messages::ErasureEntry;
+use protocol::messages::{ErasureEntry, ErasurePlace};
 use text::printable;
 
 use super::{Kind, Readers, Selection};
@@ -105,6 +105,7 @@ pub fn of_selection(selection: &Selection, readers: &Readers) -> Vec<String> {
     let of_kind = |kind| {
         selection.records.iter().filter(move |it| it.kind == kind).map(|it| (it.entry.partition, it.entry.offset))
     };
+    let views = |state| selection.views.iter().filter(move |it| it.state == state).map(|it| it.name.clone());
     let ledger = &selection.ledger;
     let has_unseen = of_kind(Kind::Unseen).next().is_some();
 
@@ -151,6 +152,16 @@ pub fn of_selection(selection: &Selection, readers: &Readers) -> Vec<String> {
         names(readers.past(topic, &selection.records)).map(|groups| format!("These groups have passed a record of `{topic}`, and can have copies: {groups}.")),
         names(selection.remaining_copies(readers)).map(|topics| {
             format!("{WARNING}skipped records or dead letters of `{topic}` can remain in {topics}.")
+        }),
+        names(views(ErasurePlace::PENDING)).map(|views| format!("The erasure in `{topic}` waits until these views are computed again: {views}.")),
+        names(views(ErasurePlace::NOT_CHECKED)).map(|views| {
+            format!("{WARNING}these views can have data of `{topic}` through a copy or a deleted view, and are not covered: {views}.")
+        }),
+        names(selection.expired_totals.clone()).map(|views| {
+            format!(
+                "{WARNING}if `{topic}` has lost records that these totals have counted, they cannot be computed again, and are not covered: \
+                 {views}. Only --key erases in them, and only the row with that key."
+            )
         }),
         (!readers.is_complete).then(|| format!("Some groups of `{topic}` can be unknown, because a permission or a coordinator is missing.")),
     ];

@@ -3,7 +3,8 @@
 use std::fmt;
 
 use client::erasure::{utc, with_flags};
-use protocol::messages::{DescribedErasure, ErasureEntry, ErasurePlace};
+use protocol::Uuid;
+use protocol::messages::{DescribedErasure, ErasureEntry, ErasurePlace, ErasureView};
 use protocol::records::{ALL_KEYS, UNSEEN};
 use serde::{Serialize, Serializer};
 
@@ -32,6 +33,8 @@ const RESTORED: &str = "Records in the listed restored topics, which no selectio
 const OTHER_COPIES: &str = "The listed other copies: the source of a restore, or kept copies of other topics.";
 const TIER_VERSIONS: &str = "Deleted objects of the tier, which this bucket keeps or can keep: old versions, also locked ones, and soft delete on GCS and Azure. Expire noncurrent versions, and switch soft delete off.";
 const TABLE_VERSIONS: &str = "Deleted files of the table, which the lake's bucket can keep: old versions, also locked ones, and soft delete on GCS and Azure. Expire noncurrent versions, and switch soft delete off.";
+const VIEW_COPIES: &str = "Tables and other copies of the listed views.";
+const UNCOVERED_VIEWS: &str = "The views that are listed as not covered. Totals keep what they have counted, except for a row whose key was erased there.";
 const STRAYS: &str = "Other records in the listed stray directories, which no selection has seen.";
 
 /// The state of an erasure, or of one of its places. Text and JSON use the same words.
@@ -49,6 +52,9 @@ pub enum State {
     /// The place is an unregistered node or a skipped table, and can have copies.
     #[serde(rename = "disk not checked")]
     NotChecked,
+    /// The place is a view that was not computed again.
+    #[serde(rename = "not covered")]
+    NotCovered,
 }
 
 impl fmt::Display for State {
@@ -84,7 +90,7 @@ pub struct Receipt {
     /// Empty unless DescribeErasures has asked for the entries.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub entries: Vec<ReceiptEntry>,
-    /// The tier, the table and the nodes.
+    /// The views, the tier, the table and the nodes.
     pub places: Vec<Place>,
     /// The groups that had passed a record at the request.
     pub passed_groups: Vec<String>,
@@ -113,15 +119,18 @@ pub struct ReceiptEntry {
     pub all_keys: bool,
 }
 
-/// The state of an erasure on a node, in the tier or in the table.
+/// The state of an erasure on a node, in the tier, in the table or in a view.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Place {
-    /// `broker`, `witness`, `tier`, `table`, `restored topic` or `other copies`.
+    /// `broker`, `witness`, `tier`, `table`, `view`, `restored topic` or `other copies`.
     pub kind: &'static str,
     /// `None` unless the place is a node.
     pub node_id: Option<i32>,
-    /// `pending`, `erased` or `disk not checked`.
+    /// The name of a view, or `*` if the user may not describe it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub view: Option<String>,
+    /// `pending`, `erased`, `disk not checked`, or for a view `not covered`.
     pub state: State,
     /// `None` while the place is pending.
     #[serde(rename = "time", serialize_with = "as_utc")]
@@ -137,7 +146,14 @@ impl Receipt {
     pub fn new(erasure: &DescribedErasure, flags: &str) -> Receipt {
         let request = &erasure.request;
         let finished_ms = Some(erasure.completed_ms).filter(|time| *time >= 0);
-        let places: Vec<Place> = erasure.places.iter().map(|it| place(it, flags)).collect();
+        let mut places = Vec::new();
+        for it in &erasure.places {
+            if it.node_id == ErasurePlace::VIEWS {
+                places.extend(it.views.iter().map(|view| view_place(view, it, request.erasure_id, flags)));
+            } else {
+                places.push(place(it, flags));
+            }
+        }
 
         let leaves_copies = !request.dead_letter_topics.is_empty() || erasure.hides_copy_topics;
         let state = match finished_ms {
@@ -163,6 +179,8 @@ impl Receipt {
             places.iter().any(|place| place.kind == "restored topic").then_some(RESTORED),
             places.iter().any(|place| place.kind == "other copies").then_some(OTHER_COPIES),
             places.iter().any(|place| !place.strays.is_empty()).then_some(STRAYS),
+            places.iter().any(|place| place.view.is_some()).then_some(VIEW_COPIES),
+            places.iter().any(|place| place.state == State::NotCovered).then_some(UNCOVERED_VIEWS),
             keeps_versions(ErasurePlace::TIER).then_some(TIER_VERSIONS),
             keeps_versions(ErasurePlace::TABLE).then_some(TABLE_VERSIONS),
         ];
@@ -217,7 +235,31 @@ fn place(place: &ErasurePlace, flags: &str) -> Place {
     };
 
     let obstacle = Some(with_flags(&place.obstacle, flags)).filter(|text| !text.is_empty());
-    Place { kind, node_id, state, time_ms, obstacle, strays: place.strays.clone() }
+    Place { kind, node_id, view: None, state, time_ms, obstacle, strays: place.strays.clone() }
+}
+
+/// The time of a view is that of `all_views`, which the last of them sets.
+fn view_place(view: &ErasureView, all_views: &ErasurePlace, id: Uuid, flags: &str) -> Place {
+    let name = &view.name;
+    let (state, obstacle) = match view.state {
+        ErasurePlace::ERASED => (State::Erased, None),
+        ErasurePlace::NOT_CHECKED => {
+            let reason =
+                "It was not computed again: its input has expired or is not covered, or it was skipped or deleted.";
+            (State::NotCovered, Some(reason.to_owned()))
+        }
+        _ if view.is_direct => {
+            let advice = format!(
+                "Its runner has not confirmed yet. Check that `yeoul views run` runs, with Alter on the topic. If it will \
+                 never run again, delete the view, or run `yeoul erase{flags} --status {id} --skip-view={name}`."
+            );
+            (State::Pending, Some(advice))
+        }
+        _ => (State::Pending, Some("It waits for the views that it reads.".to_owned())),
+    };
+
+    let time_ms = Some(all_views.time_ms).filter(|time| *time >= 0);
+    Place { kind: "view", node_id: None, view: Some(name.clone()), state, time_ms, obstacle, strays: Vec::new() }
 }
 
 fn as_utc<S: Serializer>(time_ms: &(impl Into<Option<i64>> + Copy), serializer: S) -> Result<S::Ok, S::Error> {

@@ -119,14 +119,18 @@ impl Client {
     }
 
     /// Waits a short time until each broker knows a change of an erasure. Returns the brokers that do not.
-    pub(super) async fn wait_for_brokers(&mut self, id: Uuid, has_change: fn(&DescribedErasure) -> bool) -> Vec<i32> {
+    pub(super) async fn wait_for_brokers(
+        &mut self,
+        id: Uuid,
+        has_change: impl Fn(&DescribedErasure) -> bool,
+    ) -> Vec<i32> {
         let request = DescribeErasuresRequest { erasure_id: id, ..Default::default() };
         let mut late = Vec::new();
         for broker in self.cluster.metadata(Some(&[]), false).await.unwrap_or_default().brokers {
             let deadline = Instant::now() + PATIENCE;
             loop {
                 match self.send(Some(broker.node_id), &request).await {
-                    Some(response) if response.erasures.iter().any(has_change) => break,
+                    Some(response) if response.erasures.iter().any(&has_change) => break,
                     Some(_) if Instant::now() < deadline => sleep(SHORT_POLL).await,
                     _ => break late.push(broker.node_id),
                 }
@@ -172,6 +176,14 @@ impl Client {
                 .all(|place| (place.node_id, place.state) != (ErasurePlace::TABLE, ErasurePlace::PENDING))
         };
         Ok(self.wait_for_brokers(id, is_skipped).await)
+    }
+
+    /// Ends the wait of an erasure for a view. Returns the brokers that do not know that yet.
+    pub async fn skip_view(&mut self, id: Uuid, view: &str) -> Result<Vec<i32>, Failure> {
+        let request = ConfirmErasureRequest::of_view(id, view, false);
+        let answer = self.call(&request, |it| (it.error_code, it.error_message.clone())).await;
+        answer.map_err(|error| Failure::Refused(format!("Cannot skip the view: {error}")))?;
+        Ok(self.wait_for_brokers(id, |erasure| !erasure.places.iter().any(|place| place.awaits_view(view))).await)
     }
 
     /// The id zero selects all erasures.

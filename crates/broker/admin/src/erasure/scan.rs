@@ -181,7 +181,7 @@ impl Scan {
                 selection.has_removed_records |= start > 0 || (selection.is_compacted && self.records_read < end);
                 // The topic may have been compacted in the past. Without these signs, a gap is only an earlier erasure.
                 let has_key = selection.records.last().is_some_and(|last| last.entry.partition == partition);
-                let has_copy = selection.has_table || selection.is_backed_up;
+                let has_copy = selection.has_table || selection.is_backed_up || !selection.views.is_empty();
                 let gaps_matter = selection.is_compacted || has_copy || has_key || self.lacks_batch;
                 let unseen_end = if gaps_matter && self.records_read < end.saturating_sub(start) { end } else { start };
                 // The table can have rows of an earlier topic, or rows that the log has lost. Any entry covers them.

@@ -72,7 +72,8 @@ impl SearchResult {
         for selection in &mut self.selections {
             selection.covered_topics =
                 selection.copy_topics.iter().filter(|it| searched.contains(*it)).cloned().collect();
-            let is_affected = has_key(selection) || selection.has_table || copies.contains(&selection.topic);
+            let is_derived_from = selection.has_table || !selection.views.is_empty();
+            let is_affected = has_key(selection) || is_derived_from || copies.contains(&selection.topic);
             if !is_affected && !selection.records.is_empty() {
                 selection.records.clear();
                 omitted.push(selection.topic.clone());

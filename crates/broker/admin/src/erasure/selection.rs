@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::Uuid;
-use protocol::messages::{EraseRecordsRequest, EraseRecordsResponse, ErasureEntry};
+use protocol::messages::{EraseRecordsRequest, EraseRecordsResponse, ErasureEntry, ErasureView};
 use protocol::records::{ALL_KEYS, NO_LEADER_EPOCH, Record, UNSEEN, key_hash};
 use thiserror::Error;
 
@@ -118,6 +118,10 @@ pub struct Selection {
     pub copy_sources: Vec<String>,
     /// Whether a scan for copies has passed a record that is no dead letter.
     pub has_records_without_origin: bool,
+    /// The views that depend on the topic. The name `*` stands for one that the user may not describe.
+    pub views: Vec<ErasureView>,
+    /// The views with totals that can have counted records which the topic has lost.
+    pub expired_totals: Vec<String>,
     /// The effects on a topic with puts.
     pub ledger: Ledger,
     /// Whether a scan for a key has missed offsets, which retention or compaction has removed.
@@ -144,6 +148,8 @@ impl Selection {
             hides_copy_topics: false,
             copy_sources: Vec::new(),
             has_records_without_origin: false,
+            views: Vec::new(),
+            expired_totals: Vec::new(),
             ledger: Ledger::default(),
             has_removed_records: false,
             traces: BTreeMap::new(),
@@ -158,6 +164,7 @@ impl Selection {
             copy_topics: facts.copy_topics,
             hides_copy_topics: facts.hides_copy_topics,
             copy_sources: facts.copy_sources,
+            views: facts.views,
             ..Selection::new(topic, topic_id, facts.is_compacted, facts.has_table, table_key)
         }
     }

@@ -60,6 +60,10 @@ struct ErasurePlan {
     erased_copies: BTreeMap<String, usize>,
     /// The topics in which copies can remain. The erasure then ends as `incomplete`.
     dead_letter_topics: Vec<String>,
+    /// The views that depend on the topic. `*` stands for one that the viewer may not describe.
+    views: Vec<String>,
+    /// The views with totals that may be impossible to compute again. The erasure then does not cover them.
+    expired_totals: Vec<String>,
     /// Whether copies can also remain in topics that the viewer may not describe.
     hides_copy_topics: bool,
     /// If false, these lists can lack names.
@@ -148,6 +152,8 @@ async fn plan(cx: &Context, Query { partition, offset }: Query, reason: String) 
         groups_before_tombstone: plan.readers.behind_tombstones(own),
         erased_copies,
         dead_letter_topics: own.remaining_copies(&plan.readers),
+        views: own.views.iter().map(|view| view.name.clone()).collect(),
+        expired_totals: own.expired_totals.clone(),
         hides_copy_topics: own.hides_copy_topics,
         has_all_groups: plan.readers.is_complete,
         cancelled_expiry: expiry.map(|it| CancelledExpiry { deadline_ms: it.deadline_ms, writes: it.writes.clone() }),
@@ -309,6 +315,12 @@ fn effects(cx: &Context, plan: &ErasurePlan) -> Markup {
         }
         @for (topic, count) in &plan.erased_copies {
             li { (t!(cx, "Also erases its copies in {topic}: {count}.", topic = name(topic), count = cx.count(*count))) }
+        }
+        @if let Some(views) = erasure::names(plan.views.clone()) {
+            li { (t!(cx, "Waits until these views are computed again: {views}.", views = views)) }
+        }
+        @if let Some(views) = erasure::names(plan.expired_totals.clone()) {
+            li.warning { (t!(cx, "If the topic has lost messages that these totals have counted, the erasure does not cover them: {views}.", views = views)) }
         }
         (copies(cx, &plan.passed_groups, &plan.dead_letter_topics))
         @if plan.hides_copy_topics { li.warning { (t!(cx, "Copies can remain in a topic that you may not see.")) } }

@@ -6,7 +6,8 @@ use config::{Overrides, TopicConfig};
 use diagnostics::{Health, Retention, TierExtent, Traffic, TrafficLines};
 use metadata::{ConfigResource, Topic};
 
-use super::put::has_puts;
+use super::put::accepts_producers;
+use super::view::{self, View};
 use crate::prelude::*;
 
 pub(super) fn routes(routes: &mut Routes) {
@@ -52,6 +53,9 @@ pub(crate) struct Header {
     pub(super) retention: Option<Retention>,
     /// `yeoul.deletion.protection`. It needs the permission `DescribeConfigs`.
     pub(super) protected: Option<bool>,
+    /// Only a view has it, and not in a list of topics.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) view: Option<View>,
 }
 
 impl Header {
@@ -73,6 +77,7 @@ impl Header {
             messages: topic.messages,
             protected: may_see_settings.then(|| cx.inspector().is_protected(&topic.name)),
             retention: if may_see_settings { topic.retention } else { None },
+            view: None,
         }
     }
 }
@@ -82,10 +87,11 @@ pub(crate) async fn header(cx: &Context) -> Result<Header> {
     let topic = find(cx)?;
     let sample = cx.sample().await?;
     let partitions = topic.partition_count();
-    Ok(match sampled(&sample, &topic) {
+    let figures = match sampled(&sample, &topic) {
         Some(sampled) => Header { partitions, ..Header::of(cx, sampled) },
         None => Header { name: topic.name.to_string(), id: topic.id.to_string(), partitions, ..Header::default() },
-    })
+    };
+    Ok(Header { view: view::read(cx, &topic.name).await, ..figures })
 }
 
 /// Returns the figures of a topic. The sample can be older than the topic, and can have an earlier topic with the same
@@ -217,7 +223,7 @@ pub(crate) fn still_page(cx: &Context, header: &Header, current: TopicTab, body:
         div {
             div.head {
                 h1 { (name(&header.name)) }
-                @if !header.internal && !has_puts(cx, &header.name) { (ui::change(cx, &[(Operation::Write, ResourceType::Topic, &header.name)], produce)) }
+                @if !header.internal && accepts_producers(cx, &header.name) { (ui::change(cx, &[(Operation::Write, ResourceType::Topic, &header.name)], produce)) }
                 @if !header.internal && cx.allows(Operation::Read, ResourceType::Topic, &header.name) {
                     a.button href=(urls::query_of(&header.name)) { (t!(cx, "Query with SQL")) }
                 }
@@ -226,6 +232,7 @@ pub(crate) fn still_page(cx: &Context, header: &Header, current: TopicTab, body:
                 @for (index, fact) in facts(cx, header).iter().enumerate() { @if index > 0 { ", " } (fact) }
             }
         }
+        @if let Some(view) = &header.view { (view::section(cx, view)) }
         div #traffic data-live { @if let Some(charts) = charts { (charts) } }
         (ui::tabs(t!(cx, "Topic {topic}", topic = name(&header.name)), tabs))
         (body)

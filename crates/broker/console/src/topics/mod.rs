@@ -18,6 +18,7 @@ mod setting;
 mod settings;
 mod source;
 mod table;
+mod view;
 
 pub(crate) use create::{create_with_defaults, until_published};
 pub(crate) use header::{Header, TopicTab, header, is_compacted, page, still_page};

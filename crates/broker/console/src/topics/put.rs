@@ -42,6 +42,11 @@ pub(super) fn has_puts(cx: &Context, topic: &str) -> bool {
     cx.inspector().image().configs.has_puts(topic)
 }
 
+/// Whether the console offers to produce a message. Only puts write their topic, and only its runner writes a view.
+pub(super) fn accepts_producers(cx: &Context, topic: &str) -> bool {
+    !has_puts(cx, topic) && !cx.inspector().image().configs.is_view(topic)
+}
+
 async fn answer(cx: Context, body: Bytes) -> Result<Response> {
     if let Some(place) = cx.head().extensions.get::<LookupPlace>()
         && !place.claim(cx.viewer())

@@ -111,8 +111,8 @@ fn of(topic: &TopicConfig) -> LogConfig {
         compaction: CompactionRules {
             delete_retention_ms: topic.delete_retention_ms,
             // A lookup joins all partitions and spellings of a key, so a tombstone can hide a value that stays.
-            // A topic with puts has one partition and one spelling, and its deleted keys must leave the index.
-            keeps_tombstones: topic.has_lookups && !topic.has_puts,
+            // A view or a topic with puts has one partition and one spelling, and its deleted keys must leave the index.
+            keeps_tombstones: topic.has_lookups && !topic.has_puts && !topic.is_view,
             put_id_retention_ms: topic.has_puts.then_some(topic.put_id_retention_ms),
             keys_settle_ms: topic.grown_ms.map(|grown_ms| grown_ms.saturating_add(DELAY_DEFAULT_MS)),
             min_cleanable_dirty_ratio: topic.min_cleanable_dirty_ratio,

@@ -11,6 +11,7 @@ use lookup::{KeyHash, Ledger, Obstacle};
 use metadata::Topic;
 use protocol::Uuid;
 use protocol::messages::{RoundFinding, RoundKey};
+use protocol::view::Progress;
 use storage::{KeySnapshot, Log};
 use tokio::sync::Notify;
 
@@ -71,6 +72,7 @@ pub(super) async fn follow(lookups: &Arc<Lookups>, topic: &IndexedTopic) {
         let due = indexes.due_partitions(lookups, known);
         let is_idle = due.is_empty() && indexes.has_all_replicas(lookups, known);
         *topic.stuck_expiry.lock() = indexes.led_ledger(lookups).and_then(Ledger::first_stuck_expiry);
+        *topic.view_progress.lock() = indexes.view_progress();
         let is_snapshot_due = indexes.replicas.get(&0).is_some_and(ReplicaIndex::is_snapshot_due);
         drop(indexes);
         if is_snapshot_due && let Some(replica) = lookups.partitions.served.in_any_role(topic.id, 0) {
@@ -366,6 +368,12 @@ impl Indexes {
         let index = &self.replicas.get(&0)?.index;
         let partition = lookups.partitions.served.get(self.topic_id, 0)?;
         (partition.has_puts && index.is_loaded()).then_some(&index.ledger)
+    }
+
+    /// Returns `None` until the index of the first partition is loaded.
+    fn view_progress(&self) -> Option<Progress> {
+        let replica = self.replicas.get(&0).filter(|replica| replica.index.is_loaded())?;
+        Some(replica.progress().map(|(_, progress)| progress.clone()).unwrap_or_default())
     }
 
     /// Copies the index of a topic with puts, whose only partition has this log.

@@ -31,25 +31,28 @@ use std::time::Duration;
 
 use config::keys::broker::YEOUL_GET_BYTES_MAX;
 use config::keys::topic::YEOUL_GET_ENABLE;
-use diagnostics::{Fault, ReplicaFault};
+use diagnostics::{Fault, OldView, ReplicaFault};
 use host::threads::Mutex;
 use lookup::Budget;
 use metadata::{Image, ResourceType, Topic};
 use protocol::Uuid;
+use protocol::view::Progress;
 use quorum::CommittedImage;
 use tasks::watch;
 use tokio::sync::{Notify, Semaphore, mpsc};
 
 pub use awaited::AwaitedSchema;
 pub use keys::{EncodedKey, KeyDecoder, KeyText, OwnRegistry};
-pub use list::{Change, Doubt, Gap, History, ListedTopic, Listing, Selection, ValueList, expiry_settings, has_puts};
+pub use list::{
+    Change, Doubt, Gap, History, ListedTopic, Listing, Selection, ValueList, expiry_settings, has_puts, view_age_max_ms,
+};
 pub use request::{KEYS_MAX as LOOKUP_KEYS_MAX, is_large_record};
 pub(crate) use request::{get, refusal};
 pub(crate) use rounds::answer;
 pub(crate) use snapshots::store_snapshots;
 
 use crate::membership::Membership;
-use crate::node::{Node, Phase};
+use crate::node::{Node, Phase, topic_settings};
 use crate::partitions::replication::faults::of_log;
 use crate::partitions::{Partition, Partitions};
 use crate::schemas::Schemas;
@@ -101,6 +104,8 @@ struct IndexedTopic {
     index_advanced: Notify,
     /// The offset of the first expiry that this leader cannot run.
     stuck_expiry: Mutex<Option<i64>>,
+    /// What the index knew at the job's last pass. It counts only for a view.
+    view_progress: Mutex<Option<Progress>>,
 }
 
 impl Lookups {
@@ -214,6 +219,22 @@ pub(crate) fn faults(lookups: &Lookups) -> Vec<ReplicaFault> {
     faults
 }
 
+/// Returns the views that this broker leads, and that are too old to answer.
+pub(crate) fn old_views(lookups: &Lookups) -> Vec<OldView> {
+    let node = &lookups.node;
+    let topics = Vec::from_iter(lookups.topics.lock().values().cloned());
+
+    let mut views = Vec::new();
+    for topic in topics.iter().filter(|it| lookups.partitions.served.get(it.id, 0).is_some_and(|led| led.is_view)) {
+        let Some(progress) = topic.view_progress.lock().clone() else { continue };
+        let age_max_ms = topic_settings(&newest_metadata(node), &node.config(), &topic.name).view_age_max_ms;
+        if let Some(reason) = progress.staleness(age_max_ms, node.host.clock.now_ms()) {
+            views.push(OldView { topic: Arc::clone(&topic.name), reason });
+        }
+    }
+    views
+}
+
 fn stuck_partitions(lookups: &Lookups) -> Vec<(Uuid, i32)> {
     let uptime_ms = lookups.node.host.clock.uptime_ms();
     let mut stuck = Vec::new();
@@ -255,6 +276,7 @@ fn indexed(lookups: &Arc<Lookups>, known: &Topic) -> Arc<IndexedTopic> {
         failing_since_ms: Mutex::default(),
         index_advanced: Notify::new(),
         stuck_expiry: Mutex::default(),
+        view_progress: Mutex::default(),
     });
 
     note_progress(lookups);

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use lookup::{Ends, Index, KeyHash, Ledger, OFFSET_END, Scanned, Span, Write};
 use protocol::messages::{RoundFinding, UndecidedWrite, ValueHeader, ValueRecord};
 use protocol::records::{BatchError, BatchHeader, Batches, ErasedRecords, RecordRef, RecordRefs, open_batch};
+use protocol::view::Progress;
 use storage::{DECOMPRESSED_BYTES_MAX, ErasedTopic, Log, ReadError, ReadLimit, ReadRequest, SliceData};
 
 use super::awaited::Awaited;
@@ -31,6 +32,8 @@ pub(super) const HEADER_BYTES: usize = 256;
 const GONE_MAX: usize = 8;
 /// The records that one step checks after an erasure.
 const ERASED_CHECKS_MAX: usize = 4096;
+/// Each answer of a view carries the cause in its progress record.
+const CAUSE_BYTES_MAX: usize = 2000;
 
 /// The error is an English clause about the partition.
 pub(super) type Outcome<T> = Result<T, Box<dyn Error + Send + Sync>>;
@@ -80,6 +83,8 @@ struct Writes {
     /// The keys that need the decoder.
     encoded_keys: Vec<EncodedKey>,
     encoded_writes: Vec<Write>,
+    /// The last committed progress record of a view, with its offset.
+    progress: Option<(i64, Progress)>,
 }
 
 impl Writes {
@@ -136,6 +141,8 @@ pub(super) struct ReplicaIndex {
     /// These parts of keys end with the index, so the rebuild after an erasure also removes them.
     pub(super) awaited: Awaited,
     pub(super) snapshot: SnapshotState,
+    /// The newest committed progress record of a view, with its offset. The index itself omits its key.
+    progress: Option<(i64, Progress)>,
     /// Why the last read has failed.
     failure: Option<String>,
 }
@@ -144,6 +151,11 @@ impl ReplicaIndex {
     /// Returns the memory that counts for the budget.
     pub(super) fn bytes(&self) -> usize {
         self.index.bytes() + self.awaited.bytes()
+    }
+
+    /// Returns the offset and the contents of a view's progress record, unless the log has lost it.
+    pub(super) fn progress(&self) -> Option<&(i64, Progress)> {
+        self.progress.as_ref().filter(|(offset, _)| self.index.offset_range().contains(offset))
     }
 
     /// Whether the log still has the history that the index has read. A move to another directory keeps it.
@@ -264,13 +276,23 @@ impl ReplicaIndex {
         let (scanned, mut writes) = outcome?;
         writes.decode(source, &mut self.awaited)?;
         self.index.has_puts = source.partition.has_puts;
+        self.index.is_view = source.partition.is_view;
         self.index.apply(scanned, &writes.hashed);
+        if let Some((offset, mut progress)) = writes.progress {
+            progress.cause = progress.cause.map(|text| text[..text.floor_char_boundary(CAUSE_BYTES_MAX)].to_owned());
+            self.progress = Some((offset, progress));
+        }
         self.age_ledger(source.partition, source.lookups.node.host.clock.now_ms());
         Ok(scanned.has_gap)
     }
 
     /// Adds what this partition has of a key. The index must be [current](Self::make_current).
     pub(super) fn find(&mut self, forms: &[KeyHash], source: &mut Source<'_>, found: &mut RoundFinding) -> Outcome<()> {
+        if let Some((_, progress)) = self.progress() {
+            found.view_as_of_ms = progress.as_of_ms.unwrap_or(-1);
+            found.view_cause = progress.cause.clone().unwrap_or_default();
+        }
+
         let mut gone = Vec::new();
         while let Some(offset) = self.index.newest(forms, &gone) {
             if let Some(record) = read_record(source, offset, &mut found.read_bytes)? {
@@ -285,7 +307,10 @@ impl ReplicaIndex {
             gone.push(offset);
         }
 
-        if let Some(offset) = self.index.undecided(forms) {
+        // The age of a view says what its rows include, so nobody waits for its next step.
+        if !source.partition.is_view
+            && let Some(offset) = self.index.undecided(forms)
+        {
             let partition = source.partition.log.id().partition;
             found.undecided.push(UndecidedWrite { partition, offset, stable_offset: self.index.stable_end() });
         }
@@ -313,9 +338,18 @@ fn scan(span: &Span, source: &mut Source<'_>) -> Outcome<(Scanned, Writes)> {
         let mut own = aborted.iter().filter(|it| it.producer_id == batch.producer_id);
         own.any(|it| (it.first_offset..=it.last_offset).contains(&batch.last_offset()))
     };
+    let is_view = source.partition.is_view;
     let mut writes = Writes::default();
     let scanned = source.inflate(|keys, bytes_max| {
-        span.scan(&batches, bytes_max, is_aborted, |record, write| writes.add(keys, record, write))
+        span.scan(&batches, bytes_max, is_aborted, |record, write| match Progress::of(record) {
+            Some(progress) if is_view => {
+                if span.is_stable {
+                    writes.progress = Some((write.offset, progress));
+                }
+                0
+            }
+            _ => writes.add(keys, record, write),
+        })
     })?;
     Ok((scanned, writes))
 }

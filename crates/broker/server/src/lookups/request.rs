@@ -11,13 +11,14 @@ use lookup::Obstacle;
 use metadata::growth::Growth;
 use metadata::{ConfigResource, Topic};
 use protocol::messages::{ExpirySetting, FurtherValue, GetValueRequest, GetValueResponse, RoundFinding, ValueRecord};
+use protocol::view::Progress;
 use protocol::{ApiError, ErrorCode};
 use quorum::CommittedImage;
 use quota::Holder;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout, timeout_at};
 
-use super::list::expiry_settings;
+use super::list::{check_age, expiry_settings};
 use super::pools::COUNTED_BYTES_MIN;
 use super::replica_index::HEADER_BYTES;
 use super::rounds::{CHANGING, WORK_TIMEOUT, Waiter, live_offsets};
@@ -107,6 +108,7 @@ impl Lookup<'_> {
 
         let node = &self.lookups.node;
         let settings = topic_settings(&newest_metadata(node), &node.config(), &topic.name);
+        let staleness = if settings.is_view { self.staleness(&findings[0], settings.view_age_max_ms)? } else { None };
         let mut answers = Vec::new();
         for (awaited, mut finding) in zip(&awaited, findings) {
             let pending = lookup::is_pending(awaited, &finding);
@@ -125,7 +127,19 @@ impl Lookup<'_> {
         let first = answers.next().unwrap_or_default();
         let further =
             |it: GetValueResponse| FurtherValue { record: it.record, pending: it.pending, conflicts: it.conflicts };
-        Ok(GetValueResponse { further_values: answers.map(further).collect(), ..first })
+        let staleness = staleness.unwrap_or_default();
+        Ok(GetValueResponse { further_values: answers.map(further).collect(), staleness, ..first })
+    }
+
+    /// Returns why a view is too old, or fails unless the request accepts that.
+    fn staleness(&self, finding: &RoundFinding, age_max_ms: i64) -> Result<Option<String>, ApiError> {
+        let progress = Progress {
+            as_of_ms: Some(finding.view_as_of_ms).filter(|ms| *ms >= 0),
+            cause: Some(finding.view_cause.clone()).filter(|cause| !cause.is_empty()),
+        };
+        let staleness = progress.staleness(age_max_ms, self.lookups.node.host.clock.now_ms());
+        check_age(staleness, self.request.accepts_stale)
+            .map_err(|reason| self.give_up(&Obstacle { reason, is_lasting: true }))
     }
 
     async fn first_findings(&mut self) -> Result<(Arc<Topic>, Vec<RoundFinding>), ApiError> {

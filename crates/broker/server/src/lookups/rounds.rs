@@ -150,12 +150,14 @@ async fn look_up(lookups: &Arc<Lookups>, question: Arc<RoundQuestion>) -> Result
     Ok(RoundReply { view, findings, ..RoundReply::default() })
 }
 
-/// Returns the offsets of a topic's values at one moment, if this broker leads its only partition.
+/// Returns the offsets of a topic's values at one moment, if this broker leads its only partition. Those of a view
+/// include its progress record.
 ///
 /// It needs no round: the reader has confirmed this leader, and the moment is after that.
 pub(super) async fn live_offsets(lookups: &Arc<Lookups>, name: &str) -> Option<Bytes> {
     let newest = newest_metadata(&lookups.node);
-    let known = newest.image.topics.by_name(name).filter(|_| newest.image.configs.has_puts(name))?;
+    let configs = &newest.image.configs;
+    let known = newest.image.topics.by_name(name).filter(|_| configs.has_puts(name) || configs.is_view(name))?;
     let partition = led_partitions(lookups, known).ok()?.pop()?;
 
     let mut indexes = Arc::clone(&indexed(lookups, known).indexes).lock_owned().await;
@@ -164,7 +166,9 @@ pub(super) async fn live_offsets(lookups: &Arc<Lookups>, name: &str) -> Option<B
     let encoded = tasks::spawn_blocking(move || {
         let _thread = thread;
         let offsets = indexes.with_current(&lookups, &partition, |replica, _| {
-            Ok((!replica.precedes_erasure).then(|| replica.index.live_offsets()))
+            let mut offsets = replica.index.live_offsets();
+            offsets.extend(replica.progress().map(|(offset, _)| *offset));
+            Ok((!replica.precedes_erasure).then_some(offsets))
         });
         // Puts need not wait for the sort.
         drop(indexes);

@@ -52,6 +52,8 @@ pub(crate) struct Partition {
     pub(crate) value_validation: Option<config::SubjectStrategy>,
     /// `yeoul.put.enable`.
     pub(crate) has_puts: bool,
+    /// Whether the topic has `yeoul.view.query`.
+    pub(crate) is_view: bool,
     /// The counters of the partition.
     pub(crate) meter: Arc<PartitionMeter>,
     /// The offsets of the empty batches that a fetch has skipped last. The next fetch need not read them again.

@@ -11,7 +11,7 @@ use protocol::{ApiError, ErrorCode};
 
 use crate::create_topics::{config_record, frees_schema_ids};
 use crate::topic_name::validate_topic_name;
-use crate::{Context, backups, puts, replica_minimum, tiers};
+use crate::{Context, backups, puts, replica_minimum, tiers, views};
 
 /// Maximum length of a value in UTF-16 units, as Kafka counts.
 const VALUE_LENGTH_MAX: usize = i16::MAX as usize;
@@ -45,6 +45,7 @@ pub(super) fn check(
         // The next check would advise `cleanup.policy=delete`, with which an internal topic loses its records.
         tiers::check_internal(&resource.name, &settings)?;
         puts::check_change(&before, &settings)?;
+        views::check_change(&before, &settings)?;
     }
     check_settings(context, resource, &settings)?;
     check_existence(context, resource)?;

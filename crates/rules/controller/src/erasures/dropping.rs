@@ -39,7 +39,8 @@ pub fn drop_erasures(image: &Image, request: &ConfirmErasureRequest) -> Decision
 
 /// Whether a node or the tier could serve the records again without the erasure.
 fn hides_records(image: &Image, erasure: &Erasure) -> bool {
-    erasure.places.values().any(|place| place.is_pending() && place.node_id != ErasurePlace::TABLE)
+    let is_derived = |place: &ErasurePlace| [ErasurePlace::TABLE, ErasurePlace::VIEWS].contains(&place.node_id);
+    erasure.places.values().any(|place| place.is_pending() && !is_derived(place))
         || crate::kept::needs(image, erasure)
         || unchecked_replica(image, erasure).is_some()
 }

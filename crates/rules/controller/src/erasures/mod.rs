@@ -3,6 +3,7 @@
 
 mod dropping;
 mod room;
+mod views;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -397,6 +398,7 @@ fn first_places(image: &Image, record: &ErasureRecord) -> Vec<ErasurePlace> {
         .map(|id| place(id, ErasurePlace::PENDING))
         .chain(gone.map(|id| place(id, ErasurePlace::NOT_CHECKED)))
         .chain(has_folder(image, record).then(|| tier_place(record)))
+        .chain(views::changed_place(image, &record.topic_name, None, record.time_ms))
         .chain(kept::other_copies(image, &record.topic_name))
         .collect()
 }
@@ -479,6 +481,10 @@ fn confirmation(
     requester: Requester<'_>,
     now_ms: i64,
 ) -> Result<Vec<MetadataRecord>, ApiError> {
+    if request.node_id == ErasurePlace::VIEWS {
+        return views::confirmation(image, request, now_ms);
+    }
+
     check_confirmation(image, request)?;
     let reported = reported_place(image, request, requester.principal, now_ms);
     let ids = BTreeSet::from_iter(&request.erasure_ids);
@@ -633,11 +639,16 @@ fn is_news(erasure: &Erasure, reported: &ErasurePlace) -> bool {
     }
 }
 
-/// Completes the erasures that wait for no place, and removes the expired ones. Replies with the completed requests.
+/// Follows new and deleted views, completes the erasures that wait for no place, and removes the expired ones.
+/// Replies with the completed requests.
 pub fn settle_erasures(image: &Image, now_ms: i64) -> Decision<Vec<Arc<ErasureRecord>>> {
     let mut decision = Decision::unchanged(Vec::new());
     for erasure in image.erasures.iter() {
+        let known_views = erasure.places.get(&ErasurePlace::VIEWS);
         match erasure.completed_ms {
+            None if let Some(place) = views::changed_place(image, &erasure.request.topic_name, known_views, now_ms) => {
+                decision.records.push(change(&erasure.request, vec![place], None));
+            }
             None if !erasure.places.values().any(ErasurePlace::is_pending) => {
                 decision.records.push(change(&erasure.request, Vec::new(), Some(now_ms)));
                 decision.reply.push(Arc::clone(&erasure.request));
@@ -699,6 +710,7 @@ pub fn describe_erasure(
             let obstacle = tier_obstacle(image, erasure, place);
             ErasurePlace { obstacle, pending_partitions: Vec::new(), ..place.clone() }
         }
+        (_, ErasurePlace::VIEWS) => place.clone(),
         _ => ErasurePlace { obstacle: obstacle(image, place), ..place.clone() },
     };
 

@@ -89,6 +89,66 @@ fn a_copy_of_very_many_topics_stays_out_of_the_receipts_of_other_prefixes() {
     assert_eq!(["shop.10", "shop.119", "payroll"].map(|source| copy_topics(cluster.image(), source).len()), [1, 1, 0]);
 }
 
+/// Creates a view with totals on `input`, and registers it unless `input` is empty.
+fn add_view(cluster: &mut TestCluster, name: &str, id: u8, input: &str) {
+    cluster.apply(&[TopicRecord { name: name.into(), topic_id: Uuid([id; 16]) }.into()]);
+    for (setting, value) in [("query", "select 1"), ("form", "totals"), ("inputs", "t")] {
+        let record = ConfigRecord {
+            resource_type: ResourceType::TOPIC.0,
+            resource_name: name.into(),
+            name: format!("yeoul.view.{setting}"),
+            value: Some(value.into()),
+        };
+        cluster.apply(&[record.into()]);
+    }
+    let copy = ConfirmErasureRequest::of_copy(-1, input, name);
+    cluster.run(|context| register_copy(context.image, context.config, &copy));
+}
+
+fn view_states(cluster: &TestCluster) -> Vec<(String, i8)> {
+    receipt(cluster).places.into_iter().flat_map(|place| place.views).map(|view| (view.name, view.state)).collect()
+}
+
+#[test]
+fn an_erasure_waits_for_the_registered_views_and_their_confirmations_stand_for_the_views_on_them() {
+    let cluster = &mut cluster();
+    for (id, (name, input)) in (10..).zip([("a", "t"), ("a2", "a"), ("b", "t"), ("b2", "b"), ("unregistered", "")]) {
+        add_view(cluster, name, id, input);
+    }
+    assert_eq!(totals_of(cluster.image(), "t"), ["a", "b"]);
+    erase(cluster, &request());
+    assert!(!confirm(cluster, &[1, 2, WITNESS]) && receipt(cluster).request.dead_letter_topics.is_empty());
+
+    let mut confirm_view = |name, is_covered| report(cluster, &ConfirmErasureRequest::of_view(ID, name, is_covered));
+    let records = [("a2", true), ("a", true), ("a", false), ("b", false)].map(|(name, it)| confirm_view(name, it));
+    assert_eq!(records, [0, 1, 0, 1]);
+    assert!(confirm(cluster, &[]));
+    let (erased, uncovered) = (ErasurePlace::ERASED, ErasurePlace::NOT_CHECKED);
+    let expected = [("a", erased), ("a2", erased), ("b", uncovered), ("b2", uncovered)];
+    assert_eq!(view_states(cluster), expected.map(|(name, state)| (name.to_owned(), state)));
+}
+
+#[test]
+fn a_pending_erasure_waits_for_a_new_view_until_that_is_deleted() {
+    let cluster = &mut cluster();
+    erase(cluster, &request());
+    add_view(cluster, "a", 10, "t");
+    assert!(!confirm(cluster, &[1, 2, WITNESS]) && !confirm(cluster, &[]));
+
+    cluster.apply(&[RemoveTopicRecord { topic_id: Uuid([10; 16]) }.into()]);
+    assert!(is_kept_at(cluster, 0) && confirm(cluster, &[]) && totals_of(cluster.image(), "t").is_empty());
+    assert_eq!(view_states(cluster), [("a".to_owned(), ErasurePlace::NOT_CHECKED)]);
+}
+
+#[test]
+fn a_topic_has_a_limited_number_of_views() {
+    let cluster = &mut cluster();
+    for id in 10..111 {
+        add_view(cluster, &format!("view-{id}"), id, "t");
+    }
+    assert_eq!(dependent_views(cluster.image(), "t").len(), 100);
+}
+
 fn confirmation(node_id: i32, obstacle: &str) -> ConfirmErasureRequest {
     ConfirmErasureRequest {
         erasure_ids: vec![ID, ID],

@@ -29,6 +29,7 @@ mod report;
 mod retries;
 mod status;
 mod text;
+mod views;
 mod witness;
 
 use std::sync::Arc;

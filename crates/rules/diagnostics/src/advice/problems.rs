@@ -63,6 +63,8 @@ impl Sample {
             Problem::BackupLate { topic, lag_ms } => backup::late(topic, *lag_ms),
             Problem::TableStalled { topic } => lake::stalled(topic, connection),
             Problem::CompactionWaits { topic, table_group } => lake::awaited(topic, table_group.as_deref(), connection),
+            Problem::OldView { topic, reason, more_views } => super::views::old(topic, reason, *more_views, connection),
+            Problem::ViewHoldsCompaction { topic } => super::views::awaited(topic, connection),
             Problem::TierFails { broker, error } => tier_fails(*broker, error),
             Problem::BudgetExhausted { broker, shortage } => budget_exhausted(*broker, shortage),
             Problem::TokensRefused { broker, listener } => tokens_refused(*broker, listener),
@@ -215,15 +217,17 @@ fn broker_down(id: i32, since: Option<Value>, missing: Option<(usize, u16, u16)>
         .then(say!("If it runs, check for a paused process, a broken network or a hanging disk."))
 }
 
-fn tier_fails(id: i32, error: &str) -> Advice {
-    // `name` would remove the end of a long text. But a store's error ends with its cause and its remedy, after long
-    // paths, so remove the middle.
+/// `name` would remove the end of a long text. But an error ends with its cause and its remedy, so remove the middle.
+pub(super) fn error_text(error: &str) -> Value {
     let head = error.floor_char_boundary(70);
     let tail = error.floor_char_boundary(error.len().saturating_sub(170));
     let error = if head < tail { format!("{}…{}", &error[..head], &error[tail..]) } else { error.to_owned() };
+    name(error.trim_end_matches('.'))
+}
 
+fn tier_fails(id: i32, error: &str) -> Advice {
     Advice::new(say!("Tiered storage fails on broker {id}", id = number(id)))
-        .because(say!("Error: {error}.", error = name(error.trim_end_matches('.'))))
+        .because(say!("Error: {error}.", error = error_text(error)))
         .because(say!("Reads of tiered messages can fail. Messages stay on the local disks until their upload works."))
 }
 

@@ -101,6 +101,9 @@ pub struct EraseArgs {
     #[arg(long, value_name = "LOCATION", requires = "skip_table", conflicts_with_all = ["offset", "key", "key_hex", "offsets", "list"])]
     #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
     forget_location: Option<String>,
+    /// With --status: stop waiting for a view whose runner will not run again. The receipt then lists it as not covered
+    #[arg(long, value_name = "VIEW", conflicts_with_all = ["offset", "key", "key_hex", "offsets", "list", "drop_receipts"])]
+    skip_view: Option<String>,
     /// Drop the erasures of --topic with their receipts, to make room for others. The records stay erased. Without
     /// --execute, it only counts them. Needs Alter on the cluster
     #[arg(long, group = "action", requires = "topic")]
@@ -180,6 +183,10 @@ async fn status(args: &EraseArgs, client: &mut Client, id: Uuid) -> Result<(), F
     let mut receipt = client.receipt(id).await?;
     if args.skip_table {
         note_late(client.skip_table(id, args.forget_location.clone()).await?);
+        receipt = client.receipt(id).await?;
+    }
+    if let Some(view) = &args.skip_view {
+        note_late(client.skip_view(id, view).await?);
         receipt = client.receipt(id).await?;
     }
     if args.wait {

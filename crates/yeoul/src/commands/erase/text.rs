@@ -108,7 +108,8 @@ const DROP_COMMAND: &str = "yeoul lake drop";
 /// Only an overdue one gets advice that deletes a table.
 pub fn progress(receipt: &Receipt, is_overdue: bool) -> String {
     let line = |place: &Place| {
-        let name = place.node_id.map_or(place.kind.to_owned(), |id| format!("{} {id}", place.kind));
+        let id = place.node_id.map(|id| id.to_string()).or_else(|| place.view.as_deref().map(printable));
+        let name = id.map_or(place.kind.to_owned(), |id| format!("{} {id}", place.kind));
         let obstacle = place.obstacle.clone().unwrap_or(place.state.to_string()).replace(char::is_control, " ");
         let sentences = obstacle.split_inclusive(". ").take_while(|it| is_overdue || !it.contains(DROP_COMMAND));
         format!("\n  {name}: {}", String::from_iter(sentences).trim_end())

@@ -65,6 +65,9 @@ pub struct GetArgs {
     /// Read the topic also if no majority of the controllers confirms the leaders; the result can be outdated
     #[arg(long)]
     partial: bool,
+    /// Accept the rows of a view that is older than its yeoul.view.age.max.ms
+    #[arg(long)]
+    stale: bool,
     /// The same as KEY, with the flag of `yeoul produce`
     #[arg(long = "key", value_name = "KEY", conflicts_with_all = ["keys", "key_hex"], allow_hyphen_values = true)]
     key_flag: Option<String>,
@@ -172,6 +175,7 @@ async fn look_up(args: &GetArgs, cluster: &mut Cluster, keys: &[Bytes]) -> Resul
             is_text,
             further_keys: further.map(|key| KeyForm { is_exact: !is_text, text: key.clone() }).collect(),
             wait_ms: args.wait_ms,
+            accepts_stale: args.stale,
             ..Default::default()
         };
         let part = match cluster.get_value(&request).await {
@@ -179,6 +183,9 @@ async fn look_up(args: &GetArgs, cluster: &mut Cluster, keys: &[Bytes]) -> Resul
             Err(error) => return Err(Failure::Failed(explain(error, args, cluster).await)),
         };
 
+        if answers.is_empty() && !part[0].staleness.is_empty() {
+            current_values::say_staleness(&args.topic, &part[0].staleness);
+        }
         if answers.is_empty() && part.len() < keys.len() {
             say(format_args!(
                 "Warning: the values are from several moments. This broker reads {} at once.",
@@ -217,7 +224,12 @@ fn found(answer: &GetValueResponse) -> Option<&ValueRecord> {
 /// Reads the topic, and says what the list can lack.
 async fn list(args: &GetArgs, cluster: &Cluster, registry: &Client, keys: &[Bytes]) -> Result<Vec<Row>, Failure> {
     let topic = &args.topic;
-    let selection = Selection { prefix: args.prefix.clone().unwrap_or_default(), keys: keys.to_vec(), at_ms: args.at };
+    let selection = Selection {
+        prefix: args.prefix.clone().unwrap_or_default(),
+        keys: keys.to_vec(),
+        at_ms: args.at,
+        accepts_stale: args.stale,
+    };
     let tolerance = Tolerance { former_leader: args.partial, ..Tolerance::default() };
     let read = async {
         let mut source = Remote::new(cluster);

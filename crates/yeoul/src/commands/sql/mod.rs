@@ -67,6 +67,9 @@ pub struct SqlArgs {
     /// Answer also if no majority of the controllers confirms the leaders; the newest records can be missing
     #[arg(long)]
     partial: bool,
+    /// Answer also if a view is older than its yeoul.view.age.max.ms
+    #[arg(long)]
+    stale: bool,
     /// Topics, current.TOPIC or history.TOPIC for the prompt [default: all topics], or in addition to the topics of the
     /// query
     #[arg(long, value_name = "TOPIC", value_delimiter = ',')]
@@ -135,7 +138,7 @@ pub fn run(args: &SqlArgs) -> Result<(), Failure> {
             }
             reader => reader?,
         };
-        reader.tolerance = Tolerance { former_leader: args.partial, limit: args.newest.is_some() };
+        reader.tolerance = Tolerance { former_leader: args.partial, limit: args.newest.is_some(), stale: args.stale };
         let Some(text) = text else {
             let tables = interruptible(&mut interrupt, read_for_prompt(args, reader)).await?;
             // A statement with a token must not appear on the screen.

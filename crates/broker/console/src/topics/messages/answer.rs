@@ -27,6 +27,9 @@ pub struct CurrentValue {
     pending: bool,
     /// The other partitions that have a value for the key, or a tombstone that loses to a value, in ascending order.
     conflicts: Vec<i32>,
+    /// Only in a view with complete rows: it has all messages that were acknowledged before this time.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    as_of_ms: Option<i64>,
     #[serde(flatten)]
     message: Option<Message>,
 }
@@ -44,7 +47,14 @@ impl CurrentValue {
             value.base64 = Some(BASE64.encode(&long));
         }
 
-        CurrentValue { found: message.is_some(), pending: response.pending, conflicts: response.conflicts, message }
+        let as_of_ms = Some(response.as_of_ms).filter(|ms| *ms >= 0);
+        CurrentValue {
+            found: message.is_some(),
+            pending: response.pending,
+            conflicts: response.conflicts,
+            as_of_ms,
+            message,
+        }
     }
 }
 

@@ -10,7 +10,7 @@ use super::value::look_up;
 use super::{HTML_PAGE_BYTES, Query, is_internal, rows};
 use crate::prelude::*;
 use crate::topics::header::is_compacted;
-use crate::topics::put::has_puts;
+use crate::topics::put::{accepts_producers, has_puts};
 use crate::ui::Colored;
 
 struct Current {
@@ -90,7 +90,7 @@ pub(crate) fn conflict_text(cx: &Context, partitions: &[i32]) -> Markup {
 fn message(cx: &Context, found: &FoundMessage, format: Format) -> Markup {
     let found = FoundMessage { value: found.value.as_ref().map(|value| value.cut(HTML_PAGE_BYTES)), ..found.clone() };
     let at = |url: Url| url.with("partition", found.partition).with("offset", found.offset);
-    let accepts_producers = !has_puts(cx, cx.name());
+    let accepts_producers = accepts_producers(cx, cx.name());
     let form = produce_url(cx, &found, format).with("correct", "yes");
     let correction = html! { a.button href=(form) { (t!(cx, "Correct value")) } };
     html! {

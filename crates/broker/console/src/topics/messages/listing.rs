@@ -162,13 +162,16 @@ pub(super) async fn on_thread<P: Send + Sync + 'static, T: Send + 'static>(
 }
 
 /// Returns the command that makes the same list without a limit.
-fn command(cx: &Context, Selection { prefix, keys, at_ms }: &Selection) -> Command {
+fn command(cx: &Context, Selection { prefix, keys, at_ms, accepts_stale }: &Selection) -> Command {
     let mut command = Command::new(cx, "get");
     if !prefix.is_empty() {
         command = command.option("--prefix", prefix);
     }
     if let Some(at_ms) = at_ms {
         command = command.option("--at", at_ms.to_string());
+    }
+    if *accepts_stale {
+        command = command.flag("--stale");
     }
 
     let keys = Vec::from_iter(keys.iter().map(|key| String::from_utf8_lossy(key)));

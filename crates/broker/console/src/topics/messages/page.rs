@@ -14,7 +14,7 @@ use crate::prelude::*;
 use crate::schemas::undecoded_note;
 use crate::topics::header::{Header, TopicTab, find, header, is_compacted, still_page};
 use crate::topics::leaders::reasons;
-use crate::topics::put::has_puts;
+use crate::topics::put::accepts_producers;
 
 /// The parameters that only the page has.
 #[derive(Deserialize)]
@@ -170,7 +170,7 @@ pub(super) fn missing_text(cx: &Context, partition: i32, offset: i64) -> Markup 
 fn list_end(cx: &Context, header: &Header, selection: &Selection, found: &[FoundMessage], summary: &Summary) -> Markup {
     let is_empty = found.is_empty() && summary.unavailable.is_empty() && summary.next.is_none();
     let may_produce = !header.internal
-        && !has_puts(cx, &header.name)
+        && accepts_producers(cx, &header.name)
         && ui::obstacle(cx, &[(Operation::Write, ResourceType::Topic, &header.name)]).is_none();
     html! {
         (unavailable_note(cx, summary))

@@ -10,7 +10,7 @@ use super::found::{Excerpt, FoundMessage, Transaction};
 use super::reading::{Position, Selection};
 use crate::prelude::*;
 use crate::schemas::registry_hint;
-use crate::topics::put::has_puts;
+use crate::topics::put::accepts_producers;
 use crate::ui::Colored;
 
 /// The characters of a value in its closed row, and of a key or a header.
@@ -213,7 +213,7 @@ impl Rows {
         };
         html! {
             a href=(url) { (t!(cx, "Link to message")) }
-            @if may(Operation::Write) && !has_puts(cx, cx.name()) { " " a href=(super::current::produce_url(cx, found, self.format)) { (t!(cx, "Produce again")) } }
+            @if may(Operation::Write) && accepts_producers(cx, cx.name()) { " " a href=(super::current::produce_url(cx, found, self.format)) { (t!(cx, "Produce again")) } }
             @if found.value.is_some() { " " a href=(url.clone().with("raw", "value")) { (t!(cx, "Download value")) } }
             @if found.key.as_ref().is_some_and(|key| key.size > LINE_CHARACTERS_MAX || key.schema.is_some() || key.readable().is_none()) {
                 " " a href=(url.with("raw", "key")) { (t!(cx, "Download key")) }

@@ -30,7 +30,10 @@ const FAILURES: &[(u16, &str)] = &[
     (409, "The topic lacks `yeoul.get.enable=true`, or puts for `at`."),
     (410, "The value at `at` is unknown, because compaction, an erasure or a deletion can have removed it."),
     (429, "With `at`, the user already runs a search or a list, or the broker runs two."),
-    (503, "The broker has no proven answer within 5 seconds, or 10 with `at`. The message has the reason."),
+    (
+        503,
+        "The broker has no proven answer within 5 seconds, or 10 with `at`, or a view is too old. The message says why.",
+    ),
 ];
 
 pub(super) fn routes(routes: &mut Routes) {
@@ -50,6 +53,9 @@ struct Query {
     wait_ms: Option<u16>,
     /// Returns the value at this time in RFC 3339. It needs a topic with puts, and scans it.
     at: Option<String>,
+    /// Accepts the row of a view that is older than its `yeoul.view.age.max.ms`.
+    #[serde(default)]
+    stale: bool,
 }
 
 /// Returns the key of a query, which must have it in exactly one form.
@@ -97,7 +103,8 @@ async fn answer(cx: Context, query: Query) -> Result<Response> {
 
     let wait_ms = query.wait_ms.map_or(GetValueRequest::default().wait_ms, i32::from);
     let is_text = query.key.is_some();
-    let request = GetValueRequest { topic: cx.name().to_owned(), key, is_text, wait_ms, ..Default::default() };
+    let topic = cx.name().to_owned();
+    let request = GetValueRequest { topic, key, is_text, wait_ms, accepts_stale: query.stale, ..Default::default() };
     look_up(&cx, request, |response, fields| json(StatusCode::OK, &CurrentValue::new(response, fields))).await
 }
 

@@ -29,7 +29,7 @@ const FAILURES: &[(u16, &str)] = &[
     (409, "The topic lacks `yeoul.get.enable=true` for `key`, or puts for `at`."),
     (410, "A value at `at` is unknown, because compaction, an erasure or a deletion can have removed it."),
     (429, "The user already runs a search or a list, or the broker runs two."),
-    (503, "The broker has no complete list within 10 seconds and 8 MiB. `command` has no such limits."),
+    (503, "The broker has no complete list within 10 seconds and 8 MiB, unlike `command`, or a view is too old."),
 ];
 
 pub(super) fn routes(routes: &mut Routes) {
@@ -50,15 +50,18 @@ struct Query {
     key: Vec<String>,
     /// Returns the values at this time in RFC 3339. It needs a topic with puts, and scans it.
     at: Option<String>,
+    /// Accepts the rows of a view that is older than its `yeoul.view.age.max.ms`.
+    #[serde(default)]
+    stale: bool,
 }
 
 impl Query {
     /// The parser of other queries refuses a repeated parameter.
     fn read(cx: &Context) -> Result<Query> {
-        let Form { prefix, at, .. } = cx.query()?;
+        let Form { prefix, at, stale, .. } = cx.query()?;
         let pairs: Vec<(String, String)> = cx.query()?;
         let key = pairs.into_iter().filter(|(name, _)| name == "key").map(|(_, key)| key).collect();
-        Ok(Query { prefix, key, at })
+        Ok(Query { prefix, key, at, stale })
     }
 }
 
@@ -72,6 +75,9 @@ struct CurrentValues {
     /// Whether a list with `at` can omit keys that an erasure has removed. Present only if true.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     omits_erased: bool,
+    /// Only in a view with complete rows: it has all messages that were acknowledged before this time.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    as_of_ms: Option<i64>,
 }
 
 async fn answer(cx: Context, _: NoInput) -> Result<Response> {
@@ -88,15 +94,23 @@ async fn answer(cx: Context, _: NoInput) -> Result<Response> {
     let at_ms = query.at.map(|text| parse_time(&cx, Some(&text)).map_err(|error| error.field("at"))).transpose()?;
     let keys = Vec::from_iter(query.key.into_iter().map(Bytes::from));
     match &keys[..] {
-        [key, further @ ..] if at_ms.is_none() => look_up(&cx, key, further).await,
-        _ => list(&cx, Selection { prefix: query.prefix.unwrap_or_default(), keys, at_ms }, as_json).await,
+        [key, further @ ..] if at_ms.is_none() => look_up(&cx, key, further, query.stale).await,
+        _ => {
+            list(
+                &cx,
+                Selection { prefix: query.prefix.unwrap_or_default(), keys, at_ms, accepts_stale: query.stale },
+                as_json,
+            )
+            .await
+        }
     }
 }
 
-async fn look_up(cx: &Context, key: &Bytes, further: &[Bytes]) -> Result<Response> {
+async fn look_up(cx: &Context, key: &Bytes, further: &[Bytes], accepts_stale: bool) -> Result<Response> {
     let further_keys = further.iter().map(|key| KeyForm { is_exact: false, text: key.clone() }).collect();
     let topic = cx.name().to_owned();
-    let request = GetValueRequest { topic, key: key.clone(), is_text: true, further_keys, ..Default::default() };
+    let request =
+        GetValueRequest { topic, key: key.clone(), is_text: true, further_keys, accepts_stale, ..Default::default() };
     let response = cx.inspector().get_value(cx.viewer(), request).await;
     if let Some(code) = error_of(response.error_code) {
         return Err(failure(cx, cx.name(), code, response.error_message.as_deref()));
@@ -110,6 +124,9 @@ async fn look_up(cx: &Context, key: &Bytes, further: &[Bytes]) -> Result<Respons
 }
 
 fn as_json(cx: &Context, decoding: &mut Decoding, listed: ValueList) -> Result<Response> {
+    let of_lookup = listed.rows.first().map(|(_, answer)| answer.as_of_ms).filter(|ms| *ms >= 0);
+    let as_of_ms = listed.progress.and_then(|progress| progress.as_of_ms).or(of_lookup);
+
     let mut values = Vec::new();
     let mut bytes = 0;
     for (_, answer) in listed.rows {
@@ -123,18 +140,23 @@ fn as_json(cx: &Context, decoding: &mut Decoding, listed: ValueList) -> Result<R
         }
         values.push(value);
     }
-    Ok(json(StatusCode::OK, &CurrentValues { values, pending: listed.pending, omits_erased: listed.omits_erased }))
+    Ok(json(
+        StatusCode::OK,
+        &CurrentValues { values, pending: listed.pending, omits_erased: listed.omits_erased, as_of_ms },
+    ))
 }
 
 #[derive(Deserialize)]
 struct Form {
     prefix: Option<String>,
     at: Option<String>,
+    #[serde(default)]
+    stale: bool,
     /// The number of the first row.
     from: Option<usize>,
 }
 
-async fn show(cx: Context, Form { prefix, at, from }: Form) -> Result<Response> {
+async fn show(cx: Context, Form { prefix, at, from, .. }: Form) -> Result<Response> {
     let prefix = prefix.unwrap_or_default();
     let header = header(&cx).await?;
     let framed = |body| still_page(&cx, &header, TopicTab::Values, body);
@@ -142,11 +164,15 @@ async fn show(cx: Context, Form { prefix, at, from }: Form) -> Result<Response> 
         return Ok(framed(html! { section { (ui::error_text(&cx, &error)) } }).respond(&cx));
     }
 
+    // The header warns of an old view.
+    let accepts_stale = header.view.as_ref().is_some_and(|view| view.staleness.is_some());
     let is_filtered = !prefix.is_empty();
     let present =
         move |cx: &Context, decoding: &mut Decoding, listed| Ok(as_table(cx, decoding, &listed, is_filtered, from));
     let outcome = match time_of(&cx, "at", at.as_deref()) {
-        Ok(at_ms) => list(&cx, Selection { prefix: prefix.clone(), keys: Vec::new(), at_ms }, present).await,
+        Ok(at_ms) => {
+            list(&cx, Selection { prefix: prefix.clone(), keys: Vec::new(), at_ms, accepts_stale }, present).await
+        }
         Err(error) => Err(error),
     };
     let status = outcome.as_ref().map_or_else(|error| error.status, |_| StatusCode::OK);

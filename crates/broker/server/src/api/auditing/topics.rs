@@ -186,13 +186,14 @@ impl Audited for ConfirmErasureRequest {
             entries.add(Resource::Topic { name: cut(topic) }, change, Some(response.error_code));
         }
 
-        if self.node_id != ErasurePlace::TABLE || !(self.skips_table || self.obstacle.is_empty()) {
+        let is_view = self.node_id == ErasurePlace::VIEWS;
+        if !is_view && (self.node_id != ErasurePlace::TABLE || !(self.skips_table || self.obstacle.is_empty())) {
             return;
         }
         let ids: BTreeSet<_> = self.erasure_ids.iter().collect();
         for request in ids.into_iter().filter_map(|id| Some(&before.image().erasures.get(*id)?.request)) {
             let id = request.erasure_id.to_string();
-            let location = cut(&self.location);
+            let location = if is_view { format!("view {}", cut(&self.location)) } else { cut(&self.location) };
             let change = if self.skips_table {
                 Change::SkipTable { id, location }
             } else {

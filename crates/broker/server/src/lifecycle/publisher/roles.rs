@@ -207,6 +207,7 @@ impl Publisher {
             key_validation: settings.key_validation,
             value_validation: settings.value_validation,
             has_puts: settings.has_puts,
+            is_view: settings.is_view,
             meter: self.partitions.meter(topic.id, number),
             empty_run: Arc::default(),
             tiered: former.map(|it| Arc::clone(&it.tiered)).unwrap_or_default(),

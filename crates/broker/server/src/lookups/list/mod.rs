@@ -4,8 +4,9 @@
 //! 2. If a tombstone can have expired during the read, confirm that the values before it still exist.
 //! 3. Join the spellings and the partitions of each key, with the rules of lookups.
 //!
-//! In a topic with puts, step 1 reads only the records that the leader names (`live`), or those up to a past time
-//! (`moment`). `history` collects all records of one key instead. Both can meet `gaps`.
+//! In a view or a topic with puts, step 1 reads only the records that the leader names (`live`). With puts, it can also
+//! read those up to a past time (`moment`). `history` collects all records of one key instead.
+//! Both can meet `gaps`.
 
 mod gaps;
 mod history;
@@ -22,7 +23,7 @@ use columns::Reader;
 use config::keys::ValueType;
 use config::keys::topic::{
     CLEANUP_POLICY, RETENTION_MS, YEOUL_COMPACTION_LAG_LOWEST_MS, YEOUL_GET_ENABLE, YEOUL_GET_EXPIRED_MS,
-    YEOUL_GROWTH_COMPACTED_MS, YEOUL_PUT_ENABLE,
+    YEOUL_GROWTH_COMPACTED_MS, YEOUL_PUT_ENABLE, YEOUL_VIEW_AGE_MAX_MS,
 };
 use config::{Overrides, TopicConfig, own_retention_ms};
 use lookup::Obstacle;
@@ -30,6 +31,7 @@ use metadata::growth::DELAY_DEFAULT_MS;
 use protocol::Uuid;
 use protocol::messages::{GetValueRequest, GetValueResponse, RoundFinding, ValueRecord};
 use protocol::records::{RecordRef, RecordRefs, open_batch};
+use protocol::view::Progress;
 
 pub use self::gaps::Gap;
 pub use self::history::{Change, History};
@@ -72,6 +74,8 @@ pub struct Selection {
     pub keys: Vec<Bytes>,
     /// The time of the values in milliseconds since 1970, instead of now. It needs a topic with puts.
     pub at_ms: Option<i64>,
+    /// Whether the rows of a view may be older than `yeoul.view.age.max.ms`.
+    pub accepts_stale: bool,
 }
 
 impl Selection {
@@ -93,6 +97,10 @@ pub struct ValueList {
     pub keyless: usize,
     /// Whether a list of all keys at a past time can omit erased keys.
     pub omits_erased: bool,
+    /// The progress that the rows of a view include. `None` for other topics.
+    pub progress: Option<Progress>,
+    /// Why the view is too old, if the selection has accepted that.
+    pub staleness: Option<String>,
 }
 
 /// The records that a list reads.
@@ -108,6 +116,7 @@ enum Method {
 pub struct Listing {
     topic: ListedTopic,
     method: Method,
+    began_ms: i64,
     /// Before this time, no tombstone can expire whose value the list has read.
     expiry_ms: i64,
     /// The partitions that have sent a batch.
@@ -143,6 +152,7 @@ impl Listing {
         Listing {
             topic,
             method,
+            began_ms: now_ms,
             expiry_ms,
             scans: BTreeMap::new(),
             collector,
@@ -151,13 +161,13 @@ impl Listing {
         }
     }
 
-    /// Returns the reading. For the current values of a topic with puts, it first asks the leader for their offsets.
+    /// Returns the reading. In a view or a topic with puts, it first asks the leader for the current values' offsets.
     pub async fn begin(&mut self, source: &mut impl Source, snapshot: &Snapshot) -> Reading {
         if matches!(self.method, Method::Past(_)) {
             return Reading::new(snapshot);
         }
         let whole = Reading::across_compaction(snapshot);
-        if !has_puts(&self.topic.settings) {
+        if !has_puts(&self.topic.settings) && view_age_max_ms(&self.topic.settings).is_none() {
             return whole;
         }
         let Some(led) = snapshot.leaders.partitions.first() else { return whole };
@@ -223,6 +233,7 @@ impl Listing {
                 self.scans.clear();
                 self.collector.records.clear();
                 self.collector.bytes = 0;
+                self.collector.progress = Progress::default();
             }
             Method::Live(live, _) => live.steer(reading),
             Method::Past(moment) => {
@@ -278,7 +289,8 @@ impl Listing {
     /// record](Listing::encoded_records), or `None` if no schema has written it. `topic` is a new description.
     ///
     /// # Errors
-    /// If the topic has changed, after a [doubt](Listing::doubt), or if the retention would fail the lookup of a key.
+    /// If the topic has changed, after a [doubt](Listing::doubt), for an old view, or if the retention would fail the
+    /// lookup of a key.
     pub fn finish(self, texts: Vec<Option<String>>, topic: &ListedTopic, now_ms: i64) -> Result<ValueList, String> {
         if *topic != self.topic {
             return Err("the topic was deleted or changed during the read. Try again".to_owned());
@@ -293,6 +305,14 @@ impl Listing {
             return Ok(ValueList { rows, ..ValueList::default() });
         }
 
+        let mut progress = None;
+        let mut staleness = None;
+        if let Some(age_max_ms) = view_age_max_ms(&topic.settings) {
+            let read = progress.insert(self.collector.progress.clone());
+            staleness = check_age(read.staleness(age_max_ms, self.began_ms), self.collector.selection.accepts_stale)?;
+        }
+        let view_as_of_ms = progress.as_ref().and_then(|it| it.as_of_ms).unwrap_or(-1);
+
         let omits_erased = matches!(&self.method, Method::Past(moment) if moment.possible_erasure.is_some());
         let pending = self.pending;
         let keyless = self.collector.keyless;
@@ -302,7 +322,7 @@ impl Listing {
             // In a partition, the higher offset wins.
             records.sort_unstable_by_key(|record| (record.partition, Reverse(record.offset)));
             records.dedup_by_key(|record| record.partition);
-            let mut finding = RoundFinding::default();
+            let mut finding = RoundFinding { view_as_of_ms, ..RoundFinding::default() };
             for record in records {
                 lookup::add_record(&mut finding, record);
             }
@@ -314,12 +334,20 @@ impl Listing {
                 rows.push((Bytes::from(key), lookup::response(finding, pending)));
             }
         }
-        Ok(ValueList { rows, pending, keyless, omits_erased })
+        Ok(ValueList { rows, pending, keyless, omits_erased, progress, staleness })
     }
 }
 
-/// Returns whether a topic is compacted or has puts, and the settings that decide when a value expires or leaves the
-/// log. Each reader may know them, because fetches and lookups show their effect.
+/// Turns the staleness of a view into an error, unless the reader accepts it.
+pub(super) fn check_age(staleness: Option<String>, is_accepted: bool) -> Result<Option<String>, String> {
+    match staleness {
+        Some(reason) if !is_accepted => Err(format!("{reason}. --stale or stale=true accepts the old rows")),
+        staleness => Ok(staleness),
+    }
+}
+
+/// Returns whether a topic is compacted, has puts or is a view, and the settings that decide when a value expires or
+/// leaves the log. Each reader may know them, because fetches and lookups show their effect.
 /// `own` has no defaults, unlike `effective`.
 pub fn expiry_settings(own: &Overrides, effective: &TopicConfig) -> Overrides {
     let mut told = Overrides::new();
@@ -329,6 +357,9 @@ pub fn expiry_settings(own: &Overrides, effective: &TopicConfig) -> Overrides {
         if let Some(value) = own.get(name) {
             tell(name, value);
         }
+    }
+    if effective.is_view {
+        tell(YEOUL_VIEW_AGE_MAX_MS.name, &effective.view_age_max_ms);
     }
 
     if has_lookups(own) {
@@ -363,6 +394,11 @@ fn has_lookups(settings: &Overrides) -> bool {
 /// Whether these [`expiry_settings`] are those of a topic with puts.
 pub fn has_puts(settings: &Overrides) -> bool {
     settings.get(YEOUL_PUT_ENABLE.name).and_then(|text| bool::from_text(text)) == Some(true)
+}
+
+/// Returns `yeoul.view.age.max.ms` if these [`expiry_settings`] are those of a view.
+pub fn view_age_max_ms(settings: &Overrides) -> Option<i64> {
+    number(settings, YEOUL_VIEW_AGE_MAX_MS.name)
 }
 
 /// Applies the expiry of lookups.
@@ -430,14 +466,19 @@ struct Collector {
     /// Whether a tombstone can hide the value of another partition or of an encoded key, or is an answer.
     keeps_tombstones: bool,
     keyless: usize,
+    progress: Progress,
     bytes: usize,
     bytes_max: usize,
 }
 
 impl Collector {
-    /// Returns the key of a record, if the selection can have it. Counts the records without a key.
+    /// Returns the key of a record, if the selection can have it. Counts the records without a key, and notes the
+    /// progress of a view.
     fn select(&mut self, record: &RecordRef<'_>) -> Option<StoredKey> {
         self.keyless += usize::from(record.key.is_none());
+        if let Some(progress) = Progress::of(record) {
+            self.progress = progress;
+        }
         if let Some(key) = EncodedKey::of_record(record) {
             return Some(StoredKey::Encoded(key));
         }

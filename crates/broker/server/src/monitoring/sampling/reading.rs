@@ -76,6 +76,7 @@ pub(super) async fn take(broker: &Arc<Broker>) -> Reading {
             refusing_listeners: broker.security.logins.refusing_listeners(&broker.node.quorum.image().image).to_vec(),
             has_versioned_store: broker.node.tier_store.is_versioned(),
             awaited_tables: broker.coordinators.tables.awaited(),
+            old_views: crate::lookups::old_views(&broker.lookups),
         },
     }
 }

@@ -120,6 +120,19 @@ fn the_last_record_of_each_key_is_kept_with_every_codec() {
 }
 
 #[test]
+fn the_progress_of_a_view_stays_until_a_newer_one_replaces_it() {
+    let progress = protocol::view::PROGRESS_KEY;
+    let batch = keyed(10, Compression::None, &[("row", None), (progress, None)]);
+    let at = |now_ms| Case { now_ms, ..Case::of(map(&[], 20)) };
+
+    let with_horizon = changed(&at(NOW_MS).one(&batch));
+    let only_progress = changed(&at(NOW_MS + RETENTION_MS).one(&with_horizon));
+    assert_eq!(keys(&only_progress), [(11, progress.to_owned())]);
+    assert_eq!(at(i64::MAX).one(&only_progress), Outcome::Unchanged);
+    assert_eq!(Case::of(map(&[(progress, 15)], 20)).one(&only_progress), Outcome::Removed);
+}
+
+#[test]
 fn the_id_of_a_put_stays_for_its_own_retention_whatever_the_horizon_of_its_batch() {
     let id = protocol::ledger::id_key("order-17");
     let batch = keyed(10, Compression::None, &[("order", None), (&id, None)]);

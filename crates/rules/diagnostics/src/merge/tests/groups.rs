@@ -494,6 +494,20 @@ fn a_lake_that_is_silent_for_ten_minutes_is_a_problem_but_a_backfill_is_none() {
 }
 
 #[test]
+fn a_view_that_holds_compaction_back_is_a_problem_only_after_ten_minutes() {
+    let problems = |waited_ms| {
+        let mut cluster = Cluster::new().with_topic("a", &[20]);
+        let view = crate::AwaitedTable { topic: "a".into(), group: Some("yeoul-views-shop".to_owned()), waited_ms };
+        cluster.broker(1).condition.awaited_tables = vec![view];
+        let mut problems = cluster.after_minutes(1).problems.clone();
+        problems.retain(|it| matches!(it, Problem::CompactionWaits { .. } | Problem::ViewHoldsCompaction { .. }));
+        problems
+    };
+    assert_eq!(problems(540_000), []);
+    assert_eq!(problems(660_000), [Problem::ViewHoldsCompaction { topic: "a".into() }]);
+}
+
+#[test]
 fn a_table_that_holds_compaction_back_is_a_problem_unless_a_running_lake_is_about_to_commit() {
     let is_reported = |protocol_type: &str, waited_ms| {
         let mut cluster = Cluster::new().with_topic("a", &[20]).with_group("g", "a", &[("app", 0, 20)]);

@@ -8,7 +8,7 @@ use authorizer::checks::{confirm_erasure, describe_erasures, erase_records, rest
 use metadata::{ConfigResource, Erasure, Image};
 use protocol::messages::{
     ConfirmErasureRequest, ConfirmErasureResponse, DescribeErasuresRequest, DescribeErasuresResponse, DescribedErasure,
-    EraseRecordsRequest, EraseRecordsResponse, ErasureEntry, ErasurePlace,
+    EraseRecordsRequest, EraseRecordsResponse, ErasureEntry, ErasurePlace, ErasureView,
 };
 use protocol::records::ALL_KEYS;
 use protocol::{ErrorCode, Uuid};
@@ -55,6 +55,8 @@ fn with_topics(
         controller::copy_topics(image, &request.topic_name).into_iter().partition(|it| is_visible(it));
     response.copy_topics = visible;
     response.hides_copy_topics = !hidden.is_empty();
+    response.views = controller::dependent_views(image, &request.topic_name);
+    hide_names(&mut response.views, access);
     // The prefix of all topics stands for a hidden source.
     let shown = |source: String| if is_visible(&source) { source } else { "*".to_owned() };
     if image.topics.by_name(&request.topic_name).is_some_and(|topic| topic.id == request.topic_id) {
@@ -71,6 +73,12 @@ fn with_topics(
         && sees_kept
         && names.all(|name| is_visible(name) || name == registry::TOPIC || is_internal(name));
     response
+}
+
+fn hide_names(views: &mut [ErasureView], access: &Access) {
+    for view in views.iter_mut().filter(|view| !access.allows(describe_erasures::TOPIC, &view.name)) {
+        view.name = "*".to_owned();
+    }
 }
 
 impl Forwardable for EraseRecordsRequest {
@@ -129,11 +137,11 @@ impl Guard for ConfirmErasureRequest {
             access.check(confirm_erasure::TABLE, access.erased_topic(*id).ok_or(ErrorCode::ResourceNotFound)?)
         };
         let checked = match self.node_id {
-            ErasurePlace::TABLE => self.erasure_ids.iter().try_for_each(check_table),
+            ErasurePlace::TABLE | ErasurePlace::VIEWS => self.erasure_ids.iter().try_for_each(check_table),
             _ => access.check_cluster(confirm_erasure::BROKER),
         };
         let error = checked.err()?;
-        let message = "Confirming or skipping the table needs the permission Alter on the topic.";
+        let message = "Confirming or skipping the table or a view needs the permission Alter on the topic.";
         Some(self.refused(call.version, error, (error == confirm_erasure::TABLE.error).then(|| message.to_owned())))
     }
 }
@@ -233,7 +241,8 @@ fn description_bytes(request: &DescribeErasuresRequest, image: &Image, erasure: 
     let Erasure { request: record, places, .. } = erasure;
     let of_places = places.values().flat_map(|place| place.strays.iter().chain([&place.obstacle]));
     let of_lists = record.passed_groups.iter().chain(&record.dead_letter_topics);
-    let texts = of_places.chain(of_lists).chain([&record.reason, &record.principal]);
+    let of_views = places.values().flat_map(|place| &place.views).map(|view| &view.name);
+    let texts = of_places.chain(of_lists).chain(of_views).chain([&record.reason, &record.principal]);
 
     let mut bytes = (1 + places.len()) * DESCRIPTION_BYTES;
     bytes += texts.map(|text| size_of::<String>() + text.len()).sum::<usize>();
@@ -299,6 +308,9 @@ fn restricted(mut erasure: DescribedErasure, access: &Access) -> DescribedErasur
     record.passed_groups.retain(|group| access.allows(describe_erasures::GROUP, group));
     record.dead_letter_topics.retain(|topic| access.allows(describe_erasures::TOPIC, topic));
     record.has_all_groups &= names == record.passed_groups.len() + record.dead_letter_topics.len();
+    for place in &mut erasure.places {
+        hide_names(&mut place.views, access);
+    }
     // With a hash, a client could test whether a guessed key was erased.
     erasure.hides_key_hashes = !access.allows(describe_erasures::KEY_HASHES, &record.topic_name);
 

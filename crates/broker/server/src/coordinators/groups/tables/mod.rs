@@ -1,8 +1,9 @@
-//! Lets compaction wait for the append tables of the lake, so that they get each version of a key.
+//! Lets compaction wait for the append tables of the lake and for the totals of views, so that they get each version
+//! of a key.
 //!
 //! The lake commits the offsets of its tables to a group, with a [mark](columns::commit_mark). Each broker with a
 //! replica of such a topic asks all coordinators for the marked offsets. It stores nothing: after a start, the cleaner
-//! waits until the answers have arrived.
+//! waits until the answers have arrived. The runner of a view needs no mark, because its group has a known name.
 
 mod rules;
 
@@ -81,7 +82,7 @@ impl TableProgress {
     fn has_tables(&self, served: &ServedPartitions) -> bool {
         let published = self.node.published();
         let mut compacted = served.all().into_iter().filter(|it| it.log.config().compacted);
-        compacted.any(|it| rules::may_wait(&published.image, &it.log.id().topic))
+        compacted.any(|it| rules::needs_offsets(&published.image, &it.log.id().topic))
     }
 
     /// An error has the id of the coordinator, which is -1 for a partition without a leader.

@@ -1,17 +1,19 @@
-//! Decides how far the tables of a topic let compaction go. Pure.
+//! Decides how far the tables and the views of a topic let compaction go. Pure.
 
 use std::collections::BTreeMap;
 
 use columns::commit_mark::{APPEND, APPEND_BY_PATTERN, UPSERT};
 use config::keys::topic::{
     YEOUL_TABLE_ENABLE, YEOUL_TABLE_MAINTENANCE, YEOUL_TABLE_MODE, YEOUL_TABLE_PARTITION_BY, YEOUL_TABLE_RETENTION_MS,
+    YEOUL_VIEW_FILE,
 };
 use diagnostics::LAKE_GROUP;
 use metadata::Image;
 use protocol::messages::TierGroup;
+use protocol::view::GROUP_PREFIX;
 use protocol::{PartitionId, Uuid};
 
-/// The registered tables that have reported offsets, by topic id and group.
+/// The registered tables and the runners of views that have reported offsets, by topic id and group.
 pub(super) struct Progress(BTreeMap<Uuid, BTreeMap<String, Table>>);
 
 #[derive(Default)]
@@ -34,8 +36,8 @@ impl Progress {
         let mut topics = BTreeMap::<Uuid, BTreeMap<String, Table>>::new();
         for TierGroup { group_id, offsets } in groups {
             for offset in offsets {
-                let topic =
-                    image.topics.by_name(&offset.topic).filter(|it| image.configs.has_registered_table(&it.name));
+                let counts = is_runner(&group_id) || image.configs.has_registered_table(&offset.topic);
+                let topic = image.topics.by_name(&offset.topic).filter(|_| counts);
                 let Some(topic) = topic.filter(|it| offset.topic_id.is_zero() || offset.topic_id == it.id) else {
                     continue;
                 };
@@ -50,21 +52,45 @@ impl Progress {
     }
 }
 
-/// Whether a committed offset with this metadata is the progress of a table.
+/// Whether a committed offset with this metadata is the progress of a table or a view.
 /// The offsets of earlier versions have no mark, so only the default group of the lake reveals them.
 pub(super) fn is_of_table(group_id: &str, metadata: &str) -> bool {
-    group_id == LAKE_GROUP || [APPEND, APPEND_BY_PATTERN, UPSERT].contains(&metadata)
+    group_id == LAKE_GROUP || is_runner(group_id) || [APPEND, APPEND_BY_PATTERN, UPSERT].contains(&metadata)
 }
 
-/// `yeoul.table.enable=false` ends each wait, also for a lake with `--topics`.
-pub(super) fn may_wait(image: &Image, topic: &str) -> bool {
-    image.configs.may_have_table(topic) && image.configs.of_topic(topic).get(YEOUL_TABLE_ENABLE) != Some(false)
+fn is_runner(group_id: &str) -> bool {
+    group_id.starts_with(GROUP_PREFIX)
 }
 
-/// Returns `None` if no table needs the old records of a partition. Without `progress`, any table may need them.
+/// Whether the compaction of a topic depends on the offsets of groups.
+pub(super) fn needs_offsets(image: &Image, topic: &str) -> bool {
+    may_wait(image, topic) && (image.configs.may_have_table(topic) || !controller::totals_of(image, topic).is_empty())
+}
+
+/// `yeoul.table.enable=false` ends each wait, also for a lake with `--topics`, and for the views of other users.
+fn may_wait(image: &Image, topic: &str) -> bool {
+    image.configs.of_topic(topic).get(YEOUL_TABLE_ENABLE) != Some(false)
+}
+
+/// Returns `None` if no table and no view needs the old records of a partition. Without `progress`, all may need them.
 pub(super) fn hold(image: &Image, progress: Option<&Progress>, id: PartitionId) -> Option<Hold> {
-    let whole_log = Some(Hold { offset: 0, group: None });
     let topic = image.topics.by_id(id.topic_id).filter(|topic| may_wait(image, &topic.name))?;
+
+    let mut holds = Vec::from_iter(hold_of_tables(image, progress, id));
+    for view in controller::totals_of(image, &topic.name) {
+        let group =
+            format!("{GROUP_PREFIX}{}", image.configs.of_topic(&view).text(YEOUL_VIEW_FILE).unwrap_or_default());
+        // The offsets of a stopped runner expire, but its totals still need the records.
+        let offset =
+            progress.and_then(|Progress(topics)| topics.get(&id.topic_id)?.get(&group)?.offsets.get(&id.partition));
+        holds.push(Hold { offset: offset.copied().unwrap_or(0), group: Some(group) });
+    }
+    holds.into_iter().min()
+}
+
+fn hold_of_tables(image: &Image, progress: Option<&Progress>, id: PartitionId) -> Option<Hold> {
+    let whole_log = Some(Hold { offset: 0, group: None });
+    let topic = image.topics.by_id(id.topic_id).filter(|topic| image.configs.may_have_table(&topic.name))?;
     let Some(Progress(topics)) = progress else { return whole_log };
 
     let settings = image.configs.of_topic(&topic.name);
@@ -83,7 +109,7 @@ pub(super) fn hold(image: &Image, progress: Option<&Progress>, id: PartitionId) 
         group: Some(group.clone()),
     };
     let tables = topics.get(&id.topic_id).into_iter().flatten();
-    if let Some(slowest) = tables.filter(|(_, table)| is_awaited(table)).map(hold_of).min() {
+    if let Some(slowest) = tables.filter(|(group, table)| !is_runner(group) && is_awaited(table)).map(hold_of).min() {
         return Some(slowest);
     }
 
