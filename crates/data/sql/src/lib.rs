@@ -16,6 +16,7 @@
 
 pub mod catalog;
 pub mod confinement;
+pub mod decoding;
 mod fields;
 pub mod grouping;
 pub mod names;
@@ -25,6 +26,7 @@ pub mod query;
 pub mod rows;
 pub mod sandbox;
 pub mod scratch;
+pub mod shape;
 pub mod tokens;
 pub mod view;
 pub mod window;

@@ -17,6 +17,7 @@ use columns::{
 use config::Overrides;
 use config::keys::topic::{YEOUL_PUT_ENABLE, YEOUL_TABLE_COLUMNS, YEOUL_TABLE_ENVELOPE, YEOUL_TABLE_MODE};
 use data_encoding::BASE64;
+use serde::{Deserialize, Serialize};
 
 use super::catalog::LakeTable;
 use super::fields::{Writer, is_plain};
@@ -32,7 +33,7 @@ const TIMESTAMP_MS_MAX: i64 = 9_000_000_000_000_000;
 pub(crate) const HEADERS_BASE64: &str = "_headers.base64";
 
 /// The content of a column of bytes, from the narrowest to the widest.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) enum Content {
     #[default]
     Null,
@@ -87,7 +88,9 @@ pub struct Object {
 #[derive(Clone, Default)]
 pub struct Rows {
     pub(crate) profile: Profile,
-    declarations: Vec<Declaration>,
+    /// The text of `declarations`.
+    pub(crate) declared: String,
+    pub(crate) declarations: Vec<Declaration>,
     reader: Reader,
     /// The columns of the values, after [`Rows::finish`].
     pub layout: Layout,
@@ -137,7 +140,7 @@ impl Rows {
         let mode = settings.get(YEOUL_TABLE_MODE.name).map(|it| it.trim()).or_else(|| table?.property(property::MODE));
         let is_upsert = mode == Some("upsert") && scope == Scope::Records;
         let offsets = if scope == Scope::CurrentWithoutOffsets { Offsets::Hidden } else { Offsets::Shown };
-        Rows { profile, declarations, is_upsert, offsets, ..Rows::default() }
+        Rows { profile, declared: declared.to_owned(), declarations, is_upsert, offsets, ..Rows::default() }
     }
 
     /// Prepares the view for queries that no one checks with [`borrows_offset`](crate::query::borrows_offset).
@@ -244,6 +247,11 @@ impl Rows {
     pub fn count_undecoded(&mut self, part: impl ToString, partition: i32, offset: i64, why: &str) {
         let first = || (0, format!("At offset {offset} of partition {partition}, {why}"));
         self.undecoded.entry(part.to_string()).or_insert_with(first).0 += 1;
+    }
+
+    /// Returns where the first value with a schema id has stayed bytes, and why.
+    pub fn first_undecoded_value(&self) -> Option<&str> {
+        self.undecoded.get("value").map(|(_, why)| why.as_str())
     }
 
     /// Like [`Rows::write`], with the results of [`Rows::typed_key`] and [`Rows::typed_value`] instead of the bytes.

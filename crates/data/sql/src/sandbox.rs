@@ -228,7 +228,7 @@ fn first_error(messages: &str) -> Option<&str> {
 }
 
 /// The leader of a process group. Dropping it kills the whole group, because an unconfined program can have children.
-struct Group(Child);
+pub struct Group(pub Child);
 
 impl Group {
     fn wait(mut self, must_stop: &dyn Fn() -> bool) -> Result<ExitStatus, Failure> {

@@ -23,14 +23,14 @@ const PLAIN_TABLE: &str = ".maxrows -1\n.maxwidth 1000000\n.highlight off\n";
 /// The shell adds this to the number of the signal that ended a program.
 const SIGNALLED: i32 = 128;
 
-/// Returns the path of the program.
-pub fn find(chosen: Option<&Path>) -> Result<PathBuf, Failure> {
+/// Returns the path of the program, which this command needs.
+pub fn find(chosen: Option<&Path>, command: &str) -> Result<PathBuf, Failure> {
     match chosen {
         Some(path) if is_executable(path) => Ok(std::path::absolute(path)?),
         Some(path) => Err(Failure::Usage(format!("--duckdb {}: this is not an executable file", path.display()))),
         None => program::find().ok_or_else(|| {
             Failure::Failed(format!(
-                "`yeoul sql` needs the program `duckdb`, which is not in $PATH. Install it with:\n\n  {INSTALL}\n\n\
+                "`{command}` needs the program `duckdb`, which is not in $PATH. Install it with:\n\n  {INSTALL}\n\n\
                  The PyPI package duckdb-cli also contains the program. To use a program in another directory, set --duckdb."
             ))
         }),

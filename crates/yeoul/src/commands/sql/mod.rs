@@ -3,8 +3,7 @@
 //! The command reads the topics into private files of JSON lines, and starts `duckdb` with a view for each topic.
 //! `docs/internals/decisions/sql.md` explains why.
 
-mod decoding;
-mod duckdb;
+pub mod duckdb;
 mod lake;
 mod memory;
 mod output;
@@ -103,7 +102,7 @@ impl SqlArgs {
 
 /// Runs the command.
 pub fn run(args: &SqlArgs) -> Result<(), Failure> {
-    let program = duckdb::find(args.duckdb.as_deref())?;
+    let program = duckdb::find(args.duckdb.as_deref(), "yeoul sql")?;
     let text = args.query_text()?;
     args.output.check(text.as_deref(), stdout().is_terminal()).map_err(Failure::Usage)?;
 

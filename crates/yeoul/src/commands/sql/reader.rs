@@ -10,6 +10,7 @@ use config::keys::client::DEFAULT_API_TIMEOUT_MS;
 use formats::remote::Client;
 use protocol::messages::ValueRecord;
 use sql::catalog::Catalog;
+use sql::decoding::Decoders;
 use sql::names::{self, Scope};
 use sql::rows::{Header, Record, Rows};
 use sql::scratch::{self, Scratch, ScratchFile};
@@ -21,7 +22,6 @@ use yeoul_tools::terminal::failure::Failure;
 use yeoul_tools::terminal::progress::{Work, waiting};
 use yeoul_tools::terminal::units::{counted, size};
 
-use super::decoding::Decoders;
 use crate::commands::current_values::{self, Tolerance};
 
 /// The size of a write to a file.

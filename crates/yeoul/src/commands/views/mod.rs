@@ -1,7 +1,9 @@
 //! `yeoul views`: SELECTs that stay current as compacted topics. The crate `views` has the rules and the runner.
 
 mod delete;
+mod file;
 mod list;
+mod run;
 
 use clap::{Args, Subcommand};
 use yeoul_tools::HELP;
@@ -25,6 +27,8 @@ pub struct ViewsArgs {
 
 #[derive(Debug, Subcommand)]
 enum Action {
+    /// Create the views of a file, and keep them current
+    Run(run::Args),
     /// List the views with their age
     #[command(help_template = HELP, before_help = "yeoul views list")]
     List(list::Args),
@@ -43,6 +47,7 @@ enum Action {
 /// Runs the command.
 pub fn run(args: ViewsArgs) -> Result<(), Failure> {
     match args.action.unwrap_or(Action::List(args.list)) {
+        Action::Run(args) => block_on(run::run(&args)),
         Action::List(args) => block_on(list::list(&args)),
         Action::Describe { view, args } => block_on(list::describe(&view, &args)),
         Action::Delete(args) => block_on(delete::run(&args)),

@@ -1,9 +1,12 @@
 //! Decodes the keys and values of a topic that have a schema id.
 
+use std::io;
+
+use columns::Reader;
 use formats::decoder::{Decoded, Decoder, Part, Unavailable};
 use formats::remote::Client;
-use sql::rows::{Header, Record, Rows};
-use yeoul_tools::terminal::failure::Failure;
+
+use crate::rows::{Header, Record, Rows};
 
 /// The decoders of a topic.
 pub struct Decoders {
@@ -25,7 +28,7 @@ impl Decoders {
         record: Record<'a, impl Iterator<Item = Header<'a>> + Clone>,
         rows: &mut Rows,
         line: &mut Vec<u8>,
-    ) -> Result<(), Failure> {
+    ) -> io::Result<()> {
         let place = (record.partition, record.offset);
         let headers = &record.headers;
 
@@ -41,7 +44,30 @@ impl Decoders {
             object = accept(decoded, Part::Value, place, rows)?;
         }
 
-        Ok(rows.write_decoded(record, text, object, line)?)
+        rows.write_decoded(record, text, object, line)
+    }
+
+    /// Returns the form in which lookups compare a key. Fails as [`Decoders::write`] does.
+    pub async fn normal_key<'a>(
+        &mut self,
+        key: &[u8],
+        headers: impl Iterator<Item = Header<'a>>,
+        reader: &mut Reader,
+    ) -> io::Result<Vec<u8>> {
+        // The text of a key must not depend on the keys before it.
+        self.keys.forget_longs();
+
+        let decoded = self.keys.decode(key, headers, |schema, it| reader.typed_key(&**schema, it)).await;
+        Ok(match decoded.map_err(explain)? {
+            Decoded::Value(text) => reader.normal_key(text.as_bytes()).into_owned(),
+            Decoded::Plain | Decoded::Unknown(_) | Decoded::Invalid(_) => reader.normal_key(key).into_owned(),
+        })
+    }
+
+    /// Call this when newer records arrive. They can use a schema that was missing a moment ago.
+    pub fn next_poll(&mut self) {
+        self.keys.next_poll();
+        self.values.next_poll();
     }
 }
 
@@ -50,12 +76,15 @@ fn accept<T>(
     part: Part,
     (partition, offset): (i32, i64),
     rows: &mut Rows,
-) -> Result<Option<T>, Failure> {
-    let failed = |why| Failure::Failed(format!("{why}. With --schema-registry none, the table has the bytes instead"));
-    match decoded.map_err(failed)? {
+) -> io::Result<Option<T>> {
+    match decoded.map_err(explain)? {
         Decoded::Value(text) => return Ok(Some(text)),
         Decoded::Plain => {}
         Decoded::Unknown(why) | Decoded::Invalid(why) => rows.count_undecoded(part, partition, offset, &why),
     }
     Ok(None)
+}
+
+fn explain(why: Unavailable) -> io::Error {
+    io::Error::other(format!("{why}. With --schema-registry none, the table has the bytes instead"))
 }

@@ -1,0 +1,175 @@
+//! The start of a session: where each view continues, and what the session reads for that.
+
+use client::reading::Snapshot;
+use protocol::messages::DescribedErasure;
+use sql::decoding::Decoders;
+use sql::names::Scope;
+use sql::rows::Rows;
+use sql::shape::Shape;
+use sql::tokens::identifier;
+
+use super::current::Current;
+use super::cursor::{Cursor, Position};
+use super::erasing::awaits;
+use super::fetcher::Followed;
+use super::input::{Events, Input};
+use super::lines::{Lines, Words};
+use super::live::{Live, Origin};
+use super::stop::Result;
+use super::store::Output;
+use super::survey::{Settings, Survey, is_truncated};
+use super::tally::{Loss, State, Tally};
+use super::{Job, Memory};
+use crate::definition::{Form, View};
+
+/// Returns the inputs of a survey, with the columns that their totals have met.
+pub fn inputs(job: &Job, memory: &Memory, survey: &Survey, outputs: &[Output]) -> Vec<Input> {
+    let mut inputs = Vec::new();
+    for (snapshot, settings) in &survey.inputs {
+        let topic = &snapshot.topic;
+        let current =
+            lines(job, topic, settings, Scope::Current).map(|lines| Current::new(lines, snapshot.extents.len()));
+        let mut events = None;
+        if let Some(mut lines) = lines(job, topic, settings, Scope::Records) {
+            // The name of a field can be personal data, so totals forget their columns at an erasure.
+            let unerased =
+                outputs.iter().filter(|output| memory.cleanings.due(&output.name, &survey.erasures).is_empty());
+            let stored = unerased.filter_map(|output| output.state()?.totals);
+            let furthest =
+                stored.filter(|(it, _)| it.topic_id == snapshot.leaders.topic_id).max_by_key(|(it, _)| it.records);
+            if let Some(shape) = memory.shapes.get(topic).or(furthest.as_ref().map(|(_, shape)| shape)) {
+                shape.restore(&mut lines.rows);
+            }
+            lines.rows.finish();
+            events = Some(Events { shape: Shape::of(&lines.rows), lines, fault: None });
+        }
+
+        let mut input = Input::new(topic.clone(), settings.clone(), current, events);
+        input.add_survey(survey.time_ms, snapshot);
+        inputs.push(input);
+    }
+    inputs
+}
+
+/// Returns `None` if no view reads the topic in this scope.
+fn lines(job: &Job, topic: &str, settings: &Settings, scope: Scope) -> Option<Lines> {
+    let reads = |view: &&View| {
+        view.inputs.iter().any(|it| it.topic == topic && (it.scope == Scope::Records) == (scope == Scope::Records))
+    };
+    let queries = Vec::from_iter(job.views.iter().filter(reads).map(|view| view.query.as_str()));
+    if queries.is_empty() {
+        return None;
+    }
+    let rows = Rows::new(&settings.all, None, scope);
+    Some(Lines::new(scope, topic, rows, Decoders::new(&job.registry, topic), Words::of(queries)))
+}
+
+/// Returns a view with its tables. Totals that must be computed again lose their rows in memory.
+pub async fn view<'a>(
+    job: &'a Job,
+    view: &'a View,
+    memory: &Memory,
+    survey: &Survey,
+    inputs: &[Input],
+    output: &mut Output,
+) -> Result<Live<'a>> {
+    let mut origins = Vec::new();
+    let mut tables = Vec::new();
+    for input in &view.inputs {
+        let origin = match job.views.iter().position(|view| input.is_view && view.name == input.topic) {
+            Some(index) => Origin::View(index),
+            None => {
+                Origin::Input(inputs.iter().position(|it| it.topic == input.topic).expect("each input is surveyed"))
+            }
+        };
+        origins.push(origin);
+        let columns = if input.scope == Scope::Current { "*" } else { "* EXCLUDE (_offset)" };
+        tables.push(format!("SELECT {columns} FROM {}", identifier(&Current::table(&input.topic))));
+    }
+
+    let erasure_ids = memory.cleanings.due(&view.name, &survey.erasures);
+    let mut tally = None;
+    let mut can_keep_totals = false;
+    if let (Form::Totals(_), Origin::Input(index)) = (&view.form, origins[0]) {
+        let snapshot = &survey.inputs[index].0;
+        let lines = &inputs[index].events.as_ref().expect("totals read events").lines;
+        let erasures = Vec::from_iter(survey.erasures.iter().filter(|it| it.request.topic_name == snapshot.topic));
+        let own;
+        (own, can_keep_totals) =
+            totals(job, view, snapshot, &lines.rows, &erasures, !erasure_ids.is_empty(), output).await?;
+
+        // Other views can need earlier records.
+        let ends = Vec::from_iter(own.counted.ends.iter().map(|end| end.offset));
+        tables[0] = format!("FROM {} WHERE _offset >= {ends:?}[_partition + 1]", identifier(&lines.name));
+        tally = Some(own);
+    }
+
+    let mut live = Live::new(job, view, origins, &tables, tally);
+    live.erasure_ids = erasure_ids;
+    live.can_keep_totals = can_keep_totals;
+    Ok(live)
+}
+
+/// Returns where totals begin, and whether the old ones are right apart from an erasure.
+async fn totals(
+    job: &Job,
+    view: &View,
+    input: &Snapshot,
+    rows: &Rows,
+    erasures: &[&DescribedErasure],
+    is_erasing: bool,
+    output: &mut Output,
+) -> Result<(Tally, bool)> {
+    let state = output.state();
+    let Some(State { query, totals: Some((old, shape)), .. }) = state else {
+        let mut tally = Tally::new(input);
+        if state.is_none() && !output.rows.is_empty() && tally.counted.starts.iter().any(|start| *start > 0) {
+            tally.loss = Some(Loss::Counted);
+        }
+        output.clear();
+        return Ok((tally, false));
+    };
+
+    let is_same_topic = old.topic_id == input.leaders.topic_id;
+    let is_truncated = is_same_topic && is_truncated(job.source(), input, &old.ends).await?;
+    let change = if query != view.digest() {
+        Some("its query has changed")
+    } else if !is_same_topic {
+        Some("its input was created again")
+    } else if is_truncated {
+        Some("its input was truncated")
+    } else if !keeps_types(&shape, rows, view, is_erasing) {
+        Some("a column of its input has another type")
+    } else {
+        None
+    };
+    let Some(why) = change.or(is_erasing.then_some("an erasure has removed records of its input")) else {
+        let mut tally = Tally::resume(old, input);
+        // An erasure leaves gaps too.
+        tally.needs_all_records = erasures.is_empty();
+        return Ok((tally, true));
+    };
+
+    (job.say)(&format!("Computing the view `{}` again, because {why}.", view.name));
+    output.clear();
+    let erased = erasures.iter().filter(|it| awaits(it, &view.name)).map(|it| i64::from(it.record_count)).sum();
+    Ok((Tally::replace(old, if is_truncated { i64::MAX } else { erased }, input), change.is_none()))
+}
+
+/// At an erasure, the rows can lack the old columns.
+fn keeps_types(shape: &Shape, rows: &Rows, view: &View, is_erasing: bool) -> bool {
+    let used = Words::of([view.query.as_str()]);
+    is_erasing || shape.keeps_types(rows, |name| used.has(name))
+}
+
+/// Returns where the session begins to read an input, and what it must reach before its first step.
+pub fn followed(snapshot: &Snapshot, input: &Input, tallies: &[&Tally]) -> Followed {
+    let mut cursors = Vec::new();
+    for (partition, extent) in snapshot.extents.values().enumerate() {
+        let ends = tallies.iter().map(|tally| tally.counted.ends[partition]);
+        let start = input.current.as_ref().map(|_| Position { offset: extent.start, epoch: -1 });
+        let first = ends.clone().chain(start).min_by_key(|it| it.offset).expect("a view reads the input");
+        cursors.push(Cursor::new(first, ends.map(|end| end.offset).fold(extent.stable_end, i64::max)));
+    }
+    Followed { name: snapshot.topic.clone(), leaders: snapshot.leaders.clone(), cursors }
+}

@@ -1,0 +1,95 @@
+//! Reads a file of views, and defines them with the topics of a cluster and with DuckDB.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+
+use client::Cluster;
+use config::keys::client::DEFAULT_API_TIMEOUT_MS;
+use config::keys::topic::CLEANUP_POLICY;
+use views::definition::{Draft, Refusals};
+use views::runner::{self, Job};
+use yeoul_tools::EncodingFlag;
+use yeoul_tools::connection::{Brokers, Settings, connect};
+use yeoul_tools::schema_registry::RegistryFlag;
+use yeoul_tools::terminal::failure::{Failure, say};
+
+use crate::commands::sql::duckdb;
+
+const CLIENT_ID: &str = "yeoul-views";
+
+/// The arguments that name a file of views, and its clusters.
+#[derive(Debug, clap::Args)]
+pub struct FileArgs {
+    /// Statements of the form CREATE MATERIALIZED VIEW name AS SELECT …; the file's name identifies its views
+    file: PathBuf,
+    /// Brokers of another cluster that has the inputs [default: the cluster of the views]
+    #[arg(long, value_name = "HOST:PORT", value_delimiter = ',')]
+    source: Vec<String>,
+    /// Properties file with the client settings for --source
+    #[arg(long, value_name = "FILE", requires = "source")]
+    source_config: Option<PathBuf>,
+    /// DuckDB's program [default: duckdb in $PATH or in ~/.duckdb/cli/latest]
+    #[arg(long, value_name = "FILE")]
+    duckdb: Option<PathBuf>,
+    #[command(flatten)]
+    encoding: EncodingFlag,
+    #[command(flatten)]
+    registry: RegistryFlag,
+    #[command(flatten)]
+    brokers: Brokers,
+}
+
+impl FileArgs {
+    /// Returns the views of the file. It writes nothing.
+    pub async fn load(&self) -> Result<Job, Failure> {
+        let duckdb = duckdb::find(self.duckdb.as_deref(), "yeoul views")?;
+        let text = self.encoding.read(&self.file)?;
+        let file = self.file.file_stem().unwrap_or_default().to_string_lossy().into_owned();
+
+        let mut settings = Settings::read(self.brokers.command_config.as_deref(), &[])?;
+        let cluster =
+            connect(&self.brokers.bootstrap_server, settings.client(CLIENT_ID, DEFAULT_API_TIMEOUT_MS)?).await?;
+        let mut source = None;
+        if !self.source.is_empty() {
+            settings = Settings::read(self.source_config.as_deref(), &[])?;
+            source = Some(connect(&self.source, settings.client(CLIENT_ID, DEFAULT_API_TIMEOUT_MS)?).await?);
+        }
+        let mut inputs = source.as_ref().unwrap_or(&cluster).share_connections();
+        let registry = self.registry.client(&settings, &inputs)?;
+
+        let refused = |refusals: Refusals| {
+            let lines = refusals.0.iter().map(|refusal| format!("{}: {refusal}", self.file.display()));
+            Failure::Failed(Vec::from_iter(lines).join("\n"))
+        };
+        let topics = Vec::from_iter(inputs.topics().await?.into_iter().filter_map(|topic| topic.name));
+        let draft = Draft::parse(&text, &topics).map_err(refused)?;
+        let compacted = compacted(&mut inputs, draft.topics()).await?;
+        let answer = runner::ask(&duckdb, &draft.question()).await.map_err(Failure::Failed)?;
+        let views = draft.define(&answer, |topic| compacted.contains(topic)).map_err(refused)?;
+
+        let say = |line: &str| say(format_args!("{line}"));
+        Ok(Job {
+            file,
+            views,
+            cluster,
+            source,
+            registry,
+            duckdb,
+            accepts_data_loss: false,
+            metrics: Default::default(),
+            say,
+        })
+    }
+}
+
+async fn compacted<'a>(cluster: &mut Cluster, topics: BTreeSet<&'a str>) -> Result<BTreeSet<&'a str>, Failure> {
+    let mut compacted = BTreeSet::new();
+    for topic in topics {
+        let settings = cluster.topic_configs(&[topic.to_owned()]).await?.concat();
+        let policy = settings.into_iter().find(|setting| setting.name == CLEANUP_POLICY.name).and_then(|it| it.value);
+        if policy.is_some_and(|policy| policy.contains("compact")) {
+            compacted.insert(topic);
+        }
+    }
+    Ok(compacted)
+}
