@@ -1,7 +1,8 @@
 //! A limit over all connections: bytes in memory, or requests in progress.
 
-use std::sync::Arc;
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicIsize, AtomicUsize, Ordering};
+use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, Waker};
 
 use host::threads::Mutex;
@@ -11,6 +12,8 @@ use tokio::sync::Notify;
 const RESERVE_SHARE: usize = 4;
 /// A client that holds less than this fraction of the limit does not wait for the others.
 const GUARANTEED_SHARE: usize = 16;
+/// The number of connections that are woken at once. Thousands would mostly find the units taken again.
+const WAKES_MAX: usize = 64;
 
 /// Counts units in use. A connection reads on only while units are available.
 ///
@@ -25,6 +28,8 @@ pub struct Budget {
     waiting: Mutex<Waiting>,
     /// Notified each time that the usage reaches a limit, or that a charge does not fit.
     exhausted: Notify,
+    /// Notified each time that units became available, and some connections were not woken.
+    has_unwoken: Notify,
     /// The budget of all clients, if this is the [share](Budget::share) of one.
     whole: Option<Arc<Budget>>,
 }
@@ -32,14 +37,28 @@ pub struct Budget {
 /// The connections to wake when units are available again.
 #[derive(Debug, Default)]
 struct Waiting {
-    /// How often all of them were woken.
-    rounds: u64,
-    wakers: Vec<Waker>,
+    last_ticket: u64,
+    /// By ticket, and so in the order of their arrival.
+    waiters: BTreeMap<u64, Waiter>,
 }
 
-/// The round in which a connection registered its waker, counted from 1, so that it registers once in each round.
+#[derive(Debug)]
+struct Waiter {
+    waker: Waker,
+    need: Need,
+    /// The share of the connection's client. It is weak, because a share holds the whole budget.
+    budget: Weak<Budget>,
+}
+
+impl Waiter {
+    fn is_blocked(&self) -> bool {
+        self.budget.upgrade().is_some_and(|budget| !budget.has_capacity(self.need))
+    }
+}
+
+/// The place of a connection among the waiting ones, so that it registers only once until it is woken.
 #[derive(Debug, Default)]
-pub struct WaitRound(u64);
+pub struct WaitTicket(u64);
 
 /// The size of a request that wants to read on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -72,7 +91,7 @@ impl Budget {
 
     fn within(whole: Option<Arc<Budget>>, max: usize) -> Arc<Budget> {
         let (used, guaranteed, waiting) = Default::default();
-        Arc::new(Budget { max, used, guaranteed, waiting, exhausted: Notify::new(), whole })
+        Arc::new(Budget { max, used, guaranteed, waiting, exhausted: Notify::new(), has_unwoken: Notify::new(), whole })
     }
 
     /// Returns the budget of all clients.
@@ -119,21 +138,70 @@ impl Budget {
         whole.used() < max || self.guarantees(1)
     }
 
-    /// Ready when the connection can read on. Each task has its own `round`.
-    pub fn poll_capacity(&self, cx: &mut Context<'_>, round: &mut WaitRound, need: Need) -> Poll<()> {
+    /// Ready when the connection can read on. Each task has its own `ticket`.
+    /// With many connections, some task must run [`wake_in_order`](Budget::wake_in_order).
+    pub fn poll_capacity(self: &Arc<Self>, cx: &mut Context<'_>, ticket: &mut WaitTicket, need: Need) -> Poll<()> {
         if self.has_capacity(need) {
             return Poll::Ready(());
         }
 
         let mut waiting = self.whole().waiting.lock();
-        if round.0 != waiting.rounds + 1 {
-            round.0 = waiting.rounds + 1;
-            waiting.wakers.push(cx.waker().clone());
+        if !waiting.waiters.contains_key(&ticket.0) {
+            waiting.last_ticket += 1;
+            ticket.0 = waiting.last_ticket;
         }
+        waiting.waiters.insert(ticket.0, Waiter { waker: cx.waker().clone(), need, budget: Arc::downgrade(self) });
         drop(waiting);
 
         // Units returned before the waker was registered did not wake it.
         if self.has_capacity(need) { Poll::Ready(()) } else { Poll::Pending }
+    }
+
+    /// Returned units wake only the first connections. This wakes each further one that can read on when its turn
+    /// comes, and leaves the others in their places. It never ends.
+    pub async fn wake_in_order(&self) {
+        loop {
+            self.has_unwoken.notified().await;
+
+            // A connection that registers later looks at the units itself.
+            let last_ticket = self.waiting.lock().last_ticket;
+            let mut next_ticket = 0;
+            while next_ticket <= last_ticket {
+                // The connections that were woken before take their units first.
+                tokio::task::yield_now().await;
+                let Some(visited_ticket) = self.wake_unblocked(next_ticket) else { break };
+                next_ticket = visited_ticket + 1;
+            }
+        }
+    }
+
+    /// Visits some connections from this ticket on, and returns the ticket of the last.
+    fn wake_unblocked(&self, first_ticket: u64) -> Option<u64> {
+        let mut waiting = self.waiting.lock();
+        let (&last_ticket, _) = waiting.waiters.range(first_ticket..).take(WAKES_MAX).last()?;
+        let unblocked = waiting.waiters.extract_if(first_ticket..=last_ticket, |_, waiter| !waiter.is_blocked());
+        let unblocked = Vec::from_iter(unblocked);
+        drop(waiting);
+
+        for (_, waiter) in unblocked {
+            waiter.waker.wake();
+        }
+        Some(last_ticket)
+    }
+
+    /// Wakes the connections that have waited longest. One that finds no units waits behind the others again.
+    fn wake_first(&self) {
+        let mut waiting = self.waiting.lock();
+        let first = Vec::from_iter((0..WAKES_MAX).map_while(|_| waiting.waiters.pop_first()));
+        let has_unwoken = !waiting.waiters.is_empty();
+        drop(waiting);
+
+        for (_, waiter) in first {
+            waiter.waker.wake();
+        }
+        if has_unwoken {
+            self.has_unwoken.notify_one();
+        }
     }
 
     /// Waits until the usage reaches a limit, or until a charge does not fit.
@@ -164,13 +232,7 @@ impl Budget {
         }
 
         if has_room_again {
-            let mut waiting = self.whole().waiting.lock();
-            waiting.rounds += 1;
-            let wakers = std::mem::take(&mut waiting.wakers);
-            drop(waiting);
-            for waker in wakers {
-                waker.wake();
-            }
+            self.whole().wake_first();
         }
     }
 
@@ -251,18 +313,18 @@ mod tests {
     fn a_waiting_connection_registers_once_and_is_woken_when_units_return() {
         let budget = Budget::new(100);
         let mut cx = Context::from_waker(Waker::noop());
-        let mut round = WaitRound::default();
+        let mut ticket = WaitTicket::default();
         for _ in 0..2 {
             let mut charge = Charge::none(&budget);
-            assert!(budget.poll_capacity(&mut cx, &mut round, Need::Large).is_ready());
+            assert!(budget.poll_capacity(&mut cx, &mut ticket, Need::Large).is_ready());
             charge.add(150);
-            assert!(budget.poll_capacity(&mut cx, &mut round, Need::Large).is_pending());
-            assert!(budget.poll_capacity(&mut cx, &mut round, Need::Small).is_pending());
-            assert_eq!(budget.waiting.lock().wakers.len(), 1);
+            assert!(budget.poll_capacity(&mut cx, &mut ticket, Need::Large).is_pending());
+            assert!(budget.poll_capacity(&mut cx, &mut ticket, Need::Small).is_pending());
+            assert_eq!(budget.waiting.lock().waiters.len(), 1);
             drop(charge);
-            assert!(budget.waiting.lock().wakers.is_empty());
+            assert!(budget.waiting.lock().waiters.is_empty());
         }
-        assert!(budget.poll_capacity(&mut cx, &mut round, Need::Large).is_ready());
+        assert!(budget.poll_capacity(&mut cx, &mut ticket, Need::Large).is_ready());
         assert_eq!(budget.used(), 0);
     }
 
@@ -273,20 +335,20 @@ mod tests {
         let modest = budget.share();
         let mut cx = Context::from_waker(Waker::noop());
         let mut reads_on =
-            |share: &Budget| share.poll_capacity(&mut cx, &mut WaitRound::default(), Need::Small).is_ready();
+            |share: &Arc<Budget>| share.poll_capacity(&mut cx, &mut WaitTicket::default(), Need::Small).is_ready();
         let _held = Charge::of(&greedy, 200);
         assert!(!reads_on(&greedy) && reads_on(&modest));
         assert!(Charge::try_of(&modest, 11).is_none());
         let guaranteed = Charge::try_of(&modest, 10).unwrap();
         assert!(!reads_on(&modest) && budget.used() == 210);
         drop(guaranteed);
-        assert!(budget.waiting.lock().wakers.is_empty());
+        assert!(budget.waiting.lock().waiters.is_empty());
         let _far_more = Charge::of(&greedy, 1_000);
         assert!(reads_on(&modest));
         let mut crowd: Vec<_> = (0..15).map(|_| Charge::of(&budget.share(), 10)).collect();
         assert!(!reads_on(&modest));
         crowd.pop();
-        assert!(budget.waiting.lock().wakers.is_empty() && reads_on(&modest));
+        assert!(budget.waiting.lock().waiters.is_empty() && reads_on(&modest));
     }
 
     #[test]
@@ -302,14 +364,55 @@ mod tests {
     fn small_requests_can_use_the_reserve_when_large_ones_must_wait() {
         let budget = Budget::new(100);
         let mut cx = Context::from_waker(Waker::noop());
-        let [mut large, mut small] = [WaitRound::default(), WaitRound::default()];
+        let [mut large, mut small] = [WaitTicket::default(), WaitTicket::default()];
         let _full = Charge::of(&budget, 100);
         assert!(budget.poll_capacity(&mut cx, &mut large, Need::Large).is_pending());
         assert!(budget.poll_capacity(&mut cx, &mut small, Need::Small).is_ready());
         let reserve = Charge::of(&budget, 25);
         assert!(budget.poll_capacity(&mut cx, &mut small, Need::Small).is_pending());
         drop(reserve);
-        assert!(budget.waiting.lock().wakers.is_empty());
+        assert!(budget.waiting.lock().waiters.is_empty());
         assert!(budget.poll_capacity(&mut cx, &mut small, Need::Small).is_ready());
+    }
+
+    /// The number of times that a connection was woken.
+    #[derive(Default)]
+    struct Wakes(AtomicUsize);
+
+    impl std::task::Wake for Wakes {
+        fn wake(self: Arc<Self>) {
+            self.0.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+
+    #[tokio::test]
+    async fn returned_units_wake_the_oldest_connections_and_then_only_those_that_can_read_on() {
+        let budget = Budget::new(100);
+        let mut held = Charge::of(&budget, 125);
+        let wait = |need| {
+            let wakes = Arc::<Wakes>::default();
+            let waker = Waker::from(Arc::clone(&wakes));
+            let poll = budget.poll_capacity(&mut Context::from_waker(&waker), &mut WaitTicket::default(), need);
+            assert!(poll.is_pending());
+            wakes
+        };
+        let large = Vec::from_iter((0..5 * WAKES_MAX).map(|_| wait(Need::Large)));
+        let small = [wait(Need::Small)];
+        let woken = |all: &[Arc<Wakes>]| all.iter().map(|wakes| wakes.0.load(Ordering::Relaxed)).sum::<usize>();
+        let waking = Arc::clone(&budget);
+        tokio::spawn(async move { waking.wake_in_order().await });
+
+        held.resize(100);
+        while woken(&small) == 0 {
+            tokio::task::yield_now().await;
+        }
+        assert_eq!((woken(&large[..WAKES_MAX]), woken(&large)), (WAKES_MAX, WAKES_MAX));
+
+        // None of the woken connections takes units or waits again.
+        drop(held);
+        while !budget.waiting.lock().waiters.is_empty() {
+            tokio::task::yield_now().await;
+        }
+        assert_eq!(woken(&large), large.len());
     }
 }

@@ -13,7 +13,7 @@ mod simulated;
 mod sockets;
 mod stream;
 
-pub use budget::{Budget, Charge, Need, WaitRound};
+pub use budget::{Budget, Charge, Need, WaitTicket};
 pub use frame::{Frame, FrameReader, InvalidLength, ReadError};
 pub use simulated::{Link, SimulatedHost, SimulatedNetwork};
 pub use sockets::{Acceptor, SocketOptions, Sockets, TcpSockets, listen};

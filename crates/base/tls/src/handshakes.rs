@@ -1,4 +1,4 @@
-//! The thread for a listener's handshakes. Their signatures need up to a millisecond each, which would delay the
+//! The threads for a listener's handshakes. Their signatures need up to a millisecond each, which would delay the
 //! requests of other connections.
 
 use std::io;
@@ -16,20 +16,44 @@ const PLACES: usize = 2048;
 const PATIENCE: Duration = Duration::from_secs(1);
 /// The scheduler prefers the threads that serve requests.
 const NICENESS: i32 = 5;
+/// A listener has a thread for this many cores, so that a storm of handshakes leaves most cores to the requests.
+const CORES_PER_THREAD: usize = 4;
+const THREADS_MAX: usize = 8;
 
-/// Runs a limited number of handshakes on one thread, which ends when this value and its siblings are dropped.
+/// Runs a limited number of handshakes on threads that end when this value and its siblings are dropped.
 ///
 /// The sockets stay registered with the runtime that accepted them, so they need not move back.
 #[derive(Debug)]
 pub struct Handshakes {
-    runtime: Handle,
+    threads: Arc<[HandshakeThread]>,
+    /// The threads take turns.
+    started_count: AtomicUsize,
     places: Semaphore,
     waiting: Arc<AtomicUsize>,
-    stop: Arc<oneshot::Sender<()>>,
+}
+
+/// Dropping it ends the thread.
+#[derive(Debug)]
+struct HandshakeThread {
+    runtime: Handle,
+    _stop: oneshot::Sender<()>,
+}
+
+impl HandshakeThread {
+    fn start() -> io::Result<HandshakeThread> {
+        let runtime = Builder::new_current_thread().enable_time().build()?;
+        let handle = runtime.handle().clone();
+        let (stop, stopped) = oneshot::channel();
+        std::thread::Builder::new().name("tls-handshakes".into()).spawn(move || {
+            host::os::lower_thread_priority(NICENESS);
+            let _ = runtime.block_on(stopped);
+        })?;
+        Ok(HandshakeThread { runtime: handle, _stop: stop })
+    }
 }
 
 impl Handshakes {
-    /// Starts the thread.
+    /// Starts the threads.
     ///
     /// # Errors
     /// If the operating system has no thread or file descriptor left.
@@ -38,30 +62,22 @@ impl Handshakes {
     }
 
     pub(crate) fn with_places(places: usize) -> io::Result<Handshakes> {
-        let runtime = Builder::new_current_thread().enable_time().build()?;
-        let handle = runtime.handle().clone();
-        let (stop, stopped) = oneshot::channel();
-        std::thread::Builder::new().name("tls-handshakes".into()).spawn(move || {
-            host::os::lower_thread_priority(NICENESS);
-            let _ = runtime.block_on(stopped);
-        })?;
-        Ok(Handshakes {
-            runtime: handle,
-            places: Semaphore::new(places),
-            waiting: Arc::default(),
-            stop: Arc::new(stop),
-        })
+        let count = (host::cores() / CORES_PER_THREAD).clamp(1, THREADS_MAX);
+        let threads = (0..count).map(|_| HandshakeThread::start()).collect::<io::Result<_>>()?;
+        Ok(Handshakes::on(threads, places))
     }
 
-    /// Returns separate places on the same thread, so that stalled handshakes of one kind leave room for those of
+    fn on(threads: Arc<[HandshakeThread]>, places: usize) -> Handshakes {
+        Handshakes { threads, started_count: 0.into(), places: Semaphore::new(places), waiting: Arc::default() }
+    }
+
+    /// Returns separate places on the same threads, so that stalled handshakes of one kind leave room for those of
     /// another.
     pub fn sibling(&self) -> Handshakes {
-        let runtime = self.runtime.clone();
-        let stop = Arc::clone(&self.stop);
-        Handshakes { runtime, places: Semaphore::new(PLACES), waiting: Arc::default(), stop }
+        Handshakes::on(Arc::clone(&self.threads), PLACES)
     }
 
-    /// Runs a handshake on the thread. Dropping the future ends the handshake.
+    /// Runs a handshake on a thread. Dropping the future ends the handshake.
     pub(crate) async fn run<T: Send + 'static>(
         &self,
         handshake: impl Future<Output = T> + Send + 'static,
@@ -72,7 +88,8 @@ impl Handshakes {
 
         let (mut done, result) = oneshot::channel();
         let waiting = Arc::clone(&self.waiting);
-        self.runtime.spawn(async move {
+        let turn = self.started_count.fetch_add(1, Ordering::Relaxed) % self.threads.len();
+        self.threads[turn].runtime.spawn(async move {
             let mut handshake = pin!(handshake);
             loop {
                 tokio::select! {

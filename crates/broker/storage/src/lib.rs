@@ -100,7 +100,7 @@
 //! | `yeoul-destage` | 1 | copies batches to the segments, runs the checkpoints, grows the journal, and resets logs that lost appends |
 //! | `yeoul-remove` | 1 | removes deleted files when their delay has passed |
 //! | `yeoul-rebuild` | 1 | rebuilds transaction indexes that have no valid checksum |
-//! | `yeoul-parallel` | up to 7 for each step | flush or truncate many logs at once |
+//! | `yeoul-parallel` | up to 63 for each step | flush or truncate many logs at once |
 //! | `yeoul-cleaner-N` | shared by all directories | compacts one log at a time |
 //!
 //! Appends, reads, truncations and retention run on the caller's thread, and so does a
@@ -143,7 +143,7 @@ mod repair;
 mod rewrite;
 
 pub use cleaner::{Cleaner, CleanerSettings, CleaningReport, LiveKeys, Tables, UnreadableBatches};
-pub use context::{ErasedTopic, ReadCheck, overhead_bytes};
+pub use context::{AppendPosition, AppendWaiters, ErasedTopic, ReadCheck, overhead_bytes};
 pub use erasure::{ErasureError, erase_in_logs};
 pub use error::{LostOffsets, LostRecords, StorageError};
 pub use export::{Export, ExportError, ExportSummary, RunBuffers};

@@ -23,7 +23,7 @@ const OVERDRAFT_DIVISOR: usize = 16;
 const ALL_OVERDRAFTS_DIVISOR: usize = 8;
 
 /// The name of each local holder begins with this text.
-const LOCAL_PREFIX: &str = "User:ANONYMOUS with client id ";
+pub(crate) const LOCAL_PREFIX: &str = "User:ANONYMOUS with client id ";
 /// Further local holders count under this name.
 const OTHER_LOCAL_HOLDERS: &str = "User:ANONYMOUS with client id *";
 /// The local holders that count under their own names. They are too few to use up the reserve.
@@ -43,7 +43,7 @@ pub fn local_holder(client_id: &str) -> Holder {
     format!("{LOCAL_PREFIX}{client_id:.CLIENT_ID_CHARS_MAX$}").into()
 }
 
-fn is_local(holder: &str) -> bool {
+pub(crate) fn is_local(holder: &str) -> bool {
     holder.starts_with(LOCAL_PREFIX)
 }
 
@@ -255,46 +255,6 @@ impl Ledger {
     }
 }
 
-/// The client of a session.
-#[derive(Clone, Debug)]
-pub struct Slot {
-    /// The holder of the session.
-    pub holder: Holder,
-    /// The connection that has opened the session.
-    pub connection_id: u64,
-}
-
-impl Slot {
-    /// All local holders are a single principal.
-    fn principal(&self) -> &str {
-        if is_local(&self.holder) { LOCAL_PREFIX } else { &self.holder }
-    }
-}
-
-/// Returns the session that must end for a newcomer if the broker has its maximum number of sessions.
-/// `None` if the division is fair.
-///
-/// The session belongs to the principal with the most sessions. Otherwise it belongs to the newcomer's principal, and
-/// there to the holder or the connection with the most sessions.
-pub fn slot_to_free<'a, K>(slots: &'a [(K, Slot)], newcomer: &Slot) -> Option<&'a K> {
-    let own = || slots.iter().filter(|(_, slot)| slot.principal() == newcomer.principal());
-    of_largest(slots.iter().map(|(key, slot)| (key, slot.principal())), newcomer.principal())
-        .or_else(|| of_largest(own().map(|(key, slot)| (key, &slot.holder)), &newcomer.holder))
-        .or_else(|| of_largest(own().map(|(key, slot)| (key, slot.connection_id)), newcomer.connection_id))
-}
-
-/// An owner with only a single further session keeps it. Otherwise two owners would displace each other for ever.
-fn of_largest<K, O: Ord>(slots: impl Iterator<Item = (K, O)>, newcomer: O) -> Option<K> {
-    let mut counts = BTreeMap::new();
-    for (key, owner) in slots {
-        counts.entry(owner).or_insert((0_usize, key)).0 += 1;
-    }
-
-    let own = counts.get(&newcomer).map_or(0, |(count, _)| *count);
-    let (largest, key) = counts.into_values().max_by_key(|(count, _)| *count)?;
-    (largest > own + 1).then_some(key)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -442,21 +402,5 @@ mod tests {
             assert!(ledger.bytes() <= LIMIT.bytes_max / 8 * 7, "{}", ledger.bytes());
             assert!(ledger.room("User:alice", LIMIT) > 12_000 && ledger.room(&honest, LIMIT) >= 900);
         }
-    }
-
-    #[test]
-    fn a_client_id_for_each_session_protects_no_session() {
-        let slots = [0, 1].map(|key| (key, Slot { holder: local_holder(&key.to_string()), connection_id: 1 }));
-        for holder in ["User:alice".into(), local_holder("honest")] {
-            assert!(slot_to_free(&slots, &Slot { holder, connection_id: 2 }).is_some());
-        }
-    }
-
-    #[test]
-    fn a_newcomer_displaces_only_a_holder_or_a_connection_with_more_sessions() {
-        let slot = |holder: &str, connection_id| Slot { holder: holder.into(), connection_id };
-        let slots = [(0, slot("a", 1)), (1, slot("b", 2)), (2, slot("b", 2))];
-        let freed = [slot("c", 3), slot("b", 3), slot("b", 2), slot("a", 3)].map(|new| slot_to_free(&slots, &new));
-        assert_eq!(freed, [Some(&1), Some(&1), None, None]);
     }
 }

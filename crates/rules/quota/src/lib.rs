@@ -4,7 +4,7 @@
 //! [`Limits`] contains the configured quotas, and finds the [`Quota`] of a client. [`Usage`] measures the rates and
 //! returns throttle times. All times are durations since an arbitrary start of a monotonic clock.
 //!
-//! A [`Ledger`] divides the memory for the state that clients create.
+//! A [`Ledger`] divides the memory for the state that clients create, and [`Slots`] a number of sessions.
 
 #![warn(clippy::missing_errors_doc)]
 
@@ -12,12 +12,14 @@ mod generations;
 mod ledger;
 mod limits;
 mod rate;
+mod slots;
 mod token_bucket;
 mod usage;
 
-pub use ledger::{Charge, Holder, Ledger, OTHER_BROKERS, Slot, StateLimit, local_holder, slot_to_free};
+pub use ledger::{Charge, Holder, Ledger, OTHER_BROKERS, StateLimit, local_holder};
 pub use limits::{Entity, Kind, Limits, Name, Owner, Quota};
 pub use rate::Window;
+pub use slots::{Slot, Slots};
 pub use usage::{Reading, Usage};
 
 use std::time::Duration;

@@ -32,7 +32,7 @@ use crate::monitoring::http::HttpListener;
 use crate::monitoring::status::BrokerStatus;
 use crate::network::Network;
 use crate::node::listeners::Listeners;
-use crate::node::memory::{MemoryShares, decompressed_bytes};
+use crate::node::memory::{MemoryShares, Parallelism, decompressed_bytes};
 use crate::node::outgoing::{Outgoing, Route};
 use crate::node::tier_store::StoreState;
 use crate::node::{Node, Phase, Scheduler, Shutdown, StartError};
@@ -156,6 +156,7 @@ impl Assembly<'_> {
             epoch: AtomicI64::new(-1),
             host,
             memory: MemoryShares::of(host::memory_bytes()),
+            parallelism: Parallelism::of(host::memory_bytes(), host::cores()),
             config: Arc::new(ArcSwap::from_pointee(config)),
             quorum,
             published,
@@ -207,6 +208,7 @@ fn publisher(
 ) -> Publisher {
     Publisher {
         decompressed_bytes: decompressed_bytes(&broker.node.config(), host::memory_bytes(), host::cores()),
+        parallelism: broker.node.parallelism,
         node_id: broker.node.id,
         clock: Arc::clone(&broker.node.host.clock),
         incarnation: broker.membership.incarnation,

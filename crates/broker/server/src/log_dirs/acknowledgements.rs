@@ -6,32 +6,34 @@
 use std::sync::{Arc, Weak};
 
 use host::threads::Mutex;
-use storage::{LogDir, Lsn, PendingAppend};
+use storage::{AppendWaiters, LogDir, Lsn, PendingAppend};
 use tokio::sync::{Notify, oneshot};
 
 /// The requests that wait for a log directory.
 pub(crate) struct Acknowledgements {
     log_dir: Arc<LogDir>,
-    waiting: Mutex<Vec<Waiting>>,
+    waiting: Mutex<AppendWaiters<Waiting>>,
     changed: Arc<Notify>,
 }
 
 struct Waiting {
-    /// The appends whose outcome is unknown.
+    /// The appends whose outcome is unknown. The request is listed under the last.
     appends: Vec<PendingAppend>,
     sender: oneshot::Sender<bool>,
 }
 
 impl Waiting {
-    /// Returns whether all records are acknowledged, or `None` if that is not known yet.
-    fn outcome(&mut self) -> Option<bool> {
+    /// Notifies the request if its outcome is known. Otherwise, adds it to the waiters.
+    fn notify_or_wait(mut self, waiters: &mut AppendWaiters<Waiting>) {
         while let Some(pending) = self.appends.last() {
-            match pending.outcome()? {
-                Ok(()) => self.appends.pop(),
-                Err(_) => return Some(false),
+            match pending.outcome() {
+                None => return waiters.add(pending.position(), self),
+                Some(Ok(())) => self.appends.pop(),
+                Some(Err(_)) => break,
             };
         }
-        Some(true)
+        // The client may have disconnected.
+        let _ = self.sender.send(self.appends.is_empty());
     }
 }
 
@@ -49,14 +51,9 @@ impl Acknowledgements {
     /// Returns a receiver for the outcome: true if all appends are acknowledged, false if some are lost.
     pub(crate) fn wait(&self, appends: Vec<PendingAppend>) -> oneshot::Receiver<bool> {
         let (sender, receiver) = oneshot::channel();
-        let mut waiting = Waiting { appends, sender };
         // The task takes the lock after an outcome has changed.
         // So it either finds the request, or the outcome is known here.
-        let mut all = self.waiting.lock();
-        match waiting.outcome() {
-            None => all.push(waiting),
-            Some(outcome) => waiting.sender.send(outcome).unwrap_or_default(),
-        }
+        Waiting { appends, sender }.notify_or_wait(&mut self.waiting.lock());
         receiver
     }
 
@@ -71,13 +68,9 @@ impl Acknowledgements {
 
     /// Notifies each request whose outcome is known.
     fn settle(&self) {
-        let mut all = self.waiting.lock();
-        for mut waiting in std::mem::take(&mut *all) {
-            match waiting.outcome() {
-                None => all.push(waiting),
-                // The client may have disconnected.
-                Some(outcome) => waiting.sender.send(outcome).unwrap_or_default(),
-            }
+        let mut waiters = self.waiting.lock();
+        for (waiting, _) in waiters.take_decided(|waiting| waiting.appends.last()?.outcome()) {
+            waiting.notify_or_wait(&mut waiters);
         }
     }
 }

@@ -165,10 +165,10 @@ impl Reader {
         if let Some(known) = self.partitions.read().get(partition) {
             return Some(Arc::clone(known));
         }
-        let mut partitions = self.partitions.write();
         if self.partition_count.load(Ordering::Relaxed) >= PARTITIONS_MAX {
             return None;
         }
+        let mut partitions = self.partitions.write();
         let made = || {
             self.partition_count.fetch_add(1, Ordering::Relaxed);
             Arc::default()
@@ -226,20 +226,36 @@ pub(crate) struct Readers {
     partition_count: Arc<AtomicUsize>,
     /// The time of the last search for idle partitions, in seconds.
     looked_at: AtomicU64,
+    /// The time of the last search for idle readers, in seconds.
+    pruned_at: AtomicU64,
 }
 
 impl Readers {
     /// Returns the reader with this client id and address.
     pub(crate) fn of(&self, client_id: &Arc<str>, address: IpAddr, now_seconds: u64) -> Arc<Reader> {
         let key = (Arc::clone(client_id), Some(address));
-        if let Some(known) = self.by_key.read().get(&key) {
+        let readers = self.by_key.read();
+        if let Some(known) = readers.get(&key) {
             return Arc::clone(known);
         }
+
+        // A surplus reader comes here with each fetch, so only one in each second searches for idle readers.
+        let shared_key = (Arc::default(), None);
+        let is_full = readers.len() >= READERS_MAX;
+        let must_prune = is_full && self.pruned_at.fetch_max(now_seconds, Ordering::Relaxed) < now_seconds;
+        if is_full
+            && !must_prune
+            && let Some(shared) = readers.get(&shared_key)
+        {
+            return Arc::clone(shared);
+        }
+        drop(readers);
+
         let mut readers = self.by_key.write();
-        if readers.len() >= READERS_MAX {
+        if must_prune {
             readers.retain(|_, reader| reader.sources.responses.recent(now_seconds) > 0);
         }
-        let key = if readers.len() >= READERS_MAX { ("".into(), None) } else { key };
+        let key = if readers.len() >= READERS_MAX { shared_key } else { key };
         let made = || Arc::new(Reader::new(key.clone(), now_seconds, &self.partition_count));
         Arc::clone(readers.entry(key.clone()).or_insert_with(made))
     }
@@ -384,5 +400,18 @@ mod tests {
         assert!(read(1, 4, 100), "a known partition is still counted");
         assert!(read(4, 7, 500));
         assert_eq!(readers.partition_count.load(Ordering::Relaxed), 1);
+    }
+
+    #[test]
+    fn surplus_readers_search_for_idle_ones_once_in_a_second() {
+        let readers = Readers::default();
+        let of = |number: usize, now| readers.of(&"app".into(), address(number as u32), now);
+        for number in 0..=READERS_MAX {
+            of(number, 5).sources.add_response(1, 5);
+        }
+
+        readers.pruned_at.store(500, Ordering::Relaxed);
+        assert_eq!(of(READERS_MAX, 500).address, None);
+        assert!(of(READERS_MAX, 501).address.is_some());
     }
 }

@@ -13,7 +13,7 @@ use std::sync::atomic::Ordering;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use net::{Charge, Frame, FrameReader, Need, ReadError, Stream, WaitRound};
+use net::{Charge, Frame, FrameReader, Need, ReadError, Stream, WaitTicket};
 use tasks::watch;
 use thiserror::Error;
 use tokio::io::AsyncWrite;
@@ -92,7 +92,7 @@ struct Connection<S: Service> {
     outbox: Outbox,
     unsent: VecDeque<Unsent<S::Ticket>>,
     /// For the budgets of frames, of requests in progress and of results.
-    wait_rounds: [WaitRound; 3],
+    wait_tickets: [WaitTicket; 3],
     /// The estimate of the first frame, while it waits for the budget of results.
     awaited_result_bytes: Option<usize>,
     /// The number of bytes sent when the client stopped reading. None while it reads.
@@ -147,7 +147,7 @@ impl<S: Service> Connection<S> {
             requests: VecDeque::new(),
             outbox: Outbox::default(),
             unsent: VecDeque::new(),
-            wait_rounds: Default::default(),
+            wait_tickets: Default::default(),
             awaited_result_bytes: None,
             blocked_at: None,
             read_closed: false,
@@ -300,7 +300,7 @@ impl<S: Service> Connection<S> {
             return charge;
         }
         let need = if is_follower || bytes < SMALL_RESULT_BYTES_MAX { Need::Small } else { Need::Large };
-        results.poll_capacity(cx, &mut self.wait_rounds[2], need).is_ready().then(|| Charge::of(results, bytes))
+        results.poll_capacity(cx, &mut self.wait_tickets[2], need).is_ready().then(|| Charge::of(results, bytes))
     }
 
     /// Whether results would use up the reserve if they exceeded the limit. They must fit completely.
@@ -513,7 +513,7 @@ impl<S: Service> Connection<S> {
         }
         let (held_bytes, _) = self.frame_reader.unfinished();
         let need = if held_bytes < SMALL_BYTES_MAX { Need::Small } else { Need::Large };
-        let [bytes, requests, _] = &mut self.wait_rounds;
+        let [bytes, requests, _] = &mut self.wait_tickets;
         self.limits.bytes.poll_capacity(cx, bytes, need).is_ready()
             && self.limits.requests.poll_capacity(cx, requests, Need::Large).is_ready()
     }

@@ -15,7 +15,7 @@ pub struct ListenerTls {
     /// A renewal replaces it. Open connections keep their sessions.
     pub(crate) acceptor: ArcSwap<Acceptor>,
     handshakes: Handshakes,
-    /// The places for HTTPS, so that browsers and Kafka clients cannot take each other's places. Both share the thread.
+    /// The places for HTTPS, so that browsers and Kafka clients cannot take each other's. Both share the threads.
     http_handshakes: Handshakes,
     full: AtomicU64,
     resumed: AtomicU64,

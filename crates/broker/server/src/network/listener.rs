@@ -200,7 +200,7 @@ impl<S: Service> Network<S> {
             return Arc::clone(known);
         }
         let pool = Pool::new(limits);
-        let shedder = Arc::clone(&pool).keep_memory_free(Arc::clone(&self.service));
+        let shedder = Arc::clone(&pool).run(Arc::clone(&self.service));
         self.shedders.push((Arc::clone(&pool), tokio::spawn(shedder)));
         pool
     }

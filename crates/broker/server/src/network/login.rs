@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use host::threads::Mutex;
-use net::{Charge, Frame, InvalidLength, Need, Stream, WaitRound};
+use net::{Charge, Frame, InvalidLength, Need, Stream, WaitTicket};
 use protocol::Secret;
 use sasl::server::Session;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -82,14 +82,14 @@ async fn read_frame(stream: &mut Stream, state: &ConnectionState, limits: &Limit
     let need = if size <= SMALL_BYTES_MAX { Need::Small } else { Need::Large };
     let mut bytes = Vec::with_capacity(size.min(FREE_BYTES));
     let mut charge = Charge::none(&limits.bytes);
-    let mut round = WaitRound::default();
+    let mut ticket = WaitTicket::default();
     let now_us = || state.us(Instant::now());
 
     while bytes.len() < size {
         let missing = size - bytes.len();
         if bytes.len() == bytes.capacity() {
             state.request.set_awaiting(false, now_us);
-            poll_fn(|cx| limits.bytes.poll_capacity(cx, &mut round, need)).await;
+            poll_fn(|cx| limits.bytes.poll_capacity(cx, &mut ticket, need)).await;
             state.request.set_awaiting(true, now_us);
             let more = missing.min(bytes.len());
             bytes.reserve_exact(more);

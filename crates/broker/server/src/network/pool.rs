@@ -97,8 +97,14 @@ impl Pool {
         Membership { pool: Arc::clone(self), connection, share }
     }
 
+    /// Wakes the connections that wait for the budgets, and keeps memory free. Never ends.
+    pub(super) async fn run(self: Arc<Pool>, service: Arc<impl Service>) {
+        let waking = self.limits.budgets().map(|(_, budget)| budget.wake_in_order());
+        tokio::join!(biased; futures::future::join_all(waking), self.keep_memory_free(service));
+    }
+
     /// Frees memory and reports the largest holder whenever a budget is exhausted.
-    pub(super) async fn keep_memory_free(self: Arc<Pool>, service: Arc<impl Service>) {
+    async fn keep_memory_free(&self, service: Arc<impl Service>) {
         let Limits { bytes, results, responses, requests, .. } = &*self.limits;
         loop {
             // A large request can wait for its results although the budget is not full.

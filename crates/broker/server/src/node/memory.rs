@@ -1,4 +1,4 @@
-//! Divides the memory that the process may use. Pure.
+//! Divides the memory and the cores that the process may use. Pure.
 //!
 //! The parts together stay well below the total: the program, its threads and the page cache need the rest. So does the
 //! state that clients create, which `client_state` limits.
@@ -6,6 +6,7 @@
 use std::ops::RangeInclusive;
 
 use config::BrokerConfig;
+use config::keys::broker::{MAX_INCREMENTAL_FETCH_SESSION_CACHE_SLOTS, NUM_REPLICA_FETCHERS};
 
 const MIB: u64 = 1024 * 1024;
 
@@ -73,6 +74,36 @@ pub(crate) fn queued_bytes_max(config: &BrokerConfig, memory: MemoryShares) -> u
     config.limits.queued_request_bytes_max.unwrap_or(memory.request_bytes)
 }
 
+/// Returns the number of fetch sessions. Unless it is set, every eighth connection can have one.
+pub(crate) fn fetch_sessions_max(config: &BrokerConfig, memory: MemoryShares) -> usize {
+    let configured = config.limits.fetch_sessions_max;
+    if config.values().is_set(MAX_INCREMENTAL_FETCH_SESSION_CACHE_SLOTS) {
+        return configured;
+    }
+    configured.max(memory.connections / 8)
+}
+
+/// The parallelism that a machine can use.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Parallelism {
+    /// The fetchers for each leader and log directory. Each uses at most one core, and holds a response.
+    fetchers: u32,
+    /// The threads that look up the partitions of one fetch in files. They mostly wait for the disk.
+    pub(crate) cold_read_threads: usize,
+}
+
+impl Parallelism {
+    pub(crate) fn of(memory_bytes: u64, cores: usize) -> Parallelism {
+        let fetchers = (cores as u64 / 4).min(memory_bytes / (2048 * MIB));
+        Parallelism { fetchers: fetchers.clamp(1, 4) as u32, cold_read_threads: cores.clamp(4, 16) }
+    }
+
+    /// Returns `num.replica.fetchers` if it is set.
+    pub(crate) fn fetchers(self, config: &BrokerConfig) -> u32 {
+        if config.values().is_set(NUM_REPLICA_FETCHERS) { config.replication.fetchers } else { self.fetchers }
+    }
+}
+
 /// Returns the range in which a topic's `max.message.bytes` is also the largest decompressed size of a new batch.
 ///
 /// Each core can recompress a batch, and so hold it about three times. Beyond that, a topic can allow only what fits
@@ -110,5 +141,28 @@ mod tests {
             let optional = (tier_bytes * 3 / 2 + registry_bytes) as u64;
             assert!(sum + optional <= memory * MIB * 3 / 4, "{memory} MiB with a tier and a registry");
         }
+    }
+
+    fn config_with(settings: &[(&str, &str)]) -> BrokerConfig {
+        let mut properties = BrokerConfig::standalone(std::path::Path::new("/data"));
+        for (name, value) in settings {
+            properties.set(*name, *value);
+        }
+        BrokerConfig::new(&properties).unwrap().0
+    }
+
+    #[test]
+    fn sessions_and_fetchers_follow_the_machine_unless_they_are_set() {
+        let sizes = |config: &BrokerConfig, memory_mib: u64, cores| {
+            let sessions = fetch_sessions_max(config, MemoryShares::of(memory_mib * MIB));
+            (sessions, Parallelism::of(memory_mib * MIB, cores).fetchers(config))
+        };
+        let default = config_with(&[]);
+        assert_eq!(sizes(&default, 128, 64), (1_000, 1));
+        assert_eq!(sizes(&default, 8_192, 2), (32_768, 1));
+        assert_eq!(sizes(&default, 8_192, 64), (32_768, 4));
+
+        let set = config_with(&[("max.incremental.fetch.session.cache.slots", "1000"), ("num.replica.fetchers", "1")]);
+        assert_eq!(sizes(&set, 8_192, 64), (1_000, 1));
     }
 }

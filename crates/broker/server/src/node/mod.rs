@@ -55,7 +55,7 @@ use broker_channel::BrokerChannel;
 pub use change_error::ChangeError;
 use controller_channel::ControllerChannel;
 use loggers::Loggers;
-use memory::MemoryShares;
+use memory::{MemoryShares, Parallelism};
 use outgoing::{Outgoing, Route};
 pub(crate) use retry::{Rest, Retry};
 pub(crate) use scheduler::{LastSuccess, Phase, Scheduler, Shutdown};
@@ -70,6 +70,7 @@ pub(crate) struct Node {
     pub(crate) epoch: AtomicI64,
     pub(crate) host: Host,
     pub(crate) memory: MemoryShares,
+    pub(crate) parallelism: Parallelism,
     pub(crate) config: Arc<ArcSwap<BrokerConfig>>,
     pub(crate) quorum: Arc<Quorum>,
     /// The metadata that this node has applied. It can lag behind the committed metadata in `quorum`.

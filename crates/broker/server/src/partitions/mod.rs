@@ -38,6 +38,7 @@ pub(crate) use served::{
 
 use crate::log_dirs::directories::Directories;
 use crate::node::Node;
+use crate::node::memory::fetch_sessions_max;
 use crate::security::client_state::ClientState;
 
 /// The state of the partitions on a broker.
@@ -60,7 +61,7 @@ impl Partitions {
     }
 
     pub(crate) fn new(node: &Arc<Node>, directories: &Arc<Directories>, client_state: &ClientState) -> Partitions {
-        let sessions_max = node.config().limits.fetch_sessions_max;
+        let sessions_max = fetch_sessions_max(&node.config(), node.memory);
         Partitions {
             node: Arc::clone(node),
             directories: Arc::clone(directories),

@@ -4,14 +4,14 @@ use std::sync::{Arc, OnceLock};
 
 use host::threads::Mutex;
 
-use super::Member;
+use super::{AppendPosition, AppendWaiters, Member};
 use crate::error::StorageError;
 
 type Callback = Box<dyn FnOnce(Result<(), StorageError>) + Send>;
 
 /// The callbacks that wait for a log directory.
 pub(crate) struct Announcer<L: Member> {
-    waiting: Mutex<Vec<(L::PendingAppend, Callback)>>,
+    waiting: Mutex<AppendWaiters<(L::PendingAppend, Callback)>>,
     /// Logs whose watchers must be called.
     changed: Mutex<Vec<Arc<L>>>,
     listener: OnceLock<Box<dyn Fn() + Send + Sync>>,
@@ -25,12 +25,12 @@ impl<L: Member> Default for Announcer<L> {
 
 impl<L: Member> Announcer<L> {
     /// Runs a callback when the outcome of an append is known.
-    pub(crate) fn add(&self, pending: L::PendingAppend, callback: Callback) {
+    pub(crate) fn add(&self, position: AppendPosition, pending: L::PendingAppend, callback: Callback) {
         // `announce` takes the lock after the outcome has changed.
         // So it either finds the callback, or the outcome is known here.
         let mut waiting = self.waiting.lock();
         match L::outcome(&pending) {
-            None => waiting.push((pending, callback)),
+            None => waiting.add(position, (pending, callback)),
             Some(outcome) => {
                 drop(waiting);
                 callback(outcome);
@@ -54,17 +54,8 @@ impl<L: Member> Announcer<L> {
     }
 
     fn settle(&self) {
-        let mut known = Vec::new();
-        let mut waiting = self.waiting.lock();
-        for (pending, callback) in std::mem::take(&mut *waiting) {
-            match L::outcome(&pending) {
-                Some(outcome) => known.push((callback, outcome)),
-                None => waiting.push((pending, callback)),
-            }
-        }
-        drop(waiting);
-
-        for (callback, outcome) in known {
+        let decided = self.waiting.lock().take_decided(|(pending, _)| L::outcome(pending));
+        for ((_, callback), outcome) in decided {
             callback(outcome);
         }
     }

@@ -4,11 +4,15 @@
 //! Batches of several logs share a received frame. They have the same age, so they leave the window together and free
 //! the frame. `docs/internals/decisions/the-tail-is-a-window.md` has the reasons.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+
+use host::threads::Mutex;
+use protocol::TopicPartition;
 
 use super::{Context, Member};
 
-/// A sweep visits every log, so segment writers start one only after this many new bytes.
+/// Segment writers start a sweep only after this many new bytes, so that it evicts many batches of a log at once.
 const SWEEP_BYTES: u64 = 8 * 1024 * 1024;
 
 /// The memory budget of all tails together.
@@ -20,6 +24,9 @@ pub(crate) struct Budget {
     received_bytes: AtomicU64,
     /// The start of the window at the last sweep of a segment writer, in units of `SWEEP_BYTES`.
     swept_step: AtomicU64,
+    /// The logs with flushed batches in memory, by the arrival of the oldest. An entry stays until the window has
+    /// passed it, also if its batch or its log is gone.
+    evictions: Mutex<BTreeMap<u64, TopicPartition>>,
 }
 
 impl Budget {
@@ -54,15 +61,32 @@ impl Budget {
 
     /// Whether many batches outside the window still wait for a flush. A few are normal between two sweeps.
     pub(crate) fn is_overfull(&self) -> bool {
-        self.used_bytes.load(Ordering::Acquire) > self.bytes_max.saturating_add(self.bytes_max / 2)
+        self.is_overfull_by(1)
+    }
+
+    /// Whether the batches need more than `factor` times the memory at which the budget is overfull.
+    pub(crate) fn is_overfull_by(&self, factor: usize) -> bool {
+        self.used_bytes.load(Ordering::Acquire) / factor > self.bytes_max.saturating_add(self.bytes_max / 2)
+    }
+
+    /// Lets a sweep visit a log when the window has passed this arrival.
+    pub(crate) fn schedule_eviction(&self, arrival: u64, partition: TopicPartition) {
+        self.evictions.lock().insert(arrival, partition);
+    }
+
+    fn take_due_evictions(&self) -> BTreeMap<u64, TopicPartition> {
+        let mut evictions = self.evictions.lock();
+        let later = evictions.split_off(&self.window_start());
+        std::mem::replace(&mut evictions, later)
     }
 }
 
 impl<L: Member> Context<L> {
-    /// Evicts the flushed batches outside the window from all logs. The caller holds no lock of a log.
+    /// Evicts the flushed batches outside the window. The caller holds no lock of a log.
     pub(crate) fn sweep_tails(&self) {
-        if self.budget.window_start() > 0 {
-            for log in self.all_logs().iter() {
+        for partition in self.budget.take_due_evictions().values() {
+            let current = self.logs.read().get(partition).cloned();
+            if let Some(log) = current.or_else(|| self.futures.read().get(partition).cloned()) {
                 log.evict_outside_window();
             }
         }
@@ -75,5 +99,24 @@ impl<L: Member> Context<L> {
         if self.budget.swept_step.fetch_max(step, Ordering::AcqRel) < step {
             self.sweep_tails();
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_sweep_visits_a_log_once_and_only_after_the_window_has_passed_it() {
+        let budget = Budget::new(100);
+        for partition in 0..3 {
+            budget.schedule_eviction(budget.take(30), TopicPartition { topic: "t".into(), partition });
+        }
+        let due = || Vec::from_iter(budget.take_due_evictions().values().map(|due| due.partition));
+        assert!(due().is_empty());
+
+        budget.take(41);
+        assert_eq!(due(), [0, 1]);
+        assert!(due().is_empty());
     }
 }

@@ -4,6 +4,7 @@
 //! A log holds its [`Context`], and the context holds all logs. [`Member`] lists its calls back to a log.
 
 mod announcer;
+mod append_waiters;
 mod budget;
 mod cleaned_offsets;
 mod erased;
@@ -31,9 +32,10 @@ use host::threads::{Mutex, RwLock};
 use host::{HashMap, Host};
 use protocol::TopicPartition;
 
+pub use append_waiters::{AppendPosition, AppendWaiters};
 pub use erased::ErasedTopic;
 pub(crate) use offset_files::{Offsets, UnopenedLog};
-pub(crate) use parallel::in_parallel;
+pub(crate) use parallel::{in_parallel, on_threads, threads_for};
 pub(crate) use segment_writers::{FLUSHING_THREADS, MEMORY_THREADS};
 pub(crate) use space_limits::SpaceLimits;
 pub use space_limits::overhead_bytes;
@@ -48,6 +50,7 @@ use announcer::Announcer;
 use budget::Budget;
 use cleaned_offsets::CleanedOffsets;
 use health::Health;
+use offset_files::OffsetList;
 use rebuilds::Rebuilds;
 use removals::Removals;
 use reserve::Reserve;
@@ -126,8 +129,9 @@ pub(crate) struct Context<L: Member> {
     /// Its readers keep all entries in the journal, and must not wait for the journal. A checkpoint is its writer while
     /// it stores the recovery points and releases entries. Acquired before `checkpointing` and all locks of a log.
     pub(crate) journal_pin: RwLock<()>,
-    /// Held while a checkpoint file is written.
-    checkpointing: Mutex<()>,
+    /// The entries of `log-start-offset-checkpoint`, if this process has stored them and no write has failed since.
+    /// Held while that file or the recovery points are written.
+    checkpointing: Mutex<Option<OffsetList>>,
     /// The positive offsets in `replication-offset-checkpoint`.
     stored_high_watermarks: arc_swap::ArcSwap<Offsets>,
     /// Held while that file is compared or written.
@@ -192,7 +196,7 @@ impl<L: Member> Context<L> {
             unopened: RwLock::default(),
             cleaned_offsets: Mutex::default(),
             journal_pin: RwLock::new(()),
-            checkpointing: Mutex::new(()),
+            checkpointing: Mutex::default(),
             stored_high_watermarks: Default::default(),
             storing_high_watermarks: Mutex::new(()),
         }

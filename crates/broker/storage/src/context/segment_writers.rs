@@ -72,6 +72,11 @@ impl LargeWrites {
         }
     }
 
+    /// Returns the time of a flush, if it is measured.
+    pub(crate) fn flush_time(&self) -> Option<Duration> {
+        self.speed.lock().flush_time()
+    }
+
     /// Returns the threshold in bytes.
     pub(crate) fn threshold_bytes(&self) -> usize {
         self.threshold_bytes.load(Ordering::Relaxed)

@@ -59,6 +59,11 @@ impl DiskSpeed {
         }
     }
 
+    /// Returns the time of a flush, or `None` before the first small write.
+    pub(crate) fn flush_time(&self) -> Option<Duration> {
+        self.flush_seconds.get().map(Duration::from_secs_f64)
+    }
+
     /// Returns the size from which on an append is written straight to its segment, in bytes.
     pub(crate) fn threshold_bytes(&self) -> usize {
         match (self.flush_seconds.get(), self.seconds_per_byte.get()) {

@@ -12,7 +12,7 @@ use host::HashMap;
 use host::threads::Mutex;
 use meter::{Histogram, Scale};
 use protocol::{ErrorCode, PartitionId};
-use quota::{Slot, slot_to_free};
+use quota::{Slot, Slots};
 use share_partition::{Departure, FINAL_EPOCH, INITIAL_EPOCH, Member, OffsetReset, Sessions, Settings};
 use tokio::sync::Semaphore;
 
@@ -61,6 +61,8 @@ struct Registry {
     sessions: Sessions,
     /// The client and the memory of each session.
     leases: BTreeMap<Member, (Slot, Lease)>,
+    /// The same sessions, by client.
+    slots: Slots<Member>,
     groups: HashMap<Arc<str>, HashMap<PartitionId, Arc<Delivery>>>,
 }
 
@@ -143,7 +145,7 @@ impl Deliveries {
         let result = change(&mut registry);
         for Departure { group_id, member_id } in registry.sessions.take_departures() {
             if let Some(member_id) = member_id.clone() {
-                registry.leases.remove(&Member { group_id: Arc::clone(&group_id), member_id });
+                registry.release(&Member { group_id: Arc::clone(&group_id), member_id });
             }
             let Some(group) = registry.groups.get(&group_id) else { continue };
             let settings = settings(&self.node, &group_id);
@@ -219,12 +221,20 @@ impl Registry {
     fn open(&mut self, node: &Node, memory: &Arc<Table>, member: &Member, slot: &Slot) -> Result<(), ErrorCode> {
         let sessions_max = node.config().share_groups.sessions_max;
         if self.sessions.count() >= sessions_max && !self.leases.contains_key(member) {
-            let slots: Vec<_> = self.leases.iter().map(|(member, (slot, _))| (member, slot.clone())).collect();
-            self.sessions.close(slot_to_free(&slots, slot).ok_or(ErrorCode::ShareSessionLimitReached)?);
+            self.sessions.close(self.slots.displaced_by(slot).ok_or(ErrorCode::ShareSessionLimitReached)?);
         }
         self.sessions.open(member, slot.connection_id, sessions_max)?;
+        self.release(member);
+        self.slots.insert(member, slot);
         self.leases.insert(member.clone(), (slot.clone(), memory.lease()));
         Ok(())
+    }
+
+    /// Frees the slot and the memory of a session.
+    fn release(&mut self, member: &Member) {
+        if let Some((slot, _)) = self.leases.remove(member) {
+            self.slots.remove(member, &slot);
+        }
     }
 
     fn get(&self, group_id: &str, partition: &Arc<Partition>) -> Option<Arc<Delivery>> {

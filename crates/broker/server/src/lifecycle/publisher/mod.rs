@@ -35,6 +35,7 @@ use crate::log_dirs::directories::{Directories, LogLocation, MissingRecords, Ope
 use crate::log_dirs::log_settings;
 use crate::membership::{Incarnation, Membership, assignments, stored_epoch};
 use crate::node::internal_topics::METADATA;
+use crate::node::memory::Parallelism;
 use crate::node::{Node, Retry, overrides_in, topic_settings};
 use crate::partitions::erasures::Erasures;
 use crate::partitions::replication::Replicas;
@@ -118,6 +119,7 @@ impl MetadataListener for Queue {
 pub(crate) struct Publisher {
     /// See [`decompressed_bytes`](crate::node::memory::decompressed_bytes).
     pub(crate) decompressed_bytes: RangeInclusive<usize>,
+    pub(crate) parallelism: Parallelism,
     pub(crate) node_id: i32,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) incarnation: Incarnation,

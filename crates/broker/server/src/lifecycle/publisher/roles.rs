@@ -173,8 +173,9 @@ impl Publisher {
         // The witness is not among these replicas. Its records begin after those that all brokers have.
         log.set_all_in_sync(known.replicas.iter().all(|id| known.isr.contains(id)));
 
-        let role = Role::of(&committed.image, PartitionId::new(topic.id, number), known, settings, &self.config.load());
-        Ok(Some(self.replicas.assign(PartitionId::new(topic.id, number), log, directory, &role)?))
+        let id = PartitionId::new(topic.id, number);
+        let role = Role::of(&committed.image, id, known, settings, &self.config.load(), self.parallelism);
+        Ok(Some(self.replicas.assign(id, log, directory, &role)?))
     }
 
     /// Serves the clients of a partition.

@@ -3,6 +3,7 @@
 
 pub(crate) mod expiry;
 
+mod cache;
 mod parking;
 mod sessionless;
 
@@ -15,8 +16,9 @@ use protocol::messages::FetchRequest;
 use protocol::messages::fetch_request::FetchPartition;
 use protocol::messages::fetch_response::FetchableTopicResponse;
 use protocol::{ErrorCode, Principal, Uuid};
-use quota::{Slot, slot_to_free};
+use quota::Slot;
 
+use self::cache::Cache;
 pub(crate) use self::parking::{Changes, Subscription};
 pub(crate) use self::sessionless::{Conditions, Sessionless};
 use crate::security::client_state::{Lease, Table};
@@ -32,7 +34,7 @@ const FINAL_EPOCH: i32 = -1;
 /// `min.incremental.fetch.session.eviction.ms`: a session that was used more recently is not evicted.
 pub(crate) const UNUSED_MIN_MS: i64 = 120_000;
 /// The memory of a session without its partitions.
-const SESSION_BYTES: usize = 768;
+const SESSION_BYTES: usize = 1024;
 /// The watch of a partition, and its share of the unused capacity of the maps.
 const PARTITION_OVERHEAD_BYTES: usize = 160;
 
@@ -144,7 +146,6 @@ pub(crate) struct Owner<'a> {
 pub(crate) struct Session {
     id: i32,
     principal: Principal,
-    slot: Slot,
     lease: Lease,
     acl_fingerprint: u128,
     /// The epoch that the next request must contain.
@@ -178,7 +179,7 @@ pub(crate) struct Plan {
 pub(crate) struct FetchSessions {
     sessions_max: usize,
     table: Arc<Table>,
-    sessions: Mutex<HashMap<i32, Arc<Mutex<Session>>>>,
+    sessions: Mutex<Cache>,
     /// By connection id. A fetch takes its entry until it responds.
     sessionless: Mutex<HashMap<u64, Box<Sessionless>>>,
 }
@@ -200,7 +201,7 @@ impl FetchSessions {
     ) -> Result<Plan, ErrorCode> {
         if request.session_epoch == FINAL_EPOCH || request.session_epoch == INITIAL_EPOCH {
             if self.find(request.session_id, owner).is_some() {
-                self.sessions.lock().remove(&request.session_id);
+                self.sessions.lock().remove(request.session_id);
             }
 
             let partitions: Vec<_> = requested_partitions(request, version).collect();
@@ -218,25 +219,27 @@ impl FetchSessions {
 
     /// Removes a session. Its client then starts with a full request.
     pub(crate) fn close(&self, session_id: i32) {
-        self.sessions.lock().remove(&session_id);
+        self.sessions.lock().remove(session_id);
     }
 
     /// Ends the watches of unused sessions, which slow down appends and keep deleted logs in memory. A consumer can
     /// still continue. Also forgets the parked partitions of each connection that has no fetch in progress.
     pub(crate) fn release_unused(&self, uptime_ms: i64) {
         let _dropped_without_lock = std::mem::take(&mut *self.sessionless.lock());
-        self.sessions.lock().retain(|_, session| {
+        let is_unused = |session: &Session| uptime_ms.saturating_sub(session.last_used_ms) > UNUSED_MIN_MS;
+        self.sessions.lock().remove_followers(is_unused);
+
+        let all = self.sessions.lock().all();
+        for session in all {
             let mut session = session.lock();
-            let is_unused = uptime_ms.saturating_sub(session.last_used_ms) > UNUSED_MIN_MS;
-            if is_unused {
+            if is_unused(&session) {
                 session.unpark_all();
             }
-            !(is_unused && session.follower_id.is_some())
-        });
+        }
     }
 
     fn find(&self, id: i32, owner: Owner<'_>) -> Option<Arc<Mutex<Session>>> {
-        let known = self.sessions.lock().get(&id).cloned();
+        let known = self.sessions.lock().get(id).cloned();
         known.filter(|session| session.lock().principal == *owner.principal)
     }
 
@@ -275,7 +278,7 @@ impl FetchSessions {
         drop(session);
 
         if is_empty {
-            self.sessions.lock().remove(&request.session_id);
+            self.sessions.lock().remove(request.session_id);
             return Ok(Plan::default());
         }
 
@@ -295,11 +298,11 @@ impl FetchSessions {
         let mut sessions = self.sessions.lock();
         if let Some((follower_id, (key, _))) = follower_id.zip(partitions.first()) {
             // A follower cannot close a session after a restart, or if it missed the response with the id.
-            sessions.retain(|_, session| !session.lock().replicates(follower_id, key));
+            sessions.remove_followers(|session| session.replicates(follower_id, key));
         }
 
         let bytes = session_bytes(partitions.iter().map(|(key, _)| key));
-        while self.table.room(&owner.slot.holder) < bytes && evict(&mut sessions, uptime_ms, UNUSED_MIN_MS) {}
+        while self.table.room(&owner.slot.holder) < bytes && sessions.evict_unused(uptime_ms, UNUSED_MIN_MS) {}
         let mut lease = self.table.lease();
         if !try_resize(&mut lease, bytes, follower_id, owner) {
             return None;
@@ -307,20 +310,19 @@ impl FetchSessions {
 
         // A follower fetches far more often than a consumer, so it evicts any session.
         let unused_min_ms = if follower_id.is_some() { -1 } else { UNUSED_MIN_MS };
-        if sessions.len() >= self.sessions_max && !evict(&mut sessions, uptime_ms, unused_min_ms) {
-            let displaced = displaced_by(&sessions, owner.slot)?;
-            sessions.remove(&displaced);
+        if sessions.len() >= self.sessions_max && !sessions.evict_unused(uptime_ms, unused_min_ms) {
+            let displaced = sessions.displaced_by(owner.slot)?;
+            sessions.remove(displaced);
         }
 
         let mut id = (draw as i32 & i32::MAX).max(1);
-        while sessions.contains_key(&id) {
+        while sessions.get(id).is_some() {
             id = epoch_after(id);
         }
         let remembered = partitions.iter().map(|(key, requested)| (key.clone(), Remembered::new(*requested)));
-        let session = Arc::new(Mutex::new(Session {
+        let session = Session {
             id,
             principal: owner.principal.clone(),
-            slot: owner.slot.clone(),
             lease,
             acl_fingerprint: owner.acl_fingerprint,
             next_epoch: 1,
@@ -330,9 +332,8 @@ impl FetchSessions {
             partitions: remembered.collect(),
             parked: HashMap::default(),
             changes: Changes::default(),
-        }));
-        sessions.insert(id, Arc::clone(&session));
-        Some(session)
+        };
+        Some(sessions.insert(session, owner.slot))
     }
 }
 
@@ -357,26 +358,6 @@ fn try_resize(lease: &mut Lease, bytes: usize, follower_id: Option<i32>, owner: 
         lease.resize(bytes, None);
     }
     lease.try_resize(bytes, &owner.slot.holder)
-}
-
-/// Returns the session of a consumer that has more than its share of the sessions.
-fn displaced_by(sessions: &HashMap<i32, Arc<Mutex<Session>>>, newcomer: &Slot) -> Option<i32> {
-    let of_consumers = sessions.iter().filter_map(|(id, session)| {
-        let session = session.lock();
-        session.follower_id.is_none().then(|| (*id, session.slot.clone()))
-    });
-    slot_to_free(&of_consumers.collect::<Vec<_>>(), newcomer).copied()
-}
-
-/// Evicts the session that has been unused longest, if that is long enough.
-fn evict(sessions: &mut HashMap<i32, Arc<Mutex<Session>>>, uptime_ms: i64, unused_min_ms: i64) -> bool {
-    let oldest = sessions.iter().map(|(id, session)| (session.lock().last_used_ms, *id)).min();
-    match oldest {
-        Some((last_used_ms, id)) if uptime_ms.saturating_sub(last_used_ms) > unused_min_ms => {
-            sessions.remove(&id).is_some()
-        }
-        _ => false,
-    }
 }
 
 /// Returns the next positive number.

@@ -150,6 +150,21 @@ fn the_number_of_sessions_is_limited_and_only_idle_ones_are_evicted() {
     assert_eq!(refusal(gone), Some(ErrorCode::FetchSessionIdNotFound));
 }
 
+#[test]
+fn the_session_that_was_unused_longest_is_evicted_and_not_the_first() {
+    let sessions = with_slots(3);
+    let begin = |request: FetchRequest, uptime_ms, draw| sessions.begin(&request, VERSION, alice(), uptime_ms, draw);
+    for id in 1..=3 {
+        assert_eq!(begin(request(0, 0, &[(0, 0)]), id, id as u64).unwrap().session_id, id as i32);
+    }
+    assert!(begin(request(1, 1, &[]), 20, 0).is_ok() && begin(request(2, 1, &[]), 10, 0).is_ok());
+
+    let late_ms = UNUSED_MIN_MS + 15;
+    let new_ids = [4, 5, 6].map(|draw| begin(request(0, 0, &[(0, 0)]), late_ms, draw).unwrap().session_id);
+    assert_eq!(new_ids, [4, 5, 0]);
+    assert!(begin(request(1, 2, &[]), late_ms, 0).is_ok());
+}
+
 /// Plans and answers a fetch in which no partition has records. Each subscription holds a clone of `watches`.
 fn fetch_idle(sessions: &FetchSessions, request: &FetchRequest, watches: &Arc<()>) -> Plan {
     let plan = sessions.begin(request, VERSION, alice(), 0, 77).unwrap();

@@ -59,15 +59,12 @@ impl Faults {
     pub(super) fn update(
         &self,
         node_id: i32,
-        replicas: &[Arc<LocalReplica>],
+        of_replicas: Vec<ReplicaFault>,
         directories: &Directories,
         uptime_ms: i64,
     ) {
         let saved = directories.online().flat_map(|opened| opened.dir.quarantine_dirs());
-        let mut current: Vec<_> = saved.filter_map(|dir| of_saved_records(&dir, node_id)).collect();
-        for replica in replicas {
-            current.extend(replica.faults(uptime_ms).into_iter().map(|(fault, id)| of_log(&replica.log(), fault, id)));
-        }
+        let current = saved.filter_map(|dir| of_saved_records(&dir, node_id)).chain(of_replicas).collect();
 
         let mut found = self.0.lock();
         found.current = current;

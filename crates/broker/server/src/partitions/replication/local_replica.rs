@@ -29,6 +29,7 @@ use super::truncations::{TruncationKind, TruncationRequest};
 use super::witness::Witness;
 use crate::log_dirs::directories::OpenDirectory;
 use crate::node::internal_topics::is_internal;
+use crate::node::memory::Parallelism;
 
 /// The records in the answer of a leader.
 #[derive(Default)]
@@ -57,6 +58,7 @@ impl Role {
         known: &metadata::Partition,
         topic: &TopicConfig,
         broker: &BrokerConfig,
+        parallelism: Parallelism,
     ) -> Role {
         let node_id = broker.node.id;
         let config = &broker.replication;
@@ -90,7 +92,7 @@ impl Role {
                 last_epoch: (last_epoch >= 0).then_some(last_epoch),
             });
         let tier = if broker.node.roles.witness { tier.map(TierRange::for_witness) } else { tier };
-        Role { partition, settings, fetchers: config.fetchers, lane, throttles_followers, tier }
+        Role { partition, settings, fetchers: parallelism.fetchers(broker), lane, throttles_followers, tier }
     }
 }
 

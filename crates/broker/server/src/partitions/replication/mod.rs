@@ -66,6 +66,8 @@ use crate::node::{LastSuccess, Node, Phase};
 const TICK_MAX: Duration = Duration::from_secs(1);
 /// The shortest interval of periodic work, because the settings allow 0.
 const INTERVAL_MIN: Duration = Duration::from_millis(10);
+/// A tick yields to the requests of its thread after this many replicas.
+const TICK_SLICE: usize = 256;
 
 /// This broker's replicas of the partitions that have several replicas.
 pub(crate) struct Replicas {
@@ -280,14 +282,22 @@ async fn tick(node: Arc<Node>, replicas: Arc<Replicas>, directories: Arc<Directo
             witness.note_partitions(all.len());
         }
 
-        // Each log has its own flag, because followers of the metadata log in the same directory must wait for the
-        // flush.
-        let can_renew_epochs = controller::can_renew_epochs(&node.quorum.image().image);
-        for replica in all.iter() {
-            replica.log().set_unflushed_fetchable(can_renew_epochs);
-        }
-        for replica in all.iter() {
-            replica.tick(&write_ms);
+        let mut found_faults = Vec::new();
+        for slice in all.chunks(TICK_SLICE) {
+            // Each log has its own flag, because followers of the metadata log in the same directory must wait for the
+            // flush.
+            let can_renew_epochs = controller::can_renew_epochs(&node.quorum.image().image);
+            let uptime_ms = node.host.clock.uptime_ms();
+            for replica in slice {
+                replica.log().set_unflushed_fetchable(can_renew_epochs);
+                replica.tick(&write_ms);
+                for (fault, broker) in replica.faults(uptime_ms) {
+                    found_faults.push(faults::of_log(&replica.log(), fault, broker));
+                }
+            }
+            if slice.len() == TICK_SLICE {
+                tokio::task::yield_now().await;
+            }
         }
 
         let former_outage = std::mem::replace(&mut outage, witness::outage(&node, &all));
@@ -296,7 +306,7 @@ async fn tick(node: Arc<Node>, replicas: Arc<Replicas>, directories: Arc<Directo
         {
             tracing::warn!("{outage}");
         }
-        replicas.faults.update(node.id, &all, &directories, node.host.clock.uptime_ms());
+        replicas.faults.update(node.id, found_faults, &directories, node.host.clock.uptime_ms());
         success.record();
     }
 }

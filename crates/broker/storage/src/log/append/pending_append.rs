@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use host::threads::channel;
 
+use crate::context::AppendPosition;
 use crate::error::StorageError;
 use crate::log::Log;
 
@@ -43,9 +44,14 @@ impl PendingAppend {
         if is_lost { Some(Err(self.log.state.failure())) } else { None }
     }
 
+    /// Returns the key for [`AppendWaiters`](crate::AppendWaiters).
+    pub fn position(&self) -> AppendPosition {
+        AppendPosition { log_number: self.log.state.number, truncations: self.truncations, end_offset: self.end_offset }
+    }
+
     /// Runs a callback with the [outcome](PendingAppend::outcome), possibly immediately. The callback must not block.
     pub fn when_acknowledged(&self, callback: Box<dyn FnOnce(Result<(), StorageError>) + Send>) {
-        self.log.state.context.announcer.add(self.clone(), callback);
+        self.log.state.context.announcer.add(self.position(), self.clone(), callback);
     }
 
     /// Blocks until the outcome is known.

@@ -587,6 +587,7 @@ impl Log {
 
         let state = Arc::new(LogState {
             id,
+            number: super::state::next_log_number(),
             context,
             config: ArcSwap::from_pointee(config),
             tier: TierBounds::default(),

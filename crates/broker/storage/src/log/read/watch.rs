@@ -1,5 +1,7 @@
 //! Callbacks for changes of a log's high watermark, and for the appends that followers can read.
 
+use std::collections::BTreeMap;
+use std::ops::RangeBounds;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -19,54 +21,55 @@ pub(in crate::log) struct Watchers {
 
 #[derive(Clone, Default)]
 struct List {
-    next_id: u64,
-    watchers: Vec<Watcher>,
+    last_number: u64,
+    callbacks: BTreeMap<WatcherId, Callback>,
 }
 
-#[derive(Clone)]
-struct Watcher {
-    id: u64,
-    is_follower: bool,
-    callback: Callback,
+/// The followers come first, so that an append finds them without a visit to each consumer.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::log) enum WatcherId {
+    Follower(u64),
+    Other(u64),
 }
 
 impl Watchers {
-    pub(in crate::log) fn add(&self, is_follower: bool, callback: Callback) -> u64 {
+    pub(in crate::log) fn add(&self, is_follower: bool, callback: Callback) -> WatcherId {
         let mut list = self.list.lock();
         let list = Arc::make_mut(list.get_or_insert_default());
-        list.next_id += 1;
-        list.watchers.push(Watcher { id: list.next_id, is_follower, callback });
-        self.count.store(list.watchers.len(), Ordering::SeqCst);
-        list.next_id
+        list.last_number += 1;
+        let id = if is_follower { WatcherId::Follower(list.last_number) } else { WatcherId::Other(list.last_number) };
+        list.callbacks.insert(id, callback);
+        self.count.store(list.callbacks.len(), Ordering::SeqCst);
+        id
     }
 
-    fn remove(&self, id: u64) {
+    fn remove(&self, id: WatcherId) {
         let mut guard = self.list.lock();
         let Some(list) = guard.as_mut().map(Arc::make_mut) else { return };
-        list.watchers.retain(|watcher| watcher.id != id);
-        self.count.store(list.watchers.len(), Ordering::SeqCst);
-        if list.watchers.is_empty() {
+        list.callbacks.remove(&id);
+        self.count.store(list.callbacks.len(), Ordering::SeqCst);
+        if list.callbacks.is_empty() {
             // Keep counting the ids, so that a handle that is dropped late does not remove another callback.
-            list.watchers = Vec::new();
+            list.callbacks = BTreeMap::new();
         }
     }
 
     pub(in crate::log) fn call(&self) {
-        self.call_if(|_| true);
+        self.call_range(..);
     }
 
     pub(in crate::log) fn call_followers(&self) {
-        self.call_if(|watcher| watcher.is_follower);
+        self.call_range(..WatcherId::Other(0));
     }
 
-    fn call_if(&self, is_due: impl Fn(&&Watcher) -> bool) {
+    fn call_range(&self, ids: impl RangeBounds<WatcherId>) {
         if self.count.load(Ordering::SeqCst) == 0 {
             return;
         }
 
-        let list = self.list.lock().clone();
-        for watcher in list.iter().flat_map(|list| &list.watchers).filter(is_due) {
-            (watcher.callback)();
+        let Some(list) = self.list.lock().clone() else { return };
+        for (_, callback) in list.callbacks.range(ids) {
+            callback();
         }
     }
 }
@@ -74,7 +77,7 @@ impl Watchers {
 /// Keeps a callback registered until it is dropped.
 pub struct Watch {
     pub(in crate::log) log: Arc<Log>,
-    pub(in crate::log) id: u64,
+    pub(in crate::log) id: WatcherId,
 }
 
 impl Drop for Watch {

@@ -12,6 +12,7 @@ mod tier_bounds;
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use arc_swap::ArcSwap;
 use host::threads::{Mutex, RwLock};
@@ -39,6 +40,8 @@ use crate::journal::Lsn;
 /// without the lock of the writer or of the files.
 pub(super) struct LogState {
     pub(super) id: TopicIdPartition,
+    /// From [`next_log_number`].
+    pub(super) number: u64,
     pub(super) context: Arc<Context<Log>>,
     pub(super) config: ArcSwap<LogConfig>,
     pub(super) tier: TierBounds,
@@ -50,6 +53,13 @@ pub(super) struct LogState {
     pub(super) aborted: RecentlyAborted,
     pub(super) status: Status,
     pub(super) backlog: Backlog,
+}
+
+/// Returns a number that no other log of the process has. Only the order of the numbers matters, so simulations that
+/// share the counter still repeat.
+pub(super) fn next_log_number() -> u64 {
+    static NEXT: AtomicU64 = AtomicU64::new(0);
+    NEXT.fetch_add(1, Ordering::Relaxed)
 }
 
 /// What the log accepts.

@@ -63,6 +63,11 @@ impl Tail {
         self.batches.front().map(|batch| batch.max_timestamp)
     }
 
+    /// Returns the arrival of the first batch, if it ends below `offset`.
+    pub(in crate::log) fn oldest_arrival_below(&self, offset: i64) -> Option<u64> {
+        self.batches.front().filter(|batch| batch.last_offset < offset).map(|batch| batch.arrival)
+    }
+
     /// Returns the largest timestamp of the last batch.
     pub(in crate::log) fn newest_timestamp(&self) -> Option<i64> {
         self.batches.back().map(|batch| batch.max_timestamp)

@@ -1,6 +1,7 @@
 //! A whole log directory: its start and its shutdown, its logs, and the faults of its disk.
 
 mod broker_epoch;
+mod checkpoints;
 mod copies;
 mod crashes;
 mod deleted_logs;

@@ -49,8 +49,6 @@ mod throttle;
 mod tiered;
 
 const READ_COMMITTED: i8 = 1;
-/// The number of threads that look up the partitions of one fetch in files.
-const COLD_THREADS: usize = 4;
 /// The memory of a session for denied and unknown partitions.
 /// Above it, the consumer continues without a session or parking.
 const USELESS_SESSION_BYTES_MAX: usize = 32 << 10;
@@ -724,7 +722,7 @@ async fn read_anywhere(broker: &Arc<Broker>, targets: &Arc<Vec<Target>>, bounds:
 
     let requested: usize = logs(targets).map(|(_, requested)| requested.bytes_max).sum();
     // If all requested bytes fit into the response, the partitions can be read in parallel.
-    let threads = if requested <= bounds.bytes_max { COLD_THREADS } else { 1 };
+    let threads = if requested <= bounds.bytes_max { broker.node.parallelism.cold_read_threads } else { 1 };
     let share = targets.len().div_ceil(threads).max(1);
     let shares = (0..targets.len()).step_by(share).map(|from| {
         let broker = Arc::clone(broker);
