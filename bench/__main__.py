@@ -14,14 +14,14 @@ import traceback
 from pathlib import Path
 from unittest import mock
 
-from bench import delays, disk, figures, measure, page, rows
+from bench import delays, disk, figures, measure, page, peers, rows
 from bench.figures import BEFORE, FLUSHING, KAFKA, MEMORY, MINIMAL, YEOUL
 from tests.harness.broker import Broker
 from tests.harness.clusters import COMBINED, Cluster
 from tests.harness.slow_disk import slow_disk
 
 DIRECTORY = os.environ.get("BENCH_DIR", tempfile.gettempdir())
-VARIANTS = [KAFKA, FLUSHING, BEFORE, YEOUL, MEMORY, MINIMAL]
+VARIANTS = [KAFKA, FLUSHING, *peers.COMMANDS, BEFORE, YEOUL, MEMORY, MINIMAL]
 # The first is the brokers' default for the topic setting flush.messages.
 PROPERTIES = {FLUSHING: {"log.flush.interval.messages": 1}, MEMORY: {"yeoul.acks.flush": "false"}}
 
@@ -37,6 +37,9 @@ def variants_of(row):
         MEMORY: row.from_memory,
         MINIMAL: row.minimal,
     }
+    # A peer is a single node. A program that bypasses libc, as those in Go do, would escape a delay of the flushes.
+    has_delay = row.delays_flushes or delays.IS_DISK_SLOWER
+    is_possible |= dict.fromkeys(peers.COMMANDS, row.with_kafka and not row.is_cluster and not has_delay)
     return [name for name in VARIANTS if name in wanted and is_possible[name]]
 
 
@@ -49,7 +52,7 @@ def run_variant(row, variant, scale):
         home = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="yeoul-bench-", dir=directory)))
         if variant == BEFORE:
             stack.enter_context(mock.patch.dict(os.environ, YEOUL=os.environ["BEFORE"]))
-        if row.delays_flushes or delays.FLUSH_MS:
+        if row.delays_flushes or delays.IS_DISK_SLOWER:
             stack.enter_context(mock.patch.dict(os.environ, delays.flush_environment(home, delays.FLUSH_MS)))
         new_cluster = functools.partial(delays.DistantCluster, stack) if delays.NETWORK_MS else Cluster
 
@@ -58,6 +61,8 @@ def run_variant(row, variant, scale):
             properties = dict(PROPERTIES.get(variant, {}))
             if row.is_cluster:
                 broker = new_cluster(place, roles, [kind] * len(roles), properties=properties, jvm=measure.JVM)
+            elif variant in peers.COMMANDS:
+                broker = peers.Peer(place, variant, properties)
             else:
                 broker = Broker(place, kind, properties, measure.JVM)
             stack.callback(broker.kill)
@@ -156,11 +161,12 @@ def run(names, is_published):
             Path(os.environ["JSON"]).write_text(json.dumps(report, indent=1) + "\n")
     if report:
         samples = figures.samples_of(row["results"] for row in report.values())
+        medians = figures.medians_of(samples)
         print(
             "",
             page.conditions(report.values()),
             figures.table(samples),
-            figures.tools_table(figures.medians_of(samples)),
+            *filter(None, [figures.tools_table(medians), figures.ceilings_table(medians)]),
             sep="\n\n",
         )
     return [name for name in names if name not in report]
@@ -172,9 +178,13 @@ def main(words):
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
     if (before := os.environ.get("BEFORE")) and not os.access(before, os.X_OK):
         sys.exit(f"BEFORE={before} is not a program. Set it to the path of another build of yeoul.")
+    if delays.DISK_MODE not in delays.DISK_MODES:
+        sys.exit(f"DISK_MODE={delays.DISK_MODE} is unknown. The modes are: {', '.join(delays.DISK_MODES)}")
+    if taken := set(peers.COMMANDS) & {KAFKA, FLUSHING, BEFORE, YEOUL, MEMORY, MINIMAL}:
+        sys.exit(f"PEERS uses the name of a built-in variant: {', '.join(taken)}")
     is_published = words[:1] == ["publish"]
-    if is_published and (delays.FLUSH_MS or delays.NETWORK_MS):
-        sys.exit("The published titles name their own delays. Remove FLUSH_MS and NETWORK_MS.")
+    if is_published and (delays.IS_DISK_SLOWER or delays.NETWORK_MS):
+        sys.exit("The published titles name their own delays. Remove FLUSH_MS, DISK_MODE and NETWORK_MS.")
     names = selected(words[1:], page.PLANS) if is_published else selected(words, rows.ROWS)
     if failed := run(names, is_published):
         sys.exit(

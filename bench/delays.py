@@ -1,9 +1,13 @@
-"""A delay for each flush, and one for each request between brokers. FLUSH_MS and NETWORK_MS add them to any row."""
+"""A delay for each flush, and one for each request between brokers. FLUSH_MS and NETWORK_MS add them to any row.
+
+DISK_MODE chooses how the flushes of a broker share the disk: see slow_flush.c.
+"""
 
 import contextlib
 import os
 import struct
 import subprocess
+from collections.abc import Iterator
 from pathlib import Path
 
 from bench import measure
@@ -11,6 +15,10 @@ from tests.harness.clusters import BROKER, Cluster, Node
 from tests.harness.ports import reserve_ports
 
 FLUSH_MS, NETWORK_MS = (float(os.environ.get(name, "0")) for name in ("FLUSH_MS", "NETWORK_MS"))
+DISK_MODES = ("overlapping", "serial", "3000-ops")
+DISK_MODE = os.environ.get("DISK_MODE", DISK_MODES[0])
+# Whether all rows need slow_flush.c.
+IS_DISK_SLOWER = FLUSH_MS > 0 or DISK_MODE != DISK_MODES[0]
 # One report measured this on Amazon's gp3.
 CLOUD_FLUSH_MS = 2.6
 
@@ -29,7 +37,7 @@ def encoded(delay_ms):
 
 
 @contextlib.contextmanager
-def flushes_slower_by(delay_ms):
+def flushes_slower_by(delay_ms: float) -> Iterator[None]:
     """Delays the flushes of the running brokers during the block. The row needs `delays_flushes`."""
     # The brokers have mapped the file, so it must never be truncated.
     with open(os.environ["FLUSH_US_FILE"], "r+b") as file:

@@ -3,6 +3,7 @@
 import statistics
 from dataclasses import dataclass
 
+from bench import peers
 from tests.harness.broker import KAFKA_VERSION
 
 KAFKA, YEOUL, MEMORY, BEFORE, MINIMAL = "apache-kafka", "yeoul", "yeoul from memory", "before", "minimal"
@@ -11,17 +12,19 @@ FLUSHING = "flushing-kafka"
 NAMES = {
     KAFKA: f"Apache Kafka {KAFKA_VERSION}",
     FLUSHING: "Kafka with flush.messages=1",
+    **{name: name for name in peers.COMMANDS},
     BEFORE: "Yeoul before",
     YEOUL: "Yeoul",
     MINIMAL: "minimal server",
 }
-BASES = {KAFKA: "Kafka", FLUSHING: "flushing Kafka", BEFORE: "before", MINIMAL: "minimal"}
+BASES = NAMES | {KAFKA: "Kafka", FLUSHING: "flushing Kafka", BEFORE: "before", MINIMAL: "minimal"}
 YES_OR_NO = "yes or no"
 
 
 @dataclass(frozen=True)
 class Figure:
-    """`reach` is the target for the ratio of Yeoul to the variant `base`, or for Yeoul's value if `absolute`; None without a target."""
+    """`reach` is the target for the ratio of Yeoul to the variant `base`, or for Yeoul's value if `absolute`; None without a target.
+    With `leads_peers`, the target also needs a higher value than each peer has."""
 
     key: str
     title: str
@@ -31,6 +34,7 @@ class Figure:
     absolute: bool = False
     variant: str = YEOUL
     base: str = KAFKA
+    leads_peers: bool = False
 
 
 DISKS = {"fast": "this disk", "slow": "2.6 ms"}
@@ -40,6 +44,9 @@ SWEEPS = {
     "batch": ("batches of {:,} bytes", (200, 2048, 51_200, 1_000_000)),
     "partitions": ("partitions: {:,}", (1, 30, 300, 3000)),
 }
+LIMIT_PARTITIONS, IDLE_CONSUMERS = (30, 300, 3000), (500, 10_000)
+# The name of a thread follows it in the key of a result.
+CEILING_PREFIX = "ceiling of "
 
 FIGURES = []
 for disk, disk_title in DISKS.items():
@@ -54,7 +61,7 @@ for disk, disk_title in DISKS.items():
             **half,
         ),
         Figure(f"standard-backlog_{disk}_p99_ms", "… while another consumer reads a backlog of 0.5 GB", "ms", **half),
-        Figure(f"standard-backlog_{disk}_mb_s", "… rate of that consumer", "MB/s", True),
+        Figure(f"standard-backlog_{disk}_mb_s", "… rate of that consumer", "MB/s", True, 1),
         Figure(
             f"standard-full_{disk}_mb_s",
             f"three nodes, {disk_title}: 100 partitions at full speed",
@@ -89,8 +96,8 @@ FIGURES += [
     ),
     Figure("keys-cloud_written", "… bytes written to the disk for each byte", ""),
     Figure("flushes_idle", "three nodes: flushes that one record waits for, idle", "", reach=1.1, absolute=True),
-    Figure("flushes_busy", "… beside small writes to another topic", "", reach=2.5, absolute=True),
-    Figure("flushes_own", "… beside small writes to its own partition", "", reach=2.5, absolute=True),
+    Figure("flushes_busy", "… beside small writes to another topic", "", reach=1.5, absolute=True),
+    Figure("flushes_own", "… beside small writes to its own partition", "", reach=1.5, absolute=True),
     Figure("flushes_bulk", "… beside bulk writes to another topic", "", reach=3, absolute=True),
     Figure("flushes_alone_mb", "one partition with 16 MB in flight: written in the time of a flush", "MB", True),
     Figure("flushes_replicated_mb", "… with three replicas", "MB", True),
@@ -99,6 +106,28 @@ FIGURES += [
     Figure("readers_disk_gb", "… read from the disk", "GB"),
     Figure("backup_on_cpu_s_gb", "produce 1 GB with the backup on: broker CPU", "s/GB"),
     Figure("backup_times", "… relative to the backup off", "×", reach=1.8, absolute=True),
+]
+for load, load_title in {"five": "five batches of 16 KiB in flight", "one": "16 producers on one partition"}.items():
+    FIGURES += [
+        Figure(f"limit-{load}_mb_s", f"2.6 ms: {load_title}", "MB/s", True),
+        Figure(f"limit-{load}_share", "… of the bytes in flight for each flush", "×", True, 0.7, absolute=True),
+    ]
+for disk, reach in {"slow": 1.4, "fast": 2}.items():
+    for count in LIMIT_PARTITIONS:
+        title = f"{DISKS[disk]}: 16 producers on {count:,} partitions"
+        FIGURES += [
+            Figure(f"limit-{disk}-{count}_mb_s", title, "MB/s", True, reach, leads_peers=disk == "fast"),
+            Figure(f"limit-{disk}-{count}_p99_ms", "… until the acknowledgement, p99", "ms"),
+            Figure(f"limit-{disk}-{count}_cpu_s_gb", "… broker CPU", "s/GB"),
+        ]
+FIGURES += [
+    Figure("limit-fast_cpu_times", "… relative to 300 partitions", "×", reach=1.5, absolute=True),
+    Figure("limit-hard_mb_s", "10 ms: 16 producers on 300 partitions", "MB/s", True, 1),
+    Figure("ceiling_mb_s", "batches of 2 KiB: lowest ceiling of a single thread", "MB/s", True, 3000, absolute=True),
+    *(Figure(f"idle-consumers-{n}_cpu_us", f"{n:,} idle consumers: CPU for a fetch", "µs") for n in IDLE_CONSUMERS),
+    Figure("idle-consumers_cpu_times", "… relative to 500", "×", reach=1.3, absolute=True),
+    Figure("commits_per_s", "offset commits of 64 groups", "1/s", True, 1),
+    Figure("commits_cpu_us", "… broker CPU for each", "µs"),
 ]
 for varied, (point_title, values) in SWEEPS.items():
     for value in values:
@@ -114,7 +143,7 @@ FIGURES += [
     Figure("serial_p99_ms", "… p99", "ms"),
     Figure("serial_cpu_us", "… broker CPU per record", "µs", reach=2, base=MINIMAL),
     Figure("cluster-serial_p50_ms", "three nodes, one record at a time: until the acknowledgement, p50", "ms"),
-    Figure("cluster-serial_p99_ms", "… p99", "ms"),
+    Figure("cluster-serial_p99_ms", "… p99", "ms", reach=4, base=MINIMAL),
     Figure("cluster-serial_cpu_us", "… CPU of all brokers per record", "µs"),
     Figure("trickle_cpu_us", "2,000 records/s with a consumer, 12 partitions: broker CPU per record", "µs"),
     Figure("trickle_p50_ms", "… end to end, p50", "ms"),
@@ -435,6 +464,9 @@ def target(figure, columns):
     measured = statistics.median(columns[YEOUL]) if figure.absolute else ratio(columns, figure.base)
     is_missed = measured is not None and (measured < figure.reach if figure.more else measured > figure.reach)
     unit = f" {figure.unit}".rstrip() if figure.absolute else f"× {BASES[figure.base]}"
+    if figure.leads_peers and (ratios := [ratio(columns, peer) for peer in peers.COMMANDS if peer in columns]):
+        unit += ", and each peer"
+        is_missed |= any(times is not None and times < 1 for times in ratios)
     return f"{'≥' if figure.more else '≤'} {round(figure.reach, 2):g}{unit}{': **missed**' if is_missed else ''}"
 
 
@@ -490,3 +522,14 @@ def tools_table(medians):
             cells += [shown(medians[variant][f"{name}_{figure}"]) for figure in ("per_s", "cpu_us", "mb")]
         lines.append(f"| {' | '.join(cells)} |")
     return "\n".join(lines) if measured else ""
+
+
+def ceilings_table(medians):
+    """Formats the ceilings of the single threads as a Markdown table, the lowest first. Empty if they were not measured."""
+    lines = [
+        f"| {variant} | {key.removeprefix(CEILING_PREFIX)} | {shown(found[key])} |"
+        for variant, found in medians.items()
+        for key in sorted(found, key=found.get)
+        if key.startswith(CEILING_PREFIX)
+    ]
+    return "\n".join(["| broker | thread | ceiling in MB/s |", "|---|---|--:|", *lines]) if lines else ""

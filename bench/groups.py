@@ -98,7 +98,7 @@ def seconds_to_assign(port, kind, group, count):
     return seconds
 
 
-def wait_for_coordinator(port, group):
+def wait_for_coordinator(port: int, group: str) -> None:
     connection = Connection(port)
     wait_until(
         lambda: (

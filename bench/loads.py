@@ -5,13 +5,15 @@ A JVM needs long to start and to warm up, so the loads of a row share their brok
 
 import json
 from dataclasses import dataclass, replace
+from typing import Any
 
 from bench import cloud_disk, measure
 from bench.delays import CLOUD_FLUSH_MS, flushes_slower_by
 from bench.figures import SWEEPS
 from bench.throughput import Load, rates_with_disk, whole
+from tests.harness.broker import Broker
 from tests.harness.checks import check
-from tests.harness.clusters import COMBINED
+from tests.harness.clusters import COMBINED, Cluster
 
 SECONDS, SWEEP_SECONDS = 8, 5
 # Yeoul's journal grows during the warm-up. The JVMs of three nodes share the cores while they compile.
@@ -36,10 +38,10 @@ class Producers:
     def create(self, cluster, replicas=None):
         cluster.create_topic(self.topic, in_turn(cluster, self.partitions, replicas))
 
-    def send(self, cluster, seconds):
+    def send(self, cluster: Broker | Cluster, seconds: float) -> dict[str, Any]:
         return measure.drive("spread", cluster.bootstrap, seconds=seconds, **vars(self))
 
-    def measured(self, name, cluster, seconds):
+    def measured(self, name: str, cluster: Broker | Cluster, seconds: float) -> dict[str, float]:
         result = measure.with_use(cluster, lambda: self.send(cluster, seconds))
         return rates_with_disk(name, result) | {f"{name}_p99_ms": result["p99_ms"]}
 

@@ -6,6 +6,7 @@ import resource
 import subprocess
 import time
 from pathlib import Path
+from typing import Any
 
 from bench import disk
 
@@ -15,7 +16,7 @@ TICKS = os.sysconf("SC_CLK_TCK")
 DRIVER = os.environ.get("BENCH_DRIVER", "bench-driver")
 
 
-def process_cpu_seconds(pid):
+def process_cpu_seconds(pid: int) -> float:
     """Returns the user and system time of all threads of a process, including ended ones."""
     # This is the clock of clock_getcpuclockid(3), which counts nanoseconds. /proc has only steps of 10 ms.
     return time.clock_gettime(~pid << 3 | 2)
@@ -86,7 +87,7 @@ def arguments(command, bootstrap, options):
     return words
 
 
-def drive(command, bootstrap, **options):
+def drive(command: str, bootstrap: str, **options: object) -> dict[str, Any]:
     """Runs the driver and returns its result, with its CPU time as `driver_cpu_seconds`."""
     process = subprocess.Popen(
         arguments(command, bootstrap, options), stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, text=True

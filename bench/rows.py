@@ -13,6 +13,7 @@ from bench import (
     groups,
     large_cluster,
     loads,
+    many_clients,
     many_partitions,
     measure,
     one_record,
@@ -24,6 +25,7 @@ from bench import (
     tls,
     tools,
     transactions,
+    write_limit,
 )
 from bench.throughput import GB, whole
 from tests.harness.checks import wait_until
@@ -278,6 +280,11 @@ ROWS = {
     "late-readers": Row(cloud_disk.late_readers, 2),
     "backup": Row(backup_cpu.run, 4, with_kafka=False),
     "sweeps": Row(loads.sweeps, 20, reserved_gb=10, is_cluster=True, delays_flushes=True),
+    "limit-fast": Row(write_limit.this_disk, 20, reserved_gb=10),
+    "limit-slow": Row(write_limit.slow_flushes, 25, reserved_gb=10, delays_flushes=True),
+    "ceilings": Row(write_limit.thread_ceilings, 8, reserved_gb=5, with_kafka=False),
+    "idle-consumers": Row(many_clients.idle_consumers),
+    "commits": Row(many_clients.commits),
     "produce": Row(throughput.produce, 5, from_memory=True),
     "produce-long": load("produce-long", 15, from_memory=True),
     "produce-slow": Row(
