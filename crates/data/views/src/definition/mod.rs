@@ -9,6 +9,8 @@ mod file;
 mod functions;
 mod refusal;
 mod stability;
+#[cfg(test)]
+mod tests;
 mod totals;
 mod tree;
 
@@ -189,7 +191,7 @@ impl Draft {
             select: grouping::keep_whole(&query.text),
             inputs,
             form,
-            reads_now: root.reads_now(),
+            reads_now: root.calls_of_now() > 0,
         })
     }
 

@@ -98,12 +98,12 @@ pub enum Reason {
 
     #[error(
         "{0} cannot be kept over the events of `{1}`. Keep totals of them, as in \
-         `select _key, count(*) as n from {1} group by all`, and do the rest in a second view on the totals"
+         `select _key as id, count(*) as n from {1} group by all`, and do the rest in a second view on the totals"
     )]
     NeedsAllEvents(&'static str, String),
     #[error(
         "A view of the events of `{0}` must have `sum`, `count`, `min` or `max`, as in \
-         `select _key, count(*) as n from {0} group by all`. Other queries need compacted topics"
+         `select _key as id, count(*) as n from {0} group by all`. Other queries need compacted topics"
     )]
     NoAggregate(String),
     #[error(

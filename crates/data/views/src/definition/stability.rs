@@ -53,11 +53,19 @@ fn unknown_table(name: String, existing: &[String]) -> Reason {
 
 /// Checks all expressions and clauses.
 pub(super) fn check(root: Node, functions: &Functions) -> Result<(), Reason> {
-    for node in root.all() {
+    let nodes = root.all();
+    // DuckDB's parser turns `list(x order by x)` into `list_sort(list(x))`.
+    let sorts = nodes.iter().filter(|node| node.function().is_some_and(|name| name == "list_sort"));
+    let arguments = sorts.flat_map(|sort| sort.list("children"));
+    let sorted = Vec::from_iter(arguments.filter(|it| matches!(it.function().as_deref(), Some("list" | "array_agg"))));
+
+    for node in nodes {
         if let Some(name) = node.column().first().filter(|name| CLOCK_KEYWORDS.contains(&name.as_str())) {
             return Err(Reason::Unstable(name.clone()));
         }
-        if let Some(name) = node.function() {
+        if let Some(name) = node.function()
+            && !sorted.iter().any(|list| std::ptr::eq(list.0, node.0) && !list.has("start"))
+        {
             check_call(node, name, functions)?;
         }
         if node.has("sample") {

@@ -66,45 +66,32 @@ impl Totals {
     /// Analyses the tree of `select`, which reads the records of `table`.
     pub(super) fn of(root: Node, select: &str, table: &str, functions: &Functions) -> Result<Totals, Reason> {
         check_clauses(root, table)?;
-        for node in root.all() {
-            match node.text("class") {
-                "SUBQUERY" => return Err(Reason::NeedsAllEvents("A subquery", table.to_owned())),
-                "WINDOW" => return Err(Reason::NeedsAllEvents("A window", table.to_owned())),
-                "COLLATE" => return Err(Reason::Collation),
-                "" => {}
-                class if SCALAR_CLASSES.contains(&class) => {}
-                _ if root.all().iter().any(|node| node.function().is_some_and(|it| functions.is_aggregate(&it))) => {
-                    return Err(Reason::UnnamedColumns);
-                }
-                _ => return Err(Reason::NoAggregate(table.to_owned())),
-            }
-        }
-
+        check_classes(root, table, functions)?;
         let columns = root.list("select_list").into_iter().map(|expression| Column::of(expression, functions));
         let columns = columns.collect::<Result<Vec<_>, _>>()?;
         check_result(&columns, table)?;
 
-        let mut aliases = Vec::new();
-        for group in root.list("group_expressions") {
-            aliases.extend(alias_in_group_by(group, &columns)?);
-        }
+        let from = root.get("from_table");
         let having = root.get("having");
-        if root.all().iter().filter(|it| it.is_now()).count() > having.all().iter().filter(|it| it.is_now()).count() {
+        if root.calls_of_now() > having.calls_of_now() {
             return Err(Reason::NowInTotals);
         }
-        let mut keep = None;
+
+        let roles = columns.iter().map(|column| column.role).collect();
+        let mut totals = Totals { roles, keep: None, aliases: Vec::new() };
+        for group in root.list("group_expressions") {
+            totals.aliases.extend(alias_in_group_by(group, &columns, from)?);
+        }
         if root.has("having") {
-            let alias = alias_in_having(having, &columns, root.get("from_table"))?;
+            let alias = alias_in_having(having, &columns, from)?;
             let groups_by_all = root.text("aggregate_handling") == "FORCE_AGGREGATES";
             if alias.is_some() && groups_by_all && grouping::keep_whole(select) == select {
                 return Err(Reason::SplitGroups);
             }
-            aliases.extend(alias);
-            keep = Some(text_of_having(select).ok_or(Reason::Having)?.to_owned());
+            totals.aliases.extend(alias);
+            totals.keep = Some(text_of_having(select).ok_or(Reason::Having)?.to_owned());
         }
-
-        let totals = Totals { roles: columns.iter().map(|column| column.role).collect(), keep, aliases };
-        totals.check_columns(names_in(root.get("from_table")))?;
+        totals.check_columns(names_in(from))?;
         Ok(totals)
     }
 
@@ -151,6 +138,18 @@ impl<'a> Column<'a> {
         };
         Ok(Column { expression, name, role })
     }
+
+    /// Returns the name, unless the column is the input's column with that name.
+    fn alias(&self, from: Node) -> Option<String> {
+        let is_table = |part: &str| names_in(from).iter().any(|table| table.eq_ignore_ascii_case(part));
+        let is_from_input = match self.expression.column().as_slice() {
+            _ if self.expression.text("class") != "COLUMN_REF" => false,
+            [name] => *name == self.name,
+            [table, name] => is_table(table) && *name == self.name,
+            _ => false,
+        };
+        (!is_from_input).then(|| self.name.clone())
+    }
 }
 
 fn check_clauses(root: Node, table: &str) -> Result<(), Reason> {
@@ -173,6 +172,19 @@ fn check_clauses(root: Node, table: &str) -> Result<(), Reason> {
             Err(Reason::UnnamedColumns)
         }
         None => Ok(()),
+    }
+}
+
+fn check_classes(root: Node, table: &str, functions: &Functions) -> Result<(), Reason> {
+    let nodes = root.all();
+    let has_aggregate = nodes.iter().filter_map(|node| node.function()).any(|name| functions.is_aggregate(&name));
+    match nodes.iter().map(|node| node.text("class")).find(|it| !it.is_empty() && !SCALAR_CLASSES.contains(it)) {
+        None => Ok(()),
+        Some("SUBQUERY") => Err(Reason::NeedsAllEvents("A subquery", table.to_owned())),
+        Some("WINDOW") => Err(Reason::NeedsAllEvents("A window", table.to_owned())),
+        Some("COLLATE") => Err(Reason::Collation),
+        Some(_) if has_aggregate => Err(Reason::UnnamedColumns),
+        Some(_) => Err(Reason::NoAggregate(table.to_owned())),
     }
 }
 
@@ -220,15 +232,18 @@ fn check_result(columns: &[Column], table: &str) -> Result<(), Reason> {
 }
 
 /// Checks that the result shows an expression of GROUP BY. Returns its name if it is an alias.
-fn alias_in_group_by(group: Node, columns: &[Column]) -> Result<Option<String>, Reason> {
+fn alias_in_group_by(group: Node, columns: &[Column], from: Node) -> Result<Option<String>, Reason> {
     let is_position = group.constant().is_some_and(|value| value.is_u64());
     if is_position || columns.iter().any(|column| column.expression.is_same(group)) {
         return Ok(None);
     }
-    match group.bare_name() {
-        Some(name) if columns.iter().any(|it| it.role == Role::Group && it.name == name) => Ok(Some(name)),
-        _ => Err(Reason::HiddenGroup),
-    }
+    Ok(named_group(group, columns).ok_or(Reason::HiddenGroup)?.alias(from))
+}
+
+/// Returns the column of the groups that an expression names.
+fn named_group<'a>(expression: Node, columns: &'a [Column<'a>]) -> Option<&'a Column<'a>> {
+    let name = expression.bare_name()?;
+    columns.iter().find(|column| column.role == Role::Group && column.name == name)
 }
 
 /// Checks that a condition only drops old groups. Returns the name of its column if that is an alias.
@@ -238,20 +253,10 @@ fn alias_in_having(condition: Node, columns: &[Column], from: Node) -> Result<Op
         "COMPARE_LESSTHAN" | "COMPARE_LESSTHANOREQUALTO" => (condition.get("right"), condition.get("left")),
         _ => return Err(Reason::Having),
     };
-    let name = time.bare_name().ok_or(Reason::Having)?;
-    let column = columns.iter().find(|it| it.role == Role::Group && it.name == name).ok_or(Reason::Having)?;
-    if !never_decreases(limit) {
-        return Err(Reason::Having);
+    match named_group(time, columns) {
+        Some(column) if never_decreases(limit) => Ok(column.alias(from)),
+        _ => Err(Reason::Having),
     }
-
-    let is_table = |part: &str| names_in(from).iter().any(|table| table.eq_ignore_ascii_case(part));
-    let is_input_column = column.expression.text("class") == "COLUMN_REF"
-        && match column.expression.column().as_slice() {
-            [own] => *own == name,
-            [table, own] => is_table(table) && *own == name,
-            _ => false,
-        };
-    Ok((!is_input_column).then_some(name))
 }
 
 /// Whether an expression is `now()`, or follows it without ever moving back.
@@ -270,11 +275,15 @@ fn never_decreases(time: Node) -> bool {
     }
 }
 
-/// Whether an expression is a number, `interval '2 hours'` or `interval 2 hour`.
+/// Whether an expression is a number, `interval '2 hours'`, `interval 2 hour`, or a product of them.
 fn is_fixed_length(length: Node) -> bool {
     let is_fixed = |unit: &str| FIXED_UNITS.contains(&unit.to_ascii_lowercase().trim_end_matches('s'));
     if let Some(name) = length.function() {
-        let is_constant = !length.reads_now() && length.all().iter().all(|node| node.text("class") != "COLUMN_REF");
+        if name == "*" {
+            return length.list("children").into_iter().all(is_fixed_length);
+        }
+        let is_constant =
+            length.calls_of_now() == 0 && length.all().iter().all(|node| node.text("class") != "COLUMN_REF");
         return is_constant && name.strip_prefix("to_").is_some_and(is_fixed);
     }
     match length.get("child").constant().and_then(|value| value.as_str()) {

@@ -89,12 +89,8 @@ impl<'a> Node<'a> {
         (self.text("class") == "CONSTANT").then(|| &self.0["value"]["value"])
     }
 
-    pub fn is_now(self) -> bool {
-        self.function().is_some_and(|name| name == "now")
-    }
-
-    pub fn reads_now(self) -> bool {
-        self.all().into_iter().any(Node::is_now)
+    pub fn calls_of_now(self) -> usize {
+        self.all().into_iter().filter_map(Node::function).filter(|name| name == "now").count()
     }
 
     /// Returns whether two expressions differ only in their aliases, and in their positions in the text.
