@@ -186,6 +186,7 @@ def test_every_command_reads_client_settings(conventions):
         file = Path(home) / "client.properties"
         file.write_text("no.such.setting=1\nsecurity.protocol=SASL_SSL\n")
         (Path(home) / "topics.json").write_text('{"topics": [{"topic": "flights"}], "version": 1}')
+        (Path(home) / "shop.sql").touch()
         for path in [path for path in conventions.helps if "--command-config" in conventions.flags(path)]:
             if path in OFFLINE:
                 continue

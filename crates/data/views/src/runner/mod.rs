@@ -134,6 +134,21 @@ impl Job {
         }
     }
 
+    /// Computes the views once, and writes nothing. Returns false if an input is empty, so that a query is untried.
+    ///
+    /// # Errors
+    /// Why a runner would stop or wait now. It can have values of records.
+    pub async fn check(&self) -> Result<bool, String> {
+        let mut memory = Memory::default();
+        loop {
+            let mut store = Store::read(self).await.map_err(|stop| stop.to_string())?;
+            match Session::check(self, &mut memory, &mut store).await {
+                Err(Stop::Changed(_)) => {}
+                checked => return checked.map_err(|stop| stop.to_string()),
+            }
+        }
+    }
+
     /// Returns `None` after the interrupt.
     async fn session(
         &self,
@@ -188,8 +203,8 @@ impl Job {
         self.source.as_ref().unwrap_or(&self.cluster)
     }
 
-    /// Also the transactional id.
-    fn group(&self) -> String {
+    /// Returns the runner's group, which is also its transactional id.
+    pub fn group(&self) -> String {
         format!("{GROUP_PREFIX}{}", self.file)
     }
 

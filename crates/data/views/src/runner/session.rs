@@ -83,6 +83,21 @@ impl<'a> Session<'a> {
         }
     }
 
+    /// Computes the first step without its commit. Returns whether no view waits for its input's first record.
+    pub async fn check(job: &'a Job, memory: &'a mut Memory, store: &'a mut Store) -> Result<bool> {
+        let survey = Surveyor::new(job).survey().await?;
+        let mut session = Session::start(job, memory, store, survey).await?;
+        while !session.fetcher.cursors().all(Cursor::can_end_step) {
+            let exchange = session.fetcher.wait().await;
+            for (index, batch) in session.fetcher.receive(exchange).await? {
+                session.add_batch(index, &batch).await?;
+            }
+        }
+
+        session.compute().await?;
+        Ok(session.views.iter().all(Live::is_bound))
+    }
+
     async fn start(job: &'a Job, memory: &'a mut Memory, store: &'a mut Store, survey: Survey) -> Result<Session<'a>> {
         let inputs = start::inputs(job, memory, &survey, &store.outputs);
         let mut views = Vec::new();
@@ -208,6 +223,16 @@ impl<'a> Session<'a> {
     /// Brings all views to the cursors, and commits what has changed.
     async fn step(&mut self) -> Result<()> {
         let began = Instant::now();
+        self.compute().await?;
+
+        if self.is_renewal_due || self.store.outputs.iter().any(|output| !output.changed.is_empty()) {
+            self.commit().await?;
+            self.job.metrics.add_step(began.elapsed(), self.store.outputs.iter().map(|output| output.mark.as_of_ms));
+        }
+        Ok(())
+    }
+
+    async fn compute(&mut self) -> Result<()> {
         self.now_ms = self.now_ms.max(now_ms());
 
         let mut input_updates = Vec::new();
@@ -228,11 +253,6 @@ impl<'a> Session<'a> {
             let inputs_update = self.views[index].origins.iter().map(update_of).max().unwrap_or(Update::Nothing);
             let update = self.update_view(index, inputs_update).await;
             view_updates.push(update.map_err(|stop| stop.about_view(&self.job.views[index].name))?);
-        }
-
-        if self.is_renewal_due || self.store.outputs.iter().any(|output| !output.changed.is_empty()) {
-            self.commit().await?;
-            self.job.metrics.add_step(began.elapsed(), self.store.outputs.iter().map(|output| output.mark.as_of_ms));
         }
         Ok(())
     }

@@ -193,29 +193,49 @@ pub struct Store {
     pub cluster: Cluster,
     /// In the order of the views.
     pub outputs: Vec<Output>,
-    producer: TransactionalProducer,
+    /// A check has none, because its start would fence the runner.
+    producer: Option<TransactionalProducer>,
 }
 
 impl Store {
     /// Fences each other runner of the file, and then reads what it has committed.
     pub async fn open(job: &Job, was_standby: bool) -> Result<Store> {
+        let mut store = Store::find(job, was_standby).await?;
+
+        let cluster = &store.cluster;
+        let retry_backoff = Backoff { first: FIRST_RETRY_PAUSE, ..cluster.options().retry_backoff };
+        let client = cluster.with_options(ClientOptions { retry_backoff, ..cluster.options().clone() });
+        let options = ProducerOptions { batch_bytes: BATCH_BYTES, ..ProducerOptions::default() };
+        let transactions = TransactionOptions { transactional_id: job.group(), timeout: TRANSACTION_TIMEOUT };
+        store.producer = Some(TransactionalProducer::start(client, options, transactions).await?);
+
+        store.load().await
+    }
+
+    /// Reads the views beside their runner. Such a store cannot write.
+    pub async fn read(job: &Job) -> Result<Store> {
+        Store::find(job, false).await?.load().await
+    }
+
+    async fn find(job: &Job, was_standby: bool) -> Result<Store> {
         let mut cluster = job.cluster.share_connections();
         let mut outputs = Vec::new();
         for view in &job.views {
             let found = Output::find(job, view, &mut cluster, was_standby).await;
             outputs.push(found.map_err(|stop| stop.about_view(&view.name))?);
         }
+        Ok(Store { cluster, outputs, producer: None })
+    }
 
-        let retry_backoff = Backoff { first: FIRST_RETRY_PAUSE, ..cluster.options().retry_backoff };
-        let client = cluster.with_options(ClientOptions { retry_backoff, ..cluster.options().clone() });
-        let options = ProducerOptions { batch_bytes: BATCH_BYTES, ..ProducerOptions::default() };
-        let transactions = TransactionOptions { transactional_id: job.group(), timeout: TRANSACTION_TIMEOUT };
-        let producer = TransactionalProducer::start(client, options, transactions).await?;
-
-        for output in outputs.iter_mut().filter(|output| output.settings.is_some()) {
-            output.load(&cluster).await.map_err(|stop| stop.about_view(&output.name))?;
+    async fn load(mut self) -> Result<Store> {
+        for output in self.outputs.iter_mut().filter(|output| output.settings.is_some()) {
+            output.load(&self.cluster).await.map_err(|stop| stop.about_view(&output.name))?;
         }
-        Ok(Store { cluster, outputs, producer })
+        Ok(self)
+    }
+
+    fn producer(&mut self) -> &mut TransactionalProducer {
+        self.producer.as_mut().expect("a check commits nothing")
     }
 
     /// Gives each view its topic and its settings.
@@ -228,7 +248,7 @@ impl Store {
 
     /// Writes the changed rows and a mark for each view, in one transaction.
     pub async fn commit(&mut self, marks: Vec<Mark>) -> Result<()> {
-        self.producer.begin()?;
+        self.producer().begin()?;
         let mut first_receipts = Vec::new();
         for (output, mark) in self.outputs.iter().zip(&marks) {
             let mut first = None;
@@ -237,7 +257,7 @@ impl Store {
             }
             first_receipts.push(first);
         }
-        self.producer.commit().await?;
+        self.producer().commit().await?;
 
         for ((output, mark), receipt) in self.outputs.iter_mut().zip(marks).zip(first_receipts) {
             output.changed.clear();
@@ -250,12 +270,12 @@ impl Store {
     /// Repeats the last marks with another cause. It also shows a standby that this runner lives.
     pub async fn hold(&mut self, cause: Option<&str>) -> Result<()> {
         // An interrupted or failed commit leaves its transaction open. If it may have succeeded, `begin` fails.
-        let _ = self.producer.abort().await;
-        self.producer.begin()?;
+        let _ = self.producer().abort().await;
+        self.producer().begin()?;
         for output in self.outputs.iter().filter(|output| output.settings.is_some()) {
             self.send(output, progress_record(&Mark { cause: cause.map(str::to_owned), ..output.mark.clone() })).await;
         }
-        Ok(self.producer.commit().await?)
+        Ok(self.producer().commit().await?)
     }
 
     /// Waits until readers see the last commit.
@@ -270,6 +290,8 @@ impl Store {
     async fn send(&self, output: &Output, record: Record) -> Receipt {
         let Record { key, value, headers, timestamp, .. } = record;
         self.producer
+            .as_ref()
+            .expect("a check sends nothing")
             .send(ProducerRecord { topic: output.name.clone(), partition: Some(0), key, value, headers, timestamp })
             .await
     }

@@ -36,7 +36,7 @@ pub struct FileArgs {
     #[command(flatten)]
     registry: RegistryFlag,
     #[command(flatten)]
-    brokers: Brokers,
+    pub brokers: Brokers,
 }
 
 impl FileArgs {

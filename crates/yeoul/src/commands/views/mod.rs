@@ -1,5 +1,6 @@
 //! `yeoul views`: SELECTs that stay current as compacted topics. The crate `views` has the rules and the runner.
 
+mod check;
 mod delete;
 mod file;
 mod list;
@@ -29,6 +30,8 @@ pub struct ViewsArgs {
 enum Action {
     /// Create the views of a file, and keep them current
     Run(run::Args),
+    /// Try the queries of a file without writing anything, and print the permissions that its runner needs
+    Check(check::Args),
     /// List the views with their age
     #[command(help_template = HELP, before_help = "yeoul views list")]
     List(list::Args),
@@ -48,6 +51,7 @@ enum Action {
 pub fn run(args: ViewsArgs) -> Result<(), Failure> {
     match args.action.unwrap_or(Action::List(args.list)) {
         Action::Run(args) => block_on(run::run(&args)),
+        Action::Check(args) => block_on(check::run(&args)),
         Action::List(args) => block_on(list::list(&args)),
         Action::Describe { view, args } => block_on(list::describe(&view, &args)),
         Action::Delete(args) => block_on(delete::run(&args)),
