@@ -20,7 +20,7 @@ DOCUMENTS = [
     "docs/questions.md",
     "docs/tutorials/demo.md",
     *[f"docs/how-to/operate/{page}.md" for page in ["two-brokers", "erasure", "backup"]],
-    *[f"docs/how-to/analyze/{page}.md" for page in ["sql", "lake"]],
+    *[f"docs/how-to/analyze/{page}.md" for page in ["sql", "views", "lake"]],
     *[f"docs/how-to/develop/{page}.md" for page in ["schemas", "share-groups"]],
     *GUIDE,
     "examples/README.md",

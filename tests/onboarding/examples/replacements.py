@@ -12,7 +12,7 @@ REPLACEMENTS = [
     (r"^python3 -m venv \.venv$", "ln -sfn {venv} .venv", "the suites have an environment with the same packages"),
     (r"^\.venv/bin/pip install -q .*", "true", "the same"),
     (
-        r"\byeoul (topics|groups|configs(?= --alter| \w)|produce|consume|consumer-groups|lag|cache|delete-records|acls|sql|status|backup(?: [a-z]+)?|scrub|erase|users|schemas|storage (?:deleted|purge|restore(?= --topic))|get-offsets|get|put)\b(?!.*--(bootstrap-server|http|profile))",
+        r"\byeoul (topics|groups|configs(?= --alter| \w)|produce|consume|consumer-groups|lag|cache|delete-records|acls|sql|status|backup(?: [a-z]+)?|views(?! run)(?: [a-z]+)?|scrub|erase|users|schemas|storage (?:deleted|purge|restore(?= --topic))|get-offsets|get|put)\b(?!.*--(bootstrap-server|http|profile))",
         r"yeoul \1 --bootstrap-server 127.0.0.1:9092",
         "the next row",
     ),
@@ -45,6 +45,12 @@ REPLACEMENTS = [
         r"^(yeoul lake --location \S+/temporary)$",
         r"PROGRAM=lake BOOTSTRAP_SERVERS=127.0.0.1:{lake_port} another_terminal \1 --listen 127.0.0.1:{lake_port} --bootstrap-server 127.0.0.1:{port}",
         "later commands query it",
+    ),
+    (
+        r"^(yeoul views run \S+)(?: --metrics \S+)?$",
+        r"PROGRAM=views another_terminal \1 --metrics 127.0.0.1:0 --bootstrap-server 127.0.0.1:{port}"
+        "; until grep -q 'are current' ~/views.log; do kill -0 $(cat ~/views.pid); sleep 0.1; done",
+        "it runs until Ctrl-C",
     ),
     (r":8181\b", ":{lake_port}", "other suites run at the same time"),
     (r"^yeoul server --port 9192", "yeoul server --port {port}", "other suites run at the same time"),
@@ -136,6 +142,9 @@ yeoul topics --bootstrap-server 127.0.0.1:{port} --create --topic stock --partit
 --config cleanup.policy=compact --config yeoul.get.enable=true"""
 STOCK = NEW_STOCK + "\nprintf 'pen:11\\nink:3\\n' | kcat -P -b 127.0.0.1:{port} -t stock -K :"
 BASKET = """echo '{{"writes": [{{"key": "pen", "add": -2}}]}}' > basket.json"""
+SHOP = """
+echo 'create materialized view best_sellers as select carrier, count(*) as sold from shop.orders group by all' > shop.sql
+"""
 TRANSACTIONAL_ID = (
     "yeoul transactions --bootstrap-server 127.0.0.1:{port} forceTerminateTransaction --transactionalId orders-1"
 )
@@ -188,6 +197,8 @@ GIVEN = [
     (r"basket\.json", BASKET, "the file"),
     (r"count\.csv", "printf 'key,value\\nink,3\\n' > count.csv", "the file"),
     (r"^yeoul sql 'select carrier", JSON_TOPICS, "topics with JSON"),
+    (r"^yeoul views run", SHOP, "the file"),
+    (r"^yeoul views delete", "PROGRAM=views stop_broker", "no runner"),
     (r"^yeoul erase .*(--offset 42|--key customer-7)|where customer = 7", CUSTOMERS, "records to erase"),
     (r"^yeoul lake (drop|accept) --topic flights$", TABLES, "a table in both locations"),
     (r"^yeoul plan --bootstrap-server", WRITING, "traffic"),

@@ -112,7 +112,7 @@ class Terminal:
 
     def stop_servers(self):
         """Presses Ctrl-C in the other terminals. All files stay."""
-        for program in ["lake", "broker"]:
+        for program in ["views", "lake", "broker"]:
             subprocess.run(["stop_broker"], env={**self.environment, "PROGRAM": program})
 
     def __enter__(self):
