@@ -132,13 +132,14 @@ async fn totals(
 
     let is_same_topic = old.topic_id == input.leaders.topic_id;
     let is_truncated = is_same_topic && is_truncated(job.source(), input, &old.ends).await?;
+    let used = Words::of([view.query.as_str()]);
     let change = if query != view.digest() {
         Some("its query has changed")
     } else if !is_same_topic {
         Some("its input was created again")
     } else if is_truncated {
         Some("its input was truncated")
-    } else if !keeps_types(&shape, rows, view, is_erasing) {
+    } else if !is_erasing && !shape.keeps_types(rows, |name| used.has(name)) {
         Some("a column of its input has another type")
     } else {
         None
@@ -154,12 +155,6 @@ async fn totals(
     output.clear();
     let erased = erasures.iter().filter(|it| awaits(it, &view.name)).map(|it| i64::from(it.record_count)).sum();
     Ok((Tally::replace(old, if is_truncated { i64::MAX } else { erased }, input), change.is_none()))
-}
-
-/// At an erasure, the rows can lack the old columns.
-fn keeps_types(shape: &Shape, rows: &Rows, view: &View, is_erasing: bool) -> bool {
-    let used = Words::of([view.query.as_str()]);
-    is_erasing || shape.keeps_types(rows, |name| used.has(name))
 }
 
 /// Returns where the session begins to read an input, and what it must reach before its first step.

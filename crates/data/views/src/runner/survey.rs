@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use client::reading::{Lack, Remote, Snapshot, Source};
+use client::reading::{Lack, ReadError, Remote, Snapshot, Source};
 use client::{ClientError, ClientOptions, Cluster, REPORT_CLIENT_ID};
 use config::Overrides;
 use protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
@@ -78,22 +78,14 @@ impl Surveyor {
         let id = |name| topics.iter().find(|it| it.name.as_ref() == Some(name)).map_or(Uuid::ZERO, |it| it.topic_id);
         let view_ids = self.views.iter().map(id).collect();
 
-        let mut inputs = Vec::new();
-        for topic in self.inputs.clone() {
-            inputs.push(self.describe(&topic).await.map_err(|stop| stop.about_input(&topic))?);
-        }
-        Ok(Survey { time_ms, inputs, erasures, view_ids })
-    }
-
-    async fn describe(&mut self, topic: &str) -> Result<(Snapshot, Settings)> {
         let mut remote = Remote::new(&self.source);
-        let snapshot = Snapshot::take(&mut remote, topic, None).await?;
-        self.source = remote.cluster;
-        if !snapshot.is_confirmed {
-            return Err(Stop::Temporary(Lack::FormerLeader.to_string()));
+        let mut inputs = Vec::new();
+        for topic in &self.inputs {
+            inputs.push(describe(&mut remote, topic).await.map_err(|stop| stop.about_input(topic))?);
         }
-        let settings = settings(&mut self.source, topic).await?;
-        Ok((snapshot, settings.ok_or(client::reading::ReadError::Deleted)?))
+        // It has the open connections.
+        self.source = remote.cluster;
+        Ok(Survey { time_ms, inputs, erasures, view_ids })
     }
 
     /// Continues in a task of `tasks`, so that no step waits for a survey.
@@ -108,6 +100,14 @@ impl Surveyor {
         });
         surveys
     }
+}
+
+async fn describe(remote: &mut Remote, topic: &str) -> Result<(Snapshot, Settings)> {
+    let snapshot = Snapshot::take(remote, topic, None).await?;
+    if !snapshot.is_confirmed {
+        return Err(Stop::Temporary(Lack::FormerLeader.to_string()));
+    }
+    Ok((snapshot, settings(&mut remote.cluster, topic).await?.ok_or(ReadError::Deleted)?))
 }
 
 /// Returns `None` if the topic does not exist.

@@ -82,7 +82,7 @@ impl Tally {
         if old.records > 0 && (has_expired || old.topic_id != input.leaders.topic_id) {
             tally.loss = Some(Loss::Counted);
         }
-        tally.replaced = Some(Counted { records: old.records.saturating_sub(excused), ..old });
+        tally.replaced = Some(Counted { records: old.records - excused.min(old.records), ..old });
         tally
     }
 
@@ -167,6 +167,7 @@ mod tests {
         assert_eq!(loss_after(replace(0, 0), &[0, 1, 2, 5]), None);
         assert_eq!(loss_after(replace(0, 0), &[0, 2, 3]), Some(Loss::Counted));
         assert_eq!(loss_after(replace(1, 0), &[0, 2, 3]), None);
+        assert_eq!(loss_after(replace(i64::MAX, 0), &[0, 1, 2]), None);
         assert_eq!(replace(1, 1).loss, Some(Loss::Counted));
     }
 }
