@@ -239,7 +239,7 @@ fn docs_commands_md_lists_the_output_and_exit_codes_of_every_command() {
 #[test]
 fn each_flag_with_an_address_has_a_rule_for_the_login_of_a_profile() {
     let checked = ["bootstrap_server", "bootstrap_controller", "http", "schema_registry", "catalog"];
-    let without_login = ["from", "advertised_url"];
+    let without_login = ["from", "advertised_url", "source", "metrics"];
     for leaf in leaves().iter().filter(|leaf| leaf.has("profile")) {
         for flag in leaf.flags() {
             let id = flag.get_id().as_str();
