@@ -50,7 +50,7 @@ use crate::context::Console;
 pub use crate::locale::KOREAN_UNITS;
 use crate::routes::Routes;
 pub use crate::texts::in_korean;
-pub use crate::topics::{CurrentValue, HistoryRow};
+pub use crate::topics::{CurrentValue, HistoryRow, WatchedValues};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 

@@ -42,6 +42,13 @@ pub(crate) async fn identify(cx: &mut Context) -> Result<()> {
     Ok(())
 }
 
+/// Fails if the session, the password or the token of an admitted request has ended since.
+pub(crate) async fn confirm(cx: &Context) -> Result<()> {
+    let mut again = Context::new(cx.console().clone(), cx.head().clone(), *cx.peer());
+    identify(&mut again).await?;
+    if again.is_admitted() { Ok(()) } else { Err(login_needed(cx)) }
+}
+
 /// Returns the OAuth token of the request, if this broker accepts tokens.
 pub(crate) fn oauth_token(cx: &Context) -> Option<&str> {
     if !cx.inspector().accepts_tokens() {

@@ -11,6 +11,7 @@ use serde_json::{Map, Value, json};
 
 use crate::context::Context;
 use crate::error::{ErrorBody, Result};
+use crate::responses::EVENT_STREAM;
 use crate::routes::{Access, NoInput, Route, Routes, has_body, parameter_key};
 use crate::urls::API;
 
@@ -42,13 +43,19 @@ pub(crate) struct Description {
     status: StatusCode,
     input: Derive,
     output: Content,
+    /// The data of each event, if the operation can also send server-sent events.
+    events: Option<Derive>,
     /// The statuses of errors that a client must tell apart, with their meanings.
     failures: &'static [(u16, &'static str)],
 }
 
 impl Description {
     pub(crate) fn new<I: JsonSchema>(doc: Doc, status: StatusCode, output: Content) -> Description {
-        Description { doc, status, input: I::json_schema, output, failures: &[] }
+        Description { doc, status, input: I::json_schema, output, events: None, failures: &[] }
+    }
+
+    pub(crate) fn with_events<E: JsonSchema>(self) -> Description {
+        Description { events: Some(SchemaGenerator::subschema_for::<E>), ..self }
     }
 
     pub(crate) fn with_failures(self, failures: &'static [(u16, &'static str)]) -> Description {
@@ -125,10 +132,13 @@ fn document(routes: &Routes) -> Value {
 
 fn operation(route: &Route, description: &Description, input: Schema, outputs: &mut SchemaGenerator) -> Value {
     let as_json = |schema: Schema| json!({ "application/json": { "schema": schema } });
-    let output = match description.output {
+    let mut output = match description.output {
         Content::Json(derive) => as_json(derive(outputs)),
         Content::Other(media_type) => json!({ media_type: {} }),
     };
+    if let Some(derive) = description.events {
+        output[EVENT_STREAM] = json!({ "schema": derive(outputs) });
+    }
 
     let in_path = |key| json!({ "name": key, "in": "path", "required": true, "description": NAME_RULE, "schema": { "type": "string" } });
     let mut parameters: Vec<_> = route.path.split('/').filter_map(parameter_key).map(in_path).collect();

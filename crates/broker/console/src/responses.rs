@@ -7,6 +7,9 @@ use serde::Serialize;
 
 use crate::urls::Url;
 
+/// The media type of server-sent events.
+pub(crate) const EVENT_STREAM: &str = "text/event-stream";
+
 /// Returns a response with a body.
 pub(crate) fn response(status: StatusCode, media_type: &str, body: impl Into<Body>) -> Response {
     let mut response = Response::new(body.into());

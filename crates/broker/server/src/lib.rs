@@ -51,7 +51,8 @@ pub use lookups::puts::json::{Put, RefusedPut, WrittenPut, add_idempotency_key, 
 pub use lookups::puts::validate_put;
 pub use lookups::{
     AwaitedSchema, Change, Doubt, EncodedKey, Gap, History, KeyDecoder, KeyText, LOOKUP_KEYS_MAX, ListedTopic, Listing,
-    OwnRegistry, Selection, ValueList, expiry_settings, has_puts, is_large_record, view_age_max_ms,
+    OwnRegistry, Selection, ValueList, Watch, WatchEvent, Watcher, expiry_settings, has_puts, is_large_record,
+    view_age_max_ms,
 };
 pub use node::listeners::BindError;
 pub use node::loggers::Loggers;

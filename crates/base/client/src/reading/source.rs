@@ -1,5 +1,6 @@
 //! The way to the leaders of a topic.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use protocol::messages::GetValueRequest;
@@ -9,7 +10,7 @@ use tokio::time::{Instant, sleep};
 use super::{RETRY_PAUSE, ReadError};
 use crate::cluster::partitions;
 use crate::error::check;
-use crate::{ClientError, Cluster, Partition, REPORT_CLIENT_ID};
+use crate::{ClientError, Cluster, Connection, Partition, REPORT_CLIENT_ID};
 
 /// The last version of Fetch that names topics. ListOffsets has no later version.
 const VERSION_MAX: i16 = 12;
@@ -47,6 +48,11 @@ pub trait Source {
 
     /// Returns for how long a reading repeats a request that has this temporary error.
     fn patience(&self, error: &ClientError) -> Duration;
+
+    /// Returns false if it knows without a request that a topic has no erasure after this time.
+    fn may_have_erasure(&self, _topic_id: Uuid, _after_ms: i64) -> bool {
+        true
+    }
 }
 
 pub(super) async fn send<R: Request>(
@@ -66,12 +72,14 @@ pub struct Remote {
     /// The client that sends the requests.
     pub cluster: Cluster,
     is_confirmed: Option<bool>,
+    /// The connections for Yeoul's own APIs, by broker.
+    private: BTreeMap<i32, Connection>,
 }
 
 impl Remote {
     /// Shares the connections of a client.
     pub fn new(cluster: &Cluster) -> Remote {
-        Remote { cluster: cluster.share_connections(), is_confirmed: None }
+        Remote { cluster: cluster.share_connections(), is_confirmed: None, private: BTreeMap::new() }
     }
 }
 
@@ -110,11 +118,20 @@ impl Source for Remote {
     async fn send<R: Request>(&mut self, leader: i32, request: &R) -> Result<R::Response, ClientError> {
         let limit = self.cluster.limit(self.cluster.retry_deadline());
         let connection = self.cluster.node(leader).await?;
-        // A broker lists Yeoul's own APIs only for this client id.
-        if R::API_KEY.is_private() {
-            return connection.open_as(REPORT_CLIENT_ID).await?.call_within(request, VERSION_MAX, limit).await;
+        if !R::API_KEY.is_private() {
+            return connection.call_within(request, VERSION_MAX, limit).await;
         }
-        connection.call_within(request, VERSION_MAX, limit).await
+
+        // A broker lists Yeoul's own APIs only for this client id.
+        let private = match self.private.remove(&leader) {
+            Some(kept) => kept,
+            None => connection.open_as(REPORT_CLIENT_ID).await?,
+        };
+        let response = private.call_within(request, VERSION_MAX, limit).await;
+        if matches!(response, Ok(_) | Err(ClientError::UnsupportedApi(_))) {
+            self.private.insert(leader, private);
+        }
+        response
     }
 
     fn patience(&self, _: &ClientError) -> Duration {

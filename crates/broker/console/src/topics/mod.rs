@@ -23,7 +23,7 @@ mod view;
 pub(crate) use create::{create_with_defaults, until_published};
 pub(crate) use header::{Header, TopicTab, header, is_compacted, page, still_page};
 pub(crate) use leaders::{check, send};
-pub use messages::{CurrentValue, HistoryRow};
+pub use messages::{CurrentValue, HistoryRow, WatchedValues};
 pub(crate) use messages::{
     MESSAGE_BYTES_MAX, Reach, Searchers, indented_within, is_internal, message_card, read_lines,
 };

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use client::reading::{Lack, Leaders, ReadError, Source};
 use client::{ClientError, Partition};
-use protocol::{ErrorCode, Request};
+use protocol::{ErrorCode, Request, Uuid};
 
 use super::leaders::{Failure, reasons, unavailable};
 use super::messages::FETCH_TIMEOUT;
@@ -42,6 +42,11 @@ impl Source for Context {
     fn patience(&self, error: &ClientError) -> Duration {
         // A quota or the store delays the records. The time limit of the page ends these attempts.
         if error.code() == Some(ErrorCode::OffsetNotAvailable) { Duration::MAX } else { LEADER_PATIENCE }
+    }
+
+    fn may_have_erasure(&self, topic_id: Uuid, after_ms: i64) -> bool {
+        let image = self.inspector().image();
+        image.erasures.iter().any(|it| it.request.topic_id == topic_id && it.request.time_ms > after_ms)
     }
 }
 

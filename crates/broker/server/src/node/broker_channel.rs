@@ -25,6 +25,8 @@ pub(crate) const OTHER_VERSION: &str = "runs Apache Kafka or another version of 
 const CONNECTIONS_MAX: usize = 64;
 /// The same limit for most of Yeoul's own requests.
 const OWN_CONNECTIONS_MAX: usize = 8;
+/// The watches over HTTP on one broker. Each can have a fetch that waits at another broker.
+pub(crate) const WATCHES_MAX: usize = 480;
 /// The time for a request, with the wait for a connection.
 /// Clients wait 30 seconds by default, and must receive an error before that.
 const TIMEOUT: Duration = Duration::from_secs(25);
@@ -51,6 +53,7 @@ fn new_pool(key: ApiKey) -> ConnectionPool {
         ApiKey::FIND_VALUES | ApiKey::FORWARD_PUT => own(CONNECTIONS_MAX),
         // These responses have all offsets of a broker, which only `yeoul.state.groups.bytes.max` limits.
         ApiKey::TAKE_POINT | ApiKey::TAKE_READING => own(OWN_CONNECTIONS_MAX).with_response_limit(i32::MAX as usize),
+        ApiKey::RUN_AS_VIEWER => own(OWN_CONNECTIONS_MAX + WATCHES_MAX),
         _ if key.is_between_nodes() => own(OWN_CONNECTIONS_MAX),
         _ => ConnectionPool::new(Route::InterBroker, CONNECTIONS_MAX),
     }

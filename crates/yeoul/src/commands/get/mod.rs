@@ -1,6 +1,8 @@
-//! `yeoul get`: prints the current value of one key, of several keys, or of all keys. It also prints their past.
+//! `yeoul get`: prints the current value of one key, of several keys, or of all keys. It also prints their past,
+//! or watches them.
 
 mod history;
+mod watch;
 
 use std::io::Write;
 
@@ -15,7 +17,7 @@ use formats::remote::Client;
 use protocol::ErrorCode;
 use protocol::messages::{GetValueRequest, GetValueResponse, KeyForm, ValueRecord};
 use sandbox::FieldJson;
-use server::{LOOKUP_KEYS_MAX, Selection};
+use server::{LOOKUP_KEYS_MAX, Selection, ValueList};
 use text::{escaped, shell_word};
 use yeoul_tools::connection::{Brokers, Settings, block_on};
 use yeoul_tools::schema_registry::RegistryFlag;
@@ -53,6 +55,9 @@ pub struct GetArgs {
     /// List only the keys that start with this text
     #[arg(long, value_name = "TEXT", conflicts_with_all = ["keys", "key_flag", "key_hex"])]
     prefix: Option<String>,
+    /// Print the current values, and then each committed change, until Ctrl-C
+    #[arg(long, conflicts_with_all = ["history", "at", "partial", "wait_ms"])]
+    watch: bool,
     /// Print each record of one key: its time, change, value, reason, user and put; it scans the topic
     #[arg(long, conflicts_with_all = ["prefix", "at"])]
     history: bool,
@@ -108,7 +113,12 @@ impl GetArgs {
 
     /// Whether the leaders' indexes answer, instead of a read of the topic.
     fn looks_up(&self, keys: &[Bytes]) -> bool {
-        !keys.is_empty() && !self.history && self.at.is_none()
+        !keys.is_empty() && !self.history && self.at.is_none() && !self.watch
+    }
+
+    fn selection(&self, keys: &[Bytes]) -> Selection {
+        let prefix = self.prefix.clone().unwrap_or_default();
+        Selection { prefix, keys: keys.to_vec(), at_ms: self.at, accepts_stale: self.stale }
     }
 }
 
@@ -136,6 +146,9 @@ pub fn run(args: &GetArgs) -> Result<(), Failure> {
         {
             return Err(Failure::Failed(explain(error, args, &mut cluster).await));
         }
+        if args.watch {
+            return watch::run(args, &cluster, &registry, &keys).await;
+        }
         if args.history {
             let key =
                 args.key_hex.as_deref().map_or_else(|| String::from_utf8_lossy(&keys[0]).into(), columns::key::escape);
@@ -145,7 +158,7 @@ pub fn run(args: &GetArgs) -> Result<(), Failure> {
         let rows = if args.looks_up(&keys) {
             look_up(args, &mut cluster, &keys).await?
         } else {
-            list(args, &cluster, &registry, &keys).await?
+            list(args, &cluster, &registry, args.selection(&keys)).await?.rows
         };
         if keys.is_empty() {
             return printer.print_rows(rows).await;
@@ -222,21 +235,20 @@ fn found(answer: &GetValueResponse) -> Option<&ValueRecord> {
 }
 
 /// Reads the topic, and says what the list can lack.
-async fn list(args: &GetArgs, cluster: &Cluster, registry: &Client, keys: &[Bytes]) -> Result<Vec<Row>, Failure> {
+async fn list(
+    args: &GetArgs,
+    cluster: &Cluster,
+    registry: &Client,
+    selection: Selection,
+) -> Result<ValueList, Failure> {
     let topic = &args.topic;
-    let selection = Selection {
-        prefix: args.prefix.clone().unwrap_or_default(),
-        keys: keys.to_vec(),
-        at_ms: args.at,
-        accepts_stale: args.stale,
-    };
+    let verb = if selection.keys.is_empty() { "list" } else { "read" };
     let tolerance = Tolerance { former_leader: args.partial, ..Tolerance::default() };
     let read = async {
         let mut source = Remote::new(cluster);
         let snapshot = Snapshot::take(&mut source, topic, None).await.map_err(Failure::failed)?;
         current_values::read(&mut source, registry, &snapshot, selection, tolerance, "Select fewer with --prefix").await
     };
-    let verb = if keys.is_empty() { "list" } else { "read" };
     let failed =
         |failure: Failure| Failure::Failed(format!("Cannot {verb} the topic `{topic}`: {}", failure.into_reason()));
     let (list, lacks) = waiting(format!("reading {topic}"), read).await.map_err(failed)?;
@@ -247,7 +259,7 @@ async fn list(args: &GetArgs, cluster: &Cluster, registry: &Client, keys: &[Byte
     if list.omits_erased {
         say(format_args!("Warning: records from before that time are gone. The list omits the keys of each erasure."));
     }
-    Ok(list.rows)
+    Ok(list)
 }
 
 /// A lookup accepts the escapes of bytes, but not those of characters, such as `\n`.

@@ -21,7 +21,7 @@ const TRANSACTIONAL: i16 = 0x10;
 /// The current value of a key.
 #[derive(Serialize, JsonSchema)]
 pub struct CurrentValue {
-    /// Whether the key has a value. Only then does the answer have the fields of its message.
+    /// Whether the key has a value. Only then does the answer have the fields of its message, except in a watch.
     found: bool,
     /// Whether an undecided transaction has written the key. The answer is then the last committed state.
     pending: bool,
@@ -38,6 +38,13 @@ impl CurrentValue {
     /// Takes a response without an error, and the decoded key and value of its record.
     pub fn new(response: GetValueResponse, fields: [FieldJson; 2]) -> CurrentValue {
         let record = response.record.filter(|record| record.value.is_some());
+        CurrentValue::of_change(GetValueResponse { record, ..response }, fields)
+    }
+
+    /// Like [`CurrentValue::new`], but a tombstone keeps the fields of its message.
+    pub fn of_change(response: GetValueResponse, fields: [FieldJson; 2]) -> CurrentValue {
+        let record = response.record;
+        let found = record.as_ref().is_some_and(|record| record.value.is_some());
         let mut message = record.as_ref().map(|record| Message::from(message_of(record, fields)));
 
         // A `long` or a `double` can resemble a schema id or a text.
@@ -48,13 +55,7 @@ impl CurrentValue {
         }
 
         let as_of_ms = Some(response.as_of_ms).filter(|ms| *ms >= 0);
-        CurrentValue {
-            found: message.is_some(),
-            pending: response.pending,
-            conflicts: response.conflicts,
-            as_of_ms,
-            message,
-        }
+        CurrentValue { found, pending: response.pending, conflicts: response.conflicts, as_of_ms, message }
     }
 }
 

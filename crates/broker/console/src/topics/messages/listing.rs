@@ -181,7 +181,7 @@ fn command(cx: &Context, Selection { prefix, keys, at_ms, accepts_stale }: &Sele
     keys.iter().fold(command.flag(cx.name()), |command, key| command.flag(key))
 }
 
-fn failed(cx: &Context, reason: &str) -> Error {
+pub(super) fn failed(cx: &Context, reason: &str) -> Error {
     Error::unavailable(t!(cx, "The current values are unknown: {reason}.", reason = reason))
 }
 

@@ -18,6 +18,7 @@ mod scan;
 mod searchers;
 mod value;
 mod value_list;
+mod watch;
 
 use std::sync::Arc;
 
@@ -39,6 +40,7 @@ use self::reading::{Position, Selection, Summary};
 pub(super) use self::rows::table_of_one;
 use self::scan::Direction;
 pub(crate) use self::searchers::Searchers;
+pub use self::watch::WatchedValues;
 use super::header::{find, parse_offset, parse_partition, parse_time};
 use super::leaders::reasons;
 use crate::prelude::*;

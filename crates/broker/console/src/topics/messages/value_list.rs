@@ -1,18 +1,18 @@
 //! The current values of all keys: the tab, and its operation in the API.
 
 use bytes::Bytes;
-use protocol::messages::{GetValueRequest, KeyForm};
+use protocol::messages::{GetValueRequest, GetValueResponse, KeyForm};
 use server::{Selection, ValueList};
 
 use super::answer::message_of;
 use super::found::FoundMessage;
 use super::listing::{LIST_BYTES_MAX, list, time_of, too_large};
 use super::value::{check_separators, failure, frames_of, is_query_utf8};
-use super::{CurrentValue, HTML_PAGE_BYTES, LIMIT, rows};
+use super::{CurrentValue, HTML_PAGE_BYTES, LIMIT, rows, watch};
 use crate::openapi::{Content, Description};
 use crate::prelude::*;
 use crate::responses::json;
-use crate::schemas::{Decoding, decode_for};
+use crate::schemas::{Decoding, FieldJson, decode_for};
 use crate::topics::header::{TopicTab, header, parse_time, still_page};
 use crate::topics::leaders::error_of;
 use crate::topics::put::has_puts;
@@ -22,11 +22,11 @@ const PATH: &str = "/topics/{name}/values";
 const LINKED_KEY_BYTES_MAX: usize = 1024;
 
 const FAILURES: &[(u16, &str)] = &[
-    (400, "A parameter has no value, or is not UTF-8. `at` is no time, or `key` comes with `prefix`."),
+    (400, "A parameter has no value, or is not UTF-8. `at` is no time, or two parameters conflict."),
     (401, "The login is missing or wrong."),
     (403, "The user lacks the permission Read for the topic."),
     (404, "The topic does not exist. An empty list has status 200."),
-    (409, "The topic lacks `yeoul.get.enable=true` for `key`, or puts for `at`."),
+    (409, "The topic lacks `yeoul.get.enable=true` for `key`, puts for `at`, or a single partition for `watch`."),
     (410, "A value at `at` is unknown, because compaction, an erasure or a deletion can have removed it."),
     (429, "The user already runs a search or a list, or the broker runs two."),
     (503, "The broker has no complete list within 10 seconds and 8 MiB, unlike `command`, or a view is too old."),
@@ -38,7 +38,7 @@ pub(super) fn routes(routes: &mut Routes) {
     let doc = Doc("listValues", "Lists the current value of each key, or of the given keys.");
     let description = Description::new::<Query>(doc, StatusCode::OK, Content::json::<CurrentValues>());
     let route = routes.download(PATH, doc, "application/json", answer);
-    route.description = Some(description.with_failures(FAILURES));
+    route.description = Some(description.with_failures(FAILURES).with_events::<watch::WatchedValues>());
 }
 
 #[derive(Default, JsonSchema)]
@@ -53,15 +53,19 @@ struct Query {
     /// Accepts the rows of a view that is older than its `yeoul.view.age.max.ms`.
     #[serde(default)]
     stale: bool,
+    /// Sends server-sent events: `reset` with all values, `change`, and `failure` with an error. The stream ends after
+    /// 55 seconds. The header `Last-Event-ID` continues it on any broker.
+    #[serde(default)]
+    watch: bool,
 }
 
 impl Query {
     /// The parser of other queries refuses a repeated parameter.
     fn read(cx: &Context) -> Result<Query> {
-        let Form { prefix, at, stale, .. } = cx.query()?;
+        let Form { prefix, at, stale, watch, .. } = cx.query()?;
         let pairs: Vec<(String, String)> = cx.query()?;
         let key = pairs.into_iter().filter(|(name, _)| name == "key").map(|(_, key)| key).collect();
-        Ok(Query { prefix, key, at, stale })
+        Ok(Query { prefix, key, at, stale, watch })
     }
 }
 
@@ -93,16 +97,11 @@ async fn answer(cx: Context, _: NoInput) -> Result<Response> {
 
     let at_ms = query.at.map(|text| parse_time(&cx, Some(&text)).map_err(|error| error.field("at"))).transpose()?;
     let keys = Vec::from_iter(query.key.into_iter().map(Bytes::from));
-    match &keys[..] {
+    let selection = Selection { prefix: query.prefix.unwrap_or_default(), keys, at_ms, accepts_stale: query.stale };
+    match &selection.keys[..] {
+        _ if query.watch => watch::answer(&cx, selection).await,
         [key, further @ ..] if at_ms.is_none() => look_up(&cx, key, further, query.stale).await,
-        _ => {
-            list(
-                &cx,
-                Selection { prefix: query.prefix.unwrap_or_default(), keys, at_ms, accepts_stale: query.stale },
-                as_json,
-            )
-            .await
-        }
+        _ => list(&cx, selection, as_json).await,
     }
 }
 
@@ -127,11 +126,25 @@ fn as_json(cx: &Context, decoding: &mut Decoding, listed: ValueList) -> Result<R
     let of_lookup = listed.rows.first().map(|(_, answer)| answer.as_of_ms).filter(|ms| *ms >= 0);
     let as_of_ms = listed.progress.and_then(|progress| progress.as_of_ms).or(of_lookup);
 
+    let values = values_of(cx, decoding, listed.rows, CurrentValue::new)?;
+    Ok(json(
+        StatusCode::OK,
+        &CurrentValues { values, pending: listed.pending, omits_erased: listed.omits_erased, as_of_ms },
+    ))
+}
+
+/// Decodes the rows, within the limit of a list. Blocks.
+pub(super) fn values_of(
+    cx: &Context,
+    decoding: &mut Decoding,
+    rows: Vec<(Bytes, GetValueResponse)>,
+    present: fn(GetValueResponse, [FieldJson; 2]) -> CurrentValue,
+) -> Result<Vec<CurrentValue>> {
     let mut values = Vec::new();
     let mut bytes = 0;
-    for (_, answer) in listed.rows {
+    for (_, answer) in rows {
         let fields = decoding.json(&frames_of(answer.record.as_ref()));
-        let value = CurrentValue::new(answer, fields);
+        let value = present(answer, fields);
 
         // A decoded value can be many times as large as its record.
         bytes += serde_json::to_vec(&value).map_or(0, |text| text.len());
@@ -140,10 +153,7 @@ fn as_json(cx: &Context, decoding: &mut Decoding, listed: ValueList) -> Result<R
         }
         values.push(value);
     }
-    Ok(json(
-        StatusCode::OK,
-        &CurrentValues { values, pending: listed.pending, omits_erased: listed.omits_erased, as_of_ms },
-    ))
+    Ok(values)
 }
 
 #[derive(Deserialize)]
@@ -152,6 +162,8 @@ struct Form {
     at: Option<String>,
     #[serde(default)]
     stale: bool,
+    #[serde(default)]
+    watch: bool,
     /// The number of the first row.
     from: Option<usize>,
 }

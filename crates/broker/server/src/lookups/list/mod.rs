@@ -6,12 +6,13 @@
 //!
 //! In a view or a topic with puts, step 1 reads only the records that the leader names (`live`). With puts, it can also
 //! read those up to a past time (`moment`). `history` collects all records of one key instead.
-//! Both can meet `gaps`.
+//! Both can meet `gaps`. `watch` continues a list with its changes.
 
 mod gaps;
 mod history;
 pub(super) mod live;
 mod moment;
+mod watch;
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -38,6 +39,7 @@ pub use self::history::{Change, History};
 use self::live::LiveOffsets;
 pub use self::moment::Doubt;
 use self::moment::Moment;
+pub use self::watch::{Watch, WatchEvent, Watcher};
 use super::keys::EncodedKey;
 use super::replica_index::{Outcome, checked_size, copy_of};
 
@@ -132,14 +134,10 @@ impl Listing {
     pub fn new(
         topic: ListedTopic,
         snapshot: &Snapshot,
-        mut selection: Selection,
+        selection: Selection,
         bytes_max: usize,
         now_ms: i64,
     ) -> Listing {
-        let mut reader = Reader::default();
-        for key in &mut selection.keys {
-            *key = reader.normal_key(key).into_owned().into();
-        }
         let start = snapshot.extents.values().map(|extent| extent.start).max().unwrap_or(0);
         let method = match selection.at_ms {
             Some(at_ms) => Method::Past(Moment::new(at_ms, gaps::compacted_until_ms(&topic.settings, now_ms), start)),
@@ -148,7 +146,7 @@ impl Listing {
 
         let expiry_ms = (now_ms - CLEANING_MS_MAX).saturating_add(topic.delete_retention_ms);
         let keeps_tombstones = topic.partition_count > 1 || !selection.keys.is_empty();
-        let collector = Collector { selection, reader, keeps_tombstones, bytes_max, ..Collector::default() };
+        let collector = Collector { keeps_tombstones, ..Collector::new(selection, bytes_max) };
         Listing {
             topic,
             method,
@@ -438,14 +436,17 @@ impl Scan {
             if let Some(offsets) = &mut self.unconfirmed {
                 offsets.remove(&offset);
             } else if is_wanted && let Some(key) = collector.select(&record) {
-                // The collector has the key beside the record.
-                let key_bytes = 2 * record.key.map_or(0, <[u8]>::len);
-                let bytes = RECORD_OVERHEAD_BYTES + key_bytes + checked_size(&record, offset)?;
+                let bytes = kept_bytes(&record, offset)?;
                 collector.add(key, copy_of(&record, &header, batch.partition, offset), bytes)?;
             }
         }
         Ok(())
     }
+}
+
+/// Returns the memory of a record with the normal form of its key.
+fn kept_bytes(record: &RecordRef<'_>, offset: i64) -> Outcome<usize> {
+    Ok(RECORD_OVERHEAD_BYTES + 2 * record.key.map_or(0, <[u8]>::len) + checked_size(record, offset)?)
 }
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -454,6 +455,19 @@ enum StoredKey {
     Plain(Vec<u8>),
     /// It is decoded after the read, so a key with many records needs the decoder only once.
     Encoded(EncodedKey),
+}
+
+impl StoredKey {
+    /// An encoded key takes the next one of the decoded `texts`.
+    fn into_normal(self, reader: &mut Reader, texts: &mut impl Iterator<Item = Option<String>>) -> Vec<u8> {
+        match self {
+            StoredKey::Plain(key) => key,
+            StoredKey::Encoded(key) => {
+                let text = texts.next().flatten().map_or(key.bytes, String::into_bytes);
+                reader.normal_key(&text).into_owned()
+            }
+        }
+    }
 }
 
 /// Keeps the last record of each key in each partition.
@@ -472,6 +486,14 @@ struct Collector {
 }
 
 impl Collector {
+    fn new(mut selection: Selection, bytes_max: usize) -> Collector {
+        let mut reader = Reader::default();
+        for key in &mut selection.keys {
+            *key = reader.normal_key(key).into_owned().into();
+        }
+        Collector { selection, reader, bytes_max, ..Collector::default() }
+    }
+
     /// Returns the key of a record, if the selection can have it. Counts the records without a key, and notes the
     /// progress of a view.
     fn select(&mut self, record: &RecordRef<'_>) -> Option<StoredKey> {
@@ -518,13 +540,7 @@ impl Collector {
         let mut texts = texts.into_iter();
         let mut keys: BTreeMap<Vec<u8>, Vec<ValueRecord>> = BTreeMap::new();
         for ((_, stored), (record, _)) in self.records {
-            let key = match stored {
-                StoredKey::Plain(key) => key,
-                StoredKey::Encoded(key) => {
-                    let text = texts.next().flatten().map_or(key.bytes, String::into_bytes);
-                    self.reader.normal_key(&text).into_owned()
-                }
-            };
+            let key = stored.into_normal(&mut self.reader, &mut texts);
             if self.selection.has(&key) {
                 keys.entry(key).or_insert_with(|| Vec::with_capacity(1)).push(record);
             }

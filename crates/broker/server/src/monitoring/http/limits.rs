@@ -22,6 +22,7 @@ use tokio::sync::Semaphore;
 
 use super::serve::holding;
 use crate::monitoring::inspection::{CLIENT_ID, HttpPeer, Viewer};
+use crate::node::broker_channel::WATCHES_MAX;
 use crate::node::long_work::in_turns;
 use crate::security::client_state::holder;
 use crate::security::shares::{Lease, Shares};
@@ -48,6 +49,8 @@ const CHUNK_BYTES: usize = 64 << 10;
 const LOOKUPS: StateLimit = StateLimit { bytes_max: 160 << 20, holder_percent: 70 };
 /// The same places before the login. An address gets more than a principal, because it can be the proxy of many.
 const LOOKUPS_BY_ADDRESS: StateLimit = StateLimit { holder_percent: 90, ..LOOKUPS };
+/// The places of watches, and their largest events.
+const WATCHES: StateLimit = StateLimit { bytes_max: 128 << 20, holder_percent: 70 };
 
 struct Console {
     routes: TowerToHyperService<Router>,
@@ -59,7 +62,12 @@ struct Console {
     turns: Semaphore,
     lookups: Shares,
     lookups_by_address: Shares,
+    watches: Shares,
 }
+
+/// An extension of a response that streams events to this viewer.
+#[derive(Clone)]
+pub struct Watched(pub Viewer);
 
 /// An extension of the request of each lookup and put. Only its handler knows the principal whose share it uses.
 #[derive(Clone)]
@@ -117,6 +125,7 @@ pub(super) fn with_console(routes: Router, console: Router, connections_max: usi
         turns,
         lookups: Shares::new(LOOKUPS, connections_max - RESERVED_CONNECTIONS),
         lookups_by_address: Shares::new(LOOKUPS_BY_ADDRESS, connections_max - RESERVED_CONNECTIONS),
+        watches: Shares::new(WATCHES, WATCHES_MAX.min((connections_max - RESERVED_CONNECTIONS) / 2)),
     });
     routes.fallback_service(Router::new().fallback(respond).with_state(console))
 }
@@ -138,8 +147,29 @@ async fn respond(State(console): State<Arc<Console>>, request: Request) -> Respo
     }
 
     let is_read = request.method().is_safe();
-    let Ok(response) = in_turns(console.routes.call(request.map(limited)), &console.turns).await;
+    let Ok(mut response) = in_turns(console.routes.call(request.map(limited)), &console.turns).await;
+    if let Some(Watched(viewer)) = response.extensions_mut().remove() {
+        return watch(&console, &viewer, response);
+    }
     holding(counted(response, &console.unsent, COUNTED_BYTES_MIN, is_read), place)
+}
+
+/// A watch stays open, so it leaves the few places of pages. It takes one of the connections of lookups.
+fn watch(console: &Console, viewer: &Viewer, response: Response) -> Response {
+    let address = viewer.address.ip();
+    let of_address = console.lookups_by_address.admit(address.to_string().into());
+    let of_principal = console.watches.admit(holder(&viewer.principal, address, CLIENT_ID));
+    let Some((of_address, mut of_principal)) = of_address.zip(of_principal) else {
+        return refusal(
+            StatusCode::SERVICE_UNAVAILABLE,
+            "The broker has too many watches. Close some, or use another.",
+        );
+    };
+
+    // An event without room ends the stream. The client then connects again.
+    let fits = move |event: &Bytes| ready(Ok::<_, axum::Error>(of_principal.grow_to(event.len())));
+    let counted = response.map(|body| Body::from_stream(body.into_data_stream().try_take_while(fits)));
+    holding(counted, of_address)
 }
 
 /// A comma marks a name that the console has to search for.

@@ -18,7 +18,7 @@ mod routes;
 mod serve;
 mod start;
 
-pub use limits::{BODY_BYTES_MAX, BODY_TIMEOUT, LookupPlace};
+pub use limits::{BODY_BYTES_MAX, BODY_TIMEOUT, LookupPlace, Watched};
 pub(crate) use serve::HttpListener;
 pub(crate) use start::start;
 pub use start::{Console, DEFAULT_PORT, configured_address, url};

@@ -1,0 +1,285 @@
+//! Gives the current values of a topic, and then each committed change.
+//!
+//! 1. Begin a [`Following`] at the end of the topic, and then list the values.
+//! 2. The list has a later moment than that end, and does not tell which. So the first event also includes the changes
+//!    until the end that the topic has after the list.
+//! 3. Each further change is an event. After an interruption, begin again.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use client::reading::{Batch, Following, Interruption, ReadError, Snapshot, Source};
+use protocol::ledger::is_reserved_key;
+use protocol::messages::{GetValueResponse, ValueRecord};
+use protocol::records::{RecordRefs, open_batch};
+use protocol::view::Progress;
+
+use super::{Collector, Selection, StoredKey, ValueList, kept_bytes};
+use crate::lookups::replica_index::{Outcome, copy_of};
+use crate::node::long_work::{LARGE_REQUEST_BYTES, run_blocking};
+
+/// What the command and the console do each in their own way.
+pub trait Watcher {
+    /// The reason why a watch ends.
+    type Error;
+    /// The way to the topic's leaders.
+    type Source: Source;
+
+    /// Returns the source of the topic's records.
+    fn source(&mut self) -> &mut Self::Source;
+
+    /// Lists the current values. It fails for an old view, unless the selection accepts that.
+    fn list(&mut self, selection: Selection) -> impl Future<Output = Result<ValueList, Self::Error>>;
+
+    /// Decodes the keys of these records, as for [`Listing::finish`](super::Listing::finish).
+    fn key_texts(
+        &mut self,
+        records: Vec<ValueRecord>,
+    ) -> impl Future<Output = Result<Vec<Option<String>>, Self::Error>>;
+
+    /// Returns the highest age of the topic, if it is a view.
+    fn age_max_ms(&mut self) -> impl Future<Output = Result<Option<i64>, Self::Error>>;
+
+    /// Returns the time in milliseconds since 1970.
+    fn now_ms(&self) -> i64;
+
+    /// Explains why the topic is unreadable.
+    fn unread(&self, error: ReadError) -> Self::Error;
+}
+
+/// All values, or one change.
+#[derive(Debug)]
+pub struct WatchEvent {
+    /// Whether the rows are all values, and replace the earlier ones.
+    pub is_reset: bool,
+    /// The rows of a list, or the records and tombstones of a change in their order. An idle topic gives none.
+    pub rows: Vec<(Bytes, GetValueResponse)>,
+    /// The time of a view's rows.
+    pub as_of_ms: Option<i64>,
+}
+
+/// A watch in progress.
+pub struct Watch<W> {
+    watcher: W,
+    topic: String,
+    /// It only selects the keys, and keeps no records.
+    keys: Collector,
+    /// `None` if the next event is a reset.
+    following: Option<Following>,
+    as_of_ms: Option<i64>,
+    age_max_ms: Option<i64>,
+    /// With several partitions, the timestamp and the partition of each key's last row.
+    winners: BTreeMap<Bytes, (i64, i32)>,
+}
+
+/// Why a watch has no change.
+enum Stop<E> {
+    Reset,
+    Failed(E),
+}
+
+impl<W: Watcher> Watch<W> {
+    /// A change that needs more memory than `bytes_max` becomes a reset.
+    pub fn new(watcher: W, topic: &str, selection: Selection, bytes_max: usize) -> Watch<W> {
+        Watch {
+            watcher,
+            topic: topic.to_owned(),
+            keys: Collector::new(selection, bytes_max),
+            following: None,
+            as_of_ms: None,
+            age_max_ms: None,
+            winners: BTreeMap::new(),
+        }
+    }
+
+    /// Returns the text for [`Watch::resume`], in a topic with one partition.
+    pub fn id(&self) -> Option<String> {
+        let following = self.following.as_ref().filter(|it| it.partition_count() == 1)?;
+        Some(format!("{following}.{}", self.as_of_ms.unwrap_or(0)))
+    }
+
+    /// Continues after the event with this id. Any other text leads to a reset.
+    ///
+    /// # Errors
+    /// Those of the watcher.
+    pub async fn resume(&mut self, id: &str) -> Result<(), W::Error> {
+        let (place, as_of_ms) = id.rsplit_once('.').unwrap_or_default();
+        self.following = Following::resume(&self.topic, place);
+        self.as_of_ms = as_of_ms.parse().ok().filter(|ms| *ms > 0);
+        self.age_max_ms = self.watcher.age_max_ms().await?;
+        Ok(())
+    }
+
+    /// Makes the next event a reset.
+    pub fn reset(&mut self) {
+        self.following = None;
+    }
+
+    /// Returns the next event. It waits about a second for a change.
+    ///
+    /// # Errors
+    /// Those of the watcher. They end the watch.
+    pub async fn next(&mut self) -> Result<WatchEvent, W::Error> {
+        loop {
+            let is_reset = self.following.is_none();
+            let mut following = match self.following.take() {
+                Some(following) => following,
+                None => {
+                    let begun = Following::begin(self.watcher.source(), &self.topic).await;
+                    begun.map_err(|error| self.watcher.unread(error))?
+                }
+            };
+
+            let rows = if is_reset { self.all(&mut following).await } else { self.change(&mut following).await };
+            match rows {
+                Ok(records) => {
+                    self.following = Some(following);
+                    let as_of_ms = self.as_of_ms.unwrap_or(-1);
+                    let answer = |record| GetValueResponse { record: Some(record), as_of_ms, ..Default::default() };
+                    let rows = records.into_iter().map(|(key, record)| (key, answer(record))).collect();
+                    return Ok(WatchEvent { is_reset, rows, as_of_ms: self.as_of_ms });
+                }
+                Err(Stop::Reset) => {}
+                Err(Stop::Failed(error)) => return Err(error),
+            }
+        }
+    }
+
+    async fn all(&mut self, following: &mut Following) -> Result<Vec<(Bytes, ValueRecord)>, Stop<W::Error>> {
+        self.age_max_ms = self.watcher.age_max_ms().await.map_err(Stop::Failed)?;
+        let list = self.watcher.list(as_prefix(&self.keys.selection)).await.map_err(Stop::Failed)?;
+        self.as_of_ms = list.progress.and_then(|progress| progress.as_of_ms);
+
+        self.winners.clear();
+        let mut values = BTreeMap::new();
+        for (key, answer) in list.rows {
+            if let Some(record) = answer.record
+                && self.admits(following, &key, &record)
+            {
+                values.insert(key, record);
+            }
+        }
+
+        let end = Snapshot::take(self.watcher.source(), &self.topic, None).await;
+        let end = end.map_err(|error| Stop::Failed(self.watcher.unread(error)))?;
+        while !following.has_fetched(&end) {
+            self.fetch(following).await?;
+            while let Some(batches) = following.take_change() {
+                values.extend(self.rows_of(following, &batches).await?);
+            }
+        }
+        Ok(values.into_iter().filter(|(_, record)| record.value.is_some()).collect())
+    }
+
+    async fn change(&mut self, following: &mut Following) -> Result<Vec<(Bytes, ValueRecord)>, Stop<W::Error>> {
+        let mut has_fetched = false;
+        let mut rows = Vec::new();
+        while rows.is_empty() {
+            match following.take_change() {
+                Some(batches) => rows = self.rows_of(following, &batches).await?,
+                None if has_fetched => break,
+                None => {
+                    self.fetch(following).await?;
+                    has_fetched = true;
+                }
+            }
+        }
+
+        // Either the view is old, or this watch is behind. The list tells which.
+        let progress = Progress { as_of_ms: self.as_of_ms, cause: None };
+        let is_old = self.age_max_ms.is_some_and(|max_ms| progress.staleness(max_ms, self.watcher.now_ms()).is_some());
+        if is_old && !self.keys.selection.accepts_stale { Err(Stop::Reset) } else { Ok(rows) }
+    }
+
+    async fn fetch(&mut self, following: &mut Following) -> Result<(), Stop<W::Error>> {
+        match following.fetch(self.watcher.source(), self.keys.bytes_max).await {
+            Ok(()) => Ok(()),
+            Err(Interruption::Reset) => Err(Stop::Reset),
+            Err(Interruption::Failed(error)) => Err(Stop::Failed(self.watcher.unread(error))),
+        }
+    }
+
+    /// Returns the selected records with the normal form of their keys.
+    async fn rows_of(
+        &mut self,
+        following: &Following,
+        batches: &[Batch],
+    ) -> Result<Vec<(Bytes, ValueRecord)>, Stop<W::Error>> {
+        let is_long = batches.iter().map(|batch| batch.bytes.len()).sum::<usize>() > LARGE_REQUEST_BYTES;
+        let records = if is_long { run_blocking(|| self.read(batches).ok()) } else { self.read(batches).ok() };
+        // The list after the reset has more room, or it names the cause.
+        let records = records.ok_or(Stop::Reset)?;
+
+        let mut encoded = Vec::new();
+        for (key, record) in &records {
+            if matches!(key, StoredKey::Encoded(_)) {
+                encoded.push(record.clone());
+            }
+        }
+        let mut texts = Vec::new().into_iter();
+        if !encoded.is_empty() {
+            texts = self.watcher.key_texts(encoded).await.map_err(Stop::Failed)?.into_iter();
+        }
+
+        let mut rows = Vec::new();
+        for (key, record) in records {
+            let key = Bytes::from(key.into_normal(&mut self.keys.reader, &mut texts));
+            if self.admits(following, &key, &record) {
+                rows.push((key, record));
+            }
+        }
+        Ok(rows)
+    }
+
+    fn read(&mut self, batches: &[Batch]) -> Outcome<Vec<(StoredKey, ValueRecord)>> {
+        let mut records = Vec::new();
+        let mut room = self.keys.bytes_max;
+        for batch in batches {
+            let (header, payload) = open_batch(&batch.header, &batch.bytes, self.keys.bytes_max)?;
+            for record in RecordRefs::new(header.records_count, &payload) {
+                let record = record?;
+                let offset = header.base_offset.saturating_add(record.offset_delta.into());
+                if let Some(progress) = Progress::of(&record).filter(|_| self.age_max_ms.is_some()) {
+                    self.as_of_ms = progress.as_of_ms;
+                }
+
+                let is_row = record.value.is_some() || !record.key.is_some_and(is_reserved_key);
+                if is_row && let Some(key) = self.keys.select(&record) {
+                    room = room.checked_sub(kept_bytes(&record, offset)?).ok_or("the change needs too much memory")?;
+                    records.push((key, copy_of(&record, &header, batch.partition, offset)));
+                }
+            }
+        }
+        Ok(records)
+    }
+
+    /// Whether a record is selected, and replaces the value of its key. As in a lookup, the later timestamp wins
+    /// between partitions.
+    fn admits(&mut self, following: &Following, key: &Bytes, record: &ValueRecord) -> bool {
+        if !self.keys.selection.has(key) {
+            return false;
+        }
+        if following.partition_count() == 1 {
+            return true;
+        }
+
+        let rank = (record.timestamp, record.partition);
+        let winner = self.winners.entry(key.clone()).or_insert(rank);
+        if winner.1 == record.partition || rank > *winner {
+            *winner = rank;
+        }
+        *winner == rank
+    }
+}
+
+/// A list selects named keys only for a past time. So it gets their common start.
+fn as_prefix(selection: &Selection) -> Selection {
+    let mut prefix = selection.prefix.clone();
+    if let Some(first) = selection.keys.first() {
+        prefix = String::from_utf8_lossy(first).into_owned();
+        while !selection.keys.iter().all(|key| key.starts_with(prefix.as_bytes())) {
+            prefix.pop();
+        }
+    }
+    Selection { prefix, keys: Vec::new(), ..selection.clone() }
+}
