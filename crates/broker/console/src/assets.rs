@@ -13,10 +13,11 @@ use crate::urls::Url;
 
 const ICON: &str = include_str!("../assets/icon.svg");
 /// The path, the media type and the content of each asset.
-const ASSETS: [(&str, &str, &str); 5] = [
+const ASSETS: [(&str, &str, &str); 6] = [
     ("/console.css", "text/css; charset=utf-8", include_str!("../assets/console.css")),
     ("/console.js", "text/javascript; charset=utf-8", include_str!("../assets/console.js")),
     ("/shop.js", "text/javascript; charset=utf-8", include_str!("../assets/shop.js")),
+    ("/board.js", "text/javascript; charset=utf-8", include_str!("../assets/board.js")),
     ("/icon.svg", "image/svg+xml", ICON),
     // Browsers request this path when they display JSON.
     ("/favicon.ico", "image/svg+xml", ICON),

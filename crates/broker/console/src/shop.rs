@@ -1,4 +1,4 @@
-//! The shop of `yeoul demo`. This page has only the texts. Its script reads and buys through the public API.
+//! The shop of `yeoul demo`. This page has only the texts. Its scripts read, buy and watch through the public API.
 
 use crate::assets;
 use crate::prelude::*;
@@ -9,6 +9,11 @@ pub const PATH: &str = "/shop";
 pub const TOPIC: &str = "shop";
 /// The key and the first stock of each item. The script omits `stock/` in an order's text.
 pub const STOCK: [(&str, i64); 3] = [("stock/pen", 10), ("stock/ink", 5), ("stock/paper", 3)];
+/// The file with the views of the live board.
+pub const VIEWS: &str = include_str!("../assets/board.sql");
+/// The view that the page watches.
+const BOARD: &str = "board";
+const CHART_MINUTES: usize = 20;
 
 pub(crate) fn routes(routes: &mut Routes) {
     routes.page(PATH, show);
@@ -24,6 +29,10 @@ async fn show(cx: Context, _: NoInput) -> Result<Response> {
         noscript { p.note.warning { (t!(cx, "The shop needs JavaScript.")) } }
         (form(&cx))
         p.note #outcome role="status" hidden {}
+        section {
+            h2 { (t!(cx, "Live board")) }
+            (board(&cx))
+        }
         section #exchange hidden {
             h2 { (t!(cx, "Requests and answers")) }
             pre.code { code {} }
@@ -32,6 +41,45 @@ async fn show(cx: Context, _: NoInput) -> Result<Response> {
         script src=(assets::url("/shop.js")) defer {}
     };
     Ok(Page::new(Section::Other, t!(cx, "Shop"), body).respond(&cx))
+}
+
+fn board(cx: &Context) -> Markup {
+    if sql::program::find().is_none() {
+        return html! {
+            p { (t!(cx, "The board needs DuckDB. Install it on the demo's machine, and then reload this page.")) }
+            (ui::code(cx, sql::program::INSTALL))
+        };
+    }
+
+    let list = |id: &str, title: Markup, none: Markup| {
+        html! { div id=(id) { h3 { (title) } table { tbody {} } p.quiet { (none) } } }
+    };
+    let step = 100 / CHART_MINUTES;
+    html! {
+        div #board data-state="waiting" data-url=(urls::topic(BOARD).join("values").api().with("watch", true)) {
+            p.note role="status" {
+                (t!(cx, "The board waits for its views. `yeoul views` shows their state.")) " " span.reason {}
+            }
+            div.parts {
+                (list("best", t!(cx, "Best sellers of the last hour"), t!(cx, "Nothing is sold yet.")))
+                (list("low", t!(cx, "Fewer than 5 in stock"), t!(cx, "No item is short.")))
+                div {
+                    h3 { (t!(cx, "Items sold by minute")) }
+                    svg aria-hidden="true" {
+                        @for index in 0..CHART_MINUTES {
+                            rect x={ (index * step) "%" } width={ (step - 1) "%" } {}
+                        }
+                    }
+                    p.row.more {
+                        span { (t!(cx, "Best of the last 20 minutes:")) " " b #best-minute {} }
+                        span { (t!(cx, "This minute:")) " " b #this-minute {} }
+                    }
+                }
+            }
+        }
+        details { summary { (t!(cx, "The SQL of the board")) } (ui::code(cx, VIEWS)) }
+        script src=(assets::url("/board.js")) defer {}
+    }
 }
 
 /// The attributes `data-…` have the texts of the script, which fills their placeholders.

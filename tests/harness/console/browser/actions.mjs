@@ -407,6 +407,20 @@ const actions = {
     for (const word of words) await page.getByRole("cell", { name: word, exact: true }).first().waitFor()
   },
 
+  // The board of that shop. `list` is "best" or "low".
+  async boardHas(list, ...cells) {
+    const isShown = ([list, cells]) => [...document.querySelectorAll(`#${list} td`)].map(cell => cell.textContent).join() === cells.join()
+    await page.locator("#board[data-state=live]").waitFor()
+    for (let tries = 0; !await page.evaluate(isShown, [list, cells]); tries++) {
+      assert.ok(tries < 600, `the list ${list} lacks ${cells}`)
+      await pause(50)
+    }
+  },
+
+  async boardHasBars(count) {
+    assert.equal(await page.locator("#board rect:not([height='0%'])").count(), Number(count))
+  },
+
   // The stock page of examples/inventory.
   openStock: address => page.goto(address),
   closeStock: () => page.goto("about:blank"),

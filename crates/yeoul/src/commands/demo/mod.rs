@@ -1,8 +1,10 @@
 //! `yeoul demo`: a temporary broker with a small shop, whose consumer groups have typical problems.
 //!
-//! The broker and its clients run in a single process, so nothing outlives it.
+//! The broker and its clients run in a single process, so nothing outlives it. Only the runner of the board's
+//! views is a child, which ends with it.
 //! The clients use the Kafka protocol like any other.
 
+mod board;
 mod login;
 mod members;
 mod products;
@@ -54,7 +56,7 @@ const FIRST_LOOK_AFTER: Duration = Duration::from_secs(2);
 const LOOK_INTERVAL: Duration = Duration::from_secs(25);
 
 /// With these settings, the demo's disk space and memory stop growing after a day.
-const SETTINGS: [(&str, &str); 10] = [
+const SETTINGS: [(&str, &str); 12] = [
     ("yeoul.cluster.name", "demo-shop"),
     // No client needs the controller's port, so any free port will do.
     ("controller.quorum.voters", "1@127.0.0.1:0"),
@@ -64,6 +66,8 @@ const SETTINGS: [(&str, &str); 10] = [
     ("log.roll.hours", "1"),
     ("offsets.topic.num.partitions", "1"),
     ("offsets.topic.segment.bytes", "1048576"),
+    ("transaction.state.log.num.partitions", "1"),
+    ("transaction.state.log.segment.bytes", "1048576"),
     ("log.cleaner.dedupe.buffer.size", "4194304"),
     ("yeoul.journal.bytes.max", "16777216"),
     ("yeoul.tail.bytes.max", "8388608"),
@@ -190,6 +194,7 @@ async fn play(
     if let Err(failure) = shelves::fill(&address).await {
         tracing::warn!("the shop's page may have no stock: {}", failure.into_reason());
     }
+    spawn_local(board::run(address.clone(), data.join("board")));
     let trade = waiting("writing the orders of the last hour".to_owned(), Trade::open(&address, host)).await?;
     members::start(&address, &trade.layouts());
     spawn_local(look_at(console.clone(), login.clone()));
