@@ -10,7 +10,7 @@ class Application {
         Properties settings = load(settingsFile);
         settings.put("application.id", id); // a new id starts at offset 0, with empty state
         settings.put("processing.guarantee", "exactly_once_v2");
-        settings.put("commit.interval.ms", "100"); // readers see a result only after its commit
+        settings.putIfAbsent("commit.interval.ms", "100"); // readers see a result only after its commit
         settings.put("transaction.timeout.ms", "60000");
         // After a crash, the new process takes over without waiting for the session's end. A further instance needs its own id.
         settings.putIfAbsent("group.instance.id", "first");

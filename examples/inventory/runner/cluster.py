@@ -7,7 +7,7 @@ import sys
 import time
 
 from reference import Event
-from runner.processes import PATIENCE, Failure, free_port, listens, say
+from runner.processes import PATIENCE, WITHOUT_PROXY, Failure, free_port, listens, say
 
 PROMPT_TIERING = [
     "log.initial.task.delay.ms=0",
@@ -25,7 +25,7 @@ class Cluster:
         self.prefix = (
             "" if serves else f"inventory-{secrets.token_hex(4)}-"
         )  # users type the names of `serve`, whose broker is private
-        self.http_listener = f"127.0.0.1:{free_port()}" if serves else ""
+        self.http_listener = "" if address else f"127.0.0.1:{free_port()}"
         self.http_url = f"http://{self.http_listener}"
         self.address = address or self.start_broker()
         self.flags = [
@@ -40,7 +40,7 @@ class Cluster:
         )
         say(f"using the broker at {self.address}")
         if self.prefix:
-            say(f"the names of this run's topics and groups start with {self.prefix}")
+            say(f"the names of this run's topics and groups contain {self.prefix}")
         self.own("topics")
 
     def start_broker(self):
@@ -136,9 +136,22 @@ class Cluster:
         consumer.log.unlink()
         return events
 
+    def rows(self, view):
+        """The rows of a view at one moment, or none while it is unavailable. Only the private broker has a known HTTP address."""
+        try:
+            if self.broker:
+                with WITHOUT_PROXY.open(f"{self.http_url}/api/v1/topics/{self.name(view)}/values", timeout=30) as answer:
+                    values = json.load(answer)["values"]
+            else:
+                command = [self.yeoul, "get", *self.flags, self.name(view), "--output", "json"]
+                values = json.loads(subprocess.run(command, capture_output=True, check=True).stdout)
+        except (OSError, subprocess.CalledProcessError):
+            return []
+        return [json.loads(it["value"]["text"]) for it in values]
+
     def own(self, kind):
-        """The `topics` or `consumer-groups` of this run."""
-        return [name for name in self.command(kind, "--list").finish().split() if name.startswith(self.prefix)]
+        """The `topics` or `consumer-groups` of this run. The group of views has a word before the prefix."""
+        return [name for name in self.command(kind, "--list").finish().split() if self.prefix in name]
 
     def delete_own(self):
         """Call it after all clients have stopped."""
@@ -150,7 +163,7 @@ class Cluster:
                 self.command("topics", "--delete", "--topic", f"{self.prefix}.*").finish()
             self.delete_groups()
         except Failure as failure:
-            say(f"warning: delete the topics and groups that start with {self.prefix} yourself: {failure}")
+            say(f"warning: delete the topics and groups with {self.prefix} in their names yourself: {failure}")
 
     def delete_groups(self):
         """A group has members until the sessions of its killed processes end."""

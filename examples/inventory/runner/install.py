@@ -75,6 +75,9 @@ class Tools:
             self.jars("jdbc")
         if "lake" in architectures:
             self.python_packages("duckdb")
+        if "views" in architectures:
+            self.python_packages("duckdb-cli")
+            self.duckdb = next(self.venv.glob("lib/*/site-packages/duckdb_cli/duckdb"))
         if "lambda" in architectures:
             self.python_packages("spark")
             self.jars("spark")

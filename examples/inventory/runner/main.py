@@ -23,7 +23,7 @@ from runner.scenario import Scenario
 from runner.serve import serve
 from runner.services import Site
 
-ARCHITECTURES = ["kappa", "lambda", "lake"]
+ARCHITECTURES = ["kappa", "lambda", "lake", "views"]
 EVENTS_MAX = 10_000_000
 HOLD_SECONDS = 30
 SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT)
@@ -66,7 +66,7 @@ def parse_arguments():
     parser.add_argument(
         "architecture",
         choices=[*ARCHITECTURES, "all", "serve"],
-        help="all runs the three on the same events, and compares them. serve runs a shop and its page until Ctrl-C, without Java or a database",
+        help="all runs the four on the same events, and compares them. serve runs a shop and its page until Ctrl-C, without Java or a database",
     )
     parser.add_argument(
         "--events",
@@ -93,7 +93,7 @@ def parse_arguments():
     parser.add_argument(
         "--without-service",
         action="store_true",
-        help="with lake: send the decisions of the reference, so that no Java is needed",
+        help="with lake or views: send the decisions of the reference, so that no Java is needed",
     )
     parser.add_argument("--tiered", action="store_true", help="keep the history of the events only in tiered storage")
     parser.add_argument(
@@ -108,8 +108,8 @@ def parse_arguments():
         parser.error("serve starts its own broker without a tier. Omit --bootstrap-server and --tiered")
     if arguments.hold_seconds and arguments.architecture != "serve":
         parser.error("--hold-seconds works only with serve")
-    if arguments.without_service and arguments.architecture != "lake":
-        parser.error("--without-service works only with lake")
+    if arguments.without_service and arguments.architecture not in ("lake", "views"):
+        parser.error("--without-service works only with lake or views")
     if arguments.update_pages and arguments.architecture != "all":
         parser.error("--update-pages works only with all")
     return arguments

@@ -12,6 +12,7 @@ import subprocess
 import sys
 import threading
 import time
+import urllib.request
 from collections import Counter, defaultdict
 from pathlib import Path
 
@@ -19,6 +20,7 @@ from pathlib import Path
 PATIENCE = 300
 PR_SET_PDEATHSIG, PR_SET_CHILD_SUBREAPER = 1, 36
 LIBC = ctypes.CDLL(None)
+WITHOUT_PROXY = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 BEGIN = time.monotonic()
 # Each port is offered once, because its program may not listen yet.
 UNTRIED_PORTS = iter(random.sample(range(10000, 15000, 2), 1000))

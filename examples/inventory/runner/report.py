@@ -19,8 +19,8 @@ ROWS = {
     "new rule": ("{:,.1f}", "a new rule for the history, s", "새 규칙 소급 적용 (초)"),
 }
 CHARTED = ["code", "programs", "memory", "delay", "query", "new rule"]
-KOREAN = {"kappa": "카파", "lambda": "람다", "lake": "레이크"}
-COLORS = {"kappa": "#0072b2", "lambda": "#d55e00", "lake": "#009e73"}
+KOREAN = {"kappa": "카파", "lambda": "람다", "lake": "레이크", "views": "뷰"}
+COLORS = {"kappa": "#0072b2", "lambda": "#d55e00", "lake": "#009e73", "views": "#cc79a7"}
 
 
 def measurements(figures, supervisor):
@@ -68,16 +68,16 @@ def panel(key, measured, korean):
 
 def chart(measured, caption, korean):
     panels = [
-        f'<g transform="translate({20 + number % 3 * 295} {30 + number // 3 * 125})">{"".join(panel(key, measured, korean))}</g>'
+        f'<g transform="translate({20 + number % 3 * 295} {30 + number // 3 * 150})">{"".join(panel(key, measured, korean))}</g>'
         for number, key in enumerate(CHARTED)
     ]
     return "\n".join(
         [
-            '<svg xmlns="http://www.w3.org/2000/svg" width="900" height="290" viewBox="0 0 900 290" font-family="sans-serif" '
+            '<svg xmlns="http://www.w3.org/2000/svg" width="900" height="340" viewBox="0 0 900 340" font-family="sans-serif" '
             'font-size="14" fill="#222">',
-            '<rect width="900" height="290" fill="#fff"/>',
+            '<rect width="900" height="340" fill="#fff"/>',
             *panels,
-            f'<text x="20" y="274" font-size="12" fill="#555">{caption}</text>',
+            f'<text x="20" y="324" font-size="12" fill="#555">{caption}</text>',
             "</svg>\n",
         ]
     )

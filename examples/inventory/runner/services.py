@@ -2,14 +2,14 @@
 
 import functools
 import json
+import re
 import shlex
 import subprocess
 import time
-import urllib.request
 
 from runner.install import CACHE, CHEAP_JVM
 from runner.postgres import Postgres
-from runner.processes import PATIENCE, free_port, say
+from runner.processes import PATIENCE, WITHOUT_PROXY, free_port, say
 
 # From this number of events, the optimizing compiler of the JVM saves more time than it takes.
 LONG_RUN_EVENTS = 500_000
@@ -73,9 +73,8 @@ class Site:
         self.lake.wait_until(self.table_is_complete)
 
     def table_is_complete(self):
-        without_proxy = urllib.request.build_opener(urllib.request.ProxyHandler({}))
         try:
-            with without_proxy.open(
+            with WITHOUT_PROXY.open(
                 f"{self.catalog_url}/v1/namespaces/topics/tables/{self.events_topic}", timeout=30
             ) as response:
                 return "metadata" in json.load(response)
@@ -111,6 +110,20 @@ class Site:
             stdout=subprocess.PIPE,
             environment={"no_proxy": "127.0.0.1", "HTTP_PROXY": "", "http_proxy": ""},
         )
+
+    def views(self, owner, sql, waits=False):
+        """The runner of a file, whose topics get the names of this run. With `waits`, its views have caught up."""
+        topics = {name: self.cluster.name(name) for name in re.findall(r"materialized view (\w+)", sql)}
+        for name, topic in {**topics, "inventory": self.events_topic}.items():
+            sql = re.sub(rf"\b(view|from) {name}\b", rf'\1 "{topic}"', sql)
+        file = self.supervisor.folder / f"{self.cluster.name(owner)}.sql"
+        file.write_text(sql)
+
+        command = [self.cluster.yeoul, "views", "run", file, *self.cluster.flags, "--duckdb", self.tools.duckdb]
+        process = self.supervisor.start("yeoul views", command, owners=[owner])
+        if waits:
+            process.wait_for_output("current")
+        return process
 
     def spark(self, owner, script, *arguments):
         submit = [

@@ -16,6 +16,7 @@ from tests.harness.commands import yeoul
 
 EXAMPLE = REPOSITORY / "examples" / "inventory"
 LAKE = ["lake", "--without-service"]
+VIEWS = ["views", "--without-service"]
 
 
 @contextmanager
@@ -89,6 +90,22 @@ def test_the_lake_prints_the_references_lines_for_20_000_events_also_after_kills
     prints_the_reference(20_000, *LAKE)
 
 
+@pytest.mark.area("views")
+def test_views_print_the_references_lines_for_20_000_events_also_after_kills():
+    prints_the_reference(20_000, *VIEWS)
+
+
+@pytest.mark.area("views")
+def test_the_file_of_the_views_has_at_most_30_lines():
+    assert len((EXAMPLE / "views/answers.sql").read_text().splitlines()) <= 30
+
+
+@pytest.mark.nightly
+@pytest.mark.area("views")
+def test_a_view_that_adds_late_events_to_a_count_exits_with_1():
+    notices("views/answers.sql", "if(hour < counted_in, 0,", "if(false, 0,", "differs from the reference", *VIEWS)
+
+
 @pytest.mark.area("mistakes")
 @pytest.mark.parametrize(
     "words",
@@ -118,12 +135,15 @@ def test_a_query_that_adds_late_events_to_a_count_exits_with_1():
 
 
 @pytest.mark.area("cluster")
-def test_after_sigterm_an_existing_cluster_has_only_its_earlier_topics(broker):
+@pytest.mark.parametrize(
+    "words", [LAKE, pytest.param(VIEWS, marks=[pytest.mark.nightly, pytest.mark.yeoul_only])], ids=["lake", "views"]
+)
+def test_after_sigterm_an_existing_cluster_has_only_its_earlier_topics(broker, words):
     def admin(command, *words):
         return yeoul(command, "--bootstrap-server", broker.bootstrap, *words).stdout
 
     admin("topics", "--create", "--topic", "inventory")
-    with started(*LAKE, "--bootstrap-server", broker.bootstrap) as run:
+    with started(*words, "--bootstrap-server", broker.bootstrap) as run:
         next(line for line in run.stderr if "] ok " in line)
         run.terminate()
         _, progress = run.communicate()
@@ -142,14 +162,15 @@ def test_kappa_replays_a_history_that_is_only_in_the_tier():
 
 @pytest.mark.nightly
 @pytest.mark.area("all")
-def test_all_three_print_the_references_lines_also_after_kills():
+def test_all_four_print_the_references_lines_also_after_kills():
     prints_the_reference(int(os.environ.get("INVENTORY_EVENTS", 2_000_000)), "all")
 
 
 @pytest.mark.nightly
 @pytest.mark.area("all")
-def test_a_single_event_works():
-    prints_the_reference(1, *LAKE)
+@pytest.mark.parametrize("words", [LAKE, VIEWS], ids=["lake", "views"])
+def test_a_single_event_works(words):
+    prints_the_reference(1, *words)
 
 
 @pytest.mark.nightly
