@@ -87,7 +87,7 @@ class Stream:
         return self.p99_ms(self.begin + WARM_UP_SECONDS, seconds)
 
 
-def report(figure, result, target="", is_reached=True):
+def report(figure: str, result: object, target: str = "", is_reached: bool = True) -> bool:
     print(f"| {figure} | {result} | {target}{'' if is_reached else ' **missed**'} |", flush=True)
     return is_reached
 

@@ -11,6 +11,7 @@ import json
 import os
 import signal
 import subprocess
+import time
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, Self
@@ -21,11 +22,13 @@ from tests.harness.broker import Broker, yeoul_binary
 from tests.harness.checks import Failure, check, same, shortened, wait_until
 from tests.harness.clusters import SECONDS_MAX, Cluster
 from tests.harness.commands import yeoul
+from tests.harness.isolation import read_committed
 from tests.harness.logs import spawn_logged
 from tests.harness.sql_shell import DUCKDB
 
 ENVIRONMENT = {**os.environ, "PATH": f"{DUCKDB.parent}{os.pathsep}{os.environ['PATH']}", "TZ": "UTC"}
 PROGRESS_KEY = b"\x1fyeoul.view"
+AS_OF_HEADER = "yeoul.view.as_of_ms"
 
 # Each value is the text that DuckDB gives it, so that decimals and times stay exact.
 Row = dict[str, str | None]
@@ -131,6 +134,24 @@ class Views:
         if lacking or extra or len(found) != len(expected):
             return shortened(f"{view} lacks {lacking}, and wrongly has {extra}", 4_000)
         return None
+
+    def differences(self) -> list[str]:
+        """How the views differ from their SELECTs now."""
+        return [found for view in self.selects if (found := self.difference(view))]
+
+    def as_of_ms(self, view: str) -> int:
+        """The time in the view's newest progress record, or 0 before its rows are complete."""
+        headers = {}
+        for message in read_committed(self.cluster.bootstrap, view):
+            if message.key() == PROGRESS_KEY:
+                headers = dict(message.headers())
+        return int(headers.get(AS_OF_HEADER, 0))
+
+    def wait_until_current(self, *views: str) -> None:
+        """Waits until these views, by default all, claim to have each record that was acknowledged before this call."""
+        now_ms = time.time() * 1000
+        for view in views or self.selects:
+            wait_until(lambda view=view: self.as_of_ms(view) > now_ms, SECONDS_MAX, f"{view} is current", pause=0.2)
 
     def check(self, *views: str, flags: tuple[str | Path, ...] = ()) -> None:
         """Waits until each of these views equals its SELECT, by default all of them. Nobody may write meanwhile."""

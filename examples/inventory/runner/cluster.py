@@ -140,7 +140,9 @@ class Cluster:
         """The rows of a view at one moment, or none while it is unavailable. Only the private broker has a known HTTP address."""
         try:
             if self.broker:
-                with WITHOUT_PROXY.open(f"{self.http_url}/api/v1/topics/{self.name(view)}/values", timeout=30) as answer:
+                with WITHOUT_PROXY.open(
+                    f"{self.http_url}/api/v1/topics/{self.name(view)}/values", timeout=30
+                ) as answer:
                     values = json.load(answer)["values"]
             else:
                 command = [self.yeoul, "get", *self.flags, self.name(view), "--output", "json"]
