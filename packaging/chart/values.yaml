@@ -91,6 +91,22 @@ lake:
   extraVolumes: []
   extraVolumeMounts: []
 
+views:
+  # The SQL of each file, by its name. Each gets a pod with `yeoul views run`: --set-file views.files.shop=shop.sql
+  files: {}
+  # With logins: the runners' own user, which is one of auth.users.
+  user: views
+  resources:
+    requests: {cpu: 250m, memory: 256Mi}
+  podLabels: {}
+  podAnnotations: {}
+  nodeSelector: {}
+  tolerations: []
+  # Further flags of `yeoul views run`, such as --source.
+  extraArgs: []
+  extraVolumes: []
+  extraVolumeMounts: []
+
 metrics:
   # Needs the Prometheus operator.
   serviceMonitor:

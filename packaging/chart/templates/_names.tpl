@@ -23,6 +23,11 @@ app.kubernetes.io/name: yeoul-lake
 app.kubernetes.io/instance: {{ quote .Release.Name }}
 {{- end }}
 
+{{- define "yeoul.viewsLabels" -}}
+app.kubernetes.io/name: yeoul-views
+app.kubernetes.io/instance: {{ quote .Release.Name }}
+{{- end }}
+
 {{- define "yeoul.testLabels" -}}
 app.kubernetes.io/name: yeoul-test
 app.kubernetes.io/instance: {{ quote .Release.Name }}

@@ -11,6 +11,17 @@
 org.apache.kafka.common.security.plain.PlainLoginModule required username="{{ . }}" password="${dir:/etc/yeoul/auth:{{ . }}}"
 {{- end }}
 
+{{/* The settings of a client in the cluster. Takes the list of the context and the user. */}}
+{{- define "yeoul.clientSettings" -}}
+{{- $protocol := include "yeoul.clientProtocol" (first .) -}}
+security.protocol={{ $protocol }}
+{{ include "yeoul.fileSettings" (first .) }}
+{{- if hasPrefix "SASL" $protocol }}
+sasl.mechanism=PLAIN
+sasl.jaas.config={{ include "yeoul.login" (last .) }};
+{{- end }}
+{{- end }}
+
 {{/* The settings that differ between the nodes. Takes the list of the context and the ID. */}}
 {{- define "yeoul.ownSettings" -}}
 {{- $id := last . }}

@@ -31,13 +31,7 @@ metadata:
   namespace: {{ quote .Release.Namespace }}
   labels: {{- $labels | nindent 4 }}
 data:
-  client.properties: |
-    security.protocol={{ $protocol }}
-    {{- include "yeoul.fileSettings" . | nindent 4 }}
-    {{- if $hasLogin }}
-    sasl.mechanism=PLAIN
-    sasl.jaas.config={{ include "yeoul.login" $lake.user }};
-    {{- end }}
+  client.properties: | {{- include "yeoul.clientSettings" (list . $lake.user) | nindent 4 }}
   listener.properties: |
     ssl.keystore.location=/etc/yeoul/lake-tls
     sasl.mechanism={{ $lake.mechanism }}

@@ -30,6 +30,10 @@ spec:
         - podSelector:
             matchLabels: {{- include "yeoul.lakeLabels" . | nindent 14 }}
         {{- end }}
+        {{- if .Values.views.files }}
+        - podSelector:
+            matchLabels: {{- include "yeoul.viewsLabels" . | nindent 14 }}
+        {{- end }}
     - ports: [{port: 9092}, {port: 9094}, {port: 9095}, {port: 8081}]
       {{- with .Values.networkPolicy.clients }}
       from: {{- toYaml . | nindent 8 }}

@@ -19,7 +19,7 @@ from tests.harness.ports import reserve_server_port
 
 pytestmark = pytest.mark.yeoul_only
 
-UNITS = [REPOSITORY / "packaging" / name for name in ("yeoul.service", "yeoul-lake.service")]
+UNITS = [REPOSITORY / "packaging" / name for name in ("yeoul.service", "yeoul-lake.service", "yeoul-views@.service")]
 # `systemd-analyze security` rates a service from 0 (best) to 100.
 EXPOSURE_MAX = 20
 
@@ -112,6 +112,7 @@ def test_the_release_archive(archive, tmp_path):
         "yeoul",
         "yeoul-lake",
         "yeoul-lake.service",
+        "yeoul-views@.service",
         "yeoul.service",
     ]
     assert there == expected, f"the archive contains {there}"

@@ -153,6 +153,37 @@ def test_the_lakes_pods_take_labels_and_annotations():
     assert metadata["labels"] == spec["selector"]["matchLabels"] | identity and metadata["annotations"]["a"] == "b"
 
 
+def test_each_file_of_views_gets_a_runner_with_only_its_own_password():
+    sql = "  -- 재고: {{ a }} \"b\"\r\ncreate materialized view low as\n\tselect 'c: \\d';\n"
+    views = {"files": {"shop": sql, "2027": "other"}, "user": "shop"}
+    objects = rendered(views=views, **SECURED)
+
+    files = objects["ConfigMap/yeoul-views-shop"]["data"]
+    assert files["shop.sql"] == sql
+    assert "security.protocol=SASL_SSL\n" in files["client.properties"]
+    assert 'username="shop"' in files["client.properties"]
+
+    runner, other = (objects[f"Deployment/yeoul-views-{name}"]["spec"] for name in views["files"])
+    assert runner["selector"] != other["selector"]
+    assert runner["template"]["spec"]["containers"][0]["args"][0] == "/etc/yeoul/settings/shop.sql"
+    secrets = [volume["secret"] for volume in runner["template"]["spec"]["volumes"] if "secret" in volume]
+    assert [item["key"] for secret in secrets for item in secret["items"]] == ["ca.crt", "shop"]
+
+    peers = objects["NetworkPolicy/yeoul"]["spec"]["ingress"][1]["from"]
+    labels = runner["template"]["metadata"]["labels"].items()
+    assert any(peer["podSelector"]["matchLabels"].items() <= labels for peer in peers)
+
+    refused("Add views to auth.users", rendered, views={"files": {"shop": sql}}, **SECURED)
+    refused("Rename my_shop", rendered, views={"files": {"my_shop": sql}})
+
+
+def test_a_changed_file_of_views_replaces_only_its_own_pod():
+    before, after = (rendered(views={"files": {"shop": sql, "other": "same"}}) for sql in ("old", "new"))
+
+    changed = {name for name in before if before[name] != after[name]}
+    assert changed == {"ConfigMap/yeoul-views-shop", "Deployment/yeoul-views-shop"}
+
+
 @pytest.mark.parametrize(
     ("reason", "values"),
     [
