@@ -12,6 +12,11 @@ REPLACEMENTS = [
     (r"^python3 -m venv \.venv$", "ln -sfn {venv} .venv", "the suites have an environment with the same packages"),
     (r"^\.venv/bin/pip install -q .*", "true", "the same"),
     (
+        r"yeoul views run \S+(?= > ~/yeoul-proof/.* &$)",
+        r"timeout 120 \g<0> --bootstrap-server 127.0.0.1:9092",
+        "it must also end if its block fails",
+    ),
+    (
         r"\byeoul (topics|groups|configs(?= --alter| \w)|produce|consume|consumer-groups|lag|cache|delete-records|acls|sql|status|backup(?: [a-z]+)?|views(?! run)(?: [a-z]+)?|scrub|erase|users|schemas|storage (?:deleted|purge|restore(?= --topic))|get-offsets|get|put)\b(?!.*--(bootstrap-server|http|profile))",
         r"yeoul \1 --bootstrap-server 127.0.0.1:9092",
         "the next row",

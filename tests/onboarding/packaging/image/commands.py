@@ -31,6 +31,10 @@ def test_kafkas_scripts_and_sql_work(project):
     broker.call("yeoul produce events", '{"n": 41}\n')
     assert broker.call("yeoul sql --output csv 'select n + 1 as n from events'").split() == ["n", "42"]
 
+    broker.call("tee /tmp/shop.sql", "create materialized view seen as select n, count(*) as k from events group by n")
+    script = "yeoul views run /tmp/shop.sql & until yeoul get seen 41; do kill -0 $! || exit; sleep 0.2; done; kill $!; wait $!"
+    assert '{"n":41,"k":1}' in broker.execute("sh", "-c", script).stdout
+
     broker.call("yeoul lake --help")
     broker.stop()
 
