@@ -708,3 +708,37 @@ tests:
             exp_annotations:
               summary: "A table of the lake at a:8181 lacks records"
               description: "A backfill runs, or the lake or its storage is too slow. `yeoul lag yeoul-lake` shows the topics."
+
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="views",instance="a:8183"}', values: 1x9 0x50}
+      - {series: 'yeoul_views_standby{job="views",instance="a:8183"}', values: 0x9 stale}
+    alert_rule_test:
+      - {alertname: YeoulViewsDown, eval_time: 11m}
+      - alertname: YeoulViewsDown
+        eval_time: 12m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: views, instance: "a:8183"}
+            exp_annotations:
+              summary: "The runner of views at a:8183 does not answer"
+              description: "Check whether the process runs, and read its log."
+
+  - interval: 1m
+    input_series:
+      - {series: 'yeoul_views_standby{job="views",instance="a:8183"}', values: 0x60}
+      - {series: 'yeoul_views_age_seconds{job="views",instance="a:8183"}', values: 1x9 61x50}
+      - {series: 'yeoul_views_standby{job="views",instance="b:8183"}', values: 1x9 0x50}
+      - {series: 'yeoul_views_standby{job="views",instance="c:8183"}', values: 1x60}
+    alert_rule_test:
+      - {alertname: YeoulViewsOld, eval_time: 14m}
+      - alertname: YeoulViewsOld
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: views, instance: "a:8183"}
+            exp_annotations:
+              summary: "The views of the runner at a:8183 are not current"
+              description: "Their lookups can fail. `yeoul status` names the cause."
+          - exp_labels: {severity: warning, job: views, instance: "b:8183"}
+            exp_annotations:
+              summary: "The views of the runner at b:8183 are not current"
+              description: "Their lookups can fail. `yeoul status` names the cause."

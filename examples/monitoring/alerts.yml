@@ -421,3 +421,20 @@ groups:
         annotations:
           summary: "A table of the lake at {{ $labels.instance }} lacks records"
           description: "A backfill runs, or the lake or its storage is too slow. `yeoul lag yeoul-lake` shows the topics."
+
+      - alert: YeoulViewsDown
+        expr: up == 0 and on (job, instance) last_over_time(yeoul_views_standby[1d])
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "The runner of views at {{ $labels.instance }} does not answer"
+          description: "Check whether the process runs, and read its log."
+
+      - alert: YeoulViewsOld
+        # Views have no age before their first rows.
+        expr: yeoul_views_age_seconds > 60 or (yeoul_views_standby == 0 unless yeoul_views_age_seconds)
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The views of the runner at {{ $labels.instance }} are not current"
+          description: "Their lookups can fail. `yeoul status` names the cause."

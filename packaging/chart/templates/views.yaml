@@ -41,7 +41,7 @@ metadata:
   labels: {{- $labels | nindent 4 }}
 spec:
   replicas: 1
-  # An old and a new pod would take the views from each other.
+  # A new pod takes over at once, so the old one has nothing to do meanwhile.
   strategy: {type: Recreate}
   selector:
     matchLabels: {{- $labels | nindent 6 }}
@@ -70,6 +70,14 @@ spec:
             - --command-config=/etc/yeoul/settings/client.properties
             - --metrics=0.0.0.0:8183
             {{- with $views.extraArgs }}{{ toYaml . | nindent 12 }}{{ end }}
+          livenessProbe:
+            httpGet: {path: /health/live, port: metrics}
+            timeoutSeconds: 10
+            failureThreshold: 12
+          readinessProbe:
+            httpGet: {path: /health/ready, port: metrics}
+            periodSeconds: 3
+            timeoutSeconds: 5
           env: [{name: HOME, value: /tmp}]
           ports: [{name: metrics, containerPort: 8183}]
           resources: {{- toYaml $views.resources | nindent 12 }}

@@ -193,11 +193,11 @@ def test_the_broker_has_each_metric_and_label_of_the_dashboard_and_the_alerts(me
 
     for expression, labels in [*panel_queries(), *variable_queries(), *alerts().values()]:
         # Only a cluster with a witness has these metrics: `witness.py` checks them. `loads.py` and `points.py` check those of the backup.
-        # The suite `lake` checks those of the lake.
+        # The suites `lake` and `views` check their own.
         unknown = [
             name
             for name in unknown_names(expression, labels, metrics)
-            if not name.startswith(("yeoul_witness_", "yeoul_backup_", "yeoul_lake_"))
+            if not name.startswith(("yeoul_witness_", "yeoul_backup_", "yeoul_lake_", "yeoul_views_"))
         ]
         assert not unknown, f"the broker does not have {unknown}, in {expression}"
 
