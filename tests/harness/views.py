@@ -52,6 +52,18 @@ def query(cluster: Cluster | Broker, select: str, *flags: str | Path) -> list[Ro
     return sorted(json.loads(yeoul(*words, environment=ENVIRONMENT).stdout), key=repr)
 
 
+def without_own_columns(row: Row) -> Row:
+    return {name: it for name, it in row.items() if not name.startswith("_")}
+
+
+def difference_of(view: str, found: list[Row], expected: list[Row]) -> str | None:
+    lacking = [row for row in expected if row not in found]
+    extra = [row for row in found if row not in expected]
+    if lacking or extra or len(found) != len(expected):
+        return shortened(f"{view} lacks {lacking}, and wrongly has {extra}", 4_000)
+    return None
+
+
 class Views:
     """The file `NAME.sql` with a view for each of `selects`, and its runner.
 
@@ -121,23 +133,26 @@ class Views:
 
     def rows(self, view: str, *flags: str | Path) -> list[Row]:
         """The sorted rows of a view, without the records' own columns. `flags` are those of `yeoul sql`."""
-        rows = query(self.cluster, f"from {view}", *flags)
-        return sorted(({name: it for name, it in row.items() if not name.startswith("_")} for row in rows), key=repr)
+        return sorted(map(without_own_columns, query(self.cluster, f"from {view}", *flags)), key=repr)
 
     def difference(self, view: str, *flags: str | Path) -> str | None:
         """How a view differs from its SELECT now, or `None` if both have the same rows."""
         expected = query(self.cluster, self.selects[view], *flags)
-        found = self.rows(view, *flags)
-
-        lacking = [row for row in expected if row not in found]
-        extra = [row for row in found if row not in expected]
-        if lacking or extra or len(found) != len(expected):
-            return shortened(f"{view} lacks {lacking}, and wrongly has {extra}", 4_000)
-        return None
+        return difference_of(view, self.rows(view, *flags), expected)
 
     def differences(self) -> list[str]:
-        """How the views differ from their SELECTs now."""
-        return [found for view in self.selects if (found := self.difference(view))]
+        """How the views differ from their SELECTs now. One command reads all of them."""
+        selects = [*self.selects.values(), *(f"from {view}" for view in self.selects)]
+        parts = [
+            f"select {number} as part, to_json(it) as cells from (select columns(*)::varchar from ({select})) it"
+            for number, select in enumerate(selects)
+        ]
+        results = [[] for _ in selects]
+        for row in query(self.cluster, " union all ".join(parts)):
+            results[int(row["part"])].append(without_own_columns(json.loads(row["cells"])))
+
+        count = len(self.selects)
+        return list(filter(None, map(difference_of, self.selects, results[count:], results[:count])))
 
     def as_of_ms(self, view: str) -> int:
         """The time in the view's newest progress record, or 0 before its rows are complete."""

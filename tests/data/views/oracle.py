@@ -16,6 +16,7 @@ def test_the_comparison_finds_a_lacking_a_wrong_and_an_extra_row(cluster):
 
     produce(cluster, "oracle_sold", {"item": "펜", "units": 4}, key="펜")
     assert "wrongly has [{'item': '펜', 'units': '4'}]" in views.difference("oracle_sold")
+    assert views.differences() == [views.difference("oracle_sold")]
 
     produce(cluster, "oracle_sold", {"item": "펜", "units": 5}, key="펜")
     assert views.difference("oracle_sold") is None
