@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use client::reading::{Batch, Leaders, PARTITION_BYTES, Remote, Source};
+use client::reading::{Batch, Leaders, PARTITION_BYTES, ReadError, Remote, Source};
 use client::{ClientError, Cluster};
 use protocol::ErrorCode;
 use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
@@ -194,7 +194,11 @@ impl Fetcher {
     async fn find_leaders(&mut self) -> Result<()> {
         for topic in &mut self.topics {
             let about = |error| Stop::from(error).about_input(&topic.name);
-            let leaders = self.remote.leaders(&topic.name).await.map_err(about)?;
+            let leaders = match self.remote.leaders(&topic.name).await {
+                // The next failed fetch asks again.
+                Err(ReadError::Client(error)) if is_temporary(&error) => continue,
+                leaders => leaders.map_err(about)?,
+            };
             topic.check_unchanged(&leaders)?;
             topic.leaders = leaders;
         }

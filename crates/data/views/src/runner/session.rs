@@ -42,6 +42,8 @@ pub struct Session<'a> {
     views: Vec<Live<'a>>,
     /// The newest one.
     survey: Survey,
+    /// Why there is no newer one.
+    survey_failure: Option<String>,
     /// The erasures that the inputs and views in memory reflect.
     erasure_ids: BTreeSet<Uuid>,
     /// All erasures at the start.
@@ -73,7 +75,14 @@ impl<'a> Session<'a> {
             }
 
             tokio::select! {
-                Some(survey) = surveys.recv() => session.add_survey(survey?).await?,
+                Some(survey) = surveys.recv() => match survey {
+                    // The views only grow older. A new session would read all compacted inputs again.
+                    Err(Stop::Temporary(cause)) => {
+                        session.memory.say_once(job, format!("Trying again: {cause}."));
+                        session.survey_failure = Some(cause);
+                    }
+                    survey => session.add_survey(survey?).await?,
+                },
                 exchange = session.fetcher.wait() => {
                     for (index, batch) in session.fetcher.receive(exchange).await? {
                         session.add_batch(index, &batch).await?;
@@ -123,6 +132,7 @@ impl<'a> Session<'a> {
             inputs,
             views,
             survey,
+            survey_failure: None,
             is_renewal_due: true,
             has_committed: false,
             committed_at: Instant::now(),
@@ -170,6 +180,7 @@ impl<'a> Session<'a> {
             self.memory.say_once(self.job, message);
         }
         self.survey = survey;
+        self.survey_failure = None;
         self.is_renewal_due = true;
         Ok(())
     }
@@ -442,7 +453,7 @@ impl<'a> Session<'a> {
             }
 
             let as_of_ms = ages.iter().map(|(as_of_ms, _)| *as_of_ms).min().flatten().max(output.mark.as_of_ms);
-            let cause = ages.into_iter().find_map(|(_, cause)| cause);
+            let cause = ages.into_iter().find_map(|(_, cause)| cause).or_else(|| self.survey_failure.clone());
             let state = State { query: live.view.digest(), now_ms: self.now_ms, totals };
             marks.push(Mark {
                 as_of_ms,
@@ -464,7 +475,8 @@ impl<'a> Session<'a> {
 
     /// Tells the readers why no step ends.
     async fn hold(&mut self) -> Result<()> {
-        let mut causes = self.input_ages().into_iter().filter_map(|(_, cause)| cause);
+        let mut causes =
+            self.input_ages().into_iter().filter_map(|(_, cause)| cause).chain(self.survey_failure.clone());
         let cause = if self.has_committed { causes.next() } else { Some(CATCHING_UP.to_owned()) };
         self.store.hold(cause.as_deref()).await?;
         self.committed_at = Instant::now();
