@@ -193,11 +193,11 @@ def test_a_transaction_is_one_event_and_an_aborted_one_is_none(cluster):
     till.begin_transaction()
     write(till, "tills", ("pen", "1"))
 
-    with Stream(cluster[1], "tills") as stream:
+    with Stream(cluster[1], "tills", "&prefix=p") as stream:
         assert stream.next() == ("reset", [])
-        write(till, "tills", ("ink", "2"))
+        write(till, "tills", ("pin", "2"))
         till.commit_transaction(SECONDS_MAX)
-        assert stream.next() == ("change", [("pen", "1"), ("ink", "2")])
+        assert stream.next() == ("change", [("pen", "1"), ("pin", "2")])
 
         till.begin_transaction()
         write(till, "tills", ("pen", "aborted"))
@@ -205,10 +205,10 @@ def test_a_transaction_is_one_event_and_an_aborted_one_is_none(cluster):
         # One fetch has at most 1 MiB, and an event at most 4 MiB.
         for count, event in [(5, "change"), (14, "reset")]:
             till.begin_transaction()
-            write(till, "tills", *((f"large-{number}", "x" * 400_000) for number in range(count)))
+            write(till, "tills", ("pad", str(count)), *[("large", "x" * 400_000)] * count, ("pin", str(count)))
             till.commit_transaction(SECONDS_MAX)
             assert stream.next()[0] == event
-            assert (stream.values["pen"], len(stream.values)) == ("1", 2 + count)
+            assert stream.values == {"pad": str(count), "pen": "1", "pin": str(count)}
 
 
 def test_an_id_continues_a_watch_and_any_other_text_gives_a_reset(cluster):
