@@ -35,7 +35,7 @@ pub use names::{HIDDEN_PREFIX, PARTITION_ALIAS, SCHEMA_GUID, SCHEMA_ID, SCHEMA_N
 pub use number::Number;
 pub use payload::{Payload, PreparedName};
 pub use profile::{Change, OMITTED_FIELDS, Profile};
-pub use puts::{PUT_COLUMNS, PutColumn, is_id_record};
+pub use puts::{PUT_COLUMNS, PutColumn, is_reserved_record};
 pub use reader::{ParsedValue, Reader, TypedSchema, unwrapped_key};
 pub use resolution::{Completion, Resolution};
 pub use scalar::{Cell, DAY_NS, Form, MILLIS, MILLISECOND_NS, Scalar, parse_time, type_name};

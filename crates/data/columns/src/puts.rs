@@ -24,6 +24,6 @@ pub const PUT_COLUMNS: [PutColumn; 4] = [
 ];
 
 /// Whether a record only remembers the id of a put, or the progress of a view. No table has a row for it.
-pub fn is_id_record(key: Option<&[u8]>, value: Option<&[u8]>) -> bool {
+pub fn is_reserved_record(key: Option<&[u8]>, value: Option<&[u8]>) -> bool {
     value.is_none() && key.is_some_and(protocol::ledger::is_reserved_key)
 }

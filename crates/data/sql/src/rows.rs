@@ -262,7 +262,7 @@ impl Rows {
         object: Option<Object>,
         lines: &mut Vec<u8>,
     ) -> io::Result<()> {
-        if columns::is_id_record(record.key, record.value) {
+        if columns::is_reserved_record(record.key, record.value) {
             return Ok(());
         }
 

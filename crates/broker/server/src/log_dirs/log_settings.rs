@@ -115,7 +115,7 @@ fn of(topic: &TopicConfig) -> LogConfig {
         compaction: CompactionRules {
             delete_retention_ms: topic.delete_retention_ms,
             // A lookup joins all partitions and spellings of a key, so a tombstone can hide a value that stays.
-            // A view or a topic with puts has one partition and one spelling, and its deleted keys must leave the index.
+            // Views and topics with puts have one partition and one spelling, and deleted keys must leave their index.
             keeps_tombstones: topic.has_lookups && !topic.has_puts && !topic.is_view,
             put_id_retention_ms: topic.has_puts.then_some(topic.put_id_retention_ms),
             keys_settle_ms: topic.grown_ms.map(|grown_ms| grown_ms.saturating_add(DELAY_DEFAULT_MS)),

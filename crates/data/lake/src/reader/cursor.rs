@@ -355,7 +355,7 @@ impl Cursor {
             if self.bytes >= 2 * self.bytes_max {
                 return Ok(Some(record.offset));
             }
-            if record.offset >= from && !columns::is_id_record(record.key.as_deref(), record.value.as_deref()) {
+            if record.offset >= from && !columns::is_reserved_record(record.key.as_deref(), record.value.as_deref()) {
                 let error = (record.headers.len() > HEADERS_MAX).then_some(TOO_MANY_HEADERS.into());
                 record.headers.truncate(HEADERS_MAX);
                 self.bytes += size_in_memory(&record);

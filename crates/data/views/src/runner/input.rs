@@ -80,7 +80,7 @@ impl Input {
             if record.key.as_deref().is_some_and(is_progress_key) {
                 self.progress_ms = as_of_ms(&record);
             }
-            if columns::is_id_record(record.key.as_deref(), record.value.as_deref()) {
+            if columns::is_reserved_record(record.key.as_deref(), record.value.as_deref()) {
                 continue;
             }
 
