@@ -220,6 +220,31 @@ fn a_power_failure_can_tear_a_direct_write_that_waits_for_the_disk() {
 }
 
 #[sim::test]
+fn a_kill_can_leave_a_direct_write_readable_and_later_writes_flush_only_themselves() {
+    let outcome = |seed: u8| {
+        let disk = disk();
+        let write = |byte, blocks: usize, at| {
+            let file = open(&disk, OpenMode::DirectSync).unwrap();
+            let mut buffer = AlignedBuffer::zeroed(blocks * 4096);
+            buffer.as_mut_slice().fill(byte);
+            spawn("writer", move || file.write_all_at(buffer.as_slice(), at)).unwrap()
+        };
+        disk.set_speed(DiskSpeed { flush: Duration::from_secs(1), ..DiskSpeed::default() });
+        let interrupted = write(10 + seed, 2, 0);
+        sleep(Duration::from_millis(500));
+        disk.kill();
+        assert!(interrupted.join().unwrap().is_err());
+
+        write(1, 1, 4096).join().unwrap().unwrap();
+        let is_readable = content(&disk)[0] != 0;
+        disk.lose_power(&SeededRandom::new(seed.into()));
+        assert_eq!(content(&disk)[4096..], [1; 4096]);
+        (is_readable, content(&disk)[0] != 0)
+    };
+    assert_eq!(BTreeSet::from_iter((0..30).map(outcome)), [(false, false), (true, false), (true, true)].into());
+}
+
+#[sim::test]
 fn a_power_failure_flips_bits_of_unflushed_bytes_only() {
     let is_flipped = |seed: &u64| {
         let disk = disk();

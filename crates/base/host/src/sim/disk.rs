@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use super::SeededRandom;
 use super::device::{DiskSpeed, WriteCounts};
 use super::faults::{DiskFault, matches};
 use super::file::SimFile;
@@ -96,12 +97,14 @@ impl SimDisk {
         self.machine.killed.notify_all();
     }
 
-    /// Kills all processes. Written data remains, whether flushed or not.
+    /// Kills all processes. Written data remains, whether flushed or not. A direct write that has not ended can remain
+    /// too, without its flush.
     pub fn kill(&self) {
         let mut state = self.machine.state.lock();
         self.machine.boot.fetch_add(1, Ordering::SeqCst);
+        let random = SeededRandom::new(state.trace.finish());
         for (_, inode) in files(&state.names) {
-            inode.cancel_writes();
+            inode.interrupt_writes(&random, self.machine.now_ms());
         }
         state.locks.clear();
         state.cut_after = None;

@@ -31,6 +31,14 @@ impl Change {
         }
     }
 
+    /// Takes over the bytes of a later write, so that this one cannot undo it.
+    fn yield_to(&mut self, later_at: u64, later: &[u8]) {
+        let Change::Write { at, bytes } = self else { return };
+        for position in later_at.max(*at)..(later_at + later.len() as u64).min(*at + bytes.len() as u64) {
+            bytes[(position - *at) as usize] = later[(position - later_at) as usize];
+        }
+    }
+
     /// Flips a random bit of a write, unless the disk already has this byte: a direct write repeats flushed bytes of
     /// its first block.
     fn flip_new_bit(&mut self, flushed: &[u8], is_spared: impl Fn(usize) -> bool, random: &dyn Random, path: &Path) {
@@ -174,6 +182,21 @@ impl Inode {
         *settled_changes += count;
     }
 
+    /// Makes the last write durable. Earlier writes stay unflushed, unless it needs a change of the length among them.
+    fn flush_last_write(&self) {
+        let mut content = self.0.lock();
+        if content.changes.iter().any(|change| matches!(change, Change::Len(_))) {
+            drop(content);
+            return self.end_flush(u64::MAX);
+        }
+
+        let Some(Change::Write { at, bytes }) = content.changes.pop() else { return };
+        overwrite(&mut content.durable, &bytes, at);
+        for earlier in &mut content.changes {
+            earlier.yield_to(at, &bytes);
+        }
+    }
+
     /// Drops the unflushed writes after a failed flush. Processes still see them. A change of the length is in the
     /// journal of the file system, so it remains.
     fn forget_writes(&self) {
@@ -214,9 +237,14 @@ impl Inode {
         Ok(())
     }
 
-    /// Drops the writes of a killed process that have not ended.
-    pub(super) fn cancel_writes(&self) {
-        self.0.lock().unfinished_writes.clear();
+    /// Ends the direct writes of a killed process. Each one is lost, or is readable without being flushed.
+    pub(super) fn interrupt_writes(&self, random: &dyn Random, now_ms: i64) {
+        let unfinished = std::mem::take(&mut self.0.lock().unfinished_writes);
+        for (at, bytes) in unfinished {
+            if random.next_u64() & 1 == 0 {
+                self.change(Change::Write { at, bytes }, now_ms);
+            }
+        }
     }
 
     pub(super) fn lose_power(&self, random: &dyn Random, flips: Option<IsSpared>, path: &Path) {
@@ -272,10 +300,11 @@ impl SimFile {
 
         self.inode.0.lock().unfinished_writes.remove(&at);
         self.inode.change(Change::Write { at, bytes: bytes.to_vec() }, self.machine.now_ms());
-        if self.mode == OpenMode::DirectSync {
-            self.inode.end_flush(u64::MAX);
-        } else if !self.is_direct() {
-            self.inode.0.lock().dirty.write(at, bytes.len());
+        match (self.mode == OpenMode::DirectSync, self.is_direct()) {
+            (true, true) => self.inode.flush_last_write(),
+            (true, false) => self.inode.end_flush(u64::MAX),
+            (false, true) => {}
+            (false, false) => self.inode.0.lock().dirty.write(at, bytes.len()),
         }
     }
 

@@ -83,6 +83,9 @@ impl<'a> World<'a> {
         let large_percent = [0, 0, 5, 30][random.below(4) as usize];
         info!(seed, ?speed, flips_bits, ?link, large_percent, "the simulation starts");
         disk.set_speed(speed);
+        if seed.is_multiple_of(2) {
+            disk.overlap_flushes();
+        }
         if flips_bits {
             disk.flip_unflushed_bits(is_offset_or_epoch);
         }

@@ -95,7 +95,7 @@ pub(crate) struct Context<L: Member> {
     pub(crate) checkpoint_bytes: u64,
     /// Other nodes can have replicas.
     pub(crate) has_peers: bool,
-    pub(crate) journal: Journal,
+    pub(crate) journal: Arc<Journal>,
     pub(crate) cold_reads: Arc<ColdReads>,
     pub(crate) work: Arc<Work<L>>,
     pub(crate) segment_writers: SegmentWriters<L>,
@@ -164,7 +164,7 @@ impl<L: Member> Context<L> {
             }),
             announced: Box::new(move || announced.announce()),
         };
-        let journal = Journal::new(parts, limits.journal, callbacks);
+        let journal = Arc::new(Journal::new(parts, limits.journal, callbacks));
 
         Context {
             witness_mark: witness::WitnessMark::load(&*host.disk, path),

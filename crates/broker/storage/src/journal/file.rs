@@ -24,7 +24,7 @@ pub(super) const RING_START: u64 = 2 * BLOCK_BYTES as u64;
 pub(crate) const GROWTH_BYTES_MAX: u64 = 16 * 1024 * 1024;
 
 /// The format version that this program writes.
-pub(crate) const FORMAT_VERSION: u8 = 2;
+pub(crate) const FORMAT_VERSION: u8 = 3;
 /// Only builds from before the first release wrote this format version.
 pub(super) const UNRELEASED_VERSION: u8 = 1;
 

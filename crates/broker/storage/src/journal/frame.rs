@@ -2,10 +2,11 @@
 //!
 //! A frame starts at a block boundary with a header of 64 bytes, little-endian: magic (8 bytes), journal id (u64),
 //! sequence number (u64), number of the first entry (u64), number of the last entry (u64), payload length (u32),
-//! whether the payload continues in the next frame (u32), session (u64), zeroes (4 bytes), CRC-32C of all these fields
-//! and the payload (u32). The payload follows, and then zeroes up to the end of the block.
+//! whether the payload continues in the next frame (u32), session (u64), number of unfinished frames (u32), CRC-32C of
+//! all these fields and the payload (u32). The payload follows, and then zeroes up to the end of the block.
 //!
-//! The payload consists of complete entries, or of a part of one entry that is too large for a frame.
+//! The payload consists of complete entries, or of a part of one entry that is too large for a frame. A
+//! [seal](super::ring) has no payload.
 
 use host::{AlignedBuffer, BLOCK_BYTES};
 
@@ -37,9 +38,36 @@ pub(super) struct FrameHeader {
     pub(super) continues: bool,
     /// Number of the broker run that wrote the frame. It never decreases from frame to frame.
     pub(super) session: u64,
+    /// How many earlier frames were unfinished when this one began. A frame is *finished* when it and all earlier ones
+    /// are on disk. Always 0 in format version 2.
+    pub(super) unfinished: u32,
+}
+
+/// A frame and its position in the file.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct PlacedFrame {
+    pub(super) position: u64,
+    pub(super) header: FrameHeader,
+}
+
+impl PlacedFrame {
+    /// Returns the position after the frame.
+    pub(super) fn end(&self) -> u64 {
+        self.position + self.header.frame_bytes() as u64
+    }
 }
 
 impl FrameHeader {
+    /// Returns the sequence number of the oldest frame that was unfinished when this one began, which can be its own.
+    pub(super) fn first_unfinished(&self) -> u64 {
+        self.sequence.saturating_sub(self.unfinished.into())
+    }
+
+    /// Returns whether another frame was finished when this one began.
+    pub(super) fn saw_finished(&self, sequence: u64) -> bool {
+        sequence < self.first_unfinished()
+    }
+
     /// Returns the size of the frame in the ring, in bytes.
     pub(super) fn frame_bytes(&self) -> usize {
         (HEADER_BYTES + self.payload_bytes as usize).next_multiple_of(BLOCK_BYTES)
@@ -54,6 +82,7 @@ impl FrameHeader {
         bytes[40..44].copy_from_slice(&self.payload_bytes.to_le_bytes());
         bytes[44..48].copy_from_slice(&u32::from(self.continues).to_le_bytes());
         bytes[48..56].copy_from_slice(&self.session.to_le_bytes());
+        bytes[56..60].copy_from_slice(&self.unfinished.to_le_bytes());
         bytes
     }
 
@@ -70,6 +99,7 @@ impl FrameHeader {
             payload_bytes: u32_at(40)?,
             continues: u32_at(44)? == 1,
             session: u64_at(48)?,
+            unfinished: u32_at(56)?,
         };
 
         let possible = header[..8] == MAGIC && parsed.payload_bytes as usize <= PAYLOAD_BYTES_MAX;
@@ -215,6 +245,7 @@ mod tests {
         payload_bytes: 0,
         continues: true,
         session: 11,
+        unfinished: 5,
     };
 
     #[test]

@@ -47,7 +47,8 @@ impl Journal {
             let queue = self.queue.lock();
             // In a fuller ring, the write could wait for a checkpoint.
             if queue.is_on_offer() && used_bytes <= ring_bytes / 2 {
-                self.write_next(&mut writer, queue, ring_bytes, clock);
+                self.take_group(&mut writer, queue, ring_bytes);
+                self.write_alone(&mut writer, clock);
             }
         }
         self.wake_writer();

@@ -49,7 +49,7 @@ impl Layout {
 }
 
 /// Returns the size in the ring of a frame with this payload, in bytes.
-fn frame_bytes(payload_bytes: usize) -> u64 {
+pub(super) fn frame_bytes(payload_bytes: usize) -> u64 {
     (HEADER_BYTES + payload_bytes).next_multiple_of(BLOCK_BYTES) as u64
 }
 

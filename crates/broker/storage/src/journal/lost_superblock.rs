@@ -6,28 +6,15 @@ use host::BLOCK_BYTES;
 
 use super::blocks::Blocks;
 use super::file::{RING_START, Superblock};
-use super::frame::FrameHeader;
-
-/// An intact frame in the ring.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct FoundFrame {
-    position: u64,
-    header: FrameHeader,
-}
-
-impl FoundFrame {
-    fn covers(&self, position: u64) -> bool {
-        (self.position..self.position + self.header.frame_bytes() as u64).contains(&position)
-    }
-}
+use super::frame::PlacedFrame;
 
 /// Returns all intact frames of the ring.
-pub(super) fn find_frames(blocks: &mut Blocks<'_>) -> io::Result<Vec<FoundFrame>> {
+pub(super) fn find_frames(blocks: &mut Blocks<'_>) -> io::Result<Vec<PlacedFrame>> {
     let mut frames = Vec::new();
     let mut position = RING_START;
     while position < blocks.end() {
         let found = blocks.whole_frame(position)?;
-        frames.extend(found.map(|header| FoundFrame { position, header }));
+        frames.extend(found.map(|header| PlacedFrame { position, header }));
         position += found.map_or(BLOCK_BYTES as u64, |header| header.frame_bytes() as u64);
     }
     Ok(frames)
@@ -38,7 +25,7 @@ pub(super) fn find_frames(blocks: &mut Blocks<'_>) -> io::Result<Vec<FoundFrame>
 ///
 /// The new superblock can include frames that were already released. That is harmless, because recovery skips records
 /// that the segments contain.
-pub(super) fn restore(mut frames: Vec<FoundFrame>, newest: Option<Superblock>) -> Option<Superblock> {
+pub(super) fn restore(mut frames: Vec<PlacedFrame>, newest: Option<Superblock>) -> Option<Superblock> {
     // Frames that end below the superblock were released or became invalid when the journal failed.
     let tail_lsn = newest.map_or(0, |superblock| superblock.tail_lsn);
     frames.retain(|frame| frame.header.last_lsn >= tail_lsn);
@@ -57,36 +44,42 @@ pub(super) fn restore(mut frames: Vec<FoundFrame>, newest: Option<Superblock>) -
         return Some(newest);
     }
 
-    // The live frames are the last run of consecutive sequence numbers.
-    let follows = |pair: &[FoundFrame]| pair[0].header.sequence + 1 == pair[1].header.sequence;
-    let first = frames.windows(2).rposition(|pair| !follows(pair)).map_or(0, |at| at + 1);
-    let FoundFrame { position, header } = frames[first];
+    // The run of consecutive frames that reaches this number has all finished ones. Later runs lie behind a hole.
+    let first_unfinished = frames.iter().map(|frame| frame.header.first_unfinished()).max()?;
+    let reaching = &frames[..frames.partition_point(|frame| frame.header.sequence <= first_unfinished)];
+    let follows = |pair: &[PlacedFrame]| pair[0].header.sequence + 1 == pair[1].header.sequence;
+    let first = reaching.windows(2).rposition(|pair| !follows(pair)).map_or(0, |at| at + 1);
+    let PlacedFrame { position, header } = frames[first];
     Some(Superblock {
         journal_id,
         // The next superblock then replaces the damaged one.
         number: newest.map_or(1, |superblock| superblock.number),
         tail_position: position,
-        tail_sequence: header.sequence,
+        // If all frames lie behind a hole, the journal starts and ends with that hole.
+        tail_sequence: header.sequence.min(first_unfinished),
         tail_lsn: header.first_lsn,
         session: header.session,
     })
 }
 
-/// Returns whether a later frame has overwritten the start of the live frames.
-/// In that case, the newest superblock is lost.
-fn is_overwritten(frames: &[FoundFrame], superblock: &Superblock) -> bool {
-    let is_there = frames.iter().any(|frame| frame.header.sequence == superblock.tail_sequence);
-    let is_covered = frames
-        .iter()
-        .any(|frame| frame.header.sequence > superblock.tail_sequence && frame.covers(superblock.tail_position));
-    !is_there && is_covered
+/// Returns whether a later frame has overwritten the first missing frame after the superblock's start.
+/// In that case, the newest superblock is lost. `frames` is in ascending order.
+fn is_overwritten(frames: &[PlacedFrame], superblock: &Superblock) -> bool {
+    let (mut missing, mut position) = (superblock.tail_sequence, superblock.tail_position);
+    for frame in frames {
+        if frame.header.sequence == missing {
+            (missing, position) = (missing + 1, frame.end());
+        }
+    }
+    frames.iter().any(|frame| frame.header.saw_finished(missing) && (frame.position..frame.end()).contains(&position))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::journal::frame::FrameHeader;
 
-    fn frame(journal_id: u64, sequence: u64, position: u64) -> FoundFrame {
+    fn frame(journal_id: u64, sequence: u64, position: u64) -> PlacedFrame {
         let header = FrameHeader {
             journal_id,
             sequence,
@@ -95,8 +88,13 @@ mod tests {
             payload_bytes: 10,
             continues: false,
             session: 1,
+            unfinished: 0,
         };
-        FoundFrame { position: position * BLOCK_BYTES as u64, header }
+        PlacedFrame { position: position * BLOCK_BYTES as u64, header }
+    }
+
+    fn beside(unfinished: u32, frame: PlacedFrame) -> PlacedFrame {
+        PlacedFrame { header: FrameHeader { unfinished, ..frame.header }, ..frame }
     }
 
     fn superblock(journal_id: u64, sequence: u64, position: u64) -> Superblock {
@@ -110,7 +108,7 @@ mod tests {
         }
     }
 
-    fn start(frames: &[FoundFrame], newest: Option<Superblock>) -> Option<(u64, u64)> {
+    fn start(frames: &[PlacedFrame], newest: Option<Superblock>) -> Option<(u64, u64)> {
         let start = restore(frames.to_vec(), newest)?;
         Some((start.journal_id, start.tail_sequence))
     }
@@ -130,6 +128,24 @@ mod tests {
     fn a_damaged_first_frame_is_not_mistaken_for_an_overwritten_one() {
         let ring = [frame(1, 2, 3), frame(1, 3, 4)];
         assert_eq!(start(&ring, Some(superblock(1, 1, 2))), Some((1, 1)));
+    }
+
+    #[test]
+    fn frames_behind_a_hole_do_not_hide_the_finished_ones() {
+        let ring = [frame(1, 1, 2), frame(1, 2, 3), beside(1, frame(1, 4, 5)), beside(2, frame(1, 5, 6))];
+        assert_eq!(start(&ring, None), Some((1, 1)));
+        assert_eq!(start(&ring[2..], None), Some((1, 3)), "the journal has only a hole");
+    }
+
+    #[test]
+    fn only_a_frame_that_saw_another_one_finished_can_have_overwritten_it() {
+        // Frame 8 did not fit at the tail position, and frame 9 has reached that position from the start of the ring.
+        let ring = [frame(1, 7, 2), beside(1, frame(1, 9, 3))];
+        assert!(!is_overwritten(&ring, &superblock(1, 8, 3)));
+
+        // Frame 7 has overwritten frame 2, but frame 6 has not reached frame 1.
+        let ring = [frame(1, 1, 2), beside(1, frame(1, 7, 3)), frame(1, 3, 4), frame(1, 4, 5), frame(1, 5, 6)];
+        assert_eq!(start(&ring, Some(superblock(1, 1, 2))), Some((1, 3)));
     }
 
     #[test]

@@ -1,9 +1,12 @@
 //! The journal of a log directory: a write-ahead log that all partitions share.
 //! It is a single file in its own [folder].
 //!
-//! One thread writes all queued entries of all logs with a single direct and synchronous write: a [frame]. The frames
+//! The journal writes all queued entries of all logs with a single direct and synchronous write: a [frame]. The frames
 //! form a [ring] buffer. The space of a frame is reused once the segments contain its entries. The ring starts small
 //! and grows in zeroed steps, because writes to blocks that were written before are fast.
+//!
+//! One thread gives the frames their positions, and announces their outcomes in order. While the [window] permits, it
+//! lets the writes of several frames [overlap].
 //!
 //! On an idle broker, the thread that appends can also write: see [`in_place`]. On a follower, the journal's
 //! thread can [pause] between two writes.
@@ -18,6 +21,7 @@ mod frame;
 mod in_place;
 mod layout;
 mod lost_superblock;
+mod overlap;
 mod pause;
 mod queue;
 mod ring;
@@ -25,6 +29,7 @@ mod scan;
 mod stall;
 mod upgrade;
 mod waiters;
+mod window;
 mod wipe;
 mod writer;
 
@@ -35,7 +40,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
 use host::threads::{Condvar, Mutex, MutexGuard, channel};
-use host::{Disk, File, OpenMode, Random};
+use host::{BLOCK_BYTES, Disk, File, OpenMode, Random};
 use meter::{Histogram, HistogramReading, Scale};
 
 pub(crate) use entry::{DamagedEntry, Entry, EntryKind, Owner, ReadEntry};
@@ -46,6 +51,7 @@ pub(crate) use scan::{Gap, RecoveredJournal};
 pub(crate) use stall::{Progress, StallDetector};
 
 use crate::error::StorageError;
+use crate::files::is_full;
 use crate::files::names::JOURNAL_DIR;
 use layout::Layout;
 use queue::Queue;
@@ -76,13 +82,13 @@ pub struct Journal {
     file: ArcSwapOption<Arc<dyn File>>,
     path: std::path::PathBuf,
     limits: JournalLimits,
-    /// Held by the thread that writes. Acquire it before all other locks.
+    /// Held by the thread that starts writes. Acquire it before all other locks.
     writer: Mutex<JournalWriter>,
     offer: OnceLock<in_place::WriteOffer>,
     queue: Mutex<Queue>,
     /// Whether the queue rejects any entries. Readable without the lock of the queue.
     is_refusing: AtomicBool,
-    /// Wakes the writer when the queue has an entry.
+    /// Wakes the writer when the queue has an entry, or an overlapping write has returned.
     arrived: Condvar,
     ring: Mutex<RingState>,
     /// Wakes the writer when the ring has free space or cannot get any. Also wakes the threads that wait for a wipe.
@@ -165,6 +171,8 @@ pub(crate) struct JournalParts {
     written: WrittenBlocks,
     session: u64,
     durable: Lsn,
+    /// Set if a full disk has kept the start from clearing the frames behind the end. Has their last entry number.
+    failure: Option<(StorageError, u64)>,
 }
 
 impl JournalParts {
@@ -190,7 +198,8 @@ impl JournalParts {
         let ring = Ring::empty(limits.ring_bytes_min, superblock.tail_position, superblock.tail_sequence);
         let session = superblock.session;
         let durable = Lsn(superblock.tail_lsn - 1);
-        Ok(JournalParts { file, path, superblock, ring, written: WrittenBlocks::default(), session, durable })
+        let written = WrittenBlocks::default();
+        Ok(JournalParts { file, path, superblock, ring, written, session, durable, failure: None })
     }
 }
 
@@ -231,12 +240,35 @@ impl FoundJournal {
         let file = opened.map_err(|source| StorageError::io(&path, source))?;
 
         let durable = Lsn(recovered.marks.last().map_or(superblock.tail_lsn - 1, |mark| mark.last_lsn));
-        let ring = Ring::with(recovered.ring_bytes, &superblock, recovered.marks);
+        let mut ring = Ring::with(recovered.ring_bytes, &superblock, recovered.marks);
+        ring.anchor = recovered.anchor;
+        let failure = match clear_leftovers(&*file, &ring, &recovered.leftovers) {
+            Ok(()) => None,
+            Err(source) if is_full(source.kind()) => Some((StorageError::io(&path, source), recovered.leftover_lsn)),
+            Err(source) => return Err(StorageError::io(&path, source)),
+        };
+
         let session = recovered.next_session;
         let mut written = WrittenBlocks::default();
         written.suspect_all(ring.end(), durable);
-        Ok(JournalParts { file, path, superblock, ring, written, session, durable })
+        Ok(JournalParts { file, path, superblock, ring, written, session, durable, failure })
     }
+}
+
+/// Flushes the recovered frames, and zeroes the headers of those behind the end, whose numbers new frames will use.
+fn clear_leftovers(file: &dyn File, ring: &Ring, newest_first: &[u64]) -> std::io::Result<()> {
+    // After a kill, a frame can be readable although it is not on disk.
+    file.sync_data()?;
+
+    // Keep this order: after a crash in between, a later frame would prove that a zeroed one is damaged.
+    for &position in newest_first {
+        let header = position..position + BLOCK_BYTES as u64;
+        // The records in a live frame can look like a header.
+        if ring.is_free(&header) {
+            file::write_zeroes(file, header.start, header.end)?;
+        }
+    }
+    Ok(())
 }
 
 impl Journal {
@@ -252,7 +284,7 @@ impl Journal {
 
     /// Creates the journal. The caller must then start a thread with [`run`](Journal::run).
     pub(crate) fn new(parts: JournalParts, limits: JournalLimits, callbacks: JournalCallbacks) -> Journal {
-        let JournalParts { file, path, superblock, ring, written, session, durable } = parts;
+        let JournalParts { file, path, superblock, ring, written, session, durable, failure } = parts;
         let released = AtomicU64::new(superblock.tail_lsn - 1);
         let ring = RingState {
             ring,
@@ -267,11 +299,12 @@ impl Journal {
             closing: false,
         };
 
-        Journal {
+        let writer = JournalWriter::new(file.is_direct());
+        let journal = Journal {
             file: ArcSwapOption::from_pointee(file),
             path,
             limits,
-            writer: Mutex::new(JournalWriter::new()),
+            writer: Mutex::new(writer),
             offer: OnceLock::new(),
             queue: Mutex::new(Queue::starting_after(durable)),
             is_refusing: AtomicBool::new(false),
@@ -288,7 +321,14 @@ impl Journal {
             checkpoint_steps: AtomicU64::new(0),
             failing: Mutex::new(()),
             callbacks,
+        };
+
+        if let Some((error, leftover_lsn)) = failure {
+            // Without superblocks, a recovery takes the journal id with the highest entry number for the newest one.
+            journal.queue.lock().skip_to(leftover_lsn);
+            journal.fail(std::iter::empty(), error);
         }
+        journal
     }
 
     /// Runs a callback when all entries up to `lsn` are on disk, or with an error if they cannot be written. Runs it
@@ -621,7 +661,9 @@ impl Journal {
             return Err(error);
         }
 
-        // A new journal id invalidates whatever the failed write has left in the ring.
+        self.renew_outdated_superblocks()?;
+
+        // A new journal id invalidates whatever the failed writes have left in the ring.
         let mut state = self.ring.lock();
         let submitted = self.submitted();
         let failed = submitted.min(Lsn(self.durable().0 + 1));

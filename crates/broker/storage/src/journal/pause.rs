@@ -40,9 +40,8 @@ impl Fetchers {
     }
 }
 
-/// Returns the longest pause after two writes of these durations. A single slow write does not lengthen it.
-pub(super) fn pause_after([earlier, last]: [Duration; 2]) -> Duration {
-    let write = earlier.min(last);
+/// Returns the longest pause if a write usually takes this long.
+pub(super) fn pause_after(write: Duration) -> Duration {
     if write <= QUICK_WRITE_MAX { Duration::ZERO } else { (write / 2).min(PAUSE_MAX) }
 }
 
@@ -112,7 +111,7 @@ mod tests {
 
     #[test]
     fn the_pause_is_half_of_a_usual_write_unless_the_disk_is_quick() {
-        let pause_ms = |writes_ms: [u64; 2]| pause_after(writes_ms.map(Duration::from_millis)).as_millis();
-        assert_eq!([[4, 4], [4, 5_000], [5_000, 5_000], [4, 1]].map(pause_ms), [2, 2, 50, 0]);
+        let pause_ms = |write_ms| pause_after(Duration::from_millis(write_ms)).as_millis();
+        assert_eq!([4, 5_000, 1].map(pause_ms), [2, 50, 0]);
     }
 }

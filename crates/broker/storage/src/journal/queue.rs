@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 
+use super::overlap::Returned;
 use super::pause::Fetchers;
 use super::{Entry, EntryKind, Lsn};
 use crate::error::StorageError;
@@ -31,9 +32,11 @@ pub(super) struct Queue {
     /// Set while the journal's thread lets others write [in place](super::in_place).
     pub(super) has_standby: bool,
     pub(super) fetchers: Fetchers,
-    /// While the journal's thread [pauses](super::pause), appends wake it only from this size of the entries on.
-    /// Otherwise 0.
+    /// While the journal's thread [pauses](super::pause) or waits for its [window](super::window), appends wake it only
+    /// from this size of the entries on. Otherwise 0.
     pub(super) wake_bytes: usize,
+    /// Overlapping writes that have returned, until the journal's thread takes them.
+    pub(super) returned: Vec<Returned>,
     /// Set while the writer wipes the frames up to this entry.
     pub(super) wipe_up_to: Option<Lsn>,
     /// Producers that wait for their turn to append, with the size of their records.
@@ -55,6 +58,7 @@ impl Queue {
             has_standby: false,
             fetchers: Fetchers::default(),
             wake_bytes: 0,
+            returned: Vec::new(),
             wipe_up_to: None,
             waiting: VecDeque::new(),
             turn_bytes: 0,
@@ -133,6 +137,12 @@ impl Queue {
         self.bytes += entry.size();
         self.entries.push_back(QueuedEntry { lsn: self.next_lsn, entry });
         self.next_lsn += 1;
+    }
+
+    /// Uses up the numbers up to `lsn` without entries.
+    pub(super) fn skip_to(&mut self, lsn: u64) {
+        assert!(self.entries.is_empty(), "queued entries would be written after higher numbers");
+        self.next_lsn = self.next_lsn.max(lsn + 1);
     }
 
     pub(super) fn last_lsn(&self) -> Lsn {

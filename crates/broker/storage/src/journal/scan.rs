@@ -1,9 +1,10 @@
 //! Reads the journal after a crash.
 //!
-//! The journal writes one frame at a time, so only the last frame can be torn. If an intact frame of the same journal
-//! was written after an unreadable one, the unreadable frame was damaged later.
-//! A frame with a single flipped bit is repaired in both cases.
+//! A crash can leave *holes*: unfinished frames that are missing or torn, although later ones are intact. If a later
+//! frame saw the missing one finished, that one was damaged afterwards. Otherwise the journal ends there, and nothing
+//! behind it was acknowledged. A frame with a single flipped bit is repaired in both cases.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 
@@ -13,9 +14,9 @@ use host::{BLOCK_BYTES, Disk, OpenMode};
 use super::blocks::Blocks;
 use super::entry::{self, DamagedEntry, ReadEntry};
 use super::file::{FORMAT_VERSION, RING_START, Superblock, Superblocks, UNRELEASED_VERSION};
-use super::frame::{self, FRAME_BYTES_MAX, FrameHeader, HEADER_BYTES};
+use super::frame::{self, FRAME_BYTES_MAX, FrameHeader, HEADER_BYTES, PlacedFrame};
 use super::lost_superblock;
-use super::ring::FrameMark;
+use super::ring::{Anchor, FrameMark};
 
 /// The contents of a journal.
 #[derive(Debug, Default)]
@@ -30,6 +31,12 @@ pub(crate) struct RecoveredJournal {
     pub(super) ring_bytes: u64,
     /// A number greater than that of every session that wrote frames.
     pub(super) next_session: u64,
+    /// The anchor of the last frame, unless that frame is overwritten.
+    pub(super) anchor: Option<Anchor>,
+    /// Positions of the frames behind the last complete entry, intact or not. The newest is first.
+    pub(super) leftovers: Vec<u64>,
+    /// The highest entry number in the intact ones.
+    pub(super) leftover_lsn: u64,
 }
 
 impl RecoveredJournal {
@@ -127,6 +134,8 @@ struct RingReader<'a> {
     /// Set while the next frames continue an entry with a missing part.
     skips_entry: bool,
     may_start_within_entry: bool,
+    /// The headers of this journal by position. Only those of the frames read so far are verified.
+    headers: BTreeMap<u64, FrameHeader>,
     recovered: RecoveredJournal,
 }
 
@@ -144,21 +153,29 @@ impl<'a> RingReader<'a> {
             part_marks: Vec::new(),
             skips_entry: false,
             may_start_within_entry: false,
+            headers: BTreeMap::new(),
             recovered: RecoveredJournal { next_session: superblock.session + 1, ..RecoveredJournal::default() },
         }
     }
 
     fn run(mut self) -> io::Result<(Superblock, RecoveredJournal)> {
-        loop {
-            if let Some(frame) = self.next_frame()? {
-                self.take(frame);
-            } else if let Some(frame) = self.later_frame()? {
-                self.note_gap(&frame)?;
-                self.take(frame);
-            } else {
-                return Ok((self.start, self.recovered));
-            }
+        self.take_consecutive()?;
+        self.find_other_headers()?;
+        while let Some(frame) = self.frame_after_damage()? {
+            self.note_gap(&frame)?;
+            self.take(frame);
+            self.take_consecutive()?;
         }
+
+        self.note_end()?;
+        Ok((self.start, self.recovered))
+    }
+
+    fn take_consecutive(&mut self) -> io::Result<()> {
+        while let Some(frame) = self.next_frame()? {
+            self.take(frame);
+        }
+        Ok(())
     }
 
     /// Reads the next frame: after the last one, or at the start of the ring.
@@ -204,6 +221,7 @@ impl<'a> RingReader<'a> {
             payload_bytes: 0,
             continues: false,
             session: self.session,
+            unfinished: 0,
         };
         if !expected.resembles(self.blocks.bytes(position, BLOCK_BYTES)?) {
             return Ok(None);
@@ -233,23 +251,68 @@ impl<'a> RingReader<'a> {
         decoded.is_exact && decoded.unusable.is_empty() && decoded.count() <= entry_count(header)
     }
 
-    /// Finds the first frame that was written after the missing one.
-    fn later_frame(&mut self) -> io::Result<Option<Frame>> {
-        for start in [self.position, RING_START] {
-            let mut position = start;
-            while position < self.blocks.end() {
-                let found = self.blocks.whole_frame(position)?;
-                if let Some(header) = found.filter(|header| header.journal_id == self.journal_id) {
-                    if header.sequence > self.sequence && header.session >= self.session {
-                        return self.read(position, header).map(Some);
-                    }
-                    // This frame is older than the missing one, so the rest of the ring is older too.
-                    break;
-                }
-                position += found.map_or(BLOCK_BYTES as u64, |header| header.frame_bytes() as u64);
+    /// Searches the whole rest of the ring. An old frame does not end the search, because a hole can have one.
+    fn find_other_headers(&mut self) -> io::Result<()> {
+        let mut position = RING_START;
+        while position < self.blocks.end() {
+            if let Some(read) = self.headers.get(&position) {
+                position += read.frame_bytes() as u64;
+                continue;
+            }
+
+            let header = FrameHeader::parse(self.blocks.bytes(position, BLOCK_BYTES)?);
+            if let Some(header) = header.filter(|header| header.journal_id == self.journal_id) {
+                self.headers.insert(position, header);
+            }
+            position += BLOCK_BYTES as u64;
+        }
+        Ok(())
+    }
+
+    /// Returns the frames from a sequence number on, in order.
+    fn frames_from(&self, sequence: u64) -> Vec<PlacedFrame> {
+        let all = self.headers.iter().map(|(&position, &header)| PlacedFrame { position, header });
+        let mut frames: Vec<_> = all.filter(|frame| frame.header.sequence >= sequence).collect();
+        frames.sort_by_key(|frame| frame.header.sequence);
+        frames
+    }
+
+    /// Returns the first intact frame after the missing one, if any intact frame saw the missing one finished.
+    fn frame_after_damage(&mut self) -> io::Result<Option<Frame>> {
+        let mut first = None;
+        for later in self.frames_from(self.sequence + 1) {
+            if later.header.session < self.session || self.blocks.whole_frame(later.position)?.is_none() {
+                continue;
+            }
+
+            let first = *first.get_or_insert(later);
+            if later.header.saw_finished(self.sequence) {
+                return self.read(first.position, first.header).map(Some);
             }
         }
         Ok(None)
+    }
+
+    /// Ends the journal after its last complete entry, and notes the frames around that end.
+    fn note_end(&mut self) -> io::Result<()> {
+        // A gap can have kept the first parts of an entry that turns out to be incomplete.
+        while self.recovered.marks.pop_if(|mark| self.headers[&mark.position].continues).is_some() {}
+        let end = self.recovered.marks.last().map_or(self.start.tail_sequence, |mark| mark.sequence + 1);
+
+        for PlacedFrame { position, .. } in self.frames_from(end).into_iter().rev() {
+            self.recovered.leftovers.push(position);
+            if let Some(header) = self.blocks.whole_frame(position)? {
+                self.recovered.next_session = self.recovered.next_session.max(header.session + 1);
+                self.recovered.leftover_lsn = self.recovered.leftover_lsn.max(header.last_lsn);
+            }
+        }
+
+        let find = |sequence| self.headers.iter().find(|(_, header)| header.sequence == sequence);
+        if let Some(last) = find(end - 1) {
+            let sequence = last.1.first_unfinished();
+            self.recovered.anchor = Some(Anchor { sequence, position: *find(sequence).unwrap_or(last).0 });
+        }
+        Ok(())
     }
 
     /// Records the entries lost before a later frame, and continues with that frame.
@@ -306,11 +369,12 @@ impl<'a> RingReader<'a> {
 
     fn take(&mut self, frame: Frame) {
         let Frame { position, header, payload } = frame;
-        let bytes = header.frame_bytes() as u64;
-        let FrameHeader { sequence, last_lsn, session, .. } = header;
-        self.part_marks.push(FrameMark { position, bytes, sequence, last_lsn, session });
+        let FrameHeader { last_lsn, session, .. } = header;
+        let placed = PlacedFrame { position, header };
+        self.part_marks.push(placed.into());
+        self.headers.insert(position, header);
 
-        self.position = position + bytes;
+        self.position = placed.end();
         self.sequence += 1;
         self.session = session;
         self.recovered.next_session = session + 1;

@@ -5,9 +5,18 @@ use super::file::{Superblock, Superblocks};
 use crate::error::StorageError;
 
 impl Journal {
-    /// Stores both superblocks again, unless both are intact and have the current format version. Call this before the
-    /// first new entry is written, because only programs that know this version can read it.
+    /// Call this before the first new entry is written, because only programs that know the current format version can
+    /// read it. On a full disk, the journal starts as failed, and upgrades when it [resumes](Journal::resume).
     pub(crate) fn upgrade(&self) -> Result<(), StorageError> {
+        match self.renew_outdated_superblocks() {
+            Err(error) if error.is_disk_full() => self.fail(std::iter::empty(), error),
+            renewed => renewed?,
+        }
+        Ok(())
+    }
+
+    /// Stores both superblocks again, unless both are intact and have the current format version.
+    pub(super) fn renew_outdated_superblocks(&self) -> Result<(), StorageError> {
         let superblocks = self.with_file(Superblocks::load).map_err(|source| StorageError::io(&self.path, source))?;
         if !superblocks.are_current {
             let session = self.ring.lock().superblock.session;

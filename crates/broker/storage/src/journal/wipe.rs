@@ -1,6 +1,7 @@
 //! A wipe overwrites released frames with zeroes, so that deleted and erased records leave the file.
 //!
 //! The writer does this between its frames. Only it allocates space, so no frame can appear where it writes zeroes.
+//! No frames overlap during a wipe, and it waits until the ring is [sealed](super::ring).
 
 use std::ops::Range;
 
@@ -100,15 +101,20 @@ impl Journal {
 
     /// Writes the next chunk of a wipe. Only the writer may call this.
     pub(super) fn continue_wipe(&self, up_to: Lsn) {
-        let has_ended = match self.wipe_chunk(up_to) {
-            Ok(was_left) => !was_left,
-            // A file system that copies on write needs space for the zeroes.
-            Err(error) if error.is_disk_full() => {
-                (self.callbacks.needs_wipe)();
+        let is_sealed = self.ring.lock().ring.is_sealed();
+        if !is_sealed && self.failure().is_none() {
+            return;
+        }
+
+        let has_ended = match is_sealed.then(|| self.wipe_chunk(up_to)) {
+            Some(Ok(was_left)) => !was_left,
+            Some(Err(error)) if !error.is_disk_full() => {
+                self.fail(std::iter::empty(), error);
                 true
             }
-            Err(error) => {
-                self.fail(std::iter::empty(), error);
+            // A file system that copies on write needs space for the zeroes, and a failed journal cannot write a seal.
+            Some(Err(_)) | None => {
+                (self.callbacks.needs_wipe)();
                 true
             }
         };

@@ -1,6 +1,7 @@
 //! The thread that writes the journal.
 
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -9,49 +10,56 @@ use host::threads::{MutexGuard, unlocked};
 use protocol::Uuid;
 
 use super::entry::EntryKind;
-use super::frame::{FrameBuffer, FrameHeader};
+use super::frame::{FrameBuffer, FrameHeader, PlacedFrame};
 use super::in_place::QUICK_WRITE_MAX;
 use super::layout::{Layout, frame_payload_bytes};
+use super::overlap::Flights;
 use super::pause::pause_after;
 use super::queue::{Queue, QueuedEntry};
-use super::ring::FrameMark;
-use super::{Journal, Lsn};
+use super::ring::Anchor;
+use super::window::{Window, Write};
+use super::{Journal, Lsn, RingState};
 use crate::error::StorageError;
 use crate::files::is_full;
+
+/// A seal waits this long for entries, whose frame would make it unnecessary.
+const SEAL_DELAY: Duration = Duration::from_millis(50);
 
 /// The right to write the journal, with the buffers for it.
 pub(super) struct JournalWriter {
     frame: FrameBuffer,
-    group: Group,
-    /// Whether the last write was quick, and no standby has begun since then.
+    /// The entries that have left the queue, and have no frame in flight.
+    pub(super) group: Group,
+    pub(super) flights: Flights,
+    pub(super) window: Window,
+    /// Whether the last write was quick and alone, and no standby has begun since then.
     was_quick: bool,
-    /// The durations of the last two writes.
-    durations: [Duration; 2],
 }
 
 impl JournalWriter {
-    pub(super) fn new() -> JournalWriter {
+    pub(super) fn new(is_direct: bool) -> JournalWriter {
         JournalWriter {
             frame: FrameBuffer::new(),
-            group: Group { entries: Vec::new(), first_lsn: 0 },
+            group: Group::default(),
+            flights: Flights::default(),
+            // Without direct I/O, each write flushes the whole file, and can take away the error of another write.
+            window: Window::new(is_direct),
             was_quick: false,
-            durations: [Duration::ZERO; 2],
         }
     }
 }
 
-/// Entries that are written together.
-struct Group {
-    entries: Vec<QueuedEntry>,
-    /// The number after the last entry on disk. Entries between it and the first entry of the group are lost.
+/// Entries that are written together. A seal has none, but uses up a number.
+#[derive(Default)]
+pub(super) struct Group {
+    pub(super) entries: Vec<QueuedEntry>,
+    /// The number after the last entry of the previous frame. Entries between it and the first entry of the group are
+    /// lost.
     first_lsn: u64,
+    last_lsn: u64,
 }
 
 impl Group {
-    fn last_lsn(&self) -> u64 {
-        self.entries.last().map_or(self.first_lsn, |last| last.lsn)
-    }
-
     fn is_essential(&self) -> bool {
         self.entries.iter().all(|queued| queued.entry.is_essential())
     }
@@ -64,8 +72,61 @@ impl Group {
         })
     }
 
-    fn payload_bytes(&self) -> usize {
+    pub(super) fn payload_bytes(&self) -> usize {
         self.entries.iter().map(|queued| queued.entry.size()).sum()
+    }
+
+    /// Copies the entries into frames of at most `payload_bytes_max`. Calls `write` for each frame, and tells it
+    /// whether another one follows.
+    pub(super) fn fill(
+        &self,
+        frame: &mut FrameBuffer,
+        payload_bytes_max: usize,
+        mut write: impl FnMut(&mut FrameBuffer, bool) -> Result<(), StorageError>,
+    ) -> Result<(), StorageError> {
+        frame.restart(payload_bytes_max);
+        for QueuedEntry { entry, .. } in &self.entries {
+            for mut rest in [&entry.head()[..], &entry.records[..]] {
+                while !rest.is_empty() {
+                    if frame.free_bytes() == 0 {
+                        write(frame, true)?;
+                        frame.clear();
+                    }
+                    rest = &rest[frame.push(rest)..];
+                }
+            }
+        }
+        write(frame, false)
+    }
+}
+
+impl RingState {
+    /// Gives the next frame of a group its header and its space. The caller has checked that it fits.
+    pub(super) fn place(
+        &mut self,
+        group: &Group,
+        payload_bytes: usize,
+        continues: bool,
+        unfinished: usize,
+    ) -> PlacedFrame {
+        let header = FrameHeader {
+            journal_id: self.superblock.journal_id,
+            sequence: self.ring.next_sequence(),
+            first_lsn: group.first_lsn,
+            last_lsn: group.last_lsn,
+            payload_bytes: payload_bytes as u32,
+            continues,
+            session: self.session,
+            unfinished: unfinished as u32,
+        };
+        assert!(header.first_lsn <= header.last_lsn, "a recovery would reject a frame without a number");
+
+        let position = self.ring.position_for(header.frame_bytes() as u64).expect("all frames of the group fit");
+        let placed = PlacedFrame { position, header };
+        assert!(placed.end() <= self.ring.end(), "a frame would exceed the ring");
+        self.ring.push(placed.into());
+        self.written.set(position..placed.end(), Lsn(header.last_lsn));
+        placed
     }
 }
 
@@ -84,7 +145,7 @@ impl From<StorageError> for WriteFailure {
 
 impl Journal {
     /// Writes queued entries until the journal is [stopped](Journal::stop). Only one thread may call this.
-    pub(crate) fn run(&self, clock: &dyn Clock) {
+    pub(crate) fn run(self: &Arc<Self>, clock: &Arc<dyn Clock>) {
         let mut writer = self.writer.lock();
         loop {
             while std::mem::take(&mut writer.was_quick) && self.offer.get().is_some() {
@@ -92,64 +153,96 @@ impl Journal {
             }
 
             let (_, ring_bytes) = self.ring_usage();
-            let Some(queue) = self.await_entries() else { break };
-            self.write_next(&mut writer, queue, ring_bytes, clock);
-            self.await_fetchers(pause_after(writer.durations), ring_bytes, clock);
+            let full_bytes = frame_payload_bytes(ring_bytes);
+            let queue = self.await_window(&mut writer, full_bytes, &**clock);
+            let Some(queue) = queue.or_else(|| self.await_entries()) else { break };
+
+            let is_seal = queue.entries.is_empty();
+            let expects_overlap =
+                !writer.flights.is_empty() || writer.window.expects_overlap(queue.bytes >= full_bytes);
+            let may_overlap = expects_overlap && !is_seal && queue.wipe_up_to.is_none();
+            self.take_group(&mut writer, queue, ring_bytes);
+            if may_overlap && self.start_flight(&mut writer, clock) {
+                continue;
+            }
+
+            // Only a write that is alone can wait for space, or announce a lack of it.
+            self.finish_all_flights(&mut writer);
+            if is_seal || !writer.group.entries.is_empty() {
+                self.write_alone(&mut writer, &**clock);
+                self.await_fetchers(pause_after(writer.window.write_time()), ring_bytes, &**clock);
+            }
         }
 
+        writer.flights.stop_threads();
         self.has_ended.store(true, Ordering::Release);
         self.waiters.fail(&StorageError::Closed);
         self.wake_wipe_waiters();
         (self.callbacks.announced)();
     }
 
-    /// Waits for entries. A wipe uses this time, and gets at least one chunk for each group.
-    /// Returns `None` when the journal is closed.
+    /// Waits for entries while no frame is in flight. A wipe uses this time, and gets a chunk between two groups.
+    /// Returns an empty queue if a seal is due, and `None` when the journal is closed.
     fn await_entries(&self) -> Option<MutexGuard<'_, Queue>> {
-        let mut queue = self.queue.lock();
         loop {
+            let needs_seal = self.ring.lock().ring.can_take_seal();
+            let mut queue = self.queue.lock();
+            if needs_seal && queue.check(true).is_ok() {
+                let is_due = !queue.is_idle() || self.arrived.wait_for(&mut queue, SEAL_DELAY).timed_out();
+                if is_due && queue.check(true).is_ok() {
+                    return Some(queue);
+                }
+                continue;
+            }
+
             if let Some(up_to) = queue.wipe_up_to
                 && !queue.closing
             {
                 unlocked(&mut queue, || self.continue_wipe(up_to));
             }
 
+            if queue.is_idle() {
+                self.arrived.wait(&mut queue);
+            }
             if !queue.entries.is_empty() {
                 return Some(queue);
             }
             if queue.closing {
                 return None;
             }
-            if queue.is_idle() {
-                self.arrived.wait(&mut queue);
-            }
         }
     }
 
-    /// Writes the first entries of the queue, and announces their outcome.
-    pub(super) fn write_next(
-        &self,
-        writer: &mut JournalWriter,
-        mut queue: MutexGuard<'_, Queue>,
-        ring_bytes: u64,
-        clock: &dyn Clock,
-    ) {
-        let JournalWriter { frame, group, was_quick, durations } = writer;
-        let begun = clock.monotonic();
+    /// Moves the first entries of the queue to the writer's group. An empty queue gives a seal.
+    pub(super) fn take_group(&self, writer: &mut JournalWriter, mut queue: MutexGuard<'_, Queue>, ring_bytes: u64) {
+        let JournalWriter { group, flights, .. } = writer;
+        assert!(group.entries.is_empty(), "the previous group has no outcome");
 
-        group.first_lsn = self.durable().0 + 1;
+        group.first_lsn = flights.last_lsn().unwrap_or(self.durable().0) + 1;
         queue.take(frame_payload_bytes(ring_bytes), &mut group.entries);
+        if let Some(last) = group.entries.last() {
+            group.last_lsn = last.lsn;
+        } else {
+            group.last_lsn = queue.last_lsn().0 + 1;
+            queue.skip_to(group.last_lsn);
+        }
+
         self.begin_turns(queue);
         for queued in &mut group.entries {
             queued.entry.omit_flushed();
         }
+    }
 
-        let written = self.write_group(group, frame, clock);
+    /// Writes the writer's group in this thread, and announces its outcome.
+    pub(super) fn write_alone(&self, writer: &mut JournalWriter, clock: &dyn Clock) {
+        assert!(writer.flights.is_empty(), "a frame would claim that unfinished ones are finished");
+        assert_eq!(writer.group.first_lsn, self.durable().0 + 1, "a group follows frames that are not on disk");
+        let begun = clock.monotonic();
+        let written = self.write_group(writer, clock);
         // Unlike the time of a frame, this includes the wait for space, which must not happen in place.
-        let took = clock.monotonic().saturating_sub(begun);
-        *was_quick = took <= QUICK_WRITE_MAX;
-        *durations = [durations[1], took];
+        writer.was_quick = clock.monotonic().saturating_sub(begun) <= QUICK_WRITE_MAX;
 
+        let group = &mut writer.group;
         match written {
             Ok(()) => self.announce(group),
             Err(WriteFailure::DiskFull(error)) => self.reject_nonessential(group, error),
@@ -157,44 +250,42 @@ impl Journal {
         }
     }
 
-    /// Writes a group as one frame, or as several if its only entry is too large for one.
-    fn write_group(&self, group: &Group, frame: &mut FrameBuffer, clock: &dyn Clock) -> Result<(), WriteFailure> {
+    /// Writes a group as one frame, or as several in a row if its only entry is too large for one.
+    fn write_group(&self, writer: &mut JournalWriter, clock: &dyn Clock) -> Result<(), WriteFailure> {
+        let JournalWriter { frame, group, window, .. } = writer;
         let layout = Layout::new(group.payload_bytes(), self.ring_usage().1);
         self.wait_for_space(layout, group.is_essential())?;
 
-        frame.restart(layout.frame_payload_bytes);
-        for QueuedEntry { entry, .. } in &group.entries {
-            for mut rest in [&entry.head()[..], &entry.records[..]] {
-                while !rest.is_empty() {
-                    if frame.free_bytes() == 0 {
-                        self.write_frame(group, frame, true, clock)?;
-                        frame.clear();
-                    }
-                    rest = &rest[frame.push(rest)..];
-                }
+        let mut begun = clock.monotonic();
+        group.fill(frame, layout.frame_payload_bytes, |frame, continues| {
+            let mut state = self.ring.lock();
+            if state.closing {
+                return Err(StorageError::Closed);
             }
-        }
-        self.write_frame(group, frame, false, clock)
+            let placed = state.place(group, frame.payload_bytes(), continues, 0);
+            drop(state);
+
+            self.write_frame(group, frame, placed, clock)?;
+            let ended = clock.monotonic();
+            let has_successor = !self.queue.lock().entries.is_empty();
+            window.note_finished(Write { begun, ended, began_alone: true, has_successor });
+            begun = ended;
+            self.note_finished(placed.into());
+            Ok(())
+        })?;
+        Ok(())
     }
 
-    fn write_frame(
+    /// Writes a frame of a group. Several threads can do this at once.
+    pub(super) fn write_frame(
         &self,
         group: &Group,
         frame: &mut FrameBuffer,
-        continues: bool,
+        PlacedFrame { position, header }: PlacedFrame,
         clock: &dyn Clock,
-    ) -> Result<(), WriteFailure> {
-        let mut header = FrameHeader {
-            journal_id: 0,
-            sequence: 0,
-            first_lsn: group.first_lsn,
-            last_lsn: group.last_lsn(),
-            payload_bytes: frame.payload_bytes() as u32,
-            continues,
-            session: 0,
-        };
+    ) -> Result<(), StorageError> {
+        assert_eq!(frame.payload_bytes(), header.payload_bytes as usize, "a frame does not match its space");
         let bytes = header.frame_bytes() as u64;
-        let position = self.complete_header(bytes, &mut header)?;
 
         let begun = clock.monotonic();
         let blocks = frame.finish(header);
@@ -216,15 +307,6 @@ impl Journal {
             self.writes.note_duration(took);
             (self.callbacks.written)(bytes, took);
         }
-
-        let mark = FrameMark {
-            position,
-            bytes,
-            sequence: header.sequence,
-            last_lsn: header.last_lsn,
-            session: header.session,
-        };
-        self.note_frame(mark);
         Ok(())
     }
 
@@ -239,7 +321,10 @@ impl Journal {
             }
 
             let reserve = if is_essential { 0 } else { layout.reserve_bytes(state.ring.capacity()) };
-            if state.ring.has_space_for(layout.frames().chain(chunks(reserve))) {
+            let first_bytes = layout.frames().next().expect("a group has a frame");
+            if state.ring.has_space_for(layout.frames().chain(chunks(reserve)))
+                && state.ring.may_begin_alone(first_bytes)
+            {
                 break Ok(());
             }
 
@@ -261,27 +346,10 @@ impl Journal {
         found
     }
 
-    /// Completes the header of the next frame, and returns its position.
-    fn complete_header(&self, bytes: u64, header: &mut FrameHeader) -> Result<u64, StorageError> {
-        let state = self.ring.lock();
-        if state.closing {
-            return Err(StorageError::Closed);
-        }
-
-        header.journal_id = state.superblock.journal_id;
-        header.session = state.session;
-        header.sequence = state.ring.next_sequence();
-
-        let position = state.ring.position_for(bytes).expect("the writer waited until all frames of the group fit");
-        assert!(position + bytes <= state.ring.end(), "a frame would exceed the ring");
-        Ok(position)
-    }
-
-    fn note_frame(&self, mark: FrameMark) {
+    /// Notes that the next frame is finished. `anchor` is the oldest frame that was unfinished when it began.
+    pub(super) fn note_finished(&self, anchor: Anchor) {
         let mut state = self.ring.lock();
-        assert_eq!(mark.sequence, state.ring.next_sequence(), "a frame does not follow the last one");
-        state.ring.push(mark);
-        state.written.set(mark.position..mark.position + mark.bytes, Lsn(mark.last_lsn));
+        state.ring.anchor = Some(anchor);
         let is_half_full = state.ring.used_bytes() > state.ring.capacity() / 2;
         drop(state);
 
@@ -292,8 +360,8 @@ impl Journal {
 
     /// Reports that a group is on disk: first to each log, and then to everything that waits for the journal or the
     /// logs.
-    fn announce(&self, group: &mut Group) {
-        let last_lsn = group.last_lsn();
+    pub(super) fn announce(&self, group: &mut Group) {
+        assert_eq!(group.first_lsn, self.durable().0 + 1, "a group is announced before an earlier one");
         let deletes_records = group.deletes_records();
 
         for QueuedEntry { entry, .. } in group.entries.drain(..) {
@@ -306,7 +374,7 @@ impl Journal {
         }
 
         // The logs come first, so that a woken waiter finds the new durable end of its log.
-        self.waiters.advance(Lsn(last_lsn));
+        self.waiters.advance(Lsn(group.last_lsn));
         if deletes_records {
             (self.callbacks.needs_wipe)();
         }
@@ -362,7 +430,7 @@ impl Journal {
 }
 
 /// Splits the space reserved for essential entries into chunks, because it does not have to be contiguous.
-fn chunks(bytes: u64) -> impl Iterator<Item = u64> {
+pub(super) fn chunks(bytes: u64) -> impl Iterator<Item = u64> {
     std::iter::repeat_n(bytes / 8, 8)
 }
 

@@ -79,6 +79,10 @@ const RECOVERY_MAX: Duration = Duration::from_secs(90);
 fn simulate(seed: u64, settings: &[(&str, &str)]) -> Run {
     simulate_faults(seed, layout_of(seed), settings, |cluster| {
         cluster.clients.absence.is_clock_ahead.set(seed % 11 < 5);
+        if seed % 41 >= 20 {
+            // On such disks, the journals keep several frames in flight.
+            cluster.nodes.iter().for_each(|node| node.disk.overlap_flushes());
+        }
         let has_damage = seed % 13 < 3 || std::env::var_os("SECTORS").is_some();
         cluster.pending_damage = has_damage.then(|| SeededRandom::new(seed.rotate_left(43) ^ 0x5ec7));
         let has_damaged_metadata = seed % 37 >= 29 || std::env::var_os("METADATA_DAMAGE").is_some();

@@ -1,10 +1,17 @@
 //! Finds positions for frames in the ring. Pure.
+//!
+//! A recovery without superblocks starts from the oldest frame that no frame has seen finished: the [`Anchor`]. So the
+//! frames from there on keep their bytes, even if they are released. The ring is *sealed* if its last frame began
+//! alone, and so is the anchor itself. If no entry follows a burst of writes, an empty frame does this: a *seal*.
 
 use std::collections::VecDeque;
 use std::ops::Range;
 
+use host::BLOCK_BYTES;
+
 use super::Lsn;
 use super::file::{GROWTH_BYTES_MAX, RING_START, Superblock};
+use super::frame::{FrameHeader, PlacedFrame};
 
 /// A frame in the ring.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -16,6 +23,26 @@ pub(super) struct FrameMark {
     pub(super) last_lsn: u64,
     /// Number of the broker run that wrote the frame.
     pub(super) session: u64,
+}
+
+impl From<PlacedFrame> for FrameMark {
+    fn from(frame: PlacedFrame) -> FrameMark {
+        let FrameHeader { sequence, last_lsn, session, .. } = frame.header;
+        FrameMark { position: frame.position, bytes: frame.header.frame_bytes() as u64, sequence, last_lsn, session }
+    }
+}
+
+/// The oldest frame that was unfinished when the last finished frame began.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Anchor {
+    pub(super) sequence: u64,
+    pub(super) position: u64,
+}
+
+impl From<PlacedFrame> for Anchor {
+    fn from(frame: PlacedFrame) -> Anchor {
+        Anchor { sequence: frame.header.sequence, position: frame.position }
+    }
 }
 
 /// The free part of the ring. All positions are file positions.
@@ -57,15 +84,17 @@ pub(super) struct Ring {
     /// End of the last frame.
     head: u64,
     next_sequence: u64,
-    /// Frames with entries that the segments do not contain yet, in order.
+    /// Frames with entries that the segments do not contain yet, in order. The last ones can be unfinished.
     live: VecDeque<FrameMark>,
     used_bytes: u64,
+    /// `None` until a frame is finished.
+    pub(super) anchor: Option<Anchor>,
 }
 
 impl Ring {
     /// Creates a ring of `bytes` without frames.
     pub(super) fn empty(bytes: u64, head: u64, next_sequence: u64) -> Ring {
-        Ring { end: RING_START + bytes, head, next_sequence, live: VecDeque::new(), used_bytes: 0 }
+        Ring { end: RING_START + bytes, head, next_sequence, live: VecDeque::new(), used_bytes: 0, anchor: None }
     }
 
     /// Creates a ring with live frames.
@@ -121,6 +150,34 @@ impl Ring {
     pub(super) fn has_space_for(&self, mut frames: impl Iterator<Item = u64>) -> bool {
         let mut free_space = self.free_space();
         frames.all(|bytes| free_space.take(bytes))
+    }
+
+    /// Like [`has_space_for`](Ring::has_space_for), but the frames must also spare those from the anchor on.
+    /// [`position_for`](Ring::position_for) then returns such positions.
+    pub(super) fn has_space_before_anchor(&self, mut frames: impl Iterator<Item = u64>) -> bool {
+        let Some(anchor) = self.anchor else { return false };
+        let mut free_space = self.free_space();
+        if self.live.front().is_none_or(|first| anchor.sequence < first.sequence) {
+            free_space.tail = Some(anchor.position);
+        }
+        frames.all(|bytes| free_space.take(bytes))
+    }
+
+    /// Returns whether a frame that fits may begin alone. Each overlapping frame leaves space for a full one before the
+    /// anchor, but frames grow with a small ring. Such a frame waits until no live frame depends on the anchor.
+    pub(super) fn may_begin_alone(&self, bytes: u64) -> bool {
+        self.is_sealed() || self.live.is_empty() || self.has_space_before_anchor(std::iter::once(bytes))
+    }
+
+    /// Returns whether the last frame is finished, and has seen all others finished.
+    pub(super) fn is_sealed(&self) -> bool {
+        self.anchor.is_none_or(|anchor| anchor.sequence + 1 == self.next_sequence)
+    }
+
+    /// Returns whether the ring is not sealed, and a seal need not wait for space.
+    pub(super) fn can_take_seal(&self) -> bool {
+        let bytes = BLOCK_BYTES as u64;
+        !self.is_sealed() && self.position_for(bytes).is_some() && self.may_begin_alone(bytes)
     }
 
     /// Adds a frame at the position returned by `position_for`.
@@ -201,6 +258,20 @@ mod tests {
         assert_eq!(push(&mut ring, 50), Some(40));
         ring.release(Lsn(5));
         assert_eq!((ring.used_bytes(), push(&mut ring, 95)), (0, Some(0)));
+    }
+
+    #[test]
+    fn released_frames_keep_their_space_from_the_anchor_on() {
+        let mut ring = Ring::empty(100, RING_START, 1);
+        for _ in 0..4 {
+            push(&mut ring, 25);
+        }
+        ring.anchor = Some(Anchor { sequence: 2, position: RING_START + 25 });
+        ring.release(Lsn(3));
+        assert!(ring.has_space_for([75].into_iter()) && !ring.is_sealed());
+        assert_eq!([25, 26].map(|bytes| ring.may_begin_alone(bytes)), [true, false]);
+        ring.release(Lsn(4));
+        assert!(ring.may_begin_alone(26) && !ring.has_space_before_anchor([26].into_iter()));
     }
 
     #[test]

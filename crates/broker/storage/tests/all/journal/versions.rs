@@ -103,7 +103,7 @@ fn a_lost_superblock_is_renewed_before_the_first_new_entry_at_any_power_failure(
             let versions = versions(&disk);
             let context = format!("{changes} changes, seed {seed}");
             assert!(!versions.is_empty(), "{context}: a superblock is intact");
-            assert!(frames(&disk) == old_frames || versions == [2, 2], "{context}: {versions:?}");
+            assert!(frames(&disk) == old_frames || versions == [3, 3], "{context}: {versions:?}");
             let found = read(&disk);
             assert!(found == expected || (found == expected[..1] && !done), "{context}: {} batches", found.len());
         }
@@ -111,6 +111,22 @@ fn a_lost_superblock_is_renewed_before_the_first_new_entry_at_any_power_failure(
             break;
         }
     }
+}
+
+#[sim::test]
+fn a_journal_of_version_2_opens_on_a_full_disk_and_is_upgraded_before_its_first_new_entry() {
+    let disk = killed();
+    set_version(&disk, 2);
+    disk.fail_writes("yeoul.journal/ring", std::io::ErrorKind::StorageFull);
+    let (dir, _) = open(&disk, 2).unwrap();
+    let log = dir.lead_log(&id("t", 0), small_segments()).unwrap();
+    let append = || log.append(batch(2, 1, 100), info()).is_ok_and(|appended| appended.pending.wait().is_ok());
+    assert!(read_all(&log, 0).len() == 1 && !append());
+
+    disk.heal();
+    wait_until("the journal accepts appends", append);
+    disk.lose_power(&SeededRandom::new(1));
+    assert_eq!((versions(&disk), read(&disk).len()), (vec![3, 3], 2));
 }
 
 #[track_caller]
@@ -146,7 +162,7 @@ fn a_journal_outside_its_folder_is_refused_and_not_changed() {
 fn a_newer_journal_is_not_changed_even_if_a_superblock_is_damaged() {
     for damaged in [None, Some(0), Some(1)] {
         let disk = killed();
-        set_version(&disk, 3);
+        set_version(&disk, 4);
         if let Some(place) = damaged {
             for bit in [9, 80, 200] {
                 disk.flip_bit(&ring(), place * BLOCK_BYTES * 8 + bit).unwrap();
@@ -154,11 +170,11 @@ fn a_newer_journal_is_not_changed_even_if_a_superblock_is_damaged() {
         }
         let changes = disk.changes();
         let error = open(&disk, 2).expect_err("the version is unknown");
-        assert!(matches!(error, StorageError::NewerJournal { version: 3, .. }), "{error}");
-        assert!(error.to_string().starts_with("/data: the journal has format version 3, but"), "{error}");
+        assert!(matches!(error, StorageError::NewerJournal { version: 4, .. }), "{error}");
+        assert!(error.to_string().starts_with("/data: the journal has format version 4, but"), "{error}");
         assert_eq!(disk.changes(), changes + 1, "only the lock file is opened");
         // The newer program still finds all records.
-        set_version(&disk, 2);
+        set_version(&disk, 3);
         assert_eq!(read(&disk).len(), 1);
     }
 }

@@ -47,6 +47,9 @@ impl World {
         let disk = SimDisk::new();
         let random = SeededRandom::new(seed);
         disk.set_speed(settings::disk_speed(&random));
+        if !seed.is_multiple_of(3) {
+            disk.overlap_flushes();
+        }
         if random.one_in(8) {
             disk.refuse_direct();
         }

@@ -1,10 +1,14 @@
 //! Damage to a journal that was left by a crash, bit by bit.
 
+mod histories;
+mod holes;
+mod running;
+
 use std::path::Path;
 use std::sync::Arc;
 
 use host::sim::{ManualClock, SeededRandom, SimDisk};
-use host::{Disk, OpenMode, threads};
+use host::{Clock, Disk, OpenMode, threads};
 use protocol::Uuid;
 use protocol::compression::Compression;
 use protocol::records::BatchBuilder;
@@ -71,7 +75,8 @@ fn journal(value_bytes: &[usize]) -> SimDisk {
     let parts = JournalParts::format(&disk, Path::new(DIR), &SeededRandom::new(1), &limits).unwrap();
     let journal = Arc::new(Journal::new(parts, limits, no_callbacks()));
     let running = journal.clone();
-    let writer = threads::spawn("yeoul-journal", move || running.run(&ManualClock::new(1))).unwrap();
+    let clock: Arc<dyn Clock> = Arc::new(ManualClock::new(1));
+    let writer = threads::spawn("yeoul-journal", move || running.run(&clock)).unwrap();
     for (number, value_bytes) in (0..).zip(value_bytes) {
         let lsn = journal.submit(append(number, *value_bytes)).unwrap();
         journal.wait_durable(lsn).unwrap();

@@ -1,0 +1,276 @@
+//! Crashes and failures while several frames are in flight.
+
+use std::io::ErrorKind;
+use std::path::Path;
+use std::time::Duration;
+
+use host::sim::{SeededRandom, SimDisk};
+use host::threads::{Mutex, sleep, uptime};
+use host::{Disk, OpenMode, Random};
+
+use super::running::{FLUSH, Running, cloud_disk, lose_superblocks, numbers, set_flush};
+use super::{DIR, RING, flip, frames, read};
+use crate::journal::window::WIDTH_MAX;
+
+const RING_BYTES: u64 = 320 * 1024;
+/// Enough entries to open the whole window.
+const ACKNOWLEDGED: i64 = 20;
+
+/// Makes a power failure keep the unflushed writes whose bits are set. The first number is for the names of files.
+struct Subset(Mutex<u64>);
+
+impl Subset {
+    fn new(bits: u64) -> Subset {
+        Subset(Mutex::new(bits << 1))
+    }
+}
+
+impl Random for Subset {
+    fn fill(&self, buf: &mut [u8]) {
+        let mut bits = self.0.lock();
+        buf.copy_from_slice(&(*bits & 1).to_ne_bytes());
+        *bits >>= 1;
+    }
+}
+
+/// Returns a journal with acknowledged entries, and then a frame in flight for each of `count` entries.
+fn in_flight(count: usize) -> (SimDisk, Running) {
+    let disk = cloud_disk();
+    let running = Running::start(&disk, RING_BYTES).unwrap();
+    running.write(0..ACKNOWLEDGED);
+
+    set_flush(&disk, 100 * FLUSH);
+    let flushes = disk.write_counts().flushes;
+    // These frames are larger than those of the next run, so it reuses their numbers without overwriting all of them.
+    running.trickle(ACKNOWLEDGED..ACKNOWLEDGED + count as i64, 5_000);
+    assert_eq!(disk.write_counts().flushes - flushes, count.min(WIDTH_MAX) as u64);
+    set_flush(&disk, FLUSH);
+    (disk, running)
+}
+
+/// Cuts the power with a subset of `count` frames written. Returns the entries before the first hole.
+fn crash(count: usize, subset: u64) -> (SimDisk, Vec<i64>) {
+    let (disk, _running) = in_flight(count);
+    disk.lose_power(&Subset::new(subset));
+    (disk, Vec::from_iter(0..ACKNOWLEDGED + i64::from(subset.trailing_ones())))
+}
+
+/// Checks that the journal has these entries, and that no lost one returns behind a new one.
+fn check_next_run(disk: &SimDisk, expected: &[i64], context: &str) {
+    let running = Running::start(disk, RING_BYTES).unwrap();
+    assert_eq!(running.found, expected, "{context}");
+    running.write([100, 101, 102]);
+    disk.lose_power(&Subset::new(0));
+    lose_superblocks(disk);
+    let recovered = read(disk);
+    assert_eq!((numbers(&recovered), recovered.gaps), ([expected, &[100, 101, 102]].concat(), vec![]), "{context}");
+}
+
+#[sim::test]
+fn the_journal_ends_at_the_first_hole_with_each_subset_of_a_full_window() {
+    for subset in 0..1 << WIDTH_MAX {
+        let (disk, expected) = crash(WIDTH_MAX + 1, subset);
+        check_next_run(&disk, &expected, &format!("subset {subset:b}"));
+    }
+}
+
+#[sim::test]
+fn frames_behind_a_hole_hide_no_entry_without_superblocks() {
+    for subset in 0..1 << 4 {
+        let (disk, expected) = crash(4, subset);
+        lose_superblocks(&disk);
+        check_next_run(&disk, &expected, &format!("subset {subset:b}"));
+    }
+}
+
+#[sim::test]
+fn released_frames_stay_until_a_finished_frame_has_seen_them_finished() {
+    let (disk, running) = in_flight(0);
+    let burst = |numbers: std::ops::Range<i64>, value_bytes| {
+        running.journal.release(running.journal.durable()).unwrap();
+        set_flush(&disk, 100 * FLUSH);
+        let last = running.trickle(numbers, value_bytes);
+        set_flush(&disk, FLUSH);
+        last
+    };
+    // Each burst needs at least half of the ring.
+    running.journal.wait_durable(burst(20..28, 20_000)).unwrap();
+    burst(28..36, 24_000);
+    disk.lose_power(&Subset::new(u64::MAX));
+
+    lose_superblocks(&disk);
+    let found = numbers(&read(&disk));
+    assert!(found.contains(&20) && found.contains(&28), "{found:?}");
+}
+
+/// Interrupts a start at each of its changes, and checks the next one.
+fn interrupt_starts(crash: impl Fn() -> (SimDisk, Vec<i64>), context: &str) {
+    for changes in 0.. {
+        let (disk, expected) = crash();
+        disk.cut_power_after(changes, 0);
+        let has_started = Running::start(&disk, RING_BYTES).is_ok();
+        disk.lose_power(&Subset::new(0));
+        check_next_run(&disk, &expected, &format!("{context}, {changes} changes"));
+        if has_started {
+            return;
+        }
+    }
+}
+
+#[sim::test]
+fn a_power_failure_during_the_recovery_changes_nothing() {
+    for subset in 0..1 << 4 {
+        interrupt_starts(|| crash(4, subset), &format!("subset {subset:b}"));
+    }
+}
+
+#[sim::test]
+fn a_half_cleared_entry_is_no_damage() {
+    let crash_in_large_entry = || {
+        let disk = cloud_disk();
+        let running = Running::start(&disk, RING_BYTES).unwrap();
+        running.write([0]);
+        disk.cut_power_after(2, 0);
+        running.journal.wait_durable(running.submit(1, 200_000).unwrap()).unwrap_err();
+        disk.lose_power(&Subset::new(0));
+        (disk, vec![0])
+    };
+    interrupt_starts(crash_in_large_entry, "two of three parts");
+}
+
+#[sim::test]
+fn entries_that_a_start_finds_after_a_kill_survive_a_power_failure() {
+    let mut unflushed_entries = 0;
+    for count in 1..=WIDTH_MAX {
+        let (disk, killed) = in_flight(count);
+        disk.kill();
+        drop(killed);
+        let found = Running::start(&disk, RING_BYTES).unwrap().found.clone();
+        unflushed_entries += found.len() - ACKNOWLEDGED as usize;
+        disk.lose_power(&Subset::new(0));
+        check_next_run(&disk, &found, &format!("{count} frames"));
+    }
+    assert!(unflushed_entries > 0);
+}
+
+#[sim::test]
+fn a_failed_write_fails_later_frames_but_only_after_all_writes_have_returned() {
+    let (disk, running) = in_flight(2);
+    let written = running.journal.submitted();
+    disk.fail_writes(RING, ErrorKind::StorageFull);
+    let failed = running.trickle([50], 10);
+    disk.heal();
+    let flushes = disk.write_counts().flushes;
+    let queued = running.trickle([51], 10);
+    assert!(running.journal.failure().is_none() && running.journal.outcome(failed).is_none());
+
+    running.journal.wait_durable(written).unwrap();
+    assert!([failed, queued].iter().all(|lsn| running.journal.wait_durable(*lsn).is_err()));
+    assert_eq!(disk.write_counts().flushes, flushes, "no frame starts after a failed one");
+
+    running.journal.release(written).unwrap();
+    running.journal.resume(&SeededRandom::new(7)).unwrap();
+    running.write([52]);
+    disk.lose_power(&Subset::new(0));
+    check_next_run(&disk, &[52], "after the failure");
+}
+
+#[sim::test]
+fn a_start_on_a_full_disk_writes_no_frame_before_the_journal_has_a_new_id() {
+    let (disk, expected) = crash(4, 0b1110);
+    disk.fail_writes(RING, ErrorKind::StorageFull);
+    let running = Running::start(&disk, RING_BYTES).unwrap();
+    disk.heal();
+    assert!(running.found == expected && running.submit(50, 10).is_err());
+
+    running.journal.release(running.journal.durable()).unwrap();
+    running.journal.resume(&SeededRandom::new(7)).unwrap();
+    running.write([51]);
+    disk.lose_power(&Subset::new(0));
+    check_next_run(&disk, &[51], "after the failure");
+}
+
+fn damage_frame(disk: &SimDisk, from_end: usize) {
+    let (position, _) = frames(disk).into_iter().nth_back(from_end).unwrap();
+    [0, 2, 5].into_iter().for_each(|bit| flip(disk, position + 100, bit));
+}
+
+#[sim::test]
+fn a_seal_proves_the_damage_of_the_last_frames_of_a_burst_also_after_a_start() {
+    for (from_end, crashes_first) in [(1, false), (3, false), (1, true), (3, true)] {
+        let (disk, mut running) = in_flight(3);
+        if crashes_first {
+            disk.lose_power(&Subset::new(0b111));
+            running = Running::start(&disk, RING_BYTES).unwrap();
+        }
+        sleep(Duration::from_secs(1));
+        disk.lose_power(&Subset::new(0));
+        drop(running);
+
+        damage_frame(&disk, from_end);
+        let recovered = read(&disk);
+        assert_eq!((recovered.entries.len(), recovered.gaps.len()), (ACKNOWLEDGED as usize + 2, 1));
+    }
+}
+
+#[sim::test]
+fn a_wipe_waits_for_the_window_and_for_the_seal() {
+    let (disk, running) = in_flight(3);
+    let released = running.journal.durable();
+    running.journal.release(released).unwrap();
+    running.journal.begin_wipe().unwrap();
+    running.journal.wait_until_wiped(released).unwrap();
+    assert_eq!(running.journal.durable().0, released.0 + 3 + 1);
+
+    disk.lose_power(&Subset::new(0));
+    lose_superblocks(&disk);
+    assert_eq!(numbers(&read(&disk)), [20, 21, 22]);
+}
+
+#[sim::test]
+fn a_stored_journal_of_version_3_ends_at_its_hole() {
+    let disk = SimDisk::new();
+    disk.create_dir_all(&Path::new(DIR).join("yeoul.journal")).unwrap();
+    let stored = include_bytes!("../../../tests/fixtures/journal-3/ring");
+    disk.open(Path::new(RING), OpenMode::ReadWrite).unwrap().write_all_at(stored, 0).unwrap();
+    let recovered = read(&disk);
+    assert_eq!((numbers(&recovered), recovered.gaps, recovered.leftovers.len()), (vec![20], vec![], 2));
+}
+
+/// Returns how many entries are written in the time of one flush, and the flushes for each entry. Five entries are in
+/// flight, and each is followed by the next one after a short random time.
+fn measure(disk: &SimDisk) -> (f64, f64) {
+    const ENTRIES: i64 = 1_500;
+    let running = Running::start(disk, 1 << 20).unwrap();
+    let random = SeededRandom::new(1);
+    let (begun, flushes) = (uptime(), disk.write_counts().flushes);
+    let mut in_flight = std::collections::VecDeque::new();
+    for number in 0..ENTRIES {
+        if in_flight.len() == 5 {
+            running.journal.wait_durable(in_flight.pop_front().unwrap()).unwrap();
+        }
+        sleep(Duration::from_micros(random.below(200)));
+        in_flight.push_back(running.submit(number, 10).unwrap());
+        if number % 100 == 99 {
+            running.journal.release(running.journal.durable()).unwrap();
+        }
+    }
+    let entries = ENTRIES as f64;
+    (entries / (uptime() - begun).div_duration_f64(FLUSH), (disk.write_counts().flushes - flushes) as f64 / entries)
+}
+
+#[sim::test]
+fn overlap_gains_on_a_cloud_disk_and_costs_little_on_a_disk_that_serializes_its_writes() {
+    let serializing_disk = || {
+        let disk = SimDisk::new();
+        set_flush(&disk, FLUSH);
+        disk
+    };
+    // Without direct I/O, no frames overlap.
+    let alone = serializing_disk();
+    alone.refuse_direct();
+
+    let [alone, cloud, serializing] = [alone, cloud_disk(), serializing_disk()].map(|disk| measure(&disk));
+    println!("{alone:.2?} alone, {cloud:.2?} on a cloud disk, {serializing:.2?} on a serializing disk");
+    assert!(cloud.0 > 1.4 * alone.0 && serializing.0 > 0.98 * alone.0 && serializing.1 < 1.02 * alone.1);
+}
