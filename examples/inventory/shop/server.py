@@ -10,10 +10,8 @@ import sys
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
-from shop import WAREHOUSES, Invalid, Shop, Unavailable
+from shop import SKUS, WAREHOUSES, Invalid, Shop, Unavailable
 
-# The items on the page. The last one has no delivery yet.
-SKUS = [*(f"sku-{number:02}" for number in range(1, 8)), "sku-21"]
 NAME = "[A-Za-z0-9_-]{1,64}"
 WAREHOUSE = f"(?:{'|'.join(WAREHOUSES)})"
 # A put has up to 100 keys, and the order is one of them.

@@ -9,6 +9,8 @@ import time
 from contextlib import closing
 from urllib.parse import urlencode, urlsplit
 
+# The items on the page. The last one has no delivery yet.
+SKUS = [*(f"sku-{number:02}" for number in range(1, 8)), "sku-21"]
 WAREHOUSES = ["seoul", "busan", "daejeon"]
 # The broker deletes an order 30 days after its last change.
 DELETION = {"after_ms": 30 * 86_400_000}
@@ -75,7 +77,12 @@ class Shop:
         return [change for page in pages for change in page["changes"]]
 
     def deliver(self, delivery_id, items):
-        answer = self.put(f"delivery/{delivery_id}", "delivery", *additions(items, +1))
+        """Creates only the items of the page, so that a mistyped SKU does not become a product."""
+        writes = additions(items, +1)
+        for write in writes:
+            if write["key"].rpartition("/")[2] not in SKUS:
+                write["if_present"] = True
+        answer = self.put(f"delivery/{delivery_id}", "delivery", *writes)
         return {"state": "rejected" if "reason" in answer else "received", "items": items}
 
     def order(self, order_id, items, hold_seconds):

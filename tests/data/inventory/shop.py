@@ -51,7 +51,12 @@ def serving(cache, hold_seconds):
             assert line, run.stderr.read()
             greeting += line
 
-        yield Shop(greeting)
+        shop = Shop(greeting)
+        products = [{"key": f"item/seoul/{sku}", "value": "0"} for sku in ("pen", "ink", "pad", "cap")]
+        Browser(types.SimpleNamespace(http_port=shop.console_port)).api(
+            "/topics/stock/values", "POST", {"writes": products}
+        )
+        yield shop
 
         run.send_signal(signal.SIGINT)
         _, progress = run.communicate()
@@ -74,6 +79,12 @@ def test_the_printed_commands_hold_pay_cancel_list_and_explain(shop):
     assert re.search(rb"^item/busan/sku-07 +10$", listed, re.MULTILINE), listed
     rows = [line.split()[1:4] for line in history.decode().splitlines()[1:]]
     assert rows == [["+10", "10", "delivery"], ["-2", "8", "order"], ["+2", "10", "cancelled"]]
+
+
+def test_a_delivery_creates_an_item_of_the_page_but_no_mistyped_one(shop):
+    assert shop.post("/deliveries/mistyped", **{"sku-O1": 1, "sku-21": 1}) == (409, "rejected")
+    assert shop.post("/deliveries/new", **{"sku-21": 2}) == (200, "received")
+    assert shop.stock("sku-21") == 2
 
 
 def test_each_of_30_buyers_for_10_baskets_gets_the_decision(shop):

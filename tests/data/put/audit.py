@@ -5,14 +5,14 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta, timezone
 from urllib.parse import urlencode
 
 import pytest
 
 from tests.harness.clusters import BROKER, CONTROLLER, Cluster
 from tests.harness.console.web import wait_for_console
-from tests.harness.puts import COMPACTING, JSON, Stock, delivery, order
+from tests.harness.puts import COMPACTING, JSON, Stock, delivery, hold, order
 
 pytestmark = pytest.mark.yeoul_only
 
@@ -54,7 +54,7 @@ def test_the_command_the_route_and_the_page_tell_why_the_stock_is_7(cluster):
     assert rows_of(done)[1] == [sold.replace("+00:00", "Z"), "-2", "10", "sale", "User:ANONYMOUS", "o-1"]
     assert done.stderr == ""
     assert [row[1:4] for row in rows_of(stock.run("get", "pen", "--history", "--since", sold))] == expected[1:]
-    stock.run("get", "pen", "--history", "--since", "2999-01-01", code=3)
+    assert "since that time" in stock.run("get", "pen", "--history", "--since", "2999-01-01", code=3).stderr
     stock.run("get", "--history", "--key-hex", b"\x1fyeoul.put.id/o-1".hex(), code=3)
     stock.run("get", "pen", "ink", "--history", code=2)
 
@@ -102,7 +102,7 @@ def test_a_time_names_whole_puts(cluster):
     assert rows_of(stock.run("get", "pen", "ink", "--at", sold)) == [["pen", "10"], ["ink", "4"]]
     assert stock.run("get", "pen", "--at", sold).stdout == "10\n"
     stock.run("get", "pen", "--at", "2001-01-01", code=3)
-    stock.run("get", "order/1", "--at", "2999-01-01", code=3)
+    stock.run("get", "order/1", "--at", datetime.now(UTC).isoformat(), code=3)
 
     assert api(stock, "value", key="pen", at=delivered)["value"]["text"] == "12"
     assert texts(api(stock, "values", key=["pen", "cap", "ink"], at=sold)["values"]) == ["10", None, "4"]
@@ -111,6 +111,50 @@ def test_a_time_names_whole_puts(cluster):
     assert texts(api(stock, "values", prefix="p", at=sold_ms)["values"]) == ["10"]
     assert api(stock, "value", 400, key="pen", at="noon")["field"] == "at"
     assert [row[0] for row in tab(stock, "values", at=delivered).page.one("table").rows()] == ["ink", "pen"]
+
+
+def test_no_mistake_in_a_question_about_the_past_gets_the_current_value(cluster):
+    stock = Stock(cluster, "mistaken")
+    in_seoul = datetime.fromisoformat(put(stock, delivery(pen=1))).astimezone(timezone(timedelta(hours=9)))
+    put(stock, delivery(pen=1))
+    zoneless = in_seoul.replace(tzinfo=None).isoformat()
+
+    assert "in the future" in stock.run("get", "pen", "--at", zoneless, code=2).stderr
+    for path in ("value", "values", "value/history"):
+        for mistake in ({"at": zoneless}, {"at": ""}, {"as_of": "2026-01-01"}, {"since": ""}):
+            api(stock, path, 400, key="pen", **mistake)
+    assert "keys" in api(stock, "values", 400, keys="pen")["message"]
+    api(stock, "values", 400, key="")
+    tab(stock, "values", 400, at=zoneless).says("in the future")
+    assert stock.browser().api(f"/topics/mistaken/value?key=pen&at={in_seoul.isoformat()}")["value"]["text"] == "1"
+
+
+def test_a_hold_shows_its_deadline_and_its_writes(cluster):
+    stock = Stock(cluster, "readable")
+    stock.put(delivery(pen=5))
+    stock.put(hold(1, 3_600_000, pen=3))
+
+    printed = json.loads(stock.run("get", "order/1", "--output", "json").stdout)
+
+    writes = ["order/1 = expired", "pen += 3"]
+    assert printed["expires"] == {"deadline_ms": printed["timestamp_ms"] + 3_600_000, "writes": writes}
+    assert api(stock, "value/history", key="order/1")["changes"][0]["expires"] == printed["expires"]
+    assert "expires" not in api(stock, "value", key="pen")
+    for path in ("?key=order/1", "/values", "/value/history?key=order/1"):
+        stock.browser().get(f"/topics/readable{path}").says("The expiry at", *writes)
+
+
+def test_the_console_does_not_suggest_that_a_ledger_deletes_anything(cluster):
+    stock = Stock(cluster, "described")
+    stock.put(delivery(pen=5), id="d-1")
+
+    def page():
+        shown = stock.browser().get("/topics/described")
+        return "whole history" in shown.text and shown
+
+    shown = cluster.until(page, "the sample has the topic", 15).says("yeoul.put.id/d-1", "remembers the id of a put")
+    assert "compacted" not in shown.text
+    assert "tombstone" not in shown.text
 
 
 def test_after_compaction_a_past_value_is_unknown_and_the_history_says_so(cluster):
@@ -166,6 +210,9 @@ def test_an_erased_order_leaves_the_audit_of_other_keys_and_an_erased_change_rev
     listed = stock.run("get", "--at", before)
     assert rows_of(listed) == [["ink", "1"], ["order/2", "held"], ["pen", "12"]]
     assert "erasure" in listed.stderr
+    as_json = ["get", "--at", before, "--output", "json"]
+    assert [it["omits_erased"] for it in json.loads(stock.run(*as_json).stdout)] == [True] * 3
+    assert stock.run(*as_json, "--prefix", "order/1", code=1).stdout == ""
     assert "erasure" in stock.run("get", "order/1", "--history", code=3).stderr
 
     offset = api(stock, "value/history", key="pen")["changes"][1]["offset"]

@@ -152,6 +152,7 @@ def test_the_status_names_a_stuck_expiry_until_a_put_ends_it(own_cluster):
         return "the expiry of the value at offset 1" in own_cluster.yeoul("status").stdout
 
     own_cluster.until(is_named, "the status names the expiry")
+    assert "--output json` shows its writes" in " ".join(own_cluster.yeoul("status").stdout.split())
     stock.put([{"key": "order/1", "delete": True}])
     own_cluster.until(lambda: not is_named(), "the status forgets the expiry")
 

@@ -232,6 +232,14 @@ def test_the_keyboard_alone_finds_pages_opens_and_downloads_messages_and_a_phone
     person.do("useOnlyKeyboard", "readOnPhone")
 
 
+def test_a_phone_shows_the_values_of_a_history(person):
+    person.admin.create_topics([NewTopic("shelf", 1, config=PUTS)])["shelf"].result(SECONDS_MAX)
+    put = {"id": "delivery-2027-01-05", "reason": "delivery", "writes": [{"key": "pen", "add": 12345}]}
+    Browser(person.broker).api("/topics/shelf/values", "POST", put)
+
+    person.do("readHistoryOnPhone shelf pen 12345")
+
+
 @pytest.mark.parametrize("attention", ["hover", "focus", "selectText"])
 def test_a_problem_leaves_the_overview_although_the_reader_attends_to_it(person, attention):
     console, name = Browser(person.broker), f"lost-{attention}"

@@ -24,6 +24,12 @@ pub fn counted(count: usize, noun: &str) -> String {
     format!("{count} {noun}{}", plural(count))
 }
 
+/// Whether a time is later than a difference between two clocks explains.
+pub fn is_future(time_ms: i64, now_ms: i64) -> bool {
+    const SKEW_MS_MAX: i64 = 5_000;
+    time_ms > now_ms + SKEW_MS_MAX
+}
+
 /// Reads a time of RFC 3339, a time or the start of a date in `zone`, or milliseconds since 1970, which it returns.
 pub fn parse_time(text: &str, zone: FixedOffset) -> Option<i64> {
     if let Ok(time) = DateTime::parse_from_rfc3339(text) {

@@ -170,7 +170,9 @@ impl Locale {
 
     /// Reads a time as milliseconds since 1970. A time without a zone is in the reader's.
     pub(crate) fn parse_time(&self, text: &str) -> Option<i64> {
-        admin::units::parse_time(text, self.offset())
+        let parse = |text: &str| admin::units::parse_time(text, self.offset());
+        // In a query, the bare `+` of a zone arrives as a space.
+        parse(text).or_else(|| text.rsplit_once(' ').and_then(|(time, zone)| parse(&format!("{time}+{zone}"))))
     }
 
     /// Returns a figure, or the word `unknown`.

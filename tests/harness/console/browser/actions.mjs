@@ -232,6 +232,14 @@ const actions = {
     await examine()
   },
 
+  async readHistoryOnPhone(topic, key, value) {
+    await page.setViewportSize({ width: 360, height: 800 })
+    await page.goto(`/topics/${topic}/value/history?key=${key}`)
+    const summary = page.locator("td.value summary").filter({ hasText: value })
+    assert.ok(await summary.evaluate(it => it.scrollWidth <= it.clientWidth), "the value is cut")
+    await examine()
+  },
+
   async startFollowing() {
     await page.goto("/topics/letters")
     await click("link", "Follow new messages")

@@ -38,6 +38,13 @@ pub struct Expiry {
     pub writes: Vec<String>,
 }
 
+impl Expiry {
+    /// Describes the expiry of the record at `offset`.
+    pub fn new(offset: i64, stored: &StoredExpiry) -> Expiry {
+        Expiry { offset, deadline_ms: stored.deadline_ms, writes: stored.writes.iter().map(write_text).collect() }
+    }
+}
+
 impl Ledger {
     /// Reads the whole topic if it has puts. A failure does not prevent the erasure.
     pub(super) async fn read(client: &mut Client, wish: &Wish, selection: &Selection) -> Ledger {
@@ -98,12 +105,7 @@ impl Search {
         let expiry: Option<StoredExpiry> = header(EXPIRES_HEADER).and_then(decode);
 
         if self.erased.contains(offset, None, timestamp, record.key.as_deref()) {
-            let described = |it: StoredExpiry| Expiry {
-                offset,
-                deadline_ms: it.deadline_ms,
-                writes: it.writes.iter().map(write_text).collect(),
-            };
-            self.newest.insert(key, expiry.map(described));
+            self.newest.insert(key, expiry.map(|stored| Expiry::new(offset, &stored)));
             if record.key.as_deref().is_some_and(is_id_key) {
                 self.found.ids.push(offset);
             }

@@ -87,8 +87,9 @@ pub(super) fn for_applications(usage: &Usage, is_at_moment: bool, flags: &str) -
     if !usage.topics_with_puts.is_empty() {
         let topics = listed(&usage.topics_with_puts);
         let puts = format!(
-            "The last puts to {topics} can be lost, with their ids. Count the stock before you sell again. A hold whose \
-             payment is lost will expire and return its items, so compare the orders with your payments."
+            "The last puts to {topics} can be lost, with their ids. A hold whose payment is lost will expire and \
+             return its items, so compare the orders with your payments. Let the open holds end, and then count the \
+             stock before you sell again."
         );
         steps.push(step(puts, []));
     }

@@ -9,6 +9,7 @@ use tokio::time::Instant;
 
 use super::create::until_published;
 use super::header::{check_partition, find};
+use super::messages::ExpiryWrites;
 use super::messages::{DURATION_MAX, Encoding, FoundMessage, admit_search, is_internal, read_one, table_of_one};
 use crate::context::Permission;
 use crate::erasures::{copies, flags};
@@ -69,7 +70,7 @@ struct ErasurePlan {
     /// If false, these lists can lack names.
     has_all_groups: bool,
     /// In a topic with puts: the message's waiting expiry, which then never runs.
-    cancelled_expiry: Option<CancelledExpiry>,
+    cancelled_expiry: Option<ExpiryWrites>,
     /// The offset of the key's next message, if its `_change` reveals the erased number.
     change_offsets: Vec<i64>,
     /// The offsets of the other keys' messages whose expiry names this key.
@@ -86,15 +87,6 @@ struct ErasurePlan {
     message: FoundMessage,
     #[serde(skip)]
     plan: Plan,
-}
-
-/// A waiting expiry.
-#[derive(Serialize, JsonSchema)]
-struct CancelledExpiry {
-    /// In milliseconds since 1970.
-    deadline_ms: i64,
-    /// Each is `KEY = VALUE`, `KEY += NUMBER` or `delete KEY`.
-    writes: Vec<String>,
 }
 
 /// An accepted erasure.
@@ -156,7 +148,7 @@ async fn plan(cx: &Context, Query { partition, offset }: Query, reason: String) 
         expired_totals: own.expired_totals.clone(),
         hides_copy_topics: own.hides_copy_topics,
         has_all_groups: plan.readers.is_complete,
-        cancelled_expiry: expiry.map(|it| CancelledExpiry { deadline_ms: it.deadline_ms, writes: it.writes.clone() }),
+        cancelled_expiry: expiry.cloned().map(ExpiryWrites::from),
         change_offsets: own.ledger.changes.clone(),
         expiry_offsets: own.ledger.mentions.clone(),
         forgets_put_id: !own.ledger.ids.is_empty(),

@@ -6,6 +6,7 @@ use config::{Overrides, TopicConfig};
 use diagnostics::{Health, Retention, TierExtent, Traffic, TrafficLines};
 use metadata::{ConfigResource, Topic};
 
+use super::messages::keeps_history;
 use super::put::accepts_producers;
 use super::view::{self, View};
 use crate::prelude::*;
@@ -253,8 +254,8 @@ fn facts(cx: &Context, header: &Header) -> Vec<Markup> {
 
     let size = header.size_bytes.filter(|size| *size > 0).map(|size| html! { (cx.bytes(size)) });
     let retention = header.retention.map(|retention| match retention {
-        Retention { ms: None, bytes: None, compacted: true, .. } => t!(cx, "compacted"),
-        _ => t!(cx, "retention {limit}", limit = retention_text(cx, retention)),
+        Retention { ms: None, bytes: None, compacted: true, .. } => retention_text(cx, &header.name, retention),
+        _ => t!(cx, "retention {limit}", limit = retention_text(cx, &header.name, retention)),
     });
 
     let parts = header.tier.map(|tier| {
@@ -294,11 +295,12 @@ fn health_text(cx: &Context, header: &Header) -> Markup {
 }
 
 /// Lists the limits of a topic: `7 days`, `compacted`, `no limit`.
-pub(super) fn retention_text(cx: &Context, retention: Retention) -> Markup {
+pub(super) fn retention_text(cx: &Context, topic: &str, retention: Retention) -> Markup {
+    let compaction = || if keeps_history(cx, topic) { t!(cx, "whole history") } else { t!(cx, "compacted") };
     let limits = [
         retention.ms.map(|ms| html! { (cx.duration(ms)) }),
         retention.bytes.map(|bytes| t!(cx, "{size} a partition", size = cx.bytes(bytes))),
-        retention.compacted.then(|| t!(cx, "compacted")),
+        retention.compacted.then(compaction),
         retention.is_forever().then(|| t!(cx, "no limit")),
     ];
     html! { @for (index, limit) in limits.iter().flatten().enumerate() { @if index > 0 { ", " } (limit) } }

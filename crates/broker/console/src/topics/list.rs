@@ -252,7 +252,7 @@ fn row(cx: &Context, row: &TopicRow) -> Markup {
             (number_cell(cx, "n", topic.traffic.map(|traffic| traffic.messages_per_second), |rate| cx.rate(rate)))
             (number_cell(cx, "n lo", topic.traffic.map(|traffic| traffic.produced_bytes_per_second), |rate| cx.byte_rate(rate)))
             (number_cell(cx, "n lo", topic.size_bytes.map(|size| size as f64), |size| cx.bytes(size as u64)))
-            @if let Some(retention) = topic.retention { td.lo { (retention_text(cx, retention)) } } @else { td.lo.quiet { (cx.unknown()) } }
+            @if let Some(retention) = topic.retention { td.lo { (retention_text(cx, &topic.name, retention)) } } @else { td.lo.quiet { (cx.unknown()) } }
             td.n.lo { (cx.count(topic.partitions)) }
             (lag_cell(cx, row.largest_lag.as_ref()))
         }

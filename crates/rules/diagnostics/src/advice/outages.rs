@@ -284,13 +284,12 @@ pub(super) fn faulty_replicas(partitions: usize, first: &ReplicaFault, connectio
             .then(say!("The id of a put counts as a key until `yeoul.put.id.retention.ms` has passed, and a waiting expiry as three keys.")),
         Fault::StuckExpiry => about(say!("Broker {id} cannot run the expiry of the value at offset {offset}", id = id(), offset = number(offset)))
             .because(say!("It must add to a key that has no integer, or whose sum would overflow. The broker tries again each minute."))
-            .then(say!("Store a number in that key, or cancel the expiry with a put to its own key. This command shows the record, with the keys of its expiry in a header:").run(
+            .then(say!("Store a number in that key, or cancel the expiry with a put to its own key. `yeoul get TOPIC KEY --output json` shows its writes. This command shows its own key:").run(
                 Command::on_topic("consume", &first.topic, connection)
                     .option("--partition", "0")
                     .option("--offset", offset)
                     .option("--max-messages", "1")
-                    .option("--formatter-property", "print.key=true")
-                    .option("--formatter-property", "print.headers=true"),
+                    .option("--formatter-property", "print.key=true"),
             )),
         Fault::StuckIndex => about(say!("Broker {id} cannot update the index of a topic's keys", id = id()))
             .because(say!("The topic's lookups and puts fail while this broker leads one of its partitions. Producers continue."))

@@ -49,7 +49,8 @@ pub(super) async fn run(args: &GetArgs, cluster: &Cluster, registry: &Client, ke
 
     let text = match args.form.output {
         Output::Text if rows.is_empty() => {
-            say(format_args!("The key has no records in topic `{topic}`."));
+            let period = if args.since.is_some() { " since that time" } else { "" };
+            say(format_args!("The key has no records in topic `{topic}`{period}."));
             String::new()
         }
         Output::Text => table(&TITLES, &rows),

@@ -17,6 +17,7 @@ use formats::remote::Client;
 use protocol::ErrorCode;
 use protocol::messages::{GetValueRequest, GetValueResponse, KeyForm, ValueRecord};
 use sandbox::FieldJson;
+use serde::Serialize;
 use server::{LOOKUP_KEYS_MAX, Selection, ValueList};
 use text::{escaped, shell_word};
 use yeoul_tools::connection::{Brokers, Settings, block_on};
@@ -65,7 +66,7 @@ pub struct GetArgs {
     #[arg(long, value_name = "TIME", requires = "history", value_parser = parse_time)]
     since: Option<i64>,
     /// Print the values of this time in a topic with puts, or fail if their records can be gone; it scans the topic
-    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    #[arg(long, value_name = "TIME", value_parser = parse_past)]
     at: Option<i64>,
     /// Read the topic also if no majority of the controllers confirms the leaders; the result can be outdated
     #[arg(long)]
@@ -128,6 +129,14 @@ fn parse_time(text: &str) -> Result<i64, &'static str> {
     time_ms.ok_or("write a time as 2026-12-31T23:59:59+09:00, as 2026-12-31, or in milliseconds since 1970")
 }
 
+fn parse_past(text: &str) -> Result<i64, &'static str> {
+    let time_ms = parse_time(text)?;
+    if admin::units::is_future(time_ms, host::Host::real().clock.now_ms()) {
+        return Err("this time is in the future. A time without a zone is in UTC, so add yours, such as +09:00");
+    }
+    Ok(time_ms)
+}
+
 /// A key, and the answer of its lookup.
 type Row = (Bytes, GetValueResponse);
 
@@ -158,7 +167,9 @@ pub fn run(args: &GetArgs) -> Result<(), Failure> {
         let rows = if args.looks_up(&keys) {
             look_up(args, &mut cluster, &keys).await?
         } else {
-            list(args, &cluster, &registry, args.selection(&keys)).await?.rows
+            let listed = list(args, &cluster, &registry, args.selection(&keys)).await?;
+            printer.omits_erased = listed.omits_erased;
+            listed.rows
         };
         if keys.is_empty() {
             return printer.print_rows(rows).await;
@@ -300,12 +311,22 @@ struct Printer<'a> {
     args: &'a GetArgs,
     /// For the keys and for the values.
     decoders: [Decoder; 2],
+    /// Whether the rows are a list of the past, which can omit erased keys.
+    omits_erased: bool,
+}
+
+#[derive(Serialize)]
+struct JsonAnswer {
+    #[serde(flatten)]
+    value: CurrentValue,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    omits_erased: bool,
 }
 
 impl<'a> Printer<'a> {
     fn new(args: &'a GetArgs, registry: &Client) -> Printer<'a> {
         let decoders = [Part::Key, Part::Value].map(|part| Decoder::new(registry.clone(), &args.topic, part));
-        Printer { args, decoders }
+        Printer { args, decoders, omits_erased: false }
     }
 
     async fn print_one(&mut self, answer: &GetValueResponse) -> Result<(), Failure> {
@@ -321,6 +342,9 @@ impl<'a> Printer<'a> {
     /// Prints an array of all answers, or a table of the keys that have a value.
     async fn print_rows(&mut self, rows: Vec<Row>) -> Result<(), Failure> {
         if self.args.form.output == Output::Json {
+            if rows.is_empty() && self.omits_erased {
+                return Err(Failure::failed("No remaining key has a value at that time, but erased keys are unknown."));
+            }
             let mut objects = Vec::new();
             for (_, answer) in rows {
                 objects.push(self.json(answer).await?);
@@ -342,7 +366,8 @@ impl<'a> Printer<'a> {
             Some(record) => [self.decode(record, Part::Key).await?, self.decode(record, Part::Value).await?],
             None => [None, None],
         };
-        serde_json::to_string(&CurrentValue::new(answer, fields)).map_err(Failure::failed)
+        let value = CurrentValue::new(answer, fields);
+        serde_json::to_string(&JsonAnswer { value, omits_erased: self.omits_erased }).map_err(Failure::failed)
     }
 
     /// Returns the value as `yeoul consume` prints it.

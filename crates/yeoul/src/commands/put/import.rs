@@ -4,6 +4,7 @@
 //! before it is decided. So the broker refuses a changed file under the same id before any row can count twice.
 
 use std::cell::Cell;
+use std::collections::BTreeSet;
 use std::io::Write;
 use std::path::Path;
 
@@ -23,7 +24,7 @@ use yeoul_tools::terminal::progress::Work;
 use yeoul_tools::terminal::table::Output;
 
 use super::rows::{self, Action, Row};
-use super::{PutArgs, describe_refusal, explain, explain_unsent, invalid, unreadable, unsent};
+use super::{PutArgs, describe_refusal, explain, explain_unsent, holds, invalid, unreadable, unsent};
 
 // The two limits decide which rows a part's id names. With other limits, an interrupted import could not continue.
 const PART_WRITES_MAX: usize = 100;
@@ -68,6 +69,7 @@ pub fn run(args: &PutArgs, path: &Path) -> Result<(), Failure> {
 
     let template = args.put();
     let writes = writes_of(&template.writes[0], rows).map_err(located)?;
+    let replaced = BTreeSet::from_iter(writes.iter().filter(|(_, it)| !it.is_addition).map(|(_, it)| it.key.clone()));
     let parts = split(&template, writes);
     // The last part has the longest id.
     if let Some(last) = parts.last() {
@@ -76,7 +78,11 @@ pub fn run(args: &PutArgs, path: &Path) -> Result<(), Failure> {
     }
 
     let sent = block_on(async {
-        let cluster = args.connect().await?;
+        let mut cluster = args.connect().await?;
+        if !replaced.is_empty() && !args.accept_holds {
+            holds::check(&mut cluster, &args.topic, &replaced).await?;
+        }
+
         let mut interrupt = Interrupt::listen()?;
         let decided = Cell::new(0);
         let count = parts.len();
@@ -99,13 +105,12 @@ pub fn run(args: &PutArgs, path: &Path) -> Result<(), Failure> {
     report(args.form.output, &summary)
 }
 
-/// Among numbers, a text such as `n/a` is likely a mistake.
+/// A converter can have copied a cell such as `n/a` into JSON lines.
 fn warn_of_texts(rows: &[Row]) {
     let is_integer = |value: &str| !value.starts_with('+') && value.parse::<i64>().is_ok();
     let is_text = |row: &&Row| matches!(&row.action, Action::Store(value) if !is_integer(value));
     let texts = Vec::from_iter(rows.iter().filter(is_text));
-    if !texts.is_empty() && texts.len() < rows.len() {
-        let line = texts[0].line;
+    if let Some(Row { line, .. }) = texts.first() {
         say(format_args!("No put can add to a text. Rows with a text: {}, first in line {line}.", texts.len()));
     }
 }
@@ -263,7 +268,7 @@ mod tests {
 
     #[test]
     fn long_values_make_short_parts() {
-        let parts = parts_of((0..5).map(|number| format!("k{number},{}\n", "x".repeat(20_000))));
+        let parts = parts_of((0..5).map(|number| format!("k{number},{}\n", "0".repeat(20_000))));
         assert_eq!(Vec::from_iter(parts.iter().map(|part| part.last_line)), [3, 5, 6]);
     }
 

@@ -1,5 +1,6 @@
 //! `yeoul put`: writes several keys or none, if their conditions hold.
 
+mod holds;
 mod import;
 mod rows;
 
@@ -83,6 +84,9 @@ pub struct PutArgs {
     /// CSV or JSON lines of any length, with the columns key, and value or add; - is standard input
     #[arg(long, value_name = "FILE", requires = "id", conflicts_with_all = ["key", "if_value"])]
     import: Option<PathBuf>,
+    /// Import a value although open holds can still add to it; use this if you have subtracted their items
+    #[arg(long, requires = "import")]
+    accept_holds: bool,
     /// The name of this put or import; a repetition with the same id writes nothing twice [default: a random id]
     #[arg(long)]
     id: Option<String>,

@@ -8,10 +8,9 @@ use serde_json::Value;
 
 const SEPARATORS: [u8; 3] = [b',', b';', b'\t'];
 const COLUMNS: [&str; 3] = ["key", "value", "add"];
-/// The first cell of a repeated header, or of a row with a sum.
-const LABELS: [&str; 3] = ["key", "total", "합계"];
-/// The marks with which spreadsheets group the digits of a number.
-const GROUP_MARKS: [char; 7] = [',', '.', '\'', '’', ' ', '\u{a0}', '\u{202f}'];
+/// The labels of rows with a sum.
+const SUMS: [&str; 12] =
+    ["total", "totals", "subtotal", "grandtotal", "sum", "합계", "총계", "총합", "총합계", "소계", "누계", "요약"];
 
 /// One write of an import.
 #[derive(Debug, PartialEq)]
@@ -91,6 +90,9 @@ fn json_row(line: u64, json: &str) -> Result<Row, String> {
 }
 
 fn parse_csv(text: &str) -> Result<Vec<Row>, String> {
+    // Excel's first line can name the separator. Its line break stays, so that the lines keep their numbers.
+    let text = if text.starts_with("sep=") { text.trim_start_matches(|it| it != '\n') } else { text };
+
     // The first row must have a cell `key`, so the separator is no guess.
     let has_header = |separator: &u8| {
         let first = table::rows(text.as_bytes(), *separator).next();
@@ -124,7 +126,8 @@ fn csv_row(names: &[String], row: &table::Row) -> Result<Row, String> {
     let mut add = None;
     for (index, cell) in row.cells.iter().enumerate().filter(|(_, cell)| !cell.is_empty()) {
         let name = names.get(index).map_or("", String::as_str);
-        if has_exponent(cell) || (name != "key" && is_odd_number(cell)) {
+        // No put could add to a stock such as `1,200`, `12 EA` or `N/A`.
+        if has_exponent(cell) || (name == "value" && cell.parse::<i64>().is_err()) {
             return Err(format!("`{cell}` is no plain number. Write only its digits. To store a text, use JSON lines"));
         }
 
@@ -136,10 +139,29 @@ fn csv_row(names: &[String], row: &table::Row) -> Result<Row, String> {
         }
     }
 
-    if LABELS.iter().any(|label| key.eq_ignore_ascii_case(label)) {
+    if is_label(&key) {
         return Err(format!("remove the row `{key}`. If that is a real key, use JSON lines"));
     }
+    if key.contains(is_combining) {
+        let cause = "has decomposed letters, so it differs from the typed key";
+        return Err(format!("`{key}` {cause}. Type it again. If that is the real key, use JSON lines"));
+    }
+    if value.is_none() && add.is_none() {
+        return Err(format!("`{key}` has no number. Fill its cell, or remove the row"));
+    }
     Ok(Row { line: row.line, key, action: action(value, add)? })
+}
+
+/// Whether a key belongs to a repeated header, or to a sum such as `Grand Total`, `합 계:` or `Seoul Total`.
+fn is_label(key: &str) -> bool {
+    let is_sum = |text: &str| SUMS.contains(&text.replace([' ', '-', ':', '(', ')', '[', ']'], "").as_str());
+    let key = key.to_lowercase();
+    key == "key" || is_sum(&key) || key.rsplit(' ').next().is_some_and(is_sum)
+}
+
+/// The accents, Korean vowels and Japanese marks that macOS stores apart from their letters.
+fn is_combining(character: char) -> bool {
+    matches!(character, '\u{300}'..='\u{36f}' | '\u{1161}'..='\u{1175}' | '\u{3099}' | '\u{309a}')
 }
 
 /// Such a value is likely meant as an addition, but would replace a stock.
@@ -165,22 +187,6 @@ fn has_exponent(cell: &str) -> bool {
     digits.split(['.', ',']).all(is_digits) && is_digits(exponent)
 }
 
-/// Whether a cell is a number like `1,200` or `12.0`, or a failed one like `#REF!`. No put could add to such a stock.
-fn is_odd_number(cell: &str) -> bool {
-    if ["NaN", "inf", "#N/A", "#NAME?"].contains(&cell) || (cell.starts_with('#') && cell.ends_with('!')) {
-        return true;
-    }
-
-    let groups = Vec::from_iter(cell.trim_start_matches('-').split(GROUP_MARKS));
-    match groups[..] {
-        [whole, "0" | "00"] => is_digits(whole),
-        [first, _, ..] if first.len() <= 3 && !first.starts_with('0') => {
-            groups.iter().all(|group| is_digits(group)) && groups[1..].iter().all(|group| group.len() == 3)
-        }
-        _ => false,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -189,6 +195,7 @@ mod tests {
     fn each_form_of_a_sheet_gives_the_same_writes() {
         for text in [
             "key,value,add\npen,1200,\n\"잉크, 파랑\",,-3\n",
+            "sep=;\r\nkey;value;add\r\npen;1200\r\n잉크, 파랑;;-3",
             "\n Key ; Add ; Value ;\npen;;1200;\n;;;\n잉크, 파랑;-3",
             "\t\"KEY\"\t\"value\"\t\"add\"\n\tpen\t1200\n\t잉크, 파랑\t\t-3\n",
             "{\"key\": \"pen\", \"value\": 1200, \"add\": null}\n\n{\"key\": \"잉크, 파랑\", \"add\": -3}",
@@ -200,16 +207,16 @@ mod tests {
     }
 
     #[test]
-    fn prices_dates_and_codes_stay_as_they_are() {
-        for value in ["12.50", "0.125", "2027-01-05", "007", "010 123 456", "E+1"] {
-            let rows = parse(&format!("key,value\n100.200,{value}")).unwrap();
-            assert_eq!(rows, [Row { line: 2, key: "100.200".into(), action: Action::Store(value.into()) }]);
+    fn a_key_can_resemble_a_number_or_a_label() {
+        for key in ["100.200", "E+1", "car key", "total/pen", "시계"] {
+            let rows = parse(&format!("key,value\n{key},007")).unwrap();
+            assert_eq!(rows, [Row { line: 2, key: key.into(), action: Action::Store("007".into()) }]);
         }
     }
 
     #[test]
     fn an_error_names_the_line_and_the_cause() {
-        let long = format!("key,value\npen,{}", "x".repeat(40_000));
+        let long = format!(r#"{{"key": "pen", "value": "{}"}}"#, "x".repeat(40_000));
         for (text, error) in [
             ("", "the first row must name"),
             ("March\nkey,add\npen,1", "the first row must name"),
@@ -218,7 +225,7 @@ mod tests {
             ("key,add,add\npen,1,2", "line 1: remove the column `add`"),
             ("key,add\npen,1\n\npen,2", "line 4: the key `pen` is also in line 2"),
             ("key,add\npen,1.5", "line 2: `add` needs a whole number"),
-            ("key,value\npen,", "line 2: a row needs exactly one"),
+            ("key,value\npen,", "line 2: `pen` has no number"),
             ("key,value,add\npen,1,1", "line 2: a row needs exactly one"),
             ("key,value\npen,1,200", "line 2: `200` is in a column without a name"),
             ("key,value\npen,\"1,200\"", "line 2: `1,200` is no plain number"),
@@ -235,7 +242,7 @@ mod tests {
             ),
             ("key,value\npen,-2", "line 2: the `value` -2 has a sign"),
             ("{\"key\": \"pen\", \"value\": -2}", "line 1: the `value` -2 has a sign"),
-            (&long, "line 2: the `value` exceeds"),
+            (&long, "line 1: the `value` exceeds"),
             ("{\"key\": \"pen\", \"add\": 1, \"if_absent\": true}", "line 1: unknown field `if_absent`"),
             ("{\"key\": \"pen\", \"add\": 1}\n[\"ink\", \"2\", null]", "line 2: Each line needs one object"),
             ("{\"key\": \"pen\", \"value\": 1.0}", "line 1: the `value` must be"),

@@ -25,9 +25,9 @@ pub(super) fn has_lookups(cx: &Context) -> bool {
     cx.inspector().image().configs.of_topic(cx.name()).get(YEOUL_GET_ENABLE) == Some(true)
 }
 
-/// Whether that topic has never allowed compaction.
-pub(super) fn keeps_history(cx: &Context) -> bool {
-    cx.inspector().image().configs.of_topic(cx.name()).get(YEOUL_COMPACTION_LAG_LOWEST_MS) == Some(i64::MAX)
+/// Whether a topic has never allowed compaction.
+pub(crate) fn keeps_history(cx: &Context, topic: &str) -> bool {
+    cx.inspector().image().configs.of_topic(topic).get(YEOUL_COMPACTION_LAG_LOWEST_MS) == Some(i64::MAX)
 }
 
 /// Returns nothing unless the query has a key.

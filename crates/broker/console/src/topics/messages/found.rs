@@ -1,8 +1,10 @@
 //! A message that was read from a batch, cut to a size that a page can hold (pure).
 
+use admin::erasure::Expiry;
 use bytes::Bytes;
 use decoder::{Coordinator, Members};
 use protocol::compression::Compression;
+use protocol::ledger;
 use protocol::records::{BatchError, BatchHeader, RecordRef};
 use registry::wire::SchemaId;
 use schemars::JsonSchema;
@@ -187,12 +189,25 @@ impl FoundMessage {
         (self.stored_timestamp >= 0).then_some(self.stored_timestamp)
     }
 
+    /// Decodes the expiry that a put has stored with the value. In a topic without puts, a producer has written it.
+    pub fn expiry(&self) -> Option<Expiry> {
+        let header = self.headers.iter().find(|header| is_expiry(header))?.1.as_ref()?;
+        if header.is_cut || header.size > 2 * server::PUT_BYTES_MAX {
+            return None;
+        }
+        Some(Expiry::new(self.offset, &ledger::decode(&header.bytes)?))
+    }
+
     /// Whether the message has all bytes of its record.
     pub fn is_whole(&self) -> bool {
         let headers = self.headers.iter().flat_map(|(key, value)| [Some(key), value.as_ref()]);
         let mut fields = [self.key.as_ref(), self.value.as_ref()].into_iter().chain(headers).flatten();
         self.unreadable.is_none() && self.headers.len() == self.header_count && fields.all(|field| !field.is_cut)
     }
+}
+
+pub(super) fn is_expiry((name, _): &(Excerpt, Option<Excerpt>)) -> bool {
+    name.bytes == ledger::EXPIRES_HEADER.as_bytes()
 }
 
 pub(crate) fn offset_of(header: &BatchHeader, record: &RecordRef<'_>) -> i64 {

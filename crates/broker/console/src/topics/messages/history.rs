@@ -12,7 +12,7 @@ use super::answer::{HistoryRow, message_of};
 use super::cursor::Cursor;
 use super::listing::{LIST_BYTES_MAX, describe, key_texts, on_thread, time_of, too_large, too_slow};
 use super::reading::{DECODING_DURATION_MAX, DURATION_MAX, admit_search};
-use super::value::{frames_of, key_of};
+use super::value::{check_parameters, frames_of, key_of};
 use super::value_list::{shortened, time_input};
 use super::{LIMIT, LIMIT_MAX, rows};
 use crate::openapi::{Content, Description};
@@ -29,7 +29,7 @@ const READ_DURATION_MAX: Duration = Duration::from_secs(8);
 const PAGE_BYTES: usize = 1 << 20;
 
 const FAILURES: &[(u16, &str)] = &[
-    (400, "There is no key, or both forms, or an invalid `since` or `after`."),
+    (400, "There is no key, or both forms, or an unknown parameter, or an invalid `since` or `after`."),
     (401, "The login is missing or wrong."),
     (403, "The user lacks the permission Read for the topic."),
     (404, "The topic does not exist. A key without messages has status 200."),
@@ -168,6 +168,7 @@ fn fitting_count(rows: &[Change], limit: usize) -> usize {
 }
 
 async fn answer(cx: Context, query: Query) -> Result<Response> {
+    check_parameters(&cx, &["key", "key_hex", "since", "after", "limit"])?;
     page(&cx, &query, |cx, decoding, Found { rows, missing, pending, next }| {
         let mut changes = Vec::new();
         let mut bytes = 0;
@@ -229,7 +230,7 @@ fn as_table(cx: &Context, decoding: &mut Decoding, found: &Found) -> Markup {
         @if let Some(gap) = found.missing { p.note.warning { (t!(cx, "Rows can be missing.")) " " (gap_text(cx, gap)) } }
         @if found.pending { p.note { (t!(cx, "The messages of an open transaction do not count yet.")) } }
         @if !lines.is_empty() {
-            (ui::table("changes", &titles.map(Column::text), None, html! { @for line in &lines { (line) } }))
+            (ui::table("key-changes", &titles.map(Column::text), None, html! { @for line in &lines { (line) } }))
         } @else if found.next.is_none() {
             p { (t!(cx, "No message has this key in this part of the topic.")) }
         }

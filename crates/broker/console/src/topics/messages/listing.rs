@@ -46,6 +46,9 @@ pub(super) async fn list<T: Send + 'static>(
     if selection.at_ms.is_some() && !has_puts(cx, &topic.name) {
         return Err(Error::conflict(t!(cx, "Only a topic with puts has the values of a past time.")).field("at"));
     }
+    if selection.at_ms.is_some_and(|at_ms| admin::units::is_future(at_ms, cx.inspector().now_ms())) {
+        return Err(Error::invalid(t!(cx, "This time is in the future. Check its time zone.")).field("at"));
+    }
 
     let command = command(cx, &selection).to_string();
     let permit = Arc::new(admit_search(cx).await?);

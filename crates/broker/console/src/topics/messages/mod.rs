@@ -28,7 +28,7 @@ use metadata::Topic;
 pub use self::answer::{CurrentValue, HistoryRow};
 pub(crate) use self::content::indented_within;
 use self::content::{Content, Format};
-pub(super) use self::current::{computed_topic_hint, conflict_text};
+pub(super) use self::current::{computed_topic_hint, conflict_text, keeps_history};
 use self::cursor::Cursor;
 use self::filter::Filter;
 pub(super) use self::found::{Excerpt, FoundMessage, Transaction};
@@ -189,9 +189,27 @@ struct Message {
     transaction: Option<Transaction>,
     /// Whether `key` and `value` are the JSON of a record of an internal topic.
     decoded: bool,
+    /// The decoded header `yeoul.put.expires`. In a topic with puts, it waits while this is its key's newest message.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    expires: Option<ExpiryWrites>,
     /// Present if this entry is not a message, but stands for a batch that the broker cannot read.
     #[serde(skip_serializing_if = "Option::is_none")]
     unreadable: Option<UnreadableBatch>,
+}
+
+/// The second put that a value carries.
+#[derive(Serialize, JsonSchema)]
+pub(super) struct ExpiryWrites {
+    /// In milliseconds since 1970.
+    pub deadline_ms: i64,
+    /// Each is `KEY = VALUE`, `KEY += NUMBER` or `delete KEY`.
+    pub writes: Vec<String>,
+}
+
+impl From<admin::erasure::Expiry> for ExpiryWrites {
+    fn from(expiry: admin::erasure::Expiry) -> ExpiryWrites {
+        ExpiryWrites { deadline_ms: expiry.deadline_ms, writes: expiry.writes }
+    }
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -223,6 +241,7 @@ impl From<FoundMessage> for Message {
             compression: found.compression.map(|compression| compression.name()),
             transaction: found.transaction,
             decoded: found.is_decoded,
+            expires: found.expiry().map(ExpiryWrites::from),
             unreadable: found
                 .unreadable
                 .map(|(last_offset, error)| UnreadableBatch { last_offset, reason: error.to_string() }),

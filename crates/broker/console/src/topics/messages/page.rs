@@ -250,7 +250,7 @@ async fn search(
         (PreEscaped("<section>"))
         @if query.key.is_some() {
             h2 { (t!(cx, "History of the key")) }
-            @if is_compacted(cx, &header.name) && !current::keeps_history(cx) {
+            @if is_compacted(cx, &header.name) && !current::keeps_history(cx, &header.name) {
                 p { small { (t!(cx, "Compaction removes older values of a key, so they can be missing here. The setting `min.compaction.lag.ms` keeps them longer.")) } }
             }
         }

@@ -2,15 +2,17 @@
 
 use std::ops::Range;
 
+use protocol::ledger::{is_id_key, is_reserved_key};
 use protocol::records::BatchError;
+use protocol::view::is_progress_key;
 
 use super::Query;
 use super::content::{Format, indented};
-use super::found::{Excerpt, FoundMessage, Transaction};
+use super::found::{Excerpt, FoundMessage, Transaction, is_expiry};
 use super::reading::{Position, Selection};
 use crate::prelude::*;
 use crate::schemas::registry_hint;
-use crate::topics::put::accepts_producers;
+use crate::topics::put::{accepts_producers, has_puts};
 use crate::ui::Colored;
 
 /// The characters of a value in its closed row, and of a key or a header.
@@ -116,6 +118,7 @@ impl Rows {
             Some(excerpt) if excerpt.size == 0 && excerpt.bytes.is_empty() => {
                 html! { span.quiet { (t!(cx, "empty")) } }
             }
+            Some(excerpt) if is_reserved_key(&excerpt.bytes) => self.line(&columns::key::escape(&excerpt.bytes)),
             Some(excerpt) => self.line(&excerpt.shown(format).0),
         }
     }
@@ -159,7 +162,7 @@ impl Rows {
                     @match &shown {
                         Some((text, is_hex)) => { @if *is_hex { span.quiet { (t!(cx, "hex")) } " " } (self.line(text)) }
                         None if found.value.is_some() => span.quiet { (t!(cx, "empty")) },
-                        None => span.quiet { (t!(cx, "tombstone (no value)")) },
+                        None => span.quiet { (tombstone_text(cx, found)) },
                     }
                 }
                 @if let Some((text, _)) = &shown {
@@ -197,7 +200,8 @@ impl Rows {
         let header = |(key, value): &(Excerpt, Option<Excerpt>)| {
             t!(cx, "header {key}: {value}", key = self.short(cx, Some(key)), value = self.short(cx, value.as_ref()))
         };
-        facts.extend(found.headers.iter().map(header));
+        let has_note = expiry_note(cx, found).is_some();
+        facts.extend(found.headers.iter().filter(|it| !(has_note && is_expiry(it))).map(header));
         let omitted = found.header_count - found.headers.len();
         if omitted > 0 {
             facts.push(tn!(cx, omitted, "{n} more header", "{n} more headers"));
@@ -223,6 +227,23 @@ impl Rows {
     }
 }
 
+fn tombstone_text(cx: &Context, found: &FoundMessage) -> Markup {
+    match &found.key {
+        Some(key) if is_id_key(&key.bytes) => t!(cx, "remembers the id of a put, and deletes nothing"),
+        Some(key) if is_progress_key(&key.bytes) => t!(cx, "notes the progress of the view, and deletes nothing"),
+        _ => t!(cx, "tombstone (no value)"),
+    }
+}
+
+fn expiry_note(cx: &Context, found: &FoundMessage) -> Option<Markup> {
+    let expiry = found.expiry().filter(|_| has_puts(cx, cx.name()))?;
+    let time = cx.iso(expiry.deadline_ms);
+    Some(html! {
+        (t!(cx, "The expiry at {time} writes this, unless the key changes before:", time = time))
+        @for write in &expiry.writes { " " code { (name(write)) } }
+    })
+}
+
 fn lacks_schema(field: &Option<Excerpt>) -> bool {
     field.as_ref().is_some_and(|field| field.lacks_schema)
 }
@@ -230,6 +251,7 @@ fn lacks_schema(field: &Option<Excerpt>) -> bool {
 pub(super) fn notes(cx: &Context, found: &FoundMessage) -> Markup {
     let [key, value] = [&found.key, &found.value].map(|field| field.as_ref()?.decoding_error.as_ref());
     html! {
+        @if let Some(note) = expiry_note(cx, found) { p.more { (note) } }
         @if lacks_schema(&found.key) || lacks_schema(&found.value) {
             p.more { (t!(cx, "The topic has a schema, but this message was written without it. Consumers that use the schema fail on this message.")) }
         }

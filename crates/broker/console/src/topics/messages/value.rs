@@ -23,7 +23,7 @@ use crate::topics::leaders::error_of;
 static TURNS: Semaphore = Semaphore::const_new(2);
 
 const FAILURES: &[(u16, &str)] = &[
-    (400, "There is no key, or both forms, or invalid UTF-8, `key_hex`, `wait_ms` or `at`, or the key exceeds 4 KiB."),
+    (400, "There is no key, or both forms, or an unknown or invalid parameter, or the key exceeds 4 KiB."),
     (401, "The login is missing or wrong."),
     (403, "The user lacks the permission Read for the topic."),
     (404, "The topic does not exist. An absent key has status 200."),
@@ -88,6 +88,22 @@ pub(super) fn check_separators(cx: &Context, field: &'static str) -> Result<()> 
     Ok(())
 }
 
+/// A mistyped or empty parameter must not turn a question about the past, or about one key, into another question.
+pub(super) fn check_parameters(cx: &Context, known: &[&'static str]) -> Result<()> {
+    let query = cx.head().uri.query().unwrap_or_default();
+    for (sent, value) in serde_urlencoded::from_str::<Vec<(String, String)>>(query).unwrap_or_default() {
+        let Some(&field) = known.iter().find(|it| **it == sent) else {
+            let text =
+                t!(cx, "Parameter {name} is unknown. Use {known}.", name = name(&sent), known = known.join(", "));
+            return Err(Error::invalid(text));
+        };
+        if value.is_empty() && ["at", "since", "key"].contains(&field) {
+            return Err(Error::invalid(t!(cx, "Parameter {name} is empty.", name = field)).field(field));
+        }
+    }
+    Ok(())
+}
+
 async fn answer(cx: Context, query: Query) -> Result<Response> {
     if let Some(place) = cx.head().extensions.get::<LookupPlace>()
         && !place.claim(cx.viewer())
@@ -96,6 +112,7 @@ async fn answer(cx: Context, query: Query) -> Result<Response> {
     }
 
     let key = key_of(&cx, query.key.as_deref(), query.key_hex.as_deref())?;
+    check_parameters(&cx, &["key", "key_hex", "wait_ms", "at", "stale"])?;
     if let Some(text) = &query.at {
         let at_ms = parse_time(&cx, Some(text)).map_err(|error| error.field("at"))?;
         return list(&cx, Selection { keys: vec![key], at_ms: Some(at_ms), ..Selection::default() }, past_value).await;

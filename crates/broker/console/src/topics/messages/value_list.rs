@@ -5,9 +5,9 @@ use protocol::messages::{GetValueRequest, GetValueResponse, KeyForm};
 use server::{Selection, ValueList};
 
 use super::answer::message_of;
-use super::found::FoundMessage;
+use super::found::{FoundMessage, is_expiry};
 use super::listing::{LIST_BYTES_MAX, list, time_of, too_large};
-use super::value::{check_separators, failure, frames_of, is_query_utf8};
+use super::value::{check_parameters, check_separators, failure, frames_of, is_query_utf8};
 use super::{CurrentValue, HTML_PAGE_BYTES, LIMIT, rows, watch};
 use crate::openapi::{Content, Description};
 use crate::prelude::*;
@@ -88,6 +88,7 @@ async fn answer(cx: Context, _: NoInput) -> Result<Response> {
     let query = Query::read(&cx)?;
     let field = if query.key.is_empty() { "prefix" } else { "key" };
     check_separators(&cx, field)?;
+    check_parameters(&cx, &["prefix", "key", "at", "stale", "watch"])?;
     if !is_query_utf8(&cx) {
         return Err(Error::invalid(t!(cx, "The query is not UTF-8.")).field(field));
     }
@@ -261,5 +262,6 @@ pub(super) fn shortened(found: FoundMessage) -> FoundMessage {
     let bytes_max = HTML_PAGE_BYTES / LIMIT;
     let key = found.key.as_ref().map(|key| key.cut(bytes_max));
     let value = found.value.as_ref().map(|value| value.cut(bytes_max));
-    FoundMessage { key, value, headers: Vec::new(), ..found }
+    let headers = found.headers.into_iter().filter(is_expiry).collect();
+    FoundMessage { key, value, headers, ..found }
 }
