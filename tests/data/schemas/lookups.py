@@ -138,7 +138,7 @@ def test_each_outcome_has_its_status_and_a_value_is_never_truncated(broker):
     assert "yeoul.get.enable" in look_up(broker, "events", "key=pen", 409)["message"], "the error names no setting"
 
     described = browser.api("/openapi.json")["paths"]["/api/v1/topics/{name}/value"]["get"]
-    assert {it["name"] for it in described["parameters"]} == {"name", "key", "key_hex", "wait_ms", "at"}
+    assert {it["name"] for it in described["parameters"]} == {"name", "key", "key_hex", "wait_ms", "at", "stale"}
     assert set(described["responses"]) == {"200", "400", "401", "403", "404", "409", "503", "default"}
 
 
