@@ -139,7 +139,7 @@ def test_each_outcome_has_its_status_and_a_value_is_never_truncated(broker):
 
     described = browser.api("/openapi.json")["paths"]["/api/v1/topics/{name}/value"]["get"]
     assert {it["name"] for it in described["parameters"]} == {"name", "key", "key_hex", "wait_ms", "at", "stale"}
-    assert set(described["responses"]) == {"200", "400", "401", "403", "404", "409", "503", "default"}
+    assert set(described["responses"]) == {"200", "400", "401", "403", "404", "409", "410", "429", "503", "default"}
 
 
 def test_a_kept_connection_loses_a_revoked_permission_or_password_at_once(broker):
