@@ -189,17 +189,10 @@ impl Budget {
         Some(last_ticket)
     }
 
-    /// Wakes the connections that have waited longest. One that finds no units waits behind the others again.
+    /// Wakes the connections that have waited longest, if they can read on. The others keep their places.
     fn wake_first(&self) {
-        let mut waiting = self.waiting.lock();
-        let first = Vec::from_iter((0..WAKES_MAX).map_while(|_| waiting.waiters.pop_first()));
-        let has_unwoken = !waiting.waiters.is_empty();
-        drop(waiting);
-
-        for (_, waiter) in first {
-            waiter.waker.wake();
-        }
-        if has_unwoken {
+        let Some(visited_ticket) = self.wake_unblocked(0) else { return };
+        if self.waiting.lock().last_ticket > visited_ticket {
             self.has_unwoken.notify_one();
         }
     }
@@ -342,13 +335,13 @@ mod tests {
         let guaranteed = Charge::try_of(&modest, 10).unwrap();
         assert!(!reads_on(&modest) && budget.used() == 210);
         drop(guaranteed);
-        assert!(budget.waiting.lock().waiters.is_empty());
+        assert_eq!(budget.waiting.lock().waiters.len(), 1, "only the greedy client still waits");
         let _far_more = Charge::of(&greedy, 1_000);
         assert!(reads_on(&modest));
         let mut crowd: Vec<_> = (0..15).map(|_| Charge::of(&budget.share(), 10)).collect();
         assert!(!reads_on(&modest));
         crowd.pop();
-        assert!(budget.waiting.lock().waiters.is_empty() && reads_on(&modest));
+        assert!(budget.waiting.lock().waiters.len() == 1 && reads_on(&modest));
     }
 
     #[test]
@@ -371,7 +364,7 @@ mod tests {
         let reserve = Charge::of(&budget, 25);
         assert!(budget.poll_capacity(&mut cx, &mut small, Need::Small).is_pending());
         drop(reserve);
-        assert!(budget.waiting.lock().waiters.is_empty());
+        assert!(budget.waiting.lock().waiters.keys().eq([&large.0]), "the large request keeps its place");
         assert!(budget.poll_capacity(&mut cx, &mut small, Need::Small).is_ready());
     }
 
@@ -386,7 +379,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn returned_units_wake_the_oldest_connections_and_then_only_those_that_can_read_on() {
+    async fn returned_units_wake_only_connections_that_can_read_on_and_the_oldest_first() {
         let budget = Budget::new(100);
         let mut held = Charge::of(&budget, 125);
         let wait = |need| {
@@ -406,10 +399,11 @@ mod tests {
         while woken(&small) == 0 {
             tokio::task::yield_now().await;
         }
-        assert_eq!((woken(&large[..WAKES_MAX]), woken(&large)), (WAKES_MAX, WAKES_MAX));
+        assert_eq!(woken(&large), 0);
 
         // None of the woken connections takes units or waits again.
         drop(held);
+        assert_eq!((woken(&large[..WAKES_MAX]), woken(&large)), (WAKES_MAX, WAKES_MAX));
         while !budget.waiting.lock().waiters.is_empty() {
             tokio::task::yield_now().await;
         }
