@@ -72,11 +72,7 @@ pub(crate) fn of_directory(broker: &BrokerConfig, base: &LogDirOptions, memory: 
     let of_broker = of(&TopicConfig::resolve(broker, &Overrides::new()));
     // Retention and compaction wait for the topic's own settings. A log gets them only when its partition has a leader.
     let default = LogConfig { retention: RetentionRules::KEEP, compacted: false, ..of_broker };
-    // The tails keep the records of the journal, so a larger journal must fit their share of the memory.
-    let fitting_scale = (share as u64 / base.journal_backlog_bytes_max.max(1)) as usize;
-    let is_tail_set = broker.logs.tail_bytes_max.is_some();
     LogDirOptions {
-        checkpoint_scale_max: if is_tail_set { 1 } else { fitting_scale.min(base.checkpoint_scale_max) },
         journal_bytes_max: broker.logs.journal_bytes_max.min(journal_share),
         journal_backlog_bytes_max: if is_journal_set { u64::MAX } else { base.journal_backlog_bytes_max },
         tail_bytes_max: broker.logs.tail_bytes_max.unwrap_or(share.min(base.tail_bytes_max)),

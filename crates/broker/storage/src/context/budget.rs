@@ -61,12 +61,7 @@ impl Budget {
 
     /// Whether many batches outside the window still wait for a flush. A few are normal between two sweeps.
     pub(crate) fn is_overfull(&self) -> bool {
-        self.is_overfull_by(1)
-    }
-
-    /// Whether the batches need more than `factor` times the memory at which the budget is overfull.
-    pub(crate) fn is_overfull_by(&self, factor: usize) -> bool {
-        self.used_bytes.load(Ordering::Acquire) / factor > self.bytes_max.saturating_add(self.bytes_max / 2)
+        self.used_bytes.load(Ordering::Acquire) > self.bytes_max.saturating_add(self.bytes_max / 2)
     }
 
     /// Lets a sweep visit a log when the window has passed this arrival.

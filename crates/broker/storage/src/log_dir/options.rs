@@ -29,9 +29,6 @@ pub struct LogDirOptions {
     /// After this many bytes in the journal and in large writes, the segments are flushed and the journal is freed. A
     /// start after a crash replays about this much at most. It also reads each log after its producer snapshot.
     pub checkpoint_bytes: u64,
-    /// A checkpoint takes a flush for each changed log. With thousands of them, it therefore waits for up to this many
-    /// times the bytes. The journal and the memory of the tails grow alike, but never beyond `journal_bytes_max`.
-    pub checkpoint_scale_max: usize,
     /// Longest time between an append and the next checkpoint.
     pub checkpoint_interval: Duration,
     /// Opens the directory even if this many acknowledged records are lost.
@@ -57,7 +54,6 @@ impl Default for LogDirOptions {
             queue_bytes_max: 32 * 1024 * 1024,
             large_write_bytes: None,
             checkpoint_bytes: 64 * 1024 * 1024,
-            checkpoint_scale_max: 3,
             checkpoint_interval: Duration::from_secs(10),
             accepted_lost_records: 0,
             sets_metadata_log_aside: false,

@@ -21,14 +21,6 @@ const RETRY: Duration = Duration::from_secs(1);
 /// A checkpoint takes a flush for each log, and the journal must hold the appends of that time.
 const JOURNAL_BYTES_PER_LOG: u64 = 12 * 1024;
 
-/// For each such number of changed logs, a checkpoint waits for the usual bytes once more.
-const LOGS_PER_SCALE: usize = 1024;
-
-/// Returns how many times the usual bytes a checkpoint waits for.
-fn checkpoint_scale(dirty_count: usize, options: &LogDirOptions) -> usize {
-    dirty_count.div_ceil(LOGS_PER_SCALE).min(options.checkpoint_scale_max).max(1)
-}
-
 /// Lets the journal grow with the number of logs. This must precede a long checkpoint, because a ring that has wrapped
 /// gains no space.
 pub(crate) fn request_journal_for_logs(context: &Context<Log>, options: &LogDirOptions) {
@@ -51,8 +43,7 @@ struct Turn {
     wipe_is_due: bool,
     has_many_logs: bool,
     broken: bool,
-    /// The logs that have changed since the last checkpoint.
-    dirty_count: usize,
+    dirty: bool,
     stopping: bool,
     /// The thread woke up only because the checkpoint interval has passed.
     idle: bool,
@@ -69,7 +60,7 @@ impl Turn {
             wipe_is_due: todo.wipes.take_due(uptime()),
             has_many_logs: std::mem::take(&mut todo.has_many_logs),
             broken: !todo.broken.is_empty(),
-            dirty_count: todo.dirty.len(),
+            dirty: !todo.dirty.is_empty(),
             stopping: todo.stopping,
             idle: false,
         };
@@ -136,9 +127,8 @@ impl Destager {
             }
 
             self.must_wipe |= turn.wipe_is_due;
-            let scale = checkpoint_scale(turn.dirty_count, &self.options);
-            if self.failing || self.must_wipe || self.must_checkpoint(&turn, scale) {
-                self.checkpoint(turn.waiters, scale);
+            if self.failing || self.must_wipe || self.must_checkpoint(&turn) {
+                self.checkpoint(turn.waiters);
             }
         }
     }
@@ -164,14 +154,12 @@ impl Destager {
         }
     }
 
-    fn must_checkpoint(&self, turn: &Turn, scale: usize) -> bool {
+    fn must_checkpoint(&self, turn: &Turn) -> bool {
         let (used, capacity) = self.context.journal.ring_usage();
         let options = &self.options;
-        let due_bytes = options.checkpoint_bytes.saturating_mul(scale as u64).min(capacity / 2);
-        let is_dirty = turn.dirty_count > 0;
         let is_old = || {
             let age = self.context.host.clock.monotonic().saturating_sub(self.checkpointed);
-            is_dirty && (turn.idle || age >= options.checkpoint_interval)
+            turn.dirty && (turn.idle || age >= options.checkpoint_interval)
         };
 
         !turn.waiters.is_empty()
@@ -179,17 +167,17 @@ impl Destager {
             || turn.checkpoint_is_due
             || self.context.journal.failure().is_some()
             || self.context.journal.disk_full_error().is_some()
-            || used + self.context.segment_writers.written_bytes() >= due_bytes
+            || used + self.context.segment_writers.written_bytes() >= options.checkpoint_bytes.min(capacity / 2)
             // A request for space alone can be outdated: the last checkpoint may have freed the space since then.
             || (turn.needs_space && used > 0 && self.context.journal.has_writer_waited())
-            || (self.context.budget.is_overfull_by(scale) && is_dirty)
+            || (self.context.budget.is_overfull() && turn.dirty)
             || is_old()
     }
 
-    fn checkpoint(&mut self, waiters: Vec<CheckpointWaiter>, scale: usize) {
+    fn checkpoint(&mut self, waiters: Vec<CheckpointWaiter>) {
         // The ring can be half empty now, although the writer had to wait during the last checkpoint.
         let writer_has_waited = self.context.journal.take_writer_has_waited();
-        if self.needs_larger_ring(writer_has_waited, scale as u64) && self.may_grow() {
+        if self.needs_larger_ring(writer_has_waited) && self.may_grow() {
             self.grow();
         }
 
@@ -231,11 +219,11 @@ impl Destager {
     }
 
     /// Returns whether the journal should grow, because it was full or is more than half full.
-    fn needs_larger_ring(&self, writer_has_waited: bool, scale: u64) -> bool {
+    fn needs_larger_ring(&self, writer_has_waited: bool) -> bool {
         let (used, capacity) = self.context.journal.ring_usage();
-        let wanted = self.options.checkpoint_bytes.saturating_mul(2 * scale);
+        let wanted = self.options.checkpoint_bytes.saturating_mul(2);
         let is_crowded = used > capacity / 2 && (capacity < wanted || used >= capacity / 4 * 3);
-        (writer_has_waited || is_crowded) && capacity < self.options.journal_backlog_bytes_max.saturating_mul(scale)
+        (writer_has_waited || is_crowded) && capacity < self.options.journal_backlog_bytes_max
     }
 
     /// Returns whether the disk has enough space for a larger journal.
@@ -301,17 +289,5 @@ impl Destager {
         }
         self.failing = true;
         self.context.journal.fail_space_waiters(error.clone());
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_thousands_of_changed_logs_enlarge_a_checkpoint_and_only_up_to_the_limit() {
-        let scales = |options| [0, 1_024, 1_025, 3_000, 100_000].map(|count| checkpoint_scale(count, &options));
-        assert_eq!(scales(LogDirOptions::default()), [1, 1, 2, 3, 3]);
-        assert_eq!(scales(LogDirOptions { checkpoint_scale_max: 0, ..LogDirOptions::default() }), [1; 5]);
     }
 }

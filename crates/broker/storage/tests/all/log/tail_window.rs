@@ -70,6 +70,25 @@ fn the_batches_of_a_quiet_log_leave_with_those_of_the_same_age() {
 }
 
 #[sim::test]
+fn an_idle_log_loses_each_batch_when_the_window_passes_it() {
+    for large_write_bytes in LARGE_WRITE_BYTES {
+        let dir = open_dir(&SimDisk::new(), large_write_bytes);
+        let [idle, busy] = [0, 1].map(|partition| lead(&dir, partition, false));
+        for _ in 0..3 {
+            append_one(&idle, 100_000);
+        }
+        dir.checkpoint().unwrap();
+
+        let memory_starts = [(); 4].map(|()| {
+            append_one(&busy, 95_000);
+            dir.checkpoint().unwrap();
+            idle.memory_start().0
+        });
+        assert_eq!(memory_starts, [0, 1, 2, 3]);
+    }
+}
+
+#[sim::test]
 fn large_appends_to_many_logs_leave_while_a_checkpoint_hangs() {
     for ack_from_memory in [false, true] {
         let disk = SimDisk::new();

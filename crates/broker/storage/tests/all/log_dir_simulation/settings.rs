@@ -35,7 +35,6 @@ pub fn log_dir_options(random: &SeededRandom) -> LogDirOptions {
         queue_bytes_max: random.one_of(&[2_000, 32 << 20]),
         large_write_bytes: random.one_of(&[Some(1), Some(1_000), Some(6_000), Some(usize::MAX), None]),
         checkpoint_bytes: random.one_of(&[1_000, 32 << 10, 64 << 20]),
-        checkpoint_scale_max: 1,
         checkpoint_interval: Duration::from_millis(random.one_of(&[5, 200, 10_000])),
         journal_backlog_bytes_max: random.one_of(&[96 << 20, 128 << 10]),
         accepted_lost_records: 0,
