@@ -7,8 +7,8 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use host::Clock;
 use host::threads::{self, JoinHandle, MutexGuard, Receiver, Sender, unlocked};
+use host::{Clock, Disk, File, OpenMode};
 
 use super::Journal;
 use super::frame::{FrameBuffer, PAYLOAD_BYTES_MAX, PlacedFrame};
@@ -18,6 +18,7 @@ use super::ring::Anchor;
 use super::window::{WIDTH_MAX, Write};
 use super::writer::{Group, JournalWriter, chunks};
 use crate::error::StorageError;
+use crate::files::names::JOURNAL_RING;
 
 /// A thread that writes one frame at a time.
 struct FrameThread {
@@ -78,7 +79,7 @@ impl Flights {
     }
 
     pub(super) fn stop_threads(&mut self) {
-        assert!(self.is_empty(), "the journal ends during a write");
+        assert!(self.is_empty(), "a thread ends during its write");
         for FrameThread { frames, handle } in self.idle_threads.drain(..) {
             drop(frames);
             let _ = handle.join();
@@ -134,11 +135,18 @@ impl Journal {
     }
 
     /// Passes the writer's group to another thread. Returns `false` if the group must be written alone.
-    pub(super) fn start_flight(self: &Arc<Self>, writer: &mut JournalWriter, clock: &Arc<dyn Clock>) -> bool {
+    pub(super) fn start_flight(
+        self: &Arc<Self>,
+        writer: &mut JournalWriter,
+        disk: &dyn Disk,
+        clock: &Arc<dyn Clock>,
+    ) -> bool {
         let JournalWriter { group, flights, .. } = writer;
         let unfinished = flights.unfinished.len();
         assert!(unfinished < WIDTH_MAX, "the window is too wide");
-        let Some(thread) = flights.idle_threads.pop().or_else(|| self.start_frame_thread(clock)) else { return false };
+        let Some(thread) = flights.idle_threads.pop().or_else(|| self.start_frame_thread(disk, clock)) else {
+            return false;
+        };
         let Some(frame) = self.place_beside(group, unfinished) else {
             flights.idle_threads.push(thread);
             return false;
@@ -166,18 +174,21 @@ impl Journal {
         (fits && !state.closing).then(|| state.place(group, payload_bytes, false, unfinished))
     }
 
-    /// Returns `None` if the operating system has no further thread.
-    fn start_frame_thread(self: &Arc<Self>, clock: &Arc<dyn Clock>) -> Option<FrameThread> {
+    /// Returns `None` if the operating system has no further thread, or does not open the ring.
+    fn start_frame_thread(self: &Arc<Self>, disk: &dyn Disk, clock: &Arc<dyn Clock>) -> Option<FrameThread> {
+        // Some file systems use the page cache despite direct I/O. Linux reports its errors once for each open file, so
+        // with a shared one, a write could take away the error of another.
+        let file = disk.open(&self.path.join(JOURNAL_RING), OpenMode::DirectSync).ok()?;
         let (journal, clock) = (Arc::clone(self), Arc::clone(clock));
         let (frames, receiver) = threads::channel();
-        let handle = threads::spawn("yeoul-frame", move || journal.write_frames(&receiver, &*clock)).ok()?;
+        let handle = threads::spawn("yeoul-frame", move || journal.write_frames(&*file, &receiver, &*clock)).ok()?;
         Some(FrameThread { frames, handle })
     }
 
-    fn write_frames(&self, frames: &Receiver<(PlacedFrame, Group)>, clock: &dyn Clock) {
+    fn write_frames(&self, file: &dyn File, frames: &Receiver<(PlacedFrame, Group)>, clock: &dyn Clock) {
         let mut buffer = FrameBuffer::new();
         while let Ok((frame, group)) = frames.recv() {
-            let write = |buffer: &mut FrameBuffer, _continues| self.write_frame(&group, buffer, frame, clock);
+            let write = |buffer: &mut FrameBuffer, _continues| self.write_frame(file, &group, buffer, frame, clock);
             let result = group.fill(&mut buffer, PAYLOAD_BYTES_MAX, write);
             let returned = Returned { sequence: frame.header.sequence, group, result, ended: clock.monotonic() };
             self.queue.lock().returned.push(returned);
@@ -207,7 +218,7 @@ impl Journal {
 
             let has_successor = has_queued || !flights.is_empty();
             window.note_finished(Write { begun, ended, began_alone: frame.header.unfinished == 0, has_successor });
-            self.note_finished(anchor);
+            self.note_finished(frame, anchor);
             self.announce(&mut group);
         }
     }
@@ -219,11 +230,18 @@ impl Journal {
             return;
         }
 
-        let Returned { group: Group { entries: mut lost, .. }, result, .. } = flights.pop();
+        let (mut lost, mut errors) = (Vec::new(), Vec::new());
         while !flights.is_empty() {
-            lost.append(&mut flights.pop().group.entries);
+            let Returned { group, result, .. } = flights.pop();
+            lost.extend(group.entries);
+            errors.extend(result.err());
         }
         lost.append(&mut group.entries);
-        self.fail(lost.into_iter(), result.expect_err("a written frame at the front is finished"));
+        // Their open files could report the same error again after the journal has resumed.
+        flights.stop_threads();
+
+        // The journal resumes after a full disk, which must therefore hide no other error.
+        let worst = errors.into_iter().min_by_key(StorageError::is_disk_full);
+        self.fail(lost.into_iter(), worst.expect("a written frame at the front is finished"));
     }
 }

@@ -299,12 +299,17 @@ impl<'a> RingReader<'a> {
         while self.recovered.marks.pop_if(|mark| self.headers[&mark.position].continues).is_some() {}
         let end = self.recovered.marks.last().map_or(self.start.tail_sequence, |mark| mark.sequence + 1);
 
+        let mut intact_frames = 0;
         for PlacedFrame { position, .. } in self.frames_from(end).into_iter().rev() {
             self.recovered.leftovers.push(position);
             if let Some(header) = self.blocks.whole_frame(position)? {
                 self.recovered.next_session = self.recovered.next_session.max(header.session + 1);
                 self.recovered.leftover_lsn = self.recovered.leftover_lsn.max(header.last_lsn);
+                intact_frames += 1;
             }
+        }
+        if intact_frames > 0 {
+            tracing::info!(intact_frames, "the journal ends at an incomplete write: discarding the writes behind it");
         }
 
         let find = |sequence| self.headers.iter().find(|(_, header)| header.sequence == sequence);

@@ -22,7 +22,7 @@ const BLANK: Lsn = Lsn(u64::MAX);
 pub(super) struct WrittenBlocks(Vec<Lsn>);
 
 impl WrittenBlocks {
-    /// Notes a frame that ends with the entry `last`.
+    /// Notes a finished frame that ends with the entry `last`.
     pub(super) fn set(&mut self, positions: Range<u64>, last: Lsn) {
         self.at(positions).fill(last);
     }

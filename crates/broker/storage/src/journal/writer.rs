@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use host::Clock;
 use host::threads::{MutexGuard, unlocked};
+use host::{Clock, Disk, File};
 use protocol::Uuid;
 
 use super::entry::EntryKind;
@@ -42,7 +42,7 @@ impl JournalWriter {
             frame: FrameBuffer::new(),
             group: Group::default(),
             flights: Flights::default(),
-            // Without direct I/O, each write flushes the whole file, and can take away the error of another write.
+            // Without direct I/O, each write flushes the whole file.
             window: Window::new(is_direct),
             was_quick: false,
         }
@@ -125,7 +125,6 @@ impl RingState {
         let placed = PlacedFrame { position, header };
         assert!(placed.end() <= self.ring.end(), "a frame would exceed the ring");
         self.ring.push(placed.into());
-        self.written.set(position..placed.end(), Lsn(header.last_lsn));
         placed
     }
 }
@@ -145,7 +144,7 @@ impl From<StorageError> for WriteFailure {
 
 impl Journal {
     /// Writes queued entries until the journal is [stopped](Journal::stop). Only one thread may call this.
-    pub(crate) fn run(self: &Arc<Self>, clock: &Arc<dyn Clock>) {
+    pub(crate) fn run(self: &Arc<Self>, disk: &dyn Disk, clock: &Arc<dyn Clock>) {
         let mut writer = self.writer.lock();
         loop {
             while std::mem::take(&mut writer.was_quick) && self.offer.get().is_some() {
@@ -162,7 +161,7 @@ impl Journal {
                 !writer.flights.is_empty() || writer.window.expects_overlap(queue.bytes >= full_bytes);
             let may_overlap = expects_overlap && !is_seal && queue.wipe_up_to.is_none();
             self.take_group(&mut writer, queue, ring_bytes);
-            if may_overlap && self.start_flight(&mut writer, clock) {
+            if may_overlap && self.start_flight(&mut writer, disk, clock) {
                 continue;
             }
 
@@ -256,6 +255,7 @@ impl Journal {
         let layout = Layout::new(group.payload_bytes(), self.ring_usage().1);
         self.wait_for_space(layout, group.is_essential())?;
 
+        let file = self.file.load_full().ok_or(StorageError::Closed)?;
         let mut begun = clock.monotonic();
         group.fill(frame, layout.frame_payload_bytes, |frame, continues| {
             let mut state = self.ring.lock();
@@ -265,20 +265,21 @@ impl Journal {
             let placed = state.place(group, frame.payload_bytes(), continues, 0);
             drop(state);
 
-            self.write_frame(group, frame, placed, clock)?;
+            self.write_frame(&**file, group, frame, placed, clock)?;
             let ended = clock.monotonic();
             let has_successor = !self.queue.lock().entries.is_empty();
             window.note_finished(Write { begun, ended, began_alone: true, has_successor });
             begun = ended;
-            self.note_finished(placed.into());
+            self.note_finished(placed, placed.into());
             Ok(())
         })?;
         Ok(())
     }
 
-    /// Writes a frame of a group. Several threads can do this at once.
+    /// Writes a frame of a group. Several threads can do this at once, each with its own open file.
     pub(super) fn write_frame(
         &self,
+        file: &dyn File,
         group: &Group,
         frame: &mut FrameBuffer,
         PlacedFrame { position, header }: PlacedFrame,
@@ -289,7 +290,7 @@ impl Journal {
 
         let begun = clock.monotonic();
         let blocks = frame.finish(header);
-        let write = || self.with_file(|file| file.write_all_at(blocks, position));
+        let write = || file.write_all_at(blocks, position);
         let written = match write() {
             // A file system that copies on write needs new blocks, although the ring has space.
             Err(error) if is_full(error.kind()) && group.is_essential() && (self.callbacks.release_reserve)() => {
@@ -347,8 +348,10 @@ impl Journal {
     }
 
     /// Notes that the next frame is finished. `anchor` is the oldest frame that was unfinished when it began.
-    pub(super) fn note_finished(&self, anchor: Anchor) {
+    pub(super) fn note_finished(&self, frame: PlacedFrame, anchor: Anchor) {
         let mut state = self.ring.lock();
+        // Until now, the blocks could still have the bytes that a wipe waits for.
+        state.written.set(frame.position..frame.end(), Lsn(frame.header.last_lsn));
         state.ring.anchor = Some(anchor);
         let is_half_full = state.ring.used_bytes() > state.ring.capacity() / 2;
         drop(state);

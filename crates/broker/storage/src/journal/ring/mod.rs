@@ -171,7 +171,7 @@ impl Ring {
 
     /// Returns whether the last frame is finished, and has seen all others finished.
     pub(super) fn is_sealed(&self) -> bool {
-        self.anchor.is_none_or(|anchor| anchor.sequence + 1 == self.next_sequence)
+        self.anchor.map_or(self.live.is_empty(), |anchor| anchor.sequence + 1 == self.next_sequence)
     }
 
     /// Returns whether the ring is not sealed, and a seal need not wait for space.

@@ -4,12 +4,14 @@ use std::io::ErrorKind;
 use std::path::Path;
 use std::time::Duration;
 
-use host::sim::{SeededRandom, SimDisk};
+use host::sim::{DiskFault, SeededRandom, SimDisk};
 use host::threads::{Mutex, sleep, uptime};
-use host::{Disk, OpenMode, Random};
+use host::{BLOCK_BYTES, Disk, OpenMode, Random};
 
 use super::running::{FLUSH, Running, cloud_disk, lose_superblocks, numbers, set_flush};
 use super::{DIR, RING, flip, frames, read};
+use crate::error::StorageError;
+use crate::journal::Lsn;
 use crate::journal::window::WIDTH_MAX;
 
 const RING_BYTES: u64 = 320 * 1024;
@@ -175,6 +177,27 @@ fn a_failed_write_fails_later_frames_but_only_after_all_writes_have_returned() {
     check_next_run(&disk, &[52], "after the failure");
 }
 
+/// Lets each write store only its first blocks, which takes time.
+fn fill_disk(disk: &SimDisk) {
+    disk.fail_at_random(DiskFault::ShortWrite, RING, 1, 1);
+}
+
+#[sim::test]
+fn a_full_disk_does_not_hide_the_failure_of_a_later_frame() {
+    let (disk, running) = in_flight(1);
+    let changes = disk.changes();
+    set_flush(&disk, 100 * FLUSH);
+    fill_disk(&disk);
+    running.trickle([50], 30_000);
+    disk.heal();
+    disk.fail_writes(RING, ErrorKind::Other);
+    let last = running.trickle([51], 10);
+    assert_eq!(disk.changes(), changes + 2, "both frames have begun");
+
+    let outcome = running.journal.wait_durable(last);
+    assert!(matches!(outcome, Err(StorageError::Offline { .. })), "{outcome:?}");
+}
+
 #[sim::test]
 fn a_start_on_a_full_disk_writes_no_frame_before_the_journal_has_a_new_id() {
     let (disk, expected) = crash(4, 0b1110);
@@ -213,9 +236,20 @@ fn a_seal_proves_the_damage_of_the_last_frames_of_a_burst_also_after_a_start() {
     }
 }
 
+/// Returns whether the file has the value of an entry anywhere.
+fn has_value(disk: &SimDisk, number: i64) -> bool {
+    let file = disk.open(Path::new(RING), OpenMode::Read).unwrap();
+    let mut bytes = vec![0; file.len().unwrap() as usize];
+    file.read_exact_at(&mut bytes, 0).unwrap();
+    bytes.windows(10).any(|window| window == [number as u8; 10])
+}
+
 #[sim::test]
 fn a_wipe_waits_for_the_window_and_for_the_seal() {
     let (disk, running) = in_flight(3);
+    // The value 0 looks like a wiped block, and 7 like the topic's id.
+    let readable = || (1..ACKNOWLEDGED).filter(|number| *number != 7 && has_value(&disk, *number)).count();
+    assert_eq!(readable(), ACKNOWLEDGED as usize - 2);
     let released = running.journal.durable();
     running.journal.release(released).unwrap();
     running.journal.begin_wipe().unwrap();
@@ -223,8 +257,43 @@ fn a_wipe_waits_for_the_window_and_for_the_seal() {
     assert_eq!(running.journal.durable().0, released.0 + 3 + 1);
 
     disk.lose_power(&Subset::new(0));
+    assert_eq!(readable(), 0);
     lose_superblocks(&disk);
     assert_eq!(numbers(&read(&disk)), [20, 21, 22]);
+}
+
+#[sim::test]
+fn a_frame_in_flight_has_not_wiped_the_one_that_it_overwrites() {
+    const BLOCKS: i64 = 16;
+    let disk = cloud_disk();
+    let running = Running::start(&disk, BLOCKS as u64 * BLOCK_BYTES as u64).unwrap();
+    for number in 1..=BLOCKS {
+        running.write([number]);
+        running.journal.release(running.journal.durable()).unwrap();
+    }
+    set_flush(&disk, 100 * FLUSH);
+    running.trickle([50], 10);
+    set_flush(&disk, FLUSH);
+    assert!(has_value(&disk, 1));
+
+    running.journal.begin_wipe().unwrap();
+    running.journal.wait_until_wiped(Lsn(1)).unwrap();
+    disk.lose_power(&Subset::new(0));
+    assert!(!has_value(&disk, 1));
+}
+
+#[sim::test]
+fn a_wipe_ends_if_the_first_frame_after_a_start_has_failed() {
+    let disk = cloud_disk();
+    drop(Running::start(&disk, RING_BYTES).unwrap());
+    let running = Running::start(&disk, RING_BYTES).unwrap();
+    fill_disk(&disk);
+    running.journal.wait_durable(running.submit(1, 10).unwrap()).unwrap_err();
+    disk.heal();
+
+    running.journal.begin_wipe().unwrap();
+    sleep(Duration::from_secs(1));
+    assert_eq!(running.journal.queue.lock().wipe_up_to, None);
 }
 
 #[sim::test]

@@ -74,9 +74,9 @@ fn journal(value_bytes: &[usize]) -> SimDisk {
     let limits = JournalLimits { ring_bytes_min: RING_BYTES, ring_bytes_max: RING_BYTES, queue_bytes_max: 1 << 20 };
     let parts = JournalParts::format(&disk, Path::new(DIR), &SeededRandom::new(1), &limits).unwrap();
     let journal = Arc::new(Journal::new(parts, limits, no_callbacks()));
-    let running = journal.clone();
+    let (running, process) = (journal.clone(), disk.process());
     let clock: Arc<dyn Clock> = Arc::new(ManualClock::new(1));
-    let writer = threads::spawn("yeoul-journal", move || running.run(&clock)).unwrap();
+    let writer = threads::spawn("yeoul-journal", move || running.run(&process, &clock)).unwrap();
     for (number, value_bytes) in (0..).zip(value_bytes) {
         let lsn = journal.submit(append(number, *value_bytes)).unwrap();
         journal.wait_durable(lsn).unwrap();

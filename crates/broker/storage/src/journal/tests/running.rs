@@ -66,7 +66,7 @@ impl Running {
         journal.upgrade()?;
         let running = journal.clone();
         let clock: Arc<dyn Clock> = Arc::new(ScheduleClock { started_ms: 0 });
-        let thread = threads::spawn("yeoul-journal", move || running.run(&clock)).ok();
+        let thread = threads::spawn("yeoul-journal", move || running.run(&disk, &clock)).ok();
         Ok(Running { journal, found, thread })
     }
 

@@ -517,7 +517,8 @@ impl LogDir {
         let destager = Destager::new(self);
         let destager = threads::spawn("yeoul-destage", move || destager.run())?;
         let context = self.context.clone();
-        let journal = threads::spawn("yeoul-journal", move || context.journal.run(&context.host.clock))?;
+        let journal =
+            threads::spawn("yeoul-journal", move || context.journal.run(&*context.host.disk, &context.host.clock))?;
         let context = self.context.clone();
         let remover = threads::spawn("yeoul-remove", move || context.remove_what_is_due())?;
         let context = self.context.clone();
