@@ -32,7 +32,6 @@ use admin::range_reader;
 pub use commands::console_producer::SchemaChoice;
 pub use commands::consumer_groups;
 pub use commands::storage;
-pub use commands::topics::loss::print_deletion;
 pub use commands::{Command, HELP, KAFKA_RELEASE, KAFKA_TOOLS, is_kafka_tool};
 pub use consumer_settings::consumer_options;
 pub use field_type::FieldType;

@@ -75,7 +75,7 @@ def test_a_deletion_names_the_dependent_views_and_leaves_no_offsets(cluster):
 
     preview = run(cluster, "views", "delete", "gone_sums").stdout
     assert "View gone_top reads it" in preview
-    assert "Add --execute" in preview
+    assert "Add --execute" in preview and "records" not in preview
     assert offsets() == {"gone_sales", "gone_returned"}
 
     deleted = as_json(cluster, "views", "delete", "gone_sums", "--execute")
@@ -95,7 +95,9 @@ def test_a_check_runs_the_queries_and_disturbs_no_runner(cluster):
         assert "--operation Write --transactional-id yeoul-views-checked" in views.run("check").stdout
 
         views.write({"checked": select, "checked_new": "select item, price from checked"})
-        assert 'column "price" not found' in views.run("check", code=1).stderr
+        failed = views.run("check", code=1)
+        assert 'column "price" not found' in failed.stderr
+        assert "checked.sql: Line 2, view `checked_new`" in failed.stderr and failed.stdout == ""
         views.write({"checked_sales": "select item from checked"})
         assert "no view has this name" in views.run("check", code=1).stderr
 

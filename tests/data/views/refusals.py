@@ -45,7 +45,9 @@ REFUSED = {
     "select _key, row_number() over () as n from odd_stock": "`row_number` depends on the order",
     "select _key, sum(units) over (rows 1 preceding) as n from odd_stock": "`sum` depends on the order",
     "select units, string_agg(_key) as keys from odd_stock group by all": "`string_agg` depends on the order",
+    "select 'all' as id, any_value(units) as one from odd_stock": "`any_value` depends on the order",
     # The clauses of totals.
+    "select item, count(*) from odd_sales, history.odd_stock group by all": "`history.odd_stock`, `odd_sales` are all",
     "from odd_sales": "must have `sum`",
     "select _key, units from history.odd_stock": "must have `sum`",
     "select item, sum(s.units) from odd_sales s join odd_stock on true group by all": "A join",
@@ -79,6 +81,7 @@ REFUSED = {
     "select item, st_union_agg(item) as area, count(*) from odd_sales group by all": "no built-in function",
     "select lower(tag) as tag, count(*) from odd_sales, unnest(tags) t(tag) group by tag": "`tag` names both",
     # The time in totals.
+    f"{SUMS} where _timestamp::date = current_date group by all": "only drop old groups",
     f"{SUMS} where _timestamp > now() - interval 1 hour group by all": "only drop old groups",
     "select item, count(*) filter (_timestamp > now()) as n from odd_sales group by all": "only drop old groups",
     f"{SUMS} group by all having n > 3": "must never return",

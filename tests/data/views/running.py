@@ -5,7 +5,7 @@ import urllib.request
 
 import pytest
 
-from tests.harness.clusters import COMBINED
+from tests.harness.clusters import COMBINED, SECONDS_MAX
 from tests.harness.erasures import copies
 from tests.harness.ports import reserve_port
 from tests.harness.tier.clusters import Directory, TieredCluster
@@ -104,6 +104,49 @@ def test_totals_survive_a_kill_new_fields_types_and_partitions_and_a_new_query(c
         assert values(cluster, "run_sold") == {"pen": 1}
 
 
+def test_totals_count_again_only_for_a_new_field_that_they_see(cluster):
+    cluster.create_topic("run_people")
+    person = {"name": "a", "home": {"city": "S"}, "cars": [{"seats": 2}]}
+    produce(cluster, "run_people", person, {**person, "name": "b"})
+    selects = {
+        "run_alias": "select upper(name) as who, count(*) as n from run_people where who <> 'X' group by all",
+        "run_struct": "select 'at ' || home::varchar as id, count(*) as n from run_people group by all",
+        "run_row": "select 'all' as id, sum(length(to_json(p)::varchar)) as n from run_people p",
+        "run_unaffected": "select home.city as id, sum(car.seats) as n from run_people, unnest(cars) t(car) group by 1",
+    }
+    with Views(cluster, "run_fields", selects) as views:
+        assert "again" not in views.messages()
+        grown = {"who": "me", "id": 1, "home": {"city": "S", "zip": 1}, "cars": [{"seats": 4, "doors": 2}]}
+        produce(cluster, "run_people", {**person, **grown}, {**person, "who": "me"})
+        views.wait_until_current()
+        assert views.differences() == []
+        assert "`run_unaffected` again" not in views.messages()
+
+        produce(cluster, "run_people", {**person, "cars": [{"seats": "2"}]})
+        views.wait_for_message("all values of `seats` in the topic `run_people`: the record at offset 4 of partition 0")
+        assert views.process.wait(SECONDS_MAX) == 1
+        assert "No type holds" in cluster.yeoul("views", "describe", "run_unaffected").stdout
+
+
+def test_only_the_current_values_give_a_select_its_types(cluster):
+    cluster.create_topic("run_sizes", configs={"cleanup.policy": "compact"})
+    produce(cluster, "run_sizes", {"x": 9}, key="a")
+    produce(cluster, "run_sizes", {"x": 1.5, "extra": 1}, key="b")
+    select = "select _key as item, concat(x // 2, '+', extra) as units from run_sizes"
+    with Views(cluster, "run_types", {"run_halves": select}):
+        produce(cluster, "run_sizes", {"x": 2.5}, key="b")
+        wait_for(cluster, "run_halves", a="4.5+", b="1.25+")
+        produce(cluster, "run_sizes", {"x": 3}, key="b")
+        wait_for(cluster, "run_halves", a="4+", b="1+")
+        produce(cluster, "run_sizes", {"x": 5}, key="a")
+        wait_for(cluster, "run_halves", a="2+", b="1+")
+        produce(cluster, "run_sizes", None, key="a")
+        produce(cluster, "run_sizes", None, key="b")
+        wait_for(cluster, "run_halves")
+        produce(cluster, "run_sizes", {"x": 7, "extra": "e"}, key="c")
+        wait_for(cluster, "run_halves", c="3+e")
+
+
 def test_totals_keep_expired_records_and_lose_some_only_with_the_flag(cluster):
     cluster.create_topic("run_expiring")
     produce(cluster, "run_expiring", sale("pen"), sale("pen"))
@@ -131,6 +174,8 @@ def test_an_error_names_the_record_and_the_remedy_and_leaves_no_topic(cluster):
 
     views.write({"run_refused": "select item, [item] as items, count(*) as n from run_texts group by all"})
     assert "::varchar" in views.run("run", code=1).stderr
+    views.write({"run_refused": "select item, _timestamp, count(*) as n from run_texts group by all"})
+    assert "`_timestamp`, so rename it" in views.run("run", code=1).stderr
     assert "run_refused" not in cluster.yeoul("topics", "list").stdout
 
     cluster.create_topic("run_refused")

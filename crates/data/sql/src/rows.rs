@@ -12,7 +12,7 @@ use columns::json::{Document, quote};
 use columns::key::as_text;
 use columns::outline::Label;
 use columns::{
-    Declaration, Layout, Payload, Profile, Reader, SCHEMA_GUID, SCHEMA_ID, SCHEMA_NAME, TypedSchema, property,
+    Change, Declaration, Layout, Payload, Profile, Reader, SCHEMA_GUID, SCHEMA_ID, SCHEMA_NAME, TypedSchema, property,
 };
 use config::Overrides;
 use config::keys::topic::{YEOUL_PUT_ENABLE, YEOUL_TABLE_COLUMNS, YEOUL_TABLE_ENVELOPE, YEOUL_TABLE_MODE};
@@ -84,6 +84,21 @@ pub struct Object {
     label: Option<Arc<Label>>,
 }
 
+/// How the lines have changed the profile.
+#[derive(Clone, Default)]
+struct Changes {
+    count: usize,
+    /// The top-level fields that the current record has widened.
+    widened: Vec<String>,
+}
+
+impl Changes {
+    fn note(&mut self, field: &str, change: Change) {
+        self.count += 1;
+        self.widened.extend((change == Change::Widened).then(|| field.to_owned()));
+    }
+}
+
 /// A description of all lines of a topic.
 #[derive(Clone, Default)]
 pub struct Rows {
@@ -111,7 +126,12 @@ pub struct Rows {
     pub(crate) offsets: Offsets,
     /// The number of lines.
     pub count: usize,
+    /// Whether the columns also describe the lines of an earlier reader.
+    pub(crate) has_earlier_lines: bool,
     pub(crate) line_bytes_max: usize,
+    changes: Changes,
+    /// By top-level field, the partition and the offset of the last record that has needed a wider type.
+    pub widenings: BTreeMap<String, (i32, i64)>,
 }
 
 impl Rows {
@@ -200,6 +220,12 @@ impl Rows {
         out.push_str("}\n");
     }
 
+    /// Returns a number that grows with each line that can change the columns, apart from `_rest`.
+    pub fn growth(&self) -> usize {
+        let flags = usize::from(self.has_escaped_keys) + usize::from(self.has_escaped_headers);
+        self.changes.count + self.other_values as usize + flags
+    }
+
     /// Whether the columns are null in some rows, because their values are not JSON objects.
     /// In a topic with puts, numbers beside JSON are normal.
     pub fn has_raw_rows(&self) -> bool {
@@ -239,7 +265,8 @@ impl Rows {
 
     /// Adds the columns of a value with a schema, and returns its JSON object. Fails as [`Rows::typed_key`] does.
     pub fn typed_value(&mut self, schema: &dyn TypedSchema, bytes: &[u8]) -> Result<Object, String> {
-        let parsed = self.reader.typed_value(schema, bytes, &mut self.profile, &mut |_, _| {})?;
+        let note = &mut |field: &str, change| self.changes.note(field, change);
+        let parsed = self.reader.typed_value(schema, bytes, &mut self.profile, note)?;
         Ok(Object { json: parsed.document.source(0).to_owned(), label: parsed.label })
     }
 
@@ -293,6 +320,7 @@ impl Rows {
         }
 
         lines.extend_from_slice(b"}\n");
+        self.widenings.extend(self.changes.widened.drain(..).map(|field| (field, (record.partition, record.offset))));
         self.count += 1;
         self.line_bytes_max = self.line_bytes_max.max(lines.len() - start);
         Ok(())
@@ -310,7 +338,8 @@ impl Rows {
     }
 
     fn write_value(&mut self, value: &[u8], lines: &mut Vec<u8>) -> io::Result<()> {
-        match self.reader.value(value, &mut self.profile, &mut |_, _| {}).map(|parsed| parsed.document.source(0)) {
+        let note = &mut |field: &str, change| self.changes.note(field, change);
+        match self.reader.value(value, &mut self.profile, note).map(|parsed| parsed.document.source(0)) {
             Ok(object) => write_fields(object, lines),
             Err(_) => self.other_values = self.other_values.max(write_bytes("_value", value, lines)?),
         }

@@ -24,7 +24,7 @@ mod share_groups;
 pub mod storage;
 mod streams_application_reset;
 mod streams_groups;
-pub(crate) mod topics;
+mod topics;
 mod transactions;
 mod verifiable;
 

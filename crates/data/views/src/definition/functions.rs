@@ -32,7 +32,8 @@ const ALSO_UNSTABLE: [&str; 10] = [
 ];
 
 /// The aggregates whose result depends on the order of their rows.
-const ORDERED: [&str; 8] = ["arbitrary", "array_agg", "first", "group_concat", "last", "list", "listagg", "string_agg"];
+const ORDERED: [&str; 9] =
+    ["any_value", "arbitrary", "array_agg", "first", "group_concat", "last", "list", "listagg", "string_agg"];
 
 /// DuckDB's functions by their names in lower case, without table functions.
 #[derive(Deserialize)]

@@ -8,6 +8,7 @@
 mod file;
 mod functions;
 mod refusal;
+mod sight;
 mod stability;
 #[cfg(test)]
 mod tests;
@@ -25,6 +26,7 @@ use sql::tokens::{literal, tokens};
 use file::Statement;
 use functions::Functions;
 pub use refusal::{Reason, Refusal, Refusals};
+pub use sight::Sight;
 pub use totals::{Role, Totals};
 use tree::Node;
 
@@ -45,6 +47,8 @@ pub struct View {
     pub form: Form,
     /// Whether the rows depend on `now()`, and so can change without a new record.
     pub reads_now: bool,
+    /// The columns of the inputs that the rows depend on.
+    pub sight: Sight,
 }
 
 /// A table that a view reads.
@@ -69,19 +73,17 @@ pub enum Form {
     Current,
 }
 
+impl Form {
+    /// Returns the value of `yeoul.view.form`.
+    pub fn name(&self) -> &'static str {
+        if *self == Form::Current { "select" } else { "totals" }
+    }
+}
+
 impl View {
     /// Returns the [`digest`] of the query.
     pub fn digest(&self) -> String {
         digest(&self.query)
-    }
-
-    /// Checks the names of the input's columns. Call it before the first step, and whenever the input gains a column.
-    ///
-    /// # Errors
-    /// Totals use the name of one of their own columns, and DuckDB would take the input's column for it.
-    pub fn check_columns<'a>(&self, input_columns: impl IntoIterator<Item = &'a str>) -> Result<(), Refusal> {
-        let Form::Totals(totals) = &self.form else { return Ok(()) };
-        totals.check_columns(input_columns).map_err(|reason| Refusal::new(self.line, Some(&self.name), reason))
     }
 }
 
@@ -175,14 +177,19 @@ impl Draft {
         let tree = tree::parse(tree)?;
         let root = Node(&tree);
         stability::check_tables(root, &query.topics, &self.names)?;
-        stability::check(root, functions)?;
 
         let tables = BTreeSet::from_iter(&query.topics);
         let inputs = tables.into_iter().map(|table| self.input(table, is_compacted)).collect::<Result<Vec<_>, _>>()?;
-        let form = match inputs.iter().find(|input| input.scope == Scope::Records) {
-            None if inputs.is_empty() => return Err(Reason::NoInput),
-            None => Form::Current,
-            Some(events) => Form::Totals(Totals::of(root, &query.text, &events.table, functions)?),
+        let events = Vec::from_iter(inputs.iter().filter(|it| it.scope == Scope::Records).map(|it| it.table.as_str()));
+        stability::check(root, functions).map_err(|reason| match reason {
+            Reason::Unstable(name) if !events.is_empty() => Reason::ChangeInTotals(name),
+            other => other,
+        })?;
+        let form = match events[..] {
+            [] if inputs.is_empty() => return Err(Reason::NoInput),
+            [] => Form::Current,
+            [table] => Form::Totals(Totals::of(root, &query.text, table, functions)?),
+            _ => return Err(Reason::SeveralEvents(events.join("`, `"))),
         };
         Ok(View {
             name: statement.name.clone(),
@@ -192,6 +199,7 @@ impl Draft {
             inputs,
             form,
             reads_now: root.calls_of_now() > 0,
+            sight: Sight::of(root),
         })
     }
 

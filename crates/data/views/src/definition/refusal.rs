@@ -93,14 +93,19 @@ pub enum Reason {
     Unordered(&'static str),
     #[error("`{0}` depends on the order of the rows. Name the order, as in `over (order by _key)`")]
     UnorderedWindow(String),
-    #[error("`{0}` depends on the order of the rows. Name the order, as in `list(x order by _key)`, or use `arg_max`")]
+    #[error("`{0}` depends on the order of the rows. Use `min` or `arg_max`, or an order: `list(x order by _key)`")]
     UnorderedAggregate(String),
 
     #[error(
-        "{0} cannot be kept over the events of `{1}`. Keep totals of them, as in \
+        "{0} cannot be kept over the events of `{1}`. Keep totals of them in one plain SELECT, as in \
          `select _key as id, count(*) as n from {1} group by all`, and do the rest in a second view on the totals"
     )]
     NeedsAllEvents(&'static str, String),
+    #[error(
+        "`{0}` are all read as events, and no view combines events. Set cleanup.policy=compact on each topic that is a \
+         table, such as prices. Keep totals of the events in one view, and join these with the tables in a second view"
+    )]
+    SeveralEvents(String),
     #[error(
         "A view of the events of `{0}` must have `sum`, `count`, `min` or `max`, as in \
          `select _key as id, count(*) as n from {0} group by all`. Other queries need compacted topics"
@@ -134,10 +139,10 @@ pub enum Reason {
     #[error("The rows of a view have no order. Remove ORDER BY, and sort when you read them")]
     OrderInTotals,
     #[error(
-        "Totals count each record once, so `now()` can only drop old groups. Group by \
+        "Totals count each record once, so they cannot use `{0}` here, and `now()` can only drop old groups. Group by \
          `date_trunc('minute', _timestamp) as minute`, and add `having minute > now() - interval '1 day'`"
     )]
-    NowInTotals,
+    ChangeInTotals(String),
     #[error(
         "A group that HAVING drops must never return. Write `having COLUMN > now() - interval '1 day'`, with a \
          group's column and no months or years. Filter records with WHERE, and totals in a second view"

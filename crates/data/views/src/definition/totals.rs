@@ -74,7 +74,7 @@ impl Totals {
         let from = root.get("from_table");
         let having = root.get("having");
         if root.calls_of_now() > having.calls_of_now() {
-            return Err(Reason::NowInTotals);
+            return Err(Reason::ChangeInTotals("now()".to_owned()));
         }
 
         let roles = columns.iter().map(|column| column.role).collect();
@@ -91,14 +91,17 @@ impl Totals {
             totals.aliases.extend(alias);
             totals.keep = Some(text_of_having(select).ok_or(Reason::Having)?.to_owned());
         }
-        totals.check_columns(names_in(from))?;
+        totals.check_columns(&names_in(from))?;
         Ok(totals)
     }
 
     /// DuckDB prefers a column of the input to an alias. It would then form groups that the result does not show.
-    pub(super) fn check_columns<'a>(&self, input_columns: impl IntoIterator<Item = &'a str>) -> Result<(), Reason> {
-        match input_columns.into_iter().find(|column| self.aliases.contains(&column.to_ascii_lowercase())) {
-            Some(column) => Err(Reason::AmbiguousName(column.to_owned())),
+    ///
+    /// # Errors
+    /// One of the input's columns has the name of such an alias.
+    pub fn check_columns(&self, input_columns: &[String]) -> Result<(), Reason> {
+        match input_columns.iter().find(|column| self.aliases.contains(&column.to_ascii_lowercase())) {
+            Some(column) => Err(Reason::AmbiguousName(column.clone())),
             None => Ok(()),
         }
     }
@@ -141,11 +144,10 @@ impl<'a> Column<'a> {
 
     /// Returns the name, unless the column is the input's column with that name.
     fn alias(&self, from: Node) -> Option<String> {
-        let is_table = |part: &str| names_in(from).iter().any(|table| table.eq_ignore_ascii_case(part));
         let is_from_input = match self.expression.column().as_slice() {
             _ if self.expression.text("class") != "COLUMN_REF" => false,
             [name] => *name == self.name,
-            [table, name] => is_table(table) && *name == self.name,
+            [table, name] => names_in(from).contains(table) && *name == self.name,
             _ => false,
         };
         (!is_from_input).then(|| self.name.clone())
@@ -200,13 +202,8 @@ fn is_single_source(from: Node) -> bool {
 }
 
 /// Returns the names that FROM gives to tables and columns.
-fn names_in(from: Node<'_>) -> Vec<&str> {
-    let mut names = Vec::new();
-    for node in from.all() {
-        names.extend(["alias", "table_name"].map(|field| node.text(field)));
-        names.extend(node.list("column_name_alias").iter().filter_map(|alias| alias.0.as_str()));
-    }
-    names
+fn names_in(from: Node) -> Vec<String> {
+    from.all().into_iter().flat_map(Node::given_names).collect()
 }
 
 fn check_result(columns: &[Column], table: &str) -> Result<(), Reason> {

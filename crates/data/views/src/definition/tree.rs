@@ -36,6 +36,17 @@ impl<'a> Node<'a> {
         self.0[field].as_array().into_iter().flatten().map(Node).collect()
     }
 
+    /// Returns a list of names in lower case.
+    pub fn texts(self, field: &str) -> Vec<String> {
+        self.list(field).iter().filter_map(|item| item.0.as_str()).map(str::to_ascii_lowercase).collect()
+    }
+
+    /// Returns the names that a part of FROM gives to its table and its columns, in lower case.
+    pub fn given_names(self) -> Vec<String> {
+        let tables = ["alias", "table_name"].map(|field| self.text(field).to_ascii_lowercase());
+        [&tables[..], &self.texts("column_name_alias")].concat()
+    }
+
     /// Returns whether a field is present, and neither false nor empty.
     pub fn has(self, field: &str) -> bool {
         match &self.0[field] {
@@ -70,12 +81,13 @@ impl<'a> Node<'a> {
 
     /// Returns the parts of the column's name in lower case. `a.b.abs()` has the column `a.b` in place of a schema.
     pub fn column(self) -> Vec<String> {
-        let parts = match self.text("class") {
-            "COLUMN_REF" => self.list("column_names").iter().filter_map(|part| part.0.as_str()).collect(),
-            "FUNCTION" => vec![self.text("catalog"), self.text("schema")],
+        let mut parts = match self.text("class") {
+            "FUNCTION" => ["catalog", "schema"].map(|field| self.text(field).to_ascii_lowercase()).into(),
+            "COLUMN_REF" => self.texts("column_names"),
             _ => Vec::new(),
         };
-        parts.into_iter().filter(|part| !part.is_empty()).map(str::to_ascii_lowercase).collect()
+        parts.retain(|part| !part.is_empty());
+        parts
     }
 
     /// Returns the name in lower case, if this node is a name of one part.

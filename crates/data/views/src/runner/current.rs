@@ -2,14 +2,18 @@
 //!
 //! The records also stay here, because a new column needs all lines again, and because a key's record in another
 //! partition can become its value.
+//!
+//! As in `yeoul sql`, only the current values determine the types. A few keys suffice to show them, so the others are
+//! read again only if one of these changes, and only until the types are shown again.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 use columns::Reader;
 use protocol::ledger::{decode, encode};
 use protocol::messages::{ValueHeader, ValueRecord};
 use protocol::records::{Header, Record};
+use sql::rows::Rows;
 use sql::tokens::identifier;
 
 use super::engine::Engine;
@@ -32,7 +36,13 @@ struct Version {
 type Place = (i32, i64);
 
 pub struct Current {
-    lines: Lines,
+    pub lines: Lines,
+    /// The rows before their first line.
+    blank: Rows,
+    /// The keys whose values alone give the queries the present types.
+    witnesses: BTreeSet<Vec<u8>>,
+    /// The names and the types of the table's columns.
+    columns: Vec<(String, String)>,
     /// By the normal form of the key.
     keys: BTreeMap<Vec<u8>, Vec<Version>>,
     /// The keys whose rows are outdated, with the places of these rows. `None` until the table exists.
@@ -54,7 +64,10 @@ pub enum Update {
 impl Current {
     pub fn new(lines: Lines, partition_count: usize) -> Current {
         Current {
+            blank: lines.rows.clone(),
             lines,
+            witnesses: BTreeSet::new(),
+            columns: Vec::new(),
             keys: BTreeMap::new(),
             changed: None,
             keeps_tombstones: partition_count > 1,
@@ -114,7 +127,7 @@ impl Current {
             write(versions, &mut self.lines).await?;
         }
         let (_, has_new_columns) = self.lines.store(engine).await?;
-        if has_new_columns {
+        if has_new_columns || !self.needs_its_types(&changed).await? {
             return self.create(engine).await;
         }
 
@@ -133,7 +146,7 @@ impl Current {
                 numbers(|place| place.1),
             );
         }
-        statements += &format!("INSERT INTO {table} FROM {};", identifier(&self.lines.name));
+        statements += &format!("INSERT INTO {table} BY NAME FROM {};", identifier(&self.lines.name));
 
         self.deleted_rows += places.len();
         if self.deleted_rows > self.keys.len() + DELETED_ROWS_MIN {
@@ -144,14 +157,54 @@ impl Current {
         Ok(Update::Rows)
     }
 
+    /// Whether the values still need the types that the queries see. Without any value, the types stay.
+    async fn needs_its_types(&mut self, changed: &BTreeMap<Vec<u8>, Option<Place>>) -> io::Result<bool> {
+        if !self.witnesses.is_empty() && !self.witnesses.iter().any(|key| changed.contains_key(key)) {
+            return Ok(true);
+        }
+
+        let types = self.lines.seen_types();
+        let rows = std::mem::replace(&mut self.lines.rows, self.blank.clone());
+        let earlier = std::mem::take(&mut self.witnesses);
+        let candidates = earlier.iter().chain(changed.keys()).filter_map(|key| self.keys.get_key_value(key));
+        for (count, (key, versions)) in (1_usize..).zip(candidates.chain(&self.keys)) {
+            if write(versions, &mut self.lines).await? {
+                self.witnesses.insert(key.clone());
+            }
+            self.lines.unstored.clear();
+            if count.is_power_of_two() && self.lines.seen_types() == types {
+                break;
+            }
+        }
+
+        let are_needed = self.lines.seen_types() == types || self.is_empty();
+        self.lines.rows = rows;
+        Ok(are_needed)
+    }
+
     async fn create(&mut self, engine: &mut Engine) -> Result<Update> {
-        for versions in self.keys.values() {
-            write(versions, &mut self.lines).await?;
+        self.lines.rows = self.blank.clone();
+        self.witnesses.clear();
+        let mut keys = Vec::from_iter(&self.keys);
+        keys.sort_by_cached_key(|(_, versions)| value(versions).map(|it| (it.partition, it.offset)));
+        for (key, versions) in keys {
+            if write(versions, &mut self.lines).await? {
+                self.witnesses.insert(key.clone());
+            }
         }
         self.lines.store(engine).await?;
 
-        let table = identifier(&Current::table(&self.lines.topic));
-        engine.execute(&format!("CREATE OR REPLACE TABLE {table} AS FROM {};", identifier(&self.lines.name))).await?;
+        // The last value of an optional field must not take its column along, because that would stop the queries.
+        let present = sql::view::columns(&self.lines.rows);
+        let is_absent = |name: &str| !present.iter().any(|(other, _)| other.eq_ignore_ascii_case(name));
+        self.columns.retain(|(name, _)| self.lines.sight.needs(name) && is_absent(name));
+        let nulls = String::from_iter(
+            self.columns.iter().map(|(name, kind)| format!(", NULL::{kind} AS {}", identifier(name))),
+        );
+        self.columns.extend(present);
+
+        let (table, lines) = (identifier(&Current::table(&self.lines.topic)), identifier(&self.lines.name));
+        engine.execute(&format!("CREATE OR REPLACE TABLE {table} AS SELECT *{nulls} FROM {lines};")).await?;
         Ok(Update::Columns)
     }
 }
@@ -177,11 +230,14 @@ fn pack(record: Record) -> Option<Box<[u8]>> {
     Some(encode(&ValueRecord { key: record.key?, value, headers, ..Default::default() })[..].into())
 }
 
-async fn write(versions: &[Version], lines: &mut Lines) -> io::Result<()> {
+/// Returns whether the value can have changed the columns.
+async fn write(versions: &[Version], lines: &mut Lines) -> io::Result<bool> {
     let Some(&Version { partition, offset, timestamp, record: Some(ref packed) }) = value(versions) else {
-        return Ok(());
+        return Ok(false);
     };
     let ValueRecord { key, value, headers, .. } = decode(packed).expect("this process has encoded the record");
     let headers = headers.into_iter().map(|ValueHeader { key, value }| Header { key, value }).collect();
-    lines.write(partition, &Record { offset, timestamp, key: Some(key), value, headers }).await
+    let growth = lines.rows.growth();
+    lines.write(partition, &Record { offset, timestamp, key: Some(key), value, headers }).await?;
+    Ok(lines.rows.growth() > growth)
 }

@@ -1,33 +1,20 @@
 //! Records on their way to DuckDB, with the rows and columns that `yeoul sql` gives them.
 
-use std::collections::BTreeSet;
 use std::io;
 
+use columns::{Column, Type};
 use protocol::records::Record;
 use serde::Deserialize;
 use sql::decoding::Decoders;
 use sql::names::Scope;
 use sql::rows::{self, Header, Rows};
-use sql::shape::Shape;
-use sql::tokens::{identifier, tokens};
+use sql::shape::{self, Shape, Types};
+use sql::tokens::identifier;
 use sql::view;
 
 use super::engine::Engine;
 use super::stop::{Result, Stop};
-
-/// The words of queries, which include the names of the columns that they use.
-#[derive(Clone, Default)]
-pub struct Words(BTreeSet<String>);
-
-impl Words {
-    pub fn of<'a>(queries: impl IntoIterator<Item = &'a str>) -> Words {
-        Words(queries.into_iter().flat_map(tokens).map(|token| token.unquoted().to_lowercase()).collect())
-    }
-
-    pub fn has(&self, name: &str) -> bool {
-        self.0.contains(&name.to_lowercase())
-    }
-}
+use crate::definition::Sight;
 
 pub struct Lines {
     /// The name of DuckDB's view of the stored lines.
@@ -36,15 +23,16 @@ pub struct Lines {
     pub decoders: Decoders,
     pub unstored: Vec<u8>,
     pub topic: String,
-    used: Words,
+    /// What the queries see of them.
+    pub sight: Sight,
     /// The statement that has created that view.
     created: String,
 }
 
 impl Lines {
-    pub fn new(scope: Scope, topic: &str, rows: Rows, decoders: Decoders, used: Words) -> Lines {
+    pub fn new(scope: Scope, topic: &str, rows: Rows, decoders: Decoders, sight: Sight) -> Lines {
         let name = format!("{scope:?} lines of {topic}");
-        Lines { name, rows, decoders, unstored: Vec::new(), topic: topic.to_owned(), used, created: String::new() }
+        Lines { name, rows, decoders, unstored: Vec::new(), topic: topic.to_owned(), sight, created: String::new() }
     }
 
     pub async fn write(&mut self, partition: i32, record: &Record) -> io::Result<()> {
@@ -85,9 +73,34 @@ impl Lines {
         self.unstored.is_empty() && !self.created.is_empty()
     }
 
-    /// Whether the used columns still have the types of an earlier shape.
+    /// Whether the queries see the same columns as in an earlier shape.
     pub fn keeps_types(&self, earlier: &Shape) -> bool {
-        earlier.keeps_types(&self.rows, |name| self.used.has(name))
+        earlier.keeps_types(&self.rows, |path| self.sight.sees(path))
+    }
+
+    /// Returns the types that the queries see, without `_rest`, which only stored lines have.
+    pub fn seen_types(&mut self) -> Types {
+        self.rows.finish();
+        shape::types(&self.rows, |path| path[0] != "_rest" && self.sight.sees(path))
+    }
+
+    /// Names a field that the queries use although its values have no common type, and the remedies.
+    pub fn mixed_field(&self) -> Option<String> {
+        let is_mixed = |it: &&Column| {
+            matches!(it.kind.innermost(), Type::Mixed(_)) && self.sight.has_value(std::slice::from_ref(&it.name))
+        };
+        let mut named = self.rows.layout.columns().iter().filter(|column| self.sight.names(&column.name));
+        named.find_map(|column| {
+            let layout = columns::Layout::new(vec![column.clone()]);
+            let name = &layout.columns_at_any_depth().into_iter().find(is_mixed)?.name;
+            let (partition, offset) = self.rows.widenings.get(&column.field)?;
+            Some(format!(
+                "No type holds all values of `{name}` in the topic `{}`: the record at offset {offset} of partition \
+                 {partition} differs from those before it. Declare a type in the topic's yeoul.table.columns, or erase \
+                 the wrong record",
+                self.topic
+            ))
+        })
     }
 
     fn convert(&mut self, lines: &[u8]) -> Result<Vec<u8>> {
@@ -115,7 +128,10 @@ impl Lines {
 
     /// Returns a used column that lacks a value.
     fn misfit(&self) -> Option<&String> {
-        self.rows.misfits.keys().find(|path| self.used.has(path) || path.split('.').any(|name| self.used.has(name)))
+        self.rows
+            .misfits
+            .keys()
+            .find(|path| self.sight.names(path) || path.split('.').any(|name| self.sight.names(name)))
     }
 }
 

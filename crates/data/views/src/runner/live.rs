@@ -14,12 +14,12 @@ use sql::tokens::identifier;
 use super::Job;
 use super::current::{Current, Update};
 use super::engine::{Answer, Engine};
-use super::lines::{Lines, Words, place};
+use super::lines::{Lines, place};
 use super::schema::{Schema, repeated_key};
 use super::stop::{Result, Stop};
 use super::store::Output;
 use super::tally::Tally;
-use crate::definition::{Totals, View};
+use crate::definition::{Sight, Totals, View};
 
 const TRY_CAST: &str =
     "try_cast(VALUE as TYPE) gives null for such a value. DuckDB can cast before it filters or joins";
@@ -119,7 +119,7 @@ impl<'a> Live<'a> {
             let name = &self.view.name;
             let rows = Rows::new(&settings, None, Scope::Current);
             let lines =
-                Lines::new(Scope::Current, name, rows, Decoders::new(&self.job.registry, name), Words::default());
+                Lines::new(Scope::Current, name, rows, Decoders::new(&self.job.registry, name), Sight::default());
             self.table = Some(Current::new(lines, 1));
             self.is_table_filled = false;
         }

@@ -3,7 +3,7 @@
 use std::cmp::Ordering;
 
 use columns::json::{Document, Kind, quote};
-use columns::{Cell, Declaration, Form, Primitive, Reader, Scalar};
+use columns::{Cell, Declaration, Form, Primitive, Reader, Scalar, is_reserved};
 use sql::tokens::identifier;
 
 use super::stop::{Result, Stop};
@@ -23,9 +23,18 @@ pub struct Schema {
 impl Schema {
     /// Takes a line with the name and DuckDB's type for each column.
     pub fn parse(described: &str) -> Result<Schema> {
+        let described = described.lines().map(serde_json::from_str::<(String, String)>);
+        let described = described.collect::<serde_json::Result<Vec<_>>>().map_err(Stop::failed)?;
+        let mut names = described.iter().map(|(name, _)| name).enumerate();
+        if let Some((_, name)) = names.find(|&(index, name)| is_reserved(name) && !(index == 0 && name == "_key")) {
+            return Err(Stop::failed(format!(
+                "the view's own records have the column `{name}`, so rename it with AS. In place of `*`, list the \
+                 columns, and start with `_key as id`"
+            )));
+        }
+
         let mut columns = Vec::new();
-        for line in described.lines() {
-            let (name, sql): (String, String) = serde_json::from_str(line).map_err(Stop::failed)?;
+        for (name, sql) in described {
             let Some(kind) = primitive(&sql) else {
                 let quoted = identifier(&name);
                 return Err(Stop::failed(format!(
@@ -69,7 +78,7 @@ impl Schema {
         let key = first.map(|index| document.text(index).into_owned());
         let object = self.object(cells);
         let problem = match key {
-            None => "is null",
+            None => "is null. Unlike `||`, concat(item, '@', day) accepts a missing field",
             Some(key) if !(1..=KEY_BYTES_MAX).contains(&key.len()) => "needs 1 to 4,096 bytes",
             Some(key) if key.contains(char::is_control) => "has a control character",
             Some(key) if *Reader::default().normal_key(key.as_bytes()) != *key.as_bytes() => {
@@ -133,7 +142,7 @@ impl Schema {
 }
 
 pub fn repeated_key(first: &str, second: &str) -> Stop {
-    let cause = "the first column is the key, and two rows have the same. Make it unique, as in item || '@' || day";
+    let cause = "the first column is the key, and two rows have the same. Make it unique, as in concat(item, '@', day)";
     Stop::Failed { cause: cause.to_owned(), details: format!("{first}\n{second}") }
 }
 

@@ -103,7 +103,7 @@ impl<'a> Session<'a> {
             }
         }
 
-        session.compute().await?;
+        session.compute().await.map_err(|stop| session.explain(stop))?;
         Ok(session.views.iter().all(Live::is_bound))
     }
 
@@ -138,7 +138,7 @@ impl<'a> Session<'a> {
             committed_at: Instant::now(),
             group_offsets: (Vec::new(), Instant::now()),
         };
-        session.judge_losses()?;
+        session.judge_losses().map_err(|stop| session.explain(stop))?;
         Ok(session)
     }
 
@@ -210,8 +210,8 @@ impl<'a> Session<'a> {
 
             let counted = async {
                 if has_new_columns || !live.is_bound() {
-                    view.check_columns(sql::view::columns(rows).iter().map(|(name, _)| name.as_str()))
-                        .map_err(Stop::failed)?;
+                    let names = Vec::from_iter(sql::view::columns(rows).into_iter().map(|(name, _)| name));
+                    totals.check_columns(&names).map_err(Stop::failed)?;
                     // Totals with counted records must not wait, because they would lose their rows.
                     let has_counted = live.tally.as_ref().is_some_and(|tally| tally.counted.records > 0);
                     let empty_inputs = if has_counted { &[] } else { &[topic.as_str()][..] };
@@ -234,7 +234,7 @@ impl<'a> Session<'a> {
     /// Brings all views to the cursors, and commits what has changed.
     async fn step(&mut self) -> Result<()> {
         let began = Instant::now();
-        self.compute().await?;
+        self.compute().await.map_err(|stop| self.explain(stop))?;
 
         if self.is_renewal_due || self.store.outputs.iter().any(|output| !output.changed.is_empty()) {
             self.commit().await?;
@@ -266,6 +266,16 @@ impl<'a> Session<'a> {
             view_updates.push(update.map_err(|stop| stop.about_view(&self.job.views[index].name))?);
         }
         Ok(())
+    }
+
+    /// Adds the usual reason why a query that has worked fails, or must count again.
+    fn explain(&self, mut stop: Stop) -> Stop {
+        let events = self.inputs.iter().flat_map(|input| &input.events).map(|it| &it.lines);
+        let mut lines = events.chain(self.inputs.iter().flat_map(|input| &input.current).map(|it| &it.lines));
+        if let Stop::Failed { cause, .. } = &mut stop {
+            cause.extend(lines.find_map(|lines| lines.mixed_field()).map(|reason| format!(". {reason}")));
+        }
+        stop
     }
 
     /// Counts the events of an input, and returns the update of its current values.

@@ -13,14 +13,14 @@ use super::cursor::{Cursor, Position};
 use super::erasing::awaits;
 use super::fetcher::Followed;
 use super::input::{Events, Input};
-use super::lines::{Lines, Words};
+use super::lines::Lines;
 use super::live::{Live, Origin};
 use super::stop::Result;
 use super::store::Output;
 use super::survey::{Settings, Survey, is_truncated};
 use super::tally::{Loss, State, Tally};
 use super::{Job, Memory};
-use crate::definition::{Form, View};
+use crate::definition::{Form, Sight, View};
 
 /// Returns the inputs of a survey, with the columns that their totals have met.
 pub fn inputs(job: &Job, memory: &Memory, survey: &Survey, outputs: &[Output]) -> Vec<Input> {
@@ -56,12 +56,12 @@ fn lines(job: &Job, topic: &str, settings: &Settings, scope: Scope) -> Option<Li
     let reads = |view: &&View| {
         view.inputs.iter().any(|it| it.topic == topic && (it.scope == Scope::Records) == (scope == Scope::Records))
     };
-    let queries = Vec::from_iter(job.views.iter().filter(reads).map(|view| view.query.as_str()));
-    if queries.is_empty() {
+    let sights = Vec::from_iter(job.views.iter().filter(reads).map(|view| &view.sight));
+    if sights.is_empty() {
         return None;
     }
     let rows = Rows::new(&settings.all, None, scope);
-    Some(Lines::new(scope, topic, rows, Decoders::new(&job.registry, topic), Words::of(queries)))
+    Some(Lines::new(scope, topic, rows, Decoders::new(&job.registry, topic), Sight::union(sights)))
 }
 
 /// Returns a view with its tables. Totals that must be computed again lose their rows in memory.
@@ -132,15 +132,14 @@ async fn totals(
 
     let is_same_topic = old.topic_id == input.leaders.topic_id;
     let is_truncated = is_same_topic && is_truncated(job.source(), input, &old.ends).await?;
-    let used = Words::of([view.query.as_str()]);
     let change = if query != view.digest() {
         Some("its query has changed")
     } else if !is_same_topic {
         Some("its input was created again")
     } else if is_truncated {
         Some("its input was truncated")
-    } else if !is_erasing && !shape.keeps_types(rows, |name| used.has(name)) {
-        Some("a column of its input has another type")
+    } else if !is_erasing && !shape.keeps_types(rows, |path| view.sight.sees(path)) {
+        Some("a column that it reads is new, or has another type")
     } else {
         None
     };

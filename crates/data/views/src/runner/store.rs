@@ -21,7 +21,7 @@ use super::stop::{Result, Stop};
 use super::survey::settings;
 use super::tally::State;
 use super::{Job, now_ms};
-use crate::definition::{Form, View, digest};
+use crate::definition::{View, digest};
 
 /// The settings of a new view, which users may change. A start reads the active segment whole, so it is small.
 const FIRST_SETTINGS: [(&str, &str); 5] = [
@@ -107,7 +107,7 @@ impl Output {
             (YEOUL_VIEW_QUERY.name, query.clone()),
             (YEOUL_VIEW_FILE.name, job.file.clone()),
             (YEOUL_VIEW_INPUTS.name, Vec::from_iter(inputs).join(",")),
-            (YEOUL_VIEW_FORM.name, if *form == Form::Current { "select" } else { "totals" }.to_owned()),
+            (YEOUL_VIEW_FORM.name, form.name().to_owned()),
         ];
         let wanted = wanted.into_iter().map(|(name, value)| (name.to_owned(), value)).collect();
 

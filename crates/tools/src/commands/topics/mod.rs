@@ -4,7 +4,7 @@ mod arguments;
 mod describe;
 mod differences;
 mod growth;
-pub(crate) mod loss;
+pub(super) mod loss;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;

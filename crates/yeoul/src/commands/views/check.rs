@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::json;
 use text::shell_word;
-use views::definition::{Form, View};
+use views::definition::View;
 use views::runner::Job;
 use yeoul_tools::HELP;
 use yeoul_tools::terminal::failure::Failure;
@@ -21,23 +21,23 @@ pub struct Args {
     file: FileArgs,
 }
 
-/// Prints the views of a file and the permissions of their runner, and then tries the queries.
+/// Tries the queries of a file. If none fails, it prints the views and the permissions of their runner.
 pub async fn run(args: &Args) -> Result<(), Failure> {
     let job = args.file.load().await?;
+    let has_tried_all = job.check().await.map_err(|error| args.file.locate(&job, error))?;
+
     let mut table = Table::new(&["VIEW", "FORM", "INPUTS"]);
     for View { name, form, inputs, .. } in &job.views {
-        let form = if *form == Form::Current { "select" } else { "totals" };
-        table.add([json!(name), json!(form), inputs.iter().map(|input| input.table.as_str()).collect()]);
+        let topics = BTreeSet::from_iter(inputs.iter().map(|input| input.topic.as_str()));
+        table.add([json!(name), json!(form.name()), json!(topics)]);
     }
-
-    // They come first, because the trial fails without them.
     let acls = acls(&job, &args.file.brokers.flags());
     stdout().write_text(format_args!(
         "{}\nWith ACLs, grant the runner's user these permissions:\n{acls}\n",
         table.text()
     ))?;
 
-    if !job.check().await.map_err(Failure::Failed)? {
+    if !has_tried_all {
         return Err(Failure::failed("A query is untried, because its input is empty. A runner would wait for it."));
     }
     Ok(stdout().write_text("The runner can keep these views current. Nothing was written.\n")?)

@@ -38,7 +38,11 @@ pub async fn run(args: &Args) -> Result<(), Failure> {
         views::apply(&mut cluster, &plan).await.map_err(failed)?;
         form.remark(format_args!("Deleted view {name}."))?;
     } else {
-        yeoul_tools::print_deletion(*form, &plan.topic)?;
+        // The number of its records says nothing, because most of them are old rows and progress records.
+        form.remark(format_args!("Would delete view {name} with all its rows."))?;
+        for group in plan.topic.active_groups.iter().chain(&plan.topic.inactive_groups) {
+            form.remark(format_args!("Group {} reads it, and would lose its offsets.", shell_word(group)))?;
+        }
         if plan.is_last {
             form.remark(format_args!("Would delete group {}.", shell_word(&plan.view.group())))?;
         }
@@ -46,6 +50,9 @@ pub async fn run(args: &Args) -> Result<(), Failure> {
     for dependent in &plan.dependents {
         form.remark(format_args!("View {dependent} reads it, and cannot advance without it."))?;
     }
+    form.remark(format_args!(
+        "If it has a backup, erasures in its inputs wait until that copy expires, or for `yeoul backup purge {name}`."
+    ))?;
     let file = shell_word(&plan.view.file);
     form.remark(format_args!("If the file {file} still defines it, the next start of its runner creates it again."))?;
 

@@ -3,9 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-use client::Cluster;
 use config::keys::client::DEFAULT_API_TIMEOUT_MS;
-use config::keys::topic::CLEANUP_POLICY;
 use views::definition::{Draft, Refusals};
 use views::runner::{self, Job};
 use yeoul_tools::EncodingFlag;
@@ -13,6 +11,7 @@ use yeoul_tools::connection::{Brokers, Settings, connect};
 use yeoul_tools::schema_registry::RegistryFlag;
 use yeoul_tools::terminal::failure::{Failure, say};
 
+use crate::commands::current_values::is_compacted;
 use crate::commands::sql::duckdb;
 
 const CLIENT_ID: &str = "yeoul-views";
@@ -63,7 +62,12 @@ impl FileArgs {
         };
         let topics = Vec::from_iter(inputs.topics().await?.into_iter().filter_map(|topic| topic.name));
         let draft = Draft::parse(&text, &topics).map_err(refused)?;
-        let compacted = compacted(&mut inputs, draft.topics()).await?;
+        let mut compacted = BTreeSet::new();
+        for topic in draft.topics() {
+            let denied =
+                || Failure::Failed(format!("Views need the permission DescribeConfigs on the topic `{topic}`."));
+            compacted.extend(is_compacted(&mut inputs, topic).await?.ok_or_else(denied)?.then_some(topic));
+        }
         let answer = runner::ask(&duckdb, &draft.question()).await.map_err(Failure::Failed)?;
         let views = draft.define(&answer, |topic| compacted.contains(topic)).map_err(refused)?;
 
@@ -80,16 +84,11 @@ impl FileArgs {
             say,
         })
     }
-}
 
-async fn compacted<'a>(cluster: &mut Cluster, topics: BTreeSet<&'a str>) -> Result<BTreeSet<&'a str>, Failure> {
-    let mut compacted = BTreeSet::new();
-    for topic in topics {
-        let settings = cluster.topic_configs(&[topic.to_owned()]).await?.concat();
-        let policy = settings.into_iter().find(|setting| setting.name == CLEANUP_POLICY.name).and_then(|it| it.value);
-        if policy.is_some_and(|policy| policy.contains("compact")) {
-            compacted.insert(topic);
-        }
+    /// Begins an error about a view with its file and its line, as a refusal does.
+    pub fn locate(&self, job: &Job, error: String) -> Failure {
+        let view = job.views.iter().find(|view| error.starts_with(&format!("view `{}`", view.name)));
+        let place = view.map(|view| format!("{}: Line {}, ", self.file.display(), view.line));
+        Failure::Failed(place.unwrap_or_default() + &error)
     }
-    Ok(compacted)
 }

@@ -2,6 +2,8 @@
 
 use admin::topics::views::{self, View};
 use client::Cluster;
+use client::reading::{ReadError, Reading, Remote, Snapshot};
+use protocol::view::CAUSE_HEADER;
 use serde_json::{Value, json};
 use text::escaped;
 use yeoul_tools::connection::{Brokers, now_ms};
@@ -23,14 +25,20 @@ struct Age {
     /// `current`, `stale` or `unknown`.
     state: &'static str,
     as_of_ms: Option<i64>,
-    /// Why it is not current.
+    /// Why it does not advance.
     cause: Option<String>,
 }
 
 impl Age {
     async fn of(cluster: &mut Cluster, view: &View) -> Age {
         match cluster.view_age(&view.name).await {
-            Ok((as_of_ms @ Some(_), None)) => Age { state: "current", as_of_ms, cause: None },
+            Ok((as_of_ms @ Some(_), None)) => {
+                Age { state: "current", as_of_ms, cause: last_cause(cluster, &view.name).await.ok().flatten() }
+            }
+            // The broker's sentence begins with the age, which has its own place here.
+            Ok((as_of_ms @ Some(_), Some(text))) => {
+                Age { state: "stale", as_of_ms, cause: text.splitn(2, ": ").last().map(str::to_owned) }
+            }
             Ok((as_of_ms, cause)) => Age { state: "stale", as_of_ms, cause },
             Err(error) => Age { state: "unknown", as_of_ms: None, cause: Some(error.to_string()) },
         }
@@ -54,7 +62,22 @@ impl Age {
     }
 }
 
-/// Prints a row for each view, and the causes of old views below them.
+/// Returns the cause in the last progress record, which only its transaction's marker follows.
+/// A lookup names it only when the view is too old.
+async fn last_cause(cluster: &Cluster, view: &str) -> Result<Option<String>, ReadError> {
+    let remote = &mut Remote::new(cluster);
+    let mut reading = Reading::new(&Snapshot::take(remote, view, None).await?);
+    reading.select(|all| all.start.max(all.end - 2)..all.end);
+
+    let mut cause = None;
+    for batch in reading.next(remote).await?.iter().flatten().filter(|batch| batch.is_visible()) {
+        let headers = batch.records()?.last().transpose()?.into_iter().flat_map(|record| record.headers);
+        cause = headers.filter(|header| *header.key == *CAUSE_HEADER.as_bytes()).find_map(|header| header.value);
+    }
+    Ok(cause.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()))
+}
+
+/// Prints a row for each view, and the causes of held views below them.
 pub async fn list(args: &Args) -> Result<(), Failure> {
     let mut cluster = args.brokers.connect().await?;
     let (views, hidden) = views::list(&mut cluster).await?;

@@ -42,5 +42,5 @@ pub async fn run(args: &Args) -> Result<(), Failure> {
     let interrupted = async {
         interrupt.exit_code().await;
     };
-    job.run(interrupted).await.map_err(Failure::Failed)
+    job.run(interrupted).await.map_err(|error| args.file.locate(&job, error))
 }
