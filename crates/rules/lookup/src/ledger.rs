@@ -28,7 +28,7 @@ pub struct Ledger {
     /// The same pairs, with the time first.
     queue: BTreeSet<(i64, i64)>,
     /// The offsets of the expiries whose last attempt has failed.
-    stuck: BTreeSet<i64>,
+    pub(crate) stuck: BTreeSet<i64>,
 }
 
 /// A part of the log whose ids are forgotten together.
@@ -182,6 +182,9 @@ mod tests {
         shop.index.ledger.postpone_expiry(2, 30);
         assert_eq!([shop.due(60_029), shop.due(60_030)], [vec![4], vec![4, 2]]);
         assert_eq!(shop.index.ledger.first_stuck_expiry(), Some(2));
+
+        let (restarted, _) = Index::decode(&shop.index.encode([7; 16]).unwrap()).unwrap();
+        assert_eq!(Vec::from_iter(restarted.ledger.due_expiries(20)), [2]);
 
         shop.write(0, [("held".to_owned(), None)]);
         assert_eq!((shop.index.ledger.expiry_count(), shop.index.ledger.first_stuck_expiry()), (1, None));

@@ -59,7 +59,9 @@ impl Index {
         }
         out.numbers([ledger.expiries.len() as i64]);
         for (offset, due_ms) in &ledger.expiries {
-            out.numbers([*offset, *due_ms]);
+            // A start tries a failed expiry at once, as it does without a snapshot.
+            let due_ms = if ledger.stuck.contains(offset) { 0 } else { *due_ms };
+            out.numbers([*offset, due_ms]);
         }
         Some(out.0)
     }
