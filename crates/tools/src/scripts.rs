@@ -11,8 +11,7 @@ const RENAMED: [(&str, &str); 2] = [("kafka-server-start", "server"), ("kafka-se
 const CONNECT: &str = "run the script of Apache Kafka, which works with a Yeoul broker";
 const CONNECT_WORKER: &str =
     "run the script of Apache Kafka, which works with a Yeoul broker. For an example, see examples/database/README.md";
-const MIRROR_MAKER: &str =
-    "run the script of Apache Kafka, which works with a Yeoul broker. See docs/how-to/operate/mirroring.md";
+const MIRROR_MAKER: &str = "run the script of Apache Kafka, which works with a Yeoul broker. See docs/how-to/operate/migration.md#copy-an-older-cluster";
 
 /// Scripts that Yeoul does not support yet, without `.sh`, and what to use instead.
 const UNSUPPORTED: [(&str, &str); 10] = [

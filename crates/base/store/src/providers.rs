@@ -92,7 +92,7 @@ fn option<Key: FromStr>(name: &str) -> Result<Key, StoreError> {
     }
 
     let unknown =
-        |_| StoreError::Invalid(format!("this provider has no option `{name}`. See docs/how-to/operate/tiering.md"));
+        |_| StoreError::Invalid(format!("this provider has no option `{name}`. See docs/how-to/operate/backup.md"));
     normalized(name).parse().map_err(unknown)
 }
 

@@ -73,12 +73,12 @@ pub enum VerifyError {
     /// A directory has partitions whose topics are still in ZooKeeper.
     #[error(
         "{} has the partitions of a broker with ZooKeeper, and the node has no metadata log. Yeoul cannot read topics from ZooKeeper. \
-         Nothing was changed. Use an empty directory or volume, or first migrate the cluster to KRaft: see \"Supported combinations\" \
-         in docs/how-to/operate/migration.md", .0.display()
+         Nothing was changed. Use an empty directory or volume, or first migrate the cluster to KRaft: \
+         see docs/how-to/operate/migration.md#if-a-step-fails", .0.display()
     )]
     NotMigrated(PathBuf),
     /// A `meta.properties` is malformed.
-    #[error("{0}. Restore this file, or write it again: see \"A lost meta.properties\" in docs/concepts/durability.md")]
+    #[error("{0}. Restore this file, or write it again: see docs/how-to/operate/repair.md#a-lost-metaproperties")]
     Damaged(FileError),
     /// A file cannot be read or written.
     #[error(transparent)]

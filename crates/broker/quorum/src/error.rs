@@ -147,7 +147,7 @@ const REPLACE_DISK: &str = "; free space or repair the disk, then restart the no
 const REPLACE_NODE: &str = ". If a majority of the controllers runs, start this node with --replace: it copies the metadata log \
      again, and keeps its partitions. Do not format it or restore a backup, because both can lose acknowledged records. \
      If half or more of the controllers are damaged, see `yeoul storage recover-quorum --help`. \
-     If this node is the only controller, keep all files, and read \"A damaged metadata log\" in docs/how-to/operate/controllers.md";
+     If this node is the only controller, keep all files, and read docs/how-to/operate/repair.md#a-damaged-metadata-log";
 
 fn is_damage(error: &StorageError) -> bool {
     match error {

@@ -60,7 +60,7 @@ pub(crate) fn check_voter(
     }
     let message = format!(
         "Witness {id} is not in controller.quorum.voters of the other nodes, and that list must not change. Stop it, and make the \
-         quorum dynamic first: see docs/how-to/operate/two-brokers.md."
+         quorum dynamic first: see docs/how-to/operate/cluster.md#make-a-static-quorum-dynamic"
     );
     Err(ApiError::new(ErrorCode::InvalidRegistration, message))
 }

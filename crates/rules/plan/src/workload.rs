@@ -20,7 +20,7 @@ const UPLOADS_PER_BYTE: f64 = 2.0;
 const PUT_MIB: f64 = 8.0;
 /// The default of `yeoul.tier.backup.interval.ms`.
 const TAIL_BACKUP_SECONDS: f64 = 50.0;
-/// From `docs/how-to/operate/large-clusters.md`.
+/// From `docs/how-to/operate/planning.md#many-partitions`.
 const REPLICA_BYTES: f64 = 4000.0;
 /// Consumers that are at most this far behind read from the page cache, so the plan needs no disk reads for them.
 const CACHED_SECONDS: f64 = 30.0;

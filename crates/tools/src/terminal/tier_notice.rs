@@ -16,7 +16,7 @@ pub(crate) async fn print(cluster: &mut Cluster, was_first: bool) {
     if was_first && is_raised(cluster).await {
         super::failure::say(format_args!(
             "This first tiered topic has raised the feature {TIER_VERSION}. Apache Kafka nodes can join only after you disable \
-             it: see docs/how-to/operate/tiering.md."
+             it: see docs/how-to/operate/backup.md#return-to-apache-kafka"
         ));
     }
 }

@@ -76,18 +76,34 @@ fn no_code_is_unfinished() {
     assert_absent("unimplemented", "!(");
 }
 
-/// Returns the paths in a text that begin with the folder of the documentation and end with `.md`.
-fn named_pages(text: &str) -> impl Iterator<Item = &str> {
-    let words = text.split(|it: char| !it.is_ascii_alphanumeric() && !"/.-".contains(it));
-    words.map(|word| word.trim_end_matches('.')).filter(|word| word.starts_with("docs/") && word.ends_with(".md"))
+/// Returns each page of the documentation that a text names, with its anchor.
+fn named_pages(text: &str) -> impl Iterator<Item = (&str, Option<&str>)> {
+    let words = text.split(|it: char| !it.is_ascii_alphanumeric() && !"/.-#".contains(it));
+    let links = words.map(|word| word.trim_end_matches('.')).filter(|word| word.starts_with("docs/"));
+    let pages = links.map(|link| link.split_once('#').map_or((link, None), |(page, anchor)| (page, Some(anchor))));
+    pages.filter(|(page, _)| page.ends_with(".md"))
+}
+
+/// Returns the anchors that GitHub and mdBook derive from the headings of a page.
+fn anchors(page: &str) -> Vec<String> {
+    let headings = page.lines().filter_map(|line| line.strip_prefix('#')?.trim_start_matches('#').strip_prefix(' '));
+    let is_dropped = |it: char| !it.is_alphanumeric() && !" -_".contains(it);
+    headings.map(|heading| heading.to_lowercase().replace(is_dropped, "").replace(' ', "-")).collect()
 }
 
 #[test]
-fn messages_and_comments_name_existing_pages() {
+fn messages_and_comments_name_existing_pages_and_anchors() {
     let sources = sources();
     let pages = Vec::from_iter(sources.iter().flat_map(|(path, text)| named_pages(text).map(move |page| (path, page))));
-    assert!(!pages.is_empty());
-    for (path, page) in pages {
-        assert!(root().join(page).is_file(), "{} names {page}, which does not exist", path.display());
+    assert!(pages.iter().any(|(_, (_, anchor))| anchor.is_some()));
+
+    for (path, (page, anchor)) in pages {
+        let Ok(text) = fs::read_to_string(root().join(page)) else {
+            panic!("{} names {page}, which does not exist", path.display());
+        };
+        if let Some(anchor) = anchor {
+            let exists = anchors(&text).iter().any(|it| it == anchor);
+            assert!(exists, "{} names {page}#{anchor}, but that page has no such heading", path.display());
+        }
     }
 }

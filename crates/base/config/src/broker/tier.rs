@@ -101,7 +101,7 @@ pub(super) fn check(config: &BrokerConfig) -> Option<ConfigError> {
     let enable = REMOTE_LOG_STORAGE_SYSTEM_ENABLE;
     if config.get(enable) && config.tier.url.is_none() {
         let hint = if config.layers.is_set(REMOTE_LOG_STORAGE_MANAGER_CLASS_NAME) {
-            "Yeoul cannot load Java plugins, or read the records that they have stored. See docs/how-to/operate/tiering.md"
+            "Yeoul cannot load Java plugins, or read the records that they have stored. See docs/how-to/operate/backup.md#choose-a-store"
         } else {
             "give all brokers the same store, such as `rsm.config.url=s3://BUCKET/PREFIX` or `file:///DIRECTORY`"
         };

@@ -24,6 +24,6 @@ pub(super) fn check(properties: &Properties) -> Result<(), Vec<ConfigError>> {
          controller.listener.names=CONTROLLER\n\
          controller.quorum.voters={id}@localhost:9093\n\
          To keep the data of a cluster, first migrate it to KRaft with Apache Kafka 3.9, then upgrade it to 4.3 or 4.4. \
-         Or copy its records: see docs/how-to/operate/mirroring.md"
+         Or copy its records: see docs/how-to/operate/migration.md#copy-an-older-cluster"
     ))])
 }

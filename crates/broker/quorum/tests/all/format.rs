@@ -181,7 +181,7 @@ fn a_start_rejects_directories_that_do_not_belong_together() {
     store_whole(&*host.disk, to, &copied).expect("free disk space");
     assert!(matches!(load(), Err(VerifyError::DuplicateDirectoryId { .. })));
     store_whole(&*host.disk, to, &[0; 100]).expect("free disk space");
-    assert!(load().expect_err("the file is damaged").to_string().contains("A lost meta.properties"));
+    assert!(load().expect_err("the file is damaged").to_string().contains("#a-lost-metaproperties"));
 }
 
 #[sim::test]

@@ -28,7 +28,7 @@ const REQUEST_BYTES_MAX: usize = 96 << 10;
 /// The reports that a broker writes at once. Each can copy a part of the sample.
 pub(super) const REPORTS_MAX: usize = 2;
 const NO_BACKUP: &str = "A topic has no backup. Add --production for the remedy and the other launch checks.";
-const VERSIONED_STORE: &str = "The store's bucket has versioning, so it grows until a lifecycle rule expires noncurrent versions and delete markers. Never expire current objects. See docs/how-to/operate/tiering.md.";
+const VERSIONED_STORE: &str = "The store's bucket has versioning, so it grows until a lifecycle rule expires noncurrent versions and delete markers. Never expire current objects. See docs/how-to/operate/backup.md.";
 const SHARED_LISTENER: &str = "The brokers share the clients' listener, so a flood of clients can stall replication. Add a listener to \
     each broker in one rolling restart. Name it in `inter.broker.listener.name` in a second one. See docs/how-to/secure/limits.md.";
 

@@ -21,7 +21,7 @@ pub(super) async fn log(node: Arc<Node>) {
         let Ok(seen) = published.wait_for(|committed| committed.image.tiers.id() != known).await else { return };
         known = seen.image.tiers.id();
         if known.is_some() {
-            let hint = "Apache Kafka nodes can join only after you disable it: see docs/how-to/operate/tiering.md";
+            let hint = "Apache Kafka nodes can join only after you disable it: see docs/how-to/operate/backup.md#return-to-apache-kafka";
             let cause =
                 if seen.image.features.level(TIER_VERSION) > 1 { "the backup" } else { "the first tiered topic" };
             tracing::info!(hint, "{cause} has raised the feature {TIER_VERSION}");

@@ -43,7 +43,7 @@ pub(crate) async fn watch(node: Arc<Node>) {
         {
             tracing::warn!(
                 hint = "format only one controller with --standalone. Stop the nodes of the quorum that you do not want, move their log \
-                        directories aside, and add them as new controllers: see docs/how-to/operate/controllers.md",
+                        directories aside, and add them as new controllers: see docs/how-to/operate/cluster.md#add-a-controller",
                 "two quorums have the same cluster id: this node leads one, and the controller at {address} follows node {leader_id}"
             );
         }

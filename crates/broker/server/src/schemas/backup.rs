@@ -307,7 +307,7 @@ async fn add_lost(
         Err(reason) => tracing::warn!(
             reason,
             "the topic _schemas is in conflict with its backup in the store, so tiered records can lack their schemas. \
-             See \"Restore the schemas\" in docs/how-to/develop/schemas.md"
+             See docs/how-to/develop/schemas.md#restore-the-schemas"
         ),
     }
     writer::save_id(&schemas.node, skipped).await?;

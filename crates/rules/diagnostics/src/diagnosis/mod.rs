@@ -1,4 +1,4 @@
-//! Finds the reason why a group is behind. `docs/reference/lag.md` lists the causes.
+//! Finds the reason why a group is behind. `docs/how-to/operate/lag.md` lists the causes.
 
 mod obstacles;
 

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::text::{UNPRICED, assumptions, warnings};
 
-/// Returns the object that `docs/reference/planning.md` describes. `today` has the form `2026-12-26`.
+/// Returns the object that `docs/how-to/operate/planning.md` describes. `today` has the form `2026-12-26`.
 pub fn report(plan: &Plan, today: &str) -> Value {
     let workload = &plan.workload;
     let demand = plan.workload.demand();

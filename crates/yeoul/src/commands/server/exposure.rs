@@ -26,7 +26,7 @@ fn open_listeners(config: &BrokerConfig) -> Option<String> {
     let result = if has_authorizer { "has the permissions of User:ANONYMOUS" } else { "may read and change all data" };
     let addresses = open.iter().map(ToString::to_string).reduce(|all, next| format!("{all}, {next}"))?;
     let remedy = if super::container::is_inside() {
-        "For TLS and logins, see docs/how-to/operate/containers.md or docs/how-to/operate/kubernetes.md"
+        "For TLS and logins, see docs/how-to/operate/running.md#add-tls-and-logins or docs/how-to/operate/kubernetes.md"
     } else {
         "Run `yeoul security init` to set up TLS and logins, or listen on 127.0.0.1"
     };

@@ -84,7 +84,7 @@ fn refuse_lost_identity(disk: &dyn Disk, dir: &Path) -> Result<(), String> {
 
     Err(format!(
         "the directory has records, but {} is missing or unreadable. Nothing was changed. Restore this file, or write it again: \
-         see \"A lost meta.properties\" in docs/concepts/durability.md",
+         see docs/how-to/operate/repair.md#a-lost-metaproperties",
         dir.join(meta_properties::NAME).display()
     ))
 }

@@ -37,7 +37,7 @@ pub fn run(args: &ClaimArgs, out: &mut impl Write) -> Result<(), Failure> {
         (false, _) => format!("This cluster is not barred from {url}. Nothing was changed."),
         (true, false) => format!(
             "This cluster is barred from {url}. As the owner, it would delete objects that the other copy needs.\n\
-             If that copy has uploaded records, they replace this cluster's: see docs/how-to/operate/tiering.md.\n\
+             If that copy has uploaded records, they replace this cluster's: see docs/how-to/operate/backup.md#a-copy-of-the-cluster\n\
              After a start from an old snapshot, run `yeoul backup restore` for an empty cluster instead.\n\
              Nothing was changed. If no other copy will run again, add --execute."
         ),

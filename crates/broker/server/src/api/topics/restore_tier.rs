@@ -18,7 +18,7 @@ use crate::security::access::Access;
 
 const PARALLEL_CHECKS: usize = 16;
 const DISPLACED: &str = "A copy has claimed the store while this broker ran. Its uploads could replace this cluster's \
-    records. Move to a new store: see \"A copy of the cluster\" in docs/how-to/operate/tiering.md.";
+    records. Move to a new store: see docs/how-to/operate/backup.md#a-copy-of-the-cluster";
 
 impl Guard for RestoreTierRequest {
     fn denial(&self, access: &Access, call: &Call) -> Option<RestoreTierResponse> {

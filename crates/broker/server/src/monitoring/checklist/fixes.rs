@@ -8,7 +8,7 @@ pub(super) fn nodes(connection: &[String]) -> String {
         "\
 A new cluster is the shortest way. For two brokers, give HOST3 to --witness, and omit rack C:
   yeoul security init DIR --nodes HOST1,HOST2,HOST3 --racks A,B,C --store URL --backup --no-auto-create-topics
-Or grow this cluster (docs/how-to/operate/controllers.md). You cannot undo the first command. The second prints the ID:
+Or grow this cluster (docs/how-to/operate/cluster.md). You cannot undo the first command. The second prints the ID:
   {features} upgrade --feature kraft.version=1
   {cluster} cluster-id
 Restart each node with listeners that the others can reach, and with this line instead of controller.quorum.voters:
@@ -77,7 +77,7 @@ Give NODES the protocol and the listener.name.* settings of the old listener. In
   inter.broker.listener.name=NODES";
 
 pub(super) const STORE: &str = "\
-Choose a bucket, or a file:///DIR on another disk that all brokers share (docs/how-to/operate/tiering.md).
+Choose a bucket, or a file:///DIR on another disk that all brokers share (docs/how-to/operate/backup.md).
 If a log directory has the folder yeoul.tier, stop its broker and copy the content there. Restart each broker with:
   remote.log.storage.system.enable=true
   rsm.config.url=s3://BUCKET/PREFIX";

@@ -9,14 +9,14 @@ use text::shell_word;
 /// 4.3-IV0. Yeoul is tested in mixed clusters with this release and newer releases.
 const OLDEST_RELEASE: MetadataVersion = MetadataVersion(30);
 const UPGRADE: &str = "upgrade all nodes to Apache Kafka 4.3 or 4.4. The feature levels can stay. \
-                       Or copy the records to a new cluster: see docs/how-to/operate/mirroring.md";
+                       Or copy the records to a new cluster: see docs/how-to/operate/migration.md#copy-an-older-cluster";
 
 pub fn judge(facts: &Facts, findings: &mut Findings) {
     if !facts.features.contains_key(METADATA_VERSION) {
         let problem =
             "the cluster has no `metadata.version`: it uses ZooKeeper, or it is not Apache Kafka 3.3 or newer";
         let remedy = "migrate the cluster to KRaft with Apache Kafka 3.9, then upgrade it to 4.3 or 4.4. \
-                      Or copy the records to a new cluster: see docs/how-to/operate/mirroring.md";
+                      Or copy the records to a new cluster: see docs/how-to/operate/migration.md#copy-an-older-cluster";
         findings.block(Area::Features, "the cluster", problem, remedy);
     }
 

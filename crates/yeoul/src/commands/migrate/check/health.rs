@@ -89,7 +89,7 @@ fn judge_quorum(quorum: &PartitionData, findings: &mut Findings) {
             Area::Health,
             "the cluster",
             problem,
-            "plan a short halt, or add voters: see docs/how-to/operate/controllers.md",
+            "plan a short halt, or add voters: see docs/how-to/operate/cluster.md#add-a-controller",
         );
     }
 

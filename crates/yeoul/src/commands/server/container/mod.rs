@@ -1,5 +1,5 @@
 //! The habits of other Kafka images, which a node follows in Yeoul's image.
-//! `docs/how-to/operate/containers.md` describes them.
+//! `docs/how-to/operate/running.md#replace-another-kafka-image` describes them.
 
 pub mod listeners;
 pub mod volumes;
