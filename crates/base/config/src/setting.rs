@@ -194,7 +194,8 @@ impl Setting {
         self.name.starts_with("yeoul.") || self.name.starts_with("confluent.")
     }
 
-    /// Whether the brokers keep their own state in the setting. See `docs/internals/decisions/topic-settings.md`.
+    /// Whether the brokers keep their own state in the setting.
+    /// See `docs/internals/decisions/operations.md#yeouls-own-topic-settings`.
     pub fn is_state(&self) -> bool {
         use crate::keys::topic;
 

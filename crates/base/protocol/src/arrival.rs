@@ -1,5 +1,6 @@
 //! When records with old timestamps have reached their leader, and how long that keeps them from expiring. Logs,
-//! followers, the tier and backups share this rule. `docs/internals/decisions/retention.md` explains it.
+//! followers, the tier and backups share this rule.
+//! `docs/internals/decisions/logs.md#retention-also-counts-the-arrival` explains it.
 
 use crate::messages::fetch_response::ArrivalSpan;
 use crate::messages::{TierObject, TierPointer, TierTailBackup};

@@ -1,7 +1,7 @@
 //! The columns of a topic with JSON values, for the lake, `yeoul sql` and the console (pure).
 //!
 //! A column holds every value of its field, unless the user has declared its type.
-//! `docs/internals/decisions/columns.md` explains the rules.
+//! `docs/internals/decisions/lake.md#column-types` explains the rules.
 //!
 //! 1. A [`Reader`] parses each value, and unwraps the envelope of Kafka Connect. A value with a schema becomes a
 //!    [`Payload`]. The [`Resolution`] adds the fields that only other versions of the schema have.

@@ -1,7 +1,7 @@
 //! Topics as tables in DuckDB's command-line program, for `yeoul sql` and the console.
 //!
 //! The caller reads records, and writes them to files as lines of JSON. DuckDB gets a view for each topic.
-//! `docs/internals/decisions/sql.md` explains why.
+//! `docs/internals/decisions/lake.md#sql-on-topics` explains why.
 //!
 //! # A query
 //!

@@ -1,4 +1,5 @@
-//! `yeoul.backup.enable`: which topics have a copy in the store. `docs/internals/decisions/backup.md` has the reasons.
+//! `yeoul.backup.enable`: which topics have a copy in the store.
+//! `docs/internals/decisions/backup.md#the-backup` has the reasons.
 //!
 //! Only the values in the metadata count, so that the files of the nodes cannot disagree.
 

@@ -1,5 +1,5 @@
 //! The defaults for replication follow the size of the cluster, unless the file of any node has a value.
-//! `docs/internals/decisions/membership.md` has the reasons.
+//! `docs/internals/decisions/metadata.md#the-defaults-for-replication-follow-the-cluster` has the reasons.
 
 use config::keys::broker::*;
 use config::keys::{Key, OfBroker};

@@ -1,4 +1,5 @@
-//! Finds a silent node long before its session ends. `docs/internals/decisions/membership.md` has the reasons.
+//! Finds a silent node long before its session ends.
+//! `docs/internals/decisions/metadata.md#failure-detection` has the reasons.
 //!
 //! 1. In each round, each node sends a ping to the active controller.
 //! 2. The controller suspects a broker without pings, and names it in the responses to that broker's peers.

@@ -5,7 +5,8 @@
 //! therefore has all committed records. It stays eligible until the ISR is large enough again, or until its broker
 //! reports an unclean shutdown.
 //!
-//! A witness can replace the second broker in the ISR. `docs/internals/decisions/witness.md` numbers its rules.
+//! A witness can replace the second broker in the ISR.
+//! `docs/internals/decisions/replication.md#rules-of-the-witness` numbers its rules.
 
 use std::cell::OnceCell;
 

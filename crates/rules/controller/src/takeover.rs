@@ -1,4 +1,5 @@
-//! The end of a takeover. `quorum::Survivor` begins it, and `docs/internals/decisions/witness.md` has the reasons.
+//! The end of a takeover. `quorum::Survivor` begins it,
+//! and `docs/internals/decisions/replication.md#the-takeover` has the reasons.
 
 use metadata::{Image, Partition, TAKEOVER_VERSION};
 use protocol::messages::FeatureLevelRecord;

@@ -1,5 +1,6 @@
 //! The membership of a witness.
-//! `partition_change` has its rules for partitions, and `docs/internals/decisions/witness.md` the reasons.
+//! `partition_change` has its rules for partitions,
+//! and `docs/internals/decisions/replication.md#the-witness` the reasons.
 
 use metadata::{ELIGIBLE_LEADER_REPLICAS, Image, Index, WITNESS_VERSION};
 use protocol::messages::{BrokerRegistrationRequest, FeatureLevelRecord, MetadataRecord};

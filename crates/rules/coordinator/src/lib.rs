@@ -54,11 +54,11 @@
 //! - OffsetFetch, DescribeGroups and ListGroups wait for earlier writes until a commit times out. After that,
 //!   OffsetFetch returns the replicated offsets, and the other two can show uncommitted changes.
 //! - Groups start at offset 0 of new partitions, and the coordinator can withhold partitions: see
-//!   `docs/internals/decisions/withheld-partitions.md`.
+//!   `docs/internals/decisions/consumer-groups.md#withheld-partitions`.
 //! - Groups start at the end of empty partitions, and offsets stay while their topics keep records.
 //! - `docs/internals/decisions/consumer-groups.md` lists the differences of consumer groups.
-//! - `docs/internals/decisions/share-members.md` lists the differences of share groups.
-//! - `docs/internals/decisions/streams-groups.md` lists the differences of streams groups.
+//! - `docs/internals/decisions/share-groups.md#members` lists the differences of share groups.
+//! - `docs/internals/decisions/consumer-groups.md#streams-groups` lists the differences of streams groups.
 
 #![warn(clippy::missing_errors_doc)]
 

@@ -182,7 +182,8 @@ impl GroupIdCollision {
         Some(command("reset-offsets", group_id, &["--all-topics", "--rewind-only"], &[("--to-datetime", &time)]))
     }
 
-    /// No later offset is known to precede all missed records: see `docs/internals/decisions/group-collisions.md`.
+    /// No later offset is known to precede all missed records:
+    /// see `docs/internals/decisions/consumer-groups.md#group-id-collisions`.
     fn rewind(&self, group_id: &str) -> Option<Vec<String>> {
         if matches!(self.kind, CollisionKind::RejectedJoin | CollisionKind::ForeignAssignment | CollisionKind::Topics) {
             return None;

@@ -1,4 +1,5 @@
-//! Growth that keeps the order of keys. `docs/internals/decisions/growth.md` explains the design.
+//! Growth that keeps the order of keys.
+//! `docs/internals/decisions/consumer-groups.md#growth-keeps-the-order-of-keys` explains the design.
 //!
 //! When a topic grows from `n` partitions to a multiple of `n`, the keys of a new partition `q` all come from its
 //! parent, `q mod n`.

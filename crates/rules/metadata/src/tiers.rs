@@ -1,5 +1,5 @@
 //! The tiered topics, the pointers of their partitions, and the folders to delete.
-//! `docs/internals/decisions/tiering.md` explains the design.
+//! `docs/internals/decisions/backup.md#the-tier` explains the design.
 
 use protocol::Uuid;
 use protocol::messages::{

@@ -1,5 +1,5 @@
 //! Sizes and prices a cluster, on premises and in a cloud (pure).
-//! `docs/internals/decisions/planning.md` explains the formulas.
+//! `docs/internals/decisions/operations.md#the-model-of-yeoul-plan` explains the formulas.
 //!
 //! Rates are MiB/s after compression, sizes are GiB, and costs are US dollars a month.
 

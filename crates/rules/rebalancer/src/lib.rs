@@ -1,5 +1,5 @@
 //! Plans an even spread of replicas and leaders over brokers (pure).
-//! `docs/internals/decisions/rebalancing.md` explains the method.
+//! `docs/internals/decisions/operations.md#rebalancing-gives-each-move-a-price` explains the method.
 //!
 //! The planner first places the replicas, and then chooses a leader among the replicas of each partition. It therefore
 //! never copies records to balance the leaders. Both phases use the same search, with different rules.

@@ -70,7 +70,7 @@
 //! # Slow replicas
 //! A follower that delays most confirmations leaves the ISR, if `min.insync.replicas` and at least two replicas remain.
 //! A leader whose disk is much slower than its followers hands over.
-//! `docs/internals/decisions/bad-machines.md` has the reasons.
+//! `docs/internals/decisions/replication.md#one-bad-machine-harms-no-other` has the reasons.
 //!
 //! # The witness
 //! While only one broker is in sync, a witness follows it from [`Replica::witness_start`] on, and joins the ISR.

@@ -1,5 +1,5 @@
 //! The witness: a node that stores the new records of a partition while only one broker is in sync.
-//! `docs/internals/decisions/witness.md` numbers its rules.
+//! `docs/internals/decisions/replication.md#rules-of-the-witness` numbers its rules.
 //!
 //! The log of a witness has the log start offset of its leader.
 //! A gap replaces the history, and ends at the [`FirstBatch`].

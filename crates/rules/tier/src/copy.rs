@@ -1,5 +1,5 @@
 //! How a leader keeps the copy of a backed-up partition equal to its log.
-//! `docs/internals/decisions/backup.md` has the reasons.
+//! `docs/internals/decisions/backup.md#the-copy-of-a-compacted-log` has the reasons.
 
 use protocol::messages::{TierAbort, TierPointer};
 

@@ -1,5 +1,5 @@
 //! A *point* describes the whole cluster at one moment. It has a *cut* for each partition, the offsets of the groups,
-//! and the producers whose commit is decided. `docs/internals/decisions/backup.md` has the reasons.
+//! and the producers whose commit is decided. `docs/internals/decisions/backup.md#one-moment` has the reasons.
 //!
 //! A *round* takes a point. It asks the [`leaders`] for their cuts, waits until the store has the records of each
 //! ([`CutState`]), and stores the result of [`assemble`].

@@ -1,4 +1,5 @@
-//! `--take-over`: one of two voters continues alone. `docs/internals/decisions/witness.md` has the reasons.
+//! `--take-over`: one of two voters continues alone.
+//! `docs/internals/decisions/replication.md#the-takeover` has the reasons.
 //!
 //! 1. [`Takeover::run`] changes the metadata log before the node joins the quorum.
 //! 2. The broker registers as usual. The controller elects it where it has all committed records, and [`report`] lists

@@ -1,4 +1,5 @@
-//! Rebuilds transaction indexes from the batches. `docs/internals/decisions/transaction-index.md` has the reasons.
+//! Rebuilds transaction indexes from the batches.
+//! `docs/internals/decisions/transactions.md#the-transaction-index-is-a-cache` has the reasons.
 
 use std::cell::Cell;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
 //! The rules of tables that hold the newest row of each key (pure).
-//! `docs/internals/decisions/schemas.md` explains them.
+//! `docs/internals/decisions/lake.md#upsert-tables` explains them.
 //!
 //! 1. `rows` converts each record to a row, as for any table, and gives it an [`Effect`].
 //! 2. [`keys::Keys`] finds the row that it replaces.

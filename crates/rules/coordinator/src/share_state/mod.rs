@@ -12,7 +12,7 @@
 //!
 //! The topic is not compacted. Instead, a snapshot replaces every few hundredth update, and the broker deletes the
 //! records before the oldest snapshot that is still current ([`Prune`]).
-//! `docs/internals/decisions/share-state.md` lists the differences from Apache Kafka.
+//! `docs/internals/decisions/share-groups.md#state-and-dead-letters` lists the differences from Apache Kafka.
 
 mod batches;
 mod key;

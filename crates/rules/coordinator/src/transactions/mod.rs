@@ -13,7 +13,7 @@
 //! | Prepare | all markers are written | Complete | |
 //!
 //! The broker loads and runs a [`Coordinator`] as it does for [groups](crate). It also delivers each [`Message`].
-//! `docs/internals/decisions/transactions.md` explains the design and the differences from Apache Kafka.
+//! `docs/internals/decisions/transactions.md#transactions` explains the design and the differences from Apache Kafka.
 
 mod describe;
 mod held;

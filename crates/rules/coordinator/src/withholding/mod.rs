@@ -7,7 +7,7 @@
 //!
 //! The log does not store this state. A new coordinator treats each subscribed partition without a member as withheld,
 //! so its first review either keeps withholding the partition or releases it.
-//! `docs/internals/decisions/withheld-partitions.md` has the reasons.
+//! `docs/internals/decisions/consumer-groups.md#withheld-partitions` has the reasons.
 
 mod key_order;
 mod skip;

@@ -1,7 +1,7 @@
 //! `yeoul sql`: topics as tables in the user's DuckDB.
 //!
 //! The command reads the topics into private files of JSON lines, and starts `duckdb` with a view for each topic.
-//! `docs/internals/decisions/sql.md` explains why.
+//! `docs/internals/decisions/lake.md#sql-on-topics` explains why.
 
 pub mod duckdb;
 mod lake;

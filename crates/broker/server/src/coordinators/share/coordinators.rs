@@ -1,4 +1,5 @@
-//! The share coordinators of this broker. `docs/internals/decisions/share-state.md` explains their design.
+//! The share coordinators of this broker.
+//! `docs/internals/decisions/share-groups.md#state-and-dead-letters` explains their design.
 
 use std::sync::Arc;
 

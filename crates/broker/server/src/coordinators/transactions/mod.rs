@@ -1,4 +1,5 @@
-//! The transaction coordinators of this broker. `docs/internals/decisions/transactions.md` explains their design.
+//! The transaction coordinators of this broker.
+//! `docs/internals/decisions/transactions.md#transactions` explains their design.
 //!
 //! # A transaction
 //!

@@ -8,7 +8,7 @@
 //!    transactions.
 //! 3. Each page restricts the newest sample to the ACLs of its viewer.
 //!
-//! See `docs/internals/decisions/console-sample.md`.
+//! See `docs/internals/decisions/operations.md#the-consoles-sample`.
 
 mod contact;
 mod groups;

@@ -1,5 +1,5 @@
 //! The fetchable end: followers can read a leader's appends before its own flush.
-//! `docs/internals/decisions/followers-flush-in-parallel.md` has the reasons.
+//! `docs/internals/decisions/replication.md#followers-flush-in-parallel-with-the-leader` has the reasons.
 //!
 //! An offset and a leader epoch must never name two records. So a leader that discards fetchable records fences its
 //! epoch: it accepts no more records in it.

@@ -1,4 +1,4 @@
-//! Rules 1 to 3 of `docs/internals/decisions/witness.md`, and the membership of a witness.
+//! Rules 1 to 3 of `docs/internals/decisions/replication.md#the-witness`, and the membership of a witness.
 
 use controller::*;
 use metadata::{ELIGIBLE_LEADER_REPLICAS, LeaderRecovery, WITNESS_VERSION};

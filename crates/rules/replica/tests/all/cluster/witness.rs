@@ -1,5 +1,5 @@
-//! Two brokers and a witness: the invariants of `docs/internals/decisions/witness.md`, and the schedules that break
-//! them if a rule is missing.
+//! Two brokers and a witness: the invariants of `docs/internals/decisions/replication.md#the-witness`, and the
+//! schedules that break them if a rule is missing.
 
 use crate::cluster::faults::Fault;
 use crate::cluster::message::Message;

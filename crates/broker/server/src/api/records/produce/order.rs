@@ -1,5 +1,5 @@
 //! Asks a producer to repeat a batch that can have overtaken an earlier one.
-//! `docs/internals/decisions/producers.md` has the reasons.
+//! `docs/internals/decisions/transactions.md#idempotent-producers` has the reasons.
 
 use protocol::ErrorCode;
 use protocol::records::BatchHeader;
