@@ -12,7 +12,7 @@ use crate::{Group, GroupType, Member, Skip};
 /// Two applications in a group. All texts are short, and have no control characters.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct GroupIdCollision {
-    /// The rule of `docs/reference/consumer-groups.md`, from `A` to `F`.
+    /// The rule of `docs/internals/decisions/consumer-groups.md#the-rules-for-collisions`, from `A` to `F`.
     pub rule: String,
     /// The observation that meets the rule.
     pub kind: CollisionKind,

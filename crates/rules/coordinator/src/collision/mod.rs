@@ -1,4 +1,5 @@
-//! Finds groups that two applications use by mistake. `docs/reference/consumer-groups.md` lists the rules.
+//! Finds groups that two applications use by mistake.
+//! `docs/internals/decisions/consumer-groups.md#the-rules-for-collisions` lists the rules.
 //! They never reject a member.
 //!
 //! 1. A change of the members, a rejected join or a commit without a member sets the group's [`Timer::Collision`].

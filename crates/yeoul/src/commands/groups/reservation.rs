@@ -1,5 +1,5 @@
 //! `--reserve`, `--adopt` and `--release`: keeps other applications out of a group.
-//! `docs/how-to/develop/group-collisions.md` describes them.
+//! `docs/how-to/develop/consumer-groups.md#reserve-a-name` describes them.
 
 use std::io::Write;
 

@@ -44,7 +44,7 @@ impl Damage {
         let all = [Damage::Index, Damage::Checkpoint, Damage::Journal, Damage::Batch, Damage::BatchHeader];
         let mut damages: Vec<_> = all.into_iter().filter(|_| random.one_in(4)).collect();
         // Without a recovery point, a flipped offset can look like a gap of compaction, as
-        // `docs/concepts/durability.md` says.
+        // `docs/how-to/operate/repair.md#damaged-files` says.
         let has_intact_batches = !damages.contains(&Damage::Batch) && !damages.contains(&Damage::BatchHeader);
         damages.extend((has_intact_batches && random.one_in(2)).then_some(Damage::RecoveryPoints));
         damages.extend((has_intact_batches && damages.contains(&Damage::Index)).then_some(Damage::Snapshots));
@@ -140,7 +140,7 @@ fn damage_batch(disk: &SimDisk, partition: &mut Partition, bytes_max: u64, rando
     let index = first + random.below((batches.len() - first) as u64) as usize;
     let (path, position, header) = batches.get(index)?;
     let byte = random.below(bytes_max.min(header.size_in_bytes() as u64));
-    // `docs/concepts/durability.md` lists the flips that the broker cannot notice.
+    // `docs/how-to/operate/repair.md#damaged-files` lists the flips that the broker cannot notice.
     let is_verified = header.base_offset >= recovery_point;
     let has_same_epoch = |index: usize| {
         batches.get(index).is_some_and(|(file, _, other)| {

@@ -289,7 +289,7 @@ impl World {
             self.damaged_files.extend(damage.apply(&self.disk, &mut self.partitions[number], &self.random));
         }
         // The broker corrects only one flipped bit.
-        // `docs/concepts/durability.md` says that deleted records then return.
+        // `docs/how-to/operate/repair.md#damaged-files` says that deleted records then return.
         if offset_checkpoint::load(&self.disk, &Path::new(DIR).join(offset_checkpoint::LOG_START)).is_err() {
             for partition in &mut self.partitions {
                 partition.model.start_min = 0;
