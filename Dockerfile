@@ -13,7 +13,7 @@ COPY --from=build /programs /
 
 # SQL needs DuckDB. Its makers publish the native program in a Python package, for both architectures.
 FROM python:3.13-slim-bookworm AS duckdb
-RUN pip install --no-deps --only-binary :all: --target /packages duckdb-cli==1.5.5
+RUN pip install --no-deps --only-binary :all: --target /packages duckdb-cli==2.0.0
 
 # The health checks of many Compose files call `nc` or `curl`.
 FROM debian:bookworm-slim AS system
