@@ -87,7 +87,7 @@ fn render(cx: &Context, list: &BrokerList) -> Page {
     Page::new(Section::Brokers, title, body).live()
 }
 
-fn charts(cx: &Context, list: &BrokerList) -> Markup {
+fn charts(cx: &Context, list: &BrokerList) -> Html {
     let at_ms = cx.loaded_sample().map_or(cx.now_ms, |sample| sample.at_ms);
     html! {
         @for row in &list.brokers {
@@ -103,7 +103,7 @@ fn charts(cx: &Context, list: &BrokerList) -> Markup {
 }
 
 /// Returns nothing if the cluster has no witness.
-pub(crate) fn witness_section(cx: &Context) -> Markup {
+pub(crate) fn witness_section(cx: &Context) -> Html {
     let summary = cx.loaded_sample().map(|sample| sample.witness_summary()).unwrap_or_default();
     html! {
         @if !summary.is_empty() {
@@ -115,7 +115,7 @@ pub(crate) fn witness_section(cx: &Context) -> Markup {
     }
 }
 
-fn headline(cx: &Locale, list: &BrokerList) -> Markup {
+fn headline(cx: &Locale, list: &BrokerList) -> Html {
     let running = list.brokers.iter().filter(|row| row.broker.state == BrokerState::Running).count();
     if running == list.brokers.len() {
         return tn!(cx, running, "{n} broker, running", "{n} brokers, all running");
@@ -123,7 +123,7 @@ fn headline(cx: &Locale, list: &BrokerList) -> Markup {
     tn!(cx, list.brokers.len(), "{n} broker, {running} running", "{n} brokers, {running} running", running = running)
 }
 
-fn problem_note(cx: &Context, index: usize, problem: &Problem) -> Markup {
+fn problem_note(cx: &Context, index: usize, problem: &Problem) -> Html {
     let id = if index == 0 { "problem".to_owned() } else { format!("problem-{index}") };
     html! {
         section class=(Tone::from(problem.severity()).and("note")) id=(id) data-live {
@@ -137,7 +137,7 @@ fn problem_note(cx: &Context, index: usize, problem: &Problem) -> Markup {
     }
 }
 
-fn disk_advice(cx: &Locale, topic: Option<&str>, spare_disk: Option<&str>) -> Markup {
+fn disk_advice(cx: &Locale, topic: Option<&str>, spare_disk: Option<&str>) -> Html {
     let Some(topic) = topic else { return t!(cx, "Add space, or shorten the retention of large topics.") };
     let url = urls::topic(topic).join("settings");
     match spare_disk {
@@ -152,7 +152,7 @@ fn disk_advice(cx: &Locale, topic: Option<&str>, spare_disk: Option<&str>) -> Ma
     }
 }
 
-fn broker_table(cx: &Context, list: &BrokerList) -> Markup {
+fn broker_table(cx: &Context, list: &BrokerList) -> Html {
     let is_detailed = cx.may_describe_cluster();
     let is_broker = |controller: &Controller| list.brokers.iter().any(|row| row.broker.id == controller.id);
     let controllers = list.controllers.as_deref().filter(|all| all.len() > 1 && all.iter().any(is_broker));
@@ -190,7 +190,7 @@ fn broker_table(cx: &Context, list: &BrokerList) -> Markup {
     ui::table("brokers", &columns.into_iter().flatten().collect::<Vec<_>>(), None, rows)
 }
 
-fn state_cell(cx: &Locale, state: BrokerState) -> Markup {
+fn state_cell(cx: &Locale, state: BrokerState) -> Html {
     match state {
         BrokerState::Running => html! { td { (t!(cx, "running")) } },
         BrokerState::Silent => html! { td.warning { (t!(cx, "does not answer")) } },
@@ -198,7 +198,7 @@ fn state_cell(cx: &Locale, state: BrokerState) -> Markup {
     }
 }
 
-fn role_cell(cx: &Locale, controller: Option<&Controller>) -> Markup {
+fn role_cell(cx: &Locale, controller: Option<&Controller>) -> Html {
     match controller {
         Some(Controller { is_leader: true, .. }) => html! { td.lo { (t!(cx, "leader")) } },
         Some(Controller { is_up_to_date: true, .. }) => html! { td.lo { (t!(cx, "follower")) } },
@@ -207,7 +207,7 @@ fn role_cell(cx: &Locale, controller: Option<&Controller>) -> Markup {
     }
 }
 
-fn redundancy(cx: &Context, list: &BrokerList) -> Markup {
+fn redundancy(cx: &Context, list: &BrokerList) -> Html {
     match list.controllers.as_deref() {
         None | Some([_]) if list.brokers.len() == 1 => t!(cx, "With one broker, each message has one copy."),
         None => html! {},
@@ -225,7 +225,7 @@ fn redundancy(cx: &Context, list: &BrokerList) -> Markup {
 }
 
 /// Returns a table of disks. The short form has no sizes.
-pub(crate) fn disk_table(cx: &Locale, id: &str, disks: &[&Disk], has_sizes: bool) -> Markup {
+pub(crate) fn disk_table(cx: &Locale, id: &str, disks: &[&Disk], has_sizes: bool) -> Html {
     let columns = [
         Some(Column::text(t!(cx, "Broker and disk"))),
         Some(Column::number(t!(cx, "Used"))),
@@ -251,7 +251,7 @@ pub(crate) fn disk_table(cx: &Locale, id: &str, disks: &[&Disk], has_sizes: bool
     ui::table(id, &columns.into_iter().flatten().collect::<Vec<_>>(), None, rows)
 }
 
-fn outlook(cx: &Locale, disk: &Disk) -> (Tone, Markup) {
+fn outlook(cx: &Locale, disk: &Disk) -> (Tone, Html) {
     let full_in = |ms| t!(cx, "in {time}", time = cx.duration(ms));
     match (&disk.state, disk.full_in_ms) {
         (DiskState::Failed { .. }, _) => (Tone::Critical, t!(cx, "failed")),

@@ -161,7 +161,7 @@ fn render(cx: &Context, list: &ChangeList, filter: Option<&str>) -> Page {
     Page::new(Section::Changes, t!(cx, "Changes"), body).live()
 }
 
-fn completeness(cx: &Context, list: &ChangeList) -> Markup {
+fn completeness(cx: &Context, list: &ChangeList) -> Html {
     html! {
         @if list.is_loading {
             span { (t!(cx, "The broker is still reading older changes.")) }
@@ -174,7 +174,7 @@ fn completeness(cx: &Context, list: &ChangeList) -> Markup {
 }
 
 /// Returns the short list for the overview.
-pub(crate) fn log(cx: &Context, changes: &[DescribedChange]) -> Markup {
+pub(crate) fn log(cx: &Context, changes: &[DescribedChange]) -> Html {
     let links = Links::of(cx);
     html! {
         ol.log #changes data-live {
@@ -202,7 +202,7 @@ impl Links<'_> {
         cx.loaded_sample().map_or(Links::None, |sample| Links::Existing(sample))
     }
 
-    fn topic(&self, topic: &str) -> Markup {
+    fn topic(&self, topic: &str) -> Html {
         if matches!(self, Links::Existing(sample) if sample.topic(topic).is_some()) {
             ui::topic_link(topic)
         } else {
@@ -210,7 +210,7 @@ impl Links<'_> {
         }
     }
 
-    fn group(&self, id: &str) -> Markup {
+    fn group(&self, id: &str) -> Html {
         if matches!(self, Links::Existing(sample) if sample.group(id).is_some()) {
             ui::group_link(id)
         } else {
@@ -219,7 +219,7 @@ impl Links<'_> {
     }
 }
 
-fn sentence(cx: &Locale, event: &Event, links: &Links) -> Markup {
+fn sentence(cx: &Locale, event: &Event, links: &Links) -> Html {
     match event {
         Event::TopicCreated { topic, partitions } => creation_text(cx, links.topic(topic), *partitions),
         Event::TopicDeleted { topic } => t!(cx, "Topic {topic} deleted", topic = name(topic)),
@@ -285,16 +285,16 @@ fn sentence(cx: &Locale, event: &Event, links: &Links) -> Markup {
     }
 }
 
-fn creation_text(cx: &Locale, topic: Markup, partitions: i32) -> Markup {
+fn creation_text(cx: &Locale, topic: Html, partitions: i32) -> Html {
     tn!(cx, partitions, "Topic {topic} created, {n} partition", "Topic {topic} created, {n} partitions", topic = topic)
 }
 
-fn growth_text(cx: &Locale, topic: Markup, from: i32, to: i32) -> Markup {
+fn growth_text(cx: &Locale, topic: Html, from: i32, to: i32) -> Html {
     let [from, to] = [from, to].map(|count| cx.count(count));
     t!(cx, "Partitions of topic {topic} increased from {from} to {to}", topic = topic, from = from, to = to)
 }
 
-fn setting_text(cx: &Locale, owner: Markup, key: &str, from: Option<&str>, to: Option<&str>) -> Markup {
+fn setting_text(cx: &Locale, owner: Html, key: &str, from: Option<&str>, to: Option<&str>) -> Html {
     let [from, to] = [from, to].map(|value| value_text(cx, key, value));
     t!(
         cx,
@@ -306,7 +306,7 @@ fn setting_text(cx: &Locale, owner: Markup, key: &str, from: Option<&str>, to: O
     )
 }
 
-fn deleted_records_text(cx: &Locale, topic: Markup, partitions: i32) -> Markup {
+fn deleted_records_text(cx: &Locale, topic: Html, partitions: i32) -> Html {
     tn!(
         cx,
         partitions,
@@ -316,20 +316,20 @@ fn deleted_records_text(cx: &Locale, topic: Markup, partitions: i32) -> Markup {
     )
 }
 
-fn deleted_offsets_text(cx: &Locale, group: Markup, topic: Markup) -> Markup {
+fn deleted_offsets_text(cx: &Locale, group: Html, topic: Html) -> Html {
     t!(cx, "Offsets of group {group} in {topic} deleted", group = group, topic = topic)
 }
 
-fn join_text(cx: &Locale, group: Markup, application: &str) -> Markup {
+fn join_text(cx: &Locale, group: Html, application: &str) -> Html {
     t!(cx, "Application {application} joined group {group}", application = name(application), group = group)
 }
 
-fn quota_text(cx: &Locale, entity: &str, key: &str, to: Option<&str>) -> Markup {
+fn quota_text(cx: &Locale, entity: &str, key: &str, to: Option<&str>) -> Html {
     let to = value_text(cx, key, to);
     t!(cx, "Quota `{key}` of `{entity}` changed to {to}", key = name(key), entity = name(entity), to = to)
 }
 
-fn reset_text(cx: &Locale, group: Markup, topic: Markup, skipped: i64, repeated: i64) -> Markup {
+fn reset_text(cx: &Locale, group: Html, topic: Html, skipped: i64, repeated: i64) -> Html {
     let messages = |count: i64| tn!(cx, count, "{n} message", "{n} messages");
     match (skipped > 0, repeated > 0) {
         (false, false) => t!(cx, "Offsets of group {group} in {topic} reset", group = group, topic = topic),
@@ -358,7 +358,7 @@ fn reset_text(cx: &Locale, group: Markup, topic: Markup, skipped: i64, repeated:
     }
 }
 
-fn owner_text(cx: &Locale, owner: &SettingOwner, links: &Links) -> Markup {
+fn owner_text(cx: &Locale, owner: &SettingOwner, links: &Links) -> Html {
     match owner {
         SettingOwner::Topic(topic) => t!(cx, "topic {topic}", topic = links.topic(topic)),
         SettingOwner::Broker(id) => t!(cx, "broker {id}", id = name(id)),
@@ -369,12 +369,12 @@ fn owner_text(cx: &Locale, owner: &SettingOwner, links: &Links) -> Markup {
 }
 
 /// Shows milliseconds as a duration if that is exact.
-fn value_text(cx: &Locale, key: &str, value: Option<&str>) -> Markup {
+fn value_text(cx: &Locale, key: &str, value: Option<&str>) -> Html {
     let Some(value) = value else { return t!(cx, "the default") };
     let largest_unit = |ms: i64| [DAY_MS, HOUR_MS, MINUTE_MS, SECOND_MS].into_iter().find(|unit| ms >= *unit);
     match value.parse() {
         Ok(ms) if key.ends_with(".ms") && largest_unit(ms).is_some_and(|unit| ms % unit == 0) => {
-            cx.duration(ms).render()
+            cx.duration(ms).to_html()
         }
         _ => name(value),
     }
@@ -398,7 +398,7 @@ mod tests {
 
     #[test]
     fn a_value_is_never_rounded() {
-        let text = |key, value| value_text(&Locale::default(), key, value).0;
+        let text = |key, value| value_text(&Locale::default(), key, value).into_string();
         let values = [Some("259200000"), Some("259200001"), Some("-1"), None];
         assert_eq!(values.map(|value| text("retention.ms", value)), ["3 days", "259200001", "-1", "the default"]);
         assert_eq!(text("retention.bytes", Some("1000")), "1000");

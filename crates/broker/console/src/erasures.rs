@@ -118,7 +118,7 @@ fn list_page(cx: &Context, list: &ErasureList) -> Page {
     Page::new(Section::Changes, t!(cx, "Erasures"), body).live()
 }
 
-fn state(cx: &Context, state: State) -> Markup {
+fn state(cx: &Context, state: State) -> Html {
     match state {
         State::Complete => t!(cx, "complete"),
         State::Incomplete => html! { span.warning { (t!(cx, "incomplete")) } },
@@ -155,7 +155,7 @@ fn receipt_page(cx: &Context, ErasureReceipt(receipt): &ErasureReceipt) -> Page 
     Page::new(Section::Changes, title, body).live()
 }
 
-fn request(cx: &Context, receipt: &Receipt) -> Markup {
+fn request(cx: &Context, receipt: &Receipt) -> Html {
     // A printed receipt needs the date.
     let time = cx.iso(receipt.requested_ms);
     html! {
@@ -173,7 +173,7 @@ fn request(cx: &Context, receipt: &Receipt) -> Markup {
     }
 }
 
-fn place_row(cx: &Context, place: &Place) -> Markup {
+fn place_row(cx: &Context, place: &Place) -> Html {
     let label = match (place.kind, place.node_id) {
         _ if let Some(view) = &place.view => t!(cx, "View {view}", view = name(view)),
         ("tier", _) => t!(cx, "Objects in the tier"),
@@ -197,7 +197,7 @@ fn place_row(cx: &Context, place: &Place) -> Markup {
 }
 
 /// Returns list items that name the groups and the topics that can have copies.
-pub(crate) fn copies(cx: &Context, groups: &[String], dead_letter_topics: &[String]) -> Markup {
+pub(crate) fn copies(cx: &Context, groups: &[String], dead_letter_topics: &[String]) -> Html {
     let list =
         |names: &[String]| html! { @for (index, it) in names.iter().enumerate() { @if index > 0 { ", " } (name(it)) } };
     html! {

@@ -1,7 +1,7 @@
 //! The reason why a request failed. A page shows it as HTML, and the API as JSON.
 
 use axum::http::StatusCode;
-use maud::{Markup, Render};
+use maud::{Html, ToHtml};
 use protocol::ErrorCode;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -16,7 +16,7 @@ pub(crate) type Result<T, E = Error> = std::result::Result<T, E>;
 pub(crate) struct Error {
     pub(crate) status: StatusCode,
     /// Says what happened and what to do, in the language of the reader.
-    pub(crate) message: Markup,
+    pub(crate) message: Html,
     /// The form field or parameter with the wrong value.
     pub(crate) field: Option<&'static str>,
     /// The error of the Kafka request.
@@ -26,37 +26,37 @@ pub(crate) struct Error {
 }
 
 impl Error {
-    pub(crate) fn new(status: StatusCode, message: impl Render) -> Error {
-        Error { status, message: message.render(), field: None, kafka_error: None, command: None }
+    pub(crate) fn new(status: StatusCode, message: impl ToHtml) -> Error {
+        Error { status, message: message.to_html(), field: None, kafka_error: None, command: None }
     }
 
     /// The input is wrong: status 400.
-    pub(crate) fn invalid(message: impl Render) -> Error {
+    pub(crate) fn invalid(message: impl ToHtml) -> Error {
         Error::new(StatusCode::BAD_REQUEST, message)
     }
 
     /// The request is not permitted: status 403.
-    pub(crate) fn forbidden(message: impl Render) -> Error {
+    pub(crate) fn forbidden(message: impl ToHtml) -> Error {
         Error::new(StatusCode::FORBIDDEN, message)
     }
 
     /// The resource does not exist: status 404.
-    pub(crate) fn not_found(message: impl Render) -> Error {
+    pub(crate) fn not_found(message: impl ToHtml) -> Error {
         Error::new(StatusCode::NOT_FOUND, message)
     }
 
     /// The state of the resource prevents the change: status 409.
-    pub(crate) fn conflict(message: impl Render) -> Error {
+    pub(crate) fn conflict(message: impl ToHtml) -> Error {
         Error::new(StatusCode::CONFLICT, message)
     }
 
     /// The cluster cannot answer now: status 503.
-    pub(crate) fn unavailable(message: impl Render) -> Error {
+    pub(crate) fn unavailable(message: impl ToHtml) -> Error {
         Error::new(StatusCode::SERVICE_UNAVAILABLE, message)
     }
 
     /// A Kafka request failed. Its error determines the status.
-    pub(crate) fn kafka(code: ErrorCode, message: impl Render) -> Error {
+    pub(crate) fn kafka(code: ErrorCode, message: impl ToHtml) -> Error {
         Error { kafka_error: Some(code), ..Error::new(status_of(code), message) }
     }
 

@@ -87,7 +87,7 @@ async fn produce(cx: &Context, topic: &str, value: &str) -> Result<()> {
     produce_text(cx, &target, value.to_owned()).await
 }
 
-fn form(cx: &Context, message: &FirstMessage, error: Option<&Error>) -> Markup {
+fn form(cx: &Context, message: &FirstMessage, error: Option<&Error>) -> Html {
     let fields = html! {
         (ui::input(t!(cx, "Topic"), "topic", &message.topic, error).required())
         (ui::input(t!(cx, "Message"), "value", &message.value, error).required().class("grow"))
@@ -124,7 +124,7 @@ async fn connect(cx: Context, _: NoInput) -> Result<Response> {
     Ok(Page::new(Section::Other, title, body).respond(&cx))
 }
 
-fn introduction(cx: &Context, title: &Markup) -> Markup {
+fn introduction(cx: &Context, title: &Html) -> Html {
     html! {
         div {
             h1 { (title) }
@@ -136,7 +136,7 @@ fn introduction(cx: &Context, title: &Markup) -> Markup {
     }
 }
 
-fn missing_settings(cx: &Locale) -> Markup {
+fn missing_settings(cx: &Locale) -> Html {
     let text = t!(
         cx,
         "This listener needs TLS or a login. The examples connect only after you add the [client settings](url).",
@@ -158,7 +158,7 @@ fn client_properties(protocol: SecurityProtocol) -> Option<String> {
     }
 }
 
-fn client_settings(cx: &Locale, properties: &str) -> Markup {
+fn client_settings(cx: &Locale, properties: &str) -> Html {
     html! {
         section #client-settings {
             h2 { (t!(cx, "Client settings")) }
@@ -169,14 +169,14 @@ fn client_settings(cx: &Locale, properties: &str) -> Markup {
     }
 }
 
-fn consumer_command(cx: &Context, topic: &str) -> Markup {
+fn consumer_command(cx: &Context, topic: &str) -> Html {
     Command::on_topic(cx, "consume", topic).flag("--from-beginning").render(cx)
 }
 
-fn programs(cx: &Context) -> Markup {
+fn programs(cx: &Context) -> Html {
     let address = cx.bootstrap_server();
     let program = |text: &str| ui::code(cx, text.trim_end().replace(ADDRESS, &address));
-    let steps = |producer: Markup, consumer: Markup| html! { p { (t!(cx, "Produce")) } (producer) p { (t!(cx, "Consume")) } (consumer) };
+    let steps = |producer: Html, consumer: Html| html! { p { (t!(cx, "Produce")) } (producer) p { (t!(cx, "Consume")) } (consumer) };
     let producer = format!("echo hello | {}", Command::on_topic(cx, "produce", TOPIC));
     let properties = cx.inspector().bootstrap_listener().and_then(|listener| client_properties(listener.protocol));
 
@@ -202,7 +202,7 @@ fn programs(cx: &Context) -> Markup {
 }
 
 /// Returns the steps after the first message.
-pub(crate) fn next_steps(cx: &Context, topic: &str) -> Markup {
+pub(crate) fn next_steps(cx: &Context, topic: &str) -> Html {
     html! {
         section {
             h2 { (t!(cx, "Next")) }

@@ -4,7 +4,7 @@ use std::str::FromStr;
 
 use chrono::{DateTime, Datelike, FixedOffset, Offset, SecondsFormat, Utc};
 use diagnostics::advice::{self, ENGLISH_UNITS, grouped, sized};
-use maud::{Markup, Render, html};
+use maud::{Html, ToHtml, html};
 
 use crate::texts::t;
 
@@ -66,9 +66,9 @@ impl Locale {
     }
 
     /// Formats a number of messages: `898`, or `up to 898`.
-    pub(crate) fn amount(&self, count: admin::Count) -> Markup {
+    pub(crate) fn amount(&self, count: admin::Count) -> Html {
         let number = self.count(count.messages);
-        if count.is_exact { number.render() } else { t!(self, "up to {number}", number = number) }
+        if count.is_exact { number.to_html() } else { t!(self, "up to {number}", number = number) }
     }
 
     /// Formats a size in decimal units: `20.4 GB`.
@@ -151,7 +151,7 @@ impl Locale {
     }
 
     /// Returns a `<time>` element.
-    pub(crate) fn time(&self, ms: i64, precision: Precision) -> Markup {
+    pub(crate) fn time(&self, ms: i64, precision: Precision) -> Html {
         let exact = self.local(ms).map(|time| time.to_utc().to_rfc3339_opts(SecondsFormat::AutoSi, true));
         html! {
             @if let Some(exact) = exact { time datetime=(exact) { (self.time_text(ms, precision)) } } @else { (ms) }
@@ -176,12 +176,12 @@ impl Locale {
     }
 
     /// Returns a figure, or the word `unknown`.
-    pub(crate) fn known(&self, figure: Option<impl Render>) -> Markup {
-        figure.map_or_else(|| self.unknown(), |figure| figure.render())
+    pub(crate) fn known(&self, figure: Option<impl ToHtml>) -> Html {
+        figure.map_or_else(|| self.unknown(), |figure| figure.to_html())
     }
 
     /// Returns the word for a figure that the broker cannot know.
-    pub(crate) fn unknown(&self) -> Markup {
+    pub(crate) fn unknown(&self) -> Html {
         html! { span.quiet { (t!(self, "unknown")) } }
     }
 }

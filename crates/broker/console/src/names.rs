@@ -1,11 +1,11 @@
 //! Shows and compares names that clients chose. A group id can be any string of up to 32,767 bytes.
 
-use maud::{Markup, Render};
+use maud::{Html, ToHtml};
 use text::printable;
 
 /// Shows a name on one line. A long name is cut, and a blank name gets quotation marks.
-pub(crate) fn name(text: &str) -> Markup {
-    printable(text).render()
+pub(crate) fn name(text: &str) -> Html {
+    printable(text).to_html()
 }
 
 /// Returns the position of `part` in `text`. The case of ASCII letters does not matter.
@@ -30,8 +30,8 @@ mod tests {
 
     #[test]
     fn a_name_shows_hidden_characters_and_blanks() {
-        assert_eq!(name("a\u{202e}b\n\0<한").0, "a\\u{202e}b\\n\\u{0}&lt;한");
-        assert_eq!([name("").0, name("a ").0], ["“”", "“a ”"]);
+        assert_eq!(name("a\u{202e}b\n\0<한").into_string(), "a\\u{202e}b\\n\\u{0}&lt;한");
+        assert_eq!([name("").into_string(), name("a ").into_string()], ["“”", "“a ”"]);
     }
 
     #[test]

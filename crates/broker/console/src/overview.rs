@@ -224,7 +224,7 @@ fn render(cx: &Context, view: &Overview) -> Page {
 }
 
 /// Returns the first line. A broker that did not answer can hide problems.
-fn health(cx: &Locale, critical: usize, warnings: usize, is_complete: bool) -> Markup {
+fn health(cx: &Locale, critical: usize, warnings: usize, is_complete: bool) -> Html {
     let of_critical = tn!(cx, critical, "{n} critical problem", "{n} critical problems");
     let of_warnings = tn!(cx, warnings, "{n} warning", "{n} warnings");
     match (critical, warnings) {
@@ -236,11 +236,11 @@ fn health(cx: &Locale, critical: usize, warnings: usize, is_complete: bool) -> M
     }
 }
 
-fn heading(text: Markup, url: Url, link: Markup) -> Markup {
+fn heading(text: Html, url: Url, link: Html) -> Html {
     html! { h2 { (text) " " a.all href=(url) { (link) } } }
 }
 
-fn figures(cx: &Context, view: &Overview) -> Markup {
+fn figures(cx: &Context, view: &Overview) -> Html {
     let Totals { traffic, health, connections, produce_latency_ms } = view.totals;
 
     let messages = match traffic {
@@ -287,7 +287,7 @@ fn figures(cx: &Context, view: &Overview) -> Markup {
 }
 
 /// Draws a history as soon as it has two points.
-fn history(cx: &Locale, points: &[Point]) -> Option<Markup> {
+fn history(cx: &Locale, points: &[Point]) -> Option<Html> {
     let [first, _, ..] = points else { return None };
     let values = || points.iter().map(|point| point.value);
     let label = t!(
@@ -300,7 +300,7 @@ fn history(cx: &Locale, points: &[Point]) -> Option<Markup> {
     Some(ui::line(&ui::with_gaps(points), label))
 }
 
-fn groups_section(cx: &Context, groups: &[GroupBehind]) -> Markup {
+fn groups_section(cx: &Context, groups: &[GroupBehind]) -> Html {
     let columns = [
         Column::text(t!(cx, "Group")),
         Column::number(t!(cx, "Lag")),
@@ -327,7 +327,7 @@ fn groups_section(cx: &Context, groups: &[GroupBehind]) -> Markup {
     }
 }
 
-fn topics_section(cx: &Context, topics: &[RecentTopic]) -> Markup {
+fn topics_section(cx: &Context, topics: &[RecentTopic]) -> Html {
     let columns = [
         Column::text(t!(cx, "Topic")),
         Column::number(t!(cx, "Messages")),
@@ -406,7 +406,9 @@ mod tests {
 
     #[test]
     fn the_first_line_claims_health_only_if_all_brokers_answered() {
-        let line = |(critical, warnings, is_complete)| health(&Locale::default(), critical, warnings, is_complete).0;
+        let line = |(critical, warnings, is_complete)| {
+            health(&Locale::default(), critical, warnings, is_complete).into_string()
+        };
         let lines = [(0, 0, true), (0, 0, false), (0, 2, true), (1, 1, true)].map(line);
         assert_eq!(lines, ["No problems", "No known problems", "2 warnings", "1 critical problem, 1 warning"]);
     }

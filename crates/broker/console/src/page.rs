@@ -5,7 +5,7 @@ use std::convert::Infallible;
 use axum::body::Body;
 use diagnostics::{Sample, Severity, SilentBroker, Subject};
 use futures::{Stream, StreamExt, stream};
-use maud::{DOCTYPE, PreEscaped};
+use maud::DOCTYPE;
 
 use crate::prelude::*;
 use crate::responses::response;
@@ -59,15 +59,15 @@ impl Freshness {
 pub(crate) struct Page {
     section: Section,
     title: String,
-    body: Markup,
+    body: Html,
     /// The seconds between two updates by the script.
     update_seconds: Option<u32>,
     status: StatusCode,
 }
 
 impl Page {
-    pub(crate) fn new(section: Section, title: impl Render, body: Markup) -> Page {
-        Page { section, title: plain(&title.render()), body, update_seconds: None, status: StatusCode::OK }
+    pub(crate) fn new(section: Section, title: impl ToHtml, body: Html) -> Page {
+        Page { section, title: plain(&title.to_html()), body, update_seconds: None, status: StatusCode::OK }
     }
 
     /// Lets the script update the elements with `data-live` every 5 seconds.
@@ -89,9 +89,9 @@ impl Page {
     }
 
     /// Sends the body at once, and then each part when it is ready. The stream is dropped if the reader leaves.
-    pub(crate) fn stream(self, cx: &Context, parts: impl Stream<Item = Markup> + Send + 'static) -> Response {
+    pub(crate) fn stream(self, cx: &Context, parts: impl Stream<Item = Html> + Send + 'static) -> Response {
         let (start, end) = self.halves(cx);
-        let texts = stream::iter([start]).chain(parts.map(Markup::into_string)).chain(stream::iter([end]));
+        let texts = stream::iter([start]).chain(parts.map(Html::into_string)).chain(stream::iter([end]));
         response(self.status, HTML, Body::from_stream(texts.map(Ok::<_, Infallible>)))
     }
 
@@ -99,10 +99,10 @@ impl Page {
     fn halves(&self, cx: &Context) -> (String, String) {
         let frame = self.frame(cx).into_string();
         let (start, end) = frame.split_once(BODY).unwrap_or_default();
-        ([start, &self.body.0].concat(), end.to_owned())
+        ([start, &escaped(&self.body)].concat(), end.to_owned())
     }
 
-    fn frame(&self, cx: &Context) -> Markup {
+    fn frame(&self, cx: &Context) -> Html {
         let is_outside = self.section == Section::Outside || !cx.is_admitted();
         // The page for a foreign host name must reveal nothing.
         let is_named = cx.is_admitted() || self.section == Section::Outside;
@@ -124,14 +124,14 @@ impl Page {
                     script src=(assets::url("/console.js")) defer {}
                 }
                 @if is_outside {
-                    body.login { main #main { p.brand { (brand) } (PreEscaped(BODY)) } }
+                    body.login { main #main { p.brand { (brand) } (Html::from_already_escaped_const(BODY)) } }
                 } @else {
                     body {
                         a.skip href="#main" { (t!(cx, "Skip to content")) }
                         header { a.brand href="/" { (brand) } (navigation(cx, self.section)) (search_form(cx)) }
                         main #main data-every=[self.update_seconds] {
                             @if self.update_seconds.is_some() { (freshness(cx)) }
-                            (PreEscaped(BODY))
+                            (Html::from_already_escaped_const(BODY))
                         }
                         (footer(cx))
                     }
@@ -141,7 +141,7 @@ impl Page {
     }
 }
 
-fn navigation(cx: &Context, current: Section) -> Markup {
+fn navigation(cx: &Context, current: Section) -> Html {
     let links = [
         (Section::Overview, urls::overview(), t!(cx, "Overview"), None),
         (Section::Topics, urls::topics(), t!(cx, "Topics"), Some(Subject::Topics)),
@@ -168,7 +168,7 @@ fn navigation(cx: &Context, current: Section) -> Markup {
 }
 
 /// Counts the problems of the worst severity that a section has.
-fn badge(cx: &Context, sample: &Sample, subject: Subject) -> Markup {
+fn badge(cx: &Context, sample: &Sample, subject: Subject) -> Html {
     let severities =
         || sample.problems.iter().filter(|problem| problem.subject() == subject).map(|problem| problem.severity());
     let Some(worst) = severities().min() else { return html! {} };
@@ -177,7 +177,7 @@ fn badge(cx: &Context, sample: &Sample, subject: Subject) -> Markup {
     html! { " " span class=(Tone::from(worst).and("badge")) { (cx.count(count)) " " span.sr { (word) } } }
 }
 
-fn search_form(cx: &Context) -> Markup {
+fn search_form(cx: &Context) -> Html {
     html! {
         form role="search" action="/search" {
             input #search type="search" name="q" placeholder=(t!(cx, "Search"))
@@ -186,7 +186,7 @@ fn search_form(cx: &Context) -> Markup {
     }
 }
 
-fn freshness(cx: &Context) -> Markup {
+fn freshness(cx: &Context) -> Html {
     let sample = cx.loaded_sample();
     let time = cx.time(sample.map_or(cx.now_ms, |sample| sample.at_ms), Precision::Second);
     let silent = sample.map_or(&[][..], |sample| &sample.silent);
@@ -202,7 +202,7 @@ fn freshness(cx: &Context) -> Markup {
     }
 }
 
-fn missing_figures(cx: &Context, silent: &SilentBroker) -> Markup {
+fn missing_figures(cx: &Context, silent: &SilentBroker) -> Html {
     let partitions = tn!(cx, silent.partitions, "{n} partition", "{n} partitions");
     if silent.groups == 0 {
         // A broker that never answered has an unknown number of groups.
@@ -224,7 +224,7 @@ fn missing_figures(cx: &Context, silent: &SilentBroker) -> Markup {
     )
 }
 
-fn footer(cx: &Context) -> Markup {
+fn footer(cx: &Context) -> Html {
     html! {
         footer {
             p { "Yeoul " (crate::VERSION) }

@@ -3,7 +3,7 @@
 pub(crate) use authorizer::{Operation, ResourceType};
 pub(crate) use axum::http::{Method, StatusCode};
 pub(crate) use axum::response::Response;
-pub(crate) use maud::{Markup, Render, html};
+pub(crate) use maud::{Html, ToHtml, html};
 pub(crate) use schemars::JsonSchema;
 pub(crate) use serde::{Deserialize, Serialize};
 pub(crate) use text::visible;
@@ -16,7 +16,7 @@ pub(crate) use crate::openapi::Doc;
 pub(crate) use crate::page::{Freshness, Page, Section};
 pub(crate) use crate::responses::{attachment, redirect};
 pub(crate) use crate::routes::{NoInput, Routes};
-pub(crate) use crate::texts::{plain, t, tn, untranslated};
+pub(crate) use crate::texts::{escaped, plain, t, tn, untranslated};
 pub(crate) use crate::ui::{Chart, Column, Command, Order, Paging, Sorting, Tab, Tone};
 pub(crate) use crate::urls::Url;
 pub(crate) use crate::{problems, ui, urls};

@@ -18,13 +18,13 @@ fn advice(cx: &Context, problem: &Problem) -> Advice {
 }
 
 /// Returns one line without a link. For a group that will lose messages, it names the cause.
-pub(crate) fn title(cx: &Context, problem: &Problem) -> Markup {
+pub(crate) fn title(cx: &Context, problem: &Problem) -> Html {
     let headline = sentence(cx, "", &advice(cx, problem).headline);
-    if problem.group().is_some() { plain(&headline).render() } else { headline }
+    if problem.group().is_some() { plain(&headline).to_html() } else { headline }
 }
 
 /// Returns the sentences below the title.
-pub(crate) fn detail(cx: &Context, problem: &Problem) -> Markup {
+pub(crate) fn detail(cx: &Context, problem: &Problem) -> Html {
     let Advice { evidence, steps, .. } = advice(cx, problem);
     let step = |step: &Step| {
         html! { (sentence(cx, "", &step.text)) @if let Some(command) = &step.command { " " code { (command.to_string()) } } }
@@ -52,9 +52,10 @@ pub(crate) fn url(problem: &Problem) -> Url {
 }
 
 /// Returns the list of problems, with a link for each.
-pub(crate) fn list<'a>(cx: &Context, problems: impl IntoIterator<Item = &'a Problem>) -> Markup {
+pub(crate) fn list<'a>(cx: &Context, problems: impl IntoIterator<Item = &'a Problem>) -> Html {
+    let problems = Vec::from_iter(problems);
     let items = html! {
-        @for problem in problems {
+        @for &problem in &problems {
             li class=[Tone::from(problem.severity()).class()] {
                 p {
                     span.sr { @if problem.severity() == Severity::Critical { (t!(cx, "Critical:")) } @else { (t!(cx, "Warning:")) } " " }
@@ -64,7 +65,7 @@ pub(crate) fn list<'a>(cx: &Context, problems: impl IntoIterator<Item = &'a Prob
             }
         }
     };
-    html! { ul.problems #problems data-live hidden[items.0.is_empty()] { (items) } }
+    html! { ul.problems #problems data-live hidden[problems.is_empty()] { (items) } }
 }
 
 /// A problem with its texts.

@@ -65,7 +65,7 @@ async fn gather(cx: Context, query: Query) -> Result<SearchResults> {
 fn find<'a, T>(
     items: impl Iterator<Item = (&'a str, T)>,
     text: &str,
-    describe: impl Fn(T) -> (Option<Url>, Markup),
+    describe: impl Fn(T) -> (Option<Url>, Html),
 ) -> Matches {
     let ranked = items
         .enumerate()
@@ -150,16 +150,16 @@ fn render(cx: &Context, results: &SearchResults) -> Page {
     Page::new(Section::Other, title, body)
 }
 
-fn item(found: &Match, text: &str) -> Markup {
+fn item(found: &Match, text: &str) -> Html {
     let label = marked(&found.name, text);
     html! { li { @if let Some(page) = &found.page { a href=(page) { (label) } } @else { code { (label) } } " " small { (untranslated(&found.note)) } } }
 }
 
 /// Marks the text in a name, unless the name needs escapes or must be cut.
-fn marked(whole: &str, text: &str) -> Markup {
+fn marked(whole: &str, text: &str) -> Html {
     let shown = name(whole);
     let Some(start) = position(whole, text) else { return shown };
-    if shown.0 != whole.render().0 {
+    if escaped(&shown) != escaped(whole) {
         return shown;
     }
 
@@ -183,7 +183,7 @@ mod tests {
 
     #[test]
     fn a_mark_keeps_the_name_escaped() {
-        assert_eq!(marked("주문<Ab>", "<a").0, "주문<mark>&lt;A</mark>b&gt;");
-        assert_eq!(marked("a\u{202e}", "a").0, "a\\u{202e}");
+        assert_eq!(marked("주문<Ab>", "<a").into_string(), "주문<mark>&lt;A</mark>b&gt;");
+        assert_eq!(marked("a\u{202e}", "a").into_string(), "a\\u{202e}");
     }
 }

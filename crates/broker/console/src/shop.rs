@@ -43,7 +43,7 @@ async fn show(cx: Context, _: NoInput) -> Result<Response> {
     Ok(Page::new(Section::Other, t!(cx, "Shop"), body).respond(&cx))
 }
 
-fn board(cx: &Context) -> Markup {
+fn board(cx: &Context) -> Html {
     if sql::program::find().is_none() {
         return html! {
             p { (t!(cx, "The board needs DuckDB. Install it on the demo's machine, and then reload this page.")) }
@@ -51,7 +51,7 @@ fn board(cx: &Context) -> Markup {
         };
     }
 
-    let list = |id: &str, title: Markup, none: Markup| {
+    let list = |id: &str, title: Html, none: Html| {
         html! { div id=(id) { h3 { (title) } table { tbody {} } p.quiet { (none) } } }
     };
     let step = 100 / CHART_MINUTES;
@@ -83,7 +83,7 @@ fn board(cx: &Context) -> Markup {
 }
 
 /// The attributes `data-…` have the texts of the script, which fills their placeholders.
-fn form(cx: &Context) -> Markup {
+fn form(cx: &Context) -> Html {
     let history = |key: &str| urls::topic(TOPIC).join("value").join("history").with("key", key);
     let labels = [t!(cx, "Pen"), t!(cx, "Ink"), t!(cx, "Paper")];
     let short = t!(cx, "Nothing was sold. {item}: only {count} in stock.", item = "{item}", count = "{count}");

@@ -11,7 +11,7 @@ use std::collections::HashMap;
 use std::sync::LazyLock;
 
 use diagnostics::advice::Phrase;
-use maud::{Markup, PreEscaped, Render};
+use maud::{Html, ToHtml};
 use text::visible;
 
 use crate::locale::{KOREAN_UNITS, Language};
@@ -41,7 +41,7 @@ macro_rules! tn {
 
 pub(crate) use {t, tn};
 
-type Arguments<'a> = [(&'a str, &'a dyn Render)];
+type Arguments<'a> = [(&'a str, &'a dyn ToHtml)];
 
 /// The English and the Korean sentence of each entry in `ko.po`. `build.rs` generates the list.
 const KOREAN_ENTRIES: &[(&str, &str)] = include!(concat!(env!("OUT_DIR"), "/korean.rs"));
@@ -49,14 +49,14 @@ const KOREAN_ENTRIES: &[(&str, &str)] = include!(concat!(env!("OUT_DIR"), "/kore
 static KOREAN: LazyLock<HashMap<&str, &str>> = LazyLock::new(|| KOREAN_ENTRIES.iter().copied().collect());
 
 /// The implementation of `t!` and `tn!`.
-pub(crate) fn translate(language: Language, key: &str, english: &str, arguments: &Arguments) -> Markup {
+pub(crate) fn translate(language: Language, key: &str, english: &str, arguments: &Arguments) -> Html {
     let sentence = match language {
         Language::English => english,
         Language::Korean => KOREAN.get(key).copied().unwrap_or(english),
     };
     let mut html = String::new();
     fill(sentence, arguments, &mut html);
-    PreEscaped(html)
+    Html::from_already_escaped(html)
 }
 
 /// Translates a text of a command, or of a broker's report. `None` if this version lacks the sentence.
@@ -68,30 +68,35 @@ pub fn in_korean(text: &str, phrases: &[Phrase]) -> Option<String> {
 }
 
 /// Shows the marks in a text of the program that has no translation, such as the description of a setting.
-pub(crate) fn untranslated(text: &str) -> Markup {
+pub(crate) fn untranslated(text: &str) -> Html {
     translate(Language::English, text, text, &[])
 }
 
 fn fill(mut sentence: &str, arguments: &Arguments, html: &mut String) {
     while let Some(start) = sentence.find(['{', '`', '*', '[']) {
         let (text, marked) = sentence.split_at(start);
-        text.render_to(html);
+        html.push_str(&escaped(text));
         sentence = match fill_mark(marked, arguments, html) {
             Some(rest) => rest,
             None => {
-                marked[..1].render_to(html);
+                html.push_str(&escaped(&marked[..1]));
                 &marked[1..]
             }
         };
     }
-    sentence.render_to(html);
+    html.push_str(&escaped(sentence));
+}
+
+/// Returns the source of a value's HTML.
+pub(crate) fn escaped(value: impl ToHtml) -> String {
+    value.to_html().into_string()
 }
 
 /// Writes the placeholder or element at the start of `marked` and returns the rest.
 /// Returns `None` for an ordinary character.
 fn fill_mark<'a>(marked: &'a str, arguments: &Arguments, html: &mut String) -> Option<&'a str> {
     let between = |open: &str, close: &str| marked.strip_prefix(open)?.split_once(close);
-    let argument = |name: &str| Some(arguments.iter().find(|(key, _)| *key == name)?.1.render().0);
+    let argument = |name: &str| Some(escaped(arguments.iter().find(|(key, _)| *key == name)?.1));
 
     if let Some((name, rest)) = between("{", "}") {
         html.push_str(&visible(&argument(name)?));
@@ -115,8 +120,9 @@ fn fill_mark<'a>(marked: &'a str, arguments: &Arguments, html: &mut String) -> O
 }
 
 /// Returns the text of markup without its tags, for attributes, titles and JSON.
-pub(crate) fn plain(markup: &Markup) -> String {
-    let mut parts = markup.0.split('<');
+pub(crate) fn plain(markup: &Html) -> String {
+    let source = escaped(markup);
+    let mut parts = source.split('<');
     let first = parts.next().unwrap_or_default().to_owned();
     let text = parts.fold(first, |text, part| text + part.split_once('>').map_or("", |(_, after)| after));
     // `&amp;` is last. Otherwise `&amp;lt;` would become `<`.
@@ -269,12 +275,12 @@ mod tests {
     fn arguments_are_escaped_and_never_read_as_marks() {
         let text = t!(Locale::default(), "**{a}** `x` [go {a}](url) {b} * [", a = "<`{url}`\u{202e}", url = "/?\"");
         let a = "&lt;`{url}`\\u{202e}";
-        assert_eq!(text.0, format!("<b>{a}</b> <code>x</code> <a href=\"/?&quot;\">go {a}</a> {{b}} * ["));
+        assert_eq!(text.into_string(), format!("<b>{a}</b> <code>x</code> <a href=\"/?&quot;\">go {a}</a> {{b}} * ["));
     }
 
     #[test]
     fn only_the_count_1_takes_the_singular() {
-        let texts = [0, 1, 1000].map(|count| tn!(Locale::default(), count, "{n} disk", "{n} disks").0);
+        let texts = [0, 1, 1000].map(|count| tn!(Locale::default(), count, "{n} disk", "{n} disks").into_string());
         assert_eq!(texts, ["0 disks", "1 disk", "1,000 disks"]);
     }
 

@@ -11,7 +11,7 @@
 use std::fmt;
 
 use data_encoding::HEXLOWER;
-use maud::Render;
+use maud::ToHtml;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use sha2::{Digest, Sha256};
 
@@ -92,9 +92,9 @@ impl fmt::Display for Url {
     }
 }
 
-impl Render for Url {
-    fn render_to(&self, html: &mut String) {
-        self.to_string().render_to(html);
+impl ToHtml for Url {
+    fn append_html_to(&self, output: &mut maud::Output) {
+        output.push(self.to_string());
     }
 }
 

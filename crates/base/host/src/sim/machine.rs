@@ -106,7 +106,7 @@ impl DiskState {
     /// A random number of unflushed name changes survives, in their original order, as in the journal of a file system.
     pub(super) fn lose_power(&mut self, random: &dyn Random) {
         let survive = (random.next_u64() % (self.changes.len() as u64 + 1)) as usize;
-        let changes: Vec<NameChange> = self.changes.drain(..).collect();
+        let changes = std::mem::take(&mut self.changes);
         for change in changes[..survive].iter() {
             change.apply(&mut self.durable);
         }

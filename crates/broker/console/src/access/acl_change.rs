@@ -127,7 +127,7 @@ async fn plan(cx: &Context, action: Action, input: &Input) -> Result<(Plan, Outc
     Ok((plan, outcome))
 }
 
-fn meaning(cx: &Context, acl: &Acl) -> Markup {
+fn meaning(cx: &Context, acl: &Acl) -> Html {
     let user = name(acl.principal);
     let operation = format!("{:?}", acl.operation);
     let target = resource(cx, acl);
@@ -154,7 +154,7 @@ fn meaning(cx: &Context, acl: &Acl) -> Markup {
     }
 }
 
-fn warning(cx: &Context, effect: SideEffect) -> (Tone, Markup) {
+fn warning(cx: &Context, effect: SideEffect) -> (Tone, Html) {
     let text = match effect {
         SideEffect::Closes => t!(
             cx,
@@ -244,11 +244,11 @@ async fn show_creation(cx: Context, input: Input) -> Result<Response> {
     Ok(change_page(&cx, t!(cx, "Create ACL"), &ALTER, error, content))
 }
 
-fn options<T: Debug + Display>(values: &[T]) -> Vec<(String, Markup)> {
-    values.iter().map(|value| (value.to_string(), format!("{value:?}").render())).collect()
+fn options<T: Debug + Display>(values: &[T]) -> Vec<(String, Html)> {
+    values.iter().map(|value| (value.to_string(), format!("{value:?}").to_html())).collect()
 }
 
-fn form(cx: &Context, input: &Input, error: Option<&Error>) -> Markup {
+fn form(cx: &Context, input: &Input, error: Option<&Error>) -> Html {
     let chosen = |value: &Option<String>, default: &str| value.as_deref().unwrap_or(default).to_uppercase();
     let permissions = [("ALLOW", t!(cx, "Allow")), ("DENY", t!(cx, "Deny"))];
     let patterns = [("LITERAL", t!(cx, "exact name")), ("PREFIXED", t!(cx, "prefix"))];

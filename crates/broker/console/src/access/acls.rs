@@ -90,7 +90,7 @@ async fn show(cx: Context, query: ListQuery) -> Result<Response> {
 }
 
 /// Explains how to get an authorizer.
-pub(super) fn disabled(cx: &Context) -> Markup {
+pub(super) fn disabled(cx: &Context) -> Html {
     html! {
         div.note {
             p { (t!(cx, "**This broker has no authorizer,** so each client may do everything. To use ACLs, add these settings to all nodes, and restart them:")) }
@@ -100,7 +100,7 @@ pub(super) fn disabled(cx: &Context) -> Markup {
     }
 }
 
-fn default_rule(cx: &Context) -> Markup {
+fn default_rule(cx: &Context) -> Html {
     if cx.inspector().config().authorization.as_ref().is_some_and(|rules| rules.allows_without_acls) {
         t!(cx, "Each client may use a resource without ACLs. An ACL that denies wins over an ACL that allows.")
     } else {
@@ -108,7 +108,7 @@ fn default_rule(cx: &Context) -> Markup {
     }
 }
 
-fn table(cx: &Context, acls: &[Acl]) -> Markup {
+fn table(cx: &Context, acls: &[Acl]) -> Html {
     let may_delete = may_change(cx, &ALTER);
     let labels = [t!(cx, "Principal"), t!(cx, "Operation"), t!(cx, "Resource")].into_iter();
     let labels = labels.chain(may_delete.then(|| html! { span.sr { (t!(cx, "Actions")) } }));
@@ -120,7 +120,7 @@ fn table(cx: &Context, acls: &[Acl]) -> Markup {
     )
 }
 
-fn row(cx: &Context, acl: &Acl, may_delete: bool) -> Markup {
+fn row(cx: &Context, acl: &Acl, may_delete: bool) -> Html {
     let query = serde_urlencoded::to_string(Rule::from(acl)).unwrap_or_default();
     html! {
         tr {
@@ -139,7 +139,7 @@ fn row(cx: &Context, acl: &Acl, may_delete: bool) -> Markup {
 }
 
 /// Names the resources of an ACL.
-pub(super) fn resource(cx: &Context, acl: &Acl) -> Markup {
+pub(super) fn resource(cx: &Context, acl: &Acl) -> Html {
     html! {
         (format!("{:?}", acl.resource))
         @if acl.resource != ResourceType::Cluster { " " code { (name(acl.name)) } }

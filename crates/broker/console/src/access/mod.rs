@@ -74,7 +74,7 @@ impl ListQuery {
     }
 
     /// Returns a table with its filter and its pages, or the text for an empty list.
-    fn render(&self, cx: &Context, paging: &Paging, table: Markup, empty: Markup) -> Markup {
+    fn render(&self, cx: &Context, paging: &Paging, table: Html, empty: Html) -> Html {
         html! {
             @if paging.total == 0 && self.text().is_empty() { div.empty { (empty) } } @else {
                 form.fields {
@@ -89,7 +89,7 @@ impl ListQuery {
 }
 
 /// Returns a tab. An error stays below the tabs, because the viewer may have the permission for another tab.
-fn list_page(cx: &Context, current: &Url, action: Markup, content: Result<Markup>) -> Response {
+fn list_page(cx: &Context, current: &Url, action: Html, content: Result<Html>) -> Response {
     let tabs = [(t!(cx, "Users"), urls::users()), (t!(cx, "ACLs"), urls::acls()), (t!(cx, "Quotas"), urls::quotas())];
     let tabs = tabs.map(|(label, url)| Tab { label, is_current: url == *current, url, count: None });
     let title = html! { @for tab in tabs.iter().filter(|tab| tab.is_current) { (tab.label) } };
@@ -103,7 +103,7 @@ fn list_page(cx: &Context, current: &Url, action: Markup, content: Result<Markup
     Page::new(Section::Access, title, body).status(status).respond(cx)
 }
 
-fn change_page(cx: &Context, title: Markup, needs: &Needs, error: Option<&Error>, content: Markup) -> Response {
+fn change_page(cx: &Context, title: Html, needs: &Needs, error: Option<&Error>, content: Html) -> Response {
     let body = html! { h1 { (title) } (ui::obstacle(cx, needs).unwrap_or(content)) };
     Page::new(Section::Access, title, body).status(error.map_or(StatusCode::OK, |error| error.status)).respond(cx)
 }
@@ -117,7 +117,7 @@ struct Outcome {
     /// The effects as sentences.
     #[serde(serialize_with = "sentences")]
     #[schemars(with = "Vec<String>")]
-    effects: Vec<(Tone, Markup)>,
+    effects: Vec<(Tone, Html)>,
     /// Whether the viewer could not undo the change. It then needs `accept_lockout`.
     locks_out: bool,
     /// The same change as command lines, or empty if no command makes it. The shell variable `PASSWORD` stands for a password.
@@ -127,7 +127,7 @@ struct Outcome {
     fingerprint: String,
 }
 
-fn sentences<S: serde::Serializer>(effects: &[(Tone, Markup)], serializer: S) -> Result<S::Ok, S::Error> {
+fn sentences<S: serde::Serializer>(effects: &[(Tone, Html)], serializer: S) -> Result<S::Ok, S::Error> {
     serializer.collect_seq(effects.iter().map(|(_, text)| plain(text)))
 }
 
@@ -141,7 +141,7 @@ struct Consent {
 }
 
 impl Outcome {
-    fn render(&self, cx: &Context) -> Markup {
+    fn render(&self, cx: &Context) -> Html {
         html! {
             ul.effects { @for (tone, text) in &self.effects { li class=[tone.class()] { (text) } } }
             @if !self.command.is_empty() { (ui::terminal(cx, &self.command)) }
@@ -149,7 +149,7 @@ impl Outcome {
     }
 
     /// Returns the effects with the form that confirms them.
-    fn preview(&self, cx: &Context, button: Markup, back: &Url) -> Markup {
+    fn preview(&self, cx: &Context, button: Html, back: &Url) -> Html {
         let fields = html! {
             input type="hidden" name="fingerprint" value=(self.fingerprint);
             @if self.locks_out { (checkbox(t!(cx, "I accept that I lock myself out"), "accept_lockout", false, true)) }
@@ -159,7 +159,7 @@ impl Outcome {
     }
 }
 
-fn unknown_user(cx: &Context, user: &UnknownUser) -> Markup {
+fn unknown_user(cx: &Context, user: &UnknownUser) -> Html {
     html! {
         (t!(cx, "The user **{user}** has no SCRAM password and no ACL yet.", user = name(&user.name))) " "
         @match &user.similar {
@@ -224,6 +224,6 @@ fn explain(cx: &Context, user: &str, failure: Failure) -> Error {
     }
 }
 
-fn checkbox(label: Markup, field: &str, is_checked: bool, is_required: bool) -> Markup {
+fn checkbox(label: Html, field: &str, is_checked: bool, is_required: bool) -> Html {
     html! { label.check { input type="checkbox" name=(field) value="true" checked[is_checked] required[is_required]; " " (label) } }
 }

@@ -72,9 +72,10 @@ async fn execute(cx: Context, QuotaChange { entity, values, dry_run, fingerprint
     Ok(Outcome { applied: !dry_run, effects, locks_out: false, command, fingerprint: plan.fingerprint() })
 }
 
-fn effects(cx: &Context, plan: &Plan) -> Vec<(Tone, Markup)> {
+fn effects(cx: &Context, plan: &Plan) -> Vec<(Tone, Html)> {
     let changes = plan.values.iter().map(|(key, value)| {
-        let text = |value: Option<f64>| value.map_or_else(|| t!(cx, "not set"), |value| limit(cx, key, value).render());
+        let text =
+            |value: Option<f64>| value.map_or_else(|| t!(cx, "not set"), |value| limit(cx, key, value).to_html());
         (
             Tone::Plain,
             html! { code { (name(key)) } ": " (text(plan.present.get(key).copied())) " → " b { (text(*value)) } },
@@ -136,7 +137,7 @@ fn value_of(cx: &Context, fields: &Fields, key: &'static str) -> Result<(String,
 }
 
 /// The confirmation has only the limits that differ, so that it keeps a later change of another limit.
-async fn preview(cx: &Context, entity: &Entity, fields: &Fields, button: Markup) -> Result<Markup> {
+async fn preview(cx: &Context, entity: &Entity, fields: &Fields, button: Html) -> Result<Html> {
     cx.require_changes()?;
     let mut values = keys(entity).map(|key| value_of(cx, fields, key)).collect::<Result<Values>>()?;
     values.retain(|key, value| current(&cx.inspector().image(), entity, key) != *value);
@@ -198,7 +199,7 @@ async fn show_change(cx: Context, fields: Fields) -> Result<Response> {
     Ok(change_page(&cx, t!(cx, "Quotas: {entity}", entity = entity_text(&cx, &entity)), &ALTER_CONFIGS, error, content))
 }
 
-fn limits_form(cx: &Context, entity: &Entity, entered: Option<&Fields>, error: Option<&Error>) -> Markup {
+fn limits_form(cx: &Context, entity: &Entity, entered: Option<&Fields>, error: Option<&Error>) -> Html {
     let text = |key: &str| match entered {
         Some(fields) => fields.get(key).cloned(),
         None => current(&cx.inspector().image(), entity, key).map(|value| value.to_string()),
@@ -216,7 +217,7 @@ fn limits_form(cx: &Context, entity: &Entity, entered: Option<&Fields>, error: O
     }
 }
 
-fn label(cx: &Context, key: &str) -> Markup {
+fn label(cx: &Context, key: &str) -> Html {
     match key {
         "producer_byte_rate" => t!(cx, "Produced bytes per second"),
         "consumer_byte_rate" => t!(cx, "Consumed bytes per second"),

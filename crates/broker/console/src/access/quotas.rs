@@ -60,7 +60,7 @@ async fn show(cx: Context, query: ListQuery) -> Result<Response> {
     Ok(list_page(&cx, &urls::quotas(), ui::change(&cx, &ALTER_CONFIGS, create), content))
 }
 
-fn table(cx: &Context, all: &[Quotas]) -> Markup {
+fn table(cx: &Context, all: &[Quotas]) -> Html {
     let offers_changes = may_change(cx, &ALTER_CONFIGS);
     let labels = [t!(cx, "Applies to"), t!(cx, "Limits")].into_iter();
     let labels = labels.chain(offers_changes.then(|| html! { span.sr { (t!(cx, "Actions")) } }));
@@ -89,7 +89,7 @@ fn address(action: &str, entity: &Entity) -> Url {
     parameters(entity).fold(urls::quotas().join(action), |url, (key, value)| url.with(&key, value))
 }
 
-pub(super) fn kind_text(cx: &Context, kind: &str) -> Markup {
+pub(super) fn kind_text(cx: &Context, kind: &str) -> Html {
     match kind {
         "user" => t!(cx, "User"),
         "client-id" => t!(cx, "Client id"),
@@ -97,7 +97,7 @@ pub(super) fn kind_text(cx: &Context, kind: &str) -> Markup {
     }
 }
 
-pub(super) fn entity_text(cx: &Context, entity: &Entity) -> Markup {
+pub(super) fn entity_text(cx: &Context, entity: &Entity) -> Html {
     html! {
         @for (index, (kind, text)) in entity.iter().rev().enumerate() {
             @if index > 0 { ", " }

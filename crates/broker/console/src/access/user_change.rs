@@ -95,7 +95,7 @@ fn password_commands(cx: &Context, user: &str, credentials: &Credentials) -> Str
     Vec::from_iter(lines).join("\n")
 }
 
-fn node_warning(cx: &Context) -> Option<(Tone, Markup)> {
+fn node_warning(cx: &Context) -> Option<(Tone, Html)> {
     let text =
         t!(cx, "If brokers sign in to each other as this user, their new connections fail and replication can stop.");
     let is_ordinary = has_authorizer(cx) && is_super_user(cx, cx.name()) == Some(false);
@@ -226,7 +226,7 @@ async fn delete(cx: Context, UserDeletion { dry_run, fingerprint }: UserDeletion
     Ok(Outcome { applied: true, ..outcome })
 }
 
-fn password_form(cx: &Context, first: Markup, outcome: &Outcome, button: Markup, error: Option<&Error>) -> Markup {
+fn password_form(cx: &Context, first: Html, outcome: &Outcome, button: Html, error: Option<&Error>) -> Html {
     let fields = html! {
         (first)
         @for (label, field) in [(t!(cx, "Password"), "password"), (t!(cx, "Password again"), "repeated")] {
@@ -241,7 +241,7 @@ fn password_form(cx: &Context, first: Markup, outcome: &Outcome, button: Markup,
 
 fn creation_page(cx: &Context, user: &str, error: Option<&Error>) -> Response {
     let field = ui::input(t!(cx, "Name"), "name", user, error).attribute("autocomplete", "off").required();
-    let form = password_form(cx, field.render(), &creation_effects(cx, "NAME"), t!(cx, "Create user"), error);
+    let form = password_form(cx, field.to_html(), &creation_effects(cx, "NAME"), t!(cx, "Create user"), error);
     change_page(cx, t!(cx, "Create user"), &ALTER, error, form)
 }
 
@@ -258,7 +258,7 @@ async fn submit_creation(cx: Context, form: Form) -> Result<Response> {
     }
 }
 
-fn password_title(cx: &Context) -> Markup {
+fn password_title(cx: &Context) -> Html {
     t!(cx, "Change the password of {user}", user = name(cx.name()))
 }
 

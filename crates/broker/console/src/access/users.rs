@@ -65,7 +65,7 @@ async fn show(cx: Context, query: ListQuery) -> Result<Response> {
     Ok(list_page(&cx, &urls::users(), ui::change(&cx, &ALTER, create), content))
 }
 
-fn render(cx: &Context, query: &ListQuery, list: &UserList) -> Markup {
+fn render(cx: &Context, query: &ListQuery, list: &UserList) -> Html {
     let columns = [t!(cx, "User"), t!(cx, "Mechanisms"), html! { span.sr { (t!(cx, "Actions")) } }].map(Column::text);
     let table = ui::table("users", &columns, None, html! { @for user in &list.users { (row(cx, user)) } });
     html! {
@@ -80,7 +80,7 @@ fn render(cx: &Context, query: &ListQuery, list: &UserList) -> Markup {
     }
 }
 
-fn row(cx: &Context, user: &User) -> Markup {
+fn row(cx: &Context, user: &User) -> Html {
     html! {
         tr {
             th scope="row" { (name(&user.name)) @if user.super_user == Some(true) { " " small.tag { (t!(cx, "super user")) } } }

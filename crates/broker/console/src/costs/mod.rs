@@ -113,7 +113,7 @@ fn out_of_range(cx: &Context, OutOfRange { input, min, max, .. }: OutOfRange) ->
     Error::invalid(text).field(input)
 }
 
-fn form(cx: &Context, fields: &Fields, prices: &Prices, region: &str, error: Option<&Error>) -> Markup {
+fn form(cx: &Context, fields: &Fields, prices: &Prices, region: &str, error: Option<&Error>) -> Html {
     let number = |label, key| ui::input(label, key, fields.get(key).map_or("", String::as_str), error).numeric();
     let seoul = prices.market("seoul").map(|market| market.region);
     let label = |region: &str| html! { (region) @if seoul == Some(region) { " (" (t!(cx, "Seoul")) ")" } };
@@ -139,7 +139,7 @@ fn dollars(cx: &Context, amount: f64) -> String {
     format!("${}", cx.count(amount.round() as i128))
 }
 
-fn title(cx: &Context, estimate: &Estimate) -> Markup {
+fn title(cx: &Context, estimate: &Estimate) -> Html {
     let title = match estimate.choice {
         Choice::Cloud | Choice::CloudTiered | Choice::CloudOneZone => {
             tn!(cx, estimate.workload.zones, "Yeoul on AWS in {n} zone", "Yeoul on AWS in {n} zones")
@@ -151,7 +151,7 @@ fn title(cx: &Context, estimate: &Estimate) -> Markup {
     if estimate.workload.local_retention_hours.is_some() { t!(cx, "{choice} (tiered)", choice = title) } else { title }
 }
 
-fn resource(cx: &Context, resource: Resource) -> Markup {
+fn resource(cx: &Context, resource: Resource) -> Html {
     match resource {
         Resource::DiskWrites => t!(cx, "disk writes"),
         Resource::DiskSpace => t!(cx, "disk space"),
@@ -163,7 +163,7 @@ fn resource(cx: &Context, resource: Resource) -> Markup {
     }
 }
 
-fn estimates(cx: &Context, plan: &Plan) -> Markup {
+fn estimates(cx: &Context, plan: &Plan) -> Html {
     let columns = [
         Column::text(t!(cx, "Choice")),
         Column::text(t!(cx, "Brokers")),
@@ -208,7 +208,7 @@ fn estimates(cx: &Context, plan: &Plan) -> Markup {
     }
 }
 
-fn break_even(cx: &Context, it: &BreakEven) -> Option<Markup> {
+fn break_even(cx: &Context, it: &BreakEven) -> Option<Html> {
     let choice = title(cx, it.estimate);
     let against = title(cx, it.against);
     let rate = it.write?;
@@ -220,7 +220,7 @@ fn break_even(cx: &Context, it: &BreakEven) -> Option<Markup> {
     })
 }
 
-fn chart(cx: &Context, plan: &Plan) -> Markup {
+fn chart(cx: &Context, plan: &Plan) -> Html {
     let write = plan.workload.write;
     // The usual range is 0.1 to 1,000 MiB/s. It moves to include a higher rate.
     let first = (write.log10().ceil() as i32 - DECADES).max(-1);
@@ -252,7 +252,7 @@ fn chart(cx: &Context, plan: &Plan) -> Markup {
     }
 }
 
-fn sources(cx: &Context, plan: &Plan) -> Markup {
+fn sources(cx: &Context, plan: &Plan) -> Html {
     let Workload { write, read, retention_hours, replicas, zones, .. } = plan.workload;
     let tier =
         plan.workload.local_retention_hours.map(|hours| format!(" --local-retention {hours}h")).unwrap_or_default();

@@ -13,7 +13,7 @@ use crate::topics::message_card;
 const RECORD_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Returns the record that the recommended remedy skips, if the viewer can read it.
-pub(super) async fn failing_record(cx: &Context, advice: &Advice) -> Option<Markup> {
+pub(super) async fn failing_record(cx: &Context, advice: &Advice) -> Option<Html> {
     for step in &advice.steps {
         if let Some(Action::Skip(topic, partition, offset)) = &step.action {
             return tokio::time::timeout(RECORD_TIMEOUT, message_card(cx, topic, *partition, *offset)).await.ok()?;
@@ -22,7 +22,7 @@ pub(super) async fn failing_record(cx: &Context, advice: &Advice) -> Option<Mark
     None
 }
 
-pub(super) fn render(cx: &Context, view: &GroupDetails) -> Markup {
+pub(super) fn render(cx: &Context, view: &GroupDetails) -> Html {
     let advice = &view.advice;
     let say = |text| sentence(cx, &view.id, text);
     let tone = view.problem.as_ref().map_or(Tone::Plain, |problem| problem.severity().into());
@@ -50,7 +50,7 @@ pub(super) fn render(cx: &Context, view: &GroupDetails) -> Markup {
 }
 
 /// The recommended remedy has the `number` 0.
-fn remedy(cx: &Context, view: &GroupDetails, number: usize, steps: &[Step]) -> Markup {
+fn remedy(cx: &Context, view: &GroupDetails, number: usize, steps: &[Step]) -> Html {
     let record = if number == 0 { view.failing_record.as_ref() } else { None };
     let item = |index: usize| step(cx, &view.id, &steps[index], record, &format!("command-{number}-{index}"));
     match steps.len() {
@@ -60,7 +60,7 @@ fn remedy(cx: &Context, view: &GroupDetails, number: usize, steps: &[Step]) -> M
 }
 
 /// The `id` keeps an unfolded command open while the page updates itself.
-fn step(cx: &Context, group: &str, step: &Step, record: Option<&Markup>, id: &str) -> Markup {
+fn step(cx: &Context, group: &str, step: &Step, record: Option<&Html>, id: &str) -> Html {
     html! {
         (sentence(cx, group, &step.text))
         @if let (Some(Action::Skip(..)), Some(record)) = (&step.action, record) { (record) }
@@ -81,7 +81,7 @@ fn step(cx: &Context, group: &str, step: &Step, record: Option<&Markup>, id: &st
 }
 
 /// Returns the link to the preview of an action.
-fn button(cx: &Context, group: &str, action: &Action) -> Markup {
+fn button(cx: &Context, group: &str, action: &Action) -> Html {
     let (label, url, permission) = match action {
         Action::Skip(topic, partition, offset) => (
             t!(cx, "Skip with a copy"),
@@ -108,21 +108,21 @@ fn button(cx: &Context, group: &str, action: &Action) -> Markup {
 }
 
 /// Translates a sentence. `group` is the target of its links to a group.
-pub(crate) fn sentence(cx: &Locale, group: &str, sentence: &Sentence) -> Markup {
-    let values: Vec<(&str, Markup)> = sentence.values.iter().map(|(key, it)| (*key, value(cx, group, it))).collect();
-    let arguments: Vec<(&str, &dyn Render)> = values.iter().map(|(key, it)| (*key, it as &dyn Render)).collect();
+pub(crate) fn sentence(cx: &Locale, group: &str, sentence: &Sentence) -> Html {
+    let values: Vec<(&str, Html)> = sentence.values.iter().map(|(key, it)| (*key, value(cx, group, it))).collect();
+    let arguments: Vec<(&str, &dyn ToHtml)> = values.iter().map(|(key, it)| (*key, it as &dyn ToHtml)).collect();
     translate(cx.language, sentence.key, sentence.english, &arguments)
 }
 
-fn value(cx: &Locale, group: &str, value: &Value) -> Markup {
+fn value(cx: &Locale, group: &str, value: &Value) -> Html {
     match value {
         Value::Name(text) => name(text),
         Value::Topic(topic) => ui::topic_link(topic),
-        Value::Number(_) | Value::Count(_) | Value::Rate(_) | Value::Bytes(_) => value.to_string().render(),
-        Value::Duration(ms) => cx.duration(*ms).render(),
+        Value::Number(_) | Value::Count(_) | Value::Rate(_) | Value::Bytes(_) => value.to_string().to_html(),
+        Value::Duration(ms) => cx.duration(*ms).to_html(),
         Value::Time(ms, _) => cx.time(*ms, Precision::Minute),
-        Value::Share(fraction) => cx.percent(*fraction).render(),
-        Value::Link(page) => url(group, page).render(),
+        Value::Share(fraction) => cx.percent(*fraction).to_html(),
+        Value::Link(page) => url(group, page).to_html(),
     }
 }
 

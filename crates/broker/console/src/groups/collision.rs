@@ -6,7 +6,7 @@ use super::group::GroupDetails;
 use crate::prelude::*;
 
 /// Returns the evidence and both sides. Empty without a finding.
-pub(super) fn render(cx: &Context, view: &GroupDetails) -> Markup {
+pub(super) fn render(cx: &Context, view: &GroupDetails) -> Html {
     let Some(collision) = &view.collision else { return html! {} };
     let columns = [t!(cx, "Application"), t!(cx, "Client"), t!(cx, "Topics")].map(Column::text);
     html! {
@@ -19,7 +19,7 @@ pub(super) fn render(cx: &Context, view: &GroupDetails) -> Markup {
     }
 }
 
-fn row(cx: &Context, side: &Side) -> Markup {
+fn row(cx: &Context, side: &Side) -> Html {
     let details = [&side.client_id].into_iter().chain(&side.hosts).chain(&side.principal).chain(&side.library);
     html! {
         tr {
@@ -30,11 +30,11 @@ fn row(cx: &Context, side: &Side) -> Markup {
     }
 }
 
-fn list<'a>(texts: impl Iterator<Item = &'a String>) -> Markup {
+fn list<'a>(texts: impl Iterator<Item = &'a String>) -> Html {
     html! { @for (index, text) in texts.enumerate() { @if index > 0 { ", " } (name(text)) } }
 }
 
-fn evidence(cx: &Context, kind: CollisionKind) -> Markup {
+fn evidence(cx: &Context, kind: CollisionKind) -> Html {
     match kind {
         CollisionKind::RejectedJoin => {
             t!(cx, "The coordinator rejected a join for its protocol, its assignors or its topology.")

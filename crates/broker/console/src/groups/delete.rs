@@ -101,7 +101,7 @@ pub(super) async fn confirm(cx: Context, form: Confirmation) -> Result<Response>
     Ok(page(&cx, name(cx.name()), html! { p.note role="status" { (text) } }).respond(&cx))
 }
 
-fn page(cx: &Context, group: Markup, content: Markup) -> Page {
+fn page(cx: &Context, group: Html, content: Html) -> Page {
     let body = html! { h1 { (t!(cx, "Delete group {group}", group = group)) } (content) };
     Page::new(Section::Groups, t!(cx, "Delete group {group}", group = name(cx.name())), body)
 }
@@ -124,7 +124,7 @@ pub(super) fn render(cx: &Context, view: &GroupDeletion) -> Page {
     page(cx, ui::group_link(cx.name()), content)
 }
 
-fn effect_items(cx: &Context, view: &GroupDeletion) -> Markup {
+fn effect_items(cx: &Context, view: &GroupDeletion) -> Html {
     let topics = html! {
         @for (index, topic) in view.topics.iter().take(TOPICS_MAX).enumerate() { @if index > 0 { ", " } (ui::topic_link(topic)) }
         @if view.topics.len() > TOPICS_MAX { ", …" }
@@ -158,7 +158,7 @@ fn effect_items(cx: &Context, view: &GroupDeletion) -> Markup {
     }
 }
 
-fn confirmation(cx: &Context, view: &GroupDeletion) -> Markup {
+fn confirmation(cx: &Context, view: &GroupDeletion) -> Html {
     ui::obstacle(cx, &[(Operation::Delete, ResourceType::Group, cx.name())]).unwrap_or_else(|| {
         let url = urls::group(cx.name());
         let fields = html! {

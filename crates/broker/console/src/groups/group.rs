@@ -57,7 +57,7 @@ pub(super) struct GroupDetails {
     pub(super) advice: Advice,
     /// The record that the advice offers to skip.
     #[serde(skip)]
-    pub(super) failing_record: Option<Markup>,
+    pub(super) failing_record: Option<Html>,
     /// The number of members that have no partition, because there are more members than partitions.
     pub(super) idle_members: usize,
     /// The coordinator's finding that two applications use the group.
@@ -192,7 +192,7 @@ impl GroupDetails {
 }
 
 /// Returns the label that follows the name of a share group or a streams group.
-pub(super) fn type_label(cx: &Context, group_type: GroupType) -> Markup {
+pub(super) fn type_label(cx: &Context, group_type: GroupType) -> Html {
     match group_type {
         GroupType::Classic | GroupType::Consumer => html! {},
         GroupType::Share => html! { " " small { (t!(cx, "share group")) } },
@@ -225,10 +225,10 @@ pub(super) fn render(cx: &Context, view: &GroupDetails) -> Page {
     Page::new(Section::Groups, name(&view.id), body).live()
 }
 
-fn figures(cx: &Context, view: &GroupDetails) -> Markup {
+fn figures(cx: &Context, view: &GroupDetails) -> Html {
     let Progress { lag, last_hour_ms, forecast, messages_behind, consumed_per_second, produced_per_second } =
         view.progress;
-    let known = |text: Option<Markup>| text.unwrap_or_else(|| cx.unknown());
+    let known = |text: Option<Html>| text.unwrap_or_else(|| cx.unknown());
     let behind = match (messages_behind, lag) {
         (None, Lag::Unknown { reason }) => progress::reason(cx, reason),
         (None, _) => t!(cx, "number of messages unknown"),
@@ -249,7 +249,7 @@ fn figures(cx: &Context, view: &GroupDetails) -> Markup {
     }
 }
 
-fn chart(cx: &Context, view: &GroupDetails) -> Markup {
+fn chart(cx: &Context, view: &GroupDetails) -> Html {
     let [first, .., last] = &view.history[..] else {
         return html! { p.quiet { (t!(cx, "The chart appears when the broker has measured the lag twice.")) } };
     };
@@ -289,7 +289,7 @@ fn chart(cx: &Context, view: &GroupDetails) -> Markup {
     ui::chart(&chart, cx)
 }
 
-fn partitions(cx: &Context, view: &GroupDetails) -> Markup {
+fn partitions(cx: &Context, view: &GroupDetails) -> Html {
     let columns = [
         Column::text(t!(cx, "Partition")).sort("partition", Order::Ascending),
         Column::number(t!(cx, "Lag")).sort("lag", Order::Descending),
@@ -319,7 +319,7 @@ fn partitions(cx: &Context, view: &GroupDetails) -> Markup {
     }
 }
 
-fn partition_row(cx: &Context, row: &GroupPartitionRow, has_several_topics: bool) -> Markup {
+fn partition_row(cx: &Context, row: &GroupPartitionRow, has_several_topics: bool) -> Html {
     let read = &row.read;
     let id = if has_several_topics { format!("{}-{}", row.topic, read.partition) } else { read.partition.to_string() };
     // The next message is often the reason for a stalled partition.
@@ -347,7 +347,7 @@ fn partition_row(cx: &Context, row: &GroupPartitionRow, has_several_topics: bool
     }
 }
 
-fn members(cx: &Context, view: &GroupDetails) -> Markup {
+fn members(cx: &Context, view: &GroupDetails) -> Html {
     let Paging { to, total, .. } = view.members.paging;
     let all = urls::group(&view.id).join("members");
     html! {

@@ -134,7 +134,7 @@ impl GroupRow {
     }
 
     /// Returns the row with the cells that all lists share, followed by `more`.
-    pub(super) fn render(&self, cx: &Context, more: Markup) -> Markup {
+    pub(super) fn render(&self, cx: &Context, more: Html) -> Html {
         html! {
             tr id=(ui::row_id("group", &self.id)) {
                 th scope="row" { (ui::group_link(&self.id)) (type_label(cx, self.group_type)) }
@@ -213,7 +213,7 @@ pub(super) fn render(cx: &Context, view: &GroupList) -> Page {
     Page::new(Section::Groups, t!(cx, "Groups"), body).live()
 }
 
-fn tabs(cx: &Context, view: &GroupList) -> Markup {
+fn tabs(cx: &Context, view: &GroupList) -> Html {
     let tab = |show, word, label, count: usize| Tab {
         label,
         url: cx.here().without("from").with("show", word),
@@ -230,7 +230,7 @@ fn tabs(cx: &Context, view: &GroupList) -> Markup {
     ui::tabs(t!(cx, "Show"), tabs)
 }
 
-fn empty(cx: &Context, view: &GroupList) -> Markup {
+fn empty(cx: &Context, view: &GroupList) -> Html {
     html! {
         @if view.total == 0 && cx.inspector().permissions(cx.viewer()).is_restricted() {
             p { (t!(cx, "You see only the groups for which you have the permission `Describe`, and there is none. Ask an administrator for it.")) }
@@ -244,7 +244,7 @@ fn empty(cx: &Context, view: &GroupList) -> Markup {
     }
 }
 
-fn table(cx: &Context, view: &GroupList) -> Markup {
+fn table(cx: &Context, view: &GroupList) -> Html {
     let more = [
         Column::number(t!(cx, "Messages behind")).wide_only().sort("messages", Order::Descending),
         Column::number(t!(cx, "Members")).wide_only().sort("members", Order::Descending),

@@ -58,7 +58,7 @@ impl GroupMembers {
         GroupMembers { paging, members: members.into_values().collect(), has_several_topics: group.topics.len() > 1 }
     }
 
-    pub(super) fn table(&self, cx: &Context) -> Markup {
+    pub(super) fn table(&self, cx: &Context) -> Html {
         let columns = [
             Column::text(t!(cx, "Member")),
             Column::text(t!(cx, "Host")),
@@ -69,7 +69,7 @@ impl GroupMembers {
         ui::table("members", &columns, None, html! { @for member in &self.members { (self.row(cx, member)) } })
     }
 
-    fn row(&self, cx: &Context, AssignedMember { member, assignment }: &AssignedMember) -> Markup {
+    fn row(&self, cx: &Context, AssignedMember { member, assignment }: &AssignedMember) -> Html {
         html! {
             tr id=(ui::row_id("member", &member.member_id)) {
                 th scope="row" {

@@ -9,7 +9,7 @@ pub(super) const DASH: &str = "–";
 /// The number of ranges that [`partition_ranges`] shows.
 const RANGES_MAX: usize = 12;
 
-pub(crate) fn lag(cx: &Context, lag: Lag) -> Markup {
+pub(crate) fn lag(cx: &Context, lag: Lag) -> Html {
     match lag {
         Lag::Exact { ms } => html! { (cx.duration(ms)) },
         Lag::About { ms } => t!(cx, "about {duration}", duration = cx.duration(ms)),
@@ -17,7 +17,7 @@ pub(crate) fn lag(cx: &Context, lag: Lag) -> Markup {
     }
 }
 
-pub(super) fn reason(cx: &Context, reason: Reason) -> Markup {
+pub(super) fn reason(cx: &Context, reason: Reason) -> Html {
     match reason {
         Reason::NoCommittedOffset => t!(cx, "no committed offset"),
         Reason::UncommittedMessages => t!(cx, "no first commit"),
@@ -30,7 +30,7 @@ pub(super) fn reason(cx: &Context, reason: Reason) -> Markup {
     }
 }
 
-pub(crate) fn forecast(cx: &Context, forecast: Forecast) -> Markup {
+pub(crate) fn forecast(cx: &Context, forecast: Forecast) -> Html {
     match forecast {
         Forecast::KeepsUp => t!(cx, "keeps up"),
         Forecast::CatchesUp { in_ms } => t!(cx, "catches up in {duration}", duration = cx.duration(in_ms)),
@@ -50,31 +50,31 @@ pub(super) fn loss_tone(forecast: Forecast, problem: Option<&Problem>) -> Option
 }
 
 /// Returns a cell for a number. `is_wide_only` hides it on a phone.
-pub(super) fn number_cell(text: impl Render, tone: Tone, is_wide_only: bool) -> Markup {
+pub(super) fn number_cell(text: impl ToHtml, tone: Tone, is_wide_only: bool) -> Html {
     html! { td class=(tone.and(if is_wide_only { "n lo" } else { "n" })) { (text) } }
 }
 
 /// Returns a cell that a phone hides. Zero and unknown figures are grey.
-pub(super) fn detail_cell<T: Copy + Default + PartialEq>(value: Option<T>, format: impl Fn(T) -> String) -> Markup {
+pub(super) fn detail_cell<T: Copy + Default + PartialEq>(value: Option<T>, format: impl Fn(T) -> String) -> Html {
     let tone = if value.unwrap_or_default() == T::default() { Tone::Quiet } else { Tone::Plain };
     number_cell(value.map_or_else(|| DASH.to_owned(), format), tone, true)
 }
 
 /// Returns the cell Messages behind. Without a committed offset, there is nothing to count.
-pub(super) fn messages_cell(cx: &Locale, count: Option<u64>, lag: Lag) -> Markup {
+pub(super) fn messages_cell(cx: &Locale, count: Option<u64>, lag: Lag) -> Html {
     if count.is_none() && lag != (Lag::Unknown { reason: Reason::NoCommittedOffset }) {
         return number_cell(cx.unknown(), Tone::Quiet, true);
     }
     detail_cell(count, |count| cx.count(count))
 }
 
-pub(super) fn lag_cell(cx: &Context, value: Lag, loss: Option<Tone>) -> Markup {
+pub(super) fn lag_cell(cx: &Context, value: Lag, loss: Option<Tone>) -> Html {
     let usual = if value.ms() > Some(0) { Tone::Plain } else { Tone::Quiet };
     number_cell(lag(cx, value), loss.unwrap_or(usual), false)
 }
 
 /// Returns the cells Lag, Last hour and Forecast.
-pub(crate) fn cells(cx: &Context, progress: &diagnostics::Progress, problem: Option<&Problem>) -> Markup {
+pub(crate) fn cells(cx: &Context, progress: &diagnostics::Progress, problem: Option<&Problem>) -> Html {
     let loss = loss_tone(progress.forecast, problem);
     let is_calm = matches!(progress.forecast, Forecast::KeepsUp | Forecast::NoMembers);
     let text = match (progress.lag, progress.forecast) {

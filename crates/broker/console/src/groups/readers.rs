@@ -79,7 +79,7 @@ pub(super) fn render(cx: &Context, view: &TopicGroups) -> Page {
     topics::page(cx, &view.topic, TopicTab::Groups, body)
 }
 
-fn cells(cx: &Context, group: &TopicGroup) -> Markup {
+fn cells(cx: &Context, group: &TopicGroup) -> Html {
     html! {
         @match group.reads_from {
             Some(ReadSource::Tail) => td.lo { (t!(cx, "tail (memory)")) },

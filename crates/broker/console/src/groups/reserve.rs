@@ -109,8 +109,8 @@ pub(super) async fn confirm(cx: Context, form: Form) -> Result<Response> {
     Ok(page(&cx, html! { div.note role="status" { p { (text) } (release.render(&cx)) } }))
 }
 
-fn page(cx: &Context, content: Markup) -> Response {
-    let title = |group: Markup| t!(cx, "Reserve group {group}", group = group);
+fn page(cx: &Context, content: Html) -> Response {
+    let title = |group: Html| t!(cx, "Reserve group {group}", group = group);
     let body = html! { h1 { (title(ui::group_link(cx.name()))) } (content) };
     Page::new(Section::Groups, title(name(cx.name())), body).respond(cx)
 }

@@ -10,7 +10,7 @@ use crate::prelude::*;
 /// With more topics, the form has a text field instead of a list.
 const TOPIC_OPTIONS_MAX: usize = 500;
 
-fn page(cx: &Context, content: Markup) -> Page {
+fn page(cx: &Context, content: Html) -> Page {
     let body = html! { h1 { (t!(cx, "Reset offsets of {group}", group = ui::group_link(cx.name()))) } (content) };
     Page::new(Section::Groups, t!(cx, "Reset offsets of {group}", group = name(cx.name())), body)
 }
@@ -35,7 +35,7 @@ pub(super) fn done(cx: &Context, partitions: usize) -> Page {
     page(cx, html! { p.note role="status" { (text) } })
 }
 
-fn form(cx: &Context, view: &ResetPreview) -> Markup {
+fn form(cx: &Context, view: &ResetPreview) -> Html {
     let query = &view.query;
     let error = view.error.as_ref();
     let input =
@@ -65,7 +65,7 @@ fn form(cx: &Context, view: &ResetPreview) -> Markup {
     }
 }
 
-fn topic_list(cx: &Context, view: &ResetPreview) -> Markup {
+fn topic_list(cx: &Context, view: &ResetPreview) -> Html {
     let selected = view.query.topic.as_deref().unwrap_or_default();
     let is_all_previewed = view.query.to.is_some() && selected.is_empty();
     let all = (view.topics.len() > 1 || is_all_previewed).then(|| ("", t!(cx, "All topics")));
@@ -74,7 +74,7 @@ fn topic_list(cx: &Context, view: &ResetPreview) -> Markup {
     ui::select(t!(cx, "Topic"), "topic", selected, all.into_iter().chain(topics))
 }
 
-fn members_note(cx: &Context, view: &ResetPreview) -> Markup {
+fn members_note(cx: &Context, view: &ResetPreview) -> Html {
     let text = tn!(
         cx,
         view.members,
@@ -84,7 +84,7 @@ fn members_note(cx: &Context, view: &ResetPreview) -> Markup {
     html! { p.note { (text) } }
 }
 
-fn preview(cx: &Context, view: &ResetPreview, plan: &ResetPlan) -> Markup {
+fn preview(cx: &Context, view: &ResetPreview, plan: &ResetPlan) -> Html {
     html! {
         section data-preview {
             h2 { (t!(cx, "Preview")) }
@@ -105,7 +105,7 @@ fn topics(plan: &ResetPlan) -> impl Iterator<Item = &str> {
 }
 
 /// Names the partitions with an effect. `None` if there are none.
-fn affected(cx: &Context, plan: &ResetPlan, has_effect: fn(&OffsetEffect) -> bool) -> Option<Markup> {
+fn affected(cx: &Context, plan: &ResetPlan, has_effect: fn(&OffsetEffect) -> bool) -> Option<Html> {
     let numbers: Vec<i32> =
         plan.effects.partitions.iter().filter(|it| has_effect(it)).map(|it| it.change.partition).collect();
     let ranges = progress::partition_ranges(&numbers);
@@ -120,11 +120,11 @@ fn affected(cx: &Context, plan: &ResetPlan, has_effect: fn(&OffsetEffect) -> boo
     })
 }
 
-pub(super) fn metadata_warning(cx: &Context) -> Markup {
+pub(super) fn metadata_warning(cx: &Context) -> Html {
     html! { li.warning { (t!(cx, "This discards the metadata of a commit. A consumer that lists its finished messages there processes them again.")) } }
 }
 
-fn effects(cx: &Context, plan: &ResetPlan) -> Markup {
+fn effects(cx: &Context, plan: &ResetPlan) -> Html {
     let (skipped, repeated) = (plan.effects.skipped(), plan.effects.repeated());
     let is_unchanged = plan.effects.partitions.iter().all(|it| it.change.current_offset == Some(it.change.new_offset));
     html! {
@@ -149,7 +149,7 @@ fn effects(cx: &Context, plan: &ResetPlan) -> Markup {
     }
 }
 
-fn confirmation(cx: &Context, plan: &ResetPlan) -> Markup {
+fn confirmation(cx: &Context, plan: &ResetPlan) -> Html {
     let group = (Operation::Read, ResourceType::Group, cx.name());
     let topics = topics(plan).map(|topic| (Operation::Read, ResourceType::Topic, topic));
     let needed: Vec<_> = [group].into_iter().chain(topics).collect();
@@ -171,7 +171,7 @@ fn confirmation(cx: &Context, plan: &ResetPlan) -> Markup {
     })
 }
 
-fn table(cx: &Context, plan: &ResetPlan, from: Option<usize>) -> Markup {
+fn table(cx: &Context, plan: &ResetPlan, from: Option<usize>) -> Html {
     let columns = [
         Column::text(t!(cx, "Partition")),
         Column::number(t!(cx, "Current offset")).wide_only(),
@@ -195,7 +195,7 @@ fn table(cx: &Context, plan: &ResetPlan, from: Option<usize>) -> Markup {
     html! { (ui::table("offsets", &columns, None, rows)) (ui::pages(cx, &paging)) }
 }
 
-fn effect_cell(cx: &Context, effect: &OffsetEffect) -> Markup {
+fn effect_cell(cx: &Context, effect: &OffsetEffect) -> Html {
     let (text, tone) = if effect.skipped > 0 {
         (t!(cx, "skips {count}", count = cx.amount(effect.count(effect.skipped))), Tone::Critical)
     } else if effect.repeated > 0 {

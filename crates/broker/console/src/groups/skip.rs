@@ -104,7 +104,7 @@ fn failed(cx: &Context, failure: Failure) -> Error {
     })
 }
 
-fn copy_effect(cx: &Context, target: &str, copy: &Result<Plan>) -> Markup {
+fn copy_effect(cx: &Context, target: &str, copy: &Result<Plan>) -> Html {
     html! {
         @match copy {
             Ok(plan) => {
@@ -182,7 +182,7 @@ pub(super) async fn preview(cx: Context, message: Message) -> Result<Response> {
 pub(super) async fn confirm(cx: Context, message: Message) -> Result<Response> {
     cx.require(Operation::Read, ResourceType::Group, cx.name())?;
     cx.require(Operation::Read, ResourceType::Topic, &message.topic)?;
-    let after = |text: Markup, error: Error| Error { message: html! { (text) " " (error.message) }, ..error };
+    let after = |text: Html, error: Error| Error { message: html! { (text) " " (error.message) }, ..error };
     let unchanged = |error| after(t!(cx, "Nothing was skipped."), error);
 
     let target = skipped_topic(&message.topic);
@@ -210,8 +210,8 @@ pub(super) async fn confirm(cx: Context, message: Message) -> Result<Response> {
     Ok(page(&cx, html! { p.note role="status" { (text) } }))
 }
 
-fn page(cx: &Context, content: Markup) -> Response {
-    let title = |group: Markup| t!(cx, "Skip a message of {group}", group = group);
+fn page(cx: &Context, content: Html) -> Response {
+    let title = |group: Html| t!(cx, "Skip a message of {group}", group = group);
     let body = html! { h1 { (title(ui::group_link(cx.name()))) } (content) };
     Page::new(Section::Groups, title(name(cx.name())), body).respond(cx)
 }

@@ -45,7 +45,7 @@ pub(super) async fn submit(cx: Context, input: Form) -> Result<Response> {
     if url.query().len() <= ADDRESS_BYTES_MAX { Ok(redirect(url)) } else { show(cx, input).await }
 }
 
-fn page(cx: &Context, body: Markup) -> Page {
+fn page(cx: &Context, body: Html) -> Page {
     Page::new(Section::Sql, t!(cx, "SQL"), html! { h1 { (t!(cx, "SQL")) } (body) })
 }
 
@@ -73,7 +73,7 @@ pub(super) async fn show(cx: Context, Form { q: text, run, newest, .. }: Form) -
     Ok(page(&cx, body).status(error.map_or(StatusCode::OK, |error| error.status)).respond(&cx))
 }
 
-fn introduction(cx: &Context) -> Markup {
+fn introduction(cx: &Context) -> Html {
     let topics = cx.loaded_sample().into_iter().flat_map(|sample| sample.topics.iter()).map(|topic| &*topic.name);
     let readable = topics.filter(|topic| !is_internal(topic) && cx.allows(Operation::Read, ResourceType::Topic, topic));
     html! {
@@ -85,7 +85,7 @@ fn introduction(cx: &Context) -> Markup {
     }
 }
 
-fn form(cx: &Context, text: &str, error: Option<&Error>) -> Markup {
+fn form(cx: &Context, text: &str, error: Option<&Error>) -> Html {
     let is_invalid = error.is_some_and(|error| error.field == Some("q")).then_some("true");
     let is_too_large = error.is_some_and(|error| error.field == Some("newest"));
     // A parser of HTML drops the first line break of a `<textarea>`.
@@ -101,7 +101,7 @@ fn form(cx: &Context, text: &str, error: Option<&Error>) -> Markup {
     ui::post_form(cx, &urls::sql(), "fields tall", fields)
 }
 
-fn result(cx: &Context, text: &str, newest: Option<bool>, answer: &Answer) -> Markup {
+fn result(cx: &Context, text: &str, newest: Option<bool>, answer: &Answer) -> Html {
     let shown = answer.tables.iter().map(|table| &table.shown);
     let messages =
         tn!(cx, answer.tables.iter().map(|table| table.messages).sum::<usize>(), "{n} message", "{n} messages");
@@ -145,7 +145,7 @@ fn result(cx: &Context, text: &str, newest: Option<bool>, answer: &Answer) -> Ma
     }
 }
 
-fn incomplete(cx: &Context, text: &str, table: &Table) -> Markup {
+fn incomplete(cx: &Context, text: &str, table: &Table) -> Html {
     let topic = name(&table.topic);
     let count = cx.count(table.messages);
     html! {
@@ -156,7 +156,7 @@ fn incomplete(cx: &Context, text: &str, table: &Table) -> Markup {
     }
 }
 
-fn oversized(cx: &Context, table: &Table) -> Markup {
+fn oversized(cx: &Context, table: &Table) -> Html {
     let topic = name(&table.topic);
     let count = cx.count(table.oversized);
     let size = cx.bytes(MESSAGE_BYTES_MAX);
@@ -167,7 +167,7 @@ fn oversized(cx: &Context, table: &Table) -> Markup {
     }
 }
 
-fn keyless(cx: &Context, table: &Table) -> Markup {
+fn keyless(cx: &Context, table: &Table) -> Html {
     let text = tn!(
         cx,
         table.keyless,
@@ -178,7 +178,7 @@ fn keyless(cx: &Context, table: &Table) -> Markup {
     html! { div.note.warning { p { (text) } } }
 }
 
-fn table(answer: &Answer) -> Markup {
+fn table(answer: &Answer) -> Html {
     let classes: Vec<_> = answer.columns.iter().map(|column| is_number(column).then_some("n")).collect();
     html! {
         table {
@@ -203,7 +203,7 @@ fn is_number(column: &ResultColumn) -> bool {
     !column.r#type.ends_with(']') && NUMBER_TYPES.iter().any(|number| base.ends_with(number))
 }
 
-fn columns(cx: &Context, table: &Table) -> Markup {
+fn columns(cx: &Context, table: &Table) -> Html {
     html! {
         section {
             h2 { (t!(cx, "Columns of {topic}", topic = ui::topic_link(&table.topic))) }

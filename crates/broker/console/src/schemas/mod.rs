@@ -18,7 +18,7 @@ pub(crate) fn routes(routes: &mut Routes) {
 }
 
 /// Explains [`Decoding::undecoded`].
-pub(crate) fn undecoded_note(cx: &Context, topic: &str, reason: Option<&str>) -> Markup {
+pub(crate) fn undecoded_note(cx: &Context, topic: &str, reason: Option<&str>) -> Html {
     html! {
         @if let Some(reason) = reason {
             p.note {
@@ -30,14 +30,14 @@ pub(crate) fn undecoded_note(cx: &Context, topic: &str, reason: Option<&str>) ->
 }
 
 /// Says how the console gets the schemas of another registry.
-pub(crate) fn registry_hint(cx: &Context) -> Markup {
+pub(crate) fn registry_hint(cx: &Context) -> Html {
     t!(
         cx,
         "If another registry has the schemas, start the broker with `--schema-registry URL`, or set `yeoul.console.registry.url`."
     )
 }
 
-fn format_name(format: &str) -> Markup {
+fn format_name(format: &str) -> Html {
     name(match format {
         "AVRO" => "Avro",
         "PROTOBUF" => "Protobuf",

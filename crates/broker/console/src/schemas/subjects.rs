@@ -97,7 +97,7 @@ fn tab(cx: &Context, view: &TopicSubjects) -> Page {
     still_page(cx, &view.topic, TopicTab::Schemas, table(cx, &view.list))
 }
 
-fn table(cx: &Context, list: &SubjectList) -> Markup {
+fn table(cx: &Context, list: &SubjectList) -> Html {
     let columns = [
         Column::text(t!(cx, "Subject")),
         Column::text(t!(cx, "Format")),

@@ -209,14 +209,14 @@ fn subject_page(cx: &Context, view: &SubjectVersion) -> Page {
     Page::new(Section::Schemas, name(&view.subject), body)
 }
 
-fn label(cx: &Context, view: &SubjectVersion, version: i32) -> Markup {
+fn label(cx: &Context, view: &SubjectVersion, version: i32) -> Html {
     match view.deleted_versions.binary_search(&version) {
         Ok(_) => t!(cx, "Version {number} (deleted)", number = version),
         Err(_) => t!(cx, "Version {number}", number = version),
     }
 }
 
-fn form(cx: &Context, view: &SubjectVersion) -> Markup {
+fn form(cx: &Context, view: &SubjectVersion) -> Html {
     let options = |chosen: Option<i32>| {
         html! {
             @for number in view.versions.iter().rev() { option value=(number) selected[chosen == Some(*number)] { (label(cx, view, *number)) } }
@@ -232,7 +232,7 @@ fn form(cx: &Context, view: &SubjectVersion) -> Markup {
     }
 }
 
-fn difference(cx: &Context, all: &[Lines]) -> Markup {
+fn difference(cx: &Context, all: &[Lines]) -> Html {
     if all.iter().all(|lines| lines.change == Change::Same) {
         return html! { p { (t!(cx, "Both versions have the same text.")) } };
     }
@@ -247,7 +247,7 @@ fn difference(cx: &Context, all: &[Lines]) -> Markup {
     }
 }
 
-fn unchanged(cx: &Context, text: &str) -> Markup {
+fn unchanged(cx: &Context, text: &str) -> Html {
     let hidden = Some(text.lines().count().saturating_sub(2 * CONTEXT_LINES)).filter(|hidden| *hidden > 1);
     html! {
         span { (signed("  ", text.lines().take(CONTEXT_LINES))) }
@@ -256,11 +256,11 @@ fn unchanged(cx: &Context, text: &str) -> Markup {
     }
 }
 
-fn signed<'a>(sign: &str, lines: impl Iterator<Item = &'a str>) -> Markup {
+fn signed<'a>(sign: &str, lines: impl Iterator<Item = &'a str>) -> Html {
     html! { @for line in lines { (sign) (visible(line)) "\n" } }
 }
 
-fn content(cx: &Context, text: &Text, shown: &str) -> Markup {
+fn content(cx: &Context, text: &Text, shown: &str) -> Html {
     html! {
         (ui::code(cx, shown.replace("\r\n", "\n").trim_end()))
         @if let Some(references) = text.references.as_ref().filter(|references| !references.is_empty()) {
@@ -270,7 +270,7 @@ fn content(cx: &Context, text: &Text, shown: &str) -> Markup {
     }
 }
 
-fn link(cx: &Context, Use { subject, version }: &Use) -> Markup {
+fn link(cx: &Context, Use { subject, version }: &Use) -> Html {
     let url = urls::subject(subject).with("version", version);
     t!(cx, "[{subject}, version {number}](url)", subject = name(subject), number = version, url = url)
 }

@@ -104,9 +104,9 @@ pub(crate) async fn until_published(cx: &Context, has_change: impl Fn(&metadata:
 }
 
 /// Names the wrong field, and translates the frequent reasons.
-fn explain(cx: &Context, error: Error, outcome: &Markup, replicas: Option<i16>) -> Error {
+fn explain(cx: &Context, error: Error, outcome: &Html, replicas: Option<i16>) -> Error {
     let brokers = active_brokers(cx);
-    let because = |error, reason: Markup| Error { message: html! { b { (outcome) } " " (reason) }, ..error };
+    let because = |error, reason: Html| Error { message: html! { b { (outcome) } " " (reason) }, ..error };
     match (error.kafka_error, replicas.and_then(|replicas| usize::try_from(replicas).ok())) {
         (Some(ErrorCode::InvalidReplicationFactor), Some(replicas)) if replicas > brokers => {
             let reason = tn!(
@@ -141,7 +141,7 @@ fn may_create(cx: &Context) -> bool {
 }
 
 /// Returns the button that opens the form, or the reason why the reader cannot create topics.
-pub(super) fn button(cx: &Context) -> Markup {
+pub(super) fn button(cx: &Context) -> Html {
     let needed = (!may_create(cx)).then_some((Operation::Create, ResourceType::Cluster, CLUSTER_NAME));
     ui::change(cx, needed.as_slice(), html! { a.button href=(urls::new_topic()) { (t!(cx, "Create topic")) } })
 }

@@ -119,7 +119,7 @@ async fn render(cx: &Context, typed: &str, error: Option<&Error>) -> Result<Resp
     Ok(page.status(error.map_or(StatusCode::OK, |error| error.status)).respond(cx))
 }
 
-fn confirmation(cx: &Context, deletion: &TopicDeletion, typed: &str, error: Option<&Error>) -> Markup {
+fn confirmation(cx: &Context, deletion: &TopicDeletion, typed: &str, error: Option<&Error>) -> Html {
     let plan = &deletion.plan;
     let size = match deletion.size_bytes {
         Some(size) => tn!(
@@ -172,6 +172,6 @@ fn confirmation(cx: &Context, deletion: &TopicDeletion, typed: &str, error: Opti
     }
 }
 
-fn links(groups: &[String]) -> Markup {
+fn links(groups: &[String]) -> Html {
     html! { @for (index, group) in groups.iter().enumerate() { @if index > 0 { ", " } (ui::group_link(group)) } }
 }

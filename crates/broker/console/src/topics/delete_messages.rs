@@ -180,7 +180,7 @@ async fn render(cx: &Context, query: Query, mut error: Option<Error>) -> Result<
     Ok(page.status(error.map_or(StatusCode::OK, |error| error.status)).respond(cx))
 }
 
-fn choice(cx: &Context, query: &Query, error: Option<&Error>) -> Markup {
+fn choice(cx: &Context, query: &Query, error: Option<&Error>) -> Html {
     let time = t!(cx, "Time ({zone})", zone = cx.zone());
     let options = [("now", t!(cx, "Now")), ("time", time.clone()), ("offset", t!(cx, "Offset"))];
     let selected = options[query.before() as usize].0;
@@ -199,7 +199,7 @@ fn choice(cx: &Context, query: &Query, error: Option<&Error>) -> Markup {
     }
 }
 
-fn confirmation(cx: &Context, deletion: &MessageDeletion) -> Markup {
+fn confirmation(cx: &Context, deletion: &MessageDeletion) -> Html {
     let plan = &deletion.plan;
     let effects = html! {
         (effects(cx, &plan.loss))

@@ -248,7 +248,7 @@ fn confirmation(
     plan: &ErasurePlan,
     reason: &str,
     error: Option<&Error>,
-) -> Markup {
+) -> Html {
     let topic = urls::topic(cx.name());
     let count = 1 + plan.erased_copies.values().sum::<usize>();
     let button = if plan.with_older_values {
@@ -277,7 +277,7 @@ fn confirmation(
     }
 }
 
-fn effects(cx: &Context, plan: &ErasurePlan) -> Markup {
+fn effects(cx: &Context, plan: &ErasurePlan) -> Html {
     let listed = |offsets: &[i64]| erasure::names(offsets.iter().map(i64::to_string));
     html! {
         li { b { (t!(cx, "Erases this message from all brokers and from the topic's table.")) } " " (t!(cx, "You cannot undo this.")) }

@@ -83,7 +83,7 @@ fn not_added(cx: &Context, failure: admin::topics::Failure) -> Error {
     failed(cx, t!(cx, "No partitions were added."), failure)
 }
 
-fn compaction_warning(cx: &Context) -> Option<Markup> {
+fn compaction_warning(cx: &Context) -> Option<Html> {
     let text = t!(
         cx,
         "A key that moves keeps its old value in the old partition. The topic therefore keeps the tombstone of such a key."
@@ -140,7 +140,7 @@ fn command(cx: &Context, plan: &Plan) -> Command {
 }
 
 /// Returns the link to the form, or the reason why the reader cannot add partitions.
-pub(super) fn button(cx: &Context, topic: &str) -> Markup {
+pub(super) fn button(cx: &Context, topic: &str) -> Html {
     let link = html! { a.button href=(urls::topic(topic).join(PATH)) { (t!(cx, "Add partitions")) } };
     ui::change(cx, &[(Operation::Alter, ResourceType::Topic, topic)], link)
 }
@@ -204,7 +204,7 @@ async fn render(cx: &Context, mut form: Query, error: Option<Error>) -> Result<R
         .respond(cx))
 }
 
-fn confirmation(cx: &Context, growth: &TopicGrowth) -> Markup {
+fn confirmation(cx: &Context, growth: &TopicGrowth) -> Html {
     let plan = &growth.plan;
     let effects = html! {
         li {

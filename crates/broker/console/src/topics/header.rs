@@ -200,12 +200,12 @@ pub(crate) enum TopicTab {
 }
 
 /// Returns the page of a tab, which updates itself.
-pub(crate) fn page(cx: &Context, header: &Header, tab: TopicTab, body: Markup) -> Page {
+pub(crate) fn page(cx: &Context, header: &Header, tab: TopicTab, body: Html) -> Page {
     still_page(cx, header, tab, body).live()
 }
 
 /// Returns the page of a tab, without updates.
-pub(crate) fn still_page(cx: &Context, header: &Header, current: TopicTab, body: Markup) -> Page {
+pub(crate) fn still_page(cx: &Context, header: &Header, current: TopicTab, body: Html) -> Page {
     let url = || urls::topic(&header.name);
     let tabs = [
         (TopicTab::Messages, t!(cx, "Messages"), url()),
@@ -241,7 +241,7 @@ pub(crate) fn still_page(cx: &Context, header: &Header, current: TopicTab, body:
     Page::new(Section::Topics, name(&header.name), content)
 }
 
-fn facts(cx: &Context, header: &Header) -> Vec<Markup> {
+fn facts(cx: &Context, header: &Header) -> Vec<Html> {
     let rate = header.traffic.map(|traffic| traffic.messages_per_second).filter(|rate| *rate >= 1.0);
     let is_complete = header.health.is_some_and(|health| health.unreported == 0);
     // In a compacted topic, the number of offsets says little about the number of messages.
@@ -276,7 +276,7 @@ fn facts(cx: &Context, header: &Header) -> Vec<Markup> {
         .collect()
 }
 
-fn health_text(cx: &Context, header: &Header) -> Markup {
+fn health_text(cx: &Context, header: &Header) -> Html {
     let all = header.partitions;
     match header.health {
         Some(Health { without_leader: count @ 1.., .. }) => html! {
@@ -295,7 +295,7 @@ fn health_text(cx: &Context, header: &Header) -> Markup {
 }
 
 /// Lists the limits of a topic: `7 days`, `compacted`, `no limit`.
-pub(super) fn retention_text(cx: &Context, topic: &str, retention: Retention) -> Markup {
+pub(super) fn retention_text(cx: &Context, topic: &str, retention: Retention) -> Html {
     let compaction = || if keeps_history(cx, topic) { t!(cx, "whole history") } else { t!(cx, "compacted") };
     let limits = [
         retention.ms.map(|ms| html! { (cx.duration(ms)) }),

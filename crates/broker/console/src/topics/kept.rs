@@ -32,7 +32,7 @@ pub(super) fn gather(cx: &Context, part: &str) -> Vec<KeptCopy> {
     shown.collect()
 }
 
-pub(super) fn section(cx: &Context, copies: &[KeptCopy]) -> Markup {
+pub(super) fn section(cx: &Context, copies: &[KeptCopy]) -> Html {
     html! {
         @if !copies.is_empty() {
             section #kept {

@@ -49,7 +49,7 @@ pub(super) fn unavailable(failures: &Failures) -> Vec<Unavailable> {
 }
 
 /// Says for each reason which partitions are missing.
-pub(super) fn reasons(cx: &Context, unavailable: &[Unavailable]) -> Markup {
+pub(super) fn reasons(cx: &Context, unavailable: &[Unavailable]) -> Html {
     let reason = |missing: &Unavailable| {
         let mut list: Vec<String> = missing.partitions.iter().take(LISTED_MAX).map(i32::to_string).collect();
         if missing.partitions.len() > LISTED_MAX {
@@ -91,7 +91,7 @@ pub(super) fn error_of(code: i16) -> Option<ErrorCode> {
 }
 
 /// Turns the error in a response into an error whose text starts with the `outcome`.
-pub(crate) fn check(outcome: &Markup, code: i16, message: Option<&str>) -> Result<()> {
+pub(crate) fn check(outcome: &Html, code: i16, message: Option<&str>) -> Result<()> {
     let Some(error) = error_of(code) else { return Ok(()) };
     let reason = message.filter(|message| !message.is_empty()).unwrap_or(error.message()).trim_end_matches('.');
     Err(Error::kafka(error, html! { b { (outcome) } " " span lang="en" { (visible(reason)) "." } }))

@@ -212,8 +212,8 @@ fn key(show: Show) -> &'static str {
     }
 }
 
-fn tabs(cx: &Context, list: &TopicList) -> Markup {
-    let tab = |(show, label, count): (Show, Markup, usize)| {
+fn tabs(cx: &Context, list: &TopicList) -> Html {
+    let tab = |(show, label, count): (Show, Html, usize)| {
         let url = cx.here().without("from").without("show");
         let url = if show == Show::All { url } else { url.with("show", key(show)) };
         Tab { label, url, count: Some(cx.count(count)), is_current: show == list.show }
@@ -228,7 +228,7 @@ fn tabs(cx: &Context, list: &TopicList) -> Markup {
     ui::tabs(t!(cx, "Show"), tabs.map(tab))
 }
 
-fn empty_text(cx: &Context, list: &TopicList) -> Markup {
+fn empty_text(cx: &Context, list: &TopicList) -> Html {
     match &list.q {
         Some(part) if list.show == Show::All => {
             t!(cx, "No topic name contains “{text}”. [Show all topics](url)", text = name(part), url = urls::topics())
@@ -239,12 +239,12 @@ fn empty_text(cx: &Context, list: &TopicList) -> Markup {
 }
 
 /// Returns a right-aligned cell. A figure that is unknown or 0 is grey.
-pub(super) fn number_cell(cx: &Context, classes: &str, figure: Option<f64>, text: impl Fn(f64) -> String) -> Markup {
+pub(super) fn number_cell(cx: &Context, classes: &str, figure: Option<f64>, text: impl Fn(f64) -> String) -> Html {
     let tone = if figure.is_some_and(|figure| figure != 0.0) { Tone::Plain } else { Tone::Quiet };
     html! { td class=(tone.and(classes)) { @if let Some(figure) = figure { (text(figure)) } @else { (cx.unknown()) } } }
 }
 
-fn row(cx: &Context, row: &TopicRow) -> Markup {
+fn row(cx: &Context, row: &TopicRow) -> Html {
     let topic = &row.topic;
     html! {
         tr id=(ui::row_id("topic", &topic.name)) {
@@ -259,7 +259,7 @@ fn row(cx: &Context, row: &TopicRow) -> Markup {
     }
 }
 
-fn problem(cx: &Context, topic: &Header) -> Markup {
+fn problem(cx: &Context, topic: &Header) -> Html {
     let health = topic.health.unwrap_or_default();
     let mut readers = cx.loaded_sample().into_iter().flat_map(|sample| sample.readers(&topic.name));
     let has_lost = readers.any(|(_, read)| matches!(read.progress.forecast, Forecast::LostMessages { .. }));
@@ -272,7 +272,7 @@ fn problem(cx: &Context, topic: &Header) -> Markup {
     }
 }
 
-fn lag_cell(cx: &Context, largest: Option<&LargestLag>) -> Markup {
+fn lag_cell(cx: &Context, largest: Option<&LargestLag>) -> Html {
     let Some(LargestLag { group, lag }) = largest else { return html! { td.quiet { (t!(cx, "no groups")) } } };
     let text = match *lag {
         Lag::Exact { ms: 0 } => return html! { td.quiet { (cx.duration(0)) } },

@@ -9,12 +9,12 @@ use super::leaders::{reasons, unanswered};
 use crate::prelude::*;
 
 /// Returns `898 messages` or `up to 898 messages`.
-pub(super) fn amount(cx: &Context, count: Count) -> Markup {
+pub(super) fn amount(cx: &Context, count: Count) -> Html {
     tn!(cx, amount: count, "{n} message", "{n} messages")
 }
 
 /// Returns the items for a list of effects.
-pub(super) fn effects(cx: &Context, loss: &Loss) -> Markup {
+pub(super) fn effects(cx: &Context, loss: &Loss) -> Html {
     let Count { messages, is_exact } = loss.count;
     let (count, total) = (cx.count(messages), cx.count(loss.total_messages));
     let deleted = match (is_exact, loss.is_total_exact) {
@@ -48,7 +48,7 @@ pub(super) fn effects(cx: &Context, loss: &Loss) -> Markup {
     }
 }
 
-fn doubt_text(cx: &Context, doubt: Doubt) -> Markup {
+fn doubt_text(cx: &Context, doubt: Doubt) -> Html {
     match doubt {
         Doubt::Unlisted => {
             t!(cx, "You may not see all groups. That needs `Describe` on the cluster and on `__consumer_offsets`.")
@@ -60,7 +60,7 @@ fn doubt_text(cx: &Context, doubt: Doubt) -> Markup {
 }
 
 /// Returns the list of effects with the equal command.
-pub(super) fn preview(cx: &Context, effects: Markup, command: Option<&str>) -> Markup {
+pub(super) fn preview(cx: &Context, effects: Html, command: Option<&str>) -> Html {
     html! {
         ul.effects { (effects) }
         @if let Some(command) = command { (ui::terminal(cx, command)) }
@@ -68,7 +68,7 @@ pub(super) fn preview(cx: &Context, effects: Markup, command: Option<&str>) -> M
 }
 
 /// Returns the form that confirms a plan. Its address keeps the user's choice for the page of an error.
-pub(super) fn confirm(cx: &Context, plan: &impl Serialize, controls: Markup) -> Markup {
+pub(super) fn confirm(cx: &Context, plan: &impl Serialize, controls: Html) -> Html {
     let fields = html! {
         input type="hidden" name="plan" value=(serde_json::to_string(plan).unwrap_or_default());
         (controls) " " a href=(urls::topic(cx.name()).join("settings")) { (t!(cx, "Cancel")) }
@@ -92,7 +92,7 @@ impl Confirmation {
 }
 
 /// Translates a failure. The text of a rejected request starts with the `outcome`.
-pub(super) fn failed(cx: &Context, outcome: Markup, failure: Failure) -> Error {
+pub(super) fn failed(cx: &Context, outcome: Html, failure: Failure) -> Error {
     let refusal = match failure {
         Failure::Refused(refusal) => refusal,
         Failure::Request(error) => {
@@ -107,7 +107,7 @@ pub(super) fn failed(cx: &Context, outcome: Markup, failure: Failure) -> Error {
         }
     };
 
-    let because = |reason: Markup| html! { b { (outcome) } " " (reason) };
+    let because = |reason: Html| html! { b { (outcome) } " " (reason) };
     let policy = |reason| Error::kafka(ErrorCode::PolicyViolation, reason);
     match refusal {
         Refusal::Recreated | Refusal::Changed => {

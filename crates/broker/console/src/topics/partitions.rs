@@ -94,7 +94,7 @@ async fn show(cx: Context, query: Query) -> Result<Response> {
     Ok(page.respond(&cx))
 }
 
-fn body(cx: &Context, list: &PartitionList, typed: &str, error: Option<&Error>) -> Markup {
+fn body(cx: &Context, list: &PartitionList, typed: &str, error: Option<&Error>) -> Html {
     let columns = [
         Column::text(t!(cx, "Partition")).sort("partition", Order::Ascending),
         Column::number(t!(cx, "Messages/s")).sort("rate", Order::Descending),
@@ -132,7 +132,7 @@ fn body(cx: &Context, list: &PartitionList, typed: &str, error: Option<&Error>) 
     }
 }
 
-fn row(cx: &Context, list: &PartitionList, partition: &Partition) -> Markup {
+fn row(cx: &Context, list: &PartitionList, partition: &Partition) -> Html {
     let number = partition.partition;
     let is_hot = list.hot_partition.is_some_and(|hot| hot.partition == number);
     let rate = partition.traffic.map(|traffic| traffic.messages_per_second);

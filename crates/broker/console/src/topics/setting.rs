@@ -249,7 +249,7 @@ async fn editor(
     setting: &Setting,
     query: &Query,
     error: Option<Error>,
-) -> (Markup, StatusCode) {
+) -> (Html, StatusCode) {
     let value = if query.reset.is_none() { query.value(is_integer(setting)) } else { None };
     let is_requested = value.is_some() || query.reset.is_some();
     let outcome = if is_requested { Some(plan(cx, setting, value.as_deref()).await) } else { None };
@@ -272,7 +272,7 @@ async fn editor(
     (content, error.map_or(StatusCode::OK, |error| error.status))
 }
 
-fn fields(cx: &Context, setting: &Setting, value: &str, query: &Query, error: Option<&Error>) -> Markup {
+fn fields(cx: &Context, setting: &Setting, value: &str, query: &Query, error: Option<&Error>) -> Html {
     if setting.kind == Kind::Boolean {
         return ui::select(
             t!(cx, "Value"),
@@ -296,7 +296,7 @@ fn fields(cx: &Context, setting: &Setting, value: &str, query: &Query, error: Op
     }
 }
 
-fn confirmation(cx: &Context, setting: &Setting, plan: &Plan, is_reset: bool) -> Markup {
+fn confirmation(cx: &Context, setting: &Setting, plan: &Plan, is_reset: bool) -> Html {
     let [from, to] = [&plan.from, &plan.to].map(|values| value_text(cx, setting.name, value_in(values, setting)));
     let deleted = plan.loss.as_ref().filter(|loss| loss.count.messages > 0);
     let effects = html! {
@@ -337,7 +337,7 @@ fn confirmation(cx: &Context, setting: &Setting, plan: &Plan, is_reset: bool) ->
     }
 }
 
-fn lasting_text(cx: &Context, loss: LastingLoss) -> Markup {
+fn lasting_text(cx: &Context, loss: LastingLoss) -> Html {
     match loss {
         LastingLoss::Lookups => {
             t!(

@@ -110,7 +110,7 @@ async fn show(cx: Context, query: Query) -> Result<Response> {
     Ok(page(&cx, &topic, TopicTab::Settings, body).respond(&cx))
 }
 
-fn table(cx: &Context, topic: &Header, mut settings: Vec<TopicSetting>, shows_all: bool) -> Markup {
+fn table(cx: &Context, topic: &Header, mut settings: Vec<TopicSetting>, shows_all: bool) -> Html {
     let total = settings.len();
     let rank = |setting: &TopicSetting| USUAL.iter().position(|usual| *usual == setting.name).unwrap_or(USUAL.len());
     settings.retain(|setting| shows_all || setting.source == SettingSource::Topic || rank(setting) < USUAL.len());
@@ -152,7 +152,7 @@ fn table(cx: &Context, topic: &Header, mut settings: Vec<TopicSetting>, shows_al
 }
 
 /// Returns a value, and its meaning if it is a duration or a size.
-pub(super) fn value_text(cx: &Context, setting: &str, value: &str) -> Markup {
+pub(super) fn value_text(cx: &Context, setting: &str, value: &str) -> Html {
     let is_quantity = setting.ends_with(".ms") || setting.ends_with(".bytes");
     let meaning = match value.trim().parse::<i64>() {
         Ok(i64::MAX) => Some(t!(cx, "no limit")),

@@ -56,7 +56,7 @@ pub(super) fn is_harmless(lack: &Lack) -> bool {
 }
 
 /// Returns an error whose text starts with the `outcome`.
-pub(super) fn unread(cx: &Context, outcome: &Markup, error: ReadError) -> Error {
+pub(super) fn unread(cx: &Context, outcome: &Html, error: ReadError) -> Error {
     let (partition, failure) = match error {
         ReadError::Partition { partition, leader: ..0, .. } => (partition, Failure { broker: None, error: None }),
         ReadError::Partition { partition, leader, error } => {
@@ -70,7 +70,7 @@ pub(super) fn unread(cx: &Context, outcome: &Markup, error: ReadError) -> Error 
 }
 
 /// The same for a lack.
-pub(super) fn lacking(cx: &Context, outcome: &Markup, lack: Lack) -> Error {
+pub(super) fn lacking(cx: &Context, outcome: &Html, lack: Lack) -> Error {
     let reason = t!(cx, "Cause: {reason}.", reason = lack.to_string());
     Error::unavailable(
         html! { (outcome) " " (reason) " " (t!(cx, "Check the problems on the overview, and try again.")) },

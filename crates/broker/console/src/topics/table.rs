@@ -93,7 +93,7 @@ impl Gaps {
         }
     }
 
-    pub(crate) fn render(&self, cx: &Context, topic: &str) -> Markup {
+    pub(crate) fn render(&self, cx: &Context, topic: &str) -> Html {
         html! {
             @for Misfits { column, count } in &self.misfits {
                 div.note.warning {
@@ -215,7 +215,7 @@ fn render(cx: &Context, view: &TopicTable) -> Page {
     page(cx, &view.topic, TopicTab::Table, body)
 }
 
-fn freshness(cx: &Context, table: &TableState) -> Markup {
+fn freshness(cx: &Context, table: &TableState) -> Html {
     html! {
         @if !table.warnings.is_empty() {
             div.note.warning { @for warning in &table.warnings { p lang="en" { (name(&table.name)) ": " (visible(warning)) "." } } }
@@ -241,7 +241,7 @@ fn freshness(cx: &Context, table: &TableState) -> Markup {
     }
 }
 
-fn column_list(cx: &Context, table: &TableState) -> Markup {
+fn column_list(cx: &Context, table: &TableState) -> Html {
     let rows = html! {
         @for column in &table.columns { tr {
             td { (name(&column.name)) }

@@ -54,7 +54,7 @@ pub(super) async fn read(cx: &Context, topic: &str) -> Option<View> {
     Some(view)
 }
 
-pub(super) fn section(cx: &Context, view: &View) -> Markup {
+pub(super) fn section(cx: &Context, view: &View) -> Html {
     let age = view.as_of_ms.map(|as_of_ms| cx.duration(cx.inspector().now_ms().saturating_sub(as_of_ms).max(0)));
     let inputs = html! {
         @for (index, input) in view.inputs.iter().enumerate() { @if index > 0 { ", " } (ui::topic_link(input)) }

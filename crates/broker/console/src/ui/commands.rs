@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::Colored;
 use crate::context::Context;
@@ -40,7 +40,7 @@ impl Command {
     }
 
     /// Returns the command with a copy button.
-    pub(crate) fn render(&self, locale: &Locale) -> Markup {
+    pub(crate) fn render(&self, locale: &Locale) -> Html {
         code(locale, self.to_string())
     }
 }
@@ -52,12 +52,12 @@ impl fmt::Display for Command {
 }
 
 /// Returns the command that equals the change of a preview, folded.
-pub(crate) fn terminal(locale: &Locale, command: impl AsRef<str>) -> Markup {
+pub(crate) fn terminal(locale: &Locale, command: impl AsRef<str>) -> Html {
     html! { details.command { summary { (t!(locale, "Same change from a terminal")) } (code(locale, command)) } }
 }
 
 /// Returns a block of code with a copy button. JSON has colors.
-pub(crate) fn code(locale: &Locale, text: impl AsRef<str>) -> Markup {
+pub(crate) fn code(locale: &Locale, text: impl AsRef<str>) -> Html {
     html! {
         div.code {
             code { (Colored::json(text.as_ref()).part(0..text.as_ref().len())) }

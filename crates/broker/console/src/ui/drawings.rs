@@ -1,6 +1,6 @@
 //! Bars and line charts as SVG. The content security policy forbids inline styles, so all geometry is in attributes.
 
-use maud::{Markup, Render, html};
+use maud::{Html, ToHtml, html};
 
 use super::Tone;
 use crate::locale::{Locale, MINUTE_MS, Precision};
@@ -10,7 +10,7 @@ use crate::texts::{plain, t};
 const PEAK: f64 = 86.0;
 
 /// Returns a bar that is filled to a fraction. The text next to it must state the same figure.
-pub(crate) fn bar(fraction: f64, tone: Tone) -> Markup {
+pub(crate) fn bar(fraction: f64, tone: Tone) -> Html {
     let width = format!("{:.0}%", fraction.clamp(0.0, 1.0) * 100.0);
     html! { svg.bar aria-hidden="true" { rect class=[tone.class()] width=(width) height="100%" {} } }
 }
@@ -21,7 +21,7 @@ fn depth(value: f64, largest: f64) -> f64 {
 }
 
 /// Returns an area for each run of known values. An unknown value leaves a gap.
-fn areas(points: &[(f64, Option<f64>)], largest: f64) -> Markup {
+fn areas(points: &[(f64, Option<f64>)], largest: f64) -> Html {
     let point = |(x, value): &(f64, Option<f64>)| format!("{x:.1},{:.1} ", depth(value.unwrap_or_default(), largest));
     html! {
         @for run in points.split(|(_, value)| value.is_none()) {
@@ -36,12 +36,12 @@ fn areas(points: &[(f64, Option<f64>)], largest: f64) -> Markup {
 
 /// Returns a small chart of times in milliseconds with their values, oldest first.
 /// The label states its content for screen readers.
-pub(crate) fn line(values: &[(i64, Option<f64>)], label: impl Render) -> Markup {
+pub(crate) fn line(values: &[(i64, Option<f64>)], label: impl ToHtml) -> Html {
     let (Some((start_ms, _)), Some((end_ms, _))) = (values.first(), values.last()) else { return html! {} };
     let x = |ms: i64| 100.0 * (ms - start_ms) as f64 / (end_ms - start_ms).max(1) as f64;
     let points: Vec<_> = values.iter().map(|&(ms, value)| (x(ms), value)).collect();
     html! {
-        svg.line viewBox="0 0 100 100" preserveAspectRatio="none" role="img" aria-label=(plain(&label.render())) {
+        svg.line viewBox="0 0 100 100" preserveAspectRatio="none" role="img" aria-label=(plain(&label.to_html())) {
             (areas(&points, values.iter().filter_map(|(_, value)| *value).fold(0.0, f64::max)))
         }
     }
@@ -56,13 +56,13 @@ pub(crate) struct Chart {
     /// The end of a dashed line that continues the last value.
     pub(crate) ahead: Option<(i64, f64)>,
     /// A red line with its text.
-    pub(crate) limit: Option<(f64, Markup)>,
+    pub(crate) limit: Option<(f64, Html)>,
     /// The text at the largest value of `points`. A chart with a limit omits it.
-    pub(crate) top: Option<Markup>,
+    pub(crate) top: Option<Html>,
 }
 
 /// Draws a chart. Without points, the result is empty.
-pub(crate) fn chart(chart: &Chart, locale: &Locale) -> Markup {
+pub(crate) fn chart(chart: &Chart, locale: &Locale) -> Html {
     let (Some(&(start_ms, _)), Some(&(now_ms, newest))) = (chart.points.first(), chart.points.last()) else {
         return html! {};
     };
@@ -75,7 +75,7 @@ pub(crate) fn chart(chart: &Chart, locale: &Locale) -> Markup {
     let points: Vec<_> = chart.points.iter().map(|&(ms, value)| (x(ms), value)).collect();
 
     let percent = |value: f64| format!("{value:.1}%");
-    let level = |value: f64, text: &Markup, is_limit: bool| {
+    let level = |value: f64, text: &Html, is_limit: bool| {
         let y = percent(depth(value, largest));
         html! {
             line.limit[is_limit] x1="0" x2="100%" y1=(y) y2=(y) {}
@@ -111,7 +111,7 @@ pub(crate) fn chart(chart: &Chart, locale: &Locale) -> Markup {
 
 /// A line of [`curves`].
 pub(crate) struct Curve {
-    pub(crate) label: Markup,
+    pub(crate) label: Html,
     /// Selects the color and the dashes, from 0 to 5.
     pub(crate) style: usize,
     /// Positive values of x and y, ordered by x.
@@ -139,12 +139,7 @@ impl Decades {
 
 /// Draws lines on two logarithmic axes, with a legend and a vertical line at `mark`.
 /// `texts` format the values of x and y.
-pub(crate) fn curves(
-    curves: &[Curve],
-    mark: Option<f64>,
-    label: &Markup,
-    texts: [&dyn Fn(f64) -> String; 2],
-) -> Markup {
+pub(crate) fn curves(curves: &[Curve], mark: Option<f64>, label: &Html, texts: [&dyn Fn(f64) -> String; 2]) -> Html {
     let points = || curves.iter().flat_map(|curve| &curve.points);
     if points().next().is_none() {
         return html! {};
@@ -186,7 +181,8 @@ mod tests {
 
     #[test]
     fn an_unknown_value_interrupts_a_line() {
-        let drawing = line(&[(10, Some(0.0)), (11, Some(2.0)), (13, None), (13, Some(1.0)), (14, Some(1.0))], "").0;
+        let drawing =
+            line(&[(10, Some(0.0)), (11, Some(2.0)), (13, None), (13, Some(1.0)), (14, Some(1.0))], "").into_string();
         assert!(drawing.contains("<polyline points=\"0.0,100.0 25.0,14.0\">"), "{drawing}");
         assert!(drawing.contains("<polyline points=\"75.0,57.0 100.0,57.0\">"), "{drawing}");
     }

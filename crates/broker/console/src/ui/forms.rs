@@ -1,11 +1,11 @@
 //! Forms, their errors, and the texts that replace a change that the reader cannot make.
 
-use maud::{Markup, Render, html};
+use maud::{Html, ToHtml, html};
 
 use super::code;
 use crate::context::{Context, Permission};
 use crate::error::Error;
-use crate::texts::t;
+use crate::texts::{escaped, t};
 use crate::urls::Url;
 
 /// The name of the form field with the token: a serial number, a dot, and the secret against cross-site requests.
@@ -15,10 +15,11 @@ pub(crate) const TYPED_FIELD: &str = "typed";
 const ERROR_ID: &str = "form-error";
 
 /// Returns a form that sends a POST request with a new token. [`crate::submissions`] applies it once.
-pub(crate) fn post_form(cx: &Context, action: &Url, classes: &str, fields: Markup) -> Markup {
+pub(crate) fn post_form(cx: &Context, action: &Url, classes: &str, fields: Html) -> Html {
     let serial = cx.console().submissions.lock().issue_serial();
+    let source = escaped(&fields);
     // Hidden fields and checkboxes begin with their type. No escaped text contains a tag.
-    let controls = ["<input name=\"", "<textarea name=\""].into_iter().flat_map(|start| fields.0.split(start).skip(1));
+    let controls = ["<input name=\"", "<textarea name=\""].into_iter().flat_map(|start| source.split(start).skip(1));
     let typed = Vec::from_iter(controls.filter_map(|rest| rest.split('"').next())).join(" ");
     html! {
         form class=[(!classes.is_empty()).then_some(classes)] method="post" action=(action) {
@@ -31,14 +32,14 @@ pub(crate) fn post_form(cx: &Context, action: &Url, classes: &str, fields: Marku
 
 /// A labelled `<input>`.
 pub(crate) struct Input {
-    label: Markup,
+    label: Html,
     class: Option<&'static str>,
     attributes: Vec<(&'static str, String)>,
 }
 
 /// Returns an input. If the error names it, the input refers to the text of [`form_error`].
-pub(crate) fn input(label: impl Render, name: &str, value: impl ToString, error: Option<&Error>) -> Input {
-    let input = Input { label: label.render(), class: None, attributes: Vec::new() };
+pub(crate) fn input(label: impl ToHtml, name: &str, value: impl ToString, error: Option<&Error>) -> Input {
+    let input = Input { label: label.to_html(), class: None, attributes: Vec::new() };
     let input = input.attribute("name", name).attribute("value", value);
     if error.is_some_and(|error| error.field == Some(name)) {
         input.attribute("aria-invalid", true).attribute("aria-describedby", ERROR_ID)
@@ -77,21 +78,21 @@ impl Input {
     }
 }
 
-impl Render for Input {
-    fn render(&self) -> Markup {
-        let attribute = |(name, value): &(&str, String)| format!(" {name}=\"{}\"", value.render().0);
+impl ToHtml for Input {
+    fn append_html_to(&self, output: &mut maud::Output) {
+        let attribute = |(name, value): &(&str, String)| format!(" {name}=\"{}\"", escaped(value));
         let input = format!("<input{}>", self.attributes.iter().map(attribute).collect::<String>());
-        html! { label class=[self.class] { (self.label) " " (maud::PreEscaped(input)) } }
+        output.push(html! { label class=[self.class] { (self.label) " " (Html::from_already_escaped(input)) } });
     }
 }
 
 /// Returns a labelled `<select>`. Each option is a value with its text.
 pub(crate) fn select<V: AsRef<str>>(
-    label: impl Render,
+    label: impl ToHtml,
     name: &str,
     selected: &str,
-    options: impl IntoIterator<Item = (V, Markup)>,
-) -> Markup {
+    options: impl IntoIterator<Item = (V, Html)>,
+) -> Html {
     html! {
         label {
             (label) " "
@@ -105,7 +106,7 @@ pub(crate) fn select<V: AsRef<str>>(
 }
 
 /// Returns the reason why a form failed, or nothing.
-pub(crate) fn form_error(error: Option<&Error>) -> Markup {
+pub(crate) fn form_error(error: Option<&Error>) -> Html {
     html! {
         @if let Some(error) = error {
             div.note.critical id=(ERROR_ID) role="alert" {
@@ -117,7 +118,7 @@ pub(crate) fn form_error(error: Option<&Error>) -> Markup {
 }
 
 /// Returns the message of an error, with its command.
-pub(crate) fn error_text(cx: &Context, error: &Error) -> Markup {
+pub(crate) fn error_text(cx: &Context, error: &Error) -> Html {
     html! {
         p { (error.message) }
         @if let Some(command) = &error.command { (code(cx, command)) }
@@ -125,7 +126,7 @@ pub(crate) fn error_text(cx: &Context, error: &Error) -> Markup {
 }
 
 /// Returns the button of a change, or a short text that says why the reader cannot make the change.
-pub(crate) fn change(cx: &Context, permissions: &[Permission], button: Markup) -> Markup {
+pub(crate) fn change(cx: &Context, permissions: &[Permission], button: Html) -> Html {
     let missing = permissions.iter().find(|(operation, kind, name)| !cx.allows(*operation, *kind, name));
     let reason = match missing {
         _ if cx.is_readonly() => t!(cx, "Read-only console"),
@@ -141,7 +142,7 @@ pub(crate) fn change(cx: &Context, permissions: &[Permission], button: Markup) -
 }
 
 /// Returns the text that replaces the form of a change, if the reader cannot make the change.
-pub(crate) fn obstacle(cx: &Context, permissions: &[Permission]) -> Option<Markup> {
+pub(crate) fn obstacle(cx: &Context, permissions: &[Permission]) -> Option<Html> {
     let check = |(operation, kind, name): &Permission| cx.require(*operation, *kind, name);
     let error = cx.require_changes().and_then(|()| permissions.iter().try_for_each(check)).err()?;
     Some(html! { div { (error_text(cx, &error)) } })

@@ -3,7 +3,7 @@
 
 use std::ops::Range;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::de::IgnoredAny;
 use text::visible;
 
@@ -32,8 +32,8 @@ impl<'a> Colored<'a> {
     }
 
     /// Shows a range of bytes. It can start or end within a token, but not within a character.
-    pub(crate) fn part(&self, range: Range<usize>) -> Markup {
-        let mut markup = html! {};
+    pub(crate) fn part(&self, range: Range<usize>) -> Html {
+        let mut spans = Vec::new();
         let mut at = range.start;
         for (token, class) in &self.tokens {
             let start = token.start.max(at);
@@ -41,11 +41,11 @@ impl<'a> Colored<'a> {
             if start < end {
                 let gap = visible(&self.text[at..start]);
                 let text = visible(&self.text[start..end]);
-                markup.0.push_str(&html! { (gap) span class=(class) { (text) } }.0);
+                spans.push(html! { (gap) span class=(class) { (text) } });
                 at = end;
             }
         }
-        html! { (markup) (visible(&self.text[at..range.end])) }
+        html! { @for span in spans { (span) } (visible(&self.text[at..range.end])) }
     }
 }
 

@@ -7,7 +7,7 @@ mod json;
 mod tables;
 mod traffic;
 
-use maud::{Markup, Render, html};
+use maud::{Html, ToHtml, html};
 
 pub(crate) use commands::{Command, code, terminal};
 pub(crate) use drawings::{Chart, Curve, bar, chart, curves, line};
@@ -51,7 +51,7 @@ impl Tone {
 }
 
 /// Returns an item for `<dl class="figures">`.
-pub(crate) fn figure(label: impl Render, value: impl Render, more: Option<Markup>, drawing: Option<Markup>) -> Markup {
+pub(crate) fn figure(label: impl ToHtml, value: impl ToHtml, more: Option<Html>, drawing: Option<Html>) -> Html {
     html! {
         div {
             dt { (label) }
@@ -64,16 +64,16 @@ pub(crate) fn figure(label: impl Render, value: impl Render, more: Option<Markup
 
 /// A link to one of several views.
 pub(crate) struct Tab {
-    pub(crate) label: Markup,
+    pub(crate) label: Html,
     pub(crate) url: Url,
     pub(crate) count: Option<String>,
     pub(crate) is_current: bool,
 }
 
 /// Returns a row of tabs. Screen readers announce the label.
-pub(crate) fn tabs(label: impl Render, tabs: impl IntoIterator<Item = Tab>) -> Markup {
+pub(crate) fn tabs(label: impl ToHtml, tabs: impl IntoIterator<Item = Tab>) -> Html {
     html! {
-        nav.tabs aria-label=(plain(&label.render())) {
+        nav.tabs aria-label=(plain(&label.to_html())) {
             @for tab in tabs {
                 a href=(tab.url) aria-current=[tab.is_current.then_some("page")] {
                     (tab.label)
@@ -85,10 +85,10 @@ pub(crate) fn tabs(label: impl Render, tabs: impl IntoIterator<Item = Tab>) -> M
     }
 }
 
-pub(crate) fn topic_link(topic: &str) -> Markup {
+pub(crate) fn topic_link(topic: &str) -> Html {
     html! { a href=(urls::topic(topic)) { (name(topic)) } }
 }
 
-pub(crate) fn group_link(id: &str) -> Markup {
+pub(crate) fn group_link(id: &str) -> Html {
     html! { a href=(urls::group(id)) { (name(id)) } }
 }

@@ -2,7 +2,7 @@
 
 use std::cmp::Ordering;
 
-use maud::{Markup, Render, html};
+use maud::{Html, ToHtml, html};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -106,7 +106,7 @@ impl Paging {
 }
 
 /// Returns the position in the list with links to the neighbouring pages. A list that fits on its page needs neither.
-pub(crate) fn pages(cx: &Context, paging: &Paging) -> Markup {
+pub(crate) fn pages(cx: &Context, paging: &Paging) -> Html {
     let Paging { from, to, total, limit } = *paging;
     let start = |row: usize| if row > 1 { cx.here().with("from", row) } else { cx.here().without("from") };
     html! {
@@ -128,19 +128,19 @@ pub(crate) fn pages(cx: &Context, paging: &Paging) -> Markup {
 
 /// The heading of a column.
 pub(crate) struct Column {
-    label: Markup,
+    label: Html,
     is_number: bool,
     is_wide_only: bool,
     sort: Option<(&'static str, Order)>,
 }
 
 impl Column {
-    pub(crate) fn text(label: impl Render) -> Column {
-        Column { label: label.render(), is_number: false, is_wide_only: false, sort: None }
+    pub(crate) fn text(label: impl ToHtml) -> Column {
+        Column { label: label.to_html(), is_number: false, is_wide_only: false, sort: None }
     }
 
     /// Returns a right-aligned column. Its cells need the class `n`.
-    pub(crate) fn number(label: impl Render) -> Column {
+    pub(crate) fn number(label: impl ToHtml) -> Column {
         Column { is_number: true, ..Column::text(label) }
     }
 
@@ -154,7 +154,7 @@ impl Column {
         Column { sort: Some((key, order)), ..self }
     }
 
-    fn heading(&self, sorted: Option<(&Context, &Sorting)>) -> Markup {
+    fn heading(&self, sorted: Option<(&Context, &Sorting)>) -> Html {
         let sortable = sorted.zip(self.sort);
         let current = sortable.and_then(|((_, sorting), (key, _))| (sorting.sort == key).then_some(sorting.order));
         let link = sortable.map(|((cx, _), (key, usual))| sort_link(cx.here(), key, usual, current));
@@ -175,7 +175,7 @@ fn sort_link(here: Url, key: &str, usual: Order, current: Option<Order>) -> Url 
 }
 
 /// Returns a table that the script updates. `rows` are its `<tr>` elements.
-pub(crate) fn table(id: &str, columns: &[Column], sorted: Option<(&Context, &Sorting)>, rows: Markup) -> Markup {
+pub(crate) fn table(id: &str, columns: &[Column], sorted: Option<(&Context, &Sorting)>, rows: Html) -> Html {
     html! {
         table id=(id) data-live {
             thead { tr { @for column in columns { (column.heading(sorted)) } } }

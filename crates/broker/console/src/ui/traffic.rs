@@ -21,7 +21,7 @@ pub(crate) fn with_gaps(points: &[Point]) -> Vec<(i64, Option<f64>)> {
 }
 
 /// Returns both charts side by side. `at_ms` is the time of their sample.
-pub(crate) fn traffic(cx: &Locale, lines: &TrafficLines, at_ms: i64) -> Markup {
+pub(crate) fn traffic(cx: &Locale, lines: &TrafficLines, at_ms: i64) -> Html {
     html! {
         dl.figures.traffic {
             (figure(cx, t!(cx, "Produced"), &lines.produced, at_ms))
@@ -30,7 +30,7 @@ pub(crate) fn traffic(cx: &Locale, lines: &TrafficLines, at_ms: i64) -> Markup {
     }
 }
 
-fn figure(cx: &Locale, title: Markup, points: &[Point], at_ms: i64) -> Markup {
+fn figure(cx: &Locale, title: Html, points: &[Point], at_ms: i64) -> Html {
     let current = points.last().filter(|last| last.at_ms == at_ms);
     let rate = cx.known(current.map(|point| cx.byte_rate(point.value)));
     let [first, _, ..] = points else {
@@ -45,7 +45,7 @@ fn figure(cx: &Locale, title: Markup, points: &[Point], at_ms: i64) -> Markup {
     if current.is_none() {
         points.push((at_ms, None));
     }
-    let top = (largest > 0.0).then(|| cx.byte_rate(largest).render());
+    let top = (largest > 0.0).then(|| cx.byte_rate(largest).to_html());
     let chart = Chart { label: plain(&label), points, ahead: None, limit: None, top };
     ui::figure(title, rate, None, Some(ui::chart(&chart, cx)))
 }

@@ -234,7 +234,7 @@ fn type_name(tokens: &[String]) -> Option<&str> {
         was_inside || depth > 0
     };
     let path = &tokens[tokens.iter().take_while(is_parameter).count()..];
-    path.chunks_exact(2).find(|pair| pair[1] != "::").map(|pair| pair[0].as_str())
+    path.as_chunks::<2>().0.iter().find(|pair| pair[1] != "::").map(|pair| pair[0].as_str())
 }
 
 fn read(file: &Path) -> String {

@@ -26,8 +26,8 @@ impl AbortedTransaction {
     pub fn to_bytes(self) -> [u8; ENTRY_BYTES] {
         let mut bytes = [0; ENTRY_BYTES];
         let fields = [self.producer_id, self.first_offset, self.last_offset, self.last_stable_offset];
-        for (place, field) in bytes[2..].chunks_exact_mut(8).zip(fields) {
-            place.copy_from_slice(&field.to_be_bytes());
+        for (place, field) in bytes[2..].as_chunks_mut().0.iter_mut().zip(fields) {
+            *place = field.to_be_bytes();
         }
         bytes
     }

@@ -287,7 +287,8 @@ impl Liar {
                 let base_offset = self.number(node.machine.log_end().offset);
                 let epoch = self.epoch(node);
                 let end_offset = base_offset.saturating_add(self.pick(&[1, 3, 0, -1]));
-                let voters = Some(voters(&[0, 1, 2][..self.below(4) as usize])).filter(|_| self.below(4) == 0);
+                let voters = voters(&[0, 1, 2][..self.below(4) as usize]);
+                let voters = (self.below(4) == 0).then_some(voters);
                 FetchedContent::Batches(vec![Batch { base_offset, end_offset, epoch, voters }])
             }
         };

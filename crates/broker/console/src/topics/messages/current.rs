@@ -31,7 +31,7 @@ pub(crate) fn keeps_history(cx: &Context, topic: &str) -> bool {
 }
 
 /// Returns nothing unless the query has a key.
-pub(super) async fn section(cx: &Context, query: &Query) -> Markup {
+pub(super) async fn section(cx: &Context, query: &Query) -> Html {
     let Some(key) = query.key.clone() else { return html! {} };
     if !has_lookups(cx) {
         return hint(cx);
@@ -58,7 +58,7 @@ pub(super) async fn section(cx: &Context, query: &Query) -> Markup {
     }
 }
 
-fn hint(cx: &Context) -> Markup {
+fn hint(cx: &Context) -> Html {
     let topic = cx.name();
     let url = urls::topic(topic).join("settings").join("yeoul.get.enable").with("value", true);
     html! {
@@ -68,7 +68,7 @@ fn hint(cx: &Context) -> Markup {
     }
 }
 
-fn answer(cx: &Context, current: &Current, format: Format) -> Markup {
+fn answer(cx: &Context, current: &Current, format: Format) -> Html {
     html! {
         @if let Some(found) = &current.message {
             (message(cx, found, format))
@@ -82,12 +82,12 @@ fn answer(cx: &Context, current: &Current, format: Format) -> Markup {
     }
 }
 
-pub(crate) fn conflict_text(cx: &Context, partitions: &[i32]) -> Markup {
+pub(crate) fn conflict_text(cx: &Context, partitions: &[i32]) -> Html {
     let list = Vec::from_iter(partitions.iter().map(i32::to_string)).join(", ");
     t!(cx, "This key also has messages in other partitions: {partitions}.", partitions = list)
 }
 
-fn message(cx: &Context, found: &FoundMessage, format: Format) -> Markup {
+fn message(cx: &Context, found: &FoundMessage, format: Format) -> Html {
     let found = FoundMessage { value: found.value.as_ref().map(|value| value.cut(HTML_PAGE_BYTES)), ..found.clone() };
     let at = |url: Url| url.with("partition", found.partition).with("offset", found.offset);
     let accepts_producers = accepts_producers(cx, cx.name());
@@ -116,11 +116,11 @@ pub(super) fn produce_url(cx: &Context, found: &FoundMessage, format: Format) ->
 }
 
 /// The console cannot tell whether an application computes a topic from its own state.
-pub(crate) fn computed_topic_hint(cx: &Context) -> Markup {
+pub(crate) fn computed_topic_hint(cx: &Context) -> Html {
     html! { small { (t!(cx, "If an application computes this topic, its next result replaces your correction. Produce a correcting event to its input topic instead.")) } }
 }
 
-fn shown(cx: &Context, value: &Excerpt, format: Format) -> Markup {
+fn shown(cx: &Context, value: &Excerpt, format: Format) -> Html {
     // The digits of a decoded text would not be those of the message.
     let is_stored = value.decoded_with().is_none() && value.bytes.len() == value.size;
     let (text, is_hex) = value.shown(if is_stored { format } else { Format::Automatic });

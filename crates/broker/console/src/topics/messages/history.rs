@@ -210,7 +210,7 @@ async fn show(cx: Context, query: Query) -> Result<Response> {
     Ok(still_page(&cx, &header, TopicTab::Values, body).status(status).respond(&cx))
 }
 
-fn as_table(cx: &Context, decoding: &mut Decoding, found: &Found) -> Markup {
+fn as_table(cx: &Context, decoding: &mut Decoding, found: &Found) -> Html {
     let mut lines = Vec::new();
     for row in &found.rows {
         let message = shortened(message_of(&row.record, decoding.json(&frames_of(Some(&row.record)))));
@@ -240,7 +240,7 @@ fn as_table(cx: &Context, decoding: &mut Decoding, found: &Found) -> Markup {
     }
 }
 
-pub(super) fn gap_text(cx: &Context, gap: Gap) -> Markup {
+pub(super) fn gap_text(cx: &Context, gap: Gap) -> Html {
     match gap {
         Gap::Erasure => t!(cx, "An erasure has removed messages of this topic."),
         Gap::Compaction => t!(cx, "Compaction has removed messages of this topic."),

@@ -204,7 +204,7 @@ fn too_large(cx: &Context, topic: &Topic, scope: Scope, bytes_max: u64) -> Error
 }
 
 /// Offers the newest part of the messages. Current values have no such part.
-fn above_limit(cx: &Context, topic: &Topic, scope: Scope, reason: Markup) -> Error {
+fn above_limit(cx: &Context, topic: &Topic, scope: Scope, reason: Html) -> Error {
     if scope == Scope::Records {
         return Error::invalid(reason).field("newest");
     }
@@ -378,6 +378,6 @@ impl LineFile {
     }
 }
 
-fn incomplete(cx: &Context, topic: &str) -> Markup {
+fn incomplete(cx: &Context, topic: &str) -> Html {
     t!(cx, "The query did not run, because topic {topic} is incomplete.", topic = name(topic))
 }

@@ -314,7 +314,7 @@ async fn read_at(
 }
 
 /// Shows a message on the page of a group. Returns `None` if the viewer cannot read it now.
-pub(crate) async fn message_card(cx: &Context, topic: &str, partition: i32, offset: i64) -> Option<Markup> {
+pub(crate) async fn message_card(cx: &Context, topic: &str, partition: i32, offset: i64) -> Option<Html> {
     let source = Arc::clone(cx.inspector().image().topics.by_name(topic)?);
     let found = read_one(cx, source, partition, offset, HTML_PAGE_BYTES / LIMIT, Encoding::Decoded).await.ok()?;
     Some(rows::card(cx, topic, &found))

@@ -1,7 +1,6 @@
 //! The page with the messages of a topic.
 
 use futures::stream;
-use maud::PreEscaped;
 
 use super::content::Format;
 use super::export::{self, Place};
@@ -52,7 +51,7 @@ pub(super) async fn show(cx: Context, mode: Mode) -> Result<Response> {
     Ok(outcome.unwrap_or_else(|error| failed(error).respond(&cx)))
 }
 
-fn form(cx: &Context, query: &Query, error: Option<&Error>) -> Markup {
+fn form(cx: &Context, query: &Query, error: Option<&Error>) -> Html {
     let input =
         |label, field, value: &Option<String>| ui::input(label, field, value.as_deref().unwrap_or_default(), error);
     let time = t!(cx, "Time ({zone})", zone = cx.zone());
@@ -153,12 +152,12 @@ fn first_page(cx: &Context) -> Url {
     cx.here().without("follow").without("before").without("after")
 }
 
-fn download_link(cx: &Context, selection: &Selection, places: &[Place]) -> Markup {
+fn download_link(cx: &Context, selection: &Selection, places: &[Place]) -> Html {
     let url = first_page(cx).with("download", export::encode(selection.topic.id, places));
     html! { a href=(url) { (t!(cx, "Download as JSON")) } }
 }
 
-pub(super) fn missing_text(cx: &Context, partition: i32, offset: i64) -> Markup {
+pub(super) fn missing_text(cx: &Context, partition: i32, offset: i64) -> Html {
     t!(
         cx,
         "Partition {partition} has no message at offset {offset}. The message was deleted or erased, does not exist yet, or is a transaction marker.",
@@ -167,7 +166,7 @@ pub(super) fn missing_text(cx: &Context, partition: i32, offset: i64) -> Markup 
     )
 }
 
-fn list_end(cx: &Context, header: &Header, selection: &Selection, found: &[FoundMessage], summary: &Summary) -> Markup {
+fn list_end(cx: &Context, header: &Header, selection: &Selection, found: &[FoundMessage], summary: &Summary) -> Html {
     let is_empty = found.is_empty() && summary.unavailable.is_empty() && summary.next.is_none();
     let may_produce = !header.internal
         && accepts_producers(cx, &header.name)
@@ -192,7 +191,7 @@ fn list_end(cx: &Context, header: &Header, selection: &Selection, found: &[Found
     }
 }
 
-fn unavailable_note(cx: &Context, summary: &Summary) -> Markup {
+fn unavailable_note(cx: &Context, summary: &Summary) -> Html {
     html! {
         @if !summary.unavailable.is_empty() {
             p.note.warning { b { (t!(cx, "Messages are missing on this page.")) } (reasons(cx, &summary.unavailable)) }
@@ -200,7 +199,7 @@ fn unavailable_note(cx: &Context, summary: &Summary) -> Markup {
     }
 }
 
-fn page_links(cx: &Context, selection: &Selection, summary: &Summary, [older, newer]: [Markup; 2]) -> Markup {
+fn page_links(cx: &Context, selection: &Selection, summary: &Summary, [older, newer]: [Html; 2]) -> Html {
     let (before, after) = match selection.direction {
         Direction::Backward => (&summary.next, &summary.previous),
         Direction::Forward => (&summary.previous, &summary.next),
@@ -222,7 +221,7 @@ async fn search(
     header: &Header,
     query: &Query,
     selection: Selection,
-    current: &Markup,
+    current: &Html,
 ) -> Result<Response> {
     let events = reading::start(cx, selection.clone()).await?;
     let results = Results {
@@ -247,7 +246,7 @@ async fn search(
     let body = html! {
         (form(cx, query, None))
         (current)
-        (PreEscaped("<section>"))
+        (Html::from_already_escaped_const("<section>"))
         @if query.key.is_some() {
             h2 { (t!(cx, "History of the key")) }
             @if is_compacted(cx, &header.name) && !current::keeps_history(cx, &header.name) {
@@ -269,24 +268,28 @@ struct Results {
 }
 
 impl Results {
-    fn rows(&mut self, found: &[FoundMessage]) -> Markup {
+    fn rows(&mut self, found: &[FoundMessage]) -> Html {
         let is_first = self.places.is_empty();
         self.places.extend(found.iter().map(place));
         html! {
-            @if is_first { (PreEscaped(r#"<table id="messages">"#)) (Rows::head(&self.cx)) (PreEscaped("<tbody>")) }
+            @if is_first {
+                (Html::from_already_escaped_const(r#"<table id="messages">"#))
+                (Rows::head(&self.cx))
+                (Html::from_already_escaped_const("<tbody>"))
+            }
             @for message in found { (self.rows.row(&self.cx, message)) }
         }
     }
 
-    fn end(&self, summary: Option<&Summary>) -> Markup {
+    fn end(&self, summary: Option<&Summary>) -> Html {
         html! {
-            @if !self.places.is_empty() { (PreEscaped("</tbody></table>")) }
+            @if !self.places.is_empty() { (Html::from_already_escaped_const("</tbody></table>")) }
             div #rest { @if let Some(summary) = summary { (self.outcome(summary)) } @else { p { (reading::busy(&self.cx).message) } } }
-            (PreEscaped("</section>"))
+            (Html::from_already_escaped_const("</section>"))
         }
     }
 
-    fn outcome(&self, summary: &Summary) -> Markup {
+    fn outcome(&self, summary: &Summary) -> Html {
         let cx = &self.cx;
         let selection = &self.selection;
         let all = match self.query.start() {
@@ -305,7 +308,7 @@ impl Results {
         }
     }
 
-    fn statement(&self, summary: &Summary) -> Markup {
+    fn statement(&self, summary: &Summary) -> Html {
         let cx = &self.cx;
         let selection = &self.selection;
         let searched = summary.searched;

@@ -35,7 +35,7 @@ pub(super) struct Rows {
 }
 
 /// Returns a table with one open message of the topic in the address.
-pub(crate) fn table_of_one(cx: &Context, found: &FoundMessage) -> Markup {
+pub(crate) fn table_of_one(cx: &Context, found: &FoundMessage) -> Html {
     let topic = urls::topic(cx.name());
     let format = Format::Automatic;
     let rows = Rows { topic, format, text: None, is_single: true, offers_changes: false };
@@ -43,7 +43,7 @@ pub(crate) fn table_of_one(cx: &Context, found: &FoundMessage) -> Markup {
 }
 
 /// Returns a closed message without a table, which would stop the updates of the part around it.
-pub(super) fn card(cx: &Context, topic: &str, found: &FoundMessage) -> Markup {
+pub(super) fn card(cx: &Context, topic: &str, found: &FoundMessage) -> Html {
     let topic = urls::topic(topic);
     let format = Format::Automatic;
     let rows = Rows { topic, format, text: None, is_single: false, offers_changes: false };
@@ -51,12 +51,12 @@ pub(super) fn card(cx: &Context, topic: &str, found: &FoundMessage) -> Markup {
 }
 
 /// Returns the row of a key's value in the topic of the address. `url` is the page of the key.
-pub(super) fn value_row(cx: &Context, found: &FoundMessage, url: Option<Url>) -> Markup {
+pub(super) fn value_row(cx: &Context, found: &FoundMessage, url: Option<Url>) -> Html {
     let key = of_values(cx).short(cx, found.key.as_ref());
     html! { tr { td { @if let Some(url) = url { a href=(url) { (key) } } @else { (key) } } (value_cell(cx, found)) } }
 }
 
-pub(super) fn value_cell(cx: &Context, found: &FoundMessage) -> Markup {
+pub(super) fn value_cell(cx: &Context, found: &FoundMessage) -> Html {
     html! { td.value { (of_values(cx).details(cx, found)) } }
 }
 
@@ -81,7 +81,7 @@ impl Rows {
         }
     }
 
-    pub fn head(cx: &Context) -> Markup {
+    pub fn head(cx: &Context) -> Html {
         html! {
             thead { tr {
                 th scope="col" { (t!(cx, "Time ({zone})", zone = cx.zone())) }
@@ -93,7 +93,7 @@ impl Rows {
         }
     }
 
-    pub fn row(&self, cx: &Context, found: &FoundMessage) -> Markup {
+    pub fn row(&self, cx: &Context, found: &FoundMessage) -> Html {
         html! {
             tr id={ "message-" (found.partition) "-" (found.offset) } {
                 @if let Some(ms) = found.timestamp() { td { (cx.time(ms, Precision::Millisecond)) } } @else { td.quiet { (t!(cx, "no timestamp")) } }
@@ -111,7 +111,7 @@ impl Rows {
     }
 
     /// Returns a key, or a part of a header, on one line.
-    fn short(&self, cx: &Context, excerpt: Option<&Excerpt>) -> Markup {
+    fn short(&self, cx: &Context, excerpt: Option<&Excerpt>) -> Html {
         let format = if self.format == Format::Text { Format::Text } else { Format::Automatic };
         match excerpt {
             None => html! { span.quiet { (t!(cx, "none")) } },
@@ -123,14 +123,14 @@ impl Rows {
         }
     }
 
-    fn line(&self, text: &str) -> Markup {
+    fn line(&self, text: &str) -> Html {
         let part = line_of(text, self.text.as_deref());
         let shown = self.marked(&text.replace(['\n', '\r', '\t'], " "), part.clone());
         html! { code { @if part.start > 0 { "…" } (shown) @if part.end < text.len() { "…" } } }
     }
 
     /// Shows a part of a text, with the colors of JSON and the matches of the search.
-    fn marked(&self, text: &str, part: Range<usize>) -> Markup {
+    fn marked(&self, text: &str, part: Range<usize>) -> Html {
         let colored = if self.format == Format::Text { Colored::plain(text) } else { Colored::json(text) };
         let Some(wanted) = self.text.as_deref() else { return colored.part(part) };
         let gaps = text[part.clone()].splitn(MARKS_MAX + 1, wanted).scan(part.start, |start, gap| {
@@ -141,7 +141,7 @@ impl Rows {
         html! { @for (index, gap) in gaps.enumerate() { @if index > 0 { mark { (visible(wanted)) } } (colored.part(gap)) } }
     }
 
-    fn details(&self, cx: &Context, found: &FoundMessage) -> Markup {
+    fn details(&self, cx: &Context, found: &FoundMessage) -> Html {
         let is_json = matches!(self.format, Format::Automatic | Format::Json);
         let value = found.value.as_ref().filter(|value| !value.bytes.is_empty());
         let framed = if is_json { value.and_then(Excerpt::framed_json) } else { None };
@@ -176,7 +176,7 @@ impl Rows {
         }
     }
 
-    fn place(&self, cx: &Context, found: &FoundMessage) -> Markup {
+    fn place(&self, cx: &Context, found: &FoundMessage) -> Html {
         t!(
             cx,
             "Partition {partition}, offset {offset}, key {key}",
@@ -186,7 +186,7 @@ impl Rows {
         )
     }
 
-    fn facts(&self, cx: &Context, found: &FoundMessage) -> Vec<Markup> {
+    fn facts(&self, cx: &Context, found: &FoundMessage) -> Vec<Html> {
         let mut facts = vec![self.place(cx, found)];
         facts.extend(found.value.as_ref().map(|value| tn!(cx, value.size, "{n} byte", "{n} bytes")));
         let [key, value] = [&found.key, &found.value].map(|field| Some(field.as_ref()?.decoded_with()?.to_string()));
@@ -209,7 +209,7 @@ impl Rows {
         facts
     }
 
-    fn links(&self, cx: &Context, found: &FoundMessage) -> Markup {
+    fn links(&self, cx: &Context, found: &FoundMessage) -> Html {
         let at = |url: Url| url.with("partition", found.partition).with("offset", found.offset);
         let url = at(self.topic.clone());
         let may = |operation| {
@@ -227,7 +227,7 @@ impl Rows {
     }
 }
 
-fn tombstone_text(cx: &Context, found: &FoundMessage) -> Markup {
+fn tombstone_text(cx: &Context, found: &FoundMessage) -> Html {
     match &found.key {
         Some(key) if is_id_key(&key.bytes) => t!(cx, "remembers the id of a put, and deletes nothing"),
         Some(key) if is_progress_key(&key.bytes) => t!(cx, "notes the progress of the view, and deletes nothing"),
@@ -235,7 +235,7 @@ fn tombstone_text(cx: &Context, found: &FoundMessage) -> Markup {
     }
 }
 
-fn expiry_note(cx: &Context, found: &FoundMessage) -> Option<Markup> {
+fn expiry_note(cx: &Context, found: &FoundMessage) -> Option<Html> {
     let expiry = found.expiry().filter(|_| has_puts(cx, cx.name()))?;
     let time = cx.iso(expiry.deadline_ms);
     Some(html! {
@@ -248,7 +248,7 @@ fn lacks_schema(field: &Option<Excerpt>) -> bool {
     field.as_ref().is_some_and(|field| field.lacks_schema)
 }
 
-pub(super) fn notes(cx: &Context, found: &FoundMessage) -> Markup {
+pub(super) fn notes(cx: &Context, found: &FoundMessage) -> Html {
     let [key, value] = [&found.key, &found.value].map(|field| field.as_ref()?.decoding_error.as_ref());
     html! {
         @if let Some(note) = expiry_note(cx, found) { p.more { (note) } }
@@ -275,7 +275,7 @@ pub(super) fn notes(cx: &Context, found: &FoundMessage) -> Markup {
 }
 
 /// Explains an entry that stands for an unreadable batch.
-pub(super) fn unreadable_text(cx: &Context, found: &FoundMessage) -> Option<Markup> {
+pub(super) fn unreadable_text(cx: &Context, found: &FoundMessage) -> Option<Html> {
     let (last, error) = found.unreadable.as_ref()?;
     let first = cx.count(found.offset);
     let last = cx.count(*last);

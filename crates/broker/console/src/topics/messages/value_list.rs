@@ -208,17 +208,11 @@ async fn show(cx: Context, Form { prefix, at, from, .. }: Form) -> Result<Respon
     Ok(framed(body).status(status).respond(&cx))
 }
 
-pub(super) fn time_input(label: Markup, name: &str, value: Option<&str>) -> Markup {
+pub(super) fn time_input(label: Html, name: &str, value: Option<&str>) -> Html {
     html! { (ui::input(label, name, value.unwrap_or_default(), None).kind("datetime-local").attribute("step", 1)) }
 }
 
-fn as_table(
-    cx: &Context,
-    decoding: &mut Decoding,
-    listed: &ValueList,
-    is_filtered: bool,
-    from: Option<usize>,
-) -> Markup {
+fn as_table(cx: &Context, decoding: &mut Decoding, listed: &ValueList, is_filtered: bool, from: Option<usize>) -> Html {
     let paging = Paging::new(listed.rows.len(), from, Some(LIMIT));
     let on_page = listed.rows.iter().take(paging.to).skip(paging.from - 1);
 

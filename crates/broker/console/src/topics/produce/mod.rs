@@ -176,7 +176,7 @@ struct Destination {
     partition: i32,
     timestamp_ms: i64,
     /// Says that the key can have messages elsewhere.
-    warning: Option<Markup>,
+    warning: Option<Html>,
 }
 
 /// [`place`] explains the arguments.
@@ -405,7 +405,7 @@ async fn produce_form(cx: &Context, topic: &Arc<Topic>, form: &Form, started_wit
     Ok(Place { partition, offset: produce(cx, topic, partition, timestamp_ms, &draft).await? })
 }
 
-fn render(cx: &Context, topic: &Topic, notice: Markup, fields: Markup) -> Page {
+fn render(cx: &Context, topic: &Topic, notice: Html, fields: Html) -> Page {
     let title = t!(cx, "Produce message to {topic}", topic = ui::topic_link(&topic.name));
     let obstacle = ui::obstacle(cx, &[(Operation::Write, ResourceType::Topic, &topic.name)]);
     let obstacle = obstacle.or_else(|| check_topic(cx, topic).err().map(|error| ui::error_text(cx, &error)));
@@ -419,7 +419,7 @@ fn render(cx: &Context, topic: &Topic, notice: Markup, fields: Markup) -> Page {
     Page::new(Section::Topics, plain(&title), body)
 }
 
-fn fields(cx: &Context, topic: &Topic, form: &Form, original: Option<&Original>, error: Option<&Error>) -> Markup {
+fn fields(cx: &Context, topic: &Topic, form: &Form, original: Option<&Original>, error: Option<&Error>) -> Html {
     let original = original.map(|original| &original.shown);
     let [hides_key, hides_value, hides_headers] =
         original.map_or([false; 3], |draft| draft.texts().map(|text| text.is_none()));
@@ -428,7 +428,7 @@ fn fields(cx: &Context, topic: &Topic, form: &Form, original: Option<&Original>,
             @if is_hidden { small { (t!(cx, "The form cannot show these bytes of the original message. Leave the field empty to produce them unchanged.")) } }
         }
     };
-    let schema = |label: Markup, name: &str, choice: &str| {
+    let schema = |label: Html, name: &str, choice: &str| {
         ui::input(label, name, choice, error).attribute("size", 10).attribute("placeholder", plain(&t!(cx, "by topic")))
     };
     let has_wrong_headers = error.is_some_and(|error| error.field == Some("headers"));

@@ -31,7 +31,7 @@ impl Backlog {
     /// Stops at 0, because a segment writer can have [set](Backlog::set_waiting) a size without these bytes.
     pub(in crate::log) fn subtract_waiting(&self, bytes: usize) {
         let without = |waiting: usize| Some(waiting.saturating_sub(bytes));
-        let _ = self.waiting_bytes.fetch_update(Ordering::AcqRel, Ordering::Acquire, without);
+        let _ = self.waiting_bytes.try_update(Ordering::AcqRel, Ordering::Acquire, without);
     }
 
     pub(in crate::log) fn set_waiting(&self, bytes: usize) {

@@ -336,7 +336,7 @@ impl LogOffsets {
 
     fn limit_replicated_end(&self, end_max: i64) {
         let limit = |end: i64| (end != NO_REPLICAS).then_some(end.min(end_max));
-        let _ = self.replicated_end.fetch_update(Ordering::AcqRel, Ordering::Acquire, limit);
+        let _ = self.replicated_end.try_update(Ordering::AcqRel, Ordering::Acquire, limit);
     }
 }
 

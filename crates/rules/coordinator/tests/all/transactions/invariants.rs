@@ -56,9 +56,9 @@ impl Cluster {
     /// Returns the committed transactions.
     pub fn check_atomic(&mut self, history: &[Attempt]) -> BTreeSet<usize> {
         let mut visible: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
-        for log in 0..OFFSETS {
-            for batch in self.logs[log].read_committed(i64::MAX) {
-                visible.entry(batch.header.max_timestamp as usize).or_default().push(log);
+        for (index, log) in self.logs[..OFFSETS].iter_mut().enumerate() {
+            for batch in log.read_committed(i64::MAX) {
+                visible.entry(batch.header.max_timestamp as usize).or_default().push(index);
             }
         }
         for (at, attempt) in history.iter().enumerate() {
