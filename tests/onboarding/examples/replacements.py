@@ -60,8 +60,6 @@ REPLACEMENTS = [
     (r":8181\b", ":{lake_port}", "other suites run at the same time"),
     (r"^yeoul server --port 9192", "yeoul server --port {port}", "other suites run at the same time"),
     (r"^yeoul stop\b.*", "stop_broker", "it would stop the brokers of other suites"),
-    (r"^pkill -9 -f yeoul-proof/old$", "SIGNAL=KILL stop_broker", "it would kill the brokers of other runs"),
-    (r"^(examples/two-machines)$", r"stop_broker; \1", "the reader first presses Ctrl-C"),
     (r"/tmp/kraft-combined-logs", "{home}/kraft-combined-logs", "the suite leaves nothing behind"),
     (r"(?<![\w.}}])/(usr|var|etc)/", r"{home}/\1/", "the suite leaves nothing behind"),
     (r"(?<![\w.}}])/data/", "{home}/.local/share/yeoul/", "the broker of the suite keeps its data there"),
