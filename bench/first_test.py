@@ -2,6 +2,8 @@
 
 All clients have their default timing. The times of Java exclude the start of the JVM, and no Spring context starts.
 The embedded broker has one partition for offsets and no delay of the first rebalance, which both favor it.
+
+The targets: 0.3 s for a test in Python, a tenth of the embedded broker's time for a JVM's first test, and 1 s and 150 MB for 20 brokers.
 """
 
 import argparse

@@ -1,4 +1,4 @@
-"""The benchmark of 10,000 partitions with 3 replicas on three combined nodes."""
+"""The benchmark of 10,000 partitions with 3 replicas on three combined nodes. The target is 100 MB for each node."""
 
 import itertools
 import statistics
