@@ -76,7 +76,7 @@ impl HealthSocket {
     /// Answers each check. The answers stop when the threads that process requests hang, because these threads poll the
     /// socket.
     pub async fn serve(self, server: &Server) -> Infallible {
-        let Some(listener) = self.0 else { return std::future::pending().await };
+        let Some(listener) = self.0 else { std::future::pending().await };
         loop {
             let Ok((mut check, _)) = listener.accept().await else {
                 tokio::time::sleep(ACCEPT_PAUSE).await;

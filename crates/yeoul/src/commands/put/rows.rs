@@ -6,7 +6,7 @@ use config::table::{self, CELL_BYTES_MAX};
 use serde::Deserialize;
 use serde_json::Value;
 
-const SEPARATORS: [u8; 3] = [b',', b';', b'\t'];
+const SEPARATORS: [u8; 3] = *b",;\t";
 const COLUMNS: [&str; 3] = ["key", "value", "add"];
 /// The labels of rows with a sum.
 const SUMS: [&str; 12] =

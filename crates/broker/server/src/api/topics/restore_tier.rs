@@ -3,8 +3,8 @@
 
 use authorizer::checks::{describe_erasures, restore_tier};
 use futures::{StreamExt, TryStreamExt, stream};
-use protocol::ErrorCode;
 use protocol::messages::{RestoreTierRequest, RestoreTierResponse};
+use protocol::{ApiError, ErrorCode};
 use store::StoreError;
 use tier::{Folder, ManifestName};
 
@@ -51,14 +51,14 @@ impl Forwardable for RestoreTierRequest {
             Ok(request) => {
                 with_store(self, node.change(|context, _| controller::restore_tier(context, &request)).await?, node)
             }
-            Err(refusal) => refusal,
+            Err(refusal) => self.refused(0, refusal.code, refusal.message),
         })
     }
 
     async fn delegate(&self, broker: &Broker, call: &Call) -> RestoreTierResponse {
         match checked(self, &broker.node).await {
             Ok(request) => with_store(self, forward_change(&request, broker, call).await, &broker.node),
-            Err(refusal) => refusal,
+            Err(refusal) => self.refused(0, refusal.code, refusal.message),
         }
     }
 
@@ -77,17 +77,16 @@ fn with_store(request: &RestoreTierRequest, response: RestoreTierResponse, node:
 }
 
 /// Returns the request for the controller, or the refusal.
-async fn checked(request: &RestoreTierRequest, node: &Node) -> Result<RestoreTierRequest, RestoreTierResponse> {
+async fn checked(request: &RestoreTierRequest, node: &Node) -> Result<RestoreTierRequest, ApiError> {
     if request.lists_kept || request.purges_kept {
         return Ok(request.clone());
     }
 
     let image = &node.quorum.image().image;
-    let refusal = |error: StoreError| {
-        request.refused(0, ErrorCode::ResourceNotFound, Some(format!("Broker {}: {error}.", node.id)))
-    };
+    let refusal =
+        |error: StoreError| ApiError::new(ErrorCode::ResourceNotFound, format!("Broker {}: {error}.", node.id));
     if image.cluster.has_tier_store(node.id) && request.claims_store && is_displaced(node).await.map_err(refusal)? {
-        return Err(request.refused(0, ErrorCode::InvalidRequest, Some(DISPLACED.to_owned())));
+        return Err(ApiError::new(ErrorCode::InvalidRequest, DISPLACED));
     }
     if image.cluster.has_tier_store(node.id) && request.claims_store && !request.validate_only {
         compare_before_claim(node).await.map_err(refusal)?;
@@ -100,7 +99,7 @@ async fn checked(request: &RestoreTierRequest, node: &Node) -> Result<RestoreTie
         find_manifests(request, node, generation).await.map_err(|error| {
             let hint = "Run the command on a broker's machine, or name the cluster's store with --to-config.";
             let message = format!("Broker {} does not see the copy: {error}. {hint}", node.id);
-            request.refused(0, ErrorCode::ResourceNotFound, Some(message))
+            ApiError::new(ErrorCode::ResourceNotFound, message)
         })?;
     }
     Ok(controller::without_shared_defaults(request, &node.config()))

@@ -344,7 +344,7 @@ impl Driver {
                     break;
                 } else if !self.settings().orders_keys || parents.iter().any(|parent| parent.end.is_none()) {
                     if self.deliveries.node.await_published(offset + 1).await.is_err() {
-                        return std::future::pending().await;
+                        std::future::pending::<Infallible>().await;
                     }
                 } else if stream::iter(parents).all(|parent| self.has_completed(parent)).await {
                     break;

@@ -29,7 +29,7 @@ impl Scrubber {
     async fn check_monthly(&self, dir: &LogDir, success: LastSuccess) {
         let mut due = Instant::now();
         let first_hour = self.node.host.clock.now_ms().unsigned_abs() / 3_600_000;
-        for hour in first_hour.. {
+        for hour in first_hour..=u64::MAX {
             due += HOUR;
             sleep_until(due).await;
             for log in dir.logs() {
