@@ -44,6 +44,8 @@ def parts():
         is_divided = name in WITH_INDEPENDENT_SECTIONS
         for section in dict.fromkeys(block.section for block in blocks(name)) if is_divided else [None]:
             marks = [pytest.mark.area(name), *([pytest.mark.on_request] if name in ON_REQUEST else [])]
+            if section and all(block.is_nightly for block in blocks(name) if block.section == section):
+                marks.append(pytest.mark.nightly)
             yield pytest.param(name, section, marks=marks, id=f"{name}: {section}" if section else name)
 
 
