@@ -233,11 +233,11 @@ def test_the_keyboard_alone_finds_pages_opens_and_downloads_messages_and_a_phone
 
 
 def test_a_phone_shows_the_values_of_a_history(person):
-    person.admin.create_topics([NewTopic("shelf", 1, config=PUTS)])["shelf"].result(SECONDS_MAX)
+    person.admin.create_topics([NewTopic("audited", 1, config=PUTS)])["audited"].result(SECONDS_MAX)
     put = {"id": "delivery-2027-01-05", "reason": "delivery", "writes": [{"key": "pen", "add": 12345}]}
-    Browser(person.broker).api("/topics/shelf/values", "POST", put)
+    Browser(person.broker).api("/topics/audited/values", "POST", put)
 
-    person.do("readHistoryOnPhone shelf pen 12345")
+    person.do("readHistoryOnPhone audited pen 12345")
 
 
 @pytest.mark.parametrize("attention", ["hover", "focus", "selectText"])
