@@ -141,11 +141,14 @@ class Lake(Runner):
 
         return wait_until(loaded, PATIENCE_SECONDS, f"{table} is complete", pause=0.1)
 
+    @property
+    def attach(self) -> str:
+        """The statement that gives DuckDB the catalog as `lake`."""
+        return f"attach 'yeoul' as lake (type iceberg, endpoint '{self.url}', authorization_type 'none')"
+
     def duckdb(self) -> DuckDBPyConnection:
         """A DuckDB connection with the catalog as `lake`."""
-        connection = duckdb_with_iceberg()
-        connection.execute(f"attach 'yeoul' as lake (type iceberg, endpoint '{self.url}', authorization_type 'none')")
-        return connection
+        return duckdb_with_iceberg().execute(self.attach)
 
     def pyiceberg(self, table: str, namespace: str = "topics", **properties: Any) -> "Table":
         """Loads a table with PyIceberg. `properties` are those of its catalog."""

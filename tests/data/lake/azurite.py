@@ -1,5 +1,11 @@
 """The tables on Azurite, Microsoft's emulator of Azure's blob storage."""
 
+import os
+import pickle
+import subprocess
+import sys
+from pathlib import Path
+
 import pytest
 
 from tests.data.lake.bucket import merge_large_files
@@ -8,12 +14,43 @@ from tests.data.lake.erasure import Erasures
 from tests.harness.broker import Broker
 from tests.harness.checks import wait_until
 from tests.harness.lake_erasures import NO_GRACE
-from tests.harness.lakes import PATIENCE_SECONDS, Lake, create_topic, load_extension, producer_for, send
+from tests.harness.lakes import PATIENCE_SECONDS, Lake, create_topic, producer_for, send
 from tests.harness.object_stores import Azurite
 
 pytestmark = [pytest.mark.nightly, pytest.mark.area("azure")]
 
 ACCOUNT, KEY = Azurite.ACCOUNT, Azurite.SECRET
+# `tests/run` installs requirements-azure.txt here.
+PACKAGES = Path(os.environ.get("YEOUL_CACHE", Path.home() / ".cache" / "yeoul")) / "duckdb-azure"
+PRINT_ROWS = "import duckdb, pickle, sys; pickle.dump(duckdb.sql(sys.argv[1]).fetchall(), sys.stdout.buffer)"
+
+
+class AzureDuckDb:
+    """A connection to the DuckDB in PACKAGES. Each query has a new process, because Python imports only one version."""
+
+    def __init__(self, *statements):
+        self.statements = list(statements)
+
+    def execute(self, statement):
+        self.statements.append(statement)
+        return self
+
+    def sql(self, query):
+        return AzureDuckDb(*self.statements, query)
+
+    def fetchall(self):
+        extensions = [next(PACKAGES.rglob(f"{it}.duckdb_extension")) for it in ("httpfs", "avro", "azure", "iceberg")]
+        script = ";".join([*(f"load '{path}'" for path in extensions), *self.statements])
+        command = [sys.executable, "-c", PRINT_ROWS, script]
+        return pickle.loads(subprocess.check_output(command, env={"PYTHONPATH": str(PACKAGES)}))
+
+    def fetchone(self):
+        return self.fetchall()[0]
+
+
+class AzureLake(Lake):
+    def duckdb(self):
+        return AzureDuckDb(self.attach)
 
 
 @pytest.fixture(scope="module")
@@ -35,15 +72,15 @@ def environment(server):
 
 @pytest.fixture(scope="module")
 def secret(environment):
-    """The statements with which DuckDB logs in."""
+    """The statement with which DuckDB logs in."""
     endpoint = environment["AZURE_STORAGE_ENDPOINT"]
     login = f"DefaultEndpointsProtocol=http;AccountName={ACCOUNT};AccountKey={KEY};BlobEndpoint={endpoint}"
-    return f"{load_extension('azure')}; create secret (type azure, connection_string '{login}')"
+    return f"create secret (type azure, connection_string '{login}')"
 
 
 @pytest.fixture(scope="module")
 def shared_lake(broker, environment):
-    with Lake(
+    with AzureLake(
         broker, "--topics", "azure.*", *WATCHED_COMMITS, location="az://tables/lake", environment=environment
     ) as lake:
         yield lake
@@ -88,6 +125,6 @@ def test_azure_a_drop_completes_an_erasure_although_pyarrow_leaves_folder_marker
 ):
     with (
         Broker(tmp_path) as broker,
-        Lake(broker, *NO_GRACE, location="az://tables/erasure", environment=environment) as lake,
+        AzureLake(broker, *NO_GRACE, location="az://tables/erasure", environment=environment) as lake,
     ):
         Erasures(broker, lake, server.files(), secret).dropping("t-dropped")
