@@ -32,6 +32,8 @@ class Shell:
             "PATH": str(DUCKDB.parent),
             "TMPDIR": str(self.temporary),
             "HOME": str(self.home),
+            # DuckDB alone would shorten its tables, and print its errors as JSON.
+            "AI_AGENT": "1",
         }
         self.admin = AdminClient({"bootstrap.servers": broker.bootstrap, "log_level": 0})
 

@@ -112,7 +112,7 @@ def test_a_query_shows_its_rows_its_downloads_and_its_errors(broker, admin):
     assert answer["rows"][7] == ["k7", "v"]
 
     browser.get(path("select nothing from shop.new-orders"), 400).says('Referenced column "nothing" not found')
-    browser.get(path("selec 1"), 400).says('syntax error at or near "selec" (character 1)')
+    browser.get(path("select 1 form t"), 400).says('syntax error at or near "t" (character 15)')
 
 
 def test_a_topic_links_to_its_query_and_its_columns_have_duckdbs_types(broker, admin):
@@ -231,6 +231,7 @@ ESCAPES = {
     "method": ("select ('select 1').json_serialize_sql()", "json_serialize_sql is not permitted"),
     "deserialize": ("select json_deserialize_sql('{}')", "json_deserialize_sql is not permitted"),
     "copy": ("copy (select 1) to 'HOME/written.json'", "single SELECT"),
+    "copy-in-with": ("with c as (copy (select 1) to 'HOME/written.json') from c", "COPY"),
     "attach": ("select 1; attach 'HOME/written.json'", "single SELECT"),
     "install": ("install httpfs", "single SELECT"),
     "shell": ("select 1;\n.shell touch HOME/written.json\n", "syntax error"),

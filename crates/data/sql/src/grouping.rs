@@ -1,10 +1,10 @@
 //! Keeps the groups of `GROUP BY ALL` whole when HAVING drops the old ones (pure).
 //!
-//! DuckDB 1.5 silently adds the columns behind an alias in HAVING to the groups. So
+//! Before version 2.0.1, DuckDB silently adds the columns behind an alias in HAVING to the groups. So
 //! `select date_trunc('minute', _timestamp) as minute, count(*) … group by all having minute > now() - interval 1 day`
 //! returns a row for each timestamp, and not for each minute. This is the usual form of a view's totals.
 
-use crate::tokens::{Kind, Token, tokens};
+use crate::tokens::{Token, tokens};
 
 /// The words that a limit of time can have, apart from numbers, units and types.
 const TIME_WORDS: [&str; 5] = ["date_trunc", "epoch", "epoch_ms", "interval", "now"];
@@ -75,7 +75,7 @@ fn compares_with_now(rest: &[Token], aliases: &[&str]) -> bool {
         is_in_order |= token.is(&["order", "limit"]);
 
         let follows = |distance: usize, word: &str| index.checked_sub(distance).is_some_and(|it| rest[it].is(&[word]));
-        let is_name = token.text.starts_with('"') || token.kind == Kind::Word;
+        let is_name = token.is_name();
         let is_alias = is_name && aliases.iter().any(|alias| alias.eq_ignore_ascii_case(token.unquoted()));
         let is_number = token.text.starts_with(|first: char| first.is_ascii_digit());
         let is_time = !is_name || token.is(&TIME_WORDS) || follows(2, "interval") || follows(1, ":");

@@ -7,6 +7,13 @@ use std::path::{Path, PathBuf};
 /// The command that installs the program.
 pub const INSTALL: &str = "curl https://install.duckdb.org | sh";
 
+/// The environment variable against the agent mode of DuckDB 2, which variables such as `AGENT` turn on. That mode
+/// shortens results and prints errors as JSON. Without this variable, errors also end with a hint about the mode.
+pub const PLAIN_OUTPUT: (&str, &str) = ("DUCKDB_AGENT_MODE", "0");
+/// The environment variable that keeps DuckDB from starting threads for each core before it reads its settings.
+/// Their stacks would fill a limit on its memory.
+pub const ONE_CORE: (&str, &str) = ("SLURM_CPUS_ON_NODE", "1");
+
 /// Where DuckDB's installer puts the program, below the home directory.
 const INSTALLED: &str = ".duckdb/cli/latest";
 

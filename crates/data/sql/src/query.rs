@@ -260,7 +260,7 @@ pub fn borrows_offset(text: &str, without_offsets: &[&str]) -> bool {
         }
         inner.is_query |= token.is(&["select"]) || (previous.is(&["("]) && token.is(&["from"]));
 
-        let is_offset = token.text.trim_matches('"').eq_ignore_ascii_case("_offset");
+        let is_offset = token.is_name() && token.unquoted().eq_ignore_ascii_case("_offset");
         let follows_alias = previous.is(&["."]) && tokens[index.saturating_sub(2)].is(&aliases);
         inner.has_doubtful_offset |= is_offset && (follows_alias || !previous.is(&[".", "as"]));
     }
@@ -304,6 +304,7 @@ mod tests {
             ("with a as (from a), b as materialized (from c) from a, b", "a c"),
             ("from (with a as (select 1) from a), a", "a"),
             ("with a as (select 1) from a; from a", "a"),
+            ("from `a`, `shop.new-orders`", "a shop.new-orders"),
             ("from mixed, values.raw", "Mixed values.raw"),
         ] {
             assert_eq!(resolve(text).topics.join(" "), topics, "{text}");
@@ -342,6 +343,7 @@ mod tests {
             ("from a where _offset in (select _offset from b)", true),
             (r#"from a where exists (from "b" where abs("_OFFSET") > 1 and k in (select k from a))"#, true),
             ("from a where _offset in ((select 1) union select max(_offset) from b)", true),
+            ("from a where _offset in (select `_offset` from b)", true),
             ("with c as (from b) from a where _offset in (select _offset from c)", true),
             ("from a t where t._offset in (select t._offset from b as t)", true),
             ("select count(*), max(_offset) from a where k in (select k from b)", false),

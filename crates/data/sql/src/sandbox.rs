@@ -222,8 +222,7 @@ impl Job<'_> {
 /// Returns the first paragraph of DuckDB's messages. The others quote the script, or suggest settings that are locked.
 fn first_error(messages: &str) -> Option<&str> {
     let start = messages.split_once("-- Loading resources from /dev/null").map_or(messages, |(_, rest)| rest).trim();
-    // DuckDB 2 appends a hint about the flags of its shell, which a user of the console cannot set.
-    let paragraph = start.split("\n\n").next()?.split("\nhint: -").next()?.trim_start_matches("Invalid Input Error: ");
+    let paragraph = start.split("\n\n").next()?.trim_start_matches("Invalid Input Error: ");
     Some(paragraph).filter(|paragraph| !paragraph.is_empty())
 }
 
@@ -257,11 +256,11 @@ mod tests {
     use super::first_error;
 
     #[test]
-    fn an_error_omits_the_quoted_script_and_hints_about_flags() {
+    fn an_error_omits_the_quoted_script() {
         assert_eq!(
             first_error("Binder Error: a\nDid you mean b?\n\nLINE 1: c"),
             Some("Binder Error: a\nDid you mean b?")
         );
-        assert_eq!(first_error("Invalid Input Error: a\nhint: -json prints JSON\n"), Some("a"));
+        assert_eq!(first_error("Invalid Input Error: a\n"), Some("a"));
     }
 }

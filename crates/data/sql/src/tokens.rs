@@ -28,6 +28,11 @@ impl Token<'_> {
         words.iter().any(|word| word.eq_ignore_ascii_case(self.text))
     }
 
+    /// Returns whether the token is a word, or a name in double quotes or in backticks.
+    pub fn is_name(&self) -> bool {
+        self.kind == Kind::Word || self.text.starts_with(['"', '`'])
+    }
+
     /// Returns the position after the token.
     pub fn end(&self) -> usize {
         self.start + self.text.len()
@@ -35,7 +40,7 @@ impl Token<'_> {
 
     /// Returns the text without its quotes.
     pub fn unquoted(&self) -> &str {
-        self.text.trim_matches(['"', '\''])
+        self.text.trim_matches(['"', '\'', '`'])
     }
 }
 
@@ -59,7 +64,7 @@ fn next(text: &str, first: char) -> (Option<Kind>, usize) {
     match text.as_bytes() {
         [b'-', b'-', ..] => (None, until(|letter| letter == '\n')),
         [b'/', b'*', ..] => (None, comment_length(text.as_bytes())),
-        [b'\'' | b'"', ..] => (Some(Kind::Quoted), quoted_length(text.as_bytes(), false)),
+        [b'\'' | b'"' | b'`', ..] => (Some(Kind::Quoted), quoted_length(text.as_bytes(), false)),
         [b'e' | b'E', b'\'', ..] => (Some(Kind::Quoted), 1 + quoted_length(&text.as_bytes()[1..], true)),
         [b'$', ..] => dollar_quoted_length(text).map_or((Some(Kind::Symbol), 1), |length| (Some(Kind::Quoted), length)),
         _ if first.is_whitespace() => (None, first.len_utf8()),
@@ -133,6 +138,7 @@ mod tests {
     fn quotes_and_comments_hide_their_content() {
         assert_eq!(texts("a 'b'';' \"c\"\"d\" -- e\n/* f /* g */ h */;"), ["a", "'b'';'", "\"c\"\"d\"", ";"]);
         assert_eq!(texts(r"e'a\';' '\' $x$ $$; $x$ $1"), [r"e'a\';'", r"'\'", "$x$ $$; $x$", "$", "1"]);
+        assert_eq!(texts("`a'``;` b"), ["`a'``;`", "b"]);
     }
 
     #[test]

@@ -22,6 +22,7 @@ use std::process::{Command, ExitCode};
 use host::os;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
+use crate::program::{ONE_CORE, PLAIN_OUTPUT};
 use crate::sandbox::{MEMORY_BYTES_MAX, RESULT_BYTES_MAX, SCRIPT};
 #[cfg(all(target_os = "linux", not(feature = "portable")))]
 use linux as kernel;
@@ -37,8 +38,6 @@ pub(crate) const REFUSED: u8 = 125;
 /// If this environment variable is `true`, DuckDB runs without Landlock and seccomp.
 const UNCONFINED: &str = "YEOUL_SQL_UNCONFINED";
 
-/// An unconfined DuckDB starts a thread for each core before it reads its settings.
-const THREAD_BYTES: u64 = 16 << 20;
 /// This limit ends a query whose broker is frozen.
 const CPU_SECONDS_MAX: u64 = 60;
 const NICENESS: i32 = 10;
@@ -46,7 +45,7 @@ const NICENESS: i32 = 10;
 /// Returns the command that runs the script in a job's directory. The process gets no secrets from the environment.
 pub(crate) fn command(program: &Path, directory: &Path) -> io::Result<Command> {
     let mut command = Command::new(os::running_program()?);
-    command.arg0(LAUNCHER).arg(program).arg(directory).env_clear();
+    command.arg0(LAUNCHER).arg(program).arg(directory).env_clear().envs([ONE_CORE, PLAIN_OUTPUT]);
     if is_unconfined() {
         // A script can need `PATH` to find DuckDB.
         command.env(UNCONFINED, "true").envs(std::env::var_os("PATH").map(|path| ("PATH", path)));
@@ -98,8 +97,7 @@ fn close_inherited_descriptors() -> io::Result<()> {
 /// The process also yields the CPU.
 fn limit_resources() -> io::Result<()> {
     let _ = rustix::process::nice(NICENESS);
-    let cores = host::cores() as u64;
-    limit_process(2 * MEMORY_BYTES_MAX + cores * THREAD_BYTES, CPU_SECONDS_MAX)?;
+    limit_process(2 * MEMORY_BYTES_MAX, CPU_SECONDS_MAX)?;
     limit(Resource::Fsize, RESULT_BYTES_MAX)
 }
 

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 
 use sql::names::explain_missing;
-use sql::program::{self, INSTALL, is_executable, missing_table};
+use sql::program::{self, INSTALL, ONE_CORE, PLAIN_OUTPUT, is_executable, missing_table};
 use sql::scratch::{self, Scratch, ScratchFile};
 use sql::tokens::literal;
 use tokio::signal::unix::{SignalKind, signal};
@@ -19,6 +19,9 @@ use super::output::Format;
 
 /// Without a terminal, a table has all its rows and columns, and no colors.
 const PLAIN_TABLE: &str = ".maxrows -1\n.maxwidth 1000000\n.highlight off\n";
+
+/// The stack of each thread under a [`Budget`]. It suffices for the deepest expression that DuckDB accepts.
+const STACK_KIB: u32 = 2048;
 
 /// The shell adds this to the number of the signal that ended a program.
 const SIGNALLED: i32 = 128;
@@ -94,15 +97,16 @@ impl<'a> DuckDb<'a> {
         }
     }
 
-    /// The program from PyPI is a Python script that kills DuckDB at Ctrl-C, unless it starts with SIGINT ignored.
-    /// DuckDB installs its own handler in both cases.
+    /// The program from PyPI is a Python script. That of DuckDB 1 kills DuckDB at Ctrl-C, unless it starts with SIGINT
+    /// ignored. DuckDB installs its own handler in both cases.
     fn command(&self) -> Command {
         let mut command = Command::new("/bin/sh");
+        command.envs([PLAIN_OUTPUT]);
         let mut limit = String::new();
         if let Some(budget) = self.budget {
-            limit = format!("ulimit -d {} &&", budget.duckdb_bytes / 1024);
-            // Only this variable keeps DuckDB from starting a thread for each core. Their stacks would fill the limit.
-            command.env("SLURM_CPUS_ON_NODE", "1");
+            // DuckDB 2 has four threads for I/O even on one core, and their whole stacks count as data.
+            limit = format!("ulimit -s {STACK_KIB} && ulimit -d {} &&", budget.duckdb_bytes / 1024);
+            command.envs([ONE_CORE]);
         }
         command.arg("-c").arg(format!(r#"trap '' INT; {limit} exec "$0" "$@""#)).arg(&self.program);
         command
