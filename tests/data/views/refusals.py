@@ -16,8 +16,10 @@ DAYS = "select _timestamp::date as day, count(*) as n from odd_sales"
 # Each query, with words of its refusal. `odd_sales` has events, and `odd_stock` is compacted.
 REFUSED = {
     # The statement and its tables.
-    "selec 1": 'syntax error at or near "selec"',
+    "select 1 form odd_stock": 'syntax error at or near "odd_stock"',
     "delete from odd_stock": "no single SELECT",
+    "with gone as (delete from odd_stock returning *) from gone": "no single SELECT",
+    "with saved as (copy odd_stock to 'stock.csv') from odd_stock": "no single SELECT",
     "describe odd_stock": "no single SELECT",
     "pivot odd_stock on units": "list the values",
     "select 1 as id": "reads no topic",
@@ -36,16 +38,20 @@ REFUSED = {
     "select _key, age(_timestamp)::text as a from odd_stock": "`age()` can change",
     "select _key, current_localtimestamp() as t from odd_stock": "`current_localtimestamp()` can change",
     "select _key, system.main.now() as t from odd_stock": "`system.main.now()` can change",
+    "select _key, current_setting('threads') as n from odd_stock": "`current_setting()` can change",
     "select * replace (uuid() as units) from odd_stock": "`uuid()` can change",
     "from odd_stock using sample 1": "A sample is random",
     "from odd_stock where _key = $key": "no parameters",
     "from odd_stock a positional join odd_stock b": "positional join",
+    "from odd_stock a join odd_stock b nearest 1 by distance abs(a.units - b.units)": "equally near rows",
+    "from odd_stock fetch first 1 rows only": "LIMIT without ORDER BY",
     "from (from odd_stock limit 1) order by _key": "LIMIT without ORDER BY",
     "select distinct on (units) _key from odd_stock": "DISTINCT ON without ORDER BY",
     "select _key, row_number() over () as n from odd_stock": "`row_number` depends on the order",
     "select _key, sum(units) over (rows 1 preceding) as n from odd_stock": "`sum` depends on the order",
     "select units, string_agg(_key) as keys from odd_stock group by all": "`string_agg` depends on the order",
     "select 'all' as id, any_value(units) as one from odd_stock": "`any_value` depends on the order",
+    "select 'all' as id, lttb(units, units, 3)::text as line from odd_stock": "`lttb` depends on the order",
     # The clauses of totals.
     "select item, count(*) from odd_sales, history.odd_stock group by all": "`history.odd_stock`, `odd_sales` are all",
     "from odd_sales": "must have `sum`",
@@ -89,6 +95,7 @@ REFUSED = {
     f"{DAYS} group by all having day > now() or n > 1": "must never return",
     f"{DAYS} group by all having day > now() - interval '1 month'": "must never return",
     f"{DAYS} group by all having day > now() - interval 1 year": "must never return",
+    f"{DAYS} group by all having day > now()::time": "must never return",
     f"{DAYS} group by all having day > now() - to_days(n::int)": "must never return",
     "select item, max(_timestamp) as t from odd_sales group by all having t > now()": "must never return",
     "from odd_sales select _timestamp::date as day, count(*) group by all having day > now()": "`group by 1, 2`",
@@ -102,8 +109,11 @@ ACCEPTED = {
     "from odd_sales, unnest(tags) as t(tag) group by name",
     "odd_minutes": f"{MINUTES} group by all having minute > now() - interval '1 day'",
     "odd_hours": f"({MINUTES} group by 1 having date_trunc('hour', now()) - interval 24 hours <= minute /* ; */)",
-    "odd_items": "select s.item, count(*) as n from odd_sales s group by item",
+    "odd_days": "select _timestamp::date as day, count(*) as n, max(age(_timestamp, _timestamp)::text) as age "
+    "from odd_sales group by _timestamp::date having day > now()::timestamptz::date - 2 * interval 12 hours",
+    "odd_items": "select s.item, count(*) as n from `odd_sales` s group by item",
     "odd_lists": "select 'all' as id, list(item order by item)::text as items from odd_items",
+    "odd_sorted": "select 'all' as id, list_sort(list(item))::text as items from odd_items",
     "odd_ranks": "with named as (select _key as item, units from odd_stock) "
     "select item, rank() over (order by n desc) as place, units from named join odd_tags on name = upper(item)",
 }
@@ -156,5 +166,5 @@ def test_unusual_queries_equal_their_selects(cluster):
         produce(cluster, "odd_sales", {"item": "old", "units": 9}, timestamp=minute_ms - 2 * 86_400_000)
         views.check()
 
-    # DuckDB alone would return a row for each timestamp.
+    # DuckDB 2.0.0 alone would return a row for each timestamp.
     assert sorted(str(row["n"]) for row in query(cluster, ACCEPTED["odd_minutes"])) == ["2", "6", "None"]

@@ -6,10 +6,13 @@ use serde::Deserialize;
 use sql::tokens::tokens;
 
 /// Selects the JSON of [`Functions`].
+///
+/// The overloads that use the time zone, such as those of `+`, are consistent only within a query. The runner locks that
+/// setting, so a function is stable if it also has a consistent overload.
 pub(super) const QUERY: &str = "SELECT json_group_object(name, facts) FROM (\
     SELECT lower(function_name) AS name, {\
         is_aggregate: bool_or(function_type = 'aggregate'), \
-        is_unstable: coalesce(bool_or(stability <> 'CONSISTENT'), false), \
+        is_unstable: coalesce(bool_or(stability = 'VOLATILE') OR bool_and(stability <> 'CONSISTENT'), false), \
         macros: coalesce(string_agg(macro_definition, ' '), '')} AS facts \
     FROM duckdb_functions() WHERE function_type IN ('scalar', 'aggregate', 'macro') GROUP BY name)";
 
@@ -18,22 +21,31 @@ pub(super) const CLOCK_KEYWORDS: [&str; 5] =
     ["current_date", "current_time", "current_timestamp", "localtime", "localtimestamp"];
 
 /// DuckDB calls these functions consistent, but they read a clock or the process, or sample their input.
-const ALSO_UNSTABLE: [&str; 10] = [
+const ALSO_UNSTABLE: [&str; 7] = [
     "approx_quantile",
     "approx_top_k",
     "current_localtime",
     "current_localtimestamp",
-    "current_setting",
     "getenv",
-    "getvariable",
     "reservoir_quantile",
-    "vector_type",
     "version",
 ];
 
 /// The aggregates whose result depends on the order of their rows.
-const ORDERED: [&str; 9] =
-    ["any_value", "arbitrary", "array_agg", "first", "group_concat", "last", "list", "listagg", "string_agg"];
+const ORDERED: [&str; 12] = [
+    "any_value",
+    "arbitrary",
+    "array_agg",
+    "combine_aggr",
+    "first",
+    "group_concat",
+    "last",
+    "list",
+    "listagg",
+    "lttb",
+    "string_agg",
+    "variant_group_object",
+];
 
 /// DuckDB's functions by their names in lower case, without table functions.
 #[derive(Deserialize)]

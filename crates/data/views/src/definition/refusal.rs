@@ -65,7 +65,7 @@ pub enum Reason {
     Syntax(String),
     #[error("The query is no single SELECT. If it has a PIVOT, list the values, as in `on size in ('S', 'M')`")]
     NoSelect,
-    #[error("The query is nested too deeply, or has an infinite number. Split it into two views, or quote the number")]
+    #[error("The query is nested too deeply. Split it into two views")]
     TooComplex,
 
     #[error("{0}")]
@@ -89,6 +89,10 @@ pub enum Reason {
     Parameter,
     #[error("A positional join depends on the order of the rows. Join on a column")]
     PositionalJoin,
+    #[error(
+        "NEAREST keeps any of the equally near rows. Use `qualify row_number() over (… order by DISTANCE, KEY) = 1`"
+    )]
+    NearestJoin,
     #[error("{0} without ORDER BY keeps arbitrary rows. Add an ORDER BY that ends with the key")]
     Unordered(&'static str),
     #[error("`{0}` depends on the order of the rows. Name the order, as in `over (order by _key)`")]

@@ -24,7 +24,7 @@ impl Sight {
         for node in &nodes {
             let call = node.get("function");
             if call.function().is_some_and(|name| name == "unnest") {
-                let columns = call.list("children").into_iter().filter(|it| it.text("class") == "COLUMN_REF");
+                let columns = call.arguments().into_iter().filter(|it| it.text("class") == "COLUMN_REF");
                 lists.extend(columns.map(|list| (list, node.given_names())));
             }
 

@@ -32,7 +32,8 @@ pub(super) fn check_tables(root: Node, inputs: &[String], existing: &[String]) -
                     return Err(Reason::NoTopic(format!("{name}()")));
                 }
             }
-            "SHOW_REF" => return Err(Reason::NoSelect),
+            // WITH can have a statement that writes, such as `DELETE_QUERY_NODE`.
+            kind if kind == "SHOW_REF" || kind.ends_with("_QUERY_NODE") => return Err(Reason::NoSelect),
             _ => {}
         }
     }
@@ -54,9 +55,9 @@ fn unknown_table(name: String, existing: &[String]) -> Reason {
 /// Checks all expressions and clauses.
 pub(super) fn check(root: Node, functions: &Functions) -> Result<(), Reason> {
     let nodes = root.all();
-    // DuckDB's parser turns `list(x order by x)` into `list_sort(list(x))`.
+    // `list_sort(list(x))` has its own order.
     let sorts = nodes.iter().filter(|node| node.function().is_some_and(|name| name == "list_sort"));
-    let arguments = sorts.flat_map(|sort| sort.list("children"));
+    let arguments = sorts.flat_map(|sort| sort.arguments());
     let sorted = Vec::from_iter(arguments.filter(|it| matches!(it.function().as_deref(), Some("list" | "array_agg"))));
 
     for node in nodes {
@@ -74,10 +75,11 @@ pub(super) fn check(root: Node, functions: &Functions) -> Result<(), Reason> {
         if node.text("class") == "PARAMETER" {
             return Err(Reason::Parameter);
         }
-        if node.text("ref_type") == "POSITIONAL" {
-            return Err(Reason::PositionalJoin);
+        match node.text("ref_type") {
+            "POSITIONAL" => return Err(Reason::PositionalJoin),
+            "NEAREST" => return Err(Reason::NearestJoin),
+            _ => check_modifiers(&node.list("modifiers"))?,
         }
-        check_modifiers(&node.list("modifiers"))?;
     }
     Ok(())
 }
@@ -87,7 +89,7 @@ fn check_call(call: Node, name: String, functions: &Functions) -> Result<(), Rea
         // The runner's macro does not replace `system.main.now()`.
         "now" => !call.column().is_empty(),
         // With one argument, it measures from today.
-        "age" => call.list("children").len() < 2,
+        "age" => call.arguments().len() < 2,
         _ => functions.is_unstable(&name),
     };
     if is_unstable {

@@ -8,7 +8,7 @@ use super::functions::Functions;
 use super::tree::Node;
 
 /// The classes of expressions that need only one record.
-const SCALAR_CLASSES: [&str; 10] = [
+const SCALAR_CLASSES: [&str; 11] = [
     "BETWEEN",
     "CASE",
     "CAST",
@@ -19,7 +19,11 @@ const SCALAR_CLASSES: [&str; 10] = [
     "FUNCTION",
     "LAMBDA",
     "OPERATOR",
+    "TYPE",
 ];
+
+/// The spellings of the types that keep the order of times.
+const TIME_TYPES: [&str; 5] = ["date", "datetime", "timestamp", "timestamp with time zone", "timestamptz"];
 
 /// The units of intervals with a fixed length in UTC. A month before March 31, 01:00 is earlier than a month before
 /// March 30, 23:00, so a limit in months can move back.
@@ -109,7 +113,7 @@ impl Totals {
 
 impl<'a> Column<'a> {
     fn of(expression: Node<'a>, functions: &Functions) -> Result<Column<'a>, Reason> {
-        let has_one_argument = expression.list("children").len() <= 1;
+        let has_one_argument = expression.arguments().len() == 1;
         let role = match expression.function().as_deref() {
             Some("sum") => Role::Sum,
             Some("count" | "count_star") => Role::Count,
@@ -230,7 +234,7 @@ fn check_result(columns: &[Column], table: &str) -> Result<(), Reason> {
 
 /// Checks that the result shows an expression of GROUP BY. Returns its name if it is an alias.
 fn alias_in_group_by(group: Node, columns: &[Column], from: Node) -> Result<Option<String>, Reason> {
-    let is_position = group.constant().is_some_and(|value| value.is_u64());
+    let is_position = group.constant("INTEGER").is_some();
     if is_position || columns.iter().any(|column| column.expression.is_same(group)) {
         return Ok(None);
     }
@@ -259,14 +263,14 @@ fn alias_in_having(condition: Node, columns: &[Column], from: Node) -> Result<Op
 /// Whether an expression is `now()`, or follows it without ever moving back.
 fn never_decreases(time: Node) -> bool {
     if time.text("class") == "CAST" {
-        let is_time = matches!(time.get("cast_type").text("id"), "DATE" | "TIMESTAMP" | "TIMESTAMP WITH TIME ZONE");
-        return is_time && never_decreases(time.get("child"));
+        let target = time.get("type_expr").text("type_name").to_ascii_lowercase();
+        return TIME_TYPES.contains(&target.as_str()) && never_decreases(time.get("child"));
     }
-    match (time.function().as_deref(), time.list("children").as_slice()) {
+    match (time.function().as_deref(), time.arguments().as_slice()) {
         _ if !time.column().is_empty() => false,
         (Some("now"), []) => true,
         (Some("+" | "-"), [time, length]) => never_decreases(*time) && is_fixed_length(*length),
-        (Some("date_trunc"), [unit, time]) => unit.constant().is_some() && never_decreases(*time),
+        (Some("date_trunc"), [unit, time]) => unit.constant("STRING").is_some() && never_decreases(*time),
         (Some("epoch" | "epoch_ms"), [time]) => never_decreases(*time),
         _ => false,
     }
@@ -277,15 +281,15 @@ fn is_fixed_length(length: Node) -> bool {
     let is_fixed = |unit: &str| FIXED_UNITS.contains(&unit.to_ascii_lowercase().trim_end_matches('s'));
     if let Some(name) = length.function() {
         if name == "*" {
-            return length.list("children").into_iter().all(is_fixed_length);
+            return length.arguments().into_iter().all(is_fixed_length);
         }
         let is_constant =
             length.calls_of_now() == 0 && length.all().iter().all(|node| node.text("class") != "COLUMN_REF");
         return is_constant && name.strip_prefix("to_").is_some_and(is_fixed);
     }
-    match length.get("child").constant().and_then(|value| value.as_str()) {
+    match length.get("child").constant("STRING") {
         Some(text) => text.split(|letter: char| !letter.is_alphabetic()).filter(|it| !it.is_empty()).all(is_fixed),
-        None => length.constant().is_some_and(|value| value.is_number()),
+        None => length.constant("INTEGER").or(length.constant("NUMERIC")).is_some(),
     }
 }
 

@@ -1,4 +1,4 @@
-//! The tree of a SELECT, as DuckDB's `json_serialize_sql` returns it.
+//! The tree of a SELECT, as `json_serialize_sql` of DuckDB 2 returns it.
 //!
 //! The tree is not bound: it does not mark aggregates, and does not say whether a name is a column or an alias.
 
@@ -96,9 +96,15 @@ impl<'a> Node<'a> {
         (self.text("class") == "COLUMN_REF").then_some(name)
     }
 
-    /// Returns the value of a constant.
-    pub fn constant(self) -> Option<&'a Value> {
-        (self.text("class") == "CONSTANT").then(|| &self.0["value"]["value"])
+    /// Returns the arguments of a call, without their names.
+    pub fn arguments(self) -> Vec<Node<'a>> {
+        self.list("arguments").into_iter().map(|argument| argument.get("expression")).collect()
+    }
+
+    /// Returns the text of a constant of this kind: `STRING`, `INTEGER` or `NUMERIC`.
+    pub fn constant(self, kind: &str) -> Option<&'a str> {
+        let literal = self.get("literal");
+        (literal.text("kind") == kind).then(|| literal.text("text"))
     }
 
     pub fn calls_of_now(self) -> usize {
@@ -109,8 +115,9 @@ impl<'a> Node<'a> {
     pub fn is_same(self, other: Node) -> bool {
         match (self.0, other.0) {
             (Value::Object(own), Value::Object(others)) => {
-                let mut fields = own.keys().chain(others.keys());
-                fields.all(|it| it == "alias" || it == "query_location" || self.get(it).is_same(other.get(it)))
+                let fields = own.keys().chain(others.keys());
+                let mut meaningful = fields.filter(|it| *it != "alias" && !it.starts_with("query_location"));
+                meaningful.all(|it| self.get(it).is_same(other.get(it)))
             }
             (Value::Array(own), Value::Array(others)) => {
                 own.len() == others.len() && own.iter().zip(others).all(|(a, b)| Node(a).is_same(Node(b)))

@@ -8,6 +8,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use host::{OsRandom, Random};
+use sql::program::{INSTALL, PLAIN_OUTPUT};
 use sql::sandbox::Group;
 use sql::scratch::{self, Scratch, ScratchFile};
 use sql::tokens::literal;
@@ -42,6 +43,7 @@ impl Engine {
         let (answers, output) = io::pipe()?;
         let child = Command::new(program)
             .args(["-batch", "-init", "/dev/null", "-list", "-noheader"])
+            .envs([PLAIN_OUTPUT])
             .stdin(input)
             .stdout(output.try_clone()?)
             .stderr(output)
@@ -50,8 +52,9 @@ impl Engine {
             .map_err(|error| Stop::failed(format!("cannot start {}: {error}", program.display())))?;
 
         // More threads only add latency and memory to a small step. The cache would keep an earlier step's records.
+        // DuckDB 1 has other trees of queries. It fails here, because it lacks `async_threads`.
         let settings = format!(
-            "SET threads = 1; SET TimeZone = 'UTC'; SET enable_external_file_cache = false;
+            "SET threads = 1; SET async_threads = 0; SET TimeZone = 'UTC'; SET enable_external_file_cache = false;
             SET autoinstall_known_extensions = false; SET autoload_known_extensions = false;
             SET temp_directory = {}; SET allowed_paths = [{}]; SET enable_external_access = false;
             SET lock_configuration = true;",
@@ -69,8 +72,8 @@ impl Engine {
 
         // This skips what the program prints at its start.
         let _ = engine.query("").await?;
-        let unsupported = |error| Stop::failed(format!("views need a newer version of DuckDB: {error}"));
-        engine.query(&settings).await?.map_err(unsupported)?;
+        let cause = format!("views need DuckDB 2.0 or later. Install it with `{INSTALL}`, and check --duckdb");
+        engine.query(&settings).await?.map_err(|details| Stop::Failed { cause, details })?;
         Ok(engine)
     }
 
