@@ -52,10 +52,10 @@ impl Engine {
             .map_err(|error| Stop::failed(format!("cannot start {}: {error}", program.display())))?;
 
         // More threads only add latency and memory to a small step. The cache would keep an earlier step's records.
-        // DuckDB 1 has other trees of queries. It fails here, because it lacks `async_threads`.
+        // A warning in the log would look like an error. DuckDB 1, whose trees differ, fails at `async_threads`.
         let settings = format!(
             "SET threads = 1; SET async_threads = 0; SET TimeZone = 'UTC'; SET enable_external_file_cache = false;
-            SET autoinstall_known_extensions = false; SET autoload_known_extensions = false;
+            SET autoinstall_known_extensions = false; SET autoload_known_extensions = false; SET enable_logging = false;
             SET temp_directory = {}; SET allowed_paths = [{}]; SET enable_external_access = false;
             SET lock_configuration = true;",
             literal(&scratch.directory().join("duckdb").to_string_lossy()),

@@ -118,7 +118,9 @@ impl<'a> DuckDb<'a> {
         // By default, DuckDB spills data to the working directory, where other users can read it.
         let spill = literal(&self.scratch.directory().join("duckdb").to_string_lossy());
         let limit = self.budget.map(|budget| format!(" SET memory_limit = '{}B';", budget.managed_bytes));
-        let settings = format!("SET temp_directory = {spill};{}", limit.unwrap_or_default());
+        // DuckDB prints its log among the results. Version 2 warns of ENDPOINT in ATTACH, which version 1 needs.
+        let settings =
+            format!("SET enable_logging = false; SET temp_directory = {spill};{}", limit.unwrap_or_default());
         writeln!(script.file, "{settings}\n{}", parts.concat()).map_err(scratch::explain)?;
         Ok(script)
     }
