@@ -35,12 +35,11 @@ class AzureDuckDb:
         self.statements.append(statement)
         return self
 
-    def sql(self, query):
-        return AzureDuckDb(*self.statements, query)
-
     def fetchall(self):
+        """Runs all statements, and removes the last one, which is the query."""
         extensions = [next(PACKAGES.rglob(f"{it}.duckdb_extension")) for it in ("httpfs", "avro", "azure", "iceberg")]
         script = ";".join([*(f"load '{path}'" for path in extensions), *self.statements])
+        self.statements.pop()
         command = [sys.executable, "-c", PRINT_ROWS, script]
         return pickle.loads(subprocess.check_output(command, env={"PYTHONPATH": str(PACKAGES)}))
 

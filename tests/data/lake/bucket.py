@@ -33,7 +33,7 @@ def merge_large_files(broker, lake, secret, topic="bucket-large"):
         lambda: summary(lake.metadata(topic))["total-data-files"] == "1", PATIENCE_SECONDS, "the files are merged", 0.5
     )
     query = f'select count(distinct _value), sum(octet_length(_value)) from lake.topics."{topic}"'
-    assert lake.duckdb().execute(secret).sql(query).fetchone() == (8, 16_000_000)
+    assert lake.duckdb().execute(secret).execute(query).fetchone() == (8, 16_000_000)
 
 
 def logins(server):

@@ -70,8 +70,8 @@ class Crashes:
         connection = self.lake.duckdb()
         for statement in statements:
             connection.execute(statement)
-        assert connection.sql(TOTALS.format("_partition", f"lake.topics.{self.topic}")).fetchone() == self.totals
-        errors = connection.sql(f'select count(*), count(distinct _value) from lake.topics."{self.topic}.errors"')
+        assert connection.execute(TOTALS.format("_partition", f"lake.topics.{self.topic}")).fetchone() == self.totals
+        errors = connection.execute(f'select count(*), count(distinct _value) from lake.topics."{self.topic}.errors"')
         assert errors.fetchone() == (self.broken, self.broken)
 
     def read_with_pyiceberg(self, properties=None):
@@ -105,7 +105,7 @@ def test_duckdb_reads_each_flight_and_each_error_once(crashes):
 
 def test_duckdb_reads_each_flight_once_without_the_catalog(crashes):
     table = f"iceberg_scan('{crashes.lake.location}/topics/{crashes.topic}')"
-    assert duckdb_with_iceberg().sql(TOTALS.format("_partition", table)).fetchone() == crashes.totals
+    assert duckdb_with_iceberg().execute(TOTALS.format("_partition", table)).fetchone() == crashes.totals
 
 
 def test_pyiceberg_reads_each_field_of_each_flight(crashes):
@@ -121,13 +121,16 @@ def test_spark_reads_each_flight_once_and_nested_columns(broker, lake, crashes):
         lake.complete("t-columns")
 
     with lake_engines.session(broker, lake) as spark:
-        totals = spark.sql(TOTALS.format("_kafka_partition", "lake.topics.flights")).first()
+        totals = spark.execute(TOTALS.format("_kafka_partition", "lake.topics.flights")).first()
         assert tuple(totals) == crashes.totals
 
         last = crashes.flights[-1]
-        row = spark.sql(f"select * from lake.topics.flights where id = {last['id']}").first().asDict()
+        row = spark.execute(f"select * from lake.topics.flights where id = {last['id']}").first().asDict()
         assert {name: row[name] for name in last} == last
-        assert spark.sql("select count(distinct _value) from lake.topics.`flights.errors`").first()[0] == crashes.broken
+        assert (
+            spark.execute("select count(distinct _value) from lake.topics.`flights.errors`").first()[0]
+            == crashes.broken
+        )
 
-        nested = spark.sql("select * from lake.topics.`t-columns` order by _offset").collect()
+        nested = spark.execute("select * from lake.topics.`t-columns` order by _offset").collect()
         assert [row.legs and row.legs[0].km for row in nested] == [None, 1.5, None]

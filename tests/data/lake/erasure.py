@@ -55,7 +55,9 @@ class Erasures:
         space = "snapshots" if "not fill" in (self.lake.refusal(topic) or "") else "topics"
         query = f'select to_json(t) from lake.{space}."{{}}" t'
         return sorted(
-            row for table in (topic, f"{topic}.errors") for (row,) in self.duckdb.sql(query.format(table)).fetchall()
+            row
+            for table in (topic, f"{topic}.errors")
+            for (row,) in self.duckdb.execute(query.format(table)).fetchall()
         )
 
     def fill(self, topic, erased="erased", **settings):

@@ -126,7 +126,7 @@ def test_rows_keep_their_partitions_through_merges_new_settings_a_widening_and_a
     del table.times[12]
 
     assert sorted(table.verify(), key=str) == [None] + ["day"] * 8 + ["hour"] * 4
-    assert lake.duckdb().sql("select sum(price) from lake.topics.changes").fetchone() == (23 + 8 * 2.5,)
+    assert lake.duckdb().execute("select sum(price) from lake.topics.changes").fetchone() == (23 + 8 * 2.5,)
 
 
 @pytest.mark.nightly
@@ -140,7 +140,7 @@ def test_duckdb_reads_at_most_a_twentieth_of_the_bytes_for_one_day_of_30(broker,
         duckdb = lake.duckdb()
         before = bytes_read()
         condition = f"_timestamp >= '{text(START)}' and _timestamp < '{text(START + days * DAY)}'"
-        distinct = duckdb.sql(
+        distinct = duckdb.execute(
             f"select count(distinct to_json(t)) from lake.topics.month t where {condition}"
         ).fetchone()
         assert distinct == (200 * days,)

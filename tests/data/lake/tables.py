@@ -328,4 +328,4 @@ def test_without_a_broker_the_catalog_serves_only_the_last_commit(broker, lake, 
 
     lake.stop()
     files = f"iceberg_scan('{lake.location}/topics/t-outage')"
-    assert duckdb_with_iceberg().sql(f"select count(*) from {files}").fetchone() == (21,)
+    assert duckdb_with_iceberg().execute(f"select count(*) from {files}").fetchone() == (21,)

@@ -50,7 +50,6 @@ class Upserts:
         """Checks both engines, and returns the table's metadata."""
         metadata, rows = self.lake.complete(topic), sorted(rows)
         assert sorted(self.duckdb.sql(f"select {columns} from lake.topics.{topic}").fetchall()) == rows
-        # After `fetchone`, the next query would begin in this old transaction.
         assert self.duckdb.sql(f"select count(*) from lake.topics.{topic}").fetchall() == [(len(rows),)]
         found = self.lake.pyiceberg(topic).scan().to_arrow().select(columns.split(",")).to_pylist()
         assert sorted(tuple(row.values()) for row in found) == rows
@@ -103,7 +102,9 @@ def test_an_upsert_table_has_the_newest_rows_under_merges_a_widening_and_a_kill(
     assert deletes > 0, "the engines have read no delete file"
 
     total = sum(filter(None, stock.values()))
-    assert upserts.duckdb.sql(f"select sum(n) from iceberg_scan('{lake.location}/topics/stock')").fetchone() == (total,)
+    assert upserts.duckdb.sql(f"select sum(n) from iceberg_scan('{lake.location}/topics/stock')").fetchall() == [
+        (total,)
+    ]
 
     install_extensions(upserts.shell)
     done = upserts.shell.yeoul("sql", f"--catalog={lake.url}", "select sum(n) from lake.topics.stock")

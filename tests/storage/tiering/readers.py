@@ -129,7 +129,7 @@ def test_the_console_yeoul_sql_and_the_lake_read_from_offset_0(cluster):
 
     with Lake(cluster[1]) as lake:
         lake.complete(topic.name)
-        assert lake.duckdb().sql(f"{query} lake.topics.queried").fetchone() == ("200/19900/0",)
+        assert lake.duckdb().execute(f"{query} lake.topics.queried").fetchone() == ("200/19900/0",)
 
 
 @pytest.mark.nightly

@@ -69,7 +69,7 @@ def test_s3_a_pause_recreated_topics_and_a_kill_leave_each_row_once(request, bro
                     return lake.complete(f"{name}-{table}")
 
             wait_until(is_complete, PATIENCE_SECONDS, "the table exists")
-            return sorted(connection.sql(f'select {columns} from lake.topics."{name}-{table}"').fetchall())
+            return sorted(connection.execute(f'select {columns} from lake.topics."{name}-{table}"').fetchall())
 
         connection, rows = lake.duckdb().execute(secret), [(n, price) for n, price in enumerate(prices) if n % 5]
         assert select("n, price::double", "days") == rows
