@@ -5,9 +5,10 @@ use std::future::Future;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use clap::Args;
+pub use client::now_ms;
 use client::{Backoff, ClientError, ClientOptions, Cluster, LoginKeys, ProducerOptions, Security, TransactionOptions};
 use config::keys::client::*;
 use config::keys::{Integer, Key, OfClient, ValueType};
@@ -380,12 +381,6 @@ pub(crate) fn check_no_transactions(settings: &Settings, topic: &str) -> Result<
         )));
     }
     Ok(())
-}
-
-/// Returns the current time in milliseconds since 1970.
-pub fn now_ms() -> i64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
 }
 
 /// Runs an asynchronous command on a multi-threaded runtime. While the command is blocked on writing its output, other

@@ -98,8 +98,8 @@ def test_a_check_runs_the_queries_and_disturbs_no_runner(cluster):
         failed = views.run("check", code=1)
         assert 'column "price" not found' in failed.stderr
         assert "checked.sql: Line 2, view `checked_new`" in failed.stderr and failed.stdout == ""
-        views.write({"checked_sales": "select item from checked"})
-        assert "no view has this name" in views.run("check", code=1).stderr
+        other = Views(cluster, "checked_other", {"checked_sales": "select item from checked"})
+        assert "no view has this name" in other.run("check", code=1).stderr
 
         views.write({"checked": select})
         produce(cluster, "checked_sales", {"item": "ink", "units": 1})

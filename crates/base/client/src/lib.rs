@@ -50,3 +50,8 @@ pub use producer::{
 };
 pub use report::REPORT_CLIENT_ID;
 pub use security::{LoginKeys, Lookup, Security, SecurityError, jaas_file};
+
+/// Returns the current time in milliseconds since 1970.
+pub fn now_ms() -> i64 {
+    chrono::Utc::now().timestamp_millis()
+}

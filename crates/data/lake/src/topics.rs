@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use client::http::Endpoint;
 use client::{ClientError, Cluster, ConfigResourceType};
 use columns::property::{CLUSTER_ID, DECLARATIONS, WIDENING};
-use config::{Origin, Pattern};
+use config::{Origin, Pattern, Source};
 use parking_lot::Mutex;
 use protocol::ErrorCode;
 use protocol::messages::DescribeConfigsRequest;
@@ -36,8 +36,6 @@ const DISCOVERY_WAIT_MAX: Duration = Duration::from_secs(5);
 /// The memory for the uncommitted records of all topics, and the limits for each topic.
 const BYTES_MAX: usize = 1 << 30;
 const TOPIC_BYTES: (usize, usize) = (1 << 20, 96 << 20);
-/// The source of a setting that is set on the topic itself.
-const DYNAMIC_TOPIC_CONFIG: i8 = 1;
 
 /// The running workers, by topic.
 pub struct Workers {
@@ -319,7 +317,7 @@ impl Supervisor {
         let own = result
             .configs
             .iter()
-            .filter(|it| it.config_source == DYNAMIC_TOPIC_CONFIG && settings::KEYS.contains(&&*it.name));
+            .filter(|it| it.config_source == Source::DynamicTopic.code() && settings::KEYS.contains(&&*it.name));
         for config in own {
             settings.set(&config.name, config.value.as_deref().unwrap_or_default())?;
         }

@@ -17,8 +17,6 @@ use yeoul_tools::terminal::units::size;
 
 /// The kept records get a part of the memory, because joining their keys needs as much again.
 const MEMORY_PARTS: u64 = 4;
-/// The source of a topic's own setting in DescribeConfigs.
-const DYNAMIC_TOPIC_CONFIG: i8 = 1;
 const UNKNOWN_EXPIRY: &str = "the broker is too old to tell this user which values have expired. Upgrade the broker, \
                               or ask an administrator for DescribeConfigs on the topic";
 const NEEDS_PUTS: &str = "--at needs a topic with puts, because only their timestamps never decrease. \
@@ -145,7 +143,7 @@ async fn describe(cluster: &mut Cluster, name: &str) -> Result<ListedTopic, Fail
     // DescribeConfigs shows the state of Yeoul's brokers as defaults. In a topic that has grown, the default retention
     // counts too. Only the broker's answer has the age limit of each view, and of no other topic.
     let asks_broker = visible.is_empty() || visible.iter().any(|it| it.name == YEOUL_GROWTH_COMPACTED_MS.name);
-    let own = visible.into_iter().filter(|setting| setting.config_source == DYNAMIC_TOPIC_CONFIG);
+    let own = visible.into_iter().filter(|setting| setting.config_source == config::Source::DynamicTopic.code());
     let mut settings: Overrides = own.filter_map(|setting| Some((setting.name, setting.value?))).collect();
     if asks_broker || config::is_view(&settings) || settings.contains_key(YEOUL_VIEW_AGE_MAX_MS.name) {
         settings = expiry_settings(cluster, name).await?;

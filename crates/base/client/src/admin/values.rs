@@ -46,7 +46,7 @@ impl Cluster {
     }
 
     async fn get_value_once(&mut self, request: &GetValueRequest) -> Result<GetValueResponse, ClientError> {
-        let broker = self.current_connection().await?.open_as(REPORT_CLIENT_ID).await?;
+        let broker = self.current_connection().await?.for_own_requests().await?;
         broker.call_within(request, i16::MAX, self.options().request_timeout + HOLD_MAX).await
     }
 

@@ -22,6 +22,7 @@ use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, timeout, timeout_at};
 
+use crate::REPORT_CLIENT_ID;
 use crate::cluster::watch::{self, BrokerWatch};
 use crate::error::{ClientError, unsupported};
 use crate::security::{start_tls, tls_failure};
@@ -290,6 +291,11 @@ impl Connection {
     pub async fn open_as(&self, client_id: &str) -> Result<Connection, ClientError> {
         let options = ClientOptions { client_id: client_id.to_owned(), ..self.shared.options.clone() };
         Ok(Connection::open(&self.shared.address, options).await?.watched_by(self.watch.clone()))
+    }
+
+    /// Returns this connection if it has [`REPORT_CLIENT_ID`], and else opens one that has.
+    pub(crate) async fn for_own_requests(self) -> Result<Connection, ClientError> {
+        if self.shared.options.client_id == REPORT_CLIENT_ID { Ok(self) } else { self.open_as(REPORT_CLIENT_ID).await }
     }
 
     /// Waits at most for `limit`, or until the cluster has fenced the broker. Fails with the time that has passed.

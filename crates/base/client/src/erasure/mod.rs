@@ -6,6 +6,15 @@ mod views;
 
 use chrono::{DateTime, SecondsFormat};
 pub use pages::Pages;
+use protocol::Uuid;
+
+/// Returns the id for a new erasure. Its text starts with a letter, so a command line never reads it as a flag.
+pub fn new_id() -> Uuid {
+    let mut bytes = [0; 16];
+    getrandom::fill(&mut bytes).expect("the operating system provides random numbers");
+    bytes[0] &= 0x7f;
+    Uuid::from_random(bytes)
+}
 
 /// Completes the commands in a text of the controller, which does not know how the user connects.
 pub fn with_flags(text: &str, flags: &str) -> String {

@@ -8,20 +8,20 @@ use protocol::records::{ALL_KEYS, UNSEEN};
 
 use super::Pages;
 use crate::error::check;
-use crate::{ClientError, Cluster, Connection, REPORT_CLIENT_ID};
+use crate::{ClientError, Cluster, Connection};
 
 impl Cluster {
-    /// Returns the erasures that one broker knows, without their entries. Apache Kafka has none.
+    /// Returns the erasures that one broker knows. Apache Kafka has none.
     ///
     /// # Errors
     /// No broker answers.
-    pub async fn erasures(&mut self) -> Result<Vec<DescribedErasure>, ClientError> {
+    pub async fn erasures(&mut self, include_entries: bool) -> Result<Vec<DescribedErasure>, ClientError> {
         let broker = self.erasure_connection().await?;
         if broker.version::<DescribeErasuresRequest>(0).is_err() {
             return Ok(Vec::new());
         }
 
-        let mut pages = Pages::new(Uuid::ZERO, false);
+        let mut pages = Pages::new(Uuid::ZERO, include_entries);
         while let Some(request) = pages.request() {
             let response = broker.call(request).await?;
             check(response.error_code, response.error_message.as_deref())?;
@@ -69,9 +69,7 @@ impl Cluster {
         check(response.error_code, response.error_message.as_deref())
     }
 
-    /// A client with another id opens a connection for each call.
     pub(super) async fn erasure_connection(&mut self) -> Result<Connection, ClientError> {
-        let broker = self.any_connection().await?;
-        if self.options().client_id == REPORT_CLIENT_ID { Ok(broker) } else { broker.open_as(REPORT_CLIENT_ID).await }
+        self.any_connection().await?.for_own_requests().await
     }
 }

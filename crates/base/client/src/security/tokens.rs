@@ -2,7 +2,7 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use config::keys::client::{
     SASL_LOGIN_CONNECT_TIMEOUT_MS, SASL_LOGIN_READ_TIMEOUT_MS, SASL_OAUTHBEARER_CLIENT_CREDENTIALS_CLIENT_ID as ID,
@@ -18,6 +18,7 @@ use tokio::sync::Mutex;
 use super::{Lookup, SecurityError};
 use crate::ClientError;
 use crate::http::{Endpoint, Url};
+use crate::now_ms;
 
 /// The default of `sasl.login.connect.timeout.ms` and of `sasl.login.read.timeout.ms`.
 const TIMEOUT_MS: u64 = 10_000;
@@ -150,11 +151,6 @@ impl Provider {
         };
         Ok(token?)
     }
-}
-
-fn now_ms() -> i64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
 }
 
 #[cfg(test)]

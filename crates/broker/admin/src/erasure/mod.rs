@@ -28,7 +28,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
-use host::{OsRandom, Random};
+use client::erasure::new_id;
 pub use ledger::{Expiry, Ledger};
 pub use notices::{WARNING, names};
 use originals::Originals;
@@ -214,12 +214,4 @@ async fn within<T>(
     let Some(deadline) = deadline else { return search.await };
     let late = || Failure::Refused(format!("The time for the search of `{topic}` is up. `yeoul erase` has no limit"));
     timeout_at(deadline, search).await.map_err(|_| late())?
-}
-
-fn new_id() -> Uuid {
-    let mut bytes = [0; 16];
-    OsRandom.fill(&mut bytes);
-    // The text of the id then starts with a letter, so a command line never reads it as a flag.
-    bytes[0] &= 0x7f;
-    Uuid::from_random(bytes)
 }

@@ -86,16 +86,19 @@ impl Current {
         self.keys.values().all(|versions| value(versions).is_none())
     }
 
-    pub async fn add(&mut self, partition: i32, record: Record) -> io::Result<()> {
+    /// If the record `overtakes`, an older one of its key can follow.
+    pub async fn add(&mut self, partition: i32, record: Record, overtakes: bool) -> io::Result<()> {
         let Some(key) = &record.key else { return Ok(()) };
         let key = self.lines.decoders.normal_key(key, headers(&record), &mut self.reader).await?;
         let version = Version { partition, offset: record.offset, timestamp: record.timestamp, record: pack(record) };
 
         let mut versions = self.keys.remove(&key).unwrap_or_else(|| Vec::with_capacity(1));
-        note(&mut self.changed, &key, &versions);
-        versions.retain(|it| it.partition != partition);
-        if version.record.is_some() || self.keeps_tombstones {
-            versions.push(version);
+        if !versions.iter().any(|it| it.partition == partition && it.offset > version.offset) {
+            note(&mut self.changed, &key, &versions);
+            versions.retain(|it| it.partition != partition);
+            if version.record.is_some() || self.keeps_tombstones || overtakes {
+                versions.push(version);
+            }
         }
         if !versions.is_empty() {
             self.keys.insert(key, versions);

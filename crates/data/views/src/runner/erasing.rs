@@ -6,8 +6,8 @@
 
 use std::collections::BTreeSet;
 
+use client::erasure::new_id;
 use client::{ClientError, Cluster};
-use host::{OsRandom, Random};
 use protocol::messages::{DescribedErasure, ErasurePlace};
 use protocol::{TopicPartition, Uuid};
 
@@ -53,11 +53,7 @@ impl Cleanings {
             deleted?;
         }
 
-        let mut bytes = [0; 16];
-        OsRandom.fill(&mut bytes);
-        // The text of the id then starts with a letter, so a command line never reads it as a flag.
-        bytes[0] &= 0x7f;
-        let own_id = Uuid::from_random(bytes);
+        let own_id = new_id();
         cluster.erase_deleted_rows(own_id, view, start, &format!("erasure {} in an input", erasure_ids[0])).await?;
         self.add(view, erasure_ids, Stage::Erasing(own_id));
         Ok(())
@@ -95,8 +91,7 @@ impl Cleanings {
 /// Returns the erasures after which the records in a session's memory are outdated.
 pub fn outdating(job: &Job, erasures: &[DescribedErasure]) -> BTreeSet<Uuid> {
     let concerns = |erasure: &DescribedErasure| {
-        // The runner's own erasures have no records.
-        let is_in = |topic: &str| erasure.request.topic_name == topic && erasure.record_count > 0;
+        let is_in = |topic: &str| is_in(erasure, topic);
         job.views
             .iter()
             .any(|view| awaits(erasure, &view.name) || is_in(&view.name) || job.local_inputs(view).any(is_in))
@@ -104,11 +99,16 @@ pub fn outdating(job: &Job, erasures: &[DescribedErasure]) -> BTreeSet<Uuid> {
     erasures.iter().filter(|it| is_applied(it) && concerns(it)).map(|it| it.request.erasure_id).collect()
 }
 
+/// Whether an erasure removes records that a topic still has. The runner's own erasures do not.
+pub fn is_in(erasure: &DescribedErasure, topic: &str) -> bool {
+    erasure.request.topic_name == topic && erasure.record_count > 0
+}
+
 pub fn awaits(erasure: &DescribedErasure, view: &str) -> bool {
     erasure.places.iter().any(|place| place.awaits_view(view))
 }
 
 /// Whether no broker serves the records.
-fn is_applied(erasure: &DescribedErasure) -> bool {
+pub fn is_applied(erasure: &DescribedErasure) -> bool {
     !erasure.places.iter().any(|place| place.node_id >= 0 && place.state == ErasurePlace::PENDING)
 }

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use client::reading::{Batch, Leaders, PARTITION_BYTES, ReadError, Remote, Source};
+use client::reading::{Leaders, PARTITION_BYTES, ReadError, Remote, Source};
 use client::{ClientError, Cluster};
 use protocol::ErrorCode;
 use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
@@ -13,8 +13,7 @@ use protocol::messages::{FetchRequest, FetchResponse};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::cursor::Cursor;
-use super::now_ms;
+use super::cursor::{Change, Cursor};
 use super::stop::{Result, Stop, is_temporary};
 
 const RESPONSE_BYTES: i32 = 4 << 20;
@@ -74,20 +73,20 @@ impl Fetcher {
         }
     }
 
-    /// Returns the batches of this response, and of those that follow at once, with the indexes of their topics.
-    pub async fn receive(&mut self, first: Exchange) -> Result<Vec<(usize, Batch)>> {
-        let mut batches = Vec::new();
-        self.accept(first, &mut batches).await?;
+    /// Returns the changes of this response, and of those that follow at once, with the indexes of their topics.
+    pub async fn receive(&mut self, first: Exchange) -> Result<Vec<(usize, Change)>> {
+        let mut changes = Vec::new();
+        self.accept(first, &mut changes).await?;
         let deadline = Instant::now() + GATHER_WAIT;
         while let Ok(Some(exchange)) = timeout_at(deadline, self.running.join_next()).await {
-            self.accept(exchange.expect("a fetch does not panic"), &mut batches).await?;
+            self.accept(exchange.expect("a fetch does not panic"), &mut changes).await?;
         }
 
         // At the end of the logs, an early fetch would return a single record, and delay all later ones by a step.
         if self.cursors().any(Cursor::is_behind) {
             self.send_fetches();
         }
-        Ok(batches)
+        Ok(changes)
     }
 
     fn send_fetches(&mut self) {
@@ -144,7 +143,7 @@ impl Fetcher {
         }
     }
 
-    async fn accept(&mut self, exchange: Exchange, batches: &mut Vec<(usize, Batch)>) -> Result<()> {
+    async fn accept(&mut self, exchange: Exchange, changes: &mut Vec<(usize, Change)>) -> Result<()> {
         let Exchange { leader, client, request, response } = exchange;
         let response = match response {
             Err(error) if !is_temporary(&error) => return Err(error.into()),
@@ -169,8 +168,8 @@ impl Fetcher {
                     // A new leader has answered earlier.
                     _ if *offset != cursor.position.offset => {}
                     ErrorCode::None => {
-                        let accepted = cursor.accept(leader, data, now_ms()).map_err(about)?;
-                        batches.extend(accepted.into_iter().map(|batch| (index, batch)));
+                        let accepted = cursor.accept(leader, data).map_err(about)?;
+                        changes.extend(accepted.into_iter().map(|change| (index, change)));
                     }
                     ErrorCode::OffsetOutOfRange => {
                         return Err(about(Stop::Temporary(format!("it no longer has offset {offset}"))));

@@ -2,14 +2,14 @@
 
 use std::collections::VecDeque;
 
-use client::reading::{Batch, Snapshot};
+use client::reading::Snapshot;
 use config::keys::topic::{YEOUL_GET_ENABLE, YEOUL_VIEW_QUERY};
 use config::own_retention_ms;
 use protocol::view::is_progress_key;
 use sql::shape::Shape;
 
 use super::current::Current;
-use super::cursor::Cursor;
+use super::cursor::{Change, Cursor};
 use super::lines::Lines;
 use super::stop::{Result, Stop};
 use super::store::as_of_ms;
@@ -43,8 +43,8 @@ pub struct Input {
     pub events: Option<Events>,
     /// The time and the high watermarks of each survey that the session has not reached.
     unreached: VecDeque<(i64, Vec<i64>)>,
-    /// The time of the last survey that it has reached.
-    reached_ms: Option<i64>,
+    /// The time of the last survey that it has reached, or that an earlier session has.
+    pub reached_ms: Option<i64>,
     /// The time in the last progress record, if the topic is a view of another file.
     progress_ms: Option<i64>,
     /// A partition with an open transaction at the last survey, and its first offset.
@@ -69,7 +69,8 @@ impl Input {
     }
 
     /// Adds the committed records of a batch, and returns how many of them have become events.
-    pub async fn add(&mut self, batch: &Batch, has_new_events: bool) -> Result<i64> {
+    pub async fn add(&mut self, change: &Change, has_new_events: bool) -> Result<i64> {
+        let batch = &change.batch;
         if !batch.is_visible() {
             return Ok(0);
         }
@@ -89,7 +90,7 @@ impl Input {
                 events += 1;
             }
             if let Some(current) = &mut self.current {
-                current.add(batch.partition, record).await?;
+                current.add(batch.partition, record, change.overtakes).await?;
             }
         }
         Ok(events)

@@ -147,7 +147,7 @@ impl<'a> Live<'a> {
             output.remove(key);
         }
         for (key, object) in rows {
-            output.set(key, object, now_ms);
+            output.set(key, object, now_ms)?;
         }
         Ok(())
     }
@@ -171,7 +171,7 @@ impl<'a> Live<'a> {
             if let Some(old) = output.rows.get(&key) {
                 object = schema.merge(&totals.roles, &String::from_utf8_lossy(&old.object), &object)?;
             }
-            output.set(key, object, now_ms);
+            output.set(key, object, now_ms)?;
         }
         Ok(())
     }
@@ -204,7 +204,7 @@ impl<'a> Live<'a> {
         let keys = if was_filled { Vec::from_iter(&output.changed) } else { output.rows.keys().collect() };
         for key in keys {
             self.offset += 1;
-            table.add(0, output.record(key, self.offset)).await?;
+            table.add(0, output.record(key, self.offset), false).await?;
         }
         Ok(())
     }

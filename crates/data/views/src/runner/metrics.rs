@@ -10,7 +10,7 @@ use hyper::{Response, StatusCode};
 use net::http::{Limits, accept_all};
 use tokio::net::TcpListener;
 
-use super::now_ms;
+use client::now_ms;
 
 const JSON: &str = "application/json";
 const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";

@@ -4,7 +4,7 @@
 //! DuckDB, a new partition, a changed type, a truncation and an erasure.
 //!
 //! 1. `store` fences other runners, and reads the views' rows and states. `start` decides where each view continues.
-//! 2. `fetcher` follows the inputs, and each `cursor` tells where a step may end.
+//! 2. `fetcher` follows the inputs, and each `cursor` releases a transaction's batches at its marker.
 //! 3. `input` passes the records as `lines` to the `engine`: events for totals, and `current` values for other views.
 //! 4. In a step, each `live` view runs its query, and `schema` turns the result into rows, or merges it into them.
 //! 5. `store` commits the changed rows and the progress of all views in one transaction.
@@ -44,7 +44,7 @@ use erasing::Cleanings;
 pub use metrics::Metrics;
 use session::Session;
 use stop::Stop;
-use store::Store;
+use store::{Store, Writer};
 
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 /// The limit for the last commit of a session.
@@ -52,6 +52,8 @@ const LAST_COMMIT_TIMEOUT: Duration = Duration::from_secs(3);
 /// A standby takes over after this time without a commit. It doubles for a runner that is soon fenced again.
 const SILENCE_MIN: Duration = Duration::from_secs(5);
 const STANDBY_INTERVAL: Duration = Duration::from_secs(1);
+/// `now()` waits for a clock that is at most this far behind it.
+const CLOCK_SKEW_MS_MAX: i64 = 10_000;
 
 /// A file of views, and all that its runner needs.
 pub struct Job {
@@ -59,6 +61,8 @@ pub struct Job {
     pub file: String,
     /// Each after the views that it reads.
     pub views: Vec<View>,
+    /// The views that belong to the file's name, but that it no longer defines.
+    pub former_views: Vec<String>,
     /// The cluster of the views.
     pub cluster: Cluster,
     /// The cluster of the inputs, if it is another one.
@@ -141,8 +145,11 @@ impl Job {
     pub async fn check(&self) -> Result<bool, String> {
         let mut memory = Memory::default();
         loop {
-            let mut store = Store::read(self).await.map_err(|stop| stop.to_string())?;
-            match Session::check(self, &mut memory, &mut store).await {
+            let checked = async {
+                let mut store = Store::find(self, false).await?.load().await?;
+                Session::check(self, &mut memory, &mut store).await
+            };
+            match checked.await {
                 Err(Stop::Changed(_)) => {}
                 checked => return checked.map_err(|stop| stop.to_string()),
             }
@@ -156,15 +163,21 @@ impl Job {
         was_standby: bool,
         mut interrupt: Pin<&mut impl Future<Output = ()>>,
     ) -> Option<Stop> {
-        let mut store = tokio::select! {
-            opened = Store::open(self, was_standby) => match opened {
-                Ok(store) => store,
+        let open = async {
+            let store = Store::find(self, was_standby).await?;
+            // No other runner commits after this.
+            let writer = Writer::start(self).await?;
+            Ok::<_, Stop>((store.load().await?, writer))
+        };
+        let (mut store, mut writer) = tokio::select! {
+            opened = open => match opened {
+                Ok(opened) => opened,
                 Err(stop) => return Some(stop),
             },
             () = &mut interrupt => return None,
         };
         let stop = tokio::select! {
-            Err(stop) = Session::run(self, memory, &mut store) => Some(stop),
+            Err(stop) = Session::run(self, memory, &mut store, &mut writer) => Some(stop),
             () = &mut interrupt => None,
         };
 
@@ -174,7 +187,7 @@ impl Job {
             Some(Stop::Changed(_)) | None => None,
         };
         // This also notices a runner that has taken over meanwhile, so that the next session does not fence it.
-        match (timeout(LAST_COMMIT_TIMEOUT, store.hold(cause)).await, stop) {
+        match (timeout(LAST_COMMIT_TIMEOUT, writer.hold(&mut store, cause)).await, stop) {
             (Ok(Err(Stop::Fenced)), Some(Stop::Changed(_) | Stop::Temporary(_))) => Some(Stop::Fenced),
             (_, stop) => stop,
         }
@@ -224,8 +237,4 @@ pub async fn ask(duckdb: &Path, select: &str) -> Result<String, String> {
     let line = answer.await.map_err(|stop| stop.to_string())??;
     let [text]: [String; 1] = serde_json::from_str(&line).map_err(|error| error.to_string())?;
     Ok(text)
-}
-
-fn now_ms() -> i64 {
-    chrono::Utc::now().timestamp_millis()
 }

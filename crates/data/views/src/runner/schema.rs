@@ -4,13 +4,11 @@ use std::cmp::Ordering;
 
 use columns::json::{Document, Kind, quote};
 use columns::{Cell, Declaration, Form, Primitive, Reader, Scalar, is_reserved};
+use lookup::put::check_key;
 use sql::tokens::identifier;
 
 use super::stop::{Result, Stop};
 use crate::definition::Role;
-
-/// The limit of a put.
-const KEY_BYTES_MAX: usize = 4096;
 
 /// The values of a row. `None` is NULL.
 type Cells<'a> = Vec<Option<Cell<'a>>>;
@@ -79,12 +77,12 @@ impl Schema {
         let object = self.object(cells);
         let problem = match key {
             None => "is null. Unlike `||`, concat(item, '@', day) accepts a missing field",
-            Some(key) if !(1..=KEY_BYTES_MAX).contains(&key.len()) => "needs 1 to 4,096 bytes",
-            Some(key) if key.contains(char::is_control) => "has a control character",
-            Some(key) if *Reader::default().normal_key(key.as_bytes()) != *key.as_bytes() => {
-                "is JSON that needs its normal form: no outer quotes, no spaces, sorted members"
+            Some(key) => {
+                match check_key(&key, |key| *Reader::default().normal_key(key.as_bytes()) == *key.as_bytes()) {
+                    Ok(()) => return Ok((key, object)),
+                    Err(problem) => problem,
+                }
             }
-            Some(key) => return Ok((key, object)),
         };
         let cause =
             format!("the first column is the key, and in one row it {problem}. Change it, or omit the row with WHERE");

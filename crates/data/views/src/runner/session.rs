@@ -4,23 +4,23 @@ use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::time::{Duration, Instant};
 
-use client::reading::Batch;
+use client::now_ms;
 use protocol::{TopicPartition, Uuid};
 use sql::shape::Shape;
 use tokio::task::JoinSet;
 
 use super::current::Update;
-use super::cursor::Cursor;
+use super::cursor::{Change, Cursor};
 use super::engine::Engine;
-use super::fetcher::Fetcher;
+use super::fetcher::{Exchange, Fetcher};
 use super::input::{Fault, Input};
 use super::live::{Live, Origin};
 use super::stop::{Result, Stop};
-use super::store::{Mark, Store};
+use super::store::{Mark, Store, Writer};
 use super::survey::{Survey, Surveyor};
 use super::tally::{Counted, Loss, State, Tally};
-use super::{Job, Memory, erasing, now_ms, start};
-use crate::definition::{Form, Totals};
+use super::{CLOCK_SKEW_MS_MAX, Job, Memory, erasing, start};
+use crate::definition::{Form, Totals, View};
 
 /// The totals count the events at this size as JSON, also without a step.
 const EVENT_BYTES_MAX: usize = 4 << 20;
@@ -46,8 +46,6 @@ pub struct Session<'a> {
     survey_failure: Option<String>,
     /// The erasures that the inputs and views in memory reflect.
     erasure_ids: BTreeSet<Uuid>,
-    /// All erasures at the start.
-    first_erasure_ids: BTreeSet<Uuid>,
     /// `now()`, which never decreases.
     now_ms: i64,
     /// Whether the next step refreshes `now()`, and commits even without a change.
@@ -59,19 +57,24 @@ pub struct Session<'a> {
 }
 
 impl<'a> Session<'a> {
-    pub async fn run(job: &'a Job, memory: &'a mut Memory, store: &'a mut Store) -> Result<Infallible> {
+    pub async fn run(
+        job: &'a Job,
+        memory: &'a mut Memory,
+        store: &'a mut Store,
+        writer: &mut Writer,
+    ) -> Result<Infallible> {
         let mut surveyor = Surveyor::new(job);
-        let survey = surveyor.survey().await?;
+        let survey = surveyor.survey(true).await?;
         let mut session = Session::start(job, memory, store, survey).await?;
 
         let mut tasks = JoinSet::new();
         let mut surveys = surveyor.repeat(&mut tasks);
         loop {
-            if session.fetcher.cursors().all(Cursor::can_end_step) {
-                session.step().await?;
+            if session.fetcher.cursors().all(Cursor::has_reached_goal) {
+                session.step(writer).await?;
             }
             if session.committed_at.elapsed() >= HEARTBEAT_INTERVAL {
-                session.hold().await?;
+                session.hold(writer).await?;
             }
 
             tokio::select! {
@@ -83,24 +86,18 @@ impl<'a> Session<'a> {
                     }
                     survey => session.add_survey(survey?).await?,
                 },
-                exchange = session.fetcher.wait() => {
-                    for (index, batch) in session.fetcher.receive(exchange).await? {
-                        session.add_batch(index, &batch).await?;
-                    }
-                }
+                exchange = session.fetcher.wait() => session.receive(exchange).await?,
             }
         }
     }
 
     /// Computes the first step without its commit. Returns whether no view waits for its input's first record.
     pub async fn check(job: &'a Job, memory: &'a mut Memory, store: &'a mut Store) -> Result<bool> {
-        let survey = Surveyor::new(job).survey().await?;
+        let survey = Surveyor::new(job).survey(true).await?;
         let mut session = Session::start(job, memory, store, survey).await?;
-        while !session.fetcher.cursors().all(Cursor::can_end_step) {
+        while !session.fetcher.cursors().all(Cursor::has_reached_goal) {
             let exchange = session.fetcher.wait().await;
-            for (index, batch) in session.fetcher.receive(exchange).await? {
-                session.add_batch(index, &batch).await?;
-            }
+            session.receive(exchange).await?;
         }
 
         session.compute().await.map_err(|stop| session.explain(stop))?;
@@ -111,7 +108,8 @@ impl<'a> Session<'a> {
         let inputs = start::inputs(job, memory, &survey, &store.outputs);
         let mut views = Vec::new();
         for (view, output) in job.views.iter().zip(&mut store.outputs) {
-            views.push(start::view(job, view, memory, &survey, &inputs, output).await?);
+            let live = start::view(job, view, memory, &survey, &inputs, output).await;
+            views.push(live.map_err(|stop| stop.about_view(&view.name))?);
         }
 
         let mut topics = Vec::new();
@@ -120,12 +118,12 @@ impl<'a> Session<'a> {
             topics.push(start::followed(snapshot, &inputs[index], &Vec::from_iter(readers.flat_map(|it| &it.tally))));
         }
 
+        let old_times = store.outputs.iter().filter_map(|output| Some(output.state()?.now_ms));
         let mut session = Session {
             engine: Engine::start(&job.duckdb).await?,
             fetcher: Fetcher::new(job.source(), topics),
-            erasure_ids: erasing::outdating(job, &survey.erasures),
-            first_erasure_ids: survey.erasures.iter().map(|it| it.request.erasure_id).collect(),
-            now_ms: store.outputs.iter().filter_map(|output| Some(output.state()?.now_ms)).fold(now_ms(), i64::max),
+            erasure_ids: erasing::outdating(job, &store.erasures),
+            now_ms: old_times.filter(|ms| *ms <= survey.time_ms + CLOCK_SKEW_MS_MAX).fold(now_ms(), i64::max),
             job,
             memory,
             store,
@@ -142,14 +140,29 @@ impl<'a> Session<'a> {
         Ok(session)
     }
 
-    async fn add_batch(&mut self, index: usize, batch: &Batch) -> Result<()> {
+    async fn receive(&mut self, exchange: Exchange) -> Result<()> {
+        for (index, change) in self.fetcher.receive(exchange).await? {
+            self.add_change(index, &change).await?;
+        }
+        Ok(())
+    }
+
+    async fn add_change(&mut self, index: usize, change: &Change) -> Result<()> {
+        // The same totals need all unstored events.
+        let has_events = change.batch.is_visible() && tallies(&mut self.views, index).any(|it| it.needs(change));
+        if has_events && tallies(&mut self.views, index).any(|it| it.needs_events != it.needs(change)) {
+            if tallies(&mut self.views, index).any(|it| it.needs_events) {
+                self.count(index).await?;
+            }
+            for tally in tallies(&mut self.views, index) {
+                tally.needs_events = tally.needs(change);
+            }
+        }
+
         let input = &mut self.inputs[index];
-        let readers = self.views.iter_mut().filter(|live| live.origins[0] == Origin::Input(index));
-        let tallies = Vec::from_iter(readers.flat_map(|live| &mut live.tally));
-        let added = input.add(batch, tallies.iter().any(|tally| tally.needs(batch))).await;
-        let events = added.map_err(|stop| stop.about_input(&input.topic))?;
-        for tally in tallies {
-            tally.pass(batch, events);
+        let events = input.add(change, has_events).await.map_err(|stop| stop.about_input(&input.topic))?;
+        for tally in tallies(&mut self.views, index) {
+            tally.pass(change, events);
         }
 
         if input.events.as_ref().is_some_and(|events| events.lines.unstored.len() >= EVENT_BYTES_MAX) {
@@ -217,7 +230,7 @@ impl<'a> Session<'a> {
                     let empty_inputs = if has_counted { &[] } else { &[topic.as_str()][..] };
                     live.bind(&mut self.engine, output, empty_inputs).await?;
                 }
-                if live.is_bound() {
+                if live.is_bound() && (lines.is_empty() || live.tally.as_ref().is_some_and(|it| it.needs_events)) {
                     live.count(totals, &lines, &mut self.engine, output, self.now_ms).await
                 } else {
                     Ok(())
@@ -232,18 +245,21 @@ impl<'a> Session<'a> {
     }
 
     /// Brings all views to the cursors, and commits what has changed.
-    async fn step(&mut self) -> Result<()> {
+    async fn step(&mut self, writer: &mut Writer) -> Result<()> {
         let began = Instant::now();
         self.compute().await.map_err(|stop| self.explain(stop))?;
 
         if self.is_renewal_due || self.store.outputs.iter().any(|output| !output.changed.is_empty()) {
-            self.commit().await?;
+            self.commit(writer).await?;
             self.job.metrics.add_step(began.elapsed(), self.store.outputs.iter().map(|output| output.mark.as_of_ms));
         }
         Ok(())
     }
 
     async fn compute(&mut self) -> Result<()> {
+        if self.now_ms > now_ms() + CLOCK_SKEW_MS_MAX {
+            return Err(Stop::Changed("the clock was set back".to_owned()));
+        }
         self.now_ms = self.now_ms.max(now_ms());
 
         let mut input_updates = Vec::new();
@@ -374,19 +390,19 @@ impl<'a> Session<'a> {
         Ok(())
     }
 
-    async fn commit(&mut self) -> Result<()> {
+    async fn commit(&mut self, writer: &mut Writer) -> Result<()> {
         self.store.configure().await?;
         if !self.has_committed {
             self.register().await?;
         }
 
         let marks = self.marks();
-        self.store.commit(marks.clone()).await?;
+        writer.commit(self.store, marks.clone()).await?;
         self.committed_at = Instant::now();
         if !std::mem::replace(&mut self.has_committed, true) {
             self.memory.shapes.clear();
             self.memory.last_message.clear();
-            self.erase_old_rows(marks).await?;
+            self.erase_old_rows(writer, marks).await?;
         }
 
         if std::mem::take(&mut self.is_renewal_due) {
@@ -413,10 +429,14 @@ impl<'a> Session<'a> {
             }
         }
 
-        for erasure in cluster.erasures().await? {
-            let is_in_input = self.inputs.iter().any(|input| input.topic == erasure.request.topic_name);
-            if is_in_input && !self.first_erasure_ids.contains(&erasure.request.erasure_id) {
-                return Err(Stop::Changed("an erasure has begun during the start".to_owned()));
+        // The session can have read the records of an erasure that was pending or unknown at its start.
+        for erasure in cluster.erasures(false).await? {
+            let listed = Vec::from_iter(erasure.places.iter().flat_map(|place| &place.views).map(|it| &it.name));
+            let passes = |view: &View| {
+                self.job.local_inputs(view).any(|it| erasing::is_in(&erasure, it)) && !listed.contains(&&view.name)
+            };
+            if !self.erasure_ids.contains(&erasure.request.erasure_id) && self.job.views.iter().any(passes) {
+                return Err(Stop::Temporary("an erasure does not wait for a new view yet".to_owned()));
             }
         }
         Ok(())
@@ -424,7 +444,7 @@ impl<'a> Session<'a> {
 
     /// Writes all rows of the views that an erasure waits for, and removes their older records.
     /// The commit before it has the tombstones, whose keys must not stay either.
-    async fn erase_old_rows(&mut self, marks: Vec<Mark>) -> Result<()> {
+    async fn erase_old_rows(&mut self, writer: &mut Writer, marks: Vec<Mark>) -> Result<()> {
         let erased = Vec::from_iter((0..self.views.len()).filter(|index| !self.views[*index].erasure_ids.is_empty()));
         if erased.is_empty() {
             return Ok(());
@@ -434,12 +454,13 @@ impl<'a> Session<'a> {
             let output = &mut self.store.outputs[index];
             output.changed = output.rows.keys().cloned().collect();
         }
-        self.store.commit(marks).await?;
+        let starts = Vec::from_iter(self.store.outputs.iter().map(|output| output.end));
+        writer.commit(self.store, marks).await?;
         self.store.wait_for_markers().await?;
 
         for index in erased {
             let Live { view, erasure_ids, .. } = &self.views[index];
-            let start = self.store.outputs[index].first_offset;
+            let start = starts[index];
             let erased = self.memory.cleanings.erase(&mut self.store.cluster, &view.name, start, erasure_ids).await;
             erased.map_err(|stop| stop.about("cannot erase its old rows").about_view(&view.name))?;
         }
@@ -462,9 +483,13 @@ impl<'a> Session<'a> {
                 });
             }
 
-            let as_of_ms = ages.iter().map(|(as_of_ms, _)| *as_of_ms).min().flatten().max(output.mark.as_of_ms);
+            let as_of_ms = ages.iter().map(|(as_of_ms, _)| *as_of_ms).min().flatten();
             let cause = ages.into_iter().find_map(|(_, cause)| cause).or_else(|| self.survey_failure.clone());
-            let state = State { query: live.view.digest(), now_ms: self.now_ms, totals };
+            let erasures =
+                self.store.erasures.iter().filter(|it| erasing::is_in(it, &output.name) && erasing::is_applied(it));
+            let erased_ms = erasures.map(|it| it.request.time_ms).max().unwrap_or(0);
+            let checksum = Some(output.checksum);
+            let state = State { query: live.view.digest(), now_ms: self.now_ms, totals, checksum, erased_ms };
             marks.push(Mark {
                 as_of_ms,
                 cause,
@@ -484,11 +509,11 @@ impl<'a> Session<'a> {
     }
 
     /// Tells the readers why no step ends.
-    async fn hold(&mut self) -> Result<()> {
+    async fn hold(&mut self, writer: &mut Writer) -> Result<()> {
         let mut causes =
             self.input_ages().into_iter().filter_map(|(_, cause)| cause).chain(self.survey_failure.clone());
         let cause = if self.has_committed { causes.next() } else { Some(CATCHING_UP.to_owned()) };
-        self.store.hold(cause.as_deref()).await?;
+        writer.hold(self.store, cause.as_deref()).await?;
         self.committed_at = Instant::now();
         Ok(())
     }
@@ -498,7 +523,7 @@ impl<'a> Session<'a> {
         let mut offsets = Vec::new();
         for topic in &self.fetcher.topics {
             let partitions = (0..).map(|partition| TopicPartition::new(topic.name.as_str(), partition));
-            offsets.extend(partitions.zip(topic.cursors.iter().map(|cursor| cursor.position.offset)));
+            offsets.extend(partitions.zip(topic.cursors.iter().map(|cursor| cursor.position.rewound().offset)));
         }
         if offsets == self.group_offsets.0 && self.group_offsets.1.elapsed() < OFFSETS_INTERVAL {
             return Ok(());
@@ -510,4 +535,9 @@ impl<'a> Session<'a> {
         self.group_offsets = (offsets, Instant::now());
         Ok(())
     }
+}
+
+/// Returns the tallies of an input's totals.
+fn tallies<'a>(views: &'a mut [Live], index: usize) -> impl Iterator<Item = &'a mut Tally> {
+    views.iter_mut().filter(move |live| live.origins[0] == Origin::Input(index)).flat_map(|live| &mut live.tally)
 }

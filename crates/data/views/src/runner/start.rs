@@ -1,7 +1,8 @@
 //! The start of a session: where each view continues, and what the session reads for that.
 
 use client::reading::Snapshot;
-use protocol::messages::DescribedErasure;
+use protocol::messages::ErasureEntry;
+use protocol::records::UNSEEN;
 use sql::decoding::Decoders;
 use sql::names::Scope;
 use sql::rows::Rows;
@@ -10,17 +11,17 @@ use sql::tokens::identifier;
 
 use super::current::Current;
 use super::cursor::{Cursor, Position};
-use super::erasing::awaits;
+use super::erasing::{awaits, is_in};
 use super::fetcher::Followed;
 use super::input::{Events, Input};
 use super::lines::Lines;
 use super::live::{Live, Origin};
-use super::stop::Result;
+use super::stop::{Result, Stop};
 use super::store::Output;
 use super::survey::{Settings, Survey, is_truncated};
 use super::tally::{Loss, State, Tally};
-use super::{Job, Memory};
-use crate::definition::{Form, Sight, View};
+use super::{CLOCK_SKEW_MS_MAX, Job, Memory};
+use crate::definition::{self, Form, Sight, View};
 
 /// Returns the inputs of a survey, with the columns that their totals have met.
 pub fn inputs(job: &Job, memory: &Memory, survey: &Survey, outputs: &[Output]) -> Vec<Input> {
@@ -45,6 +46,12 @@ pub fn inputs(job: &Job, memory: &Memory, survey: &Survey, outputs: &[Output]) -
         }
 
         let mut input = Input::new(topic.clone(), settings.clone(), current, events);
+        // An open transaction can delay the first survey's time. Until then, that of an unchanged reader is true.
+        let readers = job.views.iter().zip(outputs).filter(|(view, output)| {
+            view.inputs.iter().any(|it| it.topic == *topic)
+                && output.state().is_some_and(|it| it.query == view.digest())
+        });
+        input.reached_ms = readers.filter_map(|(_, it)| it.mark.as_of_ms).filter(|ms| *ms <= survey.time_ms).max();
         input.add_survey(survey.time_ms, snapshot);
         inputs.push(input);
     }
@@ -82,6 +89,9 @@ pub async fn view<'a>(
                 Origin::Input(inputs.iter().position(|it| it.topic == input.topic).expect("each input is surveyed"))
             }
         };
+        if let Origin::Input(index) = origin {
+            check_scope(job, view, input, &inputs[index].settings, output)?;
+        }
         origins.push(origin);
         let columns = if input.scope == Scope::Current { "*" } else { "* EXCLUDE (_offset)" };
         tables.push(format!("SELECT {columns} FROM {}", identifier(&Current::table(&input.topic))));
@@ -91,16 +101,11 @@ pub async fn view<'a>(
     let mut tally = None;
     let mut can_keep_totals = false;
     if let (Form::Totals(_), Origin::Input(index)) = (&view.form, origins[0]) {
-        let snapshot = &survey.inputs[index].0;
         let lines = &inputs[index].events.as_ref().expect("totals read events").lines;
-        let erasures = Vec::from_iter(survey.erasures.iter().filter(|it| it.request.topic_name == snapshot.topic));
-        let own;
-        (own, can_keep_totals) =
-            totals(job, view, snapshot, &lines.rows, &erasures, !erasure_ids.is_empty(), output).await?;
-
-        // Other views can need earlier records.
-        let ends = Vec::from_iter(own.counted.ends.iter().map(|end| end.offset));
-        tables[0] = format!("FROM {} WHERE _offset >= {ends:?}[_partition + 1]", identifier(&lines.name));
+        let mut own;
+        (own, can_keep_totals) = totals(job, view, survey, index, &lines.rows, !erasure_ids.is_empty(), output).await?;
+        own.erased = erased(survey, &survey.inputs[index].0, None).map(|it| (it.partition, it.offset)).collect();
+        tables[0] = format!("FROM {}", identifier(&lines.name));
         tally = Some(own);
     }
 
@@ -110,18 +115,48 @@ pub async fn view<'a>(
     Ok(live)
 }
 
+/// Fails if a new `cleanup.policy` has changed what a table means in `yeoul sql`.
+fn check_scope(job: &Job, view: &View, table: &definition::Input, settings: &Settings, output: &Output) -> Result<()> {
+    let topic = &table.topic;
+    // After a restart, the file is defined with the new policy.
+    let had_totals = output.state().is_some_and(|it| it.query == view.digest() && it.totals.is_some());
+    let reads_records = table.scope == Scope::Records || (had_totals && !job.accepts_data_loss);
+    match (reads_records, settings.is_compacted()) {
+        (true, true) if table.table == *topic => Err(Stop::failed(format!(
+            "the topic `{topic}` is now compacted, so its name means its current values. For totals of all records, \
+             read history.{topic}. To drop the totals, run it once with --accept-data-loss"
+        ))),
+        (false, false) => Err(Stop::failed(format!(
+            "the topic `{topic}` is no longer compacted, so it has no current values. Restore its cleanup.policy"
+        ))),
+        _ => Ok(()),
+    }
+}
+
+/// Returns the erased records of an input: all of them, or those of the erasures that wait for a view.
+fn erased<'a>(
+    survey: &'a Survey,
+    input: &'a Snapshot,
+    view: Option<&'a str>,
+) -> impl Iterator<Item = &'a ErasureEntry> {
+    let erasures = survey.erasures.iter().filter(move |it| view.is_none_or(|view| awaits(it, view)));
+    let requests = erasures.map(|it| &it.request).filter(|it| it.topic_id == input.leaders.topic_id);
+    requests.flat_map(|it| &it.entries).filter(|entry| entry.timestamp != UNSEEN)
+}
+
 /// Returns where totals begin, and whether the old ones are right apart from an erasure.
 async fn totals(
     job: &Job,
     view: &View,
-    input: &Snapshot,
+    survey: &Survey,
+    index: usize,
     rows: &Rows,
-    erasures: &[&DescribedErasure],
     is_erasing: bool,
     output: &mut Output,
 ) -> Result<(Tally, bool)> {
+    let (input, settings) = &survey.inputs[index];
     let state = output.state();
-    let Some(State { query, totals: Some((old, shape)), .. }) = state else {
+    let Some(State { query, now_ms, totals: Some((old, shape)), checksum, erased_ms }) = state else {
         let mut tally = Tally::new(input);
         if state.is_none() && !output.rows.is_empty() && tally.counted.starts.iter().any(|start| *start > 0) {
             tally.loss = Some(Loss::Counted);
@@ -132,28 +167,41 @@ async fn totals(
 
     let is_same_topic = old.topic_id == input.leaders.topic_id;
     let is_truncated = is_same_topic && is_truncated(job.source(), input, &old.ends).await?;
+    let has_erased_rows = survey.erasures.iter().any(|it| is_in(it, &view.name) && it.request.time_ms > erased_ms);
     let change = if query != view.digest() {
         Some("its query has changed")
     } else if !is_same_topic {
         Some("its input was created again")
     } else if is_truncated {
         Some("its input was truncated")
+    } else if checksum.is_some_and(|it| it != output.checksum) && !has_erased_rows {
+        Some("its topic has other rows than the runner has written")
+    } else if view.reads_now && now_ms > survey.time_ms + CLOCK_SKEW_MS_MAX {
+        Some("a clock that was ahead has dropped its groups")
     } else if !is_erasing && !shape.keeps_types(rows, |path| view.sight.sees(path)) {
         Some("a column that it reads is new, or has another type")
     } else {
         None
     };
     let Some(why) = change.or(is_erasing.then_some("an erasure has removed records of its input")) else {
-        let mut tally = Tally::resume(old, input);
-        // An erasure leaves gaps too.
-        tally.needs_all_records = erasures.is_empty();
-        return Ok((tally, true));
+        return Ok((Tally::resume(old, input), true));
     };
 
     (job.say)(&format!("Computing the view `{}` again, because {why}.", view.name));
     output.clear();
-    let erased = erasures.iter().filter(|it| awaits(it, &view.name)).map(|it| i64::from(it.record_count)).sum();
-    Ok((Tally::replace(old, if is_truncated { i64::MAX } else { erased }, input), change.is_none()))
+
+    let unmet = if is_truncated {
+        // The old offsets can have other records, so their number proves nothing.
+        i64::MAX
+    } else if settings.is_compacted() {
+        // An erased record that the totals never had would excuse one that compaction has removed.
+        old.records
+    } else {
+        // The other gaps can be those of erasures whose receipts are dropped.
+        let is_old = |it: &&ErasureEntry| old.ends.get(it.partition as usize).is_some_and(|end| it.offset < end.offset);
+        old.records - erased(survey, input, Some(&view.name)).filter(is_old).count() as i64
+    };
+    Ok((Tally::replace(old, unmet, input), change.is_none()))
 }
 
 /// Returns where the session begins to read an input, and what it must reach before its first step.
@@ -161,8 +209,13 @@ pub fn followed(snapshot: &Snapshot, input: &Input, tallies: &[&Tally]) -> Follo
     let mut cursors = Vec::new();
     for (partition, extent) in snapshot.extents.values().enumerate() {
         let ends = tallies.iter().map(|tally| tally.counted.ends[partition]);
-        let start = input.current.as_ref().map(|_| Position { offset: extent.start, epoch: -1 });
-        let first = ends.clone().chain(start).min_by_key(|it| it.offset).expect("a view reads the input");
+        let start = input.current.as_ref().map(|_| Position::at(extent.start));
+        let first = ends
+            .clone()
+            .map(Position::rewound)
+            .chain(start)
+            .min_by_key(|it| it.offset)
+            .expect("a view reads the input");
         cursors.push(Cursor::new(first, ends.map(|end| end.offset).fold(extent.stable_end, i64::max)));
     }
     Followed { name: snapshot.topic.clone(), leaders: snapshot.leaders.clone(), cursors }

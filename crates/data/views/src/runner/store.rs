@@ -8,19 +8,22 @@ use bytes::Bytes;
 use client::reading::{ReadError, Reading, Remote, Snapshot};
 use client::{
     Backoff, ClientOptions, Cluster, ConfigResource, ConfigResourceType, NewTopic, ProducerOptions, ProducerRecord,
-    Receipt, TransactionOptions, TransactionalProducer,
+    Receipt, TransactionOptions, TransactionalProducer, now_ms,
 };
 use config::Overrides;
 use config::keys::topic::{YEOUL_VIEW_FILE, YEOUL_VIEW_FORM, YEOUL_VIEW_INPUTS, YEOUL_VIEW_QUERY};
+use protocol::compression::Compression;
+use protocol::messages::DescribedErasure;
 use protocol::records::{Header, Record};
 use protocol::view::{AS_OF_HEADER, CAUSE_HEADER, PROGRESS_KEY, STATE_HEADER, is_progress_key};
 use tokio::time::sleep;
+use twox_hash::XxHash3_64;
 
+use super::Job;
 use super::lines::header;
 use super::stop::{Result, Stop};
 use super::survey::settings;
 use super::tally::State;
-use super::{Job, now_ms};
 use crate::definition::{View, digest};
 
 /// The settings of a new view, which users may change. A start reads the active segment whole, so it is small.
@@ -33,6 +36,8 @@ const FIRST_SETTINGS: [(&str, &str); 5] = [
 ];
 const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(60);
 const BATCH_BYTES: usize = 256 << 10;
+/// With its key, a row then fits the default limits of producers, brokers and consumers.
+const ROW_BYTES_MAX: usize = 1_040_000;
 /// A transaction can meet the markers of the one before it.
 const FIRST_RETRY_PAUSE: Duration = Duration::from_millis(2);
 const MARKER_PAUSE: Duration = Duration::from_millis(10);
@@ -56,6 +61,8 @@ pub struct Mark {
 pub struct Output {
     pub name: Arc<str>,
     pub rows: BTreeMap<String, Row>,
+    /// Of the rows, in any order.
+    pub checksum: u64,
     /// The keys that the next commit writes.
     pub changed: BTreeSet<String>,
     /// The last committed one.
@@ -64,8 +71,8 @@ pub struct Output {
     pub wanted: Overrides,
     /// `None` until the topic exists.
     settings: Option<Overrides>,
-    /// The offset of the last commit's first record.
-    pub first_offset: i64,
+    /// The offset that the next commit's first record gets, unless somebody else changes the log.
+    pub end: i64,
 }
 
 impl Output {
@@ -74,21 +81,36 @@ impl Output {
         serde_json::from_slice(self.mark.state.as_ref()?).ok()
     }
 
-    pub fn set(&mut self, key: String, object: String, timestamp: i64) {
+    pub fn set(&mut self, key: String, object: String, timestamp: i64) -> Result<()> {
+        if object.len() > ROW_BYTES_MAX {
+            let cause = "a row exceeds 1 MB. Shorten its long values, as in left(note, 1000), or omit it with WHERE";
+            return Err(Stop::Failed { cause: cause.to_owned(), details: format!("Its key is {key}") });
+        }
         if self.rows.get(&key).is_none_or(|row| row.object != object) {
             self.changed.insert(key.clone());
-            self.rows.insert(key, Row { object: object.into_bytes().into_boxed_slice().into(), timestamp });
+            self.put(key, Some(Row { object: object.into_bytes().into_boxed_slice().into(), timestamp }));
         }
+        Ok(())
     }
 
     pub fn remove(&mut self, key: String) {
-        if self.rows.remove(&key).is_some() {
-            self.changed.insert(key);
+        if self.rows.contains_key(&key) {
+            self.changed.insert(key.clone());
+            self.put(key, None);
         }
     }
 
     pub fn clear(&mut self) {
         self.changed.extend(std::mem::take(&mut self.rows).into_keys());
+        self.checksum = 0;
+    }
+
+    fn put(&mut self, key: String, row: Option<Row>) {
+        let seed = XxHash3_64::oneshot(key.as_bytes());
+        for row in self.rows.remove(&key).iter().chain(&row) {
+            self.checksum ^= XxHash3_64::oneshot_with_seed(seed, &row.object);
+        }
+        self.rows.extend(row.map(|row| (key, row)));
     }
 
     /// Returns the record of a key, which is a tombstone if it has no row.
@@ -132,7 +154,10 @@ impl Output {
 
     async fn load(&mut self, cluster: &Cluster) -> Result<()> {
         let remote = &mut Remote::new(cluster);
-        let mut reading = Reading::across_compaction(&stable_snapshot(remote, &self.name).await?);
+        let snapshot = stable_snapshot(remote, &self.name).await?;
+        self.end = snapshot.extents[&0].end;
+
+        let mut reading = Reading::across_compaction(&snapshot);
         while let Some(batches) = reading.next(remote).await? {
             for batch in batches.iter().filter(|batch| batch.is_visible()) {
                 for record in batch.records()? {
@@ -152,13 +177,8 @@ impl Output {
             return;
         }
 
-        let key = String::from_utf8_lossy(key).into_owned();
-        match &record.value {
-            Some(value) => {
-                self.rows.insert(key, Row { object: Bytes::copy_from_slice(value), timestamp: record.timestamp })
-            }
-            None => self.rows.remove(&key),
-        };
+        let row = |value: &Bytes| Row { object: Bytes::copy_from_slice(value), timestamp: record.timestamp };
+        self.put(String::from_utf8_lossy(key).into_owned(), record.value.as_ref().map(row));
     }
 
     /// Creates the topic, or changes its settings.
@@ -193,49 +213,29 @@ pub struct Store {
     pub cluster: Cluster,
     /// In the order of the views.
     pub outputs: Vec<Output>,
-    /// A check has none, because its start would fence the runner.
-    producer: Option<TransactionalProducer>,
+    /// Those from before the outputs were read.
+    pub erasures: Vec<DescribedErasure>,
 }
 
 impl Store {
-    /// Fences each other runner of the file, and then reads what it has committed.
-    pub async fn open(job: &Job, was_standby: bool) -> Result<Store> {
-        let mut store = Store::find(job, was_standby).await?;
-
-        let cluster = &store.cluster;
-        let retry_backoff = Backoff { first: FIRST_RETRY_PAUSE, ..cluster.options().retry_backoff };
-        let client = cluster.with_options(ClientOptions { retry_backoff, ..cluster.options().clone() });
-        let options = ProducerOptions { batch_bytes: BATCH_BYTES, ..ProducerOptions::default() };
-        let transactions = TransactionOptions { transactional_id: job.group(), timeout: TRANSACTION_TIMEOUT };
-        store.producer = Some(TransactionalProducer::start(client, options, transactions).await?);
-
-        store.load().await
-    }
-
-    /// Reads the views beside their runner. Such a store cannot write.
-    pub async fn read(job: &Job) -> Result<Store> {
-        Store::find(job, false).await?.load().await
-    }
-
-    async fn find(job: &Job, was_standby: bool) -> Result<Store> {
+    /// Checks that the file may own its views.
+    pub async fn find(job: &Job, was_standby: bool) -> Result<Store> {
         let mut cluster = job.cluster.share_connections();
         let mut outputs = Vec::new();
         for view in &job.views {
             let found = Output::find(job, view, &mut cluster, was_standby).await;
             outputs.push(found.map_err(|stop| stop.about_view(&view.name))?);
         }
-        Ok(Store { cluster, outputs, producer: None })
+        Ok(Store { cluster, outputs, erasures: Vec::new() })
     }
 
-    async fn load(mut self) -> Result<Store> {
+    /// Reads what the runners have committed.
+    pub async fn load(mut self) -> Result<Store> {
+        self.erasures = self.cluster.erasures(false).await?;
         for output in self.outputs.iter_mut().filter(|output| output.settings.is_some()) {
             output.load(&self.cluster).await.map_err(|stop| stop.about_view(&output.name))?;
         }
         Ok(self)
-    }
-
-    fn producer(&mut self) -> &mut TransactionalProducer {
-        self.producer.as_mut().expect("a check commits nothing")
     }
 
     /// Gives each view its topic and its settings.
@@ -246,38 +246,6 @@ impl Store {
         Ok(())
     }
 
-    /// Writes the changed rows and a mark for each view, in one transaction.
-    pub async fn commit(&mut self, marks: Vec<Mark>) -> Result<()> {
-        self.producer().begin()?;
-        let mut first_receipts = Vec::new();
-        for (output, mark) in self.outputs.iter().zip(&marks) {
-            let mut first = None;
-            for record in output.changed.iter().map(|key| output.record(key, 0)).chain([progress_record(mark)]) {
-                first.get_or_insert(self.send(output, record).await);
-            }
-            first_receipts.push(first);
-        }
-        self.producer().commit().await?;
-
-        for ((output, mark), receipt) in self.outputs.iter_mut().zip(marks).zip(first_receipts) {
-            output.changed.clear();
-            output.mark = mark;
-            output.first_offset = receipt.and_then(|it| it.try_result()?.ok()).map_or(-1, |delivery| delivery.offset);
-        }
-        Ok(())
-    }
-
-    /// Repeats the last marks with another cause. It also shows a standby that this runner lives.
-    pub async fn hold(&mut self, cause: Option<&str>) -> Result<()> {
-        // An interrupted or failed commit leaves its transaction open. If it may have succeeded, `begin` fails.
-        let _ = self.producer().abort().await;
-        self.producer().begin()?;
-        for output in self.outputs.iter().filter(|output| output.settings.is_some()) {
-            self.send(output, progress_record(&Mark { cause: cause.map(str::to_owned), ..output.mark.clone() })).await;
-        }
-        Ok(self.producer().commit().await?)
-    }
-
     /// Waits until readers see the last commit.
     pub async fn wait_for_markers(&self) -> Result<()> {
         let remote = &mut Remote::new(&self.cluster);
@@ -286,14 +254,85 @@ impl Store {
         }
         Ok(())
     }
+}
+
+/// The only producer of a file's views.
+pub struct Writer(TransactionalProducer);
+
+impl Writer {
+    /// Fences each other runner of the file, and tells the readers of its former views why these grow old.
+    pub async fn start(job: &Job) -> Result<Writer> {
+        let cluster = &job.cluster;
+        let retry_backoff = Backoff { first: FIRST_RETRY_PAUSE, ..cluster.options().retry_backoff };
+        let client = cluster.with_options(ClientOptions { retry_backoff, ..cluster.options().clone() });
+        // Each progress record repeats the state. Every client can read gzip.
+        let options =
+            ProducerOptions { batch_bytes: BATCH_BYTES, compression: Compression::Gzip, ..ProducerOptions::default() };
+        let transactions = TransactionOptions { transactional_id: job.group(), timeout: TRANSACTION_TIMEOUT };
+        let mut writer = Writer(TransactionalProducer::start(client, options, transactions).await?);
+
+        for name in &job.former_views {
+            let mut output = Output { name: name.as_str().into(), ..Output::default() };
+            // It can be deleted by now.
+            if output.load(cluster).await.is_ok() {
+                let cause = format!("its file no longer defines it. Delete it with `yeoul views delete {name}`");
+                let mark = Mark { cause: Some(cause), ..output.mark.clone() };
+                writer.write(vec![(&mut output, mark)], false).await?;
+            }
+        }
+        Ok(writer)
+    }
+
+    /// Writes the changed rows and a mark for each view.
+    pub async fn commit(&mut self, store: &mut Store, marks: Vec<Mark>) -> Result<()> {
+        self.write(store.outputs.iter_mut().zip(marks).collect(), true).await
+    }
+
+    /// Repeats the last marks with another cause. It also shows a standby that this runner lives.
+    pub async fn hold(&mut self, store: &mut Store, cause: Option<&str>) -> Result<()> {
+        // An interrupted or failed commit leaves its transaction open. If it may have succeeded, `begin` fails.
+        let _ = self.0.abort().await;
+        let mut marked = Vec::new();
+        for output in store.outputs.iter_mut().filter(|output| output.settings.is_some()) {
+            let mark = Mark { cause: cause.map(str::to_owned), ..output.mark.clone() };
+            marked.push((output, mark));
+        }
+        self.write(marked, false).await
+    }
+
+    /// Commits one transaction.
+    async fn write(&mut self, marked: Vec<(&mut Output, Mark)>, has_rows: bool) -> Result<()> {
+        self.0.begin()?;
+        let mut sent = Vec::new();
+        for (output, mark) in marked {
+            let keys = if has_rows { std::mem::take(&mut output.changed) } else { BTreeSet::new() };
+            for key in &keys {
+                self.send(output, output.record(key, 0)).await;
+            }
+            let receipt = self.send(output, progress_record(&mark)).await;
+            sent.push((output, mark, keys.len() as i64, receipt));
+        }
+        self.0.commit().await?;
+
+        // Each output needs its new mark first, because the session's last commit repeats that.
+        let mut outcome = Ok(());
+        for (output, mark, row_count, receipt) in sent {
+            let offset = output.end + row_count;
+            if !matches!(receipt.try_result(), Some(Ok(delivery)) if delivery.offset == offset) {
+                outcome =
+                    Err(Stop::Changed(format!("the view `{}` has foreign records, or has lost some", output.name)));
+            }
+            // The transaction's marker follows the progress record.
+            output.end = offset + 2;
+            output.mark = mark;
+        }
+        outcome
+    }
 
     async fn send(&self, output: &Output, record: Record) -> Receipt {
         let Record { key, value, headers, timestamp, .. } = record;
-        self.producer
-            .as_ref()
-            .expect("a check sends nothing")
-            .send(ProducerRecord { topic: output.name.clone(), partition: Some(0), key, value, headers, timestamp })
-            .await
+        let topic = output.name.clone();
+        self.0.send(ProducerRecord { topic, partition: Some(0), key, value, headers, timestamp }).await
     }
 }
 

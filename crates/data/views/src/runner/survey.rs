@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use client::reading::{Lack, ReadError, Remote, Snapshot, Source};
-use client::{ClientError, ClientOptions, Cluster, REPORT_CLIENT_ID};
+use client::{ClientError, ClientOptions, Cluster, REPORT_CLIENT_ID, now_ms};
 use config::Overrides;
+use config::keys::topic::CLEANUP_POLICY;
 use protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
 use protocol::messages::{DescribedErasure, OffsetForLeaderEpochRequest};
 use protocol::{ErrorCode, Uuid};
@@ -13,13 +14,11 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
+use super::Job;
 use super::cursor::Position;
 use super::stop::{Result, Stop};
-use super::{Job, now_ms};
 
 const INTERVAL: Duration = Duration::from_secs(1);
-/// The source of a topic's own setting in DescribeConfigs.
-const DYNAMIC_TOPIC_CONFIG: i8 = 1;
 /// The settings that begin with these words decide the rows of an input.
 const ROW_SETTINGS: [&str; 5] =
     ["yeoul.table.", "yeoul.put.enable", "yeoul.get.enable", "cleanup.policy", "retention.ms"];
@@ -29,6 +28,7 @@ pub struct Survey {
     pub time_ms: i64,
     /// In the order of their names.
     pub inputs: Vec<(Snapshot, Settings)>,
+    /// Only the first survey of a session has their entries.
     pub erasures: Vec<DescribedErasure>,
     /// The topic id of each view, or zero.
     pub view_ids: Vec<Uuid>,
@@ -42,6 +42,10 @@ pub struct Settings {
 }
 
 impl Settings {
+    pub fn is_compacted(&self) -> bool {
+        self.all.get(CLEANUP_POLICY.name).is_some_and(|policy| policy.contains("compact"))
+    }
+
     pub fn gives_same_rows(&self, other: &Settings) -> bool {
         let decides = |(name, _): &(&String, &String)| ROW_SETTINGS.iter().any(|start| name.starts_with(start));
         self.all.iter().filter(decides).eq(other.all.iter().filter(decides))
@@ -70,10 +74,10 @@ impl Surveyor {
         }
     }
 
-    pub async fn survey(&mut self) -> Result<Survey> {
+    pub async fn survey(&mut self, is_first: bool) -> Result<Survey> {
         let time_ms = now_ms();
         // A session must not read the inputs before the erasures that it confirms.
-        let erasures = self.cluster.erasures().await?;
+        let erasures = self.cluster.erasures(is_first).await?;
         let topics = self.cluster.metadata(Some(&self.views), false).await?.topics;
         let id = |name| topics.iter().find(|it| it.name.as_ref() == Some(name)).map_or(Uuid::ZERO, |it| it.topic_id);
         let view_ids = self.views.iter().map(id).collect();
@@ -95,7 +99,7 @@ impl Surveyor {
             loop {
                 sleep(INTERVAL).await;
                 let Ok(permit) = sender.reserve().await else { return };
-                permit.send(self.survey().await);
+                permit.send(self.survey(false).await);
             }
         });
         surveys
@@ -120,7 +124,7 @@ pub async fn settings(cluster: &mut Cluster, topic: &str) -> Result<Option<Setti
     let mut settings = Settings { all: Overrides::new(), own: Overrides::new() };
     for setting in described.into_iter().flatten() {
         let Some(value) = setting.value else { continue };
-        if setting.config_source == DYNAMIC_TOPIC_CONFIG {
+        if setting.config_source == config::Source::DynamicTopic.code() {
             settings.own.insert(setting.name.clone(), value.clone());
         }
         settings.all.insert(setting.name, value);

@@ -1,11 +1,14 @@
 //! Which records the totals of a view have, and whether a start can continue behind them (pure).
 
+use std::collections::BTreeSet;
+use std::ops::Range;
+
 use client::reading::{Batch, Snapshot};
 use protocol::Uuid;
 use serde::{Deserialize, Serialize};
 use sql::shape::Shape;
 
-use super::cursor::Position;
+use super::cursor::{Change, Position};
 
 /// The content of [`protocol::view::STATE_HEADER`].
 #[derive(Serialize, Deserialize)]
@@ -16,6 +19,11 @@ pub struct State {
     pub now_ms: i64,
     /// Only totals have it.
     pub totals: Option<(Counted, Shape)>,
+    /// Of all rows. It shows a foreign write, and a truncation of the view.
+    pub checksum: Option<u64>,
+    /// The time of the newest erasure in the view that the checksum reflects.
+    #[serde(default)]
+    pub erased_ms: i64,
 }
 
 /// The records in the totals.
@@ -44,75 +52,97 @@ pub struct Tally {
     pub counted: Counted,
     /// The first loss.
     pub loss: Option<Loss>,
-    /// Whether a gap behind the ends is a loss.
-    pub needs_all_records: bool,
-    /// The old totals that a new computation replaces, with the number of their records that it has not met yet.
-    replaced: Option<Counted>,
+    /// The partition and the offset of each erased record. Only these gaps are known to be no loss.
+    pub erased: BTreeSet<(i32, i64)>,
+    /// Whether the totals need the unstored events. Other totals can need earlier ones.
+    pub needs_events: bool,
+    /// By partition, the ends of the earlier totals.
+    old_ends: Vec<Position>,
+    /// The number of old records that a new computation has not met yet.
+    unmet: i64,
+    /// Whether it has met a gap below the old ends. The earlier totals can have met the same one.
+    has_old_gap: bool,
 }
 
 impl Tally {
     /// Begins at the start of the input.
     pub fn new(input: &Snapshot) -> Tally {
         let starts = Vec::from_iter(input.extents.values().map(|extent| extent.start));
-        let ends = starts.iter().map(|&offset| Position { offset, epoch: -1 }).collect();
-        let counted = Counted { topic_id: input.leaders.topic_id, starts, ends, records: 0 };
-        Tally { counted, loss: None, needs_all_records: false, replaced: None }
+        let ends = starts.iter().copied().map(Position::at).collect();
+        Tally {
+            counted: Counted { topic_id: input.leaders.topic_id, starts, ends, records: 0 },
+            loss: None,
+            erased: BTreeSet::new(),
+            needs_events: false,
+            old_ends: Vec::new(),
+            unmet: 0,
+            has_old_gap: false,
+        }
     }
 
     /// Continues behind the counted records, or at the input's start if that is later.
     pub fn resume(mut counted: Counted, input: &Snapshot) -> Tally {
         counted.starts.resize(input.extents.len(), 0);
-        counted.ends.resize(input.extents.len(), Position { offset: 0, epoch: -1 });
+        counted.ends.resize(input.extents.len(), Position::at(0));
 
         let mut loss = None;
         for (end, (&partition, extent)) in counted.ends.iter_mut().zip(&input.extents) {
-            if end.offset < extent.start {
-                loss.get_or_insert(Loss::Unread { partition, offset: end.offset });
-                *end = Position { offset: extent.start, epoch: -1 };
+            let offset = end.rewound().offset;
+            if offset < extent.start {
+                loss.get_or_insert(Loss::Unread { partition, offset });
+                let held = end.offset - extent.start;
+                *end = if held > 0 { Position { held, ..*end } } else { Position::at(extent.start) };
             }
         }
-        Tally { counted, loss, needs_all_records: true, replaced: None }
+        Tally { old_ends: counted.ends.clone(), counted, loss, ..Tally::new(input) }
     }
 
-    /// Begins again, and checks that the input still has the old records, apart from `excused` ones.
-    pub fn replace(old: Counted, excused: i64, input: &Snapshot) -> Tally {
+    /// Begins again. An unexplained gap among the old records is no loss if it meets this many of them.
+    pub fn replace(old: Counted, unmet: i64, input: &Snapshot) -> Tally {
         let mut tally = Tally::new(input);
         let mut starts = old.starts.iter().zip(&old.ends).zip(&tally.counted.starts);
         let has_expired = starts.any(|((old_start, end), start)| start > old_start && end.offset > *old_start);
         if old.records > 0 && (has_expired || old.topic_id != input.leaders.topic_id) {
             tally.loss = Some(Loss::Counted);
         }
-        tally.replaced = Some(Counted { records: old.records - excused.min(old.records), ..old });
-        tally
+        Tally { old_ends: old.ends, unmet, ..tally }
     }
 
-    /// Whether the totals lack this batch.
-    pub fn needs(&self, batch: &Batch) -> bool {
-        batch.offsets.end > self.counted.ends[batch.partition as usize].offset
+    /// Whether the totals lack this change.
+    pub fn needs(&self, change: &Change) -> bool {
+        change.follows(self.counted.ends[change.batch.partition as usize])
     }
 
-    /// Notes a batch with this number of rows.
-    pub fn pass(&mut self, batch: &Batch, rows: i64) {
-        if !self.needs(batch) {
+    /// Notes a change with this number of rows.
+    pub fn pass(&mut self, change: &Change, rows: i64) {
+        if !self.needs(change) {
             return;
         }
         self.counted.records += rows;
 
-        let Batch { partition, header, .. } = *batch;
-        let offset = batch.offsets.start.max(self.counted.ends[partition as usize].offset);
-        if self.needs_all_records && (header.base_offset > offset || header.records_count <= header.last_offset_delta) {
-            self.loss.get_or_insert(Loss::Unread { partition, offset });
-        }
-        if let Some(old) = &mut self.replaced
-            && old.ends.get(partition as usize).is_some_and(|end| batch.offsets.end <= end.offset)
-        {
-            old.records -= rows;
+        let Batch { partition, header, ref offsets, .. } = change.batch;
+        let Some(&old_end) = self.old_ends.get(partition as usize) else { return };
+        let first = offsets.start.max(self.counted.ends[partition as usize].offset).min(header.base_offset);
+        if change.follows(old_end) {
+            let offset = old_end.offset.clamp(first, header.base_offset);
+            self.has_old_gap |= self.has_gap(partition, first..offset, 0);
+            if self.has_gap(partition, offset..offsets.end, header.records_count) {
+                self.loss.get_or_insert(Loss::Unread { partition, offset });
+            }
+        } else {
+            self.has_old_gap |= self.has_gap(partition, first..offsets.end, header.records_count);
+            self.unmet -= rows;
         }
     }
 
-    /// Call this at the input's end. Only the number of records shows what compaction has removed.
+    /// Whether more of these offsets lack their record than erasures explain.
+    fn has_gap(&self, partition: i32, Range { start, end }: Range<i64>, records: i32) -> bool {
+        end - start - i64::from(records) > self.erased.range((partition, start)..(partition, end)).count() as i64
+    }
+
+    /// Call this at the input's end.
     pub fn finish(&mut self) {
-        if self.replaced.take().is_some_and(|old| old.records > 0) {
+        if std::mem::take(&mut self.unmet) > 0 && self.has_old_gap {
             self.loss.get_or_insert(Loss::Counted);
         }
     }
@@ -134,7 +164,7 @@ mod tests {
 
     /// The records at the offsets 0 to 2.
     fn old() -> Counted {
-        Counted { topic_id: Uuid::ZERO, starts: vec![0], ends: vec![Position { offset: 3, epoch: 0 }], records: 3 }
+        Counted { topic_id: Uuid::ZERO, starts: vec![0], ends: vec![Position::at(3)], records: 3 }
     }
 
     fn loss_after(mut tally: Tally, offsets: &[i64]) -> Option<Loss> {
@@ -143,10 +173,9 @@ mod tests {
             let bytes = BatchBuilder::new(offset, Compression::None).append(1, None, Some(b"v"), &[]).build().to_vec();
             let header = BatchHeader::parse(&bytes).unwrap();
             let offsets = position..offset + 1;
-            tally.pass(
-                &Batch { partition: 0, leader: 1, offsets, header, bytes: bytes.into(), outcome: Outcome::Committed },
-                1,
-            );
+            let batch =
+                Batch { partition: 0, leader: 1, offsets, header, bytes: bytes.into(), outcome: Outcome::Committed };
+            tally.pass(&Change { batch, end: offset + 1, overtakes: false }, 1);
             position = offset + 1;
         }
         tally.finish();
@@ -162,12 +191,18 @@ mod tests {
     }
 
     #[test]
-    fn a_new_computation_must_meet_each_old_record_that_no_erasure_excuses() {
-        let replace = |excused, start| Tally::replace(old(), excused, &input(&[start]));
-        assert_eq!(loss_after(replace(0, 0), &[0, 1, 2, 5]), None);
-        assert_eq!(loss_after(replace(0, 0), &[0, 2, 3]), Some(Loss::Counted));
-        assert_eq!(loss_after(replace(1, 0), &[0, 2, 3]), None);
+    fn a_new_computation_must_meet_each_old_record_unless_erasures_explain_all_gaps() {
+        let replace = |unmet, start| Tally::replace(old(), unmet, &input(&[start]));
+        assert_eq!(loss_after(replace(3, 0), &[0, 1, 2, 3]), None);
+        assert_eq!(loss_after(replace(3, 0), &[0, 2, 3]), Some(Loss::Counted));
+        assert_eq!(loss_after(replace(2, 0), &[0, 2, 3]), None);
         assert_eq!(loss_after(replace(i64::MAX, 0), &[0, 1, 2]), None);
-        assert_eq!(replace(1, 1).loss, Some(Loss::Counted));
+        assert_eq!(loss_after(replace(i64::MAX, 0), &[0, 2]), Some(Loss::Counted));
+        assert_eq!(replace(3, 1).loss, Some(Loss::Counted));
+
+        let erasing = |offset| Tally { erased: BTreeSet::from([(0, offset)]), ..replace(3, 0) };
+        assert_eq!(loss_after(erasing(1), &[0, 2, 3]), None);
+        assert_eq!(loss_after(erasing(3), &[0, 1, 4]), Some(Loss::Counted));
+        assert_eq!(loss_after(erasing(2), &[0, 1, 4]), Some(Loss::Unread { partition: 0, offset: 3 }));
     }
 }

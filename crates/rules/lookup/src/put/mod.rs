@@ -16,7 +16,7 @@ use protocol::messages::{PutFailure, PutRefusal, PutSum, PutWrite, ValueRecord};
 pub use batch::{Author, RoundTime, batch_of};
 pub use expiry::{DueExpiry, NEVER, expiries_per_round};
 pub use ids::{RememberedPut, remember};
-pub use validate::{InvalidField, validate};
+pub use validate::{InvalidField, check_key, validate};
 
 /// The limit for the keys, values and conditions of a put, and for its JSON.
 pub const PUT_BYTES_MAX: usize = 64 << 10;

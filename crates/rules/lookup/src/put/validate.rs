@@ -50,7 +50,7 @@ impl InvalidField {
 pub fn validate(put: &PutValuesRequest, mut is_normal: impl FnMut(&str) -> bool) -> Result<(), InvalidField> {
     for (field, label) in [("id", &put.id), ("reason", &put.reason)] {
         if let Some(label) = label {
-            check_text(field, label, LABEL_BYTES_MAX, "needs 1 to 100 bytes")?;
+            check_text(label, LABEL_BYTES_MAX, "needs 1 to 100 bytes").map_err(|it| InvalidField::new(field, it))?;
         }
     }
 
@@ -61,13 +61,23 @@ pub fn validate(put: &PutValuesRequest, mut is_normal: impl FnMut(&str) -> bool)
     Ok(())
 }
 
-fn check_text(field: &'static str, text: &str, bytes_max: usize, wrong_size: &str) -> Result<(), InvalidField> {
+/// Checks the key of a put, or of a view's row. The error continues a sentence about the key.
+pub fn check_key(key: &str, mut is_normal: impl FnMut(&str) -> bool) -> Result<(), &'static str> {
+    check_text(key, KEY_BYTES_MAX, "needs 1 to 4,096 bytes")?;
+    // The index joins the spellings of a key, and compaction does not.
+    if !is_normal(key) {
+        return Err("is JSON that needs its normal form: no outer quotes, no spaces, sorted members");
+    }
+    Ok(())
+}
+
+fn check_text(text: &str, bytes_max: usize, wrong_size: &'static str) -> Result<(), &'static str> {
     if !(1..=bytes_max).contains(&text.len()) {
-        return Err(InvalidField::new(field, wrong_size));
+        return Err(wrong_size);
     }
     // This also excludes the first byte of a schema id, and the reserved keys of ids.
     if text.contains(char::is_control) {
-        return Err(InvalidField::new(field, "has a control character"));
+        return Err("has a control character");
     }
     Ok(())
 }
@@ -89,11 +99,7 @@ fn check_writes(writes: &[PutWrite], is_normal: &mut dyn FnMut(&str) -> bool) ->
 
 fn check_write(write: &PutWrite, is_normal: &mut dyn FnMut(&str) -> bool) -> Result<(), InvalidField> {
     let invalid = |field, problem| Err(InvalidField::new(field, problem));
-    check_text("key", &write.key, KEY_BYTES_MAX, "needs 1 to 4,096 bytes")?;
-    // The index joins the spellings of a key, and compaction does not.
-    if !is_normal(&write.key) {
-        return invalid("key", "is JSON that needs its normal form: no outer quotes, no spaces, sorted members");
-    }
+    check_key(&write.key, &mut *is_normal).map_err(|problem| InvalidField::new("key", problem))?;
 
     if write.is_addition && write.value.is_some() {
         return invalid("add", "excludes `value`");

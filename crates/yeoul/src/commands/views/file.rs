@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
+use client::Cluster;
 use config::keys::client::DEFAULT_API_TIMEOUT_MS;
-use views::definition::{Draft, Refusals};
+use views::definition::{Draft, Refusals, View};
 use views::runner::{self, Job};
 use yeoul_tools::EncodingFlag;
 use yeoul_tools::connection::{Brokers, Settings, connect};
@@ -46,7 +47,7 @@ impl FileArgs {
         let file = self.file.file_stem().unwrap_or_default().to_string_lossy().into_owned();
 
         let mut settings = Settings::read(self.brokers.command_config.as_deref(), &[])?;
-        let cluster =
+        let mut cluster =
             connect(&self.brokers.bootstrap_server, settings.client(CLIENT_ID, DEFAULT_API_TIMEOUT_MS)?).await?;
         let mut source = None;
         if !self.source.is_empty() {
@@ -70,11 +71,13 @@ impl FileArgs {
         }
         let answer = runner::ask(&duckdb, &draft.question()).await.map_err(Failure::Failed)?;
         let views = draft.define(&answer, |topic| compacted.contains(topic)).map_err(refused)?;
+        let former_views = former_views(&mut cluster, &file, &views).await?;
 
         let say = |line: &str| say(format_args!("{line}"));
         Ok(Job {
             file,
             views,
+            former_views,
             cluster,
             source,
             registry,
@@ -91,4 +94,24 @@ impl FileArgs {
         let place = view.map(|view| format!("{}: Line {}, ", self.file.display(), view.line));
         Failure::Failed(place.unwrap_or_default() + &error)
     }
+}
+
+/// Returns the views that belong to a file's name, but that it does not define, and warns of them.
+/// Fails if it defines none of them, because its runner would stop that of an unrelated file.
+async fn former_views(cluster: &mut Cluster, file: &str, views: &[View]) -> Result<Vec<String>, Failure> {
+    let (all, _) = admin::topics::views::list(cluster).await?;
+    let owned = all.into_iter().filter(|view| view.file == file).map(|view| view.name);
+    let (kept, former): (Vec<_>, Vec<_>) = owned.partition(|name| views.iter().any(|view| view.name == *name));
+    if kept.is_empty() && !former.is_empty() {
+        return Err(Failure::Failed(format!(
+            "The name `{file}` belongs to a file with other views: {}. Rename this file, or delete them with `yeoul \
+             views delete`.",
+            former.join(", ")
+        )));
+    }
+
+    for name in &former {
+        say(format_args!("The file no longer defines the view `{name}`. Delete it with `yeoul views delete {name}`."));
+    }
+    Ok(former)
 }

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use client::now_ms;
 use columns::property::{CLUSTER_ID, COMPLETE_AS_OF, ERROR_ROWS, PROFILE};
 use tracing::{info, warn};
 
@@ -52,10 +53,6 @@ impl Kind {
     pub fn location(self, store: &Store, topic: &str) -> String {
         format!("{}/{topic}", self.folder(store))
     }
-}
-
-fn now_ms() -> i64 {
-    chrono::Utc::now().timestamp_millis()
 }
 
 /// A table with its upkeep.
