@@ -49,12 +49,14 @@ def test_a_receipt_waits_until_no_file_of_a_view_or_of_a_view_on_it_has_the_data
 
 
 def test_totals_of_expired_records_are_not_covered_but_lose_the_row_of_the_key(cluster):
-    cluster.create_topic("visits", [[1]])
+    cluster.create_topic("visits", [[1]], {"cleanup.policy": "compact,delete"})
     for visitor in ("ann", "bob", "ann", "bob"):
         produce(cluster, "visits", {"pages": 1}, key=visitor)
-    with Views(
-        cluster, "visits", {"visitors": "select _key as visitor, sum(pages) as pages from visits group by all"}
-    ) as views:
+    selects = {
+        "visitors": "select _key as visitor, sum(pages) as pages from history.visits group by all",
+        "shares": "select visitor, pages, (select count(*) from visits) as people from visitors",
+    }
+    with Views(cluster, "visits", selects) as views:
         views.check()
         deletion = {"name": "visits", "partitions": [{"partition_index": 0, "offset": 2}]}
         cluster[1].ask("DeleteRecords", 2, {"topics": [deletion], "timeout_ms": 30_000})
@@ -62,7 +64,7 @@ def test_totals_of_expired_records_are_not_covered_but_lose_the_row_of_the_key(c
 
         found = receipt(cluster, erase(cluster, "visits", "ann", "--wait"))
 
-        assert view_states(found) == {"visitors": "not covered"}
+        assert view_states(found) == {"visitors": "not covered", "shares": "not covered"}
         assert any("Totals keep what they have counted" in limit for limit in found["notCovered"])
         assert views.rows("visitors") == [{"visitor": "bob", "pages": "2"}]
 

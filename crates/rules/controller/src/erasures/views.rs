@@ -63,17 +63,22 @@ fn is_awaited(view: &ErasureView) -> bool {
     view.is_direct && view.state == ErasurePlace::PENDING
 }
 
-/// After the last confirmation, the views on views get their states from their inputs.
+/// After the last confirmation, the views on views get their states from their inputs, also those that have
+/// confirmed because they read the topic too.
 fn place_of(image: &Image, mut views: Vec<ErasureView>, now_ms: i64) -> ErasurePlace {
     let pending = ErasurePlace { node_id: ErasurePlace::VIEWS, state: ErasurePlace::PENDING, ..Default::default() };
     if views.iter().any(is_awaited) {
         return ErasurePlace { views, ..pending };
     }
 
-    let uncovered = views.iter().filter(|view| view.state == ErasurePlace::NOT_CHECKED);
+    let is_uncovered = |view: &ErasureView| match view.state {
+        ErasurePlace::PENDING => !image.configs.is_view(&view.name),
+        state => state == ErasurePlace::NOT_CHECKED,
+    };
+    let uncovered = views.iter().filter(|view| is_uncovered(view));
     let behind_uncovered = Vec::from_iter(uncovered.flat_map(|view| downstream(image, &view.name)));
-    for view in views.iter_mut().filter(|view| view.state == ErasurePlace::PENDING) {
-        let is_covered = image.configs.is_view(&view.name) && !behind_uncovered.contains(&view.name);
+    for view in &mut views {
+        let is_covered = !is_uncovered(view) && !behind_uncovered.contains(&view.name);
         view.state = if is_covered { ErasurePlace::ERASED } else { ErasurePlace::NOT_CHECKED };
     }
 
