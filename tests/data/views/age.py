@@ -10,7 +10,7 @@ from confluent_kafka import Consumer, TopicPartition
 from tests.harness.clusters import SECONDS_MAX, Cluster
 from tests.harness.commands import yeoul
 from tests.harness.console.web import Browser
-from tests.harness.erasures import ask
+from tests.harness.erasures import ask, erase_json, receipt
 from tests.harness.isolation import read_committed
 from tests.harness.tier.clusters import Directory, TieredCluster
 from tests.harness.tier.restores import BACKUP, restore, wait_for_backup
@@ -223,6 +223,21 @@ def test_a_restore_keeps_a_view_with_its_age_and_its_inputs(own_cluster):
     view.wait_for(as_of_ms)
     assert all("ms old" in it for it in view.refusals())
     assert "computed again: restored" in own_cluster.yeoul("erase", "--topic", "stock", "--key", "pen").stdout
+
+
+@pytest.mark.nightly
+def test_an_erasure_names_the_kept_copy_of_a_deleted_view(own_cluster):
+    own_cluster.create_topic("stock", [[1]], BACKUP)
+    produce(own_cluster, "stock", 1, key="pen")
+    view = View(own_cluster, "retired", BACKUP | {"yeoul.view.inputs": "stock"})
+    register(own_cluster, "stock", view.name)
+    view.step(now_ms(), pen=2)
+    wait_for_backup(own_cluster, ends={"stock": 1, view.name: 3})
+    own_cluster.yeoul("views", "delete", view.name, "--execute")
+
+    erasure = erase_json(own_cluster, "--topic", "stock", "--key", "pen", "--execute")["erasures"][0]["id"]
+
+    own_cluster.until(lambda: "the deleted topic retired" in str(receipt(own_cluster, erasure)), "it is named")
 
 
 @pytest.mark.nightly

@@ -696,7 +696,7 @@ pub(crate) fn obstacle_to_lowering(image: &Image, is_unsafe: bool) -> Option<Str
 }
 
 /// Returns an erasure for DescribeErasures. Each place that has not confirmed gets a reason.
-/// The reason names the locations of the table only with `shows_paths`.
+/// The reason names the locations of the table, and other topics, only with `shows_paths`.
 pub fn describe_erasure(
     image: &Image,
     erasure: &Erasure,
@@ -707,7 +707,7 @@ pub fn describe_erasure(
     let explained = |place: &ErasurePlace| match (place.state, place.node_id) {
         (ErasurePlace::PENDING, ErasurePlace::TABLE) => explain_table(image, known, place.clone(), shows_paths),
         (ErasurePlace::PENDING, ErasurePlace::TIER) => {
-            let obstacle = tier_obstacle(image, erasure, place);
+            let obstacle = tier_obstacle(image, erasure, place, shows_paths);
             ErasurePlace { obstacle, pending_partitions: Vec::new(), ..place.clone() }
         }
         (_, ErasurePlace::VIEWS) => place.clone(),
@@ -766,9 +766,9 @@ fn explain_table(image: &Image, record: &ErasureRecord, mut place: ErasurePlace,
     place
 }
 
-fn tier_obstacle(image: &Image, erasure: &Erasure, place: &ErasurePlace) -> String {
+fn tier_obstacle(image: &Image, erasure: &Erasure, place: &ErasurePlace, shows_names: bool) -> String {
     match partitions_to_rewrite(image, erasure) {
-        None if let Some(obstacle) = kept::obstacle(image, &erasure.request.topic_name) => obstacle,
+        None if let Some(obstacle) = kept::obstacle(image, &erasure.request.topic_name, shows_names) => obstacle,
         None => "The brokers must confirm first, because they can still upload the records.".to_owned(),
         Some(_) if image.cluster.tier_caretaker().is_none() => {
             "No running broker has a store. Start one with remote.log.storage.system.enable=true and rsm.config.url."

@@ -388,8 +388,8 @@ pub(crate) fn needs(image: &Image, erasure: &Erasure) -> bool {
     image.tiers.restorable().any(|(it, _)| it.topic_id == erasure.request.topic_id)
 }
 
-/// Returns why the erasures of a topic wait for a kept copy.
-pub(crate) fn obstacle(image: &Image, topic: &str) -> Option<String> {
+/// Returns why the erasures of a topic wait for a kept copy. It names another topic only with `shows_names`.
+pub(crate) fn obstacle(image: &Image, topic: &str, shows_names: bool) -> Option<String> {
     Some(match copies_of(image, topic).min_by_key(|kept| kept.is_purged)? {
         kept if kept.is_purged => {
             "The brokers have not deleted a purged copy yet. Check `yeoul status --bootstrap-server BROKER`.".to_owned()
@@ -399,8 +399,9 @@ pub(crate) fn obstacle(image: &Image, topic: &str) -> Option<String> {
              `yeoul backup purge --bootstrap-server BROKER --topic {topic}`."
         ),
         kept => format!(
-            "The store keeps a deleted topic with copies of this topic's records. Wait for its deadline, or purge it. \
+            "The store keeps {} with copies of this topic's records. Wait for its deadline, or purge it. \
              `yeoul backup deleted --bootstrap-server BROKER` lists it with the new topic id {}.",
+            if shows_names { format!("the deleted topic {}", kept.name) } else { "a deleted topic".to_owned() },
             kept.new_topic_id
         ),
     })
