@@ -88,8 +88,11 @@ def keys(cluster, topic):
 
 def close_segments(cluster, *topics):
     """Lets the cleaner reach all records so far. The restart moves them from the journal to their segments."""
+    producer = cluster.transactional_producer("filler")
+    producer.begin_transaction()
     for topic in topics:
-        produce(cluster, topic, 0, key="filler")
+        producer.produce(topic, "0", "filler")
+    producer.commit_transaction(SECONDS_MAX)
     cluster.stop()
     cluster.start()
 
@@ -175,6 +178,17 @@ def test_only_a_new_topic_with_one_partition_is_a_view(cluster):
     assert "retention.ms=-1" in change("fixed", "--add-config", "retention.ms=1000")
     with pytest.raises(AssertionError, match="exactly one partition"):
         cluster.create_topic("wide", [[1], [1]], VIEW)
+
+
+def test_a_view_accepts_no_plain_producer(cluster):
+    view = View(cluster, "guarded")
+    view.step(now_ms(), pen=2)
+
+    words = ["produce", "--bootstrap-server", cluster.bootstrap, "guarded", "--key", "pen"]
+    assert "only `yeoul views run` writes" in yeoul(*words, stdin="999\n", code=1).stderr
+    refusal = Browser(cluster[1]).api("/topics/guarded/messages", "POST", {"key": "pen", "value": "9"}, status=409)
+    assert "Only its runner" in refusal["message"]
+    assert view.get("pen").stdout == '{"units": 2}\n'
 
 
 def register(cluster, source, view):

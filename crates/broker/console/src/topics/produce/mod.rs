@@ -101,6 +101,9 @@ fn check_topic(cx: &Context, topic: &Topic) -> Result<()> {
             t!(cx, "Only the brokers write to an internal topic."),
         ));
     }
+    if cx.inspector().image().configs.is_view(&topic.name) {
+        return Err(Error::conflict(t!(cx, "Only its runner writes to a view. To change a row, write to its inputs.")));
+    }
     Ok(())
 }
 

@@ -26,6 +26,8 @@ const ZSTD_SINCE: i16 = 7;
 const ADMIN_CLIENT_ID: &str = "__admin_client";
 const ONLY_PUTS: &str = "The topic has yeoul.put.enable=true, so it accepts no producers. Write to it with \
                          `yeoul put`, or with POST /api/v1/topics/TOPIC/values.";
+const ONLY_RUNNER: &str = "The topic is a view, so only `yeoul views run` writes to it. To change a row, write to the \
+                           view's inputs, which `yeoul views` lists.";
 
 /// The properties of a request that apply to all of its batches.
 pub(super) struct Rules {
@@ -61,15 +63,15 @@ impl Rules {
     ) -> Result<BatchState, ErrorCode> {
         let verification = self.verification.as_ref().map_err(|error| *error)?;
         let partition = self.find(broker, topic, index, &records)?;
+        let header = BatchHeader::parse(&records).ok();
         // The log itself must still accept followers, markers and the load of a backup.
-        if partition.has_puts {
-            let error_message = Some(ONLY_PUTS.to_owned());
+        if partition.has_puts || (partition.is_view && header.is_some_and(|it| !it.is_transactional())) {
+            let error_message = Some(if partition.has_puts { ONLY_PUTS } else { ONLY_RUNNER }.to_owned());
             let response = PartitionProduceResponse { error_message, ..refused(index, ErrorCode::InvalidRecord) };
             return Ok(BatchState::Refused(response));
         }
 
         let is_unknown = |it: &BatchHeader| it.has_producer_id() && !partition.log.knows_sequence(it.producer_id);
-        let header = BatchHeader::parse(&records).ok();
         if let Some(header) = header.filter(is_unknown) {
             broker.log_dirs.producers.admit(&broker.node, &partition.log, header.producer_id, &call.holder())?;
             order::check_first(broker, &partition, &header)?;
