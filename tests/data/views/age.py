@@ -137,9 +137,12 @@ def test_an_old_view_fails_with_its_cause_unless_the_reader_accepts_it(cluster):
     assert view.http("values?stale=true").json()["as_of_ms"] == as_of_ms
     assert query(cluster, "select units from aged", "--stale") == [{"units": "2"}]
     cluster.until(lambda: "The view aged is too old" in (it := status(cluster)) and "is gone" in it, "it is reported")
-    page = Browser(cluster[1]).get("/topics/aged/values")
+    assert "rows are 2 h old" in (it := status(cluster))
+    assert "Remove that cause. If the runner has ended, start `yeoul views run` with the file shop." in it
+    Browser(cluster[1]).get("/topics/aged?start=newest").says("notes the progress of the view")
+    page = Browser(cluster[1]).get("/topics/aged")
     page.says(QUERY, "It reads stock", "Its rows are 2 h old", "outdated", "<i>stock</i> is gone", '"units"')
-    assert "Produce message" not in page.text
+    assert not any(it in page.text for it in ("Produce message", "ms old", "notes the progress"))
 
     view.step(now_ms())
     assert view.get("pen").stderr == ""

@@ -41,7 +41,8 @@ pub(crate) fn url(problem: &Problem) -> Url {
         | Problem::BackupLate { topic, .. }
         | Problem::SingleCopy { topic, .. }
         | Problem::PartitionsLost { topic, .. } => urls::topic(topic).join("partitions"),
-        Problem::OldView { topic, .. } | Problem::ViewHoldsCompaction { topic } => urls::topic(topic),
+        Problem::OldView { view, .. } => urls::topic(&view.topic),
+        Problem::ViewHoldsCompaction { topic } => urls::topic(topic),
         Problem::TableStalled { topic } | Problem::CompactionWaits { topic, .. } => urls::topic(topic).join("table"),
         Problem::DiskFailed { .. }
         | Problem::DiskFull { .. }

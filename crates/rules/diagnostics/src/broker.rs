@@ -60,12 +60,16 @@ pub struct Condition {
 }
 
 /// A view that is older than its `yeoul.view.age.max.ms`, or has no complete rows.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct OldView {
     /// The name of the view.
     pub topic: Arc<str>,
-    /// An English clause with the age and the cause.
-    pub reason: String,
+    /// The name of its file, without the extension.
+    pub file: String,
+    /// `None` before its first complete rows.
+    pub age_ms: Option<i64>,
+    /// What its runner has reported, in English.
+    pub cause: Option<String>,
 }
 
 /// An append table that holds back the compaction of its topic, or the totals of a view that do.

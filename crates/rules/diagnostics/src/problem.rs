@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     Broker, BrokerState, DAY_MS, Disk, DiskState, Failing, Fault, Forecast, FullTable, Group, GroupTopic, GrowingTopic,
-    Lag, Partition, Quorum, ReplicaFault, Sample, Shortage, Topic,
+    Lag, OldView, Partition, Quorum, ReplicaFault, Sample, Shortage, Topic,
 };
 
 /// A risk that is further away than this is no problem yet.
@@ -330,9 +330,8 @@ pub enum Problem {
     /// Views are too old to answer.
     OldView {
         /// The first of them.
-        topic: Arc<str>,
-        /// Its age and the cause, in English.
-        reason: String,
+        #[serde(flatten)]
+        view: OldView,
         /// The number of further old views.
         more_views: usize,
     },

@@ -207,8 +207,10 @@ pub(crate) fn page(cx: &Context, header: &Header, tab: TopicTab, body: Html) -> 
 /// Returns the page of a tab, without updates.
 pub(crate) fn still_page(cx: &Context, header: &Header, current: TopicTab, body: Html) -> Page {
     let url = || urls::topic(&header.name);
+    // A view opens at its current values.
+    let messages = if header.view.is_some() { url().with("start", "newest") } else { url() };
     let tabs = [
-        (TopicTab::Messages, t!(cx, "Messages"), url()),
+        (TopicTab::Messages, t!(cx, "Messages"), messages),
         (TopicTab::Values, t!(cx, "Current values"), url().join("values")),
         (TopicTab::Groups, t!(cx, "Groups"), url().join("groups")),
         (TopicTab::Partitions, t!(cx, "Partitions"), url().join("partitions")),

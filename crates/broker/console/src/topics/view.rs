@@ -70,7 +70,9 @@ pub(super) fn section(cx: &Context, view: &View) -> Html {
                     @if !view.inputs.is_empty() { " " (t!(cx, "It reads {inputs}.", inputs = inputs)) }
                 }
                 @if let Some(staleness) = &view.staleness {
-                    @let reason = html! { span lang="en" { (visible(staleness)) } };
+                    // The clause before the cause repeats the age.
+                    @let cause = staleness.split_once(": ").map_or(&**staleness, |(_, cause)| cause);
+                    @let reason = html! { span lang="en" { (visible(cause)) } };
                     p.note.warning { (t!(cx, "The rows are outdated: {reason}.", reason = reason)) }
                 }
             }

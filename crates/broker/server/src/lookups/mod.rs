@@ -30,7 +30,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
 use config::keys::broker::YEOUL_GET_BYTES_MAX;
-use config::keys::topic::YEOUL_GET_ENABLE;
+use config::keys::topic::{YEOUL_GET_ENABLE, YEOUL_VIEW_FILE};
 use diagnostics::{Fault, OldView, ReplicaFault};
 use host::threads::Mutex;
 use lookup::Budget;
@@ -228,9 +228,16 @@ pub(crate) fn old_views(lookups: &Lookups) -> Vec<OldView> {
     let mut views = Vec::new();
     for topic in topics.iter().filter(|it| lookups.partitions.served.get(it.id, 0).is_some_and(|led| led.is_view)) {
         let Some(progress) = topic.view_progress.lock().clone() else { continue };
-        let age_max_ms = topic_settings(&newest_metadata(node), &node.config(), &topic.name).view_age_max_ms;
-        if let Some(reason) = progress.staleness(age_max_ms, node.host.clock.now_ms()) {
-            views.push(OldView { topic: Arc::clone(&topic.name), reason });
+        let newest = newest_metadata(node);
+        let age_max_ms = topic_settings(&newest, &node.config(), &topic.name).view_age_max_ms;
+        let now_ms = node.host.clock.now_ms();
+        if progress.staleness(age_max_ms, now_ms).is_some() {
+            views.push(OldView {
+                topic: Arc::clone(&topic.name),
+                file: newest.image.configs.of_topic(&topic.name).text(YEOUL_VIEW_FILE).unwrap_or_default().to_owned(),
+                age_ms: progress.as_of_ms.map(|as_of_ms| now_ms.saturating_sub(as_of_ms)),
+                cause: progress.cause,
+            });
         }
     }
     views

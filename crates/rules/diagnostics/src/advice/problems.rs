@@ -63,7 +63,7 @@ impl Sample {
             Problem::BackupLate { topic, lag_ms } => backup::late(topic, *lag_ms),
             Problem::TableStalled { topic } => lake::stalled(topic, connection),
             Problem::CompactionWaits { topic, table_group } => lake::awaited(topic, table_group.as_deref(), connection),
-            Problem::OldView { topic, reason, more_views } => super::views::old(topic, reason, *more_views, connection),
+            Problem::OldView { view, more_views } => super::views::old(view, *more_views, connection),
             Problem::ViewHoldsCompaction { topic } => super::views::awaited(topic, connection),
             Problem::TierFails { broker, error } => tier_fails(*broker, error),
             Problem::BudgetExhausted { broker, shortage } => budget_exhausted(*broker, shortage),

@@ -28,6 +28,10 @@ pub(super) async fn show(cx: Context, mode: Mode) -> Result<Response> {
         return download(cx.clone(), cx.query()?).await;
     }
 
+    if cx.head().uri.query().is_none() && cx.inspector().image().configs.is_view(cx.name()) {
+        return Ok(redirect(urls::topic(cx.name()).join("values")));
+    }
+
     let header = header(&cx).await?;
     let query = cx.query::<Query>()?;
     let framed = |body| still_page(&cx, &header, TopicTab::Messages, body);
