@@ -210,6 +210,14 @@ def test_a_transaction_is_one_event_and_an_aborted_one_is_none(cluster):
             assert stream.next()[0] == event
             assert stream.values == {"pad": str(count), "pen": "1", "pin": str(count)}
 
+        other = cluster.transactional_producer("other-till")
+        for producer, key in [(till, "pot"), (other, "pan")]:
+            producer.begin_transaction()
+            write(producer, "tills", (key, "1"))
+        till.commit_transaction(SECONDS_MAX)
+        assert stream.next() == ("change", [("pot", "1")])
+        other.abort_transaction(SECONDS_MAX)
+
 
 def test_an_id_continues_a_watch_and_any_other_text_gives_a_reset(cluster):
     stock, other = Stock(cluster, "continued"), Stock(cluster, "continued-other")

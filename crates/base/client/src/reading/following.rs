@@ -55,7 +55,7 @@ pub struct Following {
 }
 
 /// The end of one partition.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Tail {
     log_start: i64,
     /// The leader epoch before `offset`. A leader with another history answers that it diverges.
@@ -64,6 +64,8 @@ struct Tail {
     offset: i64,
     /// The batches from there on.
     fetched: VecDeque<Batch>,
+    /// Whether they end at the last stable offset.
+    is_at_end: bool,
 }
 
 impl Following {
@@ -78,7 +80,7 @@ impl Following {
         let mut tails = BTreeMap::new();
         for (partition, extent) in extents {
             let epoch = leaders.of(partition).leader_epoch;
-            let tail = Tail { log_start: extent.start, epoch, offset: extent.stable_end, fetched: VecDeque::new() };
+            let tail = Tail { log_start: extent.start, epoch, offset: extent.stable_end, ..Tail::default() };
             tails.insert(partition, tail);
         }
         Ok(Following { topic, topic_id: leaders.topic_id, erased_ms, tails, leaders, checked: None, fetch_count: 0 })
@@ -91,7 +93,7 @@ impl Following {
             log_start: log_start.parse().ok()?,
             epoch: epoch.parse().ok()?,
             offset: offset.parse().ok()?,
-            fetched: VecDeque::new(),
+            ..Tail::default()
         };
         Some(Following {
             topic: topic.to_owned(),
@@ -268,16 +270,18 @@ impl Tail {
             }
             self.fetched.push_back(batch);
         }
+        self.is_at_end = self.fetched_end().1 == data.last_stable_offset;
         Ok(())
     }
 
     /// Only the first transaction must be whole. Those of several producers can overlap without end.
+    /// If an open one hides its marker, the change ends where a list ends.
     fn take_change(&mut self) -> Option<Vec<Batch>> {
         let first = self.fetched.front()?;
         let mut last = 0;
         if first.is_visible() && first.header.is_transactional() {
             let is_marker = |it: &Batch| it.header.is_control() && it.header.producer_id == first.header.producer_id;
-            last = self.fetched.iter().position(is_marker)?;
+            last = self.fetched.iter().position(is_marker).or(self.is_at_end.then_some(self.fetched.len() - 1))?;
         }
 
         (self.epoch, self.offset) = end_of(&self.fetched[last]);
