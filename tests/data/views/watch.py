@@ -249,7 +249,7 @@ def test_an_erasure_resets_running_and_continued_watches(cluster):
     with Stream(cluster[1], stock.name) as stream, Command(cluster, stock.name) as command:
         assert stream.next() == command.next()
         before = stream.id
-        stock.run("erase", "--partition", 0, "--offset", 0, "--execute")
+        stock.run("erase", "--partition", 0, "--offset", 0, "--execute", "--wait")
 
         assert stream.next() == command.next() == ("reset", [("pen", "1")])
     with Stream(cluster[1], stock.name, last_id=before) as stream:
@@ -441,4 +441,7 @@ def test_watches_survive_a_failover_and_continue_on_another_broker(tmp_path):
             stock.decide(delivery(ink=2), id="second")
 
             with Stream(cluster[2], "stock", last_id=own.id) as moved:
-                assert moved.next() == far.next() == command.next() == ("change", [("ink", "2")])
+                assert far.next() == command.next() == ("change", [("ink", "2")])
+                assert moved.next() == ("reset", [("ink", "2"), ("pen", "1")])
+            with Stream(cluster[2], "stock", last_id=far.id) as moved:
+                assert moved.next() == ("change", [])

@@ -185,7 +185,13 @@ impl Following {
             leaders = source.leaders(&self.topic).await?;
         }
 
-        let is_same = leaders.topic_id == self.topic_id && leaders.partitions.len() == self.tails.len();
+        // An erasure can have come and gone since the last check or the id. The drop of its receipt leaves only a new
+        // epoch in partition 0. A change of the leader explains one epoch.
+        let (known, newest) = (self.leaders.of(0), leaders.of(0));
+        let explained = known.leader_epoch + i32::from(known.leader != newest.leader);
+        let is_behind = self.tails.get(&0).is_some_and(|tail| newest.leader_epoch > explained.max(tail.epoch));
+
+        let is_same = leaders.topic_id == self.topic_id && leaders.partitions.len() == self.tails.len() && !is_behind;
         if !is_same || is_ahead(&leaders) || erased_ms(source, &leaders, self.erased_ms).await? > self.erased_ms {
             return Err(Interruption::Reset);
         }

@@ -31,6 +31,12 @@ pub fn drop_erasures(image: &Image, request: &ConfirmErasureRequest) -> Decision
 
     let removals = dropped.iter().map(|erasure| RemoveErasureRecord { erasure_id: erasure.request.erasure_id });
     let mut records = Vec::from_iter(removals.map(MetadataRecord::from));
+    // A watch may not have seen these erasures yet. The new epoch resets it instead.
+    if let Some(watched) = image.topics.by_name(topic)
+        && dropped.iter().any(|erasure| erasure.request.topic_id == watched.id)
+    {
+        records.extend(watched.partition(0).and_then(|known| super::end_epoch(watched, 0, known.leader_epoch)));
+    }
     if request.forgets_tables {
         records.extend(tables.iter().map(|(location, _)| location_record(topic, location, None)));
     }

@@ -149,10 +149,13 @@ pub(crate) fn import(context: &Context<'_>, old: &ErasureRecord) -> Result<Vec<M
 fn new_epochs(topic: &Topic, entries: &[ErasureEntry]) -> impl Iterator<Item = MetadataRecord> {
     let of_keys = entries.iter().filter(|entry| !entry.key_hash.is_zero());
     let epochs: BTreeSet<_> = of_keys.map(|entry| (entry.partition, entry.leader_epoch)).collect();
-    epochs.into_iter().filter_map(|(partition_id, epoch)| {
-        let leader = topic.partition(partition_id).filter(|known| known.leader_epoch == epoch)?.leading_broker()?;
-        Some(PartitionChangeRecord { topic_id: topic.id, partition_id, leader, ..Default::default() }.into())
-    })
+    epochs.into_iter().filter_map(|(partition_id, epoch)| end_epoch(topic, partition_id, epoch))
+}
+
+/// Returns the record that ends a leader epoch, if it is the current one.
+fn end_epoch(topic: &Topic, partition_id: i32, epoch: i32) -> Option<MetadataRecord> {
+    let leader = topic.partition(partition_id).filter(|known| known.leader_epoch == epoch)?.leading_broker()?;
+    Some(PartitionChangeRecord { topic_id: topic.id, partition_id, leader, ..Default::default() }.into())
 }
 
 fn acceptance(context: &Context<'_>, request: &EraseRecordsRequest) -> EraseRecordsResponse {
