@@ -255,6 +255,30 @@ def test_an_erasure_resets_running_and_continued_watches(cluster):
     with Stream(cluster[1], stock.name, last_id=before) as stream:
         assert stream.next() == ("reset", [("pen", "1")])
 
+    stock.run("erase", "--drop-receipts", "--execute")
+    with Stream(cluster[1], stock.name, last_id=before) as stream:
+        assert stream.next() == ("reset", [("pen", "1")])
+
+
+def test_an_expired_value_leaves_running_and_continued_watches(cluster):
+    hour_ms = 3_600_000
+    settings = {"cleanup.policy": "compact,delete", "retention.ms": 2 * hour_ms, "yeoul.get.enable": "true"}
+    cluster.create_topic("sessions", [[1]], settings)
+    producer = cluster.producer()
+    write(producer, "sessions", ("new", "1"))
+    write(producer, "sessions", ("old", "1"), timestamp=int(time.time() * 1000) - hour_ms)
+
+    with Stream(cluster[1], "sessions") as stream, Command(cluster, "sessions") as command:
+        assert stream.next() == command.next() == ("reset", [("new", "1"), ("old", "1")])
+        before = stream.id
+        cluster.yeoul("configs", "--alter", "--topic", "sessions", "--add-config", f"retention.ms={hour_ms // 2}")
+        assert stream.next() == command.next() == ("reset", [("new", "1")])
+
+        write(producer, "sessions", ("late", "1"), timestamp=int(time.time() * 1000) - hour_ms)
+        assert stream.next() == command.next() == ("reset", [("new", "1")])
+    with Stream(cluster[1], "sessions", last_id=before) as stream:
+        assert stream.next() == ("reset", [("new", "1")])
+
 
 def test_a_watch_behind_compaction_gets_a_reset(cluster):
     stock = Stock(cluster, "overtaken", COMPACTING)
@@ -274,13 +298,15 @@ def test_a_watch_behind_compaction_gets_a_reset(cluster):
 def test_only_the_command_watches_several_partitions_and_the_later_timestamp_wins(cluster):
     cluster.create_topic("spread", [[1]] * 2, COMPACT)
     producer, now_ms = cluster.producer(), int(time.time() * 1000)
-    write(producer, "spread", ("pen", "new"), partition=0, timestamp=now_ms)
+    write(producer, "spread", ("pen", "new"), ("cap", None), partition=0, timestamp=now_ms)
     assert "one partition" in Browser(cluster[1]).api("/topics/spread/values?watch=true", status=409)["message"]
 
     with Command(cluster, "spread") as command:
         assert command.next() == ("reset", [("pen", "new")])
-        write(producer, "spread", ("pen", "old"), ("ink", "1"), partition=1, timestamp=now_ms - 1)
+        write(producer, "spread", ("pen", "old"), ("cap", "old"), ("ink", "1"), partition=1, timestamp=now_ms - 1)
         assert command.next() == ("change", [("ink", "1")])
+        write(producer, "spread", ("pen", "late"), partition=0, timestamp=now_ms - 2)
+        assert command.next() == ("reset", [("ink", "1"), ("pen", "old")])
 
         cluster.yeoul("topics", "delete", "spread", "--execute")
         assert "deleted" in command.failure()
@@ -385,6 +411,30 @@ def test_watches_have_a_limit_and_leave_room_for_pages_and_puts(own_cluster):
         stock.put(delivery(pen=1))
         assert stock.values() == {"pen": "1"}
         assert [streams[-1].next()[0], streams[-1].next()] == ["reset", ("change", [("pen", "1")])]
+
+
+@pytest.mark.nightly
+def test_each_watch_of_a_burst_gets_its_values_or_is_told_to_return(own_cluster):
+    own_cluster.create_topic("heavy", [[1]], COMPACT)
+    write(own_cluster.producer(), "heavy", *((str(key), json.dumps("x" * 400_000)) for key in range(14)))
+
+    def first_event(_):
+        with Stream(own_cluster[1], "heavy") as stream:
+            data = stream.read()
+            return data.get("event") or data["error"]
+
+    with ThreadPoolExecutor(40) as pool:
+        assert set(pool.map(first_event, range(40))) in ({"reset"}, {"reset", "TOO_MANY_REQUESTS"})
+
+    # Open watches keep the room of their largest events.
+    with contextlib.ExitStack() as stack:
+        while (stream := stack.enter_context(Stream(own_cluster[1], "heavy"))).response.status == 200:
+            assert stream.next()[0] == "reset"
+        assert (stream.response.status, b"too many watches" in stream.response.read()) == (503, True)
+
+        continued = stack.enter_context(Stream(own_cluster[1], "heavy", last_id="old"))
+        assert "too many watches" in continued.read()["message"]
+        assert continued.read() is None
 
 
 @pytest.mark.nightly

@@ -52,7 +52,6 @@ pub use lookups::puts::validate_put;
 pub use lookups::{
     AwaitedSchema, Change, Doubt, EncodedKey, Gap, History, KeyDecoder, KeyText, LOOKUP_KEYS_MAX, ListedTopic, Listing,
     OwnRegistry, Selection, ValueList, Watch, WatchEvent, Watcher, expiry_settings, has_puts, is_large_record,
-    view_age_max_ms,
 };
 pub use node::listeners::BindError;
 pub use node::loggers::Loggers;

@@ -111,6 +111,11 @@ impl Following {
         self.tails.len()
     }
 
+    /// Whether a partition starts after offset 0.
+    pub fn lacks_old_records(&self) -> bool {
+        self.tails.values().any(|tail| tail.log_start > 0)
+    }
+
     /// Whether it has fetched all stable offsets of a snapshot.
     pub fn has_fetched(&self, snapshot: &Snapshot) -> bool {
         let end = |partition| snapshot.extents.get(partition).map_or(0, |extent| extent.stable_end);

@@ -45,7 +45,7 @@ pub use awaited::AwaitedSchema;
 pub use keys::{EncodedKey, KeyDecoder, KeyText, OwnRegistry};
 pub use list::{
     Change, Doubt, Gap, History, ListedTopic, Listing, Selection, ValueList, Watch, WatchEvent, Watcher,
-    expiry_settings, has_puts, view_age_max_ms,
+    expiry_settings, has_puts,
 };
 pub use request::{KEYS_MAX as LOOKUP_KEYS_MAX, is_large_record};
 pub(crate) use request::{get, refusal};

@@ -5,6 +5,7 @@ use std::io::Write;
 use bytes::Bytes;
 use client::Cluster;
 use client::reading::{ReadError, Remote};
+use config::Overrides;
 use console::{CurrentValue, WatchedValues};
 use formats::decoder::{Decoder, Part};
 use formats::remote::Client;
@@ -89,9 +90,8 @@ impl Watcher for Terminal<'_> {
         current_values::key_texts(records.iter().collect(), &mut self.keys).await
     }
 
-    async fn age_max_ms(&mut self) -> Result<Option<i64>, Failure> {
-        let settings = current_values::told_settings(&mut self.source.cluster, &self.args.topic).await?;
-        Ok(settings.and_then(|settings| server::view_age_max_ms(&settings)))
+    async fn settings(&mut self) -> Result<Overrides, Failure> {
+        Ok(current_values::told_settings(&mut self.source.cluster, &self.args.topic).await?.unwrap_or_default())
     }
 
     fn now_ms(&self) -> i64 {

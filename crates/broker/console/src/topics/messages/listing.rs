@@ -11,7 +11,7 @@ use server::{Doubt, ListedTopic, Listing, Selection, ValueList};
 use tokio::time::timeout;
 
 use super::history::gap_text;
-use super::reading::{DECODING_DURATION_MAX, DURATION_MAX, admit_search};
+use super::reading::{DECODING_DURATION_MAX, DURATION_MAX, SearchTurn, admit_search};
 use super::value::frames_of;
 use crate::prelude::*;
 use crate::schemas::{Decoding, Output};
@@ -41,6 +41,15 @@ pub(super) async fn list<T: Send + 'static>(
     selection: Selection,
     present: impl FnOnce(&Context, &mut Decoding, ValueList) -> Result<T> + Send + 'static,
 ) -> Result<T> {
+    Ok(list_with_turn(cx, selection, present).await?.0)
+}
+
+/// Like [`list`], for a caller whose work on the values continues.
+pub(super) async fn list_with_turn<T: Send + 'static>(
+    cx: &Context,
+    selection: Selection,
+    present: impl FnOnce(&Context, &mut Decoding, ValueList) -> Result<T> + Send + 'static,
+) -> Result<(T, Arc<SearchTurn>)> {
     cx.require(Operation::Read, ResourceType::Topic, cx.name())?;
     let topic = find(cx)?;
     if selection.at_ms.is_some() && !has_puts(cx, &topic.name) {
@@ -63,7 +72,7 @@ pub(super) async fn list<T: Send + 'static>(
     };
 
     let outcome = timeout(DURATION_MAX, work).await.unwrap_or_else(|_| Err(too_slow(cx)));
-    outcome.map_err(|error| Error { command: Some(command), ..error })
+    outcome.map(|presented| (presented, budget.permit)).map_err(|error| Error { command: Some(command), ..error })
 }
 
 /// Reads the current values. The caller must end it at the deadline.

@@ -4,16 +4,20 @@
 //! behind, until the listener closes it.
 
 use std::convert::Infallible;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use axum::body::Body;
 use axum::http::HeaderName;
 use client::reading::ReadError;
+use config::Overrides;
 use futures::{StreamExt, stream};
 use protocol::messages::ValueRecord;
+use server::monitoring::http::Watched;
 use server::{Selection, ValueList, Watch, WatchEvent, Watcher};
 
-use super::listing::{describe, failed, key_texts, list};
+use super::listing::{describe, failed, key_texts, list_with_turn};
+use super::reading::SearchTurn;
 use super::value_list::values_of;
 use super::{CurrentValue, DURATION_MAX};
 use crate::login;
@@ -51,9 +55,15 @@ impl WatchedValues {
     }
 }
 
+struct Viewing {
+    cx: Context,
+    /// The turn of the last list, until its event is rendered. So a burst of watches cannot overload the decoder.
+    turn: Option<Arc<SearchTurn>>,
+}
+
 struct Events {
     cx: Context,
-    watch: Watch<Context>,
+    watch: Watch<Viewing>,
     end: Instant,
     /// The first event comes even if it is empty. It tells a client that the watch works again.
     is_first: bool,
@@ -68,18 +78,23 @@ pub(super) async fn answer(cx: &Context, selection: Selection) -> Result<Respons
         return Err(several_partitions(cx));
     }
 
-    let watch = Watch::new(cx.clone(), cx.name(), selection, CHANGE_BYTES_MAX);
+    let watch = Watch::new(Viewing { cx: cx.clone(), turn: None }, cx.name(), selection, CHANGE_BYTES_MAX);
     let mut events = Events { cx: cx.clone(), watch, end: Instant::now() + STREAM_DURATION, is_first: true };
     let mut start = RETRY.to_owned();
-    // `EventSource` gives up after an error status. So the failures of a continued watch are events.
+    // `EventSource` gives up after an error status. So a continued watch, or one without a turn, fails with events.
     match header_text(&cx.head().headers, "last-event-id") {
         Some(id) => events.watch.resume(id).await?,
-        None => start += &events.next().await?,
+        None => match events.next().await {
+            Err(error) if error.status == StatusCode::TOO_MANY_REQUESTS => {}
+            outcome => start += &outcome?,
+        },
     }
 
+    let no_room = Error::unavailable(t!(cx, "The broker has too many watches. Close some, or use another."));
+    let watched = Watched { viewer: cx.viewer().clone(), first_bytes: start.len(), no_room: failure(&no_room).into() };
     let chunks = stream::iter([start]).chain(stream::unfold(Some(events), next_chunk));
     let mut response = response(StatusCode::OK, EVENT_STREAM, Body::from_stream(chunks.map(Ok::<_, Infallible>)));
-    response.extensions_mut().insert(server::monitoring::http::Watched(cx.viewer().clone()));
+    response.extensions_mut().insert(watched);
     // By default, nginx holds back a response until its buffer is full.
     Ok(with_header(response, HeaderName::from_static("x-accel-buffering"), "no"))
 }
@@ -91,8 +106,12 @@ async fn next_chunk(events: Option<Events>) -> Option<(String, Option<Events>)> 
     }
     match events.next().await {
         Ok(text) => Some((text, Some(events))),
-        Err(error) => Some((format!("event: failure\ndata: {}\n\n", serde_json::json!(error.body())), None)),
+        Err(error) => Some((failure(&error), None)),
     }
+}
+
+fn failure(error: &Error) -> String {
+    format!("event: failure\ndata: {}\n\n", serde_json::json!(error.body()))
 }
 
 impl Events {
@@ -100,6 +119,7 @@ impl Events {
     async fn next(&mut self) -> Result<String> {
         loop {
             let event = self.watch.next().await?;
+            let _turn = self.watch.watcher.turn.take();
             login::confirm(&self.cx).await?;
             let id = self.watch.id().ok_or_else(|| several_partitions(&self.cx))?;
             if !event.is_reset && event.rows.is_empty() && !self.is_first {
@@ -137,43 +157,49 @@ fn several_partitions(cx: &Context) -> Error {
     Error::conflict(text).field("watch")
 }
 
-impl Watcher for Context {
+impl Watcher for Viewing {
     type Error = Error;
     type Source = Context;
 
     fn source(&mut self) -> &mut Context {
-        self
+        &mut self.cx
     }
 
     /// A page opens several watches at once, and a reset reaches all watches of a topic. So they wait for their turn.
     async fn list(&mut self, selection: Selection) -> Result<ValueList> {
+        self.turn = None;
         let began = Instant::now();
         loop {
-            match list(self, selection.clone(), |_, _, listed| Ok(listed)).await {
+            match list_with_turn(&self.cx, selection.clone(), |_, _, listed| Ok(listed)).await {
                 Err(error) if error.status == StatusCode::TOO_MANY_REQUESTS && began.elapsed() < DURATION_MAX => {}
-                outcome => return outcome,
+                outcome => {
+                    let (listed, turn) = outcome?;
+                    self.turn = Some(turn);
+                    return Ok(listed);
+                }
             }
         }
     }
 
     async fn key_texts(&mut self, records: Vec<ValueRecord>) -> Result<Vec<Option<String>>> {
-        let cx = &*self;
+        let cx = &self.cx;
         let texts = decode_for(cx, cx.name(), move |decoding| key_texts(decoding, records.iter().collect())).await;
         texts.flatten().map_err(|why| failed(cx, &why))
     }
 
-    async fn age_max_ms(&mut self) -> Result<Option<i64>> {
-        Ok(server::view_age_max_ms(&describe(self, &*find(self)?).settings))
+    async fn settings(&mut self) -> Result<Overrides> {
+        Ok(describe(&self.cx, &*find(&self.cx)?).settings)
     }
 
     fn now_ms(&self) -> i64 {
-        self.inspector().now_ms()
+        self.cx.inspector().now_ms()
     }
 
     fn unread(&self, error: ReadError) -> Error {
+        let cx = &self.cx;
         if matches!(error, ReadError::Denied) {
-            return self.denied(Operation::Read, ResourceType::Topic, self.name());
+            return cx.denied(Operation::Read, ResourceType::Topic, cx.name());
         }
-        unread(self, &t!(self, "The current values are unknown."), error)
+        unread(cx, &t!(cx, "The current values are unknown."), error)
     }
 }

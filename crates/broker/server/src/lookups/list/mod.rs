@@ -17,6 +17,7 @@ mod watch;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
+use std::ops::Range;
 
 use bytes::Bytes;
 use client::reading::{Batch, Extent, Reading, Snapshot, Source};
@@ -103,6 +104,22 @@ pub struct ValueList {
     pub progress: Option<Progress>,
     /// Why the view is too old, if the selection has accepted that.
     pub staleness: Option<String>,
+    /// With several partitions, the tombstones and the records that have lost. Each can still beat a later record.
+    pub hidden: Vec<(Bytes, Version)>,
+}
+
+/// The last record of a key in a partition. As in a lookup, the highest one wins.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Version {
+    timestamp: i64,
+    partition: i32,
+    offset: i64,
+}
+
+impl Version {
+    fn of(&ValueRecord { timestamp, partition, offset, .. }: &ValueRecord) -> Version {
+        Version { timestamp, partition, offset }
+    }
 }
 
 /// The records that a list reads.
@@ -314,8 +331,9 @@ impl Listing {
         let omits_erased = matches!(&self.method, Method::Past(moment) if moment.possible_erasure.is_some());
         let pending = self.pending;
         let keyless = self.collector.keyless;
-        let outdated = 0..outdated_ms(&topic.settings, now_ms).filter(|_| self.lacks_old_records).unwrap_or(0);
+        let expired = expired_times(&topic.settings, self.lacks_old_records, now_ms);
         let mut rows = Vec::new();
+        let mut hidden = Vec::new();
         for (key, mut records) in self.collector.into_keys(texts) {
             // In a partition, the higher offset wins.
             records.sort_unstable_by_key(|record| (record.partition, Reverse(record.offset)));
@@ -328,11 +346,17 @@ impl Listing {
             if has_lookups(&topic.settings) {
                 apply_retention(&mut finding, topic, now_ms).map_err(|obstacle| obstacle.reason)?;
             }
-            if finding.records.first().is_some_and(|it| it.value.is_some() && !outdated.contains(&it.timestamp)) {
-                rows.push((Bytes::from(key), lookup::response(finding, pending)));
+            let key = Bytes::from(key);
+            let is_row =
+                finding.records.first().is_some_and(|it| it.value.is_some() && !expired.contains(&it.timestamp));
+            if topic.partition_count > 1 {
+                hidden.extend(finding.records.iter().skip(is_row.into()).map(|it| (key.clone(), Version::of(it))));
+            }
+            if is_row {
+                rows.push((key, lookup::response(finding, pending)));
             }
         }
-        Ok(ValueList { rows, pending, keyless, omits_erased, progress, staleness })
+        Ok(ValueList { rows, pending, keyless, omits_erased, progress, staleness, hidden })
     }
 }
 
@@ -378,6 +402,12 @@ fn number(settings: &Overrides, name: &str) -> Option<i64> {
     i64::from_text(settings.get(name)?)
 }
 
+/// Returns the timestamps of the values that a list omits, although the log can still have them.
+fn expired_times(settings: &Overrides, lacks_old_records: bool, now_ms: i64) -> Range<i64> {
+    let by_retention = own_retention_ms(settings).filter(|_| has_lookups(settings)).map(|ms| now_ms.saturating_sub(ms));
+    0..by_retention.max(outdated_ms(settings, now_ms).filter(|_| lacks_old_records)).unwrap_or(0)
+}
+
 /// Returns the time before which a value of a topic that has grown is outdated, if retention has deleted records. Each
 /// partition deletes at its own time, so the newer record of a moved key can have left before the old value.
 fn outdated_ms(settings: &Overrides, now_ms: i64) -> Option<i64> {
@@ -395,7 +425,7 @@ pub fn has_puts(settings: &Overrides) -> bool {
 }
 
 /// Returns `yeoul.view.age.max.ms` if these [`expiry_settings`] are those of a view.
-pub fn view_age_max_ms(settings: &Overrides) -> Option<i64> {
+fn view_age_max_ms(settings: &Overrides) -> Option<i64> {
     number(settings, YEOUL_VIEW_AGE_MAX_MS.name)
 }
 

@@ -9,14 +9,18 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use client::reading::{Batch, Following, Interruption, ReadError, Snapshot, Source};
+use config::Overrides;
 use protocol::ledger::is_reserved_key;
 use protocol::messages::{GetValueResponse, ValueRecord};
 use protocol::records::{RecordRefs, open_batch};
 use protocol::view::Progress;
 
-use super::{Collector, Selection, StoredKey, ValueList, kept_bytes};
+use super::{Collector, Selection, StoredKey, ValueList, Version, expired_times, kept_bytes, view_age_max_ms};
 use crate::lookups::replica_index::{Outcome, copy_of};
 use crate::node::long_work::{LARGE_REQUEST_BYTES, run_blocking};
+
+/// How late a watch may notice an expired value or a changed setting. It limits the rate of their resets.
+const DELAY_MS: i64 = 5000;
 
 /// What the command and the console do each in their own way.
 pub trait Watcher {
@@ -37,8 +41,8 @@ pub trait Watcher {
         records: Vec<ValueRecord>,
     ) -> impl Future<Output = Result<Vec<Option<String>>, Self::Error>>;
 
-    /// Returns the highest age of the topic, if it is a view.
-    fn age_max_ms(&mut self) -> impl Future<Output = Result<Option<i64>, Self::Error>>;
+    /// Returns the topic's [`expiry_settings`](super::expiry_settings).
+    fn settings(&mut self) -> impl Future<Output = Result<Overrides, Self::Error>>;
 
     /// Returns the time in milliseconds since 1970.
     fn now_ms(&self) -> i64;
@@ -60,16 +64,21 @@ pub struct WatchEvent {
 
 /// A watch in progress.
 pub struct Watch<W> {
-    watcher: W,
+    /// Its way to the topic.
+    pub watcher: W,
     topic: String,
     /// It only selects the keys, and keeps no records.
     keys: Collector,
     /// `None` if the next event is a reset.
     following: Option<Following>,
     as_of_ms: Option<i64>,
-    age_max_ms: Option<i64>,
-    /// With several partitions, the timestamp and the partition of each key's last row.
-    winners: BTreeMap<Bytes, (i64, i32)>,
+    /// No value since the last reset has an earlier timestamp.
+    oldest_ms: i64,
+    settings: Overrides,
+    /// When it has read the settings.
+    settings_ms: i64,
+    /// With several partitions, each key's last record in each of them.
+    versions: BTreeMap<Bytes, Vec<Version>>,
 }
 
 /// Why a watch has no change.
@@ -87,15 +96,17 @@ impl<W: Watcher> Watch<W> {
             keys: Collector::new(selection, bytes_max),
             following: None,
             as_of_ms: None,
-            age_max_ms: None,
-            winners: BTreeMap::new(),
+            oldest_ms: i64::MAX,
+            settings: Overrides::new(),
+            settings_ms: 0,
+            versions: BTreeMap::new(),
         }
     }
 
     /// Returns the text for [`Watch::resume`], in a topic with one partition.
     pub fn id(&self) -> Option<String> {
         let following = self.following.as_ref().filter(|it| it.partition_count() == 1)?;
-        Some(format!("{following}.{}", self.as_of_ms.unwrap_or(0)))
+        Some(format!("{following}.{}.{}", self.oldest_ms, self.as_of_ms.unwrap_or(0)))
     }
 
     /// Continues after the event with this id. Any other text leads to a reset.
@@ -103,11 +114,11 @@ impl<W: Watcher> Watch<W> {
     /// # Errors
     /// Those of the watcher.
     pub async fn resume(&mut self, id: &str) -> Result<(), W::Error> {
-        let (place, as_of_ms) = id.rsplit_once('.').unwrap_or_default();
+        let [as_of_ms, oldest_ms, place] = Vec::from_iter(id.rsplitn(3, '.'))[..] else { return Ok(()) };
         self.following = Following::resume(&self.topic, place);
+        self.oldest_ms = oldest_ms.parse().unwrap_or(0);
         self.as_of_ms = as_of_ms.parse().ok().filter(|ms| *ms > 0);
-        self.age_max_ms = self.watcher.age_max_ms().await?;
-        Ok(())
+        self.read_settings().await.map(drop)
     }
 
     /// Makes the next event a reset.
@@ -146,15 +157,18 @@ impl<W: Watcher> Watch<W> {
     }
 
     async fn all(&mut self, following: &mut Following) -> Result<Vec<(Bytes, ValueRecord)>, Stop<W::Error>> {
-        self.age_max_ms = self.watcher.age_max_ms().await.map_err(Stop::Failed)?;
+        self.read_settings().await.map_err(Stop::Failed)?;
         let list = self.watcher.list(as_prefix(&self.keys.selection)).await.map_err(Stop::Failed)?;
         self.as_of_ms = list.progress.and_then(|progress| progress.as_of_ms);
 
-        self.winners.clear();
+        self.versions.clear();
+        for (key, version) in list.hidden.into_iter().filter(|(key, _)| self.keys.selection.has(key)) {
+            self.versions.entry(key).or_default().push(version);
+        }
         let mut values = BTreeMap::new();
         for (key, answer) in list.rows {
             if let Some(record) = answer.record
-                && self.admits(following, &key, &record)
+                && self.admits(following, &key, &record)?
             {
                 values.insert(key, record);
             }
@@ -168,7 +182,11 @@ impl<W: Watcher> Watch<W> {
                 values.extend(self.rows_of(following, &batches).await?);
             }
         }
-        Ok(values.into_iter().filter(|(_, record)| record.value.is_some()).collect())
+
+        let expired = expired_times(&self.settings, following.lacks_old_records(), self.watcher.now_ms());
+        values.retain(|_, record| record.value.is_some() && !expired.contains(&record.timestamp));
+        self.oldest_ms = oldest_ms(values.values());
+        Ok(values.into_iter().collect())
     }
 
     async fn change(&mut self, following: &mut Following) -> Result<Vec<(Bytes, ValueRecord)>, Stop<W::Error>> {
@@ -185,10 +203,28 @@ impl<W: Watcher> Watch<W> {
             }
         }
 
+        // If the settings are unreadable, the next fetch tells why.
+        let now_ms = self.watcher.now_ms();
+        if (now_ms - self.settings_ms).abs() > DELAY_MS && self.read_settings().await.unwrap_or(false) {
+            return Err(Stop::Reset);
+        }
+
+        // The id has no keys, so only a list can tell which values have expired.
+        self.oldest_ms = self.oldest_ms.min(oldest_ms(rows.iter().map(|(_, record)| record)));
+        let expired = expired_times(&self.settings, following.lacks_old_records(), now_ms - DELAY_MS);
+
         // Either the view is old, or this watch is behind. The list tells which.
         let progress = Progress { as_of_ms: self.as_of_ms, cause: None };
-        let is_old = self.age_max_ms.is_some_and(|max_ms| progress.staleness(max_ms, self.watcher.now_ms()).is_some());
-        if is_old && !self.keys.selection.accepts_stale { Err(Stop::Reset) } else { Ok(rows) }
+        let age_max_ms = view_age_max_ms(&self.settings).filter(|_| !self.keys.selection.accepts_stale);
+        let is_old = age_max_ms.is_some_and(|max_ms| progress.staleness(max_ms, now_ms).is_some());
+        if expired.contains(&self.oldest_ms) || is_old { Err(Stop::Reset) } else { Ok(rows) }
+    }
+
+    /// Returns whether the settings have changed.
+    async fn read_settings(&mut self) -> Result<bool, W::Error> {
+        self.settings_ms = self.watcher.now_ms();
+        let settings = self.watcher.settings().await?;
+        Ok(std::mem::replace(&mut self.settings, settings) != self.settings)
     }
 
     async fn fetch(&mut self, following: &mut Following) -> Result<(), Stop<W::Error>> {
@@ -224,7 +260,7 @@ impl<W: Watcher> Watch<W> {
         let mut rows = Vec::new();
         for (key, record) in records {
             let key = Bytes::from(key.into_normal(&mut self.keys.reader, &mut texts));
-            if self.admits(following, &key, &record) {
+            if self.admits(following, &key, &record)? {
                 rows.push((key, record));
             }
         }
@@ -239,7 +275,7 @@ impl<W: Watcher> Watch<W> {
             for record in RecordRefs::new(header.records_count, &payload) {
                 let record = record?;
                 let offset = header.base_offset.saturating_add(record.offset_delta.into());
-                if let Some(progress) = Progress::of(&record).filter(|_| self.age_max_ms.is_some()) {
+                if let Some(progress) = Progress::of(&record).filter(|_| view_age_max_ms(&self.settings).is_some()) {
                     self.as_of_ms = progress.as_of_ms;
                 }
 
@@ -253,23 +289,31 @@ impl<W: Watcher> Watch<W> {
         Ok(records)
     }
 
-    /// Whether a record is selected, and replaces the value of its key. As in a lookup, the later timestamp wins
-    /// between partitions.
-    fn admits(&mut self, following: &Following, key: &Bytes, record: &ValueRecord) -> bool {
-        if !self.keys.selection.has(key) {
-            return false;
-        }
-        if following.partition_count() == 1 {
-            return true;
+    /// Whether a record is selected, and replaces the value of its key. If it replaces the winner and then loses to
+    /// another partition, only a list has the new value.
+    fn admits(&mut self, following: &Following, key: &Bytes, record: &ValueRecord) -> Result<bool, Stop<W::Error>> {
+        let is_selected = self.keys.selection.has(key);
+        if !is_selected || following.partition_count() == 1 {
+            return Ok(is_selected);
         }
 
-        let rank = (record.timestamp, record.partition);
-        let winner = self.winners.entry(key.clone()).or_insert(rank);
-        if winner.1 == record.partition || rank > *winner {
-            *winner = rank;
+        let new = Version::of(record);
+        let versions = self.versions.entry(key.clone()).or_default();
+        if versions.iter().any(|it| it.partition == new.partition && it.offset >= new.offset) {
+            return Ok(false);
         }
-        *winner == rank
+
+        let replaces_winner = versions.iter().max().is_some_and(|it| it.partition == new.partition);
+        versions.retain(|it| it.partition != new.partition);
+        let wins = versions.iter().all(|it| *it < new);
+        versions.push(new);
+        if replaces_winner && !wins { Err(Stop::Reset) } else { Ok(wins) }
     }
+}
+
+/// Returns the earliest timestamp of a value. One without a timestamp never expires.
+fn oldest_ms<'a>(records: impl Iterator<Item = &'a ValueRecord>) -> i64 {
+    records.filter(|it| it.value.is_some() && it.timestamp >= 0).map(|it| it.timestamp).min().unwrap_or(i64::MAX)
 }
 
 /// A list selects named keys only for a past time. So it gets their common start.

@@ -13,7 +13,7 @@ use axum::http::{Method, StatusCode, header};
 use axum::middleware::map_response;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
-use futures::TryStreamExt;
+use futures::{StreamExt, TryStreamExt};
 use host::threads::Mutex;
 use hyper::service::Service;
 use hyper_util::service::TowerToHyperService;
@@ -65,9 +65,16 @@ struct Console {
     watches: Shares,
 }
 
-/// An extension of a response that streams events to this viewer.
+/// An extension of a response that streams events.
 #[derive(Clone)]
-pub struct Watched(pub Viewer);
+pub struct Watched {
+    /// Who gets them.
+    pub viewer: Viewer,
+    /// The size of the first chunk. Without room for it, the request fails.
+    pub first_bytes: usize,
+    /// The event that replaces a later chunk without room, and ends the stream.
+    pub no_room: Bytes,
+}
 
 /// An extension of the request of each lookup and put. Only its handler knows the principal whose share it uses.
 #[derive(Clone)]
@@ -148,17 +155,18 @@ async fn respond(State(console): State<Arc<Console>>, request: Request) -> Respo
 
     let is_read = request.method().is_safe();
     let Ok(mut response) = in_turns(console.routes.call(request.map(limited)), &console.turns).await;
-    if let Some(Watched(viewer)) = response.extensions_mut().remove() {
-        return watch(&console, &viewer, response);
+    if let Some(watched) = response.extensions_mut().remove() {
+        return watch(&console, watched, response);
     }
     holding(counted(response, &console.unsent, COUNTED_BYTES_MIN, is_read), place)
 }
 
 /// A watch stays open, so it leaves the few places of pages. It takes one of the connections of lookups.
-fn watch(console: &Console, viewer: &Viewer, response: Response) -> Response {
+fn watch(console: &Console, Watched { viewer, first_bytes, no_room }: Watched, response: Response) -> Response {
     let address = viewer.address.ip();
     let of_address = console.lookups_by_address.admit(address.to_string().into());
     let of_principal = console.watches.admit(holder(&viewer.principal, address, CLIENT_ID));
+    let of_principal = of_principal.and_then(|mut lease| lease.grow_to(first_bytes).then_some(lease));
     let Some((of_address, mut of_principal)) = of_address.zip(of_principal) else {
         return refusal(
             StatusCode::SERVICE_UNAVAILABLE,
@@ -166,9 +174,12 @@ fn watch(console: &Console, viewer: &Viewer, response: Response) -> Response {
         );
     };
 
-    // An event without room ends the stream. The client then connects again.
-    let fits = move |event: &Bytes| ready(Ok::<_, axum::Error>(of_principal.grow_to(event.len())));
-    let counted = response.map(|body| Body::from_stream(body.into_data_stream().try_take_while(fits)));
+    let fit = move |has_room: &mut bool, event: Result<Bytes, axum::Error>| {
+        let is_open = *has_room;
+        *has_room = is_open && of_principal.grow_to(event.as_ref().map_or(0, Bytes::len));
+        ready(is_open.then(|| if *has_room { event } else { Ok(no_room.clone()) }))
+    };
+    let counted = response.map(|body| Body::from_stream(body.into_data_stream().scan(true, fit)));
     holding(counted, of_address)
 }
 
@@ -262,7 +273,6 @@ pub(super) fn limited(body: Body) -> Body {
 mod tests {
     use std::io;
 
-    use futures::StreamExt;
     use http_body_util::BodyExt;
 
     use super::*;
