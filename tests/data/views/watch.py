@@ -8,6 +8,7 @@ import random
 import subprocess
 import threading
 import time
+import types
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -15,10 +16,13 @@ from confluent_kafka import Producer
 
 from tests.harness.broker import yeoul_binary
 from tests.harness.clusters import COMBINED, SECONDS_MAX, Cluster
+from tests.harness.commands import yeoul
 from tests.harness.console.web import Browser, add_console, basic, wait_for_console
 from tests.harness.puts import COMPACTING, Stock, delivery
 from tests.harness.registries import add_registry, avro, record
 from tests.harness.security.acls import Client, acl, add_logins
+from tests.harness.security.settings import jaas, write_settings
+from tests.harness.tier.clusters import Directory, TieredCluster
 from tests.harness.tier.restores import BACKUP, restore, wait_for_backup
 from tests.harness.views import PROGRESS_KEY
 
@@ -352,8 +356,9 @@ def test_a_view_has_whole_steps_and_its_age_and_an_old_one_ends_the_watch(cluste
 
 @pytest.fixture(scope="module")
 def guarded(tmp_path_factory):
-    cluster = Cluster(tmp_path_factory.mktemp("watch-access"), [COMBINED])
-    add_console(add_logins(cluster[1]))
+    home = tmp_path_factory.mktemp("watch-access")
+    cluster = TieredCluster(home, [COMBINED], Directory(home, "store"))
+    add_logins(cluster[1])
     with cluster:
         wait_for_console(cluster[1])
         yield cluster
@@ -378,6 +383,34 @@ def test_a_watch_ends_with_its_session_and_with_its_permission(guarded):
         with Client(node.port) as admin:
             admin.set_acls(acl("alice", "DESCRIBE", "TOPIC", "private"))
         assert [script.read()["error"], script.read()] == ["TOPIC_AUTHORIZATION_FAILED", None]
+
+    for last_id in (None, script.id):
+        with Stream(node, "private", last_id=last_id, headers=basic("alice")) as refused:
+            assert refused.response.status == 403
+
+
+def test_the_watch_of_a_view_needs_only_read_and_ends_without_it(guarded, tmp_path):
+    node = guarded[1]
+    guarded.create_topic("totals", [[1]], VIEW | {"yeoul.view.age.max.ms": 3_600_000})
+    step(guarded.transactional_producer("totals"), "totals", int(time.time() * 1000), ("a", "1"))
+    guarded.until(lambda: yeoul("get", "totals", "--bootstrap-server", guarded.bootstrap, code=None).stdout, "rows")
+    login = {
+        "security.protocol": "SASL_PLAINTEXT",
+        "sasl.mechanism": "PLAIN",
+        "sasl.jaas.config": jaas("PLAIN", username="alice", password="alice-secret"),
+    }
+    alice = types.SimpleNamespace(bootstrap=f"127.0.0.1:{node.login_port}")
+    words = ("totals", "--command-config", write_settings(tmp_path / "alice.properties", login))
+
+    with Client(node.port) as admin:
+        admin.set_acls(acl("alice", "READ", "TOPIC", "totals"))
+        with Command(alice, *words) as command:
+            assert command.next() == ("reset", [("a", "1")])
+            admin.set_acls(acl("alice", "DESCRIBE", "TOPIC", "totals"))
+            assert "Read" in command.failure()
+    with Command(alice, *words) as refused:
+        assert "Read" in refused.failure()
+        assert refused.lines.get(timeout=SECONDS_MAX) is None
 
 
 def test_a_change_has_decoded_keys_and_values(tmp_path):
