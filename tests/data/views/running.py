@@ -182,6 +182,7 @@ def test_an_error_names_the_record_and_the_remedy_and_leaves_no_topic(cluster):
     assert "a topic that is no view" in views.run("run", code=1).stderr
 
 
+@pytest.mark.nightly
 def test_an_erasure_leaves_no_copy_in_a_view_nor_in_a_view_on_it(cluster):
     cluster.create_topic("run_orders")
     produce(cluster, "run_orders", sale("pen"), sale("a-secret-item"), sale("pen"))
