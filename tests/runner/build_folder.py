@@ -108,14 +108,14 @@ class BuildFolder:
     def remove_unproven_output(self, changed):
         """Removes what Cargo would keep although the sources may no longer produce it."""
         # After the clock was set back, a changed file would look older than its build.
-        if any(path.lstat().st_mtime > time.time() for path in self.target.glob("**/.fingerprint/*/*")):
+        if any(path.lstat().st_mtime > time.time() for path in self.target.glob("**/build/*/*/fingerprint/*")):
             shutil.rmtree(self.target)
         if any(BUILD_SCRIPT.search(name) for name in changed):
-            for generated in list(self.target.glob("**/build/yeoul*")):
-                shutil.rmtree(generated)
-        # Cargo links the programs that still exist again, from their files with a hash in the name.
+            for script_run in list(self.target.glob("**/build/yeoul*/*/run")):
+                shutil.rmtree(script_run.parent)
+        # Cargo links the programs that still exist again, from their files in `build`.
         for program in [*self.target.glob("checked/*"), *self.target.glob("checked/examples/*")]:
-            if program.is_file() and os.access(program, os.X_OK) and not re.search(r"-[0-9a-f]{16}$", program.name):
+            if program.is_file() and os.access(program, os.X_OK):
                 program.unlink()
 
 
