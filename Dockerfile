@@ -1,7 +1,7 @@
 # docker build -t yeoul .
 # docker run -p 9092:9092 -v yeoul:/data yeoul
 # docs/how-to/operate/running.md describes the image.
-FROM rust:1.95-bookworm AS build
+FROM rust:1.100-bookworm AS build
 WORKDIR /yeoul
 COPY . .
 RUN cargo build --release --locked
@@ -12,7 +12,7 @@ FROM scratch AS programs
 COPY --from=build /programs /
 
 # SQL needs DuckDB. Its makers publish the native program in a Python package, for both architectures.
-FROM python:3.13-slim-bookworm AS duckdb
+FROM python:3.15-slim AS duckdb
 RUN pip install --no-deps --only-binary :all: --target /packages duckdb-cli==2.0.0
 
 # The health checks of many Compose files call `nc` or `curl`.

@@ -11,7 +11,7 @@ updates:
     ignore:
       - dependency-name: idna_adapter # Cargo.toml says why
   - package-ecosystem: github-actions
-    directories: [/, /.github/actions/setup]
+    directories: [/, "/.github/actions/*"]
     schedule:
       interval: monthly
     groups:

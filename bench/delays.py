@@ -27,7 +27,7 @@ def flush_environment(folder, delay_ms):
     """Builds slow_flush.c in a folder. Returns the environment variables that delay the flushes of a program."""
     library, delay = folder / "slow_flush.so", folder / "flush_us"
     source = Path(__file__).with_name("slow_flush.c")
-    subprocess.run(["cc", "-O2", "-shared", "-fPIC", "-o", library, source], check=True)
+    subprocess.run(["cc", "-std=c23", "-O2", "-shared", "-fPIC", "-o", library, source], check=True)
     delay.write_bytes(encoded(delay_ms))
     return {"LD_PRELOAD": str(library), "FLUSH_US_FILE": str(delay)}
 

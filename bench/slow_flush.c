@@ -9,7 +9,6 @@
 #define _GNU_SOURCE
 #include <fcntl.h>
 #include <pthread.h>
-#include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -23,15 +22,15 @@ static const volatile long *delay_us = &no_delay;
 static bool is_serial;
 // 0 if the number of operations has no limit.
 static long operation_ns;
-static const size_t OPERATION_BYTES = 256 << 10;
+static constexpr size_t OPERATION_BYTES = 256 << 10;
 
 static pthread_mutex_t disk_lock = PTHREAD_MUTEX_INITIALIZER;
 static long long disk_free_at_ns;
 
-__attribute__((constructor)) static void map_delay(void) {
+[[gnu::constructor]] static void map_delay() {
     const char *path = getenv("FLUSH_US_FILE");
     int fd = path ? open(path, O_RDONLY) : -1;
-    void *mapped = mmap(NULL, sizeof(long), PROT_READ, MAP_SHARED, fd, 0);
+    void *mapped = mmap(nullptr, sizeof(long), PROT_READ, MAP_SHARED, fd, 0);
     if (mapped == MAP_FAILED) {
         perror("slow_flush: FLUSH_US_FILE");
         exit(1);
@@ -41,14 +40,14 @@ __attribute__((constructor)) static void map_delay(void) {
 
     const char *mode = getenv("DISK_MODE");
     is_serial = mode && !strcmp(mode, "serial");
-    operation_ns = mode && !strcmp(mode, "3000-ops") ? 1000000000 / 3000 : 0;
+    operation_ns = mode && !strcmp(mode, "3000-ops") ? 1'000'000'000 / 3000 : 0;
 }
 
 // Reserves the disk for this long, behind all earlier reservations. Returns the time until the turn.
 static long long reserve_disk(long long busy_ns) {
     struct timespec now;
     clock_gettime(CLOCK_MONOTONIC, &now);
-    long long now_ns = now.tv_sec * 1000000000LL + now.tv_nsec;
+    long long now_ns = now.tv_sec * 1'000'000'000LL + now.tv_nsec;
 
     pthread_mutex_lock(&disk_lock);
     long long turn_ns = disk_free_at_ns > now_ns ? disk_free_at_ns : now_ns;

@@ -168,7 +168,7 @@ def rivals() -> Iterator[bool]:
     ours = measure("views", events)
     usual, eager = (measure("kappa", events, f"commit.interval.ms={ms}\n") for ms in (100, 10))
 
-    best = Figures(*map(min, usual, eager))
+    best = Figures(*map(min, usual, eager, strict=True))
     limits = {
         "lines of the user's code": 30,
         "from the acknowledgement to the answer, median, ms": min(40, best.median_ms),

@@ -21,7 +21,7 @@ jobs:
     timeout-minutes: 90
     # The suites mount small disks and create network namespaces and cgroups. They also need a first process that collects killed programs.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init --cgroupns=host --volume /dev:/dev
     env:
       YEOUL_CACHE: /var/cache/yeoul
@@ -44,7 +44,7 @@ jobs:
     runs-on: macos-15
     timeout-minutes: 60
     env:
-      RUSTUP_TOOLCHAIN: "1.95"
+      RUSTUP_TOOLCHAIN: "1.100"
     steps:
       - uses: actions/checkout@v5
         with:

@@ -43,7 +43,7 @@ jobs:
     timeout-minutes: ${{ matrix.part == 'release' && 360 || 270 }} # GitHub allows no more than 360
     # The same container as in checks.yml.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init --cgroupns=host --volume /dev:/dev
     env:
       MINUTES: 60

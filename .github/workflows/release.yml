@@ -26,7 +26,7 @@ jobs:
     timeout-minutes: 150
     # The programs must not need a newer C library than the images have. Buildah needs the privileges for its mounts.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged
     env:
       BUILDAH_ISOLATION: chroot
@@ -35,6 +35,7 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+      - uses: ./.github/actions/languages
       - uses: azure/setup-helm@v5
         with:
           version: v4.2.0
@@ -58,11 +59,11 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.11"
+          python-version: "3.15"
       - name: Install Rust, and the GNU tools that the scripts use
         run: |
-          rustup toolchain install 1.95 --profile minimal
-          rustup default 1.95
+          rustup toolchain install 1.100 --profile minimal
+          rustup default 1.100
           brew install bash coreutils gnu-tar
           printf '%s\n' "$(brew --prefix)"/opt/{bash/bin,coreutils/libexec/gnubin,gnu-tar/libexec/gnubin} >>"$GITHUB_PATH"
       - run: packaging/archive

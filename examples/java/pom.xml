@@ -5,22 +5,22 @@
   <artifactId>hello</artifactId>
   <version>1</version>
   <dependencies>
+    <dependency> <!-- Prints the client's warnings, for example that no broker answers. It is first, so that Maven takes its version of slf4j-api -->
+      <groupId>org.slf4j</groupId>
+      <artifactId>slf4j-simple</artifactId>
+      <version>2.0.20</version>
+    </dependency>
     <dependency>
       <groupId>org.apache.kafka</groupId>
       <artifactId>kafka-clients</artifactId>
       <version>4.4.0</version>
-    </dependency>
-    <dependency> <!-- Prints the client's warnings, for example that no broker answers -->
-      <groupId>org.slf4j</groupId>
-      <artifactId>slf4j-simple</artifactId>
-      <version>1.7.36</version>
     </dependency>
   </dependencies>
   <build>
     <plugins>
       <plugin>
         <artifactId>maven-dependency-plugin</artifactId>
-        <version>3.8.1</version>
+        <version>3.11.0</version>
       </plugin>
     </plugins>
   </build>

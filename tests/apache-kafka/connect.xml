@@ -1,6 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- Collects the jars of Connect with its file connectors and of MirrorMaker 2 into one folder. The connectors of 4.4.0 are not published,
-     and those of 4.3.1 fail beside its jars. -->
+<!-- Collects the jars of Connect with its file connectors and of MirrorMaker 2 into one folder. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>io.yeoul.tests</groupId>
@@ -8,8 +7,8 @@
   <version>1</version>
   <packaging>pom</packaging>
   <properties>
-    <kafka>4.3.1</kafka>
-    <log4j>2.25.4</log4j>
+    <kafka>4.4.0</kafka>
+    <log4j>2.26.1</log4j>
     <libDirectory>${project.build.directory}/libs</libDirectory>
   </properties>
   <dependencies>
@@ -34,7 +33,7 @@
       <plugin>
         <groupId>org.apache.maven.plugins</groupId>
         <artifactId>maven-dependency-plugin</artifactId>
-        <version>3.8.1</version>
+        <version>3.11.0</version>
         <executions>
           <execution>
             <phase>package</phase>

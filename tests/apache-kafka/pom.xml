@@ -8,7 +8,7 @@
   <packaging>pom</packaging>
   <properties>
     <kafka>4.4.0</kafka>
-    <log4j>2.25.4</log4j>
+    <log4j>2.26.1</log4j>
     <libDirectory>${project.build.directory}/libs</libDirectory>
   </properties>
   <dependencies>
@@ -33,7 +33,7 @@
       <plugin>
         <groupId>org.apache.maven.plugins</groupId>
         <artifactId>maven-dependency-plugin</artifactId>
-        <version>3.8.1</version>
+        <version>3.11.0</version>
         <executions>
           <execution>
             <phase>package</phase>

@@ -304,7 +304,7 @@ def lists_a_broker(port: int, count: int = 1) -> bool:
     """Whether Metadata v1 (without topics) lists at least this number of brokers."""
     try:
         body = ask(port, frame(3, 1, struct.pack(">i", 0)))
-    except (OSError, struct.error):
+    except OSError, struct.error:
         return False
     return struct.unpack_from(">i", body)[0] >= count
 

@@ -140,7 +140,7 @@ class Node(Broker):
         """Like `ask`, but returns None if the node does not respond soon."""
         try:
             return self.ask(api, version, fields, role, wire.ANSWER_SECONDS) if self.is_running() else None
-        except (OSError, wire.Closed):
+        except OSError, wire.Closed:
             return None
 
     def answers(self) -> Any:

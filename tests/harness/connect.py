@@ -168,7 +168,7 @@ class Worker(Program):
         """Returns (state, worker) for each known connector and task, or nothing if the worker does not respond."""
         try:
             known = self.ask("/connectors?expand=status").values()
-        except (OSError, urllib.error.HTTPError):
+        except OSError, urllib.error.HTTPError:
             return []
         parts = [part for one in known for part in (one["status"]["connector"], *one["status"]["tasks"])]
         return [(part["state"], part["worker_id"]) for part in parts]
@@ -200,7 +200,7 @@ class Worker(Program):
             self.check_running()
             try:
                 return self.ask("/connectors") is not None
-            except (OSError, urllib.error.HTTPError):
+            except OSError, urllib.error.HTTPError:
                 return False
 
         wait_until(answers, START_SECONDS_MAX, f"the worker {self.name} responds", pause=0.2)

@@ -12,34 +12,36 @@ from unittest.mock import patch
 
 from tests.harness.broker import Broker
 from tests.harness.lakes import PATIENCE_SECONDS, Lake, load_extension
+from tests.harness.postgres import download
 from tests.harness.sql_shell import DUCKDB, Shell
+from tests.runner.build_folder import CACHE
 
 if TYPE_CHECKING:
     from chdb.session import Session
     from pyspark.sql import SparkSession
 
-VERSION = "1.12.0"
+ICEBERG_VERSION = "1.12.0"
+SPARK_JARS = [
+    f"org.apache.iceberg:iceberg-spark-runtime-4.1_2.13:{ICEBERG_VERSION}",
+    # The Hadoop of Spark 4.1 fails on Java 25, and Iceberg has no library for a later Spark.
+    "org.apache.hadoop:hadoop-client-api:3.5.0",
+    "org.apache.hadoop:hadoop-client-runtime:3.5.0",
+]
 
 
-def runtime_jar(name: str = "iceberg-spark-runtime-4.1_2.13") -> Path:
-    """One of Iceberg's libraries for Spark. Maven downloads it once."""
-    folder = Path(os.environ.get("YEOUL_CACHE", Path.home() / ".cache" / "yeoul")) / "iceberg"
-    jar = folder / f"{name}-{VERSION}.jar"
+def jar_of(artifact: str) -> Path:
+    """The file of `GROUP:NAME:VERSION`. Maven downloads it once."""
+    _, name, version = artifact.split(":")
+    jar = CACHE / "iceberg" / f"{name}-{version}.jar"
     if not jar.exists():
-        folder.mkdir(exist_ok=True)
-        subprocess.run(
-            [
-                "mvn",
-                "-q",
-                "-B",
-                "dependency:copy",
-                f"-Dartifact=org.apache.iceberg:{name}:{VERSION}",
-                f"-DoutputDirectory={folder}",
-            ],
-            check=True,
-            cwd=folder,
-        )
+        jar.parent.mkdir(exist_ok=True)
+        download(artifact, jar.parent)
     return jar
+
+
+def spark_class_path(*more_artifacts: str) -> str:
+    """The jars that precede Spark's own."""
+    return ":".join(str(jar_of(artifact)) for artifact in [*SPARK_JARS, *more_artifacts])
 
 
 @contextmanager
@@ -48,7 +50,7 @@ def session(broker: Broker, lake: Lake) -> Iterator["SparkSession"]:
     from pyspark.sql import SparkSession
 
     settings = {
-        "spark.driver.extraClassPath": str(runtime_jar()),
+        "spark.driver.extraClassPath": spark_class_path(),
         "spark.driver.extraJavaOptions": "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC",
         "spark.ui.enabled": "false",
         "spark.ui.showConsoleProgress": "false",

@@ -4,7 +4,6 @@ The namespaces have no names, so they end with their processes. The network of t
 """
 
 import contextlib
-import ctypes
 import os
 import shutil
 import subprocess
@@ -14,8 +13,6 @@ from pathlib import Path
 from tests.harness.checks import check
 from tests.harness.clusters import Node
 
-CLONE_NEWNET = 0x40000000
-
 
 def ip(*commands: str, wrapper: Sequence[str] = ()) -> None:
     """Runs commands of the program `ip`, each of which must succeed."""
@@ -23,13 +20,6 @@ def ip(*commands: str, wrapper: Sequence[str] = ()) -> None:
         [*wrapper, "ip", "-batch", "-"], input="\n".join(commands) + "\n", capture_output=True, text=True
     )
     check(done.returncode == 0, f"ip {commands}: {done.stderr.strip()}")
-
-
-def call_libc(function: str, *arguments: int) -> None:
-    """Makes a system call that Python 3.11 lacks. Raises `OSError` if it fails."""
-    if getattr(ctypes.CDLL(None, use_errno=True), function)(*arguments) != 0:
-        number = ctypes.get_errno()
-        raise OSError(number, f"{function}: {os.strerror(number)}")
 
 
 @contextlib.contextmanager
@@ -42,8 +32,8 @@ def private_network() -> Iterator[None]:
     check(shutil.which("ip"), "the program ip is missing")
 
     with open("/proc/thread-self/ns/net") as original, contextlib.ExitStack() as stack:
-        call_libc("unshare", CLONE_NEWNET)
-        stack.callback(call_libc, "setns", original.fileno(), CLONE_NEWNET)
+        os.unshare(os.CLONE_NEWNET)
+        stack.callback(os.setns, original, os.CLONE_NEWNET)
 
         ip("link set lo up")
         Path("/proc/sys/net/ipv4/ip_forward").write_text("1")

@@ -6,9 +6,7 @@ import tempfile
 from pathlib import Path
 
 from tests.harness.images import run
-from tests.harness.network import call_libc
 
-CLONE_FS, CLONE_NEWNS = 0x200, 0x20000
 DISK_BYTES = 40 << 30
 # The disk hides the sockets of the machine's own Docker.
 DISK = Path("/run")
@@ -18,7 +16,7 @@ DISK = Path("/run")
 def private_disk():
     """Mounts `DISK` for this thread and its children. A tmpfs would not do, because the broker warns about such volumes."""
     with open("/proc/thread-self/ns/mnt") as original, contextlib.ExitStack() as stack:
-        call_libc("unshare", CLONE_NEWNS)
+        os.unshare(os.CLONE_NEWNS)
         stack.callback(return_to, original, os.getcwd())
 
         run("mount", "--make-rslave", "/")
@@ -33,6 +31,6 @@ def private_disk():
 
 def return_to(mount_namespace, directory):
     """Linux refuses the change while this thread shares its working directory with others, and resets that directory."""
-    call_libc("unshare", CLONE_FS)
-    call_libc("setns", mount_namespace.fileno(), CLONE_NEWNS)
+    os.unshare(os.CLONE_FS)
+    os.setns(mount_namespace, os.CLONE_NEWNS)
     os.chdir(directory)

@@ -98,7 +98,7 @@ async def whole_frame(reader: asyncio.StreamReader) -> bytes | None:
     try:
         (size,) = struct.unpack(">i", await reader.readexactly(4))
         return await reader.readexactly(size)
-    except (asyncio.IncompleteReadError, OSError):
+    except asyncio.IncompleteReadError, OSError:
         return None
 
 

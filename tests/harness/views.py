@@ -152,7 +152,7 @@ class Views:
             results[int(row["part"])].append(without_own_columns(json.loads(row["cells"])))
 
         count = len(self.selects)
-        return list(filter(None, map(difference_of, self.selects, results[count:], results[:count])))
+        return list(filter(None, map(difference_of, self.selects, results[count:], results[:count], strict=True)))
 
     def as_of_ms(self, view: str) -> int:
         """The time in the view's newest progress record, or 0 before its rows are complete."""

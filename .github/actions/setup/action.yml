@@ -3,13 +3,7 @@ description: Installs the compilers and interpreters that CONTRIBUTING.md lists.
 runs:
   using: composite
   steps:
-    - uses: actions/setup-go@v6
-      with:
-        go-version: "1.26"
-        cache: false
-    - uses: actions/setup-node@v6
-      with:
-        node-version: 20
+    - uses: ./.github/actions/languages
     - uses: mamba-org/setup-micromamba@v3
       with:
         init-shell: none
@@ -17,6 +11,8 @@ runs:
       run: |
         git config --global --add safe.directory '*'
         rustup component add clippy rustfmt
+        micromamba create -q -y -p /opt/gcc --override-channels -c conda-forge gcc=16 gxx=16 cmake=4.4
+        echo /opt/gcc/bin >>"$GITHUB_PATH"
         apt-get -qq update
-        apt-get -qq -y install python3-dev cmake e2fsprogs
+        apt-get -qq -y install e2fsprogs
         tests/run alone tools

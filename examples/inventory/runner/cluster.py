@@ -147,7 +147,7 @@ class Cluster:
             else:
                 command = [self.yeoul, "get", *self.flags, self.name(view), "--output", "json"]
                 values = json.loads(subprocess.run(command, capture_output=True, check=True).stdout)
-        except (OSError, subprocess.CalledProcessError):
+        except OSError, subprocess.CalledProcessError:
             return []
         return [json.loads(it["value"]["text"]) for it in values]
 

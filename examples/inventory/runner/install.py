@@ -19,9 +19,8 @@ CACHES = Path(
 )
 CACHE = CACHES.absolute() / "inventory"
 JAVA_SOURCES = {"streams": ["kappa", "reservations"], "flink": ["lambda"]}
-# Spark 4.1 and Flink 2.2 support these releases.
-JAVA_RELEASES = ("21", "17")
-DEBIAN_PACKAGES = {"jdk": "openjdk-17-jdk-headless", "maven": "maven", "postgres": "postgresql"}
+JAVA_RELEASE = 25
+DEBIAN_PACKAGES = {"jdk": f"openjdk-{JAVA_RELEASE}-jdk-headless", "maven": "maven", "postgres": "postgresql"}
 CHEAP_JVM = ["-XX:+NeverActAsServerClassMachine", "-XX:-UsePerfData", "-XX:TieredStopAtLevel=1"]
 
 
@@ -120,7 +119,7 @@ class Tools:
                     "-B",
                     "-f",
                     wanted,
-                    "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies",
+                    "org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies",
                     f"-DoutputDirectory={folder}",
                 ],
                 environment={"JAVA_HOME": str(self.java_home), "MAVEN_OPTS": options},
@@ -159,7 +158,7 @@ class Tools:
                 return home
         root = self.unpack(
             "jdk",
-            [f"openjdk-({'|'.join(JAVA_RELEASES)})-{part}-headless" for part in ("jdk", "jre")],
+            [f"openjdk-{JAVA_RELEASE}-{part}-headless" for part in ("jdk", "jre")],
             self.trust_system_certificates,
         )
         return next(filter(is_supported_jdk, root.glob("usr/lib/jvm/*")))
@@ -209,7 +208,7 @@ class Tools:
         except (Failure, FileNotFoundError) as failure:
             raise Failure(
                 f"{failure}\nThis machine has no {name}, and the run could not unpack it. Install it yourself.\n"
-                f"On Debian 12 and Ubuntu: apt-get install {DEBIAN_PACKAGES[name]}"
+                f"On Debian 13 and Ubuntu: apt-get install {DEBIAN_PACKAGES[name]}"
             ) from None
         return root
 
@@ -243,9 +242,7 @@ class Tools:
 
 def is_supported_jdk(home):
     with contextlib.suppress(OSError):
-        return (home / "bin/javac").exists() and any(
-            f'JAVA_VERSION="{release}' in (home / "release").read_text() for release in JAVA_RELEASES
-        )
+        return (home / "bin/javac").exists() and f'JAVA_VERSION="{JAVA_RELEASE}' in (home / "release").read_text()
 
 
 def keep_links_inside(root):

@@ -32,7 +32,7 @@ def parse_items(body):
     """Returns {WAREHOUSE/SKU: quantity}."""
     try:
         fields = json.loads(body)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         fields = None
     if not isinstance(fields, dict):
         raise Invalid('Send a JSON object such as {"items": {"seoul/sku-07": 1}}.')

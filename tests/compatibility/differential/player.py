@@ -222,7 +222,7 @@ def has(answer, wanted):
     """Whether a response has these values at these paths."""
     try:
         return all(at_path(answer, path) == value for path, value in wanted.items())
-    except (KeyError, IndexError, TypeError):
+    except KeyError, IndexError, TypeError:
         return False
 
 

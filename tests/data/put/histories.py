@@ -57,7 +57,7 @@ def answer_to(stock, node, request):
             answer = stock.send(request["writes"], node)
         else:
             answer = stock.browser(node).request("GET", f"/api/v1/topics/{stock.name}/value?key={request['key']}")
-    except (OSError, http.client.HTTPException):
+    except OSError, http.client.HTTPException:
         return None
     if answer.status == 503:
         return None

@@ -158,7 +158,7 @@ def keep_registering(writer, reader, acknowledged, stop):
                 acknowledged.append((name, response["id"]))
                 status, response = reader.call("GET", f"/subjects/{name}/versions/1")
             assert status == 200 or status >= 500, f"{name}: {response}"
-        except (OSError, http.client.HTTPException):
+        except OSError, http.client.HTTPException:
             stop.wait(0.05)
 
 

@@ -11,7 +11,7 @@ import pytest
 
 ARTIFACTS = [
     "org.apache.avro:avro:1.12.2",
-    "org.slf4j:slf4j-api:2.0.17",
+    "org.slf4j:slf4j-api:2.0.20",
     *(f"com.fasterxml.jackson.core:jackson-{part}:2.19.2" for part in ("core", "databind", "annotations")),
 ]
 WRITERS, READERS = 600, 10

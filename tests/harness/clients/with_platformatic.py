@@ -9,7 +9,4 @@ class Client(JavaScriptClient):
     name = "platformatic"
     program = "platformatic.mjs"
     package = "@platformatic/kafka"
-    lacks = {
-        "zstd": "the client needs Node.js 22.15 or later for zstd",
-        "static_read": "static members leave the group when the client closes",
-    }
+    lacks = {"static_read": "static members leave the group when the client closes"}

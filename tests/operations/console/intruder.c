@@ -50,9 +50,9 @@ int main(int count, char **arguments) {
     pid_t child = fork();
     if (child == 0) _exit(0);
     attempt("fork", child);
-    attempt("shared", mmap(0, 4096, PROT_READ, MAP_SHARED | MAP_ANONYMOUS, -1, 0) == MAP_FAILED ? -1 : 0);
-    attempt("addresses", mmap(0, 3UL << 30, PROT_READ, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0) == MAP_FAILED ? -1 : 0);
+    attempt("shared", mmap(nullptr, 4096, PROT_READ, MAP_SHARED | MAP_ANONYMOUS, -1, 0) == MAP_FAILED ? -1 : 0);
+    attempt("addresses", mmap(nullptr, 3UL << 30, PROT_READ, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0) == MAP_FAILED ? -1 : 0);
     pthread_t thread;
-    attempt("thread", -pthread_create(&thread, 0, return_at_once, 0));
+    attempt("thread", -pthread_create(&thread, nullptr, return_at_once, nullptr));
     return 1;
 }

@@ -421,7 +421,8 @@ def test_native_code_in_duckdb_reaches_no_other_file_no_network_and_no_other_pro
     (folder / "secret").write_text(SECRET)
     macros = [f'-DSECRET="{folder}/secret"', f"-DINHERITED={INHERITED}"]
     subprocess.run(
-        ["cc", "-pthread", *macros, "-o", folder / "duckdb", Path(__file__).with_name("intruder.c")], check=True
+        ["cc", "-std=c23", "-pthread", *macros, "-o", folder / "duckdb", Path(__file__).with_name("intruder.c")],
+        check=True,
     )
     (folder / "leaking").write_text(f'#!/bin/sh\nexec {yeoul_binary()} "$@" {INHERITED}<{folder}/secret\n')
     (folder / "leaking").chmod(0o755)

@@ -57,7 +57,7 @@ def is_super_user(port, authority, store=None):
     try:
         connection.socket = context.wrap_socket(connection.socket, server_hostname="127.0.0.1")
         return may_read_acls(connection)
-    except (ssl.SSLError, ConnectionError, Closed):
+    except ssl.SSLError, ConnectionError, Closed:
         return None
 
 

@@ -19,7 +19,7 @@ from kafka import KafkaProducer
 
 from tests.harness.bad_disks import evict_segments
 from tests.harness.batch import batch, record
-from tests.harness.broker import Broker, default_kind, frame, yeoul_binary
+from tests.harness.broker import Broker, frame, yeoul_binary
 from tests.harness.checks import wait_until
 from tests.harness.logs import spawn_logged
 from tests.harness.ports import reserve_ports
@@ -82,8 +82,7 @@ class Files:
                 "-passout",
                 f"pass:{PASSWORD}",
             )
-        # Java 17 cannot decrypt this PBES2 key.
-        self.join("encrypted.pem", "node.crt", "aes.key" if default_kind() == "yeoul" else "3des.key")
+        self.join("encrypted.pem", "node.crt", "aes.key")
         self.keytool("-genkeypair", "keytool.jks", "self", "-keyalg", "RSA", "-dname", "CN=localhost, OU=Self")
         self.run("openssl", "pkcs12", "-in", "keytool.jks", "-passin", f"pass:{PASSWORD}", "-nodes", "-out", "self.pem")
         self.run("openssl", "x509", "-in", "self.pem", "-out", "self.crt")
@@ -225,7 +224,7 @@ class TlsBroker(Broker):
     def accepts(self, listener, context):
         try:
             self.connect(listener, context).close()
-        except (ssl.SSLError, ConnectionError, Closed):
+        except ssl.SSLError, ConnectionError, Closed:
             return False
         return True
 

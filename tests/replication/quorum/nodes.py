@@ -62,7 +62,7 @@ class Node(Broker):
         assert self.process.poll() is None, f"node {self.id} has exited"
         try:
             partition = self.ask("DescribeQuorum", 2, METADATA_LOG)["topics"][0]["partitions"][0]
-        except (OSError, wire.Closed):
+        except OSError, wire.Closed:
             return None
         return partition if partition["error_code"] == 0 and partition["high_watermark"] > 0 else None
 

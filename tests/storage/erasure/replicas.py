@@ -58,7 +58,7 @@ def check_first_response(topic, node):
     def served():
         try:
             return topic.fetch(node, 0)["records"]
-        except (OSError, Closed):
+        except OSError, Closed:
             return None
 
     node.spawn()

@@ -170,7 +170,7 @@ class Soak:
             admin = AdminClient({"bootstrap.servers": self.broker.bootstrap})
             try:
                 said.append(question(admin).result(10))
-            except (KafkaException, TimeoutError):
+            except KafkaException, TimeoutError:
                 return False
             return True
 

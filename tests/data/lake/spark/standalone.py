@@ -20,7 +20,7 @@ from tests.harness import iceberg_servlet
 from tests.harness.broker import REPOSITORY, Broker
 from tests.harness.checks import wait_until
 from tests.harness.iceberg_servlet import Servlet
-from tests.harness.lake_engines import runtime_jar
+from tests.harness.lake_engines import ICEBERG_VERSION, spark_class_path
 from tests.harness.lakes import PATIENCE_SECONDS, Lake, create_topic, producer_for
 from tests.harness.logs import spawn_logged
 from tests.harness.network import Network, private_network
@@ -112,6 +112,7 @@ class Spark:
         environment = {
             **os.environ,
             **CREDENTIALS,
+            "SPARK_DAEMON_CLASSPATH": class_path,
             "SPARK_LOCAL_IP": THERE,
             "SPARK_LOCAL_HOSTNAME": THERE,
             "SPARK_SCALA_VERSION": "2.13",
@@ -300,7 +301,7 @@ def from_there(url):
 def cluster():
     """Spark, and the inventory of each catalog."""
     # The downloads need the network of the machine.
-    class_path = f"{runtime_jar()}:{runtime_jar('iceberg-aws-bundle')}"
+    class_path = spark_class_path(f"org.apache.iceberg:iceberg-aws-bundle:{ICEBERG_VERSION}")
     iceberg_servlet.class_path()
 
     with tempfile.TemporaryDirectory(prefix="yeoul-lake-") as folder, contextlib.ExitStack() as stack:

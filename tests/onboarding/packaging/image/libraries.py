@@ -20,7 +20,7 @@ HOME = CACHE / "testcontainers"
 def download():
     install(Path(__file__).with_name("testcontainers"), HOME)
     shutil.rmtree(HOME / "target", ignore_errors=True)
-    run("mvn", "-q", "-B", "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies", cwd=HOME)
+    run("mvn", "-q", "-B", "org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies", cwd=HOME)
     run("go", "build", "-o", "start", "start.go", cwd=HOME)
 
 
@@ -68,7 +68,7 @@ def test_java_starts_it_with_both_classes(project):
 @pytest.mark.nightly
 def test_node_starts_it(project):
     run("docker", "tag", "yeoul", "yeoul:8.0.0")
-    starts_brokers(CACHE / "node-22" / "bin" / "node", "start.mjs")
+    starts_brokers("node", "start.mjs")
 
 
 @pytest.mark.nightly

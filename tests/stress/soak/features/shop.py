@@ -117,7 +117,7 @@ class Shop:
         self.notes.writes.append(write)
         try:
             self.transact(write, commits=self.dice.random() < 0.8)
-        except (KafkaException, Unavailable):
+        except KafkaException, Unavailable:
             self.producer = None
         self.counts[f"{write.outcome} orders"] += 1
 

@@ -280,8 +280,7 @@ func chosen(message kafka.Message, _ ...int) int {
 
 // firstOf combines the errors of all messages.
 func firstOf(err error) error {
-	var each kafka.WriteErrors
-	if errors.As(err, &each) {
+	if each, ok := errors.AsType[kafka.WriteErrors](err); ok {
 		return errors.Join(each...)
 	}
 	return err
