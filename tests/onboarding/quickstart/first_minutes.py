@@ -17,6 +17,7 @@ from tests.harness.broker import START_SECONDS_MAX, STOP_SECONDS_MAX, Broker, li
 from tests.harness.checks import wait_until
 from tests.harness.logs import spawn_logged
 from tests.harness.ports import reserve_port, reserve_server_port
+from tests.harness.processes import has_ended
 
 pytestmark = pytest.mark.yeoul_only
 
@@ -400,14 +401,6 @@ def test_kafka_server_start_sh_daemon_and_kafka_server_stop_sh(tmp_path, request
     done = run(stop, f"--node-id={NODE_ID}", cwd="/")
     assert done.returncode == 0, f"it said {done.stdout}{done.stderr}"
     wait_until(lambda: has_ended(int(found[1])), STOP_SECONDS_MAX, "the broker ended")
-
-
-def has_ended(process):
-    """Whether a process ended. Where the first process of a container waits for no other, it stays as a zombie."""
-    try:
-        return Path(f"/proc/{process}/stat").read_text().rpartition(")")[2].split()[0] == "Z"
-    except FileNotFoundError:
-        return True
 
 
 def test_every_line_is_json(tmp_path):

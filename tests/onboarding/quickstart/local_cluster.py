@@ -7,7 +7,6 @@ import shutil
 import signal
 import socket
 import subprocess
-from pathlib import Path
 
 import pytest
 
@@ -16,6 +15,7 @@ from tests.harness.broker import yeoul_binary
 from tests.harness.checks import wait_until
 from tests.harness.logs import spawn_logged
 from tests.harness.ports import reserve_local_cluster_port
+from tests.harness.processes import has_ended
 
 pytestmark = pytest.mark.yeoul_only
 
@@ -33,15 +33,6 @@ def yeoul(*words, stdin="", code=0):
 
 def contains(text, part):
     assert part in text, f"expected {part!r} in {text!r}"
-
-
-def is_alive(process_id):
-    """A zombie has ended, unless it still has other threads."""
-    try:
-        status = Path(f"/proc/{process_id}/status").read_text()
-    except OSError:
-        return False
-    return "State:\tZ" not in status or "Threads:\t1\n" not in status
 
 
 class LocalCluster:
@@ -332,7 +323,7 @@ def no_node_survives_a_kill_of_the_command(cluster):
     assert len(processes) == 3
     cluster.process.kill()
     cluster.process.wait()
-    wait_until(lambda: not any(map(is_alive, processes)), SECONDS_MAX, "all nodes have ended")
+    wait_until(lambda: all(map(has_ended, processes)), SECONDS_MAX, "all nodes have ended")
 
 
 def starts_again_on_the_same_data(cluster):

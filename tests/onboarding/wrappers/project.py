@@ -12,8 +12,9 @@ from pathlib import Path
 import pytest
 
 from tests.harness.broker import REPOSITORY, START_SECONDS_MAX, STOP_SECONDS_MAX, TEST_JVM, yeoul_binary
-from tests.harness.checks import wait_until
+from tests.harness.checks import Failure, wait_until
 from tests.harness.documents import blocks
+from tests.harness.processes import has_ended
 
 PAGE = "docs/how-to/develop/testing.md"
 # The broker suggests the correct name, so this text cannot come from a wrapper.
@@ -113,15 +114,15 @@ class EachWrapper:
         ) as test:
             try:
                 assert select.select([test.stdout], [], [], START_SECONDS_MAX)[0], "the test printed nothing"
-                broker = os.pidfd_open(int(test.stdout.readline()))
+                broker = int(test.stdout.readline())
                 assert project.leftovers(), "the running broker has no directory"
             finally:
                 kill(test.pid, signal.SIGKILL)
-        has_ended = select.select([broker], [], [], STOP_SECONDS_MAX)[0]
-        if not has_ended:
-            signal.pidfd_send_signal(broker, signal.SIGKILL)
-        os.close(broker)
-        assert has_ended, "the broker outlived the test"
+        try:
+            wait_until(lambda: has_ended(broker), STOP_SECONDS_MAX, "the broker ends with the test")
+        except Failure:
+            os.kill(broker, signal.SIGKILL)
+            raise
         wait_until(lambda: set(project.temporary.iterdir()) == before, STOP_SECONDS_MAX, "no temporary file stays")
 
     def test_a_wrong_setting_fails_with_the_brokers_message(self, project, holder):
