@@ -82,13 +82,20 @@ def copy_duckdb(stage):
 def excerpt(root, names, *others):
     """Fills a root directory with the named programs of this machine, and the libraries for them and for `others`."""
     programs = [shutil.which(program, path=os.defpath) for program in names]
-    for folder in ("usr/bin", "usr/sbin", "etc", "tmp"):
+    for folder in ("usr/bin", "usr/lib", "usr/sbin", "etc", "tmp"):
         (root / folder).mkdir(parents=True)
     (root / "tmp").chmod(0o1777)
     (root / "bin").symlink_to("usr/bin")
-    for file in {*programs, *re.findall(r"(/\S+) \(0x", run("ldd", *programs, *others))}:
+
+    linked = run("ldd", *programs, *others)
+    loaders = re.findall(r"^\t(/\S+) \(0x", linked, re.MULTILINE)
+    for file in {*programs, *loaders}:
         (root / file[1:]).parent.mkdir(parents=True, exist_ok=True)
         shutil.copy(file, root / file[1:])
+
+    # The image has no ld.so.cache, so its loader finds only the libraries in a standard folder.
+    for library in set(re.findall(r"=> (/\S+) \(0x", linked)):
+        shutil.copy(library, root / "usr/lib")
     return root
 
 
