@@ -19,7 +19,7 @@ DOCKERFILE = (REPOSITORY / "Dockerfile").read_text()
 DUCKDB = re.search(r"duckdb-cli==\S+", DOCKERFILE)[0]
 DEBIAN = "debian:bookworm-slim"
 DISTROLESS = "gcr.io/distroless/cc-debian12"
-SHELL_PROGRAMS = ["bash", "chmod", "cut", "grep", "hostname", "install", "ln", "sed", "sh", "sleep", "timeout"]
+SHELL_PROGRAMS = ["bash", "chmod", "cut", "grep", "hostname", "install", "ln", "sed", "sh", "sleep", "tee", "timeout"]
 
 
 def run(*command, timeout=900, **how):

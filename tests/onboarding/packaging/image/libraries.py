@@ -26,7 +26,7 @@ def download():
 
 def kafka_container(image):
     # tests/run installs the library only for this suite.
-    from testcontainers.kafka import KafkaContainer
+    from testcontainers.community.kafka import KafkaContainer
 
     return KafkaContainer(image)
 
