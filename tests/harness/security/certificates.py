@@ -17,7 +17,8 @@ class Authority:
     def __init__(self, home: Path | str, name: str) -> None:
         self.home, self.name = Path(home), name
         self.certificate, self.key = self.home / f"{name}.pem", self.home / f"{name}.key"
-        openssl(*self.NEW_KEY, "-subj", f"/CN={name}", "-keyout", self.key, "-out", self.certificate)
+        usage = ["-addext", "keyUsage=critical,keyCertSign"]  # Python trusts no authority without it
+        openssl(*self.NEW_KEY, *usage, "-subj", f"/CN={name}", "-keyout", self.key, "-out", self.certificate)
 
     def issue(self, name: str, host: str = "IP:127.0.0.1") -> Path:
         """Returns the path of a file with a new key and its certificate for `CN=name`."""
