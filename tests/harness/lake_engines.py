@@ -20,6 +20,8 @@ if TYPE_CHECKING:
     from chdb.session import Session
     from pyspark.sql import SparkSession
 
+# Iceberg's reader needs sun.misc.Unsafe.
+ALLOW_UNSAFE = "--sun-misc-unsafe-memory-access=allow"
 ICEBERG_VERSION = "1.12.0"
 SPARK_JARS = [
     f"org.apache.iceberg:iceberg-spark-runtime-4.1_2.13:{ICEBERG_VERSION}",
@@ -51,7 +53,7 @@ def session(broker: Broker, lake: Lake) -> Iterator["SparkSession"]:
 
     settings = {
         "spark.driver.extraClassPath": spark_class_path(),
-        "spark.driver.extraJavaOptions": "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC",
+        "spark.driver.extraJavaOptions": f"-XX:TieredStopAtLevel=1 -XX:+UseSerialGC {ALLOW_UNSAFE}",
         "spark.ui.enabled": "false",
         "spark.ui.showConsoleProgress": "false",
         "spark.sql.shuffle.partitions": "1",

@@ -139,7 +139,8 @@ class Site:
             "PYSPARK_SUBMIT_ARGS": shlex.join(submit),
             "SPARK_HOME": str(next(self.tools.venv.glob("lib/*/site-packages/pyspark"))),
             "SPARK_LOCAL_IP": "127.0.0.1",
-            "JDK_JAVA_OPTIONS": "-XX:-UsePerfData -Djava.net.preferIPv6Addresses=false",
+            # Iceberg's reader needs sun.misc.Unsafe.
+            "JDK_JAVA_OPTIONS": "-XX:-UsePerfData -Djava.net.preferIPv6Addresses=false --sun-misc-unsafe-memory-access=allow",
         }
         return self.supervisor.start(
             "Spark",

@@ -20,7 +20,7 @@ from tests.harness import iceberg_servlet
 from tests.harness.broker import REPOSITORY, Broker
 from tests.harness.checks import wait_until
 from tests.harness.iceberg_servlet import Servlet
-from tests.harness.lake_engines import ICEBERG_VERSION, spark_class_path
+from tests.harness.lake_engines import ALLOW_UNSAFE, ICEBERG_VERSION, spark_class_path
 from tests.harness.lakes import PATIENCE_SECONDS, Lake, create_topic, producer_for
 from tests.harness.logs import spawn_logged
 from tests.harness.network import Network, private_network
@@ -116,7 +116,7 @@ class Spark:
             "SPARK_LOCAL_IP": THERE,
             "SPARK_LOCAL_HOSTNAME": THERE,
             "SPARK_SCALA_VERSION": "2.13",
-            "JAVA_TOOL_OPTIONS": f"{JVM} -Djava.io.tmpdir={home}",
+            "JAVA_TOOL_OPTIONS": f"{JVM} {ALLOW_UNSAFE} -Djava.io.tmpdir={home}",
             "TMPDIR": str(home),
         }
         command = [
