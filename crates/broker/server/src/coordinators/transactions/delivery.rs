@@ -188,12 +188,9 @@ fn note_rejection(writer: &MarkerWriter, attempt: &Attempt, partition: &TopicPar
     if writer.meters.rejected_markers.admit(writer.node.host.clock.monotonic()).is_none() {
         return;
     }
-    if error != ErrorCode::TransactionCoordinatorFenced {
-        log_rejection(&attempt.marker, partition, error);
-        return;
-    }
 
     // After an ordinary failover, the former coordinator can send a marker before it learns of its successor.
+    // By then, both the coordinator's epoch and the producer's epoch can be old.
     let node = Arc::clone(&writer.node);
     let sender = attempt.sender;
     let marker = Arc::clone(&attempt.marker);
