@@ -6,7 +6,7 @@ use std::sync::Arc;
 use hyper::Uri;
 use object_store::aws::AmazonS3Builder;
 use object_store::azure::MicrosoftAzureBuilder;
-use object_store::gcp::GoogleCloudStorageBuilder;
+use object_store::gcp::{GoogleCloudStorage, GoogleCloudStorageBuilder};
 use object_store::{ObjectStore, RetryConfig};
 
 use crate::checksums::ChecksumsOnDemand;
@@ -55,9 +55,14 @@ pub(crate) fn build(
     }
     match provider {
         "AWS_" => build!(AmazonS3Builder, ChecksumsOnDemand::new),
-        "GOOGLE_" => build!(GoogleCloudStorageBuilder, GoogleCloudStorageBuilder::build),
+        "GOOGLE_" => build!(GoogleCloudStorageBuilder, build_gcs),
         _ => build!(MicrosoftAzureBuilder, MicrosoftAzureBuilder::build),
     }
+}
+
+/// Deletes objects one by one. A batch would need a second API, which emulators and gateways can lack.
+fn build_gcs(builder: GoogleCloudStorageBuilder) -> object_store::Result<GoogleCloudStorage> {
+    builder.with_disable_bulk_delete(true).build()
 }
 
 /// Returns the start of the names of the provider's environment variables.
