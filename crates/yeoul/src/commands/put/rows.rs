@@ -121,7 +121,11 @@ fn parse_csv(text: &str) -> Result<Vec<Row>, String> {
 }
 
 fn csv_row(names: &[String], row: &table::Row) -> Result<Row, String> {
-    let mut key = String::new();
+    let key = names.iter().zip(&row.cells).find(|(name, _)| *name == "key").map_or("", |(_, cell)| cell).to_owned();
+    if is_label(&key) {
+        return Err(format!("remove the row `{key}`. If that is a real key, use JSON lines"));
+    }
+
     let mut value = None;
     let mut add = None;
     for (index, cell) in row.cells.iter().enumerate().filter(|(_, cell)| !cell.is_empty()) {
@@ -132,16 +136,13 @@ fn csv_row(names: &[String], row: &table::Row) -> Result<Row, String> {
         }
 
         match name {
-            "key" => key.clone_from(cell),
+            "key" => {}
             "value" => value = Some(unsigned(cell.clone())?),
             "add" => add = Some(cell.parse().map_err(|_| format!("`add` needs a whole number, and not `{cell}`"))?),
             _ => return Err(format!("`{cell}` is in a column without a name. Remove it, or quote the whole cell")),
         }
     }
 
-    if is_label(&key) {
-        return Err(format!("remove the row `{key}`. If that is a real key, use JSON lines"));
-    }
     if key.contains(is_combining) {
         let cause = "has decomposed letters, so it differs from the typed key";
         return Err(format!("`{key}` {cause}. Type it again. If that is the real key, use JSON lines"));
