@@ -7,8 +7,8 @@ use sql::tokens::tokens;
 
 /// Selects the JSON of [`Functions`].
 ///
-/// The overloads that use the time zone, such as those of `+`, are consistent only within a query. The runner locks that
-/// setting, so a function is stable if it also has a consistent overload.
+/// The overloads that use the time zone, such as those of `+`, are consistent only within a query. The runner locks
+/// that setting, so a function is stable if it also has a consistent overload.
 pub(super) const QUERY: &str = "SELECT json_group_object(name, facts) FROM (\
     SELECT lower(function_name) AS name, {\
         is_aggregate: bool_or(function_type = 'aggregate'), \
