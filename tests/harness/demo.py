@@ -2,6 +2,7 @@
 
 import json
 import re
+import signal
 import subprocess
 import time
 from collections.abc import Iterator
@@ -62,6 +63,8 @@ def start_demo(home: Path | str, port: int, path: str = "", stderr: int | None =
     """Starts a demo with its directory in `home`, and does not wait for it. `path` is its `PATH`."""
     return subprocess.Popen(
         [yeoul_binary(), "demo", "--port", str(port)],
+        # Under `nohup`, the demo would keep ignoring SIGHUP.
+        preexec_fn=lambda: signal.signal(signal.SIGHUP, signal.SIG_DFL),
         env={"TMPDIR": str(home), "PATH": path},
         stdin=subprocess.DEVNULL,
         stdout=subprocess.PIPE,

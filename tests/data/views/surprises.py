@@ -51,6 +51,8 @@ def test_an_erasure_excuses_no_record_that_compaction_has_removed(own_cluster):
     with counted, unread:
         produce(cluster, "counted", {"x": 3}, key="a")
         counted.check()
+        # A kill can leave a transaction open, which the erasure's search would wait for.
+        counted.stop()
     produce(cluster, "unread", {"x": 5}, {"x": 6}, key="a")
 
     # The offsets end the wait of compaction, and the restart lets it reach all records.
