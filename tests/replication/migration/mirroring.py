@@ -337,6 +337,7 @@ def test_an_application_moves_from_zookeeper_and_back_without_a_missing_or_abort
         with contextlib.ExitStack() as stack:
             with shop.running(new):
                 back.run("topics delete")
+                yeoul("topics", "delete", "_schemas", "--execute", *server(old))
                 wait_until(lambda: not topics_of(old), SECONDS_MAX, "the old cluster is empty", pause=1)
                 maker = stack.enter_context(back.mirror_maker())
                 wait_for_first_copies(maker, old)
