@@ -1,4 +1,4 @@
-"""The lake as a principal: TLS, logins, and the permissions that docs/how-to/analyze/lake.md names."""
+"""The lake as a principal: TLS, logins, and the permissions that docs/how-to/analyze/lake-operations.md names."""
 
 import pytest
 
